@@ -634,24 +634,5 @@ TEST_F(CacheServerTest, a_full_cache_leaves_contents_in_memory_and_says_so) {
   EXPECT_FALSE(finds(other, Sharing::kPrivate, data));
 }
 
-TEST_F(CacheServerTest, takes_little_time) {
-  start();
-  CacheClient client(connect(private_scope("n1", 1)));
-  const Bytes data = some_bytes(16 << 20);
-  auto since = [start = std::chrono::steady_clock::now()]() mutable {
-    const auto now = std::chrono::steady_clock::now();
-    return std::chrono::duration<double, std::milli>(now - std::exchange(start, now)).count();
-  };
-  ASSERT_TRUE(put_through(client, Sharing::kPublic, data));
-  const double filled = since();
-  for (int i = 0; i < 1000; ++i) (void)client.find(Sharing::kPublic, key_of(ByteView()));
-  const double absent = since();
-  const ContentKey key = key_of(data);
-  (void)since();
-  for (int i = 0; i < 1000; ++i) (void)client.find(Sharing::kPublic, key);
-  std::printf("fill of 16 MB %.1f ms; find %.1f us; find of nothing %.1f us\n", filled, since(),
-              absent);
-}
-
 }  // namespace
 }  // namespace drover
