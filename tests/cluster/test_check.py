@@ -44,6 +44,7 @@ def change_address(lab, node, address):
 def test_what_does_not_run_is_named_from_near_and_far(three):
     three.stop_daemon("n2")
     three.exec("n3", ["pkill", "-x", "loadd"])
+    wait_until(lambda: three.exec("n3", ["pgrep", "-x", "loadd"], check=False).returncode, what="loadd has ended")
     far = ["n2: migrated does not run there: systemctl start migrated",
            "n3: loadd does not run there: systemctl start loadd"]
     assert check(three) == (1, far)
