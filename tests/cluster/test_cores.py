@@ -5,7 +5,10 @@ import re
 
 import pytest
 
+from core_limit import needs_cores
 from numbered_job import PROGRAMS
+
+pytestmark = needs_cores
 
 CRUNCHES = "x = ''.join(map(str, range(2000))); print(len(x), flush=True)\nwhile True: pass"
 # What only its own computation has put into its memory.

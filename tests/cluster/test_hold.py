@@ -7,6 +7,7 @@ import time
 
 import pytest
 
+from core_limit import needs_cores
 from fault_cases import FaultLab, deafen, names_node
 from lab import PATIENCE, wait_until
 from numbered_job import NumberedJob
@@ -191,6 +192,7 @@ def test_both_ends_keep_to_the_same_lease(short_lab):
     lab.heal()
 
 
+@needs_cores
 def test_what_takes_a_held_process_home_does_so_when_its_node_is_heard_again(short_lab):
     lab = short_lab.lab
     job = NumberedJob(lab)

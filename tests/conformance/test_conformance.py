@@ -21,6 +21,7 @@ import pytest
 sys.path.insert(0, str(Path(__file__).resolve().parent))
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "cluster"))
 
+from core_limit import needs_cores  # noqa: E402
 from mover import run_moved  # noqa: E402
 from program import BUILD, SOURCES, all_programs, run_here  # noqa: E402
 
@@ -43,10 +44,15 @@ def few_programs():
     return chosen
 
 
-IN_GATE = few_programs()
-each_program = pytest.mark.parametrize("name", sorted(PROGRAMS))
-each_moved = pytest.mark.parametrize(
-    "name", [pytest.param(name, marks=[pytest.mark.gate] if name in IN_GATE else []) for name in sorted(PROGRAMS)])
+def each_name(in_gate):
+    """Runs a test with the name of each program."""
+    marks = {name: [pytest.mark.gate] if name in in_gate else [] for name in sorted(PROGRAMS)}
+    marks["exit_core_limit"].append(needs_cores)
+    return pytest.mark.parametrize("name", [pytest.param(name, marks=marks[name]) for name in marks])
+
+
+each_program = each_name(in_gate=())
+each_moved = each_name(in_gate=few_programs())
 
 
 class Runs:
