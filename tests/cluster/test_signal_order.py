@@ -65,7 +65,7 @@ def test_a_timer_tells_of_the_signal_that_the_program_has_got(made):
     job = KeptJob(made, "overruns", lines=Progress())
     job.migrate("n2")
     job.send(signal.SIGUSR1)
-    wait_until(lambda: job.lines.done >= 600 or job.problem, what="signals of the timer")
+    wait_until(lambda: job.lines.done >= 600 or job.problem, timeout=30, what="signals of the timer")
     job.finish(-signal.SIGTERM, signal.SIGTERM)
 
 

@@ -12,7 +12,6 @@ static timer_t timer;
 static volatile sig_atomic_t got;
 
 static void on_expiry(int number, siginfo_t* info, void* context) {
-  (void)number, (void)context;
   const int overruns = timer_getoverrun(timer);
   if (overruns != info->si_overrun) {
     char line[80];
@@ -20,7 +19,8 @@ static void on_expiry(int number, siginfo_t* info, void* context) {
                                 (int)got, info->si_overrun, overruns);
     if (write(STDOUT_FILENO, line, (size_t)length) < 0) abort();
   }
-  ++got;
+  // On a busy machine it would never get out of its handlers, and be brought home for that.
+  if (++got % 8 == 0) sigaddset(&((ucontext_t*)context)->uc_sigmask, number);
 }
 
 static void set_timer(int number) {
