@@ -2,6 +2,7 @@
 #pragma once
 
 #include <ctime>
+#include <functional>
 #include <map>
 #include <optional>
 #include <span>
@@ -79,8 +80,8 @@ class HomeContents {
     bool from_file = false;
     std::vector<ForeignRange> holes = {};  // in order
 
-    static Result<Source> of(const MemoryArea& area, pid_t pid, const PageMap& pages,
-                             bool may_open);
+    static Result<Source> of(const MemoryArea& area, const ForeignMemory& memory,
+                             const PageMap& pages, const std::function<bool()>& may_open);
     Status read(const ForeignMemory& memory, std::uint64_t offset, std::span<std::byte> into) const;
     bool ends_at(const ForeignMemory& memory, std::uint64_t offset) const;
   };

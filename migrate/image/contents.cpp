@@ -23,17 +23,57 @@ bool is_public(const MemoryArea& area) {
          st.st_ino == area.inode;
 }
 
+/// Whether the file has what the area shows in the pages that the process has not written.
+bool shows_file(const MemoryArea& area, const MappedFile& file, const ForeignMemory& memory,
+                const PageMap& pages) {
+  std::array<std::byte, kPageSize> shown, stored;
+  for (ForeignAddress at = area.range.start; at < area.range.end && memory.read_unpinned(at, shown);
+       at = at + kPageSize) {
+    if (file.read(area.file_offset + (at - area.range.start), stored) && stored == shown) continue;
+    const auto written = pages.pages_with_own_content({at, at + kPageSize});
+    if (!written || written->empty()) return false;
+  }
+  return true;
+}
+
+/// Which of the files that a process has mapped cannot be opened without breaking a lease. Asks the
+/// kernel only when it has to, and once.
+class LeasedFiles {
+ public:
+  LeasedFiles(pid_t pid, const std::vector<MemoryArea>& areas) : pid_(pid) {
+    for (const MemoryArea& area : areas)
+      if ((area.protection & PROT_EXEC) != 0) code_.insert(area.inode);
+  }
+
+  bool may_have(const MemoryArea& area) {
+    if (!holds_one_) holds_one_ = holds_file_lease(pid_);
+    // Most processes map only their program and libraries, and are spared the slow question.
+    if (*holds_one_ || code_.contains(area.inode)) return *holds_one_;
+    if (!leased_) leased_ = leased_inodes();
+    return leased_->contains(area.inode);
+  }
+
+ private:
+  pid_t pid_;
+  std::set<std::uint64_t> code_;
+  std::optional<bool> holds_one_;
+  std::optional<std::set<std::uint64_t>> leased_;
+};
+
 }  // namespace
 
-Result<HomeContents::Source> HomeContents::Source::of(const MemoryArea& area, pid_t pid,
-                                                      const PageMap& pages, bool may_open) {
+Result<HomeContents::Source> HomeContents::Source::of(const MemoryArea& area,
+                                                      const ForeignMemory& memory,
+                                                      const PageMap& pages,
+                                                      const std::function<bool()>& may_open) {
   Source source{area.range, area.file_offset};
   if (area.shared) return source;
   DROVER_TRY(source.holes, pages.pages_with_own_content(area.range));
-  if (!may_open || (source.holes.empty() && (area.protection & PROT_WRITE) == 0)) return source;
-  const auto file = MappedFile::open(pid, area.range);
+  if ((source.holes.empty() && (area.protection & PROT_WRITE) == 0) || !may_open()) return source;
+  const auto file = MappedFile::open(memory.pid(), area.range);
   std::array<std::byte, kPageSize> first;
-  source.from_file = file && file->read(area.file_offset, first);
+  source.from_file = file && file->read(area.file_offset, first) &&
+                     (!file->is_on_overlay() || shows_file(area, *file, memory, pages));
   if (source.from_file) source.holes.clear();
   return source;
 }
@@ -117,15 +157,15 @@ Result<std::vector<Content>> HomeContents::take_up(const std::vector<MemoryArea>
                                                    const ForeignMemory& memory,
                                                    const PageMap& pages) {
   std::vector<Content> fresh;
-  std::optional<bool> has_lease;  // asked only if there is something new
+  LeasedFiles leased(memory.pid(), areas);
   for (const MemoryArea& area : areas) {
     if (area.name == "[vdso]" && vdso_.empty()) {
       DROVER_TRY(fresh.emplace_back(), describe_vdso(area, memory));
     }
     if (!area.file_backed() || area.special() || area.stays_home || is_written_back(area)) continue;
     if (find(area)) continue;
-    if (!has_lease) has_lease = holds_file_lease(memory.pid());
-    DROVER_TRY(Source source, Source::of(area, memory.pid(), pages, !*has_lease));
+    const auto may_open = [&] { return !leased.may_have(area); };
+    DROVER_TRY(Source source, Source::of(area, memory, pages, may_open));
     Content content = describe(area, memory, source);
     // What looked like the end of the file may be that the process has changed its mapping.
     // Then it is taken up when the process stands still.

@@ -2,10 +2,14 @@
 
 #include <fcntl.h>
 #include <fmt/format.h>
+#include <linux/magic.h>
 #include <sys/stat.h>
+#include <sys/vfs.h>
 
 #include <algorithm>
+#include <cstdio>
 #include <filesystem>
+#include <fstream>
 
 #include "common/process/memory_map.h"
 
@@ -36,6 +40,23 @@ Status MappedFile::read(std::uint64_t offset, std::span<std::byte> into) const {
   if (into.size() >= kPageSize) return Error{EFAULT, "read behind the end of a mapped file"};
   std::ranges::fill(into, std::byte{0});
   return {};
+}
+
+bool MappedFile::is_on_overlay() const {
+  struct statfs system {};
+  return fstatfs(file_.get(), &system) == 0 && system.f_type == OVERLAYFS_SUPER_MAGIC;
+}
+
+// "1: LEASE  ACTIVE    WRITE 23 00:19:4711 0 EOF" (proc(5)).
+std::set<std::uint64_t> leased_inodes() {
+  std::set<std::uint64_t> inodes;
+  std::ifstream locks("/proc/locks");
+  for (std::string line; std::getline(locks, line);) {
+    std::uint64_t inode = 0;
+    if (std::sscanf(line.c_str(), "%*s LEASE %*s %*s %*s %*x:%*x:%lu", &inode) == 1)
+      inodes.insert(inode);
+  }
+  return inodes;
 }
 
 bool holds_file_lease(pid_t pid) {

@@ -3,6 +3,7 @@
 
 #include <sys/types.h>
 
+#include <set>
 #include <span>
 
 #include "common/foreign_address.h"
@@ -22,6 +23,10 @@ class MappedFile {
   /// behind that is an error.
   Status read(std::uint64_t offset, std::span<std::byte> into) const;
 
+  /// Then a mapping may show the file as it was before it was first written to (the kernel's
+  /// overlayfs.rst, "Non-standard behavior").
+  bool is_on_overlay() const;
+
  private:
   explicit MappedFile(OwnedFd file) : file_(std::move(file)) {}
 
@@ -31,5 +36,9 @@ class MappedFile {
 /// Whether the process has a lease on a file (fcntl(2), F_SETLEASE): to open that file would send
 /// it a signal.
 bool holds_file_lease(pid_t pid);
+
+/// The inodes on which anybody has a lease, also one that only a mapping keeps up. To find that out
+/// takes the kernel milliseconds, in which no file is locked (locks_start() in its fs/locks.c).
+std::set<std::uint64_t> leased_inodes();
 
 }  // namespace drover
