@@ -17,6 +17,7 @@
 #include "common/log.h"
 #include "common/process/queued_signal.h"
 #include "common/process/tracer.h"
+#include "migrate/deputy/signal_actions.h"
 #include "migrate/image/area_mapping.h"
 #include "migrate/image/guard_regions.h"
 #include "migrate/image/shared_memory.h"
@@ -74,6 +75,12 @@ ForeignRange argument_pages(const MemoryFields& memory) {
   return {ForeignAddress(memory.arg_start / kPageSize * kPageSize), ForeignAddress(end)};
 }
 
+// Whatever is so little that others may have it stays.
+bool is_dropped(const MemoryArea& area) {
+  if (area.special()) return false;
+  return !area.shared || (may_be_unshared(area) && area.range.size() > kMostMemoryAtHome);
+}
+
 Status drop_memory(Injection& injection, pid_t pid, const Scratch& scratch, ForeignRange kept,
                    const ForkedMemory& aside) {
   DROVER_TRY(MemoryDrop drop, MemoryDrop::of(pid, scratch, kept, aside));
@@ -86,12 +93,8 @@ Result<MemoryDrop> MemoryDrop::of(pid_t pid, const Scratch& scratch, ForeignRang
   MemoryDrop drop;
   DROVER_TRY(auto areas, read_memory_areas(pid));
   for (const ForeignRange& place : aside.places()) areas = without(std::move(areas), place);
-  // Whatever is so little that others may have it stays.
-  const auto is_own = [](const MemoryArea& area) {
-    return !area.shared || (may_be_unshared(area) && area.range.size() > kMostMemoryAtHome);
-  };
   for (const MemoryArea& area : without(without(std::move(areas), scratch.range()), kept))
-    if (!area.special() && is_own(area)) drop.add(area);
+    if (is_dropped(area)) drop.add(area);
   std::ranges::reverse(drop.pieces_);
   return drop;
 }
@@ -325,15 +328,7 @@ Status HomeRebuild::load(const ProcessState& state) {
   }
   DROVER_CHECK(protect_filled(injection, areas_));
   DROVER_CHECK(install_guards(injection, *pages_, guards_));
-  const ForeignAddress at = thread_->scratch().data();
-  DROVER_CHECK(memory_->write_record(at, state.actions));
-  std::vector<InjectedCall> calls;
-  for (std::uint64_t signal = 1; signal <= kSignalCount; ++signal) {
-    if (signal == SIGKILL || signal == SIGSTOP) continue;
-    const ForeignAddress action = at + (signal - 1) * sizeof(KernelSigaction);
-    calls.push_back({"rt_sigaction", SYS_rt_sigaction, {signal, action.value(), 0, 8}});
-  }
-  DROVER_CHECK(injection.call_all(*memory_, calls));
+  DROVER_CHECK(load_actions(injection, *memory_, thread_->scratch().data(), state.actions));
   return injection.end();
 }
 
@@ -358,6 +353,8 @@ Status HomeRebuild::finish(const ProcessState& state) {
   DROVER_CHECK(wait_for_clocks(state));
   DROVER_CHECK(register_and_send(state));
   DROVER_CHECK(limits_.put_back());
+  DROVER_CHECK(ignore_traps_again(thread_->thread(), *memory_, thread_->scratch().data(),
+                                  state.actions[SIGTRAP - 1]));
   DROVER_CHECK(remove_scratch(thread_->thread(), *memory_, thread_->scratch()));
   first_.clear();  // while P would still end with us: nobody else would take that back
   for (const ThreadState& t : state.threads) {

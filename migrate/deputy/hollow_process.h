@@ -18,6 +18,9 @@ namespace drover {
 
 class ReturnedSignals;
 
+/// Whether P does without what is in this area while the process is away.
+bool is_dropped(const MemoryArea& area);
+
 /// Drops what private memory the process still has, but for `kept` and what is `aside`. The areas
 /// stay.
 Status drop_memory(Injection& injection, pid_t pid, const Scratch& scratch, ForeignRange kept,

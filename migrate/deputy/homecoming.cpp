@@ -218,6 +218,7 @@ Status Deputy::take_part(const Frame& frame, HomeRebuild& rebuild, std::optional
     return refusal("the image has another scratch");
   }
   if (kept_) kept_->give_up("what it was when it left has made room for it on its way home");
+  DROVER_CHECK(process_->barred.open(process_->threads.front(), process_->memory));
   DROVER_CHECK(rebuild.lay_out(*layout));
   return fault_point("deputy.home.laid-out");
 }

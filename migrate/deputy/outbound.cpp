@@ -278,6 +278,8 @@ Status Outbound::send_image() {
   process_->kept_pages = argument_pages(state.memory);
   DROVER_TRY(auto all, read_memory_areas(pid_));
   DROVER_CHECK(others_.mark(all));
+  // Our scratch counts: it is locked if all new memory is to be.
+  const bool locks = std::ranges::any_of(all, [](const MemoryArea& a) { return a.flags.locked; });
   auto areas = without(std::move(all), scratch_.range());
   if (std::ranges::any_of(areas, may_be_under_own_key)) {
     DROVER_TRY(Injection injection, Injection::returning(leader(), process_->memory));
@@ -288,6 +290,9 @@ Status Outbound::send_image() {
   DROVER_TRY(Layout layout, layout_of(areas, process_->contents, scratch_));
   layout.brk = state.memory.brk;
   DROVER_CHECK(note_guards(*process_->pages, layout));
+  // The kernel makes none in locked memory, which after mlockall(2) any may be at homecoming.
+  if (locks && !layout.guards.empty())
+    return refusal("it has both guard regions and locked memory");
   DROVER_CHECK(check_carries(channel_->protocol(), layout));
   DROVER_CHECK(fault_point("deputy.outbound.captured"));
 
@@ -412,7 +417,7 @@ Status Outbound::hollow_out() {
                                    registers, thread.in_group_stop());
     if (is_in_forwarded_call(registers, pid_)) process_->in_calls.push_back(thread.tid());
   }
-  return {};
+  return keep_memory_ ? Status{} : process_->bar_what_is_not_shown();
 }
 
 void Outbound::undo() {

@@ -8,6 +8,7 @@
 
 #include "common/net/secure_channel.h"
 #include "common/process/page_map.h"
+#include "migrate/deputy/barred_memory.h"
 #include "migrate/deputy/hollow_process.h"
 #include "migrate/deputy/leaving_thread.h"
 #include "migrate/image/capture.h"
@@ -30,7 +31,11 @@ struct AwayProcess {
   std::unique_ptr<MemoryView>
       view;  ///< none if its memory has not been dropped, or cannot be shown
   ForkedMemory kin;
+  BarredMemory barred;
   bool stopped = false;  ///< by a signal, and its body has been told
+
+  /// Its memory has been dropped, and its leading thread is stopped.
+  Status bar_what_is_not_shown();
 };
 
 struct MoveFigures {

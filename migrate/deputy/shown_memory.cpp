@@ -3,6 +3,12 @@
 
 namespace drover {
 
+Status AwayProcess::bar_what_is_not_shown() {
+  std::vector<ForeignRange> but = kin.places();
+  but.push_back(kept_pages);
+  return barred.bar(threads.front(), memory, but);
+}
+
 /// Who waits for pages from now on waits for the process to be at home, or for its next guest. All
 /// threads of P are stopped.
 Status Deputy::pause_view() {
@@ -22,7 +28,8 @@ void Deputy::end_view() {
 Status Deputy::resume_view() {
   if (process_->kept_state) return {};
   const HollowThread& leader = process_->threads.front();
-  if (leader.state() == HollowThread::State::kStopped) {
+  const bool stopped = leader.state() == HollowThread::State::kStopped;
+  if (stopped) {
     DROVER_TRY(Injection injection, Injection::trapping(leader.thread(), leader.scratch()));
     DROVER_CHECK(
         drop_memory(injection, pid_, leader.scratch(), process_->kept_pages, process_->kin));
@@ -33,9 +40,9 @@ Status Deputy::resume_view() {
     DROVER_CHECK(injection.end());
     server_->show_memory(process_->view.get());
   }
-  if (!process_->view) return {};
-  DROVER_CHECK(process_->view->cover(process_->kin.places()));
-  return process_->view->resume(*channel_);
+  if (process_->view) DROVER_CHECK(process_->view->cover(process_->kin.places()));
+  if (stopped) DROVER_CHECK(process_->bar_what_is_not_shown());
+  return process_->view ? process_->view->resume(*channel_) : Status{};
 }
 
 Status Deputy::tend_view() {

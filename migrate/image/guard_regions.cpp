@@ -33,10 +33,6 @@ Status note_guards(const PageMap& pages, Layout& layout) {
           {std::max(guard.start, area->range.start), std::min(guard.end, area->range.end)});
     }
   }
-  // The kernel makes none in locked memory, which after mlockall(2) any may be at homecoming.
-  const auto is_locked = [](const Area& area) { return (area.flags & Area::kLocked) != 0; };
-  if (!layout.guards.empty() && std::ranges::any_of(layout.areas, is_locked))
-    return refusal("it has both guard regions and locked memory");
   if (layout.guards.size() > kMaxGuards) return refusal("it has too many guard regions");
   return {};
 }

@@ -8,7 +8,7 @@
 // kernel does not wait (get_user_page_vma_remote() in its mm.h).
 //
 // If the guest cannot be asked, or this node has no /dev/userfaultfd (before Linux 6.1), both fail.
-// Not covered is a program's initialized data: what others read there is as it was in its file.
+// Only private memory is covered that is neither a file's nor locked; the deputy bars the rest.
 // Where the program could not read either, others see zeros. All that others have read stays in
 // memory here until a thread of P is in no call.
 #pragma once

@@ -1,0 +1,26 @@
+// Memory of P that has been dropped and that no view covers (remote-syscall/home/memory_view.h):
+// mappings of files, and memory that is locked or shared. Others would read zeros there, or the
+// file, and what they write would be lost. So all access is taken from it while the process is
+// away, and process_vm_readv(2) and process_vm_writev(2) fail with EFAULT.
+#pragma once
+
+#include <vector>
+
+#include "remote-syscall/home/hollow_thread.h"
+
+namespace drover {
+
+class BarredMemory {
+ public:
+  /// Bars what the program could write, but for these ranges. `leader` is stopped. Bars nothing of
+  /// a process whose data is limited, which might not get it back (getrlimit(2), RLIMIT_DATA).
+  Status bar(const HollowThread& leader, const ForeignMemory& memory,
+             const std::vector<ForeignRange>& but);
+  /// Before P is laid out anew, which sees to whatever the kernel refuses here.
+  Status open(const HollowThread& leader, const ForeignMemory& memory);
+
+ private:
+  std::vector<ForeignRange> barred_;
+};
+
+}  // namespace drover
