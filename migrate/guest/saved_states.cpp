@@ -5,6 +5,7 @@
 #include <sys/ucontext.h>
 
 #include <algorithm>
+#include <array>
 #include <cstring>
 
 namespace drover {
@@ -35,6 +36,14 @@ struct FrameNote {
 StateFormat format_of_frame(const StateFormat& cpu, const FrameNote& note) {
   constexpr std::uint64_t kTiles = 1 << 18;
   return cpu.only(~kTiles | note.features);
+}
+
+/// Whether the header of a state is one that XSAVE writes, and has not been written over.
+bool has_whole_header(ByteView state, const StateFormat& format) {
+  std::array<std::uint64_t, 8> header{};
+  std::memcpy(header.data(), &state[StateFormat::kLegacySize], sizeof header);
+  header[0] &= ~format.features();
+  return header == decltype(header){};
 }
 
 class StackTranslation {
@@ -100,10 +109,12 @@ class StackTranslation {
     if (!end || *end != FP_XSTATE_MAGIC2 || !memory_->read(state, saved)) return false;
     if (++frames_ > kMostFrames) return refusal("it is in too many signal handlers");
 
-    // A dead frame may seem to hold anything: that is no reason to refuse.
     const StateFormat format = format_of_frame(*to_, *note);
-    DROVER_TRY(Bytes copy, translate_state(saved, was.only(format.features()), format));
-    const FrameNote new_note{note->magic, format.size + 4, format.features(), format.size, 0};
+    // A dead frame may seem to hold anything: that is no reason to refuse.
+    const StateFormat trusted = has_whole_header(saved, was) ? was : was.only(format.features());
+    DROVER_TRY(Bytes copy, translate_state(saved, trusted, format));
+    const FrameNote new_note{format.has_header() ? note->magic : 0, format.size + 4,
+                             format.features(), format.size, 0};
     copy.resize(new_note.size_with_end);
     std::memcpy(&copy[FrameNote::kOffset], &new_note, sizeof new_note);
     std::memcpy(&copy[format.size], &*end, sizeof *end);
@@ -139,8 +150,8 @@ class StackTranslation {
 Status translate_saved_states(Injection& injection, const ForeignMemory& memory,
                               ForeignAddress stack_pointer, const StateFormat& from,
                               const StateFormat& to) {
-  // The legacy part every kernel takes from any frame (arch/x86/kernel/fpu/signal.c).
-  if (from == to || !from.has_header() || !to.has_header()) return {};
+  // Every kernel takes a frame that has only the legacy part (arch/x86/kernel/fpu/signal.c).
+  if (from == to || !from.has_header()) return {};
   return StackTranslation(injection, memory, from, to).begin_at(stack_pointer);
 }
 

@@ -123,7 +123,10 @@ int wait_in_two_handlers() {
 
 TEST(SavedStates, FramesOfSignalsAreTranslatedThereAndBack) {
   if (kPutsHandlersOff || !__builtin_cpu_supports("avx")) GTEST_SKIP() << "it needs AVX";
-  const StateFormat other{20000, {{2, 19744, 256}}};
+  constexpr std::uint32_t kFurther = 16384;
+  StateFormat other = StateFormat::own();
+  other.size += kFurther;
+  for (auto& component : other.components) component.offset += kFurther;
   for (const bool back : {true, false}) {
     TracedChild child(wait_in_two_handlers);
     stop_asleep(child);
@@ -132,6 +135,18 @@ TEST(SavedStates, FramesOfSignalsAreTranslatedThereAndBack) {
     kill(child.pid(), SIGTERM);
     child.detach();
     EXPECT_EQ(child.end() == 0, back) << "this kernel loads only its own format";
+  }
+}
+
+TEST(SavedStates, RegistersThatAHandlerHasInterruptedAreNotDropped) {
+  if (kPutsHandlersOff || !__builtin_cpu_supports("avx")) GTEST_SKIP() << "it needs AVX";
+  for (const StateFormat& narrow :
+       {StateFormat::own().only(~std::uint64_t{1 << 2}), kWithoutXsave}) {
+    TracedChild child(wait_in_two_handlers);
+    stop_asleep(child);
+    const Status translated = translate_stack(child, StateFormat::own(), narrow);
+    ASSERT_FALSE(translated);
+    EXPECT_TRUE(translated.error().message().starts_with("it uses registers that its home's CPU"));
   }
 }
 
