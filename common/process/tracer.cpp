@@ -44,6 +44,9 @@ Result<bool> handler_waits(const TracedThread& thread) {
 /// number and arguments only after the stop (ptrace(2), "Syscall-stops").
 Result<std::optional<Stop>> enter_by_way_back(const TracedThread& thread,
                                               const ForeignMemory& memory, const Registers& own) {
+  // There is room for one way back. A thread that has not stopped in time has yet to go it.
+  thread_local bool way_is_taken = false;
+  if (way_is_taken) return thread.enter_call();
   const auto way = ReturningCall::put(thread, memory);
   // Once its first thread has ended, the mappings of a process are not to be had by its pid.
   if (!way) return thread.enter_call();
@@ -52,7 +55,9 @@ Result<std::optional<Stop>> enter_by_way_back(const TracedThread& thread,
   ours.rax = SYS_getpid;
   ours.rip = way->call().value();
   DROVER_CHECK(thread.set_registers(ours));
+  way_is_taken = true;
   DROVER_TRY(const auto other_stop, thread.enter_call());
+  way_is_taken = false;
   if (other_stop && other_stop->gone()) return other_stop;
   Registers next = own;
   if (!other_stop) {
