@@ -320,7 +320,7 @@ Status forbid_core_dumps() {
   // fits into either.
   rlimit limit{};
   DROVER_CHECK(check(getrlimit(RLIMIT_CORE, &limit), "limit core dumps"));
-  // A hard limit of 0, as sudo or limits.conf may leave it, we cannot raise.
+  // A hard limit of 0 that migrated could not raise we cannot either.
   limit.rlim_cur = limit.rlim_max = limit.rlim_max == 0 ? 0 : 1;
   return check(setrlimit(RLIMIT_CORE, &limit), "limit core dumps");
 }

@@ -5,6 +5,7 @@
 #include <linux/capability.h>
 #include <pwd.h>
 #include <sys/prctl.h>
+#include <sys/resource.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <sys/wait.h>
@@ -95,10 +96,20 @@ void reset_signals() {
   ::signal(SIGPIPE, SIG_IGN);  // a log that nobody reads ends no job
 }
 
+/// Only a limit of one byte keeps a body's memory from a program that collects cores (core(5)), and
+/// sudo leaves a hard one of 0. In a container even root may not raise it.
+void allow_least_core_limit() {
+  constexpr rlimit kOneByte{0, 1};
+  rlimit limit{};
+  if (::getrlimit(RLIMIT_CORE, &limit) == 0 && limit.rlim_max == 0)
+    ::setrlimit(RLIMIT_CORE, &kOneByte);
+}
+
 [[noreturn]] void run_child(const Launch& launch, char* const* arguments, char* const* environment,
                             int socket, int pipe, int program) {
   ::setsid();
   join_groups(launch.join);
+  allow_least_core_limit();
   const int null = ::open("/dev/null", O_RDONLY);
   if (null < 0 || ::dup2(null, STDIN_FILENO) < 0) give_up(pipe, "/dev/null", errno);
   if (const Status taken = launch.take_identity(); !taken)
