@@ -285,13 +285,19 @@ Status ThreadSupervisor::on_reply(ByteView payload) {
 // to wait, for nothing but that and SIGKILL; but kernels before 6.18 and the stable releases of
 // October 2025 lose an answer that comes before it does, and make the call again ("seccomp: Fix a
 // race with WAIT_KILLABLE_RECV if the tracer replies too fast"). What does not wake it, as a
-// signal that it blocks, is not waited for long.
+// signal that it blocks, is not waited for long. One that is woken may have to wait for a CPU.
 void ThreadSupervisor::await_firm_wait() const {
   constexpr int kMostLooks = 50;
   for (int i = 0; i < kMostLooks; ++i) {
     const auto state = thread_state(thread_->tid);
     if (!state || (*state != 'S' && *state != 'R')) return;
     sched_yield();
+  }
+  constexpr timespec kPause{0, 200'000};
+  for (const auto deadline = Clock::now() + std::chrono::seconds(1); Clock::now() < deadline;) {
+    const auto state = thread_state(thread_->tid);
+    if (!state || *state != 'R') return;
+    nanosleep(&kPause, nullptr);
   }
 }
 
