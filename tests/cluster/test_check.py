@@ -10,6 +10,8 @@ CONF = "/etc/drover/drover.conf"
 CLOCK_AHEAD = BIN.parent / "cluster" / "clock_ahead.so"
 REMEDY = "set the clocks by the network: timedatectl set-ntp true"
 CHANGE = 'mosctl add "$(ssh {} mosctl --address ADDRESS key)"'
+WRONG_CARD = ("n3: it runs, but nothing answers at {}: open the firewalls between; or, if that is the wrong one of "
+              "its network cards: " + CHANGE.format("n3"))
 
 
 def check(lab, node="n1"):
@@ -69,8 +71,7 @@ def test_addresses_that_lead_elsewhere(three):
     assert check(three) == (1, [
         "n2: its address n2 is 127.0.1.1 here, this machine itself: give the name its real address in "
         "/etc/hosts",
-        "n3: nothing answers at 10.99.0.3: it is off, or its network is; only if its address has changed: "
-        + CHANGE.format("n3")])
+        WRONG_CARD.format("10.99.0.3")])
     status, faults = check(three, "n3")
     assert status == 1 and faults[0] == (
         f"n3: the list has 10.99.0.3 for this node, where others do not reach it: {CHANGE.format('n3')}")
@@ -98,6 +99,15 @@ def test_ports_and_keys_that_are_others_than_the_list_has(three):
     assert status == 1 and faults == [
         "n3: its keys are not those of the list: put them back, or mosctl revoke n3 on the administrator's "
         "machine, then invite and join anew"]
+
+
+def test_a_node_is_listed_with_the_wrong_one_of_two_network_cards(three):
+    three.exec("n3", ["sh", "-ec", "ip link add second type bridge; ip address add 10.88.0.3/24 dev second; "
+                                   "ip link set second up"])
+    change_address(three, "n3", "10.88.0.3")
+    wait_until(lambda: "10.88.0.3" in three.out("n3", ["mosctl", "nodes"]), what="n3 has the new list")
+    time.sleep(10)  # in which it would be taken for dead
+    assert check(three) == (1, [WRONG_CARD.format("10.88.0.3")])
 
 
 def test_clocks_that_differ(three):

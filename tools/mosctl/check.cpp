@@ -20,6 +20,8 @@ using std::chrono::milliseconds;
 
 /// A loadd that has just been started has heard of all others by then.
 constexpr milliseconds kHeardBy{5000};
+/// What is known of a node that runs is seldom older.
+constexpr milliseconds kHeardWithin{3000};
 constexpr milliseconds kListenAgain{250};
 
 /// What is wrong, by the node that it is about, as it is found.
@@ -131,28 +133,48 @@ void check_clocks(const std::string& self, const std::vector<const Member*>& oth
                                             seconds(*probed[i].clock_ahead), kRemedy));
 }
 
-std::map<std::string, std::string> heard_states(const Options& options) {
-  std::map<std::string, std::string> states;
+std::map<std::string, local::Node> heard_nodes(const Options& options) {
+  std::map<std::string, local::Node> nodes;
   const auto known = ask_nodes(options);
-  if (!known) return states;
+  if (!known) return nodes;
   for (const local::Reply& reply : *known)
-    for (const local::Node& node : reply.nodes().nodes()) states[node.node()] = node.state();
-  return states;
+    for (const local::Node& node : reply.nodes().nodes()) nodes[node.node()] = node;
+  return nodes;
+}
+
+/// A node that does not answer, but has been heard since it was `asked`, is not off.
+void explain_silence(const Options& options, std::chrono::steady_clock::time_point asked,
+                     const std::vector<const Member*>& others, std::vector<Probed>& probed) {
+  const auto only_silent = [](const Probed& p) {
+    return p.faults.size() == 1 && !p.silent_at.empty();
+  };
+  if (std::ranges::none_of(probed, only_silent)) return;
+  std::this_thread::sleep_until(asked + kHeardWithin + kListenAgain);
+  auto heard = heard_nodes(options);
+  for (std::size_t i = 0; i < others.size(); ++i) {
+    const local::Node& node = heard[others[i]->name];
+    const bool runs = node.state() == "alive" || node.state() == "suspect";
+    if (!only_silent(probed[i]) || !runs || milliseconds(node.age_ms()) > kHeardWithin) continue;
+    probed[i].faults = {fmt::format(
+        "it runs, but nothing answers at {}: open the firewalls between; or, if that is the wrong "
+        "one of its network cards: {}",
+        probed[i].silent_at, how_to_change_address(node.node()))};
+  }
 }
 
 /// Nodes that can be reached, and of which nothing is heard all the same.
 void check_heard(const Options& options, const std::string& self, std::vector<std::string> reached,
                  Faults& faults) {
   const auto deadline = std::chrono::steady_clock::now() + kHeardBy;
-  auto states = heard_states(options);
-  const auto is_heard = [&](const std::string& node) { return states[node] == "alive"; };
+  auto heard = heard_nodes(options);
+  const auto is_heard = [&](const std::string& node) { return heard[node].state() == "alive"; };
   while (!std::ranges::all_of(reached, is_heard) && std::chrono::steady_clock::now() < deadline) {
     std::this_thread::sleep_for(kListenAgain);
-    states = heard_states(options);
+    heard = heard_nodes(options);
   }
   reached.push_back(self);
   for (const std::string& node : reached)
-    if (states[node] == "fenced")
+    if (heard[node].state() == "fenced")
       faults.add(node,
                  "it is fenced, for two nodes had its name: see that there is one, then mosctl "
                  "unfence there");
@@ -198,7 +220,9 @@ Status check(const Options& options) {
   std::vector<const Member*> others;
   for (const Member& member : list.members())
     if (!member.revoked && &member != self) others.push_back(&member);
-  const std::vector<Probed> probed = probe_all(others, prober);
+  const auto asked = std::chrono::steady_clock::now();
+  std::vector<Probed> probed = probe_all(others, prober);
+  if (listens) explain_silence(options, asked, others, probed);
   std::vector<std::string> reached;
   for (std::size_t i = 0; i < others.size(); ++i) {
     for (const std::string& fault : probed[i].faults) faults.add(others[i]->name, fault);

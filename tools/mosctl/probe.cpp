@@ -131,6 +131,7 @@ void probe_address(const Member& member, const NodeAddress& address, const Probe
     return;
   }
   Ports ports = connect_ports(*ip, address);
+  if (ports.none(silent)) probed.silent_at = *ip;
   std::ranges::move(port_faults(member.name, *ip, address, ports),
                     std::back_inserter(probed.faults));
   if (ports.data) greet(member, *ip, *std::move(ports.data), from, probed);

@@ -28,6 +28,7 @@ struct Prober {
 
 struct Probed {
   std::vector<std::string> faults;  ///< one line each: what is wrong, and what to do
+  std::string silent_at;            ///< an address of its at which nothing answers
   /// By how much its clock is ahead of this one's at the least, if it has said.
   std::optional<std::chrono::nanoseconds> clock_ahead;
 };
