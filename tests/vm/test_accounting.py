@@ -8,11 +8,11 @@ import pytest
 
 from lab import wait_until
 from machines import VM
+from mos_acct import MODULE
 from nodes import Job, found_cluster, known_nodes, wait_for
 
 pytestmark = pytest.mark.slow
 
-MODULE = "/modules/mos_acct.ko"
 TICKS = 100  # a second, of /proc/PID/stat
 
 
@@ -114,7 +114,7 @@ def test_the_module_may_go_and_come_back(nodes):
     home.run("rmmod mos_acct")
     told = job.count(300000)
     assert job.used_at_home() <= 0.5 * told
-    wait_until(lambda: source() != "mos_acct", timeout=30, every=0.5, what="loadd does without it")
+    wait_until(lambda: source() == "proc", timeout=30, every=0.5, what="loadd does without it")
     home.run(f"insmod {MODULE}")
     wait_until(lambda: source() == "mos_acct", timeout=30, every=0.5, what="loadd finds it again")
     wait_until(lambda: close(job.used_at_home(), told), timeout=10, every=0.5,

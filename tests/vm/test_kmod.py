@@ -9,10 +9,10 @@ import pytest
 
 from lab import wait_until
 from machines import COUNTED, IN_TURN, VM
+from mos_acct import MODULE, ask, read_answer
 
 SECOND = 10**9
 TICK = SECOND // 100  # of /proc/PID/stat
-MODULE = "/modules/mos_acct.ko"
 # That the module is loaded anew. MOS_ACCT_TIMES=100 takes some minutes.
 TIMES = int(os.environ.get("MOS_ACCT_TIMES", "5"))
 COMPLAINTS = re.compile(r"WARNING:|BUG:|Oops|Call Trace|soft lockup|detected stall|protection fault")
@@ -63,27 +63,6 @@ class Background:
         self.end()
 
 
-def read_answer(text):
-    """The attributes of an answer; those of the tasks in it are under "tasks"."""
-    answer = {"tasks": []}
-    place = answer
-    for line in text.splitlines():
-        name, _, value = line.partition(" ")
-        if name == "task":
-            place = {}
-            answer["tasks"].append(place)
-        elif name in ("interval", "sequence", "other_time"):
-            answer[name] = int(value)
-        else:
-            place[name] = value if name == "name" else int(value)
-    return answer
-
-
-def ask(machine, command, *, user="root", **attributes):
-    words = " ".join(f"{name}={value}" for name, value in attributes.items())
-    return read_answer(machine.out(f"acct ask {command} {words}", user=user))
-
-
 def intervals(machine, count):
     """The three heaviest users of each of so many intervals. Who asks runs on the second CPU."""
     answers = machine.out(f"exec taskset 2 sh -c 'for _ in $(seq {count}); do "
@@ -104,6 +83,8 @@ def test_a_process_has_used_what_its_kernel_says(machine):
         told = ask(machine, "task", process=burner.pid)
         ran, waited, _ = map(int, machine.out(f"cat /proc/{burner.pid}/schedstat").split())
         user, system = map(int, machine.out(f"cut -d' ' -f14,15 /proc/{burner.pid}/stat").split())
+        counted = machine.out(f"cd /proc/{burner.pid}; grep ctxt_switches status | cut -f2; cut -d' ' -f12 stat")
+    assert [told[name] for name in ("voluntary", "involuntary", "major_faults")] == [*map(int, counted.split())]
     assert told["name"] == "burn" and told["process"] == burner.pid
     assert told["run_time"] == told["cpu_time"] == ran > SECOND
     assert told["wait_time"] == waited

@@ -38,6 +38,8 @@ def test_a_job_outlives_a_pause(nodes, paused):
     job.move("away")
     nodes[paused].pause()
     time.sleep(SECONDS)
+    other = nodes["away" if paused == "home" else "home"]
+    assert known_nodes(other)[paused]["state"] != "dead"
     nodes[paused].go_on()
     come_home(job, nodes[paused])
 

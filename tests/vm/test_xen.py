@@ -4,7 +4,8 @@ import time
 
 import pytest
 
-from machines import XEN_CPU, XEN_PVH_CPU, Network
+from machines import VM, XEN_CPU, XEN_PVH_CPU, Network
+from mos_acct import MODULE, ask
 from nodes import Job, found_cluster, go_there_and_back, known_nodes, wait_for
 
 pytestmark = pytest.mark.slow
@@ -40,6 +41,22 @@ def test_each_knows_what_the_other_is(xen, kind):
         wait_for(lambda: len(known_nodes(machine)) == 2, "it knows both")
         kinds = {name: node["virtualization"] for name, node in known_nodes(machine).items()}
         assert kinds == {"dom0": "xen-dom0", "u1": f"xen-domu-{kind}"}
+
+
+def test_the_module_knows_where_it_runs_and_what_xen_does_with_its_cpu(xen, kind):
+    """The numbers are those of enum mos_acct_platform."""
+    for machine, kernel, platform in zip(xen, ("6.1-dom0", "6.1"), (1, {"pv": 2, "pvh": 3}[kind])):
+        machine.write(MODULE, (VM / "kernels" / kernel / "mos_acct/mos_acct.ko").read_bytes())
+        machine.run(f"insmod {MODULE}")
+        assert ask(machine, "node")["platform"] == platform
+        began = time.monotonic_ns()
+        before = ask(machine, "vcpus")
+        time.sleep(3)
+        after = ask(machine, "vcpus")
+        passed = time.monotonic_ns() - began
+        grown = {name: after[name] - before[name] for name in after if name.startswith("vcpu_")}
+        assert grown["vcpu_running"] > 0 and 2.9e9 < sum(grown.values()) < 1.05 * passed, grown
+        machine.run("rmmod mos_acct")
 
 
 def test_a_job_of_the_dom0_goes_to_the_domu_and_back(xen):

@@ -1,0 +1,24 @@
+"""Asks the kernel module mos_acct in a machine, by programs/acct."""
+
+MODULE = "/modules/mos_acct.ko"
+
+
+def read_answer(text):
+    """The attributes of an answer; those of the tasks in it are under "tasks"."""
+    answer = {"tasks": []}
+    place = answer
+    for line in text.splitlines():
+        name, _, value = line.partition(" ")
+        if name == "task":
+            place = {}
+            answer["tasks"].append(place)
+        elif name in ("interval", "sequence", "other_time"):
+            answer[name] = int(value)
+        else:
+            place[name] = value if name == "name" else int(value)
+    return answer
+
+
+def ask(machine, command, *, user="root", **attributes):
+    words = " ".join(f"{name}={value}" for name, value in attributes.items())
+    return read_answer(machine.out(f"acct ask {command} {words}", user=user))
