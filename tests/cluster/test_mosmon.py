@@ -85,6 +85,8 @@ def test_it_follows_the_cluster_and_obeys_keys(loadd, terminal):
     screen.expect(r"^mosmon .*: keys$")
     screen.keys("Escape")
     screen.expect(r"^NODE MEMORY")
+    screen.resize(160, 50)
+    screen.expect(r"^NODE MEMORY.{100,}STATE")
     screen.resize(40, 10)
     screen.expect(r"^NODE MEMORY +100%  LOAD STATE$")
     screen.keys("q")

@@ -1,7 +1,7 @@
 """Programs of others, whose runtimes do what nobody would think of, compute while they are moved.
 
-DROVER_REAL_MOVES says how often Go and Java are moved (default 9), DROVER_REAL_SECONDS how long each
-set of stress-ng's runs (default 5). DROVER_REAL_FIGURES names a file that figures are added to.
+DROVER_REAL_MOVES says how often Go, Java and Node.js are moved (default 9), DROVER_REAL_SECONDS how long each
+set of stress-ng's runs (default 8). DROVER_REAL_FIGURES names a file that figures are added to.
 """
 
 import json
@@ -139,6 +139,22 @@ def test_java_computes_the_same(lab, made, environment):
     classes = made("JavaWork", "javac", "-XDignore.symbol.file", "-d")
     what = " ".join(["java", *environment])
     tour(lab(3), what, ["java", "-cp", classes, "JavaWork"], environment)
+
+
+@needs("node")
+def test_node_computes_the_same(lab):
+    tour(lab(3), "node", [shutil.which("node"), SOURCES / "node_work.js"])
+
+
+def test_a_program_with_address_sanitizer_computes_the_same(lab):
+    """It reserves 20 TB, and traces its own threads at its end."""
+    subprocess.run(["cc", "-D_GNU_SOURCE", "-fsanitize=address", "-o", PROGRAMS / "numbers_sanitized",
+                    SOURCES / "numbers.c"], check=True)
+    job = NumberedJob(lab(3), "-R", PROGRAMS / "numbers_sanitized", program="/usr/bin/setarch", user=1000)
+    for target in TOUR + ["n2"]:
+        job.progress()
+        job.migrate(target)
+    job.finish()
 
 
 # What a worker of stress-ng's cannot be moved for, for a moment or because it is over. Its timers

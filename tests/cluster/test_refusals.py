@@ -145,3 +145,10 @@ def test_a_node_that_may_write_no_cores_takes_guests(fault_lab):
     job.migrate("n2")
     job.progress(10)
     job.finish()
+
+
+def test_of_a_program_that_ends_before_it_has_moved_that_is_said(fault_lab):
+    fault_lab.prepare({"n2": "migrated.target.asked:delay=1000"})
+    fault_lab.lab.exec("n1", ["sh", "-c", "mosrun -r n2 sleep 0.3 2>/tmp/errors; true"])
+    said = wait_until(lambda: fault_lab.lab.read("n1", "/tmp/errors"), what="something is said")
+    assert re.fullmatch(r"mosrun: \d+: ended at home before n2 had taken it\n", said)

@@ -348,3 +348,14 @@ def test_a_move_that_is_under_way_ends_and_its_outcome_is_known(fault_lab, move,
             job.progress(5)
     job.finish()
     nothing_is_left(lab)
+
+
+def test_a_log_that_nobody_reads_any_more_ends_no_job(lab):
+    two = lab(2)
+    job = NumberedJob(two)
+    job.migrate("n2")
+    for node, program in (("n1", "deputy"), ("n2", "guest")):
+        two.exec(node, ["pkill", "-PIPE", "-o", "-x", program])
+    job.progress()
+    job.migrate("home")
+    job.finish()

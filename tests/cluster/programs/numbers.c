@@ -53,7 +53,8 @@ static size_t ballast_words(void) {
 
 int main(int argc, char** argv) {
   const size_t words = ballast_words();
-  uint64_t* ballast = calloc(words + 1, sizeof *ballast);
+  static uint64_t* ballast;  // so that it is no leak at the end
+  ballast = calloc(words + 1, sizeof *ballast);
   for (size_t i = 0; i < words; ++i) ballast[i] = i * 2654435761u + 1;
   const char* every = getenv("EVERY_MS");
   const long ms = every ? atol(every) : 2;
