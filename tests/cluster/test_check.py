@@ -110,6 +110,7 @@ def test_a_node_is_listed_with_the_wrong_one_of_two_network_cards(three):
     assert check(three) == (1, [WRONG_CARD.format("10.88.0.3")])
 
 
+@pytest.mark.unsanitized
 def test_clocks_that_differ(three):
     three.stop_daemon("n1", "TERM")
     # The preload is on n1 only.
@@ -121,6 +122,7 @@ def test_clocks_that_differ(three):
     assert ahead.stdout == f"n1: its clock is 3600.0 s ahead of all others': {REMEDY}\n"
 
 
+@pytest.mark.unsanitized
 def test_two_hundred_nodes_are_looked_at_side_by_side(three):
     three.exec("n1", ["sh", "-c", """for i in $(seq 200); do
         mosctl --state-dir /tmp/$i --node-name far$i --address 10.77.0.$((i + 9)) key >/tmp/line &&
