@@ -147,7 +147,8 @@ void Daemon::start_where_asked(pid_t pid) {
   const auto voice = std::make_shared<JobStderr>(taken ? *std::move(taken) : JobStderr());
   moves_->migrate(job, target, kAsked, [job, target, voice](const Result<local::Migrated>& moved) {
     if (moved) return;
-    const bool over = !read_process(job->pid);
+    const auto process = read_process(job->pid);
+    const bool over = !process || process->state == 'Z' || process->state == 'X';
     voice->say(
         over ? fmt::format("mosrun: {}: ended at home before {} had taken it", job->pid, target)
              : fmt::format("mosrun: {}: cannot start on {}: {}; it runs at home", job->pid, target,
