@@ -110,8 +110,11 @@ class StackTranslation {
     if (++frames_ > kMostFrames) return refusal("it is in too many signal handlers");
 
     const StateFormat format = format_of_frame(*to_, *note);
-    // A dead frame may seem to hold anything: that is no reason to refuse.
-    const StateFormat trusted = has_whole_header(saved, was) ? was : was.only(format.features());
+    // A dead frame may seem to hold anything, and QEMU says of AVX and MPX that they are always in
+    // use. From AVX-512 on, a header that says so is a reason to refuse.
+    constexpr std::uint64_t kFromAvx512 = ~std::uint64_t{0} << 5;
+    const StateFormat trusted =
+        was.only(format.features() | (has_whole_header(saved, was) ? kFromAvx512 : 0));
     DROVER_TRY(Bytes copy, translate_state(saved, trusted, format));
     const FrameNote new_note{format.has_header() ? note->magic : 0, format.size + 4,
                              format.features(), format.size, 0};

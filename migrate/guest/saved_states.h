@@ -18,7 +18,7 @@ inline constexpr std::size_t kDeepestHandler = 1 << 20;
 
 /// Translates what a stopped thread with this stack pointer has saved. `injection` is of any thread
 /// of its process. To do it twice is no harm, and the way back needs no more memory. Refuses a
-/// frame with something in registers for which `to` has no place.
+/// frame with something in registers of AVX-512 or later ones for which `to` has no place.
 Status translate_saved_states(Injection& injection, const ForeignMemory& memory,
                               ForeignAddress stack_pointer, const StateFormat& from,
                               const StateFormat& to);

@@ -138,15 +138,28 @@ TEST(SavedStates, FramesOfSignalsAreTranslatedThereAndBack) {
   }
 }
 
-TEST(SavedStates, RegistersThatAHandlerHasInterruptedAreNotDropped) {
-  if (kPutsHandlersOff || !__builtin_cpu_supports("avx")) GTEST_SKIP() << "it needs AVX";
-  for (const StateFormat& narrow :
-       {StateFormat::own().only(~std::uint64_t{1 << 2}), kWithoutXsave}) {
-    TracedChild child(wait_in_two_handlers);
-    stop_asleep(child);
-    const Status translated = translate_stack(child, StateFormat::own(), narrow);
-    ASSERT_FALSE(translated);
-    EXPECT_TRUE(translated.error().message().starts_with("it uses registers that its home's CPU"));
+/// Sleeps with what looks like the frame of a signal on a CPU with AVX-512.
+int sleep_on_frame(std::uint64_t in_use) {
+  alignas(64) static std::byte state[4096];
+  std::ranges::copy(state_in(kAmdAvx512, in_use), state);
+  const std::uint32_t size = kAmdAvx512.size, end = FP_XSTATE_MAGIC2;
+  const _fpx_sw_bytes note{FP_XSTATE_MAGIC1, size + 4, kAmdAvx512.features(), size, {}};
+  std::memcpy(state + StateFormat::kLegacySize - sizeof note, &note, sizeof note);
+  std::memcpy(state + size, &end, sizeof end);
+  volatile std::uint64_t frame[NGREG + 1] = {};
+  frame[REG_CSGSFS] = 0x33;
+  frame[NGREG] = reinterpret_cast<std::uint64_t>(state);
+  pause();
+  return static_cast<int>(frame[0]);
+}
+
+TEST(SavedStates, WideRegistersThatAHandlerHasInterruptedAreNotDropped) {
+  for (const StateFormat& narrow : {kAvx, kWithoutXsave}) {
+    for (const StateFormat& used : {kAvx, kAmdAvx512}) {
+      TracedChild child([&] { return sleep_on_frame(used.features()); });
+      stop_asleep(child);
+      EXPECT_EQ(translate_stack(child, kAmdAvx512, narrow).ok(), used == kAvx);
+    }
   }
 }
 
