@@ -49,10 +49,11 @@ class BenchLab(Lab):
 
     def processes(self, node):
         found = set()
-        for group in Path("/sys/fs/cgroup").glob(f"**/moslab-{self.name}/{node}"):
-            for procs in group.rglob("cgroup.procs"):
+        # Groups of guests come and go meanwhile, which os.walk puts up with.
+        for group, _, _ in os.walk("/sys/fs/cgroup"):
+            if f"/moslab-{self.name}/{node}/" in f"{group}/":
                 with contextlib.suppress(OSError):
-                    found.update(map(int, procs.read_text().split()))
+                    found.update(map(int, Path(group, "cgroup.procs").read_text().split()))
         return found
 
     def placed(self, node, argv):
