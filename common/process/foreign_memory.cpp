@@ -15,6 +15,11 @@ std::string describe(const char* verb, ForeignAddress a, std::size_t n) {
   return text;
 }
 
+ssize_t bad_address() {
+  errno = EFAULT;
+  return -1;
+}
+
 }  // namespace
 
 Result<ForeignMemory> ForeignMemory::of(pid_t pid) {
@@ -27,18 +32,14 @@ Result<ForeignMemory> ForeignMemory::of(pid_t pid) {
 Result<std::size_t> ForeignMemory::read_some(ForeignAddress from, std::span<std::byte> into) const {
   std::size_t done = 0;
   while (done < into.size()) {
-    iovec local{into.data() + done, into.size() - done};
-    iovec remote{reinterpret_cast<void*>(from.value() + done), into.size() - done};
-    ssize_t n = process_vm_readv(pid_, &local, 1, &remote, 1, 0);
+    const ForeignAddress at = from + done;
+    ssize_t n = read_directly(at, into.subspan(done));
     if (n < 0 && errno != EFAULT && errno != EPERM) {
       return errno_error(describe("read", from, into.size()));
     }
     if (n <= 0 && mem_) {
-      // One page at a time: pages without read permission stand between readable ones.
-      const std::uint64_t at = from.value() + done;
-      const std::size_t to_page_end = kPageSize - at % kPageSize;
-      n = pread(mem_.get(), into.data() + done, std::min(to_page_end, into.size() - done),
-                static_cast<off_t>(at));
+      n = pread(mem_.get(), into.data() + done, size_through_file(at, into.size() - done),
+                static_cast<off_t>(at.value()));
     }
     if (n <= 0) break;
     done += static_cast<std::size_t>(n);
@@ -63,29 +64,22 @@ Status ForeignMemory::read_unpinned(ForeignAddress from, std::span<std::byte> in
 }
 
 std::size_t ForeignMemory::read_as_process(ForeignAddress from, std::span<std::byte> into) const {
-  iovec local{into.data(), into.size()};
-  iovec remote{reinterpret_cast<void*>(from.value()), into.size()};
-  const ssize_t n = process_vm_readv(pid_, &local, 1, &remote, 1, 0);
+  const ssize_t n = read_directly(from, into);
   return n > 0 ? static_cast<std::size_t>(n) : 0;
 }
 
 bool ForeignMemory::write_as_process(ForeignAddress to, ByteView data) const {
-  iovec local{const_cast<std::byte*>(data.data()), data.size()};
-  iovec remote{reinterpret_cast<void*>(to.value()), data.size()};
-  return process_vm_writev(pid_, &local, 1, &remote, 1, 0) == static_cast<ssize_t>(data.size());
+  return write_directly(to, data) == static_cast<ssize_t>(data.size());
 }
 
 Status ForeignMemory::write(ForeignAddress to, ByteView data) const {
   std::size_t done = 0;
   while (done < data.size()) {
-    iovec local{const_cast<std::byte*>(data.data()) + done, data.size() - done};
-    iovec remote{reinterpret_cast<void*>(to.value() + done), data.size() - done};
-    ssize_t n = process_vm_writev(pid_, &local, 1, &remote, 1, 0);
+    const ForeignAddress at = to + done;
+    ssize_t n = write_directly(at, data.subspan(done));
     if (n <= 0 && mem_) {
-      const std::uint64_t at = to.value() + done;
-      const std::size_t to_page_end = kPageSize - at % kPageSize;
-      n = pwrite(mem_.get(), data.data() + done, std::min(to_page_end, data.size() - done),
-                 static_cast<off_t>(at));
+      n = pwrite(mem_.get(), data.data() + done, size_through_file(at, data.size() - done),
+                 static_cast<off_t>(at.value()));
     }
     if (n <= 0) return errno_error(describe("write", to, data.size()));
     done += static_cast<std::size_t>(n);
@@ -98,6 +92,29 @@ Status ForeignMemory::write(ForeignAddress to, ByteView data) const {
 bool ForeignMemory::replaced() const {
   std::byte byte{};
   return mem_ && pread(mem_.get(), &byte, sizeof byte, kPageSize) == 0;
+}
+
+bool ForeignMemory::may_fault_to_us(ForeignAddress at, std::size_t size) const {
+  return unwatched_ && !(unwatched_->contains(at) && size <= unwatched_->end - at);
+}
+
+/// A page, if the quicker way may do for the next: pages without permission stand between others.
+std::size_t ForeignMemory::size_through_file(ForeignAddress at, std::size_t size) const {
+  return may_fault_to_us(at, size) ? size : std::min(size, kPageSize - at.value() % kPageSize);
+}
+
+ssize_t ForeignMemory::read_directly(ForeignAddress from, std::span<std::byte> into) const {
+  if (may_fault_to_us(from, into.size())) return bad_address();
+  const iovec local{into.data(), into.size()};
+  const iovec remote{reinterpret_cast<void*>(from.value()), into.size()};
+  return process_vm_readv(pid_, &local, 1, &remote, 1, 0);
+}
+
+ssize_t ForeignMemory::write_directly(ForeignAddress to, ByteView data) const {
+  if (may_fault_to_us(to, data.size())) return bad_address();
+  const iovec local{const_cast<std::byte*>(data.data()), data.size()};
+  const iovec remote{reinterpret_cast<void*>(to.value()), data.size()};
+  return process_vm_writev(pid_, &local, 1, &remote, 1, 0);
 }
 
 }  // namespace drover

@@ -1,6 +1,7 @@
 // The memory of another process.
 #pragma once
 
+#include <optional>
 #include <span>
 #include <string>
 
@@ -50,6 +51,14 @@ class ForeignMemory {
     return write(to, std::as_bytes(std::span(&value, 1)));
   }
 
+  /// For who serves a userfaultfd(2) of this memory, and would wait for himself at a page that is
+  /// missing or write-protected: from now on such an access fails. All but `unwatched` is reached
+  /// through /proc/PID/mem, where the kernel does not wait (handle_userfault in fs/userfaultfd.c,
+  /// without FAULT_FLAG_ALLOW_RETRY). That takes half as long again.
+  void avoid_userfaults(ForeignRange unwatched) { unwatched_ = unwatched; }
+  /// The userfaultfd is closed.
+  void allow_userfaults() { unwatched_.reset(); }
+
   /// Whether this is the memory of a program that execve has replaced since it was opened, or that
   /// has ended.
   bool replaced() const;
@@ -57,8 +66,14 @@ class ForeignMemory {
   pid_t pid() const { return pid_; }
 
  private:
+  bool may_fault_to_us(ForeignAddress at, std::size_t size) const;
+  std::size_t size_through_file(ForeignAddress at, std::size_t size) const;
+  ssize_t read_directly(ForeignAddress from, std::span<std::byte> into) const;
+  ssize_t write_directly(ForeignAddress to, ByteView data) const;
+
   pid_t pid_ = -1;
   OwnedFd mem_;
+  std::optional<ForeignRange> unwatched_;  // none: we serve no userfaultfd of it
 };
 
 }  // namespace drover

@@ -100,7 +100,10 @@ Result<MemoryDrop> MemoryDrop::of(pid_t pid, const Scratch& scratch, ForeignRang
 }
 
 void MemoryDrop::add(const MemoryArea& area) {
-  const std::uint64_t count = (area.resident + kDropPiece - 1) / kDropPiece;
+  // What was only read has the kernel's zero page, which does not count as resident. Left there, it
+  // would hide what the body writes, and be in the way of what comes home.
+  const std::uint64_t least = area.anonymous() && !area.flags.locked ? 1 : 0;
+  const std::uint64_t count = std::max((area.resident + kDropPiece - 1) / kDropPiece, least);
   if (count == 0) return;
   const std::uint64_t size =
       std::max(area.range.size() / count / kPageSize * kPageSize, kDropPiece);

@@ -302,6 +302,7 @@ Status Outbound::send_image() {
   DROVER_TRY(const auto used, used_parts(pid_, *process_->pages, layout.areas, borrow));
   const auto kin = shared_with_kin(areas);
   const auto read = [&](ForeignAddress at, std::span<std::byte> into) {
+    if (process_->view) return process_->view->read_leaving(at, into, *process_->pages);
     const bool shared = std::ranges::any_of(kin, [&](ForeignRange r) { return r.contains(at); });
     return shared ? process_->memory.read_unpinned(at, into) : process_->memory.read(at, into);
   };

@@ -1,5 +1,6 @@
 #include "migrate/image/shared_memory.h"
 
+#include <fcntl.h>
 #include <fmt/format.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
@@ -51,8 +52,10 @@ Result<bool> has_descriptor(pid_t pid, const MemoryArea& area) {
   const std::string path = fmt::format("/proc/{}/fd", pid);
   for (std::filesystem::directory_iterator at(path, error), end; !error && at != end;
        at.increment(error)) {
-    struct stat st {};
-    if (stat(at->path().c_str(), &st) == 0 && st.st_dev == area.device && st.st_ino == area.inode)
+    // Without asking a file server: that may be the very process that stands still for its move.
+    struct statx st {};
+    if (statx(AT_FDCWD, at->path().c_str(), AT_STATX_DONT_SYNC, STATX_INO, &st) == 0 &&
+        makedev(st.stx_dev_major, st.stx_dev_minor) == area.device && st.stx_ino == area.inode)
       return true;
   }
   if (error && error.value() != ENOENT && error.value() != ESRCH)

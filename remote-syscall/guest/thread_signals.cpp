@@ -219,7 +219,7 @@ Status ThreadSupervisor::deliver_under_wait_mask(const siginfo_t& info, std::int
   DROVER_CHECK(thread.interrupt());
   DROVER_CHECK(on_stop(delivery));
   if (frozen()) return {};
-  DROVER_TRY(const Stop begun, thread.wait());
+  DROVER_TRY(const Stop begun, thread.wait_for_stop());
   if (begun.gone()) return on_exit(begun);
   // In the handler's first instruction: what its return restores stands in the frame above.
   DROVER_TRY(const Registers r, thread.registers());

@@ -11,7 +11,11 @@
 
 #include <algorithm>
 #include <cerrno>
+#include <sstream>
 #include <string>
+#include <string_view>
+
+#include "common/process/memory_map.h"
 
 namespace drover {
 namespace {
@@ -24,6 +28,27 @@ constexpr std::uint64_t kStatSize = 144;  // of the kernel's struct stat
 bool is_local(long type) {
   return type == EXT4_SUPER_MAGIC || type == kXfs || type == BTRFS_SUPER_MAGIC ||
          type == F2FS_SUPER_MAGIC || type == TMPFS_MAGIC || type == OVERLAYFS_SUPER_MAGIC;
+}
+
+/// The same by name.
+bool is_local(std::string_view type) {
+  constexpr std::string_view kNames[] = {"ext2",  "ext3", "ext4",  "xfs",
+                                         "btrfs", "f2fs", "tmpfs", "overlay"};
+  return std::ranges::find(kNames, type) != std::end(kNames);
+}
+
+/// The type of a mount's file system; empty if the process sees no such mount, as of a memfd. Lines
+/// are "ID ... - TYPE ..." (proc_pid_mountinfo(5)).
+std::string type_of_mount(pid_t pid, std::uint64_t mount) {
+  const auto mounts = read_proc_file("/proc/" + std::to_string(pid) + "/mountinfo");
+  std::istringstream lines(mounts ? *mounts : "");
+  for (std::string line; std::getline(lines, line);) {
+    const std::size_t dash = line.find(" - ");
+    if (dash == std::string::npos || !line.starts_with(std::to_string(mount) + " ")) continue;
+    const std::string rest = line.substr(dash + 3);
+    return rest.substr(0, rest.find(' '));
+  }
+  return "";
 }
 
 /// Whether nothing is behind a position: a read was not cut short by what was not in memory.
@@ -122,8 +147,15 @@ HomeFiles::File* HomeFiles::file(int fd) {
   return known->second.fd ? &known->second : nullptr;
 }
 
-// Nothing: there is no such descriptor, or not for us.
-std::optional<HomeFiles::File> HomeFiles::inspect(int fd) const {
+// Nothing: there is no such descriptor, or not for us. fstat, fstatfs and even close may wait for a
+// file server, which may be down, or be the program, which waits for us; statx(2) with
+// AT_STATX_DONT_SYNC asks none.
+std::optional<HomeFiles::File> HomeFiles::inspect(int fd) {
+  const std::string link = "/proc/" + std::to_string(pid_) + "/fd/" + std::to_string(fd);
+  struct statx seen {};
+  if (statx(AT_FDCWD, link.c_str(), AT_STATX_DONT_SYNC, STATX_TYPE | STATX_MNT_ID, &seen) != 0)
+    return std::nullopt;
+  if (!S_ISREG(seen.stx_mode) || is_on_other_file_system(seen.stx_mnt_id)) return File{};
   OwnedFd duplicate(static_cast<int>(syscall(SYS_pidfd_getfd, pidfd_.get(), fd, 0)));
   if (!duplicate) return std::nullopt;
   struct stat st {};
@@ -134,6 +166,15 @@ std::optional<HomeFiles::File> HomeFiles::inspect(int fd) const {
                     fstatfs(duplicate.get(), &fs) == 0 && is_local(fs.f_type);
   if (!fits || !is_still(fd, duplicate)) return File{};
   return File{std::move(duplicate), fs.f_type == TMPFS_MAGIC};
+}
+
+bool HomeFiles::is_on_other_file_system(std::uint64_t mount) {
+  const auto [known, is_new] = other_file_systems_.try_emplace(mount);
+  if (is_new) {
+    const std::string type = type_of_mount(pid_, mount);
+    known->second = !type.empty() && !is_local(type);
+  }
+  return known->second;
 }
 
 // Another process may share P's table of descriptors, and change it.

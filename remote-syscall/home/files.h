@@ -44,7 +44,8 @@ class HomeFiles {
   };
 
   File* file(int fd);
-  std::optional<File> inspect(int fd) const;
+  std::optional<File> inspect(int fd);
+  bool is_on_other_file_system(std::uint64_t mount);
   bool is_still(int fd, const OwnedFd& duplicate) const;
   static std::optional<std::int64_t> seek(const File& file, const CallRequest& request);
   static std::optional<std::int64_t> stat(const File& file, const CallRequest& request, Bytes& out);
@@ -53,6 +54,7 @@ class HomeFiles {
   pid_t pid_;
   OwnedFd pidfd_;
   std::map<int, File> files_;
+  std::map<std::uint64_t, bool> other_file_systems_;  // by the id of a mount
 };
 
 }  // namespace drover

@@ -140,8 +140,7 @@ Result<OwnedFd> make_for_itself(Injection& injection, const ForeignMemory& memor
 
 }  // namespace
 
-Result<std::unique_ptr<MemoryView>> MemoryView::over(Injection& injection,
-                                                     const ForeignMemory& memory,
+Result<std::unique_ptr<MemoryView>> MemoryView::over(Injection& injection, ForeignMemory& memory,
                                                      const Scratch& scratch,
                                                      SecureChannel& channel) {
   const bool can_ask = channel.protocol() >= kFirstWithMemory;
@@ -158,6 +157,22 @@ Result<std::unique_ptr<MemoryView>> MemoryView::over(Injection& injection,
   view->channel_ = &channel;
   DROVER_CHECK(view->cover());
   return view;
+}
+
+Status MemoryView::read_leaving(ForeignAddress at, std::span<std::byte> into,
+                                const PageMap& pages) const {
+  for (;;) {
+    DROVER_TRY(const std::size_t done, memory_->read_some(at, into));
+    if (done == into.size()) return {};
+    const ForeignRange page{at + done, at + done + kPageSize};
+    DROVER_TRY(const auto own, pages.pages_with_own_content(page));
+    const bool is_covered =
+        std::ranges::any_of(covered_, [&](ForeignRange range) { return range.overlaps(page); });
+    if (!is_covered || !own.empty()) return Error{EFAULT, "read a page of the process"};
+    std::ranges::copy(kNoPage, into.subspan(done).begin());
+    at = page.end;
+    into = into.subspan(done + kPageSize);
+  }
 }
 
 Status MemoryView::cover(const std::vector<ForeignRange>& but) {

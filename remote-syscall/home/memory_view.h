@@ -22,6 +22,7 @@
 
 #include "common/net/secure_channel.h"
 #include "common/process/memory_map.h"
+#include "common/process/page_map.h"
 #include "remote-syscall/home/hollow_thread.h"
 
 namespace drover {
@@ -29,8 +30,16 @@ namespace drover {
 class MemoryView {
  public:
   /// Covers the memory of a process that is leaving or has left. `channel` leads to its guest.
-  static Result<std::unique_ptr<MemoryView>> over(Injection& injection, const ForeignMemory& memory,
+  /// While this lives, nothing that is done by `memory` waits for it.
+  static Result<std::unique_ptr<MemoryView>> over(Injection& injection, ForeignMemory& memory,
                                                   const Scratch& scratch, SecureChannel& channel);
+  MemoryView(const MemoryView&) = delete;
+  MemoryView& operator=(const MemoryView&) = delete;
+  ~MemoryView() { memory_->allow_userfaults(); }
+
+  /// Reads pages that are to leave. One that the kernel has taken since `pages` listed it, as it
+  /// may after MADV_FREE (madvise(2)), is zeros.
+  Status read_leaving(ForeignAddress at, std::span<std::byte> into, const PageMap& pages) const;
 
   /// Has others who write to its memory wait from now on, while it is sent and then dropped; but
   /// for pages that have one of these addresses, where the kernel itself writes for the process.
@@ -70,8 +79,10 @@ class MemoryView {
   static constexpr std::chrono::milliseconds kShownFor{20};
 
  private:
-  MemoryView(OwnedFd faults, const ForeignMemory& memory, const Scratch& scratch, bool user_only)
-      : faults_(std::move(faults)), memory_(&memory), scratch_(scratch), user_only_(user_only) {}
+  MemoryView(OwnedFd faults, ForeignMemory& memory, const Scratch& scratch, bool user_only)
+      : faults_(std::move(faults)), memory_(&memory), scratch_(scratch), user_only_(user_only) {
+    memory.avoid_userfaults(scratch.range());
+  }
 
   Status ask(ForeignAddress page);
   Status ask_for(ForeignRange pages);
@@ -81,7 +92,7 @@ class MemoryView {
   std::vector<ForeignRange> shown_ranges() const;
 
   OwnedFd faults_;
-  const ForeignMemory* memory_;
+  ForeignMemory* memory_;
   Scratch scratch_;
   bool user_only_;                    ///< others' faults are errors, and not told
   SecureChannel* channel_ = nullptr;  // while the guest can be asked

@@ -274,13 +274,14 @@ Status HomeThread::disturbed(std::int64_t came_to) {
 bool HomeThread::opened_own_memory(std::int64_t fd) const {
   const std::string pid = std::to_string(process_->memory->pid());
   const std::string link = "/proc/" + pid + "/fd/" + std::to_string(fd);
-  struct statfs fs {};
-  if (statfs(link.c_str(), &fs) != 0 || fs.f_type != PROC_SUPER_MAGIC) return false;
   char target[256];
   const ssize_t n = readlink(link.c_str(), target, sizeof target);
   if (n <= 0) return false;
   const std::string_view path(target, static_cast<std::size_t>(n));
   if (!path.starts_with("/proc/" + pid + "/")) return false;
+  // Only now: the server of another file system may be the program, which waits for us.
+  struct statfs fs {};
+  if (statfs(link.c_str(), &fs) != 0 || fs.f_type != PROC_SUPER_MAGIC) return false;
   const std::string_view name = path.substr(path.rfind('/') + 1);
   for (const char* own :
        {"cmdline", "environ", "auxv", "maps", "smaps", "smaps_rollup", "numa_maps", "pagemap",
