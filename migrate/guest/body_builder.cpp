@@ -384,8 +384,13 @@ Status BodyBuilder::confine_cpus(std::uint32_t possible_cpus) {
 }
 
 Status BodyBuilder::install_filter() {
-  const std::vector<sock_filter> filter =
-      build_filter(body_.home_pid, body_.scratch.in_trapping_call(), !body_.stays_home.empty());
+  std::vector<ForeignRange> file_mappings;
+  for (const Area& area : areas_) {
+    if (area.kind == AreaKind::kContent || (area.flags & Area::kWasShared) != 0)
+      file_mappings.push_back(area.range);
+  }
+  const std::vector<sock_filter> filter = build_filter(
+      body_.home_pid, body_.scratch.in_trapping_call(), !body_.stays_home.empty(), file_mappings);
   const ForeignAddress at = body_.scratch.data();
   const ForeignAddress code_at = at + 64;
   sock_fprog program{static_cast<unsigned short>(filter.size()),

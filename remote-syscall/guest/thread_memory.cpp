@@ -1,9 +1,10 @@
-// What a thread of a body does with memory that stays home (memory_access.h).
+// What a thread of a body does with memory that stays home (memory_access.h), or is a file's there.
 #include <linux/futex.h>
 #include <sys/syscall.h>
 
 #include <algorithm>
 
+#include "common/process/memory_map.h"
 #include "remote-syscall/guest/thread_supervisor.h"
 
 namespace drover {
@@ -95,6 +96,20 @@ Status ThreadSupervisor::use_memory_at_home(const seccomp_notif& call) {
       operation == FUTEX_REQUEUE || operation == FUTEX_CMP_REQUEUE || operation == FUTEX_WAKE_OP;
   const bool in_p = call.data.nr == SYS_futex && !has_second;
   return in_p ? forward(call) : need_home(call.data.nr);
+}
+
+/// An mremap(2) that the filter has held (filter.h). Other threads may change the mappings
+/// meanwhile, but cannot map a file.
+Status ThreadSupervisor::remap(const seccomp_notif& call) {
+  const auto maps = read_proc_file("/proc/" + std::to_string(body_->pid) + "/maps");
+  const auto areas = maps ? parse_maps(*maps) : maps.error();
+  const ForeignAddress start(call.data.args[0]);
+  const auto is_remapped_file = [&](const MemoryArea& area) {
+    return area.file_backed() && area.range.end > start &&
+           (area.range.start <= start || area.range.start - start < call.data.args[1]);
+  };
+  const bool only_anonymous = areas && std::ranges::none_of(*areas, is_remapped_file);
+  return only_anonymous ? let_through(call.id) : need_home(call.data.nr);
 }
 
 /// Whether the call under way is to write there.

@@ -70,6 +70,7 @@ Status ThreadSupervisor::dispatch(const seccomp_notif& notification) {
             arguments.begin());
   // The rest of a sleep waits in P; that of a wait for a futex in the body itself.
   if (number == SYS_restart_syscall && !sleeps_at_home_) return let_through(notification.id);
+  if (number == SYS_mremap) return remap(notification);
   if (names_memory_at_home(notification)) return use_memory_at_home(notification);
   switch (classify_call(number, arguments, body_->home_pid)) {
     case CallClass::kForwarded:
@@ -463,8 +464,8 @@ Status ThreadSupervisor::restart_unseen_call() {
   const auto number = static_cast<std::int64_t>(r.orig_rax);
   if (static_cast<std::int64_t>(r.rax) != kErestartsys || number < 0) return {};
   const CallArguments arguments{r.rdi, r.rsi, r.rdx, r.r10, r.r8, r.r9};
-  // Of those that are local the kernel has seen all, unless some of its memory is at home.
-  const bool was_begun = number == SYS_futex || body_->stays_home.empty();
+  // Of those that are local the kernel has seen all, but for what the filter holds (filter.h).
+  const bool was_begun = number == SYS_futex || (body_->stays_home.empty() && number != SYS_mremap);
   if (was_begun &&
       classify_call(static_cast<int>(number), arguments, body_->home_pid) == CallClass::kLocal) {
     return {};

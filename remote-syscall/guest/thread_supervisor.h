@@ -120,6 +120,7 @@ class ThreadSupervisor {
   bool names_memory_at_home(const seccomp_notif& call) const;
   Status use_memory_at_home(const seccomp_notif& call);
   bool writes_memory_at_home() const;
+  Status remap(const seccomp_notif& call);
   Status ask_for_thread(const seccomp_notif& notification);
   Status make_thread(std::int32_t home_tid);
   Status thread_not_made(std::int32_t home_tid, std::int64_t why);

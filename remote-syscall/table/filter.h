@@ -4,6 +4,7 @@
 #include <linux/filter.h>
 
 #include <cstdint>
+#include <span>
 #include <vector>
 
 #include "common/foreign_address.h"
@@ -16,7 +17,10 @@ namespace drover {
 /// allowed too: those the guest makes the body execute. See
 /// Documentation/userspace-api/seccomp_filter.rst.
 /// `has_memory_at_home` (memory_access.h): nor is what might be about that memory.
+/// `file_mappings`, in order: nor is an mremap(2) that might be about one of these, which includes
+/// shared memory. The body has only as much of a file as was mapped, so these do not change away.
 std::vector<sock_filter> build_filter(std::int32_t pid, ForeignAddress ours,
-                                      bool has_memory_at_home = false);
+                                      bool has_memory_at_home = false,
+                                      std::span<const ForeignRange> file_mappings = {});
 
 }  // namespace drover

@@ -84,6 +84,38 @@ std::uint32_t verdict(int number, const CallArguments& arguments) {
                                                                      : SECCOMP_RET_USER_NOTIF;
 }
 
+std::uint32_t verdict_on_remap(const std::vector<sock_filter>& program, std::uint64_t address,
+                               std::uint64_t flags = MREMAP_MAYMOVE) {
+  return run(program,
+             call(SYS_mremap, {address, kPageSize, 2 * kPageSize, flags}, AUDIT_ARCH_X86_64));
+}
+
+TEST(Filter, HoldsOnlyTheRemapsThatMayBeOfAFile) {
+  constexpr std::uint64_t kBorder = 0x7f01'0000'0000;
+  const auto range = [](std::uint64_t start, std::uint64_t end) {
+    return ForeignRange{ForeignAddress(start), ForeignAddress(end)};
+  };
+  const ForeignRange files[] = {range(0x40'0000, 0x40'2000), range(0x40'2000, 0x40'3000),
+                                range(kBorder - 0x1000, kBorder + 0x2000)};
+  const auto program = build_filter(kPid, kOurs, false, files);
+  for (const std::uint64_t held : {0x40'0000UL, 0x40'2000UL, kBorder - 0x1000, kBorder + 0x1000})
+    EXPECT_EQ(verdict_on_remap(program, held), SECCOMP_RET_USER_NOTIF) << held;
+  for (const std::uint64_t local : {0x3f'f000UL, 0x40'3000UL, 0x1'0040'0000UL, kBorder + 0x2000})
+    EXPECT_EQ(verdict_on_remap(program, local), SECCOMP_RET_ALLOW) << local;
+  EXPECT_EQ(verdict_on_remap(program, 0x3f'f000, MREMAP_MAYMOVE | MREMAP_FIXED),
+            SECCOMP_RET_USER_NOTIF);
+}
+
+TEST(Filter, FitsTheKernelWithAnyNumberOfFileMappings) {
+  std::vector<ForeignRange> files;
+  for (ForeignAddress at(0x40'0000); files.size() < 1000; at = at + 2 * kPageSize) {
+    files.push_back({at, at + kPageSize});
+    const auto program = build_filter(kPid, kOurs, true, files);
+    ASSERT_LE(program.size(), std::size_t{BPF_MAXINSNS});
+    ASSERT_EQ(verdict_on_remap(program, at.value()), SECCOMP_RET_USER_NOTIF);
+  }
+}
+
 TEST(Filter, SaysWhatTheTableSays) {
   const auto program = build_filter(kPid, kOurs);
   std::mt19937_64 random(1);
