@@ -73,7 +73,7 @@ class Deputy {
   Status await_hop(SecureChannel& target);
   Result<bool> serve_source(std::optional<Error>& refused);
   Status commit_hop(SecureChannel& target);
-  void stay(const Error& why);
+  void stay(const Error& why, const Status& hollow = {});
   Status await_answer();
   Result<std::optional<Frame>> receive_during_move();
   bool is_answer(const Frame& frame);
@@ -92,7 +92,7 @@ class Deputy {
 
   // What others see of its memory (shown_memory.cpp).
   Status pause_view();
-  Status resume_view();
+  Status drop_image();
   Status tend_view();
   void end_view();
 

@@ -40,8 +40,9 @@ void Deputy::come_home(const std::string& reason) {
   const Status outcome = heard ? rebuild_at_home() : heard;
   if (done()) return;  // it ended before it could be stopped
   if (!outcome) {
+    const Status hollow = drop_image();  // first: who hears of the failure may look at its memory
     report_move(where_, "home", outcome, reason);
-    stay(outcome.error());
+    stay(outcome.error(), hollow);
     return;
   }
   state_ = State::kHome;
@@ -53,11 +54,13 @@ void Deputy::come_home(const std::string& reason) {
   };
 }
 
-void Deputy::stay(const Error& why) {
+/// `hollow`: whether P is as it was before the move. If not, the process is lost.
+void Deputy::stay(const Error& why, const Status& hollow) {
   log_error("job {}: {}", job_, why.message());
   Status status = await_answer();
   if (done()) return;
-  if (status) status = resume_view();
+  if (status) status = hollow;
+  if (status && process_->view) status = process_->view->resume(*channel_);
   if (status) status = channel_->send(type(FrameType::kImageRefused), {});
   if (status) status = server_->end_recall();
   if (!status) lost(status.error());

@@ -24,25 +24,22 @@ void Deputy::end_view() {
   process_->view.reset();
 }
 
-/// The move has come to nothing: what has come home of the image is old as soon as the body runs.
-Status Deputy::resume_view() {
+/// The homecoming has failed: what has come of the image is old as soon as the body runs. It is
+/// covered before it is dropped: who read it in between would leave a page that nobody watches.
+Status Deputy::drop_image() {
   if (process_->kept_state) return {};
   const HollowThread& leader = process_->threads.front();
-  const bool stopped = leader.state() == HollowThread::State::kStopped;
-  if (stopped) {
-    DROVER_TRY(Injection injection, Injection::trapping(leader.thread(), leader.scratch()));
-    DROVER_CHECK(
-        drop_memory(injection, pid_, leader.scratch(), process_->kept_pages, process_->kin));
-    if (!process_->view) {
-      auto view = MemoryView::over(injection, process_->memory, leader.scratch(), *channel_);
-      if (view) process_->view = *std::move(view);
-    }
-    DROVER_CHECK(injection.end());
+  if (process_->view) DROVER_CHECK(process_->view->cover(process_->kin.places()));
+  if (leader.state() != HollowThread::State::kStopped) return {};
+  DROVER_TRY(Injection injection, Injection::trapping(leader.thread(), leader.scratch()));
+  if (!process_->view) {
+    auto view = MemoryView::over(injection, process_->memory, leader.scratch(), *channel_);
+    if (view) process_->view = *std::move(view);
     server_->show_memory(process_->view.get());
   }
-  if (process_->view) DROVER_CHECK(process_->view->cover(process_->kin.places()));
-  if (stopped) DROVER_CHECK(process_->bar_what_is_not_shown());
-  return process_->view ? process_->view->resume(*channel_) : Status{};
+  DROVER_CHECK(drop_memory(injection, pid_, leader.scratch(), process_->kept_pages, process_->kin));
+  DROVER_CHECK(injection.end());
+  return process_->bar_what_is_not_shown();
 }
 
 Status Deputy::tend_view() {
