@@ -1,0 +1,64 @@
+"""Whatever a process does with its memory, and wherever, it finds there what it would have at home.
+
+DROVER_MEMORY_SEEDS=FIRST-LAST runs other seeds.
+"""
+
+import os
+
+import pytest
+
+from memory_model import Walk
+
+FIRST, LAST = map(int, os.environ.get("DROVER_MEMORY_SEEDS", "1-4").split("-"))
+STEPS = 500
+EVERYWHERE = ["home", "n2", "n2", "n3"]
+ALL_KINDS = ["anonymous"] * 4 + ["file", "file", "shared"]
+seeds = pytest.mark.parametrize("seed", range(FIRST, LAST + 1))
+
+
+@pytest.fixture(scope="module")
+def three(module_lab):
+    return module_lab(3)
+
+
+def walk_with_moves(lab, seed, **how):
+    walk = Walk(lab, seed, places=EVERYWHERE, **how)
+    walk.run(STEPS)
+    assert all(walk.moves[kind] for kind in ("out", "hop", "home")), walk.moves
+
+
+@seeds
+def test_the_model_is_the_kernels(three, seed):
+    Walk(three, seed, places=["home"], kinds=ALL_KINDS).run(STEPS)
+
+
+@pytest.mark.gate
+@seeds
+def test_memory_of_all_kinds(three, seed):
+    walk_with_moves(three, seed, kinds=ALL_KINDS)
+
+
+@pytest.mark.gate
+@seeds
+def test_anonymous_memory(three, seed):
+    """Only a fork brings such a process home, so it does more in one stay."""
+    walk_with_moves(three, seed, kinds=["anonymous"])
+
+
+@seeds
+def test_mappings_that_are_large_enough_for_huge_pages(three, seed):
+    walk_with_moves(three, seed, kinds=["anonymous"], slot_size=1 << 20)
+
+
+@seeds
+def test_memory_that_is_kept_at_home(three, seed):
+    walk_with_moves(three, seed, kinds=ALL_KINDS, options=["--keep-memory"])
+
+
+@pytest.mark.parametrize("step", ["laid-out", "pages-taken", "loaded"])
+@seeds
+def test_homecomings_that_fail(shared_fault_lab, step, seed):
+    shared_fault_lab.prepare({"n1": f"deputy.home.{step}:fail"})
+    walk = Walk(shared_fault_lab.lab, seed, places=EVERYWHERE, kinds=["anonymous"], homecomings_fail=True)
+    walk.run(STEPS)
+    assert walk.moves["failed"] and not walk.moves["home"], walk.moves
