@@ -62,6 +62,16 @@ Result<std::vector<CgroupDirectory>> cgroups_of(pid_t pid) {
   return parse_cgroups(text, read_text("/proc/self/mountinfo"));
 }
 
+bool is_frozen(pid_t pid) {
+  const auto groups = cgroups_of(pid);
+  return groups && std::ranges::any_of(*groups, [](const CgroupDirectory& group) {
+           if (group.unified())
+             return read_text(group.path + "/cgroup.events").find("frozen 1") != std::string::npos;
+           return group.has("freezer") &&
+                  read_text(group.path + "/freezer.state").starts_with("FROZEN");
+         });
+}
+
 std::vector<CgroupDirectory> parse_cgroups(std::string_view cgroup, std::string_view mountinfo) {
   std::vector<CgroupMount> mounts;
   for (const std::string& line : words_of(mountinfo, '\n'))

@@ -12,6 +12,7 @@
 #include <string_view>
 #include <utility>
 
+#include "common/keepalive.h"
 #include "common/net/tls_socket.h"
 #include "common/openssl_error.h"
 
@@ -34,6 +35,12 @@ constexpr int kReadsBetweenSends = 64;
 
 // A peer that reads takes what is sent in so short a time, and sooner than by way of a queue.
 constexpr std::chrono::milliseconds kMoment{20};
+
+/// wait_for, for a part of the time: who waits for a peer with a time limit is not stuck.
+Result<short> wait_for_peer(int fd, short events, std::chrono::milliseconds timeout) {
+  keep_alive();
+  return wait_for(fd, events, std::min(timeout, kKeepalivePeriod));
+}
 
 }  // namespace
 
@@ -167,6 +174,7 @@ Status SecureChannel::send(std::uint16_t type, ByteView head, ByteView body) {
   if (sent && !head.empty()) sent = s.write(head);
   if (sent && !body.empty()) sent = s.write(body);
   if (!sent) s.send_error = sent.error();
+  keep_alive();
   return sent;
 }
 
@@ -176,7 +184,10 @@ Result<std::optional<Frame>> SecureChannel::receive() {
   // Reading does that only where there is nothing to be read.
   if (s.socket.has_unsent()) static_cast<void>(s.socket.flush().ok());
   if (s.frames.empty()) s.read_frames(INT32_MAX, true);
-  if (auto frame = s.frames.next()) return frame;
+  if (auto frame = s.frames.next()) {
+    keep_alive();
+    return frame;
+  }
   if (s.receive_error) return *s.receive_error;
   return std::optional<Frame>();
 }
@@ -187,7 +198,7 @@ Result<Frame> SecureChannel::receive_within(std::chrono::milliseconds timeout) {
   const auto deadline = deadline_after(timeout);
   // The first read waits in the kernel, which saves a poll for each small round trip.
   if (s.frames.empty() && !s.socket.has_unsent() && SSL_has_pending(s.ssl.get()) == 0)
-    s.socket.let_next_read_wait(timeout);
+    s.socket.let_next_read_wait(std::min(timeout, kKeepalivePeriod));
   while (true) {
     auto received = receive();
     s.socket.forget_wait();
@@ -195,7 +206,7 @@ Result<Frame> SecureChannel::receive_within(std::chrono::milliseconds timeout) {
     if (frame) return std::move(*frame);
     const auto left = time_left(deadline);
     if (left.count() == 0) return Error{ETIMEDOUT, "secure channel: receive"};
-    DROVER_CHECK(wait_for(s.socket.fd(), poll_events(), left));
+    DROVER_CHECK(wait_for_peer(s.socket.fd(), poll_events(), left));
   }
 }
 
@@ -270,7 +281,7 @@ Status SecureChannel::State::handshake(std::chrono::milliseconds timeout) {
     const auto left = time_left(deadline);
     if (left.count() == 0) return Error{ETIMEDOUT, kWhat};
     const short events = static_cast<short>((done ? 0 : POLLIN) | (*flushed ? 0 : POLLOUT));
-    DROVER_CHECK(wait_for(socket.fd(), events, left));
+    DROVER_CHECK(wait_for_peer(socket.fd(), events, left));
   }
   // The key, not anything else, is what made this handshake succeed.
   if (SSL_session_reused(ssl.get()) != 1)
@@ -360,9 +371,9 @@ Status SecureChannel::State::flush(std::chrono::milliseconds patience, std::size
 Status SecureChannel::State::wait_to_send(std::chrono::milliseconds timeout) {
   if (connection_broken()) return *receive_error;
   const bool reading = !receive_error && frames.queued_bytes() < kMaxQueued;
-  DROVER_TRY(
-      const short events,
-      wait_for(socket.fd(), static_cast<short>(reading ? POLLIN | POLLOUT : POLLOUT), timeout));
+  DROVER_TRY(const short events,
+             wait_for_peer(socket.fd(), static_cast<short>(reading ? POLLIN | POLLOUT : POLLOUT),
+                           timeout));
   if (reading && (events & (POLLIN | POLLHUP | POLLERR))) read_frames(kReadsBetweenSends, false);
   return {};
 }

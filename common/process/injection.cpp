@@ -7,6 +7,8 @@
 #include <ctime>
 #include <span>
 
+#include "common/keepalive.h"
+
 namespace drover {
 
 namespace {
@@ -98,7 +100,9 @@ Result<std::int64_t> Injection::raw(long number, std::array<std::uint64_t, 6> a)
   if (!way_back_) r.rsp = at_.value();
   for (;;) {
     DROVER_TRY(const std::int64_t result, run_once(r));
-    if (!is_restart(result)) return result;
+    if (is_restart(result)) continue;
+    keep_alive();
+    return result;
   }
 }
 
@@ -157,6 +161,7 @@ Result<std::vector<std::int64_t>> Injection::run_in_a_row(const ForeignMemory& m
   r.rbx = scratch_.table().value();
   r.rsp = at_.value();
   DROVER_CHECK(run_to_trap(r, scratch_.after_calls_in_a_row()));
+  keep_alive();
   DROVER_CHECK(memory.read(scratch_.table(), std::as_writable_bytes(std::span(rows))));
   std::vector<std::int64_t> results;
   for (std::size_t i = 0; i < calls.size(); ++i) {

@@ -12,6 +12,7 @@
 #include <cstdlib>
 #include <string_view>
 
+#include "common/keepalive.h"
 #include "common/process/extended_state.h"
 #include "common/process/memory_map.h"
 
@@ -134,7 +135,10 @@ Result<std::optional<Stop>> TracedThread::poll_until(std::chrono::steady_clock::
       if (taken) raise(SIGCHLD);
       return stop;
     }
-    if (sigtimedwait(&blocked.child(), nullptr, &kPause) == SIGCHLD) taken = true;
+    if (sigtimedwait(&blocked.child(), nullptr, &kPause) == SIGCHLD)
+      taken = true;
+    else
+      keep_alive();
   }
 }
 

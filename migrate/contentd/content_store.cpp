@@ -7,6 +7,8 @@
 #include <algorithm>
 #include <vector>
 
+#include "common/keepalive.h"
+
 namespace drover {
 
 namespace {
@@ -171,6 +173,7 @@ Result<ContentKey> hash_file(const OwnedFd& file, std::uint64_t size) {
   Sha256 hash;
   DROVER_CHECK(read_part(file, 0, size, [&](std::uint64_t, ByteView data) {
     hash.update(data);
+    keep_alive();
     return Status();
   }));
   return hash.finish();

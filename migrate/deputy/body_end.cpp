@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <thread>
 
+#include "common/keepalive.h"
 #include "migrate/lease.h"
 #include "remote-syscall/body_messages.h"
 
@@ -20,6 +21,7 @@ void end_body(SecureChannel& channel, Clock::time_point committed_at,
   static_cast<void>(channel.send(type(FrameType::kDiscard), {}));
   while (Clock::now() < lease_end) {
     meanwhile();
+    keep_alive();
     const auto next = Clock::now() + kHeartbeatPeriod;
     const auto frame = channel.receive_within(kHeartbeatPeriod);
     if (frame && tells_end(*frame)) break;

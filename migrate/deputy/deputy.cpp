@@ -11,6 +11,7 @@
 #include <cstring>
 
 #include "common/clock.h"
+#include "common/keepalive.h"
 #include "common/log.h"
 #include "common/net/silence.h"
 #include "common/net/tls_socket.h"
@@ -74,6 +75,7 @@ int Deputy::hold() {
     return 1;
   }
   control_.keep(std::move((*first)->fds[1]));
+  const Keepalive keepalive([this] { control_.say_again(counters()); });
   move_began_ = Clock::now();
   pid_ = order.outbound().pid();
   const Status began = begin(order.outbound(), std::move((*first)->fds.front()));
@@ -189,8 +191,8 @@ Status Deputy::beat() {
   report_silence();
   report_stop();
   channel_->allow_stall(time_left(heard_ + lease_));
+  keep_alive();
   if (Clock::now() - beaten_ < kHeartbeatPeriod) return {};
-  control_.say_again(counters());
   DROVER_CHECK(server_->tell_of_changes());
   return say_alive();
 }

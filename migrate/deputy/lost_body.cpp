@@ -5,6 +5,7 @@
 
 #include <algorithm>
 
+#include "common/keepalive.h"
 #include "common/log.h"
 #include "common/net/tls_socket.h"
 #include "migrate/deputy/body_end.h"
@@ -94,7 +95,7 @@ bool Deputy::await_end_of_body(Clock::time_point until) {
       log_error("job {}: {}", job_, stopped.error().message());
       return false;
     }
-    control_.say_again(counters());
+    keep_alive();
     pollfd order{control_.fd(), POLLIN, 0};
     const auto pause = std::min(time_left(until), kGlanceAtLost);
     if (poll(&order, 1, static_cast<int>(pause.count())) > 0) refuse_orders();

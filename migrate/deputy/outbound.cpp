@@ -16,6 +16,7 @@
 #include <map>
 
 #include "common/fault.h"
+#include "common/keepalive.h"
 #include "common/log.h"
 #include "common/net/tls_socket.h"
 #include "common/process/limits.h"
@@ -349,6 +350,7 @@ Result<Frame> Outbound::await_answer() {
     }
     pollfd ready{channel_->poll_fd(), POLLIN, 0};
     poll(&ready, 1, static_cast<int>(std::min(kGlance, patience).count()));
+    keep_alive();
   }
 }
 
@@ -448,6 +450,7 @@ Status Outbound::let_go_threads() {
       all = all && (!let_go || *let_go);
     }
     if (all || Clock::now() >= deadline) break;
+    keep_alive();
     nanosleep(&kPause, nullptr);
   }
   threads_.clear();

@@ -32,6 +32,7 @@ class BodyLease {
 
   Clock::time_point end() const { return heard_ + length_; }
   std::chrono::milliseconds length() const { return length_; }
+  std::chrono::milliseconds granted() const { return granted_; }
   /// An error once it is over.
   Status check(Clock::time_point now = Clock::now()) const;
 

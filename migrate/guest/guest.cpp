@@ -10,6 +10,7 @@
 
 #include "common/clock.h"
 #include "common/fault.h"
+#include "common/keepalive.h"
 #include "common/log.h"
 #include "common/net/silence.h"
 #include "common/net/tls_socket.h"
@@ -63,6 +64,7 @@ OwnedFd child_signals() {
 }  // namespace
 
 int Guest::run() {
+  const Keepalive keepalive([this] { report_state(); });
   Status outcome = start();
   if (outcome) outcome = take_image();
   if (outcome) outcome = await_commit();
@@ -200,6 +202,7 @@ Status Guest::await_commit() {
   if (frame.type != type(FrameType::kCommit)) return refusal("home does not commit the move");
   DROVER_TRY(const auto commit, decode_record<Commit>(frame.payload, "commit"));
   lease_.grant(std::chrono::milliseconds(commit.lease_ms));
+  report_state();  // from now on migrated waits for us as long as home does
   DROVER_CHECK(fault_point("guest.image.committed"));
   body_->cpu = BodyCpu(*body_, hosted_.cpu, hosted_.threads_cpu);
   body_->overruns = TimerOverruns(hosted_.overruns);
@@ -285,18 +288,25 @@ Status Guest::beat() {
   DROVER_CHECK(lease_.check());
   supervisor_->frozen() ? alarm_.stop() : alarm_.set(lease_.end());
   home_->allow_stall(time_left(lease_.end()));
+  keep_alive();
   const auto now = Clock::now();
   if (now - beaten_ < kHeartbeatPeriod) return {};
   beaten_ = now;
-  order::GuestEvent event;
-  event.mutable_state()->set_state(supervisor_->stopped()  ? "stopped"
-                                   : supervisor_->frozen() ? "frozen"
-                                                           : "running");
-  event.mutable_state()->set_cpu_ns(cpu_here_ns());
-  control_.say_again(event);
   DROVER_CHECK(
       home_->send(type(FrameType::kHeartbeat), encode_record(GuestHeartbeat{cpu_away_ns()})));
   return supervisor_->beat();
+}
+
+void Guest::report_state() {
+  order::GuestEvent event;
+  order::GuestState& state = *event.mutable_state();
+  state.set_state(!supervisor_             ? "building"
+                  : supervisor_->stopped() ? "stopped"
+                  : supervisor_->frozen()  ? "frozen"
+                                           : "running");
+  state.set_cpu_ns(cpu_here_ns());
+  state.set_lease_ms(static_cast<std::uint32_t>(lease_.granted().count()));
+  control_.say_again(event);
 }
 
 std::uint64_t Guest::cpu_here_ns() const {
@@ -453,6 +463,7 @@ Result<order::GuestOrder> Guest::await_order(std::vector<OwnedFd>& fds,
     auto order = next_order(fds, kHeartbeatPeriod);
     const bool to_come = !order && order.error().code == ETIMEDOUT && Clock::now() < deadline;
     if (!to_come) return order;
+    keep_alive();
     DROVER_CHECK(meanwhile());
   }
 }

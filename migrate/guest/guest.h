@@ -42,6 +42,7 @@ class Guest {
   Status run_body();
   Status beat();
   Status say_alive();
+  void report_state();
   Result<SecureChannel> dial(const HopOrder& order);
   Result<OwnedFd> ask_for_connection(const HopOrder& order);
   Result<order::GuestOrder> await_order(std::vector<OwnedFd>& fds,

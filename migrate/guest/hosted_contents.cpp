@@ -3,6 +3,7 @@
 #include <sys/sendfile.h>
 #include <sys/stat.h>
 
+#include "common/keepalive.h"
 #include "common/log.h"
 #include "migrate/image/content_transfer.h"
 
@@ -43,6 +44,7 @@ Result<ContentWant> ContentReceiver::on_offer(const ContentOffer& offer) {
   for (const Content& content : offer.contents) {
     const auto index = static_cast<std::uint32_t>(contents_.all.size());
     DROVER_TRY(OwnedFd file, at_hand(content));
+    keep_alive();
     contents_.all.push_back(content);
     contents_.files.push_back(std::move(file));
     if (contents_.files.back()) continue;

@@ -4,6 +4,8 @@
 
 #include <algorithm>
 
+#include "common/keepalive.h"
+
 namespace drover {
 namespace {
 
@@ -21,6 +23,7 @@ Result<Frame> await_answer(SecureChannel& channel, const SignOfLife& alive) {
       return Error{ETIMEDOUT, "answer to an offer of contents"};
     pollfd ready{channel.poll_fd(), POLLIN, 0};
     poll(&ready, 1, static_cast<int>(kSignPeriod.count()));
+    keep_alive();
     if (alive) DROVER_CHECK(alive());
   }
 }

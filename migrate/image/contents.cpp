@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <cstring>
 
+#include "common/keepalive.h"
 #include "common/sha256.h"
 #include "migrate/image/capture.h"
 #include "migrate/image/mapped_file.h"
@@ -29,6 +30,7 @@ bool shows_file(const MemoryArea& area, const MappedFile& file, const ForeignMem
   std::array<std::byte, kPageSize> shown, stored;
   for (ForeignAddress at = area.range.start; at < area.range.end && memory.read_unpinned(at, shown);
        at = at + kPageSize) {
+    keep_alive();
     if (file.read(area.file_offset + (at - area.range.start), stored) && stored == shown) continue;
     const auto written = pages.pages_with_own_content({at, at + kPageSize});
     if (!written || written->empty()) return false;
@@ -132,6 +134,7 @@ Content HomeContents::describe(const MemoryArea& area, const ForeignMemory& memo
       }
     }
     sha.update({piece.data(), n});
+    keep_alive();
     content.size += n;
     if (n < std::min<std::uint64_t>(kContentsPiece, area.range.end - at)) break;
     at = at + n;

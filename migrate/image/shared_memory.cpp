@@ -9,6 +9,7 @@
 #include <algorithm>
 #include <filesystem>
 
+#include "common/keepalive.h"
 #include "common/owned_fd.h"
 #include "migrate/image/capture.h"
 #include "migrate/process_status.h"
@@ -105,6 +106,7 @@ Result<std::optional<Error>> OthersWithMemory::look_for(const std::vector<Memory
   DROVER_TRY(const auto processes, glance_at_processes());
   std::optional<Error> unknown;
   for (const ProcessGlance& other : processes) {
+    keep_alive();
     if (without_.contains({other.pid, other.start_ticks})) continue;
     if (!look_at(other.pid, areas, unknown)) without_.emplace(other.pid, other.start_ticks);
   }

@@ -11,6 +11,8 @@ namespace drover {
 namespace {
 
 constexpr std::chrono::milliseconds kReclaimPause{50};
+/// For the child that writes a line (JobStderr::say).
+constexpr std::chrono::milliseconds kTimeToSay{300};
 
 }  // namespace
 
@@ -68,6 +70,11 @@ void Deputies::reclaim(const std::string& job, EventLoop::Clock::time_point dead
 Status Deputies::listen(const std::string& job, Deputy& deputy) {
   DROVER_TRY(deputy.watch, context_.loop.watch(deputy.program.socket()->fd(), EPOLLIN,
                                                [this, job](std::uint32_t) { read(job); }));
+  if (deputy.program.identity().sends_keepalives) {
+    deputy.watchdog.emplace(
+        context_.loop, deputy.program.pid(),
+        [this, job](std::chrono::seconds silence) { handlers_.overdue(job, silence); });
+  }
   return {};
 }
 
@@ -101,6 +108,14 @@ void Deputies::dismiss(const std::string& job) {
   if (found != deputies_.end()) found->second->program.signal(SIGKILL);
 }
 
+void Deputies::dismiss_saying(const std::string& job, const std::string& line) {
+  const auto found = deputies_.find(job);
+  if (found == deputies_.end()) return;
+  Deputy& deputy = *found->second;
+  std::exchange(deputy.job_stderr, {}).say(line);
+  deputy.timer = context_.loop.after(kTimeToSay, [&deputy] { deputy.program.signal(SIGKILL); });
+}
+
 void Deputies::read(const std::string& job) {
   const auto found = deputies_.find(job);
   if (found != deputies_.end()) take_packet(job, *found->second);
@@ -114,6 +129,7 @@ bool Deputies::take_packet(const std::string& job, Deputy& deputy) {
     deputy.watch.reset();  // its exit follows
     return false;
   }
+  if (deputy.watchdog) deputy.watchdog->reset();
   const auto event = decode_message<order::DeputyEvent>((*packet)->data, "deputy");
   if (event)
     handlers_.says(job, *event);

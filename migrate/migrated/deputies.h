@@ -13,6 +13,7 @@
 #include "migrate/migrated/programs.h"
 #include "migrate/migrated/settings.h"
 #include "migrate/migrated/spawn.h"
+#include "migrate/migrated/watchdog.h"
 #include "migrate/order.pb.h"
 
 namespace drover {
@@ -26,6 +27,8 @@ class Deputies {
     std::function<void(const std::string& job, std::optional<int> wait_status,
                        JobStderr job_stderr)>
         gone;
+    /// Every second while it does not respond.
+    std::function<void(const std::string& job, std::chrono::seconds silence)> overdue;
   };
 
   Deputies(NodeContext& context, Children& children, Handlers handlers)
@@ -44,8 +47,11 @@ class Deputies {
   /// It has nothing to do any more and should exit by itself, soon.
   void expect_exit(const std::string& job);
 
-  /// Ends a deputy that has been given no order, if there is one.
+  /// Kills the job's deputy, if there is one.
   void dismiss(const std::string& job);
+  /// The same, but first this line goes to the job's stderr: a pipe may have no reader once the job
+  /// has died with its deputy. Nothing is said there after it.
+  void dismiss_saying(const std::string& job, const std::string& line);
 
   /// A deputy that was to exit and has not by then is ended.
   static constexpr std::chrono::seconds kExitPatience{10};
@@ -60,6 +66,7 @@ class Deputies {
     EventLoop::Hold watch;  // before the program, with its socket and pidfd, goes
     EventLoop::Hold end_watch;
     EventLoop::Hold timer;
+    std::optional<Watchdog> watchdog;
   };
 
   Status listen(const std::string& job, Deputy& deputy);

@@ -252,6 +252,7 @@ void GuestPlaces::channel(OwnedFd socket, const Ticket& ticket) {
   if (contents) fds.push_back(contents->fd());
   give_order(place, order, fds);
   place.channel_key.fill(std::byte{0});
+  start_watchdog(owner->place, place);
 }
 
 std::vector<local::Guest> GuestPlaces::list() const {
@@ -263,7 +264,8 @@ std::vector<local::Guest> GuestPlaces::list() const {
     guest.set_epoch(std::get<2>(key));
     guest.set_uid(place->request.uid());
     guest.set_pid(place->request.pid());
-    guest.set_state(place->ending ? "ending" : place->last.state());
+    const bool stuck = place->watchdog && place->watchdog->overdue();
+    guest.set_state(place->ending ? "ending" : stuck ? "stuck" : place->last.state());
     guest.set_cpu_ns(place->last.cpu_ns());
     guest.set_rss_bytes(place->last.rss_bytes());
     guest.set_supervisor(place->program->pid());
@@ -287,6 +289,26 @@ void GuestPlaces::abandon() {
   }
 }
 
+void GuestPlaces::start_watchdog(const PlaceKey& key, Place& place) {
+  if (!place.program->identity().sends_keepalives) return;
+  place.watchdog.emplace(
+      context_.loop, place.program->pid(),
+      [this, key](std::chrono::seconds silence) { guest_overdue(key, silence); });
+}
+
+/// Its home hears nothing of it either, and decides about the job. Once that has given it up, its
+/// body must not run, and would only hold memory here.
+void GuestPlaces::guest_overdue(const PlaceKey& key, std::chrono::seconds silence) {
+  Place& place = *places_.at(key);
+  if (place.ending) return;
+  if (silence == kLease)
+    log_warn("{}: pid {} does not respond", describe(key), place.program->pid());
+  const std::chrono::milliseconds told(place.last.lease_ms());
+  if (silence <= std::clamp(told, kLease, kLongestLease)) return;
+  end_guest(key, fmt::format("it has not responded for {} s", silence.count()));
+  place.program->signal(SIGKILL);  // one that is stopped takes no other
+}
+
 void GuestPlaces::guest_says(const PlaceKey& key) {
   const auto found = places_.find(key);
   if (found == places_.end()) return;
@@ -300,6 +322,10 @@ void GuestPlaces::guest_says(const PlaceKey& key) {
                                        [this, key] { end_guest(key, "it has closed its socket"); });
     return;
   }
+  if (place.watchdog) {
+    if (place.watchdog->overdue()) log_info("{}: responds again", describe(key));
+    place.watchdog->reset();
+  }
   const auto event = decode_message<order::GuestEvent>((*packet)->data, "guest");
   if (!event) return log_warn("{}: {}", describe(key), event.error().message());
   handle_event(key, place, *event);
@@ -310,11 +336,11 @@ void GuestPlaces::handle_event(const PlaceKey& key, Place& place, const order::G
     case order::GuestEvent::kDial:
       return dial_for(key, event.dial());
     case order::GuestEvent::kState: {
-      const std::string before = place.last.state();
-      place.last = event.state();
+      const order::GuestState before = std::exchange(place.last, event.state());
       if (!is_state(place.last.state())) place.last.set_state("?");
       place.last.set_rss_bytes(bodies_rss(place.program->pid(), place.outer_uid));
-      if (place.last.state() != before) write_down(key, place);
+      if (place.last.state() != before.state() || place.last.lease_ms() != before.lease_ms())
+        write_down(key, place);
       peer::PeerMessage message;
       peer::BodyState& state = *message.mutable_body_state();
       state.set_job(std::get<1>(key));

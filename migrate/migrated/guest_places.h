@@ -24,6 +24,7 @@
 #include "migrate/migrated/settings.h"
 #include "migrate/migrated/spawn_cgroup.h"
 #include "migrate/migrated/tickets.h"
+#include "migrate/migrated/watchdog.h"
 #include "migrate/order.pb.h"
 
 namespace drover {
@@ -112,6 +113,7 @@ class GuestPlaces {
     EventLoop::Hold watch;           // before the guest's socket and pidfd go
     EventLoop::Hold end_watch;       // of one that is no child of ours
     EventLoop::Hold expiry;
+    std::optional<Watchdog> watchdog;  // from its first order on
     bool used = false;
     bool ending = false;
     std::string dialling;  // the ticket with which it is being connected
@@ -129,6 +131,8 @@ class GuestPlaces {
   Result<std::uint32_t> protocol_with(const peer::PrepareBody& request) const;
   Status listen(const PlaceKey& key, Place& place);
   Status issue_tickets(const PlaceKey& key, Place& place);
+  void start_watchdog(const PlaceKey& key, Place& place);
+  void guest_overdue(const PlaceKey& key, std::chrono::seconds silence);
   void guest_says(const PlaceKey& key);
   void handle_event(const PlaceKey& key, Place& place, const order::GuestEvent& event);
   void dial_for(const PlaceKey& key, const order::Dial& dial);

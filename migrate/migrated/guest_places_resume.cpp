@@ -37,6 +37,7 @@ void GuestPlaces::write_down(const PlaceKey& key, const Place& place) const {
   for (const std::string& directory : place.cgroup.directories()) guest.add_cgroups(directory);
   guest.set_used(place.used);
   guest.set_state(place.last.state());
+  guest.set_lease_ms(place.last.lease_ms());
   if (place.program) *guest.mutable_program() = to_record(place.program->identity());
   const Status kept = records_.put(record_name(place.outer_uid), guest.SerializeAsString());
   if (!kept) log_error("a guest will not be known after a restart: {}", kept.error().message());
@@ -78,6 +79,7 @@ void GuestPlaces::resume_guest(const record::Guest& guest) {
   place->request.set_uid(guest.uid());
   place->used = guest.used();
   place->last.set_state(guest.state());
+  place->last.set_lease_ms(guest.lease_ms());
   auto watch = context_.loop.watch(place->program->pidfd(), EPOLLIN,
                                    [this, key](std::uint32_t) { guest_gone(key, std::nullopt); });
   if (!watch) return log_error("guest {}: {}", guest.program().pid(), watch.error().message());
@@ -107,6 +109,7 @@ void GuestPlaces::reclaim(const PlaceKey& key, EventLoop::Clock::time_point dead
   if (!listens)
     return log_error("guest {} takes no orders: {}", place.program->pid(),
                      listens.error().message());
+  start_watchdog(key, place);
   order::GuestOrder order;
   order.mutable_resumed();
   give_order(place, order, {});

@@ -33,6 +33,7 @@ LocalServer::Replies in_packets(const std::vector<local::Job>& jobs) {
 }
 
 std::string state_words(const Job& job, const ProcessStatus* process) {
+  if (job.deputy_killed_at && (job.away() || job.moving())) return "held";
   if (job.body_lost && job.away()) return "resuming";
   if (job.silent && job.away()) return "held";
   if (job.stopped && job.away()) return "stopped";

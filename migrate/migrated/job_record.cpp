@@ -65,6 +65,7 @@ std::string encode_job(const Job& job) {
   out.set_away_rss_bytes(job.away_rss_bytes);
   *out.mutable_before() = to_record(job.before);
   *out.mutable_now() = to_record(job.now);
+  out.set_lease_ms(static_cast<std::uint32_t>(job.lease.count()));
   if (job.deputy) *out.mutable_deputy() = to_record(*job.deputy);
   return out.SerializeAsString();
 }
@@ -103,6 +104,7 @@ Result<Job> decode_job(std::string_view text) {
   job.away_rss_bytes = in.away_rss_bytes();
   job.before = from_record(in.before());
   job.now = from_record(in.now());
+  job.lease = std::chrono::milliseconds(in.lease_ms());
   if (in.has_deputy()) job.deputy = from_record(in.deputy());
   return job;
 }
@@ -115,6 +117,7 @@ record::Program to_record(const ProgramIdentity& identity) {
   out.set_socket_cookie(identity.socket_cookie);
   out.set_oldest_protocol(identity.speaks.oldest);
   out.set_newest_protocol(identity.speaks.newest);
+  out.set_sends_keepalives(identity.sends_keepalives);
   return out;
 }
 
@@ -123,7 +126,8 @@ ProgramIdentity from_record(const record::Program& program) {
           program.start_ticks(),
           program.socket_inode(),
           program.socket_cookie(),
-          {program.oldest_protocol(), program.newest_protocol()}};
+          {program.oldest_protocol(), program.newest_protocol()},
+          program.sends_keepalives()};
 }
 
 }  // namespace drover

@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <unordered_map>
 
+#include "common/process/traced_thread.h"
 #include "migrate/migrated/tickets.h"
 
 namespace drover {
@@ -94,6 +95,15 @@ void Job::settle_counters() {
   calls_per_second = 0;
   counted_at = {};
   served_then = 0;
+}
+
+bool is_alive(const Job& job) {
+  const auto process = read_process(job.pid);
+  // One that is being killed may take its time about it, in a wait that nothing interrupts.
+  const auto pending = pending_signals(job.pid);
+  const bool dying = pending && (*pending & signal_bit(SIGKILL)) != 0;
+  return process && process->start_ticks == job.start_ticks && !dying && process->state != 'Z' &&
+         process->state != 'X';
 }
 
 std::string new_job_id() {

@@ -87,6 +87,8 @@ struct Job {
   bool silent = false;           ///< nothing has been heard of its node for a while
   /// When silent: until when it is waited for. Not known of one whose deputy is of another version.
   std::optional<std::chrono::steady_clock::time_point> held_until{};
+  /// While its deputy does not respond: when that is killed (stuck_deputy.h).
+  std::optional<std::chrono::steady_clock::time_point> deputy_killed_at{};
   bool body_lost = false;    ///< it is about to go on at home from where it left
   bool kept = false;         ///< it could
   std::string kept_why_not;  ///< if its memory was to be kept and it could not
@@ -98,6 +100,7 @@ struct Job {
   int wait_status = 0;
   std::string start_on;                   ///< mosrun -r: where it is still to be moved
   std::optional<ProgramIdentity> deputy;  ///< while it has one
+  std::chrono::milliseconds lease{0};     ///< that this deputy was given
 
   JobCounters before;  ///< of deputies that have gone
   JobCounters now;     ///< as the present deputy last said
@@ -125,6 +128,9 @@ struct Job {
   /// The deputy has gone: what it counted is kept, and the next one begins at nothing.
   void settle_counters();
 };
+
+/// Whether the job's process is there, and is not being killed.
+bool is_alive(const Job& job);
 
 /// A new job id: 128 random bits in hexadecimal.
 std::string new_job_id();

@@ -11,6 +11,7 @@
 #include "common/log.h"
 #include "common/names.h"
 #include "migrate/lease.h"
+#include "migrate/migrated/stuck_deputy.h"
 #include "remote-syscall/home/hollow_thread.h"
 
 namespace drover {
@@ -69,6 +70,9 @@ Moves::Moves(NodeContext& context, Children& children, Dialler& dialler, Peers& 
            },
            [this](const std::string& job, std::optional<int> wait_status, JobStderr job_stderr) {
              this->deputy_gone(job, wait_status, std::move(job_stderr));
+           },
+           [this](const std::string& job, std::chrono::seconds silence) {
+             deputy_overdue(job, silence);
            }}) {}
 
 void Moves::migrate(const JobPtr& job, const std::string& target, const std::string& reason,
@@ -103,6 +107,7 @@ void Moves::migrate(const JobPtr& job, const std::string& target, const std::str
 
 std::vector<std::string> Moves::reasons(const Job& job) const {
   if (job.state == JobState::kLost || job.state == JobState::kEnded) return {"has ended"};
+  if (job.deputy_killed_at) return {why_held_for_deputy(job)};
   if (job.moving()) return {"is being moved already"};
   if (job.body_lost)
     return {
@@ -250,6 +255,7 @@ Result<ProtocolRange> Moves::spoken_by_deputy(const Move& move) const {
 
 Status Moves::start_deputy(const JobPtr& job) {
   DROVER_TRY(job->deputy, deputies_.start(*job));
+  job->lease = lease_of(*job);
   job->moves_before = job->moves;
   jobs_.changed(*job);
   return {};
@@ -270,7 +276,7 @@ Status Moves::order_deputy(const MovePtr& move, const OwnedFd& socket) {
     outbound.set_key(to_field(*key));
     outbound.set_root_allowed(context_.settings.allow_root_jobs);
     outbound.set_protocol(move->place.protocol());
-    outbound.set_lease_ms(static_cast<std::uint32_t>(lease_of(*move->job).count()));
+    outbound.set_lease_ms(static_cast<std::uint32_t>(move->job->lease.count()));
     outbound.set_keep_memory(move->job->options.keep_memory);
   } else {
     const Member* member = context_.membership->active(move->target);
@@ -340,6 +346,8 @@ void Moves::finish(const MovePtr& move, Result<local::Migrated> outcome) {
 void Moves::deputy_says(const std::string& id, const order::DeputyEvent& event) {
   const JobPtr job = jobs_.find(id);
   if (!job) return;
+  if (std::exchange(job->deputy_killed_at, std::nullopt))
+    log_info("{}: its deputy responds again", describe(*job));
   switch (event.event_case()) {
     case order::DeputyEvent::kMoveEnded:
       return move_ended(job, event.move_ended());
@@ -464,10 +472,15 @@ std::chrono::milliseconds Moves::lease_of(const Job& job) const {
   return job.options.on_loss == OnLoss::kKill ? kLease : context_.settings.lease;
 }
 
+void Moves::deputy_overdue(const std::string& id, std::chrono::seconds silence) {
+  if (const JobPtr job = jobs_.find(id)) handle_stuck_deputy(*job, deputies_, silence);
+}
+
 void Moves::deputy_gone(const std::string& id, std::optional<int> wait_status,
                         JobStderr job_stderr) {
   const JobPtr job = jobs_.find(id);
   if (!job) return;
+  const bool was_stuck = std::exchange(job->deputy_killed_at, std::nullopt).has_value();
   job->settle_counters();
   job->deputy.reset();
   job->forget_body();
@@ -482,7 +495,8 @@ void Moves::deputy_gone(const std::string& id, std::optional<int> wait_status,
   } else if (job->state != JobState::kHome) {
     // A process that was held hollow is dying now (EXITKILL), one that was not goes on: which
     // of the two is seen in a moment.
-    const std::string how = describe_end(wait_status);
+    const std::string how =
+        was_stuck ? "it did not respond, and was killed" : describe_end(wait_status);
     auto voice = std::make_shared<JobStderr>(std::move(job_stderr));
     inquests_[id] = context_.loop.after(kInquest, [this, job, how, voice] {
       deputy_died(job, how, *voice);
@@ -511,15 +525,6 @@ void Moves::deputy_died(const JobPtr& job, const std::string& how, const JobStde
   log_error("{}", words);
   job_stderr.say("drover: " + words);
   if (move) finish(move, refusal("was lost: its deputy died (" + how + ")"));
-}
-
-bool Moves::is_alive(const Job& job) {
-  const auto process = read_process(job.pid);
-  // One that is being killed may take its time about it, in a wait that nothing interrupts.
-  const auto pending = pending_signals(job.pid);
-  const bool dying = pending && (*pending & signal_bit(SIGKILL)) != 0;
-  return process && process->start_ticks == job.start_ticks && !dying && process->state != 'Z' &&
-         process->state != 'X';
 }
 
 }  // namespace drover

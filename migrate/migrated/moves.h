@@ -131,9 +131,9 @@ class Moves {
   void move_ended(const JobPtr& job, const order::MoveEnded& event);
   void moved(const JobPtr& job, const MovePtr& move, const order::MoveEnded& event);
   void not_moved(const JobPtr& job, const MovePtr& move, const order::MoveEnded& event);
+  void deputy_overdue(const std::string& id, std::chrono::seconds silence);
   void deputy_gone(const std::string& id, std::optional<int> wait_status, JobStderr job_stderr);
   void deputy_died(const JobPtr& job, const std::string& how, const JobStderr& job_stderr);
-  static bool is_alive(const Job& job);
   std::chrono::milliseconds lease_of(const Job& job) const;
 
   // After a restart.

@@ -27,6 +27,7 @@ struct ProgramIdentity {
   std::uint64_t socket_inode = 0;
   std::uint64_t socket_cookie = 0;  ///< SO_COOKIE of socket(7)
   ProtocolRange speaks{};           ///< an older one may live on under us
+  bool sends_keepalives = true;     ///< an older one is silent during moves, and is not watched
 };
 
 class Program {

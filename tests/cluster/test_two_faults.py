@@ -29,6 +29,7 @@ def test_a_body_whose_lease_is_over_before_it_runs_never_runs(fault_lab):
     mover = fault_lab.lab.popen("n1", ["mosmigrate", job.pid, "n2"])
     wait_for_step(fault_lab, "n2", "guest.image.committed")
     stepped = time.monotonic()
+    fault_lab.stop_daemon("n2")  # which would kill a guest that is so late
     _, words = mover.communicate(timeout=LEASE + 5 * MARGIN)
     assert mover.returncode == 1, words
     while time.monotonic() < stepped + late / 1000 + 2:
