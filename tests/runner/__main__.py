@@ -10,18 +10,22 @@ from pathlib import Path
 
 import fuzzing
 import lint
+import tidy
 from results import Result
 from suites import FIXED_ADDRESSES, SIDE_BY_SIDE, python_tests, unit_tests
 from workplace import BUILD, LAB_PREFIX, LOGS, Arguments, prepare, run_logged, stems
 
-USAGE = """sudo tests/run [--all | --only SECTION...]
+SYNOPSIS = "sudo tests/run [--all | --only SECTION... | --tidy]"
+USAGE = SYNOPSIS + """
 
-Sets this machine up, builds, and runs the tests that a change has to pass: linters, all unit tests, and
-of the cluster and conformance tests those that together touch everything that Drover can do. That takes
-about ten minutes. Logs are in build/logs.
+Sets this machine up, builds, and runs the tests that a change has to pass: quick linters, all unit tests,
+and of the cluster and conformance tests those that together touch everything that Drover can do. That
+takes about ten minutes. Logs are in build/logs.
 
   --all               runs everything: some hours
   --only SECTION...   runs all that there is of these: {sections}
+  --tidy              runs clang-tidy on the files that differ from the last release and are not known
+                      to be clean; a change has to pass that, too
   --fast              the same as nothing
 
 A test that fails is run again, up to twice. If it passes then it is named as unsteady, and the run has
@@ -31,7 +35,6 @@ not failed. The last line is "N passed, N failed", and the exit status is 0 only
 # Tests of what has threads: ThreadSanitizer has nothing to say of the others.
 THREADED = ["control_bus", "content_cache", "hosted_contents", "metrics", "mosctl_answering", "mosmon_feed",
             "move_history", "peer_link", "questions", "secure_channel"]
-GATE_TIDY_SECONDS = 40
 LINES_OF_A_LOG = 25
 
 
@@ -104,10 +107,13 @@ def sanitized(preset: str, targets: Arguments) -> Callable[[Path], int]:
                                                "--target", *targets]))
 
 
-def lint_section(run: Run, whole: bool) -> None:
+def lint_section(run: Run, _whole: bool) -> None:
     run.check("format", lint.clang_format)
     run.check("scripts", lint.scripts)
-    run.check("tidy", lambda log: lint.clang_tidy(log, 7200 if whole else GATE_TIDY_SECONDS, whole))
+
+
+def tidy_section(run: Run, whole: bool) -> None:
+    run.section("tidy", lambda: tidy.check(whole))
 
 
 def unit_section(run: Run, _whole: bool) -> None:
@@ -170,6 +176,7 @@ def vm_section(run: Run, _whole: bool) -> None:
 
 SECTIONS: dict[str, Callable[[Run, bool], None]] = {
     "lint": lint_section,
+    "tidy": tidy_section,
     "unit": unit_section,
     "cluster": cluster_section,
     "conformance": conformance_section,
@@ -195,16 +202,19 @@ def take_labs_down(log: Path) -> int:
 
 def chosen_sections(arguments: Arguments) -> tuple[list[str], bool]:
     """The sections that are to run, and whether all of their tests are."""
-    parser = argparse.ArgumentParser("run", usage="sudo tests/run [--all | --only SECTION...]", add_help=False)
+    parser = argparse.ArgumentParser("run", usage=SYNOPSIS, add_help=False)
     what = parser.add_mutually_exclusive_group()
     what.add_argument("--all", action="store_true")
     what.add_argument("--only", nargs="+", choices=SECTIONS, metavar="SECTION")
+    what.add_argument("--tidy", action="store_true")
     what.add_argument("--fast", action="store_true")
     what.add_argument("-h", "--help", action="store_true")
     options = parser.parse_args(arguments)
     if options.help:
         print(USAGE.format(sections=", ".join(SECTIONS)), end="")
         sys.exit(0)
+    if options.tidy:
+        return ["tidy"], False
     if options.only:
         return options.only, True
     return (list(SECTIONS), True) if options.all else (GATE, False)
