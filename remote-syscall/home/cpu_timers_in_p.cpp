@@ -38,9 +38,23 @@ timeval timeval_of(std::uint64_t ns) {
   return {static_cast<time_t>(ns / kSecond), static_cast<suseconds_t>(ns % kSecond / kMicrosecond)};
 }
 
-/// The ids of the timers whose signals wait for any of the threads.
-Result<std::set<int>> pending_timers(const std::list<HollowThread>& threads) {
+/// Nothing for one that sends none (SIGEV_NONE).
+SignalMask bit_of_timer(int signal) {
+  return signal >= 1 && signal <= kSignalCount ? signal_bit(signal) : 0;
+}
+
+/// The ids of the timers whose signals wait for any of the threads, at least of those that send one
+/// of `sent`. The queues are read only if that can tell something: the kernel walks one anew for
+/// each entry (ptrace_peek_siginfo in kernel/ptrace.c), which takes a minute for a full one.
+Result<std::set<int>> pending_timers(const std::list<HollowThread>& threads, SignalMask sent) {
   std::set<int> ids;
+  SignalMask waiting = 0;
+  for (const HollowThread& thread : threads) {
+    if (sent == 0 || thread.state() == HollowThread::State::kGone) continue;
+    DROVER_TRY(const SignalMask its, pending_signals(thread.tid()));
+    waiting |= its;
+  }
+  if ((waiting & sent) == 0) return ids;
   const auto note = [&](const std::vector<siginfo_t>& signals) {
     for (const siginfo_t& info : signals) {
       if (info.si_code == SI_TIMER) ids.insert(info.si_timerid);
@@ -101,7 +115,9 @@ Status HomeCpuTimers::adopt(const std::list<HollowThread>& threads, const Foreig
   // They stay P's, and know only of what that uses: no reason to lose the process.
   if (!list) log_warn("the timers of process {}: {}", pid_, list.error().message());
   const std::vector<ListedTimer> listed = list ? *std::move(list) : std::vector<ListedTimer>();
-  DROVER_TRY(const std::set<int> pending, pending_timers(threads));
+  SignalMask sent = 0;
+  for (const ListedTimer& one : listed) sent |= bit_of_timer(one.signal);
+  DROVER_TRY(const std::set<int> pending, pending_timers(threads, sent));
   const HollowThread& leader = threads.front();
   DROVER_TRY(Injection injection, Injection::trapping(leader.thread(), leader.scratch()));
   InP p{injection, memory, leader.scratch().data()};
@@ -158,7 +174,7 @@ Status HomeCpuTimers::take_over(InP& p, int id, PosixTimer& timer,
   // Not by the call that disarms it: older kernels leave out an expiry there that is due.
   DROVER_TRY(const itimerspec left, p.get_timer(id));
   // It may have expired by what P has used since the others were taken over, and until it rests.
-  DROVER_TRY(std::set<int> pending, pending_timers(threads));
+  DROVER_TRY(std::set<int> pending, pending_timers(threads, bit_of_timer(timer.signal)));
   if (pending.contains(id)) return take_over_pending(p, id, timer);
   if (timer.clock.thread == kNoSuchTimer) {
     DROVER_TRY(timer.clock.thread, thread_of(p, id));
@@ -171,7 +187,7 @@ Status HomeCpuTimers::take_over(InP& p, int id, PosixTimer& timer,
   }
   // Since 6.13 the kernel forgets the signal of a timer that was set meanwhile
   // (__posixtimer_deliver_signal), unless that expires again.
-  DROVER_TRY(pending, pending_timers(threads));
+  DROVER_TRY(pending, pending_timers(threads, bit_of_timer(timer.signal)));
   const bool expired = pending.contains(id);
   if (timer.clock.thread == kNoSuchTimer) {
     return expired ? p.expire_timer(id, left.it_interval) : p.set_timer(id, 0, left);
@@ -225,7 +241,9 @@ Result<std::int32_t> HomeCpuTimers::thread_of(InP& p, int id) const {
 
 Status HomeCpuTimers::give_back(const std::list<HollowThread>& threads,
                                 const ForeignMemory& memory) {
-  DROVER_TRY(const std::set<int> pending, pending_timers(threads));
+  SignalMask sent = 0;
+  for (const auto& [id, timer] : posix_) sent |= bit_of_timer(timer.signal);
+  DROVER_TRY(const std::set<int> pending, pending_timers(threads, sent));
   const HollowThread& leader = threads.front();
   DROVER_TRY(Injection injection, Injection::trapping(leader.thread(), leader.scratch()));
   InP p{injection, memory, leader.scratch().data()};

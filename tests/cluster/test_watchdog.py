@@ -4,6 +4,7 @@ import json
 import os
 import re
 import signal
+import subprocess
 import time
 from pathlib import Path
 
@@ -172,6 +173,30 @@ def test_a_job_in_a_frozen_control_group_is_not_taken_for_stuck(fault_lab):
     (group / "cgroup.freeze").write_text("0")
     wait_until(lambda: state(lab, pid) == "home", timeout=20, what="it goes on at home")
     assert job.poll() is None
+
+
+FULL_QUEUE = """
+import os, resource, signal
+signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGRTMIN])
+count = min(resource.getrlimit(resource.RLIMIT_SIGPENDING)[0] % 2**63, 100_000) - 100
+for _ in range(count):
+    os.kill(os.getpid(), signal.SIGRTMIN)
+print(os.getpid(), flush=True)
+input()
+while signal.sigtimedwait([signal.SIGRTMIN], 0):
+    count -= 1
+print(count, "missing")
+"""
+
+
+def test_a_full_queue_of_signals_does_not_hold_the_deputy_up(fault_lab):
+    """The queue is its user's, whom no other test has."""
+    lab = fault_lab.lab
+    job = lab.popen("n1", ["mosrun", "/usr/bin/python3", "-c", FULL_QUEUE], stdin=subprocess.PIPE, user=4242)
+    pid = job.stdout.readline().strip()
+    for place in ("n2", "n3", "home"):
+        lab.exec("n1", ["mosmigrate", pid, place])
+    assert job.communicate("\n", timeout=20) == ("0 missing\n", "")
 
 
 @pytest.mark.slow
