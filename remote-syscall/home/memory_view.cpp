@@ -323,10 +323,13 @@ Status MemoryView::tell_writes() {
   return {};
 }
 
+/// Each in one area: Linux 6.1 write-protects no range that spans several (find_dst_vma in
+/// mm/userfaultfd.c).
 std::vector<ForeignRange> MemoryView::shown_ranges() const {
   std::vector<ForeignRange> ranges;
   for (const auto& [at, page] : shown_) {
-    if (ranges.empty() || ranges.back().end != at) ranges.push_back({at, at});
+    const bool begins_area = std::ranges::binary_search(covered_, at, {}, &ForeignRange::start);
+    if (ranges.empty() || ranges.back().end != at || begins_area) ranges.push_back({at, at});
     ranges.back().end = at + kPageSize;
   }
   return ranges;

@@ -11,7 +11,8 @@ from machines import CPU, ROOT
 pytestmark = pytest.mark.slow
 
 # Others by DROVER_SUITE="test_a.py test_b.py", or all that there are: DROVER_SUITE=test_*.py
-FILES = os.environ.get("DROVER_SUITE", "test_first_steps.py test_confinement.py test_stops.py")
+FILES = os.environ.get("DROVER_SUITE",
+                       "test_first_steps.py test_confinement.py test_stops.py test_memory_model.py")
 # An emulated CPU is so many times slower than the tests expect.
 PATIENCE = 8
 MOUNT = """set -e
