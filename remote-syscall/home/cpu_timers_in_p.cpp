@@ -8,6 +8,7 @@
 
 #include "common/log.h"
 #include "common/process/thread_list.h"
+#include "remote-syscall/body_messages.h"
 #include "remote-syscall/home/cpu_timers.h"
 #include "remote-syscall/home/timers_of_process.h"
 
