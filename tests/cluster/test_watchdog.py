@@ -128,7 +128,7 @@ def test_a_guest_that_is_stuck_is_killed_with_its_body_when_the_lease_ends(watch
 def test_the_next_migrated_watches_what_it_finds(watched):
     lab = watched.lab
     job = away(lab)
-    time.sleep(2)  # the guest has said how long its lease is
+    wait_until(lambda: state(lab, job.pid, "n2", "--guests") == "running", what="the guest has told its lease")
     for node in ("n1", "n2"):
         os.kill(tracer_on(watched, node, job.pid), signal.SIGSTOP)
         watched.stop_daemon(node)
