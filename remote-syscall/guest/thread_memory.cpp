@@ -8,6 +8,41 @@
 #include "remote-syscall/guest/thread_supervisor.h"
 
 namespace drover {
+namespace {
+
+int futex_operation(const seccomp_notif& call) {
+  return static_cast<int>(call.data.args[1]) & FUTEX_CMD_MASK;
+}
+
+bool has_second_futex(int operation) {
+  return operation == FUTEX_REQUEUE || operation == FUTEX_CMP_REQUEUE || operation == FUTEX_WAKE_OP;
+}
+
+/// The addresses among the arguments of a local call that the filter holds (filter.h). In the
+/// other registers is whatever the program has left there.
+std::vector<std::uint64_t> addresses_in(const seccomp_notif& call) {
+  const auto& a = call.data.args;
+  switch (call.data.nr) {
+    case SYS_futex: {
+      const int operation = futex_operation(call);
+      if (operation == FUTEX_WAIT || operation == FUTEX_WAIT_BITSET) return {a[0], a[3]};
+      if (has_second_futex(operation)) return {a[0], a[4]};
+      return {a[0]};
+    }
+    case SYS_clock_gettime:
+      return {a[1]};
+    case SYS_gettimeofday:
+    case SYS_getcpu:
+      return {a[0], a[1]};
+    case SYS_time:
+    case SYS_getrandom:
+      return {a[0]};
+    default:
+      return {};
+  }
+}
+
+}  // namespace
 
 /// One of ours: an empty file stands there.
 bool ThreadSupervisor::touches_memory_at_home(const siginfo_t& info) const {
@@ -83,18 +118,15 @@ bool ThreadSupervisor::names_memory_at_home(const seccomp_notif& call) const {
   std::copy(std::begin(call.data.args), std::end(call.data.args), arguments.begin());
   return !body_->stays_home.empty() &&
          classify_call(call.data.nr, arguments, body_->home_pid) == CallClass::kLocal &&
-         std::ranges::any_of(arguments, [&](std::uint64_t argument) {
-           return body_->has_at_home({ForeignAddress(argument), ForeignAddress(argument + 1)});
+         std::ranges::any_of(addresses_in(call), [&](std::uint64_t address) {
+           return body_->has_at_home({ForeignAddress(address), ForeignAddress(address + 1)});
          });
 }
 
 /// A futex is waited for and woken in P. One that has a second one may have it in memory that is
 /// here, and is left to home, as is all else.
 Status ThreadSupervisor::use_memory_at_home(const seccomp_notif& call) {
-  const auto operation = static_cast<int>(call.data.args[1]) & FUTEX_CMD_MASK;
-  const bool has_second =
-      operation == FUTEX_REQUEUE || operation == FUTEX_CMP_REQUEUE || operation == FUTEX_WAKE_OP;
-  const bool in_p = call.data.nr == SYS_futex && !has_second;
+  const bool in_p = call.data.nr == SYS_futex && !has_second_futex(futex_operation(call));
   return in_p ? forward(call) : need_home(call.data.nr);
 }
 
