@@ -47,6 +47,9 @@ constexpr ArgumentLength uints(std::uint8_t argument, std::uint16_t unit = 1) {
 constexpr ArgumentLength fd_bits(std::uint8_t argument) {
   return {ArgumentLength::kFdSet, argument, 0, 0};
 }
+constexpr ArgumentLength node_bits(std::uint8_t argument) {
+  return {ArgumentLength::kNodeMask, argument, 0, 0};
+}
 
 constexpr Argument in(ArgumentLength length) { return {.kind = kIn, .length = length}; }
 constexpr Argument out(ArgumentLength length) { return {.kind = kOut, .length = length}; }

@@ -59,6 +59,7 @@ struct ArgumentLength {
     kInt,       ///< an int; negative counts as 0 (the kernel refuses it by itself)
     kUnsigned,  ///< an unsigned int
     kFdSet,     ///< an int, the number of descriptors in an fd_set (whole longs)
+    kNodeMask,  ///< an unsigned long, one more than the bits of a mask of NUMA nodes (the same)
   };
   Source source = kFixed;
   std::uint8_t argument = 0;

@@ -215,6 +215,7 @@ epoll_wait vpvv
 epoll_ctl vvvp
 tgkill vvv
 utimes pp
+get_mempolicy ppvvv
 mq_open pvvp
 mq_unlink p
 mq_timedsend vpvvp
@@ -440,6 +441,7 @@ TEST(SyscallTable, TheseCallsAndNoOthersHaveNoEffect) {
                                         "clock_gettime",
                                         "clock_getres",
                                         "clock_nanosleep",
+                                        "get_mempolicy",
                                         "ioprio_get",
                                         "newfstatat",
                                         "readlinkat",
