@@ -268,21 +268,22 @@ def test_rate_limits_a_link(lab):
     assert 28 < mbit < 46
 
 
-def test_rtt_delays_packets_or_says_that_the_kernel_cannot():
+def test_rtt_delays_packets_also_to_a_node_that_was_started_again():
     name = new_name()
-    done = run_moslab("up", 2, "--rtt", 40, "--no-daemons", "--name", name)
-    if done.returncode != 0:
-        assert done.stderr.startswith("moslab: rtt: this kernel cannot delay packets")
-        assert done.stderr.count("\n") == 1
-        assert traces_gone(name)
-        return
+    done = run_moslab("up", 2, "--rtt", 40, "--rate", 100, "--no-daemons", "--name", name)
+    assert done.returncode == 0, done.stderr
     script = ("import socket, time; t = time.time()\n"
-              "try: socket.create_connection(('10.77.0.2', 9))\n"
+              "try: socket.create_connection(('10.77.0.2', 9), timeout=10)\n"
               "except ConnectionRefusedError: print(time.time() - t)")
+
+    def round_trip():
+        return float(run_moslab("exec", "n1", "--name", name, "--", "/usr/bin/python3", "-c", script).stdout)
+
     try:
-        run_moslab("exec", "n1", "--name", name, "--", "/usr/bin/python3", "-c", script)
-        done = run_moslab("exec", "n1", "--name", name, "--", "/usr/bin/python3", "-c", script)
-        assert 0.04 <= float(done.stdout) < 0.08
+        assert 0.04 <= min(round_trip() for _ in range(3)) < 0.08
+        for verb in "kill", "start":
+            assert run_moslab(verb, "n2", "--name", name).returncode == 0
+        assert round_trip() >= 0.04
     finally:
         run_moslab("down", "--name", name)
 

@@ -215,7 +215,7 @@ std::string usage() {
   --name LAB   which lab; only needed when there are several at a time
   --system     among the daemons, who have a share of the CPU of their own
   --cpus       CPU time that each node may use, in CPUs (one figure: for each node)
-  --rtt        milliseconds added to every round trip (needs a kernel with netem)
+  --rtt        milliseconds added to every round trip
   --rate       megabits per second of every node's link, each way
   --mask       a directory that is empty on every node but n1
   --bin        the programs, /usr/lib/drover on every node (default: moslab's own directory)

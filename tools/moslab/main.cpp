@@ -77,6 +77,6 @@ int main(const std::vector<std::string>& args) {
 int main(int argc, char** argv) {
   const std::string name = argc > 0 ? argv[0] : "";
   if (name == drover::moslab::kInitRole) return drover::moslab::run_init();
-  if (name == drover::moslab::kSwitchRole) return drover::moslab::run_switch();
+  if (name == drover::moslab::kSwitchRole) return drover::moslab::run_switch(argv[1]);
   return drover::moslab::main(std::vector<std::string>(argv + 1, argv + argc));
 }

@@ -48,31 +48,19 @@ std::string hardware_address(int index) {
   return text;
 }
 
-/// What slows traffic leaving `device` down to the lab's rate and delay.
+/// What slows traffic leaving `device` down to the lab's rate.
 Status shape(const LabSpec& spec, const ProcessName& process, const std::string& device) {
-  std::vector<std::string> parent = {"root"};
-  if (spec.rtt_ms > 0) {
-    // A packet leaves two devices on its way: node to switch, switch to node; so does the answer.
-    const std::string delay = std::to_string(std::lround(spec.rtt_ms * 1000 / 4)) + "us";
-    Status delayed = run_in_network(process, {"tc", "qdisc", "add", "dev", device, "root", "handle",
-                                              "1:", "netem", "limit", "100000", "delay", delay});
-    if (!delayed)
-      return refusal("rtt: this kernel cannot delay packets, it has no netem (" +
-                     delayed.error().message() + ")");
-    parent = {"parent", "1:1", "handle", "10:"};
-  }
   if (spec.rate_mbit <= 0) return {};
   const double bytes_per_second = spec.rate_mbit * 1e6 / 8;
   const long burst = std::max(kLeastBurstBytes, std::lround(bytes_per_second * kBurstSeconds));
-  std::vector<std::string> argv = {"tc", "qdisc", "add", "dev", device};
-  argv.insert(argv.end(), parent.begin(), parent.end());
-  for (const std::string& word :
-       {std::string("tbf"), std::string("rate"),
-        std::to_string(std::lround(bytes_per_second * 8)) + "bit", std::string("burst"),
-        std::to_string(burst), std::string("latency"), std::to_string(kRateQueueMs) + "ms"})
-    argv.push_back(word);
-  return run_in_network(process, argv);
+  return run_in_network(process,
+                        {"tc", "qdisc", "add", "dev", device, "root", "tbf", "rate",
+                         std::to_string(std::lround(bytes_per_second * 8)) + "bit", "burst",
+                         std::to_string(burst), "latency", std::to_string(kRateQueueMs) + "ms"});
 }
+
+/// Or else the switch process forwards the frames.
+bool has_bridge(const Lab& lab) { return lab.spec.rtt_ms <= 0; }
 
 /// Runs `command` in both nodes of a pair with the address of the other one put where it has a %.
 Status in_both(const Lab& lab, Cut cut, const std::string& command) {
@@ -89,6 +77,7 @@ Status in_both(const Lab& lab, Cut cut, const std::string& command) {
 }  // namespace
 
 Status create_switch(const Lab& lab) {
+  if (!has_bridge(lab)) return {};
   return ip(lab.switch_process, std::string("link add ") + kBridge +
                                     " type bridge stp_state 0 forward_delay 0\nlink set " +
                                     kBridge + " up\n");
@@ -97,11 +86,12 @@ Status create_switch(const Lab& lab) {
 Status connect_node(const Lab& lab, int index) {
   const ProcessName& init = lab.inits.at(index);
   const std::string port = node_name(index);
+  const std::string master = has_bridge(lab) ? std::string(" master ") + kBridge : "";
   DROVER_CHECK(ip(init, "link set lo up\n"));
   DROVER_CHECK(ip(lab.switch_process, "link add " + port + " type veth peer name " + kNodeLink +
                                           " address " + hardware_address(index) + " netns " +
-                                          std::to_string(init.pid) + "\nlink set " + port +
-                                          " master " + kBridge + " up\n"));
+                                          std::to_string(init.pid) + "\nlink set " + port + master +
+                                          " up\n"));
   DROVER_CHECK(ip(init, std::string("addr add ") + node_address(index) + "/24 dev " + kNodeLink +
                             "\nlink set " + kNodeLink + " up\n"));
   DROVER_CHECK(shape(lab.spec, init, kNodeLink));

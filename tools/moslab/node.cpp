@@ -11,9 +11,12 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include <cmath>
 #include <csignal>
+#include <cstdlib>
 #include <functional>
 
+#include "tools/moslab/delaying_switch.h"
 #include "tools/moslab/filesystem.h"
 #include "tools/moslab/network.h"
 
@@ -85,7 +88,10 @@ Status become_switch(const Lab& lab, int self) {
   const std::string disks = lab_dir(lab.spec.name) + "/disk";
   if (mount("moslab-disk", disks.c_str(), "tmpfs", 0, "mode=0755") != 0)
     return errno_error("mount " + disks);
-  return become(self, kSwitchRole);
+  if (lab.spec.rtt_ms <= 0) return become(self, kSwitchRole);
+  DROVER_TRY(const OwnedFd ports, open_switch_ports());
+  if (dup2(ports.get(), STDIN_FILENO) < 0) return errno_error("dup2");
+  return become(self, kSwitchRole, std::to_string(std::llround(lab.spec.rtt_ms * 1e6 / 2)));
 }
 
 /// Pid 1 of a node, from its first instruction in the new pid namespace on.
@@ -207,8 +213,11 @@ int run_init() {
   }
 }
 
-int run_switch() {
+int run_switch(const char* delay) {
   prctl(PR_SET_NAME, kSwitchRole);
+  if (delay != nullptr)
+    forward_frames(OwnedFd(STDIN_FILENO),
+                   std::chrono::nanoseconds(std::strtoll(delay, nullptr, 10)));
   for (;;) pause();
 }
 

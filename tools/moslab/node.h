@@ -1,6 +1,6 @@
 // Nodes coming and going: the processes that hold a lab together, and power on and off.
 //
-// The switch process of a lab holds the network namespace with the bridge and the mount namespace
+// The switch process of a lab holds the network namespace with the switch and the mount namespace
 // with the lab's disks (a tmpfs). The init of a node is pid 1 of its pid namespace: when it dies,
 // the kernel kills all of the node and takes its namespaces away. Both are this program under
 // another name. No mount and no device of a lab is ever visible in the host's own namespaces.
@@ -35,7 +35,8 @@ Status power_cut(Lab& lab, int index);
 
 /// Main function of a node's pid 1: reaps what is orphaned in the node.
 int run_init();
-/// Main function of the switch process: exists.
-int run_switch();
+/// Main function of the switch process. With a delay in nanoseconds it forwards the frames of its
+/// standard input (delaying_switch.h); without one it only exists.
+int run_switch(const char* delay);
 
 }  // namespace drover::moslab

@@ -143,9 +143,9 @@ Result<OwnedFd> open_self() {
   return fd;
 }
 
-Status become(int program, const std::string& role) {
+Status become(int program, const std::string& role, std::string argument) {
   std::string name = role;
-  char* argv[] = {name.data(), nullptr};
+  char* argv[] = {name.data(), argument.empty() ? nullptr : argument.data(), nullptr};
   char path[] = "PATH=/usr/sbin:/usr/bin:/sbin:/bin";
   char* envp[] = {path, nullptr};
   syscall(SYS_execveat, program, "", argv, envp, AT_EMPTY_PATH);

@@ -52,7 +52,7 @@ Result<std::string> run_checked(const std::vector<std::string>& argv,
 
 /// Starts this very program again under another name (argv[0]); returns only on failure.
 /// `program` is an fd of its executable: the path may not exist where the caller is now.
-Status become(int program, const std::string& role);
+Status become(int program, const std::string& role, std::string argument = {});
 
 /// An fd of the running executable.
 Result<OwnedFd> open_self();
