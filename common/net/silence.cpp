@@ -4,6 +4,9 @@
 #include <netinet/tcp.h>
 #include <sys/socket.h>
 
+#include <array>
+#include <cstdint>
+
 namespace drover {
 
 Status notice_silence(int socket, std::chrono::milliseconds limit) {
@@ -29,6 +32,15 @@ std::chrono::milliseconds since_acknowledged(int socket) {
   socklen_t size = sizeof info;
   if (getsockopt(socket, IPPROTO_TCP, TCP_INFO, &info, &size) != 0) return {};
   return std::chrono::milliseconds(info.tcpi_last_ack_recv);
+}
+
+std::chrono::nanoseconds least_round_trip(int socket) {
+  // Up to tcpi_min_rtt, which <linux/tcp.h> has and the C library's struct may lack.
+  std::array<std::uint32_t, 38> info{};
+  socklen_t size = sizeof info;
+  if (getsockopt(socket, IPPROTO_TCP, TCP_INFO, info.data(), &size) != 0 || info.back() == ~0U)
+    return {};
+  return std::chrono::microseconds(info.back());
 }
 
 }  // namespace drover

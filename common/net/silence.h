@@ -16,4 +16,7 @@ Status notice_silence(int socket, std::chrono::milliseconds limit);
 /// silence only if something is being sent.
 std::chrono::milliseconds since_acknowledged(int socket);
 
+/// The shortest round trip that the connection has seen lately; 0 if it is not known.
+std::chrono::nanoseconds least_round_trip(int socket);
+
 }  // namespace drover

@@ -124,7 +124,7 @@ Status Deputy::begin(const order::Outbound& order, OwnedFd socket) {
   lease_ = std::clamp(std::chrono::milliseconds(order.lease_ms()), kLease, kLongestLease);
   DROVER_TRY(channel_, open_channel(std::move(socket), order.key(), epoch_, order.protocol()));
   Outbound outbound(order.pid(), job_, home_node_, order.root_allowed(), commit(),
-                    order.keep_memory(), *channel_);
+                    order.keep_memory(), *channel_, digests_);
   auto away = outbound.make();
   figures_ = outbound.figures();
   if (outbound.committed()) state_ = State::kServe;
@@ -343,6 +343,7 @@ void Deputy::report_move(const std::string& from, const std::string& to, const S
   ended->set_bytes(figures_.bytes);
   ended->set_duration_ns(static_cast<std::uint64_t>((Clock::now() - move_began_).count()));
   ended->set_reason(reason);
+  ended->set_content_bytes(figures_.content_bytes);
   ++(outcome ? moves_ : failed_moves_);
   static_cast<void>(control_.say(counters()));
   static_cast<void>(control_.say(event));
@@ -356,6 +357,8 @@ std::string Deputy::reason_of(const Error& why) const {
 order::DeputyEvent Deputy::counters() const {
   order::DeputyEvent event;
   auto* counters = event.mutable_counters();
+  counters->set_deputy_cpu_ns(static_cast<std::uint64_t>(now_ns(CLOCK_PROCESS_CPUTIME_ID)));
+  if (channel_) counters->set_round_trip_ns(least_round_trip(channel_->poll_fd()).count());
   for (const auto& [number, count] : counters_.calls) {
     auto* call = counters->add_calls();
     call->set_number(number);

@@ -22,8 +22,10 @@ namespace drover {
 class Deputy {
  public:
   /// `control` is the socket to migrated.
-  Deputy(LocalSocket control, std::string home_node)
-      : control_(std::move(control)), home_node_(std::move(home_node)) {}
+  Deputy(LocalSocket control, std::string home_node, KnownDigests digests)
+      : control_(std::move(control)),
+        digests_(std::move(digests)),
+        home_node_(std::move(home_node)) {}
 
   /// Serves until the process is home again or has ended. The value is the exit status.
   int run();
@@ -111,6 +113,7 @@ class Deputy {
   void tell_user(const std::string& text) const;
 
   ControlLine control_;
+  KnownDigests digests_;
   pid_t pid_ = -1;
   State state_ = State::kOutbound;
   bool busy_ = false;                  // with more that can be done at once

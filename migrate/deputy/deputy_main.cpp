@@ -1,5 +1,5 @@
-// deputy: holds one process that is away. Started by migrated with its socket as descriptor 3
-// and the home node's name as its argument; not by people.
+// deputy: holds one process that is away. Started by migrated with its socket as descriptor 3,
+// the node's known digests as descriptor 4 and the home node's name as its argument; not by people.
 #include <sys/prctl.h>
 
 #include <iostream>
@@ -13,10 +13,12 @@ int main(int argc, char** argv) {
     for (const auto point : drover::kFaultPoints) std::cout << point << '\n';
     return 0;
   }
+  // First: an older migrated gives none, and the number would soon be another file's.
+  drover::KnownDigests digests(drover::OwnedFd(drover::KnownDigests::kDescriptor));
   drover::log_init("deputy", drover::LogLevel::kInfo);
   prctl(PR_SET_DUMPABLE, 0);
   constexpr int kControl = 3;
-  drover::Deputy deputy(drover::LocalSocket(drover::OwnedFd(kControl)),
-                        argc > 1 ? argv[1] : "home");
+  drover::Deputy deputy(drover::LocalSocket(drover::OwnedFd(kControl)), argc > 1 ? argv[1] : "home",
+                        std::move(digests));
   return deputy.run();
 }

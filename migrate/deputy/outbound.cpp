@@ -76,7 +76,8 @@ Error another_program() { return refusal("it has become another program meanwhil
 }  // namespace
 
 Outbound::Outbound(pid_t pid, std::string job, std::string home_node, bool root_allowed,
-                   Commit lease, bool keep_memory, SecureChannel& channel)
+                   Commit lease, bool keep_memory, SecureChannel& channel,
+                   const KnownDigests& digests)
     : pid_(pid),
       job_(std::move(job)),
       home_node_(std::move(home_node)),
@@ -85,7 +86,9 @@ Outbound::Outbound(pid_t pid, std::string job, std::string home_node, bool root_
       keep_memory_(keep_memory),
       channel_(&channel),
       process_(std::make_unique<AwayProcess>()),
-      others_(pid) {}
+      others_(pid) {
+  process_->contents.use(digests);
+}
 
 Outbound::~Outbound() {
   if (!committed_) undo();
@@ -161,6 +164,7 @@ Status Outbound::send_new_contents(const std::vector<MemoryArea>& areas) {
   };
   DROVER_TRY(const std::uint64_t sent, send_contents(*channel_, first, fresh, read));
   figures_.bytes += sent;
+  figures_.content_bytes += sent;
   for (auto& [index, digest] : digests) {
     if (digest.finish() != fresh[index - first].key) process_->contents.forget(index);
   }

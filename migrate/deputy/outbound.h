@@ -41,14 +41,16 @@ struct AwayProcess {
 struct MoveFigures {
   std::chrono::nanoseconds freeze{0};
   std::uint64_t bytes = 0;
+  std::uint64_t content_bytes = 0;  ///< of these, what the node's cache lacked; of an outbound move
 };
 
 class Outbound {
  public:
   /// `channel` leads to a guest that has said hello. `root_allowed`: jobs of root may leave.
   /// `lease`: how long the body may run without a word of ours. `keep_memory`: it is not dropped.
+  /// `digests` outlives the process that `make` gives.
   Outbound(pid_t pid, std::string job, std::string home_node, bool root_allowed, Commit lease,
-           bool keep_memory, SecureChannel& channel);
+           bool keep_memory, SecureChannel& channel, const KnownDigests& digests);
   /// Before the commit: the process goes on at home as if nothing had been.
   ~Outbound();
 

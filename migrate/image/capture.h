@@ -16,6 +16,7 @@
 #include "common/process/scratch.h"
 #include "common/sha256.h"
 #include "migrate/image/image.h"
+#include "migrate/image/known_digests.h"
 
 namespace drover {
 
@@ -44,6 +45,9 @@ Sha256Digest digest_of(ByteView vdso);
 /// is away: it tells at homecoming which mapping of the process each area of the body came from.
 class HomeContents {
  public:
+  /// From now on files whose digests are in `known`, which outlives this, are not read for them.
+  void use(const KnownDigests& known) { known_ = &known; }
+
   /// Takes up the file mappings not met before; the process may be running. Gives the new ones, in
   /// order. They are read through the process's mappings, but where it may have written, from the
   /// file: that is what it finds again when it gives a page back (MADV_DONTNEED). If we cannot
@@ -85,10 +89,13 @@ class HomeContents {
     Status read(const ForeignMemory& memory, std::uint64_t offset, std::span<std::byte> into) const;
     bool ends_at(const ForeignMemory& memory, std::uint64_t offset) const;
   };
-  static Content describe(const MemoryArea& area, const ForeignMemory& memory,
-                          const Source& source);
+  Content describe(const MemoryArea& area, const ForeignMemory& memory, const Source& source,
+                   const std::function<bool()>& may_open) const;
+  std::optional<PartDigest> known_digest(const MemoryArea& area, pid_t pid,
+                                         const std::function<bool()>& may_open) const;
   Result<Content> describe_vdso(const MemoryArea& area, const ForeignMemory& memory);
 
+  const KnownDigests* known_ = nullptr;
   std::vector<Content> contents_;
   std::vector<Source> sources_;  // of each
   std::multimap<FileId, std::uint32_t> by_file_;

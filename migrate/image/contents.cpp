@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <cstring>
+#include <utility>
 
 #include "common/keepalive.h"
 #include "common/sha256.h"
@@ -36,6 +37,27 @@ bool shows_file(const MemoryArea& area, const MappedFile& file, const ForeignMem
     if (!written || written->empty()) return false;
   }
   return true;
+}
+
+/// Of `length` bytes, or of the pages before the first one that cannot be read: the file ends
+/// there.
+PartDigest digest_pages(std::uint64_t length,
+                        const std::function<Status(std::uint64_t, std::span<std::byte>)>& read) {
+  PartDigest digest;
+  Sha256 sha;
+  Bytes buffer(std::min<std::uint64_t>(kContentsPiece, length));
+  for (std::size_t piece = buffer.size(); digest.size < length;) {
+    const std::span into(buffer.data(), std::min<std::uint64_t>(piece, length - digest.size));
+    keep_alive();
+    if (read(digest.size, into)) {
+      sha.update(into);
+      digest.size += into.size();
+    } else if (std::exchange(piece, kPageSize) == kPageSize) {
+      break;
+    }
+  }
+  digest.key = sha.finish();
+  return digest;
 }
 
 /// Which of the files that a process has mapped cannot be opened without breaking a lease. Asks the
@@ -111,7 +133,7 @@ bool HomeContents::Source::ends_at(const ForeignMemory& memory, std::uint64_t of
 }
 
 Content HomeContents::describe(const MemoryArea& area, const ForeignMemory& memory,
-                               const Source& source) {
+                               const Source& source, const std::function<bool()>& may_open) const {
   Content content;
   content.device = area.device;
   content.inode = area.inode;
@@ -120,27 +142,45 @@ Content HomeContents::describe(const MemoryArea& area, const ForeignMemory& memo
   content.path = area.name;
   content.is_public = is_public(area) ? 1 : 0;
 
-  Sha256 sha;
-  Bytes piece(kContentsPiece);
-  for (ForeignAddress at = area.range.start; at < area.range.end;) {
-    std::size_t n = std::min<std::uint64_t>(kContentsPiece, area.range.end - at);
-    const std::span<std::byte> into(piece.data(), n);
-    if (!source.read(memory, content.size, into)) {
-      // The file ends inside the mapping: find the page.
-      n = 0;
-      while (at + n + kPageSize <= area.range.end && n + kPageSize <= kContentsPiece &&
-             source.read(memory, content.size + n, into.subspan(n, kPageSize))) {
-        n += kPageSize;
-      }
-    }
-    sha.update({piece.data(), n});
-    keep_alive();
-    content.size += n;
-    if (n < std::min<std::uint64_t>(kContentsPiece, area.range.end - at)) break;
-    at = at + n;
+  std::optional<PartDigest> digest;
+  if (source.holes.empty()) digest = known_digest(area, memory.pid(), may_open);
+  if (!digest) {
+    digest = digest_pages(area.range.size(), [&](std::uint64_t offset, std::span<std::byte> into) {
+      return source.read(memory, offset, into);
+    });
   }
-  content.key = sha.finish();
+  content.key = digest->key;
+  content.size = digest->size;
   return content;
+}
+
+/// The remembered one, or one that is computed to be remembered; nothing for a file whose changes
+/// may not show.
+std::optional<PartDigest> HomeContents::known_digest(const MemoryArea& area, pid_t pid,
+                                                     const std::function<bool()>& may_open) const {
+  if (known_ == nullptr) return std::nullopt;
+  const auto status = MappedFile::status_of(pid, area.range);
+  if (!status || status->st_ino != area.inode) return std::nullopt;
+  const FilePart part = FilePart::of(*status, area.file_offset, area.range.size());
+  if (const auto found = known_->find(part)) return found;
+  if (!may_open()) return std::nullopt;
+  // From the file: the process may write to its own pages while they are read.
+  const auto file = MappedFile::open(pid, area.range);
+  if (!file || !known_->watch(file->descriptor(), part)) return std::nullopt;
+  bool whole = true;
+  const PartDigest digest =
+      digest_pages(part.length, [&](std::uint64_t offset, std::span<std::byte> into) {
+        Status got = file->read(part.offset + offset, into);
+        whole = whole && (got || got.error().code == EFAULT);
+        return got;
+      });
+  struct stat after {};
+  if (!whole || fstat(file->descriptor().get(), &after) != 0 ||
+      FilePart::of(after, part.offset, part.length) != part) {
+    return std::nullopt;
+  }
+  known_->remember(part, digest);
+  return digest;
 }
 
 Result<Content> HomeContents::describe_vdso(const MemoryArea& area, const ForeignMemory& memory) {
@@ -169,7 +209,7 @@ Result<std::vector<Content>> HomeContents::take_up(const std::vector<MemoryArea>
     if (find(area)) continue;
     const auto may_open = [&] { return !leased.may_have(area); };
     DROVER_TRY(Source source, Source::of(area, memory, pages, may_open));
-    Content content = describe(area, memory, source);
+    Content content = describe(area, memory, source, may_open);
     // What looked like the end of the file may be that the process has changed its mapping.
     // Then it is taken up when the process stands still.
     if (content.size < content.mapped_size && !source.ends_at(memory, content.size)) continue;

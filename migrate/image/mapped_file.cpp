@@ -14,10 +14,24 @@
 #include "common/process/memory_map.h"
 
 namespace drover {
+namespace {
+
+std::string mapped_file_link(pid_t pid, ForeignRange mapping) {
+  return fmt::format("/proc/{}/map_files/{:x}-{:x}", pid, mapping.start.value(),
+                     mapping.end.value());
+}
+
+}  // namespace
+
+Result<struct stat> MappedFile::status_of(pid_t pid, ForeignRange mapping) {
+  struct stat status {};
+  if (stat(mapped_file_link(pid, mapping).c_str(), &status) != 0)
+    return errno_error("stat a mapped file");
+  return status;
+}
 
 Result<MappedFile> MappedFile::open(pid_t pid, ForeignRange mapping) {
-  const std::string link =
-      fmt::format("/proc/{}/map_files/{:x}-{:x}", pid, mapping.start.value(), mapping.end.value());
+  const std::string link = mapped_file_link(pid, mapping);
   // Looked at first: to open a device may do anything.
   const OwnedFd found(::open(link.c_str(), O_PATH | O_CLOEXEC));
   struct stat st {};

@@ -1,6 +1,7 @@
 // The file behind a mapping of another process, whatever has become of its name.
 #pragma once
 
+#include <sys/stat.h>
 #include <sys/types.h>
 
 #include <set>
@@ -19,6 +20,9 @@ class MappedFile {
   /// FUSE.
   static Result<MappedFile> open(pid_t pid, ForeignRange mapping);
 
+  /// What stat(2) says of that file, which is not opened for it.
+  static Result<struct stat> status_of(pid_t pid, ForeignRange mapping);
+
   /// Reads whole pages as a mapping shows them: the last one is filled up with zeros, and one
   /// behind that is an error.
   Status read(std::uint64_t offset, std::span<std::byte> into) const;
@@ -26,6 +30,8 @@ class MappedFile {
   /// Then a mapping may show the file as it was before it was first written to (the kernel's
   /// overlayfs.rst, "Non-standard behavior").
   bool is_on_overlay() const;
+
+  const OwnedFd& descriptor() const { return file_; }
 
  private:
   explicit MappedFile(OwnedFd file) : file_(std::move(file)) {}

@@ -6,6 +6,7 @@
 
 #include "common/local/messages.h"
 #include "common/log.h"
+#include "migrate/image/known_digests.h"
 
 namespace drover {
 namespace {
@@ -19,7 +20,10 @@ constexpr std::chrono::milliseconds kTimeToSay{300};
 Result<ProgramIdentity> Deputies::start(const Job& job) {
   const std::string id = job.id;
   auto job_stderr = JobStderr::of(job.pid, job.uid, job.gid);
-  DROVER_TRY(Spawned spawned, spawn_deputy(context_.settings.spawn, job.pid));
+  if (!digests_) {
+    DROVER_TRY(digests_, KnownDigests::make_table());
+  }
+  DROVER_TRY(Spawned spawned, spawn_deputy(context_.settings.spawn, job.pid, digests_));
   DROVER_TRY(Program program, Program::started(std::move(spawned)));
   auto deputy = std::make_unique<Deputy>(std::move(program));
   if (job_stderr) deputy->job_stderr = *std::move(job_stderr);

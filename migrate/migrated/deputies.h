@@ -78,6 +78,7 @@ class Deputies {
   NodeContext& context_;
   Children& children_;
   Handlers handlers_;
+  OwnedFd digests_;  ///< the table of KnownDigests, made for the first deputy
   std::map<std::string, std::unique_ptr<Deputy>> deputies_;
 };
 

@@ -18,6 +18,7 @@
 #include <functional>
 
 #include "migrate/guest/sandbox.h"
+#include "migrate/image/known_digests.h"
 #include "migrate/migrated/spawn_cgroup.h"
 
 extern char** environ;
@@ -46,6 +47,7 @@ struct Launch {
   std::vector<std::string> environment;
   std::vector<std::string> join;
   std::function<Status()> take_identity;
+  int digests = -1;
 };
 
 std::vector<std::string> child_environment(const SpawnSettings& settings) {
@@ -115,13 +117,15 @@ void allow_least_core_limit() {
   if (const Status taken = launch.take_identity(); !taken)
     give_up(pipe, taken.error().what.c_str(), taken.error().code);
   reset_signals();
-  // The three descriptors that are still needed go to the places from 3 on.
+  // The descriptors that are still needed go to the places from 3 on.
   const int high_pipe = ::fcntl(pipe, F_DUPFD_CLOEXEC, 64);
   const int high_program = ::fcntl(program, F_DUPFD_CLOEXEC, 64);
+  const int high_digests = ::fcntl(launch.digests, F_DUPFD_CLOEXEC, 64);
   if (high_pipe < 0 || high_program < 0 || ::dup2(socket, kSocketFd) < 0)
     give_up(pipe, "descriptors", errno);
   if (socket == kSocketFd) ::fcntl(kSocketFd, F_SETFD, 0);
   ::syscall(SYS_close_range, kSocketFd + 1, ~0U, CLOSE_RANGE_CLOEXEC);
+  if (high_digests >= 0) ::dup2(high_digests, KnownDigests::kDescriptor);
   ::execve(launch.program.c_str(), arguments, environment);
   // The directory may be closed to the child's user: then by the descriptor.
   if (errno == EACCES)
@@ -231,10 +235,11 @@ Result<std::string> own_program_directory() {
   return program.substr(0, program.rfind('/'));
 }
 
-Result<Spawned> spawn_deputy(const SpawnSettings& settings, pid_t job) {
+Result<Spawned> spawn_deputy(const SpawnSettings& settings, pid_t job, const OwnedFd& digests) {
   DROVER_TRY(const Ids user, deputy_ids(settings));
   Launch launch = launch_of(settings, "deputy");
   launch.arguments.push_back(settings.node);
+  launch.digests = digests.get();
   // Where the job's CPU time is accounted and limited, its deputy's is as well.
   if (const auto groups = cgroups_of(job))
     for (const CgroupDirectory& group : *groups)

@@ -1,0 +1,141 @@
+#include "migrate/image/known_digests.h"
+
+#include <fcntl.h>
+#include <linux/magic.h>
+#include <sys/mman.h>
+#include <sys/vfs.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <array>
+#include <string_view>
+#include <utility>
+
+#include "common/clock.h"
+#include "common/keepalive.h"
+#include "migrate/process_status.h"
+
+namespace drover {
+namespace {
+
+constexpr std::int64_t kNanosecondsInSecond = 1'000'000'000;
+
+template <class T>
+std::uint64_t hash_of_bytes(const T& value) {
+  static_assert(std::has_unique_object_representations_v<T>);
+  return std::hash<std::string_view>()({reinterpret_cast<const char*>(&value), sizeof value});
+}
+
+struct DigestEntry {
+  FilePart part;
+  PartDigest digest;
+  std::uint64_t check = 0;  ///< tells an entry that two have written at once, or none has
+
+  std::uint64_t due_check() const { return hash_of_bytes(part) ^ hash_of_bytes(digest); }
+  bool is_whole() const { return part.length != 0 && check == due_check(); }
+};
+
+using DigestBucket = std::array<DigestEntry, 8>;
+constexpr std::size_t kDigestBuckets = 4096;
+constexpr off_t kDigestTableSize = kDigestBuckets * sizeof(DigestBucket);
+constexpr int kDigestTableSeals = F_SEAL_GROW | F_SEAL_SHRINK | F_SEAL_SEAL;
+
+off_t bucket_offset(const FilePart& part) {
+  return static_cast<off_t>(hash_of_bytes(part) % kDigestBuckets * sizeof(DigestBucket));
+}
+
+DigestBucket read_bucket(const OwnedFd& table, const FilePart& part) {
+  DigestBucket bucket{};
+  if (!table || pread(table.get(), &bucket, sizeof bucket, bucket_offset(part)) < 0) return {};
+  return bucket;
+}
+
+/// By the wall clock; 0 if it is not known.
+std::int64_t first_process_started_ns() {
+  const auto first = read_process(1);
+  if (!first) return 0;
+  const std::int64_t tick_ns = kNanosecondsInSecond / sysconf(_SC_CLK_TCK);
+  return now_ns(CLOCK_REALTIME) - now_ns(CLOCK_BOOTTIME) +
+         static_cast<std::int64_t>(first->start_ticks) * tick_ns;
+}
+
+bool is_settled_on_overlay(const OwnedFd& file, const FilePart& part) {
+  static const std::int64_t started_ns = first_process_started_ns();
+  struct stat status {};
+  return fstat(file.get(), &status) == 0 && status.st_uid == 0 &&
+         (status.st_mode & (S_IWGRP | S_IWOTH)) == 0 && part.changed_ns < started_ns;
+}
+
+bool begin_writeback(const OwnedFd& file, const FilePart& part) {
+  constexpr std::uint64_t kPiece = 16 << 20;
+  for (std::uint64_t done = 0; done < part.length; done += kPiece) {
+    if (sync_file_range(file.get(), static_cast<off_t>(part.offset + done),
+                        static_cast<off_t>(std::min(kPiece, part.length - done)),
+                        SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE) != 0) {
+      return false;
+    }
+    keep_alive();
+  }
+  return true;
+}
+
+}  // namespace
+
+FilePart FilePart::of(const struct stat& file, std::uint64_t offset, std::uint64_t length) {
+  const std::int64_t changed_ns = file.st_ctim.tv_sec * kNanosecondsInSecond + file.st_ctim.tv_nsec;
+  return {file.st_dev, file.st_ino, file.st_size, changed_ns, offset, length};
+}
+
+Result<OwnedFd> KnownDigests::make_table() {
+  OwnedFd table(memfd_create("drover-digests", MFD_CLOEXEC | MFD_ALLOW_SEALING));
+  if (!table || ftruncate(table.get(), kDigestTableSize) != 0 ||
+      fcntl(table.get(), F_ADD_SEALS, kDigestTableSeals) != 0) {
+    return errno_error("make the table of digests");
+  }
+  return table;
+}
+
+KnownDigests::KnownDigests(OwnedFd table, std::chrono::nanoseconds least_age)
+    : least_age_(least_age) {
+  struct stat status {};
+  if (fstat(table.get(), &status) == 0 && status.st_size == kDigestTableSize)
+    table_ = std::move(table);
+}
+
+std::optional<PartDigest> KnownDigests::find(const FilePart& part) const {
+  for (const DigestEntry& entry : read_bucket(table_, part))
+    if (entry.part == part && entry.is_whole()) return entry.digest;
+  return std::nullopt;
+}
+
+bool KnownDigests::watch(const OwnedFd& file, const FilePart& part) const {
+  struct statfs system {};
+  if (!table_ || now_ns(CLOCK_REALTIME) - part.changed_ns < least_age_.count() ||
+      fstatfs(file.get(), &system) != 0) {
+    return false;
+  }
+  switch (system.f_type) {
+    case EXT4_SUPER_MAGIC:
+    case XFS_SUPER_MAGIC:
+    case BTRFS_SUPER_MAGIC:
+      return begin_writeback(file, part);
+    case OVERLAYFS_SUPER_MAGIC:
+      return is_settled_on_overlay(file, part);
+    default:
+      return false;
+  }
+}
+
+void KnownDigests::remember(const FilePart& part, const PartDigest& digest) const {
+  const DigestBucket bucket = read_bucket(table_, part);
+  const auto* const unused = std::ranges::find_if_not(bucket, &DigestEntry::is_whole);
+  const auto slot = static_cast<std::size_t>(
+      unused != bucket.end() ? unused - bucket.begin() : now_ns(CLOCK_MONOTONIC) / 1000);
+  DigestEntry entry{part, digest};
+  entry.check = entry.due_check();
+  const off_t at = bucket_offset(part) + static_cast<off_t>(slot % bucket.size() * sizeof entry);
+  // If that fails, the file is read again next time.
+  [[maybe_unused]] const ssize_t written = pwrite(table_.get(), &entry, sizeof entry, at);
+}
+
+}  // namespace drover

@@ -1,0 +1,77 @@
+// The digests of mapped files that this node's deputies have computed, so that a program that
+// moves again and again is read once.
+//
+// A digest is found by device, inode, size and ctime. It is remembered only for a file whose next
+// change is sure to change ctime:
+//   - A store through a shared mapping does so only if it faults, and only on file systems that
+//     write pages back (page_mkwrite in the kernel's filesystems/locking.rst): never on tmpfs. To
+//     begin the writeback of a page makes the next store fault (folio_clear_dirty_for_io() in
+//     mm/page-writeback.c), so that is done before the file is read.
+//   - A change within the clock's tick does not, and write(2) sets ctime before it copies: the file
+//     has to have been left alone for a while.
+//   - An overlay does not say what it is made of, and a mapping keeps showing the lower file after
+//     a change (overlayfs.rst, "Non-standard behavior"). There only root's files count that nobody
+//     else may write, and that are older than every process.
+#pragma once
+
+#include <sys/stat.h>
+
+#include <chrono>
+#include <cstdint>
+#include <optional>
+
+#include "common/owned_fd.h"
+#include "common/result.h"
+#include "common/sha256.h"
+
+namespace drover {
+
+/// A part of a file in one state of it.
+struct FilePart {
+  std::uint64_t device = 0;
+  std::uint64_t inode = 0;
+  std::int64_t file_size = 0;
+  std::int64_t changed_ns = 0;  ///< ctime
+  std::uint64_t offset = 0;
+  std::uint64_t length = 0;
+
+  static FilePart of(const struct stat& file, std::uint64_t offset, std::uint64_t length);
+  bool operator==(const FilePart&) const = default;
+};
+
+/// What a mapping of a FilePart shows.
+struct PartDigest {
+  Sha256Digest key{};
+  std::uint64_t size = 0;  ///< less than the part's length if the file ends in it
+
+  bool operator==(const PartDigest&) const = default;
+};
+
+/// A table in a memory file that all deputies of a node have, and use without a lock. Its size is
+/// fixed: a new entry may take the place of another one.
+class KnownDigests {
+ public:
+  /// The descriptor as which a deputy inherits the table.
+  static constexpr int kDescriptor = 4;
+  /// Longer than a dirty page usually waits for its writeback (vm.dirty_expire_centisecs).
+  static constexpr std::chrono::seconds kLeastAge{60};
+
+  static Result<OwnedFd> make_table();
+
+  /// Knows nothing, and remembers nothing.
+  KnownDigests() = default;
+  /// Likewise if `table` is not one.
+  explicit KnownDigests(OwnedFd table, std::chrono::nanoseconds least_age = kLeastAge);
+
+  std::optional<PartDigest> find(const FilePart& part) const;
+  /// To be called before the part is read for `remember`, with the file open. Whether every change
+  /// from now on will show in its FilePart.
+  bool watch(const OwnedFd& file, const FilePart& part) const;
+  void remember(const FilePart& part, const PartDigest& digest) const;
+
+ private:
+  OwnedFd table_;
+  std::chrono::nanoseconds least_age_ = kLeastAge;
+};
+
+}  // namespace drover
