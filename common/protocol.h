@@ -12,7 +12,7 @@
 namespace drover {
 
 /// Each version speaks the one before it as well, so that a cluster can be upgraded node by node.
-inline constexpr std::uint32_t kNewestProtocol = 3;
+inline constexpr std::uint32_t kNewestProtocol = 4;
 inline constexpr std::uint32_t kOldestProtocol = 2;
 
 /// A home can be asked to take its body back.
@@ -23,6 +23,8 @@ inline constexpr std::uint32_t kFirstWithMemory = 3;
 inline constexpr std::uint32_t kFirstWithOverruns = 3;
 /// A process takes its guard regions with it (Layout).
 inline constexpr std::uint32_t kFirstWithGuards = 3;
+/// A process maps files while it is away (remote-syscall/file_mapping.h).
+inline constexpr std::uint32_t kFirstWithMappings = 4;
 
 /// The versions that a node or a program speaks, from `oldest` to `newest`.
 struct ProtocolRange {

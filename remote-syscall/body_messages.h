@@ -69,6 +69,11 @@ enum class FrameType : std::uint16_t {
   kMemoryWritten,   // deputy: others have written there: an address and bytes
   kAccess,          // guest: an instruction that touches memory which stays home: MemoryAccess
   kAccessed,        // deputy: the answer: MemoryAccessed
+
+  // Since version 4: files that are mapped while away (file_mapping.h).
+  kMappedContent = 105,  // deputy: before the reply to an mmap(2), its content: ContentOffer of one
+  kAskContent,           // guest: it lacks that: ContentAsked; the answer is a kContent
+  kUnmapped,             // guest: the body maps these contents no more: ContentWant
 };
 
 /// As it stands in the head of a frame.

@@ -75,7 +75,10 @@ int Deputy::hold() {
     return 1;
   }
   control_.keep(std::move((*first)->fds[1]));
-  const Keepalive keepalive([this] { control_.say_again(counters()); });
+  const Keepalive keepalive([this] {
+    control_.say_again(counters());
+    stay_in_touch();
+  });
   move_began_ = Clock::now();
   pid_ = order.outbound().pid();
   const Status began = begin(order.outbound(), std::move((*first)->fds.front()));
@@ -133,6 +136,7 @@ Status Deputy::begin(const order::Outbound& order, OwnedFd socket) {
   server_.emplace(process_->threads, process_->memory, *channel_, process_->actions, counters_,
                   process_->stopped);
   server_->show_memory(process_->view.get());
+  server_->hold_files(process_->held);
   DROVER_CHECK(server_->adopt_timers());
   for (const pid_t tid : process_->in_calls) server_->await_call(tid);
   if (process_->kept_state) keep();
@@ -158,6 +162,7 @@ Status Deputy::serve() {
     DROVER_CHECK(server_->rest());
     DROVER_CHECK(drop_kept());
     DROVER_CHECK(tend_view());
+    DROVER_CHECK(tidy_held_files());
     DROVER_CHECK(beat());
     if (postponed_ && !silent()) come_home(*std::exchange(postponed_, std::nullopt));
     if (done()) break;
@@ -263,6 +268,8 @@ Status Deputy::on_body_frame(const Frame& frame) {
   }
   if (frame.type == type(FrameType::kMemory))
     return process_->view ? process_->view->on_pages(frame) : Status{};
+  if (frame.type == type(FrameType::kAskContent) || frame.type == type(FrameType::kUnmapped))
+    return on_frame_of_files(frame);
   // A guest that fails right after its body has begun to run says kFailed.
   body_over_ = tells_end(frame);
   if (body_over_) return failure_of(frame);

@@ -98,6 +98,11 @@ class Deputy {
   Status tend_view();
   void end_view();
 
+  // The files that it maps while away (mapped_files.cpp).
+  Status on_frame_of_files(const Frame& frame);
+  Status tidy_held_files();
+  void stay_in_touch();
+
   Result<SecureChannel> open_channel(OwnedFd socket, const std::string& key, std::uint64_t epoch,
                                      std::uint32_t protocol);
   void report_move(const std::string& from, const std::string& to, const Status& outcome,

@@ -82,17 +82,17 @@ bool is_dropped(const MemoryArea& area) {
 }
 
 Status drop_memory(Injection& injection, pid_t pid, const Scratch& scratch, ForeignRange kept,
-                   const ForkedMemory& aside) {
+                   const std::vector<ForeignRange>& aside) {
   DROVER_TRY(MemoryDrop drop, MemoryDrop::of(pid, scratch, kept, aside));
   while (!drop.done()) DROVER_CHECK(drop.drop_next(injection));
   return {};
 }
 
 Result<MemoryDrop> MemoryDrop::of(pid_t pid, const Scratch& scratch, ForeignRange kept,
-                                  const ForkedMemory& aside) {
+                                  const std::vector<ForeignRange>& aside) {
   MemoryDrop drop;
   DROVER_TRY(auto areas, read_memory_areas(pid));
-  for (const ForeignRange& place : aside.places()) areas = without(std::move(areas), place);
+  for (const ForeignRange& place : aside) areas = without(std::move(areas), place);
   for (const MemoryArea& area : without(without(std::move(areas), scratch.range()), kept))
     if (is_dropped(area)) drop.add(area);
   std::ranges::reverse(drop.pieces_);
@@ -148,6 +148,7 @@ Result<std::vector<MemoryArea>> HomeRebuild::areas() const {
   DROVER_TRY(auto all, read_memory_areas(memory_->pid()));
   std::erase_if(all, [](const MemoryArea& a) { return a.special(); });
   for (const ForeignRange& place : kin_->places()) all = without(std::move(all), place);
+  for (const ForeignRange& place : held_->places()) all = without(std::move(all), place);
   return as_without_view(without(std::move(all), thread_->scratch().range()));
 }
 
@@ -158,9 +159,12 @@ HomeRebuild::~HomeRebuild() {
 }
 
 Status HomeRebuild::lay_out(const Layout& layout) {
-  DROVER_CHECK(limits_.lift(layout, kept_));
+  std::vector<ForeignRange> staying = held_->places();
+  staying.push_back(kept_);
+  DROVER_CHECK(limits_.lift(layout, staying));
   DROVER_TRY(Injection injection, Injection::trapping(thread_->thread(), thread_->scratch()));
-  DROVER_CHECK(drop_memory(injection, memory_->pid(), thread_->scratch(), kept_, *kin_));
+  DROVER_CHECK(drop_memory(injection, memory_->pid(), thread_->scratch(), kept_, kin_->places()));
+  DROVER_CHECK(held_->make_way(injection, layout));
   DROVER_CHECK(remove_guards(injection, *pages_));
   DROVER_CHECK(kin_->fit(injection, layout.areas, [this](const MemoryArea& was, const Area& want) {
     return same_backing(want.range.start, was, want);
@@ -274,9 +278,10 @@ bool HomeRebuild::same_backing(ForeignAddress at, const MemoryArea& have, const 
              content.file_offset + want.content_offset + (at - want.range.start);
 }
 
-// A file mapping that the program has moved or split off while away: the file is opened again,
-// and must still be the one that was mapped.
+// Of a mapping that the process has left with, and has moved or split off while away, the file is
+// opened again, and must still be the one that was mapped.
 Status HomeRebuild::map_content(Injection& injection, const Area& want) {
+  if (held_->has(want.content)) return held_->map_area(injection, want);
   if (want.content >= contents_->all().size()) return refusal("layout: a content that is not ours");
   const Content& content = contents_->all()[want.content];
   const ForeignAddress at = thread_->scratch().data();
@@ -355,6 +360,7 @@ Status HomeRebuild::finish(const ProcessState& state) {
   }
   DROVER_CHECK(wait_for_clocks(state));
   DROVER_CHECK(register_and_send(state));
+  DROVER_CHECK(release_held_files());
   DROVER_CHECK(limits_.put_back());
   DROVER_CHECK(ignore_traps_again(thread_->thread(), *memory_, thread_->scratch().data(),
                                   state.actions[SIGTRAP - 1]));
@@ -374,6 +380,14 @@ Status HomeRebuild::finish(const ProcessState& state) {
     if (!done) static_cast<void>(thread.wait_within(kThreadEndPatience));
   }
   return {};
+}
+
+// Not before: after a homecoming that fails, the next one needs them.
+Status HomeRebuild::release_held_files() {
+  if (held_->places().empty()) return {};
+  DROVER_TRY(Injection injection, Injection::trapping(thread_->thread(), thread_->scratch()));
+  DROVER_CHECK(held_->release_all(injection));
+  return injection.end();
 }
 
 Status HomeRebuild::register_and_send(const ProcessState& state) {

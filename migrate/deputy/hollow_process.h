@@ -7,6 +7,7 @@
 #include "common/process/injection.h"
 #include "common/process/precedence.h"
 #include "migrate/deputy/forked_memory.h"
+#include "migrate/deputy/held_files.h"
 #include "migrate/deputy/lifted_limits.h"
 #include "migrate/image/capture.h"
 #include "migrate/image/image.h"
@@ -24,13 +25,13 @@ bool is_dropped(const MemoryArea& area);
 /// Drops what private memory the process still has, but for `kept` and what is `aside`. The areas
 /// stay.
 Status drop_memory(Injection& injection, pid_t pid, const Scratch& scratch, ForeignRange kept,
-                   const ForkedMemory& aside = {});
+                   const std::vector<ForeignRange>& aside = {});
 
 /// The same a piece at a time, of a process whose areas do not change meanwhile.
 class MemoryDrop {
  public:
   static Result<MemoryDrop> of(pid_t pid, const Scratch& scratch, ForeignRange kept,
-                               const ForkedMemory& aside = {});
+                               const std::vector<ForeignRange>& aside = {});
 
   bool done() const { return pieces_.empty(); }
   /// Drops a piece: half a millisecond's worth.
@@ -58,9 +59,10 @@ class HomeRebuild {
  public:
   /// P's threads, the leading one first, are stopped, at rest, or have ended.
   /// `view`: of its memory, if there is one. `kin`: what was set aside of it.
+  /// `held`: the files that it has mapped while away.
   HomeRebuild(const std::list<HollowThread>& threads, const ForeignMemory& memory,
               const PageMap& pages, const HomeContents& contents, ForeignRange kept,
-              MemoryView* view = nullptr, ForkedMemory* kin = nullptr)
+              MemoryView* view = nullptr, ForkedMemory* kin = nullptr, HeldFiles* held = nullptr)
       : threads_(&threads),
         thread_(&threads.front()),
         memory_(&memory),
@@ -69,6 +71,8 @@ class HomeRebuild {
         kept_(kept),
         view_(view),
         kin_(kin != nullptr ? kin : &no_kin_),
+        none_held_(memory, contents),
+        held_(held != nullptr ? held : &none_held_),
         limits_(*thread_, memory) {
     for (const HollowThread& thread : threads) first_.emplace_back(thread.tid());
   }
@@ -105,6 +109,7 @@ class HomeRebuild {
   bool same_backing(ForeignAddress at, const MemoryArea& have, const Area& want) const;
   Status grow_stack(Injection& injection, const Layout& layout,
                     const std::vector<MemoryArea>& areas);
+  Status release_held_files();
   Status wait_for_clocks(const ProcessState& state) const;
   const HollowThread* living(pid_t tid) const;
   Status load_thread(const HollowThread& thread, const ThreadState& state) const;
@@ -121,6 +126,8 @@ class HomeRebuild {
   MemoryView* view_;
   ForkedMemory no_kin_;
   ForkedMemory* kin_;
+  HeldFiles none_held_;
+  HeldFiles* held_;
   std::vector<Area> areas_;           // as they were laid out
   std::vector<ForeignRange> guards_;  // that they are to have
   LiftedLimits limits_;

@@ -136,7 +136,7 @@ Status Deputy::rebuild_at_home() {
   DROVER_CHECK(fault_point("deputy.home.recalled"));
 
   HomeRebuild rebuild(process_->threads, process_->memory, *process_->pages, process_->contents,
-                      process_->kept_pages, process_->view.get(), &process_->kin);
+                      process_->kept_pages, process_->view.get(), &process_->kin, &process_->held);
   ProcessState state;
   DROVER_CHECK(take_image(rebuild, state));
   if (done()) return {};

@@ -45,7 +45,8 @@ Result<bool> KeptProcess::drop_some() {
 
 Status KeptProcess::drop_next(HollowThread& thread) {
   if (!drop_) {
-    DROVER_TRY(drop_, MemoryDrop::of(process_->pid, thread.scratch(), process_->kept_pages));
+    DROVER_TRY(drop_, MemoryDrop::of(process_->pid, thread.scratch(), process_->kept_pages,
+                                     process_->held.places()));
   }
   DROVER_CHECK(thread.state() == HollowThread::State::kParked ? thread.stop() : Status{});
   if (thread.state() != HollowThread::State::kStopped) return {};

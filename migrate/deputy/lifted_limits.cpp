@@ -44,7 +44,7 @@ Status unmap(Injection& injection, ForeignRange range) {
 
 }  // namespace
 
-Status LiftedLimits::lift(const Layout& layout, ForeignRange kept) {
+Status LiftedLimits::lift(const Layout& layout, const std::vector<ForeignRange>& kept) {
   DROVER_TRY(const MemoryLimits limits, memory_limits_of(memory_->pid()));
   if (before_ || !are_in_the_way(limits, layout)) return {};
   before_ = limits;
@@ -69,7 +69,8 @@ Status LiftedLimits::set(Injection& injection, const MemoryLimits& limits) const
   return {};
 }
 
-Status LiftedLimits::cut_down(Injection& injection, const Layout& layout, ForeignRange kept) {
+Status LiftedLimits::cut_down(Injection& injection, const Layout& layout,
+                              const std::vector<ForeignRange>& kept) {
   cut_down_ = true;
   const Scratch& scratch = thread_->scratch();
   for (std::size_t i = 0; i < scratch.threads(); ++i) {
@@ -77,7 +78,8 @@ Status LiftedLimits::cut_down(Injection& injection, const Layout& layout, Foreig
   }
   DROVER_TRY(auto areas, read_memory_areas(memory_->pid()));
   for (const MemoryArea& area : without(std::move(areas), scratch.range())) {
-    if (area.special() || area.range.overlaps(kept) || is_wanted(area, layout)) continue;
+    const auto is_in_it = [&](ForeignRange range) { return range.overlaps(area.range); };
+    if (area.special() || std::ranges::any_of(kept, is_in_it) || is_wanted(area, layout)) continue;
     DROVER_CHECK(unmap(injection, area.range));
   }
   return {};

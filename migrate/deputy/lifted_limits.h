@@ -2,6 +2,8 @@
 // rest has been laid out, shall not count against the program.
 #pragma once
 
+#include <vector>
+
 #include "common/process/limits.h"
 #include "migrate/image/image.h"
 #include "remote-syscall/home/hollow_thread.h"
@@ -17,7 +19,7 @@ class LiftedLimits {
   /// Raises the soft limits as far as the process may. If even then they are limits, the scratch is
   /// cut down to what a homecoming takes, and what the layout has no room for is unmapped, but for
   /// `kept`.
-  Status lift(const Layout& layout, ForeignRange kept);
+  Status lift(const Layout& layout, const std::vector<ForeignRange>& kept);
   /// Puts the soft limits back: before P goes on at home.
   Status put_back();
   /// The homecoming has failed: P is to serve on, with all of its scratch.
@@ -25,7 +27,8 @@ class LiftedLimits {
 
  private:
   Status set(Injection& injection, const MemoryLimits& limits) const;
-  Status cut_down(Injection& injection, const Layout& layout, ForeignRange kept);
+  Status cut_down(Injection& injection, const Layout& layout,
+                  const std::vector<ForeignRange>& kept);
   Status grow_again(Injection& injection) const;
   Status unmap_program(Injection& injection) const;
 

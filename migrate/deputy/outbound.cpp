@@ -412,7 +412,8 @@ Status Outbound::hollow_out() {
     DROVER_TRY(Injection injection, Injection::trapping(leader(), scratch_));
     DROVER_TRY(process_->kin, ForkedMemory::set_aside(injection, process_->memory, *process_->pages,
                                                       scratch_.range(), process_->kept_pages));
-    DROVER_CHECK(drop_memory(injection, pid_, scratch_, process_->kept_pages, process_->kin));
+    DROVER_CHECK(
+        drop_memory(injection, pid_, scratch_, process_->kept_pages, process_->kin.places()));
     DROVER_CHECK(injection.end());
     if (process_->view) DROVER_CHECK(process_->view->let_writers_on(process_->kept_pages));
   }

@@ -31,6 +31,7 @@ struct AwayProcess {
   std::unique_ptr<MemoryView>
       view;  ///< none if its memory has not been dropped, or cannot be shown
   ForkedMemory kin;
+  HeldFiles held{memory, contents};
   BarredMemory barred;
   bool stopped = false;  ///< by a signal, and its body has been told
 

@@ -37,7 +37,8 @@ Status Deputy::drop_image() {
     if (view) process_->view = *std::move(view);
     server_->show_memory(process_->view.get());
   }
-  DROVER_CHECK(drop_memory(injection, pid_, leader.scratch(), process_->kept_pages, process_->kin));
+  DROVER_CHECK(
+      drop_memory(injection, pid_, leader.scratch(), process_->kept_pages, process_->kin.places()));
   DROVER_CHECK(injection.end());
   return process_->bar_what_is_not_shown();
 }

@@ -238,6 +238,7 @@ Result<std::int64_t> BodyBuilder::receive_fd(Injection& injection, const OwnedFd
 
 Status BodyBuilder::note_mappings(const Layout& layout) {
   DROVER_TRY(const auto now, areas_of(body_.pid));
+  body_.note_file_mappings(now);
   for (const Area& area : layout.areas) {
     if (area.kind != AreaKind::kContent) continue;
     for (const MemoryArea& m : now) {
@@ -281,7 +282,9 @@ Status BodyBuilder::load(const ProcessState& state, const Identity& identity) {
     DROVER_TRY(Injection injection, Injection::trapping(leader(), body_.scratch));
     DROVER_CHECK(protect_filled(injection, areas_));
     DROVER_CHECK(load_process(injection, state));
-    DROVER_CHECK(injection.call("close_range", SYS_close_range, {0, ~0U, 0}));
+    constexpr std::uint64_t kKept = Sandbox::kBlankSocket;  // for the files that it will map
+    DROVER_CHECK(injection.call("close_range", SYS_close_range, {0, kKept - 1, 0}));
+    DROVER_CHECK(injection.call("close_range", SYS_close_range, {kKept + 1, ~0U, 0}));
     DROVER_CHECK(injection.end());
   }
   DROVER_CHECK(confine_cpus(identity.possible_cpus));
@@ -384,13 +387,8 @@ Status BodyBuilder::confine_cpus(std::uint32_t possible_cpus) {
 }
 
 Status BodyBuilder::install_filter() {
-  std::vector<ForeignRange> file_mappings;
-  for (const Area& area : areas_) {
-    if (area.kind == AreaKind::kContent || (area.flags & Area::kWasShared) != 0)
-      file_mappings.push_back(area.range);
-  }
-  const std::vector<sock_filter> filter = build_filter(
-      body_.home_pid, body_.scratch.in_trapping_call(), !body_.stays_home.empty(), file_mappings);
+  const std::vector<sock_filter> filter =
+      build_filter(body_.home_pid, body_.scratch.in_trapping_call(), !body_.stays_home.empty());
   const ForeignAddress at = body_.scratch.data();
   const ForeignAddress code_at = at + 64;
   sock_fprog program{static_cast<unsigned short>(filter.size()),

@@ -2,6 +2,7 @@
 // injected into the blank, so that the body is a process like any other afterwards.
 #pragma once
 
+#include <algorithm>
 #include <map>
 #include <set>
 #include <string_view>
@@ -13,8 +14,7 @@
 
 namespace drover {
 
-/// Which content each file mapping of a body shows. Filled in by the builder; asked when the
-/// body moves on.
+/// Which content each file mapping of a body shows. Asked when the body moves on.
 class MappedContents {
  public:
   void add(std::uint64_t device, std::uint64_t inode, std::uint32_t index) {
@@ -23,6 +23,12 @@ class MappedContents {
   std::optional<std::uint32_t> find(std::uint64_t device, std::uint64_t inode) const {
     const auto it = by_file_.find({device, inode});
     return it == by_file_.end() ? std::nullopt : std::optional(it->second);
+  }
+  bool has(std::uint32_t index) const {
+    return std::ranges::any_of(by_file_, [&](const auto& entry) { return entry.second == index; });
+  }
+  void remove(std::uint32_t index) {
+    std::erase_if(by_file_, [&](const auto& entry) { return entry.second == index; });
   }
 
  private:
@@ -55,6 +61,8 @@ class BodyBuilder {
   Result<Body> finish(const ProcessState& state);
 
   const MappedContents& mapped() const { return mapped_; }
+  /// After `finish`: what is left of it is the way to pass descriptors to the body.
+  Sandbox::Blank take_blank() { return std::move(blank_); }
 
  private:
   explicit BodyBuilder(Sandbox::Blank blank);

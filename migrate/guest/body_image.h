@@ -55,6 +55,7 @@ class ImageReceiver {
   Result<Body> take_body();
   HostedImage& hosted() { return hosted_; }
   Sandbox take_sandbox() { return std::move(*sandbox_); }
+  Sandbox::Blank take_blank() { return builder_->take_blank(); }
 
  private:
   Status on_identity(const Identity& identity);

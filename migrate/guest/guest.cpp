@@ -64,7 +64,10 @@ OwnedFd child_signals() {
 }  // namespace
 
 int Guest::run() {
-  const Keepalive keepalive([this] { report_state(); });
+  const Keepalive keepalive([this] {
+    report_state();
+    static_cast<void>(stay_in_touch());  // a channel that has failed does so again
+  });
   Status outcome = start();
   if (outcome) outcome = take_image();
   if (outcome) outcome = await_commit();
@@ -79,6 +82,7 @@ int Guest::run() {
 void Guest::end_body() {
   alarm_.stop();  // it is killed at once, but may take its time to go
   supervisor_.reset();
+  files_.reset();
   body_.reset();
   if (sandbox_) sandbox_->destroy();
 }
@@ -184,7 +188,8 @@ Status Guest::take_image() {
   DROVER_TRY(body_, receiver.take_body());
   sandbox_ = receiver.take_sandbox();
   hosted_ = std::move(receiver.hosted());
-  contents_.reset();  // of no more use, and nothing that a body should get at
+  if (home_->protocol() >= kFirstWithMappings)
+    body_->files = &files_.emplace(*body_, receiver.take_blank(), hosted_, *contents_, *home_);
   return filter_self();
 }
 
@@ -263,8 +268,40 @@ Status Guest::hear_home() {
   return lease_.hear() ? notice_silence(home_->poll_fd(), lease_.length()) : Status{};
 }
 
+/// Its next word, if there is one.
+Result<std::optional<Frame>> Guest::receive_from_home() {
+  std::optional<Frame> frame;
+  if (!put_off_.empty()) {
+    frame = std::move(put_off_.front());
+    put_off_.pop_front();
+    return frame;
+  }
+  DROVER_TRY(frame, home_->receive());
+  if (frame) DROVER_CHECK(hear_home());
+  if (!frame) lease_.heard_out();
+  return frame;
+}
+
+/// While a large content is stored, the body keeps its lease as long as home speaks.
+Status Guest::stay_in_touch() {
+  constexpr std::size_t kMostPutOff = 4096;
+  if (!files_ || !files_->is_storing()) return {};
+  while (put_off_.size() < kMostPutOff) {
+    DROVER_TRY(std::optional<Frame> frame, home_->receive());
+    if (!frame) {
+      lease_.heard_out();
+      break;
+    }
+    DROVER_CHECK(hear_home());
+    put_off_.push_back(*std::move(frame));
+  }
+  if (!supervisor_->frozen()) alarm_.set(lease_.end());
+  return say_alive();
+}
+
 /// What home says while the body is being stopped, which is not to take longer than its lease.
 Result<Frame> Guest::receive_while_freezing() {
+  if (!put_off_.empty()) return **receive_from_home();
   const auto listens = Clock::now();
   auto frame = home_->receive_within(std::min(time_left(lease_.end()), kFreezePatience));
   lease_.listened(Clock::now() - listens);
@@ -319,12 +356,8 @@ std::uint64_t Guest::cpu_away_ns() { return body_ ? body_->cpu.process(*body_).u
 
 Status Guest::serve_home_frames() {
   for (;;) {
-    DROVER_TRY(const std::optional<Frame> frame, home_->receive());
-    if (!frame) {
-      lease_.heard_out();
-      return {};
-    }
-    DROVER_CHECK(hear_home());
+    DROVER_TRY(const std::optional<Frame> frame, receive_from_home());
+    if (!frame) return {};
     switch (static_cast<FrameType>(frame->type)) {
       case FrameType::kHeartbeat:
         break;
@@ -345,6 +378,10 @@ Status Guest::serve_home_frames() {
         DROVER_CHECK(lease_.check());  // the same
         alarm_.set(lease_.end());
         DROVER_CHECK(supervisor_->on_frame(*frame));
+        break;
+      case FrameType::kContent:
+        DROVER_CHECK(supervisor_->on_frame(*frame));
+        DROVER_CHECK(beat());  // the next one may be here already, and so on for long
         break;
       case FrameType::kDiscard:
         DROVER_CHECK(fault_point("guest.leave.discarded"));

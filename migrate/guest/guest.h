@@ -2,6 +2,7 @@
 #pragma once
 
 #include <chrono>
+#include <deque>
 #include <memory>
 #include <optional>
 
@@ -9,6 +10,7 @@
 #include "migrate/control_line.h"
 #include "migrate/guest/body_image.h"
 #include "migrate/guest/body_lease.h"
+#include "migrate/guest/mapped_away.h"
 #include "migrate/lease.h"
 #include "migrate/order.pb.h"
 #include "remote-syscall/guest/body_supervisor.h"
@@ -37,6 +39,8 @@ class Guest {
   Status say_failed(const Error& why);
   bool body_is_over() const { return supervisor_->ended() || supervisor_->exiting(); }
   Status hear_home();
+  Result<std::optional<Frame>> receive_from_home();
+  Status stay_in_touch();
   Result<Frame> receive_while_freezing();
   Status freeze();
   Status run_body();
@@ -68,6 +72,8 @@ class Guest {
   HostedImage hosted_;
   bool from_guest_ = false;  // the image came from another guest, not from home
   std::optional<Body> body_;
+  std::optional<MappedAway> files_;
+  std::deque<Frame> put_off_;  // of home's: heard, and not yet taken up
   std::optional<BodySupervisor> supervisor_;
   BodyLease lease_;
   LeaseAlarm alarm_;

@@ -17,14 +17,16 @@
 namespace drover {
 namespace {
 
-// Talking over sockets that it has, holding its body, and running. It opens files only to read
-// them (there is nothing but /proc: enter_guest_root), maps no code, starts nothing, connects
-// nowhere.
+// Talking over sockets that it has, holding its body, keeping contents in memory, and running. It
+// opens files only to read them (there is nothing but /proc: enter_guest_root), maps no code,
+// starts nothing, connects nowhere.
 constexpr int kAllowed[] = {
     // descriptors and sockets that are there
     SYS_read, SYS_write, SYS_readv, SYS_writev, SYS_pread64, SYS_pwrite64, SYS_close, SYS_fcntl,
     SYS_lseek, SYS_fstat, SYS_newfstatat, SYS_poll, SYS_ppoll, SYS_recvfrom, SYS_recvmsg,
     SYS_sendto, SYS_sendmsg, SYS_shutdown, SYS_getsockopt, SYS_setsockopt, SYS_ioctl, SYS_signalfd4,
+    // contents of files that the body maps
+    SYS_memfd_create, SYS_ftruncate, SYS_sendfile,
     // the body
     SYS_ptrace, SYS_wait4, SYS_waitid, SYS_process_vm_readv, SYS_process_vm_writev, SYS_kill,
     SYS_tgkill, SYS_tkill, SYS_pidfd_send_signal, SYS_prlimit64, SYS_timer_create,

@@ -114,7 +114,8 @@ Status enter_guest_root(const std::string& root);
 Status confine_self();
 
 /// For the guest, after confine_self: from now on it may make no system call but those that
-/// holding a body, talking over the sockets it has, and reading /proc take. Others give EPERM.
+/// holding a body, talking over the sockets it has, making memory files and reading /proc take.
+/// Others give EPERM.
 Status filter_self();
 
 }  // namespace drover

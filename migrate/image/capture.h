@@ -40,6 +40,9 @@ Result<Bytes> read_vdso(const ForeignMemory& memory, ForeignRange vdso);
 /// What an image names it by.
 Sha256Digest digest_of(ByteView vdso);
 
+/// Whether the content of a file is no secret between users: it is root's, and world-readable.
+bool may_be_read_by_all(const struct stat& file);
+
 /// The contents of the file mappings of a process at home, numbered in the order in which they
 /// were met, and among them its vDSO, for nodes that have another one. Lives as long as the process
 /// is away: it tells at homecoming which mapping of the process each area of the body came from.
@@ -54,6 +57,12 @@ class HomeContents {
   /// open the file, the content has holes there, of zeros.
   Result<std::vector<Content>> take_up(const std::vector<MemoryArea>& areas,
                                        const ForeignMemory& memory, const PageMap& pages);
+
+  /// Of a mapping that is not taken up, of a file that has no lease: the process has not written to
+  /// it, and does not change it meanwhile.
+  PartDigest digest_of_unwritten(const MemoryArea& area, const ForeignMemory& memory) const;
+  /// Whether the part is remembered to have this digest.
+  bool is_known(const FilePart& part, const Sha256Digest& key) const;
 
   struct Place {
     std::uint32_t index = 0;

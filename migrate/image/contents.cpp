@@ -16,13 +16,11 @@ namespace {
 
 constexpr std::size_t kContentsPiece = 1 << 20;
 
-/// Anybody may read the file, so its content is no secret between users: it is root's, and
-/// world-readable, and still the file that is mapped.
+/// Anybody may read the file, and it is still the one that is mapped.
 bool is_public(const MemoryArea& area) {
   struct stat st {};
   if (area.deleted || stat(area.name.c_str(), &st) != 0) return false;
-  return st.st_uid == 0 && (st.st_mode & S_IROTH) != 0 && S_ISREG(st.st_mode) &&
-         st.st_ino == area.inode;
+  return may_be_read_by_all(st) && st.st_ino == area.inode;
 }
 
 /// Whether the file has what the area shows in the pages that the process has not written.
@@ -85,6 +83,10 @@ class LeasedFiles {
 };
 
 }  // namespace
+
+bool may_be_read_by_all(const struct stat& file) {
+  return file.st_uid == 0 && (file.st_mode & S_IROTH) != 0 && S_ISREG(file.st_mode);
+}
 
 Result<HomeContents::Source> HomeContents::Source::of(const MemoryArea& area,
                                                       const ForeignMemory& memory,
@@ -181,6 +183,18 @@ std::optional<PartDigest> HomeContents::known_digest(const MemoryArea& area, pid
   }
   known_->remember(part, digest);
   return digest;
+}
+
+PartDigest HomeContents::digest_of_unwritten(const MemoryArea& area,
+                                             const ForeignMemory& memory) const {
+  const Content content =
+      describe(area, memory, Source{area.range, area.file_offset}, [] { return true; });
+  return {content.key, content.size};
+}
+
+bool HomeContents::is_known(const FilePart& part, const Sha256Digest& key) const {
+  const auto found = known_ != nullptr ? known_->find(part) : std::nullopt;
+  return found && found->key == key;
 }
 
 Result<Content> HomeContents::describe_vdso(const MemoryArea& area, const ForeignMemory& memory) {

@@ -37,6 +37,9 @@ struct Identity {
 /// The contents of a stretch of a mapped file, as the process sees it where it has not
 /// written. Known by the SHA-256 of its bytes.
 struct Content {
+  /// The `device` of one that was mapped while away: home knows it by its number alone.
+  static constexpr std::uint64_t kMappedAway = UINT64_MAX;
+
   std::array<std::byte, 32> key{};
   std::uint64_t size = 0;    // may be shorter than the mapping: the file ends there
   std::uint64_t device = 0;  // what it is at home

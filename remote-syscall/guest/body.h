@@ -11,11 +11,13 @@
 #include "common/process/extended_state.h"
 #include "common/process/foreign_memory.h"
 #include "common/process/limits.h"
+#include "common/process/memory_map.h"
 #include "common/process/page_map.h"
 #include "common/process/scratch.h"
 #include "common/process/traced_thread.h"
 #include "remote-syscall/body_messages.h"
 #include "remote-syscall/cpu_account.h"
+#include "remote-syscall/guest/file_source.h"
 #include "remote-syscall/guest/timer_overruns.h"
 
 namespace drover {
@@ -45,6 +47,9 @@ struct Body {
   std::vector<ForeignRange> stays_home;  ///< memory that others have at home (memory_access.h)
   bool lacks_bus_handler = false;        ///< its kernel has forgotten it
   CpuSet cpus{};                         ///< that it may have here
+  /// Its mappings of files and of shared memory lie in these; it may have fewer by now.
+  std::vector<ForeignRange> file_mappings;
+  FileSource* files = nullptr;  ///< none if its home cannot serve mmap(2)
   TimerOverruns overruns;
   BodyCpu cpu;
   StateFormat home_format = StateFormat::own();
@@ -60,6 +65,11 @@ struct Body {
   }
   bool has_at_home(ForeignRange range) const {
     return std::ranges::any_of(stays_home, [&](ForeignRange r) { return r.overlaps(range); });
+  }
+  void note_file_mappings(const std::vector<MemoryArea>& all) {
+    file_mappings.clear();
+    for (const MemoryArea& area : all)
+      if (area.file_backed()) file_mappings.push_back(area.range);
   }
   BodyThread& leader() { return threads.front(); }
   const BodyThread& leader() const { return threads.front(); }

@@ -1,6 +1,7 @@
 #include "remote-syscall/guest/body_supervisor.h"
 
 #include <sys/ioctl.h>
+#include <sys/syscall.h>
 
 #include <algorithm>
 
@@ -60,6 +61,7 @@ Status BodySupervisor::freeze(const std::function<Result<Frame>()>& next_word) {
     DROVER_CHECK(on_frame(frame));
   }
   if (exiting()) return {};
+  for (ThreadSupervisor& thread : threads_) DROVER_CHECK(thread.give_up_mapping());
   // All at once: none runs on while another one is waited for.
   for (ThreadSupervisor& thread : threads_) DROVER_CHECK(thread.begin_to_stop());
   for (ThreadSupervisor& thread : threads_) {
@@ -67,7 +69,37 @@ Status BodySupervisor::freeze(const std::function<Result<Frame>()>& next_word) {
     DROVER_CHECK(thread.freeze());
   }
   forget_ended();
-  return {};
+  return release_files();
+}
+
+Status BodySupervisor::beat() {
+  if (frozen() || ended()) return {};
+  DROVER_CHECK(release_files());
+  return cpu_.beat();
+}
+
+Status BodySupervisor::release_files_before(const seccomp_data& call) {
+  constexpr int kMappingsBetweenReleases = 32;
+  CallArguments a;
+  std::copy(std::begin(call.args), std::end(call.args), a.begin());
+  const bool is_due = call.nr == SYS_mmap && ++mappings_since_release_ >= kMappingsBetweenReleases;
+  const bool could_tell =
+      locks_description(call.nr, a) || may_open_to_write(call.nr, a) || limits_mappings(call.nr, a);
+  return is_due || could_tell ? release_files() : Status{};
+}
+
+Status BodySupervisor::release_files() {
+  if (body_->files == nullptr || std::ranges::any_of(threads_, &ThreadSupervisor::is_mapping))
+    return {};
+  mappings_since_release_ = 0;
+  return body_->files->release_unmapped();
+}
+
+Status BodySupervisor::on_content(const Frame& frame) {
+  if (body_->files == nullptr) return refusal("home speaks of a file that nobody maps");
+  DROVER_CHECK(body_->files->on_frame(frame));
+  for (ThreadSupervisor& thread : threads_) DROVER_CHECK(thread.map_if_here());
+  return stopped_ ? group_stop() : Status{};
 }
 
 bool BodySupervisor::awaits_home() const {
@@ -82,6 +114,7 @@ Status BodySupervisor::on_notification() {
   }
   for (ThreadSupervisor& thread : threads_) {
     if (thread.thread().tid == static_cast<pid_t>(notification.pid)) {
+      DROVER_CHECK(release_files_before(notification.data));
       return thread.dispatch(notification);
     }
   }
@@ -148,6 +181,9 @@ Status BodySupervisor::on_frame(const Frame& frame) {
       DROVER_CHECK(toucher->on_accessed(answer));
       return stopped_ ? group_stop() : Status{};
     }
+    case FrameType::kMappedContent:
+    case FrameType::kContent:
+      return on_content(frame);
     case FrameType::kStop:
       DROVER_CHECK(check_empty(frame));
       return group_stop();

@@ -63,7 +63,7 @@ class BodySupervisor {
   /// Tells home what the body has used by now.
   Status tell_cpu_used() { return cpu_.tell(); }
   /// To be called about once a second.
-  Status beat() { return frozen() || ended() ? Status{} : cpu_.beat(); }
+  Status beat();
   /// A CpuAlarm rang.
   Status on_cpu_alarm() { return frozen() || ended() ? Status{} : cpu_.on_alarm(); }
   const OwnedFd& listener() const { return body_->listener; }
@@ -73,6 +73,9 @@ class BodySupervisor {
   Status on_signal(const SignalMessage& message);
   Status on_schedule(const ScheduleMessage& message);
   Status tell_memory(const MemoryAsked& asked) const;
+  Status on_content(const Frame& frame);
+  Status release_files_before(const seccomp_data& call);
+  Status release_files();
   bool awaits_home() const;
   void forget_ended();
   Status supervise_new_thread();
@@ -83,6 +86,7 @@ class BodySupervisor {
   CpuWatch cpu_;
   std::list<ThreadSupervisor> threads_;
   bool stopped_ = false;
+  int mappings_since_release_ = 0;
 };
 
 }  // namespace drover

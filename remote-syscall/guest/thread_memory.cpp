@@ -130,18 +130,21 @@ Status ThreadSupervisor::use_memory_at_home(const seccomp_notif& call) {
   return in_p ? forward(call) : need_home(call.data.nr);
 }
 
-/// An mremap(2) that the filter has held (filter.h). Other threads may change the mappings
-/// meanwhile, but cannot map a file.
+/// mremap(2) is how realloc(3) grows a large block, so the kernel is asked for the mappings only if
+/// there may be a file's. With MREMAP_FIXED it may take along those behind the first (Linux 6.17).
 Status ThreadSupervisor::remap(const seccomp_notif& call) {
-  const auto maps = read_proc_file("/proc/" + std::to_string(body_->pid) + "/maps");
-  const auto areas = maps ? parse_maps(*maps) : maps.error();
   const ForeignAddress start(call.data.args[0]);
-  const auto is_remapped_file = [&](const MemoryArea& area) {
-    return area.file_backed() && area.range.end > start &&
-           (area.range.start <= start || area.range.start - start < call.data.args[1]);
+  const auto may_be_of_file = [&] {
+    return std::ranges::any_of(body_->file_mappings, [&](const ForeignRange& range) {
+      return range.end > start && (range.start <= start || range.start - start < call.data.args[1]);
+    });
   };
-  const bool only_anonymous = areas && std::ranges::none_of(*areas, is_remapped_file);
-  return only_anonymous ? let_through(call.id) : need_home(call.data.nr);
+  if (may_be_of_file()) {
+    const auto maps = read_proc_file("/proc/" + std::to_string(body_->pid) + "/maps");
+    if (const auto areas = maps ? parse_maps(*maps) : maps.error())
+      body_->note_file_mappings(*areas);
+  }
+  return may_be_of_file() ? need_home(call.data.nr) : let_through(call.id);
 }
 
 /// Whether the call under way is to write there.

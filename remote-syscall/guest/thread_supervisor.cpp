@@ -83,7 +83,7 @@ Status ThreadSupervisor::dispatch(const seccomp_notif& notification) {
     case CallClass::kLocal:
       return let_through(notification.id);
     case CallClass::kServed:
-      return is_clone(number) ? ask_for_thread(notification) : need_home(number);
+      return is_clone(number) ? ask_for_thread(notification) : ask_for_mapping(notification);
     case CallClass::kComeHome:
       return need_home(number);
   }
@@ -238,7 +238,8 @@ Status ThreadSupervisor::on_reply(ByteView payload) {
   DROVER_TRY(const OutcomeHead head, OutcomeHead::decode(r));
   CallReply reply;
   DROVER_CHECK(reply.decode(r));
-  if (!in_call() || head.sequence != call_.sequence) return refusal("a reply to no call");
+  if (!in_call() || call_.content || head.sequence != call_.sequence)
+    return refusal("a reply to no call");
 
   Bytes with_ours;
   if (tells_cpu_time(call_.request.number)) {
@@ -274,6 +275,10 @@ Status ThreadSupervisor::on_reply(ByteView payload) {
   }
   if (is_clone(call_.request.number) && result > 0) {
     return make_thread(static_cast<std::int32_t>(result));
+  }
+  if (call_.request.number == SYS_mmap && result >= 0) {
+    call_.content = static_cast<std::uint32_t>(result);
+    return map_if_here();
   }
   if (!arrived_.empty()) {
     DROVER_CHECK(queue_arrived());

@@ -42,7 +42,8 @@ class ThreadSupervisor {
   Status group_stop();
   /// An answer from home is due, which comes even if home has told us to leave.
   bool awaits_home() const {
-    return !gone_ && (in_call() || state_ == State::kInMaskChange || state_ == State::kInAccess);
+    return !gone_ && !call_.content &&
+           (in_call() || state_ == State::kInMaskChange || state_ == State::kInAccess);
   }
   /// Its call has begun not long ago: it waits for the answer in the kernel.
   bool waits_in_kernel() const { return state_ == State::kInCall && !gone_; }
@@ -57,6 +58,13 @@ class ThreadSupervisor {
   Status on_mask_set();
   Status on_accessed(const MemoryAccessed& answer);
   Status on_signal(const SignalMessage& message);
+
+  /// It is in an mmap(2) of a file.
+  bool is_mapping() const;
+  /// Ends that call, if home has answered and the content is no longer on its way.
+  Status map_if_here();
+  /// If it waits for the content, it is frozen before the call instead.
+  Status give_up_mapping();
 
   bool frozen() const { return state_ == State::kFrozen || state_ == State::kGroupStopped; }
   /// Tells home the thread's mask.
@@ -95,7 +103,8 @@ class ThreadSupervisor {
     std::uint64_t notification = 0;
     std::uint64_t sequence = 0;
     CallRequest request;
-    WantedThread wanted;  // if it makes one
+    WantedThread wanted;                   // if it makes one
+    std::optional<std::uint32_t> content;  // that it is to map, once home has answered
     std::chrono::steady_clock::time_point sent;
   };
 
@@ -121,6 +130,7 @@ class ThreadSupervisor {
   Status use_memory_at_home(const seccomp_notif& call);
   bool writes_memory_at_home() const;
   Status remap(const seccomp_notif& call);
+  Status ask_for_mapping(const seccomp_notif& notification);
   Status ask_for_thread(const seccomp_notif& notification);
   Status make_thread(std::int32_t home_tid);
   Status thread_not_made(std::int32_t home_tid, std::int64_t why);

@@ -132,6 +132,11 @@ std::optional<std::int64_t> HomeFiles::read(const File& file, const CallRequest&
   return got;
 }
 
+OwnedFd HomeFiles::duplicate_of_regular(int fd) {
+  auto inspected = inspect(fd);
+  return inspected ? std::move(inspected->fd) : OwnedFd();
+}
+
 HomeFiles::File* HomeFiles::file(int fd) {
   auto known = files_.find(fd);
   if (known != files_.end() && known->second.fd && !is_still(fd, known->second.fd)) {

@@ -26,6 +26,10 @@ class HomeFiles {
   static bool is_of_a_file(const CallRequest& request);
   /// Whether a descriptor of P's is a regular file's, of a local file system.
   bool is_regular(int fd) { return file(fd) != nullptr; }
+  /// A duplicate of it that is the caller's, if it is.
+  OwnedFd duplicate_of_regular(int fd);
+  /// Whether P's descriptor is still of the same open file description.
+  bool is_still(int fd, const OwnedFd& duplicate) const;
 
   /// To be called before P executes a call: duplicates of what it closes or replaces are closed,
   /// because they would keep locks and the ban on executing a file that is being written.
@@ -46,7 +50,6 @@ class HomeFiles {
   File* file(int fd);
   std::optional<File> inspect(int fd);
   bool is_on_other_file_system(std::uint64_t mount);
-  bool is_still(int fd, const OwnedFd& duplicate) const;
   static std::optional<std::int64_t> seek(const File& file, const CallRequest& request);
   static std::optional<std::int64_t> stat(const File& file, const CallRequest& request, Bytes& out);
   static std::optional<std::int64_t> read(const File& file, const CallRequest& request, Bytes& out);

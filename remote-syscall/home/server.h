@@ -19,6 +19,8 @@ class HomeServer {
 
   /// What others see of its memory is to be kept true. Outlives this; nothing: it is not shown.
   void show_memory(MemoryView* view) { process_.view = view; }
+  /// It may map files. Outlives this.
+  void hold_files(FileHolder& holder) { process_.holder = &holder; }
 
   /// Takes one frame of the running body's.
   Status on_frame(const Frame& frame);

@@ -58,14 +58,7 @@ Status HomeThread::on_call(WireReader& reader) {
   DROVER_CHECK(call_.request.decode(reader));
   call_.active = true;
   if (process_->recalling) return reply(CallEnd::kHeld, kErestartnointr);
-  const CallClass kind =
-      classify_call(call_.request.number, call_.request.arguments, process_->memory->pid());
-  const bool makes_thread = is_clone(call_.request.number);
-  const bool shared_futex = call_.request.number == SYS_futex;
-  if (kind != CallClass::kForwarded && kind != CallClass::kFollowed && !makes_thread &&
-      !shared_futex) {
-    return reply(CallEnd::kGoHome, 0);
-  }
+  if (!is_served()) return reply(CallEnd::kGoHome, 0);
   if (!goes_on && !process_->event && signals_seen == signals_told_) {
     DROVER_TRY(const bool executed, executed_by_us());
     if (executed || !call_.active) return {};
@@ -80,7 +73,22 @@ Status HomeThread::on_call(WireReader& reader) {
   if (signals_seen != signals_told_) return reply(CallEnd::kInterrupted, kErestartnointr);
 
   DROVER_CHECK(begins(goes_on));
-  return makes_thread ? make_thread() : start(goes_on);
+  if (call_.request.number == SYS_mmap) return map_file();
+  return is_clone(call_.request.number) ? make_thread() : start(goes_on);
+}
+
+bool HomeThread::is_served() const {
+  const CallRequest& request = call_.request;
+  const FileHolder* const holder = process_->holder;
+  if (request.number == SYS_mmap) {
+    return holder != nullptr && process_->channel->protocol() >= kFirstWithMappings &&
+           MappingCall(request.arguments).can_be_served();
+  }
+  if (holder != nullptr && holder->is_in_the_way_of(request)) return false;
+  const CallClass kind = classify_call(request.number, request.arguments, process_->memory->pid());
+  const bool shared_futex = request.number == SYS_futex;
+  return kind == CallClass::kForwarded || kind == CallClass::kFollowed ||
+         is_clone(request.number) || shared_futex;
 }
 
 Status HomeThread::on_access(MemoryAccess& access) {
@@ -133,6 +141,14 @@ Status HomeThread::make_thread() {
   DROVER_TRY(const std::int64_t result, thread_->make_another(*scratch, flags, threads));
   if (result >= 0) process_->made = &threads.back();
   return reply(CallEnd::kDone, result, result);
+}
+
+Status HomeThread::map_file() {
+  DROVER_TRY(const auto result,
+             process_->holder->map(*thread_, MappingCall(call_.request.arguments), process_->files,
+                                   *process_->channel));
+  goes_on_ = false;
+  return result ? reply(CallEnd::kDone, *result, *result) : reply(CallEnd::kGoHome, 0);
 }
 
 std::optional<Scratch> HomeThread::free_scratch() const {
@@ -242,6 +258,11 @@ Status HomeThread::settle_call(std::int64_t result) {
     DROVER_TRY(Injection injection, Injection::trapping(thread_->thread(), thread_->scratch()));
     DROVER_CHECK(injection.call("close", SYS_close, {static_cast<std::uint64_t>(result)}));
     return reply(CallEnd::kGoHome, 0);
+  }
+  if (result >= 0 && may_open_to_write(call_.request.number, call_.request.arguments) &&
+      !process_->event && process_->holder != nullptr &&
+      process_->holder->is_written_by(static_cast<int>(result))) {
+    process_->event.emplace().words = "writing to a file that it has mapped shared";
   }
   // With a signal that takes the process home it runs no further: what it is to do, it does there.
   return reply(process_->event ? CallEnd::kHeld : CallEnd::kDone, result, result);

@@ -14,6 +14,7 @@
 #include "remote-syscall/body_messages.h"
 #include "remote-syscall/home/cpu_timers.h"
 #include "remote-syscall/home/effects.h"
+#include "remote-syscall/home/file_holder.h"
 #include "remote-syscall/home/files.h"
 #include "remote-syscall/home/hollow_thread.h"
 #include "remote-syscall/home/limits.h"
@@ -67,7 +68,8 @@ struct HomeProcess {
   HollowThread* made = nullptr;    ///< a new one, not yet taken up
   std::optional<HomeEvent> event;  ///< not yet taken
   Effects effects{};
-  MemoryView* view = nullptr;  ///< none if its memory is not shown
+  MemoryView* view = nullptr;    ///< none if its memory is not shown
+  FileHolder* holder = nullptr;  ///< none if it maps no files while away
 };
 
 class HomeThread {
@@ -177,6 +179,8 @@ class HomeThread {
   Status begins(bool goes_on);
   Status start(bool goes_on);
   Status make_thread();
+  bool is_served() const;
+  Status map_file();
   std::optional<Scratch> free_scratch() const;
   Result<bool> executed_by_us();
   Status handle_signal(const TakenSignal& signal);

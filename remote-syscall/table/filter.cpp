@@ -127,7 +127,9 @@ bool operator==(const Program& a, const Program& b) {
   });
 }
 
-bool is_made_by_the_guest(int number) { return number == SYS_clone3 || number == SYS_close; }
+bool is_made_by_the_guest(int number) {
+  return number == SYS_clone3 || number == SYS_close || number == SYS_recvmsg;
+}
 
 /// Allows a call where `ours` is the instruction pointer.
 Program only_there(ForeignAddress ours) {
@@ -156,54 +158,31 @@ Program only_private(const Syscall& futex, std::int32_t pid) {
   return program;
 }
 
-/// The same addresses in as few ranges as can be, each with one upper half: BPF compares 32 bits.
-std::vector<ForeignRange> comparable(std::span<const ForeignRange> ranges) {
-  constexpr std::uint64_t kLowerHalf = 0xffffffff;
-  std::vector<ForeignRange> parts;
-  for (const ForeignRange& range : ranges) {
-    for (ForeignAddress at = range.start; at < range.end; at = parts.back().end) {
-      const bool joins = !parts.empty() && parts.back().end == at && (at.value() & kLowerHalf) != 0;
-      if (!joins) parts.push_back({at, at});
-      parts.back().end = std::min(range.end, ForeignAddress((at.value() | kLowerHalf) + 1));
-    }
-  }
-  return parts;
-}
-
-/// mremap(2) is how realloc(3) grows a large block, so the kernel decides most by itself. With
-/// MREMAP_FIXED it may take along mappings that lie behind the first (Linux 6.17).
-Program unless_of_files(std::span<const ForeignRange> file_mappings) {
-  constexpr std::size_t kMostRanges = 400;  // a filter has BPF_MAXINSNS instructions at most
-  constexpr std::size_t kAddress = offsetof(seccomp_data, args);
-  const std::vector<ForeignRange> ranges = comparable(file_mappings);
-  if (ranges.empty() || ranges.size() > kMostRanges) return {answer(ranges.empty())};
-  Program program{load(kAddress + 3 * sizeof(std::uint64_t)), jump(BPF_JSET, MREMAP_FIXED, 0, 1),
-                  answer(false)};
-  for (const ForeignRange& range : ranges) {
-    const std::uint64_t first = range.start.value(), last = range.end.value() - 1;
-    append(program, {load(kAddress + sizeof(std::uint32_t)),
-                     jump(BPF_JEQ, static_cast<std::uint32_t>(first >> 32), 0, 4), load(kAddress),
-                     jump(BPF_JGE, static_cast<std::uint32_t>(first), 0, 2),
-                     jump(BPF_JGT, static_cast<std::uint32_t>(last), 1, 0), answer(false)});
-  }
-  program.push_back(answer(true));
+/// Huge pages, locked and shared memory without a file are not for a body, wherever it jumps to.
+Program mapping_of_files_there(const Syscall& mmap, std::int32_t pid, ForeignAddress ours) {
+  const Program of_file = only_there(ours);
+  Program program{load(offsetof(seccomp_data, args) + 3 * sizeof(std::uint64_t)),
+                  jump(BPF_JSET, MAP_ANONYMOUS | MAP_HUGETLB | MAP_LOCKED,
+                       static_cast<std::uint8_t>(of_file.size()), 0)};
+  append(program, of_file);
+  append(program, decide(mmap, pid));
   return program;
 }
 
 Program decide(int number, std::int32_t pid, ForeignAddress ours, bool has_memory_at_home) {
   const Syscall& row = syscall_row(number);
   if (is_made_by_the_guest(number)) return only_there(ours);
+  if (number == SYS_mmap) return mapping_of_files_there(row, pid, ours);
+  if (number == SYS_mremap) return {answer(false)};
   if (has_memory_at_home && number == SYS_futex) return only_private(row, pid);
   if (has_memory_at_home && writes_answer(number)) return only_there(ours);
   return ever_local(row) ? decide(row, pid) : Program{answer(false)};
 }
 
-std::vector<Leaf> leaves(std::int32_t pid, ForeignAddress ours, bool has_memory_at_home,
-                         std::span<const ForeignRange> file_mappings) {
+std::vector<Leaf> leaves(std::int32_t pid, ForeignAddress ours, bool has_memory_at_home) {
   std::vector<Leaf> all;
   for (int number = 0; number <= kSyscallLimit; ++number) {
-    Program program = number == SYS_mremap ? unless_of_files(file_mappings)
-                                           : decide(number, pid, ours, has_memory_at_home);
+    Program program = decide(number, pid, ours, has_memory_at_home);
     if (all.empty() || !(all.back().program == program))
       all.push_back({static_cast<std::uint32_t>(number), std::move(program)});
   }
@@ -234,15 +213,14 @@ Program tree(std::span<const Leaf> leaves) {
 }  // namespace
 
 std::vector<sock_filter> build_filter(std::int32_t pid, ForeignAddress ours,
-                                      bool has_memory_at_home,
-                                      std::span<const ForeignRange> file_mappings) {
+                                      bool has_memory_at_home) {
   Program program{
       load(offsetof(seccomp_data, arch)),
       jump(BPF_JEQ, AUDIT_ARCH_X86_64, 1, 0),
       answer(false),
       load(offsetof(seccomp_data, nr)),
   };
-  append(program, tree(leaves(pid, ours, has_memory_at_home, file_mappings)));
+  append(program, tree(leaves(pid, ours, has_memory_at_home)));
   return program;
 }
 

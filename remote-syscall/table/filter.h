@@ -4,7 +4,6 @@
 #include <linux/filter.h>
 
 #include <cstdint>
-#include <span>
 #include <vector>
 
 #include "common/foreign_address.h"
@@ -13,14 +12,13 @@ namespace drover {
 
 /// The filter of the process `pid` (as it sees itself): SECCOMP_RET_ALLOW for what the table
 /// calls local, SECCOMP_RET_USER_NOTIF for everything else: other classes, unknown numbers,
-/// x32 and 32-bit calls. Where `ours` is the instruction pointer, clone3(2) and close(2) are
-/// allowed too: those the guest makes the body execute. See
+/// x32 and 32-bit calls. Where `ours` is the instruction pointer, what the guest makes
+/// the body execute is allowed too: clone3(2), close(2), recvmsg(2) and mmap(2) of a file. See
 /// Documentation/userspace-api/seccomp_filter.rst.
 /// `has_memory_at_home` (memory_access.h): nor is what might be about that memory.
-/// `file_mappings`, in order: nor is an mremap(2) that might be about one of these, which includes
-/// shared memory. The body has only as much of a file as was mapped, so these do not change away.
+/// Nor is mremap(2) ever: the body has only as much of a file as was mapped, and a filter cannot
+/// know where the files are that will be mapped later.
 std::vector<sock_filter> build_filter(std::int32_t pid, ForeignAddress ours,
-                                      bool has_memory_at_home = false,
-                                      std::span<const ForeignRange> file_mappings = {});
+                                      bool has_memory_at_home = false);
 
 }  // namespace drover

@@ -1,4 +1,4 @@
-/* covers: calls=openat,clock_nanosleep kind=forwarded; calls=mmap kind=either; breaks-when: a
+/* covers: calls=openat,clock_nanosleep,mmap kind=forwarded; breaks-when: a
    library loaded while away cannot be loaded, relocated, called or unloaded */
 #include <dlfcn.h>
 

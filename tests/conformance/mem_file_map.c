@@ -1,4 +1,4 @@
-/* covers: calls=mmap kind=either; calls=clock_nanosleep kind=forwarded; breaks-when: a file mapped
+/* covers: calls=mmap,clock_nanosleep kind=forwarded; breaks-when: a file mapped
    while the program is away shows other bytes than the file has at home */
 #include "conform.h"
 

@@ -1,0 +1,223 @@
+#include "migrate/guest/mapped_away.h"
+
+#include <fcntl.h>
+#include <sys/mman.h>
+#include <sys/sendfile.h>
+#include <sys/syscall.h>
+
+#include <algorithm>
+#include <cstring>
+
+#include "common/keepalive.h"
+#include "common/log.h"
+#include "common/process/memory_map.h"
+#include "common/process/taken_descriptor.h"
+
+namespace drover {
+namespace {
+
+/// Asked for and not yet here: enough for a fast link, and no long wait for what comes behind it.
+constexpr std::uint64_t kAskedAhead = 1 << 20;
+
+Content vacant_content() {
+  Content content;
+  content.key = Sha256().finish();
+  return content;
+}
+
+Result<std::vector<MemoryArea>> mappings_of(const std::string& process) {
+  DROVER_TRY(const std::string maps, read_proc_file("/proc/" + process + "/maps"));
+  return parse_maps(maps);
+}
+
+/// A mapping of the file as /proc/PID/maps shows it, whose device may be another one than that of
+/// stat(2). One of ours: the body's threads run, and may change theirs.
+Result<MemoryArea> as_mapped(const OwnedFd& file) {
+  void* const at = mmap(nullptr, kPageSize, PROT_NONE, MAP_PRIVATE, file.get(), 0);
+  if (at == MAP_FAILED) return errno_error("map a file's content");
+  const auto areas = mappings_of("self");
+  munmap(at, kPageSize);
+  if (!areas) return areas.error();
+  for (const MemoryArea& area : *areas)
+    if (area.range.contains(ForeignAddress(reinterpret_cast<std::uint64_t>(at)))) return area;
+  return refusal("a mapping of a file's content is not shown");
+}
+
+Result<OwnedFd> copy_in_memory(const OwnedFd& file, std::uint64_t size) {
+  constexpr std::size_t kCopiedAtOnce = 16 << 20;
+  DROVER_TRY(OwnedFd copy, make_memory_file(size));
+  for (off_t at = 0; static_cast<std::uint64_t>(at) < size; keep_alive())
+    if (sendfile(copy.get(), file.get(), &at, kCopiedAtOnce) <= 0)
+      return errno_error("copy a file's content");
+  return seal_memory_file(std::move(copy));
+}
+
+bool is_memory_file(const OwnedFd& file) {
+  const int seals = fcntl(file.get(), F_GET_SEALS);
+  return seals >= 0 && (seals & F_SEAL_WRITE) != 0;
+}
+
+}  // namespace
+
+Status MappedAway::on_frame(const Frame& frame) {
+  if (frame.type == type(FrameType::kContent)) return on_piece(frame.payload);
+  DROVER_TRY(const ContentOffer offer, ContentOffer::decode(frame.payload));
+  return on_content(offer);
+}
+
+Status MappedAway::on_content(const ContentOffer& offer) {
+  if (offer.contents.size() != 1) return refusal("a mapped content: malformed message");
+  const Content& content = offer.contents.front();
+  const std::uint32_t index = offer.first_index;
+  const std::vector<Content>& all = hosted_->contents.all;
+  const bool is_vacant = index >= all.size() || all[index].mapped_size == 0;
+  if (content.device != Content::kMappedAway || content.size > kMostMappedBytes ||
+      content.mapped_size == 0 || (!is_vacant && all[index].key != content.key)) {
+    return refusal("a mapped content: an impossible one");
+  }
+  told_.insert(index);
+  if (is_here(index) || is_coming(index)) return {};
+  if (coming_.size() == kMostMappedContents) return refusal("too many contents are offered");
+  coming_.emplace(index, Coming{content, ContentReceiver(*store_)});
+  return go_on(index, [this](Coming& coming) { return look_for(coming); });
+}
+
+// It may have been asked for before a move that has come to nothing.
+Status MappedAway::on_piece(ByteView payload) {
+  WireReader reader(payload);
+  auto head = reader.record<ContentPiece>();
+  if (reader.failed()) return refusal("content: malformed message");
+  const std::uint32_t index = std::exchange(head.index, 0);
+  if (!is_coming(index)) return {};
+  Bytes piece(payload.begin(), payload.end());
+  std::memcpy(piece.data(), &head, sizeof head);
+  return go_on(index, [&](Coming& coming) {
+    coming.taken += reader.remaining();
+    return coming.receiver.on_piece(piece);
+  });
+}
+
+/// After `step` it is here, or given up, or more of it is asked for. If it is given up, whoever is
+/// to map it takes the process home.
+Status MappedAway::go_on(std::uint32_t index, const std::function<Status(Coming&)>& step) {
+  Coming& coming = coming_.at(index);
+  const std::uint64_t size = coming.content.size;
+  storing_ = true;
+  Status stored = step(coming);
+  const bool is_whole = stored && coming.taken == size;
+  if (is_whole) stored = settle(index, coming);
+  storing_ = false;
+  if (!stored) log_info("{}: {}", coming.content.path, stored.error().message());
+  if (!stored || is_whole) {
+    coming_.erase(index);
+    return {};
+  }
+  while (coming.asked < std::min(size, coming.taken + kAskedAhead)) {
+    const auto piece = std::min<std::uint64_t>(ContentAsked::kMostSize, size - coming.asked);
+    const ContentAsked asked{index, static_cast<std::uint32_t>(piece), coming.asked};
+    DROVER_CHECK(home_->send(type(FrameType::kAskContent), encode_record(asked)));
+    coming.asked += piece;
+  }
+  return {};
+}
+
+Status MappedAway::look_for(Coming& coming) {
+  if (file_with(coming.content.key) == nullptr) {
+    if (bytes_in_memory_ > kMostMappedBytes || in_memory_.size() > kMostMappedContents)
+      return refusal("too much has come that the node's cache has not taken");
+    DROVER_TRY(const ContentWant want, coming.receiver.on_offer({0, {coming.content}}));
+    if (!want.indices.empty()) return {};
+  }
+  coming.taken = coming.content.size;
+  return {};
+}
+
+// What a body maps is known again by its file, so two contents never share one.
+Status MappedAway::settle(std::uint32_t index, Coming& coming) {
+  const Content& content = coming.content;
+  OwnedFd file;
+  if (const OwnedFd* const equal = file_with(content.key)) {
+    DROVER_TRY(file, copy_in_memory(*equal, content.size));
+  } else {
+    if (!coming.receiver.usable(0)) return refusal("it is not what home has said");
+    file = std::move(coming.receiver.contents().files.front());
+    if (is_memory_file(file) && in_memory_.insert(content.key).second)
+      bytes_in_memory_ += content.size;
+  }
+  HostedContents& contents = hosted_->contents;
+  if (index >= contents.all.size()) {
+    contents.all.resize(index + 1, vacant_content());
+    contents.files.resize(index + 1);
+  }
+  contents.all[index] = content;
+  contents.files[index] = std::move(file);
+  return {};
+}
+
+const OwnedFd* MappedAway::file_with(const ContentKey& key) const {
+  const HostedContents& contents = hosted_->contents;
+  for (std::size_t i = 0; i < contents.all.size(); ++i)
+    if (contents.all[i].key == key && contents.files[i]) return &contents.files[i];
+  return nullptr;
+}
+
+bool MappedAway::is_here(std::uint32_t index) const {
+  const HostedContents& contents = hosted_->contents;
+  return index < contents.all.size() && contents.all[index].device == Content::kMappedAway &&
+         contents.files[index];
+}
+
+Result<std::int64_t> MappedAway::map(const TracedThread& thread, std::uint32_t index,
+                                     const MappingCall& call) {
+  if (!is_here(index)) return refusal("its content has not come");
+  const OwnedFd& file = hosted_->contents.files[index];
+  if (!hosted_->mapped.has(index)) {
+    DROVER_TRY(const MemoryArea shown, as_mapped(file));
+    hosted_->mapped.add(shown.device, shown.inode, index);
+  }
+  DROVER_TRY(Injection injection, Injection::trapping(thread, body_->scratch));
+  DROVER_CHECK(blank_.pass(file));
+  const auto fd =
+      take_descriptor(injection, body_->memory, body_->scratch.data(), Sandbox::kBlankSocket);
+  if (!fd) {
+    blank_.socket.reset();  // or the next one that is taken may be this one
+    return fd.error();
+  }
+  // To fill it would hold us up.
+  const std::uint64_t flags = call.flags & ~std::uint64_t{MAP_POPULATE};
+  const auto number = static_cast<std::uint64_t>(*fd);
+  DROVER_TRY(const std::int64_t result,
+             injection.raw(SYS_mmap, {call.address, call.length, call.protection, flags, number,
+                                      call.offset - hosted_->contents.all[index].file_offset}));
+  DROVER_CHECK(injection.raw(SYS_close, {number}));
+  DROVER_CHECK(injection.end());
+  return result;
+}
+
+// The body runs meanwhile. But it cannot move a mapping of a file, and what stays where it is for
+// all the time is shown (the kernel's filesystems/proc.rst, of "smaps").
+Status MappedAway::release_unmapped() {
+  HostedContents& contents = hosted_->contents;
+  std::set<std::uint32_t> unmapped = told_;
+  for (std::uint32_t index = 0; index < contents.all.size(); ++index)
+    if (is_here(index)) unmapped.insert(index);
+  if (unmapped.empty()) return {};
+  const auto areas = mappings_of(std::to_string(body_->pid));
+  if (!areas || areas->empty()) return {};  // it is ending
+  body_->note_file_mappings(*areas);
+  for (const MemoryArea& area : *areas)
+    if (const auto index = hosted_->mapped.find(area.device, area.inode)) unmapped.erase(*index);
+  if (unmapped.empty()) return {};
+  for (const std::uint32_t index : unmapped) {
+    told_.erase(index);
+    coming_.erase(index);
+    if (!is_here(index)) continue;
+    hosted_->mapped.remove(index);
+    contents.all[index] = vacant_content();
+    contents.files[index].reset();
+  }
+  return home_->send(type(FrameType::kUnmapped),
+                     ContentWant{{unmapped.begin(), unmapped.end()}}.encode());
+}
+
+}  // namespace drover

@@ -1,0 +1,49 @@
+#include "remote-syscall/file_mapping.h"
+
+#include <fcntl.h>
+#include <sys/mman.h>
+#include <sys/resource.h>
+#include <sys/syscall.h>
+
+#include "remote-syscall/body_messages.h"
+
+namespace drover {
+
+bool MappingCall::is_shared() const { return (flags & MAP_TYPE) != MAP_PRIVATE; }
+
+bool MappingCall::can_be_served() const {
+  constexpr std::uint64_t kPlace = MAP_FIXED | MAP_FIXED_NOREPLACE | MAP_32BIT;
+  constexpr std::uint64_t kHints = MAP_NORESERVE | MAP_POPULATE | MAP_NONBLOCK;
+  constexpr std::uint64_t kIgnored = MAP_DENYWRITE | MAP_EXECUTABLE;
+  constexpr std::uint64_t kProtections = PROT_READ | PROT_WRITE | PROT_EXEC;
+  const std::uint64_t type = flags & ~(kPlace | kHints | kIgnored);
+  return (type == MAP_PRIVATE || type == MAP_SHARED) && (protection & ~kProtections) == 0;
+}
+
+bool locks_description(int number, const CallArguments& arguments) {
+  const auto command = static_cast<int>(arguments[1]);
+  return number == SYS_flock ||
+         (number == SYS_fcntl &&
+          (command == F_OFD_SETLK || command == F_OFD_SETLKW || command == F_SETLEASE));
+}
+
+bool may_open_to_write(int number, const CallArguments& arguments) {
+  if (number == SYS_open) return (arguments[1] & O_ACCMODE) != O_RDONLY;
+  if (number == SYS_openat) return (arguments[2] & O_ACCMODE) != O_RDONLY;
+  return number == SYS_creat || number == SYS_openat2;
+}
+
+bool limits_mappings(int number, const CallArguments& arguments) {
+  if (number != SYS_setrlimit && (number != SYS_prlimit64 || arguments[2] == 0)) return false;
+  const auto resource = static_cast<int>(arguments[number == SYS_setrlimit ? 0 : 1]);
+  return resource == RLIMIT_AS || resource == RLIMIT_DATA;
+}
+
+Result<ContentAsked> ContentAsked::decode(ByteView data) {
+  DROVER_TRY(const auto asked, decode_record<ContentAsked>(data, "content asked for"));
+  if (asked.size == 0 || asked.size > kMostSize || asked.offset > kMostMappedBytes - asked.size)
+    return refusal("content asked for: not a piece of one");
+  return asked;
+}
+
+}  // namespace drover

@@ -1,0 +1,63 @@
+// mmap(2) of a file by a process that is away (docs/protocol.md, "Files that are mapped away").
+// P maps the file, so home decides rights and errors. The body maps a copy of what P's mapping
+// shows, which both ends know by its number among the contents of the process.
+#pragma once
+
+#include <cstdint>
+
+#include "common/result.h"
+#include "common/wire.h"
+#include "remote-syscall/table/syscall_table.h"
+
+namespace drover {
+
+/// The arguments of mmap(2).
+struct MappingCall {
+  explicit MappingCall(const CallArguments& a)
+      : address(a[0]),
+        length(a[1]),
+        protection(a[2]),
+        flags(a[3]),
+        fd(static_cast<int>(a[4])),
+        offset(a[5]) {}
+
+  bool is_shared() const;
+  /// Whether it is of a file, and asks for nothing that a copy cannot do.
+  bool can_be_served() const;
+
+  std::uint64_t address;
+  std::uint64_t length;
+  std::uint64_t protection;
+  std::uint64_t flags;
+  int fd;
+  std::uint64_t offset;
+};
+
+/// Of a file, in one mapping. The thread waits for all of it, and takes no signal meanwhile.
+inline constexpr std::uint64_t kMostMappedBytes = 1 << 30;
+/// At one time. Each is a mapping in P and a descriptor in the guest.
+inline constexpr std::uint32_t kMostMappedContents = 2048;
+
+// The guest does not see munmap(2), so P may hold a file for longer than the program does. These
+// calls could tell; the guest looks at the body's mappings before it forwards one.
+
+/// It takes a lock or a lease that lasts as long as the open file description, which a mapping
+/// keeps (flock(2), fcntl(2)).
+bool locks_description(int number, const CallArguments& arguments);
+/// It opens a file, and may do so for writing.
+bool may_open_to_write(int number, const CallArguments& arguments);
+/// It limits the address space or the data of a process, in which P's mappings count.
+bool limits_mappings(int number, const CallArguments& arguments);
+
+/// kAskContent.
+struct ContentAsked {
+  static constexpr std::uint32_t kMostSize = 128 << 10;
+
+  std::uint32_t index = 0;
+  std::uint32_t size = 0;
+  std::uint64_t offset = 0;
+
+  static Result<ContentAsked> decode(ByteView data);
+};
+
+}  // namespace drover

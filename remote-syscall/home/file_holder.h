@@ -1,0 +1,28 @@
+// What the home side of a process needs for the files that it maps while away (file_mapping.h).
+#pragma once
+
+#include <optional>
+
+#include "common/net/secure_channel.h"
+#include "remote-syscall/file_mapping.h"
+#include "remote-syscall/home/files.h"
+#include "remote-syscall/home/hollow_thread.h"
+
+namespace drover {
+
+class FileHolder {
+ public:
+  virtual ~FileHolder() = default;
+
+  /// Has P map the file, by a thread that is stopped, and tells the guest of its content. Gives the
+  /// number of that, or the negative errno of P's call; nothing if the process has to come home.
+  virtual Result<std::optional<std::int64_t>> map(const HollowThread& thread,
+                                                  const MappingCall& call, HomeFiles& files,
+                                                  SecureChannel& guest) = 0;
+  /// Whether a call would come to something else because of what P holds.
+  virtual bool is_in_the_way_of(const CallRequest& request) const = 0;
+  /// Whether P could write by this descriptor what the body has mapped shared, and would not see.
+  virtual bool is_written_by(int fd) const = 0;
+};
+
+}  // namespace drover
