@@ -7,6 +7,7 @@
 
 #include <algorithm>
 #include <cstring>
+#include <utility>
 
 #include "common/keepalive.h"
 #include "common/log.h"
@@ -122,7 +123,7 @@ Status MappedAway::go_on(std::uint32_t index, const std::function<Status(Coming&
 }
 
 Status MappedAway::look_for(Coming& coming) {
-  if (file_with(coming.content.key) == nullptr) {
+  if (!content_with(coming.content.key)) {
     if (bytes_in_memory_ > kMostMappedBytes || in_memory_.size() > kMostMappedContents)
       return refusal("too much has come that the node's cache has not taken");
     DROVER_TRY(const ContentWant want, coming.receiver.on_offer({0, {coming.content}}));
@@ -132,12 +133,11 @@ Status MappedAway::look_for(Coming& coming) {
   return {};
 }
 
-// What a body maps is known again by its file, so two contents never share one.
 Status MappedAway::settle(std::uint32_t index, Coming& coming) {
   const Content& content = coming.content;
   OwnedFd file;
-  if (const OwnedFd* const equal = file_with(content.key)) {
-    DROVER_TRY(file, copy_in_memory(*equal, content.size));
+  if (const auto equal = content_with(content.key)) {
+    DROVER_TRY(file, file_like(*equal));
   } else {
     if (!coming.receiver.usable(0)) return refusal("it is not what home has said");
     file = std::move(coming.receiver.contents().files.front());
@@ -154,11 +154,38 @@ Status MappedAway::settle(std::uint32_t index, Coming& coming) {
   return {};
 }
 
-const OwnedFd* MappedAway::file_with(const ContentKey& key) const {
+std::optional<std::uint32_t> MappedAway::content_with(const ContentKey& key) const {
   const HostedContents& contents = hosted_->contents;
-  for (std::size_t i = 0; i < contents.all.size(); ++i)
-    if (contents.all[i].key == key && contents.files[i]) return &contents.files[i];
-  return nullptr;
+  for (std::uint32_t index = 0; index < contents.all.size(); ++index)
+    if (contents.all[index].key == key && contents.files[index]) return index;
+  return std::nullopt;
+}
+
+/// What a body maps is known again by its file, so two contents never share one. But one that the
+/// body came with and has unmapped, as a worker does with the array of its last batch, is of no
+/// more use.
+Result<OwnedFd> MappedAway::file_like(std::uint32_t index) {
+  OwnedFd& file = hosted_->contents.files[index];
+  DROVER_TRY(const auto areas, mappings_of(std::to_string(body_->pid)));
+  const bool is_mapped = std::ranges::any_of(areas, [&](const MemoryArea& area) {
+    return hosted_->mapped.find(area.device, area.inode) == index;
+  });
+  if (is_mapped || is_here(index) || !hosted_->mapped.has(index))
+    return copy_in_memory(file, hosted_->contents.all[index].size);
+  OwnedFd taken = std::move(file);
+  vacate(index);
+  return taken;
+}
+
+void MappedAway::vacate(std::uint32_t index) {
+  HostedContents& contents = hosted_->contents;
+  hosted_->mapped.remove(index);
+  contents.all[index] = vacant_content();
+  contents.files[index].reset();
+  while (!contents.all.empty() && contents.all.back().mapped_size == 0) {
+    contents.all.pop_back();
+    contents.files.pop_back();
+  }
 }
 
 bool MappedAway::is_here(std::uint32_t index) const {
@@ -197,9 +224,8 @@ Result<std::int64_t> MappedAway::map(const TracedThread& thread, std::uint32_t i
 // The body runs meanwhile. But it cannot move a mapping of a file, and what stays where it is for
 // all the time is shown (the kernel's filesystems/proc.rst, of "smaps").
 Status MappedAway::release_unmapped() {
-  HostedContents& contents = hosted_->contents;
   std::set<std::uint32_t> unmapped = told_;
-  for (std::uint32_t index = 0; index < contents.all.size(); ++index)
+  for (std::uint32_t index = 0; index < hosted_->contents.all.size(); ++index)
     if (is_here(index)) unmapped.insert(index);
   if (unmapped.empty()) return {};
   const auto areas = mappings_of(std::to_string(body_->pid));
@@ -211,10 +237,7 @@ Status MappedAway::release_unmapped() {
   for (const std::uint32_t index : unmapped) {
     told_.erase(index);
     coming_.erase(index);
-    if (!is_here(index)) continue;
-    hosted_->mapped.remove(index);
-    contents.all[index] = vacant_content();
-    contents.files[index].reset();
+    if (is_here(index)) vacate(index);
   }
   return home_->send(type(FrameType::kUnmapped),
                      ContentWant{{unmapped.begin(), unmapped.end()}}.encode());

@@ -3,7 +3,9 @@
 // with it in a hop. The place of one that is given up has an empty content until it is used again.
 #pragma once
 
+#include <functional>
 #include <map>
+#include <optional>
 #include <set>
 
 #include "migrate/guest/body_image.h"
@@ -39,7 +41,9 @@ class MappedAway final : public FileSource {
   Status go_on(std::uint32_t index, const std::function<Status(Coming&)>& step);
   Status look_for(Coming& coming);
   Status settle(std::uint32_t index, Coming& coming);
-  const OwnedFd* file_with(const ContentKey& key) const;
+  std::optional<std::uint32_t> content_with(const ContentKey& key) const;
+  Result<OwnedFd> file_like(std::uint32_t index);
+  void vacate(std::uint32_t index);
   bool is_here(std::uint32_t index) const;
 
   Body* body_;

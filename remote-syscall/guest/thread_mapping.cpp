@@ -4,6 +4,7 @@
 #include <sys/syscall.h>
 
 #include <algorithm>
+#include <utility>
 
 #include "common/log.h"
 #include "remote-syscall/guest/thread_supervisor.h"
