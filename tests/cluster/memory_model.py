@@ -35,11 +35,12 @@ ADVICE = {"DONTNEED": 4, "FREE": 8, "REMOVE": 9, "DONTFORK": 10, "DOFORK": 11, "
           "NOHUGEPAGE": 15, "DONTDUMP": 16, "DODUMP": 17, "WIPEONFORK": 18, "KEEPONFORK": 19, "PAGEOUT": 21}
 ONLY_FOR = {"FREE": "anonymous", "WIPEONFORK": "anonymous", "HUGEPAGE": "anonymous", "REMOVE": "shared"}
 READ_WRITE = PROT_READ | PROT_WRITE
+OF_FILES = ("file", "shared file")  # the second one is read-only
 
 
-def in_file(number):
+def in_file(version, number):
     """What a page of the file holds."""
-    return 1000 + number
+    return 1000 * (version + 1) + number
 
 
 def expect(answer, expected):
@@ -54,10 +55,11 @@ class Content:
 
 @dataclass
 class Slot:
-    kind: str  # anonymous, file or shared
+    kind: str  # anonymous, shared or one of OF_FILES
     protection: int
     mapping: int  # slots with the same number are surely of one mapping of the kernel's
     file_page: int = 0
+    file_version: int = 0
     content: Content = field(default_factory=Content)
     forks: bool = True
     wiped_on_fork: bool = False
@@ -66,12 +68,12 @@ class Slot:
     def value(self):
         if self.content.value is not None:
             return self.content.value
-        return in_file(self.file_page) if self.kind == "file" else 0
+        return in_file(self.file_version, self.file_page) if self.kind in OF_FILES else 0
 
     def fault(self, access):
         if self.protection & access != access:
             return signal.SIGSEGV
-        return signal.SIGBUS if self.kind == "file" and self.file_page >= FILE_PAGES else None
+        return signal.SIGBUS if self.kind in OF_FILES and self.file_page >= FILE_PAGES else None
 
     def in_child(self):
         if self.kind == "shared":
@@ -82,11 +84,12 @@ class Slot:
 class Process:
     """One of the job's: the connection to it, and the slots that it should have, by number."""
 
-    def __init__(self, listener, slots):
+    def __init__(self, listener, slots, file_version=0):
         self.connection, _ = listener.accept()
         self.connection.settimeout(listener.gettimeout())
         self.pid = int(self.connection.recv(100))
         self.slots = slots
+        self.file_version = file_version  # that its descriptor has
         self.has_left = False
 
     def ask(self, *words):
@@ -107,8 +110,8 @@ class Walk:
         self._mappings = itertools.count()
         name = f"/tmp/memory-steps-{seed}"
         here = Path(f"/proc/{lab.status()['n1']['init']}/root{name}")
-        here.with_suffix(".file").write_bytes(
-            b"".join(struct.pack("q", in_file(page)) * (PAGE // 8) for page in range(FILE_PAGES)))
+        self.file, self._file_versions = here.with_suffix(".file"), itertools.count()
+        self.write_file()
         self.listener = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         self.listener.settimeout(15 * PATIENCE)
         here.unlink(missing_ok=True)
@@ -123,7 +126,7 @@ class Walk:
     def run(self, count):
         weights = {self.map: 10, self.read: 18, self.write: 18, self.advise: 14, self.protect: 5,
                    self.remap: 8, self.unmap: 3, self.fork_or_exit: 2, self.read_all: 1,
-                   self.touch_from_home: 8, self.move: 12}
+                   self.touch_from_home: 8, self.move: 12, self.replace_file: 2}
         try:
             for number, step in enumerate(self.dice.choices(list(weights), list(weights.values()), k=count)):
                 if step != self.move or number >= STEPS_BEFORE_MOVES:
@@ -145,15 +148,23 @@ class Walk:
     def map(self, process):
         slots, kind = self.some_slots(), self.dice.choice(self.kinds)
         protection = self.dice.choice([READ_WRITE] * 6 + [PROT_READ, 0])
-        file_page = self.dice.randrange(FILE_PAGES) if kind == "file" else 0
+        if kind == "shared file":
+            protection &= PROT_READ
+        file_page = self.dice.randrange(FILE_PAGES) if kind in OF_FILES else 0
         flags = {"anonymous": MAP_PRIVATE | MAP_ANONYMOUS, "file": MAP_PRIVATE,
-                 "shared": MAP_SHARED | MAP_ANONYMOUS}[kind]
+                 "shared file": MAP_SHARED, "shared": MAP_SHARED | MAP_ANONYMOUS}[kind]
         self.call(process, f"mmap {kind} {slots} protection {protection} file page {file_page}",
                   self.address(slots[0]), MMAP, *self.span(slots), protection, flags | MAP_FIXED,
-                  FILE_DESCRIPTOR if kind == "file" else -1, file_page * PAGE)
+                  FILE_DESCRIPTOR if kind in OF_FILES else -1, file_page * PAGE)
         mapping = next(self._mappings)
         for offset, number in enumerate(slots):
-            process.slots[number] = Slot(kind, protection, mapping, file_page + offset)
+            process.slots[number] = Slot(kind, protection, mapping, file_page + offset, process.file_version)
+
+    def replace_file(self, process):
+        """What is mapped of the old one stays, though that has no name any more."""
+        process.file_version = self.write_file()
+        self.taken.append(f"{process.pid}: open version {process.file_version} of the file")
+        expect(process.ask("open"), 0)
 
     def unmap(self, process):
         slots = self.some_slots()
@@ -166,6 +177,8 @@ class Walk:
         if not slots:
             return
         protection = self.dice.choice([READ_WRITE, READ_WRITE, PROT_READ, 0])
+        if any(process.slots[number].kind == "shared file" for number in slots):
+            protection &= PROT_READ
         self.call(process, f"mprotect {slots} {protection}", 0, MPROTECT, *self.span(slots), protection)
         self.split_off(process, slots, protection=protection, known_at_home=False)
 
@@ -190,7 +203,7 @@ class Walk:
 
     def remap(self, process):
         old = self.mapped_slots(process, of_one_mapping=True)
-        if not old:
+        if not old or (self.homecomings_fail and process.slots[old[0]].kind != "anonymous"):
             return
         how = self.dice.choice(["in place", "elsewhere", "elsewhere", "leaving it mapped"])
         size = len(old) if how == "leaving it mapped" else self.dice.randint(1, LONGEST)
@@ -258,7 +271,7 @@ class Walk:
         self.taken.append(f"{process.pid}: fork")
         expect(process.ask("fork"), 0)
         inherited = {number: slot.in_child() for number, slot in process.slots.items() if slot.forks}
-        self.processes.append(Process(self.listener, inherited))
+        self.processes.append(Process(self.listener, inherited, process.file_version))
 
     def move(self, process):
         self.move_to(process, self.dice.choice(self.places))
@@ -283,6 +296,13 @@ class Walk:
             slot.known_at_home |= "n1" in found.groups()
 
     # What the steps are made of.
+
+    def write_file(self):
+        version = next(self._file_versions)
+        self.file.unlink(missing_ok=True)
+        self.file.write_bytes(
+            b"".join(struct.pack("q", in_file(version, page)) * (PAGE // 8) for page in range(FILE_PAGES)))
+        return version
 
     def call(self, process, words, result, *call):
         self.taken.append(f"{process.pid}: {words}")

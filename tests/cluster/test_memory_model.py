@@ -3,6 +3,7 @@
 DROVER_MEMORY_SEEDS=FIRST-LAST runs other seeds.
 """
 
+import json
 import os
 
 import pytest
@@ -12,7 +13,8 @@ from memory_model import Walk
 FIRST, LAST = map(int, os.environ.get("DROVER_MEMORY_SEEDS", "1-4").split("-"))
 STEPS = 500
 EVERYWHERE = ["home", "n2", "n2", "n3"]
-ALL_KINDS = ["anonymous"] * 4 + ["file", "file", "shared"]
+ALL_KINDS = ["anonymous"] * 4 + ["file", "file", "shared file", "shared"]
+MAPPED_AWAY = ["anonymous", "anonymous", "file", "shared file"]
 seeds = pytest.mark.parametrize("seed", range(FIRST, LAST + 1))
 
 
@@ -25,6 +27,7 @@ def walk_with_moves(lab, seed, **how):
     walk = Walk(lab, seed, places=EVERYWHERE, **how)
     walk.run(STEPS)
     assert all(walk.moves[kind] for kind in ("out", "hop", "home")), walk.moves
+    return walk
 
 
 @seeds
@@ -46,6 +49,15 @@ def test_anonymous_memory(three, seed):
 
 
 @seeds
+def test_files_that_are_mapped_away(three, seed):
+    """No mmap brings such a process home."""
+    pid = walk_with_moves(three, seed, kinds=MAPPED_AWAY).processes[0].pid
+    jobs = json.loads(three.out("n1", ["mosps", "--json", "--ended"]))
+    counted = [job["calls"]["mmap"] for job in jobs if job["pid"] >= pid and "mmap" in job["calls"]]
+    assert any(calls["served"] for calls in counted) and not any(calls["forced_home"] for calls in counted)
+
+
+@seeds
 def test_mappings_that_are_large_enough_for_huge_pages(three, seed):
     walk_with_moves(three, seed, kinds=["anonymous"], slot_size=1 << 20)
 
@@ -59,6 +71,6 @@ def test_memory_that_is_kept_at_home(three, seed):
 @seeds
 def test_homecomings_that_fail(shared_fault_lab, step, seed):
     shared_fault_lab.prepare({"n1": f"deputy.home.{step}:fail"})
-    walk = Walk(shared_fault_lab.lab, seed, places=EVERYWHERE, kinds=["anonymous"], homecomings_fail=True)
+    walk = Walk(shared_fault_lab.lab, seed, places=EVERYWHERE, kinds=MAPPED_AWAY, homecomings_fail=True)
     walk.run(STEPS)
     assert walk.moves["failed"] and not walk.moves["home"], walk.moves

@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 
 from lab import BIN, Lab, wait_until
+from mapping_job import meet_an_older_node
 from numbered_job import NumberedJob
 
 OURS, OLD = Path(BIN).resolve(), Path(os.environ["DROVER_RELEASED_BIN"]).resolve()
@@ -54,6 +55,10 @@ def test_jobs_go_among_nodes_of_both_releases(lab, old):
     for job in jobs:
         job.finish()
     nothing_is_left(lab)
+
+
+def test_files_that_were_mapped_away_go_to_a_node_of_the_release(lab):
+    meet_an_older_node(lab(3, bin_of={"n3": OLD}))
 
 
 @pytest.mark.parametrize("before, after", [(OLD, OURS), (OURS, OLD)], ids=["up", "down"])

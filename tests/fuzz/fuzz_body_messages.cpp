@@ -6,6 +6,7 @@
 #include "migrate/image/image.h"
 #include "remote-syscall/body_messages.h"
 #include "remote-syscall/cpu_messages.h"
+#include "remote-syscall/file_mapping.h"
 #include "remote-syscall/memory_access.h"
 #include "remote-syscall/table/marshal.h"
 
@@ -36,7 +37,7 @@ void read_outcome(ByteView bytes) {
 extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size) {
   if (size == 0) return 0;
   const ByteView bytes(reinterpret_cast<const std::byte*>(data) + 1, size - 1);
-  switch (data[0] % 19) {
+  switch (data[0] % 20) {
     case 0:
       if (const auto m = Hello::decode(bytes)) require(std::ranges::equal(m->encode(), bytes));
       break;
@@ -103,6 +104,11 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
     case 18:
       if (const auto m = MemoryAccessed::decode(bytes)) {
         require(std::ranges::equal(m->encode(), bytes));
+      }
+      break;
+    case 19:
+      if (const auto m = ContentAsked::decode(bytes)) {
+        require(m->size <= ContentAsked::kMostSize && m->offset < kMostMappedBytes);
       }
       break;
   }

@@ -80,40 +80,9 @@ seccomp_data call(int number, const CallArguments& arguments, std::uint32_t arch
 }
 
 std::uint32_t verdict(int number, const CallArguments& arguments) {
+  if (number == SYS_mremap) return SECCOMP_RET_USER_NOTIF;  // it may be of a file
   return classify_call(number, arguments, kPid) == CallClass::kLocal ? SECCOMP_RET_ALLOW
                                                                      : SECCOMP_RET_USER_NOTIF;
-}
-
-std::uint32_t verdict_on_remap(const std::vector<sock_filter>& program, std::uint64_t address,
-                               std::uint64_t flags = MREMAP_MAYMOVE) {
-  return run(program,
-             call(SYS_mremap, {address, kPageSize, 2 * kPageSize, flags}, AUDIT_ARCH_X86_64));
-}
-
-TEST(Filter, HoldsOnlyTheRemapsThatMayBeOfAFile) {
-  constexpr std::uint64_t kBorder = 0x7f01'0000'0000;
-  const auto range = [](std::uint64_t start, std::uint64_t end) {
-    return ForeignRange{ForeignAddress(start), ForeignAddress(end)};
-  };
-  const ForeignRange files[] = {range(0x40'0000, 0x40'2000), range(0x40'2000, 0x40'3000),
-                                range(kBorder - 0x1000, kBorder + 0x2000)};
-  const auto program = build_filter(kPid, kOurs, false, files);
-  for (const std::uint64_t held : {0x40'0000UL, 0x40'2000UL, kBorder - 0x1000, kBorder + 0x1000})
-    EXPECT_EQ(verdict_on_remap(program, held), SECCOMP_RET_USER_NOTIF) << held;
-  for (const std::uint64_t local : {0x3f'f000UL, 0x40'3000UL, 0x1'0040'0000UL, kBorder + 0x2000})
-    EXPECT_EQ(verdict_on_remap(program, local), SECCOMP_RET_ALLOW) << local;
-  EXPECT_EQ(verdict_on_remap(program, 0x3f'f000, MREMAP_MAYMOVE | MREMAP_FIXED),
-            SECCOMP_RET_USER_NOTIF);
-}
-
-TEST(Filter, FitsTheKernelWithAnyNumberOfFileMappings) {
-  std::vector<ForeignRange> files;
-  for (ForeignAddress at(0x40'0000); files.size() < 1000; at = at + 2 * kPageSize) {
-    files.push_back({at, at + kPageSize});
-    const auto program = build_filter(kPid, kOurs, true, files);
-    ASSERT_LE(program.size(), std::size_t{BPF_MAXINSNS});
-    ASSERT_EQ(verdict_on_remap(program, at.value()), SECCOMP_RET_USER_NOTIF);
-  }
 }
 
 TEST(Filter, SaysWhatTheTableSays) {
@@ -163,7 +132,8 @@ TEST(Filter, TheGuestsOwnCallsAreAllowedFromTheirPlaceAlone) {
   for (int number = 0; number < 600; ++number) {
     seccomp_data data = call(number, {}, AUDIT_ARCH_X86_64);
     data.instruction_pointer = kOurs.value();
-    const bool allowed = number == SYS_clone3 || number == SYS_close;
+    const bool allowed =
+        number == SYS_clone3 || number == SYS_close || number == SYS_recvmsg || number == SYS_mmap;
     EXPECT_EQ(run(program, data), allowed ? SECCOMP_RET_ALLOW : verdict(number, {}))
         << syscall_name(number);
     if (!allowed) continue;
@@ -171,6 +141,16 @@ TEST(Filter, TheGuestsOwnCallsAreAllowedFromTheirPlaceAlone) {
       data.instruction_pointer = kOurs.value() ^ other;
       EXPECT_EQ(run(program, data), SECCOMP_RET_USER_NOTIF) << syscall_name(number);
     }
+  }
+}
+
+TEST(Filter, NotEvenFromThereIsMemoryMappedThatIsNotForABody) {
+  const auto program = build_filter(kPid, kOurs);
+  for (const std::uint64_t flags : {MAP_SHARED | MAP_ANONYMOUS, MAP_PRIVATE | MAP_LOCKED,
+                                    MAP_PRIVATE | MAP_ANONYMOUS | MAP_HUGETLB}) {
+    seccomp_data data = call(SYS_mmap, {0, kPageSize, PROT_READ, flags}, AUDIT_ARCH_X86_64);
+    data.instruction_pointer = kOurs.value();
+    EXPECT_EQ(run(program, data), SECCOMP_RET_USER_NOTIF) << flags;
   }
 }
 
@@ -197,7 +177,7 @@ TEST(Filter, LocalCallsAreDecidedInFewSteps) {
   const auto program = build_filter(kPid, kOurs);
   EXPECT_LE(program.size(), static_cast<std::size_t>(BPF_MAXINSNS));
   for (int number = 0; number < kSyscallLimit; ++number) {
-    if (syscall_row(number).call_class != CallClass::kLocal) continue;
+    if (syscall_row(number).call_class != CallClass::kLocal || number == SYS_mremap) continue;
     std::size_t steps = 0;
     EXPECT_EQ(run(program, call(number, {}, AUDIT_ARCH_X86_64), &steps), SECCOMP_RET_ALLOW);
     EXPECT_LE(steps, 16u) << syscall_name(number);

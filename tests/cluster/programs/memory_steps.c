@@ -10,6 +10,7 @@
  *     read_of PID ADDRESS          the same in another process: -errno if that fails
  *     write_of PID ADDRESS VALUE
  *     fork                         0
+ *     open                         opens FILE anew: 0
  *
  * FILE is open for reading as descriptor 100. A process ends when its connection does. */
 #include <errno.h>
@@ -27,6 +28,7 @@
 enum { kFileDescriptor = 100, kLastWord = 4096 / sizeof(long) - 1, kMostArguments = 7 };
 
 static const char* socket_path;
+static const char* file_path;
 static int test = -1;
 static sigjmp_buf after_fault;
 
@@ -36,6 +38,12 @@ static void die(const char* what) {
 }
 
 static void on_fault(int number) { siglongjmp(after_fault, number); }
+
+static void open_file(void) {
+  const int fd = open(file_path, O_RDONLY);
+  if (dup2(fd, kFileDescriptor) < 0) die(file_path);
+  close(fd);
+}
 
 static void connect_to_test(void) {
   struct sockaddr_un address = {.sun_family = AF_UNIX};
@@ -88,6 +96,9 @@ static void take_step(const char* verb, const long* a) {
     if (child < 0) die("fork");
     if (child == 0) connect_to_test();
     if (child > 0) dprintf(test, "0");
+  } else if (strcmp(verb, "open") == 0) {
+    open_file();
+    dprintf(test, "0");
   } else {
     errno = EINVAL;
     die(verb);
@@ -97,7 +108,8 @@ static void take_step(const char* verb, const long* a) {
 int main(int argc, char** argv) {
   if (argc != 3) return fputs("usage: memory_steps SOCKET FILE\n", stderr), 2;
   socket_path = argv[1];
-  if (dup2(open(argv[2], O_RDONLY), kFileDescriptor) < 0) die(argv[2]);
+  file_path = argv[2];
+  open_file();
   signal(SIGSEGV, on_fault);
   signal(SIGBUS, on_fault);
   signal(SIGCHLD, SIG_IGN);
