@@ -187,7 +187,8 @@ def test_the_body_has_an_empty_root_and_no_way_out(two, body):
     pid, _ = body
     assert os.listdir(f"/proc/{pid}/root/") == []
     assert os.listdir(f"/proc/{pid}/cwd/") == []
-    assert os.listdir(f"/proc/{pid}/fd") == []
+    assert os.listdir(f"/proc/{pid}/fd") == ["63"]  # by which its guest passes it the contents of files
+    assert os.readlink(f"/proc/{pid}/fd/63").startswith("socket:")
     mounts = read_of(pid, "mountinfo").splitlines()
     assert len(mounts) <= 1, mounts
     links = read_of(pid, "net/dev").splitlines()[2:]
