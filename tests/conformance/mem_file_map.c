@@ -11,9 +11,10 @@ int main(int argc, char** argv) {
   conform_ready();
   while (conform_next()) {
     if (conform.round % 6 != 3) continue;
+    const uint64_t seed = (uint64_t)conform.round * 100;
     int fd = MUST(open(in_dir("data"), O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC, 0600));
     for (int i = 0; i < kPages; ++i) {
-      fill(page, kPage, (uint64_t)(conform.round * 100 + i));
+      fill(page, kPage, seed + (uint64_t)i);
       CHECK(send_all(fd, page, kPage), "write");
     }
     char* at =
@@ -22,12 +23,10 @@ int main(int argc, char** argv) {
     MUST(unlink(in_dir("data")));
     pause_ms(5);
     for (int i = 1; i < kPages; ++i)
-      CHECK(seen(filled(at + (i - 1) * kPage, kPage, (uint64_t)(conform.round * 100 + i))) == 1,
-            "page %d", i);
+      CHECK(seen(filled(at + (i - 1) * kPage, kPage, seed + (uint64_t)i)) == 1, "page %d", i);
     memset(at, 1, kPage);
     pause_ms(5);
-    CHECK(at[5] == 1 && filled(at + kPage, kPage, (uint64_t)(conform.round * 100 + 2)),
-          "after a write");
+    CHECK(at[5] == 1 && filled(at + kPage, kPage, seed + 2), "after a write");
     MUST(munmap(at, (kPages - 1) * kPage));
   }
   return conform_end();

@@ -23,7 +23,9 @@ static int file_filled(uint64_t seed) {
 }
 
 // Two of them have equal files in each round.
-static uint64_t seed_of(int who, int round) { return (uint64_t)(round * kThreads + who / 2 + 1); }
+static uint64_t seed_of(int who, int round) {
+  return (uint64_t)round * kThreads + (uint64_t)who / 2 + 1;
+}
 
 static void part(int who, int round) {
   if (kept[who] != NULL) {
