@@ -30,6 +30,8 @@ struct Target {
   pid_t pid = 0;
   uid_t uid = 0;
   std::string name;
+  std::string root_name{};  ///< of the program that mosrun started, which may have ended
+  pid_t started_by = 0;     ///< its nearest living ancestor, if migrated knows it
 };
 
 std::optional<int> signal_named(std::string_view name) {
@@ -62,7 +64,9 @@ Result<std::vector<Target>> jobs_here(const Options& options) {
   std::vector<Target> found;
   for (const local::Reply& reply : replies)
     for (const local::Job& job : reply.jobs().jobs())
-      if (!job.adopted()) found.push_back({job.pid(), job.uid(), job.command()});
+      if (!job.adopted())
+        found.push_back(
+            {job.pid(), job.uid(), job.command(), job.root_command(), job.started_by()});
   return found;
 }
 
@@ -100,7 +104,9 @@ class Choice {
     for (const Target& one : all) {
       if (user_ && one.uid != *user_) continue;
       const Target* at = &one;
-      while (at != nullptr && !matches(*at)) at = parent_of(*at, by_pid);
+      // A pid that was given out again since the list was made may close a loop.
+      for (std::size_t steps = 0; at != nullptr && !matches(*at); ++steps)
+        at = steps < all.size() ? parent_of(*at, by_pid) : nullptr;
       if (at != nullptr) chosen.push_back(one.pid);
     }
     return chosen;
@@ -108,10 +114,15 @@ class Choice {
 
  private:
   bool matches(const Target& target) const {
-    return pattern_.empty() || ::fnmatch(pattern_.c_str(), target.name.c_str(), 0) == 0;
+    return matches(target.name) || (!target.root_name.empty() && matches(target.root_name));
+  }
+  bool matches(const std::string& name) const {
+    return pattern_.empty() || ::fnmatch(pattern_.c_str(), name.c_str(), 0) == 0;
   }
   static const Target* parent_of(const Target& target,
                                  const std::map<pid_t, const Target*>& by_pid) {
+    if (const auto known = by_pid.find(target.started_by); known != by_pid.end())
+      return known->second;
     const auto process = read_process(target.pid);
     const auto parent = process ? by_pid.find(process->parent) : by_pid.end();
     return parent == by_pid.end() ? nullptr : parent->second;

@@ -24,6 +24,8 @@ Json to_json(const local::Job& job) {
                                                        {"forced_home", call.forced_home()}};
   return {{"job", job.job()},
           {"pid", job.pid()},
+          {"root_job", job.root_job()},
+          {"root_pid", job.root_pid()},
           {"uid", job.uid()},
           {"user", user_name(job.uid())},
           {"home", job.home()},

@@ -46,6 +46,7 @@ Status Daemon::start() {
                            }));
   DROVER_CHECK(open_records());
   DROVER_CHECK(load_policy());
+  descendants_.emplace(*loop_, jobs_, *descendant_records_);
   DROVER_TRY(children_, Children::create(*loop_));
   DROVER_TRY(Membership nobody, Membership::create());
   context_.membership = std::make_shared<const Membership>(std::move(nobody));

@@ -13,6 +13,7 @@
 #include "migrate/migrated/awaited_jobs.h"
 #include "migrate/migrated/children.h"
 #include "migrate/migrated/data_port.h"
+#include "migrate/migrated/descendant_watch.h"
 #include "migrate/migrated/drain_waiters.h"
 #include "migrate/migrated/guest_places.h"
 #include "migrate/migrated/jobs.h"
@@ -65,6 +66,8 @@ class Daemon {
   static bool may_yet_register(const PeerCredentials& who, pid_t pid);
   Result<LocalServer::Replies> list_jobs(const PeerCredentials& who,
                                          const local::ListJobs& request);
+  void await_start(const PeerCredentials& who, const local::AwaitStart& request,
+                   LocalServer::Answer answer);
   Result<LocalServer::Replies> job_details(const PeerCredentials& who, pid_t pid);
   Result<LocalServer::Replies> list_guests(const PeerCredentials& who);
   Caller caller(const PeerCredentials& who, std::optional<uid_t> job_owner = std::nullopt) const;
@@ -116,6 +119,7 @@ class Daemon {
   struct Discipline {
     uid_t owner = 0;
     JobOptions options;
+    std::shared_ptr<JobRoot> root{};
   };
   Result<Discipline> discipline_of(pid_t pid) const;
   std::optional<ProcessStatus> adoptable(pid_t pid) const;
@@ -133,7 +137,9 @@ class Daemon {
   std::unique_ptr<Children> children_;
   std::optional<RecordStore> job_records_;
   std::optional<RecordStore> guest_records_;
+  std::optional<RecordStore> descendant_records_;
   JobRegistry jobs_;
+  std::optional<DescendantWatch> descendants_;
   AwaitedJobs awaited_;
   std::map<std::string, JobWatch> watches_;     // by job
   std::map<pid_t, std::string> to_be_started_;  // mosrun -r: where, by pid

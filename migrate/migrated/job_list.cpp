@@ -2,10 +2,10 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <set>
 
 #include "common/durable_file.h"
 #include "migrate/migrated/daemon.h"
-#include "migrate/migrated/process_tree.h"
 
 namespace drover {
 namespace {
@@ -42,13 +42,15 @@ std::string state_words(const Job& job, const ProcessStatus* process) {
 }
 
 /// A process at home that has no record of its own.
-Job never_moved(const ProcessStatus& process, const JobOptions& options, const std::string& home) {
+Job never_moved(const ProcessStatus& process, const JobOptions& options,
+                std::shared_ptr<JobRoot> root, const std::string& home) {
   Job job;
   job.pid = process.pid;
   job.start_ticks = process.start_ticks;
   job.uid = process.uids[0];
   job.command = process.command;
   job.options = options;
+  job.root = std::move(root);
   job.where = home;
   return job;
 }
@@ -71,6 +73,7 @@ std::uint64_t milliseconds_since(EventLoop::Clock::time_point when) {
 
 Result<LocalServer::Replies> Daemon::list_jobs(const PeerCredentials& who,
                                                const local::ListJobs& request) {
+  descendants_->refresh();
   if (request.started()) return in_packets(without_record(who, false));
   std::vector<local::Job> visible;
   const auto jobs = request.ended() ? jobs_.ended(EventLoop::Clock::now()) : jobs_.jobs();
@@ -86,19 +89,25 @@ Result<LocalServer::Replies> Daemon::list_jobs(const PeerCredentials& who,
   return in_packets(visible);
 }
 
+void Daemon::await_start(const PeerCredentials& who, const local::AwaitStart& request,
+                         LocalServer::Answer answer) {
+  if (const Status may = check_verb(caller(who), Verb::kAwaitStart); !may)
+    return answer(may.error());
+  descendants_->await_start(request.after(), [answer = std::move(answer)](std::uint64_t count) {
+    LocalServer::Replies replies(1);
+    replies.back().mutable_starts()->set_count(count);
+    answer(std::move(replies));
+  });
+}
+
 Result<LocalServer::Replies> Daemon::job_details(const PeerCredentials& who, pid_t pid) {
   const auto known = discipline_of(pid);
   const std::optional<uid_t> owner = known ? std::optional(known->owner) : std::nullopt;
   DROVER_CHECK(check_process_verb(who, Verb::kSeeJob, pid, owner));
   if (!known) return known.error();
-  const auto recorded = jobs_.discipline_of(pid);  // of the job, or of what has started it
-  Job job;
-  if (recorded && (*recorded)->pid == pid) {
-    job = **recorded;
-  } else {
-    DROVER_TRY(const ProcessStatus process, read_process(pid));
-    job = never_moved(process, known->options, settings_.node);
-  }
+  DROVER_TRY(const ProcessStatus process, read_process(pid));
+  const JobPtr own = jobs_.find_process(process);
+  const Job job = own ? *own : never_moved(process, known->options, known->root, settings_.node);
   local::Job described = describe(job);
   for (const std::string& reason : moves_->reasons(job)) described.add_reasons(reason);
   return in_packets({described});
@@ -145,6 +154,13 @@ local::Job Daemon::describe(const Job& job, const ProcessStatus* process) const 
   for (const std::string& node : job.options.only_nodes) out.add_only_nodes(node);
   if (job.last_move != EventLoop::Clock::time_point{})
     out.set_since_move_ms(milliseconds_since(job.last_move));
+  if (job.root) {
+    out.set_root_job(job.root->id);
+    out.set_root_pid(job.root->pid);
+    out.set_root_command(job.root->command);
+  }
+  if (const auto* member = process ? jobs_.lineage().find(job.pid, job.start_ticks) : nullptr)
+    out.set_started_by(jobs_.lineage().living_ancestor(*member));
   out.set_last_refusal(job.last_refusal);
   out.set_wait_status(job.wait_status);
   out.set_command(job.command);
@@ -174,32 +190,28 @@ local::Job Daemon::describe(const Job& job, const ProcessStatus* process) const 
 /// are looked at, and what they have started.
 std::vector<local::Job> Daemon::without_record(const PeerCredentials& who, bool adopting) const {
   std::vector<local::Job> found;
-  adopting = adopting && caller(who) == Caller::kLoadd;
-  if (jobs_.empty() && !adopting) return found;
-  std::vector<pid_t> of_jobs;
-  for (const JobPtr& job : jobs_.jobs()) of_jobs.push_back(job->pid);
-  std::set<pid_t> known(of_jobs.begin(), of_jobs.end());
-  const auto processes = adopting ? glance_at_processes() : glance_at_trees(std::move(of_jobs));
+  const auto visible = [&](const Job& job) { return may_use(caller(who, job.uid), Verb::kSeeJob); };
+  for (const auto& [process, ancestor] : jobs_.descendants(visible))
+    found.push_back(describe(
+        never_moved(process, ancestor->options, ancestor->root, settings_.node), &process));
+  if (!adopting || caller(who) != Caller::kLoadd) return found;
+  const auto processes = glance_at_processes();
   if (!processes) return found;
-  for (const auto& [pid, ancestor] : jobs_.descendants(*processes)) {
-    known.insert(pid);
-    if (!may_use(caller(who, ancestor->uid), Verb::kSeeJob)) continue;
-    const auto process = read_process(pid);
-    if (!process || process->uids[0] != ancestor->uid) continue;
-    found.push_back(describe(never_moved(*process, ancestor->options, settings_.node), &*process));
-  }
+  std::set<pid_t> known;
+  for (const JobPtr& job : jobs_.jobs()) known.insert(job->pid);
+  for (const local::Job& job : found) known.insert(job.pid());
   for (const ProcessGlance& one : *processes) {
-    if (!adopting || known.count(one.pid) || !may_fit(settings_.adopt, one)) continue;
+    if (known.count(one.pid) || !may_fit(settings_.adopt, one)) continue;
     if (const auto process = adoptable(one.pid))
       found.push_back(
-          describe(never_moved(*process, {.adopted = true}, settings_.node), &*process));
+          describe(never_moved(*process, {.adopted = true}, nullptr, settings_.node), &*process));
   }
   return found;
 }
 
 Result<Daemon::Discipline> Daemon::discipline_of(pid_t pid) const {
   const auto known = jobs_.discipline_of(pid);
-  if (known) return Discipline{(*known)->uid, (*known)->options};
+  if (known) return Discipline{(*known)->uid, (*known)->options, (*known)->root};
   if (const auto process = adoptable(pid)) return Discipline{process->uids[0], {.adopted = true}};
   return known.error();
 }

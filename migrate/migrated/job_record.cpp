@@ -66,6 +66,11 @@ std::string encode_job(const Job& job) {
   *out.mutable_before() = to_record(job.before);
   *out.mutable_now() = to_record(job.now);
   out.set_lease_ms(static_cast<std::uint32_t>(job.lease.count()));
+  if (job.root) {
+    out.set_root_id(job.root->id);
+    out.set_root_pid(job.root->pid);
+    out.set_root_command(job.root->command);
+  }
   if (job.deputy) *out.mutable_deputy() = to_record(*job.deputy);
   return out.SerializeAsString();
 }
@@ -105,6 +110,9 @@ Result<Job> decode_job(std::string_view text) {
   job.before = from_record(in.before());
   job.now = from_record(in.now());
   job.lease = std::chrono::milliseconds(in.lease_ms());
+  if (valid_job_id(in.root_id()))
+    job.root =
+        std::make_shared<JobRoot>(JobRoot{in.root_id(), in.root_pid(), job.uid, in.root_command()});
   if (in.has_deputy()) job.deputy = from_record(in.deputy());
   return job;
 }

@@ -22,6 +22,7 @@ constexpr int kMostNamedNodes = 1000;
 
 void Daemon::asked_locally(const PeerCredentials& who, const local::Request& request,
                            LocalServer::Answer answer) {
+  descendants_->catch_up();
   switch (request.request_case()) {
     case local::Request::kRegisterJob:
       return register_job(who, request.register_job(), std::move(answer));
@@ -29,6 +30,8 @@ void Daemon::asked_locally(const PeerCredentials& who, const local::Request& req
       return migrate_job(who, request.migrate_job(), std::move(answer));
     case local::Request::kListJobs:
       return answer(list_jobs(who, request.list_jobs()));
+    case local::Request::kAwaitStart:
+      return await_start(who, request.await_start(), std::move(answer));
     case local::Request::kJobDetails:
       return answer(job_details(who, request.job_details().pid()));
     case local::Request::kListGuests:
@@ -111,6 +114,7 @@ void Daemon::register_job(const PeerCredentials& who, const local::RegisterJob& 
   if (!process) return answer(process.error());
   if (who.uid != 0 && process->uids[0] != who.uid)
     return answer(refusal("only a process itself can become a job"));
+  descendants_->start();
   const auto job = watched(jobs_.add(who.pid, options));
   if (!job) return answer(job.error());
   if (!start_on.empty()) {
@@ -126,9 +130,11 @@ void Daemon::register_job(const PeerCredentials& who, const local::RegisterJob& 
 /// A connection has closed: if it was mosrun's, by the exec that starts the program (the
 /// socket is close-on-exec), or by its end.
 void Daemon::program_started(const PeerCredentials& who) {
-  // It was mosrun until now.
   const auto process = read_process(who.pid);
-  if (const auto job = jobs_.member(who.pid); job && process) (*job)->command = process->command;
+  if (const JobPtr job = process ? jobs_.find_process(*process) : nullptr) {
+    job->command = process->command;  // it was mosrun until now
+    jobs_.lineage().examine(*process);
+  }
   start_where_asked(who.pid);
   awaited_.has_come(who.pid);
 }
@@ -138,9 +144,9 @@ void Daemon::start_where_asked(pid_t pid) {
   if (waiting == to_be_started_.end()) return;
   const std::string target = waiting->second;
   to_be_started_.erase(waiting);
-  const auto member = jobs_.member(pid);
-  if (!member) return;
-  const JobPtr& job = *member;
+  const auto started = read_process(pid);
+  const JobPtr job = started ? jobs_.find_process(*started) : nullptr;
+  if (!job) return;
   job->start_on.clear();
   // A short program has ended before it is known that it cannot go there.
   auto taken = JobStderr::of(job->pid, job->uid, job->gid);

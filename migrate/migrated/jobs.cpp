@@ -3,7 +3,6 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <unordered_map>
 
 #include "common/process/traced_thread.h"
 #include "migrate/migrated/tickets.h"
@@ -16,14 +15,6 @@ constexpr std::chrono::milliseconds kLeastCounted{200};
 constexpr int kMostAncestors = 4096;  // a ppid chain read while it changes may have a loop
 
 }  // namespace
-
-std::string_view on_loss_name(OnLoss choice) { return choice == OnLoss::kKill ? "kill" : "hold"; }
-
-Result<OnLoss> on_loss_named(std::string_view name) {
-  for (const OnLoss choice : {OnLoss::kHold, OnLoss::kKill})
-    if (name == on_loss_name(choice)) return choice;
-  return refusal("hold or kill, not " + std::string(name));
-}
 
 std::string_view job_state_name(JobState state) {
   switch (state) {
@@ -120,30 +111,40 @@ bool valid_job_id(std::string_view id) {
 
 Result<std::shared_ptr<Job>> JobRegistry::add(pid_t pid, const JobOptions& options) {
   DROVER_TRY(const ProcessStatus process, read_(pid));
-  if (auto job = find_process(process)) {
-    job->options = options;
-    changed(*job);
-    return job;
+  auto job = find_process(process);
+  if (!job) job = make(process, options);
+  job->options = options;
+  if (!options.adopted && (!job->root || job->root->id != job->id)) {
+    job->root = std::make_shared<JobRoot>(JobRoot{job->id, pid, job->uid, process.command});
+    lineage_.add(job, process.parent);
   }
-  return make(process, options);
+  changed(*job);
+  return job;
 }
 
 Result<std::shared_ptr<Job>> JobRegistry::member(pid_t pid) {
   DROVER_TRY(const ProcessStatus process, read_(pid));
   if (auto job = find_process(process)) return job;
   DROVER_TRY(const auto ancestor, discipline_of(pid));
-  return make(process, ancestor->options);
+  auto job = make(process, ancestor->options);
+  job->root = ancestor->root;
+  lineage_.add(job, process.parent);
+  changed(*job);
+  return job;
 }
 
+// Parents are followed, too: the lineage may not have heard of the process yet.
 Result<std::shared_ptr<const Job>> JobRegistry::discipline_of(pid_t pid) const {
   DROVER_TRY(ProcessStatus process, read_(pid));
   const uid_t uid = process.uids[0];
   for (int i = 0; i < kMostAncestors; ++i) {
-    if (auto job = find_process(process); job && (i == 0 || !job->options.adopted)) {
-      if (job->uid != uid)
-        return refusal(fmt::format("runs as uid {}, but its job is one of uid {}", uid, job->uid));
-      return std::shared_ptr<const Job>(job);
-    }
+    std::shared_ptr<const Job> job = find_process(process);
+    if (job && i > 0 && job->options.adopted) job = nullptr;
+    if (const auto* known = lineage_.find(process.pid, process.start_ticks); known && !job)
+      job = lineage_.job_of(*known);
+    if (job && job->uid != uid)
+      return refusal(fmt::format("runs as uid {}, but its job is one of uid {}", uid, job->uid));
+    if (job) return job;
     if (process.parent <= 0) break;
     auto parent = read_(process.parent);
     if (!parent) break;
@@ -153,25 +154,15 @@ Result<std::shared_ptr<const Job>> JobRegistry::discipline_of(pid_t pid) const {
 }
 
 std::vector<JobRegistry::Descendant> JobRegistry::descendants(
-    const std::vector<ProcessGlance>& processes) const {
-  std::unordered_map<pid_t, const ProcessGlance*> by_pid;
-  for (const ProcessGlance& process : processes) by_pid.emplace(process.pid, &process);
-  std::unordered_map<pid_t, std::shared_ptr<const Job>> known;  // null: of no job
+    const std::function<bool(const Job&)>& wanted) const {
   std::vector<Descendant> found;
-  for (const ProcessGlance& process : processes) {
-    std::vector<pid_t> way;
-    std::shared_ptr<const Job> job;
-    for (auto at = by_pid.find(process.pid); at != by_pid.end();
-         at = by_pid.find(at->second->parent)) {
-      const auto seen = known.find(at->first);
-      job = seen != known.end() ? seen->second : find_process(at->first, at->second->start_ticks);
-      if (job && job->options.adopted && at->first != process.pid) job = nullptr;
-      if (job || seen != known.end()) break;
-      known.emplace(at->first, nullptr);  // so that a loop ends here
-      way.push_back(at->first);
-    }
-    for (const pid_t pid : way) known[pid] = job;
-    if (job && !way.empty()) found.push_back({process.pid, std::move(job)});
+  for (const Lineage::Member* member : lineage_.present()) {
+    const auto& job = lineage_.job_of(*member);
+    if (member->has_record() || !wanted(*job)) continue;
+    auto process = read_(member->pid);
+    if (!process || process->start_ticks > member->start_ticks || find_process(*process)) continue;
+    const bool ended = process->state == 'X' || (process->state == 'Z' && process->threads <= 1);
+    if (!ended && process->uids[0] == job->uid) found.push_back({*std::move(process), job});
   }
   return found;
 }
@@ -185,6 +176,10 @@ std::shared_ptr<Job> JobRegistry::restore(Job restored) {
   auto job = std::make_shared<Job>(std::move(restored));
   jobs_[job->id] = job;
   by_pid_[job->pid] = job->id;
+  // An earlier release has not written down whom it descends from.
+  if (!job->root && !job->options.adopted)
+    job->root = std::make_shared<JobRoot>(JobRoot{job->id, job->pid, job->uid, job->command});
+  if (job->root) lineage_.add(job, 0);
   return job;
 }
 
@@ -216,11 +211,11 @@ std::vector<std::shared_ptr<Job>> JobRegistry::ended(std::chrono::steady_clock::
   return all;
 }
 
-std::shared_ptr<Job> JobRegistry::find_process(pid_t pid, std::uint64_t start_ticks) const {
-  const auto entry = by_pid_.find(pid);
+std::shared_ptr<Job> JobRegistry::find_process(const ProcessStatus& process) const {
+  const auto entry = by_pid_.find(process.pid);
   if (entry == by_pid_.end()) return nullptr;
   auto job = find(entry->second);
-  return job && job->start_ticks == start_ticks ? job : nullptr;
+  return job && job->start_ticks == process.start_ticks ? job : nullptr;
 }
 
 std::shared_ptr<Job> JobRegistry::make(const ProcessStatus& process, const JobOptions& options) {
@@ -235,7 +230,6 @@ std::shared_ptr<Job> JobRegistry::make(const ProcessStatus& process, const JobOp
   job->where = node_;
   jobs_.emplace(job->id, job);
   by_pid_[job->pid] = job->id;
-  changed(*job);
   return job;
 }
 

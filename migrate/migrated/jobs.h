@@ -15,7 +15,9 @@
 #include <string_view>
 #include <vector>
 
+#include "common/local/on_loss.h"
 #include "common/result.h"
+#include "migrate/migrated/lineage.h"
 #include "migrate/migrated/programs.h"
 #include "migrate/process_status.h"
 
@@ -31,15 +33,6 @@ enum class JobState {
   kEnded,
 };
 std::string_view job_state_name(JobState state);
-
-/// What becomes of a job when its node falls silent (mosrun --on-loss).
-enum class OnLoss : std::uint8_t {
-  kHold,  ///< it goes on when the node is heard again, and ends if its lease ends before
-  kKill,  ///< it ends as soon as that is noticed
-};
-std::string_view on_loss_name(OnLoss choice);
-/// The choice of that name.
-Result<OnLoss> on_loss_named(std::string_view name);
 
 struct JobOptions {
   bool never_automatic = false;    ///< mosrun -l
@@ -80,6 +73,7 @@ struct Job {
   gid_t gid = 0;
   std::string command;
   JobOptions options;
+  std::shared_ptr<JobRoot> root;  ///< null for one that was adopted
   JobState state = JobState::kHome;
   std::string where;             ///< node
   std::uint64_t epoch = 0;       ///< the last that was given out: a move that failed had one, too
@@ -157,15 +151,20 @@ class JobRegistry {
   /// The job of `pid`: a registered one, or a descendant of one with the same uid, which then
   /// gets a record of its own with its ancestor's options.
   Result<std::shared_ptr<Job>> member(pid_t pid);
-  /// The same without making a record: the job that `pid` is or descends from.
+  /// The same without making a record: the job that `pid` is or descends from, which may have
+  /// ended.
   Result<std::shared_ptr<const Job>> discipline_of(pid_t pid) const;
-  /// Of all the processes that there are, those that descend from a job and have no record of
-  /// their own, each with that job. Whether they run as its user is not looked at.
+  /// The living processes of the lineage that have no record of their own and run as the user of
+  /// the job that they descend from, each with that job. `wanted` chooses among these jobs.
   struct Descendant {
-    pid_t pid = 0;
+    ProcessStatus process;
     std::shared_ptr<const Job> ancestor;
   };
-  std::vector<Descendant> descendants(const std::vector<ProcessGlance>& processes) const;
+  std::vector<Descendant> descendants(const std::function<bool(const Job&)>& wanted) const;
+  Lineage& lineage() { return lineage_; }
+  const Lineage& lineage() const { return lineage_; }
+  /// The record that a process has, or null.
+  std::shared_ptr<Job> find_process(const ProcessStatus& process) const;
   std::shared_ptr<Job> find(const std::string& id) const;
   /// A job of the life before.
   std::shared_ptr<Job> restore(Job job);
@@ -191,10 +190,6 @@ class JobRegistry {
     std::shared_ptr<Job> job;
   };
 
-  std::shared_ptr<Job> find_process(pid_t pid, std::uint64_t start_ticks) const;
-  std::shared_ptr<Job> find_process(const ProcessStatus& process) const {
-    return find_process(process.pid, process.start_ticks);
-  }
   std::shared_ptr<Job> make(const ProcessStatus& process, const JobOptions& options);
 
   std::string node_;
@@ -203,6 +198,7 @@ class JobRegistry {
   std::map<std::string, std::shared_ptr<Job>> jobs_;
   std::map<pid_t, std::string> by_pid_;
   std::deque<Ended> ended_;
+  Lineage lineage_;
 };
 
 }  // namespace drover

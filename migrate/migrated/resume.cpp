@@ -12,6 +12,7 @@ Status Daemon::open_records() {
   DROVER_TRY(const std::string boot, own_boot_id());
   DROVER_TRY(job_records_, RecordStore::open(directory + "/jobs", boot));
   DROVER_TRY(guest_records_, RecordStore::open(directory + "/guests", boot));
+  DROVER_TRY(descendant_records_, RecordStore::open(directory + "/descendants", boot));
   const auto keep = [this](const Job& job) {
     if (const Status kept = job_records_->put(job.id, encode_job(job)); !kept)
       log_error("job {} will not be known after a restart: {}", job.pid, kept.error().message());
@@ -30,6 +31,7 @@ void Daemon::resume() {
       job_records_->remove(name);
     }
   }
+  descendants_->resume();
   places_->resume();
   places_->drain();
   distrust_strangers();
@@ -67,6 +69,8 @@ void Daemon::distrust_strangers() {
 /// again.
 void Daemon::write_down_jobs() {
   for (const JobPtr& job : jobs_.jobs()) jobs_.changed(*job);
+  descendants_->refresh();
+  descendants_->write_down();
 }
 
 }  // namespace drover

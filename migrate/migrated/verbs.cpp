@@ -28,6 +28,7 @@ constexpr Rule kRules[] = {
     {Verb::kCertifyLoadd,      false, false, true,  false, false},
     {Verb::kOfferMembership,   false, false, true,  false, false},
     {Verb::kRelieveNode,       false, false, true,  false, false},
+    {Verb::kAwaitStart,        false, false, true,  false, false},
     {Verb::kSeeMoves,          true,  true,  true,  false, false},
     {Verb::kPrepareBody,       false, false, false, true,  false},
     {Verb::kReleaseBody,       false, false, false, true,  false},
@@ -95,6 +96,8 @@ std::string_view verb_name(Verb verb) {
       return "offer a membership list";
     case Verb::kRelieveNode:
       return "send guests of this node away";
+    case Verb::kAwaitStart:
+      return "wait for what jobs start";
     case Verb::kSeeMoves:
       return "see moves";
     case Verb::kPrepareBody:

@@ -26,6 +26,7 @@ enum class Verb {
   kCertifyLoadd,       ///< be this node's voice in the gossip
   kOfferMembership,    ///< hand in a newer membership list
   kRelieveNode,        ///< have homes take back guests that this node is too busy for
+  kAwaitStart,         ///< be told when any job has started a process
   kSeeMoves,           ///< the history of moves: of one's own jobs, or all
   kPrepareBody,        ///< make a place for a body of the calling node's own job
   kReleaseBody,        ///< give such a place up
@@ -38,7 +39,7 @@ inline constexpr Verb kAllVerbs[] = {
     Verb::kStatus,       Verb::kMoveAutomatically, Verb::kLockJob,     Verb::kSetPolicy,
     Verb::kCertifyLoadd, Verb::kOfferMembership,   Verb::kRelieveNode, Verb::kSeeMoves,
     Verb::kPrepareBody,  Verb::kReleaseBody,       Verb::kBodyState,   Verb::kSendBack,
-    Verb::kOpenChannel,
+    Verb::kOpenChannel,  Verb::kAwaitStart,
 };
 
 enum class Caller {

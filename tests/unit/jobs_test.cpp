@@ -38,6 +38,36 @@ class JobsTest : public ::testing::Test {
     });
   }
 
+  /// After a scan of the table: the id of each descendant's job.
+  std::map<pid_t, std::string> scanned(JobRegistry& jobs) const {
+    std::vector<ProcessGlance> glances;
+    glances.reserve(table_.size());
+    for (const auto& [pid, p] : table_) glances.push_back({pid, p.parent, p.start_ticks, 0});
+    jobs.lineage().scan(glances);
+    return listed(jobs);
+  }
+  static std::map<pid_t, std::string> listed(const JobRegistry& jobs) {
+    std::map<pid_t, std::string> found;
+    for (const auto& [one, ancestor] : jobs.descendants([](const Job&) { return true; }))
+      found[one.pid] = ancestor->id;
+    return found;
+  }
+  /// A new process, of which the kernel tells.
+  void forks(JobRegistry& jobs, pid_t parent, pid_t child, uid_t uid = 1000) {
+    process(child, parent, uid);
+    tell(jobs, {ProcessEvent::Kind::kFork, child, parent, 1});
+  }
+  void ends(JobRegistry& jobs, pid_t pid, std::chrono::nanoseconds when = minutes(1)) {
+    table_.erase(pid);
+    for (auto& [other, p] : table_)
+      if (p.parent == pid) p.parent = 1;
+    tell(jobs, {ProcessEvent::Kind::kExit, pid, 0, when.count()});
+    jobs.lineage().sweep([this](pid_t one) { return table_.contains(one); });
+  }
+  static void tell(JobRegistry& jobs, const ProcessEvent& event) {
+    jobs.lineage().apply({&event, 1});
+  }
+
   std::map<pid_t, ProcessStatus> table_;
   std::uint64_t next_ticks_ = 100;
 };
@@ -85,15 +115,13 @@ TEST_F(JobsTest, WhatAnAdoptedProcessStartsIsNoJobForThat) {
   EXPECT_TRUE(jobs.discipline_of(11));
   EXPECT_FALSE(jobs.discipline_of(12));
   EXPECT_FALSE(jobs.member(12));
-  std::vector<ProcessGlance> glances;
-  for (const auto& [pid, p] : table_) glances.push_back({pid, p.parent, p.start_ticks, 0});
-  EXPECT_TRUE(jobs.descendants(glances).empty());
+  EXPECT_TRUE(scanned(jobs).empty());
 
   ASSERT_TRUE(jobs.add(10, {}));  // mosrun's
   EXPECT_EQ((*jobs.discipline_of(12))->pid, 10);
-  const auto found = jobs.descendants(glances);
-  ASSERT_EQ(found.size(), 1u);
-  EXPECT_EQ(found[0].pid, 12);
+  const auto found = scanned(jobs);
+  EXPECT_EQ(found.size(), 1u);
+  EXPECT_TRUE(found.contains(12));
 }
 
 TEST_F(JobsTest, AStrangerIsNoJob) {
@@ -410,12 +438,93 @@ TEST_F(JobsTest, DescendantsAreFoundInOneLookAtAllProcesses) {
   const auto own = jobs.add(12, {.never_automatic = true});
   ASSERT_TRUE(root && own);
   process(13, 12);
-  std::vector<ProcessGlance> glances;
-  for (const auto& [pid, one] : table_)
-    glances.push_back({pid, one.parent, one.start_ticks, one.cpu_ns});
-  std::map<pid_t, std::string> found;
-  for (const auto& [pid, ancestor] : jobs.descendants(glances)) found[pid] = ancestor->id;
-  EXPECT_EQ(found, (std::map<pid_t, std::string>{{11, (*root)->id}, {13, (*own)->id}}));
+  EXPECT_EQ(scanned(jobs), (std::map<pid_t, std::string>{{11, (*root)->id}, {13, (*own)->id}}));
+}
+
+TEST_F(JobsTest, AnOrphanHasTheOptionsOfItsNearestAncestorThatHadARecord) {
+  process(10, 1);
+  JobRegistry jobs = registry();
+  const auto root = *jobs.add(10, {});
+  forks(jobs, 10, 11);
+  forks(jobs, 11, 12);
+  forks(jobs, 12, 13);
+  ends(jobs, 12);
+  EXPECT_EQ(*jobs.discipline_of(13), root);
+
+  const auto locked = *jobs.member(11);
+  EXPECT_EQ(*jobs.discipline_of(13), locked) << "though it was born before that record was made";
+  forks(jobs, 11, 14);
+  ends(jobs, 11);
+  jobs.end(locked->id, {});
+  EXPECT_EQ(*jobs.discipline_of(14), locked);
+  EXPECT_EQ(jobs.lineage().living_ancestor(*jobs.lineage().find(14, 0)), 10);
+  EXPECT_EQ((*jobs.member(14))->root, root->root);
+}
+
+TEST_F(JobsTest, AnOrphanIsNotTheJobsThatHasBecomeItsParent) {
+  process(10, 1);
+  JobRegistry jobs = registry();
+  const auto subreaper = *jobs.add(10, {.never_automatic = true});
+  forks(jobs, 10, 11);
+  const auto inner = *jobs.add(11, {});
+  forks(jobs, 11, 12);
+  ends(jobs, 11);
+  table_[12].parent = 10;
+  EXPECT_EQ(scanned(jobs), (std::map<pid_t, std::string>{{12, inner->id}}));
+  EXPECT_EQ(inner->root->outermost, subreaper->root);
+}
+
+TEST_F(JobsTest, AStrangerWithADescendantsPidIsNobody) {
+  process(10, 1);
+  JobRegistry jobs = registry();
+  ASSERT_TRUE(jobs.add(10, {}));
+  forks(jobs, 10, 11);
+  forks(jobs, 1, 11);
+  EXPECT_FALSE(jobs.discipline_of(11));
+
+  forks(jobs, 10, 12);
+  process(12, 1).start_ticks = UINT64_MAX;  // while events were lost
+  process(13, 12);
+  EXPECT_FALSE(jobs.discipline_of(12));
+  EXPECT_TRUE(scanned(jobs).empty());
+}
+
+TEST_F(JobsTest, AProcessWhoseFirstThreadHasEndedStaysTheJobs) {
+  process(10, 1);
+  JobRegistry jobs = registry();
+  ASSERT_TRUE(jobs.add(10, {}));
+  forks(jobs, 10, 11);
+  table_[11].state = 'Z';
+  table_[11].threads = 2;
+  tell(jobs, {ProcessEvent::Kind::kExit, 11, 0, 2});
+  ends(jobs, 10);
+  EXPECT_TRUE(listed(jobs).contains(11));
+}
+
+TEST_F(JobsTest, WhatRunsAsAnotherUserIsMarkedWithAllThatItStarts) {
+  process(10, 1);
+  JobRegistry jobs = registry();
+  ASSERT_TRUE(jobs.add(10, {}));
+  forks(jobs, 10, 11, 0);
+  jobs.lineage().examine(table_[11]);
+  forks(jobs, 11, 12, 0);
+  EXPECT_TRUE(jobs.lineage().find(12, 0)->foreign);
+  EXPECT_TRUE(listed(jobs).empty());
+}
+
+TEST_F(JobsTest, BriefProcessesDoNotPushOutTheOthersThatAreRemembered) {
+  process(10, 1);
+  JobRegistry jobs = registry();
+  const auto job = *jobs.add(10, {});
+  forks(jobs, 10, 11);
+  ends(jobs, 11);
+  for (std::size_t i = 0; i < Lineage::kMostRemembered + 7; ++i) {
+    forks(jobs, 10, 12);
+    ends(jobs, 12, milliseconds(1));
+  }
+  EXPECT_EQ(jobs.lineage().all().size(), Lineage::kMostRemembered + 2);
+  EXPECT_EQ(std::next(jobs.lineage().all().begin())->second.pid, 11);
+  EXPECT_EQ(job->root->forgotten, 7u);
 }
 
 }  // namespace

@@ -23,6 +23,7 @@ const std::map<Verb, std::set<Caller>> kPromised = {
     {Verb::kCertifyLoadd, {Caller::kLoadd}},
     {Verb::kOfferMembership, {Caller::kLoadd}},
     {Verb::kRelieveNode, {Caller::kLoadd}},
+    {Verb::kAwaitStart, {Caller::kLoadd}},
     {Verb::kSeeMoves, {Caller::kOwner, Caller::kLocalRoot, Caller::kLoadd}},
     {Verb::kPrepareBody, {Caller::kRemoteNode}},
     {Verb::kReleaseBody, {Caller::kRemoteNode}},

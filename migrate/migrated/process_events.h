@@ -1,0 +1,71 @@
+// The kernel's word of every fork, exec and exit on this node: the side-band records of a perf
+// event that counts nothing (PERF_COUNT_SW_DUMMY in perf_event_open(2)). No process is traced or
+// stopped for them.
+//
+// There is one event for each CPU. Events that a job inherits would be copied by each of its forks,
+// once for each CPU, and would end at a setuid program.
+#pragma once
+
+#include <sys/types.h>
+
+#include <cstddef>
+#include <cstdint>
+#include <map>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "common/owned_fd.h"
+#include "common/result.h"
+
+namespace drover {
+
+struct ProcessEvent {
+  enum class Kind : std::uint8_t {
+    kFork,
+    kExec,
+    kExit,  ///< of its first thread: others may go on, and one of them may execute a program
+  };
+  Kind kind = Kind::kFork;
+  pid_t pid = 0;
+  pid_t parent = 0;          ///< kFork: the process that called it
+  std::int64_t when_ns = 0;  ///< wall clock
+  std::string command{};     ///< kExec: the program's name
+};
+
+class ProcessEvents {
+ public:
+  /// Needs CAP_PERFMON or CAP_SYS_ADMIN in the first user namespace. `ring_pages`, a power of two,
+  /// are locked for each CPU; a page holds the events of about 35 processes. Nothing is recorded
+  /// before `record(true)`.
+  static Result<std::unique_ptr<ProcessEvents>> open(std::size_t ring_pages = 32);
+  ~ProcessEvents();
+
+  void record(bool on);
+
+  /// Becomes readable with an event, but for one poll only: the kernel forgets that it has told.
+  int fd() const { return epoll_.get(); }
+
+  struct Batch {
+    std::vector<ProcessEvent> events;  ///< of this pid namespace, in their order
+    bool lost = false;                 ///< a ring was full
+  };
+  /// What has happened since the last time. Makes no system call.
+  Batch take();
+
+  /// A CPU that was offline, as all but one are during a suspend, has lost its event and gets a new
+  /// one. To be called now and then while it records.
+  void follow_cpus();
+
+ private:
+  class Ring;
+
+  ProcessEvents(OwnedFd epoll, std::size_t ring_pages);
+  Status add_ring(int cpu);
+
+  OwnedFd epoll_;
+  std::size_t ring_pages_;
+  std::map<int, std::unique_ptr<Ring>> rings_;  // by CPU
+};
+
+}  // namespace drover
