@@ -1,5 +1,24 @@
 file(GLOB_RECURSE sources CONFIGURE_DEPENDS *.cpp)
 file(GLOB_RECURSE protos CONFIGURE_DEPENDS *.proto)
+
+# What mosrun needs, which starts with every job: options, and the client of the local socket. In
+# drover-common they would share object files with what needs TLS and ZeroMQ.
+set(client_sources config.cpp config_file.cpp foreign_words.cpp local/client.cpp local/socket.cpp)
+list(TRANSFORM client_sources PREPEND ${CMAKE_CURRENT_SOURCE_DIR}/)
+set(client_protos ${CMAKE_CURRENT_SOURCE_DIR}/local/local.proto)
+list(REMOVE_ITEM sources ${client_sources})
+list(REMOVE_ITEM protos ${client_protos})
+add_library(drover-client STATIC ${client_sources})
+protobuf_generate(TARGET drover-client LANGUAGE cpp PROTOS ${client_protos}
+                  PROTOC_OUT_DIR ${CMAKE_BINARY_DIR}/common)
+target_include_directories(drover-client PUBLIC ${CMAKE_BINARY_DIR} PRIVATE ${CMAKE_BINARY_DIR}/common)
+# fmt has no static library. Not a plain -D, which clang-tidy would be given for all files.
+set(DROVER_WITHOUT_LIBFMT -Wp,-DFMT_HEADER_ONLY CACHE INTERNAL "")
+target_compile_options(drover-client PRIVATE ${DROVER_WITHOUT_LIBFMT})
+# Its users choose between the static and the shared libraries of Boost and protobuf.
+target_link_libraries(drover-client PRIVATE Boost::headers)
+target_include_directories(drover-client SYSTEM PUBLIC ${Protobuf_INCLUDE_DIRS})
+
 add_library(drover-common STATIC ${sources})
 # Each of these has a Record, and the code that reads it, of its own.
 set_source_files_properties(process/interrupted_sleep.cpp process/returning_call.cpp
@@ -9,6 +28,6 @@ if(protos)
                     PROTOC_OUT_DIR ${CMAKE_BINARY_DIR}/common)
 endif()
 target_include_directories(drover-common PUBLIC ${CMAKE_BINARY_DIR} PRIVATE ${CMAKE_BINARY_DIR}/common)
-target_link_libraries(drover-common PUBLIC OpenSSL::SSL OpenSSL::Crypto PkgConfig::ZMQ spdlog::spdlog
+target_link_libraries(drover-common PUBLIC drover-client OpenSSL::SSL OpenSSL::Crypto PkgConfig::ZMQ spdlog::spdlog
                       Boost::program_options protobuf::libprotobuf-lite nlohmann_json::nlohmann_json
                       prometheus-cpp::pull Threads::Threads PRIVATE PkgConfig::NL)

@@ -7,7 +7,7 @@
 #include <string>
 
 #include "common/config.h"
-#include "migrate/migrated/jobs.h"
+#include "common/local/on_loss.h"
 #include "tools/mosrun/command_file.h"
 #include "tools/mosrun/start.h"
 
