@@ -42,6 +42,7 @@ Json to_json(const local::Job& job) {
           {"command", job.command()},
           {"never_automatic", job.never_automatic()},
           {"last_refusal", job.last_refusal()},
+          {"going_back", job.going_back()},
           {"wait_status", job.wait_status()},
           {"keep_memory", job.keep_memory()},
           {"kept", job.kept()},
@@ -171,7 +172,9 @@ Status show_why(LocalClient& client, const Options& options) {
   if (job.reasons().empty()) std::printf("%d: can move\n", pid);
   for (const std::string& reason : job.reasons())
     std::printf("%d: cannot move: %s\n", pid, reason.c_str());
-  if (job.reasons().empty() && !verdict.empty())
+  if (!job.going_back().empty())
+    std::printf("%d: %s\n", pid, printable(job.going_back()).c_str());
+  else if (job.reasons().empty() && !verdict.empty())
     std::printf("%d: %s\n", pid, printable(verdict).c_str());
   if (job.kept())
     std::printf("%d: if %s is lost it goes on at home from where it left\n", pid,

@@ -161,6 +161,7 @@ local::Job Daemon::describe(const Job& job, const ProcessStatus* process) const 
   }
   if (const auto* member = process ? jobs_.lineage().find(job.pid, job.start_ticks) : nullptr)
     out.set_started_by(jobs_.lineage().living_ancestor(*member));
+  out.set_going_back(moves_->going_back(job));
   out.set_last_refusal(job.last_refusal);
   out.set_wait_status(job.wait_status);
   out.set_command(job.command);

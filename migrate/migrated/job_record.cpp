@@ -55,6 +55,7 @@ std::string encode_job(const Job& job) {
   out.set_best(job.options.best);
   out.set_last_move_ns(std::chrono::nanoseconds(job.last_move.time_since_epoch()).count());
   out.set_start_on(job.start_on);
+  out.set_goes_back(job.goes_back);
   out.set_state(static_cast<std::uint32_t>(job.state));
   out.set_where(job.where);
   out.set_epoch(job.epoch);
@@ -99,6 +100,7 @@ Result<Job> decode_job(std::string_view text) {
   job.last_move =
       std::chrono::steady_clock::time_point(std::chrono::nanoseconds(in.last_move_ns()));
   job.start_on = in.start_on();
+  job.goes_back = in.goes_back();
   job.state = static_cast<JobState>(in.state());
   job.where = in.where();
   job.epoch = in.epoch();

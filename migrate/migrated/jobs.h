@@ -93,6 +93,7 @@ struct Job {
   std::chrono::steady_clock::time_point last_move{};  ///< or move that failed; 0: there was none
   int wait_status = 0;
   std::string start_on;                   ///< mosrun -r: where it is still to be moved
+  bool goes_back = false;                 ///< mosrun -l -r: it was forced home, and is to return
   std::optional<ProgramIdentity> deputy;  ///< while it has one
   std::chrono::milliseconds lease{0};     ///< that this deputy was given
 

@@ -80,6 +80,7 @@ void Moves::migrate(const JobPtr& job, const std::string& target, const std::str
   const bool homeward = target == kHomeTarget || target == context_.settings.node;
   // mosrun has become another program since it registered.
   if (const auto process = read_process(job->pid)) job->command = process->command;
+  if (target != job->options.run_on) stop_going_back(*job);
   const auto refuse = [&](const Error& why) {
     job->last_refusal = fmt::format("cannot move to {}: {}", target, why.message());
     job->last_move = EventLoop::Clock::now();
@@ -310,6 +311,7 @@ void Moves::fail(const MovePtr& move, const Error& why) {
 }
 
 void Moves::job_ended(const JobPtr& job) {
+  returns_.erase(job->id);
   const auto found = moves_.find(job->id);
   if (found != moves_.end()) fail(MovePtr(found->second), refusal("has ended"));
 }
@@ -405,7 +407,9 @@ void Moves::moved(const JobPtr& job, const MovePtr& move, const order::MoveEnded
   const std::string from = event.from() == kHomeTarget ? context_.settings.node : event.from();
   job->where = to_home ? context_.settings.node : event.to();
   job->moves += 1;
+  const auto stayed = EventLoop::Clock::now() - job->last_move;
   job->last_move = EventLoop::Clock::now();
+  job->goes_back = false;
   job->away_rss_bytes = 0;
   job->silent = false;
   if (to_home) job->forget_body();
@@ -428,6 +432,7 @@ void Moves::moved(const JobPtr& job, const MovePtr& move, const order::MoveEnded
   jobs_.changed(*job);
   deputies_.expect_exit(job->id);
   if (!move || move->kind != JobState::kComingHome) journal_->ended(*job, event);
+  if (!move && event.reason() != kAsked) forced_home(job, from, event.reason(), stayed);
   if (!move) return;
   if (move->kind == JobState::kComingHome)
     move->outcome = std::make_unique<Result<local::Migrated>>(done);

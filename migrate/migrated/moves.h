@@ -73,6 +73,17 @@ class Moves {
   /// A homecoming of these kinds that failed is tried again after this.
   static constexpr std::chrono::seconds kNextTry{5};
 
+  /// Of a process of `mosrun -l -r NODE` that was forced home: why it is here, and when it goes
+  /// back. Empty of all others.
+  std::string going_back(const Job& job) const;
+
+  /// Such a process goes back after a pause, in which it makes the call that it came for. The pause
+  /// doubles whenever it was away for less than kSettled or cannot go, so that it does not shuttle.
+  /// Any order to move it elsewhere, home too, ends that, and so does the node's policy to stay.
+  static constexpr std::chrono::milliseconds kFirstPause{100};
+  static constexpr std::chrono::milliseconds kLongestPause{60'000};
+  static constexpr std::chrono::seconds kSettled{5};
+
   /// The job's process has ended, and no deputy has: whoever waits for a move of it is told.
   void job_ended(const JobPtr& job);
 
@@ -102,6 +113,15 @@ class Moves {
     Why why;
   };
 
+  /// How a process of `mosrun -l -r` has fared with going back.
+  struct Return {
+    std::chrono::milliseconds pause{0};
+    std::string why_home;
+    bool said = false;  // on its stderr, which is done once
+    EventLoop::Clock::time_point due{};
+    EventLoop::Hold timer;
+  };
+
   // The steps of a move, in order.
   Status check_target(const std::string& target) const;
   void begin(const JobPtr& job, JobState kind, const std::string& target, const std::string& reason,
@@ -125,6 +145,14 @@ class Moves {
   bool is_distrusted(const Job& job) const;
   void bring_home();
   void tell_recalled(const Job& job, const std::string& node, const std::string& why_not);
+
+  // Jobs that are to be where they were.
+  void forced_home(const JobPtr& job, const std::string& from, const std::string& reason,
+                   EventLoop::Clock::duration away_for);
+  void go_back_later(const JobPtr& job, const std::string& why_home);
+  void go_back(const JobPtr& job);
+  void stop_going_back(Job& job);
+  void say_why_home(const Job& job, const std::string& words);
 
   // What deputies say.
   void deputy_says(const std::string& job, const order::DeputyEvent& event);
@@ -157,6 +185,7 @@ class Moves {
   peer::Machine machine_;
   std::map<std::string, MovePtr> moves_;                  // by job
   std::map<std::string, UnwantedPlace> unwanted_places_;  // by job
+  std::map<std::string, Return> returns_;                 // by job
   EventLoop::Hold next_try_;
   Deputies deputies_;
   std::map<std::string, EventLoop::Hold> inquests_;  // into deputies that died, by job

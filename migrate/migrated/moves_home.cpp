@@ -31,6 +31,7 @@ void Moves::take_back(const JobPtr& job, const std::string& node) {
 
 void Moves::call_home() {
   for (const JobPtr& job : jobs_.jobs()) {
+    stop_going_back(*job);
     const auto found = moves_.find(job->id);
     const bool comes = job->state == JobState::kComingHome;
     if (found != moves_.end() && !comes)

@@ -8,6 +8,7 @@
 namespace drover {
 
 void Moves::resume(const JobPtr& job) {
+  if (job->goes_back) go_back_later(job, "it was forced home");
   if (const Status found = deputies_.find_again(*job); found) return;
   job->settle_counters();
   const bool was_held = job->deputy && job->state != JobState::kHome;
@@ -28,7 +29,10 @@ void Moves::deputy_was_missed(const JobPtr& job) {
   if (is_alive(*job)) {
     if (job->state != JobState::kLeaving) ++job->moves;
     log_info("job {}: is at home, its deputy has ended while migrated was not there", job->pid);
+    const bool unasked = job->away();
+    const std::string from = job->where;
     at_home(job);
+    if (unasked) forced_home(job, from, "what it did", kSettled);
   } else {
     log_info("job {}: has ended while migrated was not there", job->pid);
   }

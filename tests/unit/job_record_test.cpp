@@ -23,6 +23,8 @@ Job away_job() {
   job.moves_before = 3;
   job.last_refusal = "cannot move to n3: is full";
   job.start_on = "n2";
+  job.goes_back = true;
+  job.root = std::make_shared<JobRoot>(JobRoot{new_job_id(), 41, 1000, "make"});
   job.away_rss_bytes = 1 << 20;
   job.before.calls[1] = {100, 1};
   job.before.away_ns = 10;
@@ -58,6 +60,11 @@ TEST(JobRecord, SaysAllThatIsToBeKnownAgain) {
   EXPECT_EQ(again->moves_before, 3u);
   EXPECT_EQ(again->last_refusal, job.last_refusal);
   EXPECT_EQ(again->start_on, "n2");
+  EXPECT_TRUE(again->goes_back);
+  ASSERT_TRUE(again->root);
+  EXPECT_EQ(again->root->id, job.root->id);
+  EXPECT_EQ(again->root->pid, 41);
+  EXPECT_EQ(again->root->command, "make");
   EXPECT_EQ(again->away_rss_bytes, 1u << 20);
   const JobCounters counters = again->counters();
   EXPECT_EQ(counters.calls.at(1).served, 105u);
