@@ -5,12 +5,16 @@
 #include <charconv>
 #include <cstdio>
 #include <ctime>
+#include <optional>
 #include <string>
 #include <vector>
 
+#include "common/clock.h"
 #include "common/config.h"
 #include "common/local/client.h"
+#include "migrate/migrated/jobs.h"
 #include "tools/table.h"
+#include "tools/timeline.h"
 
 namespace drover {
 namespace {
@@ -26,6 +30,7 @@ struct Question {
   std::uint64_t moves = 0;         ///< so many are listed; 0: sums
   bool jobs = false;               ///< sums of jobs that have ended, not of moves
   Form form = Form::kTable;
+  std::optional<local::ListProcesses> trace;  ///< the timeline of this job, and nothing else
 };
 
 /// A number of minutes, hours, days or weeks: 90m, 24h, 7d, 2w; without a letter, seconds.
@@ -179,21 +184,17 @@ Json to_json(const local::Move& move) {
 }
 
 /// Newest first. One answer holds only so many, so they are asked for page by page.
-Result<std::vector<local::Move>> ask_moves(LocalClient& client, const Question& question) {
-  const std::int64_t since =
-      question.last_seconds == 0
-          ? 0
-          : (std::time(nullptr) - static_cast<std::int64_t>(question.last_seconds)) * 1000;
+Result<std::vector<local::Move>> ask_moves(LocalClient& client, std::uint64_t most,
+                                           std::int64_t since_ms) {
   std::vector<local::Move> moves;
-  while (moves.size() < question.moves) {
+  while (moves.size() < most) {
     local::Request request;
-    request.mutable_list_moves()->set_most(
-        static_cast<std::uint32_t>(question.moves - moves.size()));
+    request.mutable_list_moves()->set_most(static_cast<std::uint32_t>(most - moves.size()));
     if (!moves.empty()) request.mutable_list_moves()->set_before_id(moves.back().id());
     DROVER_TRY(const local::Reply reply, client.ask_one(request));
     if (reply.moves().moves().empty()) break;
     for (const local::Move& move : reply.moves().moves()) {
-      if (move.when_ms() < since) return moves;
+      if (move.when_ms() < since_ms) return moves;
       moves.push_back(move);
     }
   }
@@ -201,7 +202,11 @@ Result<std::vector<local::Move>> ask_moves(LocalClient& client, const Question& 
 }
 
 Status show_moves(LocalClient& client, const Question& question) {
-  DROVER_TRY(const auto moves, ask_moves(client, question));
+  const std::int64_t since_ms =
+      question.last_seconds == 0
+          ? 0
+          : (std::time(nullptr) - static_cast<std::int64_t>(question.last_seconds)) * 1000;
+  DROVER_TRY(const auto moves, ask_moves(client, question.moves, since_ms));
   Json list = Json::array();
   std::vector<Row> rows = {
       {"WHEN", "PID", "USER", "FROM", "TO", "SENT", "FREEZE-MS", "TOOK-S", "COMMAND", "REASON"}};
@@ -217,8 +222,62 @@ Status show_moves(LocalClient& client, const Question& question) {
   return {};
 }
 
+// ---------------------------------------------------------------------------- a job's timeline
+
+Result<local::ProcessList> ask_processes(LocalClient& client, const local::ListProcesses& which) {
+  local::Request request;
+  local::ListProcesses& page = *request.mutable_list_processes() = which;
+  local::ProcessList job;
+  for (;;) {
+    DROVER_TRY(const local::Reply reply, client.ask_one(request));
+    job.MergeFrom(reply.processes());
+    if (reply.processes().processes().empty()) return job;
+    page.set_job(job.job());  // another may be the latest by now
+    page.set_after(job.processes().rbegin()->number());
+  }
+}
+
+Status show_trace(LocalClient& client, const local::ListProcesses& which) {
+  DROVER_TRY(const local::ProcessList job, ask_processes(client, which));
+  std::int64_t since_ms = wall_clock_ms();
+  for (const local::JobProcess& process : job.processes())
+    since_ms = std::min(since_ms, process.began_us() / 1000);
+  DROVER_TRY(const auto moves, ask_moves(client, UINT32_MAX, since_ms));
+  const Json trace = timeline_of(job, moves, now_ns(CLOCK_REALTIME) / 1000);
+  std::puts(trace.dump(-1, ' ', false, Json::error_handler_t::replace).c_str());
+  if (job.forgotten() > 0)
+    std::fputs(
+        fmt::format("mosstat: {} processes that ended early are not remembered\n", job.forgotten())
+            .c_str(),
+        stderr);
+  return {};
+}
+
+// ---------------------------------------------------------------------------- the command line
+
+Result<local::ListProcesses> job_to_trace(const Options& options) {
+  for (const char* other : {"by", "jobs", "last", "moves", "csv"})
+    if (options.given(other))
+      return refusal(fmt::format("--trace and --{}: only one of them", other));
+  local::ListProcesses which;
+  if (options.operands().empty()) return which;
+  const std::string& word = options.operands().front();
+  const std::int64_t pid = as_number(word);
+  if (valid_job_id(word))
+    which.set_job(word);
+  else if (pid > 0 && pid <= INT32_MAX && word == std::to_string(pid))
+    which.set_pid(static_cast<std::int32_t>(pid));
+  else
+    return refusal(printable(word) + ": neither a pid nor the id of a job");
+  return which;
+}
+
 Result<Question> question_of(const Options& options) {
   Question question;
+  if (options.yes("trace")) {
+    DROVER_TRY(question.trace, job_to_trace(options));
+    return question;
+  }
   question.by = options.text("by");
   question.jobs = options.yes("jobs");
   if (question.jobs && !options.given("by")) question.by = "user";
@@ -248,9 +307,11 @@ Result<Question> question_of(const Options& options) {
 }
 
 int run(int argc, char** argv) {
-  Options options("mosstat", "[options]\n       mosstat --moves [N] [options]",
-                  "Sums up the moves that this node ordered, or lists them, or sums up what its "
-                  "jobs have used.");
+  Options options(
+      "mosstat",
+      "[options]\n       mosstat --moves [N] [options]\n       mosstat --trace [PID|JOB] > FILE",
+      "Sums up the moves that this node ordered, or lists them, or sums up what its "
+      "jobs have used.");
   options
       .add({"by", 0, OptionKind::kText, "WHAT", "node",
             "sum up by node, user, program, hour or day"})
@@ -258,6 +319,8 @@ int run(int argc, char** argv) {
             "CPU time that ended jobs have used, here and on other nodes"})
       .add({"last", 0, OptionKind::kText, "TIME", "", "only of the last TIME, such as 24h or 7d"})
       .add({"moves", 0, OptionKind::kSwitch, "", "", "list the last N moves (20), newest first"})
+      .add({"trace", 0, OptionKind::kSwitch, "", "",
+            "print the timeline of a job (your latest) for Perfetto"})
       .add({"json", 0, OptionKind::kSwitch, "", "", "print JSON"})
       .add({"csv", 0, OptionKind::kSwitch, "", "", "print a table for spreadsheets"})
       .use("run-dir")
@@ -270,6 +333,7 @@ int run(int argc, char** argv) {
   }
   auto client = LocalClient::connect(options.text("run-dir"));
   Status shown = !client               ? Status(client.error())
+                 : question->trace     ? show_trace(*client, *question->trace)
                  : question->moves > 0 ? show_moves(*client, *question)
                  : question->jobs      ? show_jobs(*client, *question)
                                        : show_sums(*client, *question);

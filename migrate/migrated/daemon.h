@@ -69,6 +69,10 @@ class Daemon {
   void await_start(const PeerCredentials& who, const local::AwaitStart& request,
                    LocalServer::Answer answer);
   Result<LocalServer::Replies> job_details(const PeerCredentials& who, pid_t pid);
+  Result<LocalServer::Replies> list_job_processes(const PeerCredentials& who,
+                                                  const local::ListProcesses& request);
+  std::shared_ptr<const JobRoot> root_meant(const PeerCredentials& who,
+                                            const local::ListProcesses& request);
   Result<LocalServer::Replies> list_guests(const PeerCredentials& who);
   Caller caller(const PeerCredentials& who, std::optional<uid_t> job_owner = std::nullopt) const;
   Status check_process_verb(const PeerCredentials& who, Verb verb, pid_t pid,

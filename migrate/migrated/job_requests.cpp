@@ -32,6 +32,8 @@ void Daemon::asked_locally(const PeerCredentials& who, const local::Request& req
       return answer(list_jobs(who, request.list_jobs()));
     case local::Request::kAwaitStart:
       return await_start(who, request.await_start(), std::move(answer));
+    case local::Request::kListProcesses:
+      return answer(list_job_processes(who, request.list_processes()));
     case local::Request::kJobDetails:
       return answer(job_details(who, request.job_details().pid()));
     case local::Request::kListGuests:

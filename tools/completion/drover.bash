@@ -16,7 +16,7 @@ _drover() {
   local word=${COMP_WORDS[COMP_CWORD]} before=${COMP_WORDS[COMP_CWORD - 1]} words=
   case $before in
     -r | --run-on | -j | --only | revoke) words=$(_drover_nodes) ;;
-    --why | lock | unlock | explain) words=$(_drover_jobs) ;;
+    --why | --trace | lock | unlock | explain) words=$(_drover_jobs) ;;
     -u | --user) words=$(compgen -u) ;;
     --on-loss) words='hold kill' ;;
     --sort) words='name load memory guests speed' ;;

@@ -1,0 +1,71 @@
+// What the daemon tells about the processes that a job has had, for its timeline.
+#include <memory>
+#include <string>
+
+#include "migrate/migrated/daemon.h"
+
+namespace drover {
+namespace {
+
+/// Each has less than 100 bytes, so they fit into a packet.
+constexpr int kProcessesInOneReply = 500;
+static_assert(std::size_t{100} * kProcessesInOneReply < kMaxPacketBytes);
+
+bool is_below(const JobRoot& own, const JobRoot& root) {
+  return own.id == root.id ||
+         (own.outermost && own.outermost->id == root.id && own.uid == root.uid);
+}
+
+}  // namespace
+
+Result<LocalServer::Replies> Daemon::list_job_processes(const PeerCredentials& who,
+                                                        const local::ListProcesses& request) {
+  if (request.after() == 0) descendants_->refresh();
+  const auto root = root_meant(who, request);
+  if (!root) return refusal("no such job is remembered");
+  LocalServer::Replies replies(1);
+  local::ProcessList& list = *replies.back().mutable_processes();
+  list.set_job(root->id);
+  list.set_pid(root->pid);
+  list.set_command(root->command);
+  list.set_home(settings_.node);
+  list.set_forgotten(root->forgotten);
+  const auto& members = jobs_.lineage().all();
+  for (auto next = members.upper_bound(request.after());
+       next != members.end() && list.processes_size() < kProcessesInOneReply; ++next) {
+    const Lineage::Member& member = next->second;
+    if (member.foreign || !is_below(*member.root, *root)) continue;
+    local::JobProcess& process = *list.add_processes();
+    process.set_number(member.number);
+    process.set_pid(member.pid);
+    process.set_parent(member.parent);
+    process.set_command(member.command);
+    process.set_began_us(member.began_ns / 1000);
+    process.set_ended_us(member.ended_ns / 1000);
+  }
+  return replies;
+}
+
+/// Null if there is none, or it is not for them to see: the two look the same.
+std::shared_ptr<const JobRoot> Daemon::root_meant(const PeerCredentials& who,
+                                                  const local::ListProcesses& request) {
+  // The id may be that of a descendant's own record.
+  std::string id = request.job();
+  JobPtr named = jobs_.find(id);
+  for (const JobPtr& job : jobs_.ended(EventLoop::Clock::now()))
+    if (job->id == id) named = job;
+  if (named && named->root) id = named->root->id;
+  const auto is_meant = [&](const Lineage::Member& member) {
+    const JobRoot& root = *member.root;
+    if (member.foreign || !may_use(caller(who, root.uid), Verb::kSeeJob)) return false;
+    if (!id.empty()) return root.id == id;
+    if (request.pid() != 0) return member.pid == request.pid();
+    return member.pid == root.pid && (root.uid == who.uid || who.uid == 0);
+  };
+  const auto& members = jobs_.lineage().all();
+  for (auto latest = members.rbegin(); latest != members.rend(); ++latest)
+    if (is_meant(latest->second)) return latest->second.root;
+  return nullptr;
+}
+
+}  // namespace drover
