@@ -136,7 +136,7 @@ bool DescendantWatch::take_events() {
 }
 
 void DescendantWatch::pause() {
-  static_cast<void>(loop_.change(watch_, 0));  // at worst it wakes more often
+  events_->wake(false);
   pause_for(kFirstPause);
 }
 
@@ -146,9 +146,8 @@ void DescendantWatch::pause_for(std::chrono::milliseconds length) {
 
 void DescendantWatch::end_pause(std::chrono::milliseconds length) {
   if (take_events()) return pause_for(std::min(2 * length, kLongestPause));
-  static_cast<void>(loop_.change(watch_, EPOLLIN));  // at worst events wait for the next scan
-  // That was a poll: what has come just before it is not told again.
-  if (take_events()) pause();
+  events_->wake(true);
+  if (take_events()) pause();  // what has come just before that wakes nobody
 }
 
 void DescendantWatch::scan() {

@@ -59,7 +59,22 @@ void add_perf_record(std::span<const char> record, ProcessEvents::Batch& batch) 
   }
 }
 
-Result<OwnedFd> open_dummy_event(int cpu) {
+/// An event, and the memory that the kernel writes its records to.
+struct MappedPerfEvent {
+  struct Unmap {
+    std::size_t bytes;
+    void operator()(perf_event_mmap_page* page) const { ::munmap(page, bytes); }
+  };
+  OwnedFd fd;
+  std::unique_ptr<perf_event_mmap_page, Unmap> control;
+};
+
+enum class PerfUse : std::uint8_t {
+  kRead,  ///< records stay until they are read, and nobody is woken for one
+  kWake,  ///< each record wakes who polls, and is overwritten unread
+};
+
+Result<MappedPerfEvent> open_dummy_event(int cpu, std::size_t pages, PerfUse use) {
   perf_event_attr attr{};
   attr.size = sizeof attr;
   attr.type = PERF_TYPE_SOFTWARE;
@@ -67,7 +82,7 @@ Result<OwnedFd> open_dummy_event(int cpu) {
   attr.disabled = 1;
   attr.task = attr.comm = attr.comm_exec = 1;
   attr.watermark = 1;
-  attr.wakeup_watermark = 1;
+  attr.wakeup_watermark = use == PerfUse::kWake ? 1 : 0;  // 0: half of the ring
   attr.read_format = PERF_FORMAT_TOTAL_TIME_ENABLED;
   // Each record ends with the time. This is the one clock that no time namespace shifts.
   attr.sample_id_all = attr.use_clockid = 1;
@@ -76,34 +91,37 @@ Result<OwnedFd> open_dummy_event(int cpu) {
   OwnedFd event(
       static_cast<int>(::syscall(SYS_perf_event_open, &attr, -1, cpu, -1, PERF_FLAG_FD_CLOEXEC)));
   if (!event) return errno_error("perf_event_open");
-  return event;
+  const std::size_t bytes = (1 + pages) * static_cast<std::size_t>(::getpagesize());
+  const int protection = use == PerfUse::kRead ? PROT_READ | PROT_WRITE : PROT_READ;
+  void* const mapping = ::mmap(nullptr, bytes, protection, MAP_SHARED, event.get(), 0);
+  if (mapping == MAP_FAILED) return errno_error("ring of a perf event");
+  return MappedPerfEvent{std::move(event), {static_cast<perf_event_mmap_page*>(mapping), {bytes}}};
 }
 
 }  // namespace
 
-/// One CPU's event, and the memory that the kernel writes its records to.
+/// One CPU's records, and a second event that only wakes: that cannot be turned off in the first.
 class ProcessEvents::Ring {
  public:
-  Ring(OwnedFd event, void* mapping, std::size_t bytes)
-      : event_(std::move(event)),
-        control_(static_cast<perf_event_mmap_page*>(mapping)),
-        bytes_(bytes) {}
-  ~Ring() { ::munmap(control_, bytes_); }
-  Ring(const Ring&) = delete;
-  Ring& operator=(const Ring&) = delete;
+  Ring(MappedPerfEvent records, MappedPerfEvent waker)
+      : records_(std::move(records)), waker_(std::move(waker)) {}
 
-  int fd() const { return event_.get(); }
   void record(bool on) const {
-    ::ioctl(fd(), on ? PERF_EVENT_IOC_ENABLE : PERF_EVENT_IOC_DISABLE, 0);
+    for (const MappedPerfEvent* event : {&records_, &waker_})
+      ::ioctl(event->fd.get(), on ? PERF_EVENT_IOC_ENABLE : PERF_EVENT_IOC_DISABLE, 0);
+  }
+  void wake(bool on) const {
+    ::ioctl(waker_.fd.get(), PERF_EVENT_IOC_PAUSE_OUTPUT, on ? 0UL : 1UL);
   }
 
   /// False if it was empty.
   bool empty_into(Batch& batch) {
-    const std::uint64_t head = std::atomic_ref(control_->data_head).load(std::memory_order_acquire);
-    std::uint64_t tail = control_->data_tail;
+    const std::uint64_t head =
+        std::atomic_ref(records_.control->data_head).load(std::memory_order_acquire);
+    std::uint64_t tail = records_.control->data_tail;
     if (tail == head) return false;
     // PERF_RECORD_LOST comes only with the next record that fits, which may be much later.
-    if (head - tail + kLongestPerfRecord > control_->data_size) batch.lost = true;
+    if (head - tail + kLongestPerfRecord > records_.control->data_size) batch.lost = true;
     while (tail < head) {
       std::array<char, kLongestPerfRecord> copy{};
       copy_out(tail, std::span(copy).first(sizeof(perf_event_header)));
@@ -115,7 +133,7 @@ class ProcessEvents::Ring {
       }
       tail += std::max<std::size_t>(header.size, sizeof header);
     }
-    std::atomic_ref(control_->data_tail).store(head, std::memory_order_release);
+    std::atomic_ref(records_.control->data_tail).store(head, std::memory_order_release);
     return true;
   }
 
@@ -124,30 +142,30 @@ class ProcessEvents::Ring {
     struct {
       std::uint64_t count, enabled_ns;
     } now{};
-    if (::read(fd(), &now, sizeof now) != sizeof now) return false;
+    if (::read(records_.fd.get(), &now, sizeof now) != sizeof now) return false;
     return std::exchange(enabled_ns_, now.enabled_ns) != now.enabled_ns;
   }
 
  private:
   /// A record may go on at the ring's beginning.
   void copy_out(std::uint64_t position, std::span<char> out) const {
-    const char* const data = reinterpret_cast<const char*>(control_) + control_->data_offset;
-    const std::size_t at = position % control_->data_size;
-    const std::size_t first = std::min<std::size_t>(out.size(), control_->data_size - at);
+    const char* const data =
+        reinterpret_cast<const char*>(records_.control.get()) + records_.control->data_offset;
+    const std::size_t at = position % records_.control->data_size;
+    const std::size_t first = std::min<std::size_t>(out.size(), records_.control->data_size - at);
     std::memcpy(out.data(), data + at, first);
     std::memcpy(out.data() + first, data, out.size() - first);
   }
 
-  OwnedFd event_;
-  perf_event_mmap_page* control_;
-  std::size_t bytes_;
+  MappedPerfEvent records_;
+  MappedPerfEvent waker_;
   std::uint64_t enabled_ns_ = 0;
 };
 
-Result<std::unique_ptr<ProcessEvents>> ProcessEvents::open(std::size_t ring_pages) {
+Result<std::unique_ptr<ProcessEvents>> ProcessEvents::open() {
   OwnedFd epoll(::epoll_create1(EPOLL_CLOEXEC));
   if (!epoll) return errno_error("epoll_create1");
-  std::unique_ptr<ProcessEvents> self(new ProcessEvents(std::move(epoll), ring_pages));
+  std::unique_ptr<ProcessEvents> self(new ProcessEvents(std::move(epoll)));
   for (int cpu = 0, cpus = ::get_nprocs_conf(); cpu < cpus; ++cpu) {
     const Status added = self->add_ring(cpu);
     if (!added && added.error().code != ENODEV) return added.error();  // ENODEV: it is offline
@@ -156,13 +174,16 @@ Result<std::unique_ptr<ProcessEvents>> ProcessEvents::open(std::size_t ring_page
   return self;
 }
 
-ProcessEvents::ProcessEvents(OwnedFd epoll, std::size_t ring_pages)
-    : epoll_(std::move(epoll)), ring_pages_(ring_pages) {}
+ProcessEvents::ProcessEvents(OwnedFd epoll) : epoll_(std::move(epoll)) {}
 
 ProcessEvents::~ProcessEvents() = default;
 
 void ProcessEvents::record(bool on) {
   for (const auto& [cpu, ring] : rings_) ring->record(on);
+}
+
+void ProcessEvents::wake(bool on) {
+  for (const auto& [cpu, ring] : rings_) ring->wake(on);
 }
 
 ProcessEvents::Batch ProcessEvents::take() {
@@ -185,15 +206,12 @@ void ProcessEvents::follow_cpus() {
 }
 
 Status ProcessEvents::add_ring(int cpu) {
-  DROVER_TRY(OwnedFd event, open_dummy_event(cpu));
-  const std::size_t bytes = (1 + ring_pages_) * static_cast<std::size_t>(::getpagesize());
-  void* const mapping = ::mmap(nullptr, bytes, PROT_READ | PROT_WRITE, MAP_SHARED, event.get(), 0);
-  if (mapping == MAP_FAILED) return errno_error("ring of a perf event");
-  auto ring = std::make_unique<Ring>(std::move(event), mapping, bytes);
+  DROVER_TRY(MappedPerfEvent waker, open_dummy_event(cpu, 1, PerfUse::kWake));
+  DROVER_TRY(MappedPerfEvent records, open_dummy_event(cpu, kRingPages, PerfUse::kRead));
   epoll_event wanted{EPOLLIN, {}};
-  if (::epoll_ctl(epoll_.get(), EPOLL_CTL_ADD, ring->fd(), &wanted) < 0)
+  if (::epoll_ctl(epoll_.get(), EPOLL_CTL_ADD, waker.fd.get(), &wanted) < 0)
     return errno_error("epoll_ctl");
-  rings_[cpu] = std::move(ring);
+  rings_[cpu] = std::make_unique<Ring>(std::move(records), std::move(waker));
   return {};
 }
 

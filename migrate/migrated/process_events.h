@@ -2,7 +2,7 @@
 // event that counts nothing (PERF_COUNT_SW_DUMMY in perf_event_open(2)). No process is traced or
 // stopped for them.
 //
-// There is one event for each CPU. Events that a job inherits would be copied by each of its forks,
+// The events are each CPU's. Those that a job inherits would be copied by each of its forks,
 // once for each CPU, and would end at a setuid program.
 #pragma once
 
@@ -35,16 +35,21 @@ struct ProcessEvent {
 
 class ProcessEvents {
  public:
-  /// Needs CAP_PERFMON or CAP_SYS_ADMIN in the first user namespace. `ring_pages`, a power of two,
-  /// are locked for each CPU; a page holds the events of about 35 processes. Nothing is recorded
-  /// before `record(true)`.
-  static Result<std::unique_ptr<ProcessEvents>> open(std::size_t ring_pages = 32);
+  /// Locked for each CPU, a power of two: room for the events of about 1100 processes.
+  static constexpr std::size_t kRingPages = 32;
+
+  /// Needs CAP_PERFMON or CAP_SYS_ADMIN in the first user namespace. Nothing is recorded before
+  /// `record(true)`.
+  static Result<std::unique_ptr<ProcessEvents>> open();
   ~ProcessEvents();
 
   void record(bool on);
 
-  /// Becomes readable with an event, but for one poll only: the kernel forgets that it has told.
+  /// Becomes readable with an event, and is so for one poll.
   int fd() const { return epoll_.get(); }
+  /// Whether it does. To wake a reader the kernel interrupts itself, even if nobody waits: in a
+  /// virtual machine that costs each short process some percent, and recording nothing measurable.
+  void wake(bool on);
 
   struct Batch {
     std::vector<ProcessEvent> events;  ///< of this pid namespace, in their order
@@ -60,11 +65,10 @@ class ProcessEvents {
  private:
   class Ring;
 
-  ProcessEvents(OwnedFd epoll, std::size_t ring_pages);
+  explicit ProcessEvents(OwnedFd epoll);
   Status add_ring(int cpu);
 
   OwnedFd epoll_;
-  std::size_t ring_pages_;
   std::map<int, std::unique_ptr<Ring>> rings_;  // by CPU
 };
 
