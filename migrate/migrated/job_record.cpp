@@ -55,6 +55,7 @@ std::string encode_job(const Job& job) {
   out.set_best(job.options.best);
   out.set_last_move_ns(std::chrono::nanoseconds(job.last_move.time_since_epoch()).count());
   out.set_start_on(job.start_on);
+  out.set_goes_back(job.goes_back);
   out.set_state(static_cast<std::uint32_t>(job.state));
   out.set_where(job.where);
   out.set_epoch(job.epoch);
@@ -66,6 +67,11 @@ std::string encode_job(const Job& job) {
   *out.mutable_before() = to_record(job.before);
   *out.mutable_now() = to_record(job.now);
   out.set_lease_ms(static_cast<std::uint32_t>(job.lease.count()));
+  if (job.root) {
+    out.set_root_id(job.root->id);
+    out.set_root_pid(job.root->pid);
+    out.set_root_command(job.root->command);
+  }
   if (job.deputy) *out.mutable_deputy() = to_record(*job.deputy);
   return out.SerializeAsString();
 }
@@ -94,6 +100,7 @@ Result<Job> decode_job(std::string_view text) {
   job.last_move =
       std::chrono::steady_clock::time_point(std::chrono::nanoseconds(in.last_move_ns()));
   job.start_on = in.start_on();
+  job.goes_back = in.goes_back();
   job.state = static_cast<JobState>(in.state());
   job.where = in.where();
   job.epoch = in.epoch();
@@ -105,6 +112,9 @@ Result<Job> decode_job(std::string_view text) {
   job.before = from_record(in.before());
   job.now = from_record(in.now());
   job.lease = std::chrono::milliseconds(in.lease_ms());
+  if (valid_job_id(in.root_id()))
+    job.root =
+        std::make_shared<JobRoot>(JobRoot{in.root_id(), in.root_pid(), job.uid, in.root_command()});
   if (in.has_deputy()) job.deputy = from_record(in.deputy());
   return job;
 }
