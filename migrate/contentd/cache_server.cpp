@@ -13,14 +13,16 @@ namespace drover {
 
 namespace {
 
-enum Operation : std::uint8_t { kFind = 1, kAdopt = 2 };
-enum Outcome : std::uint8_t { kNothing = 0, kHere = 1, kFailed = 2 };
+enum Operation : std::uint8_t { kFind = 1, kAdopt = 2, kClaim = 3 };
+enum Outcome : std::uint8_t { kNothing = 0, kHere = 1, kFailed = 2, kClaimed = 3 };
 
 /// How long a guest waits, with its home waiting for it: contents can travel instead.
 constexpr std::chrono::seconds kServerPatience{3};
 /// How long the server waits for a guest that does not take its answer.
 constexpr std::chrono::milliseconds kClientPatience{200};
 constexpr std::size_t kMaxClients = 4096;
+/// Of one client; what it claims beyond them, others do not wait for.
+constexpr std::size_t kMostClaims = 256;
 constexpr std::size_t kCachePiece = 1 << 20;
 constexpr std::uint64_t kGuestsThatFillTheCache = 4;
 /// What even the smallest file takes.
@@ -93,11 +95,9 @@ Status CacheServer::serve_ready(std::chrono::milliseconds timeout, LocalSocket* 
   const int n = poll(ready.data(), ready.size(), static_cast<int>(timeout.count()));
   if (n < 0 && errno != EINTR) return errno_error("cache: poll");
   if (n <= 0) return {};
-  std::vector<Client> kept;
-  for (std::size_t i = 0; i < clients_.size(); ++i) {
-    if (!ready[i].revents || answer_next(clients_[i])) kept.push_back(std::move(clients_[i]));
-  }
-  clients_ = std::move(kept);
+  for (std::size_t i = 0; i < clients_.size(); ++i)
+    clients_[i].dropped = ready[i].revents != 0 && !answer_next(clients_[i]);
+  std::erase_if(clients_, [](const Client& client) { return client.dropped; });
   if (!control || !ready.back().revents) return {};
   auto packet = control->receive(std::chrono::milliseconds(0));
   if (!packet) return packet.error().within("cache: control");
@@ -116,6 +116,13 @@ struct CacheServer::Request {
   ContentKey key{};
   OwnedFd contents;  ///< of kAdopt
 
+  std::string scope_for(const Client& client) const {
+    return sharing == Sharing::kPublic ? kPublicScope : client.scope;
+  }
+  std::string name_for(const Client& client) const {
+    return scope_for(client) + "/" + hexadecimal(key);
+  }
+
   static Result<Request> decode(Packet packet) {
     WireReader in(packet.data);
     Request request;
@@ -124,8 +131,8 @@ struct CacheServer::Request {
     request.key = in.record<ContentKey>();
     DROVER_CHECK(in.finish("request"));
     const bool adopt = request.operation == kAdopt;
-    if ((!adopt && request.operation != kFind) || request.sharing > Sharing::kPublic ||
-        packet.fds.size() != (adopt ? 1 : 0)) {
+    if (request.operation < kFind || request.operation > kClaim ||
+        request.sharing > Sharing::kPublic || packet.fds.size() != (adopt ? 1 : 0)) {
       return refusal("request: malformed");
     }
     if (adopt) request.contents = std::move(packet.fds[0]);
@@ -144,13 +151,16 @@ Status CacheServer::answer_next(Client& client) {
   const auto result = answer(client, *request);
   if (!result) log_info("cache: for {}: {}", client.scope, result.error().message());
   const int fd = result && *result ? (**result).get() : -1;
+  if (request->operation == kAdopt) client.claims.erase(request->name_for(client));
+  if (request->operation == kClaim && fd < 0 && !claim(client, request->name_for(client)))
+    return client.socket.send(Bytes{std::byte{kClaimed}}, {}, kClientPatience);
   return client.socket.send(encode_answer(result), std::span(&fd, fd >= 0 ? 1 : 0),
                             kClientPatience);
 }
 
 Result<std::optional<OwnedFd>> CacheServer::answer(Client& client, const Request& request) {
-  const std::string scope = request.sharing == Sharing::kPublic ? kPublicScope : client.scope;
-  if (request.operation == kFind) return cache_.find(scope, request.key);
+  const std::string scope = request.scope_for(client);
+  if (request.operation != kAdopt) return cache_.find(scope, request.key);
   DROVER_TRY(OwnedFd file, adopt(client, scope, request));
   return std::optional(std::move(file));
 }
@@ -168,6 +178,14 @@ Result<OwnedFd> CacheServer::adopt(Client& client, const std::string& scope,
   if (filling->in_memory()) return Error{ENOSPC, "keep content"};
   DROVER_CHECK(copy_into(*filling, request.contents, size));
   return filling->finish();
+}
+
+/// False if another client has.
+bool CacheServer::claim(Client& client, const std::string& name) {
+  for (const Client& other : clients_)
+    if (&other != &client && !other.dropped && other.claims.contains(name)) return false;
+  if (client.claims.size() < kMostClaims) client.claims.insert(name);
+  return true;
 }
 
 /// What turns out to be false is charged as well: it has cost as much.
@@ -197,7 +215,7 @@ class CacheClient::OfferedFilling : public Filling {
   Status write(std::uint64_t offset, ByteView data) override { return memory_.write(offset, data); }
   Result<OwnedFd> finish() override {
     DROVER_TRY(OwnedFd file, seal_memory_file(memory_.take()));
-    if (auto cached = client_.ask(kAdopt, sharing_, key_, &file)) return *std::move(cached);
+    if (auto cached = client_.ask(kAdopt, sharing_, key_, &file).file) return *std::move(cached);
     DROVER_CHECK(verify_file(file, memory_.size(), key_));
     client_.memory_.keep(key_, file);
     return file;
@@ -213,7 +231,13 @@ class CacheClient::OfferedFilling : public Filling {
 Result<std::optional<OwnedFd>> CacheClient::find(Sharing sharing, const ContentKey& key) {
   DROVER_TRY(auto in_memory, memory_.find(sharing, key));
   if (in_memory) return in_memory;
-  return ask(kFind, sharing, key, nullptr);
+  return ask(kFind, sharing, key, nullptr).file;
+}
+
+Claim CacheClient::claim(Sharing sharing, const ContentKey& key) {
+  const Answer answer = ask(kClaim, sharing, key, nullptr);
+  if (answer.file) return Claim::kNobodys;
+  return answer.is_claimed ? Claim::kAnothers : Claim::kOurs;
 }
 
 Result<std::unique_ptr<Filling>> CacheClient::fill(Sharing sharing, const ContentKey& key,
@@ -223,14 +247,14 @@ Result<std::unique_ptr<Filling>> CacheClient::fill(Sharing sharing, const Conten
       *this, sharing, key, HashedFile(std::move(memory), size, false)));
 }
 
-std::optional<OwnedFd> CacheClient::ask(std::uint8_t operation, Sharing sharing,
-                                        const ContentKey& key, const OwnedFd* contents) {
-  if (!server_) return std::nullopt;
+CacheClient::Answer CacheClient::ask(std::uint8_t operation, Sharing sharing, const ContentKey& key,
+                                     const OwnedFd* contents) {
+  if (!server_) return {};
   // After a lost or late answer the next one would be taken for another question's.
   const auto give_up = [&](Error error) {
     trouble_ = error.within("cache");
     server_.reset();
-    return std::nullopt;
+    return Answer();
   };
   WireWriter request;
   request.number(operation);
@@ -248,11 +272,11 @@ std::optional<OwnedFd> CacheClient::ask(std::uint8_t operation, Sharing sharing,
   if (outcome == kFailed) {
     const auto code = in.number<std::int32_t>();
     trouble_ = Error{code, "cache: " + in.text()};
-    return std::nullopt;
+    return {};
   }
-  if (outcome != kHere) return std::nullopt;
+  if (outcome != kHere) return {std::nullopt, outcome == kClaimed};
   if ((*packet)->fds.size() != 1) return give_up(refusal("malformed answer"));
-  return std::move((*packet)->fds[0]);
+  return {std::move((*packet)->fds[0])};
 }
 
 }  // namespace drover

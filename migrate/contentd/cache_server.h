@@ -5,6 +5,7 @@
 #include <chrono>
 #include <memory>
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -41,13 +42,16 @@ class CacheServer {
   struct Client {
     LocalSocket socket;
     std::string scope;
-    std::uint64_t offered_bytes = 0;  ///< of contents that were new, as the disk counts them
+    std::uint64_t offered_bytes = 0;    ///< of contents that were new, as the disk counts them
+    std::set<std::string> claims = {};  ///< SCOPE/SHA256 of contents that it is about to put in
+    bool dropped = false;
   };
   struct Request;
   /// Failure means that the client is to be dropped.
   Status answer_next(Client& client);
   Result<std::optional<OwnedFd>> answer(Client& client, const Request& request);
   Result<OwnedFd> adopt(Client& client, const std::string& scope, const Request& request);
+  bool claim(Client& client, const std::string& name);
   Status charge(Client& client, std::uint64_t size) const;
   Status serve_ready(std::chrono::milliseconds timeout, LocalSocket* control, bool& control_open);
 
@@ -68,14 +72,20 @@ class CacheClient : public ContentStore {
   Result<std::optional<OwnedFd>> find(Sharing sharing, const ContentKey& key) override;
   Result<std::unique_ptr<Filling>> fill(Sharing sharing, const ContentKey& key,
                                         std::uint64_t size) override;
+  /// Lasts until the content has been offered to the cache, or this is gone.
+  Claim claim(Sharing sharing, const ContentKey& key) override;
 
   /// The last thing that kept the cache from being used, or nothing.
   const std::optional<Error>& trouble() const { return trouble_; }
 
  private:
   class OfferedFilling;
-  std::optional<OwnedFd> ask(std::uint8_t operation, Sharing sharing, const ContentKey& key,
-                             const OwnedFd* contents);
+  struct Answer {
+    std::optional<OwnedFd> file;
+    bool is_claimed = false;  ///< by another guest
+  };
+  Answer ask(std::uint8_t operation, Sharing sharing, const ContentKey& key,
+             const OwnedFd* contents);
 
   std::optional<LocalSocket> server_;  ///< nothing once it has failed
   MemoryStore memory_;

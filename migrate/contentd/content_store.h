@@ -38,6 +38,13 @@ class Filling {
   virtual Result<OwnedFd> finish() = 0;
 };
 
+/// Who brings a content to the node.
+enum class Claim : std::uint8_t {
+  kOurs,
+  kAnothers,  ///< it is on its way for another body
+  kNobodys,   ///< it is here
+};
+
 class ContentStore {
  public:
   virtual ~ContentStore() = default;
@@ -46,6 +53,8 @@ class ContentStore {
   /// Begins to take in a content of `size` bytes. The filling must not outlive the store.
   virtual Result<std::unique_ptr<Filling>> fill(Sharing sharing, const ContentKey& key,
                                                 std::uint64_t size) = 0;
+  /// Tells others that use the store that the caller is about to fill the content.
+  virtual Claim claim(Sharing /*sharing*/, const ContentKey& /*key*/) { return Claim::kOurs; }
 };
 
 /// Keeps contents in sealed memory files (memfd_create(2)), for as long as this program runs.

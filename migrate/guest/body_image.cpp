@@ -63,6 +63,9 @@ Result<bool> ImageReceiver::on_frame(const Frame& frame, SecureChannel& channel)
     }
     case FrameType::kOfferContent: {
       DROVER_TRY(const ContentOffer offer, ContentOffer::decode(frame.payload));
+      // During home's first offer the process still runs. Home waits 20 s for the answer.
+      constexpr std::chrono::seconds kPatienceWithOthers{12};
+      if (offer.first_index == 0 && !is_hop_) contents_.await_others(offer, kPatienceWithOthers);
       DROVER_TRY(const ContentWant want, contents_.on_offer(offer));
       DROVER_CHECK(channel.send(type(FrameType::kWantContent), want.encode()));
       return false;

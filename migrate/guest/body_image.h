@@ -51,6 +51,10 @@ class ImageReceiver {
   /// Takes a frame; answers to it go out on `channel`. True when the image is complete.
   Result<bool> on_frame(const Frame& frame, SecureChannel& channel);
 
+  /// The image comes from another guest: its process stands still, and waits for no transfer of
+  /// others.
+  void expect_hop() { is_hop_ = true; }
+
   /// The finished body, once. It waits for `BodySupervisor::run`.
   Result<Body> take_body();
   HostedImage& hosted() { return hosted_; }
@@ -76,6 +80,7 @@ class ImageReceiver {
   std::optional<BodyBuilder> builder_;
   std::optional<Layout> layout_;
   std::optional<ProcessState> state_;
+  bool is_hop_ = false;
 };
 
 /// Sends the image of a frozen body. With `with_contents`, identity and file contents too: for

@@ -165,6 +165,7 @@ Status Guest::take_image() {
       DROVER_TRY(const HopOrder expected, HopOrder::decode(frame.payload));
       DROVER_TRY(source, accept_source(expected));
       from_guest_ = true;
+      receiver.expect_hop();
       continue;
     }
     if (source) DROVER_CHECK(say_alive());

@@ -3,6 +3,10 @@
 #include <sys/sendfile.h>
 #include <sys/stat.h>
 
+#include <algorithm>
+#include <functional>
+#include <thread>
+
 #include "common/keepalive.h"
 #include "common/log.h"
 #include "migrate/image/content_transfer.h"
@@ -57,6 +61,27 @@ Result<ContentWant> ContentReceiver::on_offer(const ContentOffer& offer) {
     }
   }
   return want;
+}
+
+// Who has a claim never waits, so no two wait for each other; and as all begin with the largest
+// content, the first to claim that has all.
+void ContentReceiver::await_others(const ContentOffer& offer, std::chrono::milliseconds patience) {
+  constexpr std::uint64_t kWorthWaiting = 256 << 10;
+  constexpr std::chrono::milliseconds kPause{20};
+  std::vector<const Content*> large;
+  for (const Content& content : offer.contents)
+    if (content.size >= kWorthWaiting) large.push_back(&content);
+  std::ranges::stable_sort(large, std::greater{}, &Content::size);
+  auto deadline = std::chrono::steady_clock::now() + patience;
+  for (auto next = large.begin(); next != large.end();) {
+    keep_alive();
+    const Claim claim = store_->claim(sharing_of(**next), (*next)->key);
+    if (claim == Claim::kOurs) deadline = {};
+    if (claim == Claim::kAnothers && std::chrono::steady_clock::now() < deadline)
+      std::this_thread::sleep_for(kPause);
+    else
+      ++next;
+  }
 }
 
 // What a body maps is known again by its file, so two contents of an image never share one, even

@@ -2,6 +2,7 @@
 // and else from whoever sends the image.
 #pragma once
 
+#include <chrono>
 #include <map>
 #include <memory>
 #include <set>
@@ -26,6 +27,9 @@ class ContentReceiver {
   /// Takes up an offer, whose indices go on where the last one's ended; the answer says what is
   /// to be sent.
   Result<ContentWant> on_offer(const ContentOffer& offer);
+  /// To be called before `on_offer`, so that bodies that arrive together share one transfer: waits
+  /// for those of the contents that are on their way for another one, for `patience` at most.
+  void await_others(const ContentOffer& offer, std::chrono::milliseconds patience);
   /// A piece of what is wanted.
   Status on_piece(ByteView payload);
   /// Whether the content is here, whole and verified. One that changed while it was being sent

@@ -1,6 +1,7 @@
 """The contents of mapped files travel through the cache of the node that a process moves to."""
 
 import re
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -101,3 +102,11 @@ def test_a_cache_that_cannot_be_made_costs_nothing(lab):
     log = lab.out("n2", ["cat", "/var/log/drover/migrated.log"])
     assert "contents travel" in log or "keeper has ended" in log
     job.move("home")
+
+
+def test_moves_at_the_same_time_share_one_transfer():
+    with Lab(2, rate=100) as lab:
+        jobs = [Job(lab) for _ in range(4)]
+        with ThreadPoolExecutor(len(jobs)) as pool:
+            moved = sorted(pool.map(lambda job: job.move("n2"), jobs))
+        assert moved[-2] < moved[-1] * 0.6, moved

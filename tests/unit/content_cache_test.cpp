@@ -507,6 +507,22 @@ TEST_F(CacheServerTest, what_one_guest_fills_another_finds_if_it_may) {
   EXPECT_EQ(stop(), 0);
 }
 
+TEST_F(CacheServerTest, a_content_is_one_guests_to_bring_until_it_is_there_or_the_guest_is_gone) {
+  start();
+  const ByteView data = as_bytes("claimed");
+  const ContentKey key = key_of(data);
+  std::optional<CacheClient> first(connect("a"));
+  CacheClient second(connect("a"));
+  CacheClient stranger(connect("b"));
+  EXPECT_EQ(first->claim(Sharing::kPrivate, key), Claim::kOurs);
+  EXPECT_EQ(second.claim(Sharing::kPrivate, key), Claim::kAnothers);
+  EXPECT_EQ(stranger.claim(Sharing::kPrivate, key), Claim::kOurs);
+  first.reset();
+  EXPECT_EQ(second.claim(Sharing::kPrivate, key), Claim::kOurs);
+  ASSERT_TRUE(put_through(second, Sharing::kPrivate, data));
+  EXPECT_EQ(CacheClient(connect("a")).claim(Sharing::kPrivate, key), Claim::kNobodys);
+}
+
 TEST_F(CacheServerTest, a_keeper_that_does_not_read_holds_nobody_up) {
   auto ends = LocalSocket::pair();
   ASSERT_TRUE(ends);
