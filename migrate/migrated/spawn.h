@@ -32,8 +32,8 @@ struct SpawnSettings {
 Result<std::string> own_program_directory();
 
 /// Starts `deputy NODE` as settings.deputy_user with the capabilities that holding other users'
-/// processes takes and no other, in the cgroups of the process `job`. `digests`: the table of
-/// KnownDigests, or none.
+/// processes takes and no other, in the cgroups of the process `job` and 20 less nice than it.
+/// `digests`: the table of KnownDigests, or none.
 Result<Spawned> spawn_deputy(const SpawnSettings& settings, pid_t job, const OwnedFd& digests);
 
 /// Starts `guest` under the throwaway identity `outer_uid` (migrate/guest/sandbox.h), in the groups

@@ -1,7 +1,6 @@
 #include "remote-syscall/home/thread.h"
 
 #include <linux/magic.h>
-#include <sched.h>
 #include <sys/statfs.h>
 #include <sys/syscall.h>
 #include <unistd.h>
@@ -170,11 +169,7 @@ Status HomeThread::start(bool goes_on) {
   process_->files.before_in_p(call_.request);
   call_.timer_change = process_->timers.before(call_.request);
   DROVER_CHECK(goes_on ? thread_->start_again(call_.request) : thread_->start(call_.request));
-  // Short calls end at once: let P run, if it is on this CPU, before going to sleep.
-  for (int i = 0; i < 3 && thread_->state() == HollowThread::State::kCalling; ++i) {
-    sched_yield();
-    DROVER_CHECK(thread_->look());
-  }
+  // No sched_yield for P's sake: on a busy home it gives a whole time slice to those that compute.
   return look();
 }
 
