@@ -23,6 +23,9 @@ add_library(drover-common STATIC ${sources})
 # Each of these has a Record, and the code that reads it, of its own.
 set_source_files_properties(process/interrupted_sleep.cpp process/returning_call.cpp
   process/short_transfer.cpp process/timed_wait.cpp PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
+# Only programs that use these load ZeroMQ, Prometheus and libnl.
+set_source_files_properties(cluster/identity.cpp generic_netlink.cpp metrics.cpp net/control_bus.cpp
+  PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 if(protos)
   protobuf_generate(TARGET drover-common LANGUAGE cpp PROTOS ${protos}
                     PROTOC_OUT_DIR ${CMAKE_BINARY_DIR}/common)

@@ -5,6 +5,16 @@ list(REMOVE_ITEM sources ${mains})
 file(GLOB_RECURSE protos CONFIGURE_DEPENDS *.proto)
 
 add_library(drover-migrate STATIC ${sources})
+# No object file has parts of two folders, so that a deputy links nothing of what migrated needs.
+set_target_properties(drover-migrate PROPERTIES UNITY_BUILD_MODE GROUP)
+set(count 0)
+foreach(source ${sources})
+  cmake_path(GET source PARENT_PATH folder)
+  cmake_path(GET folder FILENAME folder)
+  math(EXPR count "${count} + 1")
+  math(EXPR batch "${count} / 12")
+  set_source_files_properties(${source} PROPERTIES UNITY_GROUP ${folder}_${batch})
+endforeach()
 protobuf_generate(TARGET drover-migrate LANGUAGE cpp PROTOS ${protos}
                   PROTOC_OUT_DIR ${CMAKE_BINARY_DIR}/migrate)
 target_include_directories(drover-migrate PUBLIC ${CMAKE_BINARY_DIR} PRIVATE ${CMAKE_BINARY_DIR}/migrate)
@@ -15,4 +25,6 @@ foreach(main ${mains})
   string(REPLACE "_main.cpp" "" name ${name})
   add_executable(${name} ${main})
   target_link_libraries(${name} PRIVATE drover-migrate)
+  # A deputy and a guest start with every move, and each library takes them half a millisecond.
+  target_link_options(${name} PRIVATE LINKER:--as-needed)
 endforeach()

@@ -233,13 +233,6 @@ NodePublicKeys NodeKeys::public_keys() const {
   return {identity_.public_key(), control_.public_key(), gossip_.public_key()};
 }
 
-bool valid_host(std::string_view host) {
-  return !host.empty() && host.size() <= 253 && std::all_of(host.begin(), host.end(), [](char c) {
-    return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') || c == '.' ||
-           c == '-' || c == ':';
-  });
-}
-
 std::string format_node_key(const NodeKeyLine& node) {
   const std::string line = std::string(kNodeKeyKind) + describe(node);
   return line + ":" + short_digest(as_bytes(line), kChecksumBytes);

@@ -1,6 +1,7 @@
 // What a node is: its keys, and the line by which an administrator signs it in.
 #pragma once
 
+#include <algorithm>
 #include <array>
 #include <cstddef>
 #include <cstdint>
@@ -92,8 +93,14 @@ struct NodeAddress {
 
 inline constexpr std::size_t kMaxAddresses = 16;
 
-/// Whether `host` is made of what addresses and host names are made of.
-bool valid_host(std::string_view host);
+/// Whether `host` is made of what addresses and host names are made of. Inline, so that who
+/// reads a membership list does not load ZeroMQ for it.
+inline bool valid_host(std::string_view host) {
+  return !host.empty() && host.size() <= 253 && std::all_of(host.begin(), host.end(), [](char c) {
+    return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') || c == '.' ||
+           c == '-' || c == ':';
+  });
+}
 
 /// What a node tells the administrator about itself.
 struct NodeKeyLine {
