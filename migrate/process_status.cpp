@@ -74,6 +74,10 @@ bool take_status_line(std::string_view name, const std::vector<std::string_view>
     if (!parse_number(values[0], kib)) return false;
     process.rss_bytes = kib << 10;
   }
+  if (name == "RssFile") {
+    if (!parse_number(values[0], kib)) return false;
+    process.rss_file_bytes = kib << 10;
+  }
   if (name == "VmSwap") {
     if (!parse_number(values[0], kib)) return false;
     process.swap_bytes = kib << 10;
@@ -124,6 +128,18 @@ Result<ProcessStatus> read_process(pid_t pid, const std::string& root) {
   process.dumpable = looks_dumpable(directory, process.uids[1]);
   process.confinement = read_confinement(directory);
   return process;
+}
+
+std::uint64_t reads_and_writes_of(pid_t pid) {
+  const auto text = read_small_file(fmt::format("/proc/{}/io", pid));
+  if (!text) return 0;
+  const auto fields = words(*text);
+  std::uint64_t sum = 0;
+  for (std::size_t i = 0; i + 1 < fields.size(); i += 2) {
+    std::uint64_t calls = 0;
+    if (fields[i].starts_with("sysc") && parse_number(fields[i + 1], calls)) sum += calls;
+  }
+  return sum;
 }
 
 Result<OwnedFd> open_pidfd(pid_t pid) {
@@ -192,6 +208,7 @@ Status parse_process_stat(std::string_view text, ProcessStatus& process) {
   process.kernel_thread = flags & kKernelThreadFlag;
   const auto ticks_per_second = static_cast<std::uint64_t>(::sysconf(_SC_CLK_TCK));
   process.cpu_ns = (user + system) * (1'000'000'000 / ticks_per_second);
+  process.system_ns = system * (1'000'000'000 / ticks_per_second);
   return {};
 }
 

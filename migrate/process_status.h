@@ -30,7 +30,9 @@ struct ProcessStatus {
   bool nested = false;  ///< it has another pid in a namespace of its own
   bool kernel_thread = false;
   std::uint64_t cpu_ns = 0;  ///< user and system time
+  std::uint64_t system_ns = 0;
   std::uint64_t rss_bytes = 0;
+  std::uint64_t rss_file_bytes = 0;  ///< of these, pages of mapped files
   std::uint64_t swap_bytes = 0;
   bool dumpable = true;     ///< false also for what nobody but root may read
   std::string confinement;  ///< profile of an LSM, empty if there is none
@@ -38,6 +40,9 @@ struct ProcessStatus {
 
 /// Reads /proc/PID/status, stat and attr below `root`. ESRCH if there is no such process.
 Result<ProcessStatus> read_process(pid_t pid, const std::string& root = "/proc");
+/// How many calls to read and write it has made (/proc/PID/io); 0 if the kernel does not count
+/// them.
+std::uint64_t reads_and_writes_of(pid_t pid);
 /// Readable when the process has ended (pidfd_open(2)).
 Result<OwnedFd> open_pidfd(pid_t pid);
 /// The processes there are.

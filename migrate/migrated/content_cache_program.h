@@ -18,6 +18,7 @@ class ContentKeeper {
   /// The socket of a new guest of that user of that home. Nothing if there is no keeper to be had:
   /// then contents travel, and the log says why.
   std::optional<LocalSocket> introduce(const std::string& home, std::uint32_t uid);
+  std::optional<pid_t> pid() const { return keeper_ ? std::optional(keeper_->pid) : std::nullopt; }
 
  private:
   Status start();

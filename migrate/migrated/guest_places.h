@@ -98,6 +98,8 @@ class GuestPlaces {
   static constexpr std::chrono::seconds kReclaimPatience{10};
   /// Homes are asked anew after this to take their bodies back.
   static constexpr std::chrono::seconds kDrainAgain{2};
+  /// Of contentd, if it runs.
+  std::optional<pid_t> keeper_pid() const { return contents_.pid(); }
 
  private:
   using PlaceKey = std::tuple<std::string, std::string, std::uint64_t>;  // home, job, epoch

@@ -84,7 +84,8 @@ Result<LocalServer::Replies> Daemon::list_jobs(const PeerCredentials& who,
       job->command = visible.back().command();  // since mosrun has executed the program
     }
   if (!request.ended())
-    for (local::Job& job : without_record(who, !settings_.adopt.empty()))
+    for (local::Job& job :
+         without_record(who, !settings_.adopt.empty() && !request.without_adoptable()))
       visible.push_back(std::move(job));
   return in_packets(visible);
 }
@@ -173,6 +174,14 @@ local::Job Daemon::describe(const Job& job, const ProcessStatus* process) const 
     out.set_cpu_home_ns(job.used_at_home_ns(process->cpu_ns));
     out.set_rss_bytes(process->rss_bytes);
   }
+  if (process != nullptr && job.state == JobState::kHome) {
+    out.set_runnable(process->state == 'R');
+    out.set_cpu_system_ns(process->system_ns);
+    out.set_rss_file_bytes(process->rss_file_bytes);
+    if (process->cpu_ns > 0) out.set_reads_and_writes(reads_and_writes_of(job.pid));
+  }
+  out.set_deputy_cpu_ns(job.now.deputy_cpu_ns);
+  out.set_round_trip_ns(job.now.round_trip_ns);
   if (job.away()) out.set_rss_bytes(job.away_rss_bytes);
   out.set_failed_moves(counters.failed_moves);
   out.set_cpu_away_ns(counters.remote_cpu_ns);

@@ -60,6 +60,9 @@ struct JobCounters {
   std::uint64_t away_ns = 0;
   std::uint64_t remote_cpu_ns = 0;
   std::uint64_t charged_cpu_ns = 0;  ///< of that, what home's kernel counts as the process's
+  /// These two are the present deputy's alone.
+  std::uint64_t deputy_cpu_ns = 0;
+  std::uint64_t round_trip_ns = 0;
 
   JobCounters& operator+=(const JobCounters& other);
   std::uint64_t served() const;

@@ -362,6 +362,8 @@ void Moves::deputy_says(const std::string& id, const order::DeputyEvent& event) 
       counters.away_ns = event.counters().away_ns();
       counters.remote_cpu_ns = event.counters().remote_cpu_ns();
       counters.charged_cpu_ns = event.counters().charged_cpu_ns();
+      counters.deputy_cpu_ns = event.counters().deputy_cpu_ns();
+      counters.round_trip_ns = event.counters().round_trip_ns();
       job->kept = event.counters().kept();
       job->kept_why_not = event.counters().why_not();
       return job->count(std::move(counters), EventLoop::Clock::now());
@@ -421,6 +423,10 @@ void Moves::moved(const JobPtr& job, const MovePtr& move, const order::MoveEnded
   done.set_freeze_ns(event.freeze_ns());
   done.set_bytes(event.bytes());
   done.set_duration_ns(event.duration_ns());
+  if (event.from() == kHomeTarget) {
+    done.set_content_bytes(event.content_bytes());
+    done.set_home_cpu_ns(job->now.deputy_cpu_ns);
+  }
   if (!to_home) {
     job->state = JobState::kAway;
     job->body_epoch = event.epoch();

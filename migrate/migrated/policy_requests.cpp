@@ -1,5 +1,6 @@
 // What this node is to the others: its policy, its voice, and the list of who they are.
 #include <fmt/format.h>
+#include <unistd.h>
 
 #include "common/cluster/loadd_certificate.h"
 #include "common/durable_file.h"
@@ -114,6 +115,8 @@ Result<LocalServer::Replies> Daemon::status(const PeerCredentials& who) {
   status.set_speed(context_.policy.speed());
   status.set_guest_cpu_ns(guests_cpu_ns());
   status.set_jobs_away(static_cast<std::uint32_t>(moves_->away().words.size()));
+  status.add_daemons(getpid());
+  if (const auto keeper = places_->keeper_pid()) status.add_daemons(*keeper);
   status.set_version(DROVER_VERSION);
   if (!context_.estranged.empty())
     status.set_trouble("this node " + context_.estranged + ": " + remedy_for_keys());
