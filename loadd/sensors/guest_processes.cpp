@@ -4,13 +4,22 @@
 #include <sstream>
 
 #include "common/cgroup.h"
+#include "loadd/sensors/node_cgroups.h"
 
 namespace drover {
 
 GuestProcesses::GuestProcesses(const KernelFiles& files) : files_(files) {
   for (const CgroupDirectory& own :
-       parse_cgroups(files.read("/proc/self/cgroup"), files.read("/proc/self/mountinfo")))
-    if (own.unified() || own.has("cpu")) groups_.push_back(own.top + "/" + kGuestsCgroup);
+       parse_cgroups(files.read("/proc/self/cgroup"), files.read("/proc/self/mountinfo"))) {
+    const std::string group = own.top + "/" + kGuestsCgroup;
+    if (own.unified() || own.has("cpu")) groups_.push_back(group);
+    if (own.unified()) usage_path_ = group + "/cpu.stat";
+    if (own.has("cpuacct") && usage_path_.empty()) usage_path_ = group + "/cpuacct.usage";
+  }
+}
+
+std::optional<std::uint64_t> GuestProcesses::cpu_time_ns() const {
+  return cgroup_cpu_time_ns(files_, usage_path_);
 }
 
 const std::vector<pid_t>& GuestProcesses::find() {

@@ -3,6 +3,8 @@
 
 #include <sys/types.h>
 
+#include <cstdint>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -19,10 +21,13 @@ class GuestProcesses {
   const std::vector<pid_t>& find();
   /// What was found last.
   const std::vector<pid_t>& found() const { return pids_; }
+  /// CPU time that all guests have used, also those that have ended; nothing if that is not known.
+  std::optional<std::uint64_t> cpu_time_ns() const;
 
  private:
   const KernelFiles& files_;
   std::vector<std::string> groups_;  // one a hierarchy
+  std::string usage_path_;
   std::vector<pid_t> pids_;
 };
 

@@ -86,8 +86,12 @@ void NodeCgroups::bound_memory(std::uint64_t& total, std::uint64_t& free) const 
 }
 
 std::optional<std::uint64_t> NodeCgroups::cpu_time_ns() const {
-  if (usage_path_.empty()) return std::nullopt;
-  const std::string text = files_.read_short(usage_path_);
+  return cgroup_cpu_time_ns(files_, usage_path_);
+}
+
+std::optional<std::uint64_t> cgroup_cpu_time_ns(const KernelFiles& files, const std::string& path) {
+  if (path.empty()) return std::nullopt;
+  const std::string text = files.read_short(path);
   if (const auto microseconds = number_in(after(text, "usage_usec"))) return *microseconds * 1000;
   return number_in(text);
 }

@@ -37,6 +37,9 @@ class NodeCgroups {
   std::string usage_path_;
 };
 
+/// What a group's cpu.stat (version 2) or cpuacct.usage says; nothing if there is no such file.
+std::optional<std::uint64_t> cgroup_cpu_time_ns(const KernelFiles& files, const std::string& path);
+
 /// Whether the processes that we see are those of a container, not of a machine.
 bool in_container(const KernelFiles& files);
 

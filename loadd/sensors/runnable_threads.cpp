@@ -14,6 +14,8 @@ constexpr unsigned kMostSkipped = 7;
 constexpr double kUnnoticed = 0.02;
 // From what is seen we conclude on at most so many times as much: few processes are a poor sample.
 constexpr double kMostUnseen = 2;
+// Of the CPU time that was used.
+constexpr double kHardly = 0.2;
 
 }  // namespace
 
@@ -31,18 +33,36 @@ RunnableThreads::Average RunnableThreads::measure(std::chrono::nanoseconds passe
   const auto time = static_cast<double>(passed.count());
   const auto& guests = guests_.find();
   const bool calm = pressure && *pressure < kCalm;
-  Average average;
+  const std::optional<double> running = container_ ? running_in_container(time) : use.running;
+  double all = 0;
   if (use.waiting && !container_) {
-    demand_.look(guests, time);
-    average.all = use.running + use.stolen + *use.waiting;
-  } else if (container_) {
-    average.all = by_processes(time, running_in_container(time), calm);
+    std::vector<pid_t> drovers = guests;
+    drovers.insert(drovers.end(), daemons_.begin(), daemons_.end());
+    demand_.look(drovers, time);
+    looked_for_one_period_ = true;
+    all = use.running + use.stolen + *use.waiting;
   } else {
-    average.all = by_processes(time, use.running, calm) + use.stolen;
+    all = by_processes(time, running, calm) + (container_ ? 0 : use.stolen);
   }
-  if (time <= 0) return {};
-  const CpuDemand part = demand_.part_of(guests);
-  average.guests = std::min(static_cast<double>(part.ran + part.waited) / time, average.all);
+  return told_apart(all, running.value_or(all), time);
+}
+
+/// Of `all` threads, which have used `running` CPUs: takes the daemons' out, and finds the guests'.
+RunnableThreads::Average RunnableThreads::told_apart(double all, double running, double time_ns) {
+  const std::uint64_t counted = guests_time_.of(guests_.cpu_time_ns());
+  if (time_ns <= 0) return {};
+  const auto share = [&](std::uint64_t ns) { return static_cast<double>(ns) / time_ns; };
+  const CpuDemand seen = demand_.part_of(guests_.found());
+  const CpuDemand daemons = looked_for_one_period_ ? demand_.part_of(daemons_) : CpuDemand();
+  const double guests_ran = share(std::max(counted, seen.ran));
+  Average average;
+  average.all = std::max(0.0, all - share(daemons.ran + daemons.waited));
+  average.guests = std::min(guests_ran + share(seen.waited), average.all);
+  // The owner's work comes first. If it has hardly run, it was others who waited: guests that have
+  // ended since, or daemons.
+  const double owner_ran = std::max(0.0, running - guests_ran - share(daemons.ran));
+  if (owner_ran < kHardly * running)
+    average.all = std::min(average.all, average.guests + owner_ran);
   return average;
 }
 
@@ -72,6 +92,7 @@ void RunnableThreads::list_processes() {
 
 double RunnableThreads::by_processes(double time_ns, std::optional<double> running, bool calm) {
   const bool skip = calm && running && guests_.found().empty() && skipped_ < kMostSkipped;
+  looked_for_one_period_ = !skip && skipped_ == 0;
   if (skip) {
     ++skipped_;
     return *running;

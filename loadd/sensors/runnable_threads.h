@@ -6,6 +6,7 @@
 #include <chrono>
 #include <optional>
 #include <string_view>
+#include <utility>
 #include <vector>
 
 #include "loadd/sensors/guest_processes.h"
@@ -31,6 +32,8 @@ class RunnableThreads {
   /// which somebody waited, if the kernel tells it.
   Average measure(std::chrono::nanoseconds passed, const ProcessorUse& use,
                   std::optional<double> pressure);
+  /// What these processes do, Drover's daemons, is no load.
+  void leave_out(std::vector<pid_t> daemons) { daemons_ = std::move(daemons); }
   /// Who tells of single processes.
   std::string_view source() const { return demand_.source(); }
   /// Chooses it again, with the rights that this process has now.
@@ -38,6 +41,7 @@ class RunnableThreads {
 
  private:
   std::optional<double> running_in_container(double time_ns);
+  Average told_apart(double all, double running, double time_ns);
   void list_processes();
   double by_processes(double time_ns, std::optional<double> running, bool calm);
 
@@ -47,9 +51,12 @@ class RunnableThreads {
   GuestProcesses guests_;
   ProcessDemand demand_;
   Growth cpu_time_;
+  Growth guests_time_;
+  std::vector<pid_t> daemons_;
   std::vector<pid_t> pids_;
   std::optional<std::uint64_t> newest_;  // process or thread, when they were listed
   unsigned skipped_;                     // looks at the processes since the last one
+  bool looked_for_one_period_ = false;   // what is known of the processes is of the last period
 };
 
 }  // namespace drover

@@ -1,6 +1,7 @@
 #include "loadd/sensors/sensors.h"
 
 #include <fmt/format.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <cstring>
@@ -98,6 +99,11 @@ Sensors::~Sensors() = default;
 const Machine& Sensors::machine() const { return parts_->machine; }
 std::string_view Sensors::source() const { return parts_->threads.source(); }
 void Sensors::choose_source() { parts_->threads.choose_source(); }
+
+void Sensors::leave_out(std::vector<pid_t> daemons) {
+  daemons.push_back(getpid());
+  parts_->threads.leave_out(std::move(daemons));
+}
 
 Result<Load> Sensors::measure(std::chrono::nanoseconds now) {
   Parts& parts = *parts_;

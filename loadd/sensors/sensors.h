@@ -2,10 +2,13 @@
 // where loadd has been given CAP_NET_ADMIN, asked of the kernel over taskstats.
 #pragma once
 
+#include <sys/types.h>
+
 #include <chrono>
 #include <memory>
 #include <string>
 #include <string_view>
+#include <vector>
 
 #include "common/result.h"
 #include "loadd/node_vector.h"
@@ -31,6 +34,9 @@ class Sensors {
   /// `now` is CLOCK_MONOTONIC; a test with a clock of its own calls it once more to begin with.
   /// What this machine does not tell is 0. Fails if there is no proc/stat.
   Result<Load> measure(std::chrono::nanoseconds now);
+  /// From now on what these processes do, and this one, is no load: Drover's daemons work for
+  /// guests.
+  void leave_out(std::vector<pid_t> daemons);
   const Machine& machine() const;
   /// Which one tells of processes: mos_acct, taskstats or proc.
   std::string_view source() const;

@@ -248,6 +248,24 @@ TEST_F(SensorsTest, GuestsAreThoseInMigratedsGroups) {
   EXPECT_DOUBLE_EQ(load.guests, 1.5);
 }
 
+TEST_F(SensorsTest, NeitherDaemonsNorGuestsThatHaveEndedAreTheOwnersWork) {
+  mount_v2("/init.scope", "/system.slice/loadd.service");
+  delays(0, 0);
+  const std::string usage = "sys/fs/cgroup/drover-guests/cpu.stat";
+  tree_.write(usage, "usage_usec 0\n");
+  process(40, 0, 0);
+  open();
+  sensors_->leave_out({40});
+  measure();
+  cpu_ticks(200, 0, 0);
+  delays(3 * kSecondNs, 0);
+  process(40, kSecondNs / 2, kSecondNs / 2);
+  tree_.write(usage, "usage_usec 1500000\n");
+  const Load load = measure();
+  EXPECT_DOUBLE_EQ(load.guests, 1.5);
+  EXPECT_DOUBLE_EQ(load.runnable, 1.5);
+}
+
 TEST_F(SensorsTest, StealIsADifference) {
   delays(0, 0);
   open();
