@@ -6,6 +6,7 @@
 #include <algorithm>
 #include <random>
 #include <set>
+#include <utility>
 
 #include "common/durable_file.h"
 #include "common/local/client.h"
@@ -24,11 +25,14 @@ constexpr seconds kNextTry{1};
 constexpr int kTriesSkipped = 10;
 /// Of more nodes than that not all are compared every second.
 constexpr std::size_t kFewNodes = 500;
-/// What jobs start is looked for so often: a program is to be placed before it has done much.
+/// After a job has started a program, jobs are looked at so often and so long: a program is to
+/// leave as soon as its calls have calmed down.
 constexpr milliseconds kLooks{200};
-constexpr seconds kLooksOn{10};
+constexpr seconds kLooksOn{5};
 /// CPU seconds after which a program does not only wait for others that it has started.
 constexpr double kAtWork = 0.05;
+/// And after which it is a job like any other.
+constexpr double kStarted = 1;
 /// For what migrated answers at once.
 constexpr seconds kSoon{5};
 /// A move may have gigabytes to carry.
@@ -44,9 +48,6 @@ local::JobList merged(const std::vector<local::Reply>& replies) {
   for (const local::Reply& reply : replies) all.MergeFrom(reply.jobs());
   return all;
 }
-
-/// And never moved: only then has it no record, and no id.
-bool was_started_by_job(const local::Job& job) { return job.job().empty() && !job.adopted(); }
 
 }  // namespace
 
@@ -196,6 +197,7 @@ void LoadDaemon::heard_status(const Result<MigratedCalls::Replies>& replies) {
   }
   status_ = replies->front().status();
   balancer_.spare_home(status_->spare());
+  sensors_->leave_out({status_->daemons().begin(), status_->daemons().end()});
   relieve_node();
   local::Request jobs;
   jobs.mutable_list_jobs();
@@ -210,16 +212,39 @@ void LoadDaemon::heard_status(const Result<MigratedCalls::Replies>& replies) {
 
 void LoadDaemon::heard_jobs(const MigratedCalls::Replies& replies) {
   const local::JobList all = merged(replies);
+  adoptable_.Clear();
+  for (const local::Job& job : all.jobs())
+    if (job.job().empty() && job.adopted()) *adoptable_.add_jobs() = job;
+  balancer_.costs().take_calls(Clock::now(), all);
   jobs_ = watch_.update(Clock::now(), all);
-  place_started(all, true);
-  for (JobFigures& job : jobs_) job.promised = programs_.run_of(job.pid).expected;
-  // Who has started something lately will do so again.
-  if (std::ranges::any_of(all.jobs(), was_started_by_job)) last_started_ = Clock::now();
-  if (Clock::now() - last_started_ > kLooksOn)
-    looks_.reset();
-  else if (!looks_)
-    looks_ = loop_->every(kLooks, [this] { look_for_started(); });
-  if (port_ && !port_->gossip().fenced()) place_jobs();
+  if (programs_.update(all)) jobs_have_started();
+  for (JobFigures& job : jobs_) programs_.complete(job);
+  if (Clock::now() - last_started_ > kLooksOn) looks_.reset();
+  await_starts();
+  if (!port_ || port_->gossip().fenced()) return;
+  place_jobs();
+  place_as_asked(all, jobs_);
+}
+
+/// Asked at most once a beat: a job may start thousands of programs a second.
+void LoadDaemon::await_starts() {
+  if (std::exchange(awaiting_, true)) return;
+  local::Request request;
+  request.mutable_await_start()->set_after(starts_);
+  calls_.ask(
+      request,
+      [this](const Result<MigratedCalls::Replies>& told) {
+        awaiting_ = false;
+        if (!told) return;
+        starts_ = told->front().starts().count();
+        jobs_have_started();
+      },
+      kForMoves);
+}
+
+void LoadDaemon::jobs_have_started() {
+  last_started_ = Clock::now();
+  if (!looks_) looks_ = loop_->every(kLooks, [this] { look_for_started(); });
 }
 
 /// Whatever this node hears of the others: its guests' homes may be reached where their loadd is
@@ -241,38 +266,46 @@ void LoadDaemon::look_for_started() {
   if (asking_ || looking_) return;
   looking_ = true;
   local::Request request;
-  request.mutable_list_jobs()->set_started(true);
+  request.mutable_list_jobs()->set_without_adoptable(true);
   calls_.ask(
       request,
       [this](const Result<MigratedCalls::Replies>& listed) {
         looking_ = false;
-        if (listed) place_started(merged(*listed), false);
+        if (listed) glance_at_jobs(merged(*listed));
       },
       kSoon);
 }
 
-/// Programs that jobs have just begun go where their user has said for all that the job starts, or
-/// where they will fare best, as far as runs before tell how long they will take.
-void LoadDaemon::place_started(const local::JobList& list, bool complete) {
-  programs_.update(list, complete);
+void LoadDaemon::glance_at_jobs(local::JobList list) {
+  std::set<pid_t> listed;
+  for (const local::Job& job : list.jobs()) listed.insert(job.pid());
+  for (const local::Job& job : adoptable_.jobs())
+    if (!listed.contains(job.pid())) *list.add_jobs() = job;
+  programs_.update(list);
   if (!port_ || port_->gossip().fenced()) return;
+  std::vector<JobFigures> jobs = watch_.glance(Clock::now(), list);
+  for (JobFigures& job : jobs) programs_.complete(job);
+  for (const MoveOrder& move : balancer_.decide_for_started(Clock::now(), nodes_to_choose(), jobs))
+    order(move);
+  place_as_asked(list, jobs);
+}
+
+/// Programs that jobs have just begun go where their user has said for all that the job starts.
+void LoadDaemon::place_as_asked(const local::JobList& list, const std::vector<JobFigures>& jobs) {
   std::vector<KnownNode> nodes;
   for (const local::Job& job : list.jobs()) {
     const ProgramHistory::Run run = programs_.run_of(job.pid());
-    if (run.placed || job.state() != "home" || job.adopted()) continue;
     const bool asked = !job.run_on().empty() || job.best();
-    if (asked && run.used < kAtWork) continue;
-    programs_.placed(job.pid());
-    JobFigures figures = figures_of(job);
-    figures.promised = asked ? balancer_.settings().horizon : run.expected;
-    if (figures.promised <= 0) continue;
+    if (!asked || run.placed || job.state() != "home" || run.used < kAtWork) continue;
+    JobFigures figures = *std::ranges::find(jobs, job.pid(), &JobFigures::pid);
+    figures.promised = figures.lived + balancer_.settings().horizon;
     if (nodes.empty()) nodes = nodes_to_choose();
     const auto target = balancer_.place_started(Clock::now(), nodes, figures, job.run_on());
+    // With -b it may be waiting for its calls to calm down.
+    if (target || !job.run_on().empty() || run.used > kStarted) programs_.placed(job.pid());
     if (!target) continue;
     order({job.pid(), *target,
-           !job.run_on().empty() ? "as its job by mosrun -r"
-           : job.best()          ? "as its job by mosrun -b"
-                        : fmt::format("programs of its name take {:.1f} s", run.expected)});
+           job.run_on().empty() ? "as its job by mosrun -b" : "as its job by mosrun -r"});
   }
 }
 
@@ -354,6 +387,9 @@ void LoadDaemon::order(const MoveOrder& move) {
         if (!moved) {
           log_info("process {} not moved: {}", move.pid, moved.error().message());
           metrics_.decided(PlacementDecision::kMoveFailed);
+        } else if (const local::Migrated& made = moved->front().migrated();
+                   made.from() == settings_.node && made.to() != settings_.node) {
+          balancer_.costs().left_home(Clock::now(), made, balancer_.settings());
         }
         balancer_.move_ended(Clock::now(), move.pid, moved ? Status() : Status(moved.error()));
       },

@@ -62,7 +62,10 @@ class LoadDaemon {
   void place_jobs();
   void relieve_node();
   void look_for_started();
-  void place_started(const local::JobList& list, bool complete);
+  void await_starts();
+  void jobs_have_started();
+  void glance_at_jobs(local::JobList list);
+  void place_as_asked(const local::JobList& list, const std::vector<JobFigures>& jobs);
   std::vector<KnownNode> nodes_to_choose() const;
   std::vector<KnownNode> some_nodes() const;
   void order(const MoveOrder& move);
@@ -104,6 +107,9 @@ class LoadDaemon {
   std::uint64_t beats_ = 0;                  ///< measurements
   std::optional<local::NodeStatus> status_;  // as migrated last said; nothing while it is silent
   bool looking_ = false;                     // the same, for what jobs have started
+  bool awaiting_ = false;                    // and for the next start
+  std::uint64_t starts_ = 0;                 // that it has told of
+  local::JobList adoptable_;                 // as of the last beat
   bool asking_ = false;                      // migrated has not answered yet
   DaemonSignals signals_;
   EventLoop::Hold beat_;

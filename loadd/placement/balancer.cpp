@@ -28,39 +28,53 @@ Balancer& Balancer::operator=(Balancer&&) noexcept = default;
 PlacementSettings& Balancer::settings() { return state_->settings; }
 void Balancer::spare_home(bool spare) { state_->home.spare = spare; }
 
+MeasuredCosts& Balancer::costs() { return state_->costs; }
+
 std::vector<MoveOrder> Balancer::decide(TimePoint now, const std::vector<KnownNode>& nodes,
                                         const std::vector<JobFigures>& jobs) {
-  State& s = *state_;
-  s.view.update(now, nodes, jobs);
-  s.started_at_home = 0;
+  state_->view.update(now, nodes, jobs);
+  return state_->decide(now, nodes, jobs, [](const JobFigures&) { return true; });
+}
+
+std::vector<MoveOrder> Balancer::decide_for_started(TimePoint now,
+                                                    const std::vector<KnownNode>& nodes,
+                                                    const std::vector<JobFigures>& jobs) {
+  state_->view.glance(now, nodes, jobs);
+  return state_->decide(now, nodes, jobs, [](const JobFigures& job) {
+    return job.at_home && !job.since_move && job.promised > job.lived;
+  });
+}
+
+std::vector<MoveOrder> Balancer::State::decide(
+    TimePoint now, const std::vector<KnownNode>& nodes, const std::vector<JobFigures>& jobs,
+    const std::function<bool(const JobFigures&)>& may_move) {
   std::unordered_set<pid_t> alive;
   alive.reserve(jobs.size());
   for (const JobFigures& job : jobs) alive.insert(job.pid);
-  s.refusals.keep(alive);
-  std::erase_if(s.orders, [&](const auto& order) { return !alive.contains(order.first); });
+  refusals.keep(alive);
+  std::erase_if(orders, [&](const auto& order) { return !alive.contains(order.first); });
 
-  Chooser chooser = s.chooser(nodes);
+  Chooser chooser = this->chooser(nodes);
   // What the nodes say is older than the choice of a place at the start.
   const auto was_placed = [&](const JobFigures& job) {
-    return (job.best && job.watched < s.settings.settle) ||
-           s.view.placed_by_user(now, job, s.settings.settle);
+    return (job.best && job.watched < settings.settle) ||
+           view.placed_by_user(now, job, settings.settle);
   };
   std::vector<Departure> departures;
   for (const JobFigures& job : jobs)
-    if (job.settled && !job.never_automatic && !s.orders.contains(job.pid))
-      if (Place* place = chooser.find(s.view.place_of(job)))
-        departures.push_back({&job, place, s.view.demand(job), s.needs(now, job), was_placed(job)});
+    if (job.settled && !job.never_automatic && !orders.contains(job.pid) && may_move(job))
+      if (Place* place = chooser.find(view.place_of(job)))
+        departures.push_back({&job, place, view.demand(job), needs(now, job), was_placed(job)});
 
-  std::vector<MoveOrder> orders;
-  for (const PlannedMove& move :
-       plan_moves(s.settings, chooser, mean_age(nodes), departures,
-                  {s.view.under_way(), s.view.bytes_under_way()}, s.random)) {
+  std::vector<MoveOrder> planned;
+  for (const PlannedMove& move : plan_moves(settings, chooser, mean_age(nodes), departures,
+                                            {view.under_way(), view.bytes_under_way()}, random)) {
     const std::string& target = move.target->name;
-    s.view.ordered(now, *move.job, target);
-    s.orders[move.job->pid] = {move.job->uid, target};
-    orders.push_back({move.job->pid, move.target->home ? "home" : target, move.reason});
+    view.ordered(now, *move.job, target);
+    orders[move.job->pid] = {move.job->uid, target};
+    planned.push_back({move.job->pid, move.target->home ? "home" : target, move.reason});
   }
-  return orders;
+  return planned;
 }
 
 std::optional<std::string> Balancer::place_started(TimePoint now,
@@ -71,7 +85,6 @@ std::optional<std::string> Balancer::place_started(TimePoint now,
   if (s.orders.contains(job.pid) ||
       static_cast<double>(s.orders.size()) >= s.settings.moves_at_once)
     return std::nullopt;
-  s.view.update(now, nodes);
   Chooser chooser = s.chooser(nodes);
   const Place* const home = chooser.find(s.home.name);
   if (home == nullptr) return std::nullopt;
@@ -81,24 +94,18 @@ std::optional<std::string> Balancer::place_started(TimePoint now,
     const Place* const named = chooser.find(run_on);
     if (named == nullptr || !named->why_not.empty() || !needs.refused(*named).empty())
       return std::nullopt;
-    target = run_on;
+    target = run_on;  // it will be seen to be there by its user's word
   } else {
     if (job.never_automatic) return std::nullopt;
-    // The last list of jobs does not have those that have begun since.
-    Place here = *home;
-    here.owner += s.started_at_home;
+    Place without = *home;
+    take_away(without, s.view.demand(job));
     const Demand demand{1, job.calls, static_cast<double>(job.memory)};
-    const double cost = chooser.costs().to_add(here, demand);
-    if (job.promised * here.speed * cost <= chooser.wanted_gain(job)) return std::nullopt;
     const auto best = chooser.best(demand, needs, home, &s.random);
-    if (!best || !chooser.pays(job, demand, here, cost, best->cost)) {
-      ++s.started_at_home;
+    if (!best || !chooser.pays(job, demand, {home, chooser.costs().to_add(without, demand), *best}))
       return std::nullopt;
-    }
     target = best->place->name;
+    s.view.ordered(now, job, target);
   }
-  // Without that it will be seen to be there by its user's word.
-  if (run_on.empty()) s.view.reserve(now, target, 0);
   s.orders[job.pid] = {job.uid, target};
   return target;
 }
@@ -139,6 +146,7 @@ Chooser Balancer::State::chooser(const std::vector<KnownNode>& nodes) const {
       nodes, home.name, [](const KnownNode& known) -> const auto& { return known.vector.node; });
   for (std::size_t i = 0; i < nodes.size(); ++i) {
     places[i].believed = places[i].home || believed(nodes[i], settings);
+    places[i].tariff = costs.of(places[i].name, settings);
     if (places[i].home && home.spare) places[i].speed /= kSpared;
     places[i].why_not = own == nodes.end() ? "this node does not know its own load yet"
                                            : why_closed(home, own->vector, nodes[i], settings);

@@ -12,6 +12,7 @@
 #include "common/result.h"
 #include "loadd/node_vector.h"
 #include "loadd/placement/job_watch.h"
+#include "loadd/placement/measured_costs.h"
 #include "loadd/placement/open_nodes.h"
 #include "loadd/placement/settings.h"
 
@@ -51,12 +52,19 @@ class Balancer {
   std::vector<MoveOrder> decide(TimePoint now, const std::vector<KnownNode>& nodes,
                                 const std::vector<JobFigures>& jobs);
 
-  /// Where a job of home that has just begun a program is to go, if that will take long enough to
-  /// be worth it: nothing is known of this run yet, but it has little memory yet to carry.
-  /// `run_on`: the node that its user has named, or empty. What is to go has to be followed by
-  /// `move_ended`.
+  /// The same in between, of `jobs` whose CPU time has not been measured again. Only those are
+  /// moved that are young and at home, and whose programs have taken long before.
+  std::vector<MoveOrder> decide_for_started(TimePoint now, const std::vector<KnownNode>& nodes,
+                                            const std::vector<JobFigures>& jobs);
+
+  /// Where a process at home, of the last `jobs`, is to go whose user wants all that its job starts
+  /// placed: to `run_on`, or if that is empty where it costs least. What is to go has to be
+  /// followed by `move_ended`.
   std::optional<std::string> place_started(TimePoint now, const std::vector<KnownNode>& nodes,
                                            const JobFigures& job, const std::string& run_on);
+
+  /// Where it is told what moves and calls have cost.
+  MeasuredCosts& costs();
 
   /// How an ordered move ended. One that was refused is not tried again at once.
   void move_ended(TimePoint now, pid_t pid, const Status& outcome);

@@ -2,6 +2,7 @@
 // explanation (explain.cpp).
 #pragma once
 
+#include <functional>
 #include <random>
 #include <string>
 #include <unordered_map>
@@ -10,6 +11,7 @@
 #include "loadd/placement/balancer.h"
 #include "loadd/placement/chooser.h"
 #include "loadd/placement/load_view.h"
+#include "loadd/placement/measured_costs.h"
 #include "loadd/placement/refusals.h"
 
 namespace drover {
@@ -26,6 +28,10 @@ struct Balancer::State {
   /// Compares the nodes as they are known now.
   Chooser chooser(const std::vector<KnownNode>& nodes) const;
   Needs needs(TimePoint now, const JobFigures& job) const;
+  /// The moves of those of the jobs, which the view has, for which `may_move` holds.
+  std::vector<MoveOrder> decide(TimePoint now, const std::vector<KnownNode>& nodes,
+                                const std::vector<JobFigures>& jobs,
+                                const std::function<bool(const JobFigures&)>& may_move);
   Result<std::string> choose(TimePoint now, const std::vector<KnownNode>& nodes,
                              const WantedPlace& wanted, bool only_free, bool about_to_start);
   /// Why the job, which is `here`, stays or goes, in a sentence without its subject.
@@ -37,8 +43,7 @@ struct Balancer::State {
   LoadView view;
   Refusals refusals;
   std::unordered_map<pid_t, Ordered> orders;  ///< that have not ended
-  /// Threads that have begun at home since the last list of jobs, and will compute.
-  int started_at_home = 0;
+  MeasuredCosts costs;
   std::mt19937_64 random;
 };
 

@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <cmath>
 
 namespace drover {
 
@@ -12,6 +13,13 @@ constexpr double kMegabyte = 1e6;
 
 /// Right after a move the next one has to gain so many times more than later.
 constexpr double kUnsettled = 5;
+
+/// CPU seconds for which it is expected to run on: until it has taken as long as programs of its
+/// name do, or as long again as it has run beyond that.
+double cpu_time_left(const JobFigures& job) {
+  constexpr double kLeastPart = 0.25;
+  return std::max(std::abs(job.promised - job.lived), kLeastPart * job.lived);
+}
 
 }  // namespace
 
@@ -64,28 +72,34 @@ std::optional<Chooser::Choice> Chooser::best(const Demand& demand, const Needs& 
   return able[std::uniform_int_distribution<std::size_t>(0, able.size() - 1)(*random)];
 }
 
-double Chooser::cost_of_move(const JobFigures& job) const {
-  return settings_.freeze + static_cast<double>(job.memory) / (settings_.bandwidth * kMegabyte);
+bool Chooser::comes_back(const JobFigures& job, const Step& step) {
+  return !step.to.place->home && job.stay && *job.stay < cpu_time_left(job);
 }
 
-double Chooser::gain(const JobFigures& job, const Demand& demand, const Place& from, double here,
-                     double there) const {
-  const double left = std::max(job.lived, job.promised - job.lived);
-  const double work = std::min(left * from.speed, settings_.horizon * demand.threads);
-  return work * (here - there);
+// Both ends work for it, and about equally.
+double Chooser::cost_of_move(const JobFigures& job, const Step& step) {
+  const Tariff& tariff = (step.to.place->home ? step.from : step.to.place)->tariff;
+  const double one_way = tariff.downtime.of(job.carried()) +
+                         tariff.move_cpu.of(job.carried()) * (step.here + step.to.cost);
+  return step.from->home && comes_back(job, step) ? 2 * one_way : one_way;
 }
 
-double Chooser::wanted_gain(const JobFigures& job) const {
+double Chooser::gain(const JobFigures& job, const Demand& demand, const Step& step) const {
+  const double left = comes_back(job, step) ? job.stay.value_or(0) : cpu_time_left(job);
+  const double work = std::min(left * step.from->speed, settings_.horizon * demand.threads);
+  return work * (step.here - step.to.cost);
+}
+
+double Chooser::wanted_gain(const JobFigures& job, const Step& step) const {
   double times = settings_.payback;
-  if (job.since_move && *job.since_move < settings_.settle)
+  if (job.since_move && *job.since_move < settings_.settle && !job.was_forced_home)
     times *= 1 + (kUnsettled - 1) * (1 - *job.since_move / settings_.settle);
-  return times * cost_of_move(job);
+  return times * cost_of_move(job, step);
 }
 
-bool Chooser::pays(const JobFigures& job, const Demand& demand, const Place& from, double here,
-                   double there) const {
-  if (there > here * (1 - settings_.hysteresis)) return false;
-  return gain(job, demand, from, here, there) > wanted_gain(job);
+bool Chooser::pays(const JobFigures& job, const Demand& demand, const Step& step) const {
+  if (step.to.cost > step.here * (1 - settings_.hysteresis)) return false;
+  return gain(job, demand, step) > wanted_gain(job, step);
 }
 
 }  // namespace drover

@@ -29,6 +29,8 @@ struct Needs {
 class Chooser {
  public:
   Chooser(const PlacementSettings& settings, std::vector<Place> places);
+  Chooser(const Chooser&) = delete;
+  Chooser& operator=(const Chooser&) = delete;
 
   std::vector<Place>& places() { return places_; }
   const std::vector<Place>& places() const { return places_; }
@@ -51,17 +53,22 @@ class Chooser {
   std::optional<Choice> best(const Demand& demand, const Needs& needs, const Place* but,
                              std::mt19937_64* random);
 
-  /// Seconds that moving it costs, itself and others.
-  double cost_of_move(const JobFigures& job) const;
+  /// A move that is thought of: from where the process costs `here`.
+  struct Step {
+    const Place* from;
+    double here;
+    Choice to;
+  };
+  /// Seconds that moving it costs, itself and others; also back, if it will need home again.
+  static double cost_of_move(const JobFigures& job, const Step& step);
   /// Seconds that it has to gain by a move: more than that costs, and right after another yet more.
-  double wanted_gain(const JobFigures& job) const;
-  /// Seconds that it would gain by being where it costs `there`, not `here`, in the time for which
-  /// it is expected to run on: as long as it has run, or as programs of its name have.
-  double gain(const JobFigures& job, const Demand& demand, const Place& from, double here,
-              double there) const;
+  double wanted_gain(const JobFigures& job, const Step& step) const;
+  /// Seconds that it would gain by it, in the time for which it is expected to run on there.
+  double gain(const JobFigures& job, const Demand& demand, const Step& step) const;
   /// Whether that is worth a move.
-  bool pays(const JobFigures& job, const Demand& demand, const Place& from, double here,
-            double there) const;
+  bool pays(const JobFigures& job, const Demand& demand, const Step& step) const;
+  /// Whether it is expected to need home again before it ends.
+  static bool comes_back(const JobFigures& job, const Step& step);
 
  private:
   const PlacementSettings& settings_;

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <cmath>
+#include <numbers>
 
 namespace drover {
 
@@ -22,8 +23,6 @@ constexpr double kNeighbourCost = 0.12;
 
 /// A process that does next to nothing is counted as so many threads.
 constexpr double kLeastThreads = 0.01;
-
-constexpr double kMilliseconds = 1e-3;
 
 /// Threads that run all the time, as far as a mean of them can tell.
 constexpr double kAtWork = 0.5;
@@ -59,21 +58,35 @@ bool is_short_of_memory(double free_bytes, double total_bytes, const PlacementSe
 
 CostModel::CostModel(const PlacementSettings& settings, const std::vector<Place>& places)
     : settings_(settings) {
-  for (const Place& place : places)
+  for (const Place& place : places) {
     if (place.believed) scale_ = std::max(scale_, slowness(place, place.rivals()));
+    if (place.home) home_ = &place;
+  }
 }
 
 double CostModel::to_add(const Place& place, const Demand& demand) const {
-  const double call_seconds = settings_.call_cost * kMilliseconds;
-  const double relief = place.home ? demand.served * call_seconds : 0;
-  const double before = std::max(0.0, place.rivals() - relief);
-  const double own = bent(slowness(place, before + demand.threads));
-  const double others = before * (own - bent(slowness(place, before)));
-  const double calls = place.home ? 0 : demand.calls * call_seconds;
-  const double memory =
-      memory_cost(place, place.free_bytes - demand.memory) - memory_cost(place, place.free_bytes);
+  const double relief = place.home ? demand.served * place.tariff.call_cpu : 0;
+  return of_cpu(place, std::max(0.0, place.rivals() - relief), demand.threads) +
+         of_calls(place, demand) + of_memory(place, demand);
+}
+
+double CostModel::of_cpu(const Place& place, double rivals, double threads) const {
+  const double own = bent(slowness(place, rivals + threads));
+  const double others = rivals * (own - bent(slowness(place, rivals)));
   const double neighbours = kNeighbourCost * std::min(1.0, place.neighbours) * own;
-  return own + others / std::max(demand.threads, kLeastThreads) + calls + memory + neighbours;
+  return own + others / std::max(threads, kLeastThreads) + neighbours;
+}
+
+double CostModel::of_calls(const Place& place, const Demand& demand) const {
+  if (place.home) return 0;
+  const double crowded =
+      home_ == nullptr ? 0 : of_cpu(*home_, home_->rivals(), 1) - of_cpu(*home_, 0, 1);
+  return demand.calls * (place.tariff.call + place.tariff.call_cpu * crowded);
+}
+
+double CostModel::of_memory(const Place& place, const Demand& demand) const {
+  return memory_cost(place, place.free_bytes - demand.memory) -
+         memory_cost(place, place.free_bytes);
 }
 
 double CostModel::to_keep(Place place, const Demand& demand) const {
@@ -82,8 +95,11 @@ double CostModel::to_keep(Place place, const Demand& demand) const {
 }
 
 /// About the slowness itself on nodes that have little to do beside the busiest, and up to 1.7
-/// times that on the busiest.
-double CostModel::bent(double slowness) const { return scale_ * std::expm1(slowness / scale_); }
+/// times that on the busiest. Beyond that it grows no faster.
+double CostModel::bent(double slowness) const {
+  const double beyond = std::max(0.0, slowness - scale_);
+  return scale_ * std::expm1((slowness - beyond) / scale_) + std::numbers::e * beyond;
+}
 
 double CostModel::memory_cost(const Place& place, double free_bytes) const {
   if (place.total_bytes <= 0) return 0;

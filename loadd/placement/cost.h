@@ -8,6 +8,22 @@
 
 namespace drover {
 
+/// Seconds, for a move that carries so many bytes.
+struct MoveTime {
+  double fixed = 0;
+  double per_byte = 0;
+
+  double of(double bytes) const { return fixed + per_byte * bytes; }
+};
+
+/// What it takes to have a job on a node that is not its home (measured_costs.h).
+struct Tariff {
+  MoveTime downtime;
+  MoveTime move_cpu{0.05, 1e-9};  ///< of home
+  double call = 0;                ///< seconds that a job waits for one
+  double call_cpu = 0.1e-3;       ///< seconds of home's CPU for one
+};
+
 /// A node as placement sees it: loads as they will be when what is under way has arrived.
 struct Place {
   std::string name;
@@ -23,6 +39,7 @@ struct Place {
   std::string why_not;   ///< why no job goes there; empty if they may
   bool believed = true;  ///< the figures are fresh: jobs may be judged by them
   bool draining = false;
+  Tariff tariff;
 
   /// Threads that a job of ours shares the CPUs with on equal terms.
   double rivals() const { return home ? owner : guests; }
@@ -58,19 +75,27 @@ bool is_short_of_memory(double free_bytes, double total_bytes, const PlacementSe
 /// by it, for each CPU second of the reference machine that it works.
 class CostModel {
  public:
-  /// `places`: the cost of one is relative to the greatest load of all.
+  /// `places`, which stay where they are: the cost of one is relative to the greatest load of all,
+  /// and to home's.
   CostModel(const PlacementSettings& settings, const std::vector<Place>& places);
 
   /// Of a process that is not on the node yet.
   double to_add(const Place& place, const Demand& demand) const;
   /// Of one that is.
   double to_keep(Place place, const Demand& demand) const;
+  /// The part of `to_add` that is for its memory.
+  double of_memory(const Place& place, const Demand& demand) const;
+  /// The part that is for its calls: it waits for them, and others for the CPU that they take at
+  /// home.
+  double of_calls(const Place& place, const Demand& demand) const;
 
  private:
+  double of_cpu(const Place& place, double rivals, double threads) const;
   double bent(double slowness) const;
   double memory_cost(const Place& place, double free_bytes) const;
 
   const PlacementSettings& settings_;
+  const Place* home_ = nullptr;
   double scale_ = 4;
 };
 

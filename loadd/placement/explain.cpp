@@ -80,19 +80,30 @@ std::string Balancer::State::verdict(TimePoint now, const JobFigures& job, const
   const double cost = chooser.costs().to_keep(*here, demand);
   const std::string compared =
       fmt::format("{} costs {:.2f}, {} {:.2f}", best->place->name, best->cost, here->name, cost);
-  if (best->cost >= cost) return stays + "no other node is better: " + compared;
-  if (best->cost > cost * (1 - settings.hysteresis))
-    return stays + "no other node is better by enough: " + compared;
-  if (!chooser.pays(job, demand, *here, cost, best->cost)) {
+  if (best->cost > cost * (1 - settings.hysteresis)) {
+    if (chooser.costs().of_calls(*best->place, demand) > best->cost / 2)
+      return stays + "it makes many system calls, which would go home: " + compared;
+    return stays +
+           (best->cost >= cost ? "no other node is better: "
+                               : "no other node is better by enough: ") +
+           compared;
+  }
+  const Chooser::Step step{here, cost, *best};
+  if (!chooser.pays(job, demand, step)) {
     if (demand.threads < settings.least_cpu) return stays + "it uses little CPU time";
+    if (Chooser::comes_back(job, step))
+      return stays + fmt::format(
+                         "it would be back after {:.2f} s of CPU time: it starts programs, or "
+                         "makes calls that only its home can execute",
+                         job.stay.value_or(0));
     // It is expected to run on for as long as it has, up to the horizon.
-    const double from = chooser.wanted_gain(job) / (cost - best->cost);
-    if (settings.payback * chooser.cost_of_move(job) / (cost - best->cost) >
+    const double from = chooser.wanted_gain(job, step) / (cost - best->cost);
+    if (settings.payback * Chooser::cost_of_move(job, step) / (cost - best->cost) >
         settings.horizon * demand.threads)
       return stays + fmt::format("a move would never pay: its {:.0f} MB take longer than it gains",
-                                 static_cast<double>(job.memory) / 1e6);
+                                 job.carried() / 1e6);
     return stays + fmt::format("it has used {:.1f} s of CPU time, and moves from {:.1f} s on",
-                               job.lived, from / here->speed);
+                               job.lived, job.promised + from / here->speed);
   }
   return fmt::format("is about to go to {}: {}", best->place->name, compared);
 }

@@ -16,6 +16,9 @@ constexpr double kLeastCpus = 0.02;
 /// Weight of the newest count of calls: a program's start, which calls a lot, is soon forgotten.
 constexpr double kNewCalls = 0.3;
 
+/// CPU seconds for which a job at home is believed to call as much as it did away, at least.
+constexpr double kCallsKeptFor = 60;
+
 constexpr double kNanoseconds = 1e-9;
 
 double in_seconds(std::chrono::steady_clock::duration span) {
@@ -32,10 +35,12 @@ JobFigures figures_of(const local::Job& job) {
   out.pid = job.pid();
   out.uid = job.uid();
   out.where = job.where();
+  out.at_home = job.where() == job.home();
   out.settled = settled(job.state());
   out.lived = static_cast<double>(job.cpu_home_ns() + job.cpu_away_ns()) * kNanoseconds;
   out.threads = job.threads();
   out.memory = job.rss_bytes();
+  out.lacking = out.of_files = std::min(job.rss_file_bytes(), out.memory);
   out.room = job.memory_bytes();
   out.never_automatic = job.never_automatic();
   out.best = job.best();
@@ -56,19 +61,37 @@ std::vector<JobFigures> JobWatch::update(TimePoint now, const local::JobList& li
     if (const auto before = histories_.find(out.pid); before != histories_.end())
       history = std::move(before->second);
     measure(out, history, {now, out.lived});
-    // Calls are only seen while it is away; at home it keeps the name that it has made itself.
-    if (out.where != job.home()) {
+    if (!out.at_home) {
       const double calls = job.calls_per_second() / std::max(out.cpus, kLeastCpus);
       history.calls += kNewCalls * (calls - history.calls);
+      history.lived_away = out.lived;
     }
-    out.calls = history.calls;
-    out.watched = in_seconds(now - history.since);
+    history.complete(out, now);
     histories.emplace(out.pid, std::move(history));
     figures.push_back(std::move(out));
   }
   histories_ = std::move(histories);
   last_ = now;
   return figures;
+}
+
+std::vector<JobFigures> JobWatch::glance(TimePoint now, const local::JobList& list) const {
+  std::vector<JobFigures> figures;
+  for (const local::Job& job : list.jobs()) {
+    if (job.state() == "ended") continue;
+    JobFigures& out = figures.emplace_back(figures_of(job));
+    if (const auto history = histories_.find(out.pid); history != histories_.end())
+      history->second.complete(out, now);
+  }
+  return figures;
+}
+
+// Calls are only counted while it is away. At home it keeps the name that it has made itself until
+// it has run as long again; then that fades, for programs have phases.
+void JobWatch::History::complete(JobFigures& job, TimePoint now) const {
+  const double kept_until = lived_away + std::max(lived_away, kCallsKeptFor);
+  job.calls = job.lived > kept_until ? calls * kept_until / job.lived : calls;
+  job.watched = in_seconds(now - since);
 }
 
 void JobWatch::measure(JobFigures& job, History& history, const Sample& sample) const {

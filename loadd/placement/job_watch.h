@@ -19,22 +19,32 @@ namespace drover {
 struct JobFigures {
   pid_t pid = 0;
   uid_t uid = 0;
-  std::string where;         ///< the node that it runs on, this one's name if at home
-  bool settled = true;       ///< at home or away: not on its way, held or lost
-  double cpus = 0;           ///< that it used over the last seconds
-  double span = 0;           ///< these seconds; 0 if nothing is known yet
-  unsigned threads = 0;      ///< that it has, working or not; 0 if that is not known
-  double lived = 0;          ///< CPU seconds since it started
-  double promised = 0;       ///< CPU seconds that its program takes as a rule, or 0
-  double calls = 0;          ///< calls home for a CPU second, as last seen while it was away
-  std::uint64_t memory = 0;  ///< bytes that a move has to carry
-  std::uint64_t room = 0;    ///< bytes that it must have room for (mosrun -m), or 0
+  std::string where;  ///< the node that it runs on, this one's name if at home
+  bool at_home = false;
+  bool settled = true;         ///< at home or away: not on its way, held or lost
+  double cpus = 0;             ///< that it used over the last seconds
+  double span = 0;             ///< these seconds; 0 if nothing is known yet
+  unsigned threads = 0;        ///< that it has, working or not; 0 if that is not known
+  double lived = 0;            ///< CPU seconds since it started
+  double promised = 0;         ///< CPU seconds that its program takes as a rule, or 0
+  double calls = 0;            ///< calls home for a CPU second, that it sends or would send
+  std::uint64_t memory = 0;    ///< bytes that it has
+  std::uint64_t of_files = 0;  ///< of these, those that a node may have in its cache
+  std::uint64_t lacking = 0;   ///< of these, those that a node is expected not to have
+  std::uint64_t room = 0;      ///< bytes that it must have room for (mosrun -m), or 0
   bool never_automatic = false;
   bool best = false;                    ///< mosrun -b: it was placed when it started
   double watched = 0;                   ///< seconds since it was first seen
   std::vector<std::string> only_nodes;  ///< empty: any
   /// Seconds since its last move, or move that failed; nothing if there was none.
   std::optional<double> since_move;
+  bool was_forced_home = false;  ///< that move was by a call of its own
+  std::optional<bool> working;   ///< it wants a CPU at this moment
+  /// CPU seconds that it could be away before it needs home again; nothing if it never has.
+  std::optional<double> stay;
+
+  /// Bytes that a move has to carry.
+  double carried() const { return static_cast<double>(memory - of_files + lacking); }
 };
 
 /// What can be told of a job by one look at it.
@@ -48,6 +58,8 @@ class JobWatch {
   /// The jobs that run, given migrated's list of `now`. A job that was not there in the list before
   /// has used its CPU time since; of the first list's jobs nothing is known before the second.
   std::vector<JobFigures> update(TimePoint now, const local::JobList& list);
+  /// The same between two updates, without a measurement of what they use.
+  std::vector<JobFigures> glance(TimePoint now, const local::JobList& list) const;
 
  private:
   struct Sample {
@@ -57,7 +69,10 @@ class JobWatch {
   struct History {
     std::deque<Sample> samples;
     double calls = 0;
-    TimePoint since;  ///< when it was first seen
+    TimePoint since;        ///< when it was first seen
+    double lived_away = 0;  ///< CPU seconds that it had used when it was last seen away
+
+    void complete(JobFigures& job, TimePoint now) const;
   };
 
   void measure(JobFigures& job, History& history, const Sample& sample) const;

@@ -25,6 +25,8 @@ constexpr seconds kReservation{5};
 /// -r).
 constexpr double kJustMoved = 3;
 
+constexpr seconds kNewcomer{2};
+
 /// Changes of load below this are taken for noise, and followed slowly.
 constexpr double kStep = 0.5;
 constexpr double kFollow = 0.3;
@@ -123,6 +125,13 @@ void LoadView::update(TimePoint now, const std::vector<KnownNode>& nodes,
                       const std::vector<JobFigures>& jobs) {
   // What a thread got is known first: it tells what the jobs wanted.
   for (const KnownNode& known : nodes) take_share(now, known);
+  take_jobs(now, jobs);
+  check_promises(now, jobs);
+  update(now, nodes);
+}
+
+void LoadView::glance(TimePoint now, const std::vector<KnownNode>& nodes,
+                      const std::vector<JobFigures>& jobs) {
   take_jobs(now, jobs);
   update(now, nodes);
 }
@@ -244,8 +253,11 @@ void LoadView::take_jobs(TimePoint now, const std::vector<JobFigures>& jobs) {
     }
     known.demand.memory = bytes;
     known.demand.calls = job.calls;
-    known.demand.served = job.where == home_ ? 0 : job.calls * job.cpus;
+    if (job.span > 0) known.demand.served = job.where == home_ ? 0 : job.calls * job.cpus;
     estimate(now, job, known);
+    // Of one that has just come its CPU time tells little yet.
+    if (job.working && job.at_home && job.settled && now - known.arrived < kNewcomer)
+      known.demand.threads = *job.working ? std::max(known.demand.threads, 1.0) : job.cpus;
     if (job.where == home_) known.busy = std::max(known.busy, known.demand.threads);
     nodes_[place_of(job)].own += known.demand.threads;
     nodes_[job.where].present += known.demand.threads;
@@ -257,7 +269,6 @@ void LoadView::take_jobs(TimePoint now, const std::vector<JobFigures>& jobs) {
       orders_.erase(pid);
     }
   jobs_ = std::move(latest);
-  check_promises(now, jobs);
 }
 
 /// Finds the nodes that have said that they are free, and where none of the jobs that came for that
@@ -355,7 +366,7 @@ void LoadView::changed(TimePoint now, const std::string& name, double bytes) {
 void LoadView::ordered(TimePoint now, const JobFigures& job, const std::string& target) {
   const Demand wanted = demand(job);
   nodes_[place_of(job)].own -= wanted.threads;
-  orders_[job.pid] = {job.where, target, wanted};
+  orders_[job.pid] = {job.where, target, wanted, job.carried()};
   nodes_[target].own += wanted.threads;
   changed(now, job.where, 0);
   changed(now, target, 0);
@@ -404,7 +415,7 @@ bool LoadView::placed_by_user(TimePoint now, const JobFigures& job, double secon
 
 double LoadView::bytes_under_way() const {
   double bytes = 0;
-  for (const auto& [pid, order] : orders_) bytes += order.demand.memory;
+  for (const auto& [pid, order] : orders_) bytes += order.carried;
   return bytes;
 }
 

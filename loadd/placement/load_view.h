@@ -30,6 +30,9 @@ class LoadView {
   /// Takes new vectors and the jobs as they are now.
   void update(TimePoint now, const std::vector<KnownNode>& nodes,
               const std::vector<JobFigures>& jobs);
+  /// The same of jobs whose CPU time has not been measured again.
+  void glance(TimePoint now, const std::vector<KnownNode>& nodes,
+              const std::vector<JobFigures>& jobs);
   /// Takes new vectors only.
   void update(TimePoint now, const std::vector<KnownNode>& nodes);
 
@@ -104,6 +107,7 @@ class LoadView {
     std::string from;
     std::string target;
     Demand demand;
+    double carried;  ///< bytes
   };
 
   void take_share(TimePoint now, const KnownNode& known);

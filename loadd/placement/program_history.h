@@ -6,11 +6,14 @@
 
 #include <cstdint>
 #include <map>
+#include <optional>
 #include <string>
 #include <unordered_map>
 #include <utility>
 
 #include "common/local/local.pb.h"
+#include "loadd/placement/job_watch.h"
+#include "loadd/placement/run_watch.h"
 
 namespace drover {
 
@@ -23,11 +26,14 @@ class ProgramHistory {
     bool placed = false;  ///< nothing is to be decided about its start any more
   };
 
-  /// Takes migrated's list of jobs. `complete`: a process that is not in it has ended.
-  void update(const local::JobList& list, bool complete);
+  /// Takes migrated's list of jobs: a process that is not in it has ended. Whether one that a job
+  /// has started is new in it.
+  bool update(const local::JobList& list);
 
   /// What a process of the last list runs.
   Run run_of(pid_t pid) const;
+  /// Adds what is known of its run, and of those before, to the figures of such a process.
+  void complete(JobFigures& job) const;
   /// Its start is done with: it has been moved, or stays for now.
   void placed(pid_t pid);
 
@@ -38,16 +44,23 @@ class ProgramHistory {
   using Program = std::pair<uid_t, std::string>;
   struct Process {
     Program program;
-    double before = 0;  ///< CPU seconds when it began this program
-    double now = 0;
+    RunWatch run;
+    double cpu = 0;  ///< seconds, of all its programs
     bool placed = false;
     bool seen = false;  ///< in the present list
+    bool has_left = false;
+    bool was_forced_home = false;
   };
   struct Past {
     double mean = 0;
-    std::uint64_t last = 0;  ///< when it last ended, counted in ends
+    std::uint64_t last = 0;           ///< when it last ended, counted in ends
+    bool has_left = false;            ///< nodes have its files
+    std::optional<double> stay = {};  ///< RunWatch::mean_stay of the last run that has left
   };
 
+  /// Whether the process is a new one.
+  bool take(const local::Job& job);
+  Process begun(const local::Job& job, bool is_new, bool placed) const;
   void ended(const Process& process);
 
   std::unordered_map<pid_t, Process> processes_;

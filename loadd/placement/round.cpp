@@ -27,7 +27,7 @@ constexpr double kLeastChance = 0.1;
 constexpr double kLeastRelief = 16 * kMegabyte;
 
 /// A smaller gain, in parts of a CPU, is not what a process has moved for.
-constexpr double kLeastPace = 0.05;
+constexpr double kLeastPace = 0.01;
 
 constexpr Demand kAnyJob{1, 0, 0};
 
@@ -56,7 +56,7 @@ class Round {
   std::vector<Hope> hopes() const;
   std::unordered_map<const Place*, int> fair_shares(std::chrono::duration<double> vectors_age);
   double even_load() const;
-  double least_cost(const Place* but) const;
+  Chooser::Choice cheapest(const Place* but) const;
   void consider(const Departure& job, int& allowed);
   const Departure* best_to_leave(const Place& place, double missing) const;
   bool full() const;
@@ -75,22 +75,30 @@ bool owner_is_back(const Place& place) {
 }
 
 /// Waiting for home slows it down more than its node does.
-bool calls_home_a_lot(const Place& from, const Demand& demand, const PlacementSettings& settings) {
-  return !from.home && demand.calls * settings.call_cost / 1000 > slowness(from, from.guests) / 2;
+bool calls_home_a_lot(const Place& from, const Demand& demand) {
+  return !from.home && demand.calls * from.tariff.call > slowness(from, from.guests) / 2;
 }
 
-std::string reason_to_leave(const Place& from, const Place& to, const Demand& demand,
-                            const PlacementSettings& settings) {
-  if (to.home && calls_home_a_lot(from, demand, settings)) return "it calls home a lot";
+/// By the part of the cost that makes most of the difference.
+std::string reason_to_leave(const Departure& job, const Chooser::Step& step,
+                            const CostModel& costs) {
+  const Place& from = *step.from;
+  const Place& to = *step.to.place;
+  const double half = (step.here - step.to.cost) / 2;
+  if (costs.of_calls(from, job.demand) - costs.of_calls(to, job.demand) > half)
+    return to.home ? "it calls home a lot" : to.name + " is nearer to its home";
   if (owner_is_back(from)) return from.name + " is needed by its own work";
-  const auto pace = [](const Place& place) { return 1 / slowness(place, place.rivals()); };
-  Place there = to;
-  add(there, demand);
-  if (pace(there) < pace(from) + kLeastPace && to.free_bytes > from.free_bytes)
+  Place left = from;
+  take_away(left, job.demand);
+  if (costs.of_memory(left, job.demand) - costs.of_memory(to, job.demand) > half)
     return fmt::format("more free memory: {:.0f} MB on {}, {:.0f} MB on {}",
                        to.free_bytes / kMegabyte, to.name, from.free_bytes / kMegabyte, from.name);
-  return fmt::format("more CPU time: {:.2f} of a CPU on {}, {:.2f} on {}", pace(there), to.name,
-                     pace(from), from.name);
+  const auto pace = [](const Place& place) { return 1 / slowness(place, place.rivals() + 1); };
+  if (pace(to) < pace(left) + kLeastPace)
+    return fmt::format("less load: {:.1f} threads on {}, {:.1f} on {}", to.owner + to.guests,
+                       to.name, from.owner + from.guests, from.name);
+  return fmt::format("more CPU time: {:.2f} of a CPU on {}, {:.2f} on {}", pace(to), to.name,
+                     pace(left), from.name);
 }
 
 void Round::leave_draining() {
@@ -145,7 +153,7 @@ void Round::balance(std::chrono::duration<double> vectors_age) {
     if (full() || compared >= kMostCompared) return;
     int& left = allowed[hope.job->place];
     // Nobody else sends jobs home, and one that calls home gains by that however little load it is.
-    if (left <= 0 && !calls_home_a_lot(*hope.job->place, hope.job->demand, settings_)) continue;
+    if (left <= 0 && !calls_home_a_lot(*hope.job->place, hope.job->demand)) continue;
     ++compared;
     consider(*hope.job, left);
   }
@@ -157,17 +165,18 @@ std::vector<Round::Hope> Round::hopes() const {
   const Place* home = nullptr;
   for (const Place& place : chooser_.places())
     if (place.home) home = &place;
-  const double from_home = least_cost(home);
-  const double from_elsewhere = least_cost(nullptr);
+  const Chooser::Choice from_home = cheapest(home);
+  const Chooser::Choice from_elsewhere = cheapest(nullptr);
   for (const Departure& job : jobs_) {
     if (gone_.contains(&job) || !job.place->believed) continue;
     if (job.place->home && job.demand.threads < settings_.least_cpu) continue;
     if (job.placed_by_user && !owner_is_back(*job.place)) continue;
-    const double here = chooser_.costs().to_keep(*job.place, job.demand);
-    const double there = job.place->home ? from_home : from_elsewhere;
-    if (!chooser_.pays(*job.job, job.demand, *job.place, here, there)) continue;
-    hopes.push_back({&job, chooser_.gain(*job.job, job.demand, *job.place, here, there) -
-                               chooser_.cost_of_move(*job.job)});
+    const Chooser::Step step{job.place, chooser_.costs().to_keep(*job.place, job.demand),
+                             job.place->home ? from_home : from_elsewhere};
+    if (step.to.place == nullptr) continue;
+    const double gain = chooser_.gain(*job.job, job.demand, step);
+    if (!chooser_.pays(*job.job, job.demand, step)) continue;
+    hopes.push_back({&job, gain - Chooser::cost_of_move(*job.job, step)});
   }
   return hopes;
 }
@@ -188,7 +197,7 @@ std::unordered_map<const Place*, int> Round::fair_shares(
   double all = 0;
   double own = 0;
   double room = 0;
-  const double good = least_cost(nullptr) * (1 + settings_.near_best);
+  const double good = cheapest(nullptr).cost * (1 + settings_.near_best);
   for (const Place& place : chooser_.places()) {
     if (!place.believed) continue;
     all += std::max(0.0, excess(place));
@@ -225,21 +234,27 @@ double Round::even_load() const {
   return capacity > 0 ? threads / capacity : 0;
 }
 
-/// Of a job without special needs on the best node but `but`.
-double Round::least_cost(const Place* but) const {
-  double least = std::numeric_limits<double>::infinity();
-  for (const Place& place : chooser_.places())
-    if (place.why_not.empty() && &place != but)
-      least = std::min(least, chooser_.costs().to_add(place, kAnyJob));
+/// The best node but `but` for a job without special needs; no place if there is none.
+Chooser::Choice Round::cheapest(const Place* but) const {
+  Chooser::Choice least{nullptr, std::numeric_limits<double>::infinity()};
+  for (Place& place : chooser_.places()) {
+    if (!place.why_not.empty() || &place == but) continue;
+    const double cost = chooser_.costs().to_add(place, kAnyJob);
+    if (cost < least.cost) least = {&place, cost};
+  }
   return least;
 }
 
 void Round::consider(const Departure& job, int& allowed) {
   const double here = chooser_.costs().to_keep(*job.place, job.demand);
   const auto best = chooser_.best(job.demand, job.needs, job.place, &random_);
-  if (!best || !chooser_.pays(*job.job, job.demand, *job.place, here, best->cost)) return;
-  if (allowed <= 0 && !best->place->home) return;
-  move(job, *best->place, reason_to_leave(*job.place, *best->place, job.demand, settings_));
+  if (!best) return;
+  const Chooser::Step step{job.place, here, *best};
+  if (!chooser_.pays(*job.job, job.demand, step)) return;
+  // Who waits most of its time would wait elsewhere, too.
+  const bool waits = job.demand.threads < settings_.least_cpu && !owner_is_back(*job.place);
+  if (!best->place->home && (allowed <= 0 || waits)) return;
+  move(job, *best->place, reason_to_leave(job, step, chooser_.costs()));
   --allowed;
 }
 
@@ -254,7 +269,7 @@ void Round::move(const Departure& job, Place& target, std::string reason) {
   take_away(*job.place, job.demand);
   add(target, job.demand);
   ++under_way_.moves;
-  under_way_.bytes += job.demand.memory;
+  under_way_.bytes += job.job->carried();
 }
 
 }  // namespace

@@ -15,6 +15,7 @@ struct Spec {
   double least;
   double most;
   std::string_view help;
+  bool PlacementSettings::*is_set = nullptr;
 };
 
 constexpr std::array kSpecs{
@@ -29,13 +30,16 @@ constexpr std::array kSpecs{
     Spec{"moves-at-once", &PlacementSettings::moves_at_once, 1, 1000,
          "automatic moves of this node's jobs that are under way at the same time"},
     Spec{"bandwidth", &PlacementSettings::bandwidth, 0.1, 100000,
-         "megabytes a second that a move is expected to carry"},
+         "megabytes a second that a move carries; measured unless it is set",
+         &PlacementSettings::bandwidth_is_set},
     Spec{"freeze", &PlacementSettings::freeze, 0, 60,
-         "seconds that a job is expected to stand still for a move"},
+         "seconds that a job stands still for a move; measured unless it is set",
+         &PlacementSettings::freeze_is_set},
     Spec{"payback", &PlacementSettings::payback, 1, 100,
          "times its own cost that a move has to gain"},
     Spec{"call-cost", &PlacementSettings::call_cost, 0, 100,
-         "milliseconds that a system call takes that is sent home"},
+         "milliseconds that a call home takes; measured unless it is set",
+         &PlacementSettings::call_cost_is_set},
     Spec{"settle", &PlacementSettings::settle, 0, 3600,
          "seconds after a move during which the next one has to gain more"},
     Spec{"memory-reserve", &PlacementSettings::memory_reserve, 0, 0.9,
@@ -60,6 +64,7 @@ Status tune(PlacementSettings& settings, std::string_view name, double value) {
     if (!std::isfinite(value) || value < spec.least || value > spec.most)
       return refusal(fmt::format("{}: has to be from {} to {}", name, spec.least, spec.most));
     settings.*spec.value = value;
+    if (spec.is_set != nullptr) settings.*spec.is_set = true;
     return {};
   }
   return refusal(fmt::format("{}: no such setting", name));

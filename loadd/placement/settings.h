@@ -9,8 +9,8 @@
 
 namespace drover {
 
-/// All are plain numbers, in the units that their help says (settings.cpp), so that one table
-/// shows and sets them.
+/// The settings are plain numbers, in the units that their help says (settings.cpp), so that one
+/// table shows and sets them.
 struct PlacementSettings {
   double balance_period = 1;
   double hysteresis = 0.15;
@@ -28,6 +28,10 @@ struct PlacementSettings {
   double near_best = 0.1;
   double refusal_rest = 10;
   double queue_load = 0.3;
+  /// By an administrator: then it holds whatever is measured.
+  bool bandwidth_is_set = false;
+  bool freeze_is_set = false;
+  bool call_cost_is_set = false;
 };
 
 /// Sets the one that `mosctl tune` calls `name`; says what is wrong with a name or a value.

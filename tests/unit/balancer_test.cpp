@@ -95,6 +95,21 @@ class BalancerTest : public ::testing::Test {
     return moves;
   }
 
+  /// A program starts at home whose runs have taken `promised` seconds. Where it is sent at once.
+  std::string start(double promised) {
+    JobFigures& started = job("n1");
+    started.lived = 0.05;
+    started.promised = promised;
+    started.memory = kMegabyte;
+    std::vector<JobFigures> glanced = jobs_;
+    for (JobFigures& job : glanced) {
+      job.span = 0;
+      job.working = job.at_home = true;
+    }
+    const auto orders = balancer_.decide_for_started(now_, nodes_, glanced);
+    return orders.empty() ? "" : orders.front().target;
+  }
+
   JobFigures& figures(pid_t pid) { return *std::ranges::find(jobs_, pid, &JobFigures::pid); }
   std::vector<int> spread() const {
     std::vector<int> counts;
@@ -207,28 +222,71 @@ TEST_F(BalancerTest, WhoHasHardlyRunIsNotWorthAMove) {
 TEST_F(BalancerTest, WhatTakesLongAsARuleIsPlacedWhenItStarts) {
   jobs("n1", 2);
   measure();
-  JobFigures started = jobs_.front();
-  started.lived = 0;
-  const auto place = [&](double promised, const std::string& run_on = "") {
-    started.pid = next_pid_++;
-    started.promised = promised;
-    return balancer_.place_started(now_, nodes_, started, run_on).value_or("");
-  };
-  EXPECT_EQ(place(0.01), "");
-  const std::set<std::string> targets = {place(3), place(3), place(3)};
+  EXPECT_EQ(start(0.06), "");
+  const std::set<std::string> targets = {start(3), start(3), start(3)};
   EXPECT_EQ(targets, (std::set<std::string>{"n2", "n3", "n4"}));
-  EXPECT_EQ(place(3, "n4"), "n4");
-  node("n4").vector.block = true;
-  EXPECT_EQ(place(3, "n4"), "");
 }
 
 TEST_F(BalancerTest, WhatStartsOnAnIdleNodeStaysThereAndCountsForTheNext) {
   measure();
-  JobFigures started = job("n1");
-  started.promised = 60;
-  EXPECT_FALSE(balancer_.place_started(now_, nodes_, started, ""));
-  started.pid = next_pid_++;
-  EXPECT_TRUE(balancer_.place_started(now_, nodes_, started, ""));
+  EXPECT_EQ(start(60), "");
+  EXPECT_NE(start(60), "");
+}
+
+TEST_F(BalancerTest, WhatItsUserWantsOnANodeGoesThereIfItMay) {
+  measure();
+  EXPECT_EQ(balancer_.place_started(now_, nodes_, job("n1"), "n4"), "n4");
+  node("n4").vector.block = true;
+  EXPECT_FALSE(balancer_.place_started(now_, nodes_, job("n1"), "n4"));
+}
+
+TEST_F(BalancerTest, HoweverCrowdedHomeIsNobodyLeavesWhoseMoveOrCallsCostItMoreThanTheyGive) {
+  owner_["n1"] = 100;
+  job("n1").lived = 0.02;
+  job("n1").calls = 20000;
+  job("n1").stay = 0.01;
+  EXPECT_EQ(settle(10), 0);
+  const auto verdict = [&](std::size_t index) {
+    return balancer_.explain(now_, nodes_, jobs_, jobs_[index].pid).verdict();
+  };
+  EXPECT_NE(verdict(1).find("it makes many system calls"), std::string::npos) << verdict(1);
+  EXPECT_NE(verdict(2).find("it would be back after 0.01 s"), std::string::npos) << verdict(2);
+  jobs_[1].calls = 1000;
+  jobs_[2].stay = 2;
+  EXPECT_EQ(settle(10), 2);
+}
+
+TEST_F(BalancerTest, ALinkThatHasBeenSlowKeepsLargeJobsAtHomeUnlessItsBandwidthIsSet) {
+  jobs("n1", 2);
+  for (JobFigures& job : jobs_) job.memory = 500 * kMegabyte;
+  local::Migrated slow;
+  slow.set_bytes(100 * kMegabyte);
+  slow.set_freeze_ns(100'000'000'000);
+  for (const char* name : {"n2", "n3", "n4", "n2", "n3", "n4", "n2", "n3", "n4"}) {
+    slow.set_to(name);
+    balancer_.costs().left_home(now_, slow, balancer_.settings());
+  }
+  EXPECT_EQ(settle(5), 0);
+  ASSERT_TRUE(tune(balancer_.settings(), "bandwidth", 100));
+  EXPECT_EQ(settle(5), 1);
+}
+
+TEST_F(BalancerTest, MemoryIsNoReasonWhereAllHavePlenty) {
+  jobs("n1", 40);
+  node("n1").vector.load.free_bytes -= kMegabyte;
+  for (KnownNode& known : nodes_) known.vector.load.cpus = 0.1;
+  const std::vector<MoveOrder> orders = decide();
+  ASSERT_FALSE(orders.empty());
+  for (const MoveOrder& order : orders) EXPECT_FALSE(order.reason.starts_with("more free memory"));
+}
+
+TEST_F(BalancerTest, ANodeThatItsOwnerFillsHasACostThatOneCanRead) {
+  job("n1");
+  owner_["n2"] = 1;
+  settle(3);
+  const local::Explanation explained = balancer_.explain(now_, nodes_, jobs_, jobs_[0].pid);
+  for (const local::Candidate& candidate : explained.candidates())
+    EXPECT_LT(candidate.cost(), 1000);
 }
 
 TEST_F(BalancerTest, JobsLeaveANodeThatIsToBeSparedAsLongAsOthersHaveRoom) {

@@ -13,10 +13,14 @@ class ProgramHistoryTest : public ::testing::Test {
     double cpu_seconds;
     unsigned uid = 1000;
     std::string job{};
+    double system_seconds = 0;
+    unsigned reads = 0;
+    unsigned forced = 0;
+    int started_by = 0;
   };
   ProgramHistoryTest() { update({}); }
 
-  void update(const std::vector<Process>& processes, bool complete = true) {
+  void update(const std::vector<Process>& processes) {
     local::JobList list;
     for (const Process& process : processes) {
       local::Job& job = *list.add_jobs();
@@ -24,11 +28,22 @@ class ProgramHistoryTest : public ::testing::Test {
       job.set_uid(process.uid);
       job.set_command(process.command);
       job.set_job(process.job);
+      job.set_cpu_system_ns(static_cast<std::uint64_t>(process.system_seconds * 1e9));
+      job.set_reads_and_writes(process.reads);
+      job.add_calls()->set_forced_home(process.forced);
+      job.set_started_by(process.started_by);
       job.set_cpu_home_ns(static_cast<std::uint64_t>(process.cpu_seconds * 1e9));
     }
-    history_.update(list, complete);
+    history_.update(list);
   }
   double expected(pid_t pid) const { return history_.run_of(pid).expected; }
+  JobFigures figures(pid_t pid) const {
+    JobFigures job;
+    job.pid = pid;
+    job.at_home = true;
+    history_.complete(job);
+    return job;
+  }
   bool placed(pid_t pid) const { return history_.run_of(pid).placed; }
 
   ProgramHistory history_;
@@ -64,13 +79,58 @@ TEST_F(ProgramHistoryTest, WhatMosrunStartsIsPlacedByIt) {
   EXPECT_TRUE(placed(2));
 }
 
-TEST_F(ProgramHistoryTest, WhoIsNotInAListOfSomeHasNotEnded) {
-  update({{1, "cc1plus", 2}});
-  update({{2, "cc1plus", 0}}, false);
-  EXPECT_EQ(expected(2), 0);
-  history_.placed(1);
-  update({{1, "cc1plus", 3}, {2, "cc1plus", 1}});
-  EXPECT_TRUE(placed(1));
+TEST_F(ProgramHistoryTest, ARunIsTakenToCallHomeALotWhileItReadsItsWayIn) {
+  update({{1, "cc1plus", 3}});
+  Process compiler{2, "cc1plus", 0.01};
+  update({compiler});
+  EXPECT_EQ(figures(2).promised, 0) << "nothing is known of its calls yet";
+  compiler.cpu_seconds = 0.1;
+  compiler.reads = 200;
+  update({compiler});
+  EXPECT_DOUBLE_EQ(figures(2).promised, 3);
+  EXPECT_GT(figures(2).calls, 10000);
+  compiler.cpu_seconds = 0.2;
+  update({compiler});
+  EXPECT_EQ(figures(2).calls, 0);
+}
+
+TEST_F(ProgramHistoryTest, WhoIsMostlyInTheKernelIsTakenToCallHomeALot) {
+  Process find{1, "find", 0.5};
+  find.system_seconds = 0.4;
+  update({find});
+  EXPECT_GT(figures(1).calls, 10000);
+}
+
+TEST_F(ProgramHistoryTest, WhoStartsProgramsIsExpectedToStartMore) {
+  Process make{1, "make", 2};
+  update({make});
+  EXPECT_FALSE(figures(1).stay);
+  Process child{2, "cc", 0};
+  child.started_by = 1;
+  update({make, child});
+  EXPECT_EQ(figures(1).stay, 0);
+  make.cpu_seconds = 7;
+  update({make, child});
+  EXPECT_EQ(figures(1).stay, 5);
+}
+
+TEST_F(ProgramHistoryTest, WhoWasForcedHomeAtOnceWaitsLongerEachTimeAndSoDoesItsNextRun) {
+  Process process{1, "forks", 1};
+  const auto stay_after_a_second = [&] {
+    ++process.forced;
+    update({process});
+    EXPECT_TRUE(figures(1).was_forced_home);
+    EXPECT_EQ(figures(1).stay, 0);
+    process.cpu_seconds += 1;
+    update({process});
+    return figures(1).stay;
+  };
+  update({process});
+  EXPECT_EQ(stay_after_a_second(), 0.5);
+  EXPECT_EQ(stay_after_a_second(), 0.25);
+  update({});
+  update({{2, "forks", 0.1}});
+  EXPECT_EQ(figures(2).stay, 0);
 }
 
 TEST_F(ProgramHistoryTest, UsersProgramsOfOneNameAreDifferentOnes) {

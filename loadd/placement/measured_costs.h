@@ -1,0 +1,54 @@
+// What moves and calls have cost lately: on the link to each node, and of home's CPU.
+#pragma once
+
+#include <sys/types.h>
+
+#include <chrono>
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <unordered_map>
+
+#include "common/local/local.pb.h"
+#include "loadd/placement/cost.h"
+#include "loadd/placement/settings.h"
+
+namespace drover {
+
+class MeasuredCosts {
+ public:
+  using TimePoint = std::chrono::steady_clock::time_point;
+
+  /// A measurement that has kept everything at home is not renewed: so it is forgotten.
+  static constexpr std::chrono::minutes kRemembered{5};
+
+  /// A job has gone from home to another node.
+  void left_home(TimePoint now, const local::Migrated& move, const PlacementSettings& settings);
+  /// Takes what those of migrated's list that are away tell of their calls.
+  void take_calls(TimePoint now, const local::JobList& list);
+
+  /// Of jobs on that node, as of the last call of the two above. What an administrator has set, or
+  /// nobody has measured, is that of `settings`.
+  Tariff of(const std::string& node, const PlacementSettings& settings) const;
+
+ private:
+  template <class T>
+  struct Measured {
+    T value;
+    TimePoint when;
+  };
+  /// Of a job's stay on a node.
+  struct Served {
+    std::uint64_t moves = 0;
+    std::uint64_t calls = 0;
+    std::uint64_t cpu_ns = 0;
+  };
+
+  std::unordered_map<std::string, Measured<MoveTime>> downtimes_;
+  std::unordered_map<std::string, Measured<double>> round_trips_;  ///< seconds
+  std::optional<Measured<MoveTime>> move_cpu_;
+  std::optional<Measured<double>> call_cpu_;  ///< seconds
+  std::unordered_map<pid_t, Served> served_;
+};
+
+}  // namespace drover
