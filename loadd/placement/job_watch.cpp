@@ -17,7 +17,7 @@ constexpr double kLeastCpus = 0.02;
 constexpr double kNewCalls = 0.3;
 
 /// CPU seconds for which a job at home is believed to call as much as it did away, at least.
-constexpr double kCallsKeptFor = 60;
+constexpr double kCallsKeptFor = 300;
 
 constexpr double kNanoseconds = 1e-9;
 
