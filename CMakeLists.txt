@@ -51,6 +51,10 @@ find_package(GTest REQUIRED)
 find_package(prometheus-cpp REQUIRED)
 find_package(SQLite3 REQUIRED)
 pkg_check_modules(ZMQ REQUIRED IMPORTED_TARGET libzmq)
+# Its flags for Kerberos, which its header does not need, are read differently from the cache: the
+# second configuration would compile everything again.
+set_target_properties(PkgConfig::ZMQ PROPERTIES INTERFACE_COMPILE_OPTIONS ""
+                      INTERFACE_INCLUDE_DIRECTORIES "${ZMQ_INCLUDEDIR}")
 pkg_check_modules(NL REQUIRED IMPORTED_TARGET libnl-genl-3.0)
 pkg_check_modules(ZSTD REQUIRED IMPORTED_TARGET libzstd)
 pkg_check_modules(NCURSES REQUIRED IMPORTED_TARGET ncursesw)
