@@ -14,7 +14,7 @@ int main(int argc, char** argv) {
     return 0;
   }
   // First: an older migrated gives none, and the number would soon be another file's.
-  drover::KnownDigests digests(drover::OwnedFd(drover::KnownDigests::kDescriptor));
+  drover::KnownDigests digests{drover::OwnedFd{drover::KnownDigests::kDescriptor}};
   drover::log_init("deputy", drover::LogLevel::kInfo);
   prctl(PR_SET_DUMPABLE, 0);
   constexpr int kControl = 3;
