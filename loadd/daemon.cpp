@@ -301,8 +301,8 @@ void LoadDaemon::place_as_asked(const local::JobList& list, const std::vector<Jo
     figures.promised = figures.lived + balancer_.settings().horizon;
     if (nodes.empty()) nodes = nodes_to_choose();
     const auto target = balancer_.place_started(Clock::now(), nodes, figures, job.run_on());
-    // With -b it may be waiting for its calls to calm down.
-    if (target || !job.run_on().empty() || run.used > kStarted) programs_.placed(job.pid());
+    // With -b it may be waiting for its calls to calm down. With -r it is tried until it is there.
+    if (job.run_on().empty() && (target || run.used > kStarted)) programs_.placed(job.pid());
     if (!target) continue;
     order({job.pid(), *target,
            job.run_on().empty() ? "as its job by mosrun -b" : "as its job by mosrun -r"});
@@ -391,6 +391,7 @@ void LoadDaemon::order(const MoveOrder& move) {
                    made.from() == settings_.node && made.to() != settings_.node) {
           balancer_.costs().left_home(Clock::now(), made, balancer_.settings());
         }
+        if (moved) programs_.placed(move.pid);
         balancer_.move_ended(Clock::now(), move.pid, moved ? Status() : Status(moved.error()));
       },
       kForMoves);

@@ -64,6 +64,7 @@ struct SecureChannel::State {
   std::optional<Error> receive_error;
   std::optional<Error> send_error;
   bool peer_closed = false;
+  bool more_follows = false;
   std::uint64_t records_with_this_key = 0;
   std::chrono::milliseconds stall = kSendStall;
   std::size_t may_wait = 0;  // so many bytes, when send() returns
@@ -175,6 +176,14 @@ Status SecureChannel::send(std::uint16_t type, ByteView head, ByteView body) {
   if (sent && !body.empty()) sent = s.write(body);
   if (!sent) s.send_error = sent.error();
   keep_alive();
+  return sent;
+}
+
+Status SecureChannel::send_soon(std::uint16_t type, ByteView head, ByteView body) {
+  if (!state_) return no_channel();
+  state_->more_follows = true;
+  Status sent = send(type, head, body);
+  state_->more_follows = false;
   return sent;
 }
 
@@ -332,7 +341,7 @@ Status SecureChannel::State::write(ByteView data) {
       records_with_this_key = records;
     }
     const bool peer_reads = !socket.has_unsent();
-    if (records > 1) socket.cork();
+    if (records > 1 || more_follows) socket.cork();
     std::size_t written = 0;
     const int result = SSL_write_ex(ssl.get(), burst.data(), burst.size(), &written);
     socket.uncork();
@@ -343,9 +352,10 @@ Status SecureChannel::State::write(ByteView data) {
         error = refusal("secure channel: send: TLS is out of step");
       return error;
     }
+    data = data.subspan(burst.size());
+    if (more_follows && socket.unsent() < kBurst) continue;
     if (may_wait != 0 && peer_reads) static_cast<void>(flush(kMoment));
     DROVER_CHECK(flush(stall, may_wait));
-    data = data.subspan(burst.size());
   }
   return {};
 }

@@ -50,6 +50,9 @@ class SecureChannel {
   /// when the peer is gone; after an error nothing more can be sent (frames that came can still be
   /// received).
   Status send(std::uint16_t type, ByteView head, ByteView body = {});
+  /// The same for one of many: a small frame may wait for the next send() or receive(), and leaves
+  /// together with others then. That saves both ends a system call and a wake-up for each.
+  Status send_soon(std::uint16_t type, ByteView head, ByteView body = {});
   /// From now on send() waits so long for progress, instead of kSendStall.
   void allow_stall(std::chrono::milliseconds stall);
   /// From now on send() waits for room only a moment, as long as no more than kMaxQueued bytes do:

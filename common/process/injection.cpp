@@ -31,10 +31,11 @@ Result<std::int64_t> read_clock(Injection& injection, const ForeignMemory& memor
 
 // Whenever signal mask and niceness are ours, the registers lead to the way back: should we die,
 // the thread never goes on with them.
-Result<Injection> Injection::returning(const TracedThread& thread, const ForeignMemory& memory) {
+Result<Injection> Injection::returning(const TracedThread& thread, const ForeignMemory& memory,
+                                       std::optional<ForeignRange> vdso) {
   Injection injection(thread);
   DROVER_CHECK(injection.borrow());
-  DROVER_TRY(injection.way_back_, ReturningCall::put(thread, memory));
+  DROVER_TRY(injection.way_back_, ReturningCall::put(thread, memory, vdso));
   injection.at_ = injection.way_back_->call();
   Registers back = injection.saved_;
   back.orig_rax = static_cast<std::uint64_t>(-1);
@@ -116,8 +117,14 @@ Result<std::uint64_t> Injection::call(const char* what, long number,
 }
 
 Status Injection::call_all(const ForeignMemory& memory, const std::vector<InjectedCall>& calls) {
-  DROVER_TRY(const CallsMade made, call_while_good(memory, calls));
-  return made.failure;
+  constexpr std::ptrdiff_t kInARow = 128;  // the table has room for twice as many
+  for (auto first = calls.begin(); first != calls.end();) {
+    const auto last = first + std::min(kInARow, calls.end() - first);
+    DROVER_TRY(const CallsMade made, call_while_good(memory, {first, last}));
+    DROVER_CHECK(made.failure);
+    first = last;
+  }
+  return {};
 }
 
 Result<CallsMade> Injection::call_while_good(const ForeignMemory& memory,
@@ -171,6 +178,44 @@ Result<std::vector<std::int64_t>> Injection::run_in_a_row(const ForeignMemory& m
   return results;
 }
 
+// One by one they would take 128 stops. A trap cannot end the row, for without us it would end the
+// process. An ignored signal can: it stops a thread only while that is traced (sig_ignored in
+// kernel/signal.c).
+Status Injection::copy_signal_actions(const ForeignMemory& memory, const Scratch& scratch) {
+  constexpr std::uint64_t kActionSize = 32, kSignals = 64;
+  const auto place_of = [&](std::uint64_t signal) {
+    return scratch.data() + (signal - 1) * kActionSize;
+  };
+  DROVER_TRY(const int ending, harmless_signal());
+  if (!way_back_ || ending == 0) {
+    for (std::uint64_t signal = 1; signal <= kSignals; ++signal)
+      DROVER_CHECK(
+          call("rt_sigaction", SYS_rt_sigaction, {signal, 0, place_of(signal).value(), 8}));
+    return {};
+  }
+  // The row does not look at results. This handler is SIG_DFL if the kernel has written there.
+  DROVER_CHECK(memory.write_record(place_of(SIGKILL), ~std::uint64_t{0}));
+  Registers r = saved_;
+  r.orig_rax = static_cast<std::uint64_t>(-1);
+  r.rip = scratch.read_actions().value();
+  r.rdi = 1, r.rsi = 0, r.rdx = place_of(1).value(), r.r10 = sizeof(SignalMask);
+  r.r8 = static_cast<std::uint64_t>(ending), r.r9 = way_back_->way_back().value();
+  DROVER_CHECK(thread_->set_signal_mask(kAllSignals & ~signal_bit(ending)));
+  DROVER_CHECK(run_to_trap(r, scratch.after_read_actions(), ending));
+  DROVER_CHECK(thread_->set_signal_mask(kAllSignals));
+  DROVER_TRY(const auto handler, memory.read_record<std::uint64_t>(place_of(SIGKILL)));
+  return handler == 0 ? Status{} : Error{EFAULT, "rt_sigaction in the process"};
+}
+
+/// One that is ignored by default (signal(7)), and that the thread neither handles nor blocks: if
+/// somebody else sends it meanwhile, nothing is lost with it. 0 if there is none.
+Result<int> Injection::harmless_signal() const {
+  DROVER_TRY(const SignalMask caught, caught_signals(thread_->tid()));
+  for (const int signal : {SIGURG, SIGWINCH})
+    if (((caught | mask_) & signal_bit(signal)) == 0) return signal;
+  return 0;
+}
+
 Result<std::int64_t> Injection::run_once(const Registers& start) {
   Registers r;
   if (way_back_ || spares_trap_) {
@@ -184,7 +229,7 @@ Result<std::int64_t> Injection::run_once(const Registers& start) {
   return static_cast<std::int64_t>(r.rax);
 }
 
-Result<Registers> Injection::run_to_trap(const Registers& start, ForeignAddress trap) {
+Result<Registers> Injection::run_to_trap(const Registers& start, ForeignAddress trap, int by) {
   DROVER_CHECK(thread_->set_registers(start));
   for (int signal = 0;;) {
     DROVER_CHECK(thread_->resume(signal));
@@ -196,9 +241,9 @@ Result<Registers> Injection::run_to_trap(const Registers& start, ForeignAddress 
       born_ = static_cast<pid_t>(born);
     }
     if (stop.kind != Stop::Kind::kSignal) continue;
-    if (stop.signal == SIGTRAP && r.rip == trap.value()) return r;
+    if (stop.signal == by && r.rip == trap.value()) return r;
     // All others are blocked: such a one is a fault of the call itself.
-    if (signal == 0 && stop.signal != SIGTRAP) return broken_into_by(stop.signal);
+    if (signal == 0 && stop.signal != by) return broken_into_by(stop.signal);
   }
 }
 

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <array>
+#include <csignal>
 #include <ctime>
 #include <optional>
 #include <vector>
@@ -39,8 +40,9 @@ class Injection {
  public:
   /// By the vDSO, two stops a call: if we die, the thread goes back by itself to where it was, and
   /// goes on as if it had never been stopped. The calls have precedence (precedence.h). `thread` is
-  /// stopped; it and `memory` outlive this.
-  static Result<Injection> returning(const TracedThread& thread, const ForeignMemory& memory);
+  /// stopped; it and `memory` outlive this. Who knows where the vDSO is spares a search.
+  static Result<Injection> returning(const TracedThread& thread, const ForeignMemory& memory,
+                                     std::optional<ForeignRange> vdso = {});
   /// By the scratch, one stop a call: only when the thread is to die with us.
   static Result<Injection> trapping(const TracedThread& thread, const Scratch& scratch);
 
@@ -63,6 +65,10 @@ class Injection {
   Result<CallsMade> call_while_good(const ForeignMemory& memory,
                                     const std::vector<InjectedCall>& calls);
 
+  /// Makes the thread write the actions of all signals to `scratch.data()`, as rt_sigaction(2)
+  /// gives them. All other threads of its process stand still.
+  Status copy_signal_actions(const ForeignMemory& memory, const Scratch& scratch);
+
   /// Whether a stop of the process was met in one of the calls, and not the end of it since.
   bool met_stop() const { return met_stop_; }
 
@@ -77,7 +83,8 @@ class Injection {
   Status borrow();
   Result<bool> trap_waits() const;
   Result<std::int64_t> run_once(const Registers& start);
-  Result<Registers> run_to_trap(const Registers& start, ForeignAddress trap);
+  Result<Registers> run_to_trap(const Registers& start, ForeignAddress trap, int by = SIGTRAP);
+  Result<int> harmless_signal() const;
   Result<std::vector<std::int64_t>> run_in_a_row(const ForeignMemory& memory,
                                                  const std::vector<InjectedCall>& calls);
   Result<Stop> wait();

@@ -60,6 +60,8 @@ void set_name(std::string_view shown, MemoryArea& area) {
 
 /// A line of maps, or nothing if it is none.
 std::optional<MemoryArea> parse_header(std::string_view line) {
+  // Most lines of smaps are told by their capital letter.
+  if (line.empty() || (line.front() >= 'A' && line.front() <= 'Z')) return std::nullopt;
   MemoryArea area;
   std::uint64_t start = 0, end = 0, major = 0, minor = 0;
   if (!take_number(line, 16, '-', start) || !take_number(line, 16, ' ', end) || start >= end ||
@@ -123,7 +125,7 @@ AreaFlags parse_flags(std::string_view words) {
 
 /// What a line of smaps says, if it begins like that.
 std::optional<std::uint64_t> number_of(std::string_view name, std::string_view line) {
-  if (!line.starts_with(name)) return std::nullopt;
+  if (line.front() != name.front() || !line.starts_with(name)) return std::nullopt;
   line.remove_prefix(std::min(line.find_first_not_of(' ', name.size()), line.size()));
   std::uint64_t value = 0;
   std::from_chars(line.data(), line.data() + line.size(), value);
@@ -202,18 +204,27 @@ Result<ForeignRange> find_vdso(const std::vector<MemoryArea>& areas) {
   return refusal("it has no vDSO");
 }
 
+Result<ForeignRange> vdso_of(pid_t pid) {
+  DROVER_TRY(const std::string maps, read_proc_file("/proc/" + std::to_string(pid) + "/maps"));
+  DROVER_TRY(const auto areas, parse_maps(maps));
+  return find_vdso(areas);
+}
+
+Result<std::vector<MemoryArea>> read_memory_areas(pid_t pid) {
+  DROVER_TRY(const std::string smaps, read_proc_file("/proc/" + std::to_string(pid) + "/smaps"));
+  return parse_smaps(smaps);
+}
+
 Result<std::string> read_proc_file(const OwnedFd& file) {
   // Proc files have no size; the kernel gives at most what its own buffer holds at a time.
-  constexpr std::size_t kStep = 64 * 1024;
+  std::array<char, 16 << 10> piece;
   std::string text;
   while (true) {
-    const std::size_t have = text.size();
-    text.resize(have + kStep);
-    const ssize_t n = pread(file.get(), text.data() + have, kStep, static_cast<off_t>(have));
-    const int error = errno;
-    text.resize(have + (n > 0 ? static_cast<std::size_t>(n) : 0));
+    const ssize_t n =
+        pread(file.get(), piece.data(), piece.size(), static_cast<off_t>(text.size()));
     if (n == 0) return text;
-    if (n < 0 && error != EINTR) return Error{error, "read proc file"};
+    if (n < 0 && errno != EINTR) return errno_error("read proc file");
+    if (n > 0) text.append(piece.data(), static_cast<std::size_t>(n));
   }
 }
 

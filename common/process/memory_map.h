@@ -2,6 +2,8 @@
 // The formats are those of proc(5), "/proc/pid/maps" and "/proc/pid/smaps" (VmFlags).
 #pragma once
 
+#include <sys/types.h>
+
 #include <cstdint>
 #include <string>
 #include <string_view>
@@ -93,6 +95,13 @@ Result<std::vector<MemoryArea>> parse_maps(std::string_view text);
 
 /// The vDSO among the areas.
 Result<ForeignRange> find_vdso(const std::vector<MemoryArea>& areas);
+
+/// The same of a process.
+Result<ForeignRange> vdso_of(pid_t pid);
+
+/// The areas of a process with their flags (/proc/PID/smaps). The kernel walks all its page tables
+/// for that.
+Result<std::vector<MemoryArea>> read_memory_areas(pid_t pid);
 
 /// The whole of an already open proc file, from its start. For a running process maps is only
 /// consistent in itself, line by line: stop the process first.

@@ -61,12 +61,9 @@ static_assert(sizeof(kCode) <= kRecordOffset && offsetof(Record, rax) == 0 &&
               offsetof(Record, nice) == 88);
 constexpr std::uint64_t kSize = kRecordOffset + sizeof(Record);
 
-Result<ForeignAddress> find_room(const ForeignMemory& memory) {
+Result<ForeignAddress> find_room(const ForeignMemory& memory, std::optional<ForeignRange> known) {
   constexpr std::uint64_t kAlignment = 16;
-  DROVER_TRY(const std::string maps,
-             read_proc_file("/proc/" + std::to_string(memory.pid()) + "/maps"));
-  DROVER_TRY(const auto areas, parse_maps(maps));
-  DROVER_TRY(const ForeignRange vdso, find_vdso(areas));
+  DROVER_TRY(const ForeignRange vdso, known ? Result<ForeignRange>(*known) : vdso_of(memory.pid()));
   Bytes image(vdso.size());
   DROVER_CHECK(memory.read(vdso.start, image));
   DROVER_TRY(const std::uint64_t loaded, loaded_size(image));
@@ -101,11 +98,12 @@ Result<std::uint64_t> loaded_size(ByteView vdso) {
   return loaded;
 }
 
-Result<ReturningCall> ReturningCall::put(const TracedThread& thread, const ForeignMemory& memory) {
+Result<ReturningCall> ReturningCall::put(const TracedThread& thread, const ForeignMemory& memory,
+                                         std::optional<ForeignRange> vdso) {
   DROVER_TRY(const Registers registers, thread.registers());
   DROVER_TRY(const SignalMask mask, thread.signal_mask());
   DROVER_TRY(const Schedule schedule, schedule_of(thread.tid()));
-  DROVER_TRY(const ForeignAddress at, find_room(memory));
+  DROVER_TRY(const ForeignAddress at, find_room(memory, vdso));
   Bytes before(kSize);
   DROVER_CHECK(memory.read(at, before));
   const Registers r = restarted(registers);

@@ -7,6 +7,8 @@
 // Nothing is done by rt_sigreturn(2), which makes the kernel forget how to go on with a sleep.
 #pragma once
 
+#include <optional>
+
 #include "common/process/foreign_memory.h"
 #include "common/process/traced_thread.h"
 
@@ -16,8 +18,9 @@ class ReturningCall {
  public:
   /// Puts the code into the vDSO of a stopped thread: it leads back to what the thread is now. A
   /// call that it was stopped in is started again then. `memory` is the thread's, and outlives
-  /// this.
-  static Result<ReturningCall> put(const TracedThread& thread, const ForeignMemory& memory);
+  /// this. The vDSO is looked for unless it is given.
+  static Result<ReturningCall> put(const TracedThread& thread, const ForeignMemory& memory,
+                                   std::optional<ForeignRange> vdso = {});
 
   /// The `syscall` instruction. The flags must be the thread's own there; its stack is not used.
   ForeignAddress call() const { return at_; }

@@ -6,7 +6,7 @@
 namespace drover {
 
 Status Scratch::write_code(const ForeignMemory& memory) const {
-  std::array<unsigned char, 160> code;
+  std::array<unsigned char, 208> code;
   code.fill(0x90);
   const auto put = [&](std::size_t at, std::initializer_list<unsigned char> bytes) {
     std::copy(bytes.begin(), bytes.end(), code.begin() + static_cast<std::ptrdiff_t>(at));
@@ -32,6 +32,24 @@ Status Scratch::write_code(const ForeignMemory& memory) const {
               0xcc,                                // end: int3
                      // clang-format on
           });
+  put(160, {
+               // clang-format off
+               0xb8, 13, 0, 0, 0,       // next: mov eax,rt_sigaction
+               0x0f, 0x05,              // syscall
+               0x48, 0x8d, 0x52, 0x20,  // lea rdx,[rdx+32]
+               0x8d, 0x7f, 0x01,        // lea edi,[rdi+1]
+               0x8d, 0x4f, 0xbf,        // lea ecx,[rdi-65]
+               0xe3, 0x02,              // jrcxz end
+               0xeb, 0xeb,              // jmp next
+               0xb8, 186, 0, 0, 0,      // end: mov eax,gettid
+               0x0f, 0x05,              // syscall
+               0x89, 0xc7,              // mov edi,eax
+               0x44, 0x89, 0xc6,        // mov esi,r8d
+               0xb8, 200, 0, 0, 0,      // mov eax,tkill
+               0x0f, 0x05,              // syscall
+               0x41, 0xff, 0xe1,        // jmp r9
+                                  // clang-format on
+           });
   return memory.write(start_, std::as_bytes(std::span(code)));
 }
 

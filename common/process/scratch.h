@@ -62,6 +62,11 @@ class Scratch {
   ForeignAddress calls_in_a_row() const { return start_ + 96; }
   /// Where those stop.
   ForeignAddress after_calls_in_a_row() const { return start_ + 96 + 51; }
+  /// Asks for the action of each signal from rdi on (rt_sigaction(2)), into a table at rdx. Then
+  /// the thread sends itself signal r8 and goes on at r9. No flag is changed.
+  ForeignAddress read_actions() const { return start_ + 160; }
+  /// Where that signal finds it.
+  ForeignAddress after_read_actions() const { return start_ + 160 + 40; }
   /// Room for one instruction of the program's.
   ForeignAddress borrowed_instruction() const { return start_ + 256; }
   /// kDataSize bytes.

@@ -82,7 +82,7 @@ ProgramHistory::Run ProgramHistory::run_of(pid_t pid) const {
   const Process& process = found->second;
   const auto past = past_.find(process.program);
   return {process.run.used(), past == past_.end() ? 0 : past->second.mean,
-          process.placed || process.program.second == kLauncher};
+          process.placed || process.has_left || process.program.second == kLauncher};
 }
 
 void ProgramHistory::complete(JobFigures& job) const {

@@ -18,6 +18,9 @@ enum Outcome : std::uint8_t { kNothing = 0, kHere = 1, kFailed = 2, kClaimed = 3
 
 /// How long a guest waits, with its home waiting for it: contents can travel instead.
 constexpr std::chrono::seconds kServerPatience{3};
+/// The same while the server may be copying a large content, the guest's own or the one that it
+/// waits for. Less than makes a guest count as stuck (common/keepalive.h).
+constexpr std::chrono::seconds kPatienceWithCopy{7};
 /// How long the server waits for a guest that does not take its answer.
 constexpr std::chrono::milliseconds kClientPatience{200};
 constexpr std::size_t kMaxClients = 4096;
@@ -151,7 +154,11 @@ Status CacheServer::answer_next(Client& client) {
   const auto result = answer(client, *request);
   if (!result) log_info("cache: for {}: {}", client.scope, result.error().message());
   const int fd = result && *result ? (**result).get() : -1;
-  if (request->operation == kAdopt) client.claims.erase(request->name_for(client));
+  if (request->operation == kAdopt) {
+    const std::string name = request->name_for(client);
+    for (Client& one : clients_)
+      if (&one == &client || fd >= 0) one.claims.erase(name);
+  }
   if (request->operation == kClaim && fd < 0 && !claim(client, request->name_for(client)))
     return client.socket.send(Bytes{std::byte{kClaimed}}, {}, kClientPatience);
   return client.socket.send(encode_answer(result), std::span(&fd, fd >= 0 ? 1 : 0),
@@ -264,7 +271,7 @@ CacheClient::Answer CacheClient::ask(std::uint8_t operation, Sharing sharing, co
   if (auto sent = server_->send(request.data(), std::span(&fd, contents ? 1 : 0)); !sent) {
     return give_up(sent.error());
   }
-  auto packet = server_->receive(kServerPatience);
+  auto packet = server_->receive(operation == kFind ? kServerPatience : kPatienceWithCopy);
   if (!packet) return give_up(packet.error());
   if (!*packet) return give_up(refusal("its keeper has ended"));
   WireReader in((*packet)->data);

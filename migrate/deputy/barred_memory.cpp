@@ -33,10 +33,9 @@ Status protect_each(const HollowThread& leader, const ForeignMemory& memory,
 }  // namespace
 
 Status BarredMemory::bar(const HollowThread& leader, const ForeignMemory& memory,
-                         const std::vector<ForeignRange>& but) {
+                         std::vector<MemoryArea> areas, const std::vector<ForeignRange>& but) {
   DROVER_TRY(const MemoryLimits limits, memory_limits_of(memory.pid()));
   if (limits.data.soft != Limit::kNone) return {};
-  DROVER_TRY(auto areas, read_memory_areas(memory.pid()));
   std::erase_if(areas, [](const MemoryArea& area) {
     return !is_dropped(area) || area.flags.userfault || area.protection != kOpenToAll;
   });

@@ -6,15 +6,17 @@
 
 #include <vector>
 
+#include "common/process/memory_map.h"
 #include "remote-syscall/home/hollow_thread.h"
 
 namespace drover {
 
 class BarredMemory {
  public:
-  /// Bars what the program could write, but for these ranges. `leader` is stopped. Bars nothing of
-  /// a process whose data is limited, which might not get it back (getrlimit(2), RLIMIT_DATA).
-  Status bar(const HollowThread& leader, const ForeignMemory& memory,
+  /// Bars what the program could write of its `areas`, but for these ranges. `leader` is stopped.
+  /// Bars nothing of a process whose data is limited, which might not get it back (getrlimit(2),
+  /// RLIMIT_DATA).
+  Status bar(const HollowThread& leader, const ForeignMemory& memory, std::vector<MemoryArea> areas,
              const std::vector<ForeignRange>& but);
   /// Before P is laid out anew, which sees to whatever the kernel refuses here.
   Status open(const HollowThread& leader, const ForeignMemory& memory);

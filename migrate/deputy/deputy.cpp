@@ -198,6 +198,7 @@ Status Deputy::beat() {
   channel_->allow_stall(time_left(heard_ + lease_));
   keep_alive();
   if (Clock::now() - beaten_ < kHeartbeatPeriod) return {};
+  niceness_.follow(pid_);
   DROVER_CHECK(server_->tell_of_changes());
   return say_alive();
 }

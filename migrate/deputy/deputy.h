@@ -13,6 +13,7 @@
 #include "migrate/deputy/image_bounds.h"
 #include "migrate/deputy/kept_process.h"
 #include "migrate/deputy/outbound.h"
+#include "migrate/deputy/serving_niceness.h"
 #include "migrate/lease.h"
 #include "migrate/order.pb.h"
 #include "remote-syscall/home/server.h"
@@ -147,6 +148,7 @@ class Deputy {
   std::chrono::steady_clock::time_point left_;
   std::chrono::steady_clock::time_point heard_;
   std::chrono::steady_clock::time_point beaten_;
+  ServingNiceness niceness_;
   /// What is done when P has been let go and is free: migrated may have it moved again at once.
   std::function<void()> once_free_;
 };

@@ -51,12 +51,12 @@ std::vector<ForeignRange> shared_with_kin(const std::vector<MemoryArea>& areas) 
 }
 
 Result<ForkedMemory> ForkedMemory::set_aside(Injection& injection, const ForeignMemory& memory,
-                                             const PageMap& pages, ForeignRange own,
+                                             const PageMap& pages,
+                                             const std::vector<MemoryArea>& areas, ForeignRange own,
                                              ForeignRange kept) {
   ForkedMemory kin(memory);
   DROVER_TRY(const MemoryLimits limits, memory_limits_of(memory.pid()));
   if (limits.address_space.hard != Limit::kNone || limits.data.hard != Limit::kNone) return kin;
-  DROVER_TRY(const auto areas, read_memory_areas(memory.pid()));
   ForeignAddress place = free_place(areas);
   for (const MemoryArea& area : areas) {
     if (!is_of_kin(area) || area.range.overlaps(own) || area.range.overlaps(kept)) continue;

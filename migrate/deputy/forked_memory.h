@@ -25,7 +25,8 @@ class ForkedMemory {
   /// (mremap(2), MREMAP_DONTUNMAP). None of `kept` or of our own. Not of a process whose address
   /// space is limited.
   static Result<ForkedMemory> set_aside(Injection& injection, const ForeignMemory& memory,
-                                        const PageMap& pages, ForeignRange own, ForeignRange kept);
+                                        const PageMap& pages, const std::vector<MemoryArea>& areas,
+                                        ForeignRange own, ForeignRange kept);
 
   /// Where it is now: nothing else is to be done with that.
   std::vector<ForeignRange> places() const;

@@ -28,7 +28,7 @@ namespace {
 
 constexpr int kMadvDontneedLocked = 24;  // Linux 5.18
 constexpr std::uint64_t kDropPiece = 16 << 20;
-constexpr int kMostDropCalls = 64;  // of one piece
+constexpr std::size_t kMostDropCalls = 64;  // of one piece
 constexpr std::chrono::seconds kThreadEndPatience{1};
 constexpr std::chrono::seconds kRoomPatience{2};
 
@@ -81,22 +81,12 @@ bool is_dropped(const MemoryArea& area) {
   return !area.shared || (may_be_unshared(area) && area.range.size() > kMostMemoryAtHome);
 }
 
-Status drop_memory(Injection& injection, pid_t pid, const Scratch& scratch, ForeignRange kept,
-                   const std::vector<ForeignRange>& aside) {
-  DROVER_TRY(MemoryDrop drop, MemoryDrop::of(pid, scratch, kept, aside));
-  while (!drop.done()) DROVER_CHECK(drop.drop_next(injection));
-  return {};
-}
-
-Result<MemoryDrop> MemoryDrop::of(pid_t pid, const Scratch& scratch, ForeignRange kept,
-                                  const std::vector<ForeignRange>& aside) {
-  MemoryDrop drop;
-  DROVER_TRY(auto areas, read_memory_areas(pid));
+MemoryDrop::MemoryDrop(std::vector<MemoryArea> areas, const Scratch& scratch, ForeignRange kept,
+                       const std::vector<ForeignRange>& aside) {
   for (const ForeignRange& place : aside) areas = without(std::move(areas), place);
   for (const MemoryArea& area : without(without(std::move(areas), scratch.range()), kept))
-    if (is_dropped(area)) drop.add(area);
-  std::ranges::reverse(drop.pieces_);
-  return drop;
+    if (is_dropped(area)) add(area);
+  std::ranges::reverse(pieces_);
 }
 
 void MemoryDrop::add(const MemoryArea& area) {
@@ -119,20 +109,29 @@ void MemoryDrop::add(const MemoryArea& area) {
   }
 }
 
-Status MemoryDrop::drop_next(Injection& injection) {
-  std::uint64_t dropped = 0;
-  for (int calls = 0; calls < kMostDropCalls && dropped < kDropPiece && !done(); ++calls) {
-    const Piece& piece = pieces_.back();
-    const auto dropped_now = injection.call(
-        "madvise", SYS_madvise,
-        {piece.range.start.value(), piece.range.size(), static_cast<std::uint64_t>(piece.advice)});
-    // A memfd may be sealed against it (fcntl(2), F_SEAL_WRITE): it is written over at homecoming.
-    const bool sealed =
-        piece.advice == MADV_REMOVE && !dropped_now && dropped_now.error().code == EPERM;
-    if (!dropped_now && !sealed) return dropped_now.error();
-    dropped += piece.resident;
-    pieces_.pop_back();
+Status MemoryDrop::drop_next(Injection& injection, const ForeignMemory& memory) {
+  std::vector<InjectedCall> calls;
+  std::uint64_t resident = 0;
+  for (auto piece = pieces_.rbegin();
+       piece != pieces_.rend() && calls.size() < kMostDropCalls && resident < kDropPiece; ++piece) {
+    calls.push_back({"madvise",
+                     SYS_madvise,
+                     {piece->range.start.value(), piece->range.size(),
+                      static_cast<std::uint64_t>(piece->advice)}});
+    resident += piece->resident;
   }
+  DROVER_TRY(const CallsMade made, injection.call_while_good(memory, calls));
+  pieces_.resize(pieces_.size() - made.good);
+  if (made.failure) return {};
+  // A memfd may be sealed against it (fcntl(2), F_SEAL_WRITE): it is written over at homecoming.
+  const bool sealed = pieces_.back().advice == MADV_REMOVE && made.failure.error().code == EPERM;
+  if (!sealed) return made.failure;
+  pieces_.pop_back();
+  return {};
+}
+
+Status MemoryDrop::drop_all(Injection& injection, const ForeignMemory& memory) {
+  while (!done()) DROVER_CHECK(drop_next(injection, memory));
   return {};
 }
 
@@ -163,7 +162,9 @@ Status HomeRebuild::lay_out(const Layout& layout) {
   staying.push_back(kept_);
   DROVER_CHECK(limits_.lift(layout, staying));
   DROVER_TRY(Injection injection, Injection::trapping(thread_->thread(), thread_->scratch()));
-  DROVER_CHECK(drop_memory(injection, memory_->pid(), thread_->scratch(), kept_, kin_->places()));
+  DROVER_TRY(const auto filled, read_memory_areas(memory_->pid()));
+  DROVER_CHECK(
+      MemoryDrop(filled, thread_->scratch(), kept_, kin_->places()).drop_all(injection, *memory_));
   DROVER_CHECK(held_->make_way(injection, layout));
   DROVER_CHECK(remove_guards(injection, *pages_));
   DROVER_CHECK(kin_->fit(injection, layout.areas, [this](const MemoryArea& was, const Area& want) {

@@ -22,20 +22,17 @@ class ReturnedSignals;
 /// Whether P does without what is in this area while the process is away.
 bool is_dropped(const MemoryArea& area);
 
-/// Drops what private memory the process still has, but for `kept` and what is `aside`. The areas
-/// stay.
-Status drop_memory(Injection& injection, pid_t pid, const Scratch& scratch, ForeignRange kept,
-                   const std::vector<ForeignRange>& aside = {});
-
-/// The same a piece at a time, of a process whose areas do not change meanwhile.
+/// Drops what private memory a process still has, but for `kept` and what is `aside`. Its areas
+/// stay, and do not change meanwhile.
 class MemoryDrop {
  public:
-  static Result<MemoryDrop> of(pid_t pid, const Scratch& scratch, ForeignRange kept,
-                               const std::vector<ForeignRange>& aside = {});
+  MemoryDrop(std::vector<MemoryArea> areas, const Scratch& scratch, ForeignRange kept,
+             const std::vector<ForeignRange>& aside = {});
 
   bool done() const { return pieces_.empty(); }
   /// Drops a piece: half a millisecond's worth.
-  Status drop_next(Injection& injection);
+  Status drop_next(Injection& injection, const ForeignMemory& memory);
+  Status drop_all(Injection& injection, const ForeignMemory& memory);
 
  private:
   /// Of an area of which so much is in memory that it is dropped in several calls. How much each

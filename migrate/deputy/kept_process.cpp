@@ -45,14 +45,14 @@ Result<bool> KeptProcess::drop_some() {
 
 Status KeptProcess::drop_next(HollowThread& thread) {
   if (!drop_) {
-    DROVER_TRY(drop_, MemoryDrop::of(process_->pid, thread.scratch(), process_->kept_pages,
-                                     process_->held.places()));
+    DROVER_TRY(const auto areas, read_memory_areas(process_->pid));
+    drop_.emplace(areas, thread.scratch(), process_->kept_pages, process_->held.places());
   }
   DROVER_CHECK(thread.state() == HollowThread::State::kParked ? thread.stop() : Status{});
   if (thread.state() != HollowThread::State::kStopped) return {};
   if (!drop_->done()) {
     DROVER_TRY(Injection injection, Injection::trapping(thread.thread(), thread.scratch()));
-    DROVER_CHECK(drop_->drop_next(injection));
+    DROVER_CHECK(drop_->drop_next(injection, process_->memory));
     DROVER_CHECK(injection.end());
   }
   if (!drop_->done()) return {};

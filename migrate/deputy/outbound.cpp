@@ -176,9 +176,7 @@ Status Outbound::freeze() {
   DROVER_CHECK(freeze_threads());
   DROVER_CHECK(check_may_move());
   process_->stopped = std::ranges::any_of(threads_, &LeavingThread::in_group_stop);
-  DROVER_TRY(const auto areas, read_memory_areas(pid_));
-  DROVER_CHECK(check_areas_can_move(areas));
-  DROVER_TRY(const ForeignRange vdso, find_vdso(areas));
+  DROVER_TRY(const ForeignRange vdso, vdso_of(pid_));
   if (process_->memory.replaced() || vdso != vdso_) return another_program();
   DROVER_CHECK(open_memory());  // the page map may have been another program's
   DROVER_CHECK(capture_threads(vdso));
@@ -239,8 +237,12 @@ Status Outbound::capture_threads(ForeignRange vdso) {
   return {};
 }
 
+Result<Injection> Outbound::borrow(const TracedThread& thread) const {
+  return Injection::returning(thread, process_->memory, vdso_);
+}
+
 Status Outbound::make_scratch() {
-  DROVER_TRY(Injection injection, Injection::returning(leader(), process_->memory));
+  DROVER_TRY(Injection injection, borrow(leader()));
   const auto map_for = [&](std::size_t threads) {
     return injection.call(
         "mmap", SYS_mmap,
@@ -262,13 +264,13 @@ Status Outbound::make_scratch() {
 Result<ProcessState> Outbound::capture() {
   ProcessState process;
   {
-    DROVER_TRY(Injection injection, Injection::returning(leader(), process_->memory));
+    DROVER_TRY(Injection injection, borrow(leader()));
     DROVER_TRY(process, capture_process(pid_, injection, process_->memory, scratch_));
     DROVER_CHECK(injection.end());
   }
   auto state = states_.begin();
   for (const LeavingThread& thread : threads_) {
-    DROVER_TRY(Injection injection, Injection::returning(thread.thread(), process_->memory));
+    DROVER_TRY(Injection injection, borrow(thread.thread()));
     DROVER_CHECK(complete_thread(injection, process_->memory, scratch_, *state++));
     DROVER_CHECK(injection.end());
   }
@@ -282,12 +284,13 @@ Status Outbound::send_image() {
   process_->actions = state.actions;
   process_->kept_pages = argument_pages(state.memory);
   DROVER_TRY(auto all, read_memory_areas(pid_));
+  DROVER_CHECK(check_areas_can_move(all));
   DROVER_CHECK(others_.mark(all));
   // Our scratch counts: it is locked if all new memory is to be.
   const bool locks = std::ranges::any_of(all, [](const MemoryArea& a) { return a.flags.locked; });
-  auto areas = without(std::move(all), scratch_.range());
+  auto areas = without(all, scratch_.range());
   if (std::ranges::any_of(areas, may_be_under_own_key)) {
-    DROVER_TRY(Injection injection, Injection::returning(leader(), process_->memory));
+    DROVER_TRY(Injection injection, borrow(leader()));
     DROVER_CHECK(leave_out_own_keys(areas, injection, scratch_));
     DROVER_CHECK(injection.end());
   }
@@ -302,9 +305,9 @@ Status Outbound::send_image() {
   DROVER_CHECK(fault_point("deputy.outbound.captured"));
 
   DROVER_CHECK(channel_->send(type(FrameType::kLayout), layout.encode()));
-  if (!keep_memory_) DROVER_CHECK(begin_view());
-  const auto borrow = [this] { return Injection::returning(leader(), process_->memory); };
-  DROVER_TRY(const auto used, used_parts(pid_, *process_->pages, layout.areas, borrow));
+  if (!keep_memory_) DROVER_CHECK(begin_view(all));
+  DROVER_TRY(const auto used,
+             used_parts(pid_, *process_->pages, layout.areas, [this] { return borrow(leader()); }));
   const auto kin = shared_with_kin(areas);
   const auto read = [&](ForeignAddress at, std::span<std::byte> into) {
     if (process_->view) return process_->view->read_leaving(at, into, *process_->pages);
@@ -323,9 +326,9 @@ Status Outbound::send_image() {
 }
 
 /// From here on others write nothing into its memory that would be lost.
-Status Outbound::begin_view() {
-  DROVER_TRY(Injection injection, Injection::returning(leader(), process_->memory));
-  auto view = MemoryView::over(injection, process_->memory, scratch_, *channel_);
+Status Outbound::begin_view(const std::vector<MemoryArea>& areas) {
+  DROVER_TRY(Injection injection, borrow(leader()));
+  auto view = MemoryView::over(injection, process_->memory, scratch_, *channel_, areas);
   DROVER_CHECK(injection.end());
   if (!view) {
     log_info("job {}: others will not see its memory: {}", job_, view.error().message());
@@ -408,14 +411,10 @@ Status Outbound::hollow_out() {
     DROVER_CHECK(clear_registrations(injection, process_->memory, *state++));
     DROVER_CHECK(injection.end());
   }
+  std::vector<MemoryArea> areas;
   if (!keep_memory_) {
-    DROVER_TRY(Injection injection, Injection::trapping(leader(), scratch_));
-    DROVER_TRY(process_->kin, ForkedMemory::set_aside(injection, process_->memory, *process_->pages,
-                                                      scratch_.range(), process_->kept_pages));
-    DROVER_CHECK(
-        drop_memory(injection, pid_, scratch_, process_->kept_pages, process_->kin.places()));
-    DROVER_CHECK(injection.end());
-    if (process_->view) DROVER_CHECK(process_->view->let_writers_on(process_->kept_pages));
+    DROVER_TRY(areas, read_memory_areas(pid_));
+    DROVER_CHECK(drop_memory(areas));
   }
   DROVER_CHECK(fault_point("deputy.outbound.memory-dropped"));
   std::size_t number = 0;
@@ -425,7 +424,18 @@ Status Outbound::hollow_out() {
                                    registers, thread.in_group_stop());
     if (is_in_forwarded_call(registers, pid_)) process_->in_calls.push_back(thread.tid());
   }
-  return keep_memory_ ? Status{} : process_->bar_what_is_not_shown();
+  return keep_memory_ ? Status{} : process_->bar_what_is_not_shown(areas);
+}
+
+// What is set aside leaves its area as it was, but empty.
+Status Outbound::drop_memory(const std::vector<MemoryArea>& areas) {
+  DROVER_TRY(Injection injection, Injection::trapping(leader(), scratch_));
+  DROVER_TRY(process_->kin, ForkedMemory::set_aside(injection, process_->memory, *process_->pages,
+                                                    areas, scratch_.range(), process_->kept_pages));
+  DROVER_CHECK(
+      MemoryDrop(areas, scratch_, process_->kept_pages).drop_all(injection, process_->memory));
+  DROVER_CHECK(injection.end());
+  return process_->view ? process_->view->let_writers_on(process_->kept_pages) : Status{};
 }
 
 void Outbound::undo() {

@@ -36,7 +36,7 @@ struct AwayProcess {
   bool stopped = false;  ///< by a signal, and its body has been told
 
   /// Its memory has been dropped, and its leading thread is stopped.
-  Status bar_what_is_not_shown();
+  Status bar_what_is_not_shown(const std::vector<MemoryArea>& areas);
 };
 
 struct MoveFigures {
@@ -74,11 +74,13 @@ class Outbound {
   Status make_scratch();
   Result<ProcessState> capture();
   Status send_image();
-  Status begin_view();
+  Status begin_view(const std::vector<MemoryArea>& areas);
   Result<Frame> await_answer();
   Status agree();
   Status commit();
   Status hollow_out();
+  Status drop_memory(const std::vector<MemoryArea>& areas);
+  Result<Injection> borrow(const TracedThread& thread) const;
   Status send_new_contents(const std::vector<MemoryArea>& areas);
   void undo();
   Status let_go_threads();

@@ -3,10 +3,10 @@
 
 namespace drover {
 
-Status AwayProcess::bar_what_is_not_shown() {
+Status AwayProcess::bar_what_is_not_shown(const std::vector<MemoryArea>& areas) {
   std::vector<ForeignRange> but = kin.places();
   but.push_back(kept_pages);
-  return barred.bar(threads.front(), memory, but);
+  return barred.bar(threads.front(), memory, areas, but);
 }
 
 /// Who waits for pages from now on waits for the process to be at home, or for its next guest. All
@@ -33,14 +33,17 @@ Status Deputy::drop_image() {
   if (leader.state() != HollowThread::State::kStopped) return {};
   DROVER_TRY(Injection injection, Injection::trapping(leader.thread(), leader.scratch()));
   if (!process_->view) {
-    auto view = MemoryView::over(injection, process_->memory, leader.scratch(), *channel_);
+    DROVER_TRY(const auto uncovered, read_memory_areas(pid_));
+    auto view =
+        MemoryView::over(injection, process_->memory, leader.scratch(), *channel_, uncovered);
     if (view) process_->view = *std::move(view);
     server_->show_memory(process_->view.get());
   }
-  DROVER_CHECK(
-      drop_memory(injection, pid_, leader.scratch(), process_->kept_pages, process_->kin.places()));
+  DROVER_TRY(const auto areas, read_memory_areas(pid_));
+  DROVER_CHECK(MemoryDrop(areas, leader.scratch(), process_->kept_pages, process_->kin.places())
+                   .drop_all(injection, process_->memory));
   DROVER_CHECK(injection.end());
-  return process_->bar_what_is_not_shown();
+  return process_->bar_what_is_not_shown(areas);
 }
 
 Status Deputy::tend_view() {

@@ -63,6 +63,18 @@ std::vector<MemoryArea> movable_specials(const std::vector<MemoryArea>& areas) {
   return specials;
 }
 
+/// As few ranges as cover all other areas.
+std::vector<ForeignRange> between_specials(const std::vector<MemoryArea>& areas) {
+  std::vector<ForeignRange> ranges;
+  bool goes_on = false;
+  for (const MemoryArea& area : areas) {
+    if (!area.special() && goes_on) ranges.back().end = area.range.end;
+    if (!area.special() && !goes_on) ranges.push_back(area.range);
+    goes_on = !area.special();
+  }
+  return ranges;
+}
+
 Result<std::vector<MemoryArea>> areas_of(pid_t pid) {
   DROVER_TRY(const std::string maps, read_proc_file("/proc/" + std::to_string(pid) + "/maps"));
   return parse_maps(maps);
@@ -109,10 +121,8 @@ Status BodyBuilder::empty_out(const Layout& layout) {
       DROVER_CHECK(
           injection.call("rseq", SYS_rseq, {rseq.pointer, rseq.size, kUnregister, rseq.signature}));
     }
-    for (const MemoryArea& a : own) {
-      if (a.special()) continue;
-      DROVER_CHECK(injection.call("munmap", SYS_munmap, {a.range.start.value(), a.range.size()}));
-    }
+    for (const ForeignRange& range : between_specials(own))
+      DROVER_CHECK(injection.call("munmap", SYS_munmap, {range.start.value(), range.size()}));
     DROVER_CHECK(injection.call(
         "mmap", SYS_mmap,
         {hole.start.value(), kPageSize, PROT_READ | PROT_WRITE | PROT_EXEC,
@@ -187,28 +197,42 @@ Status BodyBuilder::map_areas(const Layout& layout, const std::vector<OwnedFd>& 
   DROVER_CHECK(injection.call("munmap", SYS_munmap, {gate_.value(), kPageSize}));
   body_.protection_keys = keys_of(layout);
   DROVER_CHECK(allocate_keys(injection, body_.protection_keys));
-  std::multimap<std::uint32_t, const Area*> by_content;
+  AreasByContent by_content;
+  std::vector<InjectedCall> calls;
   for (const Area& area : layout.areas) {
     if (area.kind == AreaKind::kContent) {
       if (area.content >= contents.size()) return refusal("layout: a content that was not sent");
-      by_content.emplace(area.content, &area);
+      by_content[area.content].push_back(&area);
     } else if ((area.flags & Area::kStaysHome) != 0) {
       body_.stays_home.push_back(area.range);
     } else {
-      DROVER_CHECK(map_area(injection, area, -1));
+      add_calls_to_map(area, -1, calls);
     }
   }
+  DROVER_CHECK(injection.call_all(body_.memory, calls));
   DROVER_CHECK(install_guards(injection, *body_.pages, layout.guards));
   DROVER_CHECK(map_what_stays_home(injection));
-  for (auto it = by_content.begin(); it != by_content.end();) {
-    const std::uint32_t index = it->first;
-    DROVER_TRY(const std::int64_t fd, receive_fd(injection, contents[index]));
-    for (; it != by_content.end() && it->first == index; ++it) {
-      DROVER_CHECK(map_area(injection, *it->second, fd));
-    }
-    DROVER_CHECK(injection.call("close", SYS_close, {static_cast<std::uint64_t>(fd)}));
-  }
+  DROVER_CHECK(map_contents(injection, by_content, contents));
   return injection.end();
+}
+
+// A program with many libraries has hundreds, and each stop of the blank takes longer than a call.
+Status BodyBuilder::map_contents(Injection& injection, const AreasByContent& areas,
+                                 const std::vector<OwnedFd>& contents) {
+  for (auto next = areas.begin(); next != areas.end();) {
+    std::size_t passed = 0;
+    for (auto one = next; one != areas.end() && passed < kMostDescriptorsAtOnce; ++one, ++passed)
+      DROVER_CHECK(blank_.pass(contents[one->first]));
+    DROVER_TRY(const auto fds, take_descriptors(injection, body_.memory, body_.scratch,
+                                                Sandbox::kBlankSocket, passed));
+    std::vector<InjectedCall> calls;
+    for (const std::int64_t fd : fds) {
+      for (const Area* area : (next++)->second) add_calls_to_map(*area, fd, calls);
+      calls.push_back({"close", SYS_close, {static_cast<std::uint64_t>(fd)}});
+    }
+    DROVER_CHECK(injection.call_all(body_.memory, calls));
+  }
+  return {};
 }
 
 /// Memory that stays home is an empty file here: whoever touches it gets a SIGBUS, whatever
@@ -228,12 +252,6 @@ Status BodyBuilder::map_what_stays_home(Injection& injection) {
   }
   DROVER_CHECK(injection.call("close", SYS_close, {fd}));
   return {};
-}
-
-/// Hands one of our descriptors to the blank, over the socket between us.
-Result<std::int64_t> BodyBuilder::receive_fd(Injection& injection, const OwnedFd& fd) {
-  DROVER_CHECK(blank_.pass(fd));
-  return take_descriptor(injection, body_.memory, body_.scratch.data(), Sandbox::kBlankSocket);
 }
 
 Status BodyBuilder::note_mappings(const Layout& layout) {

@@ -73,7 +73,9 @@ class BodyBuilder {
   Status map_areas(const Layout& layout, const std::vector<OwnedFd>& contents);
   Status map_what_stays_home(Injection& injection);
   Status note_mappings(const Layout& layout);
-  Result<std::int64_t> receive_fd(Injection& injection, const OwnedFd& fd);
+  using AreasByContent = std::map<std::uint32_t, std::vector<const Area*>>;
+  Status map_contents(Injection& injection, const AreasByContent& areas,
+                      const std::vector<OwnedFd>& contents);
   Status load_process(Injection& injection, const ProcessState& state);
   Status make_threads(const ProcessState& state);
   Status make_thread(std::int32_t home_tid);

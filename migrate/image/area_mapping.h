@@ -12,6 +12,8 @@ namespace drover {
 /// area was: then the descriptor must be read-only.
 /// Fails if anything is mapped there.
 Status map_area(Injection& injection, const Area& area, std::int64_t fd);
+/// The calls of `map_area`, for who makes those of many areas in a row.
+void add_calls_to_map(const Area& area, std::int64_t fd, std::vector<InjectedCall>& calls);
 
 /// What is shared can be written by us only as long as the process may write it: such areas get
 /// their own protection here, when their pages have come.

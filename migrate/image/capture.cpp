@@ -130,11 +130,6 @@ std::uint32_t area_flags(const MemoryArea& area) {
   return flags;
 }
 
-Result<std::vector<MemoryArea>> read_memory_areas(pid_t pid) {
-  DROVER_TRY(const std::string smaps, read_proc_file(proc_path(pid, "smaps")));
-  return parse_smaps(smaps);
-}
-
 std::vector<MemoryArea> without(std::vector<MemoryArea> areas, ForeignRange range) {
   std::vector<MemoryArea> rest;
   for (MemoryArea& area : areas) {
@@ -274,12 +269,8 @@ Result<ProcessState> capture_process(pid_t pid, Injection& leader, const Foreign
     DROVER_TRY(s.extended_permission, memory.read_record<std::uint64_t>(at));
   }
   DROVER_TRY(s.membarrier, registered_barriers(leader));
-  for (int signal = 1; signal <= kSignalCount; ++signal) {
-    DROVER_CHECK(leader.call("rt_sigaction", SYS_rt_sigaction,
-                             {static_cast<std::uint64_t>(signal), 0, scratch.data().value(), 8}));
-    DROVER_TRY(s.actions[static_cast<std::size_t>(signal - 1)],
-               memory.read_record<KernelSigaction>(scratch.data()));
-  }
+  DROVER_CHECK(leader.copy_signal_actions(memory, scratch));
+  DROVER_TRY(s.actions, memory.read_record<decltype(s.actions)>(scratch.data()));
   DROVER_TRY(s.coarse_ns, read_clock(leader, memory, scratch, CLOCK_MONOTONIC_COARSE));
   DROVER_TRY(s.monotonic_ns, read_clock(leader, memory, scratch, CLOCK_MONOTONIC));
   DROVER_TRY(s.boottime_ns, read_clock(leader, memory, scratch, CLOCK_BOOTTIME));

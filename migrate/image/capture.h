@@ -20,9 +20,6 @@
 
 namespace drover {
 
-/// The areas of a process with their flags (/proc/PID/smaps).
-Result<std::vector<MemoryArea>> read_memory_areas(pid_t pid);
-
 /// The same areas with `range` cut out of them: our own mapping is nobody's business, even
 /// where the kernel has merged it with one of the program's.
 std::vector<MemoryArea> without(std::vector<MemoryArea> areas, ForeignRange range);
@@ -51,10 +48,10 @@ class HomeContents {
   /// From now on files whose digests are in `known`, which outlives this, are not read for them.
   void use(const KnownDigests& known) { known_ = &known; }
 
-  /// Takes up the file mappings not met before; the process may be running. Gives the new ones, in
-  /// order. They are read through the process's mappings, but where it may have written, from the
-  /// file: that is what it finds again when it gives a page back (MADV_DONTNEED). If we cannot
-  /// open the file, the content has holes there, of zeros.
+  /// Takes up the file mappings not met before, and those whose file has changed since; the process
+  /// may be running. Gives the new ones, in order. They are read through the process's mappings,
+  /// but where it may have written, from the file: that is what it finds again when it gives a page
+  /// back (MADV_DONTNEED). If we cannot open the file, the content has holes there, of zeros.
   Result<std::vector<Content>> take_up(const std::vector<MemoryArea>& areas,
                                        const ForeignMemory& memory, const PageMap& pages);
 
@@ -75,7 +72,7 @@ class HomeContents {
   Status read(const ForeignMemory& memory, std::uint32_t index, std::uint64_t offset,
               std::span<std::byte> into) const;
 
-  /// The content was not what was read first: `take_up` takes its mapping up anew.
+  /// The content is not what its digest says: `take_up` takes its mapping up anew.
   void forget(std::uint32_t index);
 
   /// Pages that were the process's own when its content was read, so that the content does not
@@ -92,16 +89,18 @@ class HomeContents {
     std::uint64_t file_offset = 0;
     bool from_file = false;
     std::vector<ForeignRange> holes = {};  // in order
+    std::optional<FilePart> part = {};     // as the file was before it was read
 
     static Result<Source> of(const MemoryArea& area, const ForeignMemory& memory,
                              const PageMap& pages, const std::function<bool()>& may_open);
     Status read(const ForeignMemory& memory, std::uint64_t offset, std::span<std::byte> into) const;
     bool ends_at(const ForeignMemory& memory, std::uint64_t offset) const;
   };
-  Content describe(const MemoryArea& area, const ForeignMemory& memory, const Source& source,
-                   const std::function<bool()>& may_open) const;
-  std::optional<PartDigest> known_digest(const MemoryArea& area, pid_t pid,
+  PartDigest digest_of_area(const ForeignMemory& memory, const Source& source,
+                            const std::function<bool()>& may_open) const;
+  std::optional<PartDigest> known_digest(pid_t pid, ForeignRange mapping, const FilePart& part,
                                          const std::function<bool()>& may_open) const;
+  bool has_changed(std::uint32_t index, const std::optional<struct stat>& file) const;
   Result<Content> describe_vdso(const MemoryArea& area, const ForeignMemory& memory);
 
   const KnownDigests* known_ = nullptr;

@@ -17,10 +17,55 @@ namespace {
 constexpr std::size_t kContentsPiece = 1 << 20;
 
 /// Anybody may read the file, and it is still the one that is mapped.
-bool is_public(const MemoryArea& area) {
+bool is_public_file(const MemoryArea& area) {
   struct stat st {};
   if (area.deleted || stat(area.name.c_str(), &st) != 0) return false;
   return may_be_read_by_all(st) && st.st_ino == area.inode;
+}
+
+/// Nothing if that cannot be known: we lack the right, or the process has changed its mapping.
+std::optional<struct stat> status_of_file(pid_t pid, const MemoryArea& area) {
+  const auto status = MappedFile::status_of(pid, area.range);
+  if (!status || status->st_ino != area.inode) return std::nullopt;
+  return *status;
+}
+
+std::optional<FilePart> part_of(const MemoryArea& area, const std::optional<struct stat>& file) {
+  if (!file) return std::nullopt;
+  return FilePart::of(*file, area.file_offset, area.range.size());
+}
+
+/// What is asked once for the mappings of a file that follow each other, as those of a library do.
+class FileFacts {
+ public:
+  FileFacts(pid_t pid, const MemoryArea& area) : area_(&area), status_(status_of_file(pid, area)) {}
+
+  bool are_of(const MemoryArea& area) const {
+    return area.device == area_->device && area.inode == area_->inode && area.name == area_->name;
+  }
+  const std::optional<struct stat>& status() const { return status_; }
+  bool is_public() {
+    if (!is_public_) is_public_ = is_public_file(*area_);
+    return *is_public_;
+  }
+
+ private:
+  const MemoryArea* area_;
+  std::optional<struct stat> status_;
+  std::optional<bool> is_public_;
+};
+
+Content content_of(const MemoryArea& area, const PartDigest& digest, bool is_public) {
+  Content content;
+  content.key = digest.key;
+  content.size = digest.size;
+  content.device = area.device;
+  content.inode = area.inode;
+  content.file_offset = area.file_offset;
+  content.mapped_size = area.range.size();
+  content.path = area.name;
+  content.is_public = is_public ? 1 : 0;
+  return content;
 }
 
 /// Whether the file has what the area shows in the pages that the process has not written.
@@ -134,40 +179,27 @@ bool HomeContents::Source::ends_at(const ForeignMemory& memory, std::uint64_t of
   return !behind && behind.error().code == EFAULT;
 }
 
-Content HomeContents::describe(const MemoryArea& area, const ForeignMemory& memory,
-                               const Source& source, const std::function<bool()>& may_open) const {
-  Content content;
-  content.device = area.device;
-  content.inode = area.inode;
-  content.file_offset = area.file_offset;
-  content.mapped_size = area.range.size();
-  content.path = area.name;
-  content.is_public = is_public(area) ? 1 : 0;
-
-  std::optional<PartDigest> digest;
-  if (source.holes.empty()) digest = known_digest(area, memory.pid(), may_open);
-  if (!digest) {
-    digest = digest_pages(area.range.size(), [&](std::uint64_t offset, std::span<std::byte> into) {
-      return source.read(memory, offset, into);
-    });
+PartDigest HomeContents::digest_of_area(const ForeignMemory& memory, const Source& source,
+                                        const std::function<bool()>& may_open) const {
+  if (source.holes.empty() && source.part) {
+    if (const auto known = known_digest(memory.pid(), source.mapping, *source.part, may_open))
+      return *known;
   }
-  content.key = digest->key;
-  content.size = digest->size;
-  return content;
+  return digest_pages(source.mapping.size(), [&](std::uint64_t offset, std::span<std::byte> into) {
+    return source.read(memory, offset, into);
+  });
 }
 
 /// The remembered one, or one that is computed to be remembered; nothing for a file whose changes
 /// may not show.
-std::optional<PartDigest> HomeContents::known_digest(const MemoryArea& area, pid_t pid,
+std::optional<PartDigest> HomeContents::known_digest(pid_t pid, ForeignRange mapping,
+                                                     const FilePart& part,
                                                      const std::function<bool()>& may_open) const {
   if (known_ == nullptr) return std::nullopt;
-  const auto status = MappedFile::status_of(pid, area.range);
-  if (!status || status->st_ino != area.inode) return std::nullopt;
-  const FilePart part = FilePart::of(*status, area.file_offset, area.range.size());
   if (const auto found = known_->find(part)) return found;
   if (!may_open()) return std::nullopt;
   // From the file: the process may write to its own pages while they are read.
-  const auto file = MappedFile::open(pid, area.range);
+  const auto file = MappedFile::open(pid, mapping);
   if (!file || !known_->watch(file->descriptor(), part)) return std::nullopt;
   bool whole = true;
   const PartDigest digest =
@@ -187,9 +219,14 @@ std::optional<PartDigest> HomeContents::known_digest(const MemoryArea& area, pid
 
 PartDigest HomeContents::digest_of_unwritten(const MemoryArea& area,
                                              const ForeignMemory& memory) const {
-  const Content content =
-      describe(area, memory, Source{area.range, area.file_offset}, [] { return true; });
-  return {content.key, content.size};
+  Source source{area.range, area.file_offset};
+  source.part = part_of(area, status_of_file(memory.pid(), area));
+  return digest_of_area(memory, source, [] { return true; });
+}
+
+bool HomeContents::has_changed(std::uint32_t index, const std::optional<struct stat>& file) const {
+  const std::optional<FilePart>& was = sources_[index].part;
+  return was && file && FilePart::of(*file, was->offset, was->length) != *was;
 }
 
 bool HomeContents::is_known(const FilePart& part, const Sha256Digest& key) const {
@@ -214,16 +251,25 @@ Result<std::vector<Content>> HomeContents::take_up(const std::vector<MemoryArea>
                                                    const ForeignMemory& memory,
                                                    const PageMap& pages) {
   std::vector<Content> fresh;
+  const std::size_t first = contents_.size();
   LeasedFiles leased(memory.pid(), areas);
+  std::optional<FileFacts> file;
   for (const MemoryArea& area : areas) {
     if (area.name == "[vdso]" && vdso_.empty()) {
       DROVER_TRY(fresh.emplace_back(), describe_vdso(area, memory));
     }
     if (!area.file_backed() || area.special() || area.stays_home || is_written_back(area)) continue;
-    if (find(area)) continue;
+    if (!file || !file->are_of(area)) file.emplace(memory.pid(), area);
+    // The program may have seen the change: it must not get the old bytes back.
+    auto place = find(area);
+    for (; place && place->index < first && has_changed(place->index, file->status());
+         place = find(area))
+      forget(place->index);
+    if (place) continue;
     const auto may_open = [&] { return !leased.may_have(area); };
     DROVER_TRY(Source source, Source::of(area, memory, pages, may_open));
-    Content content = describe(area, memory, source, may_open);
+    source.part = part_of(area, file->status());
+    Content content = content_of(area, digest_of_area(memory, source, may_open), file->is_public());
     // What looked like the end of the file may be that the process has changed its mapping.
     // Then it is taken up when the process stands still.
     if (content.size < content.mapped_size && !source.ends_at(memory, content.size)) continue;
@@ -263,6 +309,7 @@ Status HomeContents::read(const ForeignMemory& memory, std::uint32_t index, std:
 
 void HomeContents::forget(std::uint32_t index) {
   std::erase_if(by_file_, [&](const auto& entry) { return entry.second == index; });
+  if (known_ != nullptr && sources_[index].part) known_->forget(*sources_[index].part);
 }
 
 std::vector<ForeignRange> HomeContents::holes_now_clean(const std::vector<MemoryArea>& areas,

@@ -2,7 +2,9 @@
 
 #include <fcntl.h>
 #include <linux/magic.h>
+#include <linux/major.h>
 #include <sys/mman.h>
+#include <sys/sysmacros.h>
 #include <sys/vfs.h>
 #include <unistd.h>
 
@@ -66,12 +68,21 @@ bool is_settled_on_overlay(const OwnedFd& file, const FilePart& part) {
          (status.st_mode & (S_IWGRP | S_IWOTH)) == 0 && part.changed_ns < started_ns;
 }
 
-bool begin_writeback(const OwnedFd& file, const FilePart& part) {
+bool is_on_root_mount(const OwnedFd& file) {
+  struct statx its {};
+  struct statx root {};
+  return statx(file.get(), "", AT_EMPTY_PATH, STATX_MNT_ID, &its) == 0 &&
+         statx(AT_FDCWD, "/", 0, STATX_MNT_ID, &root) == 0 && its.stx_mnt_id == root.stx_mnt_id;
+}
+
+// Without all three flags the kernel may leave pages out (sync_file_range() in fs/sync.c).
+bool write_back(const OwnedFd& file, const FilePart& part) {
   constexpr std::uint64_t kPiece = 16 << 20;
   for (std::uint64_t done = 0; done < part.length; done += kPiece) {
     if (sync_file_range(file.get(), static_cast<off_t>(part.offset + done),
                         static_cast<off_t>(std::min(kPiece, part.length - done)),
-                        SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE) != 0) {
+                        SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE |
+                            SYNC_FILE_RANGE_WAIT_AFTER) != 0) {
       return false;
     }
     keep_alive();
@@ -118,9 +129,9 @@ bool KnownDigests::watch(const OwnedFd& file, const FilePart& part) const {
     case EXT4_SUPER_MAGIC:
     case XFS_SUPER_MAGIC:
     case BTRFS_SUPER_MAGIC:
-      return begin_writeback(file, part);
+      return (major(part.device) != LOOP_MAJOR || is_on_root_mount(file)) && write_back(file, part);
     case OVERLAYFS_SUPER_MAGIC:
-      return is_settled_on_overlay(file, part);
+      return is_on_root_mount(file) && is_settled_on_overlay(file, part);
     default:
       return false;
   }
@@ -136,6 +147,15 @@ void KnownDigests::remember(const FilePart& part, const PartDigest& digest) cons
   const off_t at = bucket_offset(part) + static_cast<off_t>(slot % bucket.size() * sizeof entry);
   // If that fails, the file is read again next time.
   [[maybe_unused]] const ssize_t written = pwrite(table_.get(), &entry, sizeof entry, at);
+}
+
+void KnownDigests::forget(const FilePart& part) const {
+  DigestBucket bucket = read_bucket(table_, part);
+  if (std::ranges::find(bucket, part, &DigestEntry::part) == bucket.end()) return;
+  for (DigestEntry& entry : bucket)
+    if (entry.part == part) entry = {};
+  [[maybe_unused]] const ssize_t written =
+      pwrite(table_.get(), &bucket, sizeof bucket, bucket_offset(part));
 }
 
 }  // namespace drover

@@ -4,14 +4,16 @@
 // A digest is found by device, inode, size and ctime. It is remembered only for a file whose next
 // change is sure to change ctime:
 //   - A store through a shared mapping does so only if it faults, and only on file systems that
-//     write pages back (page_mkwrite in the kernel's filesystems/locking.rst): never on tmpfs. To
-//     begin the writeback of a page makes the next store fault (folio_clear_dirty_for_io() in
+//     write pages back (page_mkwrite in the kernel's filesystems/locking.rst): never on tmpfs. The
+//     writeback of a page makes the next store fault (folio_clear_dirty_for_io() in
 //     mm/page-writeback.c), so that is done before the file is read.
 //   - A change within the clock's tick does not, and write(2) sets ctime before it copies: the file
 //     has to have been left alone for a while.
 //   - An overlay does not say what it is made of, and a mapping keeps showing the lower file after
 //     a change (overlayfs.rst, "Non-standard behavior"). There only root's files count that nobody
 //     else may write, and that are older than every process.
+//   - The number of a loop device or an overlay is given to the next one, and a rebuilt image may
+//     have the same inodes and times. Of these only the root file system counts, which stays.
 #pragma once
 
 #include <sys/stat.h>
@@ -68,6 +70,7 @@ class KnownDigests {
   /// from now on will show in its FilePart.
   bool watch(const OwnedFd& file, const FilePart& part) const;
   void remember(const FilePart& part, const PartDigest& digest) const;
+  void forget(const FilePart& part) const;
 
  private:
   OwnedFd table_;

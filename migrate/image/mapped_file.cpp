@@ -4,6 +4,7 @@
 #include <fmt/format.h>
 #include <linux/magic.h>
 #include <sys/stat.h>
+#include <sys/sysmacros.h>
 #include <sys/vfs.h>
 
 #include <algorithm>
@@ -24,9 +25,17 @@ std::string mapped_file_link(pid_t pid, ForeignRange mapping) {
 }  // namespace
 
 Result<struct stat> MappedFile::status_of(pid_t pid, ForeignRange mapping) {
-  struct stat status {};
-  if (stat(mapped_file_link(pid, mapping).c_str(), &status) != 0)
+  struct statx known {};
+  if (statx(AT_FDCWD, mapped_file_link(pid, mapping).c_str(), AT_STATX_DONT_SYNC, STATX_BASIC_STATS,
+            &known) != 0)
     return errno_error("stat a mapped file");
+  struct stat status {};
+  status.st_mode = known.stx_mode;
+  status.st_uid = known.stx_uid;
+  status.st_dev = makedev(known.stx_dev_major, known.stx_dev_minor);
+  status.st_ino = known.stx_ino;
+  status.st_size = static_cast<off_t>(known.stx_size);
+  status.st_ctim = {known.stx_ctime.tv_sec, known.stx_ctime.tv_nsec};
   return status;
 }
 

@@ -20,7 +20,8 @@ class MappedFile {
   /// FUSE.
   static Result<MappedFile> open(pid_t pid, ForeignRange mapping);
 
-  /// What stat(2) says of that file, which is not opened for it.
+  /// What the kernel knows of that file: its mode, owner, device, inode, size and ctime. It is not
+  /// opened for that, nor is a file server asked, which may be the very process that stands still.
   static Result<struct stat> status_of(pid_t pid, ForeignRange mapping);
 
   /// Reads whole pages as a mapping shows them: the last one is filled up with zeros, and one

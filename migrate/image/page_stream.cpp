@@ -15,8 +15,8 @@ Result<std::uint64_t> send_range(SecureChannel& channel, const ReadPages& read, 
     const std::span<std::byte> piece(buffer.data(), n);
     DROVER_CHECK(read(at, piece));
     const PagesHead head{at.value()};
-    DROVER_CHECK(channel.send(static_cast<std::uint16_t>(FrameType::kPages),
-                              std::as_bytes(std::span(&head, 1)), piece));
+    DROVER_CHECK(channel.send_soon(static_cast<std::uint16_t>(FrameType::kPages),
+                                   std::as_bytes(std::span(&head, 1)), piece));
     if (alive) DROVER_CHECK(alive());
     at = at + n;
   }

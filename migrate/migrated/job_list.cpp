@@ -178,7 +178,9 @@ local::Job Daemon::describe(const Job& job, const ProcessStatus* process) const 
     out.set_runnable(process->state == 'R');
     out.set_cpu_system_ns(process->system_ns);
     out.set_rss_file_bytes(process->rss_file_bytes);
-    if (process->cpu_ns > 0) out.set_reads_and_writes(reads_and_writes_of(job.pid));
+    // Of a set-user-ID program the kernel would not tell the job's user (proc(5)).
+    if (process->cpu_ns > 0 && process->dumpable)
+      out.set_reads_and_writes(reads_and_writes_of(job.pid));
   }
   out.set_deputy_cpu_ns(job.now.deputy_cpu_ns);
   out.set_round_trip_ns(job.now.round_trip_ns);

@@ -80,7 +80,6 @@ void Moves::migrate(const JobPtr& job, const std::string& target, const std::str
   const bool homeward = target == kHomeTarget || target == context_.settings.node;
   // mosrun has become another program since it registered.
   if (const auto process = read_process(job->pid)) job->command = process->command;
-  if (target != job->options.run_on) stop_going_back(*job);
   const auto refuse = [&](const Error& why) {
     job->last_refusal = fmt::format("cannot move to {}: {}", target, why.message());
     job->last_move = EventLoop::Clock::now();
@@ -90,7 +89,10 @@ void Moves::migrate(const JobPtr& job, const std::string& target, const std::str
   };
   if (moves_.count(job->id) || job->moving()) return refuse(refusal("is being moved already"));
   if (job->state == JobState::kHome) {
-    if (homeward) return done(nowhere(*job));
+    if (homeward) {
+      stop_going_back(*job);
+      return done(nowhere(*job));
+    }
     if (deputies_.present(job->id)) return refuse(refusal("is only just coming home"));
     if (const Status good = check_target(target); !good) return refuse(good.error());
     const auto against = reasons(*job);
@@ -139,6 +141,7 @@ Status Moves::check_target(const std::string& target) const {
 
 void Moves::begin(const JobPtr& job, JobState kind, const std::string& target,
                   const std::string& reason, Done done) {
+  if (target != job->options.run_on) stop_going_back(*job);
   auto move = std::make_shared<Move>();
   move->job = job;
   move->kind = kind;

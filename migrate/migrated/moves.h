@@ -149,6 +149,7 @@ class Moves {
   // Jobs that are to be where they were.
   void forced_home(const JobPtr& job, const std::string& from, const std::string& reason,
                    EventLoop::Clock::duration away_for);
+  void sent_home(const Job& job, const std::string& from, const std::string& why);
   void go_back_later(const JobPtr& job, const std::string& why_home);
   void go_back(const JobPtr& job);
   void stop_going_back(Job& job);

@@ -45,6 +45,11 @@ void Moves::forced_home(const JobPtr& job, const std::string& from, const std::s
                                    from, why));
 }
 
+void Moves::sent_home(const Job& job, const std::string& from, const std::string& why) {
+  if (is_bound_to_node(job) && from == job.options.run_on)
+    say_why_home(job, fmt::format("does not stay on {}: {}; it runs at home", from, why));
+}
+
 void Moves::go_back_later(const JobPtr& job, const std::string& why_home) {
   Return& back = returns_[job->id];
   back.pause = std::clamp(2 * back.pause, kFirstPause, kLongestPause);

@@ -98,7 +98,9 @@ void Moves::bring_home() {
     const bool anywhere = place.why == UnwantedPlace::Why::kCalledHome;
     if (job && job->away() && (anywhere || job->where == place.node))
       migrate(job, kHomeTarget, reason(place),
-              [this, job, place = place](const Result<local::Migrated>& moved) {
+              [this, job, place = place, anywhere,
+               why = reason(place)](const Result<local::Migrated>& moved) {
+                if (moved && !anywhere) sent_home(*job, place.node, why);
                 if (!moved && place.why == UnwantedPlace::Why::kSentBack)
                   tell_recalled(*job, place.node, moved.error().message());
               });

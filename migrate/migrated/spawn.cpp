@@ -18,7 +18,7 @@
 #include <filesystem>
 #include <functional>
 
-#include "common/process/precedence.h"
+#include "migrate/deputy/serving_niceness.h"
 #include "migrate/guest/sandbox.h"
 #include "migrate/image/known_digests.h"
 #include "migrate/migrated/spawn_cgroup.h"
@@ -246,10 +246,7 @@ Result<Spawned> spawn_deputy(const SpawnSettings& settings, pid_t job, const Own
   if (const auto groups = cgroups_of(job))
     for (const CgroupDirectory& group : *groups)
       launch.join.push_back(group.path + "/cgroup.procs");
-  // A whole CPU elsewhere waits for each call that it serves. At the job's own niceness it waits
-  // for its turn among those that compute here, and a call takes ten times as long.
-  const int nice =
-      std::max(::getpriority(PRIO_PROCESS, static_cast<id_t>(job)), 0) + Precedence::kNice;
+  const int nice = ServingNiceness::due(::getpriority(PRIO_PROCESS, static_cast<id_t>(job)), 0);
   launch.take_identity = [user, nice] {
     ::setpriority(PRIO_PROCESS, 0, nice);
     return become_deputy(user.uid, user.gid);

@@ -141,8 +141,8 @@ Result<OwnedFd> make_for_itself(Injection& injection, const ForeignMemory& memor
 }  // namespace
 
 Result<std::unique_ptr<MemoryView>> MemoryView::over(Injection& injection, ForeignMemory& memory,
-                                                     const Scratch& scratch,
-                                                     SecureChannel& channel) {
+                                                     const Scratch& scratch, SecureChannel& channel,
+                                                     const std::vector<MemoryArea>& areas) {
   const bool can_ask = channel.protocol() >= kFirstWithMemory;
   Result<OwnedFd> faults =
       can_ask ? make_for_all(injection, memory, scratch) : refusal("its guest cannot be asked");
@@ -155,7 +155,7 @@ Result<std::unique_ptr<MemoryView>> MemoryView::over(Injection& injection, Forei
   if (ioctl(faults->get(), UFFDIO_API, &api) != 0) return errno_error("UFFDIO_API");
   std::unique_ptr<MemoryView> view(new MemoryView(*std::move(faults), memory, scratch, !for_all));
   view->channel_ = &channel;
-  DROVER_CHECK(view->cover());
+  view->cover(areas, {});
   return view;
 }
 
@@ -176,9 +176,12 @@ Status MemoryView::read_leaving(ForeignAddress at, std::span<std::byte> into,
 }
 
 Status MemoryView::cover(const std::vector<ForeignRange>& but) {
-  DROVER_TRY(const std::string smaps,
-             read_proc_file("/proc/" + std::to_string(memory_->pid()) + "/smaps"));
-  DROVER_TRY(const auto areas, parse_smaps(smaps));
+  DROVER_TRY(const auto areas, read_memory_areas(memory_->pid()));
+  cover(areas, but);
+  return {};
+}
+
+void MemoryView::cover(const std::vector<MemoryArea>& areas, const std::vector<ForeignRange>& but) {
   covered_.clear();
   for (const MemoryArea& area : areas) {
     // Locked memory is filled as soon as it is there, by the process itself.
@@ -190,7 +193,6 @@ Status MemoryView::cover(const std::vector<ForeignRange>& but) {
     wanted.mode = UFFDIO_REGISTER_MODE_MISSING | UFFDIO_REGISTER_MODE_WP;
     if (ioctl(faults_.get(), UFFDIO_REGISTER, &wanted) == 0) covered_.push_back(area.range);
   }
-  return {};
 }
 
 Status MemoryView::protect(ForeignRange range, bool from_writes) const {

@@ -30,9 +30,10 @@ namespace drover {
 class MemoryView {
  public:
   /// Covers the memory of a process that is leaving or has left. `channel` leads to its guest.
-  /// While this lives, nothing that is done by `memory` waits for it.
+  /// `areas` are all that it has. While this lives, nothing that is done by `memory` waits for it.
   static Result<std::unique_ptr<MemoryView>> over(Injection& injection, ForeignMemory& memory,
-                                                  const Scratch& scratch, SecureChannel& channel);
+                                                  const Scratch& scratch, SecureChannel& channel,
+                                                  const std::vector<MemoryArea>& areas);
   MemoryView(const MemoryView&) = delete;
   MemoryView& operator=(const MemoryView&) = delete;
   ~MemoryView() { memory_->allow_userfaults(); }
@@ -79,6 +80,7 @@ class MemoryView {
   static constexpr std::chrono::milliseconds kShownFor{20};
 
  private:
+  void cover(const std::vector<MemoryArea>& areas, const std::vector<ForeignRange>& but);
   MemoryView(OwnedFd faults, ForeignMemory& memory, const Scratch& scratch, bool user_only)
       : faults_(std::move(faults)), memory_(&memory), scratch_(scratch), user_only_(user_only) {
     memory.avoid_userfaults(scratch.range());

@@ -342,13 +342,12 @@ TEST(MemoryDrop, LeavesNothingButWhatIsKeptPieceByPiece) {
   const Bytes ones(kSize, std::byte{1});
   ASSERT_TRUE(away.child().memory().write(ForeignAddress(*at), ones));
   const ForeignRange kept{ForeignAddress(*at + kPageSize), ForeignAddress(*at + 2 * kPageSize)};
-  auto drop = MemoryDrop::of(away.child().pid(), away.thread().scratch(), kept);
-  ASSERT_TRUE(drop);
+  MemoryDrop drop(*read_memory_areas(away.child().pid()), away.thread().scratch(), kept);
   int pieces = 0;
-  for (; !drop->done(); ++pieces) {
+  for (; !drop.done(); ++pieces) {
     auto injection = Injection::trapping(away.child().thread(), away.thread().scratch());
     ASSERT_TRUE(injection);
-    ASSERT_TRUE(drop->drop_next(*injection));
+    ASSERT_TRUE(drop.drop_next(*injection, away.child().memory()));
     ASSERT_TRUE(injection->end());
   }
   EXPECT_GE(pieces, 3);
@@ -370,12 +369,12 @@ TEST(MemoryDrop, CostsWhatIsUsedAndNotWhatIsReserved) {
   const Bytes ones(kPageSize, std::byte{1});
   for (const std::uint64_t page : used)
     ASSERT_TRUE(away.child().memory().write(ForeignAddress(page), ones));
-  auto drop = MemoryDrop::of(away.child().pid(), away.thread().scratch(), {});
+  MemoryDrop drop(*read_memory_areas(away.child().pid()), away.thread().scratch(), {});
   auto injection = Injection::trapping(away.child().thread(), away.thread().scratch());
-  ASSERT_TRUE(drop && injection);
-  for (int pieces = 0; !drop->done(); ++pieces) {
+  ASSERT_TRUE(injection);
+  for (int pieces = 0; !drop.done(); ++pieces) {
     ASSERT_LT(pieces, 10);
-    ASSERT_TRUE(drop->drop_next(*injection));
+    ASSERT_TRUE(drop.drop_next(*injection, away.child().memory()));
   }
   ASSERT_TRUE(injection->end());
   for (const std::uint64_t page : used) {

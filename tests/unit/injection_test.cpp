@@ -161,6 +161,41 @@ TEST(Injection, CallsInARowAreMadeUpToOneThatFails) {
   EXPECT_EQ(echo.end(), 0);
 }
 
+// With neither of the two signals that could end the row, the calls are made one by one.
+TEST(Injection, SignalActionsAreCopiedWhateverTheProcessDoesWithIgnoredSignals) {
+  for (const int taken : {0, 1, 2}) {
+    TracedChild child([taken] {
+      struct sigaction action {};
+      action.sa_flags = SA_NOCLDWAIT;
+      sigaction(SIGCHLD, &action, nullptr);
+      signal(SIGRTMAX, SIG_IGN);
+      if (taken > 0) signal(SIGURG, [](int) { _exit(2); });
+      sigset_t blocked;
+      sigemptyset(&blocked);
+      sigaddset(&blocked, SIGWINCH);
+      if (taken > 1 && (sigprocmask(SIG_BLOCK, &blocked, nullptr) != 0 || raise(SIGWINCH) != 0))
+        return 3;
+      return pause();
+    });
+    child.await_sleep();
+    child.seize();
+    child.interrupt();
+    const auto before = child.thread().registers();
+    const auto scratch = child.make_scratch();
+    auto injection = child.returning();
+    ASSERT_TRUE(scratch && injection);
+    ASSERT_TRUE(injection->copy_signal_actions(child.memory(), *scratch));
+    ASSERT_TRUE(injection->end());
+    const auto actions =
+        *child.memory().read_record<std::array<KernelSigaction, kSignalCount>>(scratch->data());
+    EXPECT_NE(actions[SIGCHLD - 1].flags & SA_NOCLDWAIT, 0U);
+    EXPECT_EQ(actions[SIGRTMAX - 1].handler, kSigIgn);
+    EXPECT_EQ(actions[SIGURG - 1].handler != 0, taken > 0);
+    EXPECT_EQ(*pending_signals(child.pid()), taken > 1 ? signal_bit(SIGWINCH) : 0);
+    expect_same(*before, *child.thread().registers());
+  }
+}
+
 TEST(Injection, TheCallThatWasInterruptedGoesOn) {
   for (int i = 0; i < 200; ++i) {
     Echo echo;
@@ -285,9 +320,11 @@ TEST(Injection, TheThreadGoesBackByItselfWhenItsTracerDies) {
     KilledTracer tracer([&] {
       child.seize();
       child.interrupt();
-      for (;;) {
+      const auto scratch = i % 3 == 0 ? child.make_scratch() : Result<Scratch>(Scratch());
+      while (scratch) {
         auto injection = child.returning();
         if (!injection || !injection->raw(SYS_getpid)) return;
+        if (scratch->exists() && !injection->copy_signal_actions(child.memory(), *scratch)) return;
         if (i % 2 == 0 && !injection->raw(SYS_sched_yield)) return;
         if (!injection->end()) return;
       }

@@ -38,16 +38,20 @@ class KnownDigestsOfAFile : public testing::Test {
     munmap(written_, kSize);
   }
 
-  /// As a new deputy finds it.
-  PartDigest digest(const KnownDigests& known) const {
+  std::vector<Content> take_up(HomeContents& contents) const {
     auto areas = *read_memory_areas(getpid());
     std::erase_if(areas, [&](const MemoryArea& area) {
       return area.range.start.value() != reinterpret_cast<std::uintptr_t>(shown_);
     });
+    const auto pages = PageMap::over(OwnedFd(open("/proc/self/pagemap", O_RDONLY | O_CLOEXEC)));
+    return *contents.take_up(areas, *ForeignMemory::of(getpid()), *pages);
+  }
+
+  /// As a new deputy finds it.
+  PartDigest digest(const KnownDigests& known) const {
     HomeContents contents;
     contents.use(known);
-    const auto pages = PageMap::over(OwnedFd(open("/proc/self/pagemap", O_RDONLY | O_CLOEXEC)));
-    const Content content = contents.take_up(areas, *ForeignMemory::of(getpid()), *pages)->at(0);
+    const Content content = take_up(contents).at(0);
     return {content.key, content.size};
   }
 
@@ -103,6 +107,18 @@ TEST_F(KnownDigestsOfAFile, AStoreOnTmpfsIsNoticed) {
   const PartDigest before = digest(known_);
   *written_ = 2;
   EXPECT_NE(digest(known_), before);
+}
+
+TEST_F(KnownDigestsOfAFile, AFileThatIsWrittenBeforeTheProcessStandsStillIsTakenUpAgain) {
+  map_file_in("/dev/shm");
+  HomeContents contents;
+  const Content before = take_up(contents).at(0);
+  EXPECT_TRUE(take_up(contents).empty());
+  ASSERT_EQ(pwrite(file_.get(), "new", 3, 0), 3);
+  const auto again = take_up(contents);
+  ASSERT_EQ(again.size(), 1U);
+  EXPECT_NE(again.front().key, before.key);
+  EXPECT_TRUE(take_up(contents).empty());
 }
 
 TEST(KnownDigests, AFullTableForgetsButNeverErrs) {
