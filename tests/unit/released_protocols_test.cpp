@@ -1,6 +1,7 @@
-// Version 2 of the protocol is spoken as it was released: its messages, which the release has
-// written to protocol_2/messages.hex, are read and written the same by today's code, and what
-// daemons and programs tell each other has only got more fields than protocol_2/fields says.
+// Each released version of the protocol is spoken as it was released: its messages, which the
+// release has written to protocol_N/messages.hex, are read and written the same by today's code,
+// and what daemons and programs tell each other has only got more fields than protocol_N/fields
+// says.
 #include <gtest/gtest.h>
 
 #include <fstream>
@@ -12,12 +13,16 @@
 
 #include "migrate/image/image.h"
 #include "remote-syscall/cpu_messages.h"
+#include "remote-syscall/memory_access.h"
 #include "remote-syscall/table/marshal.h"
 
 namespace drover {
 namespace {
 
-const std::string kKept = DROVER_SOURCE_DIR "/tests/unit/protocol_2/";
+std::ifstream kept_file(std::uint32_t version, const std::string& name) {
+  return std::ifstream(DROVER_SOURCE_DIR "/tests/unit/protocol_" + std::to_string(version) + "/" +
+                       name);
+}
 
 struct Message {
   std::uint16_t type = 0;
@@ -27,9 +32,9 @@ struct Message {
 
 /// messages.hex: "[TYPE NAME]", then the payload in hexadecimal; "00*8" is a byte that comes eight
 /// times.
-std::vector<Message> kept_messages() {
+std::vector<Message> kept_messages(std::uint32_t version) {
   std::vector<Message> all;
-  std::ifstream file(kKept + "messages.hex");
+  std::ifstream file = kept_file(version, "messages.hex");
   for (std::string word; file >> word;) {
     if (word[0] == '[') {
       all.emplace_back().type = static_cast<std::uint16_t>(std::stoul(word.substr(1)));
@@ -48,19 +53,23 @@ std::vector<Message> kept_messages() {
 
 using Again = std::function<Result<Bytes>(ByteView)>;
 
-/// What has an encode() and a decode() of its own, with a version or without.
+/// What has an encode() and a decode() of its own.
 template <class T>
 Result<Bytes> as_message(ByteView payload) {
-  if constexpr (requires { T::decode(payload, 2); }) {
-    DROVER_TRY(const T message, T::decode(payload, 2));
-    return message.encode(2);
-  } else if constexpr (requires(T t) { t.encode(); }) {
+  if constexpr (requires(T t) { t.encode(); }) {
     DROVER_TRY(const T message, T::decode(payload));
     return message.encode();
   } else {
     DROVER_TRY(const T message, T::decode(payload));
     return encode_record(message);
   }
+}
+
+Again as_state_of(std::uint32_t version) {
+  return [version](ByteView payload) -> Result<Bytes> {
+    DROVER_TRY(const ProcessState state, ProcessState::decode(payload, version));
+    return state.encode(version);
+  };
 }
 
 template <class T>
@@ -78,6 +87,14 @@ Result<Bytes> as_head_and_bytes(ByteView payload) {
   WireWriter w;
   w.record(head);
   w.raw(rest);
+  return w.take();
+}
+
+Result<Bytes> as_memory(ByteView payload) {
+  DROVER_TRY(const MemoryBytes memory, MemoryBytes::decode(payload));
+  WireWriter w;
+  w.number(memory.address);
+  w.raw(memory.data);
   return w.take();
 }
 
@@ -113,7 +130,9 @@ Result<Bytes> as_reply(ByteView payload) {
   return w.take();
 }
 
-const std::map<FrameType, Again> kReaders = {
+using Readers = std::map<FrameType, Again>;
+
+const Readers kReadersOfAll = {
     {FrameType::kHello, as_message<Hello>},
     {FrameType::kClockTell, as_message<ClockReading>},
     {FrameType::kIdentity, as_message<Identity>},
@@ -122,7 +141,6 @@ const std::map<FrameType, Again> kReaders = {
     {FrameType::kContent, as_head_and_bytes<ContentPiece>},
     {FrameType::kLayout, as_message<Layout>},
     {FrameType::kPages, as_head_and_bytes<PagesHead>},
-    {FrameType::kState, as_message<ProcessState>},
     {FrameType::kFailed, as_words},
     {FrameType::kCommit, as_record<Commit>},
     {FrameType::kHop, as_message<HopOrder>},
@@ -145,21 +163,43 @@ const std::map<FrameType, Again> kReaders = {
     {FrameType::kMask, as_record<MaskMessage>},
 };
 
-TEST(Protocol2, MessagesAreReadAndWrittenAsTheyWere) {
+const Readers kReadersSince3 = {
+    {FrameType::kAskMemory, as_message<MemoryAsked>},
+    {FrameType::kMemory, as_memory},
+    {FrameType::kMemoryWritten, as_memory},
+    {FrameType::kAccess, as_message<MemoryAccess>},
+    {FrameType::kAccessed, as_message<MemoryAccessed>},
+};
+
+Readers readers_of(std::uint32_t version) {
+  Readers readers = kReadersOfAll;
+  readers.emplace(FrameType::kState, as_state_of(version));
+  if (version >= 3) readers.insert(kReadersSince3.begin(), kReadersSince3.end());
+  return readers;
+}
+
+/// All before the newest, so that a new one is not added without the examples of the last.
+class ReleasedProtocol : public testing::TestWithParam<std::uint32_t> {};
+INSTANTIATE_TEST_SUITE_P(Version, ReleasedProtocol,
+                         testing::Range(kOldestProtocol, kNewestProtocol),
+                         testing::PrintToStringParamName());
+
+TEST_P(ReleasedProtocol, MessagesAreReadAndWrittenAsTheyWere) {
+  const Readers readers = readers_of(GetParam());
   std::set<std::uint16_t> seen;
-  for (const Message& message : kept_messages()) {
+  for (const Message& message : kept_messages(GetParam())) {
     SCOPED_TRACE(message.name);
-    const auto reader = kReaders.find(static_cast<FrameType>(message.type));
-    ASSERT_NE(reader, kReaders.end());
+    const auto reader = readers.find(static_cast<FrameType>(message.type));
+    ASSERT_NE(reader, readers.end());
     const auto again = reader->second(message.payload);
     ASSERT_TRUE(again) << again.error().message();
     EXPECT_EQ(*again, message.payload);
     seen.insert(message.type);
   }
-  EXPECT_EQ(seen.size(), kReaders.size());
+  EXPECT_EQ(seen.size(), readers.size());
 }
 
-TEST(Protocol2, MessagesWithoutAPayloadHaveTheirNumbers) {
+TEST(ReleasedProtocols, MessagesWithoutAPayloadHaveTheirNumbers) {
   const std::pair<FrameType, std::uint16_t> all[] = {
       {FrameType::kClockAsk, 2},      {FrameType::kClockDone, 4}, {FrameType::kImageEnd, 17},
       {FrameType::kReady, 30},        {FrameType::kRunning, 33},  {FrameType::kRecall, 34},
@@ -188,9 +228,9 @@ Fields fields_of(const std::string& path) {
   return fields;
 }
 
-/// protocol_2/fields: "[FILE]", then "MESSAGE: TYPE, TYPE", from its first field on.
-TEST(Protocol2, BetweenDaemonsAndTheirProgramsThereAreOnlyMoreFields) {
-  std::ifstream file(kKept + "fields");
+/// protocol_N/fields: "[FILE]", then "MESSAGE: TYPE, TYPE", from its first field on.
+TEST_P(ReleasedProtocol, BetweenDaemonsAndTheirProgramsThereAreOnlyMoreFields) {
+  std::ifstream file = kept_file(GetParam(), "fields");
   Fields now;
   int fields = 0;
   for (std::string line; std::getline(file, line);) {
