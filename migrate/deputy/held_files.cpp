@@ -1,10 +1,8 @@
 #include "migrate/deputy/held_files.h"
 
-#include <fcntl.h>
 #include <fmt/format.h>
 #include <sys/mman.h>
 #include <sys/syscall.h>
-#include <sys/sysmacros.h>
 
 #include <algorithm>
 #include <filesystem>
@@ -12,6 +10,7 @@
 
 #include "common/keepalive.h"
 #include "common/process/limits.h"
+#include "migrate/deputy/file_writers.h"
 #include "migrate/image/area_mapping.h"
 
 namespace drover {
@@ -38,35 +37,6 @@ ForeignAddress first_gap(std::vector<ForeignRange> taken, std::uint64_t size) {
 
 std::uint64_t held_flags(const MappingCall& call) {
   return call.flags & (MAP_TYPE | MAP_NORESERVE);
-}
-
-/// Whether a link of /proc/PID/fd leads to this file. Asks no file server, which may be the
-/// program.
-bool leads_to(const std::string& link, dev_t device, ino_t inode) {
-  struct statx file {};
-  return statx(AT_FDCWD, link.c_str(), AT_STATX_DONT_SYNC, STATX_INO, &file) == 0 &&
-         file.stx_ino == inode && makedev(file.stx_dev_major, file.stx_dev_minor) == device;
-}
-
-/// The mode of such a link says how the file is open (proc_pid_fd(5)).
-bool is_open_to_write(const std::string& link) {
-  struct stat status {};
-  return lstat(link.c_str(), &status) == 0 && (status.st_mode & S_IWUSR) != 0;
-}
-
-/// By a descriptor or a mapping; also if that cannot be told.
-bool process_writes_to(pid_t pid, const struct stat& file) {
-  std::error_code error;
-  for (std::filesystem::directory_iterator at(fmt::format("/proc/{}/fd", pid), error), end;
-       !error && at != end; at.increment(error)) {
-    if (is_open_to_write(at->path()) && leads_to(at->path(), file.st_dev, file.st_ino)) return true;
-  }
-  const auto maps = read_proc_file(fmt::format("/proc/{}/maps", pid));
-  const auto areas = maps ? parse_maps(*maps) : maps.error();
-  // The device of a mapping is not that of stat(2) on btrfs and overlays.
-  return error || !areas || std::ranges::any_of(*areas, [&](const MemoryArea& area) {
-           return area.shared && area.inode == file.st_ino && (area.protection & PROT_WRITE) != 0;
-         });
 }
 
 /// Of a duplicate of ours the kernel shows the locks and the lease that belong to the open file
@@ -119,15 +89,21 @@ Result<std::optional<std::int64_t>> HeldFiles::map(const HollowThread& thread,
   return Outcome(*index);
 }
 
-bool HeldFiles::may_hold(const MappingCall& call, const OwnedFd& file,
-                         const struct stat& status) const {
+bool HeldFiles::may_hold(const MappingCall& call, const OwnedFd& file, const struct stat& status) {
   const auto limits = memory_limits_of(memory_->pid());
   if (!limits || limits->address_space.soft != Limit::kNone || limits->data.soft != Limit::kNone)
     return false;
   const auto size = static_cast<std::uint64_t>(status.st_size);
   return std::min(call.length, size - std::min(size, call.offset)) <= kMostMappedBytes &&
-         !description_is_locked(file) &&
-         !(call.is_shared() && process_writes_to(memory_->pid(), status));
+         !description_is_locked(file) && !(call.is_shared() && has_writer(status));
+}
+
+/// The body has a copy, which would not show what that one writes.
+bool HeldFiles::has_writer(const struct stat& status) {
+  reading_ = true;
+  const bool has = may_have_writer({status.st_dev, status.st_ino});
+  reading_ = false;
+  return has;
 }
 
 /// With the protection that the program asks for, so that the kernel judges that.
@@ -204,7 +180,8 @@ bool HeldFiles::holds_file_of(int fd, std::uint64_t with_flags) const {
   const std::string link = fmt::format("/proc/{}/fd/{}", memory_->pid(), fd);
   return std::ranges::any_of(held_, [&](const auto& entry) {
     const Held& held = entry.second;
-    return (held.flags & with_flags) == with_flags && leads_to(link, held.device, held.inode);
+    return (held.flags & with_flags) == with_flags &&
+           link_leads_to(link, {held.device, held.inode});
   });
 }
 

@@ -25,7 +25,8 @@ class HeldFiles final : public FileHolder {
                                           HomeFiles& files, SecureChannel& guest) override;
   bool is_in_the_way_of(const CallRequest& request) const override;
   bool is_written_by(int fd) const override;
-  /// A file is being read for its digest, which may take long. Nothing is being sent.
+  /// A file is being read for its digest, or /proc for its writers, which may take long. Nothing is
+  /// being sent.
   bool is_reading() const { return reading_; }
 
   /// kAskContent.
@@ -55,7 +56,8 @@ class HeldFiles final : public FileHolder {
     Content content;
   };
 
-  bool may_hold(const MappingCall& call, const OwnedFd& file, const struct stat& status) const;
+  bool may_hold(const MappingCall& call, const OwnedFd& file, const struct stat& status);
+  bool has_writer(const struct stat& status);
   Result<std::int64_t> map_aside(Injection& injection, const MappingCall& call) const;
   std::optional<std::uint32_t> find_unchanged(const Held& made, const struct stat& status) const;
   std::optional<std::uint32_t> keep(Held made, const struct stat& status);

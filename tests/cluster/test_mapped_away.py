@@ -110,6 +110,63 @@ def test_and_what_it_writes_by_another_mapping(three, path):
     assert job(f"a = of('{path}', MAP_SHARED); memmove(w, b'new', 3); text(a)") == "new"
 
 
+WRITERS = {
+    "descriptor": ("fd = os.open(path, os.O_WRONLY); 0", "os.write(fd, b'new')"),
+    "mapping": ("fd = os.open(path, os.O_RDWR); w = mapped(fd, MAP_SHARED, PROT_WRITE); os.close(fd)",
+                "memmove(w, b'new', 3)"),
+    "mapping-not-yet-writable": ("fd = os.open(path, os.O_RDWR); w = mapped(fd, MAP_SHARED); os.close(fd)",
+                                 "c.mprotect(c_long(w), c_long(4096), PROT_WRITE); memmove(w, b'new', 3)"),
+}
+
+
+@pytest.mark.parametrize("place", ["home", "n3"])
+@pytest.mark.parametrize("by", [pytest.param(by, marks=[pytest.mark.gate] * (by == "mapping")) for by in WRITERS])
+def test_a_process_sees_what_another_one_writes_to_a_file_that_it_maps_shared(three, path, by, place):
+    prepare, write = WRITERS[by]
+    writer, reader = MappingJob(three, place="home"), MappingJob(three)
+    writer(f"path = '{path}'; {prepare}")
+    writer.move(place)
+    assert reader(f"a = of('{path}', MAP_SHARED); text(a)") == "old"
+    writer(write)
+    assert reader("text(a)") == "new"
+
+
+def test_a_writer_counts_whose_first_thread_has_ended(three, path):
+    writer, reader = MappingJob(three, place="home"), MappingJob(three)
+    writer(f"fd = os.open('{path}', os.O_WRONLY); 0")
+    writer.begin("threading.Thread(target=lambda: print(os.write(fd, os.read(0, 3)), flush=True)).start();"
+                 "c.syscall(60, 0)")
+    wait_until(lambda: "zombie" in three.read("n1", f"/proc/{writer.pid}/status"), what="the end of the thread")
+    assert reader(f"a = of('{path}', MAP_SHARED); text(a)") == "old"
+    assert writer("new") == "3"
+    assert reader("text(a)") == "new"
+
+
+@pytest.mark.gate
+def test_other_readers_and_a_writer_that_has_closed_the_file_bring_nobody_home(three, path):
+    other, reader = MappingJob(three, place="home"), MappingJob(three)
+    other(f"fd = os.open('{path}', os.O_RDWR); os.write(fd, b'new'); mapped(fd); os.close(fd)")
+    other(f"mapped(opened('{path}'), MAP_SHARED)")
+    assert reader(f"text(of('{path}', MAP_SHARED))") == "new"
+    assert reader.where() == "n2"
+
+
+def test_nor_does_a_writer_if_the_mapping_is_private(three, path):
+    writer, reader = MappingJob(three, place="home"), MappingJob(three)
+    writer(f"os.open('{path}', os.O_WRONLY)")
+    assert reader(f"text(of('{path}'))") == "old"
+    assert reader.where() == "n2"
+
+
+def test_nor_a_writer_of_the_same_inode_number_in_another_file_system(three):
+    shell(three, "for d in /tmp/one /tmp/two; do mkdir $d; mount -t tmpfs none $d; echo old >$d/f; done")
+    writer, reader = MappingJob(three, place="home"), MappingJob(three)
+    assert writer("os.stat('/tmp/one/f').st_ino == os.stat('/tmp/two/f').st_ino") == "True"
+    assert writer("text(mapped(os.open('/tmp/one/f', os.O_RDWR), MAP_SHARED, PROT_READ | PROT_WRITE))") == "old"
+    assert reader("text(of('/tmp/two/f', MAP_SHARED))") == "old"
+    assert reader.where() == "n2"
+
+
 @pytest.mark.parametrize("steps", ["lock(); a = mapped(fd)", "a = mapped(fd); lock()"], ids=["before", "after"])
 def test_a_lock_ends_with_the_last_mapping(three, path, steps):
     job = MappingJob(three)
