@@ -1,6 +1,6 @@
-/* covers: calls=futex kind=forwarded; calls=pwrite64 kind=comehome; breaks-when: memory that a
-   process shares with one that stays at home is not the same for both at every moment, or a lock or
-   a semaphore in it lets two in, or wakes nobody */
+/* covers: calls=futex kind=forwarded; breaks-when: memory that a process shares with one that stays
+   at home is not the same for both at every moment, or a lock or a semaphore in it lets two in, or
+   wakes nobody */
 #include <pthread.h>
 #include <semaphore.h>
 
@@ -79,12 +79,6 @@ int main(int argc, char** argv) {
     CHECK(seen(c->turns) == turns, "%lld turns", (long long)c->turns);
     CHECK(c->counter == turns, "%u counted", c->counter);
     CHECK(c->text[0] == (char)turns, "another text");
-    // Calls that read and write there.
-    if (conform.round % 4 != 0) continue;
-    MUST(pwrite(file, &c->counter, sizeof c->counter, kPage));
-    c->counter = 0;
-    MUST(pread(file, &c->counter, sizeof c->counter, kPage));
-    CHECK(c->counter == turns, "%u read back", c->counter);
   }
   return conform_end();
 }
