@@ -18,6 +18,9 @@ namespace {
 
 /// Far from where kernels, loaders and runtimes map, and from what is set aside of forked memory.
 constexpr ForeignAddress kHeldFrom(0x4800'0000'0000);
+/// Of address space. At homecoming P has each mapping twice, and ours may need another place
+/// above kHeldFrom, between those of the program.
+constexpr std::uint64_t kMostHeldSpace = std::uint64_t{4} << 40;
 constexpr std::uint64_t kMoveAndKeep = MREMAP_MAYMOVE | MREMAP_FIXED | 4;  // MREMAP_DONTUNMAP
 
 std::uint64_t in_whole_pages(std::uint64_t size) {
@@ -93,6 +96,9 @@ bool HeldFiles::may_hold(const MappingCall& call, const OwnedFd& file, const str
   const auto limits = memory_limits_of(memory_->pid());
   if (!limits || limits->address_space.soft != Limit::kNone || limits->data.soft != Limit::kNone)
     return false;
+  std::uint64_t room = kMostHeldSpace;
+  for (const auto& [index, held] : held_) room -= std::min(room, held.place.size());
+  if (call.length > room) return false;
   const auto size = static_cast<std::uint64_t>(status.st_size);
   return std::min(call.length, size - std::min(size, call.offset)) <= kMostMappedBytes &&
          !description_is_locked(file) && !(call.is_shared() && has_writer(status));

@@ -217,6 +217,16 @@ def test_the_program_may_map_where_home_holds_a_file(three, path):
     assert len(job.mappings_of(path)) == 1
 
 
+@pytest.mark.parametrize("terabytes, place", [([1], "n2"), ([32], "home"), ([3] * 10, "home")], ids=["1", "32", "10x3"])
+def test_a_process_can_come_home_with_mappings_of_terabytes(three, path, terabytes, place):
+    job = MappingJob(three)
+    job(f"a, *_ = [of('{path}', MAP_SHARED, size=(t << 40) + (n << 12)) for n, t in enumerate({terabytes})]; 0")
+    assert job.where() == place
+    if place != "home":
+        job.move("home")
+    assert job("text(a)") == "old"
+
+
 def test_what_home_holds_counts_in_no_limit(three, path):
     job = MappingJob(three)
     job(f"a = of('{path}', size=1 << 34); resource.setrlimit(resource.RLIMIT_AS, (3 << 33, 3 << 33))")
