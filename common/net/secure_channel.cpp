@@ -124,9 +124,12 @@ Result<SslContext> make_context(ChannelRole role) {
 
 /// One for all channels of a process: making one costs more than a handshake.
 const Result<SslContext>& context_for(ChannelRole role) {
-  static const Result<SslContext> dialler = make_context(ChannelRole::kDialler);
-  static const Result<SslContext> acceptor = make_context(ChannelRole::kAcceptor);
-  return role == ChannelRole::kDialler ? dialler : acceptor;
+  if (role == ChannelRole::kDialler) {
+    static const Result<SslContext> dialler = make_context(role);
+    return dialler;
+  }
+  static const Result<SslContext> acceptor = make_context(role);
+  return acceptor;
 }
 
 Error no_channel() { return refusal("secure channel: ended here"); }

@@ -190,6 +190,7 @@ Result<std::vector<MemoryArea>> parse_smaps(std::string_view text) {
     } else if (const auto alone = number_of("Private_Dirty:", line)) {
       areas.back().written_alone = *alone << 10;
     } else if (const auto swapped = number_of("Swap:", line)) {
+      areas.back().swapped = *swapped << 10;
       areas.back().resident += *swapped << 10;
     }
   }

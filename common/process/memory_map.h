@@ -69,6 +69,7 @@ struct MemoryArea {
   int protection_key = 0;  ///< from smaps, 0 if there is none
   /// From smaps: bytes in memory and in swap. The kernel's zero page does not count.
   std::uint64_t resident = 0;
+  std::uint64_t swapped = 0;        ///< of these: in swap
   std::uint64_t with_others = 0;    ///< of these in memory: bytes that other processes map, too
   std::uint64_t not_of_file = 0;    ///< of those in memory: bytes that no file has
   std::uint64_t written_alone = 0;  ///< of those in memory: written bytes that nobody else maps
@@ -80,6 +81,8 @@ struct MemoryArea {
   bool file_backed() const { return inode != 0 || device != 0; }
   /// Private memory without a file, including heap, stacks and named anonymous memory.
   bool anonymous() const { return !file_backed() && !special(); }
+  /// Of a private mapping of a file, from smaps: all its pages are still the file's.
+  bool unwritten() const { return file_backed() && !shared && not_of_file == 0 && swapped == 0; }
   /// Made by the kernel for every process: vdso, the vvar pages, vsyscall, uprobes.
   bool special() const;
 

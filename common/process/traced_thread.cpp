@@ -121,13 +121,10 @@ Result<Stop> TracedThread::wait() const {
 template <class Poll>
 Result<std::optional<Stop>> TracedThread::poll_until(std::chrono::steady_clock::time_point deadline,
                                                      Poll poll) {
-  constexpr int kQuickLooks = 3;
   constexpr timespec kPause{0, 10'000'000};
-  for (int looks = 0; looks < kQuickLooks; ++looks) {
-    DROVER_TRY(const std::optional<Stop> stop, poll());
-    if (stop) return stop;
-    sched_yield();
-  }
+  // No sched_yield for the thread's sake: it gives a whole time slice to those that compute.
+  DROVER_TRY(const std::optional<Stop> at_once, poll());
+  if (at_once) return at_once;
   const ChildSignalBlocked blocked;
   for (bool taken = false;;) {
     Result<std::optional<Stop>> stop = poll();
@@ -195,12 +192,11 @@ Status TracedThread::set_registers(const Registers& r) const {
 }
 
 Result<Bytes> TracedThread::extended_state() const {
-  Bytes state(StateFormat::kMostSize);
+  std::array<std::byte, StateFormat::kMostSize> state;
   iovec io{state.data(), state.size()};
   DROVER_CHECK(request(PTRACE_GETREGSET, "get extended state of", set_of_extended_state(),
                        reinterpret_cast<std::uintptr_t>(&io)));
-  state.resize(io.iov_len);
-  return state;
+  return Bytes(state.data(), state.data() + io.iov_len);
 }
 
 Status TracedThread::set_extended_state(ByteView state) const {

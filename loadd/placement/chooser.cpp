@@ -14,6 +14,10 @@ constexpr double kMegabyte = 1e6;
 /// Right after a move the next one has to gain so many times more than later.
 constexpr double kUnsettled = 5;
 
+/// The payback is for errors, above all in how long a process will run. So much of it is left where
+/// earlier runs of its program tell that.
+constexpr double kDoubtIfPromised = 0.2;
+
 /// CPU seconds for which it is expected to run on: until it has taken as long as programs of its
 /// name do, or as long again as it has run beyond that.
 double cpu_time_left(const JobFigures& job) {
@@ -92,6 +96,7 @@ double Chooser::gain(const JobFigures& job, const Demand& demand, const Step& st
 
 double Chooser::wanted_gain(const JobFigures& job, const Step& step) const {
   double times = settings_.payback;
+  if (job.promised > job.lived) times = std::min(times, 1 + (times - 1) * kDoubtIfPromised);
   if (job.since_move && *job.since_move < settings_.settle && !job.was_forced_home)
     times *= 1 + (kUnsettled - 1) * (1 - *job.since_move / settings_.settle);
   return times * cost_of_move(job, step);

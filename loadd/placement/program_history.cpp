@@ -63,6 +63,7 @@ bool ProgramHistory::take(const local::Job& job) {
   Process& process = found->second;
   process.cpu = cpu_seconds_of(job);
   process.seen = true;
+  process.is_away = job.where() != job.home() || job.state() == "leaving";
   process.has_left = process.has_left || job.where() != job.home();
   process.was_forced_home = process.was_forced_home || process.run.was_forced_home();
   return is_new;
@@ -110,7 +111,9 @@ void ProgramHistory::ended(const Process& process) {
   const double took = process.run.used();
   const auto [entry, is_first] = past_.try_emplace(process.program, Past{took});
   Past& past = entry->second;
-  if (!is_first) past.mean += kLastRun * (took - past.mean);
+  // A guest tells once a second what its process has used: one that ended there took longer.
+  if (!is_first && (!process.is_away || took > past.mean))
+    past.mean += kLastRun * (took - past.mean);
   past.last = ++ends_;
   if (process.has_left || process.was_forced_home) {
     past.has_left = true;

@@ -49,6 +49,7 @@ class ProgramHistory {
     bool placed = false;
     bool seen = false;  ///< in the present list
     bool has_left = false;
+    bool is_away = false;  ///< or on its way there
     bool was_forced_home = false;
   };
   struct Past {

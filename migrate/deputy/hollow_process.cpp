@@ -92,7 +92,8 @@ MemoryDrop::MemoryDrop(std::vector<MemoryArea> areas, const Scratch& scratch, Fo
 void MemoryDrop::add(const MemoryArea& area) {
   // What was only read has the kernel's zero page, which does not count as resident. Left there, it
   // would hide what the body writes, and be in the way of what comes home.
-  const std::uint64_t least = area.anonymous() && !area.flags.locked ? 1 : 0;
+  // Shared memory has been filled by being read for the move.
+  const std::uint64_t least = (area.anonymous() || area.shared) && !area.flags.locked ? 1 : 0;
   const std::uint64_t count = std::max((area.resident + kDropPiece - 1) / kDropPiece, least);
   if (count == 0) return;
   const std::uint64_t size =

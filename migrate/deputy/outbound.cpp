@@ -71,6 +71,14 @@ std::size_t spare_threads(pid_t pid) {
   return unlimited ? kSpareThreads : 0;
 }
 
+/// Most areas are, and the page map need not be asked about them.
+bool is_unwritten_code(const Area& part, const std::vector<MemoryArea>& areas) {
+  const auto area = std::ranges::partition_point(
+      areas, [&](const MemoryArea& a) { return a.range.end <= part.range.start; });
+  return area != areas.end() && area->range == part.range && area->unwritten() &&
+         (area->protection & PROT_WRITE) == 0;
+}
+
 Error another_program() { return refusal("it has become another program meanwhile: try again"); }
 
 }  // namespace
@@ -283,12 +291,13 @@ Status Outbound::send_image() {
   DROVER_TRY(state.limits, memory_limits_of(pid_));
   process_->actions = state.actions;
   process_->kept_pages = argument_pages(state.memory);
-  DROVER_TRY(auto all, read_memory_areas(pid_));
-  DROVER_CHECK(check_areas_can_move(all));
-  DROVER_CHECK(others_.mark(all));
+  DROVER_TRY(areas_, read_memory_areas(pid_));
+  DROVER_CHECK(check_areas_can_move(areas_));
+  DROVER_CHECK(others_.mark(areas_));
   // Our scratch counts: it is locked if all new memory is to be.
-  const bool locks = std::ranges::any_of(all, [](const MemoryArea& a) { return a.flags.locked; });
-  auto areas = without(all, scratch_.range());
+  const bool locks =
+      std::ranges::any_of(areas_, [](const MemoryArea& a) { return a.flags.locked; });
+  auto areas = without(areas_, scratch_.range());
   if (std::ranges::any_of(areas, may_be_under_own_key)) {
     DROVER_TRY(Injection injection, borrow(leader()));
     DROVER_CHECK(leave_out_own_keys(areas, injection, scratch_));
@@ -305,9 +314,10 @@ Status Outbound::send_image() {
   DROVER_CHECK(fault_point("deputy.outbound.captured"));
 
   DROVER_CHECK(channel_->send(type(FrameType::kLayout), layout.encode()));
-  if (!keep_memory_) DROVER_CHECK(begin_view(all));
-  DROVER_TRY(const auto used,
+  if (!keep_memory_) DROVER_CHECK(begin_view());
+  DROVER_TRY(auto used,
              used_parts(pid_, *process_->pages, layout.areas, [this] { return borrow(leader()); }));
+  std::erase_if(used, [&](const Area& part) { return is_unwritten_code(part, areas); });
   const auto kin = shared_with_kin(areas);
   const auto read = [&](ForeignAddress at, std::span<std::byte> into) {
     if (process_->view) return process_->view->read_leaving(at, into, *process_->pages);
@@ -326,15 +336,16 @@ Status Outbound::send_image() {
 }
 
 /// From here on others write nothing into its memory that would be lost.
-Status Outbound::begin_view(const std::vector<MemoryArea>& areas) {
+Status Outbound::begin_view() {
   DROVER_TRY(Injection injection, borrow(leader()));
-  auto view = MemoryView::over(injection, process_->memory, scratch_, *channel_, areas);
+  auto view = MemoryView::over(injection, process_->memory, scratch_, *channel_, areas_);
   DROVER_CHECK(injection.end());
   if (!view) {
     log_info("job {}: others will not see its memory: {}", job_, view.error().message());
     return {};
   }
   process_->view = *std::move(view);
+  for (MemoryArea& area : areas_) area.flags.userfault = process_->view->covers(area.range.start);
   std::vector<ForeignAddress> written_by_kernel;
   for (const ThreadState& thread : states_) {
     written_by_kernel.emplace_back(thread.rseq.pointer);
@@ -411,11 +422,7 @@ Status Outbound::hollow_out() {
     DROVER_CHECK(clear_registrations(injection, process_->memory, *state++));
     DROVER_CHECK(injection.end());
   }
-  std::vector<MemoryArea> areas;
-  if (!keep_memory_) {
-    DROVER_TRY(areas, read_memory_areas(pid_));
-    DROVER_CHECK(drop_memory(areas));
-  }
+  if (!keep_memory_) DROVER_CHECK(drop_memory());
   DROVER_CHECK(fault_point("deputy.outbound.memory-dropped"));
   std::size_t number = 0;
   for (const LeavingThread& thread : threads_) {
@@ -424,16 +431,17 @@ Status Outbound::hollow_out() {
                                    registers, thread.in_group_stop());
     if (is_in_forwarded_call(registers, pid_)) process_->in_calls.push_back(thread.tid());
   }
-  return keep_memory_ ? Status{} : process_->bar_what_is_not_shown(areas);
+  return keep_memory_ ? Status{} : process_->bar_what_is_not_shown(areas_);
 }
 
 // What is set aside leaves its area as it was, but empty.
-Status Outbound::drop_memory(const std::vector<MemoryArea>& areas) {
+Status Outbound::drop_memory() {
   DROVER_TRY(Injection injection, Injection::trapping(leader(), scratch_));
-  DROVER_TRY(process_->kin, ForkedMemory::set_aside(injection, process_->memory, *process_->pages,
-                                                    areas, scratch_.range(), process_->kept_pages));
+  DROVER_TRY(process_->kin,
+             ForkedMemory::set_aside(injection, process_->memory, *process_->pages, areas_,
+                                     scratch_.range(), process_->kept_pages));
   DROVER_CHECK(
-      MemoryDrop(areas, scratch_, process_->kept_pages).drop_all(injection, process_->memory));
+      MemoryDrop(areas_, scratch_, process_->kept_pages).drop_all(injection, process_->memory));
   DROVER_CHECK(injection.end());
   return process_->view ? process_->view->let_writers_on(process_->kept_pages) : Status{};
 }

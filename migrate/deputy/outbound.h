@@ -74,12 +74,12 @@ class Outbound {
   Status make_scratch();
   Result<ProcessState> capture();
   Status send_image();
-  Status begin_view(const std::vector<MemoryArea>& areas);
+  Status begin_view();
   Result<Frame> await_answer();
   Status agree();
   Status commit();
   Status hollow_out();
-  Status drop_memory(const std::vector<MemoryArea>& areas);
+  Status drop_memory();
   Result<Injection> borrow(const TracedThread& thread) const;
   Status send_new_contents(const std::vector<MemoryArea>& areas);
   void undo();
@@ -99,6 +99,7 @@ class Outbound {
   std::list<LeavingThread> threads_;  // the leading one first
   std::vector<ThreadState> states_;   // in the same order
   Scratch scratch_;
+  std::vector<MemoryArea> areas_;  // while it stands still, the scratch among them
   OthersWithMemory others_;
   MoveFigures figures_;
   std::chrono::steady_clock::time_point frozen_at_;

@@ -138,7 +138,7 @@ Result<HomeContents::Source> HomeContents::Source::of(const MemoryArea& area,
                                                       const PageMap& pages,
                                                       const std::function<bool()>& may_open) {
   Source source{area.range, area.file_offset};
-  if (area.shared) return source;
+  if (area.shared || (area.unwritten() && (area.protection & PROT_WRITE) == 0)) return source;
   DROVER_TRY(source.holes, pages.pages_with_own_content(area.range));
   if ((source.holes.empty() && (area.protection & PROT_WRITE) == 0) || !may_open()) return source;
   const auto file = MappedFile::open(memory.pid(), area.range);

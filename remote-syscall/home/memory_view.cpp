@@ -330,8 +330,7 @@ Status MemoryView::tell_writes() {
 std::vector<ForeignRange> MemoryView::shown_ranges() const {
   std::vector<ForeignRange> ranges;
   for (const auto& [at, page] : shown_) {
-    const bool begins_area = std::ranges::binary_search(covered_, at, {}, &ForeignRange::start);
-    if (ranges.empty() || ranges.back().end != at || begins_area) ranges.push_back({at, at});
+    if (ranges.empty() || ranges.back().end != at || covers(at)) ranges.push_back({at, at});
     ranges.back().end = at + kPageSize;
   }
   return ranges;

@@ -13,6 +13,7 @@
 // memory here until a thread of P is in no call.
 #pragma once
 
+#include <algorithm>
 #include <chrono>
 #include <map>
 #include <memory>
@@ -71,6 +72,10 @@ class MemoryView {
 
   /// Covers areas that have been made since, but for some.
   Status cover(const std::vector<ForeignRange>& but = {});
+  /// Whether an area that begins there is.
+  bool covers(ForeignAddress start) const {
+    return std::ranges::binary_search(covered_, start, {}, &ForeignRange::start);
+  }
   /// The process itself is to use this range.
   Status uncover(ForeignRange range);
   /// Pages that come home.

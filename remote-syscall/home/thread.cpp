@@ -19,7 +19,9 @@ namespace {
 using Clock = std::chrono::steady_clock;
 using std::chrono::milliseconds;
 
-constexpr milliseconds kDeafPatience{1};
+// After a call P stays stopped, and notices no signal, in case another one comes: to set it waiting
+// and stop it again costs as much as a call. Several round trips of an office network.
+constexpr milliseconds kDeafPatience{3};
 // A call that goes on comes at once, unless a signal is handled before it.
 constexpr milliseconds kContinuedCallPatience{1000};
 

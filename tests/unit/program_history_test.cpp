@@ -17,6 +17,7 @@ class ProgramHistoryTest : public ::testing::Test {
     unsigned reads = 0;
     unsigned forced = 0;
     int started_by = 0;
+    std::string where{};  // than home
   };
   ProgramHistoryTest() { update({}); }
 
@@ -31,6 +32,7 @@ class ProgramHistoryTest : public ::testing::Test {
       job.set_cpu_system_ns(static_cast<std::uint64_t>(process.system_seconds * 1e9));
       job.set_reads_and_writes(process.reads);
       job.add_calls()->set_forced_home(process.forced);
+      job.set_where(process.where);
       job.set_started_by(process.started_by);
       job.set_cpu_home_ns(static_cast<std::uint64_t>(process.cpu_seconds * 1e9));
     }
@@ -56,6 +58,15 @@ TEST_F(ProgramHistoryTest, ARunIsExpectedToTakeAsLongAsThoseBefore) {
   update({{2, "cc1plus", 0}, {3, "as", 0}});
   EXPECT_DOUBLE_EQ(expected(2), 3);
   EXPECT_EQ(expected(3), 0);
+}
+
+TEST_F(ProgramHistoryTest, ARunThatEndedAwayTookLongerThanWasLastHeard) {
+  update({{1, "convert", 0.3}});
+  Process away{2, "convert", 0.1};
+  away.where = "n2";
+  update({away});
+  update({{3, "convert", 0}});
+  EXPECT_DOUBLE_EQ(expected(3), 0.3);
 }
 
 TEST_F(ProgramHistoryTest, EachProgramThatAProcessBecomesIsOneOfItsOwn) {
