@@ -83,13 +83,15 @@ def test_its_users_orders_are_not_undone(lab):
     assert job.end() == ""
 
 
-@pytest.mark.parametrize("node, order, undo", [("n1", "bring", "nostay"), ("n2", "expel", "noblock")])
-def test_the_administrators_orders_are_not_undone(lab, node, order, undo):
+@pytest.mark.parametrize("node, order, undo, said", [
+    ("n1", "bring", "nostay", ""),
+    ("n2", "expel", "noblock", "mosrun: {}: does not stay on n2: n2 sends its guests away; it runs at home\n")])
+def test_the_administrators_orders_are_not_undone(lab, node, order, undo, said):
     job = Job(lab, "-l")
     lab.exec(node, ["mosctl", order])
     lab.exec(node, ["mosctl", undo])
     assert job.stays_at_home(moves=2)
-    assert job.end() == ""
+    assert job.end() == said.format(job.pid)
 
 
 def test_it_says_why_it_cannot_go_back_and_goes_when_it_can_even_after_a_restart(lab):
@@ -99,6 +101,7 @@ def test_it_says_why_it_cannot_go_back_and_goes_when_it_can_even_after_a_restart
         job.force_home()
         assert job.process.stderr.readline().startswith(f"mosrun: {job.pid}: cannot go back to n2: ")
         wait_until(lambda: "goes back to n2 in" in lab.out("n1", ["mosps", "--why", job.pid]))
+        assert lab.exec("n1", ["mosmigrate", job.pid, "mistyped"], check=False).returncode != 0
         lab.stop_daemon("n1")
     finally:
         lab.exec("n2", ["mosctl", "noblock"])

@@ -129,6 +129,22 @@ def test_what_is_said_for_a_job_holds_for_what_it_starts(cluster):
     assert "n1" not in started_by(cluster, 1, "-b")
 
 
+def test_what_a_job_starts_goes_to_its_node_when_that_takes_guests_again(cluster):
+    lab = cluster.lab
+    lab.exec("n3", ["mosctl", "block"])
+    try:
+        cluster.start("-l", "-r", "n3", program=["sh", "-c", f"{BURN} {FOR_LONG}; true"])
+
+        def has_burnt_at_home():
+            jobs = json.loads(lab.out("n1", ["mosps", "--json"]))
+            return any(job["command"] == "burn" and job["cpu_home_s"] > 1 for job in jobs)
+
+        wait_until(has_burnt_at_home, timeout=NOTICED, what="it has run at home")
+    finally:
+        lab.exec("n3", ["mosctl", "noblock"])
+    wait_until(lambda: "n3" in cluster.where().values(), timeout=2 * NOTICED, what="it is on n3")
+
+
 def test_a_node_that_is_spared_sends_its_jobs_away_though_it_is_idle(cluster):
     lab = cluster.lab
     lab.exec("n1", ["mosctl", "spare"])

@@ -189,7 +189,7 @@ TEST(Injection, SignalActionsAreCopiedWhateverTheProcessDoesWithIgnoredSignals) 
     const auto actions =
         *child.memory().read_record<std::array<KernelSigaction, kSignalCount>>(scratch->data());
     EXPECT_NE(actions[SIGCHLD - 1].flags & SA_NOCLDWAIT, 0U);
-    EXPECT_EQ(actions[SIGRTMAX - 1].handler, kSigIgn);
+    EXPECT_EQ(actions[SIGRTMAX - 1].handler, reinterpret_cast<std::uintptr_t>(SIG_IGN));
     EXPECT_EQ(actions[SIGURG - 1].handler != 0, taken > 0);
     EXPECT_EQ(*pending_signals(child.pid()), taken > 1 ? signal_bit(SIGWINCH) : 0);
     expect_same(*before, *child.thread().registers());
