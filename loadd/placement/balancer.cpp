@@ -41,7 +41,7 @@ std::vector<MoveOrder> Balancer::decide_for_started(TimePoint now,
                                                     const std::vector<JobFigures>& jobs) {
   state_->view.glance(now, nodes, jobs);
   return state_->decide(now, nodes, jobs, [](const JobFigures& job) {
-    return job.at_home && !job.since_move && job.promised > job.lived;
+    return job.at_home && (job.was_forced_home || (!job.since_move && job.promised > job.lived));
   });
 }
 

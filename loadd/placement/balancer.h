@@ -53,7 +53,8 @@ class Balancer {
                                 const std::vector<JobFigures>& jobs);
 
   /// The same in between, of `jobs` whose CPU time has not been measured again. Only those are
-  /// moved that are young and at home, and whose programs have taken long before.
+  /// moved that are at home: young ones whose programs have taken long before, and those that a
+  /// call has forced there.
   std::vector<MoveOrder> decide_for_started(TimePoint now, const std::vector<KnownNode>& nodes,
                                             const std::vector<JobFigures>& jobs);
 

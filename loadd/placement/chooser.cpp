@@ -15,8 +15,8 @@ constexpr double kMegabyte = 1e6;
 constexpr double kUnsettled = 5;
 
 /// The payback is for errors, above all in how long a process will run. So much of it is left where
-/// earlier runs of its program tell that.
-constexpr double kDoubtIfPromised = 0.2;
+/// earlier runs of its program tell that, or its own last stays.
+constexpr double kDoubtIfKnown = 0.2;
 
 /// CPU seconds for which it is expected to run on: until it has taken as long as programs of its
 /// name do, or as long again as it has run beyond that.
@@ -96,7 +96,7 @@ double Chooser::gain(const JobFigures& job, const Demand& demand, const Step& st
 
 double Chooser::wanted_gain(const JobFigures& job, const Step& step) const {
   double times = settings_.payback;
-  if (job.promised > job.lived) times = std::min(times, 1 + (times - 1) * kDoubtIfPromised);
+  if (job.promised > job.lived || job.was_forced_home) times = 1 + (times - 1) * kDoubtIfKnown;
   if (job.since_move && *job.since_move < settings_.settle && !job.was_forced_home)
     times *= 1 + (kUnsettled - 1) * (1 - *job.since_move / settings_.settle);
   return times * cost_of_move(job, step);

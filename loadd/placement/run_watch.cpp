@@ -83,7 +83,8 @@ void RunWatch::forced_home() {
 }
 
 void RunWatch::started_child() {
-  between_children_ = latest_.cpu - last_child_.value_or(latest_.cpu);
+  // Who came home for its first one has shown that it can do without for so long.
+  between_children_ = latest_.cpu - last_child_.value_or(was_forced_home_ ? began_ : latest_.cpu);
   last_child_ = latest_.cpu;
 }
 

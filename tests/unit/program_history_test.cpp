@@ -17,7 +17,8 @@ class ProgramHistoryTest : public ::testing::Test {
     unsigned reads = 0;
     unsigned forced = 0;
     int started_by = 0;
-    std::string where{};  // than home
+    double away_seconds = 0;  // of cpu_seconds
+    std::string where{};      // than home
   };
   ProgramHistoryTest() { update({}); }
 
@@ -34,7 +35,9 @@ class ProgramHistoryTest : public ::testing::Test {
       job.add_calls()->set_forced_home(process.forced);
       job.set_where(process.where);
       job.set_started_by(process.started_by);
-      job.set_cpu_home_ns(static_cast<std::uint64_t>(process.cpu_seconds * 1e9));
+      job.set_cpu_home_ns(
+          static_cast<std::uint64_t>((process.cpu_seconds - process.away_seconds) * 1e9));
+      job.set_cpu_away_ns(static_cast<std::uint64_t>(process.away_seconds * 1e9));
     }
     history_.update(list);
   }
@@ -110,6 +113,17 @@ TEST_F(ProgramHistoryTest, WhoIsMostlyInTheKernelIsTakenToCallHomeALot) {
   find.system_seconds = 0.4;
   update({find});
   EXPECT_GT(figures(1).calls, 10000);
+}
+
+TEST_F(ProgramHistoryTest, WhoCameHomeForItsFirstChildIsNoCoordinatorYet) {
+  Process worker{1, "pytest", 0};
+  update({worker});
+  worker.cpu_seconds = worker.away_seconds = 2;
+  worker.forced = 1;
+  Process child{2, "cat", 0};
+  child.started_by = 1;
+  update({worker, child});
+  EXPECT_DOUBLE_EQ(figures(1).stay.value_or(0), 2);
 }
 
 TEST_F(ProgramHistoryTest, WhoStartsProgramsIsExpectedToStartMore) {
