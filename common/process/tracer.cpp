@@ -82,17 +82,27 @@ void run_as_tracer(const std::function<void()>& work) {
 }
 
 // One that a signal ends anyway may be entered and woken.
-Status set_free(TracedThread& thread, const ForeignMemory& memory) {
+Result<ThreadToFree> ThreadToFree::prepare(TracedThread& thread, const ForeignMemory& memory) {
+  ThreadToFree ready(thread);
   DROVER_TRY(const Registers r, thread.registers());
-  if (!is_in_call(r)) return thread.detach();
-  const bool runs_on = is_woken_unseen(r);
-  if (!runs_on) {
+  if (!is_in_call(r)) return ready;
+  ready.runs_on_ = is_woken_unseen(r);
+  if (!ready.runs_on_) {
     DROVER_TRY(const bool ends, handler_waits(thread));
-    if (!ends) return thread.detach();
+    if (!ends) return ready;
   }
-  DROVER_TRY(const auto other_stop, enter_by_way_back(thread, memory, r));
-  if (other_stop) return thread.detach_at(*other_stop);
-  return runs_on ? thread.resume() : thread.detach();
+  DROVER_TRY(ready.other_stop_, enter_by_way_back(thread, memory, r));
+  return ready;
+}
+
+Status ThreadToFree::let_go() const {
+  if (other_stop_) return thread_->detach_at(*other_stop_);
+  return runs_on_ ? thread_->resume() : thread_->detach();
+}
+
+Status set_free(TracedThread& thread, const ForeignMemory& memory) {
+  DROVER_TRY(const ThreadToFree ready, ThreadToFree::prepare(thread, memory));
+  return ready.let_go();
 }
 
 Result<std::optional<Stop>> go_on_unharmed(const TracedThread& thread,

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <functional>
+#include <optional>
 
 #include "common/process/foreign_memory.h"
 #include "common/process/traced_thread.h"
@@ -17,6 +18,23 @@ void run_as_tracer(const std::function<void()>& work);
 /// that comes at that moment ends its call, also if what that waits for has come just before. So in
 /// a call that can be woken unseen it runs on, and becomes free when the calling thread ends.
 Status set_free(TracedThread& thread, const ForeignMemory& memory);
+
+/// `set_free` in two steps, for a process of several threads. During the first the registers are
+/// ours, which a core would show if another thread were running already.
+class ThreadToFree {
+ public:
+  /// `thread` outlives this.
+  static Result<ThreadToFree> prepare(TracedThread& thread, const ForeignMemory& memory);
+  /// For one that needs nothing but to be detached from, as in a group stop.
+  explicit ThreadToFree(TracedThread& thread) : thread_(&thread) {}
+
+  Status let_go() const;
+
+ private:
+  TracedThread* thread_;
+  std::optional<Stop> other_stop_;
+  bool runs_on_ = false;
+};
 
 /// TracedThread::go_on_in_call for a thread that is to outlive us: whenever we are killed, it goes
 /// on with its own signal mask.

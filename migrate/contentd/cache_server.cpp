@@ -18,9 +18,9 @@ enum Outcome : std::uint8_t { kNothing = 0, kHere = 1, kFailed = 2, kClaimed = 3
 
 /// How long a guest waits, with its home waiting for it: contents can travel instead.
 constexpr std::chrono::seconds kServerPatience{3};
-/// The same while the server may be copying a large content, the guest's own or the one that it
-/// waits for. Less than makes a guest count as stuck (common/keepalive.h).
-constexpr std::chrono::seconds kPatienceWithCopy{7};
+/// The same before its body runs, while the server may be copying the large content that it
+/// waits for. Well within what makes a guest count as stuck (common/keepalive.h).
+constexpr std::chrono::seconds kPatienceWithCopy{5};
 /// How long the server waits for a guest that does not take its answer.
 constexpr std::chrono::milliseconds kClientPatience{200};
 constexpr std::size_t kMaxClients = 4096;
@@ -271,7 +271,7 @@ CacheClient::Answer CacheClient::ask(std::uint8_t operation, Sharing sharing, co
   if (auto sent = server_->send(request.data(), std::span(&fd, contents ? 1 : 0)); !sent) {
     return give_up(sent.error());
   }
-  auto packet = server_->receive(operation == kFind ? kServerPatience : kPatienceWithCopy);
+  auto packet = server_->receive(operation == kClaim ? kPatienceWithCopy : kServerPatience);
   if (!packet) return give_up(packet.error());
   if (!*packet) return give_up(refusal("its keeper has ended"));
   WireReader in((*packet)->data);

@@ -373,15 +373,26 @@ Status HomeRebuild::finish(const ProcessState& state) {
     DROVER_CHECK(thread.set_signal_mask(t.mask));
     DROVER_CHECK(thread.set_options(PTRACE_O_TRACESYSGOOD));
   }
-  // From the first on that is let go the program runs, and may end the others, by execve(2), say,
-  // which waits until we have heard of their ends.
+  let_go_threads(state);
+  return {};
+}
+
+// From the first on that is let go the program runs, and may end the others, by execve(2), say,
+// which waits until we have heard of their ends.
+void HomeRebuild::let_go_threads(const ProcessState& state) const {
+  std::list<TracedThread> threads;
+  std::vector<Result<ThreadToFree>> prepared;
   for (const ThreadState& t : state.threads) {
     const HollowThread* hollow = living(t.tid);
-    TracedThread thread = hollow->thread();
-    const Status done = hollow->in_group_stop() ? thread.detach() : set_free(thread, *memory_);
-    if (!done) static_cast<void>(thread.wait_within(kThreadEndPatience));
+    TracedThread& thread = threads.emplace_back(hollow->thread());
+    prepared.push_back(hollow->in_group_stop() ? ThreadToFree(thread)
+                                               : ThreadToFree::prepare(thread, *memory_));
   }
-  return {};
+  auto ready = prepared.begin();
+  for (const TracedThread& thread : threads) {
+    if (!*ready || !(*ready)->let_go()) static_cast<void>(thread.wait_within(kThreadEndPatience));
+    ++ready;
+  }
 }
 
 // Not before: after a homecoming that fails, the next one needs them.

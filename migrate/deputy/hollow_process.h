@@ -107,6 +107,7 @@ class HomeRebuild {
   Status grow_stack(Injection& injection, const Layout& layout,
                     const std::vector<MemoryArea>& areas);
   Status release_held_files();
+  void let_go_threads(const ProcessState& state) const;
   Status wait_for_clocks(const ProcessState& state) const;
   const HollowThread* living(pid_t tid) const;
   Status load_thread(const HollowThread& thread, const ThreadState& state) const;

@@ -100,7 +100,8 @@ class HomeContents {
                             const std::function<bool()>& may_open) const;
   std::optional<PartDigest> known_digest(pid_t pid, ForeignRange mapping, const FilePart& part,
                                          const std::function<bool()>& may_open) const;
-  bool has_changed(std::uint32_t index, const std::optional<struct stat>& file) const;
+  bool has_changed(std::uint32_t index, const std::optional<struct stat>& file,
+                   const ForeignMemory& memory);
   Result<Content> describe_vdso(const MemoryArea& area, const ForeignMemory& memory);
 
   const KnownDigests* known_ = nullptr;

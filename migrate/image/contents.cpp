@@ -138,7 +138,7 @@ Result<HomeContents::Source> HomeContents::Source::of(const MemoryArea& area,
                                                       const PageMap& pages,
                                                       const std::function<bool()>& may_open) {
   Source source{area.range, area.file_offset};
-  if (area.shared || (area.unwritten() && (area.protection & PROT_WRITE) == 0)) return source;
+  if (area.shared) return source;
   DROVER_TRY(source.holes, pages.pages_with_own_content(area.range));
   if ((source.holes.empty() && (area.protection & PROT_WRITE) == 0) || !may_open()) return source;
   const auto file = MappedFile::open(memory.pid(), area.range);
@@ -224,9 +224,20 @@ PartDigest HomeContents::digest_of_unwritten(const MemoryArea& area,
   return digest_of_area(memory, source, [] { return true; });
 }
 
-bool HomeContents::has_changed(std::uint32_t index, const std::optional<struct stat>& file) const {
-  const std::optional<FilePart>& was = sources_[index].part;
-  return was && file && FilePart::of(*file, was->offset, was->length) != *was;
+// An append or a chmod changes ctime, too, but is no reason to send it again.
+bool HomeContents::has_changed(std::uint32_t index, const std::optional<struct stat>& file,
+                               const ForeignMemory& memory) {
+  Source& source = sources_[index];
+  if (!source.part || !file) return false;
+  const FilePart now = FilePart::of(*file, source.part->offset, source.part->length);
+  if (now == *source.part) return false;
+  const PartDigest was{contents_[index].key, contents_[index].size};
+  const auto read = [&](std::uint64_t offset, std::span<std::byte> into) {
+    return source.read(memory, offset, into);
+  };
+  if (digest_pages(now.length, read) != was) return true;
+  source.part = now;
+  return false;
 }
 
 bool HomeContents::is_known(const FilePart& part, const Sha256Digest& key) const {
@@ -262,13 +273,20 @@ Result<std::vector<Content>> HomeContents::take_up(const std::vector<MemoryArea>
     if (!file || !file->are_of(area)) file.emplace(memory.pid(), area);
     // The program may have seen the change: it must not get the old bytes back.
     auto place = find(area);
-    for (; place && place->index < first && has_changed(place->index, file->status());
+    for (; place && place->index < first && has_changed(place->index, file->status(), memory);
          place = find(area))
       forget(place->index);
     if (place) continue;
     const auto may_open = [&] { return !leased.may_have(area); };
-    DROVER_TRY(Source source, Source::of(area, memory, pages, may_open));
-    source.part = part_of(area, file->status());
+    const std::optional<FilePart> part = part_of(area, file->status());
+    Source source{area.range, area.file_offset};
+    // What smaps has said may be old. But with a known digest all that is read later is checked.
+    const bool is_known_code = area.unwritten() && (area.protection & PROT_WRITE) == 0 && part &&
+                               known_ != nullptr && known_->find(*part);
+    if (!is_known_code) {
+      DROVER_TRY(source, Source::of(area, memory, pages, may_open));
+    }
+    source.part = part;
     Content content = content_of(area, digest_of_area(memory, source, may_open), file->is_public());
     // What looked like the end of the file may be that the process has changed its mapping.
     // Then it is taken up when the process stands still.

@@ -113,7 +113,9 @@ TEST_F(KnownDigestsOfAFile, AFileThatIsWrittenBeforeTheProcessStandsStillIsTaken
   map_file_in("/dev/shm");
   HomeContents contents;
   const Content before = take_up(contents).at(0);
+  ASSERT_EQ(fchmod(file_.get(), 0644), 0);
   EXPECT_TRUE(take_up(contents).empty());
+  std::this_thread::sleep_for(kAge);
   ASSERT_EQ(pwrite(file_.get(), "new", 3, 0), 3);
   const auto again = take_up(contents);
   ASSERT_EQ(again.size(), 1U);
