@@ -66,6 +66,19 @@ def test_its_parent_is_told_and_nothing_of_it_runs(made, program):
     job.finish()
 
 
+@pytest.mark.slow
+def test_no_return_from_a_handler_goes_unnoticed(made):
+    """Its signal would stay blocked at home, and the crew wait for it. A race: about one run in 25 meets it."""
+    for _ in range(40):
+        job = crew(made)
+        job.migrate("n2")
+        for number in STOPS:
+            job.progress()
+            job.stop(number)
+            job.go_on()
+        job.finish()
+
+
 @pytest.mark.gate
 @pytest.mark.parametrize("program", PROGRAMS)
 def test_it_is_moved_and_stays_stopped(made, program):
