@@ -2,6 +2,7 @@
 // for then it may go on elsewhere (docs/protocol.md).
 #pragma once
 
+#include <algorithm>
 #include <chrono>
 #include <optional>
 
@@ -22,6 +23,9 @@ class BodyLease {
 
   /// All that had come from home by now has been taken.
   void heard_out(Clock::time_point now = Clock::now()) { quiet_until_ = now; }
+  /// The answer to what was asked then has been taken, so all behind it has come later. A guest
+  /// that is slower than home may never take all that has come.
+  void answered(Clock::time_point asked) { quiet_until_ = std::max(quiet_until_, asked); }
   /// The guest has done nothing but wait for so long, and would have noticed a word of home's.
   void listened(Clock::duration time) { quiet_until_ += time; }
   /// A word of home's is taken. True: it has changed the lease's length.

@@ -266,6 +266,7 @@ Status Guest::say_alive() {
 }
 
 Status Guest::hear_home() {
+  if (files_) lease_.answered(files_->answered());
   return lease_.hear() ? notice_silence(home_->poll_fd(), lease_.length()) : Status{};
 }
 

@@ -93,6 +93,10 @@ Status MappedAway::on_piece(ByteView payload) {
   Bytes piece(payload.begin(), payload.end());
   std::memcpy(piece.data(), &head, sizeof head);
   return go_on(index, [&](Coming& coming) {
+    if (coming.timed && coming.timed->offset == head.offset) {
+      answered_ = coming.timed->when;
+      coming.timed.reset();
+    }
     coming.taken += reader.remaining();
     return coming.receiver.on_piece(piece);
   });
@@ -116,6 +120,7 @@ Status MappedAway::go_on(std::uint32_t index, const std::function<Status(Coming&
   while (coming.asked < std::min(size, coming.taken + kAskedAhead)) {
     const auto piece = std::min<std::uint64_t>(ContentAsked::kMostSize, size - coming.asked);
     const ContentAsked asked{index, static_cast<std::uint32_t>(piece), coming.asked};
+    if (!coming.timed) coming.timed = {coming.asked, std::chrono::steady_clock::now()};
     DROVER_CHECK(home_->send(type(FrameType::kAskContent), encode_record(asked)));
     coming.asked += piece;
   }

@@ -3,6 +3,7 @@
 // with it in a hop. The place of one that is given up has an empty content until it is used again.
 #pragma once
 
+#include <chrono>
 #include <functional>
 #include <map>
 #include <optional>
@@ -27,13 +28,20 @@ class MappedAway final : public FileSource {
   Status release_unmapped() override;
   /// A content is being looked for, verified or copied, which may take long. Nothing is being sent.
   bool is_storing() const { return storing_; }
+  /// When a piece was asked for that has come lately.
+  std::chrono::steady_clock::time_point answered() const { return answered_; }
 
  private:
+  struct TimedAsk {
+    std::uint64_t offset;
+    std::chrono::steady_clock::time_point when;
+  };
   struct Coming {
     Content content;
     ContentReceiver receiver;  // of this one alone
     std::uint64_t asked = 0;
     std::uint64_t taken = 0;
+    std::optional<TimedAsk> timed = {};  // one of those under way
   };
 
   Status on_content(const ContentOffer& offer);
@@ -56,6 +64,7 @@ class MappedAway final : public FileSource {
   std::set<ContentKey> in_memory_;  // of the store, which keeps for good what no cache has taken
   std::uint64_t bytes_in_memory_ = 0;
   bool storing_ = false;
+  std::chrono::steady_clock::time_point answered_;
 };
 
 }  // namespace drover

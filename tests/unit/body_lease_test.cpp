@@ -51,6 +51,13 @@ TEST_F(BodyLeaseTest, AWordThatCameWhileTheGuestListenedCountsFromThen) {
   EXPECT_EQ(lease.end(), start + 1900ms + kLease);
 }
 
+TEST_F(BodyLeaseTest, AWordBehindAnAnswerCountsFromTheQuestion) {
+  lease.answered(start + 5s);
+  lease.answered(start + 3s);
+  lease.hear();
+  EXPECT_EQ(lease.end(), start + 5s + kLease);
+}
+
 TEST_F(BodyLeaseTest, AWordThatWaitedForABusyGuestCountsFromWhenItMayHaveCome) {
   lease.heard_out(start + 1s);
   // 20 s of something else, after which the word is there.
