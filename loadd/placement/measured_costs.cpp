@@ -12,6 +12,7 @@ constexpr double kNewMeasurement = 0.3;
 constexpr double kHomePerDeputy = 1.5;
 /// So many calls at least outweigh what a deputy does besides.
 constexpr std::uint64_t kCallsToMeasure = 300;
+constexpr std::chrono::seconds kLongestMeasurement{5};
 
 double seconds_of(std::uint64_t ns) { return static_cast<double>(ns) / 1e9; }
 
@@ -50,12 +51,15 @@ void MeasuredCosts::take_calls(TimePoint now, const local::JobList& list) {
   for (const local::Job& job : list.jobs()) {
     if (job.state() != "away" || job.deputy_cpu_ns() == 0) continue;
     if (job.round_trip_ns() > 0) round_trips_[job.where()] = {seconds_of(job.round_trip_ns()), now};
-    Served latest{job.moves(), 0, job.deputy_cpu_ns() + job.cpu_home_ns()};
+    Served latest{job.moves(), 0, job.deputy_cpu_ns() + job.cpu_home_ns(), now};
     for (const local::CallCount& call : job.calls()) latest.calls += call.served();
     const auto known = served_.find(job.pid());
     const bool same_stay = known != served_.end() && known->second.moves == latest.moves &&
                            known->second.cpu_ns <= latest.cpu_ns;
-    if (same_stay && latest.calls >= known->second.calls + kCallsToMeasure) {
+    if (same_stay && latest.calls < known->second.calls + kCallsToMeasure) {
+      // Who waits for a busy home makes few calls a second, and those are the dear ones.
+      if (now - known->second.when < kLongestMeasurement) latest = known->second;
+    } else if (same_stay) {
       const double each = seconds_of(latest.cpu_ns - known->second.cpu_ns) /
                           static_cast<double>(latest.calls - known->second.calls);
       call_cpu_ = {followed(call_cpu_ ? call_cpu_->value : Tariff().call_cpu, each), now};

@@ -42,6 +42,7 @@ class MeasuredCosts {
     std::uint64_t moves = 0;
     std::uint64_t calls = 0;
     std::uint64_t cpu_ns = 0;
+    TimePoint when;
   };
 
   std::unordered_map<std::string, Measured<MoveTime>> downtimes_;

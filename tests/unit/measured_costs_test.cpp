@@ -34,6 +34,12 @@ TEST_F(MeasuredCostsTest, ACallTakesTheRoundTripAndTheWorkOfBothEndsUnlessThatIs
   EXPECT_DOUBLE_EQ(of("n2").call, 3e-3);
 }
 
+TEST_F(MeasuredCostsTest, FewCallsASecondAreMeasuredOverSeveral) {
+  for (std::uint64_t second = 0; second < 60; ++second, now_ += std::chrono::seconds(1))
+    take_calls(second * 150);
+  EXPECT_NEAR(of("n2").call_cpu, 0.2e-3, 1e-6);
+}
+
 TEST_F(MeasuredCostsTest, SmallAndLargeMovesTellWhatAnyTakesUntilThatIsForgotten) {
   const Tariff assumed = of("n2");
   for (int i = 0; i < 60; ++i) {
