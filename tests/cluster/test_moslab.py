@@ -377,10 +377,11 @@ def namespaces_of(lab):
 
 
 def all_namespaces():
+    """With each process that is in one: the number of a namespace that has gone is given to the next."""
     found = set()
     for link in Path("/proc").glob("[0-9]*/ns/*"):
         try:
-            found.add(os.readlink(link))
+            found.add((os.readlink(link), link.parts[2]))
         except OSError:
             pass
     return found
@@ -390,7 +391,7 @@ def all_namespaces():
 def test_down_leaves_nothing(lab):
     made = lab(3, daemons=False)
     had = namespaces_of(made)
-    assert had <= all_namespaces() | had and traces(made.name)
+    assert traces(made.name)
     # What resists an ordinary kill: stopped, traced, frozen, in namespaces of its own.
     freezer = "for d in /sys/fs/cgroup/freezer /sys/fs/cgroup/unified /sys/fs/cgroup; do " \
               "[ -e $d/cgroup.procs ] && mkdir $d/cold 2>/dev/null && " \
@@ -400,9 +401,11 @@ def test_down_leaves_nothing(lab):
     made.popen("n2", ["unshare", "-Urpf", "sleep", "1000"])
     made.exec("n3", ["sh", "-c", "sleep 1000 & kill -STOP $!"], stdout=subprocess.DEVNULL,
               stderr=subprocess.DEVNULL)
+    inside = {(namespace, pid) for namespace, pid in all_namespaces() if namespace in had}
+    assert inside
     made.down()
     assert traces_gone(made.name)
-    assert not had & all_namespaces()
+    assert not inside & all_namespaces()
 
 
 @pytest.mark.parametrize("delay_ms", [0, 2, 5, 10, 15, 20, 30, 40, 60, 80, 120])
