@@ -25,6 +25,8 @@ inline constexpr std::uint32_t kFirstWithOverruns = 3;
 inline constexpr std::uint32_t kFirstWithGuards = 3;
 /// A process maps files while it is away (remote-syscall/file_mapping.h).
 inline constexpr std::uint32_t kFirstWithMappings = 4;
+/// Calls are answered on the node (remote-syscall/guest/shortcut.h).
+inline constexpr std::uint32_t kFirstWithShortcuts = 4;
 
 /// The versions that a node or a program speaks, from `oldest` to `newest`.
 struct ProtocolRange {

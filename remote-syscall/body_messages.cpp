@@ -1,6 +1,7 @@
 #include "remote-syscall/body_messages.h"
 
 #include "common/foreign_words.h"
+#include "remote-syscall/table/syscall_table.h"
 
 namespace drover {
 
@@ -86,6 +87,28 @@ Result<ThreadsMessage> ThreadsMessage::decode(ByteView data) {
     message.tids.push_back(r.number<std::int32_t>());
   }
   DROVER_CHECK(r.finish("threads"));
+  return message;
+}
+
+Bytes AnsweredAway::encode() const {
+  WireWriter w;
+  w.number(static_cast<std::uint32_t>(counts.size()));
+  for (const auto& [number, count] : counts) {
+    w.number(number);
+    w.number(count);
+  }
+  return w.take();
+}
+
+Result<AnsweredAway> AnsweredAway::decode(ByteView data) {
+  WireReader r(data);
+  AnsweredAway message;
+  for (auto left = r.count(sizeof(std::int32_t)); left > 0 && !r.failed(); --left) {
+    const auto number = r.number<std::int32_t>();
+    if (number < 0 || number >= kSyscallLimit) return malformed("call counts: invalid number");
+    message.counts[number] = r.number<std::uint64_t>();
+  }
+  DROVER_CHECK(r.finish("call counts"));
   return message;
 }
 

@@ -6,6 +6,7 @@
 #include <array>
 #include <csignal>
 #include <cstdint>
+#include <map>
 #include <string>
 #include <vector>
 
@@ -74,6 +75,9 @@ enum class FrameType : std::uint16_t {
   kMappedContent = 105,  // deputy: before the reply to an mmap(2), its content: ContentOffer of one
   kAskContent,           // guest: it lacks that: ContentAsked; the answer is a kContent
   kUnmapped,             // guest: the body maps these contents no more: ContentWant
+
+  // Since version 4: calls without a round trip (guest/shortcut.h).
+  kAnsweredAway = 110,  // guest: AnsweredAway
 };
 
 /// As it stands in the head of a frame.
@@ -210,6 +214,14 @@ struct ThreadsMessage {
 
   Bytes encode() const;
   static Result<ThreadsMessage> decode(ByteView data);
+};
+
+/// kAnsweredAway: calls that were answered on the node since the last such message.
+struct AnsweredAway {
+  std::map<std::int32_t, std::uint64_t> counts;  ///< by the call's number
+
+  Bytes encode() const;
+  static Result<AnsweredAway> decode(ByteView data);
 };
 
 /// kSchedule.

@@ -47,7 +47,8 @@ Json to_json(const local::Job& job, const Arguments& arguments) {
   Json calls = Json::object();
   for (const local::CallCount& call : job.calls())
     calls[std::string(syscall_name(call.number()))] = {{"served", call.served()},
-                                                       {"forced_home", call.forced_home()}};
+                                                       {"forced_home", call.forced_home()},
+                                                       {"answered_away", call.answered_away()}};
   return {{"job", job.job()},
           {"pid", job.pid()},
           {"root_job", job.root_job()},

@@ -165,6 +165,7 @@ Status Deputy::begin(const order::Outbound& order, OwnedFd socket) {
                   process_->stopped);
   server_->show_memory(process_->view.get());
   server_->hold_files(process_->held);
+  if (!order.synchronous()) server_->allow_shortcuts();
   DROVER_CHECK(server_->adopt_timers());
   for (const pid_t tid : process_->in_calls) server_->await_call(tid);
   if (process_->kept_state) keep();
@@ -419,6 +420,7 @@ order::DeputyEvent Deputy::counters() const {
     call->set_number(number);
     call->set_served(count.served);
     call->set_forced_home(count.forced_home);
+    call->set_answered_away(count.answered_away);
   }
   counters->set_moves(moves_);
   counters->set_failed_moves(failed_moves_);

@@ -242,11 +242,13 @@ Status Guest::serve() {
     if (phase_.is(GuestPhase::kDiscarded)) break;
     DROVER_CHECK(beat());
     DROVER_CHECK(supervisor_->wait_stopped());
+    DROVER_CHECK(supervisor_->run_due());
     pollfd ready[] = {{home_->poll_fd(), POLLIN, 0},
                       {supervisor_->frozen() ? -1 : supervisor_->listener().get(), POLLIN, 0},
                       {children.get(), POLLIN, 0}};
     const auto longest = supervisor_->waits_in_kernel() ? kLongCall : kHeartbeatPeriod;
-    const auto pause = std::min(longest, time_left(lease_.end()));
+    auto pause = std::min(longest, time_left(lease_.end()));
+    if (const auto due = supervisor_->due()) pause = std::min(pause, time_left(*due));
     const auto listens = Clock::now();
     if (poll(ready, 3, static_cast<int>(pause.count())) < 0 && errno != EINTR) {
       return errno_error("wait for the remote process");

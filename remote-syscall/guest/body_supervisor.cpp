@@ -17,11 +17,27 @@ Status check_empty(const Frame& frame) {
   return {};
 }
 
+/// Whether the program may learn by it what others have done.
+bool is_news(const Frame& frame) {
+  switch (static_cast<FrameType>(frame.type)) {
+    case FrameType::kHeartbeat:
+    case FrameType::kMaskSet:
+    case FrameType::kMappedContent:
+    case FrameType::kContent:
+    case FrameType::kCpuWatch:
+    case FrameType::kAskMemory:
+      return false;
+    default:
+      return true;
+  }
+}
+
 }  // namespace
 
 BodySupervisor::BodySupervisor(Body& body, SecureChannel& channel)
-    : body_(&body), channel_(&channel), cpu_(body, channel) {
-  for (BodyThread& thread : body.threads) threads_.emplace_back(body, thread, channel, cpu_);
+    : body_(&body), channel_(&channel), cpu_(body, channel), shortcuts_(channel) {
+  for (BodyThread& thread : body.threads)
+    threads_.emplace_back(body, thread, channel, cpu_, shortcuts_);
 }
 
 Result<ThreadSupervisor*> BodySupervisor::thread(std::int32_t home_tid) {
@@ -46,7 +62,7 @@ Status BodySupervisor::group_stop() {
     if (!ended()) DROVER_CHECK(thread.group_stop());
   }
   forget_ended();
-  return {};
+  return shortcuts_.flush();
 }
 
 // Also those that had been stopped for a move that came to nothing.
@@ -71,12 +87,16 @@ Status BodySupervisor::freeze(const std::function<Result<Frame>()>& next_word) {
     DROVER_CHECK(thread.freeze());
   }
   forget_ended();
+  DROVER_CHECK(shortcuts_.on_news());
+  DROVER_CHECK(shortcuts_.flush());
+  DROVER_CHECK(shortcuts_.tell_counts());
   return release_files();
 }
 
 Status BodySupervisor::beat() {
   if (frozen() || ended()) return {};
   DROVER_CHECK(release_files());
+  DROVER_CHECK(shortcuts_.tell_counts());
   return cpu_.beat();
 }
 
@@ -160,6 +180,9 @@ void BodySupervisor::forget_ended() {
 }
 
 Status BodySupervisor::on_frame(const Frame& frame) {
+  DROVER_TRY(const bool taken, shortcuts_.on_frame(frame));
+  if (taken) return {};
+  if (is_news(frame)) DROVER_CHECK(shortcuts_.on_news());
   switch (static_cast<FrameType>(frame.type)) {
     case FrameType::kHeartbeat:
       return {};
@@ -244,7 +267,8 @@ Status BodySupervisor::on_schedule(const ScheduleMessage& message) {
 // A call that was answered may have made a thread.
 Status BodySupervisor::supervise_new_thread() {
   if (body_->threads.size() == threads_.size()) return {};
-  ThreadSupervisor& made = threads_.emplace_back(*body_, body_->threads.back(), *channel_, cpu_);
+  ThreadSupervisor& made =
+      threads_.emplace_back(*body_, body_->threads.back(), *channel_, cpu_, shortcuts_);
   return stopped_ ? Status{} : made.run();
 }
 

@@ -6,6 +6,7 @@
 #include <functional>
 #include <list>
 #include <map>
+#include <optional>
 #include <vector>
 
 #include "remote-syscall/guest/cpu_watch.h"
@@ -64,6 +65,9 @@ class BodySupervisor {
   Status tell_cpu_used() { return cpu_.tell(); }
   /// To be called about once a second.
   Status beat();
+  /// When `run_due` has something to do.
+  std::optional<Shortcut::Clock::time_point> due() const { return shortcuts_.due(); }
+  Status run_due() { return shortcuts_.run_due(); }
   /// A CpuAlarm rang.
   Status on_cpu_alarm() { return frozen() || ended() ? Status{} : cpu_.on_alarm(); }
   const OwnedFd& listener() const { return body_->listener; }
@@ -84,6 +88,7 @@ class BodySupervisor {
   Body* body_;
   SecureChannel* channel_;
   CpuWatch cpu_;
+  Shortcuts shortcuts_;
   std::list<ThreadSupervisor> threads_;
   bool stopped_ = false;
   int mappings_since_release_ = 0;

@@ -6,18 +6,21 @@
 
 #include "common/net/secure_channel.h"
 #include "remote-syscall/guest/body.h"
+#include "remote-syscall/guest/shortcuts.h"
 #include "remote-syscall/memory_access.h"
 #include "remote-syscall/table/marshal.h"
 
 namespace drover {
 
 /// Home keeps the signals that it has sent to a thread until they are acknowledged. `send_call`,
-/// `send_access` and `send_mask` acknowledge all that have been counted.
+/// `send_access` and `send_mask` acknowledge all that have been counted. What shortcuts have held
+/// back leaves before every message but `send_mask` and `send_action`, of which others can tell
+/// nothing.
 class ThreadChannel {
  public:
-  /// Both outlive this.
-  ThreadChannel(const BodyThread& thread, SecureChannel& channel)
-      : thread_(thread), channel_(channel) {}
+  /// All outlive this.
+  ThreadChannel(const BodyThread& thread, SecureChannel& channel, Shortcuts& shortcuts)
+      : thread_(thread), channel_(channel), shortcuts_(shortcuts) {}
 
   /// A signal for the thread has come from home.
   void count_signal() { ++signals_seen_; }
@@ -44,11 +47,13 @@ class ThreadChannel {
  private:
   std::uint32_t acknowledge_signals() { return signals_acknowledged_ = signals_seen_; }
   Status send(FrameType frame, ByteView head, ByteView data = {}) {
+    DROVER_CHECK(shortcuts_.flush());
     return channel_.send(type(frame), head, data);
   }
 
   const BodyThread& thread_;
   SecureChannel& channel_;
+  Shortcuts& shortcuts_;
   std::uint32_t signals_seen_ = 0;          // told by home over this channel
   std::uint32_t signals_acknowledged_ = 0;  // of these: home knows
 };

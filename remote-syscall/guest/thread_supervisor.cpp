@@ -26,11 +26,12 @@ bool is_futex_in_p(const Body& body, int number, const CallArguments& arguments)
 }  // namespace
 
 ThreadSupervisor::ThreadSupervisor(Body& body, BodyThread& thread, SecureChannel& channel,
-                                   CpuWatch& cpu)
+                                   CpuWatch& cpu, Shortcuts& shortcuts)
     : body_(body),
       thread_(thread),
       cpu_(cpu),
-      home_(thread, channel),
+      shortcuts_(shortcuts),
+      home_(thread, channel, shortcuts),
       notification_(body, thread, state_),
       mirror_(body, thread, state_, home_, cpu),
       signals_(body, thread, state_, home_, mirror_),
@@ -108,10 +109,19 @@ Status ThreadSupervisor::on_mask_set() {
 }
 
 // Every call that the table describes for home passes here, and here alone it is decided that it
-// costs a round trip: between the two steps its request is complete, and home knows nothing of it.
+// costs a round trip. One that goes on after an interruption has begun at home, and ends there.
 Status ThreadSupervisor::forward(int number, const CallArguments& arguments) {
+  const HeldCall held{number, arguments, thread_};
+  if (!restart_.is_restarted()) {
+    DROVER_TRY(const ShortAnswer result, shortcuts_.answer(held));
+    if (result) {
+      restart_.note(*result);
+      return notification_.answer(*result);
+    }
+  }
   DROVER_TRY(const bool can_travel, call_.marshal(number, arguments));
   if (!can_travel) return control_.need_home(number);
+  DROVER_CHECK(shortcuts_.before_forwarding(held));
   return call_.send();
 }
 
@@ -177,7 +187,10 @@ Status ThreadSupervisor::end(int number, const CallArguments& arguments) {
   };
   if (std::ranges::any_of(body_.threads, needs_home)) return control_.need_home(number);
   state_.enter(whole_process ? RunState::kExitingGroup : RunState::kExiting);
-  if (whole_process) DROVER_CHECK(cpu_.tell());
+  if (whole_process) {
+    DROVER_CHECK(cpu_.tell());
+    DROVER_CHECK(shortcuts_.tell_counts());
+  }
   DROVER_CHECK(home_.send_exit(static_cast<std::int32_t>(arguments[0]), whole_process));
   return whole_process ? Status{} : notification_.let_through();
 }

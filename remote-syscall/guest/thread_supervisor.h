@@ -18,6 +18,7 @@
 #include "remote-syscall/guest/outgoing_call.h"
 #include "remote-syscall/guest/run_state.h"
 #include "remote-syscall/guest/shared_memory_access.h"
+#include "remote-syscall/guest/shortcuts.h"
 #include "remote-syscall/guest/signal_mirror.h"
 #include "remote-syscall/guest/signal_queue.h"
 #include "remote-syscall/guest/stop_handler.h"
@@ -35,7 +36,8 @@ inline constexpr std::chrono::milliseconds kLongCall{100};
 class ThreadSupervisor {
  public:
   /// All outlive this. The thread is stopped, its registers set.
-  ThreadSupervisor(Body& body, BodyThread& thread, SecureChannel& channel, CpuWatch& cpu);
+  ThreadSupervisor(Body& body, BodyThread& thread, SecureChannel& channel, CpuWatch& cpu,
+                   Shortcuts& shortcuts);
   ThreadSupervisor(const ThreadSupervisor&) = delete;
   ThreadSupervisor& operator=(const ThreadSupervisor&) = delete;
 
@@ -82,6 +84,7 @@ class ThreadSupervisor {
   Body& body_;
   BodyThread& thread_;
   CpuWatch& cpu_;
+  Shortcuts& shortcuts_;
   // Each part uses only those above it.
   RunState state_;
   ThreadChannel home_;

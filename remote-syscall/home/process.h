@@ -28,6 +28,7 @@ struct CallCounters {
   struct PerCall {
     std::uint64_t served = 0;  ///< executions at home: of one that was disturbed, several
     std::uint64_t forced_home = 0;
+    std::uint64_t answered_away = 0;  ///< by the guest, without a round trip
   };
   std::map<int, PerCall> calls;
 };
@@ -67,8 +68,9 @@ struct HomeProcess {
   HollowThread* made = nullptr;    ///< a new one, not yet taken up
   std::optional<HomeEvent> event;  ///< not yet taken
   Effects effects{};
-  MemoryView* view = nullptr;    ///< none if its memory is not shown
-  FileHolder* holder = nullptr;  ///< none if it maps no files while away
+  MemoryView* view = nullptr;     ///< none if its memory is not shown
+  FileHolder* holder = nullptr;   ///< none if it maps no files while away
+  bool allows_shortcuts = false;  ///< calls on files may be answered on the node (mosrun --sync)
 
   /// The program's action for a signal, from 1 on.
   const KernelSigaction& action(int signal) const {

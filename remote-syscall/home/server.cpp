@@ -81,6 +81,12 @@ Status HomeServer::serve(const Frame& frame) {
       charge();
       return tend_timers();
     }
+    case FrameType::kAnsweredAway: {
+      DROVER_TRY(const auto m, AnsweredAway::decode(frame.payload));
+      for (const auto& [number, count] : m.counts)
+        process_.counters->calls[number].answered_away += count;
+      return {};
+    }
     case FrameType::kThreads: {
       DROVER_TRY(const auto m, ThreadsMessage::decode(frame.payload));
       return on_threads(m);

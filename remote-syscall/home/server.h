@@ -21,6 +21,8 @@ class HomeServer {
   void show_memory(MemoryView* view) { process_.view = view; }
   /// It may map files. Outlives this.
   void hold_files(FileHolder& holder) { process_.holder = &holder; }
+  /// Its calls on files may be answered on the node.
+  void allow_shortcuts() { process_.allows_shortcuts = true; }
 
   /// Takes one frame of the running body's.
   Status on_frame(const Frame& frame);

@@ -33,7 +33,7 @@ enum class CallClass : std::uint8_t {
 
 /// What a call does that home has to know of. Bits: combine them with `|`, test them with
 /// `has_any`.
-enum class CallFlag : std::uint16_t {
+enum class CallFlag : std::uint32_t {
   kNoFlags = 0,
   /// It changes nothing but its caller's memory. A process whose memory is kept at home (mosrun
   /// --keep-memory) may be put back to before such a call as if it had never been made; any other
@@ -71,10 +71,10 @@ enum class CallFlag : std::uint16_t {
 };
 
 constexpr CallFlag operator|(CallFlag a, CallFlag b) {
-  return static_cast<CallFlag>(static_cast<std::uint16_t>(a) | static_cast<std::uint16_t>(b));
+  return static_cast<CallFlag>(static_cast<std::uint32_t>(a) | static_cast<std::uint32_t>(b));
 }
 constexpr bool has_any(CallFlag flags, CallFlag wanted) {
-  return (static_cast<std::uint16_t>(flags) & static_cast<std::uint16_t>(wanted)) != 0;
+  return (static_cast<std::uint32_t>(flags) & static_cast<std::uint32_t>(wanted)) != 0;
 }
 
 /// Who executes a call that has been sent home. remote-syscall/home/ dispatches on it.

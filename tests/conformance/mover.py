@@ -37,9 +37,9 @@ class MovedRun:
     errors: str = ""
 
     def call(self, name):
-        """(served, forced_home) of a system call while it was away."""
+        """How often a system call was served while it was away, at home or there, and forced it home."""
         counts = ((self.job or {}).get("calls") or {}).get(name) or {}
-        return counts.get("served", 0), counts.get("forced_home", 0)
+        return counts.get("served", 0) + counts.get("answered_away", 0), counts.get("forced_home", 0)
 
 
 class Job:

@@ -31,6 +31,7 @@ std::vector<std::string> options_of(const JobRequest& job) {
   if (!job.on_loss.empty()) words.insert(words.end(), {"--on-loss", job.on_loss});
   if (job.never_automatic) words.emplace_back("--local");
   if (job.keep_memory) words.emplace_back("--keep-memory");
+  if (job.synchronous) words.emplace_back("--sync");
   if (job.memory_bytes != 0)
     words.insert(words.end(), {"--memory", std::to_string(job.memory_bytes >> 20)});
   if (!job.only_nodes.empty())

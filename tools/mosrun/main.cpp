@@ -46,6 +46,8 @@ Options declare_options() {
             "what to do when the job's node is unreachable"})
       .add({"keep-memory", 0, OptionKind::kSwitch, "", "",
             "keep the job's memory at home, to resume from if its node is lost"})
+      .add({"sync", 0, OptionKind::kSwitch, "", "",
+            "execute every call on a file at home: no look-ahead, no buffered writes"})
       .use("run-dir")
       .use("allow-root-jobs")
       .operands(1, SIZE_MAX, true);
@@ -74,6 +76,7 @@ Result<JobRequest> request_of(const Options& options) {
   request.memory_bytes = options.number("memory") << 20;
   request.on_loss = options.text("on-loss");
   request.keep_memory = options.yes("keep-memory");
+  request.synchronous = options.yes("sync");
   request.patient = request.start == Start::kQueue || options.given("script");
   return request;
 }

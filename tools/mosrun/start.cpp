@@ -179,6 +179,7 @@ Status register_at(LocalClient& migrated, const JobRequest& job, const Place& pl
   registered.set_memory_bytes(job.memory_bytes);
   registered.set_on_loss(job.on_loss);
   registered.set_keep_memory(job.keep_memory);
+  registered.set_synchronous(job.synchronous);
   registered.mutable_only_nodes()->Assign(job.only_nodes.begin(), job.only_nodes.end());
   DROVER_CHECK(migrated.ask_one(request));
   return {};

@@ -27,6 +27,7 @@ struct JobRequest {
   std::uint64_t memory_bytes = 0;
   std::string on_loss;
   bool keep_memory = false;
+  bool synchronous = false;
   bool patient = false;  ///< it waits for a migrated that is being restarted
 };
 

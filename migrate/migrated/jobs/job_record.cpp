@@ -13,6 +13,7 @@ record::Counters to_record(const JobCounters& counters) {
     count.set_number(number);
     count.set_served(call.served);
     count.set_forced_home(call.forced_home);
+    count.set_answered_away(call.answered_away);
   }
   out.set_failed_moves(counters.failed_moves);
   out.set_away_ns(counters.away_ns);
@@ -24,7 +25,7 @@ record::Counters to_record(const JobCounters& counters) {
 JobCounters from_record(const record::Counters& in) {
   JobCounters counters;
   for (const record::CallCount& count : in.calls())
-    counters.calls[count.number()] = {count.served(), count.forced_home()};
+    counters.calls[count.number()] = {count.served(), count.forced_home(), count.answered_away()};
   counters.failed_moves = in.failed_moves();
   counters.away_ns = in.away_ns();
   counters.remote_cpu_ns = in.remote_cpu_ns();
@@ -50,6 +51,7 @@ std::string encode_job(const Job& job) {
   out.set_on_loss(static_cast<std::uint32_t>(job.options.on_loss));
   out.set_memory_bytes(job.options.memory_bytes);
   out.set_keep_memory(job.options.keep_memory);
+  out.set_synchronous(job.options.synchronous);
   for (const std::string& node : job.options.only_nodes) out.add_only_nodes(node);
   out.set_adopted(job.options.adopted);
   out.set_run_on(job.options.run_on);
@@ -97,7 +99,8 @@ Result<Job> decode_job(std::string_view text) {
                  {in.only_nodes().begin(), in.only_nodes().end()},
                  in.adopted(),
                  in.run_on(),
-                 in.best()};
+                 in.best(),
+                 in.synchronous()};
   job.last_move =
       std::chrono::steady_clock::time_point(std::chrono::nanoseconds(in.last_move_ns()));
   job.start_on = in.start_on();

@@ -40,6 +40,7 @@ JobStatus status_of(JobState state) {
 CallCounter& CallCounter::operator+=(const CallCounter& other) {
   served += other.served;
   forced_home += other.forced_home;
+  answered_away += other.answered_away;
   return *this;
 }
 

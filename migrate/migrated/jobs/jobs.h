@@ -44,13 +44,15 @@ struct JobOptions {
   std::vector<std::string> only_nodes{};  ///< mosrun -j: moved automatically among these; or any
   /// Not started by mosrun: a rule of `adopt` is about this process, and not what it starts.
   bool adopted = false;
-  std::string run_on{};  ///< mosrun -r: what it starts is moved there, too
-  bool best = false;     ///< mosrun -b: what it starts is placed as soon as it is seen
+  std::string run_on{};      ///< mosrun -r: what it starts is moved there, too
+  bool best = false;         ///< mosrun -b: what it starts is placed as soon as it is seen
+  bool synchronous = false;  ///< mosrun --sync
 };
 
 struct CallCounter {
   std::uint64_t served = 0;
   std::uint64_t forced_home = 0;
+  std::uint64_t answered_away = 0;
 
   CallCounter& operator+=(const CallCounter& other);
 };

@@ -294,6 +294,7 @@ Status Moves::order_deputy(const MovePtr& move, const OwnedFd& socket) {
     outbound.set_protocol(move->place.protocol());
     outbound.set_lease_ms(static_cast<std::uint32_t>(move->job->lease.count()));
     outbound.set_keep_memory(move->job->options.keep_memory);
+    outbound.set_synchronous(move->job->options.synchronous);
   } else {
     const Member* member = context_.membership->active(move->target);
     if (member == nullptr) return node_refusal(move->target + " is no longer a member");
@@ -375,7 +376,7 @@ void Moves::deputy_says(const std::string& id, const order::DeputyEvent& event) 
       JobCounters counters;
       for (const order::CallCount& call : event.counters().calls())
         counters.calls[is_call(call.number()) ? call.number() : kNoSuchCall] +=
-            CallCounter{call.served(), call.forced_home()};
+            CallCounter{call.served(), call.forced_home(), call.answered_away()};
       counters.failed_moves = event.counters().failed_moves();
       counters.away_ns = event.counters().away_ns();
       counters.remote_cpu_ns = event.counters().remote_cpu_ns();

@@ -186,6 +186,7 @@ local::Job JobListing::describe(const Job& job, const ProcessStatus* process) co
     count.set_number(number);
     count.set_served(call.served);
     count.set_forced_home(call.forced_home);
+    count.set_answered_away(call.answered_away);
   }
   return out;
 }

@@ -46,6 +46,7 @@ void JobRequests::register_job(const PeerCredentials& who, const local::Register
   options.never_automatic = request.never_automatic();
   options.memory_bytes = request.memory_bytes();
   options.keep_memory = request.keep_memory();
+  options.synchronous = request.synchronous();
   if (!request.on_loss().empty()) {
     const auto on_loss = on_loss_named(request.on_loss());
     if (!on_loss) return answer(on_loss.error());

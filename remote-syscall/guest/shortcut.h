@@ -1,0 +1,50 @@
+// A part of the supervisor that answers some of a body's calls on the node, without a round trip
+// (docs/protocol.md, "Calls without a round trip").
+#pragma once
+
+#include <chrono>
+#include <cstdint>
+#include <optional>
+
+#include "common/net/frame.h"
+#include "common/result.h"
+#include "remote-syscall/guest/body.h"
+#include "remote-syscall/table/syscall_table.h"
+
+namespace drover {
+
+/// A call that home would execute. Its thread waits in the kernel.
+struct HeldCall {
+  int number;
+  const CallArguments& arguments;
+  const BodyThread& thread;
+};
+
+/// The result of a call, or a negative errno; nothing if the call has to go home.
+using ShortAnswer = std::optional<std::int64_t>;
+
+class Shortcut {
+ public:
+  using Clock = std::chrono::steady_clock;
+
+  virtual ~Shortcut() = default;
+
+  /// Executes the call, with all that it writes into the body. If it gives nothing, nothing has
+  /// happened that the program can see.
+  virtual Result<ShortAnswer> answer(const HeldCall& call) = 0;
+  /// No shortcut has answered the call: it is about to be sent home.
+  virtual Status before_forwarding(const HeldCall& /*call*/) { return {}; }
+  /// Sends home what it has held back. Does not wait for home.
+  virtual Status flush() { return {}; }
+  /// The process is about to learn something that may tell of others.
+  virtual Status on_news() { return {}; }
+  /// A write to this file has been answered on the node.
+  virtual Status on_own_write(std::uint64_t /*device*/, std::uint64_t /*inode*/) { return {}; }
+  /// Takes a frame of home's: whether it is one of this part's.
+  virtual Result<bool> on_frame(const Frame& /*frame*/) { return false; }
+  /// When `on_due` is to be called.
+  virtual std::optional<Clock::time_point> due() const { return std::nullopt; }
+  virtual Status on_due() { return {}; }
+};
+
+}  // namespace drover
