@@ -78,6 +78,10 @@ enum class FrameType : std::uint16_t {
 
   // Since version 4: calls without a round trip (guest/shortcut.h).
   kAnsweredAway = 110,  // guest: AnsweredAway
+  kAnswers,             // deputy: lookups that it has made ahead: AnswerBatch (ahead/messages.h)
+  kCatchUp,             // guest: what the program has done with them: CatchUp
+  kAskRead,             // guest: ReadAsked
+  kRead,                // deputy: the answer: ReadHead and bytes
 };
 
 /// As it stands in the head of a frame.
@@ -127,6 +131,7 @@ enum class CallEnd : std::uint8_t {
   kDisturbed,    ///< a stop of ours, or a signal that the program ignores, ended it: it goes on
   kHeld,         ///< the same, or done; it goes on only when the body runs again, here or elsewhere
   kGoHome,       ///< cannot be executed for a process that is away: it must come home for it
+  kAnswered,  ///< not executed: what home has sent ahead is likely to answer it (since version 4)
 };
 
 /// Head of a kReply frame; a CallReply follows.

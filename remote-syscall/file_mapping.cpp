@@ -20,6 +20,15 @@ bool MappingCall::can_be_served() const {
   return (type == MAP_PRIVATE || type == MAP_SHARED) && (protection & ~kProtections) == 0;
 }
 
+bool LastMapping::covers(const MappingCall& other) const {
+  const std::uint64_t size = (call.length + kPageSize - 1) / kPageSize * kPageSize;
+  const std::uint64_t start = other.offset - call.offset;
+  return other.fd == call.fd && !other.is_shared() &&
+         (other.flags & MAP_NORESERVE) == (call.flags & MAP_NORESERVE) &&
+         (may_execute || (other.protection & PROT_EXEC) == 0) && other.offset >= call.offset &&
+         start % kPageSize == 0 && start < size && other.length > 0 && other.length <= size - start;
+}
+
 bool locks_description(int number, const CallArguments& arguments) {
   const auto command = static_cast<int>(arguments[1]);
   return number == SYS_flock ||

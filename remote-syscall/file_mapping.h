@@ -3,6 +3,7 @@
 // shows, which both ends know by its number among the contents of the process.
 #pragma once
 
+#include <chrono>
 #include <cstdint>
 
 #include "common/result.h"
@@ -31,6 +32,24 @@ struct MappingCall {
   std::uint64_t flags;
   int fd;
   std::uint64_t offset;
+};
+
+// Bits that the reply has besides the content's number.
+/// The file is settled (home/ahead/settled_files.h): the reply is no news.
+inline constexpr std::int64_t kMappedSettled = std::int64_t{1} << 32;
+/// P may execute what it has mapped.
+inline constexpr std::int64_t kMappedMayExecute = std::int64_t{1} << 33;
+
+/// A private mapping of a settled file that home has just made. A loader maps the parts of a
+/// library over its mapping of the whole: home would have nothing more to do for those.
+struct LastMapping {
+  MappingCall call;
+  std::uint32_t content = 0;
+  bool may_execute = false;
+  std::chrono::steady_clock::time_point asked;
+
+  /// Whether another call is of a part of it, and P would allow that.
+  bool covers(const MappingCall& other) const;
 };
 
 /// Of a file, in one mapping. The thread waits for all of it, and takes no signal meanwhile.

@@ -130,7 +130,7 @@ Status Injection::call_all(const ForeignMemory& memory, const std::vector<Inject
 
 Result<CallsMade> Injection::call_while_good(const ForeignMemory& memory,
                                              const std::vector<InjectedCall>& calls) {
-  DROVER_TRY(const auto results, run_in_a_row(memory, calls));
+  DROVER_TRY(const auto results, run_in_a_row(memory, calls, /*stops_at_failure=*/true));
   const auto bad = std::ranges::find_if(results, failed);
   CallsMade made;
   made.good = static_cast<std::size_t>(bad - results.begin());
@@ -141,15 +141,15 @@ Result<CallsMade> Injection::call_while_good(const ForeignMemory& memory,
   return made;
 }
 
-/// What each call gave, up to one that failed.
 Result<std::vector<std::int64_t>> Injection::run_in_a_row(const ForeignMemory& memory,
-                                                          const std::vector<InjectedCall>& calls) {
+                                                          const std::vector<InjectedCall>& calls,
+                                                          bool stops_at_failure) {
   if (spares_trap_) {
     std::vector<std::int64_t> results;
     for (const InjectedCall& call : calls) {
       DROVER_TRY(const std::int64_t result, raw(call.number, call.arguments));
       results.push_back(result);
-      if (failed(result)) break;
+      if (stops_at_failure && failed(result)) break;
     }
     return results;
   }
@@ -167,6 +167,7 @@ Result<std::vector<std::int64_t>> Injection::run_in_a_row(const ForeignMemory& m
   r.orig_rax = static_cast<std::uint64_t>(-1);
   r.rip = scratch_.calls_in_a_row().value();
   r.rbx = scratch_.table().value();
+  r.rbp = static_cast<std::uint64_t>(stops_at_failure ? -4096 : -1);
   r.rsp = at_.value();
   DROVER_CHECK(run_to_trap(r, scratch_.after_calls_in_a_row()));
   keep_alive();
@@ -174,7 +175,7 @@ Result<std::vector<std::int64_t>> Injection::run_in_a_row(const ForeignMemory& m
   std::vector<std::int64_t> results;
   for (std::size_t i = 0; i < calls.size(); ++i) {
     results.push_back(rows[i].result);
-    if (failed(results.back())) break;
+    if (stops_at_failure && failed(results.back())) break;
   }
   return results;
 }

@@ -30,6 +30,7 @@ struct CallsMade {
 
 /// What one of them takes up in Scratch::table(), in bytes; so does the end.
 inline constexpr std::size_t kCallRow = 64;
+inline constexpr std::size_t kMostCallsInRow = 255;
 
 /// Borrows a stopped thread: while this object lives, `call` makes the thread execute system
 /// calls; when it ends, registers, extended state and signal mask are again what they were
@@ -65,6 +66,12 @@ class Injection {
   Result<CallsMade> call_while_good(const ForeignMemory& memory,
                                     const std::vector<InjectedCall>& calls);
 
+  /// The same for up to kMostCallsInRow that are all made, whatever they give: what each gave.
+  Result<std::vector<std::int64_t>> call_each(const ForeignMemory& memory,
+                                              const std::vector<InjectedCall>& calls) {
+    return run_in_a_row(memory, calls, /*stops_at_failure=*/false);
+  }
+
   /// Makes the thread write the actions of all signals to `scratch.data()`, as rt_sigaction(2)
   /// gives them. All other threads of its process stand still.
   Status copy_signal_actions(const ForeignMemory& memory, const Scratch& scratch);
@@ -86,7 +93,8 @@ class Injection {
   Result<Registers> run_to_trap(const Registers& start, ForeignAddress trap, int by = SIGTRAP);
   Result<int> harmless_signal() const;
   Result<std::vector<std::int64_t>> run_in_a_row(const ForeignMemory& memory,
-                                                 const std::vector<InjectedCall>& calls);
+                                                 const std::vector<InjectedCall>& calls,
+                                                 bool stops_at_failure);
   Result<Stop> wait();
   Status to_next_syscall_stop();
   int to_deliver(const Stop& stop);

@@ -27,8 +27,8 @@ Status Scratch::write_code(const ForeignMemory& memory) const {
               0x0f, 0x05,                          // syscall
               0x48, 0x89, 0x43, 0x38,              // mov [rbx+56],rax
               0x48, 0x83, 0xc3, 0x40,              // add rbx,64
-              0x48, 0x3d, 0x01, 0xf0, 0xff, 0xff,  // cmp rax,-4095
-              0x72, 0xce,                          // jb next
+              0x48, 0x39, 0xe8, 0x0f, 0x1f, 0x00,  // cmp rax,rbp; nop
+              0x76, 0xce,                          // jbe next
               0xcc,                                // end: int3
                      // clang-format on
           });

@@ -57,8 +57,8 @@ class Scratch {
   ForeignAddress after_trap() const { return start_ + 3; }
   /// pause(2) for ever.
   ForeignAddress pause_loop() const { return start_ + 64; }
-  /// Makes the calls of a table that rbx leads to, up to one that fails; then it traps. A row is
-  /// the number, six arguments and the result; behind the last one is -1.
+  /// Makes the calls of a table that rbx leads to, up to one whose result is above rbp; then it
+  /// traps. A row is the number, six arguments and the result; behind the last one is -1.
   ForeignAddress calls_in_a_row() const { return start_ + 96; }
   /// Where those stop.
   ForeignAddress after_calls_in_a_row() const { return start_ + 96 + 51; }

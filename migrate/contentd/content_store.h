@@ -100,6 +100,8 @@ class HashedFile {
 Result<OwnedFd> make_memory_file(std::uint64_t size);
 /// Makes a memory file immutable and gives a read-only descriptor of it.
 Result<OwnedFd> seal_memory_file(OwnedFd file);
+/// Whether it is such a one.
+bool is_memory_file(const OwnedFd& file);
 
 /// EBADMSG unless the first `size` bytes of an open file have that key.
 Status verify_file(const OwnedFd& file, std::uint64_t size, const ContentKey& key);

@@ -166,6 +166,7 @@ Status Deputy::begin(const order::Outbound& order, OwnedFd socket) {
   server_->show_memory(process_->view.get());
   server_->hold_files(process_->held);
   if (!order.synchronous()) server_->allow_shortcuts();
+  if (!order.synchronous()) server_->answer_ahead(settled_, std::move(orders_));
   DROVER_CHECK(server_->adopt_timers());
   for (const pid_t tid : process_->in_calls) server_->await_call(tid);
   if (process_->kept_state) keep();

@@ -13,6 +13,7 @@
 #include "common/net/secure_channel.h"
 #include "migrate/control_line.h"
 #include "migrate/debug_switch.h"
+#include "migrate/deputy/digested_files.h"
 #include "migrate/deputy/image_bounds.h"
 #include "migrate/deputy/kept_process.h"
 #include "migrate/deputy/outbound.h"
@@ -28,9 +29,11 @@ namespace drover {
 class Deputy {
  public:
   /// `control` is the socket to migrated.
-  Deputy(LocalSocket control, std::string home_node, KnownDigests digests, DebugFollower debug)
+  Deputy(LocalSocket control, std::string home_node, KnownDigests digests, OrderTable orders,
+         DebugFollower debug)
       : control_(std::move(control)),
         digests_(std::move(digests)),
+        orders_(std::move(orders)),
         debug_(std::move(debug)),
         home_node_(std::move(home_node)) {}
 
@@ -147,6 +150,8 @@ class Deputy {
 
   ControlLine control_;
   KnownDigests digests_;
+  DigestedFiles settled_{digests_};
+  OrderTable orders_;  // until the process is away
   DebugFollower debug_;
   pid_t pid_ = -1;
   State state_ = State::kOutbound;

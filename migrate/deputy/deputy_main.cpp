@@ -1,6 +1,6 @@
 // deputy: holds one process that is away. Started by migrated with its socket as descriptor 3,
-// the node's known digests as descriptor 4, its debug switch as descriptor 5 and the home node's
-// name as its argument; not by people.
+// the node's known digests as descriptor 4, its debug switch as descriptor 5, its lookup orders as
+// descriptor 6 and the home node's name as its argument; not by people.
 #include <sys/prctl.h>
 
 #include <iostream>
@@ -16,11 +16,13 @@ int main(int argc, char** argv) {
   }
   // First: an older migrated gives none, and the number would soon be another file's.
   drover::KnownDigests digests{drover::OwnedFd{drover::KnownDigests::kDescriptor}};
+  drover::OrderTable orders{drover::OwnedFd{drover::OrderTable::kDescriptor}};
   auto debug = drover::DebugFollower::inherited();
+  drover::HomeLookAhead::make_room_for_files();
   drover::log_init("deputy", drover::LogLevel::kInfo);
   prctl(PR_SET_DUMPABLE, 0);
   constexpr int kControl = 3;
   drover::Deputy deputy(drover::LocalSocket(drover::OwnedFd(kControl)), argc > 1 ? argv[1] : "home",
-                        std::move(digests), std::move(debug));
+                        std::move(digests), std::move(orders), std::move(debug));
   return deputy.run();
 }

@@ -71,7 +71,8 @@ Result<std::optional<std::int64_t>> HeldFiles::map(const HollowThread& thread,
   if (!file || fstat(file.get(), &status) != 0 || !may_hold(call, file, status)) return Outcome();
   DROVER_TRY(Injection injection, Injection::trapping(thread.thread(), thread.scratch()));
   DROVER_CHECK(tidy(injection));
-  DROVER_TRY(const std::int64_t mapped, map_aside(injection, call));
+  bool may_execute = false;
+  DROVER_TRY(const std::int64_t mapped, map_aside(injection, call, may_execute));
   std::optional<std::uint32_t> index;
   if (mapped >= 0) {
     const ForeignAddress start(static_cast<std::uint64_t>(mapped));
@@ -87,9 +88,13 @@ Result<std::optional<std::int64_t>> HeldFiles::map(const HollowThread& thread,
   DROVER_CHECK(injection.end());
   // That there is no room may be because of what P has and the program has not.
   if (!index) return mapped < 0 && mapped != -ENOMEM && mapped != -EAGAIN ? mapped : Outcome();
-  DROVER_CHECK(guest.send(type(FrameType::kMappedContent),
-                          ContentOffer{*index, {held_.at(*index).content}}.encode()));
-  return Outcome(*index);
+  const Content& content = held_.at(*index).content;
+  DROVER_CHECK(
+      guest.send(type(FrameType::kMappedContent), ContentOffer{*index, {content}}.encode()));
+  const bool is_settled = contents_->is_known(
+      FilePart::of(status, content.file_offset, content.mapped_size), content.key);
+  return Outcome(*index | (is_settled ? kMappedSettled : 0) |
+                 (may_execute ? kMappedMayExecute : 0));
 }
 
 bool HeldFiles::may_hold(const MappingCall& call, const OwnedFd& file, const struct stat& status) {
@@ -112,15 +117,27 @@ bool HeldFiles::has_writer(const struct stat& status) {
   return has;
 }
 
-/// With the protection that the program asks for, so that the kernel judges that.
-Result<std::int64_t> HeldFiles::map_aside(Injection& injection, const MappingCall& call) const {
+/// With the protection that the program asks for, so that the kernel judges that. A loader, known
+/// by a flag that means nothing else any more, is about to ask for PROT_EXEC: that is judged as
+/// well.
+Result<std::int64_t> HeldFiles::map_aside(Injection& injection, const MappingCall& call,
+                                          bool& may_execute) const {
   DROVER_TRY(const std::int64_t mapped,
              injection.raw(SYS_mmap,
                            {first_gap(places(), call.length).value(), call.length, call.protection,
                             held_flags(call), static_cast<std::uint64_t>(call.fd), call.offset}));
-  if (mapped < 0 || call.protection == PROT_READ) return mapped;
-  DROVER_CHECK(injection.call("mprotect", SYS_mprotect,
-                              {static_cast<std::uint64_t>(mapped), call.length, PROT_READ}));
+  const bool is_loader = (call.flags & MAP_DENYWRITE) != 0;
+  if (mapped < 0 || (call.protection == PROT_READ && !is_loader)) return mapped;
+  const auto protect = [&](std::uint64_t protection) {
+    return InjectedCall{
+        "mprotect", SYS_mprotect, {static_cast<std::uint64_t>(mapped), call.length, protection}};
+  };
+  DROVER_TRY(const auto results,
+             injection.call_each(
+                 *memory_, {protect(PROT_READ | (is_loader ? PROT_EXEC : 0)), protect(PROT_READ)}));
+  if (results.back() != 0)
+    return Error{static_cast<int>(-results.back()), "mprotect in the process"};
+  may_execute = (call.protection & PROT_EXEC) != 0 || (is_loader && results.front() == 0);
   return mapped;
 }
 

@@ -58,7 +58,8 @@ class HeldFiles final : public FileHolder {
 
   bool may_hold(const MappingCall& call, const OwnedFd& file, const struct stat& status);
   bool has_writer(const struct stat& status);
-  Result<std::int64_t> map_aside(Injection& injection, const MappingCall& call) const;
+  Result<std::int64_t> map_aside(Injection& injection, const MappingCall& call,
+                                 bool& may_execute) const;
   std::optional<std::uint32_t> find_unchanged(const Held& made, const struct stat& status) const;
   std::optional<std::uint32_t> keep(Held made, const struct stat& status);
   bool holds_file_of(int fd, std::uint64_t with_flags) const;

@@ -197,6 +197,7 @@ Status Guest::take_image() {
   hosted_ = std::move(receiver.hosted());
   if (home_->protocol() >= kFirstWithMappings)
     body_->files = &files_.emplace(*body_, receiver.take_blank(), hosted_, *contents_, *home_);
+  if (home_->protocol() >= kFirstWithShortcuts) body_->contents = &cached_.emplace(*contents_);
   return filter_self();
 }
 

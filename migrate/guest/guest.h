@@ -11,6 +11,7 @@
 #include "migrate/debug_switch.h"
 #include "migrate/guest/body_image.h"
 #include "migrate/guest/body_lease.h"
+#include "migrate/guest/cached_contents.h"
 #include "migrate/guest/guest_phase.h"
 #include "migrate/guest/mapped_away.h"
 #include "migrate/lease.h"
@@ -81,6 +82,7 @@ class Guest {
   bool from_guest_ = false;  // the image came from another guest, not from home
   std::optional<Body> body_;
   std::optional<MappedAway> files_;
+  std::optional<CachedContents> cached_;
   std::deque<Frame> put_off_;  // of home's: heard, and not yet taken up
   std::optional<BodySupervisor> supervisor_;
   BodyLease lease_;

@@ -53,11 +53,6 @@ Result<OwnedFd> copy_in_memory(const OwnedFd& file, std::uint64_t size) {
   return seal_memory_file(std::move(copy));
 }
 
-bool is_memory_file(const OwnedFd& file) {
-  const int seals = fcntl(file.get(), F_GET_SEALS);
-  return seals >= 0 && (seals & F_SEAL_WRITE) != 0;
-}
-
 }  // namespace
 
 Status MappedAway::on_frame(const Frame& frame) {

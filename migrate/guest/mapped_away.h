@@ -23,6 +23,7 @@ class MappedAway final : public FileSource {
 
   Status on_frame(const Frame& frame) override;
   bool is_coming(std::uint32_t index) const override { return coming_.contains(index); }
+  bool is_here(std::uint32_t index) const override;
   Result<std::int64_t> map(const TracedThread& thread, std::uint32_t index,
                            const MappingCall& call) override;
   Status release_unmapped() override;
@@ -52,7 +53,6 @@ class MappedAway final : public FileSource {
   std::optional<std::uint32_t> content_with(const ContentKey& key) const;
   Result<OwnedFd> file_like(std::uint32_t index);
   void vacate(std::uint32_t index);
-  bool is_here(std::uint32_t index) const;
 
   Body* body_;
   Sandbox::Blank blank_;

@@ -17,6 +17,7 @@
 #include "common/process/traced_thread.h"
 #include "remote-syscall/body_messages.h"
 #include "remote-syscall/cpu_account.h"
+#include "remote-syscall/guest/ahead/content_source.h"
 #include "remote-syscall/guest/file_source.h"
 #include "remote-syscall/guest/timer_overruns.h"
 
@@ -50,7 +51,9 @@ struct Body {
   CpuSet cpus{};                         ///< that it may have here
   /// Its mappings of files and of shared memory lie in these; it may have fewer by now.
   std::vector<ForeignRange> file_mappings;
-  FileSource* files = nullptr;  ///< none if its home cannot serve mmap(2)
+  FileSource* files = nullptr;              ///< none if its home cannot serve mmap(2)
+  ContentSource* contents = nullptr;        ///< none if its home answers nothing ahead
+  std::optional<LastMapping> last_mapping;  ///< until there is news
   TimerOverruns overruns;
   BodyCpu cpu;
   StateFormat home_format = StateFormat::own();

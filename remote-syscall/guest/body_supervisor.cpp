@@ -4,8 +4,10 @@
 #include <sys/syscall.h>
 
 #include <algorithm>
+#include <memory>
 
 #include "common/process/queued_signal.h"
+#include "remote-syscall/guest/ahead/files_ahead.h"
 #include "remote-syscall/guest/body_limits.h"
 
 namespace drover {
@@ -26,6 +28,7 @@ bool is_news(const Frame& frame) {
     case FrameType::kContent:
     case FrameType::kCpuWatch:
     case FrameType::kAskMemory:
+    case FrameType::kReply:  // its thread knows
       return false;
     default:
       return true;
@@ -36,6 +39,15 @@ bool is_news(const Frame& frame) {
 
 BodySupervisor::BodySupervisor(Body& body, SecureChannel& channel)
     : body_(&body), channel_(&channel), cpu_(body, channel), shortcuts_(channel) {
+  if (body.contents != nullptr) {
+    const auto others_make_fds = [this](const BodyThread& caller) {
+      return std::ranges::any_of(threads_, [&](const ThreadSupervisor& other) {
+        return &other.thread() != &caller && other.may_get_descriptor();
+      });
+    };
+    shortcuts_.add(
+        std::make_unique<FilesAhead>(body, *body.contents, channel, shortcuts_, others_make_fds));
+  }
   for (BodyThread& thread : body.threads)
     threads_.emplace_back(body, thread, channel, cpu_, shortcuts_);
 }

@@ -20,11 +20,26 @@ Status FileMapper::begin(const CallArguments& arguments) {
   if (body_.files == nullptr || !call.can_be_served() || replaces_ours)
     return control_.need_home(SYS_mmap);
   call_.set_plain(SYS_mmap, arguments);
+  if (needs_no_round_trip(arguments)) {
+    content_ = body_.last_mapping->content;
+    return map_if_here();
+  }
+  body_.last_mapping.reset();
   return call_.send();
 }
 
-Status FileMapper::on_mapped_at_home(std::uint32_t content) {
-  content_ = content;
+bool FileMapper::needs_no_round_trip(const CallArguments& arguments) const {
+  const std::optional<LastMapping>& last = body_.last_mapping;
+  return last && last->covers(MappingCall(arguments)) && body_.files->is_here(last->content) &&
+         std::chrono::steady_clock::now() - last->asked < kAnswerLifetime;
+}
+
+Status FileMapper::on_mapped_at_home(std::int64_t result) {
+  content_ = static_cast<std::uint32_t>(result);
+  const MappingCall call(call_.request().arguments);
+  body_.last_mapping.reset();  // its number may be another content's now
+  if ((result & kMappedSettled) != 0 && !call.is_shared())
+    body_.last_mapping = {call, *content_, (result & kMappedMayExecute) != 0, call_.sent()};
   return map_if_here();
 }
 

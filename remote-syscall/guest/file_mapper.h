@@ -22,8 +22,11 @@ class FileMapper {
 
   /// Sends an mmap(2) of a file home; asks for a homecoming if it cannot be served.
   Status begin(const CallArguments& arguments);
-  /// Home has mapped the file, and has named its content. Goes on with `map_if_here`.
-  Status on_mapped_at_home(std::uint32_t content);
+  /// Whether `begin` will make the mapping at once, as a part of the last one (LastMapping).
+  bool needs_no_round_trip(const CallArguments& arguments) const;
+  /// Home has mapped the file, and has named its content in the result of the call. Goes on with
+  /// `map_if_here`.
+  Status on_mapped_at_home(std::int64_t result);
   /// Ends the call, if home has answered and the content is no longer on its way.
   Status map_if_here();
   /// If the thread waits for the content, it is frozen before the call instead.

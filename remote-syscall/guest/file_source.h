@@ -15,6 +15,8 @@ class FileSource {
   virtual Status on_frame(const Frame& frame) = 0;
   /// Whether a content that home has told of is still on its way.
   virtual bool is_coming(std::uint32_t index) const = 0;
+  /// Whether it has come, and has not been given up.
+  virtual bool is_here(std::uint32_t index) const = 0;
   /// Has a stopped thread map it as the call says. Gives the result of that, or a negative errno.
   /// An error leaves the body as it was, but for what MAP_FIXED was to replace.
   virtual Result<std::int64_t> map(const TracedThread& thread, std::uint32_t index,

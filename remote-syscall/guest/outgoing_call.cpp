@@ -54,12 +54,13 @@ void OutgoingCall::set_plain(int number, const CallArguments& arguments) {
   request_.arguments = arguments;
 }
 
-Status OutgoingCall::send() {
+Status OutgoingCall::send(std::uint8_t mode) {
   DROVER_CHECK(cpu_.before_call(request_, thread_.home_tid));
   state_.enter(RunState::kInCall);
   sent_ = std::chrono::steady_clock::now();
   ++sequence_;
-  return home_.send_call(sequence_, restart_.is_restarted(), request_);
+  return home_.send_call(sequence_, restart_.is_restarted() ? std::uint8_t{kRestartedCall} : mode,
+                         request_);
 }
 
 Result<std::int64_t> OutgoingCall::apply(CallEnd end, CallReply reply) {

@@ -5,6 +5,7 @@
 #include <chrono>
 #include <cstdint>
 
+#include "remote-syscall/ahead/messages.h"
 #include "remote-syscall/guest/body.h"
 #include "remote-syscall/guest/call_restart.h"
 #include "remote-syscall/guest/cpu_watch.h"
@@ -27,7 +28,7 @@ class OutgoingCall {
   /// Makes a request of these values alone, for a call that has code of its own at home (kServed).
   void set_plain(int number, const CallArguments& arguments);
   /// Sends the request home. The thread is in the call until that is answered.
-  Status send();
+  Status send(std::uint8_t mode = kPlainCall);
 
   /// Whether a reply is to the request that was sent last.
   bool is_answered_by(const OutcomeHead& head) const { return head.sequence == sequence_; }

@@ -32,6 +32,9 @@ class Shortcut {
   /// Executes the call, with all that it writes into the body. If it gives nothing, nothing has
   /// happened that the program can see.
   virtual Result<ShortAnswer> answer(const HeldCall& call) = 0;
+  /// No shortcut has answered the call. Gives the bits of CallMode (ahead/messages.h) with which it
+  /// is to be sent home, if the part has use for them.
+  virtual Result<std::uint8_t> ask_ahead(const HeldCall& /*call*/) { return 0; }
   /// No shortcut has answered the call: it is about to be sent home.
   virtual Status before_forwarding(const HeldCall& /*call*/) { return {}; }
   /// Sends home what it has held back. Does not wait for home.

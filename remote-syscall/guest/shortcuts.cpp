@@ -5,13 +5,25 @@
 namespace drover {
 
 Result<ShortAnswer> Shortcuts::answer(const HeldCall& call) {
+  DROVER_TRY(const ShortAnswer result, answer_again(call));
+  if (result) count(call.number);
+  return result;
+}
+
+Result<ShortAnswer> Shortcuts::answer_again(const HeldCall& call) {
   for (const auto& part : parts_) {
     DROVER_TRY(const ShortAnswer result, part->answer(call));
-    if (!result) continue;
-    count(call.number);
-    return result;
+    if (result) return result;
   }
   return ShortAnswer();
+}
+
+Result<std::uint8_t> Shortcuts::ask_ahead(const HeldCall& call) {
+  for (const auto& part : parts_) {
+    DROVER_TRY(const std::uint8_t mode, part->ask_ahead(call));
+    if (mode != 0) return mode;
+  }
+  return 0;
 }
 
 Status Shortcuts::before_forwarding(const HeldCall& call) {

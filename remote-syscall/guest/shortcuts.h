@@ -22,6 +22,9 @@ class Shortcuts {
 
   // As in Shortcut.
   Result<ShortAnswer> answer(const HeldCall& call);
+  /// The same, but not counted: home has, for the call has been there (CallEnd::kAnswered).
+  Result<ShortAnswer> answer_again(const HeldCall& call);
+  Result<std::uint8_t> ask_ahead(const HeldCall& call);
   Status before_forwarding(const HeldCall& call);
   Status flush();
   Status on_news();

@@ -5,13 +5,13 @@
 
 namespace drover {
 
-Status ThreadChannel::send_call(std::uint64_t sequence, bool is_restarted,
+Status ThreadChannel::send_call(std::uint64_t sequence, std::uint8_t mode,
                                 const CallRequest& request) {
   WireWriter head;
   head.number(thread_.home_tid);
   head.number(sequence);
   head.number(acknowledge_signals());
-  head.number<std::uint8_t>(is_restarted ? 1 : 0);
+  head.number(mode);
   request.encode_head(head);
   return send(FrameType::kCall, head.data(), request.data);
 }

@@ -26,8 +26,8 @@ class ThreadChannel {
   void count_signal() { ++signals_seen_; }
   std::uint32_t unacknowledged_signals() const { return signals_seen_ - signals_acknowledged_; }
 
-  /// `is_restarted`: the call is not new, but goes on after an interruption.
-  Status send_call(std::uint64_t sequence, bool is_restarted, const CallRequest& request);
+  /// `mode`: bits of CallMode (ahead/messages.h).
+  Status send_call(std::uint64_t sequence, std::uint8_t mode, const CallRequest& request);
   /// Fills in the thread's id and its count of signals.
   Status send_access(MemoryAccess& access);
   /// The thread's declared mask. `wants_answer`: home is to reply with kMaskSet.

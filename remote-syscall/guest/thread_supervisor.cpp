@@ -75,11 +75,19 @@ Status ThreadSupervisor::dispatch(const seccomp_notif& notification) {
     case CallClass::kLocal:
       return notification_.let_through();
     case CallClass::kServed:
-      return is_clone(number) ? creator_.begin(number, arguments) : mapper_.begin(arguments);
+      if (is_clone(number)) return creator_.begin(number, arguments);
+      if (mapper_.needs_no_round_trip(arguments)) shortcuts_.count(number);
+      return mapper_.begin(arguments);
     case CallClass::kComeHome:
       return control_.need_home(number);
   }
   return control_.need_home(number);
+}
+
+bool ThreadSupervisor::may_get_descriptor() const {
+  const CallRequest& call = call_.request();
+  return state_.in_call() && !has_any(flags_of_call(call.number, call.arguments),
+                                      CallFlag::kNoEffect | CallFlag::kMakesNoFd);
 }
 
 Status ThreadSupervisor::wait_stopped() {
@@ -97,6 +105,10 @@ Status ThreadSupervisor::on_reply(ByteView payload) {
   DROVER_CHECK(reply.decode(r));
   if (!state_.in_call() || mapper_.awaits_content() || !call_.is_answered_by(head))
     return malformed("unexpected reply to a system call");
+  if (head.end == CallEnd::kAnswered) return answer_from_ahead();
+  const bool maps_settled_file = call_.request().number == SYS_mmap && head.end == CallEnd::kDone &&
+                                 reply.result >= 0 && (reply.result & kMappedSettled) != 0;
+  if (!maps_settled_file) DROVER_CHECK(shortcuts_.on_news());
   return finish_call(head.end, std::move(reply));
 }
 
@@ -121,6 +133,19 @@ Status ThreadSupervisor::forward(int number, const CallArguments& arguments) {
   }
   DROVER_TRY(const bool can_travel, call_.marshal(number, arguments));
   if (!can_travel) return control_.need_home(number);
+  arguments_ = arguments;
+  DROVER_TRY(const std::uint8_t mode,
+             restart_.is_restarted() ? kPlainCall : shortcuts_.ask_ahead(held));
+  DROVER_CHECK(shortcuts_.before_forwarding(held));
+  return call_.send(mode);
+}
+
+// What home has sent may be of no use after all: then it executes the call, which is still new.
+Status ThreadSupervisor::answer_from_ahead() {
+  const HeldCall held{call_.request().number, arguments_, thread_};
+  DROVER_TRY(const ShortAnswer result, shortcuts_.answer_again(held));
+  if (result) return return_from_call(*result);
+  if (signals_.has_arrived()) return interruption_.end_by_signals(kErestartnointr);
   DROVER_CHECK(shortcuts_.before_forwarding(held));
   return call_.send();
 }
@@ -140,12 +165,16 @@ Status ThreadSupervisor::finish_call(CallEnd end, CallReply reply) {
       return interruption_.end_by_signals(result);
     case CallEnd::kDone:
     case CallEnd::kGoHome:
+    case CallEnd::kAnswered:
       break;
   }
   if (interruption_.may_be_by_signals(result)) return interruption_.end_by_signals(result);
   if (is_clone(number) && result > 0) return creator_.finish(static_cast<std::int32_t>(result));
-  if (number == SYS_mmap && result >= 0)
-    return mapper_.on_mapped_at_home(static_cast<std::uint32_t>(result));
+  if (number == SYS_mmap && result >= 0) return mapper_.on_mapped_at_home(result);
+  return return_from_call(result);
+}
+
+Status ThreadSupervisor::return_from_call(std::int64_t result) {
   if (signals_.has_arrived()) {
     DROVER_CHECK(signals_.queue_arrived());
     notification_.await_firm_wait();
@@ -188,6 +217,7 @@ Status ThreadSupervisor::end(int number, const CallArguments& arguments) {
   if (std::ranges::any_of(body_.threads, needs_home)) return control_.need_home(number);
   state_.enter(whole_process ? RunState::kExitingGroup : RunState::kExiting);
   if (whole_process) {
+    DROVER_CHECK(shortcuts_.on_news());  // home holds no file for it when it has ended
     DROVER_CHECK(cpu_.tell());
     DROVER_CHECK(shortcuts_.tell_counts());
   }

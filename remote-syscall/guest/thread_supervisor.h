@@ -51,6 +51,8 @@ class ThreadSupervisor {
   bool awaits_home() const {
     return !state_.gone() && !mapper_.awaits_content() && state_.depends_on_home();
   }
+  /// It is in a call at home that may give it a descriptor.
+  bool may_get_descriptor() const;
   /// If it has waited in the kernel for kLongCall, it waits for its answer in a stop instead.
   Status wait_stopped();
 
@@ -77,7 +79,9 @@ class ThreadSupervisor {
 
  private:
   Status forward(int number, const CallArguments& arguments);
+  Status answer_from_ahead();
   Status finish_call(CallEnd end, CallReply reply);
+  Status return_from_call(std::int64_t result);
   Status mediate(int number, const CallArguments& arguments);
   Status end(int number, const CallArguments& arguments);
 
@@ -99,6 +103,7 @@ class ThreadSupervisor {
   CallInterruption interruption_;
   ThreadCreator creator_;
   FileMapper mapper_;
+  CallArguments arguments_{};  // of the call that was last forwarded, with the body's addresses
 };
 
 }  // namespace drover

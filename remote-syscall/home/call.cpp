@@ -101,6 +101,8 @@ Status HomeCall::settle(std::int64_t result) {
     DROVER_CHECK(injection.call("close", SYS_close, {static_cast<std::uint64_t>(result)}));
     return reply(CallEnd::kGoHome, 0);
   }
+  if (has_flag(CallFlag::kOpensFile) && result >= 0)
+    process_->files.note_opened(static_cast<int>(result));
   if (result >= 0 && may_open_to_write(call_.request.number, call_.request.arguments) &&
       !process_->event && process_->holder != nullptr &&
       process_->holder->is_written_by(static_cast<int>(result))) {
@@ -129,7 +131,7 @@ Status HomeCall::reply(CallEnd end, std::int64_t result, std::optional<std::int6
   if (began) DROVER_CHECK(read_results(*came_to, reply));
   if (began && *came_to == 0) DROVER_CHECK(tell_of_changes());
   if (end == CallEnd::kInterrupted) parking_->stop_awaiting_call();
-  if (began) ++process_->counters->calls[call_.request.number].served;
+  if (began || end == CallEnd::kAnswered) ++process_->counters->calls[call_.request.number].served;
   if (end == CallEnd::kGoHome) ++process_->counters->calls[call_.request.number].forced_home;
   return send_reply(end, reply);
 }

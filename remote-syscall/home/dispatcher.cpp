@@ -20,11 +20,14 @@ Status HomeDispatcher::on_call(WireReader& reader) {
   DROVER_CHECK(call_->accept(reader.number<std::uint64_t>()));
   const auto signals_seen = reader.number<std::uint32_t>();
   signals_->note_seen(signals_seen);
-  const bool goes_on = reader.number<std::uint8_t>() != 0;
+  const auto mode = reader.number<std::uint8_t>();
+  const bool goes_on = (mode & kRestartedCall) != 0;
   DROVER_CHECK(call_->receive(reader));
   const HomeHandler handler = syscall_row(call_->request().number).handler;
   if (process_->recalling) return call_->reply(CallEnd::kHeld, kErestartnointr);
   if (!is_served(handler)) return call_->reply(CallEnd::kGoHome, 0);
+  if ((mode & kAheadCall) != 0 && handler == HomeHandler::kReadFile)
+    return call_->reply(CallEnd::kAnswered, 0);
   if (!goes_on && !process_->event && signals_seen == signals_->count_told()) {
     DROVER_TRY(const bool executed, execute_in_deputy(handler));
     if (executed || !call_->active()) return {};
@@ -38,6 +41,8 @@ Status HomeDispatcher::on_call(WireReader& reader) {
   if (signals_seen != signals_->count_told())
     return call_->reply(CallEnd::kInterrupted, kErestartnointr);
 
+  DROVER_TRY(const bool answered, look_ahead(mode));
+  if (answered) return {};
   DROVER_CHECK(before_execution(goes_on));
   switch (handler) {
     case HomeHandler::kMapFile:
@@ -104,6 +109,19 @@ Result<bool> HomeDispatcher::execute_in_deputy(HomeHandler handler) {
   return true;
 }
 
+Result<bool> HomeDispatcher::look_ahead(std::uint8_t mode) {
+  if ((mode & kAheadCall) == 0 || !process_->ahead || thread_->in_group_stop() ||
+      thread_->state() != HollowThread::State::kStopped) {
+    return false;
+  }
+  DROVER_TRY(const bool answered,
+             process_->ahead->lookups.answer(*thread_, call_->request(), mode, *process_->channel));
+  if (!answered) return false;
+  parking_->stop_awaiting_call();
+  DROVER_CHECK(call_->reply(CallEnd::kAnswered, 0));
+  return true;
+}
+
 Status HomeDispatcher::execute_in_p(bool goes_on) {
   DROVER_CHECK(call_->start(goes_on));
   // No sched_yield for P's sake: on a busy home it gives a whole time slice to those that compute.
@@ -111,10 +129,10 @@ Status HomeDispatcher::execute_in_p(bool goes_on) {
 }
 
 Status HomeDispatcher::map_file() {
-  DROVER_TRY(const auto result,
-             process_->holder->map(*thread_, MappingCall(call_->request().arguments),
-                                   process_->files, *process_->channel));
+  DROVER_TRY(auto result, process_->holder->map(*thread_, MappingCall(call_->request().arguments),
+                                                process_->files, *process_->channel));
   parking_->stop_awaiting_call();
+  if (result && *result >= 0 && !process_->ahead) *result &= ~kMappedSettled;
   return result ? call_->reply(CallEnd::kDone, *result, *result)
                 : call_->reply(CallEnd::kGoHome, 0);
 }

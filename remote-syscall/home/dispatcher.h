@@ -42,6 +42,8 @@ class HomeDispatcher {
   Status before_execution(bool goes_on);
   /// False: it has not been executed.
   Result<bool> execute_in_deputy(HomeHandler handler);
+  /// False: it has not been replied to.
+  Result<bool> look_ahead(std::uint8_t mode);
   Status execute_in_p(bool goes_on);
   Status map_file();
   Status make_thread();

@@ -15,7 +15,8 @@ class FileHolder {
   virtual ~FileHolder() = default;
 
   /// Has P map the file, by a thread that is stopped, and tells the guest of its content. Gives the
-  /// number of that, or the negative errno of P's call; nothing if the process has to come home.
+  /// number of that with the bits that go with it, or the negative errno of P's call; nothing if
+  /// the process has to come home.
   virtual Result<std::optional<std::int64_t>> map(const HollowThread& thread,
                                                   const MappingCall& call, HomeFiles& files,
                                                   SecureChannel& guest) = 0;

@@ -9,13 +9,8 @@
 #include <sys/uio.h>
 #include <unistd.h>
 
-#include <algorithm>
 #include <cerrno>
-#include <sstream>
 #include <string>
-#include <string_view>
-
-#include "common/process/memory_map.h"
 
 namespace drover {
 namespace {
@@ -28,27 +23,6 @@ constexpr std::uint64_t kStatSize = 144;  // of the kernel's struct stat
 bool is_local(long type) {
   return type == EXT4_SUPER_MAGIC || type == kXfs || type == BTRFS_SUPER_MAGIC ||
          type == F2FS_SUPER_MAGIC || type == TMPFS_MAGIC || type == OVERLAYFS_SUPER_MAGIC;
-}
-
-/// The same by name.
-bool is_local(std::string_view type) {
-  constexpr std::string_view kNames[] = {"ext2",  "ext3", "ext4",  "xfs",
-                                         "btrfs", "f2fs", "tmpfs", "overlay"};
-  return std::ranges::find(kNames, type) != std::end(kNames);
-}
-
-/// The type of a mount's file system; empty if the process sees no such mount, as of a memfd. Lines
-/// are "ID ... - TYPE ..." (proc_pid_mountinfo(5)).
-std::string type_of_mount(pid_t pid, std::uint64_t mount) {
-  const auto mounts = read_proc_file("/proc/" + std::to_string(pid) + "/mountinfo");
-  std::istringstream lines(mounts ? *mounts : "");
-  for (std::string line; std::getline(lines, line);) {
-    const std::size_t dash = line.find(" - ");
-    if (dash == std::string::npos || !line.starts_with(std::to_string(mount) + " ")) continue;
-    const std::string rest = line.substr(dash + 3);
-    return rest.substr(0, rest.find(' '));
-  }
-  return "";
 }
 
 /// Whether nothing is behind a position: a read was not cut short by what was not in memory.
@@ -69,7 +43,7 @@ bool shares_user_namespace(pid_t pid) {
 }  // namespace
 
 HomeFiles::HomeFiles(pid_t pid)
-    : pid_(pid), pidfd_(static_cast<int>(syscall(SYS_pidfd_open, pid, 0))) {
+    : pid_(pid), pidfd_(static_cast<int>(syscall(SYS_pidfd_open, pid, 0))), mounts_(pid) {
   if (!shares_user_namespace(pid)) pidfd_.reset();  // P executes all
 }
 
@@ -135,6 +109,15 @@ std::optional<std::int64_t> HomeFiles::read(const File& file, const CallRequest&
   return got;
 }
 
+const OwnedFd* HomeFiles::regular(int fd) {
+  const File* const found = file(fd);
+  return found != nullptr ? &found->fd : nullptr;
+}
+
+OwnedFd HomeFiles::duplicate(int fd) const {
+  return OwnedFd(static_cast<int>(syscall(SYS_pidfd_getfd, pidfd_.get(), fd, 0)));
+}
+
 OwnedFd HomeFiles::duplicate_of_regular(int fd) {
   auto inspected = inspect(fd);
   return inspected ? std::move(inspected->fd) : OwnedFd();
@@ -164,7 +147,7 @@ std::optional<HomeFiles::File> HomeFiles::inspect(int fd) {
   if (statx(AT_FDCWD, link.c_str(), AT_STATX_DONT_SYNC, STATX_TYPE | STATX_MNT_ID, &seen) != 0)
     return std::nullopt;
   if (!S_ISREG(seen.stx_mode) || is_on_other_file_system(seen.stx_mnt_id)) return File{};
-  OwnedFd duplicate(static_cast<int>(syscall(SYS_pidfd_getfd, pidfd_.get(), fd, 0)));
+  OwnedFd duplicate = this->duplicate(fd);
   if (!duplicate) return std::nullopt;
   struct stat st {};
   struct statfs fs {};
@@ -177,12 +160,8 @@ std::optional<HomeFiles::File> HomeFiles::inspect(int fd) {
 }
 
 bool HomeFiles::is_on_other_file_system(std::uint64_t mount) {
-  const auto [known, is_new] = other_file_systems_.try_emplace(mount);
-  if (is_new) {
-    const std::string type = type_of_mount(pid_, mount);
-    known->second = !type.empty() && !is_local(type);
-  }
-  return known->second;
+  mounts_.refresh();
+  return mounts_.kind_of(mount) == MountTable::Kind::kOther;
 }
 
 // Another process may share P's table of descriptors, and change it.
@@ -193,9 +172,20 @@ bool HomeFiles::is_still(int fd, const OwnedFd& duplicate) const {
 void HomeFiles::before_in_p(const CallRequest& request) {
   const CallArguments& a = request.arguments;
   const CallFlag flags = flags_of_call(request.number, a);
-  if (has_any(flags, CallFlag::kChangesFirstFd)) files_.erase(static_cast<int>(a[0]));
-  if (has_any(flags, CallFlag::kChangesSecondFd)) files_.erase(static_cast<int>(a[1]));
+  if (has_any(flags, CallFlag::kChangesFirstFd)) forget(static_cast<int>(a[0]));
+  if (has_any(flags, CallFlag::kChangesSecondFd)) forget(static_cast<int>(a[1]));
   if (has_any(flags, CallFlag::kChangesAnyFd)) forget_all();
+  if (request.number == SYS_sendmsg || request.number == SYS_sendmmsg) note_shared();
+}
+
+void HomeFiles::forget(int fd) {
+  files_.erase(fd);
+  holders_.erase(fd);
+}
+
+void HomeFiles::forget_all() {
+  files_.clear();
+  holders_.clear();
 }
 
 }  // namespace drover

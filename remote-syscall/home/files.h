@@ -5,8 +5,10 @@
 
 #include <map>
 #include <optional>
+#include <vector>
 
 #include "common/owned_fd.h"
+#include "remote-syscall/home/mount_table.h"
 #include "remote-syscall/table/marshal.h"
 #include "remote-syscall/table/syscall_table.h"
 
@@ -14,6 +16,12 @@ namespace drover {
 
 class HomeFiles {
  public:
+  /// The other processes that have an open file description of P's.
+  struct Holders {
+    std::vector<pid_t> others;
+    bool may_read = false;  ///< at any time, as far as is known
+  };
+
   /// Of a process that we trace, whose threads share their descriptors.
   explicit HomeFiles(pid_t pid);
 
@@ -27,15 +35,31 @@ class HomeFiles {
   static bool executes(HomeHandler handler);
   /// Whether a descriptor of P's is a regular file's, of a local file system.
   bool is_regular(int fd) { return file(fd) != nullptr; }
+  /// Our duplicate of it, if it is; valid until the next call of this object.
+  const OwnedFd* regular(int fd);
   /// A duplicate of it that is the caller's, if it is.
   OwnedFd duplicate_of_regular(int fd);
+  /// The same of one that is known to be of no file server's.
+  OwnedFd duplicate(int fd) const;
+  /// Not if P is in another user namespace.
+  bool can_duplicate() const { return pidfd_.valid(); }
   /// Whether P's descriptor is still of the same open file description.
   bool is_still(int fd, const OwnedFd& duplicate) const;
 
   /// To be called before P executes a call: duplicates of what it closes or replaces are closed,
   /// because they would keep locks and the ban on executing a file that is being written.
   void before_in_p(const CallRequest& request);
-  void forget_all() { files_.clear(); }
+  void forget(int fd);
+  void forget_all();
+
+  /// To be filled in by who finds it out.
+  std::optional<Holders>& holders(int fd) { return holders_[fd]; }
+  /// P has just opened it: nobody else has it.
+  void note_opened(int fd) { holders_[fd].emplace(); }
+  /// P may have passed descriptors on.
+  void note_shared() { holders_.clear(); }
+
+  MountTable& mounts() { return mounts_; }
 
  private:
   struct File {
@@ -54,7 +78,8 @@ class HomeFiles {
   pid_t pid_;
   OwnedFd pidfd_;
   std::map<int, File> files_;
-  std::map<std::uint64_t, bool> other_file_systems_;  // by the id of a mount
+  std::map<int, std::optional<Holders>> holders_;
+  MountTable mounts_;
 };
 
 }  // namespace drover

@@ -1,7 +1,6 @@
 #include "remote-syscall/home/memory_view.h"
 
 #include <fcntl.h>
-#include <linux/kcmp.h>
 #include <linux/userfaultfd.h>
 #include <sys/ioctl.h>
 #include <sys/mman.h>
@@ -14,11 +13,11 @@
 #include <array>
 #include <cstdlib>
 #include <cstring>
-#include <filesystem>
 
 #include "common/process/taken_descriptor.h"
 #include "common/protocol.h"
 #include "remote-syscall/body_messages.h"
+#include "remote-syscall/home/descriptors.h"
 
 namespace drover {
 namespace {
@@ -92,17 +91,6 @@ class Undumpable {
   Injection* injection_;
 };
 
-/// Whether another process uses the same descriptors (clone(2), CLONE_FILES): that one runs.
-bool shares_descriptors(pid_t pid) {
-  std::error_code error;
-  for (const auto& entry : std::filesystem::directory_iterator("/proc", error)) {
-    const pid_t other = std::atoi(entry.path().filename().c_str());
-    if (other > 0 && other != pid && syscall(SYS_kcmp, pid, other, KCMP_FILES, 0, 0) == 0)
-      return true;
-  }
-  return static_cast<bool>(error);
-}
-
 /// Whose faults we hear of whoever makes them. The descriptor is for the memory of who asks the
 /// device for it, and that only root may open: so the process gets the device for a moment, and
 /// nobody else.
@@ -110,7 +98,7 @@ Result<OwnedFd> make_for_all(Injection& injection, const ForeignMemory& memory,
                              const Scratch& scratch) {
   const OwnedFd device(open("/dev/userfaultfd", O_RDWR | O_CLOEXEC));
   if (!device) return errno_error("open /dev/userfaultfd");
-  if (shares_descriptors(memory.pid()))
+  if (shares_descriptor_table(memory.pid()))  // that one runs
     return refusal("another process shares its descriptor table");
   DROVER_TRY(const auto undumpable, Undumpable::make(injection));
   BorrowedNumbers numbers(injection);  // they go before others may look

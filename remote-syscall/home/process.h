@@ -13,6 +13,7 @@
 #include "common/net/secure_channel.h"
 #include "common/process/queued_signal.h"
 #include "remote-syscall/body_messages.h"
+#include "remote-syscall/home/ahead/service.h"
 #include "remote-syscall/home/cpu_timers.h"
 #include "remote-syscall/home/effects.h"
 #include "remote-syscall/home/file_holder.h"
@@ -71,6 +72,7 @@ struct HomeProcess {
   MemoryView* view = nullptr;     ///< none if its memory is not shown
   FileHolder* holder = nullptr;   ///< none if it maps no files while away
   bool allows_shortcuts = false;  ///< calls on files may be answered on the node (mosrun --sync)
+  std::optional<AheadService> ahead{};  ///< none if nothing is answered ahead
 
   /// The program's action for a signal, from 1 on.
   const KernelSigaction& action(int signal) const {

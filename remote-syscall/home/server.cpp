@@ -87,6 +87,14 @@ Status HomeServer::serve(const Frame& frame) {
         process_.counters->calls[number].answered_away += count;
       return {};
     }
+    case FrameType::kCatchUp: {
+      DROVER_TRY(const auto m, CatchUp::decode(frame.payload));
+      return on_catch_up(m);
+    }
+    case FrameType::kAskRead: {
+      DROVER_TRY(const auto m, ReadAsked::decode(frame.payload));
+      return on_read_asked(m);
+    }
     case FrameType::kThreads: {
       DROVER_TRY(const auto m, ThreadsMessage::decode(frame.payload));
       return on_threads(m);
@@ -179,6 +187,7 @@ Status HomeServer::notice_end() {
   if (process_.event && process_.event->kind == HomeEvent::Kind::kEnded) return {};
   process_.ending = true;
   process_.files.forget_all();
+  if (process_.ahead) process_.ahead->lookups.forget_all();
   for (HomeThread& thread : threads_) {
     if (&thread != &leader()) DROVER_CHECK(thread.hollow().await_end());
   }
@@ -290,6 +299,7 @@ Status HomeServer::begin_recall() {
 Status HomeServer::break_off() {
   process_.recalling = true;
   process_.files.forget_all();
+  if (process_.ahead) process_.ahead->lookups.forget_all();
   for (HomeThread& thread : threads_) DROVER_CHECK(thread.break_off());
   return {};
 }
@@ -323,6 +333,7 @@ std::vector<HollowThread*> HomeServer::resting() {
 
 Status HomeServer::attach(SecureChannel& channel) {
   process_.channel = &channel;
+  if (process_.ahead) process_.ahead->lookups.forget_all();
   process_.limits.begin_anew();
   process_.timers.begin_anew();
   told_of_stop_ = stop_begun();

@@ -23,6 +23,8 @@ class HomeServer {
   void hold_files(FileHolder& holder) { process_.holder = &holder; }
   /// Its calls on files may be answered on the node.
   void allow_shortcuts() { process_.allows_shortcuts = true; }
+  /// Lookups are made, and files read, ahead. `settled` outlives this.
+  void answer_ahead(const SettledFiles& settled, OrderTable orders);
 
   /// Takes one frame of the running body's.
   Status on_frame(const Frame& frame);
@@ -88,6 +90,9 @@ class HomeServer {
   Result<HomeThread*> thread(pid_t tid);
   HomeThread& leader() { return threads_.front(); }
   Status serve(const Frame& frame);
+  Status on_read_asked(const ReadAsked& asked);
+  Status on_catch_up(const CatchUp& message);
+  Result<HollowThread*> stop_idle_thread();
   Status on_exit(const ExitMessage& message);
   Status end_thread(HomeThread& thread);
   void serve_new_threads();

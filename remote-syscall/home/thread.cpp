@@ -54,6 +54,11 @@ bool HomeThread::asks_for_cpu_time() const {
   return call_.active() && tells_cpu_time(call_.request().number);
 }
 
+std::optional<int> HomeThread::uses_position_of() const {
+  if (!call_.active() || !call_.has_flag(CallFlag::kHoldsPosition)) return std::nullopt;
+  return static_cast<int>(call_.request().arguments[0]);
+}
+
 bool HomeThread::idle() const {
   const HollowThread::State state = thread_->state();
   return !process_->is_over(*thread_) && !call_.active() &&

@@ -63,6 +63,8 @@ class HomeThread {
 
   /// Whether it is in a call that tells of CPU time.
   bool asks_for_cpu_time() const;
+  /// The descriptor whose offset its call keeps from all others, if it is in such a one.
+  std::optional<int> uses_position_of() const;
   /// Whether it is in no call of the program's.
   bool idle() const;
   /// Stops it, when idle. False: it is not at our disposal after all.

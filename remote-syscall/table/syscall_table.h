@@ -68,6 +68,9 @@ enum class CallFlag : std::uint32_t {
   kDoneDespiteEintr = 1 << 9,
   /// When it was disturbed it is made again, where the kernel would go on by restart_syscall(2).
   kNoRestartSyscall = 1 << 10,
+  /// It may wait for long, and takes no descriptor number, as none with kNoEffect does: other
+  /// threads can open files on the node meanwhile.
+  kMakesNoFd = 1 << 11,
 };
 
 constexpr CallFlag operator|(CallFlag a, CallFlag b) {

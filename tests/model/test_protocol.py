@@ -103,7 +103,7 @@ NOT_MODELLED = {
     "kContinue", "kCpuUsed", "kCpuWatch", "kSchedule",
     "kAskMemory", "kMemory", "kMemoryWritten", "kAccess", "kAccessed",
     "kAskContent", "kMappedContent", "kUnmapped",
-    "kAnsweredAway",
+    "kAnsweredAway", "kAnswers", "kAskRead", "kCatchUp", "kRead",
 }
 
 

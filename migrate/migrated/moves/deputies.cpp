@@ -7,6 +7,7 @@
 #include "common/local/messages.h"
 #include "common/log.h"
 #include "migrate/image/known_digests.h"
+#include "remote-syscall/home/ahead/lookup_history.h"
 
 namespace drover {
 namespace {
@@ -23,7 +24,10 @@ Result<ProgramIdentity> Deputies::start(const Job& job) {
   if (!digests_) {
     DROVER_TRY(digests_, KnownDigests::make_table());
   }
-  DROVER_TRY(Spawned spawned, spawn_deputy(context_.settings.spawn, job.pid, digests_));
+  if (!orders_) {
+    DROVER_TRY(orders_, OrderTable::make());
+  }
+  DROVER_TRY(Spawned spawned, spawn_deputy(context_.settings.spawn, job.pid, digests_, orders_));
   DROVER_TRY(Program program, Program::started(std::move(spawned)));
   auto deputy = std::make_unique<Deputy>(std::move(program));
   if (job_stderr) deputy->job_stderr = *std::move(job_stderr);

@@ -79,6 +79,7 @@ class Deputies {
   Children& children_;
   Handlers handlers_;
   OwnedFd digests_;  ///< the table of KnownDigests, made for the first deputy
+  OwnedFd orders_;   ///< that of OrderTable, likewise
   std::map<std::string, std::unique_ptr<Deputy>> deputies_;
 };
 

@@ -24,6 +24,7 @@
 #include "migrate/guest/sandbox.h"
 #include "migrate/image/known_digests.h"
 #include "migrate/migrated/programs/spawn_cgroup.h"
+#include "remote-syscall/home/ahead/lookup_history.h"
 
 extern char** environ;
 
@@ -52,6 +53,7 @@ struct Launch {
   std::vector<std::string> join;
   std::function<Status()> take_identity;
   int digests = -1;
+  int orders = -1;
   OwnedFd debug_switch;
   bool blocks_signals = false;
 };
@@ -132,12 +134,14 @@ void allow_least_core_limit() {
   const int high_pipe = ::fcntl(pipe, F_DUPFD_CLOEXEC, 64);
   const int high_program = ::fcntl(program, F_DUPFD_CLOEXEC, 64);
   const int high_digests = ::fcntl(launch.digests, F_DUPFD_CLOEXEC, 64);
+  const int high_orders = ::fcntl(launch.orders, F_DUPFD_CLOEXEC, 64);
   const int high_debug = ::fcntl(launch.debug_switch.get(), F_DUPFD_CLOEXEC, 64);
   if (high_pipe < 0 || high_program < 0 || ::dup2(socket, kSocketFd) < 0)
     give_up(pipe, "descriptors", errno);
   if (socket == kSocketFd) ::fcntl(kSocketFd, F_SETFD, 0);
   ::syscall(SYS_close_range, kSocketFd + 1, ~0U, CLOSE_RANGE_CLOEXEC);
   if (high_digests >= 0) ::dup2(high_digests, KnownDigests::kDescriptor);
+  if (high_orders >= 0) ::dup2(high_orders, OrderTable::kDescriptor);
   if (high_debug >= 0) ::dup2(high_debug, DebugFollower::kDescriptor);
   ::execve(launch.program.c_str(), arguments, environment);
   // The directory may be closed to the child's user: then by the descriptor.
@@ -263,11 +267,13 @@ Result<std::string> own_program_directory() {
   return program.substr(0, program.rfind('/'));
 }
 
-Result<Spawned> spawn_deputy(const SpawnSettings& settings, pid_t job, const OwnedFd& digests) {
+Result<Spawned> spawn_deputy(const SpawnSettings& settings, pid_t job, const OwnedFd& digests,
+                             const OwnedFd& orders) {
   DROVER_TRY(const Ids user, deputy_ids(settings));
   Launch launch = launch_of(settings, "deputy");
   launch.arguments.push_back(settings.node);
   launch.digests = digests.get();
+  launch.orders = orders.get();
   launch.debug_switch = open_debug_switch(settings);
   launch.join = deputy_join_files(job);
   launch.blocks_signals = true;

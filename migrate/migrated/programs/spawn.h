@@ -35,8 +35,9 @@ Result<std::string> own_program_directory();
 /// Starts `deputy NODE` as settings.deputy_user with the capabilities that holding other users'
 /// processes takes and no other, 20 less nice than the process `job`, in the groups of
 /// deputy_join_files, and with all signals blocked.
-/// `digests`: the table of KnownDigests, or none.
-Result<Spawned> spawn_deputy(const SpawnSettings& settings, pid_t job, const OwnedFd& digests);
+/// `digests`, `orders`: the tables of KnownDigests and OrderTable, or none.
+Result<Spawned> spawn_deputy(const SpawnSettings& settings, pid_t job, const OwnedFd& digests,
+                             const OwnedFd& orders);
 
 /// Starts `guest` under the throwaway identity `outer_uid` (migrate/guest/sandbox.h), in the groups
 /// whose cgroup.procs files are `join`, as the first choice of the OOM killer (guest_memory.h).

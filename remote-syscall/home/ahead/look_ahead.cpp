@@ -1,0 +1,259 @@
+#include "remote-syscall/home/ahead/look_ahead.h"
+
+#include <fcntl.h>
+#include <sys/resource.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cstdlib>
+#include <cstring>
+#include <string>
+#include <unordered_set>
+
+#include "common/clock.h"
+#include "common/process/limits.h"
+#include "common/process/proc_status.h"
+#include "remote-syscall/body_messages.h"
+#include "remote-syscall/home/ahead/given_file.h"
+#include "remote-syscall/home/descriptors.h"
+
+namespace drover {
+namespace {
+
+/// A guest that never drops its answers gets no more.
+constexpr std::size_t kMostAnswersSent = 16384;
+/// A process that has more opens its files at home: all are looked at for each batch.
+constexpr std::size_t kMostFdsOfOpener = 128;
+/// Below its limit P has room for those, and for what it opens for a moment.
+constexpr std::uint64_t kLeastFdLimit = 256;
+/// For the deputy's other work.
+constexpr int kOwnFds = 256;
+
+std::optional<Lookup> lookup_in(const CallRequest& request) {
+  std::optional<LookupCall> call = LookupCall::of(request.number, request.arguments);
+  if (!call) return std::nullopt;
+  std::string path;
+  for (const Relocation& pointer : request.relocations) {
+    if (!call->path_argument || pointer.where != Relocation::kArgument + *call->path_argument ||
+        pointer.target >= request.data.size()) {
+      continue;
+    }
+    const char* const text = reinterpret_cast<const char*>(request.data.data()) + pointer.target;
+    path.assign(text, strnlen(text, request.data.size() - pointer.target));
+  }
+  return call->complete(std::move(path)) ? std::optional(std::move(call->lookup)) : std::nullopt;
+}
+
+std::size_t room_for_held_files() {
+  rlimit limit{};
+  if (getrlimit(RLIMIT_NOFILE, &limit) != 0 || limit.rlim_cur < kOwnFds) return 0;
+  return std::min<std::size_t>(HomeLookAhead::kMostHeldFiles, limit.rlim_cur - kOwnFds);
+}
+
+}  // namespace
+
+void HomeLookAhead::make_room_for_files() {
+  rlimit limit{};
+  if (getrlimit(RLIMIT_NOFILE, &limit) != 0) return;
+  const rlim_t wanted = std::min<rlim_t>(kMostHeldFiles + kOwnFds, limit.rlim_max);
+  limit.rlim_cur = std::max(limit.rlim_cur, wanted);
+  setrlimit(RLIMIT_NOFILE, &limit);
+  const OwnedFd highest(fcntl(STDIN_FILENO, F_DUPFD_CLOEXEC, static_cast<int>(wanted) - 1));
+}
+
+Result<bool> HomeLookAhead::answer(const HollowThread& thread, const CallRequest& request,
+                                   std::uint8_t mode, SecureChannel& guest) {
+  const std::optional<Lookup> lookup = lookup_in(request);
+  if (!lookup || sent_.size() > kMostAnswersSent || !begin(thread)) return false;
+  const std::uint64_t mounts = files_.mounts().refresh();
+  PathWalk walk(memory_.pid(), user_, files_.mounts());
+  AnswerBatch message;
+  LookupBatch batch(memory_, files_, settled_, walk, [&] {
+    return (mode & kMayOpenFiles) != 0 ? allow_opening(thread, message.free_fds)
+                                       : LookupBatch::Opening{};
+  });
+  const Places places = choose(batch, *lookup, (mode & kLacksContent) != 0);
+  if (places.empty()) return false;
+  DROVER_CHECK(batch.run(thread));
+  if (!judge(batch, walk, mounts, message)) return false;
+  message.tid = thread.tid();
+  message.fd_steps_seen = fd_steps_;
+  keep(batch, places, message);
+  DROVER_CHECK(guest.send(type(FrameType::kAnswers), message.encode()));
+  return true;
+}
+
+/// Learns who the process is, which stays so while it is away.
+bool HomeLookAhead::begin(const HollowThread& thread) {
+  if (history_) return true;
+  constexpr std::size_t kOfFileSystem = 3;  // proc_pid_status(5)
+  const auto status = ProcStatus::read(thread.tid());
+  struct statx program {};
+  const std::string link = "/proc/" + std::to_string(memory_.pid()) + "/exe";
+  if (!files_.can_duplicate() || !status ||
+      statx(AT_FDCWD, link.c_str(), AT_STATX_DONT_SYNC, STATX_INO, &program) != 0) {
+    return false;
+  }
+  const auto uid = status->decimal("Uid", kOfFileSystem);
+  const auto gid = status->decimal("Gid", kOfFileSystem);
+  if (!uid || !gid) return false;
+  user_ = {static_cast<uid_t>(*uid), {static_cast<gid_t>(*gid)}};
+  for (std::size_t i = 0; const auto group = status->decimal("Groups", i); ++i)
+    user_.groups.push_back(static_cast<gid_t>(*group));
+  // The user's own half: no name is ever guessed from what another user has looked up.
+  const auto which = static_cast<std::uint32_t>(program.stx_ino * 31 + program.stx_dev_minor);
+  history_.emplace(std::move(orders_), *uid << 32 | which);
+  return true;
+}
+
+/// Tries it, for once the program has opened a file it would be too late to fail.
+bool HomeLookAhead::can_give_files(const HollowThread& thread, int free_fd) const {
+  const OwnedFd any(open("/dev/null", O_RDONLY | O_CLOEXEC));
+  auto injection = Injection::trapping(thread.thread(), thread.scratch());
+  return any && injection &&
+         give_file(*injection, memory_, thread.scratch(), files_, any, free_fd, true) &&
+         injection->call("close", SYS_close, {static_cast<std::uint64_t>(free_fd)});
+}
+
+/// If P may open any, `free_fds` gets the numbers that are free there.
+LookupBatch::Opening HomeLookAhead::allow_opening(const HollowThread& thread,
+                                                  std::vector<std::int32_t>& free_fds) {
+  const pid_t pid = memory_.pid();
+  const auto open = opens_files_ == false ? std::nullopt : open_descriptors(pid, kMostFdsOfOpener);
+  const auto limit = open ? soft_limit_of(pid, "Max open files") : std::nullopt;
+  if (!limit || std::strtoull(limit->c_str(), nullptr, 10) < kLeastFdLimit) return {};
+  std::vector<std::int32_t> free;
+  for (int fd = 0; free.size() < AnswerBatch::kMostFreeFds; ++fd)
+    if (!std::ranges::binary_search(*open, fd)) free.push_back(fd);
+  if (!opens_files_)
+    opens_files_ = !shares_descriptor_table(pid) && can_give_files(thread, free.front());
+  if (!*opens_files_) return {};
+  std::set<std::uint64_t> inodes;
+  for (const int fd : *open) {
+    const std::string link = "/proc/" + std::to_string(pid) + "/fd/" + std::to_string(fd);
+    struct statx file {};
+    if (statx(AT_FDCWD, link.c_str(), AT_STATX_DONT_SYNC, STATX_INO, &file) != 0) return {};
+    inodes.insert(file.stx_ino);
+  }
+  const std::size_t room = room_for_held_files();
+  free_fds = std::move(free);
+  return {room - std::min(room, held_files_), std::move(inodes)};
+}
+
+// A batch is four times as long as what was used of the last. One for a node that lacks a content
+// brings those of the next files, too, which it is likely to lack as well.
+HomeLookAhead::Places HomeLookAhead::choose(LookupBatch& batch, const Lookup& lookup,
+                                            bool lacks_content) {
+  constexpr std::size_t kLeastAhead = 16, kGrowth = 4, kLooksForEach = 8, kContentsAhead = 128;
+  if (!batch.add(lookup, /*sends_content=*/true)) {
+    history_->note(lookup);
+    return {};
+  }
+  Places places(1);
+  const std::size_t most = lacks_content ? kContentsAhead
+                                         : std::min(kLeastAhead + kGrowth * used_since_batch_,
+                                                    AnswerBatch::kMostAnswers);
+  std::size_t looks_left = kLooksForEach * (lacks_content ? 2 * most : most);
+  std::unordered_set<const Lookup*> seen;
+  const auto take = [&](const Lookup& next, LookupHistory::Place place) {
+    const bool is_wanted = lacks_content ? next.kind == Lookup::kOpen : !in_use_.contains(next);
+    if (is_wanted && seen.insert(&next).second && next != lookup &&
+        batch.add(next, lacks_content)) {
+      places.emplace_back(place);
+    }
+    return places.size() < most && --looks_left > 0;
+  };
+  if (history_->predict(lookup, take) && !lacks_content) used_since_batch_ = 0;
+  return places;
+}
+
+/// Decides whether the batch is news. False: things have changed under it, and it is of no use.
+bool HomeLookAhead::judge(LookupBatch& batch, PathWalk& walk, std::uint64_t mounts,
+                          AnswerBatch& message) {
+  const PathWalk::Age ways = walk.age_of_ways(busy_);
+  if (ways == PathWalk::Age::kChanged || !batch.entries().front().is_answered ||
+      files_.mounts().refresh() != mounts) {
+    return false;
+  }
+  const auto tells_of_change = [](const LookupBatch::Entry& entry) {
+    return entry.is_answered && entry.is_recent;
+  };
+  // A clock that has been set back, or forward, would hide a change.
+  const std::int64_t now = now_ns(CLOCK_REALTIME);
+  const bool has_stepped = now < began_ns_ || now - began_ns_ > std::nano::den;
+  message.is_news = !first_in_use_ || mounts != mounts_ || has_stepped ||
+                    ways == PathWalk::Age::kRecent ||
+                    std::ranges::any_of(batch.entries(), tells_of_change);
+  if (!message.is_news) return true;
+  first_in_use_ = next_id_;
+  in_use_.clear();
+  busy_ = walk.busy_directories(busy_);
+  mounts_ = mounts;
+  began_ns_ = now;
+  return true;
+}
+
+void HomeLookAhead::keep(LookupBatch& batch, const Places& places, AnswerBatch& message) {
+  message.first_id = next_id_;
+  for (std::size_t i = 0; i < places.size(); ++i) {
+    LookupBatch::Entry& entry = batch.entries()[i];
+    if (!entry.is_answered) continue;
+    const Answer& answer = message.answers.emplace_back(std::move(entry.answer));
+    if (entry.file) ++held_files_;
+    in_use_[answer.lookup] = next_id_;
+    sent_.emplace_hint(sent_.end(), next_id_++,
+                       Sent{answer.lookup, places[i], std::move(entry.file), answer.status_flags});
+  }
+}
+
+Status HomeLookAhead::make(const FileStep& step, Injection& injection, const Scratch& scratch) {
+  ++fd_steps_;
+  files_.forget(step.fd);
+  if (step.kind == FileStep::kClose) {
+    DROVER_CHECK(injection.raw(SYS_close, {static_cast<std::uint64_t>(step.fd)}));
+    return {};
+  }
+  const auto sent = sent_.find(step.answer);
+  if (sent == sent_.end() || !sent->second.file)
+    return malformed("catch-up: a file that was not offered");
+  const OwnedFd file = std::move(sent->second.file);
+  --held_files_;
+  in_use_.erase(sent->second.lookup);
+  if (fcntl(file.get(), F_SETFL, sent->second.status_flags) != 0 ||
+      lseek(file.get(), step.position, SEEK_SET) < 0) {
+    return errno_error("hand a file over to the process at home");
+  }
+  DROVER_CHECK(
+      give_file(injection, memory_, scratch, files_, file, step.fd, step.close_on_exec != 0));
+  files_.note_opened(step.fd);
+  return {};
+}
+
+void HomeLookAhead::note(const CatchUp& message) {
+  for (const std::uint64_t id : message.used) {
+    const auto found = sent_.find(id);
+    if (found == sent_.end()) continue;
+    Sent& sent = found->second;
+    const bool is_first = !std::exchange(sent.was_used, true);
+    if (is_first && sent.place) ++used_since_batch_;
+    history_->note(sent.lookup, is_first ? sent.place : std::nullopt);
+  }
+  while (!sent_.empty() && sent_.begin()->first < message.dropped_below) {
+    if (sent_.begin()->second.file) --held_files_;
+    sent_.erase(sent_.begin());
+  }
+  if (!first_in_use_ || message.dropped_below <= *first_in_use_) return;
+  first_in_use_.reset();
+  in_use_.clear();
+  history_->save_if_grown();
+}
+
+void HomeLookAhead::forget_all() {
+  sent_.clear();
+  held_files_ = fd_steps_ = 0;
+  first_in_use_.reset();
+  in_use_.clear();
+}
+
+}  // namespace drover

@@ -1,0 +1,99 @@
+#include "remote-syscall/home/ahead/read_ahead.h"
+
+#include <sys/syscall.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cstdlib>
+#include <span>
+#include <string>
+
+#include "common/keepalive.h"
+#include "common/process/memory_map.h"
+#include "common/process/proc_status.h"
+#include "remote-syscall/body_messages.h"
+#include "remote-syscall/home/descriptors.h"
+
+namespace drover {
+namespace {
+
+/// For less it is not worth looking at all descriptors of all processes.
+constexpr std::int64_t kBytesWorthSearch = 256 << 10;
+constexpr std::size_t kMostFdsOfReader = 1024;
+
+/// As a shell does that has redirected a command's input (proc_pid_syscall(5)).
+bool waits_for_child(pid_t pid) {
+  const auto call = read_proc_file("/proc/" + std::to_string(pid) + "/syscall");
+  const long number = call ? std::strtol(call->c_str(), nullptr, 10) : 0;
+  return number == SYS_wait4 || number == SYS_waitid;
+}
+
+/// Whether all are ancestors of the process, with one thread each.
+bool are_simple_ancestors(std::vector<pid_t> others, pid_t pid) {
+  for (pid_t at = pid; at > 0 && !others.empty();) {
+    const auto status = ProcStatus::read(at);
+    if (!status) return false;
+    if (status->decimal("Threads") == 1U) std::erase(others, at);
+    at = static_cast<pid_t>(status->decimal("PPid").value_or(0));
+  }
+  return others.empty();
+}
+
+}  // namespace
+
+Status HomeReadAhead::serve(const ReadAsked& asked, const IsInUse& is_in_use,
+                            SecureChannel& guest) {
+  ReadHead head{.stream = asked.stream};
+  if (is_in_use(asked.fd) || !read(asked, head)) return refuse(asked, guest);
+  keep_alive();
+  return guest.send(type(FrameType::kRead), std::as_bytes(std::span(&head, 1)),
+                    ByteView(buffer_).first(size_read_));
+}
+
+Status HomeReadAhead::refuse(const ReadAsked& asked, SecureChannel& guest) {
+  return guest.send(type(FrameType::kRead),
+                    encode_record(ReadHead{.stream = asked.stream, .is_refused = 1}));
+}
+
+bool HomeReadAhead::read(const ReadAsked& asked, ReadHead& head) {
+  const OwnedFd* const file = files_.regular(asked.fd);
+  struct stat before {};
+  if (file == nullptr || fstat(file->get(), &before) != 0) return false;
+  const bool begins = asked.offset == ReadAsked::kAtPosition;
+  head.offset = begins ? lseek(file->get(), 0, SEEK_CUR) : asked.offset;
+  head.inode = before.st_ino;
+  if (head.offset < 0 || (begins && !has_no_duplicate(asked.fd)) ||
+      !is_only_reader(asked.fd, before.st_size - head.offset)) {
+    return false;
+  }
+  const bool is_settled =
+      settled_.is_settled(*file, before, static_cast<std::uint64_t>(head.offset), asked.size);
+  buffer_.resize(std::max<std::size_t>(buffer_.size(), asked.size));
+  const ssize_t got = pread(file->get(), buffer_.data(), asked.size, head.offset);
+  struct stat after {};
+  if (got < 0 || fstat(file->get(), &after) != 0) return false;
+  size_read_ = static_cast<std::size_t>(got);
+  const bool is_same = after.st_ctim.tv_sec == before.st_ctim.tv_sec;
+  head.is_news = is_settled && is_same ? 0 : 1;
+  // Fewer bytes are to mean the end, not a bad block.
+  return size_read_ == asked.size || head.offset + got >= after.st_size;
+}
+
+bool HomeReadAhead::has_no_duplicate(int fd) const {
+  const auto all = open_descriptors(pid_, kMostFdsOfReader);
+  return all && std::ranges::none_of(*all, [&](int other) {
+           return other != fd && is_same_description(pid_, fd, pid_, other);
+         });
+}
+
+bool HomeReadAhead::is_only_reader(int fd, std::int64_t bytes_left) {
+  std::optional<HomeFiles::Holders>& holders = files_.holders(fd);
+  if (!holders) {
+    if (bytes_left < kBytesWorthSearch) return false;
+    holders = {other_holders(pid_, fd), false};
+    holders->may_read = !are_simple_ancestors(holders->others, pid_);
+  }
+  return !holders->may_read && std::ranges::all_of(holders->others, waits_for_child);
+}
+
+}  // namespace drover

@@ -1,0 +1,19 @@
+// All that home does for calls on files that are answered on the node.
+#pragma once
+
+#include "remote-syscall/home/ahead/look_ahead.h"
+#include "remote-syscall/home/ahead/read_ahead.h"
+
+namespace drover {
+
+struct AheadService {
+  /// All but `orders` outlive this.
+  AheadService(const ForeignMemory& memory, HomeFiles& files, const SettledFiles& settled,
+               OrderTable orders)
+      : lookups(memory, files, settled, std::move(orders)), reads(memory.pid(), files, settled) {}
+
+  HomeLookAhead lookups;
+  HomeReadAhead reads;
+};
+
+}  // namespace drover

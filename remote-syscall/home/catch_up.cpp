@@ -1,0 +1,70 @@
+// What a body says of the files that it uses on its node (ahead/messages.h).
+#include <unistd.h>
+
+#include <algorithm>
+#include <optional>
+
+#include "remote-syscall/home/descriptors.h"
+#include "remote-syscall/home/server.h"
+
+namespace drover {
+
+void HomeServer::answer_ahead(const SettledFiles& settled, OrderTable orders) {
+  process_.ahead.emplace(*process_.memory, process_.files, settled, std::move(orders));
+}
+
+Status HomeServer::on_read_asked(const ReadAsked& asked) {
+  if (!process_.ahead || process_.recalling || process_.changing_descriptors > 0)
+    return HomeReadAhead::refuse(asked, *process_.channel);
+  const auto is_in_use = [this](int fd) {
+    return process_.holding_positions > 0 &&
+           std::ranges::any_of(threads_, [&](const HomeThread& thread) {
+             const std::optional<int> used = thread.uses_position_of();
+             const pid_t pid = process_.memory->pid();
+             return used && is_same_description(pid, fd, pid, *used);
+           });
+  };
+  return process_.ahead->reads.serve(asked, is_in_use, *process_.channel);
+}
+
+Status HomeServer::on_catch_up(const CatchUp& message) {
+  if (!process_.ahead) return malformed("catch-up: nothing was answered ahead");
+  if (!message.steps.empty()) process_.effects.happened("opening or reading a file");
+  HollowThread* thread = nullptr;
+  std::optional<Injection> injection;
+  for (const FileStep& step : message.steps) {
+    if (step.kind == FileStep::kSeek) {
+      // Another thread, or process, may have closed it.
+      if (const OwnedFd* const file = process_.files.regular(step.fd))
+        lseek(file->get(), step.position, SEEK_SET);
+      continue;
+    }
+    if (!injection) {
+      DROVER_TRY(thread, stop_idle_thread());
+      if (thread == nullptr) return {};
+      DROVER_TRY(Injection begun, Injection::trapping(thread->thread(), thread->scratch()));
+      injection.emplace(std::move(begun));
+    }
+    DROVER_CHECK(process_.ahead->lookups.make(step, *injection, thread->scratch()));
+  }
+  process_.ahead->lookups.note(message);
+  return injection ? injection->end() : Status{};
+}
+
+/// None if the process is ending. There is one: that which has opened or closed the file, for it
+/// makes no call at home before P has caught up.
+Result<HollowThread*> HomeServer::stop_idle_thread() {
+  for (HomeThread& thread : threads_) {
+    if (!thread.idle()) continue;
+    DROVER_CHECK(thread.hollow().stop());
+    DROVER_CHECK(thread.look());
+    if (!thread.parking().awaits_call()) thread.parking().delay();
+    if (thread.idle() && thread.hollow().state() == HollowThread::State::kStopped)
+      return &thread.hollow();
+  }
+  const auto is_over = [this](HomeThread& thread) { return process_.is_over(thread.hollow()); };
+  if (std::ranges::any_of(threads_, is_over)) return static_cast<HollowThread*>(nullptr);
+  return malformed("catch-up: all threads are in system calls");
+}
+
+}  // namespace drover
