@@ -1,0 +1,118 @@
+"""What the drivers of the scripts in cases/ share: a lab that is an office network, and its nodes' CPU time."""
+
+import collections
+import contextlib
+import json
+import re
+import shutil
+import subprocess
+import sys
+import tempfile
+import time
+from pathlib import Path
+
+from benchlib import ROOT, Lab, wait_for_idle
+
+CASES = Path(__file__).resolve().parent / "cases"
+USER = 1000
+PATH = "/usr/lib/drover:/usr/bin:/bin"
+# Debian's source of GNU awk, which is under the GPL.
+GAWK = "pool/main/g/gawk/gawk_5.2.1.orig.tar.xz"
+GAWK_SHA256 = "2337a0283b180ec1b9c727973a34781c6478b3ae9bcbdcca0a4dc49861d75a65"
+
+
+def check_packages(driver, cases, more=()):
+    """Ends the program with one line if the cases cannot run."""
+    needed = {package for name in cases
+              for package in re.search(r"^# Needs: (.*)", (CASES / name).read_text(), re.M).group(1).split()}
+    listed = subprocess.run(["dpkg-query", "-W", "-f", "${db:Status-Abbrev}${Package}\n"],
+                            capture_output=True, text=True, check=True).stdout
+    if missing := sorted({*needed, *more} - set(re.findall(r"^.i (.*)", listed, re.M))):
+        sys.exit(f"{driver}: packages are missing: apt-get install {' '.join(missing)}")
+
+
+def cpu_seconds(lab, node):
+    """Of all that runs on a node, from its cgroup of version 1 or 2. Read from outside, which costs it nothing."""
+    if not hasattr(lab, "inits"):
+        lab.inits = {name: status["init"] for name, status in lab.status().items()}
+    groups = Path(f"/proc/{lab.inits[node]}/root/sys/fs/cgroup")
+    with contextlib.suppress(FileNotFoundError):
+        return int((groups / "cpuacct" / "cpuacct.usage").read_text()) / 1e9
+    return int(re.search(r"usage_usec (\d+)", (groups / "cpu.stat").read_text())[1]) / 1e6
+
+
+def idle_cpus(lab, node, seconds=3):
+    """What the daemons of a node use while there is no job."""
+    wait_for_idle(lab)
+    used, began = cpu_seconds(lab, node), time.monotonic()
+    time.sleep(seconds)
+    return (cpu_seconds(lab, node) - used) / (time.monotonic() - began)
+
+
+@contextlib.contextmanager
+def sources_of_cases(with_gawk):
+    """A directory for Office."""
+    with tempfile.TemporaryDirectory(prefix="drover-workloads-", dir="/var/tmp") as directory:
+        sources = Path(directory)
+        sources.chmod(0o755)
+        shutil.copytree(CASES, sources / "cases")
+        if with_gawk:
+            fetch_gawk(sources)
+        yield sources
+
+
+def fetch_gawk(sources):
+    """From the repository that this machine's packages come from, into sources/unpacked and /configured."""
+    archive = ROOT / "build" / "bench" / Path(GAWK).name
+    if not archive.exists():
+        archive.parent.mkdir(parents=True, exist_ok=True)
+        repository = subprocess.check_output(
+            ["apt-get", "indextargets", "--format", "$(REPO_URI)", "Created-By: Packages", "Label: Debian"],
+            text=True).split()[0]
+        subprocess.run(["/usr/lib/apt/apt-helper", "download-file", repository + GAWK, archive,
+                        f"SHA256:{GAWK_SHA256}"], check=True, capture_output=True)
+    for tree in sources / "unpacked", sources / "configured":
+        tree.mkdir()
+        subprocess.run(["tar", "-xf", archive, "-C", tree, "--strip-components=1", "--no-same-owner"], check=True)
+    subprocess.run(["./configure"], cwd=sources / "configured", env={"PATH": PATH}, check=True, capture_output=True)
+
+
+class Office(Lab):
+    """A lab on whose n1 the workloads run."""
+
+    def __init__(self, nodes, cpus, sources, options):
+        super().__init__(nodes, cpus=cpus, rtt=options.rtt, rate=options.rate, loadd=True, mask=[sources],
+                         trees=False)
+        self.sources = sources
+
+    def run(self, name, *launcher, path=PATH):
+        """Runs a workload in an empty directory. Returns its figures, and what it printed."""
+        self.exec("n1", ["sh", "-c", f"rm -rf /var/tmp/work && install -d -o {USER} /var/tmp/work"])
+        wait_for_idle(self)
+        known = {move["id"] for move in self.moves()}
+        used, began = cpu_seconds(self, "n1"), time.monotonic()
+        printed = self.out("n1", ["env", "-i", "-C", "/var/tmp/work", f"PATH={path}", f"SOURCES={self.sources}",
+                                  *launcher, self.sources / "cases" / name], user=USER, timeout=900)
+        figures = {"seconds": time.monotonic() - began, "home_cpu_s": cpu_seconds(self, "n1") - used}
+        if "mosrun" in launcher:
+            figures.update(sum_up([move for move in self.moves() if move["id"] not in known]))
+        return figures, printed
+
+    def run_with_distcc(self, name):
+        others = self.nodes[1:]
+        for node in others:
+            self.exec(node, ["distccd", "--daemon", "--user", "nobody", "--allow", "10.77.0.1", "--jobs", 2])
+        hosts = " ".join(f"{node}/2" for node in [*others, "localhost"])
+        return self.run(name, f"DISTCC_HOSTS={hosts}", "DISTCC_DIR=/var/tmp/work", path=f"/usr/lib/distcc:{PATH}")
+
+    def moves(self):
+        return json.loads(self.out("n1", ["mosstat", "--json", "--moves", 100000]))
+
+
+def sum_up(moves):
+    made = [move for move in moves if not move["error"]]
+    homeward = [move["reason"] for move in made if move["to"] in ("home", "n1")]
+    return {"moves": len(made), "failed_moves": len(moves) - len(made),
+            "megabytes": sum(move["bytes"] for move in made) / 1e6,
+            # Without the figures that the balancer's reasons end with.
+            "homecomings": dict(collections.Counter(re.sub(r": \d.*", "", reason) for reason in homeward))}
