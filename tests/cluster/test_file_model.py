@@ -68,14 +68,15 @@ def three(request):
         for test in tests:
             for tree in trees_of(test):
                 lab.exec("n1", [PROGRAM, "make", test.callspec.params["seed"], tree], user=USER)
-        lab.exec("n1", ["sh", "-ec", "cd /tmp/ext4; umount /tmp/overlay; mount -t overlay -o "
-                                     "lowerdir=lower,upperdir=upper,workdir=work,redirect_dir=on overlay /tmp/overlay"])
+        # Without "volatile", its end would wait until all of the machine's disk is written.
+        lab.exec("n1", ["sh", "-ec", "cd /tmp/ext4; umount /tmp/overlay; mount -t overlay overlay /tmp/overlay "
+                                     "-o lowerdir=lower,upperdir=upper,workdir=work,redirect_dir=on,volatile"])
         time.sleep(AGE_SECONDS)
         yield lab
 
 
 class Run:
-    """The two processes, from start to end. With `places`, the first is moved to one after the other."""
+    """The two processes, from start to end. `places` says each time where the first is moved."""
 
     def __init__(self, lab, seed, tree, launcher=(), places=None):
         self.lab = lab
@@ -85,8 +86,8 @@ class Run:
         try:
             while (line := self.next_line(job)).startswith("move "):
                 self.pid = int(line.split()[1])
-                if places:
-                    self.move_to(next(places))
+                for place in next(places) if places else []:
+                    self.move_to(place)
                 print(file=job.stdin, flush=True)
             notes = (line + job.stdout.read()).splitlines()
         except BaseException:
@@ -121,12 +122,13 @@ class Run:
 
 
 def places(seed):
-    """Mostly away. Some steps bring the process home, so there are several hops and orders to come home."""
+    """It leaves home again at once: there it would take all its turns until the next move in no time."""
     dice = random.Random(seed)
     while True:
-        for place in [*dice.sample(["n2", "n3"], 2) * 2, "home"]:
-            time.sleep(dice.uniform(0, 0.02))
-            yield place
+        one, other = dice.sample(["n2", "n3"], 2)
+        for route in [one], [other], [one], ["home", other]:
+            time.sleep(dice.uniform(0, 0.03))
+            yield route
 
 
 def compare(lab, test, seed, *options):
@@ -141,7 +143,7 @@ def compare(lab, test, seed, *options):
                                    *moved.notes[max(step - 60, 0):step], f"moved:   {seen}", f"unmoved: {expected}"]),
                         pytrace=False)
     assert len(moved.notes) == len(unmoved.notes) > 0
-    assert moved.moves["out"] and moved.moves["hop"], moved.moves
+    assert all(moved.moves[kind] for kind in ("out", "hop", "home")), moved.moves
     return moved
 
 

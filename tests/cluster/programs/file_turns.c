@@ -29,7 +29,7 @@
 enum {
   kTurnsInScene = 6,
   kTurnsBetweenMoves = 6 * kTurnsInScene,
-  kTurns = 10 * kTurnsBetweenMoves,
+  kTurns = 20 * kTurnsBetweenMoves,
   kWatched = 2,
 };
 enum { kMoved, kStaying };
