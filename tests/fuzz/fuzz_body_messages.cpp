@@ -27,7 +27,7 @@ void read_outcome(ByteView bytes) {
   WireReader reader(bytes);
   const auto head = OutcomeHead::decode(reader);
   if (!head) return;
-  require(head->end <= CallEnd::kGoHome);
+  require(head->end <= CallEnd::kAnswered);
   CallReply reply;
   if (reply.decode(reader)) require(reply.data.size() <= bytes.size());
 }

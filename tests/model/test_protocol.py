@@ -242,7 +242,7 @@ def test_messages_are_those_of_the_code():
     assert model_set("frame") | NOT_MODELLED == known
     assert not model_set("frame") & NOT_MODELLED
     ends = enumerators(code("remote-syscall/body_messages.h"), "CallEnd")
-    assert model_set("call_end") | {"kInterrupted", "kGoHome"} == ends
+    assert model_set("call_end") | {"kInterrupted", "kGoHome", "kAnswered"} == ends
 
 
 def test_states_of_the_deputy_are_those_of_the_model():

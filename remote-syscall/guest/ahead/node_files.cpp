@@ -166,7 +166,7 @@ void NodeFiles::close(int fd) {
     file.held->is_taken = false;
   }
   if (fd <= free_known_below_) free_.insert(fd);
-  if (body_.last_mapping && body_.last_mapping->fd == fd) body_.last_mapping.reset();
+  if (body_.last_mapping && body_.last_mapping->call.fd == fd) body_.last_mapping.reset();
 }
 
 bool NodeFiles::is_empty_path(std::uint64_t address) const {

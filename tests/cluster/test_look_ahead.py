@@ -1,0 +1,176 @@
+"""Lookups and reads that are answered on the node. That they see what they would at home is held by
+test_file_model.py; here is what takes a race, a third process, or a count of round trips."""
+
+import hashlib
+import json
+import subprocess
+
+import pytest
+
+from lab import Lab, wait_until
+
+USER = 1000
+AWAY = ["mosrun", "-l", "-r", "n2"]
+# Goes on when it has left home.
+PRELUDE = """
+import ctypes, fcntl, os, sys, time
+def is_away():
+    return "TracerPid:\\t0\\n" not in open("/proc/self/status").read()
+def leave():
+    while not is_away():
+        time.sleep(0.01)
+    time.sleep(0.05)
+"""
+
+
+@pytest.fixture(scope="module")
+def two():
+    with Lab(2) as lab:
+        yield lab
+
+
+@pytest.fixture
+def here(two, request):
+    """Runs shell commands as a user of n1, in a directory of the test's own."""
+    request.node.labs = [two]
+    directory = f"/tmp/{request.node.name}"
+    two.exec("n1", ["mkdir", directory], user=USER)
+
+    def run(script, *arguments):
+        return two.out("n1", ["env", "-C", directory, "sh", "-ec", script, "sh", *arguments], user=USER)
+    run.directory = directory
+    return run
+
+
+def python_away(program):
+    return [*AWAY, "/usr/bin/python3", "-c", PRELUDE + program]
+
+
+def last_calls(lab, command):
+    """The counters of the latest job of that name."""
+    def listed():
+        running, ended = (json.loads(lab.out("n1", ["mosps", "--json", *more])) for more in ([], ["--ended"]))
+        return not running and [job for job in ended if job["command"] == command]
+    return max(wait_until(listed, what="the job is listed as ended"), key=lambda job: job["pid"])["calls"]
+
+
+def total(calls, counter, *names):
+    return sum(counts[counter] for name, counts in calls.items() if name in names or not names)
+
+
+@pytest.mark.gate
+def test_a_second_compilation_hardly_asks_home_and_sees_the_changed_header(two, here):
+    here("""printf '#include <vector>\\n#include <string>\\n#include "n.h"\\nint answer = N;\\n' >f.cpp""")
+    compiler = subprocess.check_output(["g++", "-print-prog-name=cc1plus"], text=True).strip()
+    command = [*AWAY, compiler, "-quiet", "-imultiarch", "x86_64-linux-gnu", "-D_GNU_SOURCE", "f.cpp", "-o", "-"]
+    for number in 4711, 4712:
+        assert f".long\t{number}" in here(f'echo "#define N {number}" >n.h; exec "$@"', *command)
+    calls = last_calls(two, "cc1plus")
+    assert total(calls, "forced_home") == 0
+    assert total(calls, "answered_away") > 10 * total(calls, "served", "openat", "readlink", "newfstatat", "read") > 0
+    assert two.out("n2", ["find", "/var/cache/drover", "-path", f"*{USER}/*", "-type", "f"]), "nothing is cached"
+
+
+def test_a_file_stays_the_one_that_was_opened_though_its_name_is_another_ones(two, here):
+    replacer = two.popen("n1", ["env", "-C", here.directory, "/usr/bin/python3", "-c", """
+import os, time
+while True:
+    with open("new", "w") as file:
+        file.write(f"{os.fstat(file.fileno()).st_ino:20}" * 2)
+    os.rename("new", "file")
+    time.sleep(0.002)
+"""], user=USER)
+    try:
+        here("until [ -e file ]; do sleep 0.01; done")
+        assert here('exec "$@"', *python_away("""
+leave()
+replaced = 0
+while replaced < 20:
+    fd = os.open("file", os.O_RDONLY)
+    first = os.read(fd, 20)
+    sum(range(100_000))
+    os.getppid()  # from here on the descriptor is home's
+    now = os.fstat(fd)
+    assert int(first) == int(os.read(fd, 20)) == now.st_ino
+    replaced += now.st_nlink == 0
+    os.close(fd)
+print(is_away())""")) == "True"
+    finally:
+        replacer.terminate()
+    assert last_calls(two, "python3")["read"]["answered_away"] >= 20
+
+
+def test_what_is_opened_ahead_gives_up_no_lock_and_wakes_no_reader_of_a_fifo(two, here):
+    """The first round teaches it to open all names one after the other."""
+    assert here('touch first locked fifo last; exec "$@"', *python_away("""
+import select, subprocess
+leave()
+for name in "first", "locked", "fifo", "last":
+    os.close(os.open(name, os.O_RDONLY))
+locked = os.open("locked", os.O_RDWR)
+fcntl.lockf(locked, fcntl.LOCK_EX)
+os.unlink("fifo")
+os.mkfifo("fifo")
+opens = ctypes.CDLL(None).inotify_init1(0)
+for name in b"fifo", b"last":
+    ctypes.CDLL(None).inotify_add_watch(opens, name, 0x20)  # IN_OPEN
+os.close(os.open("first", os.O_RDONLY))
+print(is_away(), "POSIX" in open(f"/proc/self/fdinfo/{locked}").read(), list(os.read(opens, 4096)[::16]))
+""")) == "True True [2]"
+
+
+def test_rights_are_those_of_the_process_at_home(two, here):
+    """Landlock (landlock(7)) forbids it to read anything below /tmp, which the mode allows."""
+    printed = here('echo secret >file; exec "$@"', "/usr/bin/python3", "-c", """
+import ctypes, os, struct, sys
+c = ctypes.CDLL(None)
+READ_FILE = 1 << 2
+rules = c.syscall(444, struct.pack("Q", READ_FILE), 8, 0)
+if rules < 0:
+    sys.exit(print("no Landlock"))
+for name in set(os.listdir("/")) - {"tmp"}:
+    c.syscall(445, rules, 1, struct.pack("=Qi", READ_FILE, os.open("/" + name, os.O_PATH)), 0)
+assert c.prctl(38, 1, 0, 0, 0) == c.syscall(446, rules, 0) == 0
+os.execvp(sys.argv[1], sys.argv[1:])
+""", *python_away("""
+leave()
+for _ in range(3):
+    os.stat("file")
+    try:
+        print(open("file").read())
+    except PermissionError:
+        print("denied", is_away())"""))
+    if printed == "no Landlock":
+        pytest.skip("the kernel has no Landlock")
+    assert printed.splitlines() == ["denied True"] * 3
+
+
+def test_input_that_a_shell_has_redirected_is_read_ahead_and_goes_on_where_the_job_ended(two, here):
+    numbers = "".join(f"{n}\n" for n in range(1, 400001)).encode()
+    printed = here('seq 400000 >numbers; { "$@"; cat; } <numbers | sha256sum', *python_away("""
+leave()
+sys.stdout.buffer.write(b"".join(os.read(0, 1000) for _ in range(1500)))"""))
+    assert printed.split()[0] == hashlib.sha256(numbers).hexdigest()
+    reads = last_calls(two, "python3")["read"]
+    assert reads["answered_away"] > 10 * reads["served"]
+
+
+def test_two_that_read_one_description_at_once_get_each_byte_once(here):
+    reader = """
+leave()
+records = []
+while record := os.read(3, 500):
+    records.append(int(record))
+    sum(range(3000))
+print(*records, sep="\\n", file=open(sys.argv[1], "w"))"""
+    here('seq -f %499.0f 3000 >records; exec 3<records; "$@" one & "$@" other; wait', *python_away(reader))
+    one, other = (list(map(int, here(f"cat {name}").split())) for name in ("one", "other"))
+    assert sorted(one + other) == list(range(1, 3001))
+
+
+def test_two_descriptors_of_one_description_share_its_offset(two, here):
+    assert here('seq -f %99.0f 3000 >records; exec "$@"', *python_away("""
+leave()
+one = os.open("records", os.O_RDONLY)
+both = one, os.dup(one)
+print(all(int(os.read(both[n // 10 % 2], 100)) == n + 1 for n in range(3000)), is_away())""")) == "True True"

@@ -1,0 +1,85 @@
+#include "remote-syscall/home/ahead/lookup_history.h"
+
+#include <fcntl.h>
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+#include <unistd.h>
+
+#include <string>
+#include <vector>
+
+namespace drover {
+namespace {
+
+using testing::ElementsAre;
+using testing::IsEmpty;
+
+Lookup named(const std::string& path) { return {.kind = Lookup::kOpen, .path = path}; }
+
+class LookupHistories : public testing::Test {
+ protected:
+  OrderTable table() const { return OrderTable(OwnedFd(dup(table_.get()))); }
+
+  /// A run that looks up PREFIX0 to PREFIX19.
+  void run(std::uint64_t program, const std::string& prefix) const {
+    LookupHistory history(table(), program);
+    for (int i = 0; i < 20; ++i) {
+      const Lookup lookup = named(prefix + std::to_string(i));
+      history.predict(lookup, [](const Lookup&, auto) { return false; });
+      history.note(lookup);
+    }
+  }
+
+  /// The two that a new run expects after this one.
+  std::vector<std::string> after(std::uint64_t program, const std::string& path) const {
+    std::vector<std::string> next;
+    LookupHistory(table(), program).predict(named(path), [&](const Lookup& lookup, auto) {
+      next.push_back(lookup.path);
+      return next.size() < 2;
+    });
+    return next;
+  }
+
+  OwnedFd table_ = *OrderTable::make();
+};
+
+TEST_F(LookupHistories, ARunExpectsWhatEarlierOnesOfItsProgramAsked) {
+  run(1, "/a/");
+  run(1, "/b/");
+  EXPECT_THAT(after(1, "/a/3"), ElementsAre("/a/4", "/a/5"));
+  EXPECT_THAT(after(1, "/b/18"), ElementsAre("/b/19"));
+  EXPECT_THAT(after(2, "/a/3"), IsEmpty());
+}
+
+TEST_F(LookupHistories, RunsThatWereForeseenDisplaceNone) {
+  run(1, "/rare/");
+  for (int i = 0; i < 100; ++i) run(1, "/usual/");
+  EXPECT_THAT(after(1, "/rare/18"), ElementsAre("/rare/19"));
+}
+
+TEST_F(LookupHistories, OneProgramDoesNotFillTheTable) {
+  run(2, "/other/");
+  for (int i = 0; i < 100; ++i) run(1, "/" + std::to_string(i) + "/");
+  EXPECT_THAT(after(2, "/other/18"), ElementsAre("/other/19"));
+  EXPECT_THAT(after(1, "/99/18"), ElementsAre("/99/19"));
+  EXPECT_THAT(after(1, "/0/18"), IsEmpty());
+}
+
+TEST(LookupOrders, ARepeatedLookupIsFoundWhereItComesNext) {
+  LookupOrder order;
+  for (const char* path : {"/usr", "/usr/a", "/usr", "/usr/b"}) order.append(named(path));
+  const auto saved = LookupOrder::decode(order.encode(1 << 20));
+  ASSERT_TRUE(saved);
+  EXPECT_EQ(saved->find(named("/usr"), 1), 2U);
+  EXPECT_EQ(saved->find(named("/usr"), 3), 0U);
+  EXPECT_EQ(saved->at(3), named("/usr/b"));
+}
+
+TEST(LookupOrders, NoneCanMakeTheProcessChangeAFile) {
+  LookupOrder order;
+  order.append({.kind = Lookup::kOpen, .flags = O_TRUNC, .path = "/thesis"});
+  EXPECT_FALSE(LookupOrder::decode(order.encode(1 << 20)));
+}
+
+}  // namespace
+}  // namespace drover
