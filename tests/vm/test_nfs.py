@@ -1,0 +1,97 @@
+"""A home directory on NFS, in which root has no rights, and which others change behind the client's back."""
+
+import json
+
+import pytest
+
+from nodes import found_cluster, wait_for
+
+pytestmark = pytest.mark.slow
+
+TURNS = 9
+# Does by hand what rpc.mountd would: it fills the caches that nfsd asks (rpc-cache.rst in the kernel's
+# documentation; nfsd(7)). The flags are root_squash, no_subtree_check and fsid, which is 0: the root of NFSv4.
+SERVER = r"""set -ex
+mkdir /export
+mount -t tmpfs -o mode=755 tmpfs /export
+mkdir -m 700 /export/anna
+chown anna:anna /export/anna
+mount -t nfsd nfsd /proc/fs/nfsd
+echo "-3 +4" >/proc/fs/nfsd/versions
+echo 10 >/proc/fs/nfsd/nfsv4gracetime
+echo "tcp 2049" >/proc/fs/nfsd/portlist
+echo 4 >/proc/fs/nfsd/threads
+never=2147483647
+echo "nfsd 127.0.0.1 $never clients" >/proc/net/rpc/auth.unix.ip/channel
+echo "clients /export $never $((0x4 | 0x400 | 0x2000)) 65534 65534 0" >/proc/net/rpc/nfsd.export/channel
+printf '%s\n' "clients 1 \\x00000000 $never /export" >/proc/net/rpc/nfsd.fh/channel
+"""
+# Only what the shell does itself, so that it stays away. To open a FIFO waits for the other side.
+JOB = """
+echo $$ >/tmp/pid
+exec 3>>seen
+while : </tmp/go; do
+  read -r version <include/version.h
+  [ -e stop ] && exit
+  [ -e include/new.h ] && new=there || new=missing
+  echo "$version $new" >&3
+  read -r version <include/version.h
+  : >/tmp/done
+done
+"""
+# In turn: rewrites the file with as many bytes, replaces it, and replaces its directory.
+CHANGES = """set -e
+for turn in $(seq 10 LAST); do
+  case $((turn % 3)) in
+    0) echo $turn >include/version.h ;;
+    1) echo $turn >next; mv next include/version.h ;;
+    2) mkdir next; echo $turn >next/version.h; mv include old$turn; mv next include ;;
+  esac
+  if [ $((turn % 2)) = 0 ]; then touch include/new.h; else rm -f include/new.h; fi
+  : >/tmp/go
+  : </tmp/done
+done
+"""
+
+
+@pytest.fixture(scope="module")
+def home(network):
+    """It is its own file server; the other node has nothing of that."""
+    home, other = (network.machine(name, kernel="6.1-nfs") for name in ("office", "other"))
+    network.up(home, other)
+    home.run(SERVER)
+    # Without a cache of attributes and names, a client at home sees every change at once.
+    options = "addr=127.0.0.1,clientaddr=127.0.0.1,actimeo=0,lookupcache=none"
+    # Two versions make two clients. A client's own changes would not recall its delegations.
+    for place, version in ("/home", "4.2"), ("/second", "4.1"):
+        home.run(f"mkdir -p {place}; mount -t nfs4 -o vers={version},{options} 127.0.0.1:/ {place}")
+    found_cluster([home, other], with_loadd=False)
+    return home
+
+
+def test_root_is_squashed(home):
+    assert "Permission denied" in home.run("ls /home/anna", check=False).stderr
+
+
+@pytest.mark.parametrize("through", ["export", "second"])
+def test_a_job_that_is_away_sees_each_change(home, through):
+    """Its program is in the home directory, too."""
+    work = f"anna/{through}"
+    home.run(f"set -e; mkdir -p /home/{work}/include; cd /home/{work}; cp /bin/busybox sh; echo 00 >include/version.h;"
+             "rm -f /tmp/pid /tmp/go /tmp/done; mkfifo /tmp/go /tmp/done", user="anna")
+    job = home.start(f"cd /home/{work}; exec mosrun ./sh -c '{JOB}'", user="anna")
+    pid = int(wait_for(lambda: home.out("cat /tmp/pid", check=False), "the job has started"))
+    home.run(f"mosmigrate {pid} other", user="anna")
+
+    home.run(f"cd /{through}/{work}; " + CHANGES.replace("LAST", str(9 + TURNS)), user="anna")
+
+    assert home.out(f"cat /home/{work}/seen", user="anna").splitlines() == [
+        f"{turn} {'missing' if turn % 2 else 'there'}" for turn in range(10, 10 + TURNS)]
+    home.run(f"touch /{through}/{work}/stop; : >/tmp/go", user="anna")
+    done = job.wait(60)
+    assert (done.returncode, done.stderr) == (0, "")
+    ended, = wait_for(lambda: [job for job in json.loads(home.out("mosps --json --ended")) if job["pid"] == pid],
+                      "it is listed as ended")
+    assert ended["moves"] == 1
+    for call in ("openat", "read", "newfstatat", "write"):
+        assert ended["calls"][call]["served"] >= TURNS and ended["calls"][call]["answered_away"] == 0, call
