@@ -101,7 +101,8 @@ class Office(Lab):
     def run_with_distcc(self, name):
         others = self.nodes[1:]
         for node in others:
-            self.exec(node, ["distccd", "--daemon", "--user", "nobody", "--allow", "10.77.0.1", "--jobs", 2])
+            if not self.processes(node, ["distccd"]):
+                self.exec(node, ["distccd", "--daemon", "--user", "nobody", "--allow", "10.77.0.1", "--jobs", 2])
         hosts = " ".join(f"{node}/2" for node in [*others, "localhost"])
         return self.run(name, f"DISTCC_HOSTS={hosts}", "DISTCC_DIR=/var/tmp/work", path=f"/usr/lib/distcc:{PATH}")
 
