@@ -204,6 +204,14 @@ Result<std::optional<Frame>> SecureChannel::receive() {
   return std::optional<Frame>();
 }
 
+std::optional<std::chrono::steady_clock::time_point> SecureChannel::drained_at() const {
+  if (!state_) return std::nullopt;
+  const State& s = *state_;
+  const bool has_work = !s.frames.empty() || s.receive_error || s.socket.has_unsent() ||
+                        SSL_has_pending(s.ssl.get()) != 0;
+  return has_work ? std::nullopt : s.socket.emptied_at();
+}
+
 Result<Frame> SecureChannel::receive_within(std::chrono::milliseconds timeout) {
   if (!state_) return no_channel();
   State& s = *state_;

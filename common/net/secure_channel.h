@@ -64,6 +64,10 @@ class SecureChannel {
   /// closed, or broken the protocol, and all frames before that are taken: an error, every time.
   Result<std::optional<Frame>> receive();
 
+  /// A moment up to which all that had arrived has been taken, if receive() has nothing to do
+  /// unless `poll_fd` is ready. That saves the call which would find the socket empty.
+  std::optional<std::chrono::steady_clock::time_point> drained_at() const;
+
   /// Waits for a frame, at most `timeout`; then fails with ETIMEDOUT and the channel lives on.
   Result<Frame> receive_within(std::chrono::milliseconds timeout);
 

@@ -97,10 +97,10 @@ void TlsSocket::let_next_read_wait(std::chrono::milliseconds timeout) {
 }
 
 TlsOutcome TlsSocket::outcome(SSL* ssl, int result, const char* what, Error* error) {
+  const int why = SSL_get_error(ssl, result);
+  if (why == SSL_ERROR_WANT_READ) return TlsOutcome::kWantsRead;
   const std::string prefix = what;
-  switch (SSL_get_error(ssl, result)) {
-    case SSL_ERROR_WANT_READ:
-      return TlsOutcome::kWantsRead;
+  switch (why) {
     case SSL_ERROR_ZERO_RETURN:
       *error = unreachable(prefix + ": the peer closed the connection");
       return TlsOutcome::kClosed;
@@ -150,7 +150,11 @@ int TlsSocket::bio_read(BIO* bio, char* data, std::size_t size, std::size_t* rea
   auto* const self = static_cast<TlsSocket*>(BIO_get_data(bio));
   BIO_clear_retry_flags(bio);
   const int flags = std::exchange(self->next_read_waits_, false) ? 0 : MSG_DONTWAIT;
+  const auto began = std::chrono::steady_clock::now();
   const ssize_t n = ::recv(self->fd(), data, size, flags);
+  // A stream gives less than it is asked for only if it has no more (epoll(7), "Questions").
+  const bool emptied = n > 0 ? static_cast<std::size_t>(n) < size : n < 0 && errno == EAGAIN;
+  self->emptied_at_ = emptied ? std::optional(began) : std::nullopt;
   if (n > 0) {
     self->received_ += static_cast<std::uint64_t>(n);
     *read = static_cast<std::size_t>(n);

@@ -13,6 +13,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <memory>
+#include <optional>
 
 #include "common/owned_fd.h"
 #include "common/result.h"
@@ -61,6 +62,9 @@ class TlsSocket {
   void let_next_read_wait(std::chrono::milliseconds timeout);
   void forget_wait() { next_read_waits_ = false; }
 
+  /// If the last read has left nothing in the socket: when it began.
+  std::optional<std::chrono::steady_clock::time_point> emptied_at() const { return emptied_at_; }
+
   /// What the failure of a call on `ssl` that returned `result` means. For kFailed, `error` says
   /// why, in one line that starts with `what`.
   TlsOutcome outcome(SSL* ssl, int result, const char* what, Error* error);
@@ -84,6 +88,7 @@ class TlsSocket {
   bool corked_ = false;
   bool next_read_waits_ = false;
   bool at_end_ = false;
+  std::optional<std::chrono::steady_clock::time_point> emptied_at_;
   int read_errno_ = 0;
   int write_errno_ = 0;
   std::chrono::milliseconds read_timeout_{0};  // as the kernel has it, 0: not set

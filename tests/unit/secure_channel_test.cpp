@@ -206,6 +206,41 @@ TEST(SecureChannel, PollIsRightOnceReceiveIsDrained) {
   sender.join();
 }
 
+TEST(SecureChannel, NoFrameIsLeftBehindByWhoReadsOnlyUntilItIsDrained) {
+  Channels c = open_channels(tcp_pair());
+  constexpr int kFrames = 2000;
+  const auto size_of = [](int i) { return std::size_t(i % 50 == 0 ? 200'000 : i % 300); };
+  std::jthread sender([&] {
+    for (int i = 0; i < kFrames; ++i)
+      ASSERT_TRUE(c.dialler.send(std::uint16_t(i), pattern(size_of(i))));
+  });
+  for (int seen = 0; seen < kFrames;) {
+    pollfd p{c.acceptor.poll_fd(), POLLIN, 0};
+    ASSERT_EQ(::poll(&p, 1, 5000), 1) << "frames were left behind after " << seen;
+    do {
+      auto frame = c.acceptor.receive();
+      ASSERT_TRUE(frame);
+      if (!*frame) break;
+      ASSERT_EQ((*frame)->payload, pattern(size_of(seen++)));
+    } while (!c.acceptor.drained_at());
+  }
+}
+
+TEST(SecureChannel, ItIsDrainedWithItsLastFrameAsOfWhenThatWasRead) {
+  Channels c = open_channels(unix_pair());
+  ASSERT_TRUE(c.dialler.send(1, {}));
+  ASSERT_TRUE(c.dialler.send(2, {}));
+  const auto before = std::chrono::steady_clock::now();
+  ASSERT_TRUE(c.acceptor.receive());
+  const auto after = std::chrono::steady_clock::now();
+  EXPECT_FALSE(c.acceptor.drained_at());
+  ASSERT_TRUE(c.acceptor.receive());
+  const auto drained = c.acceptor.drained_at();
+  EXPECT_TRUE(drained >= before && drained <= after);
+  ASSERT_TRUE(c.acceptor.send_soon(3, {}));
+  EXPECT_FALSE(c.acceptor.drained_at()) << "receive() has yet to send that";
+}
+
 TEST(SecureChannel, BothSidesSend64MiBAtOnce) {
   for (auto make : {unix_pair, tcp_pair}) {
     Channels c = open_channels(make());
