@@ -41,8 +41,11 @@ class ChildSignalBlocked {
   }
   ChildSignalBlocked(const ChildSignalBlocked&) = delete;
   ChildSignalBlocked& operator=(const ChildSignalBlocked&) = delete;
-  ~ChildSignalBlocked() { pthread_sigmask(SIG_SETMASK, &before_, nullptr); }
+  ~ChildSignalBlocked() {
+    if (!was_blocked()) pthread_sigmask(SIG_SETMASK, &before_, nullptr);
+  }
 
+  bool was_blocked() const { return sigismember(&before_, SIGCHLD) == 1; }
   const sigset_t& child() const { return child_; }
 
  private:
@@ -122,8 +125,6 @@ Result<std::optional<Stop>> TracedThread::poll_until(std::chrono::steady_clock::
                                                      Poll poll) {
   constexpr timespec kPause{0, 10'000'000};
   // No sched_yield for the thread's sake: it gives a whole time slice to those that compute.
-  DROVER_TRY(const std::optional<Stop> at_once, poll());
-  if (at_once) return at_once;
   const ChildSignalBlocked blocked;
   for (bool taken = false;;) {
     Result<std::optional<Stop>> stop = poll();
@@ -336,6 +337,10 @@ Result<bool> step_would_show(pid_t tid) {
 Result<bool> fault_waits(pid_t tid) {
   constexpr SignalMask kFaults = signal_bit(SIGSEGV) | signal_bit(SIGBUS) | signal_bit(SIGILL) |
                                  signal_bit(SIGTRAP) | signal_bit(SIGFPE) | signal_bit(SIGSYS);
+  // Usually it is stopped and no signal is queued, which is far cheaper to ask than /proc.
+  const TracedThread thread = TracedThread::born_traced(tid);
+  const auto own = thread.own_pending_signals(), shared = thread.shared_pending_signals();
+  if (own && own->empty() && shared && shared->empty()) return false;
   DROVER_TRY(const SignalMask pending, pending_signals(tid));
   if ((pending & kFaults) == 0) return false;
   DROVER_TRY(const SignalMask mask, blocked_signals(tid));

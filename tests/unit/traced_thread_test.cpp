@@ -1,7 +1,10 @@
 #include "common/process/traced_thread.h"
 
 #include <memory>
+#include <set>
+#include <vector>
 
+#include "common/process/changed_threads.h"
 #include "tests/unit/traced_child.h"
 
 namespace drover {
@@ -34,6 +37,31 @@ TEST(TracedThread, AWaitForOneLeavesTheWordThatAnotherOneHasStopped) {
   const auto stopped = other->thread().poll();
   EXPECT_TRUE(stopped && *stopped);
   pthread_sigmask(SIG_SETMASK, &before, nullptr);
+}
+
+TEST(TracedThread, AllThatHaveStoppedAreFoundAndFewWithoutALookAtTheOthers) {
+  constexpr std::size_t kChildren = 10;
+  std::vector<std::unique_ptr<TracedChild>> children(kChildren);
+  for (auto& child : children) child = sleeper();
+  for (const std::size_t count : {0U, 2U, 8U}) {
+    std::set<pid_t> stopped, found;
+    for (std::size_t i = kChildren - count; i < kChildren; ++i) {
+      ASSERT_TRUE(children[i]->thread().interrupt());
+      siginfo_t info{};
+      const pid_t pid = children[i]->pid();
+      ASSERT_EQ(waitid(P_PID, static_cast<id_t>(pid), &info, WSTOPPED | WNOWAIT | __WALL), 0);
+      stopped.insert(pid);
+    }
+    std::size_t looks = 0;
+    ASSERT_TRUE(look_at_changed(children, &TracedChild::pid, [&](auto& child) -> Status {
+      ++looks;
+      DROVER_TRY(const auto stop, child->thread().poll());
+      if (stop) found.insert(child->pid());
+      return stop ? child->thread().resume() : Status{};
+    }));
+    EXPECT_EQ(found, stopped);
+    EXPECT_TRUE(count > 2 || looks == count) << looks;
+  }
 }
 
 }  // namespace drover
