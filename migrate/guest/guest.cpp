@@ -7,12 +7,14 @@
 #include <csignal>
 #include <cstring>
 #include <ctime>
+#include <utility>
 
 #include "common/clock.h"
 #include "common/keepalive.h"
 #include "common/log.h"
 #include "common/net/silence.h"
 #include "common/net/tls_socket.h"
+#include "common/process/changed_threads.h"
 #include "migrate/contentd/cache_server.h"
 #include "migrate/guest_status.h"
 
@@ -239,33 +241,55 @@ Status Guest::serve() {
   if (!children) return errno_error("watch the remote process");
   while (!phase_.is(GuestPhase::kDiscarded)) {
     DROVER_CHECK(serve_home_frames());
-    DROVER_CHECK(supervisor_->look());
+    if (std::exchange(body_changed_, false)) DROVER_CHECK(supervisor_->look());
     if (phase_.is(GuestPhase::kDiscarded)) break;
     DROVER_CHECK(beat());
-    DROVER_CHECK(supervisor_->wait_stopped());
-    DROVER_CHECK(supervisor_->run_due());
-    pollfd ready[] = {{home_->poll_fd(), POLLIN, 0},
-                      {supervisor_->frozen() ? -1 : supervisor_->listener().get(), POLLIN, 0},
-                      {children.get(), POLLIN, 0}};
-    const auto longest = supervisor_->waits_in_kernel() ? kLongCall : kHeartbeatPeriod;
-    auto pause = std::min(longest, time_left(lease_.end()));
-    if (const auto due = supervisor_->due()) pause = std::min(pause, time_left(*due));
-    const auto listens = Clock::now();
-    if (poll(ready, 3, static_cast<int>(pause.count())) < 0 && errno != EINTR) {
-      return errno_error("wait for the remote process");
-    }
-    lease_.listened(Clock::now() - listens);
-    if ((ready[2].revents & POLLIN) != 0) {
-      signalfd_siginfo info;
-      bool rang = false;
-      while (read(children.get(), &info, sizeof info) > 0) {
-        rang = rang || static_cast<int>(info.ssi_signo) == CpuAlarm::signal();
-      }
-      if (rang) DROVER_CHECK(supervisor_->on_cpu_alarm());
-    }
-    if ((ready[1].revents & POLLIN) != 0) DROVER_CHECK(supervisor_->on_notification());
+    DROVER_TRY(const auto longest, tend_body());
+    DROVER_CHECK(wait_for_anything(children.get(), longest));
   }
   return {};
+}
+
+/// Does what is due, and gives the time until more is.
+Result<std::chrono::nanoseconds> Guest::tend_body() {
+  const auto now = Clock::now();
+  auto next = long_calls_checked_ + kLongCall;
+  if (now >= next) {
+    long_calls_checked_ = now;
+    DROVER_CHECK(supervisor_->wait_stopped());
+    next = now + (supervisor_->waits_in_kernel() ? kLongCall : kHeartbeatPeriod);
+  }
+  DROVER_CHECK(supervisor_->run_due());
+  next = std::min({next, lease_.end(), supervisor_->due().value_or(next)});
+  return std::max(next - Clock::now(), Clock::duration::zero());
+}
+
+// Each call of the body costs one turn or two, so nothing is read that poll has not found ready.
+// Not epoll: only through poll does a wake-up keep to the waker's CPU (call_notification.h).
+Status Guest::wait_for_anything(int children, std::chrono::nanoseconds longest) {
+  pollfd ready[] = {{supervisor_->frozen() ? -1 : supervisor_->listener().get(), POLLIN, 0},
+                    {home_->poll_fd(), home_->poll_events(), 0},
+                    {children, POLLIN, 0}};
+  const timespec pause{longest.count() / 1'000'000'000, longest.count() % 1'000'000'000};
+  const auto listens = Clock::now();
+  const int found = ppoll(ready, 3, &pause, nullptr);
+  if (found < 0 && errno != EINTR) return errno_error("wait for the remote process");
+  home_has_more_ = found < 0 || ready[1].revents != 0;
+  if (!home_has_more_ && has_heard_all()) lease_.heard_out(listens);
+  lease_.listened(Clock::now() - listens);
+  if ((ready[2].revents & POLLIN) != 0) {
+    const SignalMask signals = take_signals(children);
+    body_changed_ = (signals & signal_bit(SIGCHLD)) != 0;
+    if ((signals & signal_bit(CpuAlarm::signal())) != 0) DROVER_CHECK(supervisor_->on_cpu_alarm());
+  }
+  return (ready[0].revents & POLLIN) != 0 ? supervisor_->on_notification() : Status{};
+}
+
+/// Whether nothing of home's is left but what poll will tell of.
+bool Guest::has_heard_all() {
+  const auto drained = put_off_.empty() ? home_->drained_at() : std::nullopt;
+  if (drained) lease_.answered(*drained);
+  return drained.has_value();
 }
 
 // During long work that home sees nothing of. From a target of a hop it means that it takes the
@@ -371,6 +395,7 @@ std::uint64_t Guest::cpu_away_ns() { return body_ ? body_->cpu.process(*body_).u
 
 Status Guest::serve_home_frames() {
   for (;;) {
+    if (!std::exchange(home_has_more_, false) && has_heard_all()) return {};
     DROVER_TRY(const std::optional<Frame> frame, receive_from_home());
     if (!frame) return {};
     switch (static_cast<FrameType>(frame->type)) {

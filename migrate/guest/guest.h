@@ -41,7 +41,10 @@ class Guest {
   Status take_image();
   Status await_commit();
   Status serve();
+  Result<std::chrono::nanoseconds> tend_body();
+  Status wait_for_anything(int children, std::chrono::nanoseconds longest);
   Status serve_home_frames();
+  bool has_heard_all();
   Status leave_for_home();
   Status leave_for(const HopOrder& order);
   Status say_failed(const Error& why);
@@ -88,6 +91,9 @@ class Guest {
   BodyLease lease_;
   LeaseAlarm alarm_;
   std::chrono::steady_clock::time_point beaten_;  // to home
+  std::chrono::steady_clock::time_point long_calls_checked_;
+  bool home_has_more_ = true;  // than has been received, as far as we know
+  bool body_changed_ = true;   // a SIGCHLD has been taken, and no look at the threads since
   GuestPhase phase_;
 };
 

@@ -6,6 +6,7 @@
 #include <algorithm>
 #include <memory>
 
+#include "common/process/changed_threads.h"
 #include "common/process/queued_signal.h"
 #include "remote-syscall/guest/ahead/files_ahead.h"
 #include "remote-syscall/guest/body_limits.h"
@@ -146,6 +147,7 @@ Status BodySupervisor::on_notification() {
     if (errno == ENOENT || errno == EINTR || errno == EAGAIN) return {};
     return errno_error("receive a system call from the remote process");
   }
+  wake_ups_.note_call(body_->listener, notification);
   for (ThreadSupervisor& thread : threads_) {
     if (thread.thread().tid == static_cast<pid_t>(notification.pid)) {
       DROVER_CHECK(release_files_before(notification.data));
@@ -156,18 +158,23 @@ Status BodySupervisor::on_notification() {
 }
 
 Status BodySupervisor::look() {
-  for (ThreadSupervisor& thread : threads_) {
-    if (ended()) return {};
-    DROVER_CHECK(thread.look());
-  }
+  bool over = ended();
+  DROVER_CHECK(look_at_changed(
+      threads_, [](const ThreadSupervisor& thread) { return thread.thread().tid; },
+      [&](ThreadSupervisor& thread) {
+        Status looked = over ? Status{} : thread.look();
+        over = over || thread.state().died();
+        return looked;
+      }));
   forget_ended();
   return {};
 }
 
 Status BodySupervisor::wait_stopped() {
+  if (ended()) return {};
   for (ThreadSupervisor& thread : threads_) {
-    if (ended()) return {};
     DROVER_CHECK(thread.wait_stopped());
+    if (thread.state().died()) break;
   }
   return {};
 }

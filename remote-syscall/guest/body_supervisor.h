@@ -33,7 +33,7 @@ class BodySupervisor {
 
   /// Takes one notification from the listener, if there is one.
   Status on_notification();
-  /// Takes up what has happened to the body.
+  /// Takes up what has happened to the body. To be called after each SIGCHLD.
   Status look();
   /// Has threads that wait for home for long do so in a stop. A machine that is being suspended, or
   /// saved by Xen, stops all processes by itself, but none that waits for an answer in the kernel.
@@ -92,6 +92,7 @@ class BodySupervisor {
   std::list<ThreadSupervisor> threads_;
   bool stopped_ = false;
   int mappings_since_release_ = 0;
+  SynchronousWakeUps wake_ups_;
 };
 
 }  // namespace drover

@@ -2,12 +2,41 @@
 
 #include <sched.h>
 #include <sys/ioctl.h>
+#include <sys/utsname.h>
 
 #include <cerrno>
 #include <chrono>
+#include <cstdlib>
 #include <ctime>
+#include <utility>
 
 namespace drover {
+namespace {
+
+bool kernel_is_at_least(long major, long minor) noexcept {
+  utsname name{};
+  if (uname(&name) != 0) return false;
+  char* rest = nullptr;
+  const long first = std::strtol(name.release, &rest, 10);
+  const long second = *rest == '.' ? std::strtol(rest + 1, nullptr, 10) : 0;
+  return std::pair(first, second) >= std::pair(major, minor);
+}
+
+/// Asked at the start: the supervisor's own filter forbids uname(2).
+const bool kKeepsEarlyAnswers = kernel_is_at_least(6, 18);
+
+}  // namespace
+
+void SynchronousWakeUps::note_call(const OwnedFd& listener, const seccomp_notif& notification) {
+  // Newer than the headers of Debian 12.
+  constexpr unsigned long kSetFlags = SECCOMP_IOW(4, std::uint64_t), kSyncWakeUp = 1;
+  const bool was_on = in_a_row_ == kCallsInARow;
+  const bool is_same = std::exchange(caller_, notification.pid) == notification.pid;
+  in_a_row_ = is_same ? std::min(in_a_row_ + 1, kCallsInARow) : 1;
+  const bool is_on = in_a_row_ == kCallsInARow;
+  // An older kernel refuses, and is only slower.
+  if (is_on != was_on) ioctl(listener.get(), kSetFlags, is_on ? kSyncWakeUp : 0UL);
+}
 
 Status CallNotification::answer(std::int64_t result) {
   const bool waits_stopped = state_.is(RunState::kInCallStopped);
@@ -40,6 +69,7 @@ Status CallNotification::let_through() const {
 // woken may have to wait for a CPU.
 void CallNotification::await_firm_wait() const {
   using std::chrono::steady_clock;
+  if (kKeepsEarlyAnswers) return;
   constexpr int kMostLooks = 50;
   for (int i = 0; i < kMostLooks; ++i) {
     const auto state = thread_state(thread_.tid);

@@ -20,6 +20,21 @@ inline CallArguments notified_arguments(const seccomp_data& call) {
   return arguments;
 }
 
+/// A thread that makes call after call and its supervisor take turns, and do so fastest on one CPU:
+/// the kernel then wakes each on the other's (SECCOMP_USER_NOTIF_FD_SYNC_WAKE_UP in
+/// kernel/seccomp.c, since Linux 6.6). That is off while several threads make calls, which would
+/// all be drawn to one CPU.
+class SynchronousWakeUps {
+ public:
+  void note_call(const OwnedFd& listener, const seccomp_notif& notification);
+
+ private:
+  static constexpr int kCallsInARow = 4;
+
+  std::uint32_t caller_ = 0;
+  int in_a_row_ = 0;  // of the caller's, up to kCallsInARow
+};
+
 class CallNotification {
  public:
   /// All outlive this.
