@@ -324,6 +324,7 @@ Status HollowThread::on_stop(const Stop& stop) {
   if (stop.kind == Stop::Kind::kSignal) {
     DROVER_TRY(const siginfo_t info, thread_.signal_info());
     signals_.push_back({info, interrupted});
+    signalled_at_ = std::chrono::steady_clock::now();
     at_signal_ = true;
     return {};
   }

@@ -100,6 +100,12 @@ class HollowThread {
   /// by `cancel`.
   std::optional<std::int64_t> take_result();
   bool has_result() const { return result_.has_value(); }
+  /// Whether any of the `take_` functions has something to give.
+  bool has_untaken() const {
+    return result_ || !signals_.empty() || disturbed_ || stop_signal_ != 0;
+  }
+  /// When a signal was last taken from it.
+  std::chrono::steady_clock::time_point signalled_at() const { return signalled_at_; }
   /// A signal that stopped the thread. It stays stopped: `go_on` or `cancel` or `die`.
   std::optional<TakenSignal> take_signal();
 
@@ -150,6 +156,7 @@ class HollowThread {
   bool disturbed_ = false;
   int stop_signal_ = 0;
   bool at_signal_ = false;  // stopped in the delivery of the last of signals_
+  std::chrono::steady_clock::time_point signalled_at_;
   int wait_status_ = 0;
 };
 

@@ -24,6 +24,25 @@ void HomeParking::await_call() {
   park_at_ = std::chrono::steady_clock::now() + kContinuedCallDelay;
 }
 
+void HomeParking::delay() {
+  const auto now = std::chrono::steady_clock::now();
+  came_back_soon_ = now - replied_at_ < kLongParkDelay;
+  park_at_ = now + patience(now);
+}
+
+void HomeParking::note_reply() {
+  replied_at_ = std::chrono::steady_clock::now();
+  park_at_ = replied_at_ + (awaits_call_ ? kContinuedCallDelay : patience(replied_at_));
+}
+
+// Never long among several threads: the kernel gives a signal for the process to one that is not
+// stopped (wants_signal in kernel/signal.c), and programs expect it in their main thread.
+std::chrono::milliseconds HomeParking::patience(std::chrono::steady_clock::time_point now) const {
+  const bool is_long = came_back_soon_ && process_->threads->size() == 1 &&
+                       now - thread_->signalled_at() > kSignalsExpected;
+  return is_long ? kLongParkDelay : kParkDelay;
+}
+
 bool HomeParking::can_be_parked() const {
   return !process_->is_over(*thread_) && thread_->state() == HollowThread::State::kStopped;
 }

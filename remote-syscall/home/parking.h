@@ -30,29 +30,34 @@ class HomeParking {
   void stop_awaiting_call() { awaits_call_ = false; }
 
   /// It stays stopped for the short time in which another call may follow.
-  void delay() { park_at_ = std::chrono::steady_clock::now() + kParkDelay; }
+  void delay();
   /// The body's thread has done something else than to go on with a call.
   void note_activity() {
     stop_awaiting_call();
     delay();
   }
   /// A call is being answered: it stays stopped for the next one, or for the same that goes on.
-  void note_reply() {
-    park_at_ = std::chrono::steady_clock::now() + (awaits_call_ ? kContinuedCallDelay : kParkDelay);
-  }
+  void note_reply();
 
  private:
   // After a call P stays stopped, and notices no signal, in case another one comes: to set it
   // waiting and stop it again costs as much as a call. Several round trips of an office network.
   static constexpr std::chrono::milliseconds kParkDelay{3};
+  // For a program that computes a little between its calls, or is on a slower network.
+  static constexpr std::chrono::milliseconds kLongParkDelay{15};
+  // For so long after a signal the next one is not kept waiting by that.
+  static constexpr std::chrono::seconds kSignalsExpected{1};
   // A call that goes on comes at once, unless a signal is handled before it.
   static constexpr std::chrono::milliseconds kContinuedCallDelay{1000};
 
   bool can_be_parked() const;
+  std::chrono::milliseconds patience(std::chrono::steady_clock::time_point now) const;
 
   HollowThread* thread_;
   const HomeProcess* process_;
   bool awaits_call_ = false;
+  bool came_back_soon_ = false;  // after the last reply
+  std::chrono::steady_clock::time_point replied_at_;
   std::chrono::steady_clock::time_point park_at_;
 };
 
