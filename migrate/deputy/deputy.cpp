@@ -17,6 +17,7 @@
 #include "common/log.h"
 #include "common/net/silence.h"
 #include "common/net/tls_socket.h"
+#include "common/process/changed_threads.h"
 #include "common/process/precedence.h"
 #include "common/process/thaw.h"
 #include "common/process/tracer.h"
@@ -188,12 +189,13 @@ Status Deputy::serve() {
       DROVER_CHECK(wait_while_frozen(IfLost::kReturn));
     DROVER_CHECK(serve_body_frames());
     if (done()) break;
-    DROVER_CHECK(server_->look());
+    DROVER_CHECK(server_->look(std::exchange(child_signalled_, false)));
     if (const auto event = server_->take_event()) DROVER_CHECK(on_event(*event));
     if (done()) break;
     DROVER_CHECK(server_->rest());
     DROVER_CHECK(drop_kept());
-    DROVER_CHECK(tend_view());
+    if (view_has_faults_ || (process_->view && process_->view->shows_some()))
+      DROVER_CHECK(tend_view());
     DROVER_CHECK(tidy_held_files());
     DROVER_CHECK(beat());
     if (postponed_ && !silent()) come_home(*std::exchange(postponed_, std::nullopt));
@@ -203,6 +205,7 @@ Status Deputy::serve() {
   return {};
 }
 
+// Each call costs one turn or two, so nothing is read that poll has not found ready.
 Status Deputy::wait_for_anything(int children) {
   auto timeout = std::min(server_->time_until_park().value_or(kHeartbeatPeriod), kHeartbeatPeriod);
   if (busy_ || !waiting_orders_.empty() || !put_aside_.empty()) timeout = {};
@@ -214,11 +217,9 @@ Status Deputy::wait_for_anything(int children) {
                     {view ? view->descriptor().get() : -1, POLLIN, 0}};
   const int n = poll(ready, 4, static_cast<int>(timeout.count()));
   if (n < 0 && errno != EINTR) return errno_error("wait for the process");
-  if ((ready[2].revents & POLLIN) != 0) {
-    signalfd_siginfo info;
-    while (read(children, &info, sizeof info) > 0) {
-    }
-  }
+  guest_has_more_ = ready[0].revents != 0;
+  child_signalled_ = ready[2].revents != 0 && take_signals(children) != 0;
+  view_has_faults_ = ready[3].revents != 0;
   if (waiting_orders_.empty() && ready[1].revents == 0) return {};
   DROVER_CHECK(wait_while_frozen(IfLost::kReturn));
   return on_order();
@@ -279,6 +280,8 @@ void Deputy::report_stop(bool stopped) {
 Status Deputy::serve_body_frames() {
   constexpr int kMostInATurn = 64;
   for (int i = 0; i < kMostInATurn && !done(); ++i) {
+    busy_ = std::exchange(guest_has_more_, false) || !put_aside_.empty() || !channel_->drained_at();
+    if (!busy_) return {};
     DROVER_TRY(const std::optional<Frame> frame, receive_from_guest());
     busy_ = frame.has_value();
     if (!frame) return {};

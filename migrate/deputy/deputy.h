@@ -156,6 +156,9 @@ class Deputy {
   pid_t pid_ = -1;
   State state_ = State::kOutbound;
   bool busy_ = false;                  // with more that can be done at once
+  bool guest_has_more_ = true;         // than has been received, as far as we know
+  bool child_signalled_ = true;        // a SIGCHLD has been taken, and no look at P since
+  bool view_has_faults_ = true;        // to be read, as far as we know
   bool answer_due_ = false;            // of a guest that was told to leave
   std::optional<ImageBounds> bounds_;  // of what it sends until then
   bool told_to_leave_ = false;         // the guest was, and has not been told to go on

@@ -3,8 +3,10 @@
 #include <sys/syscall.h>
 
 #include <algorithm>
+#include <functional>
 #include <iterator>
 
+#include "common/process/changed_threads.h"
 #include "common/process/queued_signal.h"
 
 namespace drover {
@@ -170,8 +172,13 @@ Status HomeServer::on_fatal(const FatalMessage& message) {
   return leader().hollow().begin_to_die(message.info.si_signo);
 }
 
-Status HomeServer::look() {
-  for (HomeThread& thread : threads_) DROVER_CHECK(thread.look());
+Status HomeServer::look(bool child_signalled) {
+  for (HomeThread& thread : threads_) {
+    if (thread.hollow().has_untaken() || thread.gives_back() || !thread.without_room().empty())
+      DROVER_CHECK(thread.look());
+  }
+  if (child_signalled)
+    DROVER_CHECK(look_at_changed(threads_, &HomeThread::tid, std::mem_fn(&HomeThread::look)));
   DROVER_CHECK(notice_end());
   DROVER_CHECK(follow_stop());
   DROVER_CHECK(tend_timers());

@@ -29,7 +29,9 @@ class HomeServer {
   /// Takes one frame of the running body's.
   Status on_frame(const Frame& frame);
   /// Takes up what has happened to P. To be called whenever a child of ours may have changed.
-  Status look();
+  Status look() { return look(/*child_signalled=*/true); }
+  /// The same for who takes SIGCHLD: the kernel is asked only if one has come since the last look.
+  Status look(bool child_signalled);
   /// Lets threads of P that have no call under way wait for signals.
   Status rest();
   /// For how long it is well that threads are stopped and would not notice a signal: then it is to
