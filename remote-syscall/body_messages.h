@@ -82,6 +82,13 @@ enum class FrameType : std::uint16_t {
   kCatchUp,             // guest: what the program has done with them: CatchUp
   kAskRead,             // guest: ReadAsked
   kRead,                // deputy: the answer: ReadHead and bytes
+
+  // Since version 4: collected writes (write_messages.h).
+  kWrites = 120,  // guest: WriteBatch
+  kAskCredit,     // guest: CreditAsked
+  kCredit,        // deputy: CreditGranted
+  kReturnCredit,  // guest: CreditReturned
+  kRecallCredit,  // deputy: send what has been collected, and return all credit
 };
 
 /// As it stands in the head of a frame.

@@ -168,6 +168,7 @@ Status Deputy::begin(const order::Outbound& order, OwnedFd socket) {
   server_->hold_files(process_->held);
   if (!order.synchronous()) server_->allow_shortcuts();
   if (!order.synchronous()) server_->answer_ahead(settled_, std::move(orders_));
+  server_->tell_user_by([this](const std::string& text) { tell_user(text); });
   DROVER_CHECK(server_->adopt_timers());
   for (const pid_t tid : process_->in_calls) server_->await_call(tid);
   if (process_->kept_state) keep();
@@ -477,6 +478,8 @@ void Deputy::lost(const Error& seen) {
   const bool ended = has_ended(pid_);
   std::string text = "the process was running on " + where_ + ", which is lost: " + why.message();
   if (kept_ && !kept_->whole()) text += "; it cannot resume at home: " + kept_->why_not();
+  if (server_ && !server_->finish_writes(/*asks_guest=*/ended))
+    text += "; the last of its output may be missing";
   if (!ended) {
     log_error("job {}: {}", job_, text);
     tell_user(text);
@@ -497,6 +500,7 @@ std::optional<Error> Deputy::unread_failure() {
     if (!frame || !*frame) break;
     body_over_ = tells_end(**frame);
     if (body_over_) return failure_of(**frame);
+    if (server_) server_->keep_unread(**frame);
   }
   return std::nullopt;
 }

@@ -35,6 +35,7 @@ void Deputy::come_home(const MoveReason& reason) {
   debug_.refresh();
   trace().note("bringing the process home from {} ({})", where_, reason.words());
   const bool forced = reason.cause() == MoveCause::kForced;
+  if (forced && server_->kill_if_output_lost()) return;
   if (forced) move_began_ = Clock::now();
   // One that is held for a silent guest is not to be lost for an order.
   const Status heard = check_silence(kLease);
@@ -125,6 +126,7 @@ Result<std::optional<Frame>> Deputy::receive_during_move() {
 
 Status Deputy::rebuild_at_home() {
   figures_ = {};
+  DROVER_CHECK(server_->settle_writes());
   DROVER_CHECK(server_->begin_recall());
   const auto event = server_->take_event();
   if (event && event->kind == HomeEvent::Kind::kEnded) return on_event(*event);
@@ -142,6 +144,7 @@ Status Deputy::rebuild_at_home() {
   ProcessState state;
   DROVER_CHECK(take_image(rebuild, state));
   if (done()) return {};
+  DROVER_CHECK(server_->settle_writes());
   DROVER_CHECK(rebuild.put_kin_back());
   end_view();
   DROVER_CHECK(trace().step("deputy.home.pages-taken"));

@@ -10,6 +10,7 @@
 #include "common/process/queued_signal.h"
 #include "remote-syscall/guest/ahead/files_ahead.h"
 #include "remote-syscall/guest/body_limits.h"
+#include "remote-syscall/guest/write_collector.h"
 
 namespace drover {
 
@@ -49,6 +50,8 @@ BodySupervisor::BodySupervisor(Body& body, SecureChannel& channel)
     shortcuts_.add(
         std::make_unique<FilesAhead>(body, *body.contents, channel, shortcuts_, others_make_fds));
   }
+  if (channel.protocol() >= kFirstWithShortcuts)
+    shortcuts_.add(std::make_unique<WriteCollector>(body, channel, shortcuts_));
   for (BodyThread& thread : body.threads)
     threads_.emplace_back(body, thread, channel, cpu_, shortcuts_);
 }

@@ -108,6 +108,7 @@ Status HomeCall::settle(std::int64_t result) {
       process_->holder->is_written_by(static_cast<int>(result))) {
     process_->event.emplace().words = "writing to a file that it has mapped with MAP_SHARED";
   }
+  result = process_->writes.result_of(call_.request, result);
   // With a signal that takes the process home it runs no further: what it is to do, it does there.
   return reply(process_->event ? CallEnd::kHeld : CallEnd::kDone, result, result);
 }
@@ -196,6 +197,7 @@ Status HomeCall::send_reply(CallEnd end, CallReply& reply) {
   reply.encode_head(head);
   end_call();
   if (process_->view) DROVER_CHECK(process_->view->tell_writes());
+  DROVER_CHECK(process_->writes.before_news(*process_->channel));
   parking_->note_reply();
   return process_->channel->send(static_cast<std::uint16_t>(FrameType::kReply), head.data(),
                                  reply.data);

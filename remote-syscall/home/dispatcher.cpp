@@ -43,6 +43,8 @@ Status HomeDispatcher::on_call(WireReader& reader) {
 
   DROVER_TRY(const bool answered, look_ahead(mode));
   if (answered) return {};
+  if (const int error = process_->writes.take_error(call_->request()))
+    return call_->reply(CallEnd::kDone, -error);
   DROVER_CHECK(before_execution(goes_on));
   switch (handler) {
     case HomeHandler::kMapFile:
@@ -66,6 +68,7 @@ Status HomeDispatcher::on_access(MemoryAccess& access) {
   answer.instruction = std::move(access.instruction);
   // What others have written is known to who finds their word here.
   if (process_->view) DROVER_CHECK(process_->view->tell_writes());
+  DROVER_CHECK(process_->writes.before_news(*process_->channel));
   parking_->delay();
   return process_->channel->send(type(FrameType::kAccessed), answer.encode());
 }

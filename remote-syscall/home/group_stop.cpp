@@ -66,7 +66,7 @@ Status HomeServer::serve_postponed() {
   while (!postponed_.empty() && !process_.ending && (process_.recalling || !stop_begun())) {
     const Frame frame = std::move(postponed_.front());
     postponed_.pop_front();
-    DROVER_CHECK(serve(frame));
+    DROVER_CHECK(serve_after_writes(frame));
   }
   if (postponed_.empty()) postponed_bytes_ = 0;
   return {};

@@ -14,6 +14,7 @@
 #include "common/process/queued_signal.h"
 #include "remote-syscall/body_messages.h"
 #include "remote-syscall/home/ahead/service.h"
+#include "remote-syscall/home/collected_writes.h"
 #include "remote-syscall/home/cpu_timers.h"
 #include "remote-syscall/home/effects.h"
 #include "remote-syscall/home/file_holder.h"
@@ -69,6 +70,7 @@ struct HomeProcess {
   HollowThread* made = nullptr;    ///< a new one, not yet taken up
   std::optional<HomeEvent> event;  ///< not yet taken
   Effects effects{};
+  CollectedWrites writes{memory->pid()};
   MemoryView* view = nullptr;     ///< none if its memory is not shown
   FileHolder* holder = nullptr;   ///< none if it maps no files while away
   bool allows_shortcuts = false;  ///< calls on files may be answered on the node (mosrun --sync)

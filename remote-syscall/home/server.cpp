@@ -39,7 +39,7 @@ Result<HomeThread*> HomeServer::thread(pid_t tid) {
 }
 
 Status HomeServer::on_frame(const Frame& frame) {
-  DROVER_CHECK(waits_for_end_of_stop(frame) ? postpone(frame) : serve(frame));
+  DROVER_CHECK(waits_for_end_of_stop(frame) ? postpone(frame) : serve_after_writes(frame));
   return notice_end();
 }
 
@@ -128,7 +128,7 @@ Status HomeServer::on_exit(const ExitMessage& message) {
   const bool alone = threads_.size() == 1;
   if (message.whole_process != 0 || alone) {
     process_.timers.charge(true);
-    return thread->exit_process(message.status);
+    return thread->exit_process(exit_status_after_writes(message.status));
   }
   if (thread == &leader()) return malformed("the main thread cannot exit while away");
   return end_thread(*thread);
@@ -173,6 +173,7 @@ Status HomeServer::on_fatal(const FatalMessage& message) {
 }
 
 Status HomeServer::look(bool child_signalled) {
+  if (child_signalled) notice_kill();
   for (HomeThread& thread : threads_) {
     if (thread.hollow().has_untaken() || thread.gives_back() || !thread.without_room().empty())
       DROVER_CHECK(thread.look());
@@ -181,6 +182,7 @@ Status HomeServer::look(bool child_signalled) {
     DROVER_CHECK(look_at_changed(threads_, &HomeThread::tid, std::mem_fn(&HomeThread::look)));
   DROVER_CHECK(notice_end());
   DROVER_CHECK(follow_stop());
+  DROVER_CHECK(serve_behind_writes());
   DROVER_CHECK(tend_timers());
   return notice_end();
 }
@@ -195,6 +197,7 @@ Status HomeServer::notice_end() {
   process_.ending = true;
   process_.files.forget_all();
   if (process_.ahead) process_.ahead->lookups.forget_all();
+  finish_writes(/*asks_guest=*/true);
   for (HomeThread& thread : threads_) {
     if (&thread != &leader()) DROVER_CHECK(thread.hollow().await_end());
   }
@@ -290,6 +293,7 @@ Status HomeServer::tend_timers() {
 Status HomeServer::begin_recall() {
   process_.recalling = true;
   process_.files.forget_all();
+  DROVER_CHECK(process_.writes.recall_credit(*process_.channel));
   Status stopped;
   for (HomeThread& thread : threads_) {
     stopped = thread.hollow().stop();
@@ -342,6 +346,7 @@ Status HomeServer::attach(SecureChannel& channel) {
   process_.channel = &channel;
   if (process_.ahead) process_.ahead->lookups.forget_all();
   process_.limits.begin_anew();
+  process_.writes.begin_anew();
   process_.timers.begin_anew();
   told_of_stop_ = stop_begun();
   for (HomeThread& thread : threads_) thread.begin_anew();

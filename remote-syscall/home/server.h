@@ -70,6 +70,23 @@ class HomeServer {
   /// Threads of P that are in no call.
   std::vector<HollowThread*> resting();
 
+  // Collected writes (write_barrier.cpp).
+  void tell_user_by(CollectedWrites::TellUser tell) {
+    process_.writes.tell_user_by(std::move(tell));
+  }
+  /// Waits a little for those that have arrived. An error if P cannot be let go: some are left, or
+  /// one has failed, and the exit status of a process that is free could be 0.
+  Status settle_writes();
+  /// For a process that has to come home: kills it if one has failed. Whether it did.
+  bool kill_if_output_lost() const;
+  /// In a recall: an error if the guest may still have some.
+  Status check_writes_arrived() const;
+  /// A frame of a guest that is gone, for `finish_writes`.
+  void keep_unread(const Frame& frame);
+  /// The process is over: makes those that have arrived, and with `asks_guest` the rest, within a
+  /// few seconds. False: some may be missing.
+  bool finish_writes(bool asks_guest);
+
   /// Serves another body from now on, whose threads are stopped, and which has been told if a
   /// signal stops the process. The old one is no longer answered.
   Status attach(SecureChannel& channel);
@@ -111,6 +128,12 @@ class HomeServer {
   bool waits_for_end_of_stop(const Frame& frame) const;
   Status postpone(const Frame& frame);
   Status serve_postponed();
+  Status serve_after_writes(const Frame& frame);
+  Status serve_behind_writes();
+  bool is_due(const Frame& frame, std::chrono::milliseconds patience);
+  Status serve_in_turn(const Frame& frame);
+  int exit_status_after_writes(int status);
+  void notice_kill();
 
   HomeProcess process_;
   bool timers_are_ours_ = false;
@@ -118,6 +141,8 @@ class HomeServer {
   bool told_of_stop_ = false;
   std::deque<Frame> postponed_;  // of a body that had not heard of the stop yet
   std::size_t postponed_bytes_ = 0;
+  std::deque<Frame> behind_writes_;  // older than those
+  std::size_t behind_writes_bytes_ = 0;
 };
 
 }  // namespace drover

@@ -11,6 +11,7 @@ namespace drover {
 Status HomeSignals::tell(const siginfo_t& info) {
   process_->effects.happened("signal " + std::to_string(info.si_signo));
   if (process_->view) DROVER_CHECK(process_->view->tell_writes());
+  DROVER_CHECK(process_->writes.before_news(*process_->channel));
   SignalMessage message;
   message.tid = thread_->tid();
   message.info = info;

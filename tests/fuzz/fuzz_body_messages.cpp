@@ -9,6 +9,7 @@
 #include "remote-syscall/file_mapping.h"
 #include "remote-syscall/memory_access.h"
 #include "remote-syscall/table/marshal.h"
+#include "remote-syscall/write_messages.h"
 
 using namespace drover;
 
@@ -32,12 +33,23 @@ void read_outcome(ByteView bytes) {
   if (reply.decode(reader)) require(reply.data.size() <= bytes.size());
 }
 
+void read_writes(ByteView bytes) {
+  const auto batch = WriteBatch::decode(bytes);
+  if (!batch) return;
+  std::uint64_t cost = 0;
+  for (const auto& [head, data] : batch->writes) {
+    require(!data.empty() && data.size() == head.size && head.offset <= kMostCollectedOffset);
+    cost += cost_of_write(head.size);
+  }
+  require(sizeof batch->number + cost == bytes.size());
+}
+
 }  // namespace
 
 extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size) {
   if (size == 0) return 0;
   const ByteView bytes(reinterpret_cast<const std::byte*>(data) + 1, size - 1);
-  switch (data[0] % 20) {
+  switch (data[0] % 22) {
     case 0:
       if (const auto m = Hello::decode(bytes)) require(std::ranges::equal(m->encode(), bytes));
       break;
@@ -110,6 +122,14 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
       if (const auto m = ContentAsked::decode(bytes)) {
         require(m->size <= ContentAsked::kMostSize && m->offset < kMostMappedBytes);
       }
+      break;
+    case 20:
+      read_writes(bytes);
+      break;
+    case 21:
+      read_record<CreditAsked>(bytes);
+      read_record<CreditReturned>(bytes);
+      if (const auto m = CreditGranted::decode(bytes)) require(m->kind <= WriteTargetKind::kNull);
       break;
   }
   return 0;

@@ -104,6 +104,7 @@ NOT_MODELLED = {
     "kAskMemory", "kMemory", "kMemoryWritten", "kAccess", "kAccessed",
     "kAskContent", "kMappedContent", "kUnmapped",
     "kAnsweredAway", "kAnswers", "kAskRead", "kCatchUp", "kRead",
+    "kWrites", "kAskCredit", "kCredit", "kReturnCredit", "kRecallCredit",
 }
 
 

@@ -1,0 +1,167 @@
+#include "remote-syscall/home/collected_writes.h"
+
+#include <sys/syscall.h>
+
+#include <utility>
+
+#include "remote-syscall/body_messages.h"
+
+namespace drover {
+namespace {
+
+Status send_credit(const CreditGranted& granted, SecureChannel& channel) {
+  return channel.send(type(FrameType::kCredit), encode_record(granted));
+}
+
+}  // namespace
+
+Status CollectedWrites::on_ask(const CreditAsked& asked, const Asker& asker,
+                               SecureChannel& channel) {
+  if (const auto known = credits_.find(asked.id); known != credits_.end())
+    return raise_limit(asked.id, known->second, channel);
+  const bool is_possible = asker.may_have_credit && !loss_ && credits_.size() < kMostCredits;
+  auto target = is_possible ? targets_.open(asked.fd, asker.files, asker.has_one_thread) : nullptr;
+  if (target && target->kind == WriteTargetKind::kNull)
+    return send_credit({.id = asked.id, .limit_bytes = UINT64_MAX, .kind = target->kind}, channel);
+  if (!target || !writer_.start()) return send_credit({.id = asked.id}, channel);
+  const CreditGranted granted{asked.id, credit_window_bytes(target->kind), target->device,
+                              target->inode, target->kind};
+  credits_[asked.id] = {std::move(target), granted.limit_bytes};
+  return send_credit(granted, channel);
+}
+
+Status CollectedWrites::on_batch(const Frame& frame) {
+  DROVER_TRY(const WriteBatch batch, WriteBatch::decode(frame.payload));
+  if (batch.number != batches_) return malformed("collected writes are out of order");
+  std::vector<BackgroundWriter::Write> writes;
+  for (const auto& [head, data] : batch.writes) {
+    const auto found = credits_.find(head.credit);
+    if (found == credits_.end()) return malformed("collected writes without credit");
+    Credit& credit = found->second;
+    credit.used_bytes += cost_of_write(head.size);
+    if (credit.used_bytes > credit.limit_bytes)
+      return malformed("collected writes exceed their credit");
+    writes.push_back({credit.target, head.offset, Bytes(data.begin(), data.end())});
+  }
+  ++batches_;
+  if (!writes.empty()) writer_.add(std::move(writes));
+  return {};
+}
+
+Status CollectedWrites::on_return(const Frame& frame) {
+  DROVER_TRY(const auto returned, decode_record<CreditReturned>(frame.payload, "returned credit"));
+  if (returned.id != CreditReturned::kAll) {
+    credits_.erase(returned.id);  // or it has been refused
+    return {};
+  }
+  if (recalls_ == 0) return malformed("credit returned that was not recalled");
+  --recalls_;
+  credits_.clear();
+  return {};
+}
+
+Status CollectedWrites::top_up(SecureChannel& channel) {
+  for (auto& [id, credit] : credits_) DROVER_CHECK(raise_limit(id, credit, channel));
+  return {};
+}
+
+Status CollectedWrites::notice_failures(SecureChannel& channel) {
+  take_failures();
+  return revoke_if([](const WriteTarget& target) { return target.error != 0; }, channel);
+}
+
+Status CollectedWrites::before_news(SecureChannel& channel) {
+  return revoke_if(&WriteTarget::has_lost_reader, channel);
+}
+
+Status CollectedWrites::recall_credit(SecureChannel& channel) {
+  if (credits_.empty()) return {};
+  ++recalls_;
+  return channel.send(type(FrameType::kRecallCredit), {});
+}
+
+bool CollectedWrites::await_written(std::chrono::milliseconds patience) {
+  const bool written = writer_.await_idle(patience);
+  take_failures();
+  return written;
+}
+
+void CollectedWrites::begin_anew() {
+  targets_.begin_anew();
+  credits_.clear();
+  batches_ = 0;
+  recalls_ = 0;
+}
+
+void CollectedWrites::end() {
+  writer_.stop();
+  credits_.clear();
+  recalls_ = 0;
+}
+
+int CollectedWrites::take_error(const CallRequest& request) {
+  switch (request.number) {
+    case SYS_write:
+    case SYS_writev:
+    case SYS_pwrite64:
+    case SYS_pwritev:
+    case SYS_pwritev2:
+    case SYS_fsync:
+    case SYS_fdatasync:
+      return take_error_of(request.arguments[0]);
+    default:
+      return 0;
+  }
+}
+
+// A descriptor that is closed in another way takes its error along.
+std::int64_t CollectedWrites::result_of(const CallRequest& request, std::int64_t result) {
+  if (untold_errors_.empty() || result < 0) return result;
+  const CallArguments& a = request.arguments;
+  if (request.number == SYS_close) return -take_error_of(a[0]);
+  if (request.number == SYS_dup2 || request.number == SYS_dup3) take_error_of(a[1]);
+  if (request.number == SYS_close_range) {
+    std::erase_if(untold_errors_, [&](const auto& entry) {
+      const auto fd = static_cast<unsigned>(entry.first);
+      return fd >= static_cast<unsigned>(a[0]) && fd <= static_cast<unsigned>(a[1]);
+    });
+  }
+  return result;
+}
+
+// In steps of a quarter of the window at least, so that not every batch costs a look at the disk.
+Status CollectedWrites::raise_limit(CreditId id, Credit& credit, SecureChannel& channel) {
+  const WriteTarget& target = *credit.target;
+  const std::uint64_t window = credit_window_bytes(target.kind);
+  const std::uint64_t limit = target.settled_bytes + window;
+  if (credit.revoked || limit < credit.limit_bytes + window / 4 || !targets_.has_room(target))
+    return {};
+  credit.limit_bytes = limit;
+  return send_credit({id, limit, target.device, target.inode, target.kind}, channel);
+}
+
+Status CollectedWrites::revoke_if(const std::function<bool(const WriteTarget&)>& is_over,
+                                  SecureChannel& channel) {
+  for (auto& [id, credit] : credits_) {
+    if (credit.revoked || !is_over(*credit.target)) continue;
+    credit.revoked = true;
+    DROVER_CHECK(send_credit({.id = id}, channel));
+  }
+  return {};
+}
+
+void CollectedWrites::take_failures() {
+  for (const auto& [fd, error] : writer_.take_failures()) {
+    untold_errors_[fd] = error;
+    loss_ = Error{
+        error, "output is lost: a buffered write to descriptor " + std::to_string(fd) + " failed"};
+    if (tell_user_) tell_user_(loss_->message());
+  }
+}
+
+int CollectedWrites::take_error_of(std::uint64_t fd) {
+  const auto error = untold_errors_.extract(static_cast<int>(fd));
+  return error ? error.mapped() : 0;
+}
+
+}  // namespace drover

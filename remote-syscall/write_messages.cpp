@@ -1,0 +1,31 @@
+#include "remote-syscall/write_messages.h"
+
+#include "remote-syscall/body_messages.h"
+
+namespace drover {
+
+Result<CreditGranted> CreditGranted::decode(ByteView data) {
+  DROVER_TRY(const auto message, decode_record<CreditGranted>(data, "credit"));
+  if (message.kind > WriteTargetKind::kNull) return malformed("credit: invalid kind of file");
+  return message;
+}
+
+Result<WriteBatch> WriteBatch::decode(ByteView payload) {
+  if (payload.size() > 2 * credit_window_bytes(WriteTargetKind::kRegular))
+    return malformed("collected writes: too large");
+  WireReader r(payload);
+  WriteBatch batch;
+  batch.number = r.number<std::uint64_t>();
+  while (r.remaining() > 0 && !r.failed()) {
+    const auto head = r.record<WriteHead>();
+    if (head.size == 0 || head.offset < WriteHead::kAtPosition ||
+        head.offset > kMostCollectedOffset) {
+      return malformed("collected writes: invalid size or offset");
+    }
+    batch.writes.push_back({head, r.raw(head.size)});
+  }
+  DROVER_CHECK(r.finish("collected writes"));
+  return batch;
+}
+
+}  // namespace drover

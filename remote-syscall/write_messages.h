@@ -1,0 +1,84 @@
+// The messages about writes that are collected on the node and not waited for (docs/protocol.md,
+// "Collected writes").
+#pragma once
+
+#include <cstdint>
+#include <vector>
+
+#include "common/result.h"
+#include "common/wire.h"
+
+namespace drover {
+
+/// The supervisor numbers its credits from 1 on, and uses no number twice.
+using CreditId = std::uint64_t;
+
+/// Descriptors that have credit at a time. Home holds up to two of its own for each.
+inline constexpr std::size_t kMostCredits = 16;
+/// No write beyond this offset is collected: a file system may refuse it with EFBIG.
+inline constexpr std::int64_t kMostCollectedOffset = std::int64_t{1} << 40;
+
+enum class WriteTargetKind : std::uint32_t { kRegular, kPipe, kNull };
+
+/// How many bytes may have been collected for a descriptor and not yet written. For a pipe, twice
+/// that (pages may stay half empty) fits into the largest size that a user may give it (pipe(7)).
+constexpr std::uint64_t credit_window_bytes(WriteTargetKind kind) {
+  return kind == WriteTargetKind::kPipe ? 256 << 10 : 1 << 20;
+}
+
+/// kAskCredit: for a new credit, or for more of one.
+struct CreditAsked {
+  CreditId id = 0;
+  std::int32_t fd = 0;
+  std::uint32_t zero = 0;
+};
+
+/// kCredit.
+struct CreditGranted {
+  CreditId id = 0;
+  /// What all writes of this credit together may cost. 0: it is refused, or to be returned.
+  std::uint64_t limit_bytes = 0;
+  std::uint64_t device = 0;  ///< of a regular file, as stat(2) has it
+  std::uint64_t inode = 0;
+  WriteTargetKind kind = WriteTargetKind::kRegular;
+  std::uint32_t zero = 0;
+
+  static Result<CreditGranted> decode(ByteView data);
+};
+
+/// kReturnCredit: all of its writes have been sent.
+struct CreditReturned {
+  /// The answer to a kRecallCredit.
+  static constexpr CreditId kAll = 0;
+
+  CreditId id = kAll;
+};
+
+/// Stands before the bytes of each write in a kWrites.
+struct WriteHead {
+  /// Instead of an offset: as write(2), not pwrite(2).
+  static constexpr std::int64_t kAtPosition = -1;
+
+  CreditId credit = 0;
+  std::int64_t offset = kAtPosition;
+  std::uint64_t size = 0;
+};
+
+/// Of a credit. The head counts, so that a credit bounds the number of writes, too.
+constexpr std::uint64_t cost_of_write(std::uint64_t size) { return sizeof(WriteHead) + size; }
+
+/// kWrites: a number, from 0 on each channel, and writes in the order in which they were made.
+struct WriteBatch {
+  struct Write {
+    WriteHead head;
+    ByteView data;  ///< in the frame
+  };
+
+  std::uint64_t number = 0;
+  std::vector<Write> writes;
+
+  /// An error for an empty write, an offset out of range, or a batch of over 2 MiB.
+  static Result<WriteBatch> decode(ByteView payload);
+};
+
+}  // namespace drover
