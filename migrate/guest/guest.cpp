@@ -223,6 +223,8 @@ Status Guest::await_commit() {
   DROVER_CHECK(trace().step("guest.image.committed"));
   body_->cpu = BodyCpu(*body_, hosted_.cpu, hosted_.threads_cpu);
   body_->overruns = TimerOverruns(hosted_.overruns);
+  body_->home_uid = hosted_.identity.uid;
+  body_->clock_ahead = std::chrono::nanoseconds(hosting_.home_ahead.monotonic_ns);
   supervisor_.emplace(*body_, *home_);
   supervisor_->adopt(hosted_.undelivered);
   // The commit may have waited for us: with the lease over, the process may run at home again.

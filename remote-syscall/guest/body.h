@@ -3,7 +3,9 @@
 
 #include <algorithm>
 #include <array>
+#include <chrono>
 #include <list>
+#include <map>
 #include <optional>
 #include <vector>
 
@@ -33,6 +35,12 @@ struct BodyThread {
   std::optional<Schedule> schedule = {};  ///< at home, as far as we have heard
 };
 
+/// A thread has a mask that P has not been told yet (SignalMirror).
+struct UntoldMask {
+  SignalMask in_p = 0;
+  std::chrono::steady_clock::time_point since;
+};
+
 struct Body {
   pid_t pid = -1;                 ///< as the guest sees it
   std::int32_t home_pid = 0;      ///< as it sees itself, and P's
@@ -55,6 +63,9 @@ struct Body {
   ContentSource* contents = nullptr;        ///< none if its home answers nothing ahead
   std::optional<LastMapping> last_mapping;  ///< until there is news
   TimerOverruns overruns;
+  std::map<std::int32_t, UntoldMask> untold_masks;  ///< by `home_tid`
+  uid_t home_uid = 0;
+  std::chrono::nanoseconds clock_ahead{};  ///< its CLOCK_MONOTONIC, of the guest's
   BodyCpu cpu;
   StateFormat home_format = StateFormat::own();
 

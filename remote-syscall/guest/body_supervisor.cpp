@@ -11,6 +11,7 @@
 #include "remote-syscall/guest/ahead/files_ahead.h"
 #include "remote-syscall/guest/body_limits.h"
 #include "remote-syscall/guest/write_collector.h"
+#include "remote-syscall/guest/own_signals.h"
 
 namespace drover {
 
@@ -54,6 +55,11 @@ BodySupervisor::BodySupervisor(Body& body, SecureChannel& channel)
     shortcuts_.add(std::make_unique<WriteCollector>(body, channel, shortcuts_));
   for (BodyThread& thread : body.threads)
     threads_.emplace_back(body, thread, channel, cpu_, shortcuts_);
+  if (channel.protocol() < kFirstWithShortcuts) return;
+  shortcuts_.add(std::make_unique<OwnSignals>(body, threads_));  // first: see there
+  auto answers = std::make_unique<RememberedAnswers>(body);
+  answers_ = answers.get();
+  shortcuts_.add(std::move(answers));
 }
 
 Result<ThreadSupervisor*> BodySupervisor::thread(std::int32_t home_tid) {
@@ -204,7 +210,8 @@ void BodySupervisor::forget_ended() {
 Status BodySupervisor::on_frame(const Frame& frame) {
   DROVER_TRY(const bool taken, shortcuts_.on_frame(frame));
   if (taken) return {};
-  if (is_news(frame)) DROVER_CHECK(shortcuts_.on_news());
+  const bool is_about_itself = answers_ != nullptr && answers_->note_reply(frame);
+  if (is_news(frame) && !is_about_itself) DROVER_CHECK(shortcuts_.on_news());
   switch (static_cast<FrameType>(frame.type)) {
     case FrameType::kHeartbeat:
       return {};

@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "remote-syscall/guest/cpu_watch.h"
+#include "remote-syscall/guest/remembered_answers.h"
 #include "remote-syscall/guest/thread_supervisor.h"
 
 namespace drover {
@@ -89,6 +90,7 @@ class BodySupervisor {
   SecureChannel* channel_;
   CpuWatch cpu_;
   Shortcuts shortcuts_;
+  RememberedAnswers* answers_ = nullptr;  // among those, if home knows of them
   std::list<ThreadSupervisor> threads_;
   bool stopped_ = false;
   int mappings_since_release_ = 0;

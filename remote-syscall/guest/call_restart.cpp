@@ -4,6 +4,7 @@
 #include <sys/syscall.h>
 
 #include <cerrno>
+#include <utility>
 
 #include "remote-syscall/guest/disturbed_call.h"
 
@@ -26,9 +27,14 @@ void CallRestart::note(std::int64_t result) {
   if_signalled_ = sleeps_at_home_ ? kErestartnohand : is_restart(result) ? result : kErestartnointr;
 }
 
+bool CallRestart::begins_local_sleep(const seccomp_data& call) {
+  local_sleep_ = is_restarted() ? std::nullopt : LocalSleep::of_call(body_, call);
+  return local_sleep_.has_value();
+}
+
 Status CallRestart::note_stopped_call() {
   DROVER_TRY(const Registers r, thread_.thread.registers());
-  const bool in_call = is_in_forwarded_call(r, body_.home_pid);
+  const bool in_call = is_in_forwarded_call(r, body_.home_pid) && !is_in_local_sleep(r);
   note(in_call ? static_cast<std::int64_t>(r.rax) : 0);
   return {};
 }
@@ -49,7 +55,17 @@ Status CallRestart::continue_disturbed(std::chrono::steady_clock::time_point sen
 Status CallRestart::prepare_for_move(SignalQueue& signals,
                                      std::chrono::steady_clock::time_point sent) {
   DROVER_CHECK(leave_futex());
-  return leave_restart_block(signals, sent);
+  DROVER_TRY(const Registers r, thread_.thread.registers());
+  const std::optional<LocalSleep> sleep = std::exchange(local_sleep_, std::nullopt);
+  if (!sleep || !sleep->is_resumed_by(r)) return leave_restart_block(signals, sent);
+  // From here on it is like one that was interrupted at home.
+  DROVER_CHECK(sleep->show_interrupted(body_, thread_.thread));
+  note(kErestartRestartblock);
+  return leave_restart_block(signals, sleep->began());
+}
+
+bool CallRestart::is_in_local_sleep(const Registers& registers) const {
+  return local_sleep_ && local_sleep_->is_resumed_by(registers);
 }
 
 // What is left of the wait is known to this kernel alone: it is begun anew.

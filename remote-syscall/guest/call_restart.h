@@ -4,8 +4,10 @@
 
 #include <chrono>
 #include <cstdint>
+#include <optional>
 
 #include "remote-syscall/guest/body.h"
+#include "remote-syscall/guest/local_sleep.h"
 #include "remote-syscall/guest/signal_queue.h"
 
 namespace drover {
@@ -25,6 +27,9 @@ class CallRestart {
   bool is_restarted() const { return if_signalled_ != kErestartnointr; }
   /// It is a sleep whose rest waits in P.
   bool sleeps_at_home() const { return sleeps_at_home_; }
+  /// The thread has made a call: whether it is a sleep for the body's kernel, which begins now. One
+  /// that goes on after an interruption is not: home may be waiting for it (HomeParking).
+  bool begins_local_sleep(const seccomp_data& call);
 
   // The following need the thread stopped. `sent` is when its last call was sent home.
 
@@ -40,6 +45,7 @@ class CallRestart {
   Status prepare_for_move(SignalQueue& signals, std::chrono::steady_clock::time_point sent);
 
  private:
+  bool is_in_local_sleep(const Registers& registers) const;
   Status leave_futex() const;
   Status leave_restart_block(SignalQueue& signals, std::chrono::steady_clock::time_point sent);
 
@@ -47,6 +53,7 @@ class CallRestart {
   const BodyThread& thread_;
   std::int64_t if_signalled_ = kErestartnointr;
   bool sleeps_at_home_ = false;
+  std::optional<LocalSleep> local_sleep_;  // its last call that we have seen, if that is one
 };
 
 }  // namespace drover

@@ -6,6 +6,11 @@
 #include "common/process/sleeping_call.h"
 
 namespace drover {
+namespace {
+
+constexpr SignalMask kUnblockable = signal_bit(SIGKILL) | signal_bit(SIGSTOP);
+
+}  // namespace
 
 Status SignalMirror::on_sigprocmask(const CallArguments& a) {
   if (a[1] == 0 || a[3] != sizeof(SignalMask)) return {};
@@ -46,14 +51,24 @@ Status SignalMirror::on_sigaction(const CallArguments& a) {
 }
 
 // What a handler blocks while it runs stays pending in P from now on.
-Status SignalMirror::enter_handler(int signal) {
+Status SignalMirror::enter_handler(int signal, bool is_own) {
   KernelSigaction& action = body_.actions[static_cast<std::size_t>(signal - 1)];
   const SignalMask own = (action.flags & SA_NODEFER) != 0 ? 0 : signal_bit(signal);
   const SignalMask kept = action.mask | own;
+  if (is_own && (action.flags & SA_RESETHAND) == 0) {
+    const UntoldMask untold{thread_.declared_mask, std::chrono::steady_clock::now()};
+    thread_.declared_mask |= kept & ~kUnblockable;
+    if (thread_.declared_mask != untold.in_p) body_.untold_masks.emplace(thread_.home_tid, untold);
+    return {};
+  }
   DROVER_CHECK(declare_mask(thread_.declared_mask | kept, kept));
   if ((action.flags & SA_RESETHAND) == 0) return {};
   action = {};
   return home_.send_action(signal, action);
+}
+
+Status SignalMirror::tell_untold() {
+  return body_.untold_masks.erase(thread_.home_tid) > 0 ? home_.send_mask(false) : Status{};
 }
 
 bool SignalMirror::is_void(const SignalMessage& message) const {
@@ -64,8 +79,15 @@ bool SignalMirror::is_void(const SignalMessage& message) const {
 
 /// `kept`: what is blocked from now on by a handler.
 Status SignalMirror::declare_mask(SignalMask mask, SignalMask kept) {
-  constexpr SignalMask kUnblockable = signal_bit(SIGKILL) | signal_bit(SIGSTOP);
   mask &= ~kUnblockable;
+  // P has never blocked more than this, so nothing is pending there that it lets through.
+  const auto untold = body_.untold_masks.find(thread_.home_tid);
+  if (untold != body_.untold_masks.end() && mask == untold->second.in_p && kept == 0) {
+    body_.untold_masks.erase(untold);
+    thread_.declared_mask = mask;
+    return {};
+  }
+  DROVER_CHECK(tell_untold());
   if (mask == thread_.declared_mask) return {};
   // What becomes unblocked may be pending at home, and is to be delivered before the call that
   // unblocks it returns.

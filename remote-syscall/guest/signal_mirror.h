@@ -28,8 +28,12 @@ class SignalMirror {
   /// False if the thread gets no CPU here, so that its signal frame cannot be found.
   Result<bool> on_sigreturn();
   Status on_sigaction(const CallArguments& arguments);
-  /// The thread is about to run the handler of this signal.
-  Status enter_handler(int signal);
+  /// The thread is about to run the handler of this signal. `is_own`: the program has sent it here
+  /// (own_signals.h), and none of home's waits for the thread. Then home is not told of the
+  /// handler's mask before `tell_untold`, and of nothing if the handler returns first.
+  Status enter_handler(int signal, bool is_own);
+  /// To be called before a signal of home's is counted, which is void if that mask blocks it.
+  Status tell_untold();
 
   /// The signals that stay pending at home, not in the body.
   SignalMask program_blocks() const { return thread_.declared_mask & ~thread_.blocked_by_handlers; }

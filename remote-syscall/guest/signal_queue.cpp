@@ -14,6 +14,7 @@
 namespace drover {
 
 Status SignalQueue::receive(const SignalMessage& message) {
+  own_ = 0;
   home_.count_signal();
   DROVER_CHECK(acknowledge());
   if (mirror_.is_void(message)) return {};
@@ -69,6 +70,19 @@ Status SignalQueue::queue(const siginfo_t& info) {
     return errno_error("send signal " + std::to_string(signal) + " to the remote process");
   }
   return {};
+}
+
+Status SignalQueue::queue_own(const siginfo_t& info) {
+  if (queued_[info.si_signo].empty()) own_ |= signal_bit(info.si_signo);
+  return queue(info);
+}
+
+bool SignalQueue::is_own_and_alone(int signal) {
+  const bool is_own = (own_ & signal_bit(signal)) != 0;
+  own_ &= ~signal_bit(signal);
+  return is_own && arrived_.empty() && std::ranges::all_of(queued_, [&](const auto& entry) {
+           return entry.first == signal || entry.second.empty();
+         });
 }
 
 Result<bool> SignalQueue::has_deliverable() {

@@ -41,6 +41,10 @@ class SignalQueue {
   Result<Interruption> queue_interrupting(std::optional<SignalMask> wait_mask);
   /// Sends a signal to the thread, or back home if the program blocks it by now.
   Status queue(const siginfo_t& info);
+  /// Sends the thread a standard signal of the program's own, which it does not block.
+  Status queue_own(const siginfo_t& info);
+  /// Whether that is the only one that is queued; to be asked once, before `take_queued`.
+  bool is_own_and_alone(int signal);
 
   /// Whether a queued signal is pending that the thread does not block.
   Result<bool> has_deliverable();
@@ -69,6 +73,7 @@ class SignalQueue {
   const SignalMirror& mirror_;
   std::deque<siginfo_t> arrived_;
   std::map<int, std::deque<siginfo_t>> queued_;  // by their numbers
+  SignalMask own_ = 0;                           // of those: not from home
   bool flooded_ = false;                         // home knows
 };
 

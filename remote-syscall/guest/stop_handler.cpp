@@ -58,6 +58,7 @@ Status StopHandler::on_signal_stop(int signal) {
   if (access_.is_cause_of(info)) return access_.begin();
   const std::uint64_t handler = body_.actions[static_cast<std::size_t>(signal - 1)].handler;
   if (signal == SIGBUS && body_.lacks_bus_handler && handler > kSigIgn) return freeze_at_fault();
+  const bool is_own = info.si_code == SI_TKILL && signals_.is_own_and_alone(signal);
   const std::optional<siginfo_t> from_home =
       info.si_code == SI_TKILL ? signals_.take_queued(signal) : std::nullopt;
   if (from_home) DROVER_CHECK(thread.set_signal_info(*from_home));
@@ -73,7 +74,7 @@ Status StopHandler::on_signal_stop(int signal) {
   if (from_home) body_.overruns.delivered(*from_home);
   DROVER_CHECK(restart_.restart_unseen_call());
   restart_.note(0);  // what is interrupted next is another call, of the handler's
-  DROVER_CHECK(mirror_.enter_handler(signal));
+  DROVER_CHECK(mirror_.enter_handler(signal, is_own));
   return thread.resume(signal);
 }
 

@@ -22,6 +22,8 @@ class ThreadChannel {
   ThreadChannel(const BodyThread& thread, SecureChannel& channel, Shortcuts& shortcuts)
       : thread_(thread), channel_(channel), shortcuts_(shortcuts) {}
 
+  std::uint32_t protocol() const { return channel_.protocol(); }
+
   /// A signal for the thread has come from home.
   void count_signal() { ++signals_seen_; }
   std::uint32_t unacknowledged_signals() const { return signals_seen_ - signals_acknowledged_; }

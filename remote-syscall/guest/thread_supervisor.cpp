@@ -58,6 +58,10 @@ Status ThreadSupervisor::dispatch(const seccomp_notif& notification) {
   // The rest of a sleep waits in P; that of a wait for a futex in the body itself.
   if (number == SYS_restart_syscall && !restart_.sleeps_at_home())
     return notification_.let_through();
+  if (home_.protocol() >= kFirstWithShortcuts && restart_.begins_local_sleep(notification.data)) {
+    shortcuts_.count(number);
+    return notification_.let_through();
+  }
   const CallClass call_class = classify_call(number, arguments, body_.home_pid);
   if ((call_class == CallClass::kLocal || call_class == CallClass::kBoth) &&
       is_about_different_memory(body_, number, arguments)) {
@@ -118,6 +122,17 @@ Status ThreadSupervisor::on_mask_set() {
   state_.enter(RunState::kRunning);
   DROVER_CHECK(signals_.queue_arrived());
   return notification_.let_through();
+}
+
+Status ThreadSupervisor::on_signal(const SignalMessage& message) {
+  DROVER_CHECK(mirror_.tell_untold());
+  return signals_.receive(message);
+}
+
+Status ThreadSupervisor::on_own_signal(const siginfo_t& info, bool is_sender) {
+  DROVER_CHECK(signals_.queue_own(info));
+  if (is_sender) notification_.await_firm_wait();
+  return {};
 }
 
 // Every call that the table describes for home passes here, and here alone it is decided that it

@@ -60,7 +60,11 @@ class ThreadSupervisor {
   Status on_reply(ByteView payload);
   Status on_mask_set();
   Status on_accessed(const MemoryAccessed& answer) { return access_.finish(answer); }
-  Status on_signal(const SignalMessage& message) { return signals_.receive(message); }
+  Status on_signal(const SignalMessage& message);
+
+  // For OwnSignals. `is_sender`: the thread waits for the answer to the call that sends it.
+  Status on_own_signal(const siginfo_t& info, bool is_sender);
+  Status tell_untold_mask() { return mirror_.tell_untold(); }
 
   // As in ThreadControl.
   Status run() { return control_.run(); }
