@@ -81,6 +81,7 @@ Bytes MemoryAccess::encode() const {
   w.number(tid);
   w.number(signals_seen);
   instruction.encode(w);
+  w.raw(run);
   return w.take();
 }
 
@@ -90,6 +91,8 @@ Result<MemoryAccess> MemoryAccess::decode(ByteView data) {
   access.tid = r.number<std::int32_t>();
   access.signals_seen = r.number<std::uint32_t>();
   access.instruction.decode(r);
+  const ByteView run = r.raw(std::min(r.remaining(), kMostRunBytes));
+  access.run.assign(run.begin(), run.end());
   DROVER_CHECK(r.finish("memory access"));
   return access;
 }

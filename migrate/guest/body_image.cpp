@@ -160,9 +160,6 @@ Status ImageReceiver::on_state(ProcessState state) {
   if (state.threads.front().tid != hosted_.identity.pid) {
     return malformed("the first thread in the image is not the main thread");
   }
-  if (state.threads.size() > Scratch::threads_for(layout_->scratch.size())) {
-    return malformed("the image has too many threads for its scratch area");
-  }
   if (ahead_of_clock(state) > kMostClockAhead) {
     return refusal("its clock is too far ahead to wait for");
   }

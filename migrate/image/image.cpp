@@ -8,6 +8,7 @@
 
 #include "common/process/extended_state.h"
 #include "common/process/scratch.h"
+#include "remote-syscall/home/call_rooms.h"
 
 namespace drover {
 namespace {
@@ -379,7 +380,7 @@ Result<ProcessState> ProcessState::decode(ByteView data, std::uint32_t protocol)
   s.membarrier = r.number<std::uint64_t>();
   s.actions = r.record<std::array<KernelSigaction, kSignalCount>>();
   const std::uint32_t threads = r.count(sizeof(Registers));
-  if (threads > kMaxThreads + kSpareThreads) return malformed("process state: too many threads");
+  if (threads > kMostThreadsAway) return malformed("process state: too many threads");
   for (std::uint32_t i = 0; i < threads && !r.failed(); ++i) {
     s.threads.push_back(read_thread(r));
   }

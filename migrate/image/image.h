@@ -215,7 +215,8 @@ inline constexpr std::size_t kMaxGuards = 1 << 16;
 inline constexpr std::size_t kMaxContents = 1 << 16;
 /// Each costs a millisecond or more of the time for which all stand still.
 inline constexpr std::size_t kMaxThreads = 1 << 9;
-/// For so many threads more than it has a process that leaves gets room at home.
+/// For so many threads more than it has a process that leaves gets room at home. Further ones share
+/// some of that (remote-syscall/home/call_rooms.h).
 inline constexpr std::size_t kSpareThreads = 32;
 /// The kernel makes a handful of them.
 inline constexpr std::size_t kMaxSpecials = 64;

@@ -6,6 +6,20 @@
 #include <utility>
 
 namespace drover {
+namespace {
+
+class CodeReader final : public MemoryReader {
+ public:
+  explicit CodeReader(const ForeignMemory& memory) : memory_(memory) {}
+  Result<std::size_t> read(ForeignAddress from, std::span<std::byte> into) override {
+    return memory_.read_as_process(from, into);
+  }
+
+ private:
+  const ForeignMemory& memory_;
+};
+
+}  // namespace
 
 bool SharedMemoryAccess::is_cause_of(const siginfo_t& info) const {
   const ForeignAddress at(reinterpret_cast<std::uint64_t>(info.si_addr));
@@ -22,6 +36,12 @@ Status SharedMemoryAccess::begin() {
   MemoryAccess access;
   Instruction& instruction = access.instruction;
   DROVER_TRY(instruction.registers, thread.registers());
+  run_ = run_at(instruction.registers);
+  if (run_) {
+    access.run = run_->code();
+    state_.enter(RunState::kInAccess);
+    return home_.send_access(access);
+  }
   const std::span<std::byte> code = std::span(instruction.code).first(Instruction::kMostBytes);
   DROVER_CHECK(body_.memory.read_some(ForeignAddress(instruction.registers.rip), code));
   if (!can_be_executed_elsewhere(instruction)) return stay_for_home();
@@ -39,9 +59,7 @@ Status SharedMemoryAccess::finish(const MemoryAccessed& answer) {
   const TracedThread& thread = thread_.thread;
   switch (answer.end) {
     case MemoryAccessed::End::kDone: {
-      DROVER_TRY(const Bytes state, body_.as_here(answer.instruction.extended_state));
-      Status done = thread.set_extended_state(state);
-      if (done) done = thread.set_registers(answer.instruction.registers);
+      const Status done = take_state(answer.instruction);
       if (!done) return done.error().code == ESRCH ? Status{} : done;  // it is being killed
       break;
     }
@@ -54,6 +72,26 @@ Status SharedMemoryAccess::finish(const MemoryAccessed& answer) {
       return stay_for_home();
   }
   return thread.resume();
+}
+
+// The rights to memory with protection keys are in the extended state, which a run goes without.
+std::optional<AccessRun> SharedMemoryAccess::run_at(const Registers& registers) const {
+  if (home_.protocol() < kFirstWithShortcuts || body_.protection_keys != 0) return std::nullopt;
+  CodeReader code(body_.memory);
+  return AccessRun::at(registers, code, body_.stays_home);
+}
+
+Status SharedMemoryAccess::take_state(const Instruction& done) const {
+  Registers registers = done.registers;
+  if (run_) {
+    const auto next = run_->goes_on_at(registers.rip);
+    if (!next) return malformed("memory access: it has ended inside an instruction");
+    registers.rip = next->value();
+  } else {
+    DROVER_TRY(const Bytes state, body_.as_here(done.extended_state));
+    DROVER_CHECK(thread_.thread.set_extended_state(state));
+  }
+  return thread_.thread.set_registers(registers);
 }
 
 /// A fault that is blocked the kernel delivers nevertheless, and unblocks it for good; it forgets

@@ -3,7 +3,9 @@
 #pragma once
 
 #include <csignal>
+#include <optional>
 
+#include "remote-syscall/access_run.h"
 #include "remote-syscall/guest/body.h"
 #include "remote-syscall/guest/run_state.h"
 #include "remote-syscall/guest/thread_channel.h"
@@ -26,6 +28,8 @@ class SharedMemoryAccess {
   Status finish(const MemoryAccessed& answer);
 
  private:
+  std::optional<AccessRun> run_at(const Registers& registers) const;
+  Status take_state(const Instruction& done) const;
   Status block_bus_errors_again();
   Status stay_for_home();
 
@@ -33,6 +37,7 @@ class SharedMemoryAccess {
   const BodyThread& thread_;
   RunState& state_;
   ThreadChannel& home_;
+  std::optional<AccessRun> run_;  // that was sent last, if it was one
 };
 
 }  // namespace drover

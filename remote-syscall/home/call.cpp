@@ -74,6 +74,7 @@ void HomeCall::forget() {
 }
 
 Status HomeCall::start(bool goes_on) {
+  if (!find_room()) return reply(CallEnd::kGoHome, 0);
   call_.disturbed = false;
   signal_told_ = false;
   parking_->stop_awaiting_call();
@@ -130,6 +131,7 @@ Status HomeCall::reply(CallEnd end, std::int64_t result, std::optional<std::int6
   reply.result = result;
   const bool began = came_to && *came_to != kErestartnointr;
   if (began) DROVER_CHECK(read_results(*came_to, reply));
+  if (began && *came_to != kErestartRestartblock) process_->rooms.take_back(thread_->tid());
   if (began && *came_to == 0) DROVER_CHECK(tell_of_changes());
   if (end == CallEnd::kInterrupted) parking_->stop_awaiting_call();
   if (began || end == CallEnd::kAnswered) ++process_->counters->calls[call_.request.number].served;
@@ -151,6 +153,16 @@ Status HomeCall::reply_with_output(std::int64_t result) {
   return send_reply(CallEnd::kDone, reply);
 }
 
+// A call that the kernel is to go on with by restart_syscall(2) keeps the room that it has.
+bool HomeCall::find_room() {
+  room_ = thread_->scratch().data();
+  const CallRequest& request = call_.request;
+  if (!process_->rooms.is_common(thread_->scratch()) || request.layout_size == 0) return true;
+  const auto lent = process_->rooms.lend(thread_->tid(), request.layout_size);
+  if (lent) thread_->place_next_call(room_ = *lent);
+  return lent.has_value();
+}
+
 bool HomeCall::is_disturbed(std::int64_t result) const {
   if (is_restart(result)) return true;
   if (signal_told_ || !(process_->recalling || call_.disturbed)) return false;
@@ -165,7 +177,7 @@ bool HomeCall::is_disturbed(std::int64_t result) const {
 /// Puts into the reply what the call has written into P's scratch.
 Status HomeCall::read_results(std::int64_t came_to, CallReply& reply) {
   ScratchReader reader(*process_->memory);
-  const ForeignAddress data = thread_->scratch().data();
+  const ForeignAddress data = room_;
   DROVER_TRY(const std::size_t total,
              pieces_to_return(call_.request, came_to, reader, data, pieces_));
   out_.resize(total);

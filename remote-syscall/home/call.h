@@ -34,6 +34,7 @@ class HomeCall {
   bool has_flag(CallFlag flag) const { return has_any(call_.flags, flag); }
 
   /// Has the thread of P begin it; `goes_on`: after it was disturbed. Only when that is stopped.
+  /// If there is no room for its buffers, the process comes home for it.
   Status start(bool goes_on);
   /// Tells the thread to stop in it, if it is in it; it goes on afterwards. Does not wait.
   Status disturb();
@@ -67,6 +68,7 @@ class HomeCall {
     std::optional<TimerChange> timer_change;
   };
 
+  bool find_room();
   bool is_disturbed(std::int64_t result) const;
   Status read_results(std::int64_t came_to, CallReply& reply);
   Status tell_of_changes();
@@ -77,6 +79,7 @@ class HomeCall {
   HomeProcess* process_;
   HomeParking* parking_;
   State call_;
+  ForeignAddress room_;       // in P, of the buffers of the call that was started last
   bool signal_told_ = false;  // since it was started
   Bytes out_;                 // reused: contents of a reply
   std::vector<Piece> pieces_;

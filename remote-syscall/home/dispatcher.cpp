@@ -143,7 +143,7 @@ Status HomeDispatcher::map_file() {
 // Of what the program asks for, P's has what matters at home; the rest the body's thread has.
 Status HomeDispatcher::make_thread() {
   constexpr std::uint64_t kFlags = CLONE_VM | CLONE_FS | CLONE_FILES | CLONE_SIGHAND | CLONE_THREAD;
-  const auto scratch = free_scratch();
+  const auto scratch = scratch_for_thread();
   if (!scratch) return call_->reply(CallEnd::kGoHome, 0);
   const std::uint64_t flags = kFlags | (call_->request().arguments[0] & CLONE_SYSVSEM);
   std::list<HollowThread>& threads = *process_->threads;
@@ -152,9 +152,19 @@ Status HomeDispatcher::make_thread() {
   return call_->reply(CallEnd::kDone, result, result);
 }
 
+// One room is left for whatever else needs a whole one.
+std::optional<Scratch> HomeDispatcher::scratch_for_thread() const {
+  const CallRooms& rooms = process_->rooms;
+  const std::size_t threads = process_->threads->size();
+  if (threads >= most_threads_away(process_->channel->protocol(), thread_->scratch()))
+    return std::nullopt;
+  return threads + 1 >= rooms.own_rooms() && rooms.common() ? rooms.common() : free_scratch();
+}
+
 std::optional<Scratch> HomeDispatcher::free_scratch() const {
   std::vector<bool> used(thread_->scratch().threads());
   for (const HollowThread& thread : *process_->threads) used[thread.scratch().thread()] = true;
+  used.resize(process_->rooms.own_rooms());
   const auto free = std::ranges::find(used, false);
   if (free == used.end()) return std::nullopt;
   return thread_->scratch().of_thread(static_cast<std::size_t>(free - used.begin()));
@@ -166,7 +176,9 @@ Result<MemoryAccessed::End> HomeDispatcher::execute_access(MemoryAccess& access)
   if (access.signals_seen != signals_->count_told()) return MemoryAccessed::End::kNotYet;
   if (process_->view) DROVER_CHECK(process_->view->take_back(*thread_));
   DROVER_CHECK(process_->effects.memory_is_touched(*thread_));
-  DROVER_TRY(const MemoryAccessed::End end, thread_->execute(access.instruction));
+  DROVER_TRY(const MemoryAccessed::End end,
+             access.run.empty() ? thread_->execute(access.instruction)
+                                : thread_->execute_run(access.run, access.instruction.registers));
   if (end == MemoryAccessed::End::kDone) ++process_->counters->calls[kMemoryAccess].served;
   if (end == MemoryAccessed::End::kNotYet) DROVER_CHECK(monitor_->look());
   return end;

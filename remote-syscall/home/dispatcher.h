@@ -47,6 +47,7 @@ class HomeDispatcher {
   Status execute_in_p(bool goes_on);
   Status map_file();
   Status make_thread();
+  std::optional<Scratch> scratch_for_thread() const;
   std::optional<Scratch> free_scratch() const;
   Result<MemoryAccessed::End> execute_access(MemoryAccess& access);
 

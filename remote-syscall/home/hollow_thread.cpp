@@ -155,8 +155,9 @@ Status HollowThread::set_up(CallRequest& request) {
   if (state_ == State::kParked) DROVER_CHECK(stop());
   if (state_ != State::kStopped)
     return unexpected_state("system call for a thread that is not stopped");
-  const CallArguments a = place(request, scratch_.data());
-  if (!request.data.empty()) DROVER_CHECK(memory_->write(scratch_.data(), request.data));
+  const ForeignAddress room = std::exchange(next_room_, {}).value_or(scratch_.data());
+  const CallArguments a = place(request, room);
+  if (!request.data.empty()) DROVER_CHECK(memory_->write(room, request.data));
   Registers r = base_;
   r.rax = static_cast<std::uint64_t>(request.number);
   r.rdi = a[0], r.rsi = a[1], r.rdx = a[2], r.r10 = a[3], r.r8 = a[4], r.r9 = a[5];

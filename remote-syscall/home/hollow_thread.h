@@ -73,6 +73,8 @@ class HollowThread {
   /// does: `look` finds it stopped.
   Status begin_to_stop();
 
+  /// The buffers of the next call that is started are to be there, not in its scratch.
+  void place_next_call(ForeignAddress room) { next_room_ = room; }
   /// Starts a forwarded call; `take_result` tells of its end. In a stop of the process it begins
   /// after that.
   Status start(CallRequest& request);
@@ -89,6 +91,8 @@ class HollowThread {
   /// then the state after it. Only when stopped, in no stop of the process. kNotYet: something came
   /// before it, and is to be taken up.
   Result<MemoryAccessed::End> execute(Instruction& instruction);
+  /// The same of the code of an AccessRun. With kDone, rip is the offset at which it has stopped.
+  Result<MemoryAccessed::End> execute_run(ByteView code, Registers& registers);
   /// Takes up what has happened to the thread since; never blocks. One that rested in a stop of the
   /// process which is over is found stopped.
   Status look();
@@ -142,10 +146,12 @@ class HollowThread {
   Status to_pause_loop();
   Status resume();
   Status on_call_stop();
+  Result<Stop> run_to_stop(bool& is_stuck);
 
   TracedThread thread_;
   const ForeignMemory* memory_;
   Scratch scratch_;
+  std::optional<ForeignAddress> next_room_;
   Registers base_;
   State state_ = State::kStopped;
   std::optional<std::int64_t> result_;

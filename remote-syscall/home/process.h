@@ -15,6 +15,7 @@
 #include "remote-syscall/body_messages.h"
 #include "remote-syscall/home/ahead/service.h"
 #include "remote-syscall/home/collected_writes.h"
+#include "remote-syscall/home/call_rooms.h"
 #include "remote-syscall/home/cpu_timers.h"
 #include "remote-syscall/home/effects.h"
 #include "remote-syscall/home/file_holder.h"
@@ -71,6 +72,7 @@ struct HomeProcess {
   std::optional<HomeEvent> event;  ///< not yet taken
   Effects effects{};
   CollectedWrites writes{memory->pid()};
+  CallRooms rooms{*threads};
   MemoryView* view = nullptr;     ///< none if its memory is not shown
   FileHolder* holder = nullptr;   ///< none if it maps no files while away
   bool allows_shortcuts = false;  ///< calls on files may be answered on the node (mosrun --sync)

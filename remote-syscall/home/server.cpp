@@ -142,6 +142,7 @@ Status HomeServer::end_thread(HomeThread& thread) {
     if (!is_for_thread(info, process_.memory->pid())) leader().signals().untold().push_back(info);
   }
   process_.timers.thread_ended(thread.tid());
+  process_.rooms.take_back(thread.tid());
   const HollowThread* const hollow = &thread.hollow();
   threads_.remove_if([&](const HomeThread& other) { return &other == &thread; });
   process_.threads->remove_if([&](const HollowThread& other) { return &other == hollow; });

@@ -12,6 +12,7 @@
 #include "common/process/scratch.h"
 #include "migrate/image/content_transfer.h"
 #include "migrate/image/page_stream.h"
+#include "remote-syscall/home/call_rooms.h"
 
 namespace drover {
 namespace {
@@ -384,8 +385,8 @@ TEST(ProcessStateMessage, HasThoseMadeAwayBesidesTheMostThatLeave) {
       for (std::size_t i = 0; i < count; ++i) s.threads[i].tid = 1000 + static_cast<int>(i);
     });
   };
-  EXPECT_EQ(with_threads(kMaxThreads + kSpareThreads), "taken");
-  EXPECT_EQ(with_threads(kMaxThreads + kSpareThreads + 1), "process state: too many threads");
+  EXPECT_EQ(with_threads(kMostThreadsAway), "taken");
+  EXPECT_EQ(with_threads(kMostThreadsAway + 1), "process state: too many threads");
 }
 
 TEST(ProcessStateMessage, SignalsAreOnesThatThereAre) {

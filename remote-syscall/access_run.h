@@ -1,0 +1,42 @@
+// Several accesses to memory that stays home (memory_access.h) in one round trip.
+//
+// They seldom come alone: sem_post(3) reads two words, tests one, and exchanges it. A run is the
+// instruction that has faulted and those that follow it, up to the last that touches such memory,
+// as long as they touch nothing else but general registers. P executes them as they are, so
+// atomicity and order are those of home's CPU. Conditional jumps are made to lead to traps behind
+// the run: it has no loop, and where it stops tells where the thread goes on.
+//
+// Encodings: "Instruction Format" and the opcode maps in volume 2 of Intel's manual.
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <optional>
+#include <vector>
+
+#include "common/foreign_address.h"
+#include "common/process/traced_thread.h"
+#include "remote-syscall/table/marshal.h"
+
+namespace drover {
+
+class AccessRun {
+ public:
+  /// The run of a thread with these registers, whose code is in `memory`. Nothing if its next
+  /// instruction is none that a run may have, or does not touch `at_home`.
+  static std::optional<AccessRun> at(const Registers& registers, MemoryReader& memory,
+                                     const std::vector<ForeignRange>& at_home);
+
+  /// At most MemoryAccess::kMostRunBytes, for any address.
+  const Bytes& code() const { return code_; }
+  /// Where the program goes on if the code has stopped at this offset; nothing if it cannot have.
+  std::optional<ForeignAddress> goes_on_at(std::uint64_t offset) const;
+
+ private:
+  void add_exit(ForeignAddress to);
+
+  Bytes code_;
+  std::map<std::uint64_t, ForeignAddress> origins_;  // by offset
+};
+
+}  // namespace drover

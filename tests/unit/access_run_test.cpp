@@ -1,0 +1,136 @@
+#include "remote-syscall/access_run.h"
+
+#include <gtest/gtest.h>
+
+#include <algorithm>
+#include <initializer_list>
+#include <random>
+
+#include "remote-syscall/memory_access.h"
+
+namespace drover {
+namespace {
+
+constexpr ForeignAddress kRunStart(0x400000);
+constexpr ForeignRange kSharedPage{ForeignAddress(0x7000), ForeignAddress(0x8000)};
+
+Bytes machine_code(std::initializer_list<int> code) {
+  Bytes made;
+  for (const int byte : code) made.push_back(static_cast<std::byte>(byte));
+  return made;
+}
+
+class ProgramText final : public MemoryReader {
+ public:
+  explicit ProgramText(Bytes code) : code_(std::move(code)) {}
+  Result<std::size_t> read(ForeignAddress from, std::span<std::byte> into) override {
+    if (from < kRunStart || from - kRunStart >= code_.size()) return 0;
+    const std::size_t size = std::min(into.size(), code_.size() - (from - kRunStart));
+    std::ranges::copy(ByteView(code_).subspan(from - kRunStart, size), into.begin());
+    return size;
+  }
+
+ private:
+  Bytes code_;
+};
+
+/// rdi and r12 lead to the shared page, the other registers elsewhere.
+std::optional<AccessRun> run_of(Bytes code) {
+  Registers registers{};
+  registers.rip = kRunStart.value();
+  registers.rdi = registers.r12 = kSharedPage.start.value();
+  ProgramText text(std::move(code));
+  return AccessRun::at(registers, text, {kSharedPage});
+}
+
+TEST(AccessRun, EndsWithTheLastAccessAndHasATrapForEachWayOut) {
+  const auto run = run_of(machine_code({
+      0x48, 0x8b, 0x07,                    // mov rax,[rdi]
+      0x85, 0xc0,                          // test eax,eax
+      0x0f, 0x84, 0x00, 0x01, 0x00, 0x00,  // je +0x100
+      0x48, 0x8d, 0x50, 0xff,              // lea rdx,[rax-1]
+      0xf0, 0x48, 0x0f, 0xb1, 0x17,        // lock cmpxchg [rdi],rdx
+      0x75, 0xed,                          // jne to the test
+  }));
+  ASSERT_TRUE(run);
+  EXPECT_EQ(run->code(),
+            machine_code({0x48, 0x8b, 0x07, 0x85, 0xc0, 0x74, 11,   0x48, 0x8d, 0x50,
+                          0xff, 0xf0, 0x48, 0x0f, 0xb1, 0x17, 0xcc, 0x90, 0xcc, 0x90}));
+  EXPECT_EQ(run->goes_on_at(7), kRunStart + 11);
+  EXPECT_EQ(run->goes_on_at(17), kRunStart + 20);
+  EXPECT_EQ(run->goes_on_at(18), kRunStart + 11 + 0x100);
+  EXPECT_EQ(run->goes_on_at(19), kRunStart + 11 + 0x100);
+  EXPECT_FALSE(run->goes_on_at(1));
+  EXPECT_FALSE(run->goes_on_at(20));
+}
+
+TEST(AccessRun, FollowsAJump) {
+  // mov eax,[rdi]; jmp over a ret; mov [r12+8],eax
+  const auto run = run_of(machine_code({0x8b, 0x07, 0xeb, 1, 0xc3, 0x41, 0x89, 0x44, 0x24, 8}));
+  ASSERT_TRUE(run);
+  EXPECT_EQ(run->code(), machine_code({0x8b, 0x07, 0x41, 0x89, 0x44, 0x24, 8, 0xcc, 0x90}));
+  EXPECT_EQ(run->goes_on_at(2), kRunStart + 5);
+}
+
+TEST(AccessRun, EndsBeforeWhatMayTouchOtherMemory) {
+  const std::pair<const char*, Bytes> all[] = {
+      {"mov [rsi],eax", machine_code({0x89, 0x06})},
+      {"mov eax,[r15]", machine_code({0x41, 0x8b, 0x07})},
+      {"mov eax,[rdi-4]", machine_code({0x8b, 0x47, 0xfc})},
+      {"mov rax,[rdi+4092]", machine_code({0x48, 0x8b, 0x87, 0xfc, 0x0f, 0, 0})},
+      {"mov eax,[rdi+rax]", machine_code({0x8b, 0x04, 0x07})},
+      {"mov eax,[rdi+r12]", machine_code({0x42, 0x8b, 0x04, 0x27})},
+      {"mov eax,fs:[rdi]", machine_code({0x64, 0x8b, 0x07})},
+      {"lea rax,[rip]", machine_code({0x48, 0x8d, 0x05, 0, 0, 0, 0})},
+      {"push qword [rdi]", machine_code({0xff, 0x37})},
+      {"syscall", machine_code({0x0f, 0x05})},
+      {"mov rdi,rax", machine_code({0x48, 0x8b, 0xf8})},
+      {"add rdi,8", machine_code({0x48, 0x83, 0xc7, 8})},
+      {"xchg rax,rdi", machine_code({0x48, 0x87, 0xf8})},
+      {"mov edi,1", machine_code({0xbf, 1, 0, 0, 0})},
+  };
+  const Bytes load = machine_code({0x8b, 0x07});  // mov eax,[rdi]
+  for (const auto& [name, between] : all) {
+    Bytes code = load;
+    code.insert(code.end(), between.begin(), between.end());
+    code.insert(code.end(), load.begin(), load.end());
+    const auto run = run_of(code);
+    ASSERT_TRUE(run) << name;
+    EXPECT_EQ(run->code(), machine_code({0x8b, 0x07, 0xcc, 0x90})) << name;
+  }
+}
+
+TEST(AccessRun, IsNoneIfItDoesNotBeginWithAKnownAccess) {
+  EXPECT_FALSE(run_of(machine_code({0x0f, 0x11, 0x07})));        // movups [rdi],xmm0
+  EXPECT_FALSE(run_of(machine_code({0x85, 0xc0, 0x8b, 0x07})));  // test eax,eax; mov eax,[rdi]
+  EXPECT_FALSE(run_of(machine_code({0x8b, 0x47})));              // cut off
+}
+
+TEST(AccessRun, FitsIntoAMessageWhateverTheCodeIs) {
+  const Bytes pieces[] = {machine_code({0x48, 0xc7, 0x87, 8, 0, 0, 0, 1, 0, 0, 0}),
+                          machine_code({0x74, 0}), machine_code({0xeb, 0xf0})};
+  std::mt19937 random(1);  // NOLINT(cert-msc32-c,cert-msc51-cpp): the same in every run
+  for (int i = 0; i < 1000; ++i) {
+    Bytes code = pieces[0];
+    while (code.size() < 300) {
+      const Bytes& piece = pieces[random() % 16 == 0 ? 2 : random() % 2];
+      code.insert(code.end(), piece.begin(), piece.end());
+    }
+    const auto run = run_of(code);
+    ASSERT_TRUE(run);
+    MemoryAccess access;
+    access.run = run->code();
+    const auto decoded = MemoryAccess::decode(access.encode());
+    ASSERT_TRUE(decoded);
+    EXPECT_EQ(decoded->run, run->code());
+  }
+}
+
+TEST(AccessRun, ALongerOneIsRefused) {
+  MemoryAccess access;
+  access.run.resize(MemoryAccess::kMostRunBytes + 1);
+  EXPECT_FALSE(MemoryAccess::decode(access.encode()));
+}
+
+}  // namespace
+}  // namespace drover
