@@ -89,6 +89,11 @@ enum class FrameType : std::uint16_t {
   kCredit,        // deputy: CreditGranted
   kReturnCredit,  // guest: CreditReturned
   kRecallCredit,  // deputy: send what has been collected, and return all credit
+
+  // Since version 4: children of vfork(2) (vfork_messages.h).
+  kChildCall = 130,  // guest: ChildCall
+  kChildReply,       // deputy: ChildReply
+  kChildState,       // guest: before the image that goes home: ChildState
 };
 
 /// As it stands in the head of a frame.

@@ -316,7 +316,7 @@ Status Deputy::on_body_frame(const Frame& frame) {
 
 Status Deputy::on_event(const HomeEvent& event) {
   if (event.kind == HomeEvent::Kind::kEnded) {
-    over(event.wait_status);
+    event.executed ? executed(event.words) : over(event.wait_status);
     return {};
   }
   come_home(MoveReason::forced(event.words));
@@ -346,6 +346,8 @@ std::optional<Packet> Deputy::next_order() {
 }
 
 Status Deputy::on_order() {
+  DROVER_CHECK(await_children());
+  if (done()) return {};
   auto packet = next_order();
   if (!packet) return {};
   order::DeputyOrder order;

@@ -70,6 +70,7 @@ class Deputy {
   void take_order();
   std::optional<Packet> next_order();
   Status on_order();
+  Status await_children();
   Status on_event(const HomeEvent& event);
   Status beat();
   Status say_alive();
@@ -94,6 +95,7 @@ class Deputy {
   Result<bool> serve_source(std::optional<Error>& refused);
   Status commit_hop(SecureChannel& target, const MoveTrace& hop_trace);
   void commit_home(std::function<void()> once_free);
+  void executed(const std::string& call);
   void dismiss_guest();
   void stay(const Error& why, const Status& hollow = {});
   Status await_answer();

@@ -217,6 +217,7 @@ Status HeldFiles::send_piece(const Frame& frame, SecureChannel& guest) {
   // Of a file that has been cut short it is zeros, and the guest finds that it has changed.
   Bytes piece(asked.size);
   DROVER_CHECK(memory_->read_some(held.place.start + asked.offset, piece));
+  if (memory_->replaced()) return {};  // it may be of a program that is not its user's to read
   if (asked.offset + asked.size == held.content.size) drop_pages_later(held.place);
   const ContentPiece head{asked.index, 0, asked.offset};
   keep_alive();

@@ -372,7 +372,7 @@ Status HomeRebuild::finish(const ProcessState& state) {
   for (const ThreadState& t : state.threads) {
     const TracedThread& thread = living(t.tid)->thread();
     DROVER_CHECK(thread.set_signal_mask(t.mask));
-    DROVER_CHECK(thread.set_options(PTRACE_O_TRACESYSGOOD));
+    if (!kept_stopped_.contains(t.tid)) DROVER_CHECK(thread.set_options(PTRACE_O_TRACESYSGOOD));
   }
   let_go_threads(state);
   return {};
@@ -384,6 +384,7 @@ void HomeRebuild::let_go_threads(const ProcessState& state) const {
   std::list<TracedThread> threads;
   std::vector<Result<ThreadToFree>> prepared;
   for (const ThreadState& t : state.threads) {
+    if (kept_stopped_.contains(t.tid)) continue;
     const HollowThread* hollow = living(t.tid);
     TracedThread& thread = threads.emplace_back(hollow->thread());
     prepared.push_back(hollow->in_group_stop() ? ThreadToFree(thread)

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <list>
+#include <set>
 #include <span>
 
 #include "common/process/injection.h"
@@ -85,6 +86,8 @@ class HomeRebuild {
   /// Everything besides registers, signals and the registrations that clear_registrations takes
   /// back. The threads of the state are those of P.
   Status load(const ProcessState& state);
+  /// `finish` is to leave this thread stopped, and to die with us.
+  void keep_stopped(pid_t tid) { kept_stopped_.insert(tid); }
   /// Sends each thread of P its signals, removes our mapping, sets the registers and lets P go,
   /// untraced; if it is stopped, it stays so. Waits until P's clock has passed the last that the
   /// body can have seen. After this P is a process as any other. On failure P has none of the
@@ -131,6 +134,7 @@ class HomeRebuild {
   LiftedLimits limits_;
   std::vector<Precedence> first_;  // of P's threads
   std::vector<Displaced> displaced_;
+  std::set<pid_t> kept_stopped_;
 };
 
 /// Removes our mapping from a stopped process by its vDSO, leaving the thread stopped in the

@@ -7,6 +7,7 @@
 #include "common/process/precedence.h"
 #include "migrate/deputy/deputy.h"
 #include "migrate/deputy/untold_signals.h"
+#include "migrate/deputy/vfork_parents.h"
 #include "migrate/deputy/waiting_image.h"
 #include "migrate/image/page_stream.h"
 #include "migrate/lease.h"
@@ -51,6 +52,16 @@ void Deputy::come_home(const MoveReason& reason) {
   commit_home([this, reason] {
     static_cast<void>(trace().step("deputy.home.resumed"));  // nothing can fail any more
     report_move(where_, "home", {}, reason);
+    dismiss_guest();
+  });
+}
+
+/// P runs another program, and is free of us: the process is at home, and its body is of no use.
+void Deputy::executed(const std::string& call) {
+  figures_ = {};
+  move_began_ = Clock::now();
+  commit_home([this, call] {
+    report_move(where_, "home", {}, MoveReason::forced(call));
     dismiss_guest();
   });
 }
@@ -154,11 +165,16 @@ Status Deputy::rebuild_at_home() {
   const auto end = server_->take_event();
   if (end && end->kind == HomeEvent::Kind::kEnded) return on_event(*end);
   add_unforwarded(state, *server_);
+  DROVER_TRY(const auto families, server_->children().coming_home());
+  for (const auto& family : families) rebuild.keep_stopped(family.parent);
   DROVER_CHECK(server_->give_back_timers(cpu_used_by(state)));
   Status finished = rebuild.finish(state);
   for (const auto& one : rebuild.displaced()) server_->add_unforwarded(one.tid, one.signals);
   if (!finished) return finished;
   figures_.freeze = Clock::now() - stopped_at;
+  server_->children().let_go();
+  if (!families.empty()) dismiss_guest();
+  release_vfork_parents(families);
   return {};
 }
 

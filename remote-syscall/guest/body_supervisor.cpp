@@ -102,6 +102,7 @@ Status BodySupervisor::freeze(const std::function<Result<Frame>()>& next_word) {
   }
   if (exiting()) return {};
   for (ThreadSupervisor& thread : threads_) DROVER_CHECK(thread.mapper().give_up());
+  for (ThreadSupervisor& thread : threads_) DROVER_CHECK(thread.vfork().freeze());
   // All at once: none runs on while another one is waited for.
   for (ThreadSupervisor& thread : threads_) DROVER_CHECK(thread.begin_to_stop());
   for (ThreadSupervisor& thread : threads_) {
@@ -221,6 +222,12 @@ Status BodySupervisor::on_frame(const Frame& frame) {
       DROVER_TRY(ThreadSupervisor* const caller, thread(head.tid));
       DROVER_CHECK(caller->on_reply(frame.payload));
       DROVER_CHECK(supervise_new_thread());
+      return stopped_ ? group_stop() : Status{};
+    }
+    case FrameType::kChildReply: {
+      DROVER_TRY(const auto message, ChildReply::decode(frame.payload));
+      for (ThreadSupervisor& thread : threads_)
+        if (thread.vfork().has_child(message.pid)) DROVER_CHECK(thread.vfork().on_reply(message));
       return stopped_ ? group_stop() : Status{};
     }
     case FrameType::kMaskSet: {

@@ -45,6 +45,12 @@ class ThreadChannel {
   Status send_thread_not_made(std::int32_t home_tid);
   /// The thread has been killed by this signal.
   Status send_fatal(int signal);
+  /// A message of the child of vfork(2) that the thread runs.
+  Status send_for_child(FrameType frame, ByteView head, ByteView data = {}) {
+    return send(frame, head, data);
+  }
+  /// Whether home serves vfork(2) and execve(2).
+  bool starts_programs() const { return channel_.protocol() >= kFirstWithShortcuts; }
 
  private:
   std::uint32_t acknowledge_signals() { return signals_acknowledged_ = signals_seen_; }

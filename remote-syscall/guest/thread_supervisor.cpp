@@ -42,12 +42,14 @@ ThreadSupervisor::ThreadSupervisor(Body& body, BodyThread& thread, SecureChannel
       call_(body, thread, state_, home_, cpu, restart_),
       interruption_(state_, notification_, signals_, restart_, stops_, control_, call_),
       creator_(body, thread, state_, home_, control_, call_),
+      vfork_(body, thread, state_, home_, stops_, control_, call_),
       mapper_(body, thread, state_, home_, control_, call_) {}
 
 Status ThreadSupervisor::dispatch(const seccomp_notif& notification) {
   const int number = notification.data.nr;
   constexpr int kX32Bit = 0x40000000;
   notification_.begin(notification);
+  if (vfork_.has_child()) return notification_.let_through();  // it has been looked at before
   // A signal that was sent before the call is taken before it: the call begins after that.
   DROVER_TRY(const bool signal_first, signals_.has_deliverable());
   if (signal_first) return notification_.answer(restart_.if_signalled());
@@ -79,11 +81,11 @@ Status ThreadSupervisor::dispatch(const seccomp_notif& notification) {
     case CallClass::kLocal:
       return notification_.let_through();
     case CallClass::kServed:
-      if (is_clone(number)) return creator_.begin(number, arguments);
+      if (is_clone(number)) return clone(number, arguments);
       if (mapper_.needs_no_round_trip(arguments)) shortcuts_.count(number);
       return mapper_.begin(arguments);
     case CallClass::kComeHome:
-      return control_.need_home(number);
+      return is_exec(number) ? exec(number, arguments) : control_.need_home(number);
   }
   return control_.need_home(number);
 }
@@ -107,7 +109,8 @@ Status ThreadSupervisor::on_reply(ByteView payload) {
   DROVER_TRY(const OutcomeHead head, OutcomeHead::decode(r));
   CallReply reply;
   DROVER_CHECK(reply.decode(r));
-  if (!state_.in_call() || mapper_.awaits_content() || !call_.is_answered_by(head))
+  if (!state_.in_call() || mapper_.awaits_content() || vfork_.has_child() ||
+      !call_.is_answered_by(head))
     return malformed("unexpected reply to a system call");
   if (head.end == CallEnd::kAnswered) return answer_from_ahead();
   const bool maps_settled_file = call_.request().number == SYS_mmap && head.end == CallEnd::kDone &&
@@ -184,6 +187,7 @@ Status ThreadSupervisor::finish_call(CallEnd end, CallReply reply) {
       break;
   }
   if (interruption_.may_be_by_signals(result)) return interruption_.end_by_signals(result);
+  if (asks_for_child(call_.request()) && result > 0) return vfork_.begin(result);
   if (is_clone(number) && result > 0) return creator_.finish(static_cast<std::int32_t>(result));
   if (number == SYS_mmap && result >= 0) return mapper_.on_mapped_at_home(result);
   return return_from_call(result);

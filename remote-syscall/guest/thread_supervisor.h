@@ -25,6 +25,7 @@
 #include "remote-syscall/guest/thread_channel.h"
 #include "remote-syscall/guest/thread_control.h"
 #include "remote-syscall/guest/thread_creator.h"
+#include "remote-syscall/guest/vfork_runner.h"
 #include "remote-syscall/memory_access.h"
 #include "remote-syscall/table/marshal.h"
 
@@ -44,11 +45,13 @@ class ThreadSupervisor {
   const BodyThread& thread() const { return thread_; }
   const RunState& state() const { return state_; }
   FileMapper& mapper() { return mapper_; }
+  VforkRunner& vfork() { return vfork_; }
 
   /// Takes up one of its calls.
   Status dispatch(const seccomp_notif& notification);
   /// An answer from home is due, which comes even if home has told us to leave.
   bool awaits_home() const {
+    if (vfork_.has_child()) return vfork_.awaits_home();
     return !state_.gone() && !mapper_.awaits_content() && state_.depends_on_home();
   }
   /// It is in a call at home that may give it a descriptor.
@@ -67,8 +70,8 @@ class ThreadSupervisor {
   Status tell_untold_mask() { return mirror_.tell_untold(); }
 
   // As in ThreadControl.
-  Status run() { return control_.run(); }
-  Status look() { return control_.look(); }
+  Status run() { return vfork_.has_child() ? vfork_.run() : control_.run(); }
+  Status look() { return vfork_.has_child() ? vfork_.look() : control_.look(); }
   Status interrupt_mask_change() { return control_.interrupt_mask_change(); }
   Status begin_to_stop() { return control_.begin_to_stop(); }
   Status freeze() { return control_.freeze(call_.sent()); }
@@ -86,6 +89,9 @@ class ThreadSupervisor {
   Status answer_from_ahead();
   Status finish_call(CallEnd end, CallReply reply);
   Status return_from_call(std::int64_t result);
+  bool can_start_programs() const;
+  Status clone(int number, const CallArguments& arguments);
+  Status exec(int number, const CallArguments& arguments);
   Status mediate(int number, const CallArguments& arguments);
   Status end(int number, const CallArguments& arguments);
 
@@ -106,6 +112,7 @@ class ThreadSupervisor {
   OutgoingCall call_;
   CallInterruption interruption_;
   ThreadCreator creator_;
+  VforkRunner vfork_;
   FileMapper mapper_;
   CallArguments arguments_{};  // of the call that was last forwarded, with the body's addresses
 };

@@ -31,7 +31,8 @@ class ScratchReader final : public MemoryReader {
   const ForeignMemory& memory_;
 };
 
-/// Whether P's descriptor is a view of its own memory: of that only home itself has the truth.
+}  // namespace
+
 bool opened_own_memory(pid_t process, std::int64_t fd) {
   const std::string pid = std::to_string(process);
   const std::string link = "/proc/" + pid + "/fd/" + std::to_string(fd);
@@ -51,8 +52,6 @@ bool opened_own_memory(pid_t process, std::int64_t fd) {
   }
   return false;
 }
-
-}  // namespace
 
 Status HomeCall::accept(std::uint64_t sequence) {
   if (call_.active) return malformed("system call from a thread that is already in one");
@@ -96,6 +95,8 @@ Status HomeCall::disturb() {
 Status HomeCall::settle(std::int64_t result) {
   if (!call_.active) return {};
   if (is_disturbed(result)) return reply_disturbed(result);
+  // A security module may forbid only the traced to execute a program (SELinux: process ptrace).
+  if (result == -EPERM && is_exec(call_.request.number)) return reply(CallEnd::kGoHome, 0);
   if (has_flag(CallFlag::kOpensFile) && result >= 0 &&
       opened_own_memory(process_->memory->pid(), result)) {
     DROVER_TRY(Injection injection, Injection::trapping(thread_->thread(), thread_->scratch()));

@@ -16,6 +16,9 @@
 
 namespace drover {
 
+/// Whether a descriptor of a process is a view of its own memory: only home has the truth of that.
+bool opened_own_memory(pid_t process, std::int64_t fd);
+
 class HomeCall {
  public:
   /// All outlive this.

@@ -77,6 +77,8 @@ class HomeCpuTimers {
   /// A signal that P has taken: it tells of overruns if a timer of ours has sent it.
   void taken(siginfo_t& info);
   void thread_ended(std::int32_t tid);
+  /// Whether there is any such timer or limit.
+  bool any() const;
   /// So much of what P's kernel counts was used away.
   std::uint64_t charged_ns() const { return charge_.charged().runtime; }
 
@@ -126,7 +128,6 @@ class HomeCpuTimers {
   };
   struct InP;  // where calls of ours in P stand
 
-  bool any() const;
   Itimer* itimer(std::uint64_t which);
   PosixTimer* posix(std::uint64_t id);
 

@@ -12,6 +12,7 @@
 #include "common/protocol.h"
 #include "remote-syscall/body_messages.h"
 #include "remote-syscall/file_mapping.h"
+#include "remote-syscall/vfork_messages.h"
 
 namespace drover {
 
@@ -50,7 +51,9 @@ Status HomeDispatcher::on_call(WireReader& reader) {
     case HomeHandler::kMapFile:
       return map_file();
     case HomeHandler::kMakeThread:
-      return make_thread();
+      return asks_for_child(call_->request()) ? make_child() : make_thread();
+    case HomeHandler::kExec:
+      return exec();
     default:
       return execute_in_p(goes_on);
   }
@@ -83,7 +86,8 @@ bool HomeDispatcher::is_served(HomeHandler handler) const {
   if (holder != nullptr && holder->is_in_the_way_of(request)) return false;
   const CallClass kind = classify_call(request.number, request.arguments, process_->memory->pid());
   return kind == CallClass::kForwarded || kind == CallClass::kFollowed ||
-         handler == HomeHandler::kMakeThread || handler == HomeHandler::kSharedFutex;
+         handler == HomeHandler::kMakeThread || handler == HomeHandler::kSharedFutex ||
+         handler == HomeHandler::kExec;
 }
 
 /// To be called before anybody executes the call.

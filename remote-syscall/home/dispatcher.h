@@ -48,6 +48,8 @@ class HomeDispatcher {
   Status map_file();
   Status make_thread();
   std::optional<Scratch> scratch_for_thread() const;
+  Status make_child();
+  Status exec();
   std::optional<Scratch> free_scratch() const;
   Result<MemoryAccessed::End> execute_access(MemoryAccess& access);
 

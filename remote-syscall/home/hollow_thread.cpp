@@ -1,5 +1,6 @@
 #include "remote-syscall/home/hollow_thread.h"
 
+#include <sys/ptrace.h>
 #include <sys/syscall.h>
 
 #include <cstdlib>
@@ -256,6 +257,12 @@ Status HollowThread::handle(const Stop& stop, Asked asked) {
   if (stop.gone()) {
     state_ = State::kGone;
     wait_status_ = stop.wait_status;
+    return {};
+  }
+  if (stop.event == PTRACE_EVENT_EXEC) {
+    DROVER_CHECK(thread_.detach());
+    state_ = State::kGone;
+    executed_ = true;
     return {};
   }
   if (stop.kind == Stop::Kind::kSyscall && state_ == State::kCalling) return on_call_stop();

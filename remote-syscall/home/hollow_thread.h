@@ -130,6 +130,8 @@ class HollowThread {
 
   /// How it ended, once it is gone.
   int wait_status() const { return wait_status_; }
+  /// It is gone only for us: it has executed a program, under PTRACE_O_TRACEEXEC, and is free.
+  bool has_executed() const { return executed_; }
 
  private:
   bool is_held() const { return state_ == State::kStopped || state_ == State::kGone; }
@@ -164,6 +166,7 @@ class HollowThread {
   bool at_signal_ = false;  // stopped in the delivery of the last of signals_
   std::chrono::steady_clock::time_point signalled_at_;
   int wait_status_ = 0;
+  bool executed_ = false;
 };
 
 }  // namespace drover

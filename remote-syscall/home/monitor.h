@@ -31,6 +31,10 @@ class HollowMonitor {
   Status stop_if_parked() {
     return thread_->state() == HollowThread::State::kParked ? stop() : Status{};
   }
+  /// Whether signals are to be pending in P that are not yet.
+  bool keeps_signals() const {
+    return requeued_->has_given_back() || !requeued_->without_room().empty();
+  }
 
  private:
   Status handle_signal(const TakenSignal& signal);

@@ -26,6 +26,8 @@
 
 namespace drover {
 
+class VforkChildren;
+
 /// What the calls cost the process: for mosps, and for tests that ask what was done away.
 struct CallCounters {
   struct PerCall {
@@ -49,6 +51,7 @@ struct HomeEvent {
   std::string words;
   int call = -1;
   int wait_status = 0;
+  bool executed = false;  ///< kEnded: only the old program has; P runs another one, untraced
 };
 
 /// Owned by the HomeServer.
@@ -77,6 +80,8 @@ struct HomeProcess {
   FileHolder* holder = nullptr;   ///< none if it maps no files while away
   bool allows_shortcuts = false;  ///< calls on files may be answered on the node (mosrun --sync)
   std::optional<AheadService> ahead{};  ///< none if nothing is answered ahead
+  VforkChildren* children = nullptr;
+  int exec_call = -1;  ///< the number of the last execve(2) or execveat(2) that P has begun
 
   /// The program's action for a signal, from 1 on.
   const KernelSigaction& action(int signal) const {

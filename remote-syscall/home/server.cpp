@@ -27,6 +27,7 @@ HomeServer::HomeServer(std::list<HollowThread>& threads, const ForeignMemory& me
                .counters = &counters,
                .event = {}},
       told_of_stop_(stopped) {
+  process_.children = &children_;
   for (HollowThread& thread : threads) threads_.emplace_back(thread, process_);
 }
 
@@ -52,6 +53,9 @@ Status HomeServer::serve(const Frame& frame) {
       serve_new_threads();
       return {};
     }
+    case FrameType::kChildCall:
+    case FrameType::kChildState:
+      return children_.on_frame(frame);
     case FrameType::kAccess: {
       DROVER_TRY(MemoryAccess m, MemoryAccess::decode(frame.payload));
       DROVER_TRY(HomeThread* const toucher, thread(m.tid));
@@ -182,6 +186,7 @@ Status HomeServer::look(bool child_signalled) {
   if (child_signalled)
     DROVER_CHECK(look_at_changed(threads_, &HomeThread::tid, std::mem_fn(&HomeThread::look)));
   DROVER_CHECK(notice_end());
+  if (!process_.ending) DROVER_CHECK(children_.look());
   DROVER_CHECK(follow_stop());
   DROVER_CHECK(serve_behind_writes());
   DROVER_CHECK(tend_timers());
@@ -206,6 +211,12 @@ Status HomeServer::notice_end() {
   HomeEvent event;
   event.kind = HomeEvent::Kind::kEnded;
   event.wait_status = leader().hollow().wait_status();
+  event.executed = leader().hollow().has_executed();
+  if (event.executed) {
+    event.words = syscall_name(process_.exec_call);
+    ++process_.counters->calls[process_.exec_call].forced_home;
+    process_.timers.charge(true);
+  }
   process_.event = event;
   return {};
 }
@@ -302,6 +313,7 @@ Status HomeServer::begin_recall() {
     thread.is_to_stop_late();
     break;
   }
+  if (stopped) stopped = children_.stop();
   if (stopped) DROVER_CHECK(serve_postponed());
   DROVER_CHECK(look());
   for (HomeThread& thread : threads_) DROVER_CHECK(thread.mirror().end_unblocking());

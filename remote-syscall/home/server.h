@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "remote-syscall/home/thread.h"
+#include "remote-syscall/home/vfork_children.h"
 
 namespace drover {
 
@@ -60,6 +61,8 @@ class HomeServer {
   Status break_off();
   /// So much of the CPU time that P's kernel counts was used away.
   std::uint64_t charged_cpu_ns() const { return process_.timers.charged_ns(); }
+  /// Its children of vfork(2) that have not executed a program yet.
+  VforkChildren& children() { return children_; }
   /// What the process has done that others can tell.
   Effects& effects() { return process_.effects; }
   /// All threads of P are stopped: whether a signal stops the process by now (`stop_begun`). For
@@ -136,6 +139,7 @@ class HomeServer {
   void notice_kill();
 
   HomeProcess process_;
+  VforkChildren children_{process_};
   bool timers_are_ours_ = false;
   std::list<HomeThread> threads_;  // of each of the process that has not ended
   bool told_of_stop_ = false;

@@ -49,6 +49,7 @@ class Marshaller {
   Status pass_out(std::size_t index, const Argument&);
   Status buffer_in(std::size_t index, const Argument&);
   Status string_in(std::size_t index);
+  Status strings_in(std::size_t index);
   Status sized_in(std::size_t index);
   Status mask_pack(std::size_t index);
   Status value_result(std::size_t index, const Argument&);
@@ -62,6 +63,8 @@ class Marshaller {
   /// Appends `size` bytes of the body's memory to the data. With `front`, a readable front part
   /// is enough, and its size is left there.
   Result<Offset> append(std::uint64_t address, std::uint64_t size, std::uint64_t* front = nullptr);
+  /// The same for a string, of which the kernel reads `most` bytes at most.
+  Result<Offset> append_string(std::uint64_t address, std::uint32_t most);
   /// Makes room in the tail and notes that it comes back as `shape` says.
   Result<std::uint32_t> reserve(std::uint64_t address, std::uint64_t size, OutRange shape);
   /// Notes that bytes inside the data come back.
@@ -149,6 +152,8 @@ Status Marshaller::pass_in(std::size_t index, const Argument& argument) {
       return buffer_in(index, argument);
     case kString:
       return string_in(index);
+    case kStrings:
+      return strings_in(index);
     case kSizedIn:
       return sized_in(index);
     case kMaskPack:
@@ -202,14 +207,43 @@ Status Marshaller::buffer_in(std::size_t index, const Argument& argument) {
 }
 
 Status Marshaller::string_in(std::size_t index) {
-  std::uint64_t address = original_[index];
+  DROVER_TRY(const Offset offset, append_string(original_[index], kMaxString));
+  return point_argument(index, offset);
+}
+
+Status Marshaller::strings_in(std::size_t index) {
+  constexpr std::uint32_t kMaxArgument = 32 * kPageSize;  // MAX_ARG_STRLEN, with its NUL
+  constexpr std::uint32_t kPointer = sizeof(std::uint64_t);
+  // The kernel counts them first, too.
+  std::uint32_t count = 0;
+  for (std::uint64_t pointer = 1; pointer != 0; ++count) {
+    if (count == kMaxRelocations) return too_large();
+    DROVER_TRY(const std::size_t got,
+               memory_.read(ForeignAddress(original_[index] + std::uint64_t{count} * kPointer),
+                            std::as_writable_bytes(std::span(&pointer, 1))));
+    if (got < kPointer) return point_argument(index, std::nullopt);
+  }
+  DROVER_TRY(const Offset table, append(original_[index], std::uint64_t{count} * kPointer));
+  DROVER_CHECK(point_argument(index, table));
+  if (!table) return {};
+  const std::uint32_t end = *table + (count - 1) * kPointer;
+  poke(end, std::uint64_t{0});  // another thread may have changed it since
+  for (std::uint32_t entry = *table; entry < end; entry += kPointer) {
+    DROVER_CHECK(room(kMaxArgument));
+    DROVER_TRY(const Offset text, append_string(peek<std::uint64_t>(entry), kMaxArgument));
+    poke(entry, kBadPointer);
+    if (text) DROVER_CHECK(point(entry, *text));
+  }
+  return {};
+}
+
+Result<Marshaller::Offset> Marshaller::append_string(std::uint64_t address, std::uint32_t most) {
   const std::uint32_t begin = filled();
   constexpr std::uint64_t kChunk = 512;
-  while (filled() - begin < kMaxString) {
+  while (filled() - begin < most) {
     // Never across a page's end: what follows may not be there, and need not.
-    const std::uint64_t chunk =
-        std::min({kChunk, kPageSize - address % kPageSize,
-                  static_cast<std::uint64_t>(kMaxString - (filled() - begin))});
+    const std::uint64_t chunk = std::min({kChunk, kPageSize - address % kPageSize,
+                                          static_cast<std::uint64_t>(most - (filled() - begin))});
     const std::uint32_t at = filled();
     request_.data.resize(at + chunk);
     DROVER_TRY(const std::size_t got,
@@ -217,17 +251,17 @@ Status Marshaller::string_in(std::size_t index) {
     const std::byte* text = request_.data.data() + at;
     if (const void* end = std::memchr(text, 0, std::min<std::size_t>(got, chunk))) {
       request_.data.resize(at + (static_cast<const std::byte*>(end) - text) + 1);
-      return point_argument(index, begin);
+      return Offset{begin};
     }
     if (got < chunk) {
       request_.data.resize(begin);
-      return point_argument(index, std::nullopt);
+      return Offset{};
     }
     address += chunk;
   }
-  // Longer than any path: whoever reads it at home finds no end within its limit either.
+  // Too long: whoever reads it at home finds no end within its limit either.
   request_.data.push_back(std::byte{0});
-  return point_argument(index, begin);
+  return Offset{begin};
 }
 
 Status Marshaller::sized_in(std::size_t index) {

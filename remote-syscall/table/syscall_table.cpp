@@ -32,6 +32,7 @@ using enum HomeHandler;
 
 constexpr Argument v{};  // a value
 constexpr Argument path{.kind = kString};
+constexpr Argument strings{.kind = kStrings};
 constexpr Argument mask_pack{.kind = kMaskPack};
 constexpr Argument message_in{.kind = kMessageIn};
 constexpr Argument message_out{.kind = kMessageOut};
@@ -409,6 +410,7 @@ const Argument* resolve_argument(const Syscall& row, std::size_t index,
 }
 
 bool is_clone(int number) { return syscall_row(number).handler == kMakeThread; }
+bool is_exec(int number) { return syscall_row(number).handler == kExec; }
 
 bool is_made_again_after_eintr(int number) {
   return !has_any(syscall_row(number).flags, kDoneDespiteEintr);

@@ -90,7 +90,8 @@ enum class HomeHandler : std::uint8_t {
   kStatFile,    ///< fstat(2)
   // Those that the guest sends although their class is not to be forwarded.
   kMapFile,      ///< P maps the file beside the program's memory (file_mapping.h)
-  kMakeThread,   ///< P gets one thread more
+  kMakeThread,   ///< P gets one thread more, or a child of vfork(2)
+  kExec,         ///< P, so that the process comes home without its memory
   kSharedFutex,  ///< P, for a futex in memory that stays home (memory_access.h)
 };
 
@@ -98,6 +99,7 @@ enum class HomeHandler : std::uint8_t {
 enum class ArgumentKind : std::uint8_t {
   kValue,        ///< a number: it travels as it is
   kString,       ///< in: NUL-terminated, at most PATH_MAX bytes
+  kStrings,      ///< in: an array of strings that ends with a null pointer, as execve(2) takes
   kIn,           ///< in: `length` bytes
   kOut,          ///< out: `length` bytes of room
   kInOut,        ///< in and out: `length` bytes
@@ -252,8 +254,10 @@ Effect effect_of_call(int number, const CallArguments& arguments);
 const Argument* resolve_argument(const Syscall&, std::size_t index, const CallArguments&,
                                  Argument& storage);
 
-/// Whether it is clone(2) or clone3(2).
+/// Whether it is clone(2), clone3(2) or vfork(2).
 bool is_clone(int number);
+/// Whether it is execve(2) or execveat(2).
+bool is_exec(int number);
 
 /// Whether a call that gave EINTR, though no signal came for the program, is to be made again:
 /// some give it for any wake-up (signal(7)).

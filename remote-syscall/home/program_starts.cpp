@@ -1,0 +1,27 @@
+// The calls by which a process that is away starts a program (docs/protocol.md, "Starting
+// programs").
+#include <sys/ptrace.h>
+
+#include "remote-syscall/home/dispatcher.h"
+#include "remote-syscall/home/vfork_children.h"
+
+namespace drover {
+
+Status HomeDispatcher::make_child() {
+  DROVER_TRY(const std::int64_t result, process_->children->make(*thread_, call_->request()));
+  return call_->reply(CallEnd::kDone, result, result);
+}
+
+// The new program inherits timers and signals that wait: none may be with us. About its privileges
+// see hollow_child.h.
+Status HomeDispatcher::exec() {
+  const bool p_has_all = process_->threads->size() == 1 && !process_->timers.any() &&
+                         signals_->untold().empty() && !monitor_->keeps_signals();
+  if (!p_has_all) return call_->reply(CallEnd::kGoHome, 0);
+  DROVER_CHECK(thread_->thread().set_options(PTRACE_O_EXITKILL | PTRACE_O_TRACESYSGOOD |
+                                             PTRACE_O_TRACEEXEC));
+  process_->exec_call = call_->request().number;
+  return execute_in_p(false);
+}
+
+}  // namespace drover

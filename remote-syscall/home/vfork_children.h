@@ -1,0 +1,70 @@
+// The children of vfork(2) that a process has while away, until they execute a program or end
+// (vfork_messages.h). They die with the deputy, as P does: their memory is the body's.
+#pragma once
+
+#include <chrono>
+#include <cstdint>
+#include <list>
+#include <optional>
+#include <vector>
+
+#include "remote-syscall/home/hollow_child.h"
+#include "remote-syscall/home/process.h"
+
+namespace drover {
+
+class VforkChildren {
+ public:
+  using Clock = std::chrono::steady_clock;
+  /// A child, and the thread of P that has to wait for it.
+  struct Family {
+    pid_t parent;
+    pid_t child;
+  };
+
+  /// `process` outlives this.
+  explicit VforkChildren(HomeProcess& process) : process_(&process) {}
+
+  /// Executes a call that `asks_for_child`, in a stopped thread. Its result: a MadeChild, or a
+  /// negative errno.
+  Result<std::int64_t> make(const HollowThread& parent, const CallRequest& request);
+  /// kChildCall and kChildState.
+  Status on_frame(const Frame& frame);
+  /// Takes up what has happened to them.
+  Status look();
+  /// For a move: calls under way are given up, or their results sent.
+  Status stop();
+
+  /// Since when there has always been one; nothing if there is none.
+  std::optional<Clock::time_point> since() const;
+  /// Those that go on at home. An error unless the guest has told how, since `stop`.
+  Result<std::vector<Family>> coming_home() const;
+  /// P has its memory: they go on untraced.
+  void let_go();
+
+ private:
+  struct Child {
+    HollowChild hollow;
+    std::optional<CallRequest> call = {};  // that the guest waits for
+    ChildActions actions = {};             // that go with it
+    bool started = false;                  // it has been
+    Clock::time_point heard = Clock::now();
+    bool loaded = false;
+  };
+
+  Child* find(std::int32_t pid);
+  Status on_call(Child& child, ChildCall call);
+  Status on_state(Child& child, const ChildState& state);
+  Status settle(Child& child);
+  Status start_call(Child& child);
+  Status finish_call(Child& child, std::int64_t result);
+  Status force_home(Child& child);
+  Status reply(Child& child, ChildReply::End end, std::int64_t result);
+  static void kill_if_failed(Child& child, const Status& step);
+
+  HomeProcess* process_;
+  std::list<Child> children_;  // one for each thread at most
+  Clock::time_point since_;
+};
+
+}  // namespace drover
