@@ -40,10 +40,10 @@ for line in sys.stdin:
 class MappingJob:
     """PROGRAM as a job of n1."""
 
-    def __init__(self, lab: Lab, *options: str, place: str = "n2") -> None:
+    def __init__(self, lab: Lab, *options: str, place: str = "n2", user: int | None = None) -> None:
         self.lab = lab
         self.process = lab.popen("n1", ["mosrun", *options, "/usr/bin/python3", "-c", PROGRAM],
-                                 stdin=subprocess.PIPE, stderr=None, bufsize=1)
+                                 stdin=subprocess.PIPE, stderr=None, bufsize=1, user=user)
         self.pid = self.process.stdout.readline().strip()
         self.move(place)
 

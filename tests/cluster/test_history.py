@@ -101,7 +101,7 @@ def test_ended_jobs_are_in_mosstat_with_their_cpu_time(lab):
 
 
 def test_a_homecoming_for_a_call_has_the_call_as_its_reason(lab):
-    script = "import os, sys; print(os.getpid(), flush=True); sys.stdin.readline(); os.system('true')"
+    script = "import os, sys; print(os.getpid(), flush=True); sys.stdin.readline(); os.fork()"
     job = lab.popen("n1", ["mosrun", "/usr/bin/python3", "-c", script], stdin=-1)
     pid = int(job.stdout.readline())
     lab.exec("n1", ["mosmigrate", pid, "n2"])

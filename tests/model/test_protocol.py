@@ -105,6 +105,7 @@ NOT_MODELLED = {
     "kAskContent", "kMappedContent", "kUnmapped",
     "kAnsweredAway", "kAnswers", "kAskRead", "kCatchUp", "kRead",
     "kWrites", "kAskCredit", "kCredit", "kReturnCredit", "kRecallCredit",
+    "kChildCall", "kChildReply", "kChildState",
 }
 
 
