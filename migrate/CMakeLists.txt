@@ -28,3 +28,15 @@ foreach(main ${mains})
   # A deputy and a guest start with every move, and each library takes them half a millisecond.
   target_link_options(${name} PRIVATE LINKER:--as-needed)
 endforeach()
+
+# So these two are linked in, as for mosrun. Named before the shared ones, they make those unneeded.
+# OpenSSL stays shared, to get the distribution's fixes.
+find_library(STATIC_PROTOBUF_LITE libprotobuf-lite.a)
+find_library(STATIC_PROGRAM_OPTIONS libboost_program_options.a)
+if(STATIC_PROTOBUF_LITE AND STATIC_PROGRAM_OPTIONS AND Protobuf_VERSION VERSION_LESS 3.22
+   AND NOT DROVER_SANITIZE AND NOT DROVER_FUZZ)
+  foreach(name deputy guest)
+    target_link_libraries(${name} PRIVATE drover-remote-syscall drover-common drover-client
+                          ${STATIC_PROTOBUF_LITE} ${STATIC_PROGRAM_OPTIONS})
+  endforeach()
+endif()

@@ -87,8 +87,9 @@ void Deputy::await_last_words_heard() const {
 
 int Deputy::hold() {
   auto first = control_.receive(std::chrono::seconds(60));
+  if (first && !*first) return 0;  // a spare whose migrated has gone
   order::DeputyOrder order;
-  if (!first || !*first ||
+  if (!first ||
       !order.ParseFromArray((*first)->data.data(), static_cast<int>((*first)->data.size())) ||
       !order.has_outbound() || (*first)->fds.size() != 2) {
     log_error("the first command from migrated is not Outbound");
@@ -155,7 +156,7 @@ Status Deputy::begin(const order::Outbound& order, OwnedFd socket) {
   Outbound outbound(order.pid(), trace(), home_node_, order.root_allowed(), commit(),
                     order.keep_memory(), *channel_, digests_);
   leaving_ = &outbound;
-  auto away = outbound.make();
+  auto away = outbound.make(order.at_exec());
   leaving_ = nullptr;
   heard_ = Clock::now();
   figures_ = outbound.figures();

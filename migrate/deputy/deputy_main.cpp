@@ -8,6 +8,7 @@
 #include "common/fault.h"
 #include "common/log.h"
 #include "migrate/deputy/deputy.h"
+#include "migrate/warm_up.h"
 
 int main(int argc, char** argv) {
   if (argc > 1 && std::string_view(argv[1]) == "--list-fault-points") {
@@ -22,6 +23,8 @@ int main(int argc, char** argv) {
   drover::log_init("deputy", drover::LogLevel::kInfo);
   prctl(PR_SET_DUMPABLE, 0);
   constexpr int kControl = 3;
+  drover::reuse_freed_memory();
+  drover::warm_up_tls(kControl, drover::ChannelRole::kDialler);
   drover::Deputy deputy(drover::LocalSocket(drover::OwnedFd(kControl)), argc > 1 ? argv[1] : "home",
                         std::move(digests), std::move(orders), std::move(debug));
   return deputy.run();

@@ -96,18 +96,36 @@ Outbound::~Outbound() {
   if (!committed_) undo();
 }
 
-Result<std::unique_ptr<AwayProcess>> Outbound::make() {
+Result<std::unique_ptr<AwayProcess>> Outbound::make(bool at_exec) {
   DROVER_CHECK(trace_.step("deputy.outbound.connected"));
   DROVER_CHECK(open_memory());
-  DROVER_CHECK(unless_replaced(send_in_advance()));
-  DROVER_CHECK(trace_.step("deputy.outbound.contents-sent"));
-  DROVER_CHECK(unless_replaced(freeze()));
+  DROVER_CHECK(at_exec ? freeze_at_exec() : freeze_after_contents());
   if (const Status sent = send_image(); !sent) return why_not_sent(*channel_, sent.error());
   DROVER_CHECK(agree());
   DROVER_CHECK(commit());
   figures_.freeze = Clock::now() - frozen_at_;
   DROVER_CHECK(hollow_out());
   return std::move(process_);
+}
+
+Status Outbound::freeze_after_contents() {
+  DROVER_CHECK(unless_replaced(send_in_advance()));
+  DROVER_CHECK(trace_.step("deputy.outbound.contents-sent"));
+  return unless_replaced(freeze());
+}
+
+// It may still be within its execve, or in the next one: it stops only when that is done
+// (ptrace(2), PTRACE_INTERRUPT), and is whatever program it is then. The guest makes its sandbox
+// while the rest is captured; the contents go with the image.
+Status Outbound::freeze_at_exec() {
+  frozen_at_ = Clock::now();
+  if (const auto vdso = vdso_of(pid_)) vdso_ = *vdso;
+  DROVER_CHECK(freeze_threads());
+  DROVER_CHECK(check_may_move());
+  DROVER_CHECK(open_memory());
+  DROVER_TRY(vdso_, vdso_of(pid_));
+  DROVER_CHECK(send_identity());
+  return capture_frozen();
 }
 
 Status Outbound::open_memory() {
@@ -126,11 +144,15 @@ Status Outbound::send_in_advance() {
   DROVER_TRY(vdso_, find_vdso(areas));  // first: what fails after it may fail for an execve
   DROVER_CHECK(check_areas_can_move(areas));
   DROVER_CHECK(others_.mark(areas));
+  DROVER_CHECK(send_identity());
+  return send_new_contents(areas);
+}
+
+Status Outbound::send_identity() {
   DROVER_TRY(Identity identity, identity_of(pid_, std::string(trace_.job()), home_node_));
   DROVER_TRY(const Bytes vdso, read_vdso(process_->memory, vdso_));
   identity.vdso_digest = digest_of(vdso);
-  DROVER_CHECK(channel_->send(type(FrameType::kIdentity), identity.encode()));
-  return send_new_contents(areas);
+  return channel_->send(type(FrameType::kIdentity), identity.encode());
 }
 
 /// What a step came to; but if that failed, and the process is another program now, that is why.
@@ -177,11 +199,15 @@ Status Outbound::freeze() {
   frozen_at_ = Clock::now();
   DROVER_CHECK(freeze_threads());
   DROVER_CHECK(check_may_move());
-  process_->stopped = std::ranges::any_of(threads_, &LeavingThread::in_group_stop);
   DROVER_TRY(const ForeignRange vdso, vdso_of(pid_));
   if (process_->memory.replaced() || vdso != vdso_) return another_program();
   DROVER_CHECK(open_memory());  // the page map may have been another program's
-  DROVER_CHECK(capture_threads(vdso));
+  return capture_frozen();
+}
+
+Status Outbound::capture_frozen() {
+  process_->stopped = std::ranges::any_of(threads_, &LeavingThread::in_group_stop);
+  DROVER_CHECK(capture_threads(vdso_));
   DROVER_CHECK(trace_.step("deputy.outbound.frozen"));
   return make_scratch();
 }

@@ -57,8 +57,9 @@ class Outbound {
   ~Outbound();
 
   /// Makes the move. On success the process is away and its hollow rest is held; on failure it
-  /// runs where it was.
-  Result<std::unique_ptr<AwayProcess>> make();
+  /// runs where it was. `at_exec`: it is stopped before its files are sent, for it would only
+  /// take home's CPU meanwhile, and fill memory that has to be sent, too.
+  Result<std::unique_ptr<AwayProcess>> make(bool at_exec);
   const MoveFigures& figures() const { return figures_; }
   /// The body may run: there is no way back.
   bool committed() const { return committed_; }
@@ -70,7 +71,11 @@ class Outbound {
   Status unless_replaced(Status step) const;
   bool is_another_program() const;
   Status send_in_advance();
+  Status send_identity();
+  Status freeze_after_contents();
+  Status freeze_at_exec();
   Status freeze();
+  Status capture_frozen();
   Status freeze_threads();
   Status check_may_move() const;
   Status capture_threads(ForeignRange vdso);

@@ -144,8 +144,9 @@ Status Guest::start() {
 // never seen to end early. They are ahead by at most the quickest of some round trips.
 Status Guest::ask_clocks() {
   constexpr int kQuestions = 5;
+  constexpr std::int64_t kQuickEnoughNs = 1'000'000;
   std::int64_t quickest = INT64_MAX;
-  for (int i = 0; i < kQuestions; ++i) {
+  for (int i = 0; i < kQuestions && quickest > kQuickEnoughNs; ++i) {
     const std::int64_t asked = now_ns(CLOCK_MONOTONIC);
     DROVER_CHECK(home_->send(type(FrameType::kClockAsk), {}));
     DROVER_TRY(const Frame frame, home_->receive_within(kHandshakePatience));

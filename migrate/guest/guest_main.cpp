@@ -7,6 +7,7 @@
 #include "common/log.h"
 #include "migrate/guest/guest.h"
 #include "migrate/guest/sandbox.h"
+#include "migrate/warm_up.h"
 
 int main(int argc, char** argv) {
   if (argc > 1 && std::string_view(argv[1]) == "--list-fault-points") {
@@ -21,7 +22,12 @@ int main(int argc, char** argv) {
   drover::log_init("guest", drover::LogLevel::kInfo);
   tzset();  // its log has the node's time, whose zone is in a file
   constexpr int kControl = 3;
-  drover::Guest guest(drover::Sandbox::start(), drover::LocalSocket(drover::OwnedFd(kControl)),
-                      argv[1], std::move(debug));
+  auto sandbox = drover::Sandbox::start();  // first: it is a copy of this process
+  drover::reuse_freed_memory();
+  // Only a dialler makes its key without a peer.
+  drover::warm_up_tls(kControl, drover::ChannelRole::kAcceptor);
+  drover::warm_up_tls(kControl, drover::ChannelRole::kDialler);
+  drover::Guest guest(std::move(sandbox), drover::LocalSocket(drover::OwnedFd(kControl)), argv[1],
+                      std::move(debug));
   return guest.run();
 }
