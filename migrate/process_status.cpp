@@ -104,14 +104,16 @@ Result<ProcessStatus> read_process(pid_t pid, const std::string& root) {
   return process;
 }
 
-std::uint64_t reads_and_writes_of(pid_t pid) {
+Transfers transfers_of(pid_t pid) {
   const auto text = read_small_file(fmt::format("/proc/{}/io", pid));
-  if (!text) return 0;
+  if (!text) return {};
   const auto fields = words(*text);
-  std::uint64_t sum = 0;
+  Transfers sum;
   for (std::size_t i = 0; i + 1 < fields.size(); i += 2) {
-    std::uint64_t calls = 0;
-    if (fields[i].starts_with("sysc") && parse_number(fields[i + 1], calls)) sum += calls;
+    std::uint64_t count = 0;
+    if (!parse_number(fields[i + 1], count)) continue;
+    if (fields[i].starts_with("sysc")) sum.calls += count;
+    if (fields[i].ends_with("char:")) sum.bytes += count;
   }
   return sum;
 }

@@ -40,9 +40,13 @@ struct ProcessStatus {
 
 /// Reads /proc/PID/status, stat and attr below `root`. ESRCH if there is no such process.
 Result<ProcessStatus> read_process(pid_t pid, const std::string& root = "/proc");
-/// How many calls to read and write it has made (/proc/PID/io); 0 if the kernel does not count
-/// them.
-std::uint64_t reads_and_writes_of(pid_t pid);
+/// Calls to read and write.
+struct Transfers {
+  std::uint64_t calls = 0;
+  std::uint64_t bytes = 0;
+};
+/// Those that it has made (/proc/PID/io); none if the kernel does not count them.
+Transfers transfers_of(pid_t pid);
 /// Readable when the process has ended (pidfd_open(2)).
 Result<OwnedFd> open_pidfd(pid_t pid);
 /// The processes there are.

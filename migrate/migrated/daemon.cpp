@@ -136,7 +136,7 @@ Status Daemon::open_parts() {
   DROVER_TRY(journal_, Journal::open(*loop_, settings_));
   moves_->use_journal(*journal_);
   journal_timer_ = loop_->every(Journal::kPeriod, [this] { count(); });
-  starts_.emplace(*loop_, jobs_, *moves_);
+  starts_.emplace(*loop_, jobs_, *moves_, descendants_->execs());
   ends_.emplace(*loop_, jobs_, *moves_, *journal_, *starts_);
   resolver_.emplace(settings_, jobs_, *ends_);
   DROVER_TRY(data_port_, DataPort::open(*loop_, settings_.bind_address, settings_.data_port,

@@ -6,6 +6,7 @@
 #include <cstdio>
 #include <cstdlib>
 
+#include "common/daemon_priority.h"
 #include "common/log.h"
 #include "migrate/migrated/daemon.h"
 
@@ -32,6 +33,7 @@ int run(int argc, char** argv) {
   // For the steps of its own that tests make fail.
   if (!settings->spawn.fault.empty()) ::setenv("DROVER_FAULT", settings->spawn.fault.c_str(), 1);
 
+  take_daemon_priority();
   // Before any thread is started: all threads are to leave these to the loop.
   sigset_t signals;
   ::sigemptyset(&signals);

@@ -117,13 +117,8 @@ Result<peer::Prepared> GuestPlaces::make_place(const std::string& from,
                            s.max_guests_per_user, s.allow_narrower_cpus},
                           state, machine_));
 
-  DROVER_TRY(const uid_t uid, uids_.take());
-  auto place = start_guest(key, request, uid);
-  if (!place) {
-    forget(uid);
-    return place.error();
-  }
-  Place& made = *places_.emplace(key, *std::move(place)).first->second;
+  DROVER_TRY(auto place, take_guest(key, request));
+  Place& made = *places_.emplace(key, std::move(place)).first->second;
   made.answer.set_protocol(protocol);
   watch_memory();
   if (const Status issued = issue_tickets(key, made); !issued) {
@@ -134,8 +129,10 @@ Result<peer::Prepared> GuestPlaces::make_place(const std::string& from,
     end_guest(key, passed.error().message());
     return passed.error();
   }
-  log_info("{}: place prepared, uid {}, pid {}, protocol {}", describe(key), uid,
+  log_info("{}: place prepared, uid {}, pid {}, protocol {}", describe(key), made.outer_uid,
            made.program->pid(), protocol);
+  if (request.more_follow() && !start_spares_.active())
+    start_spares_ = context_.loop.after(kSpareGuestDelay, [this] { start_spares(); });
   return made.answer;
 }
 
@@ -146,37 +143,6 @@ Result<std::uint32_t> GuestPlaces::protocol_with(const peer::PrepareBody& reques
   if (const auto both = common_protocols(home, own)) return both->newest;
   return refusal(fmt::format("speaks {}, but the deputy of this job speaks {}", in_words(own),
                              in_words(home)));
-}
-
-Result<std::unique_ptr<GuestPlaces::Place>> GuestPlaces::start_guest(
-    const PlaceKey& key, const peer::PrepareBody& request, uid_t uid) {
-  const auto& [home, job, epoch] = key;
-  GuestCgroup group =
-      GuestCgroup::make(fmt::format("{}-{}-{}", home, job, epoch), context_.settings.guest_weight);
-  if (!group.shortfall().empty())
-    log_warn("{}: running without a CPU weight: {}", describe(key), group.shortfall());
-  auto place = std::make_unique<Place>(std::move(group), uid, PlaceState::kPrepared);
-  place->request = request;
-  write_down(key, *place);
-  auto started = [&]() -> Result<Program> {
-    DROVER_TRY(Spawned spawned,
-               spawn_guest(context_.settings.spawn, uid, place->cgroup.join_files()));
-    return Program::started(std::move(spawned));
-  }();
-  if (!started) {
-    place->cgroup.remove();
-    return started.error().within("cannot start the guest supervisor");
-  }
-  place->program.emplace(*std::move(started));
-  write_down(key, *place);
-  if (const Status listens = listen(key, *place); !listens) {
-    place->program->signal(SIGKILL);
-    return listens.error();
-  }
-  children_.expect(place->program->pid(), [this, key](int status) { guest_gone(key, status); });
-  place->expiry = context_.loop.after(
-      kUnusedLife, [this, key] { end_guest(key, "timed out waiting for the process"); });
-  return place;
 }
 
 Status GuestPlaces::listen(const PlaceKey& key, Place& place) {
@@ -274,8 +240,11 @@ void GuestPlaces::abandon() {
   // Nobody would raise it when the node's own work needs less.
   if (const Status lifted = lift_guests_memory_limit(memory_cgroup_); !lifted)
     log_warn("cannot remove the guests' memory limit: {}", lifted.error().message());
-  for (const auto& [key, place] : places_) {
-    if (place->state.used()) continue;
+  std::vector<Place*> empty;
+  for (const auto& spare : spares_) empty.push_back(spare.get());
+  for (const auto& [key, place] : places_)
+    if (!place->state.used()) empty.push_back(place.get());
+  for (Place* const place : empty) {
     place->program->signal(SIGKILL);
     ::waitpid(place->program->pid(), nullptr, 0);
     // The init of its sandbox ends a moment after it.

@@ -1,6 +1,7 @@
 // The target's side: places for bodies of other nodes, and the guests that run in them.
 #pragma once
 
+#include <list>
 #include <map>
 #include <memory>
 #include <optional>
@@ -101,6 +102,11 @@ class GuestPlaces {
   static constexpr std::chrono::seconds kReclaimPatience{10};
   /// Homes are asked anew after this to take their bodies back.
   static constexpr std::chrono::seconds kDrainAgain{2};
+  /// When a home says that more moves follow, so many supervisors with their sandboxes are started
+  /// ahead, once that move should be over, and wait so long. They know nothing of any job.
+  static constexpr std::size_t kSpareGuests = 2;
+  static constexpr std::chrono::milliseconds kSpareGuestDelay{25};
+  static constexpr std::chrono::seconds kSpareGuestLife{5};
   /// Of contentd, if it runs.
   std::optional<pid_t> keeper_pid() const { return contents_.pid(); }
 
@@ -147,8 +153,10 @@ class GuestPlaces {
 
   static MoveTrace trace(const PlaceKey& key) { return {std::get<1>(key), std::get<2>(key)}; }
   Result<peer::Prepared> make_place(const std::string& from, const peer::PrepareBody& request);
-  Result<std::unique_ptr<Place>> start_guest(const PlaceKey& key, const peer::PrepareBody& request,
-                                             uid_t uid);
+  Result<std::unique_ptr<Place>> start_guest(const PlaceKey& key, SpawnWait wait);
+  Result<std::unique_ptr<Place>> take_guest(const PlaceKey& key, const peer::PrepareBody& request);
+  void start_spares();
+  void spare_gone(pid_t pid);
   Result<std::uint32_t> protocol_with(const peer::PrepareBody& request) const;
   Status listen(const PlaceKey& key, Place& place);
   Status issue_tickets(const PlaceKey& key, Place& place);
@@ -190,6 +198,8 @@ class GuestPlaces {
   ContentKeeper contents_;
   GuestUids uids_;
   std::map<PlaceKey, std::unique_ptr<Place>> places_;
+  std::list<std::unique_ptr<Place>> spares_;  // the oldest first
+  EventLoop::Hold start_spares_;
   TicketBook<TicketOwner> tickets_;
   EventLoop::Hold drain_again_;
   std::string memory_cgroup_ = top_memory_cgroup();

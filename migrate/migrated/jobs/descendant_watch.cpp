@@ -129,6 +129,7 @@ bool DescendantWatch::take_events() {
   if (!events_) return false;
   const ProcessEvents::Batch batch = events_->take();
   jobs_.lineage().apply(batch.events);
+  execs_.take(batch.events);
   if (batch.lost) {
     log_warn_about(kAboutDescendants, "process events were lost; rescanning jobs");
     scan();
@@ -147,7 +148,8 @@ void DescendantWatch::pause_for(std::chrono::milliseconds length) {
 }
 
 void DescendantWatch::end_pause(std::chrono::milliseconds length) {
-  if (take_events()) return pause_for(std::min(2 * length, kLongestPause));
+  if (take_events())
+    return pause_for(execs_.expects_more() ? kFirstPause : std::min(2 * length, kLongestPause));
   events_->wake(true);
   if (take_events()) pause();  // what has come just before that wakes nobody
 }

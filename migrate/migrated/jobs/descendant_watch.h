@@ -12,6 +12,7 @@
 #include <string>
 
 #include "common/event_loop.h"
+#include "migrate/migrated/jobs/exec_watch.h"
 #include "migrate/migrated/jobs/jobs.h"
 #include "migrate/migrated/jobs/process_events.h"
 #include "migrate/migrated/node/records.h"
@@ -33,6 +34,7 @@ class DescendantWatch {
 
   /// Calls `answer` with Lineage::starts() as soon as that is not `after`.
   void await_start(std::uint64_t after, std::function<void(std::uint64_t)> answer);
+  ExecWatch& execs() { return execs_; }
 
   /// Finds the descendants that the migrated before has written down, and what they have started
   /// since. The jobs have been restored.
@@ -42,7 +44,7 @@ class DescendantWatch {
 
   /// The first event after a quiet time is taken at once. Then there is a pause, which doubles
   /// while more come: a configure script makes thousands in a second, and to wake costs more than
-  /// all that is done with one.
+  /// all that is done with one. It does not double while loadd waits for a build's next compiler.
   static constexpr std::chrono::milliseconds kFirstPause{2};
   static constexpr std::chrono::milliseconds kLongestPause{16};
   static constexpr std::chrono::milliseconds kScan{1000};
@@ -63,6 +65,7 @@ class DescendantWatch {
   EventLoop& loop_;
   JobRegistry& jobs_;
   RecordStore& records_;
+  ExecWatch execs_{loop_, jobs_.lineage()};
   std::unique_ptr<ProcessEvents> events_;  // null: the kernel has refused
   EventLoop::Hold watch_;                  // before the events go
   EventLoop::Hold pause_;

@@ -203,6 +203,15 @@ std::vector<std::shared_ptr<Job>> JobRegistry::ended(std::chrono::steady_clock::
   return all;
 }
 
+std::vector<std::shared_ptr<Job>> JobRegistry::ended_since(
+    std::chrono::steady_clock::time_point when) const {
+  std::vector<std::shared_ptr<Job>> all;
+  for (auto entry = std::ranges::upper_bound(ended_, when, {}, &Ended::when); entry != ended_.end();
+       ++entry)
+    all.push_back(entry->job);
+  return all;
+}
+
 std::shared_ptr<Job> JobRegistry::find_process(const ProcessStatus& process) const {
   const auto entry = by_pid_.find(process.pid);
   if (entry == by_pid_.end()) return nullptr;

@@ -185,6 +185,8 @@ class JobRegistry {
   std::vector<std::shared_ptr<Job>> jobs() const;
   /// Those that ended within kRemembered before `now`, oldest first.
   std::vector<std::shared_ptr<Job>> ended(std::chrono::steady_clock::time_point now);
+  /// Those of them that ended after `when`.
+  std::vector<std::shared_ptr<Job>> ended_since(std::chrono::steady_clock::time_point when) const;
 
   static constexpr std::chrono::minutes kRemembered{10};
   static constexpr std::size_t kMostRemembered = 1000;

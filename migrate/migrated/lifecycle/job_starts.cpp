@@ -14,10 +14,11 @@ namespace drover {
 namespace {
 
 /// A job that is to start on the best node leaves when it has used about as much CPU time as its
-/// move costs home, or else after a while. What has ended by then was better off at home.
+/// move costs home, or else after a while. What has ended by then was better off at home. A program
+/// that loadd knows to compute for longer leaves at once.
 constexpr std::chrono::nanoseconds kWorthMoving = std::chrono::milliseconds(20);
 constexpr std::chrono::milliseconds kLatestStart{500};
-constexpr std::chrono::milliseconds kStartCheck{20};
+constexpr std::chrono::milliseconds kStartCheck{10};
 
 }  // namespace
 
@@ -60,16 +61,19 @@ void JobStarts::start_when_worth_it(pid_t pid, EventLoop::Clock::time_point star
   if (!targets_.contains(pid)) return;
   const auto process = read_process(pid);
   const JobPtr job = process ? jobs_.find_process(*process) : nullptr;
-  if (job && job->options.best && std::chrono::nanoseconds(process->cpu_ns) < kWorthMoving &&
+  const bool best = job && job->options.best;
+  if (!best || execs_.wants({job->uid, process->command}))
+    return start_where_asked(pid, {.at_exec = true, .more_follow = best});
+  if (std::chrono::nanoseconds(process->cpu_ns) < kWorthMoving &&
       EventLoop::Clock::now() - started < kLatestStart) {
     timers_[pid] =
         loop_.after(kStartCheck, [this, pid, started] { start_when_worth_it(pid, started); });
     return;
   }
-  start_where_asked(pid);
+  start_where_asked(pid, {});
 }
 
-void JobStarts::start_where_asked(pid_t pid) {
+void JobStarts::start_where_asked(pid_t pid, MoveTiming timing) {
   const auto waiting = targets_.find(pid);
   if (waiting == targets_.end()) return;
   const std::string target = waiting->second;
@@ -82,8 +86,7 @@ void JobStarts::start_where_asked(pid_t pid) {
   // A short program has ended before it is known that it cannot go there.
   auto taken = JobStderr::of(job->pid, job->uid, job->gid);
   const auto voice = std::make_shared<JobStderr>(taken ? *std::move(taken) : JobStderr());
-  const MoveReason asked = MoveReason::asked();
-  moves_.migrate(job, target, asked, [job, target, voice](const Result<local::Migrated>& moved) {
+  const auto say_why_not = [job, target, voice](const Result<local::Migrated>& moved) {
     if (moved) return;
     const auto process = read_process(job->pid);
     const bool over = !process || process->state == 'Z' || process->state == 'X';
@@ -92,7 +95,8 @@ void JobStarts::start_where_asked(pid_t pid) {
                                   target)
                     : fmt::format("mosrun: {}: cannot start on {}: {}; running at home", job->pid,
                                   target, moved.error().message()));
-  });
+  };
+  moves_.migrate(job, target, MoveReason::asked(), say_why_not, timing);
 }
 
 }  // namespace drover

@@ -10,6 +10,7 @@
 
 #include "common/event_loop.h"
 #include "migrate/migrated/jobs/awaited_jobs.h"
+#include "migrate/migrated/jobs/exec_watch.h"
 #include "migrate/migrated/jobs/jobs.h"
 #include "migrate/migrated/moves/moves.h"
 
@@ -17,9 +18,9 @@ namespace drover {
 
 class JobStarts {
  public:
-  /// All three outlive this.
-  JobStarts(EventLoop& loop, JobRegistry& jobs, Moves& moves)
-      : loop_(loop), jobs_(jobs), moves_(moves), awaited_(loop) {}
+  /// All four outlive this.
+  JobStarts(EventLoop& loop, JobRegistry& jobs, Moves& moves, const ExecWatch& execs)
+      : loop_(loop), jobs_(jobs), moves_(moves), execs_(execs), awaited_(loop) {}
   JobStarts(const JobStarts&) = delete;
   JobStarts& operator=(const JobStarts&) = delete;
 
@@ -37,11 +38,12 @@ class JobStarts {
 
  private:
   void start_when_worth_it(pid_t pid, EventLoop::Clock::time_point started);
-  void start_where_asked(pid_t pid);
+  void start_where_asked(pid_t pid, MoveTiming timing);
 
   EventLoop& loop_;
   JobRegistry& jobs_;
   Moves& moves_;
+  const ExecWatch& execs_;
   AwaitedJobs awaited_;
   std::map<pid_t, std::string> targets_;     // of first moves that are still to come
   std::map<pid_t, EventLoop::Hold> timers_;  // of those that are not made at once

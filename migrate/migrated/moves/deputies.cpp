@@ -2,6 +2,7 @@
 
 #include <sys/wait.h>
 
+#include <algorithm>
 #include <csignal>
 
 #include "common/local/messages.h"
@@ -18,17 +19,10 @@ constexpr std::chrono::milliseconds kTimeToSay{300};
 
 }  // namespace
 
-Result<ProgramIdentity> Deputies::start(const Job& job) {
+Result<ProgramIdentity> Deputies::start(const Job& job, const DeputySurroundings& surroundings) {
   const std::string id = job.id;
   auto job_stderr = JobStderr::of(job.pid, job.uid, job.gid);
-  if (!digests_) {
-    DROVER_TRY(digests_, KnownDigests::make_table());
-  }
-  if (!orders_) {
-    DROVER_TRY(orders_, OrderTable::make());
-  }
-  DROVER_TRY(Spawned spawned, spawn_deputy(context_.settings.spawn, job.pid, digests_, orders_));
-  DROVER_TRY(Program program, Program::started(std::move(spawned)));
+  DROVER_TRY(Program program, take_spare_or_spawn(surroundings));
   auto deputy = std::make_unique<Deputy>(std::move(program));
   if (job_stderr) deputy->job_stderr = *std::move(job_stderr);
   if (const Status listens = listen(id, *deputy); !listens) {
@@ -39,6 +33,46 @@ Result<ProgramIdentity> Deputies::start(const Job& job) {
   children_.expect(identity.pid, [this, id](int status) { exited(id, status); });
   deputies_[id] = std::move(deputy);
   return identity;
+}
+
+void Deputies::keep_spares(const DeputySurroundings& surroundings, std::size_t count,
+                           std::chrono::milliseconds life) {
+  const auto there = std::ranges::count(spares_, surroundings, &Spare::surroundings);
+  for (auto waiting = static_cast<std::size_t>(there); waiting < count; ++waiting) {
+    auto program = spawn(surroundings, SpawnWait::kNone);
+    if (!program) return;  // the move that needs one will say why
+    const pid_t pid = program->pid();
+    children_.expect(pid, [this, pid](int) { drop_spare(pid); });
+    spares_.push_back({*std::move(program), surroundings,
+                       context_.loop.after(life, [this, pid] { drop_spare(pid); })});
+  }
+}
+
+Result<Program> Deputies::spawn(const DeputySurroundings& surroundings, SpawnWait wait) {
+  if (!digests_) {
+    DROVER_TRY(digests_, KnownDigests::make_table());
+  }
+  if (!orders_) {
+    DROVER_TRY(orders_, OrderTable::make());
+  }
+  DROVER_TRY(Spawned spawned, spawn_deputy(context_.settings.spawn, surroundings, digests_, orders_, wait));
+  return Program::started(std::move(spawned));
+}
+
+Result<Program> Deputies::take_spare_or_spawn(const DeputySurroundings& surroundings) {
+  const auto spare = std::ranges::find(spares_, surroundings, &Spare::surroundings);
+  if (spare == spares_.end()) return spawn(surroundings, SpawnWait::kForExec);
+  Program program = std::move(spare->program);
+  spares_.erase(spare);
+  return program;
+}
+
+void Deputies::drop_spare(pid_t pid) {
+  const auto spare =
+      std::ranges::find(spares_, pid, [](const Spare& one) { return one.program.pid(); });
+  if (spare == spares_.end()) return;
+  spare->program.signal(SIGKILL);
+  spares_.erase(spare);
 }
 
 Status Deputies::find_again(const Job& job) {

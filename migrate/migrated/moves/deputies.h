@@ -2,6 +2,7 @@
 #pragma once
 
 #include <functional>
+#include <list>
 #include <map>
 #include <memory>
 #include <optional>
@@ -36,7 +37,11 @@ class Deputies {
 
   /// Starts the deputy of a job that has none. The value is what it is known by, to be written
   /// down before it gets an order.
-  Result<ProgramIdentity> start(const Job& job);
+  Result<ProgramIdentity> start(const Job& job, const DeputySurroundings& surroundings);
+  /// Starts deputies ahead, until `count` of them wait for a job in these surroundings: `start`
+  /// takes one of those. They know nothing of any job, and are ended after `life`.
+  void keep_spares(const DeputySurroundings& surroundings, std::size_t count,
+                   std::chrono::milliseconds life);
   /// Finds the job's deputy of the life before, and has it say how things stand. ESRCH if it has
   /// ended.
   Status find_again(const Job& job);
@@ -69,6 +74,15 @@ class Deputies {
     std::optional<Watchdog> watchdog;
   };
 
+  struct Spare {
+    Program program;
+    DeputySurroundings surroundings;
+    EventLoop::Hold expiry;
+  };
+
+  Result<Program> spawn(const DeputySurroundings& surroundings, SpawnWait wait);
+  Result<Program> take_spare_or_spawn(const DeputySurroundings& surroundings);
+  void drop_spare(pid_t pid);
   Status listen(const std::string& job, Deputy& deputy);
   void reclaim(const std::string& job, EventLoop::Clock::time_point deadline);
   void read(const std::string& job);
@@ -81,6 +95,7 @@ class Deputies {
   OwnedFd digests_;  ///< the table of KnownDigests, made for the first deputy
   OwnedFd orders_;   ///< that of OrderTable, likewise
   std::map<std::string, std::unique_ptr<Deputy>> deputies_;
+  std::list<Spare> spares_;  // the oldest first; they end by themselves when we do
 };
 
 }  // namespace drover

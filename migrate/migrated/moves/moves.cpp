@@ -80,7 +80,7 @@ Moves::Moves(NodeContext& context, Children& children, Dialler& dialler, Peers& 
            }}) {}
 
 void Moves::migrate(const JobPtr& job, const std::string& target, const MoveReason& reason,
-                    Done done) {
+                    Done done, MoveTiming timing) {
   const bool homeward = target == kHomeTarget || target == context_.settings.node;
   // mosrun has become another program since it registered.
   if (const auto process = read_process(job->pid)) job->command = process->command;
@@ -101,7 +101,7 @@ void Moves::migrate(const JobPtr& job, const std::string& target, const MoveReas
     if (const Status good = check_target(target); !good) return refuse(good.error());
     const auto against = reasons(*job);
     if (!against.empty()) return refuse(unmovable("declined: " + against.front()));
-    return begin(job, JobState::kLeaving, target, reason, std::move(done));
+    return begin(job, JobState::kLeaving, target, reason, std::move(done), timing);
   }
   if (!job->away())
     return refuse(process_gone(job->state == JobState::kLost ? "is lost" : "has exited"));
@@ -148,7 +148,7 @@ Status Moves::check_target(const std::string& target) const {
 }
 
 void Moves::begin(const JobPtr& job, JobState kind, const std::string& target,
-                  const MoveReason& reason, Done done) {
+                  const MoveReason& reason, Done done, MoveTiming timing) {
   if (target != job->options.run_on) stop_going_back(*job);
   auto move = std::make_shared<Move>();
   move->job = job;
@@ -156,11 +156,12 @@ void Moves::begin(const JobPtr& job, JobState kind, const std::string& target,
   move->target = target;
   move->reason = reason;
   move->done = std::move(done);
+  move->timing = timing;
   moves_.emplace(job->id, move);
   change_job_state(*job, kind);
+  if (kind != JobState::kComingHome) return connect(move);  // which writes that down
   jobs_.changed(*job);
-  if (kind == JobState::kComingHome) return recall(move);
-  connect(move);
+  recall(move);
 }
 
 void Moves::connect(const MovePtr& move) {
@@ -212,10 +213,21 @@ void Moves::link_ready(const MovePtr& move, Result<Peers::LinkName> link) {
   move->spoken = *spoken;
   prepare.set_oldest_protocol(spoken->oldest);
   prepare.set_newest_protocol(spoken->newest);
+  prepare.set_more_follow(move->timing.more_follow);
   move->asked_at = wall_clock();
   questions_->ask(move->target, std::move(message), [this, move](Result<peer::PeerMessage> answer) {
     place_ready(move, std::move(answer));
   });
+  if (move->timing.at_exec && current(move)) start_deputy_ahead(*move);
+}
+
+/// While the target starts its guest supervisor.
+void Moves::start_deputy_ahead(Move& move) {
+  move.surroundings = DeputySurroundings::of(move.job->pid);
+  const auto waiting = std::ranges::count_if(moves_, [&](const auto& other) {
+    return !other.second->ordered && other.second->surroundings == move.surroundings;
+  });
+  deputies_.keep_spares(*move.surroundings, static_cast<std::size_t>(waiting), kAheadOfMove);
 }
 
 void Moves::place_ready(const MovePtr& move, Result<peer::PeerMessage> answer) {
@@ -254,8 +266,7 @@ void Moves::socket_ready(const MovePtr& move, Result<OwnedFd> socket) {
   if (const Status passed = move->trace().step("migrated.home.dialled"); !passed)
     return fail(move, passed.error());
   if (move->kind == JobState::kLeaving)
-    if (const Status started = start_deputy(move->job); !started)
-      return fail(move, started.error());
+    if (const Status started = start_deputy(*move); !started) return fail(move, started.error());
   ordered_or_failed(move, order_deputy(move, *socket));
 }
 
@@ -269,8 +280,10 @@ Result<ProtocolRange> Moves::spoken_by_deputy(const Move& move) const {
                              in_words(own)));
 }
 
-Status Moves::start_deputy(const JobPtr& job) {
-  DROVER_TRY(job->deputy, deputies_.start(*job));
+Status Moves::start_deputy(Move& move) {
+  const JobPtr& job = move.job;
+  if (!move.surroundings) move.surroundings = DeputySurroundings::of(job->pid);
+  DROVER_TRY(job->deputy, deputies_.start(*job, *move.surroundings));
   job->lease = lease_of(*job);
   job->moves_before = job->moves;
   jobs_.changed(*job);
@@ -295,6 +308,8 @@ Status Moves::order_deputy(const MovePtr& move, const OwnedFd& socket) {
     outbound.set_lease_ms(static_cast<std::uint32_t>(move->job->lease.count()));
     outbound.set_keep_memory(move->job->options.keep_memory);
     outbound.set_synchronous(move->job->options.synchronous);
+    // Its loader has yet to map its libraries, which would bring it home from an older node.
+    outbound.set_at_exec(move->timing.at_exec && move->place.protocol() >= kFirstWithMappings);
   } else {
     const Member* member = context_.membership->active(move->target);
     if (member == nullptr) return node_refusal(move->target + " is no longer a member");
@@ -360,7 +375,10 @@ void Moves::finish(const MovePtr& move, Result<local::Migrated> outcome) {
   }
   jobs_.changed(job);
   journal_->ended(job, move->target, move->reason, outcome);
+  const bool more_follow = outcome && move->timing.more_follow;
   move->done(std::move(outcome));
+  if (more_follow && move->surroundings)
+    deputies_.keep_spares(*move->surroundings, kSpareDeputies, kSpareDeputyLife);
   if (move->kind != JobState::kComingHome) bring_home();
 }
 

@@ -8,6 +8,7 @@
 #include <functional>
 #include <map>
 #include <memory>
+#include <optional>
 #include <string>
 
 #include "common/local/local.pb.h"
@@ -30,6 +31,14 @@ namespace drover {
 /// As the target of a move: the job's home.
 inline constexpr char kHomeTarget[] = "home";
 
+/// Of a move from home.
+struct MoveTiming {
+  /// The process has just executed its program. It is stopped first, while it has little memory.
+  bool at_exec = false;
+  /// As in a build: both nodes keep spare programs for the next moves.
+  bool more_follow = false;
+};
+
 class Moves {
  public:
   using JobPtr = std::shared_ptr<Job>;
@@ -46,7 +55,8 @@ class Moves {
 
   /// Moves the job's process to `target`, a node or "home". `done` is called once, when the move
   /// has ended; what it gives on failure is also kept as the job's last refusal.
-  void migrate(const JobPtr& job, const std::string& target, const MoveReason& reason, Done done);
+  void migrate(const JobPtr& job, const std::string& target, const MoveReason& reason, Done done,
+               MoveTiming timing = {});
 
   /// Why the job's process cannot move now, in words; none if it can.
   std::vector<std::string> reasons(const Job& job) const;
@@ -96,6 +106,8 @@ class Moves {
     MoveReason reason = MoveReason::asked();
     std::uint64_t epoch = 0;
     Done done;
+    MoveTiming timing;
+    std::optional<DeputySurroundings> surroundings;  // once they have been looked up
     Ticket link{};
     bool linked_anew = false;
     ProtocolRange spoken;  // by home's end of the channel
@@ -130,7 +142,7 @@ class Moves {
   // The steps of a move, in order.
   Status check_target(const std::string& target) const;
   void begin(const JobPtr& job, JobState kind, const std::string& target, const MoveReason& reason,
-             Done done);
+             Done done, MoveTiming timing = {});
   void connect(const MovePtr& move);
   void recall(const MovePtr& move);
   void link_ready(const MovePtr& move, Result<Peers::LinkName> link);
@@ -138,7 +150,8 @@ class Moves {
   void socket_ready(const MovePtr& move, Result<OwnedFd> socket);
   void ordered_or_failed(const MovePtr& move, const Status& ordered);
   Result<ProtocolRange> spoken_by_deputy(const Move& move) const;
-  Status start_deputy(const JobPtr& job);
+  void start_deputy_ahead(Move& move);
+  Status start_deputy(Move& move);
   Status order_deputy(const MovePtr& move, const OwnedFd& socket);
   bool current(const MovePtr& move) const;
   void fail(const MovePtr& move, const Error& why);
@@ -177,6 +190,12 @@ class Moves {
   void fell_silent(const JobPtr& job, const order::Silence& silence);
   static std::optional<EventLoop::Clock::time_point> end_of_lease(std::uint32_t left_ms);
   void earlier_move_failed(const JobPtr& job);
+
+  /// So many deputies wait so long for the moves that follow. One for a single move waits as long
+  /// as its node should take to answer.
+  static constexpr std::size_t kSpareDeputies = 2;
+  static constexpr std::chrono::seconds kSpareDeputyLife{5};
+  static constexpr std::chrono::milliseconds kAheadOfMove{500};
 
   /// For a process without a deputy to be seen dying of that.
   static constexpr std::chrono::milliseconds kInquest{300};

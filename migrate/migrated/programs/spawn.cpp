@@ -19,6 +19,7 @@
 #include <functional>
 #include <string_view>
 
+#include "common/daemon_priority.h"
 #include "migrate/debug_switch.h"
 #include "migrate/deputy/serving_niceness.h"
 #include "migrate/guest/sandbox.h"
@@ -123,6 +124,7 @@ void allow_least_core_limit() {
   mask_signals(true);
   ::setsid();
   join_groups(launch.join);
+  drop_daemon_priority();
   allow_least_core_limit();
   const int null = ::open("/dev/null", O_RDONLY);
   if (null < 0 || ::dup2(null, STDIN_FILENO) < 0) give_up(pipe, "/dev/null", errno);
@@ -150,7 +152,7 @@ void allow_least_core_limit() {
   give_up(high_pipe, "exec", errno);
 }
 
-Result<Spawned> start(const Launch& launch) {
+Result<Spawned> start(const Launch& launch, SpawnWait wait = SpawnWait::kForExec) {
   DROVER_TRY(auto sockets, LocalSocket::pair());
   int pipe_fds[2];
   if (::pipe2(pipe_fds, O_CLOEXEC) < 0) return errno_error("pipe");
@@ -166,6 +168,7 @@ Result<Spawned> start(const Launch& launch) {
   if (pid == 0)
     run_child(launch, arguments.data(), environment.data(), sockets.second.fd(), writer.get(),
               program.get());
+  if (wait == SpawnWait::kNone) return Spawned{pid, std::move(sockets.first)};
   writer.reset();
   ChildError error;
   ssize_t n;
@@ -267,26 +270,30 @@ Result<std::string> own_program_directory() {
   return program.substr(0, program.rfind('/'));
 }
 
-Result<Spawned> spawn_deputy(const SpawnSettings& settings, pid_t job, const OwnedFd& digests,
-                             const OwnedFd& orders) {
+DeputySurroundings DeputySurroundings::of(pid_t job) {
+  return {deputy_join_files(job),
+          ServingNiceness::due(::getpriority(PRIO_PROCESS, static_cast<id_t>(job)), 0)};
+}
+
+Result<Spawned> spawn_deputy(const SpawnSettings& settings, const DeputySurroundings& surroundings,
+                             const OwnedFd& digests, const OwnedFd& orders, SpawnWait wait) {
   DROVER_TRY(const Ids user, deputy_ids(settings));
   Launch launch = launch_of(settings, "deputy");
   launch.arguments.push_back(settings.node);
   launch.digests = digests.get();
   launch.orders = orders.get();
   launch.debug_switch = open_debug_switch(settings);
-  launch.join = deputy_join_files(job);
+  launch.join = surroundings.join;
   launch.blocks_signals = true;
-  const int nice = ServingNiceness::due(::getpriority(PRIO_PROCESS, static_cast<id_t>(job)), 0);
-  launch.take_identity = [user, nice] {
+  launch.take_identity = [user, nice = surroundings.nice] {
     ::setpriority(PRIO_PROCESS, 0, nice);
     return become_deputy(user.uid, user.gid);
   };
-  return start(launch);
+  return start(launch, wait);
 }
 
 Result<Spawned> spawn_guest(const SpawnSettings& settings, uid_t outer_uid,
-                            const std::vector<std::string>& join) {
+                            const std::vector<std::string>& join, SpawnWait wait) {
   Launch launch = launch_of(settings, "guest");
   launch.join = join;
   launch.debug_switch = open_debug_switch(settings);
@@ -296,7 +303,7 @@ Result<Spawned> spawn_guest(const SpawnSettings& settings, uid_t outer_uid,
     DROVER_CHECK(make_guest_root(root));
     return enter_guest_identity(outer_uid);
   };
-  return start(launch);
+  return start(launch, wait);
 }
 
 Status make_cache_directory(const SpawnSettings& settings, const std::string& directory) {

@@ -29,20 +29,32 @@ struct SpawnSettings {
   std::string debug_switch;       ///< the file of DebugSwitch, which deputies and guests inherit
 };
 
+/// Whether the caller waits until the program has been executed. To join a control group can take
+/// the kernel tens of milliseconds. If it does not wait, a failure shows as exit status 127.
+enum class SpawnWait : bool { kNone, kForExec };
+
+/// What a deputy takes from its job.
+struct DeputySurroundings {
+  std::vector<std::string> join;  ///< deputy_join_files
+  int nice = 0;                   ///< 20 less than the job's
+
+  static DeputySurroundings of(pid_t job);
+  bool operator==(const DeputySurroundings&) const = default;
+};
+
 /// The directory of the program that is running (/proc/self/exe).
 Result<std::string> own_program_directory();
 
 /// Starts `deputy NODE` as settings.deputy_user with the capabilities that holding other users'
-/// processes takes and no other, 20 less nice than the process `job`, in the groups of
-/// deputy_join_files, and with all signals blocked.
+/// processes takes and no other, and with all signals blocked.
 /// `digests`, `orders`: the tables of KnownDigests and OrderTable, or none.
-Result<Spawned> spawn_deputy(const SpawnSettings& settings, pid_t job, const OwnedFd& digests,
-                             const OwnedFd& orders);
+Result<Spawned> spawn_deputy(const SpawnSettings& settings, const DeputySurroundings& surroundings,
+                             const OwnedFd& digests, const OwnedFd& orders, SpawnWait wait);
 
 /// Starts `guest` under the throwaway identity `outer_uid` (migrate/guest/sandbox.h), in the groups
 /// whose cgroup.procs files are `join`, as the first choice of the OOM killer (guest_memory.h).
 Result<Spawned> spawn_guest(const SpawnSettings& settings, uid_t outer_uid,
-                            const std::vector<std::string>& join);
+                            const std::vector<std::string>& join, SpawnWait wait);
 
 /// Makes the directory of the content cache, settings.deputy_user's own, if it is not there.
 Status make_cache_directory(const SpawnSettings& settings, const std::string& directory);

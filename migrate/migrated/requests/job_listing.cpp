@@ -19,6 +19,7 @@ constexpr int kJobsInOneReply = 64;
 /// Of a packet; the rest is for what the message has around its jobs.
 constexpr std::size_t kRoomInPacket = kMaxPacketBytes - 1024;
 constexpr std::size_t kJobHead = 8;
+constexpr std::chrono::milliseconds kLongestLately = JobRegistry::kRemembered;
 
 LocalServer::Replies in_packets(const std::vector<local::Job>& jobs) {
   LocalServer::Replies replies(1);
@@ -81,6 +82,11 @@ Result<LocalServer::Replies> JobListing::list_jobs(const PeerCredentials& who,
   descendants_.refresh();
   if (request.started()) return in_packets(without_record(who, false));
   std::vector<local::Job> visible;
+  const std::chrono::milliseconds lately(
+      std::min<std::uint64_t>(request.ended_within_ms(), kLongestLately.count()));
+  for (const JobPtr& job : jobs_.ended_since(EventLoop::Clock::now() - lately))
+    if (job->state == JobState::kEnded && permissions_.may_see_job(who, job->uid))
+      visible.push_back(describe(*job, nullptr));
   const auto jobs = request.ended() ? jobs_.ended(EventLoop::Clock::now()) : jobs_.jobs();
   for (const JobPtr& job : jobs)
     if (permissions_.may_see_job(who, job->uid)) {
@@ -119,6 +125,32 @@ void JobListing::await_start(const PeerCredentials& who, const local::AwaitStart
   });
 }
 
+void JobListing::await_exec(const PeerCredentials& who, const local::AwaitExec& request,
+                            LocalServer::Answer answer) {
+  if (const Status may = permissions_.check(who, Verb::kAwaitStart); !may)
+    return answer(may.error());
+  std::set<ExecWatch::Program> programs;
+  for (const auto& program : request.programs()) programs.emplace(program.uid(), program.command());
+  const auto tell = [this, answer = std::move(answer)](const std::vector<pid_t>& pids) {
+    std::vector<local::Job> executed;
+    for (const pid_t pid : pids)
+      if (auto job = describe_member(pid)) executed.push_back(*std::move(job));
+    answer(in_packets(executed));
+  };
+  descendants_.execs().await(std::move(programs), tell);
+}
+
+/// Nothing if it has ended, or is not a process of its job's user.
+std::optional<local::Job> JobListing::describe_member(pid_t pid) const {
+  const auto process = read_process(pid);
+  const auto* member = process ? jobs_.lineage().find(pid, process->start_ticks) : nullptr;
+  if (member == nullptr || process->state == 'Z') return std::nullopt;
+  const Job& job = *jobs_.lineage().job_of(*member);
+  if (process->uids[0] != job.uid) return std::nullopt;
+  if (member->has_record()) return describe(job, &*process);
+  return describe(never_moved(*process, job.options, job.root, settings_.node), &*process);
+}
+
 local::Job JobListing::describe(const Job& job) const {
   const auto found = read_process(job.pid);
   const bool is_there = found && found->start_ticks == job.start_ticks;
@@ -145,6 +177,7 @@ local::Job JobListing::describe(const Job& job, const ProcessStatus* process) co
   out.set_adopted(job.options.adopted);
   out.set_run_on(job.options.run_on);
   out.set_best(job.options.best);
+  out.set_synchronous(job.options.synchronous);
   for (const std::string& node : job.options.only_nodes) out.add_only_nodes(node);
   if (job.last_move != EventLoop::Clock::time_point{})
     out.set_since_move_ms(milliseconds_since(job.last_move));
@@ -172,8 +205,11 @@ local::Job JobListing::describe(const Job& job, const ProcessStatus* process) co
     out.set_cpu_system_ns(process->system_ns);
     out.set_rss_file_bytes(process->rss_file_bytes);
     // Of a set-user-ID program the kernel would not tell the job's user (proc(5)).
-    if (process->cpu_ns > 0 && process->dumpable)
-      out.set_reads_and_writes(reads_and_writes_of(job.pid));
+    if (process->cpu_ns > 0 && process->dumpable) {
+      const Transfers transfers = transfers_of(job.pid);
+      out.set_reads_and_writes(transfers.calls);
+      out.set_transferred_bytes(transfers.bytes);
+    }
   }
   out.set_deputy_cpu_ns(job.now.deputy_cpu_ns);
   out.set_round_trip_ns(job.now.round_trip_ns);

@@ -3,6 +3,7 @@
 
 #include <sys/types.h>
 
+#include <optional>
 #include <vector>
 
 #include "common/local/local.pb.h"
@@ -38,8 +39,12 @@ class JobListing {
   /// Answers when a job has started a process since the count in the request.
   void await_start(const PeerCredentials& who, const local::AwaitStart& request,
                    LocalServer::Answer answer);
+  /// Answers when a job has executed one of the programs in the request.
+  void await_exec(const PeerCredentials& who, const local::AwaitExec& request,
+                  LocalServer::Answer answer);
 
  private:
+  std::optional<local::Job> describe_member(pid_t pid) const;
   local::Job describe(const Job& job) const;
   local::Job describe(const Job& job, const ProcessStatus* process) const;
   std::vector<local::Job> without_record(const PeerCredentials& who, bool adopting) const;

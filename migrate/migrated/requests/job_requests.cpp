@@ -104,6 +104,7 @@ void JobRequests::migrate_job(const PeerCredentials& who, const local::MigrateJo
                                 ? MoveReason::automatic(plain_words(request.reason()))
                                 : MoveReason::asked();
   const JobPtr adopted = known ? nullptr : *job;
+  const bool at_exec = automatic && request.at_exec();
   moves_.migrate(*job, request.target(), reason,
                  [this, adopted, answer](Result<local::Migrated> moved) {
                    if (adopted) ends_.disown_if_unmoved(adopted);
@@ -111,7 +112,8 @@ void JobRequests::migrate_job(const PeerCredentials& who, const local::MigrateJo
                    local::Reply reply;
                    *reply.mutable_migrated() = *moved;
                    answer(LocalServer::Replies{std::move(reply)});
-                 });
+                 },
+                 {.at_exec = at_exec, .more_follow = at_exec});
 }
 
 Result<LocalServer::Replies> JobRequests::lock_job(const PeerCredentials& who,

@@ -16,6 +16,8 @@ void LocalRequests::dispatch(const PeerCredentials& who, const local::Request& r
       return answer(handlers_.job_listing.list_jobs(who, request.list_jobs()));
     case local::Request::kAwaitStart:
       return handlers_.job_listing.await_start(who, request.await_start(), std::move(answer));
+    case local::Request::kAwaitExec:
+      return handlers_.job_listing.await_exec(who, request.await_exec(), std::move(answer));
     case local::Request::kListProcesses:
       return handlers_.process_listing.list_processes(who, request.list_processes(),
                                                       std::move(answer));
