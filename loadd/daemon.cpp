@@ -11,7 +11,6 @@
 #include "common/durable_file.h"
 #include "common/local/client.h"
 #include "common/local/messages.h"
-#include "common/local/states.h"
 #include "common/log.h"
 #include "loadd/privileges.h"
 
@@ -26,28 +25,10 @@ constexpr seconds kNextTry{1};
 constexpr int kTriesSkipped = 10;
 /// Of more nodes than that not all are compared every second.
 constexpr std::size_t kFewNodes = 500;
-/// After a job has started a program, jobs are looked at so often and so long: a program is to
-/// leave as soon as its calls have calmed down.
-constexpr milliseconds kLooks{200};
-constexpr seconds kLooksOn{5};
-/// CPU seconds after which a program does not only wait for others that it has started.
-constexpr double kAtWork = 0.05;
-/// And after which it is a job like any other.
-constexpr double kStarted = 1;
-/// For what migrated answers at once.
-constexpr seconds kSoon{5};
-/// A move may have gigabytes to carry.
-constexpr std::chrono::hours kForMoves{6};
 
 std::uint64_t random_seed() {
   std::random_device device;
   return (std::uint64_t{device()} << 32) | device();
-}
-
-local::JobList merged(const std::vector<local::Reply>& replies) {
-  local::JobList all;
-  for (const local::Reply& reply : replies) all.MergeFrom(reply.jobs());
-  return all;
 }
 
 }  // namespace
@@ -204,10 +185,8 @@ void LoadDaemon::heard_status(const Result<MigratedCalls::Replies>& replies) {
   balancer_.spare_home(status_->spare());
   sensors_->leave_out({status_->daemons().begin(), status_->daemons().end()});
   relieve_node();
-  local::Request jobs;
-  jobs.mutable_list_jobs();
   calls_.ask(
-      jobs,
+      list_request(),
       [this](const Result<MigratedCalls::Replies>& listed) {
         asking_ = false;
         if (listed) heard_jobs(*listed);
@@ -215,8 +194,25 @@ void LoadDaemon::heard_status(const Result<MigratedCalls::Replies>& replies) {
       kSoon);
 }
 
+local::Request LoadDaemon::list_request() const {
+  constexpr milliseconds kOnItsWay{100};
+  local::Request request;
+  const auto since = std::min<Clock::duration>(Clock::now() - last_list_, kSoon) + kOnItsWay;
+  request.mutable_list_jobs()->set_ended_within_ms(
+      static_cast<std::uint64_t>(std::chrono::ceil<milliseconds>(since).count()));
+  return request;
+}
+
+local::JobList LoadDaemon::merged(const MigratedCalls::Replies& replies) {
+  local::JobList all;
+  for (const local::Reply& reply : replies) all.MergeFrom(reply.jobs());
+  return all;
+}
+
 void LoadDaemon::heard_jobs(const MigratedCalls::Replies& replies) {
   const local::JobList all = merged(replies);
+  last_list_ = Clock::now();
+  forget_ended();
   adoptable_.Clear();
   for (const local::Job& job : all.jobs())
     if (job.job().empty() && job.adopted()) *adoptable_.add_jobs() = job;
@@ -226,30 +222,10 @@ void LoadDaemon::heard_jobs(const MigratedCalls::Replies& replies) {
   for (JobFigures& job : jobs_) programs_.complete(job);
   if (Clock::now() - last_started_ > kLooksOn) looks_.reset();
   await_starts();
+  await_execs();
   if (!port_ || port_->gossip().fenced()) return;
   place_jobs();
   place_as_asked(all, jobs_);
-}
-
-/// Asked at most once a beat: a job may start thousands of programs a second.
-void LoadDaemon::await_starts() {
-  if (std::exchange(awaiting_, true)) return;
-  local::Request request;
-  request.mutable_await_start()->set_after(starts_);
-  calls_.ask(
-      request,
-      [this](const Result<MigratedCalls::Replies>& told) {
-        awaiting_ = false;
-        if (!told) return;
-        starts_ = told->front().starts().count();
-        jobs_have_started();
-      },
-      kForMoves);
-}
-
-void LoadDaemon::jobs_have_started() {
-  last_started_ = Clock::now();
-  if (!looks_) looks_ = loop_->every(kLooks, [this] { look_for_started(); });
 }
 
 /// Whatever this node hears of the others: its guests' homes may be reached where their loadd is
@@ -265,57 +241,6 @@ void LoadDaemon::relieve_node() {
         if (!done) log_info("no guest evicted: {}", done.error().message());
       },
       kSoon);
-}
-
-void LoadDaemon::look_for_started() {
-  if (asking_ || looking_) return;
-  looking_ = true;
-  local::Request request;
-  request.mutable_list_jobs()->set_without_adoptable(true);
-  calls_.ask(
-      request,
-      [this](const Result<MigratedCalls::Replies>& listed) {
-        looking_ = false;
-        if (listed) glance_at_jobs(merged(*listed));
-      },
-      kSoon);
-}
-
-void LoadDaemon::glance_at_jobs(local::JobList list) {
-  std::set<pid_t> listed;
-  for (const local::Job& job : list.jobs()) listed.insert(job.pid());
-  for (const local::Job& job : adoptable_.jobs())
-    if (!listed.contains(job.pid())) *list.add_jobs() = job;
-  programs_.update(list);
-  if (!port_ || port_->gossip().fenced()) return;
-  std::vector<JobFigures> jobs = watch_.glance(Clock::now(), list);
-  for (JobFigures& job : jobs) programs_.complete(job);
-  for (const MoveOrder& move : balancer_.decide_for_started(Clock::now(), nodes_to_choose(), jobs))
-    order(move);
-  place_as_asked(list, jobs);
-  queue_.start_soon();
-}
-
-/// Programs that jobs have just begun go where their user has said for all that the job starts.
-void LoadDaemon::place_as_asked(const local::JobList& list, const std::vector<JobFigures>& jobs) {
-  std::vector<KnownNode> nodes;
-  for (const local::Job& job : list.jobs()) {
-    const ProgramHistory::Run run = programs_.run_of(job.pid());
-    const bool asked = !job.run_on().empty() || job.best();
-    if (!asked || run.placed || job_status_named(job.state()) != JobStatus::kHome ||
-        run.used < kAtWork)
-      continue;
-    JobFigures figures = *std::ranges::find(jobs, job.pid(), &JobFigures::pid);
-    figures.promised = figures.lived + balancer_.settings().horizon;
-    if (nodes.empty()) nodes = nodes_to_choose();
-    const auto target = balancer_.place_started(Clock::now(), nodes, figures, job.run_on());
-    // With -b it may be waiting for its calls to calm down. With -r it is tried until it is there.
-    if (job.run_on().empty() && (target || run.used > kStarted)) programs_.placed(job.pid());
-    if (!target) continue;
-    order({job.pid(), *target,
-           job.run_on().empty() ? "inherited from the job (mosrun -b)"
-                                : "inherited from the job (mosrun -r)"});
-  }
 }
 
 NodeVector LoadDaemon::own_vector() const {
@@ -376,7 +301,7 @@ std::vector<KnownNode> LoadDaemon::some_nodes() const {
   return nodes;
 }
 
-void LoadDaemon::order(const MoveOrder& move) {
+void LoadDaemon::order(const MoveOrder& move, bool at_exec) {
   log_info("process {} to {}: {}", move.pid, move.target, move.reason);
   metrics_.decided(move.target == "home" ? PlacementDecision::kComeHome : PlacementDecision::kMove);
   local::Request request;
@@ -384,15 +309,16 @@ void LoadDaemon::order(const MoveOrder& move) {
   wanted.set_pid(move.pid);
   wanted.set_target(move.target);
   wanted.set_reason(move.reason);
+  wanted.set_at_exec(at_exec);
   calls_.ask(
       request,
-      [this, move](const Result<MigratedCalls::Replies>& moved) {
+      [this, move, at_exec](const Result<MigratedCalls::Replies>& moved) {
         if (!moved) {
           log_info("process {} not moved: {}", move.pid, moved.error().message());
           metrics_.decided(PlacementDecision::kMoveFailed);
         } else if (const local::Migrated& made = moved->front().migrated();
                    made.from() == settings_.node && made.to() != settings_.node) {
-          balancer_.costs().left_home(Clock::now(), made, balancer_.settings());
+          balancer_.costs().left_home(Clock::now(), made, balancer_.settings(), at_exec);
         }
         if (moved) programs_.placed(move.pid);
         balancer_.move_ended(Clock::now(), move.pid, moved ? Status() : Status(moved.error()));

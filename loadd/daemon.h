@@ -36,6 +36,17 @@ class LoadDaemon {
  private:
   using Clock = std::chrono::steady_clock;
 
+  /// For what migrated answers at once.
+  static constexpr std::chrono::seconds kSoon{5};
+  /// A move may have gigabytes to carry.
+  static constexpr std::chrono::hours kForMoves{6};
+  /// After a job has started a program, jobs are looked at so often and so long: one that is not
+  /// known is to leave as soon as that pays.
+  static constexpr std::chrono::milliseconds kLooks{200};
+  static constexpr std::chrono::seconds kLooksOn{5};
+
+  static local::JobList merged(const MigratedCalls::Replies& replies);
+
   LoadDaemon(const LoaddSettings& settings, std::unique_ptr<EventLoop> loop,
              std::unique_ptr<Sensors> sensors);
   Status start();
@@ -54,14 +65,22 @@ class LoadDaemon {
   void heard_jobs(const MigratedCalls::Replies& replies);
   void place_jobs();
   void relieve_node();
+  local::Request list_request() const;
+  std::vector<KnownNode> nodes_to_choose() const;
+  std::vector<KnownNode> some_nodes() const;
+  void order(const MoveOrder& move, bool at_exec = false);
+
+  // Between the periods (daemon_starts.cpp).
   void look_for_started();
   void await_starts();
   void jobs_have_started();
   void glance_at_jobs(local::JobList list);
+  void await_execs();
+  void place_executed(const local::JobList& list);
   void place_as_asked(const local::JobList& list, const std::vector<JobFigures>& jobs);
-  std::vector<KnownNode> nodes_to_choose() const;
-  std::vector<KnownNode> some_nodes() const;
-  void order(const MoveOrder& move);
+  void place_as_asked(const local::Job& job, const JobFigures& figures,
+                      const std::vector<KnownNode>& nodes, bool at_exec);
+  void forget_ended();
 
   // What is asked (daemon_answers.cpp).
   using Replies = LocalServer::Replies;
@@ -102,6 +121,10 @@ class LoadDaemon {
   EventLoop::Hold beat_;
   Clock::time_point last_started_{};      // when something was seen that a job has started
   std::optional<EventLoop::Hold> looks_;  // for more of that
+  Clock::time_point last_list_{};         // when one of jobs came
+  // The programs whose execs migrated is to tell; nothing while it is not asked.
+  std::optional<std::vector<ProgramHistory::Program>> awaited_;
+  std::uint64_t exec_question_ = 0;  // the number of the last
   EventLoop::Hold membership_timer_;
   EventLoop::Hold next_try_;
 };

@@ -4,6 +4,7 @@
 #include <nlohmann/json.hpp>
 #include <thread>
 
+#include "common/daemon_priority.h"
 #include "common/log.h"
 #include "loadd/daemon.h"
 #include "loadd/simulation/gossip_simulation.h"
@@ -65,6 +66,7 @@ int run(int argc, char** argv) {
   log_init("loadd", *level);
   log_set_node(settings->node);
 
+  take_daemon_priority();
   // Before any thread is started: all threads are to leave these to the loop.
   sigset_t signals;
   ::sigemptyset(&signals);

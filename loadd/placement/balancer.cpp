@@ -6,6 +6,7 @@
 #include <unordered_set>
 #include <utility>
 
+#include "common/protocol.h"
 #include "loadd/placement/balancer_state.h"
 #include "loadd/placement/round.h"
 
@@ -16,6 +17,21 @@ namespace {
 /// A node that is to be spared counts as so many times slower: its jobs leave it even if it is
 /// idle, and stay only if all others are that much busier.
 constexpr double kSpared = 4;
+
+/// A job of an unknown program is judged between two rounds from so many CPU seconds on, for so
+/// many seconds.
+constexpr double kHasShownItself = 0.05;
+constexpr double kYoungFor = 3;
+
+/// Of a CPU at home, for each job that is away.
+constexpr double kMostForServing = 0.25;
+
+bool is_judged_between_rounds(const JobFigures& job) {
+  if (!job.at_home || job.since_move) return job.at_home && job.was_forced_home;
+  return job.was_forced_home || job.promised > job.lived ||
+         (job.working.value_or(false) && job.lived >= kHasShownItself &&
+          std::max(job.watched, job.lived) < kYoungFor);
+}
 
 }  // namespace
 
@@ -40,9 +56,7 @@ std::vector<MoveOrder> Balancer::decide_for_started(TimePoint now,
                                                     const std::vector<KnownNode>& nodes,
                                                     const std::vector<JobFigures>& jobs) {
   state_->view.glance(now, nodes, jobs);
-  return state_->decide(now, nodes, jobs, [](const JobFigures& job) {
-    return job.at_home && (job.was_forced_home || (!job.since_move && job.promised > job.lived));
-  });
+  return state_->decide(now, nodes, jobs, is_judged_between_rounds);
 }
 
 std::vector<MoveOrder> Balancer::State::decide(
@@ -77,14 +91,52 @@ std::vector<MoveOrder> Balancer::State::decide(
   return planned;
 }
 
+std::optional<MoveOrder> Balancer::place_at_exec(TimePoint now, const std::vector<KnownNode>& nodes,
+                                                 const JobFigures& job) {
+  State& s = *state_;
+  if (s.orders.contains(job.pid)) return std::nullopt;
+  s.view.started(now, job);
+  Chooser chooser = s.chooser(nodes);
+  const Place* const home = chooser.find(s.home.name);
+  if (home == nullptr || !s.may_order(job.pid)) return std::nullopt;
+  Place rest = *home;
+  take_away(rest, s.view.demand(job));
+  // Of home's other load one thread may be the short commands that its script has run before it.
+  // The deputies are part of that load, but show in it only seconds later.
+  const double others = s.view.others_at_home();
+  const double each = std::min(kMostForServing, home->tariff.move_cpu.fixed / job.promised);
+  rest.owner = std::max(0.0, rest.owner - others) +
+               std::max({0.0, others - 1, each * s.view.threads_away()});
+  const Place* const target = s.better_than_home(now, chooser, rest, job);
+  if (target == nullptr) return std::nullopt;
+  s.view.ordered(now, job, target->name);
+  s.orders[job.pid] = {job.uid, target->name};
+  return MoveOrder{job.pid, target->name,
+                   fmt::format("at exec: its program usually takes {:.1f} s of CPU time",
+                               job.promised - job.lived)};
+}
+
+bool Balancer::State::may_order(pid_t pid) const {
+  return !orders.contains(pid) && static_cast<double>(orders.size()) < settings.moves_at_once;
+}
+
+const Place* Balancer::State::better_than_home(TimePoint now, Chooser& chooser,
+                                               const Place& at_home, const JobFigures& job) {
+  if (job.never_automatic) return nullptr;
+  const Demand demand{1, job.calls,      static_cast<double>(job.memory),
+                      0, job.file_calls, job.file_bytes};
+  const auto best = chooser.best(demand, needs(now, job), chooser.find(home.name), &random);
+  if (!best) return nullptr;
+  const Chooser::Step step{&at_home, chooser.costs().to_add(at_home, demand), *best};
+  return chooser.pays(job, demand, step) ? best->place : nullptr;
+}
+
 std::optional<std::string> Balancer::place_started(TimePoint now,
                                                    const std::vector<KnownNode>& nodes,
                                                    const JobFigures& job,
                                                    const std::string& run_on) {
   State& s = *state_;
-  if (s.orders.contains(job.pid) ||
-      static_cast<double>(s.orders.size()) >= s.settings.moves_at_once)
-    return std::nullopt;
+  if (!s.may_order(job.pid)) return std::nullopt;
   Chooser chooser = s.chooser(nodes);
   const Place* const home = chooser.find(s.home.name);
   if (home == nullptr) return std::nullopt;
@@ -96,14 +148,11 @@ std::optional<std::string> Balancer::place_started(TimePoint now,
       return std::nullopt;
     target = run_on;  // it will be seen to be there by its user's word
   } else {
-    if (job.never_automatic) return std::nullopt;
     Place without = *home;
     take_away(without, s.view.demand(job));
-    const Demand demand{1, job.calls, static_cast<double>(job.memory)};
-    const auto best = chooser.best(demand, needs, home, &s.random);
-    if (!best || !chooser.pays(job, demand, {home, chooser.costs().to_add(without, demand), *best}))
-      return std::nullopt;
-    target = best->place->name;
+    const Place* const better = s.better_than_home(now, chooser, without, job);
+    if (better == nullptr) return std::nullopt;
+    target = better->name;
     s.view.ordered(now, job, target);
   }
   s.orders[job.pid] = {job.uid, target};
@@ -142,6 +191,10 @@ void Balancer::reserve(TimePoint now, const std::string& node, const WantedPlace
 
 void Balancer::job_ended(TimePoint now, pid_t pid) { state_->view.release(now, pid); }
 
+void Balancer::forget_ended(TimePoint now, const std::function<bool(pid_t)>& exists) {
+  state_->view.release_ended(now, exists);
+}
+
 std::vector<std::string> Balancer::why_not(const std::vector<KnownNode>& nodes) const {
   const Chooser chooser = state_->chooser(nodes);
   std::vector<std::string> reasons;
@@ -156,6 +209,9 @@ Chooser Balancer::State::chooser(const std::vector<KnownNode>& nodes) const {
   for (std::size_t i = 0; i < nodes.size(); ++i) {
     places[i].believed = places[i].home || believed(nodes[i], settings);
     places[i].tariff = costs.of(places[i].name, settings);
+    places[i].shortcuts =
+        own != nodes.end() &&
+        std::min(own->vector.speaks.newest, nodes[i].vector.speaks.newest) >= kFirstWithShortcuts;
     if (places[i].home && home.spare) places[i].speed /= kSpared;
     places[i].why_not = own == nodes.end() ? "this node does not know its own load yet"
                                            : why_closed(home, own->vector, nodes[i], settings);

@@ -3,6 +3,7 @@
 
 #include <chrono>
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <optional>
 #include <string>
@@ -53,10 +54,16 @@ class Balancer {
                                 const std::vector<JobFigures>& jobs);
 
   /// The same in between, of `jobs` whose CPU time has not been measured again. Only those are
-  /// moved that are at home: young ones whose programs have taken long before, and those that a
-  /// call has forced there.
+  /// moved that are at home: young ones that compute or whose programs have taken long before,
+  /// and those that a call has forced there.
   std::vector<MoveOrder> decide_for_started(TimePoint now, const std::vector<KnownNode>& nodes,
                                             const std::vector<JobFigures>& jobs);
+
+  /// Where a process at home is to go that has just executed a program which computes, if
+  /// anywhere. Either way it counts from now on, so that the next one of a burst goes elsewhere.
+  /// An order has to be followed by `move_ended`.
+  std::optional<MoveOrder> place_at_exec(TimePoint now, const std::vector<KnownNode>& nodes,
+                                         const JobFigures& job);
 
   /// Where a process at home, of the last `jobs`, is to go whose user wants all that its job starts
   /// placed: to `run_on`, or if that is empty where it costs least. What is to go has to be
@@ -82,6 +89,8 @@ class Balancer {
   void reserve(TimePoint now, const std::string& node, const WantedPlace& wanted, pid_t pid);
   /// Its place is free at once.
   void job_ended(TimePoint now, pid_t pid);
+  /// The same for all jobs that do not exist any more.
+  void forget_ended(TimePoint now, const std::function<bool(pid_t)>& exists);
 
   /// Why the job stays or goes, with all nodes and their costs, best first.
   local::Explanation explain(TimePoint now, const std::vector<KnownNode>& nodes,

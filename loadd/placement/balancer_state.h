@@ -32,6 +32,11 @@ struct Balancer::State {
   std::vector<MoveOrder> decide(TimePoint now, const std::vector<KnownNode>& nodes,
                                 const std::vector<JobFigures>& jobs,
                                 const std::function<bool(const JobFigures&)>& may_move);
+  /// The cheapest other node for a process that would share `home` with what that has, if the move
+  /// pays.
+  const Place* better_than_home(TimePoint now, Chooser& chooser, const Place& at_home,
+                                const JobFigures& job);
+  bool may_order(pid_t pid) const;
   Result<std::string> choose(TimePoint now, const std::vector<KnownNode>& nodes,
                              const WantedPlace& wanted, bool only_free);
   /// Why the job, which is `here`, stays or goes, in a sentence without its subject.

@@ -78,14 +78,16 @@ std::optional<Chooser::Choice> Chooser::best(const Demand& demand, const Needs& 
 }
 
 bool Chooser::comes_back(const JobFigures& job, const Step& step) {
-  return !step.to.place->home && job.stay && *job.stay < cpu_time_left(job);
+  const Place& to = *step.to.place;
+  if (to.home || (to.shortcuts && job.may_spawn_away)) return false;
+  return job.stay && *job.stay < cpu_time_left(job);
 }
 
-// Both ends work for it, and about equally.
+// Both ends work for it, and about equally. Their costs are for a second of the reference machine.
 double Chooser::cost_of_move(const JobFigures& job, const Step& step) {
   const Tariff& tariff = (step.to.place->home ? step.from : step.to.place)->tariff;
-  const double one_way = tariff.downtime.of(job.carried()) +
-                         tariff.move_cpu.of(job.carried()) * (step.here + step.to.cost);
+  const double work = tariff.move_cpu.of(job.carried()) * step.from->speed;
+  const double one_way = tariff.downtime.of(job.carried()) + work * (step.here + step.to.cost);
   return step.from->home && comes_back(job, step) ? 2 * one_way : one_way;
 }
 

@@ -24,6 +24,15 @@ constexpr double kNeighbourCost = 0.12;
 /// A process that does next to nothing is counted as so many threads.
 constexpr double kLeastThreads = 0.01;
 
+/// Seconds of a call that a node answers itself: there, and at home, which looks its answer up
+/// ahead.
+constexpr double kShortcutOnNode = 8e-6;
+constexpr double kShortcutAtHome = 5e-6;
+/// Seconds of home's CPU for a byte that is read ahead or written behind.
+constexpr double kStreamedAtHome = 3.5e-9;
+/// The job computes meanwhile: it waits for this part of the time that the link takes.
+constexpr double kStreamWaitedFor = 0.5;
+
 /// Threads that run all the time, as far as a mean of them can tell.
 constexpr double kAtWork = 0.5;
 
@@ -81,7 +90,15 @@ double CostModel::of_calls(const Place& place, const Demand& demand) const {
   if (place.home) return 0;
   const double crowded =
       home_ == nullptr ? 0 : of_cpu(*home_, home_->rivals(), 1) - of_cpu(*home_, 0, 1);
-  return demand.calls * (place.tariff.call + place.tariff.call_cpu * crowded);
+  // The rates are for a CPU second there, of which one of the reference machine has 1 / speed.
+  const auto cost = [&](double wait, double at_home) {
+    return wait / place.speed + at_home * crowded;
+  };
+  const double round_trip = cost(place.tariff.call, place.tariff.call_cpu);
+  if (!place.shortcuts) return std::max(demand.calls, demand.file_calls) * round_trip;
+  const double byte = cost(kStreamWaitedFor * place.tariff.downtime.per_byte, kStreamedAtHome);
+  return demand.calls * round_trip + demand.file_bytes * byte +
+         demand.file_calls * cost(kShortcutOnNode, kShortcutAtHome);
 }
 
 double CostModel::of_memory(const Place& place, const Demand& demand) const {

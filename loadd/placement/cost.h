@@ -19,7 +19,7 @@ struct MoveTime {
 /// What it takes to have a job on a node that is not its home (measured_costs.h).
 struct Tariff {
   MoveTime downtime;
-  MoveTime move_cpu{0.05, 1e-9};  ///< of home
+  MoveTime move_cpu{0.03, 1e-9};  ///< of home
   double call = 0;                ///< seconds that a job waits for one
   double call_cpu = 0.1e-3;       ///< seconds of home's CPU for one
 };
@@ -40,6 +40,7 @@ struct Place {
   bool believed = true;  ///< the figures are fresh: jobs may be judged by them
   bool draining = false;
   bool home_keeps_jobs = false;  ///< why_not is about home, and so the same for all other nodes
+  bool shortcuts = false;        ///< it answers calls on files itself, and lets jobs spawn
   Tariff tariff;
 
   /// Threads that a job of ours shares the CPUs with on equal terms.
@@ -51,10 +52,12 @@ struct Place {
 /// What a process asks of a node.
 struct Demand {
   double threads = 1;  ///< that want a CPU
-  double calls = 0;    ///< calls home for each CPU second
+  double calls = 0;    ///< round trips home for each CPU second
   double memory = 0;   ///< bytes
   double served =
       0;  ///< calls a second that home executes for it now: work that it would take along
+  double file_calls = 0;  ///< for each CPU second; round trips, too, on a node without shortcuts
+  double file_bytes = 0;  ///< that these read and write
 };
 
 /// The node with and without the process.

@@ -27,7 +27,9 @@ struct JobFigures {
   unsigned threads = 0;        ///< that it has, working or not; 0 if that is not known
   double lived = 0;            ///< CPU seconds since it started
   double promised = 0;         ///< CPU seconds that its program takes as a rule, or 0
-  double calls = 0;            ///< calls home for a CPU second, that it sends or would send
+  double calls = 0;            ///< round trips home for a CPU second, made or expected
+  double file_calls = 0;       ///< for a CPU second, that a node with shortcuts answers itself
+  double file_bytes = 0;       ///< that these read and write, as far as is known
   std::uint64_t memory = 0;    ///< bytes that it has
   std::uint64_t of_files = 0;  ///< of these, those that a node may have in its cache
   std::uint64_t lacking = 0;   ///< of these, those that a node is expected not to have
@@ -42,6 +44,8 @@ struct JobFigures {
   std::optional<bool> working;   ///< it wants a CPU at this moment
   /// CPU seconds that it could be away before it needs home again; nothing if it never has.
   std::optional<double> stay;
+  /// That is only for its children, which a node with shortcuts may well let it start from there.
+  bool may_spawn_away = false;
 
   /// Bytes that a move has to carry.
   double carried() const { return static_cast<double>(memory - of_files + lacking); }

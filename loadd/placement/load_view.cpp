@@ -273,6 +273,8 @@ void LoadView::take_jobs(TimePoint now, const std::vector<JobFigures>& jobs) {
     }
     known.demand.memory = bytes;
     known.demand.calls = job.calls;
+    known.demand.file_calls = job.file_calls;
+    known.demand.file_bytes = job.file_bytes;
     if (job.span > 0) known.demand.served = job.where == home_ ? 0 : job.calls * job.cpus;
     estimate(now, job, known);
     // Of one that has just come its CPU time tells little yet.
@@ -413,6 +415,17 @@ void LoadView::changed(TimePoint now, const std::string& name, double bytes) {
   if (bytes != 0) node.arrivals.push_back({now, bytes});
 }
 
+void LoadView::started(TimePoint now, const JobFigures& job) {
+  // It may have been seen between its fork and its exec, or as another program.
+  if (jobs_.contains(job.pid)) release(now, job.pid);
+  Demand wanted = demand(job);
+  wanted.threads = 1;
+  jobs_[job.pid] = {.where = home_, .demand = wanted, .arrived = now, .counted = true, .busy = 1};
+  nodes_[home_].own += 1;
+  nodes_[home_].present += 1;
+  changed(now, home_, 0);
+}
+
 void LoadView::ordered(TimePoint now, const JobFigures& job, const std::string& target) {
   const Demand wanted = demand(job);
   cancel_reservation(job.pid);
@@ -466,10 +479,28 @@ void LoadView::release(TimePoint now, pid_t pid) {
   changed(now, known.where, -known.demand.memory);
 }
 
+void LoadView::release_ended(TimePoint now, const std::function<bool(pid_t)>& exists) {
+  std::vector<pid_t> ended;
+  for (const auto& [pid, known] : jobs_)
+    if (known.demand.threads > 0 && !exists(pid)) ended.push_back(pid);
+  for (const pid_t pid : ended) release(now, pid);
+}
+
 Demand LoadView::demand(const JobFigures& job) const {
-  const auto known = jobs_.find(job.pid);
-  return known != jobs_.end() ? known->second.demand
-                              : Demand{0, job.calls, static_cast<double>(job.memory)};
+  if (const auto known = jobs_.find(job.pid); known != jobs_.end()) return known->second.demand;
+  return {0, job.calls, static_cast<double>(job.memory), 0, job.file_calls, job.file_bytes};
+}
+
+double LoadView::others_at_home() const {
+  const auto home = nodes_.find(home_);
+  return home == nodes_.end() ? 0 : home->second.owner;
+}
+
+double LoadView::threads_away() const {
+  double threads = 0;
+  for (const auto& [name, node] : nodes_)
+    if (name != home_) threads += node.own;
+  return threads;
 }
 
 const std::string& LoadView::place_of(const JobFigures& job) const {

@@ -6,6 +6,7 @@
 #include <chrono>
 #include <cstdint>
 #include <deque>
+#include <functional>
 #include <optional>
 #include <string>
 #include <unordered_map>
@@ -36,6 +37,8 @@ class LoadView {
   /// Takes new vectors only.
   void update(TimePoint now, const std::vector<KnownNode>& nodes);
 
+  /// A process at home has begun to compute, between two lists of jobs.
+  void started(TimePoint now, const JobFigures& job);
   /// A job has been ordered to `target`: it counts as being there.
   void ordered(TimePoint now, const JobFigures& job, const std::string& target);
   /// The move has ended: the job is there, or still where it was.
@@ -45,6 +48,8 @@ class LoadView {
   void reserve(TimePoint now, const std::string& node, std::uint64_t memory, pid_t pid);
   /// A process has ended: its place is free from now on, not only from the next list of jobs.
   void release(TimePoint now, pid_t pid);
+  /// The same for all that count as load, and do not exist.
+  void release_ended(TimePoint now, const std::function<bool(pid_t)>& exists);
 
   /// What the job asks of a node. Threads are whole if it used all the time that it could get.
   Demand demand(const JobFigures& job) const;
@@ -56,6 +61,11 @@ class LoadView {
 
   /// Whether somebody else than us has moved the job to the node where it is, within `seconds`.
   bool placed_by_user(TimePoint now, const JobFigures& job, double seconds) const;
+
+  /// Threads at home that are no job's, as far as the lists tell.
+  double others_at_home() const;
+  /// Threads of our jobs on other nodes.
+  double threads_away() const;
 
   /// Everything but why_not, in the order of `nodes`.
   std::vector<Place> places(const std::vector<KnownNode>& nodes) const;

@@ -12,6 +12,8 @@ constexpr double kNewMeasurement = 0.3;
 /// What a deputy has used when its process has left is not all: migrated and P have worked for the
 /// move, too, and the deputy has yet to end.
 constexpr double kHomePerDeputy = 1.5;
+/// Than expected: a pause that may have been for files is believed only if it comes again.
+constexpr double kMostLongerAtExec = 1.5;
 /// So many calls at least outweigh what a deputy does besides.
 constexpr std::uint64_t kCallsToMeasure = 300;
 constexpr std::chrono::seconds kLongestMeasurement{5};
@@ -37,11 +39,13 @@ MoveTime followed(MoveTime time, double bytes, double seconds) {
 }  // namespace
 
 void MeasuredCosts::left_home(TimePoint now, const local::Migrated& move,
-                              const PlacementSettings& settings) {
+                              const PlacementSettings& settings, bool at_exec) {
   const Tariff before = of(move.to(), settings);
   const auto pages =
       static_cast<double>(move.bytes() - std::min(move.bytes(), move.content_bytes()));
-  downtimes_[move.to()] = {followed(before.downtime, pages, seconds_of(move.freeze_ns())), now};
+  double pause = seconds_of(move.freeze_ns());
+  if (at_exec) pause = std::min(pause, kMostLongerAtExec * before.downtime.of(pages));
+  downtimes_[move.to()] = {followed(before.downtime, pages, pause), now};
   // Contents are read and sent once: that says nothing of the next move.
   if (move.home_cpu_ns() > 0 && move.content_bytes() < move.bytes() / 10)
     move_cpu_ = {followed(before.move_cpu, pages, kHomePerDeputy * seconds_of(move.home_cpu_ns())),

@@ -22,8 +22,10 @@ class MeasuredCosts {
   /// A measurement that has kept everything at home is not renewed: so it is forgotten.
   static constexpr std::chrono::minutes kRemembered{5};
 
-  /// A job has gone from home to another node.
-  void left_home(TimePoint now, const local::Migrated& move, const PlacementSettings& settings);
+  /// A job has gone from home to another node. `at_exec`: it has stood still from the start,
+  /// and so perhaps for the files that another move was bringing there.
+  void left_home(TimePoint now, const local::Migrated& move, const PlacementSettings& settings,
+                 bool at_exec = false);
   /// Takes what those of migrated's list that are away tell of their calls.
   void take_calls(TimePoint now, const local::JobList& list);
 

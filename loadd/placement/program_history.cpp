@@ -17,6 +17,13 @@ constexpr double kJitter = 0.1;
 /// Weight of the last run: what a program is used for changes.
 constexpr double kLastRun = 0.3;
 
+/// CPU seconds. A shorter program costs its two nodes about as much to move as to run.
+constexpr double kLeastPlacedAtExec = 0.1;
+constexpr double kMostlyBusy = 0.5;
+constexpr int kRunsAfterFutileStay = 20;
+/// With each run that stays at home: round trips that keep all there are not measured again.
+constexpr double kRoundTripsFade = 0.9;
+
 /// Is no program of anybody's: it asks where the one is to start that it then becomes.
 constexpr char kLauncher[] = "mosrun";
 
@@ -31,11 +38,14 @@ double cpu_seconds_of(const local::Job& job) {
 
 bool ProgramHistory::update(const local::JobList& list) {
   for (auto& [pid, process] : processes_) process.seen = false;
+  away_.clear();
   std::set<pid_t> parents;
-  for (const local::Job& job : list.jobs())
-    if (job_status_named(job.state()) != JobStatus::kEnded && take(job) && !job.adopted() &&
-        !is_root(job))
+  for (const local::Job& job : list.jobs()) {
+    if (job_status_named(job.state()) == JobStatus::kEnded)
+      take_end(job);
+    else if (take(job) && !job.adopted() && !is_root(job))
       parents.insert(job.started_by());
+  }
   std::erase_if(processes_, [this](const auto& entry) {
     if (!entry.second.seen) ended(entry.second);
     return !entry.second.seen;
@@ -45,6 +55,22 @@ bool ProgramHistory::update(const local::JobList& list) {
       parent->second.run.started_child();
   first_ = false;
   return !parents.empty();
+}
+
+void ProgramHistory::executed(const local::Job& job) {
+  if (!take(job) || is_root(job)) return;
+  if (const auto parent = processes_.find(job.started_by()); parent != processes_.end())
+    parent->second.run.started_child();
+}
+
+/// A run that is shorter than a second is heard of from its node only now.
+void ProgramHistory::take_end(const local::Job& job) {
+  const auto found = processes_.find(job.pid());
+  if (found == processes_.end() || found->second.program != Program(job.uid(), job.command()) ||
+      job.cpu_away_ns() == 0)
+    return;
+  found->second.run.update(job);
+  found->second.has_left = found->second.is_final = true;
 }
 
 bool ProgramHistory::take(const local::Job& job) {
@@ -70,6 +96,9 @@ bool ProgramHistory::take(const local::Job& job) {
       job.where() != job.home() || job_status_named(job.state()) == JobStatus::kLeaving;
   process.has_left = process.has_left || job.where() != job.home();
   process.was_forced_home = process.was_forced_home || process.run.was_forced_home();
+  process.synchronous = job.synchronous();
+  process.most_memory = std::max(process.most_memory, job.rss_bytes());
+  if (process.is_away) away_.insert(process.program);
   return is_new;
 }
 
@@ -94,16 +123,78 @@ void ProgramHistory::complete(JobFigures& job) const {
   const auto found = processes_.find(job.pid);
   if (found == processes_.end()) return;
   const Process& process = found->second;
-  const auto past = past_.find(process.program);
-  const auto calls = process.run.calls();
-  // It does not leave on the strength of other runs before its own calls are known.
-  if (past != past_.end() && calls)
-    job.promised = past->second.mean + process.cpu - process.run.used();
-  if (job.at_home) job.calls = std::max(job.calls, calls.value_or(0));
-  if (process.has_left || (past != past_.end() && past->second.has_left)) job.lacking = 0;
+  const Past* const past = past_of(process.program);
+  // Only a program that is known to compute leaves before its run has shown its own calls.
+  if (past != nullptr && (process.run.calls() || past->is_placed_at_exec()))
+    job.promised = past->mean + process.cpu - process.run.used();
+  if (past != nullptr && job.at_home && job.promised > job.lived)
+    job.room = std::max(job.room, past->memory);
+  complete_calls(job, process, past);
+  if (process.has_left || (past != nullptr && past->has_left) || away_.contains(process.program))
+    job.lacking = 0;
+  job.may_spawn_away = process.run.may_spawn_away() && !process.synchronous;
   job.working = process.run.working();
   job.stay = process.run.expected_stay();
   job.was_forced_home = process.run.was_forced_home();
+}
+
+void ProgramHistory::complete_calls(JobFigures& job, const Process& process, const Past* past) {
+  CallRates rates;
+  if (job.at_home) {
+    const auto own = process.run.calls();
+    const bool in_kernel = past != nullptr && past->in_kernel;
+    rates = own.value_or(in_kernel ? CallRates::kInKernel : CallRates::kStarting);
+    // Those of earlier runs may all have been at their start, which this one has behind it.
+    double remembered = past != nullptr ? std::ranges::min(past->round_trips) : 0;
+    if (own) remembered = std::min(remembered, own->on_files);
+    job.calls = std::max({job.calls, rates.round_trips, remembered});
+  } else {
+    rates = process.run.calls_away().value_or(CallRates());
+  }
+  if (process.synchronous) {
+    job.calls = std::max(job.calls, rates.on_files);
+  } else {
+    job.file_calls = rates.on_files;
+    job.file_bytes = rates.bytes;
+  }
+}
+
+const ProgramHistory::Past* ProgramHistory::past_of(const Program& program) const {
+  const auto past = past_.find(program);
+  return past == past_.end() ? nullptr : &past->second;
+}
+
+std::vector<ProgramHistory::Program> ProgramHistory::placed_at_exec() const {
+  std::vector<Program> programs;
+  for (const auto& [program, past] : past_)
+    if (past.is_placed_at_exec()) programs.push_back(program);
+  return programs;
+}
+
+bool ProgramHistory::is_placed_at_exec(pid_t pid) const {
+  const auto found = processes_.find(pid);
+  const Past* const past = found == processes_.end() ? nullptr : past_of(found->second.program);
+  return past != nullptr && past->is_placed_at_exec();
+}
+
+bool ProgramHistory::Past::is_placed_at_exec() const {
+  return mean >= kLeastPlacedAtExec && busy >= kMostlyBusy && !in_kernel && runs_to_wait == 0;
+}
+
+void ProgramHistory::Past::take_needs(const Process& process) {
+  const RunWatch& run = process.run;
+  if (const auto share = run.busy()) busy = busy > 0 ? busy + kLastRun * (*share - busy) : *share;
+  if (process.most_memory > 0) memory = process.most_memory;
+  const bool futile = process.was_forced_home && run.stays_are_futile();
+  runs_to_wait = futile ? kRunsAfterFutileStay : std::max(runs_to_wait - 1, 0);
+  if (const auto away = run.calls_away()) {
+    std::shift_right(round_trips.begin(), round_trips.end(), 1);
+    round_trips.front() = away->round_trips;
+    in_kernel = false;
+  } else if (!process.has_left) {
+    for (double& rate : round_trips) rate *= kRoundTripsFade;
+    if (run.used() >= kLeastPlacedAtExec) in_kernel = run.mostly_in_kernel();
+  }
 }
 
 void ProgramHistory::placed(pid_t pid) {
@@ -116,8 +207,9 @@ void ProgramHistory::ended(const Process& process) {
   const auto [entry, is_first] = past_.try_emplace(process.program, Past{took});
   Past& past = entry->second;
   // A guest tells once a second what its process has used: one that ended there took longer.
-  if (!is_first && (!process.is_away || took > past.mean))
+  if (!is_first && (!process.is_away || process.is_final || took > past.mean))
     past.mean += kLastRun * (took - past.mean);
+  past.take_needs(process);
   past.last = ++ends_;
   if (process.has_left || process.was_forced_home) {
     past.has_left = true;

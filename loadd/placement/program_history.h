@@ -4,12 +4,15 @@
 
 #include <sys/types.h>
 
+#include <array>
 #include <cstdint>
 #include <map>
 #include <optional>
+#include <set>
 #include <string>
 #include <unordered_map>
 #include <utility>
+#include <vector>
 
 #include "common/local/local.pb.h"
 #include "loadd/placement/job_watch.h"
@@ -19,6 +22,8 @@ namespace drover {
 
 class ProgramHistory {
  public:
+  using Program = std::pair<uid_t, std::string>;
+
   /// A program that a process runs.
   struct Run {
     double used = 0;      ///< CPU seconds since it began
@@ -29,6 +34,13 @@ class ProgramHistory {
   /// Takes migrated's list of jobs: a process that is not in it has ended. Whether one that a job
   /// has started is new in it.
   bool update(const local::JobList& list);
+
+  /// Takes a process that has executed a program since that list.
+  void executed(const local::Job& job);
+  /// The programs that are worth a decision as soon as they are executed: their runs have computed
+  /// for several times what a move costs, and have not needed home at once.
+  std::vector<Program> placed_at_exec() const;
+  bool is_placed_at_exec(pid_t pid) const;
 
   /// What a process of the last list runs.
   Run run_of(pid_t pid) const;
@@ -41,7 +53,6 @@ class ProgramHistory {
   static constexpr std::size_t kMostPrograms = 1000;
 
  private:
-  using Program = std::pair<uid_t, std::string>;
   struct Process {
     Program program;
     RunWatch run;
@@ -51,21 +62,38 @@ class ProgramHistory {
     bool has_left = false;
     bool is_away = false;  ///< or on its way there
     bool was_forced_home = false;
+    bool synchronous = false;
+    bool is_final = false;  ///< it has ended, and its figures are the last
+    std::uint64_t most_memory = 0;
   };
   struct Past {
     double mean = 0;
     std::uint64_t last = 0;           ///< when it last ended, counted in ends
     bool has_left = false;            ///< nodes have its files
     std::optional<double> stay = {};  ///< RunWatch::mean_stay of the last run that has left
+    double busy = 0;                  ///< mean of RunWatch::busy
+    bool in_kernel = false;           ///< mostly, the last run that stayed at home
+    int runs_to_wait = 0;             ///< after one that was forced home at once
+    std::uint64_t memory = 0;         ///< the most that the last run had
+    /// For a CPU second, of the last runs that were away. The least counts: in the first ones home
+    /// has yet to learn what the program looks up.
+    std::array<double, 3> round_trips{};
+
+    bool is_placed_at_exec() const;
+    void take_needs(const Process& process);
   };
 
   /// Whether the process is a new one.
   bool take(const local::Job& job);
+  void take_end(const local::Job& job);
+  static void complete_calls(JobFigures& job, const Process& process, const Past* past);
+  const Past* past_of(const Program& program) const;
   Process begun(const local::Job& job, bool is_new, bool placed) const;
   void ended(const Process& process);
 
   std::unordered_map<pid_t, Process> processes_;
   std::map<Program, Past> past_;
+  std::set<Program> away_;  ///< of which a run is, so that a node has their files
   std::uint64_t ends_ = 0;
   bool first_ = true;
 };

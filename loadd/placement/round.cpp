@@ -76,7 +76,8 @@ bool owner_is_back(const Place& place) {
 
 /// Waiting for home slows it down more than its node does.
 bool calls_home_a_lot(const Place& from, const Demand& demand) {
-  return !from.home && demand.calls * from.tariff.call > slowness(from, from.guests) / 2;
+  return !from.home &&
+         demand.calls * from.tariff.call / from.speed > slowness(from, from.guests) / 2;
 }
 
 /// By the part of the cost that makes most of the difference.

@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <cmath>
 
+#include "common/local/states.h"
+
 namespace drover {
 namespace {
 
@@ -16,6 +18,8 @@ constexpr double kSystemShareSpan = 0.2;
 /// import scipy.stats.
 constexpr double kStartingFor = 1;
 constexpr double kCallsPerTransferWhenStarting = 10;
+/// But one that reads its data from the start looks no more up for that.
+constexpr double kMostLookups = 20'000;
 
 /// Who spends more of its time in the kernel is taken to make calls without end, as find does. It
 /// may be page faults instead: after a while it is tried, and its calls are counted.
@@ -27,13 +31,24 @@ constexpr double kTriedAfter = 10;
 constexpr double kFutileStay = 0.25;
 constexpr int kMostFutileStays = 8;
 
+/// With less between its children it would mostly wait for home, whichever way it starts them.
+constexpr double kLeastBetweenChildren = 0.05;
+
 }  // namespace
+
+const CallRates CallRates::kInKernel{kCallsIfMostlySystem, 0, 0};
+const CallRates CallRates::kStarting{0, kMostLookups / 2, 0};
 
 RunWatch::Counters RunWatch::Counters::of(const local::Job& job) {
   const auto seconds = [](std::uint64_t ns) { return static_cast<double>(ns) / 1e9; };
   Counters counters{seconds(job.cpu_home_ns() + job.cpu_away_ns()), seconds(job.cpu_away_ns()),
                     seconds(job.cpu_system_ns()), job.reads_and_writes()};
-  for (const local::CallCount& call : job.calls()) counters.forced += call.forced_home();
+  for (const local::CallCount& call : job.calls()) {
+    counters.forced += call.forced_home();
+    counters.served += call.served();
+    counters.answered_away += call.answered_away();
+  }
+  counters.bytes = job.transferred_bytes();
   counters.moves = job.moves();
   return counters;
 }
@@ -42,7 +57,7 @@ RunWatch::RunWatch(const local::Job& job, bool is_new, std::optional<double> sta
     : latest_(Counters::of(job)),
       mark_(is_new ? Counters() : latest_),
       forced_(latest_),
-      began_(mark_.cpu),
+      began_(mark_),
       mean_stay_(stay),
       futile_stays_(stay && *stay < kFutileStay ? 1 : 0) {
   update(job);
@@ -54,6 +69,11 @@ void RunWatch::update(const local::Job& job) {
   working_ = job.runnable() || (job.threads() > 1 && now.cpu > latest_.cpu);
   const bool has_moved = now.moves != latest_.moves;
   latest_ = now;
+  if (job.where() == job.home() && job_status_named(job.state()) == JobStatus::kHome &&
+      used() >= kLeastCountedSpan) {
+    ++looks_;
+    busy_looks_ += working_ ? 1 : 0;
+  }
   if (job.where() != job.home() || has_moved)
     mark_ = now;
   else if (now.cpu - mark_.cpu >= kLeastCountedSpan)
@@ -68,6 +88,7 @@ void RunWatch::measure_calls() {
   const double span = latest_.cpu - mark_.cpu;
   const std::uint64_t transfers = latest_.transfers - std::min(mark_.transfers, latest_.transfers);
   transfers_ = static_cast<double>(transfers) / span;
+  bytes_ = static_cast<double>(latest_.bytes - std::min(mark_.bytes, latest_.bytes)) / span;
   const double weight = std::min(1.0, span / std::min(used(), kSystemShareSpan));
   system_share_ += weight * ((latest_.system - mark_.system) / span - system_share_);
   mark_ = latest_;
@@ -84,15 +105,41 @@ void RunWatch::forced_home() {
 
 void RunWatch::started_child() {
   // Who came home for its first one has shown that it can do without for so long.
-  between_children_ = latest_.cpu - last_child_.value_or(was_forced_home_ ? began_ : latest_.cpu);
+  between_children_ =
+      latest_.cpu - last_child_.value_or(was_forced_home_ ? began_.cpu : latest_.cpu);
   last_child_ = latest_.cpu;
 }
 
-std::optional<double> RunWatch::calls() const {
+std::optional<CallRates> RunWatch::calls() const {
   if (!transfers_) return std::nullopt;
-  const double counted = *transfers_ * (used() < kStartingFor ? kCallsPerTransferWhenStarting : 1);
-  const bool mostly_system = system_share_ > kMostlySystem && used() < kTriedAfter;
-  return mostly_system ? std::max(counted, kCallsIfMostlySystem) : counted;
+  CallRates rates{0, *transfers_, bytes_};
+  if (used() < kStartingFor)
+    rates.on_files += std::min(*transfers_ * (kCallsPerTransferWhenStarting - 1), kMostLookups);
+  if (system_share_ > kMostlySystem && used() < kTriedAfter)
+    rates.round_trips = kCallsIfMostlySystem;
+  return rates;
+}
+
+std::optional<CallRates> RunWatch::calls_away() const {
+  const double away = latest_.away - began_.away;
+  if (away < kLeastCountedSpan) return std::nullopt;
+  const auto rate = [away](std::uint64_t now, std::uint64_t before) {
+    return static_cast<double>(now - std::min(now, before)) / away;
+  };
+  return CallRates{rate(latest_.served, began_.served),
+                   rate(latest_.answered_away, began_.answered_away), 0};
+}
+
+bool RunWatch::mostly_in_kernel() const {
+  return latest_.system - began_.system > kMostlySystem * used();
+}
+
+std::optional<double> RunWatch::busy() const {
+  return looks_ > 0 ? std::optional(static_cast<double>(busy_looks_) / looks_) : std::nullopt;
+}
+
+bool RunWatch::may_spawn_away() const {
+  return !mean_stay_ && expected_stay().value_or(0) >= kLeastBetweenChildren;
 }
 
 // As long as before, or as long as it has done without since. At home most of what would have

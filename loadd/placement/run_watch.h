@@ -8,6 +8,17 @@
 
 namespace drover {
 
+/// For a CPU second.
+struct CallRates {
+  double round_trips = 0;
+  double on_files = 0;  ///< that a node with shortcuts answers itself
+  double bytes = 0;     ///< that these read and write
+
+  /// Of a program that is mostly in the kernel, and of any other that has just been executed.
+  static const CallRates kInKernel;
+  static const CallRates kStarting;
+};
+
 /// All times are CPU seconds of the process.
 class RunWatch {
  public:
@@ -16,17 +27,28 @@ class RunWatch {
   RunWatch(const local::Job& job, bool is_new, std::optional<double> stay);
 
   void update(const local::Job& job);
-  /// It has started a process, which only home can do.
+  /// It has started a process.
   void started_child();
 
-  double used() const { return latest_.cpu - began_; }
+  double used() const { return latest_.cpu - began_.cpu; }
   /// It wants a CPU now.
   bool working() const { return working_; }
-  /// A guess at the calls that it would send home for a CPU second, by what it has done there
-  /// lately; nothing if it has not run long enough for that.
-  std::optional<double> calls() const;
+  /// A guess at the calls that it would make away, by what it has done at home lately; nothing if
+  /// it has not run long enough for that.
+  std::optional<CallRates> calls() const;
+  /// Those that it has made away; nothing if it has not been there long enough.
+  std::optional<CallRates> calls_away() const;
+  /// Over all its time at home.
+  bool mostly_in_kernel() const;
+  /// The share of the looks at home at which it wanted a CPU; nothing without one.
+  std::optional<double> busy() const;
   /// How long it could be away before it needs home again; nothing if it has never needed it.
   std::optional<double> expected_stay() const;
+  /// Nothing but its children limits that, and it computes between them. Whether they are forked,
+  /// which needs home, or spawned shows only away.
+  bool may_spawn_away() const;
+  /// Its stays have cost more than they were worth.
+  bool stays_are_futile() const { return futile_stays_ > 0; }
   /// How long it has been away, on average, before a call brought it home.
   std::optional<double> mean_stay() const { return mean_stay_; }
   /// A call has brought it home, and it has not left since.
@@ -40,6 +62,9 @@ class RunWatch {
     std::uint64_t transfers = 0;  ///< reads and writes
     std::uint64_t forced = 0;     ///< homecomings by calls
     std::uint64_t moves = 0;
+    std::uint64_t bytes = 0;  ///< of the transfers
+    std::uint64_t served = 0;
+    std::uint64_t answered_away = 0;
 
     static Counters of(const local::Job& job);
   };
@@ -50,10 +75,13 @@ class RunWatch {
   Counters latest_;
   Counters mark_;    ///< since which calls are being counted
   Counters forced_;  ///< when it was last forced home, or began
-  double began_ = 0;
+  Counters began_;
+  int looks_ = 0;  ///< at home, but for the one at its start
+  int busy_looks_ = 0;
   bool working_ = false;
   bool was_forced_home_ = false;
   std::optional<double> transfers_;  ///< for a CPU second
+  double bytes_ = 0;                 ///< likewise
   double system_share_ = 0;
   std::optional<double> mean_stay_;
   int futile_stays_ = 0;  ///< in a row

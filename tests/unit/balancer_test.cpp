@@ -8,6 +8,8 @@
 #include <random>
 #include <set>
 
+#include "common/protocol.h"
+
 namespace drover {
 namespace {
 
@@ -108,6 +110,18 @@ class BalancerTest : public ::testing::Test {
     }
     const auto orders = balancer_.decide_for_started(now_, nodes_, glanced);
     return orders.empty() ? "" : orders.front().target;
+  }
+
+  /// The same as soon as it has been executed.
+  std::string execute(double promised) {
+    JobFigures& started = job("n1");
+    started.lived = 0;
+    started.promised = promised;
+    started.memory = kMegabyte;
+    started.file_calls = 10'000;
+    const auto order = balancer_.place_at_exec(now_, nodes_, started);
+    if (order) started.where = order->target;
+    return order ? order->target : "";
   }
 
   JobFigures& figures(pid_t pid) { return *std::ranges::find(jobs_, pid, &JobFigures::pid); }
@@ -231,6 +245,61 @@ TEST_F(BalancerTest, WhatStartsOnAnIdleNodeStaysThereAndCountsForTheNext) {
   measure();
   EXPECT_EQ(start(60), "");
   EXPECT_NE(start(60), "");
+}
+
+TEST_F(BalancerTest, ABurstOfCompilersSpreadsAtTheirExecsAndTheNextTakesThePlaceOfOneThatHasEnded) {
+  decide();
+  EXPECT_EQ(execute(0.4), "");
+  for (int i = 1; i < 8; ++i) execute(0.4);
+  EXPECT_EQ(spread(), (std::vector<int>{2, 2, 2, 2}));
+  const pid_t ended = std::ranges::find(jobs_, "n3", &JobFigures::where)->pid;
+  balancer_.move_ended(now_, ended, {});
+  balancer_.forget_ended(now_, [&](pid_t pid) { return pid != ended; });
+  EXPECT_EQ(execute(0.4), "n3");
+}
+
+TEST_F(BalancerTest, OnSlowMachinesMovesAndCallsWeighAsMuchAsOnFastOnes) {
+  for (KnownNode& known : nodes_) known.vector.load.speed = 0.1;
+  decide();
+  for (int i = 0; i < 8; ++i) execute(0.4);
+  EXPECT_EQ(spread(), (std::vector<int>{2, 2, 2, 2}));
+  jobs_.clear();
+  job("n2").calls = 5000;
+  settle(20);
+  EXPECT_EQ(jobs_[0].where, "n1");
+}
+
+TEST_F(BalancerTest, WhatAScriptExecutesAfterManyShortCommandsHasHomeToItself) {
+  owner_["n1"] = 1;
+  settle(3);
+  EXPECT_EQ(execute(1), "");
+  EXPECT_NE(execute(1), "");
+}
+
+TEST_F(BalancerTest, CallsOnFilesKeepAJobOnlyFromNodesWithoutShortcuts) {
+  for (const char* name : {"n2", "n3"}) node(name).vector.speaks = spoken_up_to(3);
+  decide();
+  for (int i = 0; i < 4; ++i) execute(0.4);
+  EXPECT_EQ(spread()[1] + spread()[2], 0);
+  EXPECT_GT(spread()[3], 0);
+}
+
+TEST_F(BalancerTest, WhoReadsFasterThanTheLinkCarriesStays) {
+  owner_["n1"] = 3;
+  job("n1").file_bytes = 500 * kMegabyte;
+  EXPECT_EQ(settle(10), 0);
+  jobs_[0].file_bytes = 30 * kMegabyte;
+  EXPECT_EQ(settle(10), 1);
+}
+
+TEST_F(BalancerTest, WhoHasChildrenIsTriedOnlyWhereItCouldSpawnThem) {
+  owner_["n1"] = 3;
+  job("n1").stay = 0.05;
+  jobs_[0].may_spawn_away = true;
+  node("n1").vector.speaks = spoken_up_to(3);
+  EXPECT_EQ(settle(10), 0);
+  node("n1").vector.speaks = {};
+  EXPECT_EQ(settle(10), 1);
 }
 
 TEST_F(BalancerTest, WhatItsUserWantsOnANodeGoesThereIfItMay) {

@@ -19,6 +19,9 @@ class ProgramHistoryTest : public ::testing::Test {
     int started_by = 0;
     double away_seconds = 0;  // of cpu_seconds
     std::string where{};      // than home
+    std::string state = "home";
+    bool runnable = false;
+    unsigned served = 0;
   };
   ProgramHistoryTest() { update({}); }
 
@@ -33,6 +36,9 @@ class ProgramHistoryTest : public ::testing::Test {
       job.set_cpu_system_ns(static_cast<std::uint64_t>(process.system_seconds * 1e9));
       job.set_reads_and_writes(process.reads);
       job.add_calls()->set_forced_home(process.forced);
+      job.add_calls()->set_served(process.served);
+      job.set_state(process.state);
+      job.set_runnable(process.runnable);
       job.set_where(process.where);
       job.set_started_by(process.started_by);
       job.set_cpu_home_ns(
@@ -48,6 +54,30 @@ class ProgramHistoryTest : public ::testing::Test {
     job.at_home = true;
     history_.complete(job);
     return job;
+  }
+  /// A run that was seen to compute.
+  void run_at_home(const std::string& command, double seconds, double system_seconds = 0) {
+    Process process{1, command, seconds};
+    process.runnable = true;
+    process.system_seconds = system_seconds;
+    update({process});
+    update({});
+  }
+  /// One that has left at once, and was not heard of until its end.
+  void run_away(const std::string& command, double seconds, unsigned served = 0) {
+    Process process{1, command, 0};
+    process.where = "n2";
+    process.state = "away";
+    update({process});
+    process.state = "ended";
+    process.cpu_seconds = process.away_seconds = seconds;
+    process.served = served;
+    update({process});
+  }
+  std::vector<std::string> placed_at_exec() const {
+    std::vector<std::string> names;
+    for (const auto& [uid, name] : history_.placed_at_exec()) names.push_back(name);
+    return names;
   }
   bool placed(pid_t pid) const { return history_.run_of(pid).placed; }
 
@@ -102,10 +132,57 @@ TEST_F(ProgramHistoryTest, ARunIsTakenToCallHomeALotWhileItReadsItsWayIn) {
   compiler.reads = 200;
   update({compiler});
   EXPECT_DOUBLE_EQ(figures(2).promised, 3);
-  EXPECT_GT(figures(2).calls, 10000);
+  EXPECT_GT(figures(2).file_calls, 10000);
+  EXPECT_EQ(figures(2).calls, 0);
   compiler.cpu_seconds = 0.2;
   update({compiler});
-  EXPECT_EQ(figures(2).calls, 0);
+  EXPECT_EQ(figures(2).file_calls, 0);
+}
+
+TEST_F(ProgramHistoryTest, OnlyWhatHasComputedForLongEnoughIsPlacedAtExec) {
+  run_at_home("cc1", 0.4);
+  run_at_home("as", 0.05);
+  run_at_home("find", 2, 1.6);
+  update({{1, "make", 0.5}});  // it waits
+  update({{2, "cc1", 0}});
+  EXPECT_EQ(placed_at_exec(), std::vector<std::string>{"cc1"});
+  EXPECT_DOUBLE_EQ(figures(2).promised, 0.4);
+}
+
+TEST_F(ProgramHistoryTest, AProgramWhoseRunsAwayHaveBecomeShortIsNotSentAnyMore) {
+  run_at_home("cc1", 0.4);
+  run_away("cc1", 0.3);
+  EXPECT_EQ(placed_at_exec().size(), 1U);
+  for (int i = 0; i < 5; ++i) run_away("cc1", 0.02);
+  EXPECT_TRUE(placed_at_exec().empty());
+}
+
+TEST_F(ProgramHistoryTest, AProgramThatWasForcedHomeAtOnceIsNotPlacedAtExecForAWhile) {
+  run_at_home("R", 1);
+  Process process{1, "R", 0};
+  update({process});
+  process.forced = 1;
+  process.cpu_seconds = 1;
+  update({process});
+  update({});
+  run_at_home("R", 1);
+  EXPECT_TRUE(placed_at_exec().empty());
+  for (int i = 0; i < 20; ++i) run_at_home("R", 1);
+  EXPECT_EQ(placed_at_exec().size(), 1U);
+}
+
+TEST_F(ProgramHistoryTest, RoundTripsThatAllOfItsLastRunsHaveMadeAreExpectedOfTheNext) {
+  const auto of_next = [&] {
+    update({{2, "query", 0}});
+    return figures(2).calls;
+  };
+  run_at_home("query", 1);
+  run_away("query", 1, 9000);
+  EXPECT_EQ(of_next(), 0);
+  for (int i = 0; i < 3; ++i) run_away("query", 1, 9000);
+  EXPECT_NEAR(of_next(), 9000, 1);
+  for (int i = 0; i < 30; ++i) run_at_home("query", 1);
+  EXPECT_LT(of_next(), 500);
 }
 
 TEST_F(ProgramHistoryTest, WhoIsMostlyInTheKernelIsTakenToCallHomeALot) {
@@ -134,9 +211,11 @@ TEST_F(ProgramHistoryTest, WhoStartsProgramsIsExpectedToStartMore) {
   child.started_by = 1;
   update({make, child});
   EXPECT_EQ(figures(1).stay, 0);
+  EXPECT_FALSE(figures(1).may_spawn_away);
   make.cpu_seconds = 7;
   update({make, child});
   EXPECT_EQ(figures(1).stay, 5);
+  EXPECT_TRUE(figures(1).may_spawn_away);
 }
 
 TEST_F(ProgramHistoryTest, WhoWasForcedHomeAtOnceWaitsLongerEachTimeAndSoDoesItsNextRun) {
