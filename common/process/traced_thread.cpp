@@ -142,14 +142,23 @@ Result<std::optional<Stop>> TracedThread::poll_until(std::chrono::steady_clock::
 }
 
 Result<Stop> TracedThread::wait_for_stop() const {
-  DROVER_TRY(const auto stop, wait_within(kStopPatience));
-  return stop ? Result<Stop>(*stop) : does_not_stop();
+  return wait_patiently([this] { return poll(); });
 }
 
 Result<Stop> TracedThread::wait_while_held() const {
-  const auto deadline = std::chrono::steady_clock::now() + kStopPatience;
-  DROVER_TRY(const auto stop, poll_until(deadline, [this] { return poll_while_held(); }));
-  return stop ? Result<Stop>(*stop) : does_not_stop();
+  return wait_patiently([this] { return poll_while_held(); });
+}
+
+Result<Stop> TracedThread::wait_patiently(
+    const std::function<Result<std::optional<Stop>>()>& look) const {
+  for (auto waited = kStopPatience;; waited += kStopPatience) {
+    DROVER_TRY(const auto stop, poll_until(std::chrono::steady_clock::now() + kStopPatience, look));
+    if (stop) return *stop;
+    const auto state = thread_state(tid_);
+    if (!state || *state != 'R') return does_not_stop();
+    if (waited >= kCpuPatience)
+      return try_again("process " + std::to_string(tid_) + " does not stop: it gets no CPU time");
+  }
 }
 
 Result<std::optional<Stop>> TracedThread::wait_within(std::chrono::milliseconds patience) const {

@@ -8,6 +8,7 @@
 #include <chrono>
 #include <csignal>
 #include <cstdint>
+#include <functional>
 #include <optional>
 
 #include "common/foreign_address.h"
@@ -71,6 +72,8 @@ struct RseqRegistration {
 
 /// How long a thread may take to stop. Less than a body's lease, which must not end meanwhile.
 inline constexpr std::chrono::seconds kStopPatience{5};
+/// The same of one that only waits for a CPU. To give up on one that is away would lose it.
+inline constexpr std::chrono::seconds kCpuPatience{40};
 
 /// A thread that this thread of ours traces. It stays traced until `detach`, its end, or ours.
 class TracedThread {
@@ -143,6 +146,7 @@ class TracedThread {
   template <class Poll>
   static Result<std::optional<Stop>> poll_until(std::chrono::steady_clock::time_point deadline,
                                                 Poll poll);
+  Result<Stop> wait_patiently(const std::function<Result<std::optional<Stop>>()>& look) const;
   Error does_not_stop() const;
   Result<std::vector<siginfo_t>> queued_signals(std::uint32_t flags) const;
   Status request(int what, const char* name, std::uintptr_t address, std::uintptr_t data) const;

@@ -90,6 +90,7 @@ Status Deputy::hop_to(const order::Hop& order, SecureChannel& target) {
   DROVER_CHECK(await_hop(target));
   if (done()) return {};
   DROVER_CHECK(server_->check_writes_arrived());
+  DROVER_CHECK(server_->check_caught_up());
   DROVER_CHECK(hop_trace.step("deputy.hop.ready"));
   DROVER_CHECK(commit_hop(target, hop_trace));
   figures_.freeze = Clock::now() - stopped_at;

@@ -130,6 +130,7 @@ Bytes CatchUp::encode() const {
   encode_records(w, used);
   encode_records(w, steps);
   w.number(dropped_below);
+  w.number<std::uint8_t>(is_last ? 1 : 0);
   return w.take();
 }
 
@@ -139,6 +140,7 @@ Result<CatchUp> CatchUp::decode(ByteView data) {
   if (!decode_records(r, kMostUsed, message.used) || !decode_records(r, kMostSteps, message.steps))
     return malformed("catch-up: too long");
   message.dropped_below = r.number<std::uint64_t>();
+  message.is_last = r.number<std::uint8_t>() != 0;
   DROVER_CHECK(r.finish("catch-up"));
   const auto is_invalid = [](const FileStep& step) {
     return step.fd < 0 || step.kind > FileStep::kSeek || step.position < 0;

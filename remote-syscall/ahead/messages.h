@@ -83,6 +83,7 @@ struct CatchUp {
   std::vector<std::uint64_t> used;  ///< answers, in order and as often as they were
   std::vector<FileStep> steps;
   std::uint64_t dropped_below = 0;  ///< after those steps, such answers are not used any more
+  bool is_last = false;  ///< the body stands still for a move, and keeps nothing of home's
 
   Bytes encode() const;
   static Result<CatchUp> decode(ByteView data);

@@ -10,8 +10,9 @@
 #include "common/process/queued_signal.h"
 #include "remote-syscall/guest/ahead/files_ahead.h"
 #include "remote-syscall/guest/body_limits.h"
-#include "remote-syscall/guest/write_collector.h"
 #include "remote-syscall/guest/own_signals.h"
+#include "remote-syscall/guest/remembered_answers.h"
+#include "remote-syscall/guest/write_collector.h"
 
 namespace drover {
 
@@ -42,24 +43,23 @@ bool is_news(const Frame& frame) {
 
 BodySupervisor::BodySupervisor(Body& body, SecureChannel& channel)
     : body_(&body), channel_(&channel), cpu_(body, channel), shortcuts_(channel) {
-  if (body.contents != nullptr) {
-    const auto others_make_fds = [this](const BodyThread& caller) {
-      return std::ranges::any_of(threads_, [&](const ThreadSupervisor& other) {
-        return &other.thread() != &caller && other.may_get_descriptor();
-      });
-    };
-    shortcuts_.add(
-        std::make_unique<FilesAhead>(body, *body.contents, channel, shortcuts_, others_make_fds));
-  }
-  if (channel.protocol() >= kFirstWithShortcuts)
-    shortcuts_.add(std::make_unique<WriteCollector>(body, channel, shortcuts_));
   for (BodyThread& thread : body.threads)
     threads_.emplace_back(body, thread, channel, cpu_, shortcuts_);
-  if (channel.protocol() < kFirstWithShortcuts) return;
-  shortcuts_.add(std::make_unique<OwnSignals>(body, threads_));  // first: see there
-  auto answers = std::make_unique<RememberedAnswers>(body);
-  answers_ = answers.get();
-  shortcuts_.add(std::move(answers));
+  if (channel.protocol() >= kFirstWithShortcuts) add_shortcuts();
+}
+
+// Collected writes leave last: others can see them, and may then look at all that came before.
+void BodySupervisor::add_shortcuts() {
+  const auto others_make_fds = [this](const BodyThread& caller) {
+    return std::ranges::any_of(threads_, [&](const ThreadSupervisor& other) {
+      return &other.thread() != &caller && other.may_get_descriptor();
+    });
+  };
+  shortcuts_.add(std::make_unique<OwnSignals>(*body_, threads_));
+  shortcuts_.add(std::make_unique<FilesAhead>(*body_, *body_->contents, *channel_, shortcuts_,
+                                              others_make_fds));
+  shortcuts_.add(std::make_unique<RememberedAnswers>(*body_));
+  shortcuts_.add(std::make_unique<WriteCollector>(*body_, *channel_, shortcuts_));
 }
 
 Result<ThreadSupervisor*> BodySupervisor::thread(std::int32_t home_tid) {
@@ -110,7 +110,7 @@ Status BodySupervisor::freeze(const std::function<Result<Frame>()>& next_word) {
     DROVER_CHECK(thread.freeze());
   }
   forget_ended();
-  DROVER_CHECK(shortcuts_.on_news());
+  DROVER_CHECK(shortcuts_.on_freeze());
   DROVER_CHECK(shortcuts_.flush());
   DROVER_CHECK(shortcuts_.tell_counts());
   return release_files();
@@ -211,8 +211,7 @@ void BodySupervisor::forget_ended() {
 Status BodySupervisor::on_frame(const Frame& frame) {
   DROVER_TRY(const bool taken, shortcuts_.on_frame(frame));
   if (taken) return {};
-  const bool is_about_itself = answers_ != nullptr && answers_->note_reply(frame);
-  if (is_news(frame) && !is_about_itself) DROVER_CHECK(shortcuts_.on_news());
+  if (is_news(frame)) DROVER_CHECK(shortcuts_.on_news());
   switch (static_cast<FrameType>(frame.type)) {
     case FrameType::kHeartbeat:
       return {};

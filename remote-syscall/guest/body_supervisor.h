@@ -10,7 +10,6 @@
 #include <vector>
 
 #include "remote-syscall/guest/cpu_watch.h"
-#include "remote-syscall/guest/remembered_answers.h"
 #include "remote-syscall/guest/thread_supervisor.h"
 
 namespace drover {
@@ -74,6 +73,7 @@ class BodySupervisor {
   const OwnedFd& listener() const { return body_->listener; }
 
  private:
+  void add_shortcuts();
   Result<ThreadSupervisor*> thread(std::int32_t home_tid);
   Status on_signal(const SignalMessage& message);
   Status on_schedule(const ScheduleMessage& message);
@@ -90,7 +90,6 @@ class BodySupervisor {
   SecureChannel* channel_;
   CpuWatch cpu_;
   Shortcuts shortcuts_;
-  RememberedAnswers* answers_ = nullptr;  // among those, if home knows of them
   std::list<ThreadSupervisor> threads_;
   bool stopped_ = false;
   int mappings_since_release_ = 0;

@@ -73,6 +73,10 @@ std::int64_t clock_ticks_in(std::chrono::nanoseconds time) {
 
 }  // namespace
 
+bool asks_about_itself(const HeldCall& call, std::int32_t pid) {
+  return subject_of_question(call, pid).has_value();
+}
+
 Result<ShortAnswer> RememberedAnswers::answer(const HeldCall& call) {
   const auto question = question_of(call);
   const auto found = question ? answers_.find(*question) : answers_.end();
@@ -109,16 +113,15 @@ Status RememberedAnswers::on_news() {
 }
 
 // What is malformed is refused by whoever handles the frame.
-bool RememberedAnswers::note_reply(const Frame& frame) {
+Result<bool> RememberedAnswers::on_frame(const Frame& frame) {
   if (asked_.empty() || frame.type != type(FrameType::kReply)) return false;
   WireReader reader(frame.payload);
   const auto head = OutcomeHead::decode(reader);
   if (!head) return false;
   const auto asked = asked_.extract(head->tid);
   CallReply reply;
-  if (!asked || head->end != CallEnd::kDone || !reply.decode(reader)) return false;
-  remember(asked.mapped(), reply);
-  return true;
+  if (asked && head->end == CallEnd::kDone && reply.decode(reader)) remember(asked.mapped(), reply);
+  return false;
 }
 
 std::optional<RememberedAnswers::Question> RememberedAnswers::question_of(

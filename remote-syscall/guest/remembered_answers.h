@@ -18,6 +18,10 @@
 
 namespace drover {
 
+/// Whether a call of the process `pid` is such a question. Its reply tells nothing of what others
+/// have done, and is no news.
+bool asks_about_itself(const HeldCall& call, std::int32_t pid);
+
 class RememberedAnswers final : public Shortcut {
  public:
   static constexpr std::chrono::milliseconds kLifetime{100};
@@ -28,10 +32,8 @@ class RememberedAnswers final : public Shortcut {
   Result<ShortAnswer> answer(const HeldCall& call) override;
   Status before_forwarding(const HeldCall& call) override;
   Status on_news() override;
-
-  /// Looks at a frame of home's, which is still to be handled. True if it is the reply to such a
-  /// question: that tells nothing of what others have done, and is no news.
-  bool note_reply(const Frame& frame);
+  /// Only looks at replies: they are still to be handled.
+  Result<bool> on_frame(const Frame& frame) override;
 
  private:
   struct Question {

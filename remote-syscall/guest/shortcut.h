@@ -41,6 +41,8 @@ class Shortcut {
   virtual Status flush() { return {}; }
   /// The process is about to learn something that may tell of others.
   virtual Status on_news() { return {}; }
+  /// The body stands still, to be moved. `flush` follows.
+  virtual Status on_freeze() { return on_news(); }
   /// A write to this file has been answered on the node.
   virtual Status on_own_write(std::uint64_t /*device*/, std::uint64_t /*inode*/) { return {}; }
   /// Takes a frame of home's: whether it is one of this part's.

@@ -41,6 +41,11 @@ Status Shortcuts::on_news() {
   return {};
 }
 
+Status Shortcuts::on_freeze() {
+  for (const auto& part : parts_) DROVER_CHECK(part->on_freeze());
+  return {};
+}
+
 Status Shortcuts::on_own_write(std::uint64_t device, std::uint64_t inode) {
   for (const auto& part : parts_) DROVER_CHECK(part->on_own_write(device, inode));
   return {};

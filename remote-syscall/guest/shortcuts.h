@@ -28,6 +28,7 @@ class Shortcuts {
   Status before_forwarding(const HeldCall& call);
   Status flush();
   Status on_news();
+  Status on_freeze();
   Status on_own_write(std::uint64_t device, std::uint64_t inode);
   Result<bool> on_frame(const Frame& frame);
   std::optional<Shortcut::Clock::time_point> due() const;

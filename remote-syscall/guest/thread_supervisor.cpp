@@ -9,6 +9,7 @@
 #include <utility>
 
 #include "remote-syscall/guest/memory_of_calls.h"
+#include "remote-syscall/guest/remembered_answers.h"
 
 namespace drover {
 namespace {
@@ -113,10 +114,14 @@ Status ThreadSupervisor::on_reply(ByteView payload) {
       !call_.is_answered_by(head))
     return malformed("unexpected reply to a system call");
   if (head.end == CallEnd::kAnswered) return answer_from_ahead();
-  const bool maps_settled_file = call_.request().number == SYS_mmap && head.end == CallEnd::kDone &&
-                                 reply.result >= 0 && (reply.result & kMappedSettled) != 0;
-  if (!maps_settled_file) DROVER_CHECK(shortcuts_.on_news());
+  if (head.end != CallEnd::kDone || is_news(reply)) DROVER_CHECK(shortcuts_.on_news());
   return finish_call(head.end, std::move(reply));
+}
+
+bool ThreadSupervisor::is_news(const CallReply& reply) const {
+  const CallRequest& call = call_.request();
+  if (call.number == SYS_mmap) return reply.result < 0 || (reply.result & kMappedSettled) == 0;
+  return !asks_about_itself({call.number, arguments_, thread_}, body_.home_pid);
 }
 
 Status ThreadSupervisor::on_mask_set() {

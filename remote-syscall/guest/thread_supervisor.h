@@ -86,6 +86,7 @@ class ThreadSupervisor {
 
  private:
   Status forward(int number, const CallArguments& arguments);
+  bool is_news(const CallReply& reply) const;
   Status answer_from_ahead();
   Status finish_call(CallEnd end, CallReply reply);
   Status return_from_call(std::int64_t result);

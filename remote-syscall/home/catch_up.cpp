@@ -24,7 +24,17 @@ Status HomeServer::on_read_asked(const ReadAsked& asked) {
              return used && is_same_description(pid, fd, pid, *used);
            });
   };
-  return process_.ahead->reads.serve(asked, is_in_use, *process_.channel);
+  DROVER_TRY(const bool is_served,
+             process_.ahead->reads.serve(asked, is_in_use, *process_.channel));
+  if (!is_served) return HomeReadAhead::refuse(asked, *process_.channel);
+  process_.ahead->is_in_use = true;
+  return {};
+}
+
+Status HomeServer::check_caught_up() const {
+  if (process_.ahead && process_.ahead->is_in_use)
+    return unreachable("the state of its files has not arrived");
+  return {};
 }
 
 Status HomeServer::on_catch_up(const CatchUp& message) {
@@ -48,6 +58,7 @@ Status HomeServer::on_catch_up(const CatchUp& message) {
     DROVER_CHECK(process_.ahead->lookups.make(step, *injection, thread->scratch()));
   }
   process_.ahead->lookups.note(message);
+  if (message.is_last) process_.ahead->is_in_use = false;
   return injection ? injection->end() : Status{};
 }
 

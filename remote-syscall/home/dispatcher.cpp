@@ -124,6 +124,7 @@ Result<bool> HomeDispatcher::look_ahead(std::uint8_t mode) {
   DROVER_TRY(const bool answered,
              process_->ahead->lookups.answer(*thread_, call_->request(), mode, *process_->channel));
   if (!answered) return false;
+  process_->ahead->is_in_use = true;
   parking_->stop_awaiting_call();
   DROVER_CHECK(call_->reply(CallEnd::kAnswered, 0));
   return true;

@@ -9,6 +9,7 @@ namespace drover {
 
 Status HomeDispatcher::make_child() {
   DROVER_TRY(const std::int64_t result, process_->children->make(*thread_, call_->request()));
+  process_->files.note_shared();
   return call_->reply(CallEnd::kDone, result, result);
 }
 

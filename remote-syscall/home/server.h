@@ -84,6 +84,8 @@ class HomeServer {
   bool kill_if_output_lost() const;
   /// In a recall: an error if the guest may still have some.
   Status check_writes_arrived() const;
+  /// The same if P may lack descriptors or offsets that the program has (catch_up.cpp).
+  Status check_caught_up() const;
   /// A frame of a guest that is gone, for `finish_writes`.
   void keep_unread(const Frame& frame);
   /// The process is over: makes those that have arrived, and with `asks_guest` the rest, within a

@@ -46,7 +46,6 @@ Result<std::int64_t> VforkChildren::make(const HollowThread& parent, const CallR
   DROVER_TRY(const std::int64_t pid, injection.raw(SYS_clone, {flags, 0, pidfd.value()}));
   DROVER_CHECK(injection.end());
   if (pid < 0) return pid;
-  // The child shares P's open file descriptions.
 
   MadeChild made{static_cast<std::int32_t>(pid), 0};
   if (children_.empty()) since_ = Clock::now();

@@ -47,6 +47,8 @@ bool writes_can_do_without(const Frame& frame) {
     case FrameType::kUnmapped:
     case FrameType::kAskContent:
     case FrameType::kAskCredit:
+    case FrameType::kAskRead:
+    case FrameType::kCatchUp:
       return true;
     default:
       return may_overtake_writes(frame);

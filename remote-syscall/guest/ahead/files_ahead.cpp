@@ -9,12 +9,14 @@
 #include <utility>
 
 #include "remote-syscall/body_messages.h"
+#include "remote-syscall/guest/remembered_answers.h"
 
 namespace drover {
 namespace {
 
 /// On a link that is too slow for answers, each lookup would cost two round trips.
 constexpr std::chrono::seconds kPauseAfterLateAnswers{1};
+constexpr int kLateBatchesBeforePause = 4;
 constexpr std::size_t kMostAnswersHeld = 16384;
 
 /// Most are short, and a page that is not read need not be found.
@@ -115,7 +117,7 @@ Result<std::uint8_t> FilesAhead::ask_ahead(const HeldCall& call) {
 // Before the call, not with its reply: it may use a descriptor, or wait, while others go on.
 Status FilesAhead::before_forwarding(const HeldCall& call) {
   call_follows_ = true;
-  if (std::exchange(is_asking_, false)) return {};
+  if (std::exchange(is_asking_, false) || asks_about_itself(call, body_.home_pid)) return {};
   asks_.erase(call.thread.home_tid);
   streams_.note_call(call);
   DROVER_CHECK(drop());
@@ -133,8 +135,17 @@ Status FilesAhead::flush() {
   const Bytes message = untold_.encode();
   untold_.used.clear();
   untold_.steps.clear();
+  untold_.is_last = false;
   return call_follows ? channel_.send_soon(type(FrameType::kCatchUp), message)
                       : channel_.send(type(FrameType::kCatchUp), message);
+}
+
+Status FilesAhead::on_freeze() {
+  DROVER_CHECK(drop());
+  if (!std::exchange(has_been_served_, false)) return {};
+  untold_.is_last = has_dropped_ = true;
+  note_ahead();
+  return {};
 }
 
 // The number of an inode may be another file's, too: that costs only a round trip.
@@ -154,12 +165,14 @@ bool FilesAhead::was_written(std::uint64_t inode, Clock::time_point since) const
 
 Result<bool> FilesAhead::on_frame(const Frame& frame) {
   if (frame.type == type(FrameType::kRead)) {
+    has_been_served_ = true;
     DROVER_CHECK(streams_.on_piece(frame.payload, [this](std::uint64_t inode, auto since) {
       return was_written(inode, since);
     }));
     return true;
   }
   if (frame.type != type(FrameType::kAnswers)) return false;
+  has_been_served_ = true;
   DROVER_TRY(AnswerBatch batch, AnswerBatch::decode(frame.payload));
   DROVER_CHECK(on_answers(std::move(batch)));
   return true;
@@ -170,8 +183,8 @@ Status FilesAhead::on_answers(AnswerBatch batch) {
   if (!ask) return malformed("look-ahead: answers that were not requested");
   const bool is_full = answers_.size() > kMostAnswersHeld;
   DROVER_CHECK(batch.is_news || is_full ? drop() : drop_if_expired());
-  if (Clock::now() - ask.mapped() >= kAnswerLifetime)
-    asks_again_ = Clock::now() + kPauseAfterLateAnswers;
+  late_batches_ = Clock::now() - ask.mapped() >= kAnswerLifetime ? late_batches_ + 1 : 0;
+  if (late_batches_ >= kLateBatchesBeforePause) asks_again_ = Clock::now() + kPauseAfterLateAnswers;
   asked_ = std::min(asked_.value_or(ask.mapped()), ask.mapped());
   files_.learn_free_numbers(batch);
   next_id_ = batch.first_id;

@@ -23,7 +23,7 @@ class FilesAhead final : public Shortcut {
   /// Whether another thread is in a call at home that may give it a descriptor.
   using MakesFds = std::function<bool(const BodyThread& caller)>;
 
-  /// All but `makes_fds` outlive this, which is the first of `all`.
+  /// All but `makes_fds` outlive this, which is one of `all`.
   FilesAhead(Body& body, ContentSource& contents, SecureChannel& channel, Shortcuts& all,
              MakesFds makes_fds)
       : body_(body),
@@ -38,6 +38,7 @@ class FilesAhead final : public Shortcut {
   Status before_forwarding(const HeldCall& call) override;
   Status flush() override;
   Status on_news() override { return drop(); }
+  Status on_freeze() override;
   Status on_own_write(std::uint64_t device, std::uint64_t inode) override;
   Result<bool> on_frame(const Frame& frame) override;
   std::optional<Clock::time_point> due() const override;
@@ -67,10 +68,12 @@ class FilesAhead final : public Shortcut {
   std::optional<Clock::time_point> asked_;          // for the oldest of them
   std::uint64_t next_id_ = 0;                       // behind the last one that has come
   std::map<std::int32_t, Clock::time_point> asks_;  // under way, by the thread
-  Clock::time_point asks_again_;                    // after a batch that came too late
+  Clock::time_point asks_again_;                    // after batches that came too late
+  int late_batches_ = 0;                            // in a row
   std::unordered_map<std::uint64_t, Clock::time_point> written_;  // lately, by inode
 
   CatchUp untold_;
+  bool has_been_served_ = false;                  // since it last stood still
   bool has_dropped_ = false;                      // and home does not know
   std::optional<Clock::time_point> ahead_since_;  // of P
   bool is_asking_ = false;     // the call that is being forwarded is not to be executed

@@ -1,5 +1,6 @@
 #include "remote-syscall/home/ahead/read_ahead.h"
 
+#include <fcntl.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
@@ -21,6 +22,11 @@ namespace {
 constexpr std::int64_t kBytesWorthSearch = 256 << 10;
 constexpr std::size_t kMostFdsOfReader = 1024;
 
+/// Then no collected write depends on the offset, which cannot be put right once P has been killed.
+bool is_only_read(const OwnedFd& file) {
+  return (fcntl(file.get(), F_GETFL) & O_ACCMODE) == O_RDONLY;
+}
+
 /// As a shell does that has redirected a command's input (proc_pid_syscall(5)).
 bool waits_for_child(pid_t pid) {
   const auto call = read_proc_file("/proc/" + std::to_string(pid) + "/syscall");
@@ -41,13 +47,14 @@ bool are_simple_ancestors(std::vector<pid_t> others, pid_t pid) {
 
 }  // namespace
 
-Status HomeReadAhead::serve(const ReadAsked& asked, const IsInUse& is_in_use,
-                            SecureChannel& guest) {
+Result<bool> HomeReadAhead::serve(const ReadAsked& asked, const IsInUse& is_in_use,
+                                  SecureChannel& guest) {
   ReadHead head{.stream = asked.stream};
-  if (is_in_use(asked.fd) || !read(asked, head)) return refuse(asked, guest);
+  if (is_in_use(asked.fd) || !read(asked, head)) return false;
   keep_alive();
-  return guest.send(type(FrameType::kRead), std::as_bytes(std::span(&head, 1)),
-                    ByteView(buffer_).first(size_read_));
+  DROVER_CHECK(guest.send(type(FrameType::kRead), std::as_bytes(std::span(&head, 1)),
+                          ByteView(buffer_).first(size_read_)));
+  return true;
 }
 
 Status HomeReadAhead::refuse(const ReadAsked& asked, SecureChannel& guest) {
@@ -62,7 +69,7 @@ bool HomeReadAhead::read(const ReadAsked& asked, ReadHead& head) {
   const bool begins = asked.offset == ReadAsked::kAtPosition;
   head.offset = begins ? lseek(file->get(), 0, SEEK_CUR) : asked.offset;
   head.inode = before.st_ino;
-  if (head.offset < 0 || (begins && !has_no_duplicate(asked.fd)) ||
+  if (head.offset < 0 || (begins && !(is_only_read(*file) && has_no_duplicate(asked.fd))) ||
       !is_only_reader(asked.fd, before.st_size - head.offset)) {
     return false;
   }

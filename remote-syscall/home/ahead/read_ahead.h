@@ -21,8 +21,8 @@ class HomeReadAhead {
   HomeReadAhead(pid_t pid, HomeFiles& files, const SettledFiles& settled)
       : pid_(pid), files_(files), settled_(settled) {}
 
-  /// Answers by a kRead.
-  Status serve(const ReadAsked& asked, const IsInUse& is_in_use, SecureChannel& guest);
+  /// Answers by a kRead. False: nothing is read ahead, and nothing has been sent.
+  Result<bool> serve(const ReadAsked& asked, const IsInUse& is_in_use, SecureChannel& guest);
   /// Answers that nothing is read ahead.
   static Status refuse(const ReadAsked& asked, SecureChannel& guest);
 

@@ -14,6 +14,8 @@ struct AheadService {
 
   HomeLookAhead lookups;
   HomeReadAhead reads;
+  /// Something has been sent since the last CatchUp::is_last: P may be behind the program.
+  bool is_in_use = false;
 };
 
 }  // namespace drover
