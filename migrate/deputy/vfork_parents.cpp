@@ -68,7 +68,7 @@ Status Deputy::await_children() {
     const auto since = server_->children().since();
     if (done() || !since || std::chrono::steady_clock::now() - *since > kChildPatience) return {};
     pollfd ready{channel_->poll_fd(), channel_->poll_events(), 0};
-    if (!busy_) poll(&ready, 1, 1);
+    if (!busy_ && poll(&ready, 1, 1) > 0) guest_has_more_ = true;
     DROVER_CHECK(serve_body_frames());
     if (done()) return {};
     DROVER_CHECK(server_->look());

@@ -7,7 +7,9 @@
 
 namespace drover {
 
+// The child's calls are in its parent's room, and we do not wait for them.
 Status HomeDispatcher::make_child() {
+  if (process_->rooms.is_common(thread_->scratch())) return call_->reply(CallEnd::kGoHome, 0);
   DROVER_TRY(const std::int64_t result, process_->children->make(*thread_, call_->request()));
   process_->files.note_shared();
   return call_->reply(CallEnd::kDone, result, result);
@@ -18,7 +20,8 @@ Status HomeDispatcher::make_child() {
 Status HomeDispatcher::exec() {
   const bool p_has_all = process_->threads->size() == 1 && !process_->timers.any() &&
                          signals_->untold().empty() && !monitor_->keeps_signals();
-  if (!p_has_all) return call_->reply(CallEnd::kGoHome, 0);
+  // With lost output, the exit status of the new program could be 0.
+  if (!p_has_all || process_->writes.loss()) return call_->reply(CallEnd::kGoHome, 0);
   DROVER_CHECK(thread_->thread().set_options(PTRACE_O_EXITKILL | PTRACE_O_TRACESYSGOOD |
                                              PTRACE_O_TRACEEXEC));
   process_->exec_call = call_->request().number;

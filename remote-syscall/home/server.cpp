@@ -183,8 +183,13 @@ Status HomeServer::look(bool child_signalled) {
     if (thread.hollow().has_untaken() || thread.gives_back() || !thread.without_room().empty())
       DROVER_CHECK(thread.look());
   }
-  if (child_signalled)
-    DROVER_CHECK(look_at_changed(threads_, &HomeThread::tid, std::mem_fn(&HomeThread::look)));
+  // The leader is waited for only after the last writes: then the parent sees the end.
+  const auto look_at = [this](HomeThread& thread) {
+    Status looked = thread.look();
+    if (thread.hollow().state() == HollowThread::State::kGone) process_.ending = true;
+    return looked;
+  };
+  if (child_signalled) DROVER_CHECK(look_at_changed(threads_, &HomeThread::tid, look_at));
   DROVER_CHECK(notice_end());
   if (!process_.ending) DROVER_CHECK(children_.look());
   DROVER_CHECK(follow_stop());

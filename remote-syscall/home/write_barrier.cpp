@@ -49,6 +49,8 @@ bool writes_can_do_without(const Frame& frame) {
     case FrameType::kAskCredit:
     case FrameType::kAskRead:
     case FrameType::kCatchUp:
+    case FrameType::kChildCall:
+    case FrameType::kChildState:
       return true;
     default:
       return may_overtake_writes(frame);
