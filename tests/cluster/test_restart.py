@@ -36,7 +36,7 @@ def part(entry, names):
 
 
 def served(entry):
-    return sum(call["served"] for call in entry["calls"].values())
+    return sum(call["served"] + call["answered_away"] for call in entry["calls"].values())
 
 
 def stop(lab, nodes, how="KILL"):

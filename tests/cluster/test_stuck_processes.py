@@ -14,18 +14,19 @@ import pytest
 from crowd import Crowd
 from lab import wait_until
 from numbered_job import PROGRAMS
+from test_collected_writes import WritingJob
 
 # Says its pid, writes the line that it is told to the frozen file system, and ends after one more.
 JOB = 'echo $$; read line; echo "$line" >/stuck/file; echo done; read line'
 
 
 @pytest.fixture
-def stuck(lab, tmp_path):
-    """A lab of three nodes; n1 has a file system of its own on /stuck."""
+def stuck(lab, tmp_path, request):
+    """A lab of three nodes; n1 has a file system of its own on /stuck, of 8 MiB or as many as asked for."""
     made = lab(3)
     image = tmp_path / "image"
     with open(image, "wb") as file:
-        file.truncate(8 << 20)
+        file.truncate(getattr(request, "param", 8) << 20)
     subprocess.run(["mkfs.ext4", "-q", "-F", image], check=True)
     device = subprocess.run(["losetup", "-f", "--show", image], capture_output=True, text=True)
     if device.returncode != 0:
@@ -221,3 +222,17 @@ def test_a_signal_that_comes_back_waits_for_the_leading_thread_to_come_out_of_it
     time.sleep(0.5)
     assert all_handled() and threads.said[-1] in ("tick", f"got {count}")
     threads.end()
+
+
+@pytest.mark.parametrize("stuck", [64], indirect=True)
+def test_collected_writes_hold_up_their_job_but_not_its_deputy(stuck):
+    job = WritingJob(stuck, at_home="fd = opened('/stuck/file'); 0")
+    job("put([fd], 0, 100)")
+    stuck.exec("n1", ["fsfreeze", "-f", "/stuck"])
+    job.begin("put([fd], 100, 200); os.fstat(fd).st_size")
+    job.await_collected(190)
+    job.move("n3")
+    assert "a busy disk" in job.move("home", check=False).stderr
+    stuck.exec("n1", ["fsfreeze", "-u", "/stuck"])
+    assert job.answer() == "1600"
+    assert job.end() == (0, "")
