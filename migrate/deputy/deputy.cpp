@@ -347,8 +347,6 @@ std::optional<Packet> Deputy::next_order() {
 }
 
 Status Deputy::on_order() {
-  DROVER_CHECK(await_children());
-  if (done()) return {};
   auto packet = next_order();
   if (!packet) return {};
   order::DeputyOrder order;
@@ -369,7 +367,8 @@ Status Deputy::on_order() {
     const std::string& words = order.recall().reason();
     come_home(words.empty() ? MoveReason::asked() : MoveReason::from_wire(words));
   } else if (order.has_hop() && packet->fds.size() == 1) {
-    hop(order.hop(), std::move(packet->fds.front()));
+    DROVER_CHECK(await_children());
+    if (!done()) hop(order.hop(), std::move(packet->fds.front()));
   } else {
     log_error("unknown command from migrated");
   }

@@ -71,6 +71,7 @@ class Deputy {
   std::optional<Packet> next_order();
   Status on_order();
   Status await_children();
+  Status serve_children();
   Status on_event(const HomeEvent& event);
   Status beat();
   Status say_alive();

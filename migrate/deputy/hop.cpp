@@ -64,7 +64,7 @@ void Deputy::hop(const order::Hop& order, OwnedFd socket) {
 Status Deputy::hop_to(const order::Hop& order, SecureChannel& target) {
   const MoveTrace hop_trace(job_, order.epoch());
   DROVER_CHECK(hop_trace.step("deputy.hop.connected"));
-  if (server_->children().since())
+  if (!server_->children().empty())
     return try_again("it is waiting for a child of vfork to execute a program; try again");
   HopOrder hop_order;
   hop_order.epoch = order.epoch();

@@ -196,7 +196,7 @@ Status VforkRunner::on_reply(const ChildReply& message) {
   if (message.end == ChildReply::End::kOver) return end();
   if (phase_ != Phase::kInCall) return malformed("unexpected reply to a child's system call");
   ResultWriter writer(body_);
-  const Status written = apply_reply(call_.request(), message.reply, writer);
+  Status written = apply_reply(call_.request(), message.reply, writer);
   if (!written && written.error().code != EFAULT) return written;
   const std::int64_t result = written ? message.reply.result : -EFAULT;
   if (message.end == ChildReply::End::kDone) return go_on_with(result);

@@ -91,7 +91,7 @@ Status HollowChild::look() {
 
 Status HollowChild::stop() {
   stopping_ = true;
-  const Status stopped = [this]() -> Status {
+  Status stopped = [this]() -> Status {
     if (!rests() && !is_over()) DROVER_CHECK(thread_.interrupt());
     while (!rests() && !is_over()) {
       DROVER_TRY(const Stop stop, thread_.wait_for_stop());

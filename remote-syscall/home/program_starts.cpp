@@ -10,6 +10,7 @@ namespace drover {
 // The child's calls are in its parent's room, and we do not wait for them.
 Status HomeDispatcher::make_child() {
   if (process_->rooms.is_common(thread_->scratch())) return call_->reply(CallEnd::kGoHome, 0);
+  if (process_->children->awaited()) return call_->reply(CallEnd::kHeld, kErestartnointr);
   DROVER_TRY(const std::int64_t result, process_->children->make(*thread_, call_->request()));
   process_->files.note_shared();
   return call_->reply(CallEnd::kDone, result, result);

@@ -48,7 +48,6 @@ Result<std::int64_t> VforkChildren::make(const HollowThread& parent, const CallR
   if (pid < 0) return pid;
 
   MadeChild made{static_cast<std::int32_t>(pid), 0};
-  if (children_.empty()) since_ = Clock::now();
   children_.push_back({HollowChild(made.pid, parent, *process_->memory, process_->actions)});
   kill_if_failed(children_.back(), children_.back().hollow.take_up(mask));
   if ((flags & CLONE_PIDFD) != 0) {
@@ -109,7 +108,7 @@ Status VforkChildren::look() {
 Status VforkChildren::stop() {
   for (Child& child : children_) {
     child.loaded = false;
-    const Status stopped = child.hollow.stop();
+    Status stopped = child.hollow.stop();
     if (!stopped && !is_gone(stopped.error())) return stopped;
     kill_if_failed(child, stopped);
     // It may be slow to die, and the guest does not wait for long.
@@ -193,10 +192,6 @@ void VforkChildren::kill_if_failed(Child& child, const Status& step) {
   if (!is_gone(step.error()))
     log_warn("killing child {} of vfork: {}", child.hollow.pid(), step.error().message());
   child.hollow.kill();
-}
-
-std::optional<VforkChildren::Clock::time_point> VforkChildren::since() const {
-  return children_.empty() ? std::nullopt : std::optional(since_);
 }
 
 Result<std::vector<VforkChildren::Family>> VforkChildren::coming_home() const {

@@ -35,8 +35,10 @@ class VforkChildren {
   /// For a move: calls under way are given up, or their results sent.
   Status stop();
 
-  /// Since when there has always been one; nothing if there is none.
-  std::optional<Clock::time_point> since() const;
+  bool empty() const { return children_.empty(); }
+  /// A move waits until there are none: threads that ask for another are held for that move.
+  void set_awaited(bool awaited) { awaited_ = awaited; }
+  bool awaited() const { return awaited_; }
   /// Those that go on at home. An error unless the guest has told how, since `stop`.
   Result<std::vector<Family>> coming_home() const;
   /// P has its memory: they go on untraced.
@@ -64,7 +66,7 @@ class VforkChildren {
 
   HomeProcess* process_;
   std::list<Child> children_;  // one for each thread at most
-  Clock::time_point since_;
+  bool awaited_ = false;
 };
 
 }  // namespace drover

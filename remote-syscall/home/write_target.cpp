@@ -28,11 +28,13 @@ constexpr std::uint64_t kLeastFreeBytes = 32 << 20;
 /// A pipe's usual capacity. With more in it, its reader is what the program waits for anyway.
 constexpr int kMostUnreadBytes = 64 << 10;
 
-bool takes_plain_writes(const OwnedFd& file) {
-  const int flags = fcntl(file.get(), F_GETFL);
+/// O_NONBLOCK means nothing to a regular file (open(2)), and xz sets it on any.
+bool takes_plain_writes(const WriteTarget& target) {
+  const int flags = fcntl(target.duplicate.get(), F_GETFL);
+  const int may_fail = target.kind == WriteTargetKind::kPipe ? O_NONBLOCK : 0;
   const int mode = flags & O_ACCMODE;
   return flags >= 0 && (mode == O_WRONLY || mode == O_RDWR) &&
-         (flags & (O_SYNC | O_DSYNC | O_DIRECT | O_NONBLOCK)) == 0;
+         (flags & (O_SYNC | O_DSYNC | O_DIRECT | may_fail)) == 0;
 }
 
 /// Anybody may ask, on all file systems that have quotas (quotactl(2), Q_XGETQSTAT).
@@ -112,7 +114,7 @@ std::shared_ptr<WriteTarget> WriteTargets::open(int fd, HomeFiles& files, bool h
 
 bool WriteTargets::has_room(const WriteTarget& target) const {
   const int fd = target.duplicate.get();
-  if (target.error != 0 || !takes_plain_writes(target.duplicate)) return false;
+  if (target.error != 0 || !takes_plain_writes(target)) return false;
   if (target.kind == WriteTargetKind::kNull) return true;
   if (target.kind == WriteTargetKind::kPipe) {
     int unread = 0;
@@ -146,7 +148,7 @@ bool WriteTargets::open_pipe(WriteTarget& target) const {
   target.duplicate = duplicate_of(target.fd_in_p);
   const int fd = target.duplicate.get();
   // A small one is so on purpose, or because its user has no pages left to enlarge it with.
-  if (!takes_plain_writes(target.duplicate) || fcntl(fd, F_GETPIPE_SZ) < kMostUnreadBytes)
+  if (!takes_plain_writes(target) || fcntl(fd, F_GETPIPE_SZ) < kMostUnreadBytes)
     return false;
   const std::string link = "/proc/self/fd/" + std::to_string(fd);
   target.nonblocking.reset(::open(link.c_str(), O_WRONLY | O_NONBLOCK | O_CLOEXEC));

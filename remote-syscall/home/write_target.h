@@ -41,11 +41,11 @@ class WriteTargets {
   explicit WriteTargets(pid_t pid) : pid_(pid) {}
 
   /// Nothing if the descriptor is to get no credit. It must be open for writing, without O_SYNC,
-  /// O_DSYNC, O_DIRECT or O_NONBLOCK, and be /dev/null, or:
+  /// O_DSYNC or O_DIRECT, and be /dev/null, or:
   ///  - a regular file of a local file system, without set-ID bits (whether a write clears them
   ///    depends on who writes). Not on a mount with quotas or synchronous writes, nor if the job's
   ///    control group limits what the write uses, for the deputy is in another one;
-  ///  - a pipe, or a FIFO on a disk, if the process has one thread.
+  ///  - a pipe, or a FIFO on a disk, without O_NONBLOCK, if the process has one thread.
   /// A process that holds a file lock gets none: SIGKILL releases the lock before the last writes
   /// have arrived.
   std::shared_ptr<WriteTarget> open(int fd, HomeFiles& files, bool has_one_thread);

@@ -40,12 +40,13 @@ for line in sys.stdin:
 class MappingJob:
     """PROGRAM as a job of n1."""
 
-    def __init__(self, lab: Lab, *options: str, place: str = "n2", user: int | None = None) -> None:
+    def __init__(self, lab: Lab, *options: str, place: str | None = "n2", user: int | None = None) -> None:
         self.lab = lab
         self.process = lab.popen("n1", ["mosrun", *options, "/usr/bin/python3", "-c", PROGRAM],
                                  stdin=subprocess.PIPE, stderr=None, bufsize=1, user=user)
         self.pid = self.process.stdout.readline().strip()
-        self.move(place)
+        if place:
+            self.move(place)
 
     def __call__(self, line: str) -> str:
         self.begin(line)

@@ -42,6 +42,10 @@ def last_move(job):
                 if move["pid"] == int(job.pid))
 
 
+def tracer_of(lab, pid):
+    return lab.out("n1", ["awk", "/^TracerPid/ {print $2}", f"/proc/{pid}/status"])
+
+
 def exists(lab, pid):
     return lab.exec("n1", ["grep", "-q", "^VmSize", f"/proc/{pid}/status"], check=False).returncode == 0
 
@@ -93,8 +97,8 @@ def test_long_arguments_go_as_they_do_at_home(three):
 
 def test_a_child_that_looks_at_its_memory_takes_its_parent_home(three):
     job = start(three)
-    spawn = "os.posix_spawn('/bin/true', ['true'], {}, file_actions=[(os.POSIX_SPAWN_OPEN, 0, '/proc/self/maps', 0, 0)])"
-    assert job(f"os.waitpid({spawn}, 0)[1]") == "0"
+    job("actions = [(os.POSIX_SPAWN_OPEN, 0, '/proc/self/maps', os.O_RDONLY, 0)]; 0")
+    assert job("os.waitpid(os.posix_spawn('/bin/true', ['true'], {}, file_actions=actions), 0)[1]") == "0"
     assert forced_home(calls_at_end(job)) == {"openat"}
 
 
@@ -131,16 +135,8 @@ class Blocked:
     def state_of_child(self):
         return self.lab.read("n1", f"/proc/{self.child}/stat").split()[2]
 
-    def tracer_of(self, pid):
-        return self.lab.out("n1", ["awk", "/^TracerPid/ {print $2}", f"/proc/{pid}/status"])
-
     def release(self):
         self.lab.exec("n1", ["sh", "-c", f": >{self.fifo}"])
-
-    def begin_homecoming(self):
-        order = self.lab.popen("n1", ["mosmigrate", self.job.pid, "home"])
-        wait_until(lambda: self.tracer_of(self.child) == "0")
-        return order
 
 
 def test_a_hop_is_refused_while_a_child_waits_and_signals_wait_for_it(three):
@@ -159,21 +155,37 @@ def test_a_hop_is_refused_while_a_child_waits_and_signals_wait_for_it(three):
 
 def test_a_child_that_waits_comes_home_with_its_parent(three):
     blocked = Blocked(three)
-    order = blocked.begin_homecoming()
-    assert blocked.tracer_of(blocked.job.pid) != "0"
+    order = three.popen("n1", ["mosmigrate", blocked.job.pid, "home"])
+    wait_until(lambda: tracer_of(three, blocked.child) == "0")
+    assert tracer_of(three, blocked.job.pid) != "0"
     blocked.release()
     assert blocked.job.answer() == str(5 << 8)
     assert order.wait(timeout=20) == 0 and blocked.job.where() == "home"
     blocked.job.move("n2")
 
 
-def test_a_parent_that_waits_at_home_can_be_killed(three):
-    blocked = Blocked(three)
-    order = blocked.begin_homecoming()
-    three.exec("n1", ["kill", "-KILL", blocked.job.pid])
-    wait_until(lambda: not exists(three, blocked.job.pid))
-    order.wait(timeout=20)
+@pytest.mark.parametrize("step", ["deputy.home.recalled", "deputy.home.loaded"])
+def test_a_child_goes_on_away_after_a_homecoming_that_fails(fault_lab, step):
+    fault_lab.prepare({"n1": f"{step}:fail"})
+    blocked = Blocked(fault_lab.lab)
+    assert fault_lab.lab.exec("n1", ["mosmigrate", blocked.job.pid, "home"], check=False).returncode != 0
     blocked.release()
+    assert blocked.job.answer() == str(5 << 8)
+    assert blocked.job.where() == "n2"
+
+
+@pytest.mark.parametrize("signal", ["-KILL", "-TERM"])
+def test_a_parent_that_waits_at_home_can_be_killed_and_its_child_lives_on(three, signal):
+    job = start(three)
+    # The child never returns from its handler, which only home can run.
+    job("c.signal(signal.SIGUSR1, c.pause); stack = create_string_buffer(1 << 16); 0")
+    job.begin("c.clone(c['raise'], byref(stack, 1 << 16), 0x4100 | signal.SIGCHLD, signal.SIGUSR1)")
+    child = wait_until(lambda: three.exec("n1", ["pgrep", "-P", job.pid], check=False).stdout.strip())
+    wait_until(lambda: tracer_of(three, child) == "0")
+    three.exec("n1", ["kill", signal, job.pid])
+    wait_until(lambda: not exists(three, job.pid))
+    assert exists(three, child)
+    three.exec("n1", ["kill", "-KILL", child])
 
 
 @pytest.mark.parametrize("signal", [9, 15])
@@ -189,7 +201,7 @@ def test_the_parent_goes_on_when_its_child_is_killed(three, signal):
 @pytest.mark.parametrize("victim", ["parent", "deputy"])
 def test_no_child_is_left_without_its_memory(three, victim):
     blocked = Blocked(three)
-    pid = blocked.job.pid if victim == "parent" else blocked.tracer_of(blocked.job.pid)
+    pid = blocked.job.pid if victim == "parent" else tracer_of(three, blocked.job.pid)
     three.exec("n1", ["kill", "-KILL", pid])
     wait_until(lambda: not exists(three, blocked.child) and not exists(three, blocked.job.pid))
 
@@ -208,7 +220,8 @@ def test_an_exec_takes_no_memory_home_and_one_that_fails_leaves_it_away(three):
 
 
 def test_after_an_exec_it_goes_back_to_its_node(three):
-    job = start(three, "-l", "-r", "n2")
+    job = start(three, "-l", "-r", "n2", place=None)
+    wait_until(lambda: job.where() == "n2")
     assert job("os.execve(opened('/bin/sh'), ['sh', '-c', 'echo $$ && exec cat'], {})") == job.pid
     wait_until(lambda: last_move(job)["reason"].startswith("back to its node"))
     assert job("echoed") == "echoed" and job.where() == "n2"
@@ -220,3 +233,15 @@ def test_a_timer_by_cpu_time_outlasts_an_exec(three):
     job("signal.setitimer(signal.ITIMER_PROF, 100)")
     left = job("os.execl(sys.executable, 'python3', '-c', 'print(__import__(\"signal\").getitimer(2)[0])')")
     assert 90 < float(left) < 101
+
+
+def test_on_an_older_node_it_comes_home_to_start_a_program(lab):
+    mixed = lab(2)
+    mixed.stop_daemon("n2", "TERM")
+    mixed.exec("n2", ["sh", "-c", "echo newest-protocol = 3 >>/etc/drover/drover.conf"])
+    mixed.start_daemon("n2")
+    job = start(mixed, place="home")
+    for line in "subprocess.call(['true'])", "os.execlp('sh', 'sh', '-c', 'echo 0 && exec cat')":
+        wait_until(lambda: mixed.exec("n1", ["mosmigrate", job.pid, "n2"], check=False).returncode == 0)
+        assert job(line) == "0"
+    assert forced_home(calls_at_end(job)) == {"vfork", "execve"}
