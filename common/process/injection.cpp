@@ -85,6 +85,7 @@ Injection::Injection(Injection&& o) noexcept
       born_(o.born_),
       met_stop_(o.met_stop_),
       spares_trap_(o.spares_trap_),
+      has_limit_(o.has_limit_),
       active_(std::exchange(o.active_, false)) {}
 
 Injection::~Injection() {
@@ -269,6 +270,8 @@ int Injection::to_deliver(const Stop& stop) {
 // What cannot be waited for any longer is not given back either.
 Result<Stop> Injection::wait() {
   auto stop = thread_->wait_while_held();
+  while (!stop && !has_limit_ && stop.error().kind == ErrorKind::kTryAgain)
+    stop = thread_->wait_while_held();
   active_ = active_ && stop.ok();
   return stop;
 }

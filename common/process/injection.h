@@ -76,6 +76,10 @@ class Injection {
   /// gives them. All other threads of its process stand still.
   Status copy_signal_actions(const ForeignMemory& memory, const Scratch& scratch);
 
+  /// From now on a call may sleep for any length of time, as one on a file may: it is waited for,
+  /// with keep_alive().
+  void wait_without_limit() { has_limit_ = false; }
+
   /// Whether a stop of the process was met in one of the calls, and not the end of it since.
   bool met_stop() const { return met_stop_; }
 
@@ -110,6 +114,7 @@ class Injection {
   std::optional<pid_t> born_;
   bool met_stop_ = false;
   bool spares_trap_ = false;  // a call ends by a stop of ptrace's, not by a trap
+  bool has_limit_ = true;
   bool active_ = false;
 };
 

@@ -5,6 +5,7 @@
 
 #include <map>
 #include <optional>
+#include <string>
 #include <vector>
 
 #include "common/owned_fd.h"
@@ -20,6 +21,7 @@ class HomeFiles {
   struct Holders {
     std::vector<pid_t> others;
     bool may_read = false;  ///< at any time, as far as is known
+    std::string children = {};  ///< theirs, to whom they may have passed it on
   };
 
   /// Of a process that we trace, whose threads share their descriptors.
@@ -56,8 +58,8 @@ class HomeFiles {
   std::optional<Holders>& holders(int fd) { return holders_[fd]; }
   /// P has just opened it: nobody else has it.
   void note_opened(int fd) { holders_[fd].emplace(); }
-  /// P may have passed descriptors on.
-  void note_shared() { holders_.clear(); }
+  /// P has a new child, which may keep descriptors.
+  void note_child() { holders_.clear(); }
 
   MountTable& mounts() { return mounts_; }
 

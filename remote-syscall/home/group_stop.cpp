@@ -13,6 +13,13 @@ namespace {
 /// What threads can say before they hear of a stop: each may be in a call, with all of its data.
 constexpr std::size_t kMostPostponed = kMaxQueued;
 
+/// That takes no thread of P, and its parent may read on during the stop.
+bool only_tells_offsets(const Frame& frame) {
+  if (frame.type != type(FrameType::kCatchUp)) return false;
+  const auto message = CatchUp::decode(frame.payload);
+  return message && std::ranges::all_of(message->steps, [](const FileStep& step) { return step.kind == FileStep::kSeek; });
+}
+
 }  // namespace
 
 bool HomeServer::stop_begun() const {
@@ -50,7 +57,7 @@ Status HomeServer::tell_of_end_of_stop() {
 bool HomeServer::waits_for_end_of_stop(const Frame& frame) const {
   if (process_.recalling || process_.ending) return false;
   if (frame.type == type(FrameType::kFatal)) return false;  // nothing waits any more
-  return !postponed_.empty() || stop_begun();
+  return !postponed_.empty() || (stop_begun() && !only_tells_offsets(frame));
 }
 
 Status HomeServer::postpone(const Frame& frame) {

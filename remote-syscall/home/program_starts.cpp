@@ -12,7 +12,7 @@ Status HomeDispatcher::make_child() {
   if (process_->rooms.is_common(thread_->scratch())) return call_->reply(CallEnd::kGoHome, 0);
   if (process_->children->awaited()) return call_->reply(CallEnd::kHeld, kErestartnointr);
   DROVER_TRY(const std::int64_t result, process_->children->make(*thread_, call_->request()));
-  process_->files.note_shared();
+  process_->files.note_child();
   return call_->reply(CallEnd::kDone, result, result);
 }
 

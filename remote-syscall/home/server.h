@@ -27,6 +27,9 @@ class HomeServer {
   /// Lookups are made, and files read, ahead. `settled` outlives this.
   void answer_ahead(const SettledFiles& settled, OrderTable orders);
 
+  /// P is making lookups ahead, which may take long. Nothing is being sent.
+  bool is_looking_ahead() const { return process_.ahead && process_.ahead->lookups.is_waiting(); }
+
   /// Takes one frame of the running body's.
   Status on_frame(const Frame& frame);
   /// Takes up what has happened to P. To be called whenever a child of ours may have changed.

@@ -155,6 +155,7 @@ Status FilesAhead::on_own_write(std::uint64_t /*device*/, std::uint64_t inode) {
   if (written_.size() > kWrittenBeforeSweep)
     std::erase_if(written_, [&](const auto& one) { return now - one.second > kAnswerLifetime; });
   written_[inode] = now;
+  body_.last_mapping.reset();
   return inodes_.contains(inode) || streams_.has_inode(inode) ? drop() : Status{};
 }
 

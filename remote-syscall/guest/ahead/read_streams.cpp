@@ -32,6 +32,7 @@ Result<std::optional<ReadStreams::Read>> ReadStreams::read(const CallArguments& 
   const std::optional<Read> made = copy_out(stream, ForeignAddress(arguments[1]), count);
   if (!made) return made;
   ++stream.reads;
+  stream.bytes_read += static_cast<std::size_t>(made->size);
   stream.position += made->size;
   drop_used(stream, habits_[found->first]);
   DROVER_CHECK(top_up(found->first, stream, count));
@@ -117,7 +118,6 @@ Status ReadStreams::ask(const CallArguments& arguments) {
   if (found != streams_.end()) {
     Stream& stream = found->second;
     if (is_fresh(stream) && !stream.has_end) return top_up(fd, stream, arguments[2]);
-    if (!is_fresh(stream)) habits_[fd].window /= 4;
     end(fd);
   }
   Stream& stream = streams_[fd];
@@ -184,11 +184,16 @@ void ReadStreams::clear(std::optional<int> spared) {
   }
 }
 
-// After one that has saved no round trip, as of a pipe, the next is tried much later.
+// After one that has cost more than it has saved, as of a pipe, the next is tried much later.
 void ReadStreams::end(int fd) {
   constexpr std::size_t kBackoff = 8, kMostReadsBeforeAsking = 4096;
+  constexpr std::size_t kBytesWorthRoundTrip = 64 << 10;
   Habit& habit = habits_[fd];
-  if (streams_.extract(fd).mapped().reads > 1) {
+  const Stream stream = std::move(streams_.extract(fd).mapped());
+  habit.window = std::min(habit.window, stream.bytes_read / 4);
+  std::size_t wasted = 0;
+  for (const Piece& piece : stream.pieces) wasted += stream.has_end ? piece.data.size() : piece.size;
+  if (stream.reads > 1 + wasted / kBytesWorthRoundTrip) {
     habit.reads_before_asking = 0;
     return;
   }

@@ -66,6 +66,7 @@ class ReadStreams {
     std::size_t pieces_here = 0;
     bool has_end = false;   // no piece is to be asked for any more
     std::size_t reads = 0;  // answered from it
+    std::size_t bytes_read = 0;
   };
   /// What is known of a descriptor from one stream to the next.
   struct Habit {

@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <chrono>
 #include <cstdlib>
 #include <cstring>
 #include <string>
@@ -75,7 +76,10 @@ Result<bool> HomeLookAhead::answer(const HollowThread& thread, const CallRequest
   });
   const Places places = choose(batch, *lookup, (mode & kLacksContent) != 0);
   if (places.empty()) return false;
-  DROVER_CHECK(batch.run(thread));
+  waiting_ = true;
+  const Status made = batch.run(thread);
+  waiting_ = false;
+  DROVER_CHECK(made);
   if (!judge(batch, walk, mounts, message)) return false;
   message.tid = thread.tid();
   message.fd_steps_seen = fd_steps_;
@@ -141,31 +145,43 @@ LookupBatch::Opening HomeLookAhead::allow_opening(const HollowThread& thread,
   return {room - std::min(room, held_files_), std::move(inodes)};
 }
 
-// A batch is four times as long as what was used of the last. One for a node that lacks a content
-// brings those of the next files, too, which it is likely to lack as well.
+// One for a node that lacks a content brings those of the next files, too, which it is likely to
+// lack as well.
 HomeLookAhead::Places HomeLookAhead::choose(LookupBatch& batch, const Lookup& lookup,
                                             bool lacks_content) {
-  constexpr std::size_t kLeastAhead = 16, kGrowth = 4, kLooksForEach = 8, kContentsAhead = 128;
+  constexpr std::size_t kLooksForEach = 16, kOpensWithContent = 128;
+  // Names that are not in the kernel's cache come from the disk, and the program waits.
+  constexpr std::chrono::milliseconds kLongestChoice{20};
   if (!batch.add(lookup, /*sends_content=*/true)) {
     history_->note(lookup);
     return {};
   }
   Places places(1);
-  const std::size_t most = lacks_content ? kContentsAhead
-                                         : std::min(kLeastAhead + kGrowth * used_since_batch_,
-                                                    AnswerBatch::kMostAnswers);
-  std::size_t looks_left = kLooksForEach * (lacks_content ? 2 * most : most);
+  const std::size_t most = lacks_content ? kOpensWithContent : batch_length();
+  std::size_t looks_left = kLooksForEach * most;
+  const auto deadline = std::chrono::steady_clock::now() + kLongestChoice;
   std::unordered_set<const Lookup*> seen;
   const auto take = [&](const Lookup& next, LookupHistory::Place place) {
+    if (places.size() == most || --looks_left == 0) return false;
+    if (!seen.insert(&next).second || next == lookup) return true;
     const bool is_wanted = lacks_content ? next.kind == Lookup::kOpen : !in_use_.contains(next);
-    if (is_wanted && seen.insert(&next).second && next != lookup &&
-        batch.add(next, lacks_content)) {
-      places.emplace_back(place);
-    }
-    return places.size() < most && --looks_left > 0;
+    if (is_wanted && batch.add(next, lacks_content)) places.emplace_back(place);
+    return std::chrono::steady_clock::now() < deadline;
   };
-  if (history_->predict(lookup, take) && !lacks_content) used_since_batch_ = 0;
+  if (history_->predict(lookup, take) && !lacks_content) {
+    batches_in_vain_ = used_since_batch_ == 0 ? batches_in_vain_ + 1 : 0;
+    used_since_batch_ = 0;
+  }
   return places;
+}
+
+// Four times what was used of the last one. If news always comes first, guessing is tried again
+// only now and then.
+std::size_t HomeLookAhead::batch_length() const {
+  constexpr std::size_t kLeast = 16, kGrowth = 4, kTriesInVain = 4, kTriedEvery = 16;
+  if (used_since_batch_ == 0 && batches_in_vain_ > kTriesInVain && batches_in_vain_ % kTriedEvery != 0)
+    return 1;
+  return std::min(kLeast + kGrowth * used_since_batch_, AnswerBatch::kMostAnswers);
 }
 
 /// Decides whether the batch is news. False: things have changed under it, and it is of no use.

@@ -34,6 +34,8 @@ class HomeLookAhead {
   /// is the caller's, and stopped; `mode` has the bits of CallMode.
   Result<bool> answer(const HollowThread& thread, const CallRequest& request, std::uint8_t mode,
                       SecureChannel& guest);
+  /// P is making lookups, which may take long. Nothing is being sent.
+  bool is_waiting() const { return waiting_; }
   /// Makes a step that opens or closes a descriptor, by a thread that is stopped.
   Status make(const FileStep& step, Injection& injection, const Scratch& scratch);
   /// Takes up the rest of the message, after its steps.
@@ -56,6 +58,7 @@ class HomeLookAhead {
   LookupBatch::Opening allow_opening(const HollowThread& thread,
                                      std::vector<std::int32_t>& free_fds);
   Places choose(LookupBatch& batch, const Lookup& lookup, bool lacks_content);
+  std::size_t batch_length() const;
   bool judge(LookupBatch& batch, PathWalk& walk, std::uint64_t mounts, AnswerBatch& message);
   void keep(LookupBatch& batch, const Places& places, AnswerBatch& message);
 
@@ -72,6 +75,8 @@ class HomeLookAhead {
   std::uint64_t next_id_ = 0;
   std::uint64_t fd_steps_ = 0;
   std::size_t used_since_batch_ = 0;  // answers that were guessed right
+  std::size_t batches_in_vain_ = 0;  // in a row: none was
+  bool waiting_ = false;
 
   // Of the answers since the last news, which the guest uses together.
   std::optional<std::uint64_t> first_in_use_;

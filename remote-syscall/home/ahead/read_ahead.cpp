@@ -1,6 +1,7 @@
 #include "remote-syscall/home/ahead/read_ahead.h"
 
 #include <fcntl.h>
+#include <fmt/format.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
@@ -32,6 +33,16 @@ bool waits_for_child(pid_t pid) {
   const auto call = read_proc_file("/proc/" + std::to_string(pid) + "/syscall");
   const long number = call ? std::strtol(call->c_str(), nullptr, 10) : 0;
   return number == SYS_wait4 || number == SYS_waitid;
+}
+
+/// As text that changes when they do (proc_tid_children(5)).
+std::string children_of(const std::vector<pid_t>& parents) {
+  std::string all;
+  for (const pid_t pid : parents) {
+    const auto children = read_proc_file(fmt::format("/proc/{0}/task/{0}/children", pid));
+    all += children ? *children : "";
+  }
+  return all;
 }
 
 /// Whether all are ancestors of the process, with one thread each.
@@ -94,11 +105,17 @@ bool HomeReadAhead::has_no_duplicate(int fd) const {
 }
 
 bool HomeReadAhead::is_only_reader(int fd, std::int64_t bytes_left) {
+  constexpr int kPauseForEachSearchTime = 50;
   std::optional<HomeFiles::Holders>& holders = files_.holders(fd);
+  if (holders && !holders->may_read && children_of(holders->others) != holders->children)
+    holders.reset();
   if (!holders) {
-    if (bytes_left < kBytesWorthSearch) return false;
-    holders = {other_holders(pid_, fd), false};
+    const auto began = std::chrono::steady_clock::now();
+    if (bytes_left < kBytesWorthSearch || began < next_search_) return false;
+    holders = HomeFiles::Holders{other_holders(pid_, fd)};
     holders->may_read = !are_simple_ancestors(holders->others, pid_);
+    holders->children = children_of(holders->others);
+    next_search_ = began + kPauseForEachSearchTime * (std::chrono::steady_clock::now() - began);
   }
   return !holders->may_read && std::ranges::all_of(holders->others, waits_for_child);
 }

@@ -2,6 +2,7 @@
 // later how far the program has read. So nobody else may use the open file description meanwhile.
 #pragma once
 
+#include <chrono>
 #include <cstdint>
 #include <functional>
 
@@ -36,6 +37,7 @@ class HomeReadAhead {
   const SettledFiles& settled_;
   Bytes buffer_;
   std::size_t size_read_ = 0;
+  std::chrono::steady_clock::time_point next_search_;  // for holders
 };
 
 }  // namespace drover
