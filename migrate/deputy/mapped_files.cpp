@@ -23,7 +23,8 @@ Status Deputy::tidy_held_files() {
   return injection.end();
 }
 
-/// While a large file is read, or a slow one is opened, the body keeps its lease, and it is not the guest who is silent.
+/// While a large file is read, or a slow one is opened, the body keeps its lease, and it is not the
+/// guest who is silent.
 void Deputy::stay_in_touch() {
   if (!server_ || !(process_->held.is_reading() || server_->is_looking_ahead())) return;
   heard_ = std::chrono::steady_clock::now();

@@ -281,9 +281,11 @@ Result<std::vector<Content>> HomeContents::take_up(const std::vector<MemoryArea>
     const std::optional<FilePart> part = part_of(area, file->status());
     Source source{area.range, area.file_offset};
     // What smaps has said may be old. But with a known digest all that is read later is checked.
-    const bool is_known_code = area.unwritten() && (area.protection & PROT_WRITE) == 0 && part &&
-                               known_ != nullptr && known_->find(*part);
-    if (!is_known_code) {
+    const bool is_known = part && known_ != nullptr && known_->find(*part);
+    const bool is_known_code = is_known && area.unwritten() && (area.protection & PROT_WRITE) == 0;
+    // It has been read from the file before, and on an overlay is older than any mapping of it.
+    source.from_file = is_known && !is_known_code && !area.shared && may_open();
+    if (!is_known_code && !source.from_file) {
       DROVER_TRY(source, Source::of(area, memory, pages, may_open));
     }
     source.part = part;

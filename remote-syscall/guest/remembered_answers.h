@@ -7,10 +7,10 @@
 #pragma once
 
 #include <chrono>
-#include <compare>
 #include <cstdint>
 #include <map>
 #include <optional>
+#include <tuple>
 #include <vector>
 
 #include "remote-syscall/guest/shortcut.h"
@@ -41,7 +41,10 @@ class RememberedAnswers final : public Shortcut {
     std::int32_t thread = 0;    // who asks; 0 if all get the same answer
     CallArguments arguments{};  // of a pointer, whether it is not null
 
-    auto operator<=>(const Question&) const = default;
+    bool operator<(const Question& other) const {
+      return std::tie(number, thread, arguments) <
+             std::tie(other.number, other.thread, other.arguments);
+    }
   };
   struct Asked {
     Question question;

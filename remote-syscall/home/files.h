@@ -20,7 +20,7 @@ class HomeFiles {
   /// The other processes that have an open file description of P's.
   struct Holders {
     std::vector<pid_t> others;
-    bool may_read = false;  ///< at any time, as far as is known
+    bool may_read = false;      ///< at any time, as far as is known
     std::string children = {};  ///< theirs, to whom they may have passed it on
   };
 

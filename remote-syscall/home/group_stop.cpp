@@ -17,7 +17,9 @@ constexpr std::size_t kMostPostponed = kMaxQueued;
 bool only_tells_offsets(const Frame& frame) {
   if (frame.type != type(FrameType::kCatchUp)) return false;
   const auto message = CatchUp::decode(frame.payload);
-  return message && std::ranges::all_of(message->steps, [](const FileStep& step) { return step.kind == FileStep::kSeek; });
+  return message && std::ranges::all_of(message->steps, [](const FileStep& step) {
+           return step.kind == FileStep::kSeek;
+         });
 }
 
 }  // namespace

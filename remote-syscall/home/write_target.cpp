@@ -148,8 +148,7 @@ bool WriteTargets::open_pipe(WriteTarget& target) const {
   target.duplicate = duplicate_of(target.fd_in_p);
   const int fd = target.duplicate.get();
   // A small one is so on purpose, or because its user has no pages left to enlarge it with.
-  if (!takes_plain_writes(target) || fcntl(fd, F_GETPIPE_SZ) < kMostUnreadBytes)
-    return false;
+  if (!takes_plain_writes(target) || fcntl(fd, F_GETPIPE_SZ) < kMostUnreadBytes) return false;
   const std::string link = "/proc/self/fd/" + std::to_string(fd);
   target.nonblocking.reset(::open(link.c_str(), O_WRONLY | O_NONBLOCK | O_CLOEXEC));
   return target.nonblocking.valid();

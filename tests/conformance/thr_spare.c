@@ -1,5 +1,5 @@
-/* covers: calls=clone3 kind=either; calls=getppid kind=forwarded; breaks-when: threads for which
-   home has no room at once are lost, or wait for ever */
+/* covers: calls=clone3,getppid kind=forwarded; breaks-when: threads that have no room of
+   their own at home are lost, or wait for ever */
 #include "threads.h"
 
 // More than a process that leaves gets room for.

@@ -55,7 +55,8 @@ Result<Program> Deputies::spawn(const DeputySurroundings& surroundings, SpawnWai
   if (!orders_) {
     DROVER_TRY(orders_, OrderTable::make());
   }
-  DROVER_TRY(Spawned spawned, spawn_deputy(context_.settings.spawn, surroundings, digests_, orders_, wait));
+  DROVER_TRY(Spawned spawned,
+             spawn_deputy(context_.settings.spawn, surroundings, digests_, orders_, wait));
   return Program::started(std::move(spawned));
 }
 

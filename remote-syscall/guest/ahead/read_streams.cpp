@@ -192,7 +192,8 @@ void ReadStreams::end(int fd) {
   const Stream stream = std::move(streams_.extract(fd).mapped());
   habit.window = std::min(habit.window, stream.bytes_read / 4);
   std::size_t wasted = 0;
-  for (const Piece& piece : stream.pieces) wasted += stream.has_end ? piece.data.size() : piece.size;
+  for (const Piece& piece : stream.pieces)
+    wasted += stream.has_end ? piece.data.size() : piece.size;
   if (stream.reads > 1 + wasted / kBytesWorthRoundTrip) {
     habit.reads_before_asking = 0;
     return;

@@ -179,7 +179,8 @@ HomeLookAhead::Places HomeLookAhead::choose(LookupBatch& batch, const Lookup& lo
 // only now and then.
 std::size_t HomeLookAhead::batch_length() const {
   constexpr std::size_t kLeast = 16, kGrowth = 4, kTriesInVain = 4, kTriedEvery = 16;
-  if (used_since_batch_ == 0 && batches_in_vain_ > kTriesInVain && batches_in_vain_ % kTriedEvery != 0)
+  if (used_since_batch_ == 0 && batches_in_vain_ > kTriesInVain &&
+      batches_in_vain_ % kTriedEvery != 0)
     return 1;
   return std::min(kLeast + kGrowth * used_since_batch_, AnswerBatch::kMostAnswers);
 }

@@ -75,7 +75,7 @@ class HomeLookAhead {
   std::uint64_t next_id_ = 0;
   std::uint64_t fd_steps_ = 0;
   std::size_t used_since_batch_ = 0;  // answers that were guessed right
-  std::size_t batches_in_vain_ = 0;  // in a row: none was
+  std::size_t batches_in_vain_ = 0;   // in a row: none was
   bool waiting_ = false;
 
   // Of the answers since the last news, which the guest uses together.

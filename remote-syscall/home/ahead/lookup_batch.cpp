@@ -8,6 +8,7 @@
 
 #include <algorithm>
 #include <climits>
+#include <cstring>
 #include <filesystem>
 #include <span>
 #include <string>
@@ -54,6 +55,21 @@ bool fits_the_walk(const LookupBatch::Entry& entry, int error) {
   return entry.end.error == 0 && ((kind == Lookup::kReadLink && error == EINVAL) ||
                                   (kind == Lookup::kAccess && error == EACCES) ||
                                   (kind == Lookup::kOpen && error == ENOTDIR));
+}
+
+/// Whether the answer shows by itself that its file was still as the walk had seen it.
+bool repeats_first_look(const LookupBatch::Entry& entry) {
+  const Answer& answer = entry.answer;
+  const struct statx& first = entry.end.node->status;
+  if (answer.lookup.kind == Lookup::kReadLink)
+    return answer.error == EINVAL && !S_ISLNK(first.stx_mode);
+  const bool has_status =
+      (answer.lookup.kind == Lookup::kStat && answer.error == 0) || answer.digest;
+  struct stat seen {};
+  if (has_status) std::memcpy(&seen, answer.data.data(), sizeof seen);
+  return has_status && seen.st_ino == first.stx_ino &&
+         seen.st_ctim.tv_sec == first.stx_ctime.tv_sec &&
+         seen.st_ctim.tv_nsec == first.stx_ctime.tv_nsec;
 }
 
 std::optional<Bytes> read_beginning(const OwnedFd& file, std::size_t size) {
@@ -117,8 +133,10 @@ Status LookupBatch::run(const HollowThread& thread) {
     DROVER_CHECK(make(injection, thread.scratch(), run));
   }
   DROVER_CHECK(injection.end());
+  // A content that is not settled was first seen only just now.
+  const bool has_late_ones = std::ranges::any_of(entries_, &Entry::is_recent);
   for (Entry& entry : entries_)
-    if (entry.is_answered) check_again(entry);
+    if (entry.is_answered) check_again(entry, !has_late_ones);
   return {};
 }
 
@@ -255,12 +273,13 @@ bool LookupBatch::take_listing(Entry& entry) {
 }
 
 // Everything was seen once before any of this is seen again, so what is the same held in between.
-void LookupBatch::check_again(Entry& entry) {
+void LookupBatch::check_again(Entry& entry, bool all_held_at_first_look) {
   const Answer& answer = entry.answer;
   const Lookup::Kind kind = answer.lookup.kind;
   const bool shows_state = kind == Lookup::kStat || kind == Lookup::kStatx || answer.opens();
   // What is on the way is checked for the whole batch.
   if (entry.end.node->is_on_way && !shows_state) return;
+  if (all_held_at_first_look && walk_.was_old(*entry.end.node) && repeats_first_look(entry)) return;
   const PathWalk::Age age = walk_.age_of(*entry.end.node);
   const bool has_other_content =
       entry.is_recent && read_beginning(entry.file, answer.content_size) != answer.content;

@@ -65,7 +65,7 @@ class LookupBatch {
   bool take_file(Entry& entry, int fd);
   bool take_content(Entry& entry, const struct stat& status);
   bool take_listing(Entry& entry);
-  void check_again(Entry& entry);
+  void check_again(Entry& entry, bool all_held_at_first_look);
 
   const ForeignMemory& memory_;
   const HomeFiles& files_;

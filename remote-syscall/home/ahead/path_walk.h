@@ -75,6 +75,8 @@ class PathWalk {
 
   /// Of a file, or of the absence of one.
   Age age_of(Node& node);
+  /// Whether a file was old at the first look.
+  bool was_old(const Node& node) const { return node.exists && !is_recent(node.status); }
   /// Of the directories and links that were on the way.
   Age age_of_ways(const BusyDirectories& busy);
   /// Those on the way, and those of `busy` that still are, as they are now.
