@@ -13,6 +13,9 @@ namespace {
 /// Far beyond any file, and no sum of offsets and sizes overflows.
 constexpr std::int64_t kMostReadOffset = std::int64_t{1} << 62;
 
+/// No difference of two overflows.
+bool is_clock_reading(std::int64_t ns) { return ns >= 0 && ns < std::int64_t{1} << 61; }
+
 template <class T>
 void encode_records(WireWriter& w, const std::vector<T>& records) {
   w.number(static_cast<std::uint32_t>(records.size()));
@@ -96,6 +99,7 @@ Bytes AnswerBatch::encode() const {
   WireWriter w;
   w.number(tid);
   w.number<std::uint8_t>(is_news ? 1 : 0);
+  w.number(taken_ns);
   w.number(first_id);
   w.number(fd_steps_seen);
   encode_records(w, free_fds);
@@ -109,6 +113,8 @@ Result<AnswerBatch> AnswerBatch::decode(ByteView data) {
   AnswerBatch batch;
   batch.tid = r.number<std::int32_t>();
   batch.is_news = r.number<std::uint8_t>() != 0;
+  batch.taken_ns = r.number<std::int64_t>();
+  if (!is_clock_reading(batch.taken_ns)) return malformed("look-ahead: invalid time");
   batch.first_id = r.number<std::uint64_t>();
   batch.fd_steps_seen = r.number<std::uint64_t>();
   if (!decode_records(r, kMostFreeFds, batch.free_fds) ||
@@ -159,7 +165,7 @@ Result<ReadAsked> ReadAsked::decode(ByteView data) {
 Result<ReadHead> ReadHead::decode(WireReader& reader) {
   const auto head = reader.record<ReadHead>();
   if (reader.failed() || head.offset < 0 || head.offset > kMostReadOffset ||
-      reader.remaining() > ReadAsked::kMostBytes) {
+      !is_clock_reading(head.taken_ns) || reader.remaining() > ReadAsked::kMostBytes) {
     return malformed("read-ahead: malformed message");
   }
   return head;

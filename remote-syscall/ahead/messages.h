@@ -13,7 +13,7 @@
 
 namespace drover {
 
-/// How long an answer, or what was read ahead, is used: from when it was asked for.
+/// How long an answer, or what was read ahead, is used: from when it was taken.
 inline constexpr std::chrono::milliseconds kAnswerLifetime{100};
 
 /// Bits of the byte that goes with a kCall. Before version 4 there is only the first.
@@ -54,6 +54,7 @@ struct AnswerBatch {
 
   std::int32_t tid = 0;  ///< whose call has asked
   bool is_news = false;
+  std::int64_t taken_ns = 0;  ///< by home's CLOCK_MONOTONIC, before the first
   std::uint64_t first_id = 0;
   std::uint64_t fd_steps_seen = 0;     ///< kOpen and kClose steps that P has made so far
   std::vector<std::int32_t> free_fds;  ///< the lowest that P has after those, in order
@@ -107,6 +108,7 @@ struct ReadHead {
   std::uint64_t stream = 0;
   std::uint64_t inode = 0;
   std::int64_t offset = 0;
+  std::int64_t taken_ns = 0;  ///< as in AnswerBatch
   std::uint32_t is_refused = 0;
   std::uint32_t is_news = 0;  ///< when it is first used
 

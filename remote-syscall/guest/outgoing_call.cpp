@@ -56,7 +56,7 @@ void OutgoingCall::set_plain(int number, const CallArguments& arguments) {
 
 Status OutgoingCall::send(std::uint8_t mode) {
   DROVER_CHECK(cpu_.before_call(request_, thread_.home_tid));
-  state_.enter(RunState::kInCall);
+  if (!state_.in_call()) state_.enter(RunState::kInCall);  // one that is sent again may be stopped
   sent_ = std::chrono::steady_clock::now();
   ++sequence_;
   return home_.send_call(sequence_, restart_.is_restarted() ? std::uint8_t{kRestartedCall} : mode,

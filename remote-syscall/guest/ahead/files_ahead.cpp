@@ -35,7 +35,7 @@ std::optional<std::string> read_path(const ForeignMemory& memory, ForeignAddress
 
 Result<ShortAnswer> FilesAhead::answer(const HeldCall& call) {
   DROVER_CHECK(drop_if_expired());
-  if (asked_) {
+  if (taken_) {
     if (const ShortAnswer result = files_.answer(call)) {
       note_ahead();
       return result;
@@ -108,7 +108,7 @@ Result<std::uint8_t> FilesAhead::ask_ahead(const HeldCall& call) {
   if (held != answers_.end() && held->second->lacks_content) mode |= kLacksContent;
   if (!makes_fds_(call.thread)) mode |= kMayOpenFiles;
   // The new ones would expire with these.
-  if (asked_ && now - *asked_ > kAnswerLifetime / 2) DROVER_CHECK(drop_answers());
+  if (taken_ && now - *taken_ > kAnswerLifetime / 2) DROVER_CHECK(drop_answers());
   asks_[call.thread.home_tid] = now;
   is_asking_ = true;
   return mode;
@@ -152,8 +152,10 @@ Status FilesAhead::on_freeze() {
 Status FilesAhead::on_own_write(std::uint64_t /*device*/, std::uint64_t inode) {
   constexpr std::size_t kWrittenBeforeSweep = 64;
   const auto now = Clock::now();
-  if (written_.size() > kWrittenBeforeSweep)
-    std::erase_if(written_, [&](const auto& one) { return now - one.second > kAnswerLifetime; });
+  if (written_.size() > kWrittenBeforeSweep) {
+    written_.clear();
+    written_unknown_ = now;
+  }
   written_[inode] = now;
   body_.last_mapping.reset();
   return inodes_.contains(inode) || streams_.has_inode(inode) ? drop() : Status{};
@@ -161,7 +163,7 @@ Status FilesAhead::on_own_write(std::uint64_t /*device*/, std::uint64_t inode) {
 
 bool FilesAhead::was_written(std::uint64_t inode, Clock::time_point since) const {
   const auto found = written_.find(inode);
-  return found != written_.end() && found->second >= since;
+  return (found != written_.end() ? found->second : written_unknown_) >= since;
 }
 
 Result<bool> FilesAhead::on_frame(const Frame& frame) {
@@ -184,9 +186,10 @@ Status FilesAhead::on_answers(AnswerBatch batch) {
   if (!ask) return malformed("look-ahead: answers that were not requested");
   const bool is_full = answers_.size() > kMostAnswersHeld;
   DROVER_CHECK(batch.is_news || is_full ? drop() : drop_if_expired());
-  late_batches_ = Clock::now() - ask.mapped() >= kAnswerLifetime ? late_batches_ + 1 : 0;
+  const auto taken = clock_.earliest(batch.taken_ns, ask.mapped(), Clock::now());
+  late_batches_ = Clock::now() - taken >= kAnswerLifetime ? late_batches_ + 1 : 0;
   if (late_batches_ >= kLateBatchesBeforePause) asks_again_ = Clock::now() + kPauseAfterLateAnswers;
-  asked_ = std::min(asked_.value_or(ask.mapped()), ask.mapped());
+  taken_ = std::min(taken_.value_or(taken), taken);
   files_.learn_free_numbers(batch);
   next_id_ = batch.first_id;
   for (Answer& answer : batch.answers) {
@@ -201,8 +204,8 @@ Status FilesAhead::on_answers(AnswerBatch batch) {
 }
 
 std::optional<Shortcut::Clock::time_point> FilesAhead::due() const {
-  const auto since = asked_ && ahead_since_ ? std::min(asked_, ahead_since_)
-                     : asked_               ? asked_
+  const auto since = taken_ && ahead_since_ ? std::min(taken_, ahead_since_)
+                     : taken_               ? taken_
                                             : ahead_since_;
   return since ? std::optional(*since + kAnswerLifetime) : std::nullopt;
 }
@@ -213,7 +216,7 @@ Status FilesAhead::on_due() {
 }
 
 Status FilesAhead::drop_if_expired() {
-  return asked_ && Clock::now() - *asked_ >= kAnswerLifetime ? drop_answers() : Status{};
+  return taken_ && Clock::now() - *taken_ >= kAnswerLifetime ? drop_answers() : Status{};
 }
 
 Status FilesAhead::drop(std::optional<int> spared_stream) {
@@ -225,7 +228,7 @@ Status FilesAhead::drop(std::optional<int> spared_stream) {
 
 Status FilesAhead::drop_answers() {
   body_.last_mapping.reset();
-  if (!std::exchange(asked_, std::nullopt)) return {};
+  if (!std::exchange(taken_, std::nullopt)) return {};
   untold_.dropped_below = next_id_;
   has_dropped_ = true;
   note_ahead();

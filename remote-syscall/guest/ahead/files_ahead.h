@@ -31,7 +31,7 @@ class FilesAhead final : public Shortcut {
         all_(all),
         makes_fds_(std::move(makes_fds)),
         files_(body, contents),
-        streams_(body, channel) {}
+        streams_(body, channel, clock_) {}
 
   Result<ShortAnswer> answer(const HeldCall& call) override;
   Result<std::uint8_t> ask_ahead(const HeldCall& call) override;
@@ -60,17 +60,19 @@ class FilesAhead final : public Shortcut {
   SecureChannel& channel_;
   Shortcuts& all_;
   MakesFds makes_fds_;
+  HomeClock clock_;
   NodeFiles files_;
   ReadStreams streams_;
 
   std::unordered_map<Lookup, std::shared_ptr<HeldAnswer>, Lookup::Hash> answers_;
   std::unordered_set<std::uint64_t> inodes_;        // of those
-  std::optional<Clock::time_point> asked_;          // for the oldest of them
+  std::optional<Clock::time_point> taken_;          // the oldest of them
   std::uint64_t next_id_ = 0;                       // behind the last one that has come
   std::map<std::int32_t, Clock::time_point> asks_;  // under way, by the thread
   Clock::time_point asks_again_;                    // after batches that came too late
   int late_batches_ = 0;                            // in a row
   std::unordered_map<std::uint64_t, Clock::time_point> written_;  // lately, by inode
+  Clock::time_point written_unknown_;  // until then any file may have been
 
   CatchUp untold_;
   bool has_been_served_ = false;                  // since it last stood still

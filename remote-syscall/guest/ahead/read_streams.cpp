@@ -40,7 +40,7 @@ Result<std::optional<ReadStreams::Read>> ReadStreams::read(const CallArguments& 
 }
 
 bool ReadStreams::is_fresh(const Stream& stream) {
-  return stream.pieces.empty() || Clock::now() - stream.pieces.front().asked < kAnswerLifetime;
+  return stream.pieces_here == 0 || Clock::now() - stream.pieces.front().since < kAnswerLifetime;
 }
 
 // A read of a regular file is short only at its end.
@@ -71,7 +71,7 @@ void ReadStreams::drop_used(Stream& stream, Habit& habit) {
   while (stream.pieces_here > 0) {
     const Piece& piece = stream.pieces.front();
     if (stream.position < piece.offset + static_cast<std::int64_t>(piece.size)) return;
-    const auto age = Clock::now() - piece.asked;
+    const auto age = Clock::now() - piece.since;
     if (age < kWindowTooSmall) habit.window = std::min(habit.window + piece.size, kMostWindow);
     if (age > kWindowTooLarge) habit.window -= std::min(habit.window, piece.size / 2);
     stream.pieces.pop_front();
@@ -145,12 +145,13 @@ Status ReadStreams::on_piece(ByteView payload, const WasWritten& was_written) {
   Stream& stream = found->second;
   Piece& piece = stream.pieces[stream.pieces_here];
   const ByteView data = reader.raw(reader.remaining());
-  if (head.is_refused == 0 && !was_written(head.inode, piece.asked)) {
+  if (head.is_refused == 0 && !was_written(head.inode, piece.since)) {
     if (!stream.inode) stream.position = stream.told_position = piece.offset = head.offset;
     if (head.offset != piece.offset || data.size() > piece.size)
       return malformed("read-ahead: data that was not requested");
     stream.inode = head.inode;
     piece.data.assign(data.begin(), data.end());
+    piece.since = clock_.earliest(head.taken_ns, piece.since, Clock::now());
     piece.is_news = head.is_news != 0;
     ++stream.pieces_here;
     if (data.size() == piece.size) return {};

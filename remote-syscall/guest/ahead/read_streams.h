@@ -11,6 +11,7 @@
 
 #include "common/net/secure_channel.h"
 #include "remote-syscall/ahead/messages.h"
+#include "remote-syscall/guest/ahead/home_clock.h"
 #include "remote-syscall/guest/shortcut.h"
 
 namespace drover {
@@ -26,8 +27,9 @@ class ReadStreams {
     bool is_news = false;
   };
 
-  /// Both outlive this.
-  ReadStreams(const Body& body, SecureChannel& channel) : body_(body), channel_(channel) {}
+  /// All outlive this.
+  ReadStreams(const Body& body, SecureChannel& channel, HomeClock& clock)
+      : body_(body), channel_(channel), clock_(clock) {}
 
   /// Executes a read(2), if all of it is here, and asks for more in time.
   Result<std::optional<Read>> read(const CallArguments& arguments);
@@ -53,8 +55,8 @@ class ReadStreams {
   struct Piece {
     std::int64_t offset = 0;
     std::size_t size = 0;
-    Clock::time_point asked;
-    Bytes data = {};  // shorter than `size` at the end of the file
+    Clock::time_point since;  // it was asked for; once it is here, taken
+    Bytes data = {};          // shorter than `size` at the end of the file
     bool is_news = false;
   };
   struct Stream {
@@ -84,6 +86,7 @@ class ReadStreams {
 
   const Body& body_;
   SecureChannel& channel_;
+  HomeClock& clock_;
   std::map<int, Stream> streams_;
   std::map<int, Habit> habits_;
   std::uint64_t next_id_ = 0;

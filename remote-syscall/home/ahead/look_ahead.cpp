@@ -70,6 +70,7 @@ Result<bool> HomeLookAhead::answer(const HollowThread& thread, const CallRequest
   const std::uint64_t mounts = files_.mounts().refresh();
   PathWalk walk(memory_.pid(), user_, files_.mounts());
   AnswerBatch message;
+  message.taken_ns = now_ns(CLOCK_MONOTONIC);
   LookupBatch batch(memory_, files_, settled_, walk, [&] {
     return (mode & kMayOpenFiles) != 0 ? allow_opening(thread, message.free_fds)
                                        : LookupBatch::Opening{};

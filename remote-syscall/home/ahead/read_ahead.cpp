@@ -10,6 +10,7 @@
 #include <span>
 #include <string>
 
+#include "common/clock.h"
 #include "common/keepalive.h"
 #include "common/process/memory_map.h"
 #include "common/process/proc_status.h"
@@ -60,7 +61,7 @@ bool are_simple_ancestors(std::vector<pid_t> others, pid_t pid) {
 
 Result<bool> HomeReadAhead::serve(const ReadAsked& asked, const IsInUse& is_in_use,
                                   SecureChannel& guest) {
-  ReadHead head{.stream = asked.stream};
+  ReadHead head{.stream = asked.stream, .taken_ns = now_ns(CLOCK_MONOTONIC)};
   if (is_in_use(asked.fd) || !read(asked, head)) return false;
   keep_alive();
   DROVER_CHECK(guest.send(type(FrameType::kRead), std::as_bytes(std::span(&head, 1)),
