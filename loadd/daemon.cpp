@@ -224,8 +224,9 @@ void LoadDaemon::heard_jobs(const MigratedCalls::Replies& replies) {
   await_starts();
   await_execs();
   if (!port_ || port_->gossip().fenced()) return;
+  place_as_asked(all, jobs_, Asked::kNode);
   place_jobs();
-  place_as_asked(all, jobs_);
+  place_as_asked(all, jobs_, Asked::kBest);
 }
 
 /// Whatever this node hears of the others: its guests' homes may be reached where their loadd is

@@ -77,7 +77,9 @@ class LoadDaemon {
   void glance_at_jobs(local::JobList list);
   void await_execs();
   void place_executed(const local::JobList& list);
-  void place_as_asked(const local::JobList& list, const std::vector<JobFigures>& jobs);
+  /// By mosrun -r, which comes before the balancer, or by -b, which needs its view of the jobs.
+  enum class Asked : bool { kNode, kBest };
+  void place_as_asked(const local::JobList& list, const std::vector<JobFigures>& jobs, Asked asked);
   void place_as_asked(const local::Job& job, const JobFigures& figures,
                       const std::vector<KnownNode>& nodes, bool at_exec);
   void forget_ended();

@@ -67,9 +67,10 @@ void LoadDaemon::glance_at_jobs(local::JobList list) {
   if (!port_ || port_->gossip().fenced()) return;
   std::vector<JobFigures> jobs = watch_.glance(Clock::now(), list);
   for (JobFigures& job : jobs) programs_.complete(job);
+  place_as_asked(list, jobs, Asked::kNode);
   for (const MoveOrder& move : balancer_.decide_for_started(Clock::now(), nodes_to_choose(), jobs))
     order(move);
-  place_as_asked(list, jobs);
+  place_as_asked(list, jobs, Asked::kBest);
   queue_.start_soon();
 }
 
@@ -116,12 +117,16 @@ void LoadDaemon::place_executed(const local::JobList& list) {
 }
 
 /// Programs that jobs have just begun go where their user has said for all that the job starts.
-void LoadDaemon::place_as_asked(const local::JobList& list, const std::vector<JobFigures>& jobs) {
+void LoadDaemon::place_as_asked(const local::JobList& list, const std::vector<JobFigures>& jobs,
+                                Asked asked) {
   std::vector<KnownNode> nodes;
   for (const local::Job& job : list.jobs()) {
     const ProgramHistory::Run run = programs_.run_of(job.pid());
-    if (!has_place_by_user(job) || run.placed ||
-        job_status_named(job.state()) != JobStatus::kHome || run.used < kStartIsAtWork)
+    const bool named = !job.run_on().empty();
+    const bool at_work =
+        run.used >= kStartIsAtWork || (named && programs_.is_placed_at_exec(job.pid()));
+    if (!has_place_by_user(job) || named != (asked == Asked::kNode) || run.placed || !at_work ||
+        job_status_named(job.state()) != JobStatus::kHome)
       continue;
     if (nodes.empty()) nodes = nodes_to_choose();
     JobFigures figures = *std::ranges::find(jobs, job.pid(), &JobFigures::pid);

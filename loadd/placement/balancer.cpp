@@ -23,6 +23,10 @@ constexpr double kSpared = 4;
 constexpr double kHasShownItself = 0.05;
 constexpr double kYoungFor = 3;
 
+/// Seconds after which a node has told how much a job has used there, and how large it has grown.
+/// Until then one that has left at its start looks cheap to move, and far from its end.
+constexpr double kUnheardFor = 2.5;
+
 /// Of a CPU at home, for each job that is away.
 constexpr double kMostForServing = 0.25;
 
@@ -71,7 +75,9 @@ std::vector<MoveOrder> Balancer::State::decide(
   Chooser chooser = this->chooser(nodes);
   // What the nodes say is older than the choice of a place at the start.
   const auto was_placed = [&](const JobFigures& job) {
-    return (job.best && job.watched < settings.settle) ||
+    const bool unheard =
+        !job.at_home && job.promised > 0 && job.since_move.value_or(kUnheardFor) < kUnheardFor;
+    return unheard || (job.best && job.watched < settings.settle) ||
            view.placed_by_user(now, job, settings.settle);
   };
   std::vector<Departure> departures;

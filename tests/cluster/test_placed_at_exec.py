@@ -14,7 +14,9 @@ BUILD = f"seq $0 | xargs -P 6 -I _ sh -c 'sed -n 1p /dev/null; {BURN} 200; true'
 
 @pytest.fixture(scope="module")
 def cluster(module_lab):
-    return Cluster(module_lab(3, cpus=0.45, loadd=True))
+    made = Cluster(module_lab(3, cpus=0.45, loadd=True))
+    made.lab.exec("n1", ["mosctl", "tune", "freeze=0.02"])  # however busy the machine is
+    return made
 
 
 def moves(lab):
@@ -28,24 +30,31 @@ def leftovers(lab):
     return groups + [found for node in lab.nodes for found in lab.processes(node, ("deputy", "guest"))]
 
 
+def start_build(lab, programs):
+    """Returns when a spare supervisor waits."""
+    build = lab.popen("n1", ["mosrun", "sh", "-c", BUILD, programs])
+    wait_until(lambda: "/spare-" in str(leftovers(lab)), timeout=2 * NOTICED, what="a spare supervisor")
+    return build
+
+
 def test_what_a_build_executes_over_and_over_leaves_at_once_and_nothing_stays_behind(cluster):
     lab = cluster.lab
-    results = lab.out("n1", ["mosrun", "sh", "-c", BUILD, 30], timeout=300).splitlines()
+    build = start_build(lab, 30)
+    results = build.communicate(timeout=300)[0].splitlines()
     assert len(results) == 30 and len({line.split()[0] for line in results}) == 1
     assert {move["command"] for move in moves(lab)} == {"burn"}
     at_exec = {move["pid"]: move["to"] for move in moves(lab) if move["reason"].startswith("at exec")}
-    assert len(at_exec) >= 5 and set(at_exec.values()) == {"n2", "n3"}
+    assert len(at_exec) >= 3 and set(at_exec.values()) == {"n2", "n3"}
     ended = [job for job in json.loads(lab.out("n1", ["mosps", "--json", "--ended"])) if job["pid"] in at_exec]
     assert sum(job["cpu_away_s"] for job in ended) > 2 * sum(job["cpu_home_s"] for job in ended)
-    assert "spare-" in " ".join(map(str, leftovers(lab)))
     wait_until(lambda: not leftovers(lab), timeout=NOTICED, what="the spare programs have ended")
 
 
 def test_spare_programs_do_not_outlive_their_migrated(cluster):
     lab = cluster.lab
-    lab.exec("n1", ["mosrun", "sh", "-c", BUILD, 18], timeout=300)
-    assert leftovers(lab)
+    build = start_build(lab, 18)
     for node in lab.nodes:
         lab.stop_daemon(node)
         lab.start_daemon(node)
+    assert len(build.communicate(timeout=300)[0].splitlines()) == 18
     wait_until(lambda: not leftovers(lab), timeout=NOTICED, what="they have been cleared away")

@@ -269,6 +269,15 @@ TEST_F(BalancerTest, OnSlowMachinesMovesAndCallsWeighAsMuchAsOnFastOnes) {
   EXPECT_EQ(jobs_[0].where, "n1");
 }
 
+TEST_F(BalancerTest, WhatHasLeftAtItsStartIsNotMovedOnBeforeItsNodeHasToldOfIt) {
+  others_["n2"] = 3;
+  job("n2").promised = 120;
+  jobs_[0].since_move = 1;
+  EXPECT_EQ(settle(15), 0);
+  jobs_[0].since_move = 5;
+  EXPECT_GT(settle(5), 0);
+}
+
 TEST_F(BalancerTest, WhatAScriptExecutesAfterManyShortCommandsHasHomeToItself) {
   owner_["n1"] = 1;
   settle(3);
