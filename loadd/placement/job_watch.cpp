@@ -4,6 +4,7 @@
 #include <string_view>
 
 #include "common/local/states.h"
+#include "loadd/placement/run_watch.h"
 
 namespace drover {
 
@@ -64,7 +65,8 @@ std::vector<JobFigures> JobWatch::update(TimePoint now, const local::JobList& li
       history = std::move(before->second);
     measure(out, history, {now, out.lived});
     if (!out.at_home) {
-      const double calls = job.calls_per_second() / std::max(out.cpus, kLeastCpus);
+      const double calls =
+          job.calls_per_second() * (1 - learning_share(job)) / std::max(out.cpus, kLeastCpus);
       history.calls += kNewCalls * (calls - history.calls);
       history.lived_away = out.lived;
     }

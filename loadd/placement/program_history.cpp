@@ -21,6 +21,8 @@ constexpr double kLastRun = 0.3;
 constexpr double kLeastPlacedAtExec = 0.1;
 constexpr double kMostlyBusy = 0.5;
 constexpr int kRunsAfterFutileStay = 20;
+/// A program whose lookups still need round trips after so many runs asks for new names each time.
+constexpr int kLearningRuns = 24;
 /// With each run that stays at home: round trips that keep all there are not measured again.
 constexpr double kRoundTripsFade = 0.9;
 
@@ -189,7 +191,9 @@ void ProgramHistory::Past::take_needs(const Process& process) {
   runs_to_wait = futile ? kRunsAfterFutileStay : std::max(runs_to_wait - 1, 0);
   if (const auto away = run.calls_away()) {
     std::shift_right(round_trips.begin(), round_trips.end(), 1);
-    round_trips.front() = away->round_trips;
+    const bool may_learn = runs_away < kLearningRuns;
+    runs_away += may_learn ? 1 : 0;
+    round_trips.front() = away->round_trips * (may_learn ? 1 - run.learning() : 1);
     in_kernel = false;
   } else if (!process.has_left) {
     for (double& rate : round_trips) rate *= kRoundTripsFade;

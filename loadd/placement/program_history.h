@@ -75,8 +75,8 @@ class ProgramHistory {
     bool in_kernel = false;           ///< mostly, the last run that stayed at home
     int runs_to_wait = 0;             ///< after one that was forced home at once
     std::uint64_t memory = 0;         ///< the most that the last run had
-    /// For a CPU second, of the last runs that were away. The least counts: in the first ones home
-    /// has yet to learn what the program looks up.
+    int runs_away = 0;                ///< as long as that matters
+    /// For a CPU second, of the last runs that were away. The least counts.
     std::array<double, 3> round_trips{};
 
     bool is_placed_at_exec() const;

@@ -1,5 +1,7 @@
 #include "loadd/placement/run_watch.h"
 
+#include <sys/syscall.h>
+
 #include <algorithm>
 #include <cmath>
 
@@ -39,6 +41,22 @@ constexpr double kLeastBetweenChildren = 0.05;
 const CallRates CallRates::kInKernel{kCallsIfMostlySystem, 0, 0};
 const CallRates CallRates::kStarting{0, kMostLookups / 2, 0};
 
+double learning_share(const local::Job& job) {
+  constexpr std::uint64_t kMostLearned = 4096;
+  constexpr int kLookups[] = {SYS_open,  SYS_openat, SYS_stat,      SYS_lstat,    SYS_newfstatat,
+                              SYS_statx, SYS_access, SYS_faccessat, SYS_readlink, SYS_readlinkat};
+  std::uint64_t all = 0, lookups = 0;
+  bool looks_ahead = false;
+  for (const local::CallCount& call : job.calls()) {
+    all += call.served();
+    if (std::ranges::find(kLookups, call.number()) == std::end(kLookups)) continue;
+    lookups += call.served();
+    looks_ahead = looks_ahead || call.answered_away() > 0;
+  }
+  if (!looks_ahead || lookups == 0 || lookups > kMostLearned) return 0;
+  return static_cast<double>(lookups) / static_cast<double>(all);
+}
+
 RunWatch::Counters RunWatch::Counters::of(const local::Job& job) {
   const auto seconds = [](std::uint64_t ns) { return static_cast<double>(ns) / 1e9; };
   Counters counters{seconds(job.cpu_home_ns() + job.cpu_away_ns()), seconds(job.cpu_away_ns()),
@@ -69,6 +87,7 @@ void RunWatch::update(const local::Job& job) {
   working_ = job.runnable() || (job.threads() > 1 && now.cpu > latest_.cpu);
   const bool has_moved = now.moves != latest_.moves;
   latest_ = now;
+  learning_ = learning_share(job);
   if (job.where() == job.home() && job_status_named(job.state()) == JobStatus::kHome &&
       used() >= kLeastCountedSpan) {
     ++looks_;

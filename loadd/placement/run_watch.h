@@ -8,6 +8,10 @@
 
 namespace drover {
 
+/// The share of a job's round trips by which its home may be learning what the program looks up.
+/// They are not made again. A job that has made more than a large program needs is not learning.
+double learning_share(const local::Job& job);
+
 /// For a CPU second.
 struct CallRates {
   double round_trips = 0;
@@ -38,6 +42,8 @@ class RunWatch {
   std::optional<CallRates> calls() const;
   /// Those that it has made away; nothing if it has not been there long enough.
   std::optional<CallRates> calls_away() const;
+  /// learning_share, as last seen.
+  double learning() const { return learning_; }
   /// Over all its time at home.
   bool mostly_in_kernel() const;
   /// The share of the looks at home at which it wanted a CPU; nothing without one.
@@ -83,6 +89,7 @@ class RunWatch {
   std::optional<double> transfers_;  ///< for a CPU second
   double bytes_ = 0;                 ///< likewise
   double system_share_ = 0;
+  double learning_ = 0;
   std::optional<double> mean_stay_;
   int futile_stays_ = 0;  ///< in a row
   std::optional<double> last_child_;

@@ -169,7 +169,11 @@ HomeLookAhead::Places HomeLookAhead::choose(LookupBatch& batch, const Lookup& lo
     if (is_wanted && batch.add(next, lacks_content)) places.emplace_back(place);
     return std::chrono::steady_clock::now() < deadline;
   };
-  if (history_->predict(lookup, take) && !lacks_content) {
+  if (!history_->predict(lookup, take)) {
+    for (const Lookup& guess : most > 1 ? guess_.after(lookup) : std::vector<Lookup>())
+      if (!in_use_.contains(guess) && batch.add(guess, /*sends_content=*/true))
+        places.emplace_back();
+  } else if (!lacks_content) {
     batches_in_vain_ = used_since_batch_ == 0 ? batches_in_vain_ + 1 : 0;
     used_since_batch_ = 0;
   }
@@ -256,6 +260,7 @@ void HomeLookAhead::note(const CatchUp& message) {
     const bool is_first = !std::exchange(sent.was_used, true);
     if (is_first && sent.place) ++used_since_batch_;
     history_->note(sent.lookup, is_first ? sent.place : std::nullopt);
+    if (is_first) guess_.note(sent.lookup);
   }
   while (!sent_.empty() && sent_.begin()->first < message.dropped_below) {
     if (sent_.begin()->second.file) --held_files_;

@@ -11,6 +11,7 @@
 #include "common/net/secure_channel.h"
 #include "remote-syscall/ahead/messages.h"
 #include "remote-syscall/home/ahead/lookup_batch.h"
+#include "remote-syscall/home/ahead/lookup_guess.h"
 #include "remote-syscall/home/ahead/lookup_history.h"
 #include "remote-syscall/table/marshal.h"
 
@@ -46,7 +47,7 @@ class HomeLookAhead {
  private:
   struct Sent {
     Lookup lookup;
-    std::optional<LookupHistory::Place> place;  // none: the program had asked for it
+    std::optional<LookupHistory::Place> place;  // none: no earlier lookup has foretold it
     OwnedFd file;
     std::uint32_t status_flags = 0;
     bool was_used = false;
@@ -67,6 +68,7 @@ class HomeLookAhead {
   const SettledFiles& settled_;
   OrderTable orders_;  // until there is a history
   std::optional<LookupHistory> history_;
+  LookupGuess guess_;
   WalkingUser user_;
   std::optional<bool> opens_files_;
 
