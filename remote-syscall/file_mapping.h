@@ -46,7 +46,7 @@ struct LastMapping {
   MappingCall call;
   std::uint32_t content = 0;
   bool may_execute = false;
-  std::chrono::steady_clock::time_point asked;
+  std::chrono::steady_clock::time_point expiry;
 
   /// Whether another call is of a part of it, and P would allow that.
   bool covers(const MappingCall& other) const;

@@ -13,8 +13,12 @@
 
 namespace drover {
 
-/// How long an answer, or what was read ahead, is used: from when it was taken.
+/// Answers, and what was read ahead, are used for so long after they have arrived, or after the
+/// program has last used one for the first time. So one that polls, or sleeps, soon sees a change.
 inline constexpr std::chrono::milliseconds kAnswerLifetime{100};
+/// And for so long at most after they were taken. With less, a crowded home would spend itself on
+/// answers that expire before their program has had the CPU for them.
+inline constexpr std::chrono::milliseconds kMostAnswerAge{1000};
 
 /// Bits of the byte that goes with a kCall. Before version 4 there is only the first.
 enum CallMode : std::uint8_t {

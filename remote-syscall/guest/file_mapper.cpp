@@ -3,6 +3,7 @@
 #include <sys/mman.h>
 #include <sys/syscall.h>
 
+#include <algorithm>
 #include <cerrno>
 #include <utility>
 
@@ -31,15 +32,17 @@ Status FileMapper::begin(const CallArguments& arguments) {
 bool FileMapper::needs_no_round_trip(const CallArguments& arguments) const {
   const std::optional<LastMapping>& last = body_.last_mapping;
   return last && last->covers(MappingCall(arguments)) && body_.files->is_here(last->content) &&
-         std::chrono::steady_clock::now() - last->asked < kAnswerLifetime;
+         std::chrono::steady_clock::now() < last->expiry;
 }
 
 Status FileMapper::on_mapped_at_home(std::int64_t result) {
   content_ = static_cast<std::uint32_t>(result);
   const MappingCall call(call_.request().arguments);
   body_.last_mapping.reset();  // its number may be another content's now
+  const auto expiry =
+      std::min(std::chrono::steady_clock::now() + kAnswerLifetime, call_.sent() + kMostAnswerAge);
   if ((result & kMappedSettled) != 0 && !call.is_shared())
-    body_.last_mapping = {call, *content_, (result & kMappedMayExecute) != 0, call_.sent()};
+    body_.last_mapping = {call, *content_, (result & kMappedMayExecute) != 0, expiry};
   return map_if_here();
 }
 

@@ -176,12 +176,12 @@ both = one, os.dup(one)
 print(all(int(os.read(both[n // 10 % 2], 100)) == n + 1 for n in range(3000)), is_away())""")) == "True True"
 
 
-def test_answers_that_are_too_old_when_they_arrive_are_asked_for_again(lab):
+def test_a_call_that_its_answer_does_not_fit_is_sent_again_over_a_slow_link(lab):
     """By then the thread waits in a stop, not in the kernel."""
     far = lab(2, rtt=250)
     job = far.popen("n1", ["mosrun", "/usr/bin/python3", "-c", PRELUDE + """
 print(os.getpid(), flush=True)
 input()
-print([os.path.exists(name) for name in ("/usr", "/usr/no", "/etc")], is_away())"""], stdin=subprocess.PIPE)
+print(ctypes.CDLL(None).stat(b"/usr", None), os.path.exists("/usr"), is_away())"""], stdin=subprocess.PIPE)
     far.exec("n1", ["mosmigrate", job.stdout.readline().strip(), "n2"])
-    assert job.communicate("\n", timeout=60)[0] == "[True, False, True] True\n"
+    assert job.communicate("\n", timeout=60)[0] == "-1 True True\n"

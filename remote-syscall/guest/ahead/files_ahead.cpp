@@ -64,6 +64,7 @@ Result<ShortAnswer> FilesAhead::answer_lookup(const LookupCall& call, const Body
                                                    : files_.open(held, call.close_on_exec);
   if (!result) return result;
   note_ahead();
+  if (!std::exchange(held->was_used, true)) progressed_ = Clock::now();
   untold_.used.push_back(held->id);
   if (untold_.used.size() == CatchUp::kMostUsed) DROVER_CHECK(all_.flush());
   return result;
@@ -108,7 +109,7 @@ Result<std::uint8_t> FilesAhead::ask_ahead(const HeldCall& call) {
   if (held != answers_.end() && held->second->lacks_content) mode |= kLacksContent;
   if (!makes_fds_(call.thread)) mode |= kMayOpenFiles;
   // The new ones would expire with these.
-  if (taken_ && now - *taken_ > kAnswerLifetime / 2) DROVER_CHECK(drop_answers());
+  if (taken_ && now - *taken_ > kMostAnswerAge / 2) DROVER_CHECK(drop_answers());
   asks_[call.thread.home_tid] = now;
   is_asking_ = true;
   return mode;
@@ -117,8 +118,9 @@ Result<std::uint8_t> FilesAhead::ask_ahead(const HeldCall& call) {
 // Before the call, not with its reply: it may use a descriptor, or wait, while others go on.
 Status FilesAhead::before_forwarding(const HeldCall& call) {
   call_follows_ = true;
-  if (std::exchange(is_asking_, false) || asks_about_itself(call, body_.home_pid)) return {};
+  if (std::exchange(is_asking_, false)) return {};
   asks_.erase(call.thread.home_tid);
+  if (asks_about_itself(call, body_.home_pid)) return {};
   streams_.note_call(call);
   DROVER_CHECK(drop());
   call_follows_ = true;
@@ -174,6 +176,10 @@ Result<bool> FilesAhead::on_frame(const Frame& frame) {
     }));
     return true;
   }
+  if (frame.type == type(FrameType::kReply) && !asks_.empty()) {
+    WireReader reader(frame.payload);
+    asks_.erase(reader.number<std::int32_t>());  // home has executed that lookup
+  }
   if (frame.type != type(FrameType::kAnswers)) return false;
   has_been_served_ = true;
   DROVER_TRY(AnswerBatch batch, AnswerBatch::decode(frame.payload));
@@ -182,14 +188,15 @@ Result<bool> FilesAhead::on_frame(const Frame& frame) {
 }
 
 Status FilesAhead::on_answers(AnswerBatch batch) {
-  const auto ask = asks_.extract(batch.tid);
-  if (!ask) return malformed("look-ahead: answers that were not requested");
+  if (!asks_.contains(batch.tid)) return malformed("look-ahead: answers that were not requested");
   const bool is_full = answers_.size() > kMostAnswersHeld;
   DROVER_CHECK(batch.is_news || is_full ? drop() : drop_if_expired());
+  const auto ask = asks_.extract(batch.tid);
   const auto taken = clock_.earliest(batch.taken_ns, ask.mapped(), Clock::now());
-  late_batches_ = Clock::now() - taken >= kAnswerLifetime ? late_batches_ + 1 : 0;
+  late_batches_ = Clock::now() - taken >= kMostAnswerAge ? late_batches_ + 1 : 0;
   if (late_batches_ >= kLateBatchesBeforePause) asks_again_ = Clock::now() + kPauseAfterLateAnswers;
   taken_ = std::min(taken_.value_or(taken), taken);
+  progressed_ = Clock::now();
   files_.learn_free_numbers(batch);
   next_id_ = batch.first_id;
   for (Answer& answer : batch.answers) {
@@ -204,10 +211,15 @@ Status FilesAhead::on_answers(AnswerBatch batch) {
 }
 
 std::optional<Shortcut::Clock::time_point> FilesAhead::due() const {
-  const auto since = taken_ && ahead_since_ ? std::min(taken_, ahead_since_)
-                     : taken_               ? taken_
-                                            : ahead_since_;
-  return since ? std::optional(*since + kAnswerLifetime) : std::nullopt;
+  if (!ahead_since_) return expiry();
+  return std::min(*ahead_since_ + kAnswerLifetime, expiry().value_or(Clock::time_point::max()));
+}
+
+std::optional<Shortcut::Clock::time_point> FilesAhead::expiry() const {
+  if (!taken_) return std::nullopt;
+  // A program that waits for more has not paused.
+  if (!asks_.empty()) return *taken_ + kMostAnswerAge;
+  return std::min(progressed_ + kAnswerLifetime, *taken_ + kMostAnswerAge);
 }
 
 Status FilesAhead::on_due() {
@@ -216,7 +228,7 @@ Status FilesAhead::on_due() {
 }
 
 Status FilesAhead::drop_if_expired() {
-  return taken_ && Clock::now() - *taken_ >= kAnswerLifetime ? drop_answers() : Status{};
+  return taken_ && Clock::now() >= expiry() ? drop_answers() : Status{};
 }
 
 Status FilesAhead::drop(std::optional<int> spared_stream) {

@@ -51,6 +51,7 @@ class FilesAhead final : public Shortcut {
   Result<ShortAnswer> answer_read(const CallArguments& arguments);
   Status on_answers(AnswerBatch batch);
   bool was_written(std::uint64_t inode, Clock::time_point since) const;
+  std::optional<Clock::time_point> expiry() const;
   Status drop_if_expired();
   Status drop(std::optional<int> spared_stream = {});
   Status drop_answers();
@@ -67,6 +68,7 @@ class FilesAhead final : public Shortcut {
   std::unordered_map<Lookup, std::shared_ptr<HeldAnswer>, Lookup::Hash> answers_;
   std::unordered_set<std::uint64_t> inodes_;        // of those
   std::optional<Clock::time_point> taken_;          // the oldest of them
+  Clock::time_point progressed_;                    // when one has last arrived, or was first used
   std::uint64_t next_id_ = 0;                       // behind the last one that has come
   std::map<std::int32_t, Clock::time_point> asks_;  // under way, by the thread
   Clock::time_point asks_again_;                    // after batches that came too late

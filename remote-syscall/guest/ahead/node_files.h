@@ -24,6 +24,7 @@ struct HeldAnswer {
   bool is_taken = false;
   bool lacks_content = false;
   bool was_stored = false;
+  bool was_used = false;
 };
 
 class NodeFiles {

@@ -18,8 +18,8 @@ constexpr std::size_t kPieceBytes = 256 << 10;
 constexpr std::size_t kMostStreams = 16;
 constexpr std::size_t kMostHabits = 1024;
 /// The window is what the program, and the link, get through in a time between these.
-constexpr std::chrono::milliseconds kWindowTooSmall = kAnswerLifetime * 3 / 10;
-constexpr std::chrono::milliseconds kWindowTooLarge = kAnswerLifetime * 6 / 10;
+constexpr std::chrono::milliseconds kWindowTooSmall{30};
+constexpr std::chrono::milliseconds kWindowTooLarge{60};
 
 }  // namespace
 
@@ -32,6 +32,7 @@ Result<std::optional<ReadStreams::Read>> ReadStreams::read(const CallArguments& 
   const std::optional<Read> made = copy_out(stream, ForeignAddress(arguments[1]), count);
   if (!made) return made;
   ++stream.reads;
+  if (made->size > 0) stream.progressed = Clock::now();
   stream.bytes_read += static_cast<std::size_t>(made->size);
   stream.position += made->size;
   drop_used(stream, habits_[found->first]);
@@ -40,7 +41,9 @@ Result<std::optional<ReadStreams::Read>> ReadStreams::read(const CallArguments& 
 }
 
 bool ReadStreams::is_fresh(const Stream& stream) {
-  return stream.pieces_here == 0 || Clock::now() - stream.pieces.front().since < kAnswerLifetime;
+  const auto now = Clock::now();
+  return stream.pieces_here == 0 || (now - stream.progressed < kAnswerLifetime &&
+                                     now - stream.pieces.front().since < kMostAnswerAge);
 }
 
 // A read of a regular file is short only at its end.
@@ -153,6 +156,7 @@ Status ReadStreams::on_piece(ByteView payload, const WasWritten& was_written) {
     piece.data.assign(data.begin(), data.end());
     piece.since = clock_.earliest(head.taken_ns, piece.since, Clock::now());
     piece.is_news = head.is_news != 0;
+    stream.progressed = Clock::now();
     ++stream.pieces_here;
     if (data.size() == piece.size) return {};
   }

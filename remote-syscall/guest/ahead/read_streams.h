@@ -69,6 +69,7 @@ class ReadStreams {
     bool has_end = false;   // no piece is to be asked for any more
     std::size_t reads = 0;  // answered from it
     std::size_t bytes_read = 0;
+    Clock::time_point progressed;  // when bytes were last read, or a piece arrived
   };
   /// What is known of a descriptor from one stream to the next.
   struct Habit {

@@ -150,7 +150,7 @@ LookupBatch::Opening HomeLookAhead::allow_opening(const HollowThread& thread,
 // lack as well.
 HomeLookAhead::Places HomeLookAhead::choose(LookupBatch& batch, const Lookup& lookup,
                                             bool lacks_content) {
-  constexpr std::size_t kLooksForEach = 16, kOpensWithContent = 128;
+  constexpr std::size_t kLooksForEach = 16, kLengthWithContents = 256;
   // Names that are not in the kernel's cache come from the disk, and the program waits.
   constexpr std::chrono::milliseconds kLongestChoice{20};
   if (!batch.add(lookup, /*sends_content=*/true)) {
@@ -158,36 +158,43 @@ HomeLookAhead::Places HomeLookAhead::choose(LookupBatch& batch, const Lookup& lo
     return {};
   }
   Places places(1);
-  const std::size_t most = lacks_content ? kOpensWithContent : batch_length();
+  const std::size_t most = lacks_content ? kLengthWithContents : batch_length();
   std::size_t looks_left = kLooksForEach * most;
   const auto deadline = std::chrono::steady_clock::now() + kLongestChoice;
   std::unordered_set<const Lookup*> seen;
   const auto take = [&](const Lookup& next, LookupHistory::Place place) {
     if (places.size() == most || --looks_left == 0) return false;
     if (!seen.insert(&next).second || next == lookup) return true;
-    const bool is_wanted = lacks_content ? next.kind == Lookup::kOpen : !in_use_.contains(next);
-    if (is_wanted && batch.add(next, lacks_content)) places.emplace_back(place);
+    const bool sends_content = lacks_content && next.kind == Lookup::kOpen;
+    if ((sends_content || may_lack(next)) && batch.add(next, sends_content))
+      places.emplace_back(place);
     return std::chrono::steady_clock::now() < deadline;
   };
   if (!history_->predict(lookup, take)) {
     for (const Lookup& guess : most > 1 ? guess_.after(lookup) : std::vector<Lookup>())
-      if (!in_use_.contains(guess) && batch.add(guess, /*sends_content=*/true))
-        places.emplace_back();
+      if (may_lack(guess) && batch.add(guess, /*sends_content=*/true)) places.emplace_back();
   } else if (!lacks_content) {
     batches_in_vain_ = used_since_batch_ == 0 ? batches_in_vain_ + 1 : 0;
     used_since_batch_ = 0;
+    last_length_ = most;
   }
   return places;
 }
 
-// Four times what was used of the last one. If news always comes first, guessing is tried again
-// only now and then.
+// Where one batch is news, as in a build's directory, so is the next: the guest drops what it has.
+bool HomeLookAhead::may_lack(const Lookup& lookup) const {
+  return told_of_change_ || !in_use_.contains(lookup);
+}
+
+// Four times what was used of the last one, or half as long as that. If news always comes first,
+// guessing is tried again only now and then.
 std::size_t HomeLookAhead::batch_length() const {
   constexpr std::size_t kLeast = 16, kGrowth = 4, kTriesInVain = 4, kTriedEvery = 16;
   if (used_since_batch_ == 0 && batches_in_vain_ > kTriesInVain &&
       batches_in_vain_ % kTriedEvery != 0)
     return 1;
-  return std::min(kLeast + kGrowth * used_since_batch_, AnswerBatch::kMostAnswers);
+  return std::clamp(kLeast + kGrowth * used_since_batch_, last_length_ / 2,
+                    AnswerBatch::kMostAnswers);
 }
 
 /// Decides whether the batch is news. False: things have changed under it, and it is of no use.
@@ -204,9 +211,9 @@ bool HomeLookAhead::judge(LookupBatch& batch, PathWalk& walk, std::uint64_t moun
   // A clock that has been set back, or forward, would hide a change.
   const std::int64_t now = now_ns(CLOCK_REALTIME);
   const bool has_stepped = now < began_ns_ || now - began_ns_ > std::nano::den;
+  told_of_change_ = std::ranges::any_of(batch.entries(), tells_of_change);
   message.is_news = !first_in_use_ || mounts != mounts_ || has_stepped ||
-                    ways == PathWalk::Age::kRecent ||
-                    std::ranges::any_of(batch.entries(), tells_of_change);
+                    ways == PathWalk::Age::kRecent || told_of_change_;
   if (!message.is_news) return true;
   first_in_use_ = next_id_;
   in_use_.clear();

@@ -59,6 +59,7 @@ class HomeLookAhead {
   LookupBatch::Opening allow_opening(const HollowThread& thread,
                                      std::vector<std::int32_t>& free_fds);
   Places choose(LookupBatch& batch, const Lookup& lookup, bool lacks_content);
+  bool may_lack(const Lookup& lookup) const;
   std::size_t batch_length() const;
   bool judge(LookupBatch& batch, PathWalk& walk, std::uint64_t mounts, AnswerBatch& message);
   void keep(LookupBatch& batch, const Places& places, AnswerBatch& message);
@@ -77,7 +78,9 @@ class HomeLookAhead {
   std::uint64_t next_id_ = 0;
   std::uint64_t fd_steps_ = 0;
   std::size_t used_since_batch_ = 0;  // answers that were guessed right
-  std::size_t batches_in_vain_ = 0;   // in a row: none was
+  std::size_t last_length_ = 256;
+  std::size_t batches_in_vain_ = 0;  // in a row: none was
+  bool told_of_change_ = false;      // the last batch
   bool waiting_ = false;
 
   // Of the answers since the last news, which the guest uses together.

@@ -121,7 +121,8 @@ bool LookupBatch::may_open(const PathWalk::Node& node) {
 
 Status LookupBatch::run(const HollowThread& thread) {
   DROVER_TRY(Injection injection, Injection::trapping(thread.thread(), thread.scratch()));
-  injection.wait_without_limit();  // a virus scanner, say, may hold an open(2) up
+  injection.wait_without_limit();        // a virus scanner, say, may hold an open(2) up
+  const Precedence first(thread.tid());  // the answers age while it waits for a CPU
   Run run;
   for (std::span<Entry> rest = entries_; !rest.empty() || !run.to_close.empty();) {
     std::size_t count = 0;

@@ -33,8 +33,8 @@ struct WalkingUser {
 
 class PathWalk {
  public:
-  /// A file whose ctime is older has not changed while any answer was in use. Covers file systems
-  /// that keep whole seconds, and a write(2), which sets ctime before it copies.
+  /// A file whose ctime is older has not changed while any answer was in use. Also covers file
+  /// systems that keep whole seconds, and a write(2), which sets ctime before it copies.
   static constexpr std::chrono::seconds kRecent{2};
 
   /// A name, and what was there when it was first looked at.
