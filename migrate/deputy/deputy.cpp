@@ -282,7 +282,9 @@ void Deputy::report_stop(bool stopped) {
 Status Deputy::serve_body_frames() {
   constexpr int kMostInATurn = 64;
   for (int i = 0; i < kMostInATurn && !done(); ++i) {
-    busy_ = std::exchange(guest_has_more_, false) || !put_aside_.empty() || !channel_->drained_at();
+    busy_ = std::exchange(guest_has_more_, false) || !put_aside_.empty() ||
+            !channel_->drained_at() ||
+            Clock::now() - heard_ > 2 * kHeartbeatPeriod;  // before it is taken for silent
     if (!busy_) return {};
     DROVER_TRY(const std::optional<Frame> frame, receive_from_guest());
     busy_ = frame.has_value();

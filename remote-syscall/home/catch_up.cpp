@@ -38,7 +38,8 @@ Status HomeServer::check_caught_up() const {
 }
 
 Status HomeServer::on_catch_up(const CatchUp& message) {
-  if (!process_.ahead) return malformed("catch-up: nothing was answered ahead");
+  if (!process_.ahead)
+    return message.steps.empty() ? Status{} : malformed("catch-up: nothing was answered ahead");
   if (!message.steps.empty()) process_.effects.happened("opening or reading a file");
   HollowThread* thread = nullptr;
   std::optional<Injection> injection;

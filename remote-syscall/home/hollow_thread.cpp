@@ -124,13 +124,14 @@ Result<MemoryAccessed::End> HollowThread::execute(Instruction& instruction) {
   DROVER_CHECK(thread_.set_extended_state(instruction.extended_state));
   DROVER_CHECK(thread_.set_registers(r));
   at_signal_ = false;
-  DROVER_CHECK(thread_.step());
+  DROVER_CHECK(thread_.step_without_calls());
   DROVER_TRY(std::optional<Stop> stop, thread_.wait_within(kDiskPatience));
   const bool waits = !stop;  // for a page that does not come
   if (waits) {
     DROVER_CHECK(thread_.interrupt());
     DROVER_TRY(stop, thread_.wait_for_stop());
   }
+  if (stop->kind == Stop::Kind::kSyscall) return call_in_access();
   siginfo_t info{};
   if (stop->kind == Stop::Kind::kSignal) {
     DROVER_TRY(info, thread_.signal_info());

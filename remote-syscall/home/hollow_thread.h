@@ -149,6 +149,7 @@ class HollowThread {
   Status resume();
   Status on_call_stop();
   Result<Stop> run_to_stop(bool& is_stuck);
+  static Error call_in_access();
 
   TracedThread thread_;
   const ForeignMemory* memory_;

@@ -15,6 +15,9 @@ bool is_raised_by_run(const siginfo_t& info) {
 
 }  // namespace
 
+// P could execute a set-user-ID program by it, and would still be the guest's to command.
+Error HollowThread::call_in_access() { return malformed("memory access: it makes a system call"); }
+
 // Wherever it stops, what it has done is done: the body goes on from there, and comes upon an
 // instruction that has faulted here as the first of its next run.
 Result<MemoryAccessed::End> HollowThread::execute_run(ByteView code, Registers& registers) {
@@ -59,13 +62,14 @@ Result<MemoryAccessed::End> HollowThread::execute_run(ByteView code, Registers& 
 Result<Stop> HollowThread::run_to_stop(bool& is_stuck) {
   constexpr std::chrono::seconds kDiskPatience{2};
   for (;;) {
-    DROVER_CHECK(thread_.resume());
+    DROVER_CHECK(thread_.resume_without_calls());
     DROVER_TRY(std::optional<Stop> stop, thread_.wait_within(kDiskPatience));
     if (!stop) {  // it waits for a page that does not come
       is_stuck = true;
       DROVER_CHECK(thread_.interrupt());
       DROVER_TRY(stop, thread_.wait_for_stop());
     }
+    if (stop->kind == Stop::Kind::kSyscall) return call_in_access();
     if (!stop->by_event()) return *stop;
     in_group_stop_ = stop->kind == Stop::Kind::kGroupStop;
     DROVER_TRY(const bool has_raised, fault_waits(tid()));

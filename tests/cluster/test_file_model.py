@@ -154,6 +154,8 @@ def compare(lab, test, seed, *options):
     for seed in range(FIRST, LAST + 1) for file_system in ("ext4", "tmpfs", "overlay")])
 def test_files_are_seen_as_at_home(three, request, file_system, seed):
     answered = compare(three, request.node, seed).counts("answered_away")
+    uses_locks = seed % 2 == 0
+    assert (answered.pop("writes") == 0) == uses_locks
     assert all(answered.values()), answered
 
 

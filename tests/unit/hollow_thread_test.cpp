@@ -3,6 +3,8 @@
 #include <sched.h>
 #include <sys/syscall.h>
 
+#include <algorithm>
+#include <array>
 #include <atomic>
 #include <cstring>
 #include <memory>
@@ -56,6 +58,21 @@ CallRequest waiting_call() {
 }
 
 }  // namespace
+
+TEST(HollowThread, MakesNoSystemCallForAnAccessToMemory) {
+  constexpr std::array kCallAndTrap{std::byte{0x0f}, std::byte{0x05}, std::byte{0xcc}};
+  for (const bool as_run : {false, true}) {
+    HollowChild hollow;
+    Instruction instruction;
+    instruction.registers = *hollow->thread().registers();
+    instruction.registers.rax = SYS_exit_group;
+    instruction.extended_state = *hollow->thread().extended_state();
+    std::ranges::copy(kCallAndTrap, instruction.code.begin());
+    EXPECT_FALSE(as_run ? hollow->execute_run(kCallAndTrap, instruction.registers)
+                        : hollow->execute(instruction));
+    EXPECT_FALSE(has_ended(hollow->tid()));
+  }
+}
 
 TEST(HollowThread, TakesTheSignalThatWaitsWhenItIsStoppedInACall) {
   HollowChild hollow;

@@ -12,7 +12,6 @@ namespace drover {
 namespace {
 
 using testing::ElementsAre;
-using testing::IsEmpty;
 
 Lookup named(const std::string& path) { return {.kind = Lookup::kOpen, .path = path}; }
 
@@ -48,7 +47,7 @@ TEST_F(LookupHistories, ARunExpectsWhatEarlierOnesOfItsProgramAsked) {
   run(1, "/b/");
   EXPECT_THAT(after(1, "/a/3"), ElementsAre("/a/4", "/a/5"));
   EXPECT_THAT(after(1, "/b/18"), ElementsAre("/b/19"));
-  EXPECT_THAT(after(2, "/a/3"), IsEmpty());
+  EXPECT_THAT(after(2, "/a/3"), ElementsAre());
 }
 
 TEST_F(LookupHistories, RunsThatWereForeseenDisplaceNone) {
@@ -62,7 +61,7 @@ TEST_F(LookupHistories, OneProgramDoesNotFillTheTable) {
   for (int i = 0; i < 100; ++i) run(1, "/" + std::to_string(i) + "/");
   EXPECT_THAT(after(2, "/other/18"), ElementsAre("/other/19"));
   EXPECT_THAT(after(1, "/99/18"), ElementsAre("/99/19"));
-  EXPECT_THAT(after(1, "/0/18"), IsEmpty());
+  EXPECT_THAT(after(1, "/0/18"), ElementsAre());
 }
 
 TEST(LookupOrders, ARepeatedLookupIsFoundWhereItComesNext) {

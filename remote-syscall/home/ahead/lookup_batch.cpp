@@ -87,6 +87,7 @@ struct LookupBatch::Run {
 };
 
 bool LookupBatch::add(const Lookup& lookup, bool sends_content) {
+  if (!lookup.is_valid()) return false;
   Entry entry;
   entry.answer.lookup = lookup;
   entry.end = walk_to(lookup);

@@ -18,6 +18,7 @@ std::string_view name_part(std::string_view path) { return path.substr(path.rfin
 }  // namespace
 
 void LookupGuess::note(const Lookup& lookup) {
+  if (lookup.path.empty()) return;
   if (lookup.path == last_.path && lookup.kind != last_.kind) companions_[last_.kind] = lookup;
   last_ = lookup;
   if (lookup.kind != Lookup::kOpen && lookup.kind != Lookup::kStat) return;

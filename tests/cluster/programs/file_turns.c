@@ -70,6 +70,9 @@ static int has_thread;
 static sem_t work_given, work_done;
 static void (*work)(void);
 
+/* Not with every seed: no write of a process that holds a lock is collected. */
+static int uses_locks(void) { return seed % 2 == 0; }
+
 /* The same in both processes, whatever they have rolled before. */
 static Dice dice_for(int purpose, int number) {
   Dice dice = seed;
@@ -88,6 +91,7 @@ static Handover handover_after(int number) {
     made.way = PICK(&dice, kWrites);
   else if (made.way == kGrowingFile && number % 2 == kStaying)
     made.way = kPipe;
+  if (made.way == kLock && !uses_locks()) made.way = kPipe;
   return made;
 }
 
@@ -346,7 +350,7 @@ static int run(void) {
   }
   MUST(close(pipes[me][1]));
   lock_fd = open_in_tree("lock", O_RDWR);
-  for (int number = me; number < kTurns; number += 2) lock_byte(number, F_WRLCK);
+  for (int number = me; uses_locks() && number < kTurns; number += 2) lock_byte(number, F_WRLCK);
   char ready;
   MUST(write(pipes[!me][1], "", 1));
   MUST(read(pipes[me][0], &ready, 1));
