@@ -315,6 +315,10 @@ Result<std::optional<Stop>> TracedThread::go_on_in_call() const {
   return std::optional<Stop>();
 }
 
+Status TracedThread::step(int signal) const {
+  return request(PTRACE_SINGLESTEP, "step", 0, static_cast<std::uintptr_t>(signal));
+}
+
 Status TracedThread::resume_without_calls() const { return request(PTRACE_SYSEMU, "resume", 0, 0); }
 
 Status TracedThread::step_without_calls() const {

@@ -124,6 +124,7 @@ class TracedThread {
   Status resume(int signal = 0) const;
   /// Lets it run to the next syscall stop, delivering `signal` if not 0.
   Status resume_to_syscall(int signal = 0) const;
+  Status step(int signal = 0) const;
   /// For code that is not trusted: lets it run, or execute one instruction. A system call is not
   /// executed, and ends that with a syscall stop (PTRACE_SYSEMU).
   Status resume_without_calls() const;

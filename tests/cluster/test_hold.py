@@ -193,8 +193,8 @@ def test_both_ends_keep_to_the_same_lease(short_lab):
 
 
 @needs_cores
-def test_what_takes_a_held_process_home_does_so_when_its_node_is_heard_again(short_lab):
-    lab = short_lab.lab
+def test_what_takes_a_held_process_home_does_so_when_its_node_is_heard_again(lab):
+    lab = lab(2)  # a short lease does not outlast TCP's backoff after such a cut
     job = NumberedJob(lab)
     job.migrate("n2")
     job.progress(10)
