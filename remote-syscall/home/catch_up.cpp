@@ -16,6 +16,7 @@ void HomeServer::answer_ahead(const SettledFiles& settled, OrderTable orders) {
 Status HomeServer::on_read_asked(const ReadAsked& asked) {
   if (!process_.ahead || process_.recalling || process_.changing_descriptors > 0)
     return HomeReadAhead::refuse(asked, *process_.channel);
+  if (process_.view) DROVER_CHECK(process_.view->tell_writes());
   const auto is_in_use = [this](int fd) {
     return process_.holding_positions > 0 &&
            std::ranges::any_of(threads_, [&](const HomeThread& thread) {

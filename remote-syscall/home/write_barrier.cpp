@@ -146,6 +146,12 @@ Status HomeServer::serve_in_turn(const Frame& frame) {
   switch (static_cast<FrameType>(frame.type)) {
     case FrameType::kWrites:
       process_.effects.happened("write");
+      // As a call may, a write tells others that what they have seen of the memory is old. The
+      // thread that has made it is in no call.
+      if (process_.view && process_.view->shows_some()) {
+        const auto threads = resting();
+        if (!threads.empty()) DROVER_CHECK(process_.view->take_back(*threads.front()));
+      }
       DROVER_CHECK(writes.on_batch(frame));
       return writes.top_up(channel);
     case FrameType::kReturnCredit:

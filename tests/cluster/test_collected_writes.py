@@ -296,6 +296,29 @@ def test_writes_that_have_returned_are_in_the_file_when_a_killed_job_is_waited_f
     assert nodes.read("n1", path) == lines(300)
 
 
+# For each line "PID ADDRESS NUMBER", prints by how much the counter at that address is behind the number.
+PEEKER = """
+import sys
+from ctypes import *
+for line in sys.stdin:
+    pid, at, number = map(int, line.split())
+    got = c_long(-1)
+    here, there = ((c_long * 2)(address, 8) for address in (addressof(got), at))
+    CDLL(None).process_vm_readv(pid, here, c_long(1), there, c_long(1), c_long(0))
+    print(max(0, number - got.value), flush=True)
+"""
+
+
+def test_who_reads_a_write_sees_the_memory_as_it_was_by_then(nodes, path):
+    job = WritingJob(nodes, reader=f"/usr/bin/python3 -c '{PEEKER}' >{path}",
+                     at_home="room = (ctypes.c_long * 100000)(); at = ctypes.addressof(room); pid = os.getpid(); 0")
+    job("[(room.__setitem__(0, n), os.write(9, b'%d %d %d\\n' % (pid, at, n)), spin(0.003)) for n in range(300)] and 0")
+    job.await_collected(200)
+    wait_until(lambda: nodes.read("n1", path).count("\n") == 300, what="all is compared")
+    assert set(nodes.read("n1", path).split()) == {"0"}
+    job.end()
+
+
 def test_writes_before_a_crash_are_in_the_file(nodes, path):
     job = WritingJob(nodes, at_home=f"fd = opened('{path}'); 0")
     job("put([fd], 0, 100)")
