@@ -80,7 +80,7 @@ Result<bool> HomeLookAhead::answer(const HollowThread& thread, const CallRequest
   waiting_ = true;
   const Status made = batch.run(thread);
   waiting_ = false;
-  DROVER_CHECK(made);
+  if (!made) return made.error();
   if (!judge(batch, walk, mounts, message)) return false;
   message.tid = thread.tid();
   message.fd_steps_seen = fd_steps_;
