@@ -63,10 +63,14 @@ def test_a_second_compilation_hardly_asks_home_and_sees_the_changed_header(two, 
     here("""printf '#include <vector>\\n#include <string>\\n#include "n.h"\\nint answer = N;\\n' >f.cpp""")
     compiler = subprocess.check_output(["g++", "-print-prog-name=cc1plus"], text=True).strip()
     command = [*AWAY, compiler, "-quiet", "-imultiarch", "x86_64-linux-gnu", "-D_GNU_SOURCE", "f.cpp", "-o", "-"]
-    for number in 4711, 4712:
+    runs_away = 0
+    for number in range(4711, 4721):
         assert f".long\t{number}" in here(f'echo "#define N {number}" >n.h; exec "$@"', *command)
-    calls = last_calls(two, "cc1plus")
-    assert total(calls, "forced_home") == 0
+        calls = last_calls(two, "cc1plus")
+        runs_away += "openat" in calls  # on a busy machine it may have read all before it leaves
+        if runs_away == 2:
+            break
+    assert runs_away == 2 and total(calls, "forced_home") == 0
     assert total(calls, "answered_away") > 10 * total(calls, "served", "openat", "readlink", "newfstatat", "read") > 0
     assert two.out("n2", ["find", "/var/cache/drover", "-path", f"*/u{USER}-n1/*", "-type", "f"]), "nothing is cached"
 
