@@ -8,7 +8,11 @@
 namespace drover {
 
 bool asks_for_child(const CallRequest& request) {
-  return is_clone(request.number) && (request.arguments[0] & CLONE_VFORK) != 0;
+  return is_clone(request.number) && (request.arguments[0] & CLONE_THREAD) == 0;
+}
+
+bool asks_for_fork(const CallRequest& request) {
+  return asks_for_child(request) && (request.arguments[0] & CLONE_VFORK) == 0;
 }
 
 bool is_executed_by_child(int number, const CallArguments& arguments) {
@@ -62,7 +66,7 @@ Result<ChildReply> ChildReply::decode(ByteView data) {
   ChildReply message;
   message.pid = r.number<std::int32_t>();
   message.end = r.number<End>();
-  if (message.end > End::kOver) return malformed("reply to a child: unknown outcome");
+  if (message.end > End::kUndone) return malformed("reply to a child: unknown outcome");
   DROVER_CHECK(message.reply.decode(r));
   return message;
 }

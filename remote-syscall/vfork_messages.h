@@ -1,6 +1,9 @@
 // A child of vfork(2) whose parent is away (docs/protocol.md, "Starting programs"). Until its exec
 // or exit it has no memory of its own: the parent's thread in the body runs its code, and a real
 // child of P executes its calls.
+//
+// A child of fork(2) is served in the same way, but runs in a copy of the body. Its parent waits
+// all the same, and if it does not come to an exec, the fork is undone.
 #pragma once
 
 #include <array>
@@ -15,6 +18,8 @@ using ChildActions = std::array<KernelSigaction, kSignalCount>;
 
 /// Whether a kCall asks for such a child. Its arguments are the flags and the exit signal.
 bool asks_for_child(const CallRequest& request);
+/// Whether that child is one of fork(2).
+bool asks_for_fork(const CallRequest& request);
 
 /// The result of that call, if it is above 0.
 struct MadeChild {
@@ -40,9 +45,10 @@ struct ChildCall {
 /// kChildReply. The limits are those of a CallReply.
 struct ChildReply {
   enum class End : std::uint8_t {
-    kDone,  ///< the child goes on with the result
-    kHeld,  ///< only when the body runs again, or at home; the result may be a restart code
-    kOver,  ///< it has executed a program, or has ended: the parent goes on. May come unasked.
+    kDone,    ///< the child goes on with the result
+    kHeld,    ///< only when the body runs again, or at home; the result may be a restart code
+    kOver,    ///< it has executed a program, or has ended: the parent goes on. May come unasked.
+    kUndone,  ///< of fork(2), in a recall: there has never been a child. Comes unasked.
   };
   std::int32_t pid = 0;
   End end = End::kDone;

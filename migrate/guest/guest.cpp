@@ -259,8 +259,8 @@ Result<std::chrono::nanoseconds> Guest::tend_body() {
   auto next = long_calls_checked_ + kLongCall;
   if (now >= next) {
     long_calls_checked_ = now;
-    DROVER_CHECK(supervisor_->wait_stopped());
-    next = now + (supervisor_->waits_in_kernel() ? kLongCall : kHeartbeatPeriod);
+    DROVER_CHECK(supervisor_->tend_long_calls());
+    next = now + (supervisor_->has_calls_to_tend() ? kLongCall : kHeartbeatPeriod);
   }
   DROVER_CHECK(supervisor_->run_due());
   next = std::min({next, lease_.end(), supervisor_->due().value_or(next)});

@@ -159,7 +159,7 @@ Status BodySupervisor::on_notification() {
   }
   wake_ups_.note_call(body_->listener, notification);
   for (ThreadSupervisor& thread : threads_) {
-    if (thread.thread().tid == static_cast<pid_t>(notification.pid)) {
+    if (thread.runs(static_cast<pid_t>(notification.pid))) {
       DROVER_CHECK(release_files_before(notification.data));
       return thread.dispatch(notification);
     }
@@ -180,17 +180,20 @@ Status BodySupervisor::look() {
   return {};
 }
 
-Status BodySupervisor::wait_stopped() {
+Status BodySupervisor::tend_long_calls() {
   if (ended()) return {};
   for (ThreadSupervisor& thread : threads_) {
+    DROVER_CHECK(thread.fork().check_progress());
     DROVER_CHECK(thread.wait_stopped());
     if (thread.state().died()) break;
   }
   return {};
 }
 
-bool BodySupervisor::waits_in_kernel() const {
-  return std::ranges::any_of(threads_, &RunState::waits_in_kernel, &ThreadSupervisor::state);
+bool BodySupervisor::has_calls_to_tend() {
+  return std::ranges::any_of(threads_, [](ThreadSupervisor& thread) {
+    return thread.state().waits_in_kernel() || thread.fork().has_child();
+  });
 }
 
 // Those that have left. If one has died, so has the body.
@@ -225,8 +228,7 @@ Status BodySupervisor::on_frame(const Frame& frame) {
     }
     case FrameType::kChildReply: {
       DROVER_TRY(const auto message, ChildReply::decode(frame.payload));
-      for (ThreadSupervisor& thread : threads_)
-        if (thread.vfork().has_child(message.pid)) DROVER_CHECK(thread.vfork().on_reply(message));
+      for (ThreadSupervisor& thread : threads_) DROVER_CHECK(thread.on_child_reply(message));
       return stopped_ ? group_stop() : Status{};
     }
     case FrameType::kMaskSet: {

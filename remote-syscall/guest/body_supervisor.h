@@ -37,9 +37,10 @@ class BodySupervisor {
   Status look();
   /// Has threads that wait for home for long do so in a stop. A machine that is being suspended, or
   /// saved by Xen, stops all processes by itself, but none that waits for an answer in the kernel.
-  Status wait_stopped();
-  /// There are some that may have to be stopped soon.
-  bool waits_in_kernel() const;
+  /// Gives up forks whose children compute.
+  Status tend_long_calls();
+  /// That may have something to do soon.
+  bool has_calls_to_tend();
   /// kReply, kSignal, kMaskSet, kStop and kContinue.
   Status on_frame(const Frame& frame);
   /// The process is stopped by a signal: until it goes on, nothing of the body runs. Threads that

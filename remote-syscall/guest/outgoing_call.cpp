@@ -11,9 +11,9 @@ namespace {
 
 class BodyReader final : public MemoryReader {
  public:
-  explicit BodyReader(const Body& body) : body_(body) {}
+  BodyReader(const Body& body, const ForeignMemory& memory) : body_(body), memory_(memory) {}
   Result<std::size_t> read(ForeignAddress from, std::span<std::byte> into) override {
-    const std::size_t here = body_.memory.read_as_process(from, into);
+    const std::size_t here = memory_.read_as_process(from, into);
     const ForeignAddress next = from + here;
     if (here < into.size() && body_.has_at_home({next, next + 1}))
       return refusal("it reads memory that stays at home");
@@ -22,6 +22,7 @@ class BodyReader final : public MemoryReader {
 
  private:
   const Body& body_;
+  const ForeignMemory& memory_;
 };
 
 class BodyWriter final : public MemoryWriter {
@@ -38,8 +39,9 @@ class BodyWriter final : public MemoryWriter {
 
 }  // namespace
 
-Result<bool> OutgoingCall::marshal(int number, const CallArguments& arguments) {
-  BodyReader reader(body_);
+Result<bool> OutgoingCall::marshal(int number, const CallArguments& arguments,
+                                   const ForeignMemory& memory) {
+  BodyReader reader(body_, memory);
   request_.clear();
   if (auto s = marshal_call(number, arguments, reader, request_); !s) {
     if (s.error().code != 0) return s.error();
@@ -73,13 +75,17 @@ Result<std::int64_t> OutgoingCall::apply(CallEnd end, CallReply reply) {
   std::int64_t result = body_.overruns.result_of(request_, reply);
   if (result == kErestartnointr) result = restart_.if_signalled();
   if (end != CallEnd::kGoHome) {
-    BodyWriter writer(body_.memory);
-    if (auto s = apply_reply(request_, reply, writer); !s) {
+    if (auto s = write_results(reply, body_.memory); !s) {
       if (s.error().code != EFAULT) return s.error();
       result = -EFAULT;
     }
   }
   return result;
+}
+
+Status OutgoingCall::write_results(const CallReply& reply, const ForeignMemory& memory) const {
+  BodyWriter writer(memory);
+  return apply_reply(request_, reply, writer);
 }
 
 bool OutgoingCall::writes_memory_at_home() const {

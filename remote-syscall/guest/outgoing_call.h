@@ -24,7 +24,8 @@ class OutgoingCall {
       : body_(body), thread_(thread), state_(state), home_(home), cpu_(cpu), restart_(restart) {}
 
   /// Makes the request by the table's rules. False if the process has to come home for the call.
-  Result<bool> marshal(int number, const CallArguments& arguments);
+  /// `memory` is the body's, or that of a copy of it.
+  Result<bool> marshal(int number, const CallArguments& arguments, const ForeignMemory& memory);
   /// Makes a request of these values alone, for a call that has code of its own at home (kServed).
   void set_plain(int number, const CallArguments& arguments);
   /// Sends the request home. The thread is in the call until that is answered.
@@ -35,6 +36,9 @@ class OutgoingCall {
   /// Writes a reply's data into the body, unless `end` is kGoHome. Gives the result of the call as
   /// the thread is to have it.
   Result<std::int64_t> apply(CallEnd end, CallReply reply);
+
+  /// Only the data, and into `memory`. EFAULT if that cannot take them.
+  Status write_results(const CallReply& reply, const ForeignMemory& memory) const;
 
   const CallRequest& request() const { return request_; }
   std::chrono::steady_clock::time_point sent() const { return sent_; }

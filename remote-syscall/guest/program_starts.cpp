@@ -16,7 +16,7 @@ Status ThreadSupervisor::clone(int number, const CallArguments& arguments) {
   if (!child) return creator_.begin(number, arguments);
   if (!can_start_programs()) return control_.need_home(number);
   DROVER_CHECK(shortcuts_.before_forwarding({number, arguments, thread_}));
-  return vfork_.ask(number, *child);
+  return child->is_by_fork() ? fork_.ask(number, *child) : vfork_.ask(number, *child);
 }
 
 // If it succeeds, no reply comes and the body is discarded: so nothing may be left here that the

@@ -44,13 +44,14 @@ ThreadSupervisor::ThreadSupervisor(Body& body, BodyThread& thread, SecureChannel
       interruption_(state_, notification_, signals_, restart_, stops_, control_, call_),
       creator_(body, thread, state_, home_, control_, call_),
       vfork_(body, thread, state_, home_, stops_, control_, call_),
+      fork_(body, thread, state_, home_, control_, call_),
       mapper_(body, thread, state_, home_, control_, call_) {}
 
 Status ThreadSupervisor::dispatch(const seccomp_notif& notification) {
   const int number = notification.data.nr;
   constexpr int kX32Bit = 0x40000000;
   notification_.begin(notification);
-  if (vfork_.has_child()) return notification_.let_through();  // it has been looked at before
+  if (has_child()) return notification_.let_through();  // it has been looked at before
   // A signal that was sent before the call is taken before it: the call begins after that.
   DROVER_TRY(const bool signal_first, signals_.has_deliverable());
   if (signal_first) return notification_.answer(restart_.if_signalled());
@@ -97,6 +98,11 @@ bool ThreadSupervisor::may_get_descriptor() const {
                                       CallFlag::kNoEffect | CallFlag::kMakesNoFd);
 }
 
+Status ThreadSupervisor::look() {
+  DROVER_CHECK(fork_.look());
+  return vfork_.has_child() ? vfork_.look() : control_.look();
+}
+
 Status ThreadSupervisor::wait_stopped() {
   if (!state_.waits_in_kernel() || std::chrono::steady_clock::now() - call_.sent() < kLongCall)
     return {};
@@ -110,12 +116,16 @@ Status ThreadSupervisor::on_reply(ByteView payload) {
   DROVER_TRY(const OutcomeHead head, OutcomeHead::decode(r));
   CallReply reply;
   DROVER_CHECK(reply.decode(r));
-  if (!state_.in_call() || mapper_.awaits_content() || vfork_.has_child() ||
-      !call_.is_answered_by(head))
+  if (!state_.in_call() || mapper_.awaits_content() || has_child() || !call_.is_answered_by(head))
     return malformed("unexpected reply to a system call");
   if (head.end == CallEnd::kAnswered) return answer_from_ahead();
   if (head.end != CallEnd::kDone || is_news(reply)) DROVER_CHECK(shortcuts_.on_news());
   return finish_call(head.end, std::move(reply));
+}
+
+Status ThreadSupervisor::on_child_reply(const ChildReply& message) {
+  if (fork_.has_child(message.pid)) return fork_.on_reply(message);
+  return vfork_.has_child(message.pid) ? vfork_.on_reply(message) : Status{};
 }
 
 bool ThreadSupervisor::is_news(const CallReply& reply) const {
@@ -154,7 +164,7 @@ Status ThreadSupervisor::forward(int number, const CallArguments& arguments) {
       return notification_.answer(*result);
     }
   }
-  DROVER_TRY(const bool can_travel, call_.marshal(number, arguments));
+  DROVER_TRY(const bool can_travel, call_.marshal(number, arguments, body_.memory));
   if (!can_travel) return control_.need_home(number);
   arguments_ = arguments;
   DROVER_TRY(const std::uint8_t mode,
@@ -192,7 +202,8 @@ Status ThreadSupervisor::finish_call(CallEnd end, CallReply reply) {
       break;
   }
   if (interruption_.may_be_by_signals(result)) return interruption_.end_by_signals(result);
-  if (asks_for_child(call_.request()) && result > 0) return vfork_.begin(result);
+  if (asks_for_child(call_.request()) && result > 0)
+    return asks_for_fork(call_.request()) ? fork_.begin(result) : vfork_.begin(result);
   if (is_clone(number) && result > 0) return creator_.finish(static_cast<std::int32_t>(result));
   if (number == SYS_mmap && result >= 0) return mapper_.on_mapped_at_home(result);
   return return_from_call(result);

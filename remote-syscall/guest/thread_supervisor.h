@@ -15,6 +15,7 @@
 #include "remote-syscall/guest/call_restart.h"
 #include "remote-syscall/guest/cpu_watch.h"
 #include "remote-syscall/guest/file_mapper.h"
+#include "remote-syscall/guest/fork_runner.h"
 #include "remote-syscall/guest/outgoing_call.h"
 #include "remote-syscall/guest/run_state.h"
 #include "remote-syscall/guest/shared_memory_access.h"
@@ -46,6 +47,9 @@ class ThreadSupervisor {
   const RunState& state() const { return state_; }
   FileMapper& mapper() { return mapper_; }
   VforkRunner& vfork() { return vfork_; }
+  ForkRunner& fork() { return fork_; }
+  /// Whether calls of this thread of the kernel's are for `dispatch`.
+  bool runs(pid_t tid) const { return thread_.tid == tid || fork_.has_copy(tid); }
 
   /// Takes up one of its calls.
   Status dispatch(const seccomp_notif& notification);
@@ -59,8 +63,9 @@ class ThreadSupervisor {
   /// If it has waited in the kernel for kLongCall, it waits for its answer in a stop instead.
   Status wait_stopped();
 
-  // What home sends: kReply, kMaskSet, kAccessed and kSignal.
+  // What home sends: kReply, kChildReply (for any thread), kMaskSet, kAccessed and kSignal.
   Status on_reply(ByteView payload);
+  Status on_child_reply(const ChildReply& message);
   Status on_mask_set();
   Status on_accessed(const MemoryAccessed& answer) { return access_.finish(answer); }
   Status on_signal(const SignalMessage& message);
@@ -71,7 +76,7 @@ class ThreadSupervisor {
 
   // As in ThreadControl.
   Status run() { return vfork_.has_child() ? vfork_.run() : control_.run(); }
-  Status look() { return vfork_.has_child() ? vfork_.look() : control_.look(); }
+  Status look();
   Status interrupt_mask_change() { return control_.interrupt_mask_change(); }
   Status begin_to_stop() { return control_.begin_to_stop(); }
   Status freeze() { return control_.freeze(call_.sent()); }
@@ -85,6 +90,7 @@ class ThreadSupervisor {
   void adopt(const std::vector<siginfo_t>& signals) { signals_.adopt(signals); }
 
  private:
+  bool has_child() const { return vfork_.has_child() || fork_.has_child(); }
   Status forward(int number, const CallArguments& arguments);
   bool is_news(const CallReply& reply) const;
   Status answer_from_ahead();
@@ -114,6 +120,7 @@ class ThreadSupervisor {
   CallInterruption interruption_;
   ThreadCreator creator_;
   VforkRunner vfork_;
+  ForkRunner fork_;
   FileMapper mapper_;
   CallArguments arguments_{};  // of the call that was last forwarded, with the body's addresses
 };

@@ -1,68 +1,21 @@
 #include "remote-syscall/guest/vfork_runner.h"
 
 #include <linux/sched.h>
-#include <sys/syscall.h>
 
 #include <bit>
-#include <cerrno>
 #include <span>
 
 #include "common/process/queued_signal.h"
 #include "common/process/returning_call.h"
-#include "remote-syscall/guest/memory_of_calls.h"
 
 namespace drover {
 namespace {
 
-constexpr std::uint64_t kInNoCall = ~std::uint64_t{0};
 /// The parent's signals wait. A fault that is blocked would cost the parent its handler
 /// (force_sig_info_to_task in the kernel's kernel/signal.c).
 constexpr SignalMask kMaskWhileChildRuns =
     ~(signal_bit(SIGSEGV) | signal_bit(SIGBUS) | signal_bit(SIGILL) | signal_bit(SIGFPE) |
       signal_bit(SIGTRAP));
-
-class ResultWriter final : public MemoryWriter {
- public:
-  explicit ResultWriter(const Body& body) : body_(body) {}
-  Status write(ForeignAddress to, ByteView data) override {
-    return body_.memory.write_as_process(to, data) ? Status{} : Error{EFAULT, "write a result"};
-  }
-
- private:
-  const Body& body_;
-};
-
-CallArguments arguments_in(const Registers& r) { return {r.rdi, r.rsi, r.rdx, r.r10, r.r8, r.r9}; }
-
-/// `int $0x80` has other numbers and arguments.
-bool is_by_syscall_instruction(const Registers& r, const ForeignMemory& memory) {
-  constexpr std::uint16_t kSyscallInstruction = 0x050f;
-  const auto code = memory.read_record<std::uint16_t>(ForeignAddress(r.rip - 2));
-  return code && *code == kSyscallInstruction;
-}
-
-/// Whether the body's kernel does for the parent just what it would do for the child.
-bool is_same_for_parent(Body& body, const Registers& r) {
-  const auto number = static_cast<int>(r.orig_rax);
-  switch (number) {
-    case SYS_brk:
-    case SYS_mmap:
-    case SYS_munmap:
-    case SYS_mprotect:
-    case SYS_madvise:
-    case SYS_futex:
-    case SYS_sched_yield:
-    case SYS_getrandom:
-    case SYS_time:
-    case SYS_gettimeofday:
-    case SYS_clock_gettime:
-      return is_by_syscall_instruction(r, body.memory) &&
-             classify_call(number, arguments_in(r), body.home_pid) == CallClass::kLocal &&
-             !is_about_different_memory(body, number, arguments_in(r));
-    default:
-      return false;
-  }
-}
 
 }  // namespace
 
@@ -84,11 +37,11 @@ Status VforkRunner::begin(std::int64_t result) {
   parent_.registers.orig_rax = kInNoCall;
   parent_.registers.rax = static_cast<std::uint64_t>(made.pid);
 
-  child_ = Child{made.pid, body_.actions, parent_};
+  child_.emplace(Child{{made.pid, thread_.thread, body_.memory, body_, home_, call_}, parent_});
   child_->aside.registers.rax = 0;
   if (wanted_.stack_pointer != 0) child_->aside.registers.rsp = wanted_.stack_pointer;
   if ((wanted_.flags & CLONE_CLEAR_SIGHAND) != 0) {
-    for (KernelSigaction& action : child_->actions)
+    for (KernelSigaction& action : child_->calls.actions())
       action = {.handler = action.handler == kSigIgn ? kSigIgn : kSigDfl};
   }
   return run();
@@ -125,93 +78,33 @@ Status VforkRunner::look() {
 
 Status VforkRunner::on_call_begins() {
   DROVER_TRY(const Registers r, thread_.thread.registers());
-  if (is_same_for_parent(body_, r)) return thread_.thread.resume_to_syscall();
-  DROVER_TRY(const auto call, skip_call());
-  return call ? serve(*call) : Status{};
+  if (child_->calls.is_local(r)) return thread_.thread.resume_to_syscall();
+  DROVER_CHECK(skip_call());
+  if (state_.gone()) return {};
+  DROVER_TRY(const ChildCalls::Served served, child_->calls.serve(r));
+  if (served == ChildCalls::Served::kSent) phase_ = Phase::kInCall;
+  return served == ChildCalls::Served::kNeedsHome ? need_home(static_cast<int>(r.orig_rax))
+                                                  : Status{};
 }
 
-/// From the beginning of a call to its end, unexecuted and with a restart code. Nothing if the
-/// thread has been killed.
-Result<std::optional<Registers>> VforkRunner::skip_call() {
-  const TracedThread& thread = thread_.thread;
-  DROVER_TRY(Registers call, thread.registers());
-  Registers none = call;
-  none.orig_rax = kInNoCall;
-  DROVER_CHECK(thread.set_registers(none));
-  DROVER_CHECK(thread.resume_to_syscall());
-  DROVER_TRY(const Stop stop, thread.wait_for_stop());
-  if (stop.gone()) {
-    DROVER_CHECK(stops_.on_stop(stop));
-    return std::optional<Registers>();
-  }
-  const bool is_a_call = static_cast<std::int64_t>(call.orig_rax) >= 0;
-  call.rax = static_cast<std::uint64_t>(is_a_call ? kErestartnointr : -ENOSYS);
-  DROVER_CHECK(thread.set_registers(call));
-  return std::optional(call);
-}
-
-Status VforkRunner::serve(const Registers& call) {
-  const auto number = static_cast<int>(call.orig_rax);
-  const CallArguments arguments = arguments_in(call);
-  if (number < 0) return go_on_with(-ENOSYS);
-  if (!is_by_syscall_instruction(call, body_.memory)) return need_home(number);
-  if (number == SYS_rt_sigaction) {
-    const auto result = change_action(arguments);
-    return result ? go_on_with(*result) : need_home(number);
-  }
-  if (!is_executed_by_child(number, arguments)) return need_home(number);
-  if (syscall_row(number).marshallable) {
-    DROVER_TRY(const bool can_travel, call_.marshal(number, arguments));
-    if (!can_travel) return need_home(number);
-  } else {
-    call_.set_plain(number, arguments);
-  }
-  phase_ = Phase::kInCall;
-  const CallRequest& request = call_.request();
-  return home_.send_for_child(FrameType::kChildCall,
-                              ChildCall::encode_head(child_->pid, child_->actions, request),
-                              request.data);
-}
-
-/// rt_sigaction(2). Nothing if it is left to home: a bad pointer, or to ignore SIGTRAP.
-std::optional<std::int64_t> VforkRunner::change_action(const CallArguments& a) {
-  const auto signal = static_cast<int>(a[0]);
-  const bool is_fixed = signal == SIGKILL || signal == SIGSTOP;
-  if (!is_signal(signal) || a[3] != sizeof(SignalMask) || (is_fixed && a[1] != 0)) return -EINVAL;
-  KernelSigaction& action = child_->actions[static_cast<std::size_t>(signal - 1)];
-  KernelSigaction next = action;
-  const auto into = std::as_writable_bytes(std::span(&next, 1));
-  if (a[1] != 0 && body_.memory.read_as_process(ForeignAddress(a[1]), into) != sizeof next)
-    return std::nullopt;
-  if (signal == SIGTRAP && next.handler == kSigIgn) return std::nullopt;
-  const auto before = std::as_bytes(std::span(&action, 1));
-  if (a[2] != 0 && !body_.memory.write_as_process(ForeignAddress(a[2]), before))
-    return std::nullopt;
-  action = next;
-  return 0;
+Status VforkRunner::skip_call() {
+  DROVER_TRY(const std::optional<Stop> end, child_->calls.skip());
+  return end ? stops_.on_stop(*end) : Status{};
 }
 
 Status VforkRunner::on_reply(const ChildReply& message) {
   if (state_.gone()) return {};
   if (message.end == ChildReply::End::kOver) return end();
-  if (phase_ != Phase::kInCall) return malformed("unexpected reply to a child's system call");
-  ResultWriter writer(body_);
-  Status written = apply_reply(call_.request(), message.reply, writer);
-  if (!written && written.error().code != EFAULT) return written;
-  const std::int64_t result = written ? message.reply.result : -EFAULT;
-  if (message.end == ChildReply::End::kDone) return go_on_with(result);
+  if (phase_ != Phase::kInCall || message.end == ChildReply::End::kUndone)
+    return malformed("unexpected reply to a child's system call");
+  DROVER_TRY(const std::int64_t result, child_->calls.apply(message.reply));
+  if (message.end == ChildReply::End::kDone) {
+    phase_ = Phase::kRuns;
+    return child_->calls.go_on_with(result);
+  }
   DROVER_CHECK(put_aside());
   child_->aside.registers.rax = static_cast<std::uint64_t>(result);
   return {};
-}
-
-Status VforkRunner::go_on_with(std::int64_t result) {
-  DROVER_TRY(Registers r, thread_.thread.registers());
-  r.rax = static_cast<std::uint64_t>(result);
-  r.orig_rax = kInNoCall;
-  DROVER_CHECK(thread_.thread.set_registers(r));
-  phase_ = Phase::kRuns;
-  return thread_.thread.resume_to_syscall();
 }
 
 Status VforkRunner::need_home(int number) {
@@ -225,7 +118,7 @@ Status VforkRunner::freeze() {
   if (state_.gone()) return {};
   DROVER_CHECK(put_aside());
   DROVER_TRY(Bytes extended, body_.as_at_home(child_->aside.extended_state));
-  const ChildState state{child_->pid, child_->actions, child_->aside.registers,
+  const ChildState state{child_->calls.pid(), child_->calls.actions(), child_->aside.registers,
                          std::move(extended)};
   return home_.send_for_child(FrameType::kChildState, state.encode());
 }

@@ -1,15 +1,11 @@
 // Runs a child of vfork(2) in the thread that is its parent and has to wait for it anyway
-// (vfork_messages.h).
-//
-// The filter allows calls that would be answered for the parent, such as getpid(2). So the thread
-// stops at each of the child's calls, which is before the filter sees it (seccomp(2): after the
-// tracer, since Linux 4.8). To the rest of the supervisor it is in a call at home all that time.
+// (vfork_messages.h). To the rest of the supervisor it is in a call at home all that time.
 #pragma once
 
 #include <cstdint>
 #include <optional>
 
-#include "remote-syscall/guest/outgoing_call.h"
+#include "remote-syscall/guest/child_calls.h"
 #include "remote-syscall/guest/thread_control.h"
 #include "remote-syscall/guest/wanted_child.h"
 #include "remote-syscall/vfork_messages.h"
@@ -36,7 +32,7 @@ class VforkRunner {
 
   /// The thread has a child. Only then may the functions below be called, but for `freeze`.
   bool has_child() const { return child_.has_value(); }
-  bool has_child(std::int32_t pid) const { return child_ && child_->pid == pid; }
+  bool has_child(std::int32_t pid) const { return child_ && child_->calls.pid() == pid; }
   bool awaits_home() const { return phase_ == Phase::kInCall && !state_.gone(); }
 
   /// Handles a stop that the thread has come to, if there is one.
@@ -59,16 +55,12 @@ class VforkRunner {
     Bytes extended_state;
   };
   struct Child {
-    std::int32_t pid = 0;
-    ChildActions actions{};
+    ChildCalls calls;
     Context aside;  // while the thread is the parent
   };
 
   Status on_call_begins();
-  Result<std::optional<Registers>> skip_call();
-  Status serve(const Registers& call);
-  std::optional<std::int64_t> change_action(const CallArguments& arguments);
-  Status go_on_with(std::int64_t result);
+  Status skip_call();
   Status need_home(int number);
   Status stop();
   Status put_aside();

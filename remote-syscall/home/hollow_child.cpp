@@ -111,6 +111,7 @@ Status HollowChild::handle(const Stop& stop) {
   if (state_ == State::kDying) return {};
   if (stop.kind == Stop::Kind::kEvent) {  // PTRACE_EVENT_EXEC
     DROVER_CHECK(thread_.detach());
+    has_executed_ = true;
     state_ = State::kOver;
     return {};
   }
@@ -175,6 +176,14 @@ void HollowChild::kill() {
   if (is_over()) return;
   ::kill(pid(), SIGKILL);
   state_ = State::kDying;
+}
+
+Status HollowChild::await_end() {
+  while (!is_over()) {
+    DROVER_TRY(const Stop stop, thread_.wait_for_stop());
+    DROVER_CHECK(handle(stop));
+  }
+  return {};
 }
 
 // Only on the way to a signal does the kernel itself look at a restart code.

@@ -39,6 +39,7 @@ class HollowChild {
   bool rests() const { return state_ == State::kResting; }
   /// It has executed a program and is free, or it has ended and its parent may wait for it.
   bool is_over() const { return state_ == State::kOver; }
+  bool has_executed() const { return has_executed_; }
   /// It has come upon a signal that takes its memory, to be handled or to dump core. That is
   /// delivered by `let_go`, and no call can be made before.
   std::optional<int> held_signal() const;
@@ -57,6 +58,8 @@ class HollowChild {
   Status stop();
   /// Ends it.
   void kill();
+  /// After that: until it is over.
+  Status await_end();
 
   /// Makes it what the child in the body is. Only when it rests.
   Status load(const ChildState& state);
@@ -88,6 +91,7 @@ class HollowChild {
   ChildActions actions_;  // as its kernel has them
   State state_ = State::kResting;
   bool stopping_ = false;
+  bool has_executed_ = false;
   std::optional<std::int64_t> result_;
   std::optional<siginfo_t> held_signal_;
 };

@@ -321,6 +321,7 @@ Status HomeServer::begin_recall() {
   if (stopped) stopped = children_.stop();
   if (stopped) DROVER_CHECK(serve_postponed());
   DROVER_CHECK(look());
+  if (stopped && !process_.ending) stopped = children_.undo_forks();
   for (HomeThread& thread : threads_) DROVER_CHECK(thread.mirror().end_unblocking());
   return stopped;
 }

@@ -2,6 +2,7 @@
 
 #include <linux/sched.h>
 #include <sys/syscall.h>
+#include <sys/wait.h>
 
 #include <algorithm>
 #include <bit>
@@ -38,8 +39,10 @@ Result<std::int64_t> VforkChildren::make(const HollowThread& parent, const CallR
   const auto is_its = [&](const Child& child) { return child.hollow.parent() == parent.tid(); };
   if (std::ranges::any_of(children_, is_its))
     return malformed("vfork by a thread that is waiting for a child");
-  const std::uint64_t flags = CLONE_VM | CLONE_PTRACE | (request.arguments[0] & CLONE_PIDFD) |
-                              (request.arguments[1] & CSIGNAL);
+  const bool is_by_fork = asks_for_fork(request);
+  const std::uint64_t asked =
+      (request.arguments[0] & CLONE_PIDFD) | (request.arguments[1] & CSIGNAL);
+  const std::uint64_t flags = CLONE_VM | CLONE_PTRACE | (is_by_fork ? 0 : asked);
   const ForeignAddress pidfd = parent.scratch().data();
   DROVER_TRY(const SignalMask mask, parent.thread().signal_mask());
   DROVER_TRY(Injection injection, Injection::trapping(parent.thread(), parent.scratch()));
@@ -48,7 +51,8 @@ Result<std::int64_t> VforkChildren::make(const HollowThread& parent, const CallR
   if (pid < 0) return pid;
 
   MadeChild made{static_cast<std::int32_t>(pid), 0};
-  children_.push_back({HollowChild(made.pid, parent, *process_->memory, process_->actions)});
+  children_.push_back(
+      {HollowChild(made.pid, parent, *process_->memory, process_->actions), is_by_fork});
   kill_if_failed(children_.back(), children_.back().hollow.take_up(mask));
   if ((flags & CLONE_PIDFD) != 0) {
     DROVER_TRY(made.pidfd, process_->memory->read_record<std::int32_t>(pidfd));
@@ -90,7 +94,8 @@ Status VforkChildren::on_call(Child& child, ChildCall call) {
 }
 
 Status VforkChildren::on_state(Child& child, const ChildState& state) {
-  if (!process_->recalling || child.call) return malformed("unexpected state of a child");
+  if (!process_->recalling || child.call || child.is_by_fork)
+    return malformed("unexpected state of a child");
   if (child.hollow.rests()) kill_if_failed(child, child.hollow.load(state));
   child.loaded = true;
   return {};
@@ -101,7 +106,8 @@ Status VforkChildren::look() {
     kill_if_failed(child, child.hollow.look());
     DROVER_CHECK(settle(child));
   }
-  children_.remove_if([](const Child& child) { return child.hollow.is_over(); });
+  children_.remove_if(
+      [](const Child& child) { return child.hollow.is_over() && !child.is_tentative(); });
   return {};
 }
 
@@ -117,13 +123,50 @@ Status VforkChildren::stop() {
   return look();
 }
 
+Status VforkChildren::undo_forks() {
+  for (auto next = children_.begin(); next != children_.end();) {
+    const auto child = next++;
+    if (!child->is_tentative()) continue;
+    child->hollow.kill();
+    DROVER_CHECK(child->hollow.await_end());
+    DROVER_TRY(const bool is_undone, reap(*child));
+    DROVER_CHECK(reply(*child, is_undone ? ChildEnd::kUndone : ChildEnd::kOver, 0));
+    children_.erase(child);
+  }
+  return {};
+}
+
+/// Not one that has died in an exec, too late for that to fail: it is the program's to wait for.
+Result<bool> VforkChildren::reap(const Child& child) const {
+  const HollowThread* const parent = parent_of(child);
+  if (parent == nullptr) return malformed("a child of fork has no parent");
+  const auto pid = static_cast<std::uint64_t>(child.hollow.pid());
+  DROVER_TRY(Injection injection, Injection::trapping(parent->thread(), parent->scratch()));
+  DROVER_TRY(const std::int64_t reaped,
+             injection.raw(SYS_wait4, {pid, 0, std::uint64_t{__WCLONE} | WNOHANG}));
+  DROVER_CHECK(injection.end());
+  return reaped > 0;
+}
+
+HollowThread* VforkChildren::parent_of(const Child& child) const {
+  const auto found =
+      std::ranges::find(*process_->threads, child.hollow.parent(), &HollowThread::tid);
+  return found != process_->threads->end() ? &*found : nullptr;
+}
+
 /// Does what is due by the state that the child is in.
 Status VforkChildren::settle(Child& child) {
   HollowChild& hollow = child.hollow;
+  if (hollow.is_over() && child.is_tentative()) {
+    if (!process_->recalling && !process_->event)
+      process_->event.emplace().words = "the end of a child of fork";
+    return {};
+  }
   if (hollow.is_over()) return reply(child, ChildEnd::kOver, 0);
   if (!hollow.rests()) return {};
   if (const auto signal = hollow.held_signal(); signal && !process_->recalling && !process_->event)
-    process_->event.emplace().words = "signal " + std::to_string(*signal) + " in a child of vfork";
+    process_->event.emplace().words =
+        "signal " + std::to_string(*signal) + " in a child before its exec";
   if (const auto result = hollow.take_result()) return finish_call(child, *result);
   if (child.call) return start_call(child);
   if (!process_->recalling && Clock::now() - child.heard > kQuietChild) {
@@ -136,9 +179,8 @@ Status VforkChildren::settle(Child& child) {
 Status VforkChildren::start_call(Child& child) {
   if (process_->recalling || child.hollow.held_signal())
     return reply(child, ChildEnd::kHeld, kErestartnointr);
-  const auto parent =
-      std::ranges::find(*process_->threads, child.hollow.parent(), &HollowThread::tid);
-  if (parent == process_->threads->end()) return malformed("a child of vfork has no parent");
+  HollowThread* const parent = parent_of(child);
+  if (parent == nullptr) return malformed("a child of vfork has no parent");
   if (process_->view != nullptr) DROVER_CHECK(process_->view->take_back(*parent));
   child.started = true;
   kill_if_failed(child, child.hollow.start(*child.call, child.actions));
@@ -173,7 +215,7 @@ Status VforkChildren::reply(Child& child, ChildEnd end, std::int64_t result) {
   const bool began = call && child.started && result != kErestartnointr;
   if (began) ++process_->counters->calls[call->number].served;
   Bytes data;
-  if (began && end != ChildEnd::kOver) {
+  if (began && (end == ChildEnd::kDone || end == ChildEnd::kHeld)) {
     RoomReader reader(*process_);
     const ForeignAddress room = child.hollow.room();
     DROVER_CHECK(pieces_to_return(*call, result, reader, room, message.reply.pieces));

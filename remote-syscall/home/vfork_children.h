@@ -1,5 +1,9 @@
 // The children of vfork(2) that a process has while away, until they execute a program or end
 // (vfork_messages.h). They die with the deputy, as P does: their memory is the body's.
+//
+// A child of fork(2) is made without an exit signal, so that wait(2) does not see it. Its exec
+// makes it an ordinary child (de_thread in the kernel's fs/exec.c); without one it can be removed
+// unnoticed.
 #pragma once
 
 #include <chrono>
@@ -34,6 +38,8 @@ class VforkChildren {
   Status look();
   /// For a move: calls under way are given up, or their results sent.
   Status stop();
+  /// After that, while P's threads are stopped: removes the children of fork(2).
+  Status undo_forks();
 
   bool empty() const { return children_.empty(); }
   /// A move waits until there are none: threads that ask for another are held for that move.
@@ -47,17 +53,23 @@ class VforkChildren {
  private:
   struct Child {
     HollowChild hollow;
+    bool is_by_fork;
     std::optional<CallRequest> call = {};  // that the guest waits for
     ChildActions actions = {};             // that go with it
     bool started = false;                  // it has been
     Clock::time_point heard = Clock::now();
     bool loaded = false;
+
+    /// Only `undo_forks` takes it off the list.
+    bool is_tentative() const { return is_by_fork && !hollow.has_executed(); }
   };
 
   Child* find(std::int32_t pid);
   Status on_call(Child& child, ChildCall call);
   Status on_state(Child& child, const ChildState& state);
   Status settle(Child& child);
+  Result<bool> reap(const Child& child) const;
+  HollowThread* parent_of(const Child& child) const;
   Status start_call(Child& child);
   Status finish_call(Child& child, std::int64_t result);
   Status force_home(Child& child);

@@ -76,6 +76,23 @@ class MappingJob:
         return [(int(start, 16), int(end, 16), protection, offset) for start, end, protection, offset, *_ in fields]
 
 
+def calls_of_ended(lab: Lab, pid: str) -> dict[str, tuple[int, int]]:
+    """{call: (served, forced_home)}"""
+    row = wait_until(lambda: next((row for row in json.loads(lab.out("n1", ["mosps", "--json", "--ended"]))
+                                   if row["pid"] == int(pid) and row["state"] == "ended"), None))
+    return {name: (call["served"], call["forced_home"]) for name, call in row["calls"].items()}
+
+
+def calls_at_end(job: MappingJob) -> dict[str, tuple[int, int]]:
+    """Ends the job."""
+    job.process.communicate(timeout=20)
+    return calls_of_ended(job.lab, job.pid)
+
+
+def forced_home(calls: dict[str, tuple[int, int]]) -> set[str]:
+    return {name for name, (_, forced) in calls.items() if forced}
+
+
 def meet_an_older_node(lab: Lab) -> None:
     """n3 is one. It takes along what was mapped on n2, with a gap among the contents, and maps nothing."""
     job = MappingJob(lab)

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from lab import wait_until
-from mapping_job import MappingJob
+from mapping_job import MappingJob, calls_at_end, forced_home
 
 IMPORTS = "import signal, subprocess, time; 0"
 # What a program inherits, and whether it is traced.
@@ -23,18 +23,6 @@ def start(lab, *options, **how):
     job = MappingJob(lab, *options, **how)
     job(IMPORTS)
     return job
-
-
-def calls_at_end(job):
-    """Ends the job: {call: (served, forced_home)}."""
-    job.process.communicate(timeout=20)
-    row = wait_until(lambda: next((row for row in json.loads(job.lab.out("n1", ["mosps", "--json", "--ended"]))
-                                   if row["pid"] == int(job.pid) and row["state"] == "ended"), None))
-    return {name: (call["served"], call["forced_home"]) for name, call in row["calls"].items()}
-
-
-def forced_home(calls):
-    return {name for name, (_, forced) in calls.items() if forced}
 
 
 def last_move(job):
@@ -241,7 +229,8 @@ def test_on_an_older_node_it_comes_home_to_start_a_program(lab):
     mixed.exec("n2", ["sh", "-c", "echo newest-protocol = 3 >>/etc/drover/drover.conf"])
     mixed.start_daemon("n2")
     job = start(mixed, place="home")
-    for line in "subprocess.call(['true'])", "os.execlp('sh', 'sh', '-c', 'echo 0 && exec cat')":
+    for line in ("subprocess.call(['true'])", "forked(lambda: os.execlp('true', 'true'))",
+                 "os.execlp('sh', 'sh', '-c', 'echo 0 && exec cat')"):
         wait_until(lambda: mixed.exec("n1", ["mosmigrate", job.pid, "n2"], check=False).returncode == 0)
         assert job(line) == "0"
-    assert forced_home(calls_at_end(job)) == {"vfork", "execve"}
+    assert forced_home(calls_at_end(job)) == {"vfork", "clone", "execve"}
