@@ -69,6 +69,7 @@ Status ThreadSupervisor::dispatch(const seccomp_notif& notification) {
   const CallClass call_class = classify_call(number, arguments, body_.home_pid);
   if ((call_class == CallClass::kLocal || call_class == CallClass::kBoth) &&
       is_about_different_memory(body_, number, arguments)) {
+    if (can_unmap_in_p(number, arguments)) return unmap_in_p(arguments);
     return is_futex_in_p(body_, number, arguments) ? forward(number, arguments)
                                                    : control_.need_home(number);
   }
@@ -206,6 +207,7 @@ Status ThreadSupervisor::finish_call(CallEnd end, CallReply reply) {
     return asks_for_fork(call_.request()) ? fork_.begin(result) : vfork_.begin(result);
   if (is_clone(number) && result > 0) return creator_.finish(static_cast<std::int32_t>(result));
   if (number == SYS_mmap && result >= 0) return mapper_.on_mapped_at_home(result);
+  if (number == SYS_munmap && result == 0) return unmap_here();
   return return_from_call(result);
 }
 

@@ -99,6 +99,9 @@ class ThreadSupervisor {
   bool can_start_programs() const;
   Status clone(int number, const CallArguments& arguments);
   Status exec(int number, const CallArguments& arguments);
+  bool can_unmap_in_p(int number, const CallArguments& arguments) const;
+  Status unmap_in_p(const CallArguments& arguments);
+  Status unmap_here();
   Status mediate(int number, const CallArguments& arguments);
   Status end(int number, const CallArguments& arguments);
 

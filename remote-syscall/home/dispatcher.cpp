@@ -1,6 +1,7 @@
 #include "remote-syscall/home/dispatcher.h"
 
 #include <sched.h>
+#include <sys/syscall.h>
 
 #include <algorithm>
 #include <cstddef>
@@ -9,6 +10,7 @@
 #include <utility>
 #include <vector>
 
+#include "common/process/injection.h"
 #include "common/protocol.h"
 #include "remote-syscall/body_messages.h"
 #include "remote-syscall/file_mapping.h"
@@ -52,6 +54,8 @@ Status HomeDispatcher::on_call(WireReader& reader) {
       return map_file();
     case HomeHandler::kMakeThread:
       return asks_for_child(call_->request()) ? make_child() : make_thread();
+    case HomeHandler::kUnmapShared:
+      return unmap_shared();
     case HomeHandler::kExec:
       return exec();
     default:
@@ -87,7 +91,7 @@ bool HomeDispatcher::is_served(HomeHandler handler) const {
   const CallClass kind = classify_call(request.number, request.arguments, process_->memory->pid());
   return kind == CallClass::kForwarded || kind == CallClass::kFollowed ||
          handler == HomeHandler::kMakeThread || handler == HomeHandler::kSharedFutex ||
-         handler == HomeHandler::kExec;
+         handler == HomeHandler::kUnmapShared || handler == HomeHandler::kExec;
 }
 
 /// To be called before anybody executes the call.
@@ -143,6 +147,17 @@ Status HomeDispatcher::map_file() {
   if (result && *result >= 0 && !process_->ahead) *result &= ~kMappedSettled;
   return result ? call_->reply(CallEnd::kDone, *result, *result)
                 : call_->reply(CallEnd::kGoHome, 0);
+}
+
+// To its end, whatever comes meanwhile: the body must hear of it.
+Status HomeDispatcher::unmap_shared() {
+  const CallArguments& a = call_->request().arguments;
+  const ForeignRange range{ForeignAddress(a[0]), ForeignAddress(a[0] + a[1])};
+  if (range.overlaps(thread_->scratch().range())) return call_->reply(CallEnd::kGoHome, 0);
+  DROVER_TRY(Injection injection, Injection::trapping(thread_->thread(), thread_->scratch()));
+  DROVER_TRY(const std::int64_t result, injection.raw(SYS_munmap, {a[0], a[1]}));
+  DROVER_CHECK(injection.end());
+  return call_->reply(CallEnd::kDone, result, result);
 }
 
 // Of what the program asks for, P's has what matters at home; the rest the body's thread has.

@@ -105,6 +105,7 @@ FUTEXES = {
 }
 RANGES = {
     "munmap-shared": "call('munmap', shared, 16384), is_private(private(16384, shared))",
+    "munmap-part-of-shared": "call('munmap', shared, 4096), is_private(private(4096, shared))",
     "mmap-over-shared": "is_private(private(16384, shared, FIXED))",
     "mremap-over-shared": "is_private(call('mremap', private(16384), 16384, 16384, 3, shared))",
     "mprotect-shared": "call('mprotect', shared, 4096, 0), call('futex', shared, 0, 1)",
@@ -192,6 +193,18 @@ def test_what_was_locked_is_so_again_at_home(three, lock):
         for node in ("n2", "n3", "home"):
             three.exec("n1", ["mosmigrate", job.pid, node])
         assert job(line) == before
+
+
+def test_it_unmaps_shared_memory_without_coming_home(three):
+    attached = "[row.split()[6] for row in open('/proc/sysvipc/shm') if row.split()[1] == str(segment)]"
+    with Caller(three, "n2") as job:
+        assert job(attached) == "['1']"
+        assert job(f"call('munmap', shared, 16000), {attached}") == "(0, [])"
+        assert job("put('i', 5, at=private(16384, shared)) == shared") == "True"
+        assert job.is_away()
+        for node in "n3", "home":
+            three.exec("n1", ["mosmigrate", job.pid, node])
+            assert job("get('i', shared)") == "(5,)"
 
 
 def test_the_same_calls_about_other_memory_leave_it_away(three):
