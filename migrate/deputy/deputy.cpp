@@ -69,7 +69,10 @@ int Deputy::run() {
   sigfillset(&all);
   sigprocmask(SIG_BLOCK, &all, nullptr);
   int status = 1;
-  run_as_tracer([&] { status = hold(); });
+  run_as_tracer([&] {
+    status = hold();
+    early_stop_.reset();
+  });
   if (once_free_) once_free_();
   await_last_words_heard();
   return status;
@@ -85,9 +88,22 @@ void Deputy::await_last_words_heard() const {
   }
 }
 
+/// Nothing if migrated has hung up.
+Result<std::optional<Packet>> Deputy::await_first_order() {
+  DROVER_TRY(std::optional<Packet> packet, control_.receive(std::chrono::seconds(60)));
+  order::DeputyOrder order;
+  if (!packet ||
+      !order.ParseFromArray(packet->data.data(), static_cast<int>(packet->data.size())) ||
+      !order.has_stop_early())
+    return packet;
+  const pid_t pid = order.stop_early().pid();
+  if (!is_frozen(pid)) early_stop_.emplace(pid);
+  return control_.receive(EarlyStop::kLongest);
+}
+
 int Deputy::hold() {
-  auto first = control_.receive(std::chrono::seconds(60));
-  if (first && !*first) return 0;  // a spare whose migrated has gone
+  auto first = await_first_order();
+  if (first && !*first) return 0;  // a spare that is not needed
   order::DeputyOrder order;
   if (!first ||
       !order.ParseFromArray((*first)->data.data(), static_cast<int>((*first)->data.size())) ||
@@ -155,6 +171,7 @@ Status Deputy::begin(const order::Outbound& order, OwnedFd socket) {
   DROVER_TRY(channel_, open_channel(std::move(socket), order.key(), epoch_, order.protocol()));
   Outbound outbound(order.pid(), trace(), home_node_, order.root_allowed(), commit(),
                     order.keep_memory(), *channel_, digests_);
+  if (early_stop_) outbound.take_over(*early_stop_);
   leaving_ = &outbound;
   auto away = outbound.make(order.at_exec());
   leaving_ = nullptr;

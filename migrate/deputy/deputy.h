@@ -61,6 +61,7 @@ class Deputy {
   /// Nothing is left to be done.
   bool done() const { return state_ >= State::kHome; }
   int hold();
+  Result<std::optional<Packet>> await_first_order();
   void await_last_words_heard() const;
   Status begin(const order::Outbound& order, OwnedFd socket);
   Status prepare_channel();
@@ -158,14 +159,15 @@ class Deputy {
   DebugFollower debug_;
   pid_t pid_ = -1;
   State state_ = State::kOutbound;
-  bool busy_ = false;                  // with more that can be done at once
-  bool guest_has_more_ = true;         // than has been received, as far as we know
-  bool child_signalled_ = true;        // a SIGCHLD has been taken, and no look at P since
-  bool view_has_faults_ = true;        // to be read, as far as we know
-  bool answer_due_ = false;            // of a guest that was told to leave
-  std::optional<ImageBounds> bounds_;  // of what it sends until then
-  bool told_to_leave_ = false;         // the guest was, and has not been told to go on
-  const Outbound* leaving_ = nullptr;  // the move out, while it is made
+  bool busy_ = false;                    // with more that can be done at once
+  bool guest_has_more_ = true;           // than has been received, as far as we know
+  bool child_signalled_ = true;          // a SIGCHLD has been taken, and no look at P since
+  bool view_has_faults_ = true;          // to be read, as far as we know
+  bool answer_due_ = false;              // of a guest that was told to leave
+  std::optional<ImageBounds> bounds_;    // of what it sends until then
+  bool told_to_leave_ = false;           // the guest was, and has not been told to go on
+  const Outbound* leaving_ = nullptr;    // the move out, while it is made
+  std::optional<EarlyStop> early_stop_;  // until then
   std::deque<Frame> put_aside_;
   bool pages_dropped_ = false;  // of the image that is coming home: there was no room for them
   std::chrono::steady_clock::time_point freeze_checked_;

@@ -15,6 +15,8 @@ class LeavingThread {
 
   pid_t tid() const { return tid_; }
   const TracedThread& thread() const { return thread_; }
+  /// Another view of the same memory, which outlives this.
+  void use(const ForeignMemory& memory) { memory_ = &memory; }
 
   /// Begins to trace it, and asks it to stop. False: it has ended.
   Result<bool> seize();

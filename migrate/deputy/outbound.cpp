@@ -96,10 +96,14 @@ Outbound::~Outbound() {
   if (!committed_) undo();
 }
 
+void Outbound::take_over(EarlyStop& stop) {
+  if (const auto thread = stop.take(pid_, process_->memory)) threads_.push_back(*thread);
+}
+
 Result<std::unique_ptr<AwayProcess>> Outbound::make(bool at_exec) {
   DROVER_CHECK(trace_.step("deputy.outbound.connected"));
   DROVER_CHECK(open_memory());
-  DROVER_CHECK(at_exec ? freeze_at_exec() : freeze_after_contents());
+  DROVER_CHECK(at_exec || !threads_.empty() ? freeze_at_exec() : freeze_after_contents());
   if (const Status sent = send_image(); !sent) return why_not_sent(*channel_, sent.error());
   DROVER_CHECK(agree());
   DROVER_CHECK(commit());
@@ -216,11 +220,11 @@ Status Outbound::capture_frozen() {
 // they may make others.
 Status Outbound::freeze_threads() {
   const auto deadline = Clock::now() + kStopPatience;
-  for (bool all_held = false; !all_held;) {
+  std::size_t held = 0;  // one that was taken over has only been told to stop
+  for (bool all_held = false; !all_held; held = threads_.size()) {
     if (Clock::now() > deadline) return try_again("it is creating threads too quickly; try again");
     DROVER_TRY(const auto tids, threads_of(pid_));
     if (tids.size() > kMaxThreads) return unmovable("it has too many threads");
-    const std::size_t held = threads_.size();
     for (const pid_t tid : tids) {
       if (std::ranges::find(threads_, tid, &LeavingThread::tid) != threads_.end()) continue;
       DROVER_TRY(const bool there, threads_.emplace_back(pid_, tid, process_->memory).seize());

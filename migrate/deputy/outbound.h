@@ -9,6 +9,7 @@
 #include "common/net/secure_channel.h"
 #include "common/process/page_map.h"
 #include "migrate/deputy/barred_memory.h"
+#include "migrate/deputy/early_stop.h"
 #include "migrate/deputy/hollow_process.h"
 #include "migrate/deputy/leaving_thread.h"
 #include "migrate/image/capture.h"
@@ -56,6 +57,8 @@ class Outbound {
   /// Before the commit: the process goes on at home as if nothing had been.
   ~Outbound();
 
+  /// Before `make`, which then stops the process at once, as `at_exec`.
+  void take_over(EarlyStop& stop);
   /// Makes the move. On success the process is away and its hollow rest is held; on failure it
   /// runs where it was. `at_exec`: it is stopped before its files are sent, for it would only
   /// take home's CPU meanwhile, and fill memory that has to be sent, too.

@@ -22,7 +22,7 @@ constexpr std::chrono::milliseconds kTimeToSay{300};
 Result<ProgramIdentity> Deputies::start(const Job& job, const DeputySurroundings& surroundings) {
   const std::string id = job.id;
   auto job_stderr = JobStderr::of(job.pid, job.uid, job.gid);
-  DROVER_TRY(Program program, take_spare_or_spawn(surroundings));
+  DROVER_TRY(Program program, take_spare_or_spawn(job.pid, surroundings));
   auto deputy = std::make_unique<Deputy>(std::move(program));
   if (job_stderr) deputy->job_stderr = *std::move(job_stderr);
   if (const Status listens = listen(id, *deputy); !listens) {
@@ -48,6 +48,22 @@ void Deputies::keep_spares(const DeputySurroundings& surroundings, std::size_t c
   }
 }
 
+void Deputies::stop_early(pid_t pid, const DeputySurroundings& surroundings,
+                          std::chrono::milliseconds longest) {
+  const auto spare = free_spare(surroundings);
+  if (spare == spares_.end() || std::ranges::count(spares_, pid, &Spare::stops) > 0) return;
+  order::DeputyOrder order;
+  order.mutable_stop_early()->set_pid(pid);
+  if (!spare->program.socket()->send(encode_message(order), {}, kNoWait)) return;
+  spare->stops = pid;
+  spare->expiry = context_.loop.after(longest, [this, pid] { let_go_on(pid); });
+}
+
+// It is not killed: a call that its stop has interrupted must not show that.
+void Deputies::let_go_on(pid_t pid) {
+  spares_.remove_if([pid](const Spare& spare) { return spare.stops == pid; });
+}
+
 Result<Program> Deputies::spawn(const DeputySurroundings& surroundings, SpawnWait wait) {
   if (!digests_) {
     DROVER_TRY(digests_, KnownDigests::make_table());
@@ -60,8 +76,15 @@ Result<Program> Deputies::spawn(const DeputySurroundings& surroundings, SpawnWai
   return Program::started(std::move(spawned));
 }
 
-Result<Program> Deputies::take_spare_or_spawn(const DeputySurroundings& surroundings) {
-  const auto spare = std::ranges::find(spares_, surroundings, &Spare::surroundings);
+std::list<Deputies::Spare>::iterator Deputies::free_spare(const DeputySurroundings& surroundings) {
+  return std::ranges::find_if(spares_, [&](const Spare& spare) {
+    return !spare.stops && spare.surroundings == surroundings;
+  });
+}
+
+Result<Program> Deputies::take_spare_or_spawn(pid_t pid, const DeputySurroundings& surroundings) {
+  auto spare = std::ranges::find(spares_, pid, &Spare::stops);
+  if (spare == spares_.end()) spare = free_spare(surroundings);
   if (spare == spares_.end()) return spawn(surroundings, SpawnWait::kForExec);
   Program program = std::move(spare->program);
   spares_.erase(spare);

@@ -42,6 +42,11 @@ class Deputies {
   /// takes one of those. They know nothing of any job, and are ended after `life`.
   void keep_spares(const DeputySurroundings& surroundings, std::size_t count,
                    std::chrono::milliseconds life);
+  /// Has a spare, if there is one, stop the process. It goes on after `longest`, or `let_go_on`,
+  /// unless `start` has taken that spare.
+  void stop_early(pid_t pid, const DeputySurroundings& surroundings,
+                  std::chrono::milliseconds longest);
+  void let_go_on(pid_t pid);
   /// Finds the job's deputy of the life before, and has it say how things stand. ESRCH if it has
   /// ended.
   Status find_again(const Job& job);
@@ -78,10 +83,12 @@ class Deputies {
     Program program;
     DeputySurroundings surroundings;
     EventLoop::Hold expiry;
+    std::optional<pid_t> stops = {};
   };
 
   Result<Program> spawn(const DeputySurroundings& surroundings, SpawnWait wait);
-  Result<Program> take_spare_or_spawn(const DeputySurroundings& surroundings);
+  std::list<Spare>::iterator free_spare(const DeputySurroundings& surroundings);
+  Result<Program> take_spare_or_spawn(pid_t pid, const DeputySurroundings& surroundings);
   void drop_spare(pid_t pid);
   Status listen(const std::string& job, Deputy& deputy);
   void reclaim(const std::string& job, EventLoop::Clock::time_point deadline);

@@ -228,6 +228,8 @@ void Moves::start_deputy_ahead(Move& move) {
     return !other.second->ordered && other.second->surroundings == move.surroundings;
   });
   deputies_.keep_spares(*move.surroundings, static_cast<std::size_t>(waiting), kAheadOfMove);
+  if (take_at_exec_.contains(move.target))
+    deputies_.stop_early(move.job->pid, *move.surroundings, kAheadOfMove);
 }
 
 void Moves::place_ready(const MovePtr& move, Result<peer::PeerMessage> answer) {
@@ -245,6 +247,10 @@ void Moves::place_ready(const MovePtr& move, Result<peer::PeerMessage> answer) {
     return fail(move, node_refusal(fmt::format(
                           "{} chose version {} of the protocol, but this node speaks {}",
                           move->target, told, in_words(move->spoken))));
+  if (move->place.protocol() >= kFirstWithMappings)
+    take_at_exec_.insert(move->target);
+  else
+    take_at_exec_.erase(move->target);
   if (const Status passed = move->trace().step("migrated.home.prepared"); !passed)
     return fail(move, passed.error());
   const auto skew = least_clock_skew(
@@ -338,6 +344,7 @@ void Moves::fail(const MovePtr& move, const Error& why) {
   Job& job = *move->job;
   if (job.moving())
     change_job_state(job, move->kind == JobState::kLeaving ? JobState::kHome : JobState::kAway);
+  deputies_.let_go_on(job.pid);
   if (move->kind == JobState::kLeaving && !move->ordered) deputies_.dismiss(job.id);
   finish(move, why);
 }

@@ -208,6 +208,8 @@ class Moves {
   Journal* journal_ = nullptr;
   DeputyGone deputy_gone_;
   peer::Machine machine_;
+  /// The nodes whose last place was for a protocol that lets a program load its libraries there.
+  std::set<std::string> take_at_exec_;
   std::map<std::string, MovePtr> moves_;                  // by job
   std::map<std::string, UnwantedPlace> unwanted_places_;  // by job
   std::map<std::string, Return> returns_;                 // by job
