@@ -84,10 +84,12 @@ bool Chooser::comes_back(const JobFigures& job, const Step& step) {
 }
 
 // Both ends work for it, and about equally. Their costs are for a second of the reference machine.
+// That the job waits for its calls does not slow that work.
 double Chooser::cost_of_move(const JobFigures& job, const Step& step) {
   const Tariff& tariff = (step.to.place->home ? step.from : step.to.place)->tariff;
   const double work = tariff.move_cpu.of(job.carried()) * step.from->speed;
-  const double one_way = tariff.downtime.of(job.carried()) + work * (step.here + step.to.cost);
+  const double one_way =
+      tariff.downtime.of(job.carried()) + work * (step.here - step.for_calls + step.to.cost);
   return step.from->home && comes_back(job, step) ? 2 * one_way : one_way;
 }
 

@@ -58,6 +58,7 @@ class Chooser {
     const Place* from;
     double here;
     Choice to;
+    double for_calls = 0;  ///< of `here`
   };
   /// Seconds that moving it costs, itself and others; also back, if it will need home again.
   static double cost_of_move(const JobFigures& job, const Step& step);

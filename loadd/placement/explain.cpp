@@ -88,7 +88,7 @@ std::string Balancer::State::verdict(TimePoint now, const JobFigures& job, const
                                : "no other node is sufficiently better: ") +
            compared;
   }
-  const Chooser::Step step{here, cost, *best};
+  const Chooser::Step step{here, cost, *best, chooser.costs().of_calls(*here, demand)};
   if (!chooser.pays(job, demand, step)) {
     if (demand.threads < settings.least_cpu) return stays + "it uses little CPU time";
     if (Chooser::comes_back(job, step))

@@ -1,6 +1,8 @@
 #include "loadd/placement/program_history.h"
 
 #include <algorithm>
+#include <cmath>
+#include <limits>
 #include <set>
 
 #include "common/local/states.h"
@@ -73,6 +75,15 @@ void ProgramHistory::take_end(const local::Job& job) {
     return;
   found->second.run.update(job);
   found->second.has_left = found->second.is_final = true;
+  note_homecoming(found->second);
+}
+
+// Not only when the run ends: a build starts the next ones meanwhile.
+void ProgramHistory::note_homecoming(Process& process) {
+  process.was_forced_home = process.was_forced_home || process.run.was_forced_home();
+  const auto past = past_.find(process.program);
+  if (past != past_.end() && process.run.needed_home_to_start())
+    past->second.runs_to_wait = kRunsAfterFutileStay;
 }
 
 bool ProgramHistory::take(const local::Job& job) {
@@ -97,7 +108,7 @@ bool ProgramHistory::take(const local::Job& job) {
   process.is_away =
       job.where() != job.home() || job_status_named(job.state()) == JobStatus::kLeaving;
   process.has_left = process.has_left || job.where() != job.home();
-  process.was_forced_home = process.was_forced_home || process.run.was_forced_home();
+  note_homecoming(process);
   process.synchronous = job.synchronous();
   process.most_memory = std::max(process.most_memory, job.rss_bytes());
   if (process.is_away) away_.insert(process.program);
@@ -107,8 +118,9 @@ bool ProgramHistory::take(const local::Job& job) {
 ProgramHistory::Process ProgramHistory::begun(const local::Job& job, bool is_new,
                                               bool placed) const {
   Program program(job.uid(), job.command());
-  const auto past = past_.find(program);
-  const RunWatch run(job, is_new, past == past_.end() ? std::nullopt : past->second.stay);
+  const Past* const past = past_of(program);
+  const RunWatch run(job, is_new, past != nullptr ? past->stay() : std::nullopt,
+                     past != nullptr && past->is_placed_at_exec());
   return {std::move(program), run, 0, placed};
 }
 
@@ -179,6 +191,11 @@ bool ProgramHistory::is_placed_at_exec(pid_t pid) const {
   return past != nullptr && past->is_placed_at_exec();
 }
 
+std::optional<double> ProgramHistory::Past::stay() const {
+  const double longest = std::ranges::max(stays);
+  return has_left && std::isfinite(longest) ? std::optional(longest) : std::nullopt;
+}
+
 bool ProgramHistory::Past::is_placed_at_exec() const {
   return mean >= kLeastPlacedAtExec && busy >= kMostlyBusy && !in_kernel && runs_to_wait == 0;
 }
@@ -217,7 +234,9 @@ void ProgramHistory::ended(const Process& process) {
   past.last = ++ends_;
   if (process.has_left || process.was_forced_home) {
     past.has_left = true;
-    past.stay = process.was_forced_home ? process.run.mean_stay() : std::nullopt;
+    std::shift_right(past.stays.begin(), past.stays.end(), 1);
+    const auto stay = process.was_forced_home ? process.run.usual_stay() : std::nullopt;
+    past.stays.front() = stay.value_or(std::numeric_limits<double>::infinity());
   }
   if (past_.size() <= kMostPrograms) return;
   past_.erase(

@@ -68,17 +68,20 @@ class ProgramHistory {
   };
   struct Past {
     double mean = 0;
-    std::uint64_t last = 0;           ///< when it last ended, counted in ends
-    bool has_left = false;            ///< nodes have its files
-    std::optional<double> stay = {};  ///< RunWatch::mean_stay of the last run that has left
-    double busy = 0;                  ///< mean of RunWatch::busy
-    bool in_kernel = false;           ///< mostly, the last run that stayed at home
-    int runs_to_wait = 0;             ///< after one that was forced home at once
-    std::uint64_t memory = 0;         ///< the most that the last run had
-    int runs_away = 0;                ///< as long as that matters
+    std::uint64_t last = 0;    ///< when it last ended, counted in ends
+    bool has_left = false;     ///< nodes have its files
+    double busy = 0;           ///< mean of RunWatch::busy
+    bool in_kernel = false;    ///< mostly, the last run that stayed at home
+    int runs_to_wait = 0;      ///< after one that was forced home at once
+    std::uint64_t memory = 0;  ///< the most that the last run had
+    int runs_away = 0;         ///< as long as that matters
     /// For a CPU second, of the last runs that were away. The least counts.
     std::array<double, 3> round_trips{};
+    /// RunWatch::usual_stay of the last runs that have left; infinite if they were not forced home.
+    /// The longest counts: an attempt costs less than idle nodes do.
+    std::array<double, 3> stays{};
 
+    std::optional<double> stay() const;
     bool is_placed_at_exec() const;
     void take_needs(const Process& process);
   };
@@ -86,6 +89,7 @@ class ProgramHistory {
   /// Whether the process is a new one.
   bool take(const local::Job& job);
   void take_end(const local::Job& job);
+  void note_homecoming(Process& process);
   static void complete_calls(JobFigures& job, const Process& process, const Past* past);
   const Past* past_of(const Program& program) const;
   Process begun(const local::Job& job, bool is_new, bool placed) const;

@@ -174,7 +174,8 @@ std::vector<Round::Hope> Round::hopes() const {
     if (job.place->home && job.demand.threads < settings_.least_cpu) continue;
     if (job.placed_by_user && !owner_is_back(*job.place)) continue;
     const Chooser::Step step{job.place, chooser_.costs().to_keep(*job.place, job.demand),
-                             job.place->home ? from_home : from_elsewhere};
+                             job.place->home ? from_home : from_elsewhere,
+                             chooser_.costs().of_calls(*job.place, job.demand)};
     if (step.to.place == nullptr) continue;
     const double gain = chooser_.gain(*job.job, job.demand, step);
     if (!chooser_.pays(*job.job, job.demand, step)) continue;
@@ -251,7 +252,8 @@ void Round::consider(const Departure& job, int& allowed) {
   const double here = chooser_.costs().to_keep(*job.place, job.demand);
   const auto best = chooser_.best(job.demand, job.needs, job.place, &random_);
   if (!best) return;
-  const Chooser::Step step{job.place, here, *best};
+  const Chooser::Step step{job.place, here, *best,
+                           chooser_.costs().of_calls(*job.place, job.demand)};
   if (!chooser_.pays(*job.job, job.demand, step)) return;
   // Who waits most of its time would wait elsewhere, too.
   const bool waits = job.demand.threads < settings_.least_cpu && !owner_is_back(*job.place);

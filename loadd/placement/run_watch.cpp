@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <cmath>
+#include <utility>
 
 #include "common/local/states.h"
 
@@ -71,11 +72,13 @@ RunWatch::Counters RunWatch::Counters::of(const local::Job& job) {
   return counters;
 }
 
-RunWatch::RunWatch(const local::Job& job, bool is_new, std::optional<double> stay)
+RunWatch::RunWatch(const local::Job& job, bool is_new, std::optional<double> stay,
+                   bool leaves_at_exec)
     : latest_(Counters::of(job)),
       mark_(is_new ? Counters() : latest_),
       forced_(latest_),
       began_(mark_),
+      may_have_left_at_exec_(leaves_at_exec),
       mean_stay_(stay),
       futile_stays_(stay && *stay < kFutileStay ? 1 : 0) {
   update(job);
@@ -116,10 +119,14 @@ void RunWatch::measure_calls() {
 void RunWatch::forced_home() {
   const double stay =
       (latest_.away - forced_.away) / static_cast<double>(latest_.forced - forced_.forced);
-  futile_stays_ = stay < kFutileStay ? std::min(futile_stays_ + 1, kMostFutileStays) : 0;
-  mean_stay_ = (stay + mean_stay_.value_or(stay)) / 2;
   forced_ = latest_;
   was_forced_home_ = true;
+  if (std::exchange(may_have_left_at_exec_, false) && stay < kFutileStay) {
+    needed_home_to_start_ = true;
+    return;
+  }
+  futile_stays_ = stay < kFutileStay ? std::min(futile_stays_ + 1, kMostFutileStays) : 0;
+  mean_stay_ = (stay + mean_stay_.value_or(stay)) / 2;
 }
 
 void RunWatch::started_child() {
@@ -155,6 +162,11 @@ bool RunWatch::mostly_in_kernel() const {
 
 std::optional<double> RunWatch::busy() const {
   return looks_ > 0 ? std::optional(static_cast<double>(busy_looks_) / looks_) : std::nullopt;
+}
+
+std::optional<double> RunWatch::usual_stay() const {
+  if (!mean_stay_) return std::nullopt;
+  return std::max(*mean_stay_, latest_.away - forced_.away);
 }
 
 bool RunWatch::may_spawn_away() const {

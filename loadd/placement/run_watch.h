@@ -27,8 +27,9 @@ struct CallRates {
 class RunWatch {
  public:
   /// `is_new`: the process has run nothing before. `stay`: how long earlier runs of the program
-  /// were away before a call brought them home, if one did.
-  RunWatch(const local::Job& job, bool is_new, std::optional<double> stay);
+  /// were away before a call brought them home, if one did. `leaves_at_exec`: it may be sent away
+  /// before it has shown itself.
+  RunWatch(const local::Job& job, bool is_new, std::optional<double> stay, bool leaves_at_exec);
 
   void update(const local::Job& job);
   /// It has started a process.
@@ -55,8 +56,11 @@ class RunWatch {
   bool may_spawn_away() const;
   /// Its stays have cost more than they were worth.
   bool stays_are_futile() const { return futile_stays_ > 0; }
-  /// How long it has been away, on average, before a call brought it home.
-  std::optional<double> mean_stay() const { return mean_stay_; }
+  /// It had left at its exec, and came back at once. That tells nothing about the rest of its run:
+  /// Rust's runtime reads /proc/self/maps when it starts, and R begins as a shell script.
+  bool needed_home_to_start() const { return needed_home_to_start_; }
+  /// How long it has been away, on average, before a call brought it home; or since, if longer.
+  std::optional<double> usual_stay() const;
   /// A call has brought it home, and it has not left since.
   bool was_forced_home() const { return was_forced_home_; }
 
@@ -86,6 +90,8 @@ class RunWatch {
   int busy_looks_ = 0;
   bool working_ = false;
   bool was_forced_home_ = false;
+  bool may_have_left_at_exec_;  ///< and has not been forced home yet
+  bool needed_home_to_start_ = false;
   std::optional<double> transfers_;  ///< for a CPU second
   double bytes_ = 0;                 ///< likewise
   double system_share_ = 0;

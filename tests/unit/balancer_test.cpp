@@ -504,6 +504,18 @@ TEST_F(BalancerTest, WhoCallsHomeALotComesHomeAtOnceAlsoFromAnIdleNode) {
   EXPECT_LE(seconds, 20);
 }
 
+TEST_F(BalancerTest, ALinkerThatHasJustLeftAndOnlyWaitsForItsCallsComesBack) {
+  JobFigures& linker = job("n2");
+  linker.lived = 0.3;
+  linker.calls = 45000;
+  linker.since_move = 3.5;
+  linker.memory = 100 * kMegabyte;
+  balancer_.settings().bandwidth = 1000;
+  balancer_.settings().call_cost = 0.5;
+  wants_[linker.pid] = 0.05;
+  EXPECT_EQ(settle(2), 1);
+}
+
 TEST_F(BalancerTest, ANodeShortOfMemoryLosesTheSmallestThatIsEnough) {
   jobs("n2", 3);
   jobs_[0].memory = 100 * kMegabyte;

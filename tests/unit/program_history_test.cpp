@@ -171,6 +171,59 @@ TEST_F(ProgramHistoryTest, AProgramThatWasForcedHomeAtOnceIsNotPlacedAtExecForAW
   EXPECT_EQ(placed_at_exec().size(), 1U);
 }
 
+TEST_F(ProgramHistoryTest, WhoNeededHomeToStartLeavesAgainAndItsNextRunsLeaveLater) {
+  run_at_home("rustc", 1);
+  Process process{1, "rustc", 0};
+  update({process});
+  process.forced = 1;
+  process.cpu_seconds = process.away_seconds = 0.03;
+  update({process});
+  EXPECT_TRUE(figures(1).was_forced_home);
+  EXPECT_FALSE(figures(1).stay);
+  EXPECT_TRUE(placed_at_exec().empty());
+  process.forced = 2;
+  update({process});
+  EXPECT_EQ(figures(1).stay, 0);
+}
+
+TEST_F(ProgramHistoryTest, AHomecomingCountsThatIsSeenOnlyWhenTheRunHasEnded) {
+  run_at_home("rustc", 1);
+  Process process{1, "rustc", 0};
+  update({process});
+  process.forced = 1;
+  process.cpu_seconds = process.away_seconds = 0.03;
+  process.state = "ended";
+  update({process});
+  EXPECT_TRUE(placed_at_exec().empty());
+}
+
+TEST_F(ProgramHistoryTest, ALongLastStayOutweighsAShortOneBefore) {
+  Process worker{1, "python3", 0};
+  update({worker});
+  worker.forced = 1;
+  update({worker});
+  worker.where = "n2";
+  worker.cpu_seconds = worker.away_seconds = 4;
+  update({worker});
+  update({});
+  update({{2, "python3", 0}});
+  EXPECT_EQ(figures(2).stay, 4);
+}
+
+TEST_F(ProgramHistoryTest, OnlyRunsThatWereAllForcedHomeKeepTheNextAtHome) {
+  run_away("python3", 0.05);
+  for (int run = 1; run <= 3; ++run) {
+    Process process{run, "python3", 0};
+    update({process});
+    EXPECT_FALSE(figures(run).stay);
+    process.forced = 1;
+    update({process});
+    update({});
+  }
+  update({{9, "python3", 0}});
+  EXPECT_EQ(figures(9).stay, 0);
+}
+
 TEST_F(ProgramHistoryTest, RoundTripsThatAllOfItsLastRunsHaveMadeAreExpectedOfTheNext) {
   const auto of_next = [&] {
     update({{2, "query", 0}});
