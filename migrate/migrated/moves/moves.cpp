@@ -228,7 +228,9 @@ void Moves::start_deputy_ahead(Move& move) {
     return !other.second->ordered && other.second->surroundings == move.surroundings;
   });
   deputies_.keep_spares(*move.surroundings, static_cast<std::size_t>(waiting), kAheadOfMove);
-  if (take_at_exec_.contains(move.target))
+  // With spares on both nodes the preparation is short, and the program spends it on its libraries,
+  // which cost home less to load than to serve.
+  if (!move.timing.more_follow && take_at_exec_.contains(move.target))
     deputies_.stop_early(move.job->pid, *move.surroundings, kAheadOfMove);
 }
 
