@@ -16,7 +16,10 @@ void HomeServer::answer_ahead(const SettledFiles& settled, OrderTable orders) {
 Status HomeServer::on_read_asked(const ReadAsked& asked) {
   if (!process_.ahead || process_.recalling || process_.changing_descriptors > 0)
     return HomeReadAhead::refuse(asked, *process_.channel);
-  if (process_.view) DROVER_CHECK(process_.view->tell_writes());
+  // Who has written to the process's memory may have said so in this file.
+  const auto tell_writes = [this] {
+    return process_.view ? process_.view->tell_writes() : Status{};
+  };
   const auto is_in_use = [this](int fd) {
     return process_.holding_positions > 0 &&
            std::ranges::any_of(threads_, [&](const HomeThread& thread) {
@@ -26,7 +29,7 @@ Status HomeServer::on_read_asked(const ReadAsked& asked) {
            });
   };
   DROVER_TRY(const bool is_served,
-             process_.ahead->reads.serve(asked, is_in_use, *process_.channel));
+             process_.ahead->reads.serve(asked, is_in_use, *process_.channel, tell_writes));
   if (!is_served) return HomeReadAhead::refuse(asked, *process_.channel);
   process_.ahead->is_in_use = true;
   return {};

@@ -60,10 +60,12 @@ bool are_simple_ancestors(std::vector<pid_t> others, pid_t pid) {
 }  // namespace
 
 Result<bool> HomeReadAhead::serve(const ReadAsked& asked, const IsInUse& is_in_use,
-                                  SecureChannel& guest) {
+                                  SecureChannel& guest,
+                                  const std::function<Status()>& tell_earlier) {
   ReadHead head{.stream = asked.stream, .taken_ns = now_ns(CLOCK_MONOTONIC)};
   if (is_in_use(asked.fd) || !read(asked, head)) return false;
   keep_alive();
+  DROVER_CHECK(tell_earlier());
   DROVER_CHECK(guest.send(type(FrameType::kRead), std::as_bytes(std::span(&head, 1)),
                           ByteView(buffer_).first(size_read_)));
   return true;

@@ -23,7 +23,9 @@ class HomeReadAhead {
       : pid_(pid), files_(files), settled_(settled) {}
 
   /// Answers by a kRead. False: nothing is read ahead, and nothing has been sent.
-  Result<bool> serve(const ReadAsked& asked, const IsInUse& is_in_use, SecureChannel& guest);
+  /// `tell_earlier` is called between the read and that answer.
+  Result<bool> serve(const ReadAsked& asked, const IsInUse& is_in_use, SecureChannel& guest,
+                     const std::function<Status()>& tell_earlier);
   /// Answers that nothing is read ahead.
   static Status refuse(const ReadAsked& asked, SecureChannel& guest);
 
