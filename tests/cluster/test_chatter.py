@@ -1,10 +1,10 @@
 """What a process that is away does often, and need not ask its home for; and how many threads it may make."""
 
 import json
-import subprocess
 
 import pytest
 
+from evaluating_job import EvaluatingJob
 from lab import Lab, wait_until
 
 PROGRAM = """
@@ -61,22 +61,12 @@ while line := sys.stdin.readline():
 """
 
 
-class Talker:
-    """PROGRAM as a job of n1 that runs on n2. It evaluates lines of Python."""
+class Talker(EvaluatingJob):
+    """PROGRAM as a job of n1 that runs on n2."""
 
     def __init__(self, lab: Lab, kind: str = "plain") -> None:
-        self.lab = lab
-        self.process = lab.popen("n1", ["mosrun", "/usr/bin/python3", "-S", "-c", PROGRAM, kind],
-                                 stdin=subprocess.PIPE, stderr=None, bufsize=1)
-        self.pid = self.process.stdout.readline().strip()
+        super().__init__(lab, PROGRAM, kind)
         self.migrate("n2")
-
-    def __call__(self, line: str) -> str:
-        self.process.stdin.write(line + "\n")
-        return self.process.stdout.readline().strip()
-
-    def migrate(self, node: str) -> None:
-        self.lab.exec("n1", ["mosmigrate", self.pid, node], timeout=300)
 
     def told(self) -> dict:
         return next(job for job in json.loads(self.lab.out("n1", ["mosps", "--json"])) if job["pid"] == int(self.pid))
@@ -86,13 +76,6 @@ class Talker:
         assert self.told()["where"] != "n1"
         self.migrate("home")
         return self.told()["calls"]
-
-    def __enter__(self):
-        return self
-
-    def __exit__(self, *_) -> None:
-        self.lab.exec("n1", ["kill", "-9", self.pid], check=False)
-        self.process.wait()
 
 
 @pytest.fixture(scope="module")

@@ -4,10 +4,9 @@ Each case is a line of Python, whose value has to be the same in a process that 
 one that has moved on. A conformance program could not say of each that it was made away: most come home.
 """
 
-import subprocess
-
 import pytest
 
+from evaluating_job import EvaluatingJob
 from lab import Lab
 
 PROGRAM = """
@@ -131,30 +130,16 @@ ENDS = {
 CASES = {**BUFFERS, **FUTEXES, **RANGES, **ENDS}
 
 
-class Caller:
+class Caller(EvaluatingJob):
     """PROGRAM as a job of n1, which has gone to these nodes."""
 
     def __init__(self, lab: Lab, *nodes: str) -> None:
-        self.lab = lab
-        self.process = lab.popen("n1", ["mosrun", "/usr/bin/python3", "-S", "-c", PROGRAM, DIRECTORY],
-                                 stdin=subprocess.PIPE, stderr=None, bufsize=1)
-        self.pid = self.process.stdout.readline().strip()
+        super().__init__(lab, PROGRAM, DIRECTORY)
         for node in nodes:
-            lab.exec("n1", ["mosmigrate", self.pid, node])
-
-    def __call__(self, line: str) -> str:
-        self.process.stdin.write(line + "\n")
-        return self.process.stdout.readline().strip()
+            self.migrate(node)
 
     def is_away(self) -> bool:
         return "TracerPid:\t0\n" not in self.lab.read("n1", f"/proc/{self.pid}/status")
-
-    def __enter__(self):
-        return self
-
-    def __exit__(self, *_) -> None:
-        self.lab.exec("n1", ["kill", "-9", self.pid], check=False)
-        self.process.wait()
 
 
 @pytest.fixture(scope="module")

@@ -1,147 +1,12 @@
-#include "loadd/placement/balancer.h"
-
-#include <gtest/gtest.h>
-
-#include <algorithm>
 #include <limits>
-#include <map>
 #include <random>
 #include <set>
 
 #include "common/protocol.h"
+#include "tests/unit/balancer_fixture.h"
 
 namespace drover {
 namespace {
-
-using std::chrono::milliseconds;
-using std::chrono::seconds;
-
-constexpr std::uint64_t kMegabyte = 1'000'000;
-
-/// Node n1 with its jobs, and what it knows of the others. Loads follow from the jobs and `owner`.
-class BalancerTest : public ::testing::Test {
- protected:
-  BalancerTest() {
-    for (const char* name : {"n1", "n2", "n3", "n4"}) node(name);
-  }
-
-  KnownNode& node(const std::string& name) {
-    for (KnownNode& known : nodes_)
-      if (known.vector.node == name) return known;
-    KnownNode known;
-    known.vector.node = name;
-    known.vector.load.cpus = 1;
-    known.vector.load.free_bytes = 15000 * kMegabyte;
-    known.vector.load.total_bytes = 16000 * kMegabyte;
-    known.zone = "lab";
-    known.health = NodeHealth::kAlive;
-    return nodes_.emplace_back(known);
-  }
-
-  /// One that has computed for a minute.
-  JobFigures& job(const std::string& where) {
-    JobFigures job;
-    job.pid = next_pid_++;
-    job.uid = 1000;
-    job.where = where;
-    job.lived = 60;
-    job.memory = 20 * kMegabyte;
-    return jobs_.emplace_back(job);
-  }
-  void jobs(const std::string& where, int count) {
-    for (int i = 0; i < count; ++i) job(where);
-  }
-
-  double on(const std::string& name, bool home) const {
-    double threads = 0;
-    for (const JobFigures& job : jobs_)
-      if (job.where == name && (job.where == "n1") == home) threads += wants(job.pid);
-    return threads;
-  }
-  double wants(pid_t pid) const { return wants_.contains(pid) ? wants_.at(pid) : 1; }
-
-  /// A second passes; nodes say what they do.
-  void measure() {
-    now_ += seconds(1);
-    for (KnownNode& known : nodes_) {
-      const std::string& name = known.vector.node;
-      const double owner = owner_[name] + on(name, true);
-      const double guests = others_[name] + on(name, false);
-      known.vector.sequence++;
-      known.vector.load.runnable = owner + guests;
-      known.vector.load.guests = guests;
-      const double cpus = known.vector.load.cpus;
-      for (JobFigures& job : jobs_) {
-        if (job.where != name) continue;
-        const double share = name == "n1" ? cpus / owner : (cpus - owner) / guests;
-        job.cpus = wants(job.pid) * std::clamp(share, 0.01, 1.0);
-        job.span = 1;
-      }
-    }
-  }
-
-  std::vector<MoveOrder> decide() {
-    measure();
-    return balancer_.decide(now_, nodes_, jobs_);
-  }
-
-  /// Lets the balancer have its way for a while. Returns the number of moves.
-  int settle(int for_seconds) {
-    int moves = 0;
-    for (int i = 0; i < for_seconds; ++i)
-      for (const MoveOrder& order : decide()) {
-        ++moves;
-        balancer_.move_ended(now_ + milliseconds(200), order.pid, {});
-        figures(order.pid).where = order.target == "home" ? "n1" : order.target;
-      }
-    return moves;
-  }
-
-  /// A program starts at home whose runs have taken `promised` seconds. Where it is sent at once.
-  std::string start(double promised) {
-    JobFigures& started = job("n1");
-    started.lived = 0.05;
-    started.promised = promised;
-    started.memory = kMegabyte;
-    std::vector<JobFigures> glanced = jobs_;
-    for (JobFigures& job : glanced) {
-      job.span = 0;
-      job.working = job.at_home = true;
-    }
-    const auto orders = balancer_.decide_for_started(now_, nodes_, glanced);
-    return orders.empty() ? "" : orders.front().target;
-  }
-
-  /// The same as soon as it has been executed.
-  std::string execute(double promised) {
-    JobFigures& started = job("n1");
-    started.lived = 0;
-    started.promised = promised;
-    started.memory = kMegabyte;
-    started.file_calls = 10'000;
-    const auto order = balancer_.place_at_exec(now_, nodes_, started);
-    if (order) started.where = order->target;
-    return order ? order->target : "";
-  }
-
-  JobFigures& figures(pid_t pid) { return *std::ranges::find(jobs_, pid, &JobFigures::pid); }
-  std::vector<int> spread() const {
-    std::vector<int> counts;
-    for (const KnownNode& known : nodes_)
-      counts.push_back(
-          static_cast<int>(std::ranges::count(jobs_, known.vector.node, &JobFigures::where)));
-    return counts;
-  }
-
-  std::vector<KnownNode> nodes_;
-  std::vector<JobFigures> jobs_;
-  std::map<std::string, double> owner_;   ///< threads of nodes' own work but n1's jobs
-  std::map<std::string, double> others_;  ///< threads of guests from elsewhere
-  std::map<pid_t, double> wants_;         ///< of a CPU, if it is less than one
-  pid_t next_pid_ = 100;
-  Balancer::TimePoint now_{std::chrono::hours(1)};
-  Balancer balancer_{{"n1", {"lab"}}, {}, 1};
-};
 
 TEST_F(BalancerTest, EightEqualJobsSpreadEvenlyOverFourEqualNodes) {
   jobs("n1", 8);
@@ -233,66 +98,6 @@ TEST_F(BalancerTest, WhoHasHardlyRunIsNotWorthAMove) {
   EXPECT_EQ(decide().size(), 1U);
 }
 
-TEST_F(BalancerTest, WhatTakesLongAsARuleIsPlacedWhenItStarts) {
-  jobs("n1", 2);
-  measure();
-  EXPECT_EQ(start(0.06), "");
-  const std::set<std::string> targets = {start(3), start(3), start(3)};
-  EXPECT_EQ(targets, (std::set<std::string>{"n2", "n3", "n4"}));
-}
-
-TEST_F(BalancerTest, WhatStartsOnAnIdleNodeStaysThereAndCountsForTheNext) {
-  measure();
-  EXPECT_EQ(start(60), "");
-  EXPECT_NE(start(60), "");
-}
-
-TEST_F(BalancerTest, ABurstOfCompilersSpreadsAtTheirExecsAndTheNextTakesThePlaceOfOneThatHasEnded) {
-  decide();
-  EXPECT_EQ(execute(0.4), "");
-  for (int i = 1; i < 8; ++i) execute(0.4);
-  EXPECT_EQ(spread(), (std::vector<int>{2, 2, 2, 2}));
-  const pid_t ended = std::ranges::find(jobs_, "n3", &JobFigures::where)->pid;
-  balancer_.move_ended(now_, ended, {});
-  balancer_.forget_ended(now_, [&](pid_t pid) { return pid != ended; });
-  EXPECT_EQ(execute(0.4), "n3");
-}
-
-TEST_F(BalancerTest, OnSlowMachinesMovesAndCallsWeighAsMuchAsOnFastOnes) {
-  for (KnownNode& known : nodes_) known.vector.load.speed = 0.1;
-  decide();
-  for (int i = 0; i < 8; ++i) execute(0.4);
-  EXPECT_EQ(spread(), (std::vector<int>{2, 2, 2, 2}));
-  jobs_.clear();
-  job("n2").calls = 5000;
-  settle(20);
-  EXPECT_EQ(jobs_[0].where, "n1");
-}
-
-TEST_F(BalancerTest, WhatHasLeftAtItsStartIsNotMovedOnBeforeItsNodeHasToldOfIt) {
-  others_["n2"] = 3;
-  job("n2").promised = 120;
-  jobs_[0].since_move = 1;
-  EXPECT_EQ(settle(15), 0);
-  jobs_[0].since_move = 5;
-  EXPECT_GT(settle(5), 0);
-}
-
-TEST_F(BalancerTest, WhatAScriptExecutesAfterManyShortCommandsHasHomeToItself) {
-  owner_["n1"] = 1;
-  settle(3);
-  EXPECT_EQ(execute(1), "");
-  EXPECT_NE(execute(1), "");
-}
-
-TEST_F(BalancerTest, CallsOnFilesKeepAJobOnlyFromNodesWithoutShortcuts) {
-  for (const char* name : {"n2", "n3"}) node(name).vector.speaks = spoken_up_to(3);
-  decide();
-  for (int i = 0; i < 4; ++i) execute(0.4);
-  EXPECT_EQ(spread()[1] + spread()[2], 0);
-  EXPECT_GT(spread()[3], 0);
-}
-
 TEST_F(BalancerTest, WhoReadsFasterThanTheLinkCarriesStays) {
   owner_["n1"] = 3;
   job("n1").file_bytes = 500 * kMegabyte;
@@ -309,13 +114,6 @@ TEST_F(BalancerTest, WhoHasChildrenIsTriedOnlyWhereItCouldSpawnThem) {
   EXPECT_EQ(settle(10), 0);
   node("n1").vector.speaks = {};
   EXPECT_EQ(settle(10), 1);
-}
-
-TEST_F(BalancerTest, WhatItsUserWantsOnANodeGoesThereIfItMay) {
-  measure();
-  EXPECT_EQ(balancer_.place_started(now_, nodes_, job("n1"), "n4"), "n4");
-  node("n4").vector.block = true;
-  EXPECT_FALSE(balancer_.place_started(now_, nodes_, job("n1"), "n4"));
 }
 
 TEST_F(BalancerTest, HoweverCrowdedHomeIsNobodyLeavesWhoseMoveOrCallsCostItMoreThanTheyGive) {
@@ -669,41 +467,6 @@ TEST_F(BalancerTest, JobsWhoseCpuTimeVariesStay) {
       job.cpus *= std::uniform_real_distribution<double>(0.3, 0.8)(random);
     EXPECT_TRUE(balancer_.decide(now_, nodes_, jobs_).empty()) << second;
   }
-}
-
-TEST_F(BalancerTest, WhoAsksForTheBestNodeNextIsSentElsewhere) {
-  owner_["n1"] = 1;
-  decide();
-  std::set<std::string> nodes;
-  for (int i = 0; i < 3; ++i) nodes.insert(*balancer_.best_node(now_, nodes_, {}, true));
-  EXPECT_EQ(nodes, (std::set<std::string>{"n2", "n3", "n4"}));
-}
-
-TEST_F(BalancerTest, TheBestNodeHasWhatIsAskedFor) {
-  node("n3").vector.load.total_bytes = node("n3").vector.load.free_bytes = 64000 * kMegabyte;
-  decide();
-  EXPECT_EQ(*balancer_.best_node(now_, nodes_, {32000 * kMegabyte, {}}, false), "n3");
-  EXPECT_EQ(*balancer_.best_node(now_, nodes_, {0, {"n4"}}, false), "n4");
-  const auto none = balancer_.best_node(now_, nodes_, {100000 * kMegabyte, {}}, false);
-  ASSERT_FALSE(none);
-  EXPECT_NE(none.error().message().find("too little memory"), std::string::npos);
-}
-
-TEST_F(BalancerTest, OfNodesThatWereNamedEachIsToldWhyItIsNotTheBest) {
-  node("n3").health = NodeHealth::kDead;
-  decide();
-  const auto told = [&](const std::vector<std::string>& names) {
-    const auto none = balancer_.best_node(now_, nodes_, {0, names}, true);
-    return none ? "it is " + *none : none.error().message();
-  };
-  EXPECT_EQ(told({"n3"}), "n3 is dead");
-  EXPECT_EQ(told({"n7"}), "n7 is unknown");
-  EXPECT_EQ(told({"n3", "n7"}), "no node can take it: n3 is dead, n7 is unknown");
-}
-
-TEST_F(BalancerTest, AnIdleHomeIsTheBestNode) {
-  decide();
-  EXPECT_EQ(*balancer_.best_node(now_, nodes_, {}, true), "n1");
 }
 
 TEST_F(BalancerTest, WhatANodeSaysIsTakenWithinReason) {
