@@ -97,7 +97,9 @@ Result<std::optional<Packet>> Deputy::await_first_order() {
       !order.has_stop_early())
     return packet;
   const pid_t pid = order.stop_early().pid();
-  if (!is_frozen(pid)) early_stop_.emplace(pid);
+  pollfd more{control_.fd(), POLLIN, 0};
+  const bool is_too_late = poll(&more, 1, 0) > 0 && (more.revents & POLLHUP) != 0;
+  if (!is_too_late && !is_frozen(pid)) early_stop_.emplace(pid);
   return control_.receive(EarlyStop::kLongest);
 }
 

@@ -3,6 +3,8 @@
 #include <thread>
 #include <utility>
 
+#include "migrate/process_status.h"
+
 namespace drover {
 
 EarlyStop::EarlyStop(pid_t pid) : memory_(pid, {}) {
@@ -16,6 +18,15 @@ EarlyStop::~EarlyStop() {
   if (auto opened = ForeignMemory::of(memory_.pid())) memory_ = *std::move(opened);
   const auto deadline = std::chrono::steady_clock::now() + kStopPatience;
   for (auto gone = thread_->let_go(); gone && !*gone; gone = thread_->let_go()) {
+    if (std::chrono::steady_clock::now() > deadline) return;
+    std::this_thread::sleep_for(std::chrono::milliseconds(1));
+  }
+}
+
+void EarlyStop::await_end(pid_t pid) {
+  const auto deadline = std::chrono::steady_clock::now() + kLongest;
+  for (auto process = read_process(pid); process && process->tracer != 0;
+       process = read_process(pid)) {
     if (std::chrono::steady_clock::now() > deadline) return;
     std::this_thread::sleep_for(std::chrono::milliseconds(1));
   }

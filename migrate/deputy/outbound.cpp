@@ -123,6 +123,7 @@ Status Outbound::freeze_after_contents() {
 // while the rest is captured; the contents go with the image.
 Status Outbound::freeze_at_exec() {
   frozen_at_ = Clock::now();
+  if (threads_.empty()) EarlyStop::await_end(pid_);
   if (const auto vdso = vdso_of(pid_)) vdso_ = *vdso;
   DROVER_CHECK(freeze_threads());
   DROVER_CHECK(check_may_move());

@@ -74,6 +74,7 @@ Status BodySupervisor::run() {
   if (stopped_) return {};
   for (ThreadSupervisor& thread : threads_) {
     if (thread.state().frozen()) DROVER_CHECK(thread.run());
+    DROVER_CHECK(thread.fork().remind_home());
   }
   return {};
 }

@@ -21,8 +21,8 @@ namespace drover {
 namespace {
 
 /// What the child would store there could not be taken back.
-bool may_write_shared_memory(const Body& body) {
-  const auto maps = read_proc_file("/proc/" + std::to_string(body.pid) + "/maps");
+bool may_write_shared_memory(pid_t pid) {
+  const auto maps = read_proc_file("/proc/" + std::to_string(pid) + "/maps");
   const auto areas = maps ? parse_maps(*maps) : maps.error();
   return !areas || std::ranges::any_of(*areas, [](const MemoryArea& area) {
     return area.shared && (area.protection & PROT_WRITE) != 0;
@@ -83,7 +83,7 @@ bool ends_with_child(int number, const CallArguments& a, const ForeignMemory& me
 }  // namespace
 
 Status ForkRunner::ask(int number, const WantedChild& wanted) {
-  if (may_write_shared_memory(body_)) return control_.need_home(number);
+  if (may_write_shared_memory(body_.pid)) return control_.need_home(number);
   number_ = number;
   wanted_ = wanted;
   call_.set_plain(number, {wanted.flags, wanted.exit_signal});
@@ -109,6 +109,8 @@ Status ForkRunner::make_copy(std::int32_t pid) {
              make_thread(thread_.thread, body_.memory, body_.scratch, arguments, pid));
   if (made.result < 0) return Error{static_cast<int>(-made.result), "copy the remote process"};
   copy_ = Copy{made.thread, ForeignMemory(made.thread.tid(), {})};
+  // Another thread may have mapped some since it was asked for.
+  if (body_.threads.size() > 1 && may_write_shared_memory(made.thread.tid())) return give_up();
   calls_.emplace(pid, copy_->thread, copy_->memory, body_, home_, call_);
   r.rax = 0;
   r.orig_rax = kInNoCall;
@@ -171,6 +173,10 @@ Status ForkRunner::check_progress() {
   const auto used = cpu_time_of_process(copy_->thread.tid());
   const bool is_modest = used && std::chrono::nanoseconds(used->runtime) <= kMostCpuTime;
   return is_modest ? Status{} : give_up();
+}
+
+Status ForkRunner::remind_home() {
+  return pid_ && !copy_ ? home_.send_need_home(number_) : Status{};
 }
 
 // What goes wrong with the copy costs its parent no more than a homecoming.

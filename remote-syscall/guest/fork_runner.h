@@ -38,6 +38,9 @@ class ForkRunner {
   Status on_reply(const ChildReply& message);
   /// Gives up a child that computes instead of executing a program.
   Status check_progress();
+  /// The body runs on after a move that has failed, maybe before home had removed a child that was
+  /// given up: asks for the homecoming again.
+  Status remind_home();
 
  private:
   /// A launcher closes some descriptors and tries the directories of PATH.

@@ -137,8 +137,10 @@ Status HollowChild::on_call_stop() {
 
 Status HollowChild::on_signal(int signal) {
   const std::uint64_t handler = actions_[static_cast<std::size_t>(signal - 1)].handler;
-  const bool dumps = handler == kSigDfl && default_action(signal) == DefaultAction::kCore;
-  if (handler <= kSigIgn && !dumps) return resume(signal);
+  const DefaultAction action = handler == kSigDfl ? default_action(signal) : DefaultAction::kIgnore;
+  const bool is_held = handler > kSigIgn || action == DefaultAction::kCore ||
+                       (holds_all_signals_ && action != DefaultAction::kIgnore);
+  if (!is_held) return resume(signal);
   DROVER_TRY(held_signal_, thread_.signal_info());
   return rest_before_result();
 }

@@ -31,6 +31,9 @@ class HollowChild {
   /// Waits for its first stop, and gives it a mask.
   Status take_up(SignalMask mask);
 
+  /// From now on it neither stops nor ends by a signal that can be held: its parent would hear.
+  void hold_all_signals() { holds_all_signals_ = true; }
+
   pid_t pid() const { return thread_.tid(); }
   pid_t parent() const { return parent_; }
   /// Where the data of its calls are.
@@ -92,6 +95,7 @@ class HollowChild {
   State state_ = State::kResting;
   bool stopping_ = false;
   bool has_executed_ = false;
+  bool holds_all_signals_ = false;
   std::optional<std::int64_t> result_;
   std::optional<siginfo_t> held_signal_;
 };

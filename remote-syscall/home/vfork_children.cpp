@@ -53,6 +53,7 @@ Result<std::int64_t> VforkChildren::make(const HollowThread& parent, const CallR
   MadeChild made{static_cast<std::int32_t>(pid), 0};
   children_.push_back(
       {HollowChild(made.pid, parent, *process_->memory, process_->actions), is_by_fork});
+  if (is_by_fork) children_.back().hollow.hold_all_signals();
   kill_if_failed(children_.back(), children_.back().hollow.take_up(mask));
   if ((flags & CLONE_PIDFD) != 0) {
     DROVER_TRY(made.pidfd, process_->memory->read_record<std::int32_t>(pidfd));
