@@ -402,6 +402,8 @@ Status HollowThread::await_end() {
   for (;;) {
     DROVER_TRY(const std::optional<Stop> stop, thread_.wait_within(kEndPatience));
     if (!stop) {
+      // A crowded home may leave it without a CPU for long, and its exit status is not to be lost.
+      if (const auto state = thread_state(tid()); state && *state == 'R') continue;
       return unexpected_state("process " + std::to_string(tid()) +
                               " does not exit: it is in uninterruptible sleep");
     }
