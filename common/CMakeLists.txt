@@ -3,7 +3,8 @@ file(GLOB_RECURSE protos CONFIGURE_DEPENDS *.proto)
 
 # What mosrun needs, which starts with every job: options, and the client of the local socket. In
 # drover-common they would share object files with what needs TLS and ZeroMQ.
-set(client_sources config.cpp config_file.cpp foreign_words.cpp local/client.cpp local/socket.cpp)
+set(client_sources config.cpp config_file.cpp cpu/features.cpp cpu/level.cpp foreign_words.cpp
+  local/client.cpp local/socket.cpp)
 list(TRANSFORM client_sources PREPEND ${CMAKE_CURRENT_SOURCE_DIR}/)
 set(client_protos ${CMAKE_CURRENT_SOURCE_DIR}/local/local.proto)
 list(REMOVE_ITEM sources ${client_sources})

@@ -27,6 +27,8 @@ inline constexpr std::uint32_t kFirstWithGuards = 3;
 inline constexpr std::uint32_t kFirstWithMappings = 4;
 /// Calls are answered on the node (remote-syscall/guest/shortcut.h).
 inline constexpr std::uint32_t kFirstWithShortcuts = 4;
+/// A process goes to CPUs that lack features of its home's (common/cpu/profile.h).
+inline constexpr std::uint32_t kFirstWithOtherCpus = 4;
 
 /// The versions that a node or a program speaks, from `oldest` to `newest`.
 struct ProtocolRange {

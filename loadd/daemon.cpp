@@ -183,6 +183,9 @@ void LoadDaemon::heard_status(const Result<MigratedCalls::Replies>& replies) {
   }
   status_ = replies->front().status();
   balancer_.spare_home(status_->spare());
+  cpu_ = CpuProfile::decode(field_bytes(status_->cpu()));
+  balancer_.set_levels(cpu_level_of(cpu_.features),
+                       cpu_level_numbered(status_->cpu_level()).value_or(CpuLevel::kV1));
   sensors_->leave_out({status_->daemons().begin(), status_->daemons().end()});
   relieve_node();
   calls_.ask(
@@ -244,10 +247,31 @@ void LoadDaemon::relieve_node() {
       kSoon);
 }
 
+/// All are told again now and then: migrated may have been restarted without having saved them.
+void LoadDaemon::tell_cpus(const std::vector<KnownNode>& nodes) {
+  constexpr std::uint64_t kBeatsBetweenRepeats = 60;
+  if (beats_ % kBeatsBetweenRepeats == 0) told_cpus_.clear();
+  local::Request request;
+  for (const KnownNode& node : nodes) {
+    const CpuProfile& cpu = node.vector.machine.cpu;
+    if (cpu.known() && node.vector.node != settings_.node &&
+        std::exchange(told_cpus_[node.vector.node], cpu) != cpu)
+      (*request.mutable_tell_cpus()->mutable_cpus())[node.vector.node] = to_field(cpu.encode());
+  }
+  if (!request.has_tell_cpus()) return;
+  calls_.ask(
+      request,
+      [](const Result<MigratedCalls::Replies>& told) {
+        if (!told) log_info("CPUs of other nodes not stored: {}", told.error().message());
+      },
+      kSoon);
+}
+
 NodeVector LoadDaemon::own_vector() const {
   NodeVector own;
   own.load = load_;
   own.machine = sensors_->machine();
+  own.machine.cpu = cpu_;
   own.waiting = queue_.queue().waiting_users();
   own.least_running = queue_.queue().least_running();
   if (!status_) {
@@ -260,6 +284,7 @@ NodeVector LoadDaemon::own_vector() const {
   own.stay = status_->stay();
   own.block = status_->blocked();
   own.draining = status_->draining();
+  if (status_->guest_weight() > 0) own.guest_weight = status_->guest_weight();
   for (const local::NodeProtocol& spoken : status_->protocols())
     if (spoken.node() == settings_.node) own.speaks = {spoken.oldest(), spoken.newest()};
   return own;
@@ -269,6 +294,7 @@ void LoadDaemon::place_jobs() {
   const auto now = Clock::now();
   const std::vector<KnownNode> nodes = nodes_to_choose();
   metrics_.others(nodes);
+  tell_cpus(nodes);
   for (const MoveOrder& move : balancer_.decide(now, nodes, jobs_)) order(move);
   metrics_.queue(queue_.queue().size(), queue_.queue().longest_wait(now));
   queue_.start_soon();

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <chrono>
+#include <map>
 #include <memory>
 #include <optional>
 #include <string>
@@ -65,6 +66,7 @@ class LoadDaemon {
   void heard_jobs(const MigratedCalls::Replies& replies);
   void place_jobs();
   void relieve_node();
+  void tell_cpus(const std::vector<KnownNode>& nodes);
   local::Request list_request() const;
   std::vector<KnownNode> nodes_to_choose() const;
   std::vector<KnownNode> some_nodes() const;
@@ -114,11 +116,13 @@ class LoadDaemon {
   Load load_;
   std::uint64_t beats_ = 0;                  ///< measurements
   std::optional<local::NodeStatus> status_;  // as migrated last said; nothing while it is silent
-  bool looking_ = false;                     // the same, for what jobs have started
-  bool awaiting_ = false;                    // and for the next start
-  std::uint64_t starts_ = 0;                 // that it has told of
-  local::JobList adoptable_;                 // as of the last beat
-  bool asking_ = false;                      // migrated has not answered yet
+  CpuProfile cpu_;                           // as it last said
+  std::map<std::string, CpuProfile> told_cpus_;  // that it has been told of, by the node
+  bool looking_ = false;                         // the same, for what jobs have started
+  bool awaiting_ = false;                        // and for the next start
+  std::uint64_t starts_ = 0;                     // that it has told of
+  local::JobList adoptable_;                     // as of the last beat
+  bool asking_ = false;                          // migrated has not answered yet
   DaemonSignals signals_;
   EventLoop::Hold beat_;
   Clock::time_point last_started_{};      // when something was seen that a job has started

@@ -4,6 +4,7 @@
 #include <algorithm>
 #include <csignal>
 
+#include "common/local/messages.h"
 #include "loadd/daemon.h"
 
 namespace drover {
@@ -66,6 +67,7 @@ local::Node LoadDaemon::describe(const KnownNode& node) const {
   out.set_state(std::string(node_health_name(node.health)));
   out.set_age_ms(static_cast<std::uint64_t>(node.age.count()));
   out.set_cpus(said.load.cpus);
+  out.set_slow_cpus(said.load.slow_cpus);
   out.set_speed(said.load.speed);
   out.set_load(said.load.runnable);
   out.set_guest_load(said.load.guests);
@@ -83,6 +85,8 @@ local::Node LoadDaemon::describe(const KnownNode& node) const {
   if (said.machine.physical_host != 0)
     out.set_physical_host(fmt::format("{:016x}", said.machine.physical_host));
   out.set_kernel(said.machine.kernel);
+  out.set_cpu(to_field(said.machine.cpu.encode()));
+  out.set_newest_protocol(said.speaks.newest);
   return out;
 }
 
@@ -90,7 +94,8 @@ Result<LocalServer::Replies> LoadDaemon::best_node(const local::BestNode& reques
   DROVER_CHECK(joined());
   const auto known = nodes_to_choose();
   const WantedPlace wanted{request.memory_bytes(),
-                           {request.only_nodes().begin(), request.only_nodes().end()}};
+                           {request.only_nodes().begin(), request.only_nodes().end()},
+                           cpu_level_numbered(request.cpu_level())};
   DROVER_TRY(const std::string node,
              balancer_.best_node(Clock::now(), known, wanted, !request.only_ask()));
   local::Reply reply;

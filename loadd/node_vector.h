@@ -7,6 +7,7 @@
 #include <string>
 #include <string_view>
 
+#include "common/cpu/profile.h"
 #include "common/local/states.h"
 #include "common/protocol.h"
 
@@ -30,6 +31,11 @@ std::string_view virtualization_name(Virtualization kind);
 /// A node has at most so many, whatever it says: one that lies cannot draw every job.
 inline constexpr double kMostCpus = 4095;
 
+/// That of the option guest-weight.
+inline constexpr std::uint32_t kDefaultGuestWeight = 10;
+/// What guests get of a CPU that their node's own work, whose weight is 100, wants whole.
+constexpr double guest_share(std::uint32_t weight) { return weight / (weight + 100.0); }
+
 /// What the sensors of a node measure (loadd/sensors).
 struct Load {
   double cpus = 0;                ///< that may be used: a quota bounds them
@@ -42,6 +48,8 @@ struct Load {
   std::uint64_t free_bytes = 0;   ///< that could be had without swapping
   std::uint64_t total_bytes = 0;  ///< a limit bounds it
   double swapping = 0;            ///< pages a second in and out
+  double slow_cpus = 0;           ///< of `cpus`: second threads of cores, and efficiency cores
+  double slow_worth = 0;          ///< what each of these adds to the speed, 0 to 1
 };
 
 /// What does not change while a node is up.
@@ -50,6 +58,7 @@ struct Machine {
   std::uint64_t physical_host = 0;  ///< equal on virtual machines of one host; 0: not known
   std::uint64_t cpu_features = 0;   ///< digest: equal if the CPUs offer programs the same
   std::string kernel;               ///< uname -r, cut to 32 bytes
+  CpuProfile cpu{};                 ///< as its migrated has it; released versions do not tell
 };
 
 /// One node's word about itself. Under 250 bytes as a signed message.
@@ -67,6 +76,7 @@ struct NodeVector {
   bool block = false;
   bool draining = false;
   ProtocolRange speaks{};
+  std::uint32_t guest_weight = kDefaultGuestWeight;
 };
 
 /// What this node knows of another, for placement and for tools.

@@ -47,7 +47,9 @@ void QueueServer::enqueue(const PeerCredentials& who, const local::Enqueue& requ
       std::min<std::uint64_t>(request.waited_ms(), kLongestQueueWait.count()));
   queue_.add({who.pid,
               who.uid,
-              {request.memory_bytes(), {request.only_nodes().begin(), request.only_nodes().end()}},
+              {request.memory_bytes(),
+               {request.only_nodes().begin(), request.only_nodes().end()},
+               cpu_level_numbered(request.cpu_level())},
               request.command().substr(0, kLongestQueuedCommand),
               EventLoop::Clock::now() - waited});
   waiting_[who.pid] = std::move(answer);

@@ -22,6 +22,12 @@ std::string_view move_cause_name(MoveCause cause) {
 
 MoveReason MoveReason::asked() { return {MoveCause::kAsked, kAskedOnTheWire}; }
 
+MoveReason MoveReason::instruction(std::string words) {
+  MoveReason reason = forced(std::move(words));
+  reason.is_instruction_ = true;
+  return reason;
+}
+
 MoveReason MoveReason::from_wire(std::string words) {
   return words == kAskedOnTheWire ? asked() : forced(std::move(words));
 }

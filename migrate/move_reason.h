@@ -26,12 +26,15 @@ class MoveReason {
   }
   /// `words`: what the process did, such as the name of a system call.
   static MoveReason forced(std::string words) { return {MoveCause::kForced, std::move(words)}; }
+  /// The same, if that was an instruction which its node's CPU lacks.
+  static MoveReason instruction(std::string words);
 
   /// From the `reason` of a Recall or a MoveEnded (order.proto). These have only words, and
   /// deputies and daemons of released versions tell the cause by them.
   static MoveReason from_wire(std::string words);
 
   MoveCause cause() const { return cause_; }
+  bool is_instruction() const { return is_instruction_; }
   /// What is sent in those messages, stored in the history and shown in JSON.
   const std::string& words() const { return words_; }
 
@@ -40,6 +43,7 @@ class MoveReason {
 
   MoveCause cause_;
   std::string words_;
+  bool is_instruction_ = false;
 };
 
 }  // namespace drover

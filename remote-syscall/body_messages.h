@@ -251,11 +251,12 @@ struct ScheduleMessage {
 };
 
 struct NeedHome {
-  /// Instead of a call: a fault of the program's own, more signals than it keeps up with, or memory
-  /// of others touched in a way that only home can.
+  /// Instead of a call: a fault of the program's own, more signals than it keeps up with, memory
+  /// of others touched in a way that only home can, or an instruction that the node's CPU lacks.
   static constexpr std::int32_t kFault = -1;
   static constexpr std::int32_t kSignals = -2;
   static constexpr std::int32_t kSharedMemory = -3;
+  static constexpr std::int32_t kInstruction = -4;
 
   std::int32_t tid = 0;
   std::int32_t call = kFault;

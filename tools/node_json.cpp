@@ -13,6 +13,7 @@ Json to_json(const local::Node& node) {
           {"state", node.state()},
           {"age_ms", node.age_ms()},
           {"cpus", sane(node.cpus())},
+          {"slow_cpus", sane(node.slow_cpus())},
           {"speed", sane(node.speed())},
           {"load", sane(node.load())},
           {"guest_load", sane(node.guest_load())},

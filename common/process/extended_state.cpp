@@ -5,7 +5,7 @@
 #include <algorithm>
 #include <cstring>
 
-#include "common/cpu_features.h"
+#include "common/cpu/features.h"
 
 namespace drover {
 namespace {
@@ -15,8 +15,9 @@ using Component = StateFormat::Component;
 constexpr std::uint64_t kLegacyFeatures = 3;
 constexpr std::uint32_t kFirstComponent = 2;
 constexpr std::uint32_t kLastComponent = 62;
-/// It is never empty, but means nothing to a program whose home has no protection keys.
 constexpr std::uint32_t kKeyRights = 9;
+/// No access by any key but 0 (init_pkru_value in the kernel's arch/x86/mm/pkeys.c).
+constexpr std::uint32_t kDefaultKeyRights = 0x5555'5554;
 /// AVX, the bounds of MPX, AVX-512, APX.
 constexpr std::uint64_t kSavedByLibrary = 1 << 2 | 1 << 3 | 7 << 5 | 1 << 19;
 
@@ -31,6 +32,8 @@ std::string registers_of(const Component& component) {
     case 6:
     case 7:
       return "avx512";
+    case kKeyRights:
+      return "protection keys";
     case 17:
     case 18:
       return "amx";
@@ -39,6 +42,13 @@ std::string registers_of(const Component& component) {
     default:
       return "component " + std::to_string(component.number);
   }
+}
+
+bool may_be_dropped(const Component& component, ByteView bytes, Toward toward) {
+  if (std::ranges::all_of(bytes, [](std::byte b) { return b == std::byte{0}; })) return true;
+  return component.number == kKeyRights &&
+         (toward == Toward::kHome ||
+          WireReader(bytes).number<std::uint32_t>() == kDefaultKeyRights);
 }
 
 StateFormat ask_cpu_for_format() {
@@ -106,7 +116,8 @@ Result<StateFormat> StateFormat::decode(ByteView data) {
   return format;
 }
 
-Result<Bytes> translate_state(ByteView state, const StateFormat& from, const StateFormat& to) {
+Result<Bytes> translate_state(ByteView state, const StateFormat& from, const StateFormat& to,
+                              Toward toward) {
   if (state.size() < from.size) return malformed("its register state does not match its CPU");
   Bytes translated(to.size);
   std::ranges::copy(state.first(StateFormat::kLegacySize), translated.begin());
@@ -119,24 +130,29 @@ Result<Bytes> translate_state(ByteView state, const StateFormat& from, const Sta
     if (place != to.components.end()) {
       std::ranges::copy(bytes.first(std::min(component.size, place->size)),
                         translated.begin() + place->offset);
-    } else if (component.number != kKeyRights &&
-               std::ranges::any_of(bytes, [](std::byte b) { return b != std::byte{0}; })) {
-      return unmovable("it uses registers that the home node's CPU does not have: " +
-                       registers_of(component));
+    } else if (!may_be_dropped(component, bytes, toward)) {
+      const std::string whose = toward == Toward::kHome ? "the home node's" : "the target's";
+      return unmovable("it uses registers that " + whose +
+                       " CPU does not have: " + registers_of(component));
     }
   }
   in_use &= from.features() & to.features();
+  for (const Component& place : to.only(~from.features()).components) {
+    if (place.number != kKeyRights || place.size < sizeof kDefaultKeyRights) continue;
+    std::memcpy(&translated[place.offset], &kDefaultKeyRights, sizeof kDefaultKeyRights);
+    in_use |= place.bit();
+  }
   if (to.has_header()) std::memcpy(&translated[StateFormat::kLegacySize], &in_use, sizeof in_use);
   return translated;
 }
 
 Status check_room_for_state(const StateFormat& home, bool home_compacts, const StateFormat& here) {
   if (!home.has_header()) return {};  // by FXSAVE
-  const std::uint64_t saved_at_home = home.features() & kSavedByLibrary;
+  const std::uint64_t saved_by_both = home.features() & here.features() & kSavedByLibrary;
   for (const Component& component : here.only(kSavedByLibrary).components) {
     // Compacted, one that is not in use still pushes those behind it back.
     const bool fits =
-        home_compacts ? (saved_at_home & component.bit()) != 0 || component.bit() > saved_at_home
+        home_compacts ? (saved_by_both & component.bit()) != 0 || component.bit() > saved_by_both
                       : std::ranges::find(home.components, component) != home.components.end();
     if (!fits) {
       return refusal("has CPU registers for which programs on the home node reserve no space: " +
@@ -147,7 +163,8 @@ Status check_room_for_state(const StateFormat& home, bool home_compacts, const S
 }
 
 std::string wider_registers(const StateFormat& home, const StateFormat& here) {
-  const StateFormat more = here.only(kSavedByLibrary & ~home.features());
+  const StateFormat more =
+      here.only(kSavedByLibrary & ~StateFormat::kMpxRegisters & ~home.features());
   return more.components.empty() ? "" : registers_of(more.components.back());
 }
 

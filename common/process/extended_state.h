@@ -21,6 +21,8 @@ struct StateFormat {
   static constexpr std::uint32_t kHeaderEnd = kLegacySize + 64;
   /// More than any CPU's; with AMX it is 11 KB.
   static constexpr std::uint32_t kMostSize = 64 << 10;
+  /// As in features().
+  static constexpr std::uint64_t kMpxRegisters = 3 << 3;
 
   struct Component {
     std::uint32_t number = 0;
@@ -48,19 +50,24 @@ struct StateFormat {
   static Result<StateFormat> decode(ByteView data);
 };
 
-/// The same state in another format. Refuses one that is not of the format `from`, or holds
-/// something in registers for which `to` has no place.
-Result<Bytes> translate_state(ByteView state, const StateFormat& from, const StateFormat& to);
+enum class Toward : bool { kHome, kNode };
 
-/// Whether programs that were started at `home` can run `here`, on a CPU that has all that home's
-/// has. More can be too much: when the GNU C library looks up a function it saves all vector
+/// The same state in another format. Refuses one that is not of the format `from`, or holds
+/// something in registers for which `to` has no place. Rights to protection keys are the kernel's
+/// default where there were none, and may be dropped if they are that, or toward a home without.
+Result<Bytes> translate_state(ByteView state, const StateFormat& from, const StateFormat& to,
+                              Toward toward);
+
+/// Whether programs that were started at `home` can run `here`, on a CPU that may have more
+/// registers. That can be too much: when the GNU C library looks up a function it saves all vector
 /// registers that there are, in room that it has measured at the start (STATE_SAVE_MASK in its
 /// sysdeps/x86/sysdep.h). Where `home_compacts`, it does so by XSAVEC, which writes nothing of
 /// components that are not in use.
 Status check_room_for_state(const StateFormat& home, bool home_compacts, const StateFormat& here);
 
 /// The name of vector registers that there are `here` and not at `home`; empty if there are none.
-/// A program that asks the CPU only here may begin to use them, and cannot go home then.
+/// A program that asks the CPU only here may begin to use them, and cannot go home then. None uses
+/// those of MPX.
 std::string wider_registers(const StateFormat& home, const StateFormat& here);
 
 }  // namespace drover

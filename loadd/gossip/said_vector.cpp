@@ -73,6 +73,12 @@ Bytes encode_vector(const NodeVector& vector, GossipId id, Parting parting) {
   w.number(cut<std::uint8_t>(vector.speaks.newest));
   w.number(static_cast<std::uint8_t>(kernel.size()));
   w.raw(as_bytes(kernel));
+  w.number(fixed<std::uint16_t>(load.slow_cpus, kCpuStep));
+  w.number(fixed<std::uint8_t>(load.slow_worth, kShareStep));
+  w.number(cut<std::uint16_t>(vector.guest_weight));
+  const Bytes cpu = machine.cpu.encode();
+  w.number(static_cast<std::uint8_t>(cpu.size()));
+  w.raw(cpu);
   return w.take();
 }
 
@@ -129,6 +135,10 @@ NodeVector decode_vector(const SaidVector& said) {
     const char c = static_cast<char>(b);
     machine.kernel += c > ' ' && c < 127 ? c : '?';
   }
+  load.slow_cpus = std::min(r.number<std::uint16_t>() * kCpuStep, load.cpus - kCpuStep);
+  load.slow_worth = r.number<std::uint8_t>() * kShareStep;
+  if (const auto weight = r.number<std::uint16_t>(); weight > 0) vector.guest_weight = weight;
+  machine.cpu = CpuProfile::decode(r.raw(r.number<std::uint8_t>()));
   return vector;
 }
 

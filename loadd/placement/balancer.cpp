@@ -48,6 +48,11 @@ Balancer& Balancer::operator=(Balancer&&) noexcept = default;
 PlacementSettings& Balancer::settings() { return state_->settings; }
 void Balancer::spare_home(bool spare) { state_->home.spare = spare; }
 
+void Balancer::set_levels(CpuLevel own, CpuLevel usual) {
+  state_->home.level = own;
+  state_->home.usual_level = usual;
+}
+
 MeasuredCosts& Balancer::costs() { return state_->costs; }
 
 std::vector<MoveOrder> Balancer::decide(TimePoint now, const std::vector<KnownNode>& nodes,
@@ -204,7 +209,9 @@ void Balancer::forget_ended(TimePoint now, const std::function<bool(pid_t)>& exi
 std::vector<std::string> Balancer::why_not(const std::vector<KnownNode>& nodes) const {
   const Chooser chooser = state_->chooser(nodes);
   std::vector<std::string> reasons;
-  for (const Place& place : chooser.places()) reasons.push_back(place.why_not);
+  for (const Place& place : chooser.places())
+    reasons.push_back(place.why_not.empty() ? why_too_old(place, state_->home.usual_level)
+                                            : place.why_not);
   return reasons;
 }
 
@@ -228,10 +235,13 @@ Chooser Balancer::State::chooser(const std::vector<KnownNode>& nodes) const {
 
 Needs Balancer::State::needs(TimePoint now, const JobFigures& job) const {
   return {static_cast<double>(std::max(job.memory, job.room)), &job.only_nodes,
-          [this, now, pid = job.pid, uid = job.uid](const Place& place) {
-            return place.home ? refusals.why_not_home(now, pid, place.name)
-                              : refusals.why_not(now, pid, uid, place.name);
-          }};
+          [this, now, &job](const Place& place) -> std::string {
+            if (place.home) return refusals.why_not_home(now, job.pid, place.name);
+            if (std::ranges::find(job.unfit_nodes, place.name) != job.unfit_nodes.end())
+              return "has a CPU that lacks an instruction which the program uses";
+            return refusals.why_not(now, job.pid, job.uid, place.name);
+          },
+          job.level.value_or(home.level)};
 }
 
 namespace {
@@ -258,10 +268,12 @@ Result<std::string> Balancer::State::choose(TimePoint now, const std::vector<Kno
   view.update(now, nodes);
   Chooser chooser = this->chooser(nodes);
   const Demand demand{1, 0, static_cast<double>(wanted.memory_bytes)};
-  const Needs needs{demand.memory, &wanted.only_nodes, [&](const Place& place) -> std::string {
+  const Needs needs{demand.memory, &wanted.only_nodes,
+                    [&](const Place& place) -> std::string {
                       if (!only_free || has_room(place, settings)) return {};
                       return "is busy";
-                    }};
+                    },
+                    wanted.level.value_or(home.usual_level)};
   const auto best = chooser.best(demand, needs, nullptr, &random);
   if (!best) return refusal(why_none(wanted, chooser, needs));
   const Place* chosen = best->place;

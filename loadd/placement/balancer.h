@@ -30,6 +30,7 @@ struct MoveOrder {
 struct WantedPlace {
   std::uint64_t memory_bytes = 0;
   std::vector<std::string> only_nodes;  ///< empty: any
+  std::optional<CpuLevel> level{};      ///< nothing: the default
 };
 
 /// Decides for the jobs whose home this node is, wherever they run. It remembers what it has
@@ -96,13 +97,15 @@ class Balancer {
   local::Explanation explain(TimePoint now, const std::vector<KnownNode>& nodes,
                              const std::vector<JobFigures>& jobs, pid_t pid) const;
 
-  /// Why jobs of this node do not go to each of `nodes` at all, whatever their needs; empty where
-  /// they may.
+  /// Why jobs of this node at the default level do not go to each of `nodes`, whatever their other
+  /// needs; empty where they may.
   std::vector<std::string> why_not(const std::vector<KnownNode>& nodes) const;
 
   PlacementSettings& settings();
   /// Whether this node's jobs are to go wherever possible.
   void spare_home(bool spare);
+  /// That of this node's CPU, and that at which mosrun starts jobs by default.
+  void set_levels(CpuLevel own, CpuLevel usual);
 
  private:
   struct State;

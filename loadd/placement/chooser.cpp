@@ -27,6 +27,12 @@ double cpu_time_left(const JobFigures& job) {
 
 }  // namespace
 
+std::string why_too_old(const Place& place, CpuLevel level) {
+  if (place.home || place.level >= level) return {};
+  return fmt::format("has an {} CPU, but jobs use {} (mosrun --cpu)", cpu_level_name(place.level),
+                     cpu_level_name(level));
+}
+
 Chooser::Chooser(const PlacementSettings& settings, std::vector<Place> places)
     : settings_(settings), places_(std::move(places)), costs_(settings, places_) {
   for (std::size_t i = 0; i < places_.size(); ++i) index_.emplace(places_[i].name, i);
@@ -39,6 +45,7 @@ Place* Chooser::find(const std::string& name) {
 
 std::string Chooser::why_not(const Place& place, const Needs& needs) const {
   if (!place.why_not.empty()) return place.why_not;
+  if (std::string why = why_too_old(place, needs.level); !why.empty()) return why;
   if (needs.only != nullptr && !needs.only->empty() &&
       std::ranges::find(*needs.only, place.name) == needs.only->end())
     return "is not among the job's allowed nodes";

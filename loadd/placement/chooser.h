@@ -22,7 +22,11 @@ struct Needs {
   double room = 0;                                   ///< bytes
   const std::vector<std::string>* only = nullptr;    ///< nodes; empty: any
   std::function<std::string(const Place&)> refused;  ///< why a node does not take it now, or empty
+  CpuLevel level = CpuLevel::kV1;                    ///< of its CPU, at least
 };
+
+/// Why a job of this level does not go there; empty if the CPU is good enough.
+std::string why_too_old(const Place& place, CpuLevel level);
 
 /// Compares the nodes for processes, one after the other: what has been decided for one counts for
 /// the next.

@@ -8,9 +8,6 @@ namespace drover {
 
 namespace {
 
-/// What guests get of a CPU that the owner wants whole: their cgroup's weight against 100.
-constexpr double kGuestShare = 0.01;
-
 /// No node is taken for slower than that, whatever it says about itself.
 constexpr double kMostSlowness = 1e4;
 
@@ -49,12 +46,18 @@ void take_away(Place& place, const Demand& demand) {
   place.free_bytes = std::min(place.total_bytes, place.free_bytes + demand.memory);
 }
 
-double slowness(const Place& place, double threads) {
+double time_share(const Place& place, double threads) {
   // An owner's own work comes first: its guests share what it leaves.
   const double room =
-      place.home ? place.cpus : std::max(place.cpus - place.owner, place.cpus * kGuestShare);
-  const double running = place.speed * (1 - place.steal);
-  return std::clamp(std::max(1.0, threads / room) / running, 1 / kMostSlowness, kMostSlowness);
+      place.home ? place.cpus : std::max(place.cpus - place.owner, place.cpus * place.guest_share);
+  return (1 - place.steal) / std::max(1.0, threads / room);
+}
+
+double slowness(const Place& place, double threads) {
+  const double busy = std::min(place.cpus, threads + (place.home ? 0 : place.owner));
+  const double worth = busy > 0 ? place.whole_cpus(busy) / busy : 1;
+  return std::clamp(1 / (time_share(place, threads) * worth * place.speed), 1 / kMostSlowness,
+                    kMostSlowness);
 }
 
 bool owner_needs(double cpus, double owner, double guests) {

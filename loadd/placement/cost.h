@@ -1,9 +1,11 @@
 // What it costs to have a process on a node (docs/placement.md, "The cost").
 #pragma once
 
+#include <algorithm>
 #include <string>
 #include <vector>
 
+#include "loadd/node_vector.h"
 #include "loadd/placement/settings.h"
 
 namespace drover {
@@ -27,13 +29,17 @@ struct Tariff {
 /// A node as placement sees it: loads as they will be when what is under way has arrived.
 struct Place {
   std::string name;
-  bool home = false;      ///< of the jobs that are placed
-  double cpus = 1;        ///< that may be used
-  double speed = 1;       ///< of one of them
-  double steal = 0;       ///< share of the CPU time that the host takes from it
-  double owner = 0;       ///< threads of its own work
-  double guests = 0;      ///< threads of other nodes' jobs
-  double neighbours = 0;  ///< threads for a CPU on the other virtual machines of its host
+  bool home = false;     ///< of the jobs that are placed
+  double cpus = 1;       ///< that may be used
+  double speed = 1;      ///< of one of them
+  double slow_cpus = 0;  ///< of them, as in Load
+  double slow_worth = 0;
+  double guest_share = drover::guest_share(kDefaultGuestWeight);
+  CpuLevel level = CpuLevel::kV4;  ///< the highest if it is not known
+  double steal = 0;                ///< share of the CPU time that the host takes from it
+  double owner = 0;                ///< threads of its own work
+  double guests = 0;               ///< threads of other nodes' jobs
+  double neighbours = 0;           ///< threads for a CPU on the other virtual machines of its host
   double free_bytes = 0;
   double total_bytes = 0;
   std::string why_not;   ///< why no job goes there; empty if they may
@@ -46,7 +52,11 @@ struct Place {
   /// Threads that a job of ours shares the CPUs with on equal terms.
   double rivals() const { return home ? owner : guests; }
   /// Capacity in reference CPUs.
-  double capacity() const { return cpus * speed * (1 - steal); }
+  double capacity() const { return whole_cpus(cpus) * speed * (1 - steal); }
+  /// What so many busy CPUs are worth: the kernel uses the slow ones last.
+  double whole_cpus(double busy) const {
+    return busy - std::max(0.0, busy - (cpus - slow_cpus)) * (1 - slow_worth);
+  }
 };
 
 /// What a process asks of a node.
@@ -63,6 +73,10 @@ struct Demand {
 /// The node with and without the process.
 void add(Place& place, const Demand& demand);
 void take_away(Place& place, const Demand& demand);
+
+/// The part of the time for which a thread of a job of ours has a CPU there if `threads`, it among
+/// them, share the node on equal terms.
+double time_share(const Place& place, double threads);
 
 /// Seconds that a thread of a job of ours needs there for a CPU second of the reference machine if
 /// `threads`, it among them, share the node on equal terms.

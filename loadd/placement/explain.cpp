@@ -14,6 +14,7 @@ std::string note(const Place& place) {
       place.total_bytes > 0 ? std::clamp(1 - place.free_bytes / place.total_bytes, 0.0, 1.0) : 0;
   std::string words = fmt::format("{:.1f} threads on {:g} CPUs of speed {:.2f}",
                                   place.owner + place.guests, place.cpus, place.speed);
+  if (place.slow_cpus > 0) words += fmt::format(" ({:g} slower)", place.slow_cpus);
   if (!place.home && place.owner > 0) words += fmt::format(", {:.1f} of them its own", place.owner);
   if (place.steal >= 0.005) words += fmt::format(", {:.0f} % stolen", 100 * place.steal);
   return words + fmt::format(", memory {:.0f} % used", 100 * used);

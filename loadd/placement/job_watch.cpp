@@ -48,6 +48,8 @@ JobFigures figures_of(const local::Job& job) {
   out.never_automatic = job.never_automatic();
   out.best = job.best();
   out.only_nodes.assign(job.only_nodes().begin(), job.only_nodes().end());
+  out.level = cpu_level_numbered(job.cpu_level());
+  out.unfit_nodes.assign(job.unfit_nodes().begin(), job.unfit_nodes().end());
   if (job.since_move_ms() > 0) out.since_move = static_cast<double>(job.since_move_ms()) / 1000;
   return out;
 }

@@ -11,6 +11,7 @@
 #include <unordered_map>
 #include <vector>
 
+#include "common/cpu/level.h"
 #include "common/local/local.pb.h"
 
 namespace drover {
@@ -35,9 +36,11 @@ struct JobFigures {
   std::uint64_t lacking = 0;   ///< of these, those that a node is expected not to have
   std::uint64_t room = 0;      ///< bytes that it must have room for (mosrun -m), or 0
   bool never_automatic = false;
-  bool best = false;                    ///< mosrun -b: it was placed when it started
-  double watched = 0;                   ///< seconds since it was first seen
-  std::vector<std::string> only_nodes;  ///< empty: any
+  bool best = false;                     ///< mosrun -b: it was placed when it started
+  double watched = 0;                    ///< seconds since it was first seen
+  std::vector<std::string> only_nodes;   ///< empty: any
+  std::optional<CpuLevel> level;         ///< nothing: that of its home
+  std::vector<std::string> unfit_nodes;  ///< that lack an instruction of its program
   /// Seconds since its last move, or move that failed; nothing if there was none.
   std::optional<double> since_move;
   bool was_forced_home = false;  ///< that move was by a call of its own

@@ -89,6 +89,11 @@ Place machine(const KnownNode& known, const std::string& home) {
   place.home = place.name == home;
   place.cpus = within(load.cpus, 0.01, kMostCpus);
   place.speed = within(load.speed, 1 / kMostSpeed, kMostSpeed);
+  place.slow_cpus = within(load.slow_cpus, 0, place.cpus);
+  place.slow_worth = within(load.slow_worth, 0, 1);
+  place.guest_share = guest_share(known.vector.guest_weight);
+  if (const CpuProfile& cpu = known.vector.machine.cpu; cpu.known())
+    place.level = cpu_level_of(cpu.features);
   place.steal = within(load.steal, 0, 0.95);
   place.free_bytes = static_cast<double>(load.free_bytes);
   place.total_bytes = static_cast<double>(load.total_bytes);
@@ -156,7 +161,7 @@ void LoadView::take_share(TimePoint now, const KnownNode& known) {
   const auto [owner, guests] = threads(known.vector.load);
   Place place = machine(known, home_);
   place.owner = owner;
-  const double of_cpu = 1 / (slowness(place, place.home ? owner : guests) * place.speed);
+  const double of_cpu = time_share(place, place.home ? owner : guests);
   shares.push_back({now - known.age, known.vector.sequence, of_cpu});
   while (shares.size() > kShares) shares.pop_front();
 }
@@ -531,7 +536,9 @@ std::vector<Place> LoadView::places(const std::vector<KnownNode>& nodes) const {
     if (const auto found = nodes_.find(place.name); found != nodes_.end()) {
       const Node& node = found->second;
       place.speed = std::min(place.speed, fastest);
-      if (node.shown) place.cpus = std::min(place.cpus, node.owner + *node.shown);
+      const double unproven = node.shown ? std::max(0.0, place.cpus - node.owner - *node.shown) : 0;
+      place.cpus -= unproven;
+      place.slow_cpus = std::max(0.0, place.slow_cpus - unproven);
       place.owner = node.owner;
       place.guests = node.guests;
       (place.home ? place.owner : place.guests) +=

@@ -39,9 +39,13 @@ std::string why_closed(const HomeNode& home, const NodeVector& own, const KnownN
                        std::chrono::duration<double>(node.age).count());
   if (node.vector.draining) return "is sending its guests away";
   if (node.vector.block) return "is blocked: it does not accept guests";
-  if (!common_protocols(own.speaks, node.vector.speaks))
-    return "speaks only " + in_words(node.vector.speaks);
-  return {};
+  const auto spoken = common_protocols(own.speaks, node.vector.speaks);
+  if (!spoken) return "speaks only " + in_words(node.vector.speaks);
+  const CpuProfile& there = node.vector.machine.cpu;
+  // Of a released version only a digest is known: what it refuses is learned (refusals.h).
+  if (!own.machine.cpu.known() || !there.known()) return {};
+  const auto objection = cpu_objection(own.machine.cpu, there, spoken->newest);
+  return objection ? objection->words : "";
 }
 
 bool believed(const KnownNode& node, const PlacementSettings& settings) {

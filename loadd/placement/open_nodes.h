@@ -12,8 +12,10 @@ namespace drover {
 /// The node whose jobs are placed.
 struct HomeNode {
   std::string name;
-  std::vector<std::string> send_zones;  ///< that its jobs may go to
-  bool spare = false;                   ///< they are to go wherever possible (mosctl spare)
+  std::vector<std::string> send_zones;   ///< that its jobs may go to
+  bool spare = false;                    ///< they are to go wherever possible (mosctl spare)
+  CpuLevel level = CpuLevel::kV1;        ///< of its CPU
+  CpuLevel usual_level = CpuLevel::kV1;  ///< that mosrun starts them at by default
 };
 
 /// Why no job of `home` goes to `node`; empty if they may. `own` is what home says about itself.

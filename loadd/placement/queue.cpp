@@ -19,7 +19,7 @@ constexpr int kMostTried = 50;
 
 /// Others do not leave room for what may never be able to use it.
 bool takes_any_room(const StartQueue::Entry& entry) {
-  return entry.wanted.memory_bytes == 0 && entry.wanted.only_nodes.empty();
+  return entry.wanted.memory_bytes == 0 && entry.wanted.only_nodes.empty() && !entry.wanted.level;
 }
 
 std::chrono::milliseconds waited(StartQueue::TimePoint since, StartQueue::TimePoint now) {

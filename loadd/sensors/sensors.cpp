@@ -6,9 +6,10 @@
 #include <algorithm>
 #include <cstring>
 
-#include "common/cpu_features.h"
+#include "common/cpu/features.h"
 #include "common/process/proc_status.h"
 #include "common/sha256.h"
+#include "loadd/sensors/cores.h"
 #include "loadd/sensors/kernel_files.h"
 #include "loadd/sensors/node_cgroups.h"
 #include "loadd/sensors/processors.h"
@@ -20,11 +21,12 @@ namespace drover {
 namespace {
 
 constexpr std::size_t kMostKernelName = 32;
+constexpr double kIdleThreads = 0.5;
 
-std::uint64_t id_of(const std::string& name) {
+std::uint64_t id_of(ByteView name) {
   if (name.empty()) return 0;
   Sha256 sum;
-  sum.update(std::as_bytes(std::span(name)));
+  sum.update(name);
   std::uint64_t id = 0;
   std::memcpy(&id, sum.finish().data(), sizeof id);
   return id;
@@ -34,26 +36,18 @@ Machine find_machine(const KernelFiles& files, const SensorSettings& settings) {
   Machine machine;
   machine.virtualization =
       find_virtualization(files, files.real() ? hypervisor_signature() : std::string());
-  machine.physical_host = id_of(settings.physical_host);
-  machine.cpu_features = digest_of(own_cpu_features());
+  machine.physical_host = id_of(as_bytes(settings.physical_host));
+  const std::vector<CpuWord> features = own_cpu_features();
+  machine.cpu_features = id_of(std::as_bytes(std::span(features)));
   const std::string release = files.read_short("/proc/sys/kernel/osrelease");
   machine.kernel = release.substr(0, std::min(release.find('\n'), kMostKernelName));
   return machine;
 }
 
-/// How many CPUs the node's first process may run on, and so all others.
-double allowed_cpus(const KernelFiles& files) {
+/// The CPUs that the node's first process may run on, and so all others.
+std::vector<int> allowed_cpus(const KernelFiles& files) {
   const ProcStatus status(files.read_short("/proc/1/status"));
-  std::string_view list = status.line("Cpus_allowed_list").value_or("");  // "0-3,8"
-  double cpus = 0;
-  while (const auto first = number_in(list)) {
-    const std::string_view range = list.substr(0, list.find(','));
-    const auto dash = range.find('-');
-    const auto last = dash == std::string_view::npos ? first : number_in(range.substr(dash + 1));
-    if (last && *last >= *first) cpus += static_cast<double>(*last - *first + 1);
-    list.remove_prefix(std::min(range.size() + 1, list.size()));
-  }
-  return cpus;
+  return cpus_in_list(status.line("Cpus_allowed_list").value_or(""));
 }
 
 }  // namespace
@@ -66,6 +60,7 @@ struct Sensors::Parts {
         processors(files),
         threads(files, cgroups) {}
 
+  void find_cores(const std::vector<int>& allowed);
   Status measure_cpus(std::chrono::nanoseconds passed, Load& load);
   void measure_memory(std::chrono::nanoseconds passed, Load& load);
   std::optional<double> pressure(std::string_view resource, std::chrono::nanoseconds passed,
@@ -76,7 +71,11 @@ struct Sensors::Parts {
   NodeCgroups cgroups;
   Processors processors;
   RunnableThreads threads;
-  double speed = 1;
+  CoreKinds cores;
+  double counted_cpus = 0;  // when the cores were found; 0: they have not been
+  double slow_worth = 0;
+  RecentSpeed speed{1};
+  bool measures_speed = false;
   Growth cpu_stalled;
   Growth memory_stalled;
   Growth swapped;
@@ -85,11 +84,14 @@ struct Sensors::Parts {
 
 Result<std::unique_ptr<Sensors>> Sensors::open(const SensorSettings& settings) {
   auto parts = std::make_unique<Parts>(settings);
-  parts->speed =
-      settings.speed > 0 ? settings.speed : kept_speed(parts->files, settings.cache_path);
   std::unique_ptr<Sensors> sensors(new Sensors(std::move(parts)));
   // Counters say something from the second look on.
   DROVER_CHECK(sensors->measure(std::chrono::steady_clock::now().time_since_epoch()));
+  Parts& made = *sensors->parts_;
+  made.measures_speed = settings.speed <= 0;
+  made.speed = RecentSpeed(
+      made.measures_speed ? kept_speed(made.files, settings.cache_path, made.cores.fast.first_cpu)
+                          : settings.speed);
   return sensors;
 }
 
@@ -111,16 +113,29 @@ Result<Load> Sensors::measure(std::chrono::nanoseconds now) {
   Load load;
   DROVER_CHECK(parts.measure_cpus(passed, load));
   parts.measure_memory(passed, load);
+  parts.speed.refresh(now, parts.measures_speed && load.runnable < kIdleThreads,
+                      [&] { return measure_speed(parts.cores.fast.first_cpu); });
+  load.speed = parts.speed.value();
   return load;
+}
+
+void Sensors::Parts::find_cores(const std::vector<int>& allowed) {
+  cores = CoreKinds::find(files, allowed);
+  const double slow_speed = cores.slow.count == 0 ? 0
+                                                  : measure_speed(cores.slow.first_cpu) /
+                                                        measure_speed(cores.fast.first_cpu);
+  slow_worth = cores.worth_of_rest(std::min(slow_speed, 1.0));
 }
 
 Status Sensors::Parts::measure_cpus(std::chrono::nanoseconds passed, Load& load) {
   DROVER_TRY(const ProcessorUse use, processors.measure(passed));
   load.cpus = use.online;
-  if (const double allowed = allowed_cpus(files); allowed > 0)
-    load.cpus = std::min(load.cpus, allowed);
+  const std::vector<int> allowed = allowed_cpus(files);
+  if (!allowed.empty()) load.cpus = std::min(load.cpus, static_cast<double>(allowed.size()));
+  if (std::exchange(counted_cpus, load.cpus) != load.cpus) find_cores(allowed);
   if (const auto quota = cgroups.cpu_quota()) load.cpus = std::min(load.cpus, *quota);
-  load.speed = speed;
+  if (cores.fast.count > 0) load.slow_cpus = std::max(0.0, load.cpus - cores.fast.count);
+  load.slow_worth = slow_worth;
   load.steal = use.stolen / use.online;
   const auto waited = pressure("cpu", passed, cpu_stalled);
   load.pressure_cpu = waited.value_or(0);
@@ -162,12 +177,13 @@ std::string describe(const Load& load, const Machine& machine, std::string_view 
       "source {}\ncpus {:.2f}\nspeed {:.2f}\nrunnable {:.2f}\nguests {:.2f}\npressure-cpu {:.2f}\n"
       "pressure-memory {:.2f}\nsteal {:.2f}\nfree-mb {:.0f}\ntotal-mb {:.0f}\nswapped-pages "
       "{:.0f}\n"
-      "virtualization {}\nphysical-host {:016x}\ncpu-features {:016x}\nkernel {}\n",
+      "virtualization {}\nphysical-host {:016x}\ncpu-features {:016x}\nkernel {}\n"
+      "slow-cpus {:.2f}\nslow-worth {:.2f}\n",
       source, load.cpus, load.speed, load.runnable, load.guests, load.pressure_cpu,
       load.pressure_memory, load.steal, static_cast<double>(load.free_bytes) / kMebibyte,
       static_cast<double>(load.total_bytes) / kMebibyte, load.swapping,
       virtualization_name(machine.virtualization), machine.physical_host, machine.cpu_features,
-      machine.kernel);
+      machine.kernel, load.slow_cpus, load.slow_worth);
 }
 
 }  // namespace drover

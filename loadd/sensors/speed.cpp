@@ -9,6 +9,7 @@
 #include <cstdint>
 #include <ctime>
 
+#include "common/cpu/pinned_thread.h"
 #include "common/durable_file.h"
 #include "common/log.h"
 
@@ -89,15 +90,16 @@ std::string machine_name(const KernelFiles& files) {
 
 }  // namespace
 
-double measure_speed() {
+double measure_speed(int cpu) {
+  const PinnedThread pinned(cpu);
   const clockid_t clock = choose_clock();
   const double integer = kReferenceIntegerNs / best_time_ns(clock, integer_round);
   const double floating = kReferenceFloatNs / best_time_ns(clock, float_round);
   return std::sqrt(integer * floating);
 }
 
-double kept_speed(const KernelFiles& files, const std::string& cache_path) {
-  if (cache_path.empty()) return measure_speed();
+double kept_speed(const KernelFiles& files, const std::string& cache_path, int cpu) {
+  if (cache_path.empty()) return measure_speed(cpu);
   const std::string machine = machine_name(files);
   if (const auto kept = read_small_file(cache_path, 4096);
       kept && kept->starts_with(machine + "\n")) {
@@ -106,12 +108,22 @@ double kept_speed(const KernelFiles& files, const std::string& cache_path) {
     std::from_chars(number, kept->data() + kept->size(), speed);
     if (speed > 0 && std::isfinite(speed)) return speed;
   }
-  const double speed = measure_speed();
+  const double speed = measure_speed(cpu);
   if (const Status kept =
           write_durably(cache_path, fmt::format("{}\n{:.3f}\n", machine, speed), 0644);
       !kept)
     log_warn("the CPU speed will be measured again at every start: {}", kept.error().message());
   return speed;
+}
+
+void RecentSpeed::refresh(std::chrono::nanoseconds now, bool is_idle,
+                          const std::function<double()>& measure) {
+  constexpr std::chrono::minutes kFirstPause{2}, kPause{10};
+  if (!due_) due_ = now + kFirstPause;
+  if (now < *due_ || !is_idle) return;
+  due_ = now + kPause;
+  std::shift_right(samples_.begin(), samples_.end(), 1);
+  samples_.front() = measure();
 }
 
 }  // namespace drover

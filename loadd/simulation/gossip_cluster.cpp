@@ -111,6 +111,8 @@ NodeVector GossipCluster::measure(std::size_t /*node*/) {
   vector.load.cpus = 4;
   vector.load.total_bytes = vector.load.free_bytes = std::uint64_t{16} << 30;
   vector.machine.kernel = "6.1.0-28-amd64";
+  static const CpuProfile cpu{CpuFeatures("sse2 fsgsbase_enabled")};  // as long as a real one
+  vector.machine.cpu = cpu;
   return vector;
 }
 

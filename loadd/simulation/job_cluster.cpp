@@ -12,7 +12,7 @@ namespace drover {
 namespace {
 
 constexpr double kMegabyte = 1e6;
-constexpr double kGuestWeight = 0.01;  // of a guest's cgroup against the owner's work
+constexpr double kGuestWeight = guest_share(kDefaultGuestWeight);
 
 /// Part of its memory that a program writes while the rest is carried: carried again, while it
 /// stands still.

@@ -341,7 +341,8 @@ Status Deputy::on_event(const HomeEvent& event) {
     event.executed ? executed(event.words) : over(event.wait_status);
     return {};
   }
-  come_home(MoveReason::forced(event.words));
+  come_home(event.call == NeedHome::kInstruction ? MoveReason::instruction(event.words)
+                                                 : MoveReason::forced(event.words));
   return {};
 }
 
@@ -423,6 +424,7 @@ void Deputy::report_move(const std::string& from, const std::string& to, const S
   ended->set_bytes(figures_.bytes);
   ended->set_duration_ns(static_cast<std::uint64_t>((Clock::now() - move_began_).count()));
   ended->set_reason(reason.words());
+  ended->set_for_instruction(reason.is_instruction());
   ended->set_content_bytes(figures_.content_bytes);
   if (outcome)
     trace().note("moved from {} to {}", from, to);

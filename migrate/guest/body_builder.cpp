@@ -1,5 +1,6 @@
 #include "migrate/guest/body_builder.h"
 
+#include <asm/prctl.h>
 #include <linux/sched.h>
 #include <linux/seccomp.h>
 #include <poll.h>
@@ -295,18 +296,23 @@ Status BodyBuilder::load_foreign_vdso(const Layout& layout, const ProcessState& 
   return injection.end();
 }
 
-Status BodyBuilder::adapt_to_cpu(const ProcessState& state, const StateFormat& home_format) {
+Status BodyBuilder::adapt_to_cpu(const ProcessState& state, const HomeCpu& home) {
   constexpr std::size_t kUsualSignalStack = 8192;  // SIGSTKSZ: enough on any CPU, without AMX
   const StateFormat& own = StateFormat::own();
-  body_.home_format = home_format;
-  if (home_format == own) return {};
+  body_.home_cpu = home;
+  // The C library chooses its code, and measures the registers, before it sets the thread pointer.
+  if (home.is_hidden && state.threads.front().registers.fs_base == 0)
+    return try_again("it has not detected its home node's CPU features yet");
+  if (home.format == own && !home.cpuid) return {};
   DROVER_TRY(Injection injection, Injection::trapping(leader(), body_.scratch));
+  // The threads inherit it (arch_prctl(2)).
+  if (home.cpuid) DROVER_CHECK(injection.call("arch_prctl", SYS_arch_prctl, {ARCH_SET_CPUID, 0}));
   for (const ThreadState& t : state.threads) {
     const std::size_t stack = t.alternate_stack.ss_size;
-    if (own.size > home_format.size && stack > 0 && stack < kUsualSignalStack)
+    if (own.size > home.format.size && stack > 0 && stack < kUsualSignalStack)
       return unmovable("its signal stack is too small for a CPU with more registers");
     DROVER_CHECK(translate_saved_states(injection, body_.memory, ForeignAddress(t.registers.rsp),
-                                        home_format, own));
+                                        home.format, own, Toward::kNode));
   }
   return injection.end();
 }

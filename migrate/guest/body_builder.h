@@ -52,8 +52,8 @@ class BodyBuilder {
   /// Puts the foreign vDSO in its place, if there is one, once all pages are written.
   Status load_foreign_vdso(const Layout& layout, const ProcessState& state);
   /// Translates what the threads have saved on their stacks in the format of home's CPU, once all
-  /// pages are written.
-  Status adapt_to_cpu(const ProcessState& state, const StateFormat& home_format);
+  /// pages are written, and makes CPUID fault if it is to answer as home's.
+  Status adapt_to_cpu(const ProcessState& state, const HomeCpu& home);
   /// Everything but registers: signal actions, memory fields, per-thread registrations, and
   /// last the filter. `possible_cpus` bounds the CPU ids the body may see.
   Status load(const ProcessState& state, const Identity& identity);

@@ -164,7 +164,7 @@ Status ImageReceiver::on_state(ProcessState state) {
     return refusal("its clock is too far ahead to wait for");
   }
   DROVER_CHECK(builder_->load_foreign_vdso(*layout_, state));
-  DROVER_CHECK(builder_->adapt_to_cpu(state, hosting_.home_format));
+  DROVER_CHECK(builder_->adapt_to_cpu(state, hosting_.home_cpu));
   DROVER_CHECK(builder_->load(state, hosted_.identity));
   hosted_.memory = state.memory;
   hosted_.auxiliary_vector = state.auxiliary_vector;
@@ -291,7 +291,10 @@ Result<std::uint64_t> send_origin(SecureChannel& channel, const HostedImage& hos
   return send_contents(channel, 0, hosted.contents.all, read, alive);
 }
 
-Status translate_stacks(Body& body, const StateFormat& from, const StateFormat& to) {
+Status translate_stacks(Body& body, Toward toward) {
+  const StateFormat& own = StateFormat::own();
+  const StateFormat& from = toward == Toward::kHome ? own : body.home_cpu.format;
+  const StateFormat& to = toward == Toward::kHome ? body.home_cpu.format : own;
   if (from == to) return {};
   std::vector<ForeignAddress> stacks;
   for (const BodyThread& thread : body.threads) {
@@ -300,7 +303,7 @@ Status translate_stacks(Body& body, const StateFormat& from, const StateFormat& 
   }
   DROVER_TRY(Injection injection, Injection::trapping(body.leader().thread, body.scratch));
   for (const ForeignAddress stack : stacks)
-    DROVER_CHECK(translate_saved_states(injection, body.memory, stack, from, to));
+    DROVER_CHECK(translate_saved_states(injection, body.memory, stack, from, to, toward));
   return injection.end();
 }
 
@@ -317,8 +320,8 @@ Result<std::uint64_t> send_as_at_home(SecureChannel& channel, Body& body, const 
     }
     state.threads.push_back(std::move(captured));
   }
-  if (body.home_format != StateFormat::own()) {
-    DROVER_CHECK(translate_stacks(body, StateFormat::own(), body.home_format));
+  if (body.home_cpu.format != StateFormat::own()) {
+    DROVER_CHECK(translate_stacks(body, Toward::kHome));
     DROVER_TRY(all, read_memory_areas(body.pid));
   }
   all = without(std::move(all), body.scratch.range());
@@ -372,7 +375,7 @@ Result<std::uint64_t> send_body_image(SecureChannel& channel, Body& body, const 
   auto sent = send_as_at_home(channel, body, hosted, undelivered, with_contents, alive);
   // Should the move come to nothing, the body goes on here. This needs no memory, so it fails only
   // if the body is gone; and home has had its one answer by now.
-  static_cast<void>(translate_stacks(body, body.home_format, StateFormat::own()));
+  static_cast<void>(translate_stacks(body, Toward::kNode));
   return sent;
 }
 

@@ -38,7 +38,7 @@ struct Hosting {
   std::uint32_t outer_uid = 0;
   std::string guest_root;   ///< see enter_guest_root
   ClockReading home_ahead;  ///< what is to be added to our clocks to have home's
-  StateFormat home_format = StateFormat::own();
+  HomeCpu home_cpu;
 };
 
 /// Puts a body together from the frames of an image, in their order.

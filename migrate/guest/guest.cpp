@@ -47,6 +47,19 @@ Result<SecureChannel> open_between(OwnedFd socket, ChannelRole role, const HopOr
   return channel;
 }
 
+Result<HomeCpu> home_cpu_in(const order::HostBody& host) {
+  HomeCpu cpu;
+  if (!host.state_format().empty()) {
+    DROVER_TRY(cpu.format, StateFormat::decode(as_bytes(host.state_format())));
+  }
+  if (!host.cpuid().empty()) {
+    DROVER_TRY(cpu.cpuid, CpuidTable::decode(as_bytes(host.cpuid())));
+  }
+  cpu.has_more = host.lacks_instructions();
+  cpu.is_hidden = host.shows_own_cpu();
+  return cpu;
+}
+
 Status step_after(const Frame& frame, const MoveTrace& trace) {
   if (frame.type == type(FrameType::kIdentity)) return trace.step("guest.image.place-made");
   if (frame.type == type(FrameType::kLayout)) return trace.step("guest.image.laid-out");
@@ -115,9 +128,7 @@ Status Guest::start() {
   hosting_.job_uid = host.job_uid();
   hosting_.job_gid = host.job_gid();
   hosting_.outer_uid = host.outer_uid();
-  if (!host.state_format().empty()) {
-    DROVER_TRY(hosting_.home_format, StateFormat::decode(as_bytes(host.state_format())));
-  }
+  DROVER_TRY(hosting_.home_cpu, home_cpu_in(host));
   job_ = host.job();
   epoch_ = host.epoch();
   debug_.refresh();

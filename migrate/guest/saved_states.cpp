@@ -6,6 +6,7 @@
 
 #include <algorithm>
 #include <array>
+#include <bit>
 #include <cstring>
 
 namespace drover {
@@ -49,8 +50,8 @@ bool has_whole_header(ByteView state, const StateFormat& format) {
 class StackTranslation {
  public:
   StackTranslation(Injection& injection, const ForeignMemory& memory, const StateFormat& from,
-                   const StateFormat& to)
-      : injection_(&injection), memory_(&memory), from_(&from), to_(&to) {}
+                   const StateFormat& to, Toward toward)
+      : injection_(&injection), memory_(&memory), from_(&from), to_(&to), toward_(toward) {}
 
   /// A handler may run on another stack than what it has interrupted.
   Status begin_at(ForeignAddress stack_pointer) {
@@ -84,7 +85,8 @@ class StackTranslation {
   }
 
   /// The header of what XSAVEC has saved names components that are not in use, too, and XRSTOR
-  /// faults at those that it does not know. They are the last ones (check_room_for_state).
+  /// faults at those that it does not know. Only those behind all that are in use can be left out:
+  /// with others the thread goes home when it faults.
   Status narrow_header(ForeignAddress at, Words words) const {
     constexpr std::uint64_t kCompacted = std::uint64_t{1} << 63;
     constexpr std::uint64_t kVectors = 1 << 1 | 1 << 2 | 7 << 5;
@@ -94,7 +96,9 @@ class StackTranslation {
                            (named & kVectors) == (from_->features() & kVectors) &&
                            (in_use & ~(named & to_->features())) == 0 &&
                            std::ranges::count(words.subspan(2, 6), 0U) == 6;
-    return is_header && known != named ? memory_->write_record(at + 8, known) : Status{};
+    const std::uint64_t unknown = named & ~known;
+    const bool are_last = unknown != 0 && (in_use >> std::countr_zero(unknown)) == 0;
+    return is_header && are_last ? memory_->write_record(at + 8, known) : Status{};
   }
 
   /// `pointer`: where the address `state` stands. False if that is no state of a frame.
@@ -111,11 +115,11 @@ class StackTranslation {
 
     const StateFormat format = format_of_frame(*to_, *note);
     // A dead frame may seem to hold anything, and QEMU says of AVX and MPX that they are always in
-    // use. From AVX-512 on, a header that says so is a reason to refuse.
-    constexpr std::uint64_t kFromAvx512 = ~std::uint64_t{0} << 5;
+    // use. Toward home, a header that says so is a reason to refuse only from AVX-512 on.
+    const std::uint64_t guarded = ~std::uint64_t{0} << (toward_ == Toward::kHome ? 5 : 0);
     const StateFormat trusted =
-        was.only(format.features() | (has_whole_header(saved, was) ? kFromAvx512 : 0));
-    DROVER_TRY(Bytes copy, translate_state(saved, trusted, format));
+        was.only(format.features() | (has_whole_header(saved, was) ? guarded : 0));
+    DROVER_TRY(Bytes copy, translate_state(saved, trusted, format, toward_));
     const FrameNote new_note{format.has_header() ? note->magic : 0, format.size + 4,
                              format.features(), format.size, 0};
     copy.resize(new_note.size_with_end);
@@ -144,6 +148,7 @@ class StackTranslation {
   const ForeignMemory* memory_;
   const StateFormat* from_;
   const StateFormat* to_;
+  Toward toward_;
   std::vector<ForeignAddress> stacks_;
   std::size_t frames_ = 0;
 };
@@ -152,10 +157,10 @@ class StackTranslation {
 
 Status translate_saved_states(Injection& injection, const ForeignMemory& memory,
                               ForeignAddress stack_pointer, const StateFormat& from,
-                              const StateFormat& to) {
+                              const StateFormat& to, Toward toward) {
   // Every kernel takes a frame that has only the legacy part (arch/x86/kernel/fpu/signal.c).
   if (from == to || !from.has_header()) return {};
-  return StackTranslation(injection, memory, from, to).begin_at(stack_pointer);
+  return StackTranslation(injection, memory, from, to, toward).begin_at(stack_pointer);
 }
 
 }  // namespace drover

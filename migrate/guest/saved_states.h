@@ -18,9 +18,10 @@ inline constexpr std::size_t kDeepestHandler = 1 << 20;
 
 /// Translates what a stopped thread with this stack pointer has saved. `injection` is of any thread
 /// of its process. To do it twice is no harm, and the way back needs no more memory. Refuses a
-/// frame with something in registers of AVX-512 or later ones for which `to` has no place.
+/// frame with something in registers for which `to` has no place; toward home, which a process must
+/// be able to reach, only in those of AVX-512 or later ones.
 Status translate_saved_states(Injection& injection, const ForeignMemory& memory,
                               ForeignAddress stack_pointer, const StateFormat& from,
-                              const StateFormat& to);
+                              const StateFormat& to, Toward toward);
 
 }  // namespace drover

@@ -10,7 +10,6 @@
 #include <vector>
 
 #include "common/owned_fd.h"
-#include "common/process/extended_state.h"
 #include "common/process/foreign_memory.h"
 #include "common/process/limits.h"
 #include "common/process/memory_map.h"
@@ -21,6 +20,7 @@
 #include "remote-syscall/cpu_account.h"
 #include "remote-syscall/guest/ahead/content_source.h"
 #include "remote-syscall/guest/file_source.h"
+#include "remote-syscall/guest/home_cpu.h"
 #include "remote-syscall/guest/timer_overruns.h"
 
 namespace drover {
@@ -67,16 +67,16 @@ struct Body {
   uid_t home_uid = 0;
   std::chrono::nanoseconds clock_ahead{};  ///< its CLOCK_MONOTONIC, of the guest's
   BodyCpu cpu;
-  StateFormat home_format = StateFormat::own();
+  HomeCpu home_cpu;
 
   /// Extended state of a thread here as it travels, and the other way round.
   Result<Bytes> as_at_home(Bytes state) const {
-    if (home_format == StateFormat::own()) return state;
-    return translate_state(state, StateFormat::own(), home_format);
+    if (home_cpu.format == StateFormat::own()) return state;
+    return translate_state(state, StateFormat::own(), home_cpu.format, Toward::kHome);
   }
   Result<Bytes> as_here(Bytes state) const {
-    if (home_format == StateFormat::own()) return state;
-    return translate_state(state, home_format, StateFormat::own());
+    if (home_cpu.format == StateFormat::own()) return state;
+    return translate_state(state, home_cpu.format, StateFormat::own(), Toward::kNode);
   }
   bool has_at_home(ForeignRange range) const {
     return std::ranges::any_of(stays_home, [&](ForeignRange r) { return r.overlaps(range); });

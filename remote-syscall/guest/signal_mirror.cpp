@@ -4,6 +4,7 @@
 #include <cstddef>
 
 #include "common/process/sleeping_call.h"
+#include "remote-syscall/guest/cpu_faults.h"
 
 namespace drover {
 namespace {
@@ -32,7 +33,7 @@ Status SignalMirror::on_sigprocmask(const CallArguments& a) {
 // The mask that rt_sigreturn restores stands in the frame at the stack pointer.
 Result<bool> SignalMirror::on_sigreturn() {
   DROVER_TRY(const auto stack, stack_once_asleep(thread_.tid, kStopPatience));
-  if (!stack) return false;
+  if (!stack || is_frame_of_home(body_, *stack)) return false;
   const auto mask = body_.memory.read_record<SignalMask>(*stack + kMaskInUcontext);
   if (mask) DROVER_CHECK(declare_mask(*mask));
   return true;

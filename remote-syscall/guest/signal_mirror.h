@@ -25,7 +25,8 @@ class SignalMirror {
       : body_(body), thread_(thread), state_(state), home_(home), cpu_(cpu) {}
 
   Status on_sigprocmask(const CallArguments& arguments);
-  /// False if the thread gets no CPU here, so that its signal frame cannot be found.
+  /// False if the thread gets no CPU here, so that its signal frame cannot be found, or if only
+  /// home can load that.
   Result<bool> on_sigreturn();
   Status on_sigaction(const CallArguments& arguments);
   /// The thread is about to run the handler of this signal. `is_own`: the program has sent it here

@@ -56,8 +56,12 @@ Status StopHandler::on_signal_stop(int signal) {
   const TracedThread& thread = thread_.thread;
   DROVER_TRY(const siginfo_t info, thread.signal_info());
   if (access_.is_cause_of(info)) return access_.begin();
+  DROVER_TRY(const CpuFault fault, take_cpu_fault(body_, thread, info));
+  if (fault != CpuFault::kNone) return on_cpu_fault(fault, signal);
   const std::uint64_t handler = body_.actions[static_cast<std::size_t>(signal - 1)].handler;
   if (signal == SIGBUS && body_.lacks_bus_handler && handler > kSigIgn) return freeze_at_fault();
+  if (handler > kSigIgn && may_lose_handler(body_, thread_, info))
+    return on_cpu_fault(CpuFault::kRepeatAtHome, signal);
   const bool is_own = info.si_code == SI_TKILL && signals_.is_own_and_alone(signal);
   const std::optional<siginfo_t> from_home =
       info.si_code == SI_TKILL ? signals_.take_queued(signal) : std::nullopt;
@@ -78,9 +82,21 @@ Status StopHandler::on_signal_stop(int signal) {
   return thread.resume(signal);
 }
 
-Status StopHandler::freeze_at_fault() {
+// One that is to freeze does so here: the stop that it was asked for may have been used up.
+Status StopHandler::on_cpu_fault(CpuFault fault, int signal) {
+  DROVER_CHECK(undo_forced_signal(body_, thread_, signal));
+  if (state_.is(RunState::kFreezing)) {
+    state_.enter(RunState::kFrozen);
+    return {};
+  }
+  if (fault == CpuFault::kEmulated) return thread_.thread.resume();
+  return freeze_at_fault(fault == CpuFault::kInstruction ? NeedHome::kInstruction
+                                                         : NeedHome::kFault);
+}
+
+Status StopHandler::freeze_at_fault(std::int32_t reason) {
   state_.enter(RunState::kFrozen);
-  return home_.send_need_home(NeedHome::kFault);
+  return home_.send_need_home(reason);
 }
 
 }  // namespace drover

@@ -6,6 +6,7 @@
 
 #include "remote-syscall/guest/body.h"
 #include "remote-syscall/guest/call_restart.h"
+#include "remote-syscall/guest/cpu_faults.h"
 #include "remote-syscall/guest/run_state.h"
 #include "remote-syscall/guest/shared_memory_access.h"
 #include "remote-syscall/guest/signal_mirror.h"
@@ -41,7 +42,8 @@ class StopHandler {
  private:
   Status on_exit(const Stop& stop);
   Status on_signal_stop(int signal);
-  Status freeze_at_fault();
+  Status on_cpu_fault(CpuFault fault, int signal);
+  Status freeze_at_fault(std::int32_t reason = NeedHome::kFault);
 
   Body& body_;
   const BodyThread& thread_;

@@ -112,6 +112,7 @@ Status HomeServer::serve(const Frame& frame) {
       event.words = m.call >= 0                         ? std::string(syscall_name(m.call))
                     : m.call == NeedHome::kSignals      ? kTooManySignals
                     : m.call == NeedHome::kSharedMemory ? "access to shared memory"
+                    : m.call == NeedHome::kInstruction  ? "an instruction that the node's CPU lacks"
                                                         : "a fault in the program";
       if (m.call >= 0) ++process_.counters->calls[m.call].forced_home;
       process_.event = event;

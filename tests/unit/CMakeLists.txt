@@ -27,7 +27,8 @@ endforeach()
 
 foreach(target test-headers ${tests})
   cmake_path(GET target STEM target)
-  target_link_libraries(${target} PRIVATE drover-migrate drover-loadd tools-table GTest::gtest_main)
+  target_link_libraries(${target} PRIVATE drover-migrate drover-loadd tools-table GTest::gmock
+                        GTest::gtest_main)
   target_compile_definitions(${target} PRIVATE DROVER_SOURCE_DIR="${CMAKE_SOURCE_DIR}")
   # Compiles in two thirds of the time. What is tested is as optimized as ever.
   target_compile_options(${target} PRIVATE -O0 -g0)

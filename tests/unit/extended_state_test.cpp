@@ -34,25 +34,46 @@ Bytes state_in(const StateFormat& format, std::uint64_t in_use) {
   return state;
 }
 
+constexpr std::uint64_t kKeyRights = 1 << 9;
+
+Bytes with_default_rights(const StateFormat& format, std::uint64_t in_use) {
+  constexpr std::uint64_t kRights = 0x5555'5554;
+  Bytes state = state_in(format, in_use | kKeyRights);
+  std::memcpy(&state[format.components.back().offset], &kRights, sizeof kRights);
+  return state;
+}
+
+TEST(ExtendedState, OnlyDefaultRightsToKeysAreLeftAtHome) {
+  EXPECT_TRUE(
+      translate_state(with_default_rights(kAmdWithKeys, 7), kAmdWithKeys, kAvx, Toward::kNode));
+  EXPECT_EQ(translate_state(state_in(kAmdWithKeys, ~0U), kAmdWithKeys, kAvx, Toward::kNode)
+                .error()
+                .message(),
+            "it uses registers that the target's CPU does not have: protection keys");
+}
+
 TEST(ExtendedState, EachComponentGoesToItsPlaceOnTheOtherCpu) {
   const auto all = {kWithoutXsave, kAvx, kAmdWithKeys, kAmdAvx512, kIntelAvx512, kIntelWithMpx};
   for (const StateFormat& from : all) {
     EXPECT_EQ(*StateFormat::decode(from.encode()), from);
     for (const StateFormat& to : all) {
       const std::uint64_t both = from.features() & to.features();
-      EXPECT_EQ(*translate_state(state_in(from, both), from, to), state_in(to, both));
+      const bool gets_keys = (to.features() & ~both & kKeyRights) != 0;
+      EXPECT_EQ(*translate_state(state_in(from, both), from, to, Toward::kNode),
+                gets_keys ? with_default_rights(to, both) : state_in(to, both));
     }
   }
 }
 
 TEST(ExtendedState, RegistersThatWouldBeLostAreNamed) {
   Bytes state = state_in(kAmdAvx512, kAmdAvx512.features());
-  EXPECT_EQ(translate_state(state, kAmdAvx512, kAvx).error().message(),
+  EXPECT_EQ(translate_state(state, kAmdAvx512, kAvx, Toward::kHome).error().message(),
             "it uses registers that the home node's CPU does not have: avx512");
   std::fill(state.begin() + 832, state.begin() + 2432, std::byte{0});
-  EXPECT_EQ(*translate_state(state, kAmdAvx512, kAvx), state_in(kAvx, kAvx.features()))
+  EXPECT_EQ(*translate_state(state, kAmdAvx512, kAvx, Toward::kHome),
+            state_in(kAvx, kAvx.features()))
       << "empty ones are no loss, nor are rights to keys";
-  EXPECT_FALSE(translate_state(state, kIntelAvx512, kAvx)) << "too short";
+  EXPECT_FALSE(translate_state(state, kIntelAvx512, kAvx, Toward::kHome)) << "too short";
 }
 
 TEST(ExtendedState, ImpossibleFormatsAreRefused) {
@@ -73,6 +94,7 @@ TEST(ExtendedState, WhatTheLibrarySavesHasToFitIntoTheRoomOfHome) {
   EXPECT_TRUE(check_room_for_state(kAvx, false, kAmdWithKeys));
   EXPECT_TRUE(check_room_for_state(kAvx, true, kIntelWithMpx));
   EXPECT_TRUE(check_room_for_state(kAmdAvx512, true, kIntelAvx512));
+  EXPECT_TRUE(check_room_for_state(kAmdAvx512, true, kIntelWithMpx.only(0x1f)));
   EXPECT_FALSE(check_room_for_state(kAmdAvx512, false, kIntelAvx512));
   EXPECT_FALSE(check_room_for_state(kIntelAvx512, true, kIntelWithMpx));
   EXPECT_EQ(check_room_for_state(kAvx, false, kAmdAvx512).error().message(),
@@ -85,11 +107,12 @@ void stop_asleep(TracedChild& child) {
   child.interrupt();
 }
 
-Status translate_stack(TracedChild& child, const StateFormat& from, const StateFormat& to) {
+Status translate_stack(TracedChild& child, const StateFormat& from, const StateFormat& to,
+                       Toward toward = Toward::kHome) {
   DROVER_TRY(const Registers registers, child.thread().registers());
   DROVER_TRY(Injection injection, child.returning());
-  DROVER_CHECK(
-      translate_saved_states(injection, child.memory(), ForeignAddress(registers.rsp), from, to));
+  DROVER_CHECK(translate_saved_states(injection, child.memory(), ForeignAddress(registers.rsp),
+                                      from, to, toward));
   return injection.end();
 }
 
@@ -163,17 +186,26 @@ TEST(SavedStates, WideRegistersThatAHandlerHasInterruptedAreNotDropped) {
   }
 }
 
+TEST(SavedStates, NoRegistersAtAllAreDroppedOnTheWayOut) {
+  TracedChild child([] { return sleep_on_frame(kAvx.features()); });
+  stop_asleep(child);
+  EXPECT_FALSE(translate_stack(child, kAmdAvx512, kWithoutXsave, Toward::kNode));
+  EXPECT_TRUE(translate_stack(child, kAmdAvx512, kAvx, Toward::kNode));
+}
+
 TEST(SavedStates, ACompactedOneNamesOnlyWhatTheOtherCpuKnows) {
   constexpr std::uint64_t kCompacted = std::uint64_t{1} << 63;
   TracedChild child([] {
-    alignas(64) volatile std::uint64_t header[8] = {0x6, kCompacted | 0xe6};
-    alignas(64) volatile std::uint64_t data[8] = {0x6, kCompacted | 0xe6, 1};
+    alignas(64) volatile std::uint64_t header[8] = {0x6, kCompacted | 0xee};
+    alignas(64) volatile std::uint64_t would_shift[8] = {0xe6, kCompacted | 0xee};
+    alignas(64) volatile std::uint64_t data[8] = {0x6, kCompacted | 0xee, 1};
     signal(SIGTERM, [](int) {});
     pause();
-    return header[1] == (kCompacted | 0x6) && data[1] == (kCompacted | 0xe6) ? 0 : 1;
+    const bool are_kept = data[1] == (kCompacted | 0xee) && would_shift[1] == data[1];
+    return header[1] == (kCompacted | 0xe6) && are_kept ? 0 : 1;
   });
   stop_asleep(child);
-  ASSERT_TRUE(translate_stack(child, kAmdAvx512, kAmdWithKeys));
+  ASSERT_TRUE(translate_stack(child, kIntelWithMpx, kAmdAvx512, Toward::kNode));
   kill(child.pid(), SIGTERM);
   child.detach();
   EXPECT_EQ(child.end(), 0);

@@ -2,7 +2,7 @@
 
 #include <chrono>
 
-#include "common/cpu_features.h"
+#include "common/cpu/features.h"
 #include "common/local/messages.h"
 #include "common/local/server.h"
 #include "common/process/extended_state.h"
@@ -10,6 +10,7 @@
 #include "migrate/migrated/peers/job_id.h"
 #include "migrate/migrated/peers/peers.h"
 #include "migrate/migrated/peers/questions.h"
+#include "tests/unit/common_cpus.h"
 
 namespace drover {
 namespace {
@@ -72,6 +73,7 @@ TEST(PeerMessages, AMalformedFieldIsRefused) {
     m.mutable_recalled()->set_why_not(std::string(100'000, 'x'));
   }));
   EXPECT_TRUE(refused([](M& m) { m.clear_message(); }));
+  EXPECT_TRUE(refused([](M& m) { m.mutable_prepare_body()->mutable_home()->set_cpuid("short"); }));
   EXPECT_TRUE(refused([](M& m) {
     for (int i = 0; i < 300; ++i) m.mutable_prepare_body()->mutable_home()->add_cpu();
   }));
@@ -222,9 +224,12 @@ TEST_F(AdmissionTest, PidMemoryAndCpusMustFit) {
 }
 
 TEST_F(AdmissionTest, WhatTheMachineLacksIsNamed) {
-  own_.mutable_cpu(0)->set_bits(0);
-  EXPECT_NE(refusal_words().find("lacks CPU features of the home node: pni"), std::string::npos);
-  own_ = own_machine();
+  policy_.cpu.features = policy_.cpu.features - CpuFeatures("pni");
+  policy_.protocol = 3;
+  EXPECT_EQ(refusal_words(), "lacks CPU features of the home node: pni");
+  policy_.protocol = 4;
+  EXPECT_EQ(refusal_words(), "") << "a process goes home for the instruction";
+  EXPECT_TRUE(cpu_hosting(body_.home(), own_, policy_).lacks_instructions);
   own_.set_vdso_identity("another");
   EXPECT_EQ(refusal_words(), "") << "home sends its own";
   body_.mutable_home()->set_sends_vdso(false);
@@ -236,38 +241,31 @@ TEST_F(AdmissionTest, WhatTheMachineLacksIsNamed) {
 
 TEST_F(AdmissionTest, AHomeOfTheFirstReleaseNeedsTheSameRegisters) {
   body_.mutable_home()->clear_state_format();
+  policy_.protocol = 2;
   EXPECT_EQ(refusal_words(), "");
-  peer::CpuWord& more = *own_.add_cpu();
-  more.set_leaf(kXcr0Leaf);
-  more.set_bits(1U << 30);
+  policy_.cpu.features = policy_.cpu.features | CpuFeatures("mpx apx_state");
   EXPECT_NE(refusal_words().find("has a CPU with more registers"), std::string::npos);
 }
 
-TEST_F(AdmissionTest, GuestsOfANarrowerCpuHaveToBeAllowed) {
-  body_.mutable_home()->set_state_format(to_field(StateFormat().encode()));
-  own_.set_state_format(to_field(StateFormat{832, {{2, 576, 256}}}.encode()));
+TEST_F(AdmissionTest, GuestsOfANarrowerCpuNeedCpuidToBeTrappedOrToBeAllowed) {
+  peer::Machine& home = *body_.mutable_home();
+  home.set_state_format(to_field(StateFormat().encode()));
+  home.clear_cpu();
+  policy_.cpu = cpu("zen3");
   EXPECT_EQ(refusal_words(), "does not accept guests from a CPU without avx (allow-narrower-cpus)");
-  policy_.allow_narrower_cpus = true;
+  policy_.cpu.allows_narrower = true;
   EXPECT_EQ(refusal_words(), "");
+  EXPECT_TRUE(cpu_hosting(home, own_, policy_).shows_own_cpu);
+  policy_.cpu = cpu("n100");
+  EXPECT_EQ(refusal_words(), "");
+  EXPECT_TRUE(cpu_hosting(home, own_, policy_).answers_as_home);
+  EXPECT_FALSE(cpu_hosting(home, own_, policy_).shows_own_cpu);
 }
 
-TEST(CpuFeatures, AMachineHasItsOwnAndMoreIsNoHarm) {
-  const auto own = own_cpu_features();
-  EXPECT_FALSE(own.empty());
-  EXPECT_TRUE(missing_cpu_features(own, own).empty());
-  auto more = own;
-  for (CpuWord& word : more) word.bits = 0xffff'ffff;
-  EXPECT_TRUE(missing_cpu_features(own, more).empty());
-  EXPECT_FALSE(missing_cpu_features(more, own).empty());
-  EXPECT_FALSE(missing_cpu_features(own, {}).empty());
-}
-
-TEST(CpuFeatures, AreNamedAsInCpuinfo) {
-  const std::vector<CpuWord> wanted = {{0x7, 0, 1, 1U << 5 | 1U << 16}};
-  EXPECT_EQ(missing_cpu_features(wanted, {}), (std::vector<std::string>{"avx2", "avx512f"}));
-  EXPECT_EQ(missing_cpu_features(wanted, {{0x7, 0, 1, 1U << 5}}),
-            std::vector<std::string>{"avx512f"});
-  EXPECT_EQ(missing_cpu_features({{0x99, 3, 2, 1}}, {}).size(), 1u) << "unknown ones count too";
+TEST_F(AdmissionTest, AmongEqualCpusNothingIsTrapped) {
+  policy_.cpu.traps_cpuid = true;
+  const CpuHosting hosting = cpu_hosting(body_.home(), own_, policy_);
+  EXPECT_FALSE(hosting.answers_as_home || hosting.lacks_instructions || hosting.shows_own_cpu);
 }
 
 TEST(ClockSkew, IsWhatTheRoundTripCannotExplain) {

@@ -6,6 +6,7 @@
 #include <limits>
 
 #include "loadd/gossip/message.h"
+#include "tests/unit/common_cpus.h"
 
 namespace drover {
 namespace {
@@ -20,6 +21,10 @@ NodeVector full_vector() {
             320};
   v.machine = {Virtualization::kXenPvh, 0x1122334455667788, 0x99aabbccddeeff00,
                "6.1.0-28-amd64-with-a-long-name-and-more"};
+  v.load.slow_cpus = 8;
+  v.load.slow_worth = 0.25;
+  v.machine.cpu = cpu("zen4");
+  v.guest_weight = 50;
   v.guests = 3;
   v.jobs_away = 4;
   v.waiting = 2;
@@ -62,6 +67,21 @@ TEST(SaidVectorTest, SaysWhatTheNodeSaidInUnder250Bytes) {
   EXPECT_EQ(back.least_running, 1U);
   EXPECT_TRUE(back.stay && back.draining && !back.block);
   EXPECT_EQ(back.speaks, v.speaks);
+  EXPECT_EQ(back.load.slow_cpus, 8);
+  EXPECT_NEAR(back.load.slow_worth, 0.25, 0.01);
+  EXPECT_EQ(back.machine.cpu, v.machine.cpu);
+  EXPECT_EQ(back.guest_weight, 50U);
+}
+
+TEST(SaidVectorTest, OneOfProtocol3HasWholeCpusOfAnUnknownKind) {
+  constexpr std::size_t kUpToKernelName = 102;
+  Bytes body = encode_vector(full_vector(), 7, Parting::kNone);
+  body.resize(kUpToKernelName);
+  const NodeVector back = decode_vector(**parse_vector(body, {}));
+  EXPECT_EQ(back.machine.kernel.size(), 32U);
+  EXPECT_EQ(back.load.slow_cpus, 0);
+  EXPECT_FALSE(back.machine.cpu.known());
+  EXPECT_EQ(back.guest_weight, kDefaultGuestWeight);
 }
 
 TEST(SaidVectorTest, AbsurdNumbersAreCut) {

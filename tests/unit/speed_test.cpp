@@ -29,32 +29,47 @@ class SpeedTest : public ::testing::Test {
   std::string cache_;
 };
 
-TEST_F(SpeedTest, IsMeasuredOnceInABoot) {
-  const double speed = kept_speed(files_, cache_);
+TEST_F(SpeedTest, IsKeptForTheNextStartInTheSameBoot) {
+  const double speed = kept_speed(files_, cache_, 0);
   EXPECT_GT(speed, 0.01);
   EXPECT_LT(speed, 100);
   change_kept();
-  EXPECT_DOUBLE_EQ(kept_speed(files_, cache_), 1234.5);
+  EXPECT_DOUBLE_EQ(kept_speed(files_, cache_, 0), 1234.5);
   boot("77aa");
-  EXPECT_LT(kept_speed(files_, cache_), 100);
+  EXPECT_LT(kept_speed(files_, cache_, 0), 100);
 }
 
 TEST_F(SpeedTest, IsMeasuredAnewOnAnotherCpu) {
-  kept_speed(files_, cache_);
+  kept_speed(files_, cache_, 0);
   change_kept();
   tree_.write("proc/cpuinfo", "vendor_id\t: X\nmodel name\t: Another CPU\n");
-  EXPECT_LT(kept_speed(files_, cache_), 100);
+  EXPECT_LT(kept_speed(files_, cache_, 0), 100);
 }
 
 TEST_F(SpeedTest, WhatIsKeptMayBeDamaged) {
-  kept_speed(files_, cache_);
+  kept_speed(files_, cache_, 0);
   for (const char* text :
        {"", "\n", "5f0c: Some CPU @ 3 GHz\nnan\n", "5f0c: Some CPU @ 3 GHz\n-3\n"}) {
     tree_.write("speed", text);
-    const double speed = kept_speed(files_, cache_);
+    const double speed = kept_speed(files_, cache_, 0);
     EXPECT_GT(speed, 0.01) << text;
     EXPECT_LT(speed, 100) << text;
   }
+}
+
+TEST(RecentSpeed, IsTheBestOfTheLastThreeThatWereTakenAtLeisure) {
+  RecentSpeed speed(0.6);
+  std::chrono::minutes now{0};
+  const auto later = [&](bool is_idle, double measured) {
+    speed.refresh(now += std::chrono::minutes(10), is_idle, [=] { return measured; });
+    return speed.value();
+  };
+  EXPECT_EQ(later(true, 9), 0.6) << "it has only just been measured";
+  EXPECT_EQ(later(false, 9), 0.6);
+  EXPECT_EQ(later(true, 1), 1);
+  EXPECT_EQ(later(true, 0.5), 1);
+  EXPECT_EQ(later(true, 0.5), 1);
+  EXPECT_EQ(later(true, 0.5), 0.5) << "as on a slower host";
 }
 
 }  // namespace

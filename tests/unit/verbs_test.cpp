@@ -22,6 +22,7 @@ const std::map<Verb, std::set<Caller>> kPromised = {
     {Verb::kSetPolicy, {Caller::kLocalRoot}},
     {Verb::kCertifyLoadd, {Caller::kLoadd}},
     {Verb::kOfferMembership, {Caller::kLoadd}},
+    {Verb::kTellCpus, {Caller::kLoadd}},
     {Verb::kRelieveNode, {Caller::kLoadd}},
     {Verb::kAwaitStart, {Caller::kLoadd}},
     {Verb::kSeeMoves, {Caller::kOwner, Caller::kLocalRoot, Caller::kLoadd}},

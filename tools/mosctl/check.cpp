@@ -16,6 +16,7 @@
 #include "tools/mosctl/node_faults.h"
 #include "tools/mosctl/own_line.h"
 #include "tools/mosctl/probe.h"
+#include "tools/mosctl/processors.h"
 
 namespace drover::mosctl {
 namespace {
@@ -197,6 +198,14 @@ void check_heard(const Options& options, const std::string& self, std::vector<st
                  "it is reachable from here, but cannot reach this node: run mosctl check there");
 }
 
+/// These are no faults: some CPUs never fit each other.
+void print_processors(const Options& options) {
+  std::vector<NodeCpu> nodes;
+  for (const auto& [name, node] : heard_nodes(options))
+    nodes.push_back({name, CpuProfile::decode(as_bytes(node.cpu())), node.newest_protocol()});
+  for (const std::string& line : who_sends_where(nodes)) std::puts(line.c_str());
+}
+
 Result<NodeKeys> load_keys(const Options& options) {
   auto keys = NodeKeys::load(options.text("state-dir") + "/keys");
   if (!keys && keys.error().code == EACCES)
@@ -243,6 +252,7 @@ Status check(const Options& options) {
   }
   check_clocks(name, others, probed, faults);
   if (listens) check_heard(options, name, reached, faults);
+  if (listens) print_processors(options);
   Status verdict = faults.verdict();
   if (verdict)
     std::printf("no problems found on %s and %zu other nodes\n", name.c_str(), others.size());

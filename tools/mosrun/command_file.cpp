@@ -374,6 +374,7 @@ Status register_runner(const JobRequest& request) {
   JobRequest own;
   own.run_dir = request.run_dir;
   own.never_automatic = true;
+  own.cpu = request.cpu;
   own.only_nodes = request.only_nodes;
   if (!request.node.empty() && request.node != "home") own.only_nodes.push_back(request.node);
   DROVER_CHECK(admit(own, {}));

@@ -12,7 +12,6 @@
 #include <climits>
 #include <cstdint>
 #include <cstdlib>
-#include <sstream>
 #include <vector>
 
 #include "common/local/client.h"
@@ -32,21 +31,12 @@ std::vector<std::string> options_of(const JobRequest& job) {
   if (job.never_automatic) words.emplace_back("--local");
   if (job.keep_memory) words.emplace_back("--keep-memory");
   if (job.synchronous) words.emplace_back("--sync");
+  if (!job.cpu.empty()) words.insert(words.end(), {"--cpu", job.cpu});
   if (job.memory_bytes != 0)
     words.insert(words.end(), {"--memory", std::to_string(job.memory_bytes >> 20)});
   if (!job.only_nodes.empty())
     words.insert(words.end(), {"--only", fmt::format("{}", fmt::join(job.only_nodes, ","))});
   return words;
-}
-
-/// Whether the shell would find the program `name`; its own words, such as cd and if, are none.
-bool is_program(const std::string& name) {
-  if (name.find('/') != std::string::npos) return ::access(name.c_str(), X_OK) == 0;
-  const char* path = std::getenv("PATH");
-  std::istringstream directories(path != nullptr ? path : "/usr/bin:/bin");
-  for (std::string directory; std::getline(directories, directory, ':');)
-    if (::access((directory + "/" + name).c_str(), X_OK) == 0) return true;
-  return false;
 }
 
 void tell_parent(const OwnedFd& report, char kind, const std::string& words) {
@@ -85,7 +75,7 @@ Status redirect(const Collected& output) {
   ::prctl(PR_SET_PDEATHSIG, 0, 0, 0, 0);
   tell_parent(report, kHasStarted, admitted->warning);
   ::setrlimit(RLIMIT_NOFILE, &launch.open_files);
-  ::_exit(execute(words));
+  ::_exit(execute(words, admitted->masked));
 }
 
 }  // namespace
@@ -134,7 +124,7 @@ bool starts_one_program(const std::string& command) {
   const std::size_t start = command.find_first_not_of(" \t");
   if (start == std::string::npos) return false;
   const std::string name = command.substr(start, command.find_first_of(" \t\r", start) - start);
-  return is_program(name);
+  return !find_program(name).empty();  // the shell's own words, such as cd and if, are none
 }
 
 }  // namespace drover::mosrun

@@ -10,6 +10,7 @@
 #include <cerrno>
 #include <climits>
 #include <cstdlib>
+#include <sstream>
 
 namespace drover::mosrun {
 
@@ -58,6 +59,15 @@ Status copy_extent(const OwnedFd& from, Extent extent, int to, const std::string
     extent = {extent.offset + got, extent.size - got};
   }
   return {};
+}
+
+std::string find_program(const std::string& name) {
+  if (name.find('/') != std::string::npos) return ::access(name.c_str(), X_OK) == 0 ? name : "";
+  const char* path = std::getenv("PATH");
+  std::istringstream directories(path != nullptr ? path : "/usr/bin:/bin");
+  for (std::string file; std::getline(directories, file, ':');)
+    if (::access(file.append("/").append(name).c_str(), X_OK) == 0) return file;
+  return "";
 }
 
 }  // namespace drover::mosrun

@@ -23,6 +23,9 @@ Result<OwnedFd> scratch_file();
 /// All of the file, as it is now.
 Extent extent_of(const OwnedFd& file);
 
+/// Where execvp(3) would find the program `name`; empty if nowhere.
+std::string find_program(const std::string& name);
+
 /// Returns when the descriptor has room, or with an error if that is not to be waited for.
 using AwaitRoom = std::function<Status(int fd)>;
 

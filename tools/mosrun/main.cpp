@@ -7,6 +7,7 @@
 #include <string>
 
 #include "common/config.h"
+#include "common/cpu/level.h"
 #include "common/local/on_loss.h"
 #include "tools/mosrun/command_file.h"
 #include "tools/mosrun/start.h"
@@ -48,6 +49,8 @@ Options declare_options() {
             "keep the job's memory at home, to resume from if its node is lost"})
       .add({"sync", 0, OptionKind::kSwitch, "", "",
             "execute every call on a file at home: no look-ahead, no buffered writes"})
+      .add({"cpu", 0, OptionKind::kText, "LEVEL", "",
+            "CPU features to use: native, x86-64, x86-64-v2, x86-64-v3 or x86-64-v4"})
       .use("run-dir")
       .use("allow-root-jobs")
       .operands(1, SIZE_MAX, true);
@@ -69,6 +72,10 @@ Result<JobRequest> request_of(const Options& options) {
   if (starts > 1) return invalid_input("-h, -r, -b and -q are mutually exclusive");
   const auto on_loss = on_loss_named(options.text("on-loss"));
   if (!on_loss) return on_loss.error().within("--on-loss");
+  request.cpu = options.text("cpu");
+  if (const auto level = cpu_level_named(request.cpu);
+      !level && options.given("cpu") && request.cpu != kNativeCpu)
+    return level.error().within("--cpu");
   request.run_dir = options.text("run-dir");
   request.node = options.text("run-on");
   request.only_nodes = options.names("only");

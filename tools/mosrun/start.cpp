@@ -13,9 +13,11 @@
 #include <thread>
 #include <utility>
 
+#include "common/cpu/level.h"
 #include "common/foreign_words.h"
 #include "common/local/client.h"
 #include "common/local/states.h"
+#include "tools/mosrun/cpu_switches.h"
 
 namespace drover::mosrun {
 namespace {
@@ -49,12 +51,20 @@ std::string joined(const std::vector<std::string>& words) {
   return text.substr(0, 1000);
 }
 
+/// As loadd is told it: 0 for the default.
+std::uint32_t level_of(const JobRequest& job) {
+  if (job.cpu == kNativeCpu) return number_of(cpu_level_of(CpuFeatures::of(own_cpu_features())));
+  const auto level = cpu_level_named(job.cpu);
+  return level ? number_of(*level) : 0;
+}
+
 Result<Place> best_node(const JobRequest& job) {
   DROVER_TRY(LocalClient client, LocalClient::connect(job.run_dir, kLoadd));
   local::Request request;
   local::BestNode& wanted = *request.mutable_best_node();
   wanted.set_memory_bytes(job.memory_bytes);
   wanted.mutable_only_nodes()->Assign(job.only_nodes.begin(), job.only_nodes.end());
+  wanted.set_cpu_level(level_of(job));
   DROVER_TRY(const local::Reply reply, client.ask_one(request));
   return Place{reply.chosen().node(), std::move(client), {}};
 }
@@ -93,6 +103,7 @@ Result<Place> place_from_queue(const JobRequest& job, const std::vector<std::str
     wanted.set_waited_ms(static_cast<std::uint64_t>(
         std::chrono::duration_cast<milliseconds>(Clock::now() - since).count()));
     wanted.set_command(joined(command));
+    wanted.set_cpu_level(level_of(job));
     const auto reply = client->ask_one(request, kForever);
     if (reply) return Place{reply->chosen().node(), *std::move(client), {}};
     if (!client->lost()) return reply.error();
@@ -161,8 +172,9 @@ Result<Place> choose_place(const JobRequest& job, const std::vector<std::string>
   return Place{job.node, {}, {}};
 }
 
-/// Registers with the node to start on; with none if loadd has chosen this one.
-Status register_at(LocalClient& migrated, const JobRequest& job, const Place& place) {
+/// Registers with the node to start on; with none if loadd has chosen this one. Gives what is
+/// masked.
+Result<CpuFeatures> register_at(LocalClient& migrated, const JobRequest& job, const Place& place) {
   std::string start_on = place.node;
   if (place.loadd) {
     local::Request question;
@@ -181,20 +193,30 @@ Status register_at(LocalClient& migrated, const JobRequest& job, const Place& pl
   registered.set_keep_memory(job.keep_memory);
   registered.set_synchronous(job.synchronous);
   registered.mutable_only_nodes()->Assign(job.only_nodes.begin(), job.only_nodes.end());
-  DROVER_CHECK(migrated.ask_one(request));
-  return {};
+  registered.set_cpu(job.cpu);
+  DROVER_TRY(const local::Reply reply, migrated.ask_one(request));
+  return CpuFeatures::decode(as_bytes(reply.registered().masked_features()));
 }
 
 /// To register twice does no harm: it is the same job.
-Result<LocalClient> register_self(const JobRequest& job, const Place& place) {
+Result<Admission> register_self(const JobRequest& job, Place place) {
   for (Outage outage;;) {
     auto client = LocalClient::connect(job.run_dir);
-    const Status done = client ? register_at(*client, job, place) : Status(client.error());
-    if (done) return client;
+    const auto done =
+        client ? register_at(*client, job, place) : Result<CpuFeatures>(client.error());
+    if (done) {
+      return Admission{std::move(place.loadd), *std::move(client),
+                       place.why_home.empty() ? "" : place.why_home + "; starting at home", *done};
+    }
     if (!job.patient || (client && !client->lost()))
       return Error{0, done.error().message() + hint_at_make(job), done.error().kind};
     outage.pause(kMigrated, done.error());
   }
+}
+
+std::optional<std::string> own_variable(const char* name) {
+  const char* const value = std::getenv(name);
+  return value == nullptr ? std::nullopt : std::optional<std::string>(value);
 }
 
 }  // namespace
@@ -207,9 +229,7 @@ Result<Admission> admit(const JobRequest& job, const std::vector<std::string>& c
                         bool moves) {
   DROVER_TRY(Place place, choose_place(job, command));
   if (!moves) place.node.clear();
-  DROVER_TRY(LocalClient migrated, register_self(job, place));
-  return Admission{std::move(place.loadd), std::move(migrated),
-                   place.why_home.empty() ? "" : place.why_home + "; starting at home"};
+  return register_self(job, std::move(place));
 }
 
 int become_job(const JobRequest& request, const std::vector<std::string>& command) {
@@ -219,10 +239,16 @@ int become_job(const JobRequest& request, const std::vector<std::string>& comman
     return 1;
   }
   if (!admitted->warning.empty()) say(admitted->warning);
-  return execute(command);
+  return execute(command, admitted->masked);
 }
 
-int execute(const std::vector<std::string>& command) {
+int execute(std::vector<std::string> command, const CpuFeatures& masked) {
+  if (!masked.empty()) {
+    MaskedCommand changed = mask_cpu_features(masked, CpuFeatures::of(own_cpu_features()),
+                                              std::move(command), own_variable);
+    for (const auto& [name, value] : changed.variables) ::setenv(name.c_str(), value.c_str(), 1);
+    command = std::move(changed.words);
+  }
   // .NET writes its code through a second mapping of a memfd that it keeps open, and what has that
   // cannot leave. By this variable it does without (W^X in its documentation).
   ::setenv("DOTNET_EnableWriteXorExecute", "0", /*overwrite=*/0);

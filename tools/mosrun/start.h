@@ -6,6 +6,7 @@
 #include <string>
 #include <vector>
 
+#include "common/cpu/features.h"
 #include "common/local/client.h"
 
 namespace drover::mosrun {
@@ -28,6 +29,7 @@ struct JobRequest {
   std::string on_loss;
   bool keep_memory = false;
   bool synchronous = false;
+  std::string cpu;       ///< a level's name, kNativeCpu, or empty
   bool patient = false;  ///< it waits for a migrated that is being restarted
 };
 
@@ -40,6 +42,7 @@ struct Admission {
   std::optional<LocalClient> loadd;
   LocalClient migrated;
   std::string warning;  ///< if it starts at home though it was to start elsewhere
+  CpuFeatures masked;   ///< that its libraries are not to use
 };
 
 /// Finds a place for this process, in the queue if it is to wait there, and makes it a job.
@@ -48,7 +51,7 @@ Result<Admission> admit(const JobRequest& request, const std::vector<std::string
                         bool moves = true);
 
 /// Comes back only if that fails: with the exit status, after saying why on stderr.
-int execute(const std::vector<std::string>& command);
+int execute(std::vector<std::string> command, const CpuFeatures& masked);
 
 /// Makes this process a job and has it execute `command`. Comes back only if that fails: with the
 /// exit status, after saying why on stderr.

@@ -10,7 +10,7 @@
 #include <fstream>
 #include <sstream>
 
-#include "common/cpu_features.h"
+#include "common/cpu/cpuid_table.h"
 #include "common/local/messages.h"
 #include "common/process/extended_state.h"
 #include "migrate/image/foreign_vdso.h"
@@ -30,47 +30,46 @@ std::uint32_t possible_ids(const char* path) {
   return number >> highest ? highest + 1 : 1;
 }
 
-std::string join(const std::vector<std::string>& words, std::size_t most) {
-  std::string text;
-  for (std::size_t i = 0; i < std::min(words.size(), most); ++i) text += (i ? ", " : "") + words[i];
-  if (words.size() > most) text += fmt::format(" and {} more", words.size() - most);
-  return text;
-}
-
-std::vector<CpuWord> words_of(const peer::Machine& machine) {
+CpuFeatures features_of(const peer::Machine& machine) {
   std::vector<CpuWord> words;
   for (const peer::CpuWord& word : machine.cpu())
     words.push_back({word.leaf(), word.subleaf(), word.reg(), word.bits()});
-  return words;
+  return CpuFeatures::of(words);
 }
 
-Status check_registers(const peer::Machine& home, const peer::Machine& own,
-                       const HostPolicy& policy) {
-  if (home.state_format().empty()) {
-    auto components = words_of(own);
-    std::erase_if(components, [](const CpuWord& word) { return word.leaf != kXcr0Leaf; });
-    if (missing_cpu_features({kMpx}, words_of(own)).empty()) components.push_back(kMpx);
-    const auto more = missing_cpu_features(components, words_of(home));
-    if (more.empty()) return {};
-    return refusal(
-        "has a CPU with more registers than the home node's, which requires a newer Drover on the "
-        "home node: " +
-        join(more, 8));
+/// A home of the first release takes registers only in its own format.
+Status check_same_registers(const CpuFeatures& home, const CpuProfile& own) {
+  const CpuFeatures registers(
+      "x87_state sse_state avx_state avx512_mask_state avx512_state avx512_high_state pkey_state "
+      "amx_config_state amx_tile_state apx_state mpx");
+  const CpuFeatures more = (own.features & registers) - home;
+  const CpuFeatures fewer = (home & registers) - own.features;
+  if (!fewer.empty()) return refusal("lacks CPU features of the home node: " + fewer.in_words());
+  if (more.empty()) return {};
+  return refusal(
+      "has a CPU with more registers than the home node's, which requires a newer Drover on the "
+      "home node: " +
+      more.in_words());
+}
+
+Status check_cpu(const peer::PrepareBody& body, const peer::Machine& own,
+                 const HostPolicy& policy) {
+  CpuProfile home{features_of(body.home())};
+  if (body.home().state_format().empty()) {
+    DROVER_CHECK(check_same_registers(home.features, policy.cpu));
+    home.saves_mpx = policy.cpu.saves_mpx;
+  } else {
+    // Only here are the exact places of the registers known.
+    DROVER_TRY(const auto at_home, StateFormat::decode(as_bytes(body.home().state_format())));
+    DROVER_TRY(const auto here, StateFormat::decode(as_bytes(own.state_format())));
+    DROVER_CHECK(check_room_for_state(at_home, home.features.has_any("xsavec"), here));
+    home.saves_mpx = (at_home.features() & StateFormat::kMpxRegisters) != 0;
   }
-  DROVER_TRY(const StateFormat at_home, StateFormat::decode(as_bytes(home.state_format())));
-  DROVER_TRY(const StateFormat here, StateFormat::decode(as_bytes(own.state_format())));
-  const bool compacts = missing_cpu_features({kXsavec}, words_of(home)).empty();
-  DROVER_CHECK(check_room_for_state(at_home, compacts, here));
-  const std::string wider = wider_registers(at_home, here);
-  if (wider.empty() || policy.allow_narrower_cpus) return {};
-  return refusal("does not accept guests from a CPU without " + wider + " (allow-narrower-cpus)");
+  const auto objection = cpu_objection(home, policy.cpu, policy.protocol);
+  return objection ? Status(refusal(objection->words)) : Status{};
 }
 
-Status check_machine(const peer::Machine& home, const peer::Machine& own,
-                     const HostPolicy& policy) {
-  const auto missing = missing_cpu_features(words_of(home), words_of(own));
-  if (!missing.empty()) return refusal("lacks CPU features of the home node: " + join(missing, 8));
-  DROVER_CHECK(check_registers(home, own, policy));
+Status check_machine(const peer::Machine& home, const peer::Machine& own) {
   if (home.page_size() != own.page_size())
     return refusal(fmt::format("has a page size of {} bytes, but the home node has {}",
                                own.page_size(), home.page_size()));
@@ -105,6 +104,7 @@ peer::Machine own_machine() {
   machine.set_vdso_identity(vdso ? vdso_build(*vdso) : "");
   machine.set_sends_vdso(true);
   machine.set_state_format(to_field(StateFormat::own().encode()));
+  machine.set_cpuid(to_field(CpuidTable::own().encode()));
   return machine;
 }
 
@@ -169,7 +169,18 @@ Status admit_body(const peer::PrepareBody& body, const Member& from, const HostP
     return refusal(
         fmt::format("runs guests only on CPU {} and above, but the home node has at most {} CPUs",
                     state.lowest_cpu, body.home().possible_cpus()));
-  return check_machine(body.home(), own, policy);
+  DROVER_CHECK(check_cpu(body, own, policy));
+  return check_machine(body.home(), own);
+}
+
+CpuHosting cpu_hosting(const peer::Machine& home, const peer::Machine& own,
+                       const HostPolicy& policy) {
+  const CpuProfile at_home{features_of(home)};
+  const bool lacks = !lacked_features(at_home, policy.cpu).empty();
+  const bool differs = lacks || !lacked_features(policy.cpu, at_home).empty() ||
+                       home.state_format() != own.state_format();
+  const bool traps = policy.cpu.traps_cpuid && policy.protocol >= kFirstWithOtherCpus;
+  return {lacks, differs && traps, differs && !traps && policy.protocol >= kFirstWithOtherCpus};
 }
 
 std::chrono::nanoseconds least_clock_skew(std::chrono::nanoseconds asked,

@@ -8,6 +8,8 @@
 #include <vector>
 
 #include "common/cluster/membership.h"
+#include "common/cpu/profile.h"
+#include "common/protocol.h"
 #include "common/result.h"
 #include "migrate/migrated/guests/guest_memory.h"
 #include "migrate/migrated/peer.pb.h"
@@ -23,7 +25,8 @@ struct HostPolicy {
   bool block = false;
   std::size_t max_guests = 0;
   std::size_t max_guests_per_user = 0;
-  bool allow_narrower_cpus = false;
+  CpuProfile cpu = CpuProfile::own(/*allows_narrower=*/false);
+  std::uint32_t protocol = kNewestProtocol;  ///< that will be spoken with the body's home
 };
 struct HostState {
   std::size_t guests = 0;
@@ -47,6 +50,15 @@ bool has_time_namespaces();
 /// the node's name. `from` is the home node as the membership list has it.
 Status admit_body(const peer::PrepareBody& body, const Member& from, const HostPolicy& policy,
                   const HostState& state, const peer::Machine& own);
+
+/// How a body that has been admitted copes with this node's CPU.
+struct CpuHosting {
+  bool lacks_instructions = false;  ///< of home's
+  bool answers_as_home = false;     ///< CPUID
+  bool shows_own_cpu = false;       ///< which is another one
+};
+CpuHosting cpu_hosting(const peer::Machine& home, const peer::Machine& own,
+                       const HostPolicy& policy);
 
 /// How far two wall clocks differ at the least, if the peer answered with `theirs` somewhere
 /// between `asked` and `answered` by ours.

@@ -112,14 +112,15 @@ Result<peer::Prepared> GuestPlaces::make_place(const std::string& from,
         return std::get<0>(entry.first) == from && entry.second->request.uid() == request.uid();
       }));
   const DaemonSettings& s = context_.settings;
-  DROVER_CHECK(admit_body(request, *home,
-                          {s.guest_zones, context_.policy.block(), s.max_guests,
-                           s.max_guests_per_user, s.allow_narrower_cpus},
-                          state, machine_));
+  const HostPolicy policy{s.guest_zones,         context_.policy.block(), s.max_guests,
+                          s.max_guests_per_user, context_.cpus.own(),     protocol};
+  DROVER_CHECK(admit_body(request, *home, policy, state, machine_));
 
   DROVER_TRY(auto place, take_guest(key, request));
   Place& made = *places_.emplace(key, std::move(place)).first->second;
+  made.cpu = cpu_hosting(request.home(), machine_, policy);
   made.answer.set_protocol(protocol);
+  made.answer.set_shows_own_cpu(made.cpu.shows_own_cpu);
   watch_memory();
   if (const Status issued = issue_tickets(key, made); !issued) {
     end_guest(key, issued.error().message());
@@ -199,6 +200,9 @@ void GuestPlaces::channel(OwnedFd socket, const Ticket& ticket) {
   body.set_key(to_field(place.channel_key));
   body.set_protocol(place.answer.protocol());
   body.set_state_format(place.request.home().state_format());
+  if (place.cpu.answers_as_home) body.set_cpuid(place.request.home().cpuid());
+  body.set_lacks_instructions(place.cpu.lacks_instructions);
+  body.set_shows_own_cpu(place.cpu.shows_own_cpu);
   // Our own end is kept by the guest for whoever comes after us.
   std::vector<int> fds{socket.get(), place.program->socket()->fd()};
   const auto contents = contents_.introduce(std::get<0>(owner->place), place.request.uid());

@@ -132,6 +132,7 @@ class GuestPlaces {
 
     peer::PrepareBody request;
     peer::Prepared answer;
+    CpuHosting cpu;
     ChannelKey channel_key{};
     uid_t outer_uid = 0;
     GuestCgroup cgroup;

@@ -52,6 +52,7 @@ std::string encode_job(const Job& job) {
   out.set_memory_bytes(job.options.memory_bytes);
   out.set_keep_memory(job.options.keep_memory);
   out.set_synchronous(job.options.synchronous);
+  out.set_cpu_level(number_of(job.options.cpu_level));
   for (const std::string& node : job.options.only_nodes) out.add_only_nodes(node);
   out.set_adopted(job.options.adopted);
   out.set_run_on(job.options.run_on);
@@ -100,7 +101,8 @@ Result<Job> decode_job(std::string_view text) {
                  in.adopted(),
                  in.run_on(),
                  in.best(),
-                 in.synchronous()};
+                 in.synchronous(),
+                 cpu_level_numbered(in.cpu_level())};
   job.last_move =
       std::chrono::steady_clock::time_point(std::chrono::nanoseconds(in.last_move_ns()));
   job.start_on = in.start_on();

@@ -15,6 +15,7 @@
 #include <string_view>
 #include <vector>
 
+#include "common/cpu/level.h"
 #include "common/local/on_loss.h"
 #include "common/local/states.h"
 #include "common/result.h"
@@ -47,6 +48,8 @@ struct JobOptions {
   std::string run_on{};      ///< mosrun -r: what it starts is moved there, too
   bool best = false;         ///< mosrun -b: what it starts is placed as soon as it is seen
   bool synchronous = false;  ///< mosrun --sync
+  /// That its libraries keep to (mosrun --cpu); nothing: that of this node.
+  std::optional<CpuLevel> cpu_level{};
 };
 
 struct CallCounter {

@@ -49,6 +49,12 @@ void note_loss(const Job& job) {
   if (job.root) job.root->lost_on = job.where;
 }
 
+/// A program's loader has yet to map its libraries, which would bring it home from an older node,
+/// and to choose their code by the CPU.
+bool takes_at_exec(const peer::Prepared& place) {
+  return place.protocol() >= kFirstWithMappings && !place.shows_own_cpu();
+}
+
 /// The move of one that is where it was to go.
 local::Migrated nowhere(const Job& job) {
   local::Migrated move;
@@ -249,7 +255,7 @@ void Moves::place_ready(const MovePtr& move, Result<peer::PeerMessage> answer) {
     return fail(move, node_refusal(fmt::format(
                           "{} chose version {} of the protocol, but this node speaks {}",
                           move->target, told, in_words(move->spoken))));
-  if (move->place.protocol() >= kFirstWithMappings)
+  if (takes_at_exec(move->place))
     take_at_exec_.insert(move->target);
   else
     take_at_exec_.erase(move->target);
@@ -316,8 +322,7 @@ Status Moves::order_deputy(const MovePtr& move, const OwnedFd& socket) {
     outbound.set_lease_ms(static_cast<std::uint32_t>(move->job->lease.count()));
     outbound.set_keep_memory(move->job->options.keep_memory);
     outbound.set_synchronous(move->job->options.synchronous);
-    // Its loader has yet to map its libraries, which would bring it home from an older node.
-    outbound.set_at_exec(move->timing.at_exec && move->place.protocol() >= kFirstWithMappings);
+    outbound.set_at_exec(move->timing.at_exec && takes_at_exec(move->place));
   } else {
     const Member* member = context_.membership->active(move->target);
     if (member == nullptr) return node_refusal(move->target + " is no longer a member");
@@ -487,7 +492,10 @@ void Moves::moved(const JobPtr& job, const MovePtr& move, const order::MoveEnded
   deputies_.expect_exit(job->id);
   if (!move || move->kind != JobState::kComingHome) journal_->ended(*job, event);
   const MoveReason reason = MoveReason::from_wire(event.reason());
-  if (!move && reason.cause() == MoveCause::kForced) forced_home(job, from, reason.words(), stayed);
+  if (event.for_instruction())
+    lacked_instruction(*job, from);
+  else if (!move && reason.cause() == MoveCause::kForced)
+    forced_home(job, from, reason.words(), stayed);
   if (!move) return;
   if (move->kind == JobState::kComingHome)
     move->outcome = std::make_unique<Result<local::Migrated>>(done);

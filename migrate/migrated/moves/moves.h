@@ -88,6 +88,9 @@ class Moves {
   /// back. Empty of all others.
   std::string going_back(const Job& job) const;
 
+  /// The nodes that a job's program is kept from, for it would come home for an instruction.
+  std::vector<std::string> unfit_nodes(const Job& job, const std::string& command) const;
+
   /// Such a process goes back after a pause, in which it makes the call that it came for. The pause
   /// doubles whenever it was away for less than kSettled or cannot go, so that it does not shuttle.
   /// Any order to move it elsewhere, home too, ends that, and so does the node's policy to stay.
@@ -167,6 +170,7 @@ class Moves {
   // Jobs that are to be where they were.
   void forced_home(const JobPtr& job, const std::string& from, const std::string& reason,
                    EventLoop::Clock::duration away_for);
+  void lacked_instruction(const Job& job, const std::string& node);
   void sent_home(const Job& job, const std::string& from, const std::string& why);
   void go_back_later(const JobPtr& job, const std::string& why_home);
   void go_back(const JobPtr& job);
@@ -208,7 +212,7 @@ class Moves {
   Journal* journal_ = nullptr;
   DeputyGone deputy_gone_;
   peer::Machine machine_;
-  /// The nodes whose last place was for a protocol that lets a program load its libraries there.
+  /// The nodes whose last place was one in which a program can load its libraries.
   std::set<std::string> take_at_exec_;
   std::map<std::string, MovePtr> moves_;                  // by job
   std::map<std::string, UnwantedPlace> unwanted_places_;  // by job

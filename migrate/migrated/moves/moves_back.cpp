@@ -1,4 +1,5 @@
-// Jobs of mosrun -l -r that were forced home: what Moves does until they are on their node again.
+// Jobs that were forced home: where they are not to go again, and what Moves does until those of
+// mosrun -l -r are on their node again.
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -43,6 +44,19 @@ void Moves::forced_home(const JobPtr& job, const std::string& from, const std::s
     say_why_home(
         *job, fmt::format("cannot stay on {}: {}, repeatedly; running at home for longer each time",
                           from, why));
+}
+
+std::vector<std::string> Moves::unfit_nodes(const Job& job, const std::string& command) const {
+  return context_.cpus.unfit_nodes({job.uid, command, number_of(job.options.cpu_level)},
+                                   EventLoop::Clock::now());
+}
+
+void Moves::lacked_instruction(const Job& job, const std::string& node) {
+  const auto process = read_process(job.pid);
+  const std::string& command = process ? process->command : job.command;
+  context_.cpus.note_fault({job.uid, command, number_of(job.options.cpu_level)}, node,
+                           EventLoop::Clock::now());
+  sent_home(job, node, "its CPU lacks an instruction that the program uses");
 }
 
 void Moves::sent_home(const Job& job, const std::string& from, const std::string& why) {

@@ -16,6 +16,7 @@
 #include "common/event_loop.h"
 #include "common/protocol.h"
 #include "migrate/migrated/node/adopt_rule.h"
+#include "migrate/migrated/node/cluster_cpus.h"
 #include "migrate/migrated/node/node_policy.h"
 #include "migrate/migrated/programs/spawn.h"
 
@@ -67,6 +68,7 @@ struct NodeContext {
   std::shared_ptr<const Membership> membership;
   std::string estranged{};  ///< why no other node talks to this one, by its keys; empty if they may
   NodePolicy policy{};
+  ClusterCpus cpus{CpuProfile::own(settings.allow_narrower_cpus), settings.state_dir + kCpusFile};
 };
 
 }  // namespace drover

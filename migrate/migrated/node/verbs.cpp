@@ -27,6 +27,7 @@ constexpr Rule kRules[] = {
     {Verb::kSetPolicy,         false, true,  false, false, false},
     {Verb::kCertifyLoadd,      false, false, true,  false, false},
     {Verb::kOfferMembership,   false, false, true,  false, false},
+    {Verb::kTellCpus,          false, false, true,  false, false},
     {Verb::kRelieveNode,       false, false, true,  false, false},
     {Verb::kAwaitStart,        false, false, true,  false, false},
     {Verb::kSeeMoves,          true,  true,  true,  false, false},
@@ -94,6 +95,8 @@ std::string_view verb_name(Verb verb) {
       return "act for this node";
     case Verb::kOfferMembership:
       return "offer a membership list";
+    case Verb::kTellCpus:
+      return "report the CPUs of other nodes";
     case Verb::kRelieveNode:
       return "send this node's guests away";
     case Verb::kAwaitStart:

@@ -25,6 +25,7 @@ enum class Verb {
   kSetPolicy,          ///< stay, block, expel, bring
   kCertifyLoadd,       ///< be this node's voice in the gossip
   kOfferMembership,    ///< hand in a newer membership list
+  kTellCpus,           ///< say what CPUs the other nodes have
   kRelieveNode,        ///< have homes take back guests that this node is too busy for
   kAwaitStart,         ///< be told when any job has started a process
   kSeeMoves,           ///< the history of moves: of one's own jobs, or all
@@ -39,7 +40,7 @@ inline constexpr Verb kAllVerbs[] = {
     Verb::kStatus,       Verb::kMoveAutomatically, Verb::kLockJob,     Verb::kSetPolicy,
     Verb::kCertifyLoadd, Verb::kOfferMembership,   Verb::kRelieveNode, Verb::kSeeMoves,
     Verb::kPrepareBody,  Verb::kReleaseBody,       Verb::kBodyState,   Verb::kSendBack,
-    Verb::kOpenChannel,  Verb::kAwaitStart,
+    Verb::kOpenChannel,  Verb::kAwaitStart,        Verb::kTellCpus,
 };
 
 enum class Caller {

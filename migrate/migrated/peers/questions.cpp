@@ -1,5 +1,6 @@
 #include "migrate/migrated/peers/questions.h"
 
+#include "common/cpu/cpuid_table.h"
 #include "common/foreign_words.h"
 #include "common/local/messages.h"
 #include "common/log.h"
@@ -24,6 +25,8 @@ Status check_prepare(const peer::PrepareBody& prepare) {
   if (prepare.link().size() != kTicketBytes) return malformed("malformed link name");
   if (prepare.home().cpu_size() > static_cast<int>(kMostCpuWords))
     return malformed("too many CPU features");
+  if (!prepare.home().cpuid().empty())
+    DROVER_CHECK(CpuidTable::decode(as_bytes(prepare.home().cpuid())));
   return {};
 }
 

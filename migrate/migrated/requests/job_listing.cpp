@@ -211,6 +211,9 @@ local::Job JobListing::describe(const Job& job, const ProcessStatus* process) co
       out.set_transferred_bytes(transfers.bytes);
     }
   }
+  out.set_cpu_level(number_of(job.options.cpu_level));
+  for (std::string& node : moves_.unfit_nodes(job, out.command()))
+    out.add_unfit_nodes(std::move(node));
   out.set_deputy_cpu_ns(job.now.deputy_cpu_ns);
   out.set_round_trip_ns(job.now.round_trip_ns);
   if (job.away()) out.set_rss_bytes(job.away_rss_bytes);

@@ -9,6 +9,7 @@
 #include <utility>
 
 #include "common/foreign_words.h"
+#include "common/local/messages.h"
 #include "common/local/on_loss.h"
 #include "migrate/migrated/history/journal.h"
 #include "migrate/migrated/jobs/automatic_moves.h"
@@ -64,6 +65,10 @@ void JobRequests::register_job(const PeerCredentials& who, const local::Register
       start_on.empty() || start_on == kHomeTarget || start_on == context_.settings.node;
   if (!at_home && !context_.membership->active(start_on))
     return answer(invalid_input(plain_words(start_on) + " is not a node of the cluster"));
+  const auto cpu =
+      context_.cpus.for_job(request.cpu(), *context_.membership, context_.settings.send_zones);
+  if (!cpu) return answer(cpu.error().within("--cpu"));
+  options.cpu_level = cpu->level;
   options.best = request.best();
   if (!at_home && !options.best) options.run_on = start_on;
   // The socket tells who connected. It may have been handed on, and the pid be another's by now.
@@ -77,6 +82,7 @@ void JobRequests::register_job(const PeerCredentials& who, const local::Register
   if (!start_on.empty()) starts_.start_on(**job, start_on);
   local::Reply reply;
   reply.mutable_registered()->set_job((*job)->id);
+  reply.mutable_registered()->set_masked_features(to_field(cpu->masked.encode()));
   answer(LocalServer::Replies{std::move(reply)});
 }
 

@@ -54,4 +54,13 @@ Result<LocalServer::Replies> LoaddRequests::offer_membership(
   return done_reply();
 }
 
+Result<LocalServer::Replies> LoaddRequests::tell_cpus(const PeerCredentials& who,
+                                                      const local::TellCpus& request) {
+  DROVER_CHECK(permissions_.check(who, Verb::kTellCpus));
+  std::map<std::string, CpuProfile> news;
+  for (const auto& [node, cpu] : request.cpus()) news[node] = CpuProfile::decode(field_bytes(cpu));
+  DROVER_CHECK(context_.cpus.note(news, *context_.membership));
+  return done_reply();
+}
+
 }  // namespace drover

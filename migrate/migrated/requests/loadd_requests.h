@@ -1,5 +1,5 @@
 // Local requests about loadd's part in the gossip: its right to speak for this node, and the
-// membership lists that it hears.
+// membership lists and CPUs that it hears of.
 #pragma once
 
 #include "common/local/local.pb.h"
@@ -14,8 +14,7 @@ namespace drover {
 class LoaddRequests {
  public:
   /// All three outlive this.
-  LoaddRequests(const NodeContext& context, const Permissions& permissions,
-                NodeMembership& membership)
+  LoaddRequests(NodeContext& context, const Permissions& permissions, NodeMembership& membership)
       : context_(context), permissions_(permissions), membership_(membership) {}
 
   /// Signs loadd's key for a new incarnation, and gives it the secret of the gossip.
@@ -26,9 +25,11 @@ class LoaddRequests {
   /// loadd has no say in who belongs: the list is the administrator's, or refused.
   Result<LocalServer::Replies> offer_membership(const PeerCredentials& who,
                                                 const local::OfferMembership& request);
+  Result<LocalServer::Replies> tell_cpus(const PeerCredentials& who,
+                                         const local::TellCpus& request);
 
  private:
-  const NodeContext& context_;
+  NodeContext& context_;
   const Permissions& permissions_;
   NodeMembership& membership_;
 };

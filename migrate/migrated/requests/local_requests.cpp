@@ -39,6 +39,8 @@ void LocalRequests::dispatch(const PeerCredentials& who, const local::Request& r
       return answer(handlers_.loadd.certify_loadd(who, request.certify_loadd()));
     case local::Request::kOfferMembership:
       return answer(handlers_.loadd.offer_membership(who, request.offer_membership()));
+    case local::Request::kTellCpus:
+      return answer(handlers_.loadd.tell_cpus(who, request.tell_cpus()));
     case local::Request::kRelieveNode:
       return answer(handlers_.policy.relieve_node(who, request.relieve_node()));
     case local::Request::kClearFence:

@@ -6,6 +6,7 @@
 #include <string>
 #include <utility>
 
+#include "common/local/messages.h"
 #include "migrate/migrated/guests/admission.h"
 #include "migrate/migrated/node/node_policy.h"
 #include "migrate/migrated/programs/spawn_cgroup.h"
@@ -33,6 +34,11 @@ Result<LocalServer::Replies> StatusRequests::status(const PeerCredentials& who) 
   status.set_draining(context_.policy.draining());
   status.set_debug(debug_.is_on());
   status.set_speed(context_.policy.speed());
+  status.set_cpu(to_field(context_.cpus.own().encode()));
+  if (const auto cpu =
+          context_.cpus.for_job("", *context_.membership, context_.settings.send_zones))
+    status.set_cpu_level(number_of(cpu->level));
+  status.set_guest_weight(context_.settings.guest_weight);
   status.set_guest_cpu_ns(guests_cpu_ns());
   status.set_jobs_away(static_cast<std::uint32_t>(moves_.away().words.size()));
   status.add_daemons(getpid());

@@ -1,14 +1,11 @@
-#include "common/cpu_features.h"
+#include "common/cpu/features.h"
 
 #include <cpuid.h>
-#include <fmt/format.h>
 #include <sys/auxv.h>
 
+#include <algorithm>
 #include <array>
-#include <cstring>
-#include <span>
-
-#include "common/sha256.h"
+#include <stdexcept>
 
 namespace drover {
 namespace {
@@ -29,8 +26,8 @@ constexpr std::uint32_t kEbx = 1;
 constexpr std::uint32_t kEcx = 2;
 constexpr std::uint32_t kEdx = 3;
 
-// What an instruction, or its absence, shows to user space. What only a kernel can use is left
-// out: such a bit may differ between two machines and harm no program.
+// What an instruction, or its absence, shows to user space. A feature's place in the table is its
+// bit in an encoded CpuFeatures: new ones get a row of their own, at the end.
 // clang-format off
 const std::vector<FeatureRegister>& feature_table() {
   static const std::vector<FeatureRegister> table = {
@@ -64,12 +61,12 @@ const std::vector<FeatureRegister>& feature_table() {
                             {29, "mwaitx"}}},
     {0x8000'0001, 0, kEdx, {{22, "mmxext"}, {27, "rdtscp"}, {30, "3dnowext"}, {31, "3dnow"}}},
     {0x8000'0008, 0, kEbx, {{0, "clzero"}, {4, "rdpru"}, {9, "wbnoinvd"}}},
-    {kXcr0Leaf, 0, kEax, {{0, "x87 state"}, {1, "sse state"}, {2, "avx state"},
-                          {5, "avx512 mask state"}, {6, "avx512 state"},
-                          {7, "avx512 high state"}, {9, "protection key state"},
-                          {17, "amx configuration state"}, {18, "amx tile state"},
-                          {19, "apx state"}}},
-    {kHwcap2Leaf, 0, kEax, {{0, "ring3mwait"}, {1, "fsgsbase enabled"}}},
+    {kXcr0Leaf, 0, kEax, {{0, "x87_state"}, {1, "sse_state"}, {2, "avx_state"},
+                          {5, "avx512_mask_state"}, {6, "avx512_state"},
+                          {7, "avx512_high_state"}, {9, "pkey_state"},
+                          {17, "amx_config_state"}, {18, "amx_tile_state"},
+                          {19, "apx_state"}}},
+    {kHwcap2Leaf, 0, kEax, {{0, "ring3mwait"}, {1, "fsgsbase_enabled"}}},
   };
   return table;
 }
@@ -87,13 +84,16 @@ std::uint32_t read_word(const FeatureRegister& source) {
   return cpuid_register(source.leaf, source.subleaf, source.reg);
 }
 
-std::string name_of(const CpuWord& word, std::uint32_t bit) {
+/// Calls `visit` with each feature's place in the table, its register, and itself.
+template <class Visit>
+void for_each_feature(Visit visit) {
+  std::size_t place = 0;
   for (const FeatureRegister& source : feature_table())
-    if (source.leaf == word.leaf && source.subleaf == word.subleaf && source.reg == word.reg)
-      for (const Feature& feature : source.features)
-        if (feature.bit == bit) return feature.name;
-  return fmt::format("cpuid {:#x}.{:#x} register {} bit {}", word.leaf, word.subleaf, word.reg,
-                     bit);
+    for (const Feature& feature : source.features) visit(place++, source, feature);
+}
+
+bool is_register_of(const FeatureRegister& source, const CpuWord& word) {
+  return source.leaf == word.leaf && source.subleaf == word.subleaf && source.reg == word.reg;
 }
 
 }  // namespace
@@ -118,29 +118,82 @@ std::vector<CpuWord> own_cpu_features() {
   return words;
 }
 
-std::uint64_t digest_of(const std::vector<CpuWord>& words) {
-  Sha256 sum;
-  for (const CpuWord& word : words) {
-    const std::array fields{word.leaf, word.subleaf, word.reg, word.bits};
-    sum.update(std::as_bytes(std::span(fields)));
+CpuFeatures::CpuFeatures(std::string_view names) {
+  while (!names.empty()) {
+    const std::string_view name = names.substr(0, names.find(' '));
+    names.remove_prefix(std::min(name.size() + 1, names.size()));
+    Bits found;
+    for_each_feature([&](std::size_t place, const FeatureRegister&, const Feature& feature) {
+      if (name == feature.name) found.set(place);
+    });
+    if (found.none()) throw std::invalid_argument("no CPU feature " + std::string(name));
+    bits_ |= found;
   }
-  std::uint64_t digest = 0;
-  std::memcpy(&digest, sum.finish().data(), sizeof digest);
-  return digest;
 }
 
-std::vector<std::string> missing_cpu_features(const std::vector<CpuWord>& wanted,
-                                              const std::vector<CpuWord>& offered) {
-  std::vector<std::string> missing;
-  for (const CpuWord& word : wanted) {
-    std::uint32_t lacking = word.bits;
-    for (const CpuWord& have : offered)
-      if (have.leaf == word.leaf && have.subleaf == word.subleaf && have.reg == word.reg)
-        lacking &= ~have.bits;
-    for (std::uint32_t bit = 0; bit < 32; ++bit)
-      if (lacking >> bit & 1) missing.push_back(name_of(word, bit));
+CpuFeatures CpuFeatures::of(const std::vector<CpuWord>& words) {
+  Bits bits;
+  for (const CpuWord& word : words) {
+    std::uint32_t unnamed = word.bits;
+    for_each_feature([&](std::size_t place, const FeatureRegister& source, const Feature& feature) {
+      if (!is_register_of(source, word) || (word.bits >> feature.bit & 1) == 0) return;
+      bits.set(place);
+      unnamed &= ~(1U << feature.bit);
+    });
+    if (unnamed != 0) bits.set(bits.size() - 1);
   }
-  return missing;
+  return with(bits);
+}
+
+CpuFeatures CpuFeatures::with_prefix(std::string_view prefix) {
+  Bits bits;
+  for_each_feature([&](std::size_t place, const FeatureRegister&, const Feature& feature) {
+    bits[place] = std::string_view(feature.name).starts_with(prefix);
+  });
+  return with(bits);
+}
+
+std::uint32_t CpuFeatures::bits_in(std::uint32_t leaf, std::uint32_t subleaf,
+                                   std::uint32_t reg) const {
+  CpuWord word{leaf, subleaf, reg};
+  for_each_feature([&](std::size_t place, const FeatureRegister& source, const Feature& feature) {
+    if (bits_[place] && is_register_of(source, word)) word.bits |= 1U << feature.bit;
+  });
+  return word.bits;
+}
+
+std::string CpuFeatures::in_words() const {
+  constexpr std::size_t kMostNamed = 8;
+  std::string words;
+  std::size_t named = 0;
+  for_each_feature([&](std::size_t place, const FeatureRegister&, const Feature& feature) {
+    if (bits_[place] && named < kMostNamed)
+      words += (named++ > 0 ? ", " : "") + std::string(feature.name);
+  });
+  if (named == 0) return empty() ? "none" : "some that this version of Drover does not know";
+  const std::size_t more = bits_.count() - named;
+  return more == 0 ? words : words + " and " + std::to_string(more) + " more";
+}
+
+Bytes CpuFeatures::encode() const {
+  Bytes data(kMostBytes);
+  for (std::size_t place = 0; place < bits_.size(); ++place)
+    if (bits_[place]) data[place / 8] |= std::byte{1} << place % 8;
+  while (!data.empty() && data.back() == std::byte{0}) data.pop_back();
+  return data;
+}
+
+CpuFeatures CpuFeatures::decode(ByteView data) {
+  Bits bits;
+  for (std::size_t i = std::min(data.size(), kMostBytes); i-- > 0;)
+    bits = bits << 8 | Bits(std::to_integer<unsigned>(data[i]));
+  return with(bits);
+}
+
+const CpuFeatures& harmless_cpu_features() {
+  static const CpuFeatures features(
+      "erms fsrm fsrs fzrm fsrc hle cldemote prefetchwt1 prefetchi wbnoinvd xfd mpx mmxext");
+  return features;
 }
 
 }  // namespace drover

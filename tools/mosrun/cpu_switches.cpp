@@ -1,0 +1,232 @@
+#include "tools/mosrun/cpu_switches.h"
+
+#include <fmt/format.h>
+#include <fmt/ranges.h>
+
+#include <algorithm>
+#include <cstdint>
+#include <span>
+#include <string_view>
+#include <utility>
+
+#include "tools/mosrun/files.h"
+#include "tools/mosrun/go_program.h"
+
+namespace drover::mosrun {
+namespace {
+
+/// A name that is needed if any of these features is masked.
+struct Switch {
+  const char* features;
+  const char* name;
+};
+
+// XSAVEC alone stays: the supervisor emulates it, and XSAVE in its place would overflow its area
+// on nodes with more registers.
+constexpr Switch kGlibcSwitches[] = {
+    {"avx512f", "-AVX512F,-AVX512CD,-AVX512BW,-AVX512DQ,-AVX512VL"},
+    {"rtm", "-RTM"},
+    {"fma4", "-FMA4"},
+    {"avx2", "-AVX2"},
+    {"fma", "-FMA"},
+    {"bmi1", "-BMI1"},
+    {"bmi2", "-BMI2"},
+    {"abm", "-LZCNT"},
+    {"movbe", "-MOVBE"},
+    {"avx", "-AVX"},
+    {"xsave", "-XSAVE,-XSAVEC"},
+    {"popcnt", "-POPCNT"},
+    {"sse4_2", "-SSE4_2"},
+    {"sse4_1", "-SSE4_1"},
+    {"ssse3", "-SSSE3"}};
+
+// Nothing of x86-64-v2: a NumPy that is built for that refuses to start without it.
+constexpr Switch kNumpySwitches[] = {
+    {"avx512f", "X86_V4 AVX512F AVX512CD AVX512_SKX"},
+    {"avx512f avx512_vnni", "AVX512_CLX"},
+    {"avx512f avx512ifma avx512vbmi", "AVX512_CNL"},
+    {"avx512f avx512_vnni avx512ifma avx512vbmi avx512_vbmi2 avx512_bitalg avx512_vpopcntdq",
+     "AVX512_ICL"},
+    {"avx512f avx512_fp16", "AVX512_SPR"},
+    {"avx2 fma", "X86_V3 AVX2 FMA3"},
+    {"avx f16c", "F16C"},
+    {"avx", "AVX"}};
+
+/// Here the features are those that a name needs, and the first counts that has all.
+constexpr Switch kOpenblasCores[] = {{"avx512f avx512vl avx512_state", "SkylakeX"},
+                                     {"avx2 fma", "Haswell"},
+                                     {"avx", "Sandybridge"},
+                                     {"sse4_2", "Nehalem"},
+                                     {"", "Prescott"}};
+constexpr Switch kJavaVectors[] = {{"avx2", "UseAVX=2"}, {"avx", "UseAVX=1"}, {"", "UseAVX=0"}};
+
+/// Those that every Go program knows; it complains about others.
+constexpr Switch kGoSwitches[] = {{"adx", "adx"}, {"aes", "aes"}, {"pclmulqdq", "pclmulqdq"}};
+/// Every one that is built for GOAMD64=v1 knows these, too.
+constexpr Switch kGoV1Switches[] = {{"avx", "avx"},     {"avx2", "avx2"},    {"bmi1", "bmi1"},
+                                    {"bmi2", "bmi2"},   {"fma", "fma"},      {"popcnt", "popcnt"},
+                                    {"pni", "sse3"},    {"sse4_1", "sse41"}, {"sse4_2", "sse42"},
+                                    {"ssse3", "ssse3"}, {"erms", "erms"}};
+constexpr char kOtherGoFeatures[] =
+    "sha_ni avx512f avx512vbmi gfni vaes vpclmulqdq rdtscp avx2 bmi2 fma popcnt";
+
+/// Of .NET 8 and 10; each ignores the names of the other.
+constexpr Switch kDotnetSwitches[] = {{"avx512f", "AVX512F"},
+                                      {"avx512f", "AVX512"},
+                                      {"avx512vbmi", "AVX512VBMI"},
+                                      {"avx512vbmi", "AVX512v2"},
+                                      {"avx512_vbmi2", "AVX512v3"},
+                                      {"avx10", "AVX10v1"},
+                                      {"avx_vnni", "AVXVNNI"},
+                                      {"gfni", "GFNI"},
+                                      {"vaes vpclmulqdq", "VAES"},
+                                      {"serialize", "X86Serialize"},
+                                      {"avx2", "AVX2"},
+                                      {"avx", "AVX"},
+                                      {"bmi1", "BMI1"},
+                                      {"bmi2", "BMI2"},
+                                      {"movbe", "MOVBE"},
+                                      {"aes", "AES"},
+                                      {"pclmulqdq", "PCLMULQDQ"},
+                                      {"sse4_2", "SSE42"},
+                                      {"ssse3", "SSSE3"}};
+
+constexpr Switch kJavaSwitches[] = {{"sse4_1", "UseSSE=3"},
+                                    {"sha_ni", "-UseSHA"},
+                                    {"aes", "-UseAES"},
+                                    {"pclmulqdq", "-UseCLMUL"},
+                                    {"bmi1", "-UseBMI1Instructions"},
+                                    {"bmi2", "-UseBMI2Instructions"},
+                                    {"popcnt", "-UsePopCountInstruction"},
+                                    {"adx", "-UseMultiplyToLenIntrinsic"}};
+
+class Masking {
+ public:
+  Masking(const CpuFeatures& masked, const CpuFeatures& own, const Environment& environment)
+      : masked_(masked), usable_(own - masked), environment_(environment) {}
+
+  void glibc() {
+    const std::string names = joined(kGlibcSwitches, ",");
+    if (!names.empty()) add_to("GLIBC_TUNABLES", ":", "glibc.cpu.hwcaps=", names);
+  }
+
+  // Its vector has CPUID's own bits. XOP is put where leaf 1 has none.
+  void openssl() {
+    constexpr std::uint32_t kEbx = 1, kEcx = 2, kXop = 1 << 11;
+    const std::uint64_t ecx = masked_.bits_in(1, 0, kEcx) | (masked_.has_any("xop") ? kXop : 0);
+    const std::uint64_t extended =
+        std::uint64_t{masked_.bits_in(7, 0, kEcx)} << 32 | masked_.bits_in(7, 0, kEbx);
+    if (ecx != 0 || extended != 0)
+      set("OPENSSL_ia32cap", fmt::format("~{:#x}:~{:#x}", ecx << 32, extended));
+  }
+
+  void openblas() {
+    if (masked_.has_any("sse4_2 avx avx2 fma fma4 avx512f avx512_bf16 amx_tile"))
+      set("OPENBLAS_CORETYPE", first_usable(kOpenblasCores));
+  }
+
+  // No list of names suits all versions, and those before 1.25 warn of the others by default.
+  void numpy() {
+    const std::string names = joined(kNumpySwitches, " ");
+    if (names.empty() || environment_("NPY_ENABLE_CPU_FEATURES")) return;
+    if (set("NPY_DISABLE_CPU_FEATURES", names))
+      add_to("PYTHONWARNINGS", ",", "ignore:During parsing environment variable", "");
+  }
+
+  // Features that only newer versions know can be switched off only together with all others.
+  void go(const std::string& program) {
+    std::vector<std::string> settings;
+    if (masked_.has_any(kOtherGoFeatures) && is_go_program_for_v1(find_program(program))) {
+      settings.emplace_back("all=off");
+      for (const auto& switches :
+           {std::span<const Switch>(kGoSwitches), std::span<const Switch>(kGoV1Switches)})
+        for (const Switch& one : switches)
+          if (usable_.has_any(one.features)) settings.push_back(std::string(one.name) + "=on");
+    } else {
+      for (const Switch& one : kGoSwitches)
+        if (masked_.has_any(one.features)) settings.push_back(std::string(one.name) + "=off");
+    }
+    if (!settings.empty())
+      add_to("GODEBUG", ",", "cpu.", fmt::format("{}", fmt::join(settings, ",cpu.")));
+  }
+
+  void dotnet() {
+    for (const std::string& name : needed(kDotnetSwitches))
+      if (!environment_(("COMPlus_Enable" + name).c_str())) set("DOTNET_Enable" + name, "0");
+  }
+
+  // By arguments, before the user's: Java announces each of its variables on stderr.
+  std::vector<std::string> java() const {
+    std::string taken;
+    for (const char* name : {"JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS"})
+      taken += environment_(name).value_or("");
+    std::vector<std::string> settings = needed(kJavaSwitches);
+    if (masked_.has_any("avx avx2 avx512f avx512_vbmi2 avx512_vnni avx512ifma"))
+      settings.emplace_back(first_usable(kJavaVectors));
+    std::vector<std::string> options;
+    for (const std::string& setting : settings) {
+      const std::size_t start = setting.find("Use");
+      const std::string flag = setting.substr(start, setting.find('=') - start);
+      if (taken.find(flag) != std::string::npos) continue;
+      if (flag.ends_with("Intrinsic")) options.emplace_back("-XX:+UnlockDiagnosticVMOptions");
+      options.push_back("-XX:" + setting);
+    }
+    return options;
+  }
+
+  std::map<std::string, std::string> take_variables() { return std::move(variables_); }
+
+ private:
+  const char* first_usable(std::span<const Switch> switches) const {
+    const auto is_usable = [&](const Switch& one) {
+      return usable_.contains(CpuFeatures(one.features));
+    };
+    return std::ranges::find_if(switches, is_usable)->name;
+  }
+  std::vector<std::string> needed(std::span<const Switch> switches) const {
+    std::vector<std::string> names;
+    for (const Switch& one : switches)
+      if (masked_.has_any(one.features)) names.emplace_back(one.name);
+    return names;
+  }
+  std::string joined(std::span<const Switch> switches, const char* between) const {
+    return fmt::format("{}", fmt::join(needed(switches), between));
+  }
+
+  /// Unless it is set.
+  bool set(const std::string& name, const std::string& value) {
+    return !environment_(name.c_str()) && variables_.emplace(name, value).second;
+  }
+  /// Appends an item to a variable that is a list, unless it has one that begins with `key`.
+  void add_to(const char* name, const char* between, const std::string& key,
+              const std::string& value) {
+    const std::string list = environment_(name).value_or("");
+    if (list.find(key) == std::string::npos)
+      variables_[name] = list + (list.empty() ? "" : between) + key + value;
+  }
+
+  CpuFeatures masked_;
+  CpuFeatures usable_;
+  const Environment& environment_;
+  std::map<std::string, std::string> variables_;
+};
+
+}  // namespace
+
+MaskedCommand mask_cpu_features(const CpuFeatures& masked, const CpuFeatures& own,
+                                std::vector<std::string> command, const Environment& environment) {
+  Masking masking(masked, own, environment);
+  masking.glibc();
+  masking.openssl();
+  masking.openblas();
+  masking.numpy();
+  masking.go(command.front());
+  masking.dotnet();
+  if (command.front() == "java" || command.front().ends_with("/java")) {
+    const std::vector<std::string> options = masking.java();
+    command.insert(command.begin() + 1, options.begin(), options.end());
+  }
+  return {masking.take_variables(), std::move(command)};
+}
+
+}  // namespace drover::mosrun
