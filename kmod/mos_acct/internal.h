@@ -71,7 +71,7 @@ void mos_watch_exit(void);
 /* When no hook is called any more: nothing is told from then on. */
 void mos_watch_stop(void);
 int mos_watch(struct task_struct *task, struct net *net, u32 port,
-	      bool children);
+	      bool children, bool direct);
 int mos_unwatch(struct task_struct *task, struct net *net, u32 port);
 void mos_watch_forked(struct task_struct *parent, struct task_struct *child);
 void mos_watch_ended(struct task_struct *task);
@@ -87,6 +87,7 @@ int mos_vcpu_times(unsigned int cpu, u64 times[4]);
 
 int mos_netlink_init(void);
 void mos_netlink_exit(void);
-void mos_tell_exit(struct net *net, struct task_struct *leader);
+/* To the socket with that port; to the group if it is 0. */
+void mos_tell_exit(struct net *net, u32 port, struct task_struct *leader);
 
 #endif

@@ -23,15 +23,15 @@ enum mos_acct_cmd {
 
 	/*
 	 * PROCESS or THREAD: its figures. Everybody may ask for what runs
-	 * under their own user id, and for all who had CAP_NET_ADMIN when the
-	 * socket was opened.
+	 * under their own user id, and for all who had CAP_NET_ADMIN or
+	 * CAP_SYS_PTRACE when the socket was opened.
 	 */
 	MOS_ACCT_CMD_GET_TASK,
 
 	/*
 	 * COUNT: the processes that used most CPU time in the last interval,
 	 * one TASK each, the heaviest first; INTERVAL, SEQUENCE, OTHER_TIME.
-	 * Of those that GET_TASK tells of.
+	 * Of those that GET_TASK tells of: OF_ALL if that is every user's.
 	 */
 	MOS_ACCT_CMD_GET_TOP,
 
@@ -43,8 +43,9 @@ enum mos_acct_cmd {
 
 	/*
 	 * PROCESS, and CHILDREN if what it starts from now on shall be watched
-	 * as well: the end of each is told to the group. Takes CAP_NET_ADMIN,
-	 * in the first PID namespace. Ends with the socket, or UNWATCH.
+	 * as well: the end of each is told to the group, or with DIRECT to this
+	 * socket. Takes a socket that was opened with CAP_NET_ADMIN, and the
+	 * first PID namespace. Ends with the socket, or UNWATCH.
 	 */
 	MOS_ACCT_CMD_WATCH,
 	MOS_ACCT_CMD_UNWATCH,
@@ -112,6 +113,10 @@ enum mos_acct_attr {
 	MOS_ACCT_A_VCPU_RUNNABLE,	/* u64: the host's CPUs had others */
 	MOS_ACCT_A_VCPU_BLOCKED,	/* u64: idle */
 	MOS_ACCT_A_VCPU_OFFLINE,	/* u64 */
+
+	/* An older module does not send the first, and refuses the second. */
+	MOS_ACCT_A_OF_ALL,	/* flag, of GET_TOP */
+	MOS_ACCT_A_DIRECT,	/* flag, of WATCH */
 
 	__MOS_ACCT_A_AFTER_LAST,
 };

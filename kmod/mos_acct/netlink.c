@@ -17,6 +17,7 @@
 
 #define U64_SIZE nla_total_size_64bit(sizeof(u64))
 #define U32_SIZE nla_total_size(sizeof(u32))
+#define TOP_SIZE (3 * U64_SIZE + nla_total_size(0))
 #define MOST_TASK_SIZE \
 	(nla_total_size(0) + 3 * U32_SIZE + 12 * U64_SIZE + \
 	 nla_total_size(TASK_COMM_LEN))
@@ -47,10 +48,17 @@ static bool is_own(struct sk_buff *skb, const struct task_struct *task)
 	return runs_under(task, NETLINK_CB(skb).sk->sk_uid);
 }
 
-static bool sees_all(struct sk_buff *skb)
+static bool was_opened_with(struct sk_buff *skb, int capability)
 {
 	return file_ns_capable(NETLINK_CB(skb).sk->sk_socket->file,
-			       &init_user_ns, CAP_NET_ADMIN);
+			       &init_user_ns, capability);
+}
+
+/* Who may trace every process can read the same in /proc. */
+static bool sees_all(struct sk_buff *skb)
+{
+	return was_opened_with(skb, CAP_NET_ADMIN) ||
+	       was_opened_with(skb, CAP_SYS_PTRACE);
 }
 
 /* Returns it with a reference. */
@@ -236,7 +244,8 @@ static int put_top(struct sk_buff *skb, struct sk_buff *request, u32 count,
 	}
 	return failed || put_u64(skb, MOS_ACCT_A_INTERVAL, interval->length) ||
 	       put_u64(skb, MOS_ACCT_A_SEQUENCE, interval->number) ||
-	       put_u64(skb, MOS_ACCT_A_OTHER_TIME, others);
+	       put_u64(skb, MOS_ACCT_A_OTHER_TIME, others) ||
+	       (all && nla_put_flag(skb, MOS_ACCT_A_OF_ALL));
 }
 
 static int get_top(struct sk_buff *request, struct genl_info *info)
@@ -249,7 +258,7 @@ static int get_top(struct sk_buff *request, struct genl_info *info)
 	if (GENL_REQ_ATTR_CHECK(info, MOS_ACCT_A_COUNT))
 		return -EINVAL;
 	count = nla_get_u32(info->attrs[MOS_ACCT_A_COUNT]);
-	skb = begin_reply(info, count * MOST_TASK_SIZE + 3 * U64_SIZE, &header);
+	skb = begin_reply(info, count * MOST_TASK_SIZE + TOP_SIZE, &header);
 	if (!skb)
 		return -ENOMEM;
 	failed = put_top(skb, request, count, mos_recent_get());
@@ -326,6 +335,8 @@ static int watch(struct sk_buff *skb, struct genl_info *info)
 	struct task_struct *task;
 	int result;
 
+	if (!was_opened_with(skb, CAP_NET_ADMIN))
+		return -EPERM;
 	/* What is told has the numbers of the first namespace. */
 	if (task_active_pid_ns(current) != &init_pid_ns)
 		return -EOPNOTSUPP;
@@ -334,7 +345,8 @@ static int watch(struct sk_buff *skb, struct genl_info *info)
 		return PTR_ERR(task);
 	if (info->genlhdr->cmd == MOS_ACCT_CMD_WATCH)
 		result = mos_watch(task, genl_info_net(info), info->snd_portid,
-				   info->attrs[MOS_ACCT_A_CHILDREN]);
+				   info->attrs[MOS_ACCT_A_CHILDREN],
+				   info->attrs[MOS_ACCT_A_DIRECT]);
 	else
 		result = mos_unwatch(task, genl_info_net(info),
 				     info->snd_portid);
@@ -350,13 +362,13 @@ static u32 exit_code_of(const struct task_struct *leader)
 						leader->exit_code;
 }
 
-void mos_tell_exit(struct net *net, struct task_struct *leader)
+void mos_tell_exit(struct net *net, u32 port, struct task_struct *leader)
 {
 	struct mos_figures figures;
 	struct sk_buff *skb;
 	void *header;
 
-	if (!genl_has_listeners(&family, net, 0))
+	if (!port && !genl_has_listeners(&family, net, 0))
 		return;
 	skb = genlmsg_new(MOST_TASK_SIZE, GFP_KERNEL);
 	if (!skb)
@@ -370,7 +382,10 @@ void mos_tell_exit(struct net *net, struct task_struct *leader)
 		return;
 	}
 	genlmsg_end(skb, header);
-	genlmsg_multicast_netns(&family, net, skb, 0, 0, GFP_KERNEL);
+	if (port)
+		genlmsg_unicast(net, skb, port);
+	else
+		genlmsg_multicast_netns(&family, net, skb, 0, 0, GFP_KERNEL);
 }
 
 /* CHARGE */
@@ -431,6 +446,7 @@ static const struct nla_policy top_policy[] = {
 static const struct nla_policy watch_policy[] = {
 	[MOS_ACCT_A_PROCESS] = NLA_POLICY_FULL_RANGE(NLA_U32, &id_range),
 	[MOS_ACCT_A_CHILDREN] = { .type = NLA_FLAG },
+	[MOS_ACCT_A_DIRECT] = { .type = NLA_FLAG },
 };
 
 static const struct nla_policy charge_policy[] = {
@@ -470,13 +486,11 @@ static const struct genl_ops commands[] = {
 	{
 		.cmd = MOS_ACCT_CMD_WATCH,
 		.doit = watch,
-		.flags = GENL_ADMIN_PERM,
 		WITH_POLICY(watch_policy),
 	},
 	{
 		.cmd = MOS_ACCT_CMD_UNWATCH,
 		.doit = watch,
-		.flags = GENL_ADMIN_PERM,
 		WITH_POLICY(watch_policy),
 	},
 	{

@@ -28,6 +28,7 @@ struct watch {
 	u32 port;
 	pid_t tgid;
 	bool children;
+	bool direct;			/* told to its socket, not the group */
 };
 
 /* Hooks take it with preemption off, so it does not sleep on any kernel. */
@@ -38,7 +39,7 @@ static LIST_HEAD(ended);
 static unsigned int watch_count;
 static u64 unwatched_count;
 
-/* Those that tell_ended() has taken from there, and nobody else touches. */
+/* Those that tell_ended() has taken from there. It alone changes this list. */
 static LIST_HEAD(leaving);
 
 static struct watch *all;
@@ -59,7 +60,8 @@ static struct watch *find(pid_t tgid, struct net *net, u32 port)
 }
 
 /* The lock is held. */
-static int add(pid_t tgid, struct net *net, u32 port, bool children)
+static int add(pid_t tgid, struct net *net, u32 port, bool children,
+	       bool direct)
 {
 	struct watch *watch;
 
@@ -71,6 +73,7 @@ static int add(pid_t tgid, struct net *net, u32 port, bool children)
 	watch->port = port;
 	watch->tgid = tgid;
 	watch->children = children;
+	watch->direct = direct;
 	hash_add(watches, &watch->node, tgid);
 	WRITE_ONCE(watch_count, watch_count + 1);
 	return 0;
@@ -85,7 +88,7 @@ static void give_back(struct watch *watch)
 }
 
 int mos_watch(struct task_struct *task, struct net *net, u32 port,
-	      bool children)
+	      bool children, bool direct)
 {
 	unsigned long flags;
 	int result;
@@ -94,7 +97,7 @@ int mos_watch(struct task_struct *task, struct net *net, u32 port,
 	if (find(task->tgid, net, port))
 		result = -EEXIST;
 	else
-		result = add(task->tgid, net, port, children);
+		result = add(task->tgid, net, port, children, direct);
 	raw_spin_unlock_irqrestore(&lock, flags);
 	/* If it has ended meanwhile, the hook may not have seen the watch. */
 	if (!result && !atomic_read(&task->signal->live) &&
@@ -128,7 +131,8 @@ void mos_watch_forked(struct task_struct *parent, struct task_struct *child)
 	raw_spin_lock_irqsave(&lock, flags);
 	hash_for_each_possible(watches, watch, node, parent->tgid)
 		if (watch->tgid == parent->tgid && watch->children &&
-		    add(child->tgid, watch->net, watch->port, true))
+		    add(child->tgid, watch->net, watch->port, true,
+			watch->direct))
 			unwatched_count++;
 	raw_spin_unlock_irqrestore(&lock, flags);
 }
@@ -176,6 +180,14 @@ static bool has_left(const struct task_struct *leader)
 	return result;
 }
 
+static void tell_socket(const struct watch *watch)
+{
+	u32 port = READ_ONCE(watch->port);
+
+	if (port)
+		mos_tell_exit(watch->net, port, watch->leader);
+}
+
 static void tell_ended(struct work_struct *work)
 {
 	const struct net *told_in = NULL;
@@ -197,9 +209,12 @@ static void tell_ended(struct work_struct *work)
 		}
 		if (!left)
 			continue;
-		if (watch->net != told_in)
-			mos_tell_exit(watch->net, watch->leader);
-		told_in = watch->net;
+		if (watch->direct) {
+			tell_socket(watch);
+		} else if (watch->net != told_in) {
+			mos_tell_exit(watch->net, 0, watch->leader);
+			told_in = watch->net;
+		}
 		put_task_struct(watch->leader);
 		raw_spin_lock_irqsave(&lock, flags);
 		list_del(&watch->link);
@@ -210,6 +225,23 @@ static void tell_ended(struct work_struct *work)
 	if (!list_empty(&leaving))
 		queue_delayed_work(system_power_efficient_wq, &tell_work,
 				   HZ / 100 + 1);
+}
+
+static bool is_of(const struct watch *watch,
+		  const struct netlink_notify *socket)
+{
+	return watch->port == socket->portid && net_eq(watch->net, socket->net);
+}
+
+/* The lock is held. Anybody may bind the port next, and is to hear nothing. */
+static void forget_port(struct list_head *list,
+			const struct netlink_notify *closed)
+{
+	struct watch *watch;
+
+	list_for_each_entry(watch, list, link)
+		if (is_of(watch, closed))
+			WRITE_ONCE(watch->port, 0);
 }
 
 static int on_netlink(struct notifier_block *block, unsigned long event,
@@ -226,12 +258,13 @@ static int on_netlink(struct notifier_block *block, unsigned long event,
 		return NOTIFY_DONE;
 	raw_spin_lock_irqsave(&lock, flags);
 	hash_for_each_safe(watches, bucket, next, watch, node) {
-		if (watch->port != closed->portid ||
-		    !net_eq(watch->net, closed->net))
+		if (!is_of(watch, closed))
 			continue;
 		hash_del(&watch->node);
 		give_back(watch);
 	}
+	forget_port(&ended, closed);
+	forget_port(&leaving, closed);
 	raw_spin_unlock_irqrestore(&lock, flags);
 	return NOTIFY_DONE;
 }

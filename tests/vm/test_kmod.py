@@ -9,16 +9,13 @@ import pytest
 
 from lab import wait_until
 from machines import COUNTED, IN_TURN, VM
-from mos_acct import MODULE, ask, read_answer
+from mos_acct import CAP_NET_ADMIN, CAP_SYS_PTRACE, CHURN, MODULE, ask, read_answer
 
 SECOND = 10**9
 TICK = SECOND // 100  # of /proc/PID/stat
 # That the module is loaded anew. MOS_ACCT_TIMES=100 takes some minutes.
 TIMES = int(os.environ.get("MOS_ACCT_TIMES", "5"))
 COMPLAINTS = re.compile(r"WARNING:|BUG:|Oops|Call Trace|soft lockup|detected stall|protection fault")
-# Keeps both CPUs busy with processes that begin and end, and with threads that wait for each other.
-CHURN = ("for _ in 1 2 3; do (while :; do /bin/true; done) & done; yes | cat >/dev/null & "
-         "yes | cat >/dev/null & wait")
 
 
 @pytest.fixture(scope="module", params=[
@@ -166,6 +163,17 @@ def test_who_may_not_is_refused(machine):
     assert refusal(machine, "ask charge process=1 user_time=1 system_time=1") == denied
     with Background(machine, "exec sleep 100", "anna") as own:
         assert ask(machine, "task", process=own.pid, user="anna")["uid"] == 1000
+
+
+def test_who_may_trace_all_sees_all_but_watches_none(machine):
+    tracer = f"without {CAP_NET_ADMIN} acct"
+    neither = f"without {CAP_SYS_PTRACE} acct {tracer}"
+    with Background(machine, "exec sleep 100", "anna") as other:
+        assert read_answer(machine.out(f"acct {tracer} ask task process={other.pid}"))["uid"] == 1000
+        assert refusal(machine, f"{neither} ask task process={other.pid}") == "Operation not permitted"
+    assert "of_all" in read_answer(machine.out(f"acct {tracer} ask top count=1"))
+    assert "of_all" not in read_answer(machine.out(f"acct {neither} ask top count=1"))
+    assert refusal(machine, f"{tracer} ask watch process=1 direct") == "Operation not permitted"
 
 
 def test_what_makes_no_sense_is_refused(machine):

@@ -7,6 +7,7 @@
 //   acct spin MS                           prints its own figures, "spun" and for how many
 //                                          nanoseconds it then kept its CPU busy, and them again
 //   acct garble COUNT SEED                 sends random messages
+//   acct without CAPABILITY PROGRAM...     runs it without the capability of that number
 //
 // What is refused goes to standard error, and the exit status is 1.
 #include <netlink/attr.h>
@@ -16,6 +17,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/prctl.h>
 #include <sys/ptrace.h>
 #include <sys/socket.h>
 #include <time.h>
@@ -64,6 +66,8 @@ static const struct {
     [MOS_ACCT_A_VCPU_RUNNABLE] = {"vcpu_runnable", LONG_NUMBER},
     [MOS_ACCT_A_VCPU_BLOCKED] = {"vcpu_blocked", LONG_NUMBER},
     [MOS_ACCT_A_VCPU_OFFLINE] = {"vcpu_offline", LONG_NUMBER},
+    [MOS_ACCT_A_OF_ALL] = {"of_all", FLAG},
+    [MOS_ACCT_A_DIRECT] = {"direct", FLAG},
 };
 enum { ATTRIBUTES = sizeof attributes / sizeof attributes[0] };
 
@@ -264,7 +268,14 @@ static void garble(long count, unsigned seed) {
   printf("refused %ld\n", refused);
 }
 
+static void run_without(const char* capability, char** program) {
+  if (prctl(PR_CAPBSET_DROP, atol(capability), 0L, 0L, 0L) != 0) fail(capability, "cannot drop it");
+  execvp(program[0], program);
+  fail(program[0], "cannot be run");
+}
+
 int main(int argc, char** argv) {
+  if (argc > 3 && strcmp(argv[1], "without") == 0) run_without(argv[2], argv + 3);
   connection = nl_socket_alloc();
   nl_socket_set_msg_buf_size(connection, 64 * 1024);
   if (argc < 3 || connection == NULL || genl_connect(connection) < 0) fail("start", "cannot");
