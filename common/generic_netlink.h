@@ -7,6 +7,7 @@
 #include <memory>
 #include <optional>
 #include <string>
+#include <vector>
 
 #include "common/result.h"
 
@@ -24,8 +25,12 @@ class NetlinkAnswer {
 
   /// The first one of this type; null if there is none.
   const nlattr* find(int type) const;
+  /// All of this type, in their order.
+  std::vector<const nlattr*> all(int type) const;
   /// The value of one that is a 64-bit number.
   std::optional<std::uint64_t> number(int type) const;
+  /// Whether it is the end of a list, and no entry.
+  bool is_end() const;
 
  private:
   struct Free {
@@ -51,6 +56,15 @@ class GenericNetlink {
   Result<NetlinkAnswer> ask(std::uint8_t command, const Attributes& attributes);
   /// The same for what the kernel only does, without an answer.
   Status tell(std::uint8_t command, const Attributes& attributes);
+  /// Asks for a list (NLM_F_DUMP), and waits for all its entries.
+  Result<std::vector<NetlinkAnswer>> dump(std::uint8_t command);
+
+  /// For a connection on which the kernel also speaks unasked, in place of the three above: sends
+  /// without waiting. A refusal comes by `take`.
+  Status post(std::uint8_t command, const Attributes& attributes);
+  /// The next message, without waiting; or the errno with which a `post` was refused. EAGAIN if
+  /// there is none, ENOBUFS if some were dropped for lack of room.
+  Result<NetlinkAnswer> take();
 
  private:
   struct Free {
@@ -60,6 +74,8 @@ class GenericNetlink {
 
   GenericNetlink(std::string name, std::uint8_t version, Socket socket);
   Result<NetlinkAnswer> exchange(std::uint8_t command, int flags, const Attributes& attributes);
+  Status send(std::uint8_t command, int flags, const Attributes& attributes);
+  Result<std::vector<NetlinkAnswer>> receive();
   Error failure(int code) const;
 
   std::string name_;

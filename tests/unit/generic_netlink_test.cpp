@@ -4,6 +4,8 @@
 #include <linux/genetlink.h>
 #include <netlink/attr.h>
 
+#include <set>
+
 namespace drover {
 namespace {
 
@@ -35,6 +37,31 @@ TEST(GenericNetlink, SaysWhatTheKernelRefuses) {
   ASSERT_FALSE(answer);
   EXPECT_EQ(answer.error().code, ENOENT);
   EXPECT_TRUE(ask_for(*kernel, kFamilies)) << "and goes on";
+}
+
+TEST(GenericNetlink, GivesEveryEntryOfAList) {
+  auto kernel = GenericNetlink::connect(kFamilies, 1);
+  ASSERT_TRUE(kernel);
+  const auto families = kernel->dump(CTRL_CMD_GETFAMILY);
+  ASSERT_TRUE(families) << families.error().message();
+  std::set<std::string> names;
+  for (const NetlinkAnswer& family : *families)
+    for (const nlattr* name : family.all(CTRL_ATTR_FAMILY_NAME)) names.insert(nla_get_string(name));
+  EXPECT_TRUE(names.contains(kFamilies));
+  EXPECT_EQ(names.size(), families->size());
+  EXPECT_TRUE(ask_for(*kernel, kFamilies)) << "and nothing of it is left";
+}
+
+TEST(GenericNetlink, KeepsAnswersAndRefusalsUntilTheyAreTaken) {
+  auto kernel = GenericNetlink::connect(kFamilies, 1);
+  ASSERT_TRUE(kernel);
+  ASSERT_TRUE(kernel->post(CTRL_CMD_GETFAMILY, [](nl_msg&) {}));
+  ASSERT_TRUE(kernel->post(CTRL_CMD_GETFAMILY, [](nl_msg& question) {
+    nla_put_string(&question, CTRL_ATTR_FAMILY_NAME, kFamilies);
+  }));
+  EXPECT_EQ(kernel->take().error().code, EINVAL);
+  EXPECT_NE(kernel->take()->find(CTRL_ATTR_FAMILY_ID), nullptr);
+  EXPECT_EQ(kernel->take().error().code, EAGAIN);
 }
 
 TEST(GenericNetlink, KnowsWhatTheKernelDoesNotHave) {
