@@ -10,8 +10,6 @@
 #include <string>
 #include <utility>
 
-#include "migrate/migrated/node/adopt_rule.h"
-
 namespace drover {
 namespace {
 
@@ -59,13 +57,6 @@ Job never_moved(const ProcessStatus& process, const JobOptions& options,
   job.root = std::move(root);
   job.where = home;
   return job;
-}
-
-/// What can be told in passing: whether it has used enough CPU time for any of the rules.
-bool may_fit(const std::vector<AdoptRule>& rules, const ProcessGlance& process) {
-  return std::ranges::any_of(rules, [&](const AdoptRule& rule) {
-    return std::chrono::nanoseconds(process.cpu_ns) >= rule.cpu;
-  });
 }
 
 /// At least 1.
@@ -233,24 +224,22 @@ local::Job JobListing::describe(const Job& job, const ProcessStatus* process) co
 /// Processes that have never moved, and so have no record: those that jobs have started, and, for
 /// loadd, those that may be adopted. loadd asks every second: without rules of `adopt` only jobs
 /// are looked at, and what they have started.
-std::vector<local::Job> JobListing::without_record(const PeerCredentials& who,
-                                                   bool adopting) const {
+std::vector<local::Job> JobListing::without_record(const PeerCredentials& who, bool adopting) {
   std::vector<local::Job> found;
   const auto visible = [&](const Job& job) { return permissions_.may_see_job(who, job.uid); };
   for (const auto& [process, ancestor] : jobs_.descendants(visible))
     found.push_back(describe(
         never_moved(process, ancestor->options, ancestor->root, settings_.node), &process));
   if (!adopting || permissions_.caller(who) != Caller::kLoadd) return found;
-  const auto processes = glance_at_processes();
-  if (!processes) return found;
   std::set<pid_t> known;
   for (const JobPtr& job : jobs_.jobs()) known.insert(job->pid);
   for (const local::Job& job : found) known.insert(job.pid());
-  for (const ProcessGlance& one : *processes) {
-    if (known.count(one.pid) || !may_fit(settings_.adopt, one)) continue;
-    if (const auto process = resolver_.adoptable(one.pid))
-      found.push_back(
-          describe(never_moved(*process, {.adopted = true}, nullptr, settings_.node), &*process));
+  for (const pid_t pid : candidates_.find(settings_.adopt)) {
+    const auto process = known.contains(pid) ? std::nullopt : resolver_.adoptable(pid);
+    if (!process) continue;
+    candidates_.keep(pid);
+    found.push_back(
+        describe(never_moved(*process, {.adopted = true}, nullptr, settings_.node), &*process));
   }
   return found;
 }

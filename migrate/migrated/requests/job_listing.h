@@ -14,6 +14,7 @@
 #include "migrate/migrated/lifecycle/job_resolver.h"
 #include "migrate/migrated/moves/moves.h"
 #include "migrate/migrated/node/settings.h"
+#include "migrate/migrated/requests/adopt_candidates.h"
 #include "migrate/migrated/requests/permissions.h"
 #include "migrate/process_status.h"
 
@@ -47,7 +48,7 @@ class JobListing {
   std::optional<local::Job> describe_member(pid_t pid) const;
   local::Job describe(const Job& job) const;
   local::Job describe(const Job& job, const ProcessStatus* process) const;
-  std::vector<local::Job> without_record(const PeerCredentials& who, bool adopting) const;
+  std::vector<local::Job> without_record(const PeerCredentials& who, bool adopting);
 
   const DaemonSettings& settings_;
   const Permissions& permissions_;
@@ -55,6 +56,7 @@ class JobListing {
   DescendantWatch& descendants_;
   const Moves& moves_;
   const JobResolver& resolver_;
+  AdoptCandidates candidates_;
 };
 
 }  // namespace drover
