@@ -221,7 +221,7 @@ void LoadDaemon::heard_jobs(const MigratedCalls::Replies& replies) {
     if (job.job().empty() && job.adopted()) *adoptable_.add_jobs() = job;
   balancer_.costs().take_calls(Clock::now(), all);
   jobs_ = watch_.update(Clock::now(), all);
-  if (programs_.update(all)) jobs_have_started();
+  if (programs_.update(all, exits_.follow(all))) jobs_have_started();
   for (JobFigures& job : jobs_) programs_.complete(job);
   if (Clock::now() - last_started_ > kLooksOn) looks_.reset();
   await_starts();

@@ -13,6 +13,7 @@
 #include "common/local/server.h"
 #include "common/owned_fd.h"
 #include "loadd/gossip/gossip_port.h"
+#include "loadd/job_exits.h"
 #include "loadd/loadd_metrics.h"
 #include "loadd/migrated_calls.h"
 #include "loadd/placement/balancer.h"
@@ -107,6 +108,7 @@ class LoadDaemon {
   std::uint64_t identity_ = 0;        // the number of the last question who this node is
   std::string membership_stamp_;
   JobWatch watch_;
+  JobExits exits_;
   ProgramHistory programs_;
   std::vector<JobFigures> jobs_;
   Balancer balancer_;

@@ -62,7 +62,7 @@ void LoadDaemon::glance_at_jobs(local::JobList list) {
     if (!listed.contains(job.pid())) *list.add_jobs() = job;
   last_list_ = Clock::now();
   forget_ended();
-  programs_.update(list);
+  programs_.update(list, exits_.follow(list));
   await_execs();
   if (!port_ || port_->gossip().fenced()) return;
   std::vector<JobFigures> jobs = watch_.glance(Clock::now(), list);

@@ -6,12 +6,13 @@
 #include <set>
 
 #include "common/local/states.h"
+#include "common/log.h"
 
 namespace drover {
 
 namespace {
 
-constexpr double kNanoseconds = 1e-9;
+constexpr double kSecondsPerNs = 1e-9;
 
 /// A process's CPU time is put together from home's and its guest's, and may go back by so much.
 constexpr double kJitter = 0.1;
@@ -35,12 +36,13 @@ constexpr char kLauncher[] = "mosrun";
 bool is_root(const local::Job& job) { return !job.job().empty(); }
 
 double cpu_seconds_of(const local::Job& job) {
-  return static_cast<double>(job.cpu_home_ns() + job.cpu_away_ns()) * kNanoseconds;
+  return static_cast<double>(job.cpu_home_ns() + job.cpu_away_ns()) * kSecondsPerNs;
 }
 
 }  // namespace
 
-bool ProgramHistory::update(const local::JobList& list) {
+bool ProgramHistory::update(const local::JobList& list,
+                            std::span<const KernelAccounting::Exit> exits) {
   for (auto& [pid, process] : processes_) process.seen = false;
   away_.clear();
   std::set<pid_t> parents;
@@ -50,9 +52,12 @@ bool ProgramHistory::update(const local::JobList& list) {
     else if (take(job) && !job.adopted() && !is_root(job))
       parents.insert(job.started_by());
   }
+  for (const KernelAccounting::Exit& exit : exits) take_exit(exit);
   std::erase_if(processes_, [this](const auto& entry) {
-    if (!entry.second.seen) ended(entry.second);
-    return !entry.second.seen;
+    if (entry.second.seen) return false;
+    log_debug("process {} ended after {:.3f} s of CPU time", entry.first, entry.second.run.used());
+    ended(entry.second);
+    return true;
   });
   for (const pid_t pid : parents)
     if (const auto parent = processes_.find(pid); parent != processes_.end())
@@ -76,6 +81,17 @@ void ProgramHistory::take_end(const local::Job& job) {
   found->second.run.update(job);
   found->second.has_left = found->second.is_final = true;
   note_homecoming(found->second);
+}
+
+/// Of a run that has left, migrated tells more. One with another name has executed a program since
+/// it was seen, and nobody knows when.
+void ProgramHistory::take_exit(const KernelAccounting::Exit& exit) {
+  const auto found = processes_.find(exit.pid);
+  if (found == processes_.end()) return;
+  Process& process = found->second;
+  if (process.has_left || process.is_away || process.program.second != exit.command) return;
+  process.run.finish(static_cast<double>(exit.cpu_ns) * kSecondsPerNs,
+                     static_cast<double>(exit.system_ns) * kSecondsPerNs);
 }
 
 // Not only when the run ends: a build starts the next ones meanwhile.

@@ -9,12 +9,14 @@
 #include <map>
 #include <optional>
 #include <set>
+#include <span>
 #include <string>
 #include <unordered_map>
 #include <utility>
 #include <vector>
 
 #include "common/local/local.pb.h"
+#include "kmod/client/kernel_accounting.h"
 #include "loadd/placement/job_watch.h"
 #include "loadd/placement/run_watch.h"
 
@@ -32,8 +34,8 @@ class ProgramHistory {
   };
 
   /// Takes migrated's list of jobs: a process that is not in it has ended. Whether one that a job
-  /// has started is new in it.
-  bool update(const local::JobList& list);
+  /// has started is new in it. `exits`: the last figures of some that have ended (job_exits.h).
+  bool update(const local::JobList& list, std::span<const KernelAccounting::Exit> exits = {});
 
   /// Takes a process that has executed a program since that list.
   void executed(const local::Job& job);
@@ -89,6 +91,7 @@ class ProgramHistory {
   /// Whether the process is a new one.
   bool take(const local::Job& job);
   void take_end(const local::Job& job);
+  void take_exit(const KernelAccounting::Exit& exit);
   void note_homecoming(Process& process);
   static void complete_calls(JobFigures& job, const Process& process, const Past* past);
   const Past* past_of(const Program& program) const;

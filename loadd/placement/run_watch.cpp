@@ -106,6 +106,11 @@ void RunWatch::update(const local::Job& job) {
     forced_home();
 }
 
+void RunWatch::finish(double cpu, double system) {
+  latest_.cpu = std::max(latest_.cpu, cpu);
+  latest_.system = std::max(latest_.system, system);
+}
+
 void RunWatch::measure_calls() {
   const double span = latest_.cpu - mark_.cpu;
   const std::uint64_t transfers = latest_.transfers - std::min(mark_.transfers, latest_.transfers);

@@ -32,6 +32,8 @@ class RunWatch {
   RunWatch(const local::Job& job, bool is_new, std::optional<double> stay, bool leaves_at_exec);
 
   void update(const local::Job& job);
+  /// It has ended, having used so much in all, and of that so much in the kernel.
+  void finish(double cpu, double system);
   /// It has started a process.
   void started_child();
 

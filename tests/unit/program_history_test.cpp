@@ -25,7 +25,8 @@ class ProgramHistoryTest : public ::testing::Test {
   };
   ProgramHistoryTest() { update({}); }
 
-  void update(const std::vector<Process>& processes) {
+  void update(const std::vector<Process>& processes,
+              const std::vector<KernelAccounting::Exit>& exits = {}) {
     local::JobList list;
     for (const Process& process : processes) {
       local::Job& job = *list.add_jobs();
@@ -45,7 +46,7 @@ class ProgramHistoryTest : public ::testing::Test {
           static_cast<std::uint64_t>((process.cpu_seconds - process.away_seconds) * 1e9));
       job.set_cpu_away_ns(static_cast<std::uint64_t>(process.away_seconds * 1e9));
     }
-    history_.update(list);
+    history_.update(list, exits);
   }
   double expected(pid_t pid) const { return history_.run_of(pid).expected; }
   JobFigures figures(pid_t pid) const {
@@ -91,6 +92,21 @@ TEST_F(ProgramHistoryTest, ARunIsExpectedToTakeAsLongAsThoseBefore) {
   update({{2, "cc1plus", 0}, {3, "as", 0}});
   EXPECT_DOUBLE_EQ(expected(2), 3);
   EXPECT_EQ(expected(3), 0);
+}
+
+TEST_F(ProgramHistoryTest, TheLastFiguresOfAShortRunGetItsProgramPlacedAtExec) {
+  std::vector<Process> seen = {{1, "cc1", 0.05}, {2, "find", 0.05}, {3, "untold", 0.05}};
+  for (Process& process : seen) process.runnable = true;
+  update(seen);
+  update({{4, "cc1", 0}}, {{1, "cc1", 200'000'000, 0}, {2, "find", 200'000'000, 150'000'000}});
+  EXPECT_DOUBLE_EQ(expected(4), 0.2);
+  EXPECT_EQ(placed_at_exec(), std::vector<std::string>{"cc1"});
+}
+
+TEST_F(ProgramHistoryTest, TheLastFiguresOfAnotherProgramAreNotThoseOfTheOneSeen) {
+  update({{1, "sh", 0.01}});
+  update({{2, "sh", 0}}, {{1, "cc1", 200'000'000, 0}});
+  EXPECT_DOUBLE_EQ(expected(2), 0.01);
 }
 
 TEST_F(ProgramHistoryTest, ARunThatEndedAwayTookLongerThanWasLastHeard) {
