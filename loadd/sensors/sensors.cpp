@@ -16,6 +16,7 @@
 #include "loadd/sensors/runnable_threads.h"
 #include "loadd/sensors/speed.h"
 #include "loadd/sensors/virtualization.h"
+#include "loadd/sensors/xen_run_states.h"
 
 namespace drover {
 namespace {
@@ -71,6 +72,7 @@ struct Sensors::Parts {
   NodeCgroups cgroups;
   Processors processors;
   RunnableThreads threads;
+  XenRunStates xen{files.real() ? machine.virtualization : Virtualization::kNone};
   CoreKinds cores;
   double counted_cpus = 0;  // when the cores were found; 0: they have not been
   double slow_worth = 0;
@@ -134,9 +136,10 @@ Status Sensors::Parts::measure_cpus(std::chrono::nanoseconds passed, Load& load)
   if (!allowed.empty()) load.cpus = std::min(load.cpus, static_cast<double>(allowed.size()));
   if (std::exchange(counted_cpus, load.cpus) != load.cpus) find_cores(allowed);
   if (const auto quota = cgroups.cpu_quota()) load.cpus = std::min(load.cpus, *quota);
+  load.steal = use.stolen / use.online;
+  xen.correct(load);
   if (cores.fast.count > 0) load.slow_cpus = std::max(0.0, load.cpus - cores.fast.count);
   load.slow_worth = slow_worth;
-  load.steal = use.stolen / use.online;
   const auto waited = pressure("cpu", passed, cpu_stalled);
   load.pressure_cpu = waited.value_or(0);
   const RunnableThreads::Average average = threads.measure(passed, use, waited);
