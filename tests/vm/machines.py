@@ -29,7 +29,7 @@ COMMAND_PORT = 7
 PATIENCE = 120
 EMULATION = ("-accel", "tcg,thread=multi")
 # CPUs that really run at the same time may still meet an int3 with which the kernel has changed its
-# code, as it does for a tracepoint, when that is over; and then it dies (seen with QEMU 7.2).
+# code, as it does for a tracepoint, when that is over; and then it dies (see switch-tracepoints).
 IN_TURN = ("-accel", "tcg,thread=single")
 # The clock of such a machine, of one CPU, goes on by a nanosecond with each instruction.
 COUNTED = ("-accel", "tcg,thread=single", "-icount", "shift=0,sleep=off")
