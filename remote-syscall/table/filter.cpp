@@ -146,7 +146,8 @@ bool operator==(const Program& a, const Program& b) {
 }
 
 bool is_made_by_the_guest(int number) {
-  return number == SYS_clone3 || number == SYS_close || number == SYS_recvmsg;
+  return number == SYS_clone3 || number == SYS_close || number == SYS_recvmsg ||
+         number == SYS_rt_sigaction;
 }
 
 /// Goes on behind its end, unless `ours` is the instruction pointer.

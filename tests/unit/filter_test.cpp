@@ -173,7 +173,8 @@ TEST(Filter, TheGuestsOwnCallsAreAllowedFromTheirPlaceAlone) {
     seccomp_data data = call(number, {}, AUDIT_ARCH_X86_64);
     data.instruction_pointer = kOurs.value();
     const bool allowed = number == SYS_clone3 || number == SYS_close || number == SYS_recvmsg ||
-                         number == SYS_mmap || may_be_about_a_file(number, {});
+                         number == SYS_rt_sigaction || number == SYS_mmap ||
+                         may_be_about_a_file(number, {});
     EXPECT_EQ(run(program, data), allowed ? SECCOMP_RET_ALLOW : verdict(number, {}))
         << syscall_name(number);
     if (!allowed) continue;
