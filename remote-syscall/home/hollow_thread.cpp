@@ -396,11 +396,10 @@ Status HollowThread::begin_to_die(int signal) {
   return thread_.resume(signal);
 }
 
-Status HollowThread::await_end() {
-  constexpr std::chrono::seconds kEndPatience{8};
+Status HollowThread::await_end(std::chrono::milliseconds patience) {
   if (state_ == State::kGone) return {};
   for (;;) {
-    DROVER_TRY(const std::optional<Stop> stop, thread_.wait_within(kEndPatience));
+    DROVER_TRY(const std::optional<Stop> stop, thread_.wait_within(patience));
     if (!stop) {
       // A crowded home may leave it without a CPU for long, and its exit status is not to be lost.
       if (const auto state = thread_state(tid()); state && *state == 'R') continue;

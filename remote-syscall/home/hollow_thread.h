@@ -124,9 +124,9 @@ class HollowThread {
                                     std::list<HollowThread>& threads) const;
   /// Lets a signal kill the process: the one that the thread is stopped at, or any.
   Status begin_to_die(int signal);
-  /// Waits for the thread's end. An error if it does not come in time: it may still. The leading
-  /// thread's is told only when all others have been waited for.
-  Status await_end();
+  /// Waits for the thread's end. An error if it sleeps for longer than `patience`: it may still
+  /// end. The leading thread's is told only when all others have been waited for.
+  Status await_end(std::chrono::milliseconds patience = std::chrono::seconds(8));
 
   /// How it ended, once it is gone.
   int wait_status() const { return wait_status_; }

@@ -236,29 +236,3 @@ def test_collected_writes_hold_up_their_job_but_not_its_deputy(stuck):
     stuck.exec("n1", ["fsfreeze", "-u", "/stuck"])
     assert job.answer() == "1600"
     assert job.end() == (0, "")
-
-
-# A group of a thousandth of a CPU, in version 1 or 2, that is crowded; the process joins it.
-THROTTLE = """set -e; cd /sys/fs/cgroup
-if [ -d cpu ]; then mkdir cpu/slow; cd cpu/slow; echo 1000000 >cpu.cfs_period_us; echo 1000 >cpu.cfs_quota_us
-else echo +cpu >cgroup.subtree_control; mkdir slow; cd slow; echo 1000 1000000 >cpu.max; fi
-for _ in $(seq 30); do nice -n -20 sh -c 'echo 0 >cgroup.procs; while :; do :; done' >/dev/null 2>&1 & done
-echo "$0" >cgroup.procs; sleep 14; ps -o state= -p "$0" || true
-if [ -f cpu.max ]; then echo max >cpu.max; else echo -1 >cpu.cfs_quota_us; fi; pkill -P $$
-"""
-EXITS_LATER = """import os, time
-print(os.getpid(), flush=True); input(); print("computes", flush=True)
-end = time.monotonic() + 3
-while time.monotonic() < end: pass
-os._exit(7)"""
-
-
-def test_one_that_waits_long_for_a_cpu_at_home_to_exit_keeps_its_status(lab):
-    made = lab(2)
-    job = made.popen("n1", ["mosrun", "/usr/bin/python3", "-S", "-c", EXITS_LATER], stdin=subprocess.PIPE, bufsize=1)
-    pid = job.stdout.readline().strip()
-    made.exec("n1", ["mosmigrate", pid, "n2"])
-    job.stdin.write("\n")
-    assert job.stdout.readline() == "computes\n"
-    assert made.out("n1", ["sh", "-c", THROTTLE, pid]) == "R"
-    assert (job.wait(timeout=60), job.stderr.read()) == (7, "")

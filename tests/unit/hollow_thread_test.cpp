@@ -59,6 +59,37 @@ CallRequest waiting_call() {
 
 }  // namespace
 
+TEST(HollowThread, ThatGetsNoCpuToExitIsWaitedFor) {
+  cpu_set_t one;
+  CPU_ZERO(&one);
+  CPU_SET(sched_getcpu(), &one);
+  const auto put_there = [&](pid_t tid, int priority) {
+    const sched_param first_in_first_out{priority};
+    return sched_setscheduler(tid, SCHED_FIFO, &first_in_first_out) == 0 &&
+           sched_setaffinity(tid, sizeof one, &one) == 0;
+  };
+  cpu_set_t others;
+  sched_getaffinity(0, sizeof others, &others);
+  CPU_XOR(&others, &others, &one);
+  HollowChild hollow;
+  if (!put_there(hollow->tid(), 1) || sched_setaffinity(0, sizeof others, &others) != 0)
+    GTEST_SKIP() << "it needs two CPUs and real-time priorities";
+  std::atomic<bool> is_crowded = false;
+  const std::jthread crowd([&] {
+    EXPECT_TRUE(put_there(0, 2));
+    is_crowded = true;
+    spin(std::chrono::milliseconds(200));
+  });
+  while (!is_crowded) std::this_thread::yield();
+  CallRequest exit;
+  exit.number = SYS_exit_group;
+  ASSERT_TRUE(hollow->start_to_end(exit));
+  EXPECT_TRUE(hollow->await_end(std::chrono::milliseconds(30)));
+  hollow.child().ended();
+  CPU_OR(&others, &others, &one);
+  sched_setaffinity(0, sizeof others, &others);
+}
+
 TEST(HollowThread, MakesNoSystemCallForAnAccessToMemory) {
   constexpr std::array kCallAndTrap{std::byte{0x0f}, std::byte{0x05}, std::byte{0xcc}};
   for (const bool as_run : {false, true}) {
