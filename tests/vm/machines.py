@@ -274,8 +274,8 @@ class QemuMachine(Machine):
 class Dom0(QemuMachine):
     """A virtual machine under Xen that starts others."""
 
-    def create(self, name, *, kernel="6.1", memory=384, cpus=1, kind="pv", more=()):
-        """Starts a DomU; `more` are lines of xl.cfg(5). Its console is logged in /var/log/xen/console here."""
+    def create(self, name, *, kernel="6.1", memory=384, cpus=1, kind="pv"):
+        """Starts a DomU. Its console is logged in /var/log/xen/console here."""
         number = next(self.numbers)
         address = f"10.78.0.{number}"
         disk = initrd(name, kernel)
@@ -287,7 +287,7 @@ class Dom0(QemuMachine):
             f'ramdisk="/root/{name}.initrd"', f"memory={memory}", f"vcpus={cpus}",
             f'extra="console=hvc0 loglevel=4 NAME={name} ADDRESS={address}"',
             f'vif=["mac=00:16:3e:78:00:{number:02x},bridge=xenbr0,script=/vif"]',
-            'on_crash="destroy"', *more, ""]))
+            'on_crash="destroy"', ""]))
         self.run(f"xl create -q /root/{name}.cfg")
         self.run(f"rm /root/{name}.initrd /root/{name}.kernel")
         return Machine(name, address)

@@ -1,5 +1,6 @@
 """A node among the virtual machines that has this machine's own CPU and programs: one of a lab."""
 
+import json
 import subprocess
 
 from lab import Lab
@@ -9,6 +10,31 @@ from nodes import CONF, set_clock, wait_for
 NUMBER = 253
 USER = 1000
 START = "mkdir -p /var/log/drover; for d in migrated loadd; do $d </dev/null >/var/log/drover/$d.log 2>&1 & done"
+# Evaluates lines. run() executes machine code that returns a number.
+EVALUATES = """
+import ctypes, mmap, os, signal, sys, threading
+code = mmap.mmap(-1, 4096, mmap.MAP_PRIVATE, 7)
+function = ctypes.CFUNCTYPE(ctypes.c_uint64)(ctypes.addressof(ctypes.c_char.from_buffer(code)))
+def run(text):
+    code[:64] = bytes.fromhex(text).ljust(64)
+    return function()
+def in_thread(function):
+    results = []
+    thread = threading.Thread(target=lambda: results.append(function()))
+    thread.start()
+    thread.join()
+    return results[0]
+def guard(number):
+    signal.signal(number, lambda *_: print("handled", end=" "))
+    signal.pthread_sigmask(signal.SIG_BLOCK, [number])
+def try_guard(number):
+    signal.raise_signal(number)
+    print("blocked", end=" ")
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, [number])
+print(os.getpid(), flush=True)
+for line in sys.stdin:
+    print(eval(line), flush=True)
+"""
 
 
 class RealNode:
@@ -45,8 +71,30 @@ class RealNode:
         """Of a command of an ordinary user."""
         return self.lab.out("n1", argv, user=USER, timeout=PATIENCE, **kw)
 
+    def shown(self, pid: int) -> dict:
+        return next(job for job in json.loads(self.out("mosps", "--json")) if job["pid"] == pid)
+
+    def homecomings(self, pid: int) -> list[str]:
+        """Their reasons."""
+        return [move["reason"] for move in json.loads(self.out("mosstat", "--json", "--moves", 1000))
+                if move["pid"] == pid and move["to"] in ("n1", "home")]
+
     def __enter__(self):
         return self
 
     def __exit__(self, *_) -> None:
+        print(self.lab.daemon_logs())
         self.lab.down()
+
+
+class Evaluating:
+    """EVALUATES as a job."""
+
+    def __init__(self, home, *options):
+        self.process = home.lab.popen("n1", ["mosrun", *options, "/usr/bin/python3", "-S", "-c", EVALUATES], user=USER,
+                                      stdin=subprocess.PIPE, stderr=None, bufsize=1)
+        self.pid = int(self.process.stdout.readline())
+
+    def __call__(self, line):
+        self.process.stdin.write(line + "\n")
+        return self.process.stdout.readline().strip()
