@@ -61,8 +61,8 @@ Status emulate_cpuid(const CpuidTable& table, const TracedThread& thread, Regist
 
 // SSE and AVX have the same places in both forms of the area, so this writes the standard one,
 // which XRSTOR takes on every CPU. False if more is to be saved.
-Result<bool> emulate_xsavec(const ForeignMemory& memory, const TracedThread& thread, Registers r,
-                            const FaultingCode& code) {
+Result<bool> emulate_xsavec(const StateFormat& home, const ForeignMemory& memory,
+                            const TracedThread& thread, Registers r, const FaultingCode& code) {
   constexpr std::uint64_t kSse = 1 << 1, kAvx = 1 << 2, kAlignment = 64;
   constexpr std::size_t kMxcsr = 24, kXmm = 160, kXmmSize = 256, kAvxSize = 256;
   const StateFormat& own = StateFormat::own();
@@ -70,7 +70,9 @@ Result<bool> emulate_xsavec(const ForeignMemory& memory, const TracedThread& thr
       code.whole().size() == kXsavecCode.size())
     return false;
   const ForeignAddress area(r.rsp + static_cast<std::int8_t>(code.whole()[kXsavecCode.size()]));
-  const std::uint64_t wanted = (r.rdx << 32 | (r.rax & 0xffff'ffff)) & own.features();
+  // The area has room only for what home has.
+  const std::uint64_t wanted =
+      (r.rdx << 32 | (r.rax & 0xffff'ffff)) & own.features() & home.features();
   if ((wanted & ~kAvx) != kSse || area.value() % kAlignment != 0) return false;
 
   DROVER_TRY(Bytes state, thread.extended_state());
@@ -103,18 +105,17 @@ bool is_note_of(const _fpx_sw_bytes& note, const StateFormat& cpu) {
 
 }  // namespace
 
-Result<CpuFault> take_cpu_fault(const Body& body, const TracedThread& thread,
-                                const siginfo_t& info) {
-  const HomeCpu& home = body.home_cpu;
+Result<CpuFault> take_cpu_fault(const HomeCpu& home, const ForeignMemory& memory,
+                                const TracedThread& thread, const siginfo_t& info) {
   const bool is_invalid = info.si_signo == SIGILL && info.si_code == ILL_ILLOPN;
   const bool is_protected = info.si_signo == SIGSEGV && info.si_code == SI_KERNEL;
   if (!may_come_from_cpu(home, info.si_signo) || (!is_invalid && !is_protected))
     return CpuFault::kNone;
   DROVER_TRY(const Registers r, thread.registers());
-  const FaultingCode code(body.memory, ForeignAddress(r.rip));
+  const FaultingCode code(memory, ForeignAddress(r.rip));
   if (is_invalid) {
     if (code.is_invalid_everywhere()) return CpuFault::kNone;
-    DROVER_TRY(const bool is_done, emulate_xsavec(body.memory, thread, r, code));
+    DROVER_TRY(const bool is_done, emulate_xsavec(home.format, memory, thread, r, code));
     return is_done ? CpuFault::kEmulated : CpuFault::kInstruction;
   }
   if (home.cpuid && code.is(kCpuidCode)) {

@@ -17,8 +17,8 @@ enum class CpuFault {
 
 /// Of a thread that is stopped by this signal. Emulates CPUID, and XSAVEC as the C library's lazy
 /// binding has it.
-Result<CpuFault> take_cpu_fault(const Body& body, const TracedThread& thread,
-                                const siginfo_t& info);
+Result<CpuFault> take_cpu_fault(const HomeCpu& home, const ForeignMemory& memory,
+                                const TracedThread& thread, const siginfo_t& info);
 
 /// The kernel delivers a fault that is blocked or ignored nevertheless: it unblocks the signal, and
 /// resets its action (force_sig_info_to_task in its kernel/signal.c). This puts both back.

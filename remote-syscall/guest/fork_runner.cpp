@@ -16,6 +16,7 @@
 #include "common/log.h"
 #include "common/process/cpu_time.h"
 #include "common/process/new_thread.h"
+#include "remote-syscall/guest/cpu_faults.h"
 
 namespace drover {
 namespace {
@@ -130,9 +131,18 @@ Status ForkRunner::follow_copy() {
   DROVER_TRY(const std::optional<Stop> stop, copy_->thread.poll());
   if (!stop) return {};
   if (stop->gone()) copy_.reset();  // its pid may be another's by now
+  if (stop->kind == Stop::Kind::kSignal) return on_signal();
   if (stop->kind != Stop::Kind::kSyscall) return give_up();
   DROVER_TRY(const bool begins, copy_->thread.begins_call());
   return begins ? on_call_begins() : copy_->thread.resume_to_syscall();
+}
+
+// What a forced signal does to the copy's mask and actions is of no account: home has the child's.
+Status ForkRunner::on_signal() {
+  DROVER_TRY(const siginfo_t info, copy_->thread.signal_info());
+  DROVER_TRY(const CpuFault fault,
+             take_cpu_fault(body_.home_cpu, copy_->memory, copy_->thread, info));
+  return fault == CpuFault::kEmulated ? copy_->thread.resume_to_syscall() : give_up();
 }
 
 Status ForkRunner::on_call_begins() {

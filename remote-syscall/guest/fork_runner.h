@@ -56,6 +56,7 @@ class ForkRunner {
 
   Status make_copy(std::int32_t pid);
   Status follow_copy();
+  Status on_signal();
   Status on_call_begins();
   Status pass_on(const CallReply& reply);
   Status unless_failed(const Status& step);

@@ -56,7 +56,7 @@ Status StopHandler::on_signal_stop(int signal) {
   const TracedThread& thread = thread_.thread;
   DROVER_TRY(const siginfo_t info, thread.signal_info());
   if (access_.is_cause_of(info)) return access_.begin();
-  DROVER_TRY(const CpuFault fault, take_cpu_fault(body_, thread, info));
+  DROVER_TRY(const CpuFault fault, take_cpu_fault(body_.home_cpu, body_.memory, thread, info));
   if (fault != CpuFault::kNone) return on_cpu_fault(fault, signal);
   const std::uint64_t handler = body_.actions[static_cast<std::size_t>(signal - 1)].handler;
   if (signal == SIGBUS && body_.lacks_bus_handler && handler > kSigIgn) return freeze_at_fault();

@@ -67,12 +67,14 @@ Status VforkRunner::look() {
   if (stop->kind == Stop::Kind::kSignal) {
     // A fault: at home the instruction is executed again.
     DROVER_TRY(const siginfo_t info, thread_.thread.signal_info());
-    DROVER_TRY(const CpuFault fault, take_cpu_fault(body_, thread_.thread, info));
+    DROVER_TRY(const CpuFault fault,
+               take_cpu_fault(body_.home_cpu, body_.memory, thread_.thread, info));
     if (fault == CpuFault::kEmulated) return thread_.thread.resume_to_syscall();
     DROVER_CHECK(put_aside());
     const bool is_past_int3 = info.si_signo == SIGTRAP && info.si_code == SI_KERNEL;
     if (is_past_int3) --child_->aside.registers.rip;
-    return home_.send_need_home(NeedHome::kFault);
+    return home_.send_need_home(fault == CpuFault::kInstruction ? NeedHome::kInstruction
+                                                                : NeedHome::kFault);
   }
   DROVER_TRY(const bool begins, thread_.thread.begins_call());
   return begins ? on_call_begins() : thread_.thread.resume_to_syscall();

@@ -60,7 +60,7 @@ class CpuFaults : public ::testing::Test {
   }
   CpuFault take_as(std::string_view code) {
     EXPECT_TRUE(body_.memory.write(ForeignAddress(thread().registers()->rip), as_bytes(code)));
-    return *take_cpu_fault(body_, thread(), info_);
+    return *take_cpu_fault(body_.home_cpu, body_.memory, thread(), info_);
   }
   int finish() {
     EXPECT_TRUE(undo_forced_signal(body_, body_.leader(), info_.si_signo));
@@ -103,9 +103,21 @@ int save_and_restore_vector() {
 TEST_F(CpuFaults, XsavecStoresWhatXrstorLoads) {
   if (!__builtin_cpu_supports("avx")) GTEST_SKIP() << "it needs AVX";
   body_.home_cpu.has_more = true;
+  body_.home_cpu.format = StateFormat::own();
   run_to_fault(SIGILL, save_and_restore_vector);
   EXPECT_EQ(take_as(kXsavec), CpuFault::kEmulated);
   EXPECT_EQ(finish(), 0);
+}
+
+TEST_F(CpuFaults, XsavecStoresNoMoreThanHomeHas) {
+  if (!__builtin_cpu_supports("avx")) GTEST_SKIP() << "it needs AVX";
+  body_.home_cpu.has_more = true;
+  body_.home_cpu.format = {StateFormat::kHeaderEnd, {}};
+  run_to_fault(SIGILL, save_and_restore_vector);
+  const ForeignAddress behind(thread().registers()->rsp + 64 + StateFormat::kHeaderEnd);
+  ASSERT_TRUE(body_.memory.write_record(behind, std::uint64_t{42}));
+  EXPECT_EQ(take_as(kXsavec), CpuFault::kEmulated);
+  EXPECT_EQ(*body_.memory.read_record<std::uint64_t>(behind), 42U);
 }
 
 TEST_F(CpuFaults, OnlyAnInstructionThatHomeMayHaveIsLeftToIt) {

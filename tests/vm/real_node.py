@@ -71,6 +71,11 @@ class RealNode:
         """Of a command of an ordinary user."""
         return self.lab.out("n1", argv, user=USER, timeout=PATIENCE, **kw)
 
+    def move(self, pid: int, node: str) -> None:
+        """Home may lose patience while the emulated CPU checks a large file; then the node has it."""
+        wait_for(lambda: self.lab.exec("n1", ["mosmigrate", pid, node], check=False, timeout=PATIENCE).returncode == 0,
+                 "it has moved")
+
     def shown(self, pid: int) -> dict:
         return next(job for job in json.loads(self.out("mosps", "--json")) if job["pid"] == pid)
 

@@ -56,6 +56,13 @@ def test_a_missing_instruction_is_executed_at_home_and_keeps_the_program_from_th
     assert home.shown(job.pid)["where"] == "epyc"
 
 
+def test_a_child_of_fork_is_bound_lazily_where_xsavec_is_missing(home):
+    job = Evaluating(home, "-l")
+    home.move(job.pid, "haswell")
+    assert job("os.spawnv(os.P_WAIT, '/bin/true', ['true'])") == "0"
+    assert home.homecomings(job.pid) == []
+
+
 @pytest.fixture(scope="module")
 def runtimes(home, machines):
     """Without loadd, which would send guests home from a machine that is so slow."""
@@ -74,9 +81,7 @@ def test_programs_that_have_looked_at_the_real_cpu_work_on_the_other(home, name,
     job = home.lab.popen("n1", start, user=USER, stdin=subprocess.PIPE, text=False, bufsize=0)
     greeting = job.stdout.readline() if expected.startswith(b"ready") else b""
     pid = int(wait_for(lambda: home.out("pgrep", "-n", "-x", worker, check=False), f"{worker} runs"))
-    # Home may lose patience while the emulated CPU checks a large file; then the node has it.
-    wait_for(lambda: home.lab.exec("n1", ["mosmigrate", pid, node], check=False, timeout=PATIENCE).returncode == 0,
-             "it has moved")
+    home.move(pid, node)
     before = home.shown(pid)["cpu_home_s"]
     printed, complaints = job.communicate(INPUT.encode(), timeout=3 * PATIENCE)
     assert (job.returncode, complaints, greeting + printed) == (0, b"", expected)
