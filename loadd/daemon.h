@@ -91,7 +91,7 @@ class LoadDaemon {
   using Replies = LocalServer::Replies;
   void asked(const PeerCredentials& who, const local::Request& request, LocalServer::Answer answer);
   Result<Replies> list_nodes() const;
-  Result<Replies> best_node(const local::BestNode& request);
+  Result<Replies> best_node(const PeerCredentials& who, const local::BestNode& request);
   Result<Replies> explain(const PeerCredentials& who, pid_t pid) const;
   Result<Replies> tune(const PeerCredentials& who, const local::Tune& request);
   Result<Replies> join_anew(const PeerCredentials& who);

@@ -22,7 +22,7 @@ void LoadDaemon::asked(const PeerCredentials& who, const local::Request& request
     case local::Request::kListNodes:
       return answer(list_nodes());
     case local::Request::kBestNode:
-      return answer(best_node(request.best_node()));
+      return answer(best_node(who, request.best_node()));
     case local::Request::kEnqueue:
       return queue_.enqueue(who, request.enqueue(), std::move(answer));
     case local::Request::kListQueue:
@@ -90,12 +90,14 @@ local::Node LoadDaemon::describe(const KnownNode& node) const {
   return out;
 }
 
-Result<LocalServer::Replies> LoadDaemon::best_node(const local::BestNode& request) {
+Result<LocalServer::Replies> LoadDaemon::best_node(const PeerCredentials& who,
+                                                   const local::BestNode& request) {
   DROVER_CHECK(joined());
   const auto known = nodes_to_choose();
   const WantedPlace wanted{request.memory_bytes(),
                            {request.only_nodes().begin(), request.only_nodes().end()},
-                           cpu_level_numbered(request.cpu_level())};
+                           cpu_level_numbered(request.cpu_level()),
+                           who.uid};
   DROVER_TRY(const std::string node,
              balancer_.best_node(Clock::now(), known, wanted, !request.only_ask()));
   local::Reply reply;

@@ -49,7 +49,8 @@ void QueueServer::enqueue(const PeerCredentials& who, const local::Enqueue& requ
               who.uid,
               {request.memory_bytes(),
                {request.only_nodes().begin(), request.only_nodes().end()},
-               cpu_level_numbered(request.cpu_level())},
+               cpu_level_numbered(request.cpu_level()),
+               who.uid},
               request.command().substr(0, kLongestQueuedCommand),
               EventLoop::Clock::now() - waited});
   waiting_[who.pid] = std::move(answer);

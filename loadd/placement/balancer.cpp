@@ -58,6 +58,7 @@ MeasuredCosts& Balancer::costs() { return state_->costs; }
 std::vector<MoveOrder> Balancer::decide(TimePoint now, const std::vector<KnownNode>& nodes,
                                         const std::vector<JobFigures>& jobs) {
   state_->view.update(now, nodes, jobs);
+  state_->unfit_nodes.clear();
   return state_->decide(now, nodes, jobs, [](const JobFigures&) { return true; });
 }
 
@@ -73,7 +74,10 @@ std::vector<MoveOrder> Balancer::State::decide(
     const std::function<bool(const JobFigures&)>& may_move) {
   std::unordered_set<pid_t> alive;
   alive.reserve(jobs.size());
-  for (const JobFigures& job : jobs) alive.insert(job.pid);
+  for (const JobFigures& job : jobs) {
+    alive.insert(job.pid);
+    for (const std::string& node : job.unfit_nodes) unfit_nodes[job.uid].insert(node);
+  }
   refusals.keep(alive);
   std::erase_if(orders, [&](const auto& order) { return !alive.contains(order.first); });
 
@@ -195,6 +199,8 @@ Result<std::string> Balancer::free_node(TimePoint now, const std::vector<KnownNo
   return state_->choose(now, nodes, wanted, true);
 }
 
+bool Balancer::avoids_nodes_for(uid_t uid) const { return state_->unfit_nodes.contains(uid); }
+
 void Balancer::reserve(TimePoint now, const std::string& node, const WantedPlace& wanted,
                        pid_t pid) {
   state_->view.reserve(now, node, wanted.memory_bytes, pid);
@@ -268,8 +274,11 @@ Result<std::string> Balancer::State::choose(TimePoint now, const std::vector<Kno
   view.update(now, nodes);
   Chooser chooser = this->chooser(nodes);
   const Demand demand{1, 0, static_cast<double>(wanted.memory_bytes)};
+  const auto unfit = unfit_nodes.find(wanted.uid);
   const Needs needs{demand.memory, &wanted.only_nodes,
                     [&](const Place& place) -> std::string {
+                      if (unfit != unfit_nodes.end() && unfit->second.contains(place.name))
+                        return "has a CPU that lacks an instruction which a running job uses";
                       if (!only_free || has_room(place, settings)) return {};
                       return "is busy";
                     },

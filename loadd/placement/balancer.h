@@ -31,6 +31,7 @@ struct WantedPlace {
   std::uint64_t memory_bytes = 0;
   std::vector<std::string> only_nodes;  ///< empty: any
   std::optional<CpuLevel> level{};      ///< nothing: the default
+  uid_t uid = 0;
 };
 
 /// Decides for the jobs whose home this node is, wherever they run. It remembers what it has
@@ -86,6 +87,8 @@ class Balancer {
   /// The same for a queued job: an error, too, if no node has room to run it at full speed.
   Result<std::string> free_node(TimePoint now, const std::vector<KnownNode>& nodes,
                                 const WantedPlace& wanted);
+  /// Whether those two pass over nodes for this user that they would give to others.
+  bool avoids_nodes_for(uid_t uid) const;
   /// The process `pid` counts as running on `node`, until it is seen there or has ended.
   void reserve(TimePoint now, const std::string& node, const WantedPlace& wanted, pid_t pid);
   /// Its place is free at once.

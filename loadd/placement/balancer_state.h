@@ -3,7 +3,9 @@
 #pragma once
 
 #include <functional>
+#include <map>
 #include <random>
+#include <set>
 #include <string>
 #include <unordered_map>
 #include <vector>
@@ -48,6 +50,9 @@ struct Balancer::State {
   LoadView view;
   Refusals refusals;
   std::unordered_map<pid_t, Ordered> orders;  ///< that have not ended
+  /// By user, the nodes that lack an instruction of one of the jobs. What is about to start is
+  /// likely to be the same program, and would leave such a node free for the next, and the next.
+  std::map<uid_t, std::set<std::string>> unfit_nodes;
   MeasuredCosts costs;
   std::mt19937_64 random;
 };

@@ -58,7 +58,8 @@ std::vector<StartQueue::Start> StartQueue::start(TimePoint now, const std::vecto
   in_turn([&](const Entry& next) {
     const auto node = balancer.free_node(now, nodes, next.wanted);
     // What has no special wants and finds no room speaks for the others.
-    if (!node) return !takes_any_room(next) && ++without_room < kMostTried;
+    const bool speaks_for_all = takes_any_room(next) && !balancer.avoids_nodes_for(next.uid);
+    if (!node) return !speaks_for_all && ++without_room < kMostTried;
     User& user = users_.at(next.uid);
     yields = !our_turn(now, nodes, user.running);
     if (yields) return false;

@@ -43,6 +43,19 @@ TEST_F(UnlikeCpus, AJobGoesOnlyWhereItsLevelAndItsInstructionsAre) {
   EXPECT_THAT(spread(), ElementsAre(2, 2, 0, 0));
 }
 
+TEST_F(UnlikeCpus, AUsersJobsDoNotStartWhereARunningOneLacksAnInstruction) {
+  owner_["n3"] = owner_["n4"] = 1;
+  give({"zen3", "haswell", "zen3", "zen3"}, CpuLevel::kV3);
+  jobs("n1", 1);
+  jobs_[0].unfit_nodes = {"n2"};
+  settle(5);
+  WantedPlace wanted;
+  wanted.uid = jobs_[0].uid;
+  EXPECT_FALSE(balancer_.free_node(now_, nodes_, wanted));
+  ++wanted.uid;
+  EXPECT_EQ(*balancer_.free_node(now_, nodes_, wanted), "n2");
+}
+
 TEST_F(BalancerTest, JobsLeaveHyperthreadsForIdleCores) {
   nodes_.resize(2);
   for (KnownNode& known : nodes_) {
