@@ -18,7 +18,8 @@ enum ProfileFlag : std::uint8_t {
   kSavesMpx = 1,
   kTrapsCpuid = 2,
   kCountsZeros = 4,
-  kAllowsNarrower = 8
+  kAllowsNarrower = 8,
+  kPacksAvx512 = 16
 };
 
 constexpr StateFormat::Component kAvxState{2, 576, 256};
@@ -76,6 +77,9 @@ CpuProfile CpuProfile::own(bool allows_narrower) {
                                 try_trapping_cpuid(), try_counting_zeros()};
   CpuProfile profile = tried;
   profile.allows_narrower = allows_narrower;
+  profile.packs_avx512 = std::ranges::any_of(StateFormat::own().components, [](const auto& one) {
+    return one.number == kAvx512State.number && one.offset != kAvx512State.offset;
+  });
   return profile;
 }
 
@@ -84,7 +88,8 @@ Bytes CpuProfile::encode() const {
   WireWriter w;
   w.number(static_cast<std::uint8_t>((saves_mpx ? kSavesMpx : 0) | (traps_cpuid ? kTrapsCpuid : 0) |
                                      (counts_zeros ? kCountsZeros : 0) |
-                                     (allows_narrower ? kAllowsNarrower : 0)));
+                                     (allows_narrower ? kAllowsNarrower : 0) |
+                                     (packs_avx512 ? kPacksAvx512 : 0)));
   w.raw(features.encode());
   return w.take();
 }
@@ -93,8 +98,8 @@ CpuProfile CpuProfile::decode(ByteView data) {
   if (data.empty()) return {};
   const auto flags = std::to_integer<std::uint8_t>(data.front());
   const CpuProfile profile{CpuFeatures::decode(data.subspan(1)), (flags & kSavesMpx) != 0,
-                           (flags & kTrapsCpuid) != 0, (flags & kCountsZeros) != 0,
-                           (flags & kAllowsNarrower) != 0};
+                           (flags & kTrapsCpuid) != 0,           (flags & kCountsZeros) != 0,
+                           (flags & kAllowsNarrower) != 0,       (flags & kPacksAvx512) != 0};
   return profile.known() ? profile : CpuProfile{};
 }
 
@@ -137,6 +142,8 @@ Result<JobCpu> common_job_cpu(const CpuProfile& home, const std::vector<CpuProfi
     if (cpu_level_of(other.features) < least || cpu_objection(home, other, kNewestProtocol))
       continue;
     common = common & other.features;
+    if (other.packs_avx512 != home.packs_avx512 && wanted != CpuLevel::kV4)
+      common = common - cpu_features_above(CpuLevel::kV3);
     if (!other.traps_cpuid) visible = visible | other.features;
   }
   return JobCpu{cpu_level_of(common), visible - common - harmless_cpu_features()};

@@ -29,6 +29,9 @@ struct CpuProfile {
   /// LZCNT and TZCNT work, whatever CPUID says. Older CPUs execute them as BSR and BSF.
   bool counts_zeros = false;
   bool allows_narrower = false;  ///< allow-narrower-cpus
+  /// The registers of AVX-512 are elsewhere in a signal frame than on Intel's CPUs. A runtime that
+  /// reads them there, as .NET does, asks for their place only once.
+  bool packs_avx512 = false;
 
   /// This machine's, by trying. It has a handler for SIGSEGV for a moment, the first time.
   static CpuProfile own(bool allows_narrower);

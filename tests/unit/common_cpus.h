@@ -36,7 +36,10 @@ inline CpuProfile profile_of(const CpuidDump& dump) {
                                                 {0x8000'0008, 0, 1, w[9]},
                                                 {kXcr0Leaf, 0, 0, w[10] & ~(keys ? 0 : 0x200U)},
                                                 {kHwcap2Leaf, 0, 0, fsgsbase}});
-  return {features - features.unknown(), (w[10] & 8) != 0, dump.traps_cpuid, /*counts_zeros=*/true};
+  CpuProfile cpu{features - features.unknown(), (w[10] & 8) != 0, dump.traps_cpuid,
+                 /*counts_zeros=*/true};
+  cpu.packs_avx512 = features.contains(CpuFeatures("avx512f sse4a"));  // AMD's
+  return cpu;
 }
 
 inline const std::map<std::string, CpuProfile>& common_cpus() {

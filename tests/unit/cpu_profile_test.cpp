@@ -116,6 +116,10 @@ TEST(JobCpu, IsWhatAllHaveInCommonThatCanTakeTheJobButNotLessThanV3) {
             CpuFeatures());
 }
 
+TEST(JobCpu, HasNoAvx512IfSignalFramesWouldDiffer) {
+  EXPECT_EQ(common_job_cpu(cpu("cascade-lake"), cpus({"zen4"}), {})->level, CpuLevel::kV3);
+}
+
 TEST(JobCpu, HidesWhatANodeWouldShowThatHomeLacks) {
   EXPECT_TRUE(common_job_cpu(cpu("haswell"), cpus({"zen3"}), {})->masked.has_any("sha_ni"));
   EXPECT_FALSE(common_job_cpu(cpu("haswell"), cpus({"n100"}), {})->masked.has_any("sha_ni"));

@@ -69,6 +69,7 @@ Status redirect(const Collected& output) {
     ::_exit(1);
   }
   if (by_mosrun && admitted->warning.empty()) {
+    admitted->masked = {};  // that one knows the program, and keeps what is set
     words = {"/bin/sh", "-c", R"(exec "$0" "$@" )" + command, launch.mosrun};
     for (std::string& option : options_of(launch.job)) words.push_back(std::move(option));
   }

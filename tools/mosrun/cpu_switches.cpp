@@ -22,7 +22,8 @@ struct Switch {
 };
 
 // XSAVEC alone stays: the supervisor emulates it, and XSAVE in its place would overflow its area
-// on nodes with more registers.
+// on nodes with more registers. memmove is chosen by a preference, whatever is usable
+// (ifunc-memmove.h in glibc).
 constexpr Switch kGlibcSwitches[] = {
     {"avx512f", "-AVX512F,-AVX512CD,-AVX512BW,-AVX512DQ,-AVX512VL"},
     {"rtm", "-RTM"},
@@ -33,7 +34,7 @@ constexpr Switch kGlibcSwitches[] = {
     {"bmi2", "-BMI2"},
     {"abm", "-LZCNT"},
     {"movbe", "-MOVBE"},
-    {"avx", "-AVX"},
+    {"avx", "-AVX,-AVX_Fast_Unaligned_Load"},
     {"xsave", "-XSAVE,-XSAVEC"},
     {"popcnt", "-POPCNT"},
     {"sse4_2", "-SSE4_2"},
@@ -136,7 +137,9 @@ class Masking {
   // Features that only newer versions know can be switched off only together with all others.
   void go(const std::string& program) {
     std::vector<std::string> settings;
-    if (masked_.has_any(kOtherGoFeatures) && is_go_program_for_v1(find_program(program))) {
+    const bool builds_for_v1 = environment_("GOAMD64").value_or("v1") == "v1";  // go run, go test
+    if (masked_.has_any(kOtherGoFeatures) && builds_for_v1 &&
+        is_go_program_for_v1(find_program(program))) {
       settings.emplace_back("all=off");
       for (const auto& switches :
            {std::span<const Switch>(kGoSwitches), std::span<const Switch>(kGoV1Switches)})
