@@ -7,6 +7,7 @@
 #include <fstream>
 
 #include "common/cgroup.h"
+#include "common/machine_memory.h"
 #include "remote-syscall/body_messages.h"
 
 namespace drover {
@@ -18,14 +19,6 @@ std::optional<std::uint64_t> number_in(const std::filesystem::path& path) {
   std::uint64_t number = 0;
   if (!(file >> number)) return std::nullopt;
   return number;
-}
-
-std::uint64_t available_in_machine() {
-  std::ifstream file("/proc/meminfo");
-  std::string key;
-  for (std::uint64_t kilobytes = 0; file >> key; file.ignore(INT16_MAX, '\n'))
-    if (key == "MemAvailable:" && file >> kilobytes) return kilobytes << 10;
-  return 0;
 }
 
 }  // namespace
@@ -50,7 +43,7 @@ bool is_of_the_image(const Frame& frame) {
 }
 
 std::uint64_t free_memory() {
-  std::uint64_t free = available_in_machine();
+  std::uint64_t free = read_machine_memory().available;
   const auto groups = cgroups_of(getpid());
   if (!groups) return free;
   for (const CgroupDirectory& group : *groups) free = std::min(free, free_in_cgroup(group.path));
