@@ -21,6 +21,7 @@ class KernelFiles {
 
   /// Whether these are the running kernel's, so that it may be asked for more than files say.
   bool real() const { return real_; }
+  const std::string& root() const { return root_; }
   /// The whole of a file, or its first `most` bytes. Paths begin with a slash.
   std::string read(const std::string& path, std::size_t most = 1 << 20) const;
   /// The same of a file of one record of less than 4 KiB: the kernel gives it at once.

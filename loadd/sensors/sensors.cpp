@@ -7,6 +7,7 @@
 #include <cstring>
 
 #include "common/cpu/features.h"
+#include "common/machine_memory.h"
 #include "common/process/proc_status.h"
 #include "common/sha256.h"
 #include "loadd/sensors/cores.h"
@@ -149,9 +150,9 @@ Status Sensors::Parts::measure_cpus(std::chrono::nanoseconds passed, Load& load)
 }
 
 void Sensors::Parts::measure_memory(std::chrono::nanoseconds passed, Load& load) {
-  const std::string meminfo = files.read_short("/proc/meminfo");  // in KiB
-  load.total_bytes = number_in(after(meminfo, "MemTotal:")).value_or(0) << 10;
-  load.free_bytes = number_in(after(meminfo, "MemAvailable:")).value_or(0) << 10;
+  const MachineMemory memory = read_machine_memory(files.root());
+  load.total_bytes = memory.total;
+  load.free_bytes = memory.available;
   cgroups.bound_memory(load.total_bytes, load.free_bytes);
   load.pressure_memory = pressure("memory", passed, memory_stalled).value_or(0);
 

@@ -12,6 +12,7 @@
 
 #include "common/cpu/cpuid_table.h"
 #include "common/local/messages.h"
+#include "common/machine_memory.h"
 #include "common/process/extended_state.h"
 #include "migrate/image/foreign_vdso.h"
 #include "migrate/migrated/programs/spawn_cgroup.h"
@@ -125,16 +126,8 @@ Result<HostState> read_host_state() {
 }
 
 NodeMemory read_node_memory(const std::string& top_cgroup) {
-  NodeMemory memory;
-  std::ifstream meminfo("/proc/meminfo");
-  std::string name;
-  std::string unit;
-  for (std::uint64_t kilobytes = 0; meminfo >> name >> kilobytes >> unit;) {
-    if (name == "MemTotal:") memory.total = kilobytes << 10;
-    if (name != "MemAvailable:") continue;
-    memory.available = kilobytes << 10;
-    break;
-  }
+  const MachineMemory machine = read_machine_memory();
+  NodeMemory memory{machine.total, machine.available};
   const CgroupMemory group = top_cgroup.empty() ? CgroupMemory{} : read_cgroup_memory(top_cgroup);
   if (group.limit >= memory.total) return memory;
   memory.total = group.limit;
