@@ -12,9 +12,11 @@
 #include <map>
 #include <mutex>
 #include <thread>
+#include <utility>
 #include <zmq.hpp>
 
 #include "common/log.h"
+#include "common/net/host_names.h"
 #include "common/owned_fd.h"
 
 #if defined(__SANITIZE_THREAD__)
@@ -70,11 +72,20 @@ std::uint16_t port_of(const OwnedFd& socket) {
                                              : reinterpret_cast<sockaddr_in&>(address).sin_port);
 }
 
-std::string endpoint_of(const NodeAddress& address, std::uint16_t port) {
-  const bool bracket = address.host.find(':') != std::string::npos;
-  return "tcp://" + (bracket ? "[" + address.host + "]" : address.host) + ":" +
-         std::to_string(port);
-}
+/// One of the places at which a node may listen.
+struct BusEndpoint {
+  std::string host;  // as the membership list has it
+  std::string ip;
+  std::uint16_t port = 0;
+  bool first_of_host = true;
+
+  // Never the name: ZeroMQ would look it up in the one thread that serves all connections, and use
+  // only its IPv6 address if it has one.
+  std::string text() const {
+    const bool bracket = ip.find(':') != std::string::npos;
+    return "tcp://" + (bracket ? "[" + ip + "]" : ip) + ":" + std::to_string(port);
+  }
+};
 
 zmq::const_buffer zmq_view(ByteView bytes) { return {bytes.data(), bytes.size()}; }
 
@@ -119,6 +130,7 @@ struct Queue {
 struct Dialled {
   zmq::socket_t socket;
   CurvePublicKey key{};  // by which it was made
+  BusEndpoint endpoint;
   std::size_t next_address = 0;
   milliseconds patience = kFirstRedial;
   Clock::time_point stuck_since{};  // when the queue last began to wait; zero if it does not
@@ -200,7 +212,8 @@ class ControlBus::Core {
   void drop_expired(Clock::time_point now);
   void close_idle(Clock::time_point now);
   void tend(Dialled& peer, const Member& member, Clock::time_point now);
-  void dial(Dialled& peer, const Member& member);
+  std::vector<BusEndpoint> endpoints_of(const Member& member, bool keeps_order);
+  void dial(Dialled& peer, const Member& member, const BusEndpoint& endpoint);
   void flush(const std::string& node, Dialled& peer);
   void set_common(zmq::socket_t& socket) const;
 
@@ -215,6 +228,7 @@ class ControlBus::Core {
   zmq::socket_t zap_;
   zmq::socket_t router_;
   std::map<std::string, Dialled> dialled_;
+  HostNames names_;
   std::thread thread_;
 };
 
@@ -369,6 +383,7 @@ bool ControlBus::Core::step() {
       {nullptr, wake_.fd(), ZMQ_POLLIN, 0},
       {zap_.handle(), 0, ZMQ_POLLIN, 0},
       {router_.handle(), 0, ZMQ_POLLIN, 0},
+      {nullptr, names_.poll_fd(), ZMQ_POLLIN, 0},
   };
   // Idle connections are polled too: a socket that nobody looks at does not reconnect.
   for (auto& [node, peer] : dialled_) {
@@ -381,7 +396,8 @@ bool ControlBus::Core::step() {
   if (items[0].revents) wake_.clear();
   if (items[1].revents) answer_zap();
   if (items[2].revents) take_incoming();
-  auto item = items.begin() + 3;
+  if (items[3].revents) names_.clear_poll_fd();
+  auto item = items.begin() + 4;
   for (auto& [node, peer] : dialled_) {
     if (!peer.socket) continue;
     // Nobody has anything to say on this connection: who does loses it.
@@ -437,7 +453,7 @@ void ControlBus::Core::apply_distrust() {
   for (const auto& [node, revision] : distrusted) {
     const auto peer = dialled_.find(node);
     if (peer == dialled_.end()) continue;
-    peer->second.socket.set(zmq::sockopt::linger, 0);
+    if (peer->second.socket) peer->second.socket.set(zmq::sockopt::linger, 0);
     dialled_.erase(peer);
   }
   if (router_) take_incoming();  // what the others have sent is not lost
@@ -574,13 +590,34 @@ void ControlBus::Core::tend(Dialled& peer, const Member& member, Clock::time_poi
   if (peer.stuck_since == Clock::time_point{}) peer.stuck_since = now;
   peer.last_used = now;
   const bool current = peer.socket && peer.key == member.keys.*plane_.key;
-  if (current && now - peer.stuck_since < peer.patience) return;
-  if (current) peer.patience = std::min(2 * peer.patience, milliseconds(plane_.message_life));
-  dial(peer, member);
+  const auto stuck = now - peer.stuck_since;
+  // A name's other addresses are a guess, at which a node that has been down must not be awaited.
+  if (current && stuck < (peer.endpoint.first_of_host ? peer.patience : kFirstRedial)) return;
+  if (!current) peer.socket.close();
+  const auto endpoints = endpoints_of(member, /*keeps_order=*/stuck < kFirstRedial);
+  if (endpoints.empty()) return;
+  if (current && peer.endpoint.first_of_host)
+    peer.patience = std::min(2 * peer.patience, milliseconds(plane_.message_life));
+  // One address at a time: two connections would not keep the order of messages.
+  dial(peer, member, endpoints[peer.next_address++ % endpoints.size()]);
   peer.stuck_since = now;
 }
 
-void ControlBus::Core::dial(Dialled& peer, const Member& member) {
+/// Those that are known by now. `keeps_order`: none that come after a name still being looked up.
+std::vector<BusEndpoint> ControlBus::Core::endpoints_of(const Member& member, bool keeps_order) {
+  std::vector<BusEndpoint> endpoints;
+  for (const NodeAddress& address : member.addresses) {
+    const auto ips = names_.find(address.host);
+    if (!ips && keeps_order) break;
+    if (!ips || !*ips) continue;
+    for (const std::string& ip : **ips)
+      endpoints.push_back(
+          {address.host, ip, plane_.port(address.control_port), ip == (*ips)->front()});
+  }
+  return endpoints;
+}
+
+void ControlBus::Core::dial(Dialled& peer, const Member& member, const BusEndpoint& endpoint) {
   zmq::socket_t socket(context_, zmq::socket_type::dealer);
   set_common(socket);
   socket.set(zmq::sockopt::linger, kLingerMs);
@@ -592,15 +629,14 @@ void ControlBus::Core::dial(Dialled& peer, const Member& member) {
   socket.set(zmq::sockopt::curve_serverkey, zmq_view(member.keys.*plane_.key));
   socket.set(zmq::sockopt::curve_publickey, zmq_view(keys_.public_key()));
   socket.set(zmq::sockopt::curve_secretkey, zmq_view(keys_.secret()));
-  // One address at a time: two connections would not keep the order of messages.
-  const NodeAddress& address = member.addresses[peer.next_address % member.addresses.size()];
-  socket.connect(endpoint_of(address, plane_.port(address.control_port)));
-  peer.next_address += 1;
+  socket.connect(endpoint.text());
+  peer.endpoint = endpoint;
   peer.key = member.keys.*plane_.key;
   peer.socket = std::move(socket);
 }
 
 void ControlBus::Core::flush(const std::string& node, Dialled& peer) {
+  if (!peer.socket) return;
   const std::lock_guard lock(shared_.mutex);
   if (shared_.distrusted.count(node)) return;
   const auto found = shared_.outgoing.find(node);
@@ -608,6 +644,8 @@ void ControlBus::Core::flush(const std::string& node, Dialled& peer) {
   Queue& queue = found->second;
   for (; !queue.items.empty(); queue.pop()) {
     if (!peer.socket.send(zmq_view(queue.items.front().payload), zmq::send_flags::dontwait)) break;
+    if (!std::exchange(peer.endpoint.first_of_host, true))
+      names_.prefer(peer.endpoint.host, peer.endpoint.ip);
     peer.patience = kFirstRedial;
     peer.stuck_since = Clock::now();
   }

@@ -9,6 +9,7 @@
 
 #include <memory>
 
+#include "common/net/host_names.h"
 #include "common/net/tls_socket.h"
 #include "common/openssl_error.h"
 #include "tools/mosctl/own_line.h"
@@ -27,10 +28,10 @@ struct AddressesFree {
 };
 using Addresses = std::unique_ptr<addrinfo, AddressesFree>;
 
-Result<Addresses> look_up(const std::string& host, std::uint16_t port, int flags) {
+Result<Addresses> look_up(const std::string& host, std::uint16_t port) {
   addrinfo hints{};
   hints.ai_socktype = SOCK_STREAM;
-  hints.ai_flags = flags | AI_NUMERICSERV;
+  hints.ai_flags = AI_NUMERICHOST | AI_NUMERICSERV;
   addrinfo* all = nullptr;
   const int code = ::getaddrinfo(host.c_str(), std::to_string(port).c_str(), &hints, &all);
   if (code == EAI_SYSTEM) return errno_error(host);
@@ -56,7 +57,7 @@ Result<OwnedFd> udp_socket() {
 
 Result<OwnedFd> listen_at(const std::string& address, std::uint16_t port) {
   const std::string where = address + " port " + std::to_string(port);
-  DROVER_TRY(const Addresses found, look_up(address, port, AI_NUMERICHOST | AI_PASSIVE));
+  DROVER_TRY(const Addresses found, look_up(address, port));
   OwnedFd socket(::socket(found->ai_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
   if (!socket) return errno_error(where);
   const int yes = 1;
@@ -90,23 +91,19 @@ void answer_question(int socket, const Token& token) {
 
 Result<OwnedFd> connect_to(const std::string& host, std::uint16_t port,
                            std::chrono::seconds patience) {
-  DROVER_TRY(const Addresses found, look_up(host, port, AI_ADDRCONFIG));
+  DROVER_TRY(const IpAddresses ips, resolve_host(host));
   Error why = unreachable(host);
-  for (const addrinfo* one = found.get(); one != nullptr; one = one->ai_next) {
+  for (const std::string& ip : ips) {
+    DROVER_TRY(const Addresses one, look_up(ip, port));
     OwnedFd socket(::socket(one->ai_family, SOCK_STREAM | SOCK_CLOEXEC, 0));
     // connect(2) waits no longer than this, either (socket(7)).
     const timeval limit{patience.count(), 0};
     if (socket && ::setsockopt(socket.get(), SOL_SOCKET, SO_SNDTIMEO, &limit, sizeof limit) == 0 &&
         ::connect(socket.get(), one->ai_addr, one->ai_addrlen) == 0)
       return socket;
-    why = Error{errno == EINPROGRESS ? ETIMEDOUT : errno, host};
+    if (ip == ips.front()) why = Error{errno == EINPROGRESS ? ETIMEDOUT : errno, host};
   }
   return why;
-}
-
-Result<std::string> address_of(const std::string& host) {
-  DROVER_TRY(const Addresses found, look_up(host, 0, AI_ADDRCONFIG));
-  return text_of(found->ai_addr);
 }
 
 std::string local_address(int socket) {

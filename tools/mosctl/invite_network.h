@@ -25,8 +25,6 @@ void answer_question(int socket, const Token& token);
 /// Connects to `port` of `host`, an address or a name, within `patience` for each of its addresses.
 Result<OwnedFd> connect_to(const std::string& host, std::uint16_t port,
                            std::chrono::seconds patience);
-/// What `host`, an address or a name, means on this machine: the first address, in figures.
-Result<std::string> address_of(const std::string& host);
 /// The address of this machine that the connection uses, in figures.
 std::string local_address(int socket);
 

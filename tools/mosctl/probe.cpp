@@ -11,6 +11,7 @@
 
 #include "common/local/client.h"
 #include "common/net/control_bus.h"
+#include "common/net/host_names.h"
 #include "common/net/peer_link.h"
 #include "common/net/tls_socket.h"
 #include "migrate/migrated/guests/admission.h"
@@ -29,10 +30,11 @@ struct Ports {
   Result<OwnedFd> control;
   Result<OwnedFd> gossip;
 
+  bool any() const { return data || control || gossip; }
   /// Whether none of the three is open, and all for such a reason.
   template <class Reason>
   bool none(Reason reason) const {
-    return !data && !control && !gossip && reason(data) && reason(control) && reason(gossip);
+    return !any() && reason(data) && reason(control) && reason(gossip);
   }
 };
 
@@ -115,39 +117,55 @@ void greet(const Member& member, const std::string& ip, OwnedFd socket, const Pr
   if (link) link->close();
 }
 
+/// Looking a name up cannot be cut short: who waits for it gives up, and it ends with the program.
+Result<IpAddresses> resolve_soon(const std::string& host) {
+  std::promise<Result<IpAddresses>> promise;
+  auto found = promise.get_future();
+  std::thread([host, promise = std::move(promise)]() mutable {
+    promise.set_value(resolve_host(host));
+  }).detach();
+  if (found.wait_for(kProbePatience) != std::future_status::ready) return Error{ETIMEDOUT, host};
+  return found.get();
+}
+
+/// The first of them at which a port is open, as the daemons would find it; or else the first.
+std::pair<std::string, Ports> find_ports(const IpAddresses& ips, const NodeAddress& address) {
+  Ports first = connect_ports(ips.front(), address);
+  for (std::size_t i = 1; i < ips.size() && !first.any(); ++i) {
+    if (is_loopback(ips[i])) continue;
+    if (Ports other = connect_ports(ips[i], address); other.any())
+      return {ips[i], std::move(other)};
+  }
+  return {ips.front(), std::move(first)};
+}
+
 void probe_address(const Member& member, const NodeAddress& address, const Prober& from,
                    Probed& probed) {
-  const auto ip = look_up_soon(address.host);
-  if (!ip) {
+  const auto ips = resolve_soon(address.host);
+  if (!ips) {
     probed.faults.push_back(
         fmt::format("cannot resolve the name {}: add it to /etc/hosts", address.host));
     return;
   }
-  if (is_loopback(*ip)) {
+  if (const std::string& first = ips->front(); is_loopback(first)) {
     probed.faults.push_back(
-        fmt::format("its address {} resolves to {}, which is this machine: {}", address.host, *ip,
-                    address.host == *ip ? how_to_change_address(member.name)
-                                        : "give the name its real address in /etc/hosts"));
+        fmt::format("its address {} resolves to {}, which is this machine: {}", address.host, first,
+                    address.host == first ? how_to_change_address(member.name)
+                                          : "give the name its real address in /etc/hosts"));
     return;
   }
-  Ports ports = connect_ports(*ip, address);
-  if (ports.none(silent)) probed.silent_at = *ip;
-  std::ranges::move(port_faults(member.name, *ip, address, ports),
+  auto [ip, ports] = find_ports(*ips, address);
+  if (ports.none(silent)) probed.silent_at = ip;
+  std::ranges::move(port_faults(member.name, ip, address, ports),
                     std::back_inserter(probed.faults));
-  if (ports.data) greet(member, *ip, *std::move(ports.data), from, probed);
+  if (ports.data) greet(member, ip, *std::move(ports.data), from, probed);
 }
 
 }  // namespace
 
-/// Looking a name up cannot be cut short: who waits for it gives up, and it ends with the program.
 Result<std::string> look_up_soon(const std::string& host) {
-  std::promise<Result<std::string>> promise;
-  auto found = promise.get_future();
-  std::thread([host, promise = std::move(promise)]() mutable {
-    promise.set_value(address_of(host));
-  }).detach();
-  if (found.wait_for(kProbePatience) != std::future_status::ready) return Error{ETIMEDOUT, host};
-  return found.get();
+  DROVER_TRY(const IpAddresses ips, resolve_soon(host));
+  return ips.front();
 }
 
 bool is_loopback(const std::string& ip) { return ip.starts_with("127.") || ip == "::1"; }

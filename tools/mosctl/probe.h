@@ -16,7 +16,7 @@ namespace drover::mosctl {
 /// For each of: a name to be looked up, a port to answer, a link to be made.
 inline constexpr std::chrono::seconds kProbePatience{2};
 
-/// What a host's name, or address, means on this machine, in figures.
+/// What a host's name, or address, means on this machine: the first of resolve_host.
 Result<std::string> look_up_soon(const std::string& host);
 bool is_loopback(const std::string& ip);
 

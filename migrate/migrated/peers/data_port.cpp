@@ -4,11 +4,9 @@
 #include <netdb.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
-#include <sys/eventfd.h>
 #include <sys/socket.h>
 
-#include <atomic>
-#include <thread>
+#include <utility>
 
 #include "common/log.h"
 
@@ -29,12 +27,6 @@ Result<AddressList> look_up(const std::string& host, std::uint16_t port, int fla
   const int code = ::getaddrinfo(host.c_str(), std::to_string(port).c_str(), &hints, &found);
   if (code != 0) return invalid_input(host + ": " + ::gai_strerror(code));
   return AddressList(found);
-}
-
-std::string ip_text(const addrinfo& address) {
-  char text[NI_MAXHOST] = {};
-  ::getnameinfo(address.ai_addr, address.ai_addrlen, text, sizeof text, nullptr, 0, NI_NUMERICHOST);
-  return text;
 }
 
 Status set_blocking(int fd, bool blocking) {
@@ -118,6 +110,10 @@ void DataPort::read_preamble(Entry entry) {
 struct Dialler::Attempt {
   std::vector<NodeAddress> addresses;
   std::size_t next = 0;
+  NodeAddress address;      // the one that is being tried
+  IpAddresses ips;          // what is left to try of it; the first is being tried
+  bool resolving = false;   // there are none yet
+  bool has_failed = false;  // at one of its ips
   Preamble preamble;
   Done done;
   Error last = unreachable("has no address");
@@ -141,49 +137,42 @@ void Dialler::dial(std::vector<NodeAddress> addresses, const Preamble& preamble,
 }
 
 void Dialler::next_address(const std::shared_ptr<Attempt>& attempt) {
-  if (attempt->next >= attempt->addresses.size()) {
-    finish(attempt, attempt->last);
-    return;
+  if (attempt->ips.empty()) {
+    if (attempt->next >= attempt->addresses.size()) return finish(attempt, attempt->last);
+    attempt->address = attempt->addresses[attempt->next++];
+    attempt->has_failed = false;
   }
-  const NodeAddress address = attempt->addresses[attempt->next++];
-  attempt->timer = loop_.after(kPatience, [this, attempt, address] {
-    failed(attempt, Error{ETIMEDOUT, format_data_address(address)});
+  attempt->timer = loop_.after(kPatience, [this, attempt] {
+    failed(attempt, attempt->resolving
+                        ? unreachable(attempt->address.host + ": the name server is not responding")
+                        : Error{ETIMEDOUT, format_data_address(attempt->address)});
   });
-  if (const auto numeric = look_up(address.host, address.data_port, AI_NUMERICHOST))
-    connect(attempt, address, address.host);
-  else
-    resolve(attempt, address);
+  attempt->ips.empty() ? resolve(attempt) : connect(attempt);
 }
 
-/// Looking up a name may wait for a name server, so it is done beside the loop.
-void Dialler::resolve(const std::shared_ptr<Attempt>& attempt, const NodeAddress& address) {
-  struct Answer {
-    std::string ip;  // written before the event
-    OwnedFd event;
-  };
-  auto answer = std::make_shared<Answer>();
-  answer->event.reset(::eventfd(0, EFD_CLOEXEC));
-  if (!answer->event) return failed(attempt, errno_error("eventfd"));
-  auto watch =
-      loop_.watch(answer->event.get(), EPOLLIN, [this, attempt, address, answer](std::uint32_t) {
-        attempt->watch.reset();
-        std::uint64_t count = 0;
-        if (::read(answer->event.get(), &count, sizeof count) < 0 || answer->ip.empty())
-          return failed(attempt, unreachable(address.host + ": unknown host"));
-        connect(attempt, address, answer->ip);
-      });
+void Dialler::resolve(const std::shared_ptr<Attempt>& attempt) {
+  const auto ips = names_.find(attempt->address.host);
+  attempt->resolving = !ips;
+  if (ips && !*ips) return failed(attempt, unreachable(attempt->address.host + ": unknown host"));
+  if (ips) {
+    attempt->ips = **ips;
+    return connect(attempt);
+  }
+  if (names_watch_.active()) return;
+  auto watch = loop_.watch(names_.poll_fd(), EPOLLIN, [this](std::uint32_t) { names_resolved(); });
   if (!watch) return failed(attempt, watch.error());
-  attempt->watch = *std::move(watch);
-  std::thread([answer, host = address.host, port = address.data_port] {
-    if (const auto found = look_up(host, port, 0)) answer->ip = ip_text(**found);
-    ::eventfd_write(answer->event.get(), 1);
-  }).detach();
+  names_watch_ = *std::move(watch);
 }
 
-void Dialler::connect(const std::shared_ptr<Attempt>& attempt, const NodeAddress& address,
-                      const std::string& ip) {
-  const std::string what = format_data_address(address);
-  const auto found = look_up(ip, address.data_port, AI_NUMERICHOST);
+void Dialler::names_resolved() {
+  names_.clear_poll_fd();
+  for (const auto& [key, attempt] : attempts_)
+    if (attempt->resolving) resolve(attempt);
+}
+
+void Dialler::connect(const std::shared_ptr<Attempt>& attempt) {
+  const std::string what = format_data_address(attempt->address);
+  const auto found = look_up(attempt->ips.front(), attempt->address.data_port, AI_NUMERICHOST);
   if (!found) return failed(attempt, found.error());
   attempt->socket.reset(
       ::socket((*found)->ai_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
@@ -215,13 +204,17 @@ void Dialler::connected(const std::shared_ptr<Attempt>& attempt) {
     return failed(attempt, errno_error("send"));
   if (const Status blocking = set_blocking(attempt->socket.get(), true); !blocking)
     return failed(attempt, blocking.error());
+  names_.prefer(attempt->address.host, attempt->ips.front());
   finish(attempt, std::move(attempt->socket));
 }
 
 void Dialler::failed(const std::shared_ptr<Attempt>& attempt, const Error& why) {
   attempt->watch.reset();
   attempt->socket.reset();
-  attempt->last = why;
+  attempt->resolving = false;
+  // The first address of a name is where the node is expected: that error says most.
+  if (!std::exchange(attempt->has_failed, true)) attempt->last = why;
+  if (!attempt->ips.empty()) attempt->ips.erase(attempt->ips.begin());
   attempt->timer =
       loop_.after(std::chrono::nanoseconds::zero(), [this, attempt] { next_address(attempt); });
 }

@@ -13,6 +13,7 @@
 
 #include "common/cluster/identity.h"
 #include "common/event_loop.h"
+#include "common/net/host_names.h"
 #include "common/owned_fd.h"
 #include "common/result.h"
 #include "migrate/migrated/peers/tickets.h"
@@ -68,8 +69,9 @@ class Dialler {
   Dialler& operator=(const Dialler&) = delete;
   ~Dialler();
 
-  /// Tries the addresses in turn, each for at most kPatience, and sends the preamble. Gives a
-  /// connected socket in blocking mode. `done` is called in a later turn of the loop.
+  /// Tries the addresses in turn, and all that a name has, each for at most kPatience, and sends
+  /// the preamble. Gives a connected socket in blocking mode. `done` is called in a later turn of
+  /// the loop.
   void dial(std::vector<NodeAddress> addresses, const Preamble& preamble, Done done);
 
   static constexpr std::chrono::milliseconds kPatience{3000};
@@ -77,15 +79,17 @@ class Dialler {
  private:
   struct Attempt;
   void next_address(const std::shared_ptr<Attempt>& attempt);
-  void connect(const std::shared_ptr<Attempt>& attempt, const NodeAddress& address,
-               const std::string& ip);
-  void resolve(const std::shared_ptr<Attempt>& attempt, const NodeAddress& address);
+  void resolve(const std::shared_ptr<Attempt>& attempt);
+  void names_resolved();
+  void connect(const std::shared_ptr<Attempt>& attempt);
   void connected(const std::shared_ptr<Attempt>& attempt);
   void failed(const std::shared_ptr<Attempt>& attempt, const Error& why);
   void finish(const std::shared_ptr<Attempt>& attempt, Result<OwnedFd> outcome);
 
   EventLoop& loop_;
   std::map<Attempt*, std::shared_ptr<Attempt>> attempts_;
+  HostNames names_;
+  EventLoop::Hold names_watch_;
 };
 
 /// "HOST:PORT", an IPv6 address in brackets.
