@@ -2,6 +2,7 @@
 
 #include <fcntl.h>
 #include <fmt/format.h>
+#include <linux/capability.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <unistd.h>
@@ -18,6 +19,9 @@ namespace drover {
 namespace {
 
 constexpr unsigned long kKernelThreadFlag = 0x00200000;  // PF_KTHREAD of linux/sched.h
+/// pam_systemd(8) gives CAP_WAKE_ALARM to logins on a seat. It allows only timers that wake the
+/// machine (capabilities(7)), and P makes those at home.
+constexpr std::uint64_t kHarmlessCapabilities = std::uint64_t{1} << CAP_WAKE_ALARM;
 
 Result<std::string> read_small_file(const std::string& path) {
   OwnedFd fd(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
@@ -70,6 +74,18 @@ bool looks_dumpable(const std::string& directory, uid_t effective) {
   return !text || !ProcStatus(*text).has_memory();
 }
 
+/// "USER:ROLE:TYPE", and then perhaps a level. The second type is that of services which the policy
+/// does not know.
+bool is_unconfined_context(std::string_view context) {
+  for (int field = 0; field < 2; ++field) {
+    const std::size_t colon = context.find(':');
+    if (colon == std::string_view::npos) return false;
+    context.remove_prefix(colon + 1);
+  }
+  const std::string_view type = context.substr(0, context.find(':'));
+  return type == "unconfined_t" || type == "unconfined_service_t";
+}
+
 std::string read_confinement(const std::string& directory) {
   // Of the LSMs with profiles, AppArmor is the one that answers here; "unconfined" is none.
   for (const char* file : {"/attr/apparmor/current", "/attr/current"}) {
@@ -79,11 +95,11 @@ std::string read_confinement(const std::string& directory) {
     const auto found = words(*text);
     std::string label(found.empty() ? "" : found[0]);
     if (label.empty() || label == "unconfined" || label == "kernel") return "";
-    // Ubuntu has profiles that confine nothing, for programs that make user namespaces.
-    if (found.back() == "(unconfined)") return "";
-    // An SELinux context names a user domain that confines nothing.
-    if (label.find(":unconfined_t:") != std::string::npos) return "";
-    return label;
+    // Ubuntu has profiles that confine nothing, for programs that make user namespaces. In complain
+    // mode, as classic snaps have it, only "deny" rules hold: P is still under them when it opens
+    // a file or executes a program. A stack with a profile that enforces is "(mixed)".
+    if (found.back() == "(unconfined)" || found.back() == "(complain)") return "";
+    return found.size() == 1 && is_unconfined_context(label) ? "" : label;
   }
   return "";
 }
@@ -205,8 +221,9 @@ std::vector<std::string> objections_to_moving(const ProcessStatus& process, bool
     reasons.push_back("runs with setuid or setgid privileges");
   if (uid == 0 && !root_allowed)
     reasons.push_back("runs as root, which this node does not allow (allow-root-jobs)");
-  if (uid != 0 && process.permitted_capabilities != 0)
-    reasons.push_back(fmt::format("has capabilities ({:#x})", process.permitted_capabilities));
+  if (const auto capabilities = process.permitted_capabilities & ~kHarmlessCapabilities;
+      uid != 0 && capabilities != 0)
+    reasons.push_back(fmt::format("has capabilities ({:#x})", capabilities));
   if (!process.dumpable) reasons.push_back("is not dumpable: it protects its memory");
   if (!process.confinement.empty())
     reasons.push_back("is confined by security profile " + process.confinement);

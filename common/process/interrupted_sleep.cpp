@@ -60,6 +60,12 @@ static_assert(offsetof(Record, until) == 0 && offsetof(Record, first) == 16 &&
               offsetof(Record, left) == 40 && offsetof(Record, fourth) == 48 &&
               offsetof(Record, back_to) == 56);
 
+/// Whether the sleep wakes the machine from suspend, as the rest of it has to.
+bool wakes_machine(const Registers& r) {
+  return r.orig_rax == SYS_clock_nanosleep &&
+         (r.rdi == CLOCK_REALTIME_ALARM || r.rdi == CLOCK_BOOTTIME_ALARM);
+}
+
 /// By which clock a sleep that lasts for a time can be made one until a point in time.
 std::optional<clockid_t> continuing_clock(std::uint64_t clock) {
   switch (clock) {
@@ -68,6 +74,8 @@ std::optional<clockid_t> continuing_clock(std::uint64_t clock) {
     case CLOCK_TAI:
       return CLOCK_MONOTONIC;
     case CLOCK_BOOTTIME:
+    case CLOCK_BOOTTIME_ALARM:  // shows the same time, but only where there is a hardware clock
+    case CLOCK_REALTIME_ALARM:
       return CLOCK_BOOTTIME;
     default:
       return std::nullopt;
@@ -97,7 +105,7 @@ Result<Registers> continue_sleep(pid_t tid, const Registers& r, const Sleep& sle
   DROVER_CHECK(memory.write_record(
       page.record(), Record{point, r.rdi, r.rsi, r.rdx, sleep.left.value(), r.r10, r.rip}));
   Registers rest = r;
-  rest.rdi = static_cast<std::uint64_t>(sleep.clock);
+  rest.rdi = static_cast<std::uint64_t>(wakes_machine(r) ? CLOCK_BOOTTIME_ALARM : sleep.clock);
   rest.rsi = TIMER_ABSTIME;
   rest.rdx = page.record().value();
   rest.r10 = 0;

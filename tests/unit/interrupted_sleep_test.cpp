@@ -104,8 +104,10 @@ TEST(InterruptedSleep, IsOneOfAGivenLengthByAClockOfTime) {
   Registers r{};
   r.rax = static_cast<std::uint64_t>(kErestartRestartblock);
   r.orig_rax = SYS_clock_nanosleep;
-  r.rdi = CLOCK_BOOTTIME;
-  EXPECT_TRUE(interrupted_sleep(r));
+  for (const clockid_t clock : {CLOCK_REALTIME_ALARM, CLOCK_BOOTTIME_ALARM, CLOCK_BOOTTIME}) {
+    r.rdi = static_cast<std::uint64_t>(clock);
+    EXPECT_EQ(interrupted_sleep(r).value_or(Sleep{}).clock, CLOCK_BOOTTIME) << clock;
+  }
   r.rsi = TIMER_ABSTIME;
   EXPECT_FALSE(interrupted_sleep(r));
   r.rsi = 0;

@@ -369,6 +369,10 @@ TEST(Objections, EachIsSaidInWords) {
   EXPECT_EQ(only(root, true), "not one: 0");
   EXPECT_EQ(only([](ProcessStatus& p) { p.permitted_capabilities = 0x80; }),
             "has capabilities (0x80)");
+  constexpr std::uint64_t kWakeAlarm = 1UL << 35;
+  EXPECT_EQ(only([](ProcessStatus& p) { p.permitted_capabilities = kWakeAlarm; }), "not one: 0");
+  EXPECT_EQ(only([](ProcessStatus& p) { p.permitted_capabilities = kWakeAlarm | 0x80; }),
+            "has capabilities (0x80)");
   EXPECT_EQ(only([](ProcessStatus& p) { p.dumpable = false; }),
             "is not dumpable: it protects its memory");
   EXPECT_EQ(only([](ProcessStatus& p) { p.confinement = "lsm-profile"; }),
@@ -428,9 +432,16 @@ TEST_F(MadeUpProcess, IsConfinedIfItsLabelSaysSo) {
   EXPECT_EQ(confinement("unconfined\n"), "");
   EXPECT_EQ(confinement("/usr/sbin/ntpd (enforce)\n"), "/usr/sbin/ntpd");
   EXPECT_EQ(confinement("vscode (unconfined)\n"), "");
+  EXPECT_EQ(confinement("snap.code.code (complain)\n"), "");
+  EXPECT_EQ(confinement("snap.code.code//&caged (mixed)\n"), "snap.code.code//&caged");
+  EXPECT_EQ(confinement("a:b:unconfined_t:c (enforce)\n"), "a:b:unconfined_t:c");
+  EXPECT_EQ(confinement("odd (complain) (enforce)\n"), "odd");
   // SELinux ends what it says with a zero; without a policy all processes are the kernel's.
   EXPECT_EQ(confinement(std::string("kernel\0", 7)), "");
   EXPECT_EQ(confinement(std::string("unconfined_u:unconfined_r:unconfined_t:s0\0", 42)), "");
+  EXPECT_EQ(confinement("system_u:system_r:unconfined_service_t:s0"), "");
+  EXPECT_EQ(confinement("u:r:unconfined_t"), "");
+  EXPECT_EQ(confinement("u:r:unconfined_tool_t:s0"), "u:r:unconfined_tool_t:s0");
   EXPECT_EQ(confinement(std::string("u:r:httpd_t:s0\0", 15)), "u:r:httpd_t:s0");
 }
 
