@@ -438,15 +438,14 @@ Status BodyBuilder::install_filter() {
                      reinterpret_cast<sock_filter*>(code_at.value())};
   DROVER_CHECK(body_.memory.write_record(at, program));
   DROVER_CHECK(body_.memory.write(code_at, std::as_bytes(std::span(filter))));
+  const std::uint64_t flags = SECCOMP_FILTER_FLAG_NEW_LISTENER | SECCOMP_FILTER_FLAG_TSYNC |
+                              SECCOMP_FILTER_FLAG_TSYNC_ESRCH |
+                              (body_.is_freezable ? 0 : SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV);
   std::uint64_t fd = 0;
   {
     DROVER_TRY(Injection injection, Injection::trapping(leader(), body_.scratch));
-    DROVER_TRY(fd, injection.call(
-                       "seccomp", SYS_seccomp,
-                       {SECCOMP_SET_MODE_FILTER,
-                        SECCOMP_FILTER_FLAG_NEW_LISTENER | SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV |
-                            SECCOMP_FILTER_FLAG_TSYNC | SECCOMP_FILTER_FLAG_TSYNC_ESRCH,
-                        at.value()}));
+    DROVER_TRY(
+        fd, injection.call("seccomp", SYS_seccomp, {SECCOMP_SET_MODE_FILTER, flags, at.value()}));
     DROVER_CHECK(injection.end());
   }
   body_.listener.reset(

@@ -54,6 +54,8 @@ class BodyBuilder {
   /// Translates what the threads have saved on their stacks in the format of home's CPU, once all
   /// pages are written, and makes CPUID fault if it is to answer as home's.
   Status adapt_to_cpu(const ProcessState& state, const HomeCpu& home);
+  /// To be called before `load` (Body::is_freezable).
+  void make_freezable() { body_.is_freezable = true; }
   /// Everything but registers: signal actions, memory fields, per-thread registrations, and
   /// last the filter. `possible_cpus` bounds the CPU ids the body may see.
   Status load(const ProcessState& state, const Identity& identity);

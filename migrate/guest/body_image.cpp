@@ -121,6 +121,7 @@ Status ImageReceiver::on_identity(const Identity& identity) {
   DROVER_CHECK(confine_self());
   DROVER_TRY(auto blank, sandbox_->make_blank(identity.pid));
   DROVER_TRY(builder_, BodyBuilder::over(std::move(blank)));
+  if (hosting_.freezable) builder_->make_freezable();
   return {};
 }
 

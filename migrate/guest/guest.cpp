@@ -128,6 +128,7 @@ Status Guest::start() {
   hosting_.job_uid = host.job_uid();
   hosting_.job_gid = host.job_gid();
   hosting_.outer_uid = host.outer_uid();
+  hosting_.freezable = host.freezable();
   DROVER_TRY(hosting_.home_cpu, home_cpu_in(host));
   job_ = host.job();
   epoch_ = host.epoch();

@@ -38,6 +38,14 @@ void SynchronousWakeUps::note_call(const OwnedFd& listener, const seccomp_notif&
   if (is_on != was_on) ioctl(listener.get(), kSetFlags, is_on ? kSyncWakeUp : 0UL);
 }
 
+Status CallNotification::place_in_call() const {
+  DROVER_TRY(Registers r, thread_.thread.registers());
+  r.rip = call_.instruction_pointer;
+  r.orig_rax = static_cast<std::uint64_t>(call_.nr);
+  r.rax = static_cast<std::uint64_t>(kErestartnointr);
+  return thread_.thread.set_registers(r);
+}
+
 Status CallNotification::answer(std::int64_t result) {
   const bool waits_stopped = state_.is(RunState::kInCallStopped);
   state_.enter(RunState::kRunning);

@@ -1,5 +1,17 @@
 // The seccomp notification of a thread's latest call, and the ways to answer it
 // (seccomp_unotify(2)).
+//
+// As a rule only SIGKILL ends the wait for a notification that has been received
+// (SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV). The kernel's freezer, which runs before a suspend and
+// before Xen saves or migrates a DomU, cannot freeze a thread in that wait. It does freeze the
+// supervisor, so no answer comes, and the suspend fails (try_to_freeze_tasks in
+// kernel/power/process.c).
+//
+// So a freezable body's filter lacks that flag. Then the freezer ends the wait, the call is
+// notified anew after the thaw, and an answer can be lost although its ioctl succeeds
+// (seccomp_do_user_notification in kernel/seccomp.c). A call that runs in the body is simply let
+// through again. All others are answered in a ptrace stop, which is frozen as it is, and costs some
+// microseconds (ThreadControl::hold_in_call).
 #pragma once
 
 #include <linux/seccomp.h>
@@ -42,7 +54,13 @@ class CallNotification {
       : body_(body), thread_(thread), state_(state) {}
 
   /// The thread has made a new call: the functions below are about that one from now on.
-  void begin(const seccomp_notif& notification) { id_ = notification.id; }
+  void begin(const seccomp_notif& notification) {
+    id_ = notification.id;
+    call_ = notification.data;
+  }
+  /// The thread has left its wait and is stopped, in the call or about to make it again: gives it
+  /// the registers that it has in the call.
+  Status place_in_call() const;
 
   /// Ends the call with `result`, a negative errno or restart code if it fails. The thread runs on,
   /// whether it has waited in the kernel or in a stop. No error if it has been killed.
@@ -63,6 +81,7 @@ class CallNotification {
   const BodyThread& thread_;
   RunState& state_;
   std::uint64_t id_ = 0;
+  seccomp_data call_{};
 };
 
 }  // namespace drover

@@ -106,6 +106,11 @@ Status SignalQueue::forget_vanished() {
   std::erase_if(queued_, [](const auto& entry) { return entry.second.empty(); });
   if (queued_.empty()) return {};
   DROVER_TRY(const SignalMask pending, pending_signals(thread_.tid));
+  if (body_.is_freezable && !state_.frozen()) {
+    // It may have left its call for one, which is no longer pending in the stop for its delivery.
+    DROVER_TRY(const char doing, thread_state(thread_.tid));
+    if (doing == 't') return {};
+  }
   std::erase_if(queued_,
                 [&](const auto& entry) { return (pending & signal_bit(entry.first)) == 0; });
   return {};

@@ -11,7 +11,9 @@ namespace drover {
 
 Status StopHandler::on_stop(const Stop& stop) {
   if (stop.gone()) return on_exit(stop);
-  if (stop.kind == Stop::Kind::kSignal) return on_signal_stop(stop.signal);
+  // A signal from this node can take a freezable body out of its exit, which home knows of.
+  const bool is_ending = state_.leaving() || state_.exiting();
+  if (stop.kind == Stop::Kind::kSignal && !is_ending) return on_signal_stop(stop.signal);
   return thread_.thread.resume();
 }
 

@@ -1,9 +1,21 @@
 #include "remote-syscall/guest/thread_control.h"
 
+#include <sys/syscall.h>
+#include <unistd.h>
+
+#include <cerrno>
 #include <optional>
 #include <utility>
 
 namespace drover {
+namespace {
+
+/// SIGKILL takes a thread out of its stop. `look` hears of its end.
+Status unless_killed(const Status& request) {
+  return request || request.error().code == ESRCH ? Status{} : request;
+}
+
+}  // namespace
 
 Status ThreadControl::run() {
   DROVER_CHECK(restart_.note_stopped_call());
@@ -59,8 +71,55 @@ Status ThreadControl::group_stop() {
   return {};
 }
 
+Status ThreadControl::hold_in_call() {
+  if (!body_.is_freezable || state_.is(RunState::kInCallStopped) || state_.gone()) return {};
+  DROVER_CHECK(thread_.thread.interrupt());
+  DROVER_TRY(const Stop stop, thread_.thread.wait_for_stop());
+  interrupted_ = false;
+  if (stop.gone()) return stops_.on_stop(stop);
+  // The answer discards the signal of this stop, which is to come after the call.
+  if (stop.kind == Stop::Kind::kSignal) syscall(SYS_tgkill, body_.pid, thread_.tid, stop.signal);
+  if (!state_.is(RunState::kInMaskChange)) state_.enter(RunState::kInCallStopped);
+  return unless_killed(notification_.place_in_call());
+}
+
+Status ThreadControl::finish_mask_change() {
+  if (state_.gone()) return {};
+  const Result<Stop> end = execute_held_call();
+  if (!end) return unless_killed(end.error());
+  if (end->gone()) return stops_.on_stop(*end);
+  DROVER_CHECK(signals_.queue_arrived());
+  // Any stop since has used it up.
+  if (interrupted_) DROVER_CHECK(unless_killed(thread_.thread.interrupt()));
+  return unless_killed(thread_.thread.resume());
+}
+
+// By the instruction in the scratch, whose calls the filter does not hold.
+Result<Stop> ThreadControl::execute_held_call() {
+  const TracedThread& thread = thread_.thread;
+  DROVER_TRY(const Registers held, thread.registers());
+  Registers r = held;
+  r.rip = body_.scratch.in_trapping_call().value();
+  DROVER_CHECK(thread.set_registers(r));
+  for (;;) {
+    DROVER_TRY(const std::optional<Stop> other, thread.enter_call());
+    if (!other) break;
+    if (other->gone()) return *other;
+  }
+  DROVER_CHECK(thread.resume_to_syscall());
+  DROVER_TRY(const Stop end, thread.wait_for_stop());
+  if (end.gone()) return end;
+  DROVER_TRY(r, thread.registers());
+  if (r.orig_rax != held.orig_rax) return end;  // rt_sigreturn has set all registers
+  r.rip = r.rcx = held.rip;
+  DROVER_CHECK(thread.set_registers(r));
+  return end;
+}
+
 // Stopped first, then answered.
 Status ThreadControl::stop_in_call(std::int64_t result) {
+  DROVER_CHECK(hold_in_call());
+  if (state_.gone()) return {};
   DROVER_CHECK(thread_.thread.interrupt());
   notification_.await_firm_wait();
   DROVER_CHECK(notification_.answer(result));

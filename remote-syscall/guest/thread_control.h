@@ -18,10 +18,11 @@ namespace drover {
 class ThreadControl {
  public:
   /// All outlive this.
-  ThreadControl(const BodyThread& thread, RunState& state, ThreadChannel& home,
+  ThreadControl(const Body& body, const BodyThread& thread, RunState& state, ThreadChannel& home,
                 CallNotification& notification, SignalQueue& signals, CallRestart& restart,
                 StopHandler& stops)
-      : thread_(thread),
+      : body_(body),
+        thread_(thread),
         state_(state),
         home_(home),
         notification_(notification),
@@ -44,6 +45,12 @@ class ThreadControl {
   /// Stops it where it is, to go on there: unless it runs no further anyway.
   Status group_stop();
 
+  /// Makes sure that the thread gets the answer to its call, whatever wakes it meanwhile: in a
+  /// freezable body it waits in a stop from now on (call_notification.h).
+  Status hold_in_call();
+  /// Has it execute the change of its mask in which it is held, and run on. Signals that have
+  /// arrived, and a stop that it was asked for, come before the call returns.
+  Status finish_mask_change();
   /// Ends the call that it is in with `result`, and freezes it before it returns from there.
   Status stop_in_call(std::int64_t result);
   /// Freezes it before the call that it is in, which starts anew at home, and asks for a
@@ -51,10 +58,12 @@ class ThreadControl {
   Status need_home(int call);
 
  private:
+  Result<Stop> execute_held_call();
   Status stop_now();
   Status wait_frozen();
   Status wait_for_freeze();
 
+  const Body& body_;
   const BodyThread& thread_;
   RunState& state_;
   ThreadChannel& home_;

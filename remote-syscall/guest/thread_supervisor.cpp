@@ -39,7 +39,7 @@ ThreadSupervisor::ThreadSupervisor(Body& body, BodyThread& thread, SecureChannel
       restart_(body, thread),
       access_(body, thread, state_, home_),
       stops_(body, thread, state_, home_, mirror_, signals_, restart_, access_),
-      control_(thread, state_, home_, notification_, signals_, restart_, stops_),
+      control_(body, thread, state_, home_, notification_, signals_, restart_, stops_),
       call_(body, thread, state_, home_, cpu, restart_),
       interruption_(state_, notification_, signals_, restart_, stops_, control_, call_),
       creator_(body, thread, state_, home_, control_, call_),
@@ -48,10 +48,19 @@ ThreadSupervisor::ThreadSupervisor(Body& body, BodyThread& thread, SecureChannel
       mapper_(body, thread, state_, home_, control_, call_) {}
 
 Status ThreadSupervisor::dispatch(const seccomp_notif& notification) {
+  notification_.begin(notification);
+  // These have been looked at before: a child's calls, and an exit that is made again after a thaw.
+  if (has_child() || state_.leaving()) return notification_.let_through();
+  if (state_.exiting()) return {};
+  DROVER_CHECK(begin_call(notification));
+  // Only now, while the call is on its way home.
+  const bool awaits_reply = state_.waits_in_kernel() || state_.is(RunState::kInMaskChange);
+  return awaits_reply ? control_.hold_in_call() : Status{};
+}
+
+Status ThreadSupervisor::begin_call(const seccomp_notif& notification) {
   const int number = notification.data.nr;
   constexpr int kX32Bit = 0x40000000;
-  notification_.begin(notification);
-  if (has_child()) return notification_.let_through();  // it has been looked at before
   // A signal that was sent before the call is taken before it: the call begins after that.
   DROVER_TRY(const bool signal_first, signals_.has_deliverable());
   if (signal_first) return notification_.answer(restart_.if_signalled());
@@ -139,6 +148,7 @@ Status ThreadSupervisor::on_mask_set() {
   if (!state_.is(RunState::kInMaskChange))
     return malformed("unexpected reply to a signal mask change");
   state_.enter(RunState::kRunning);
+  if (body_.is_freezable) return control_.finish_mask_change();
   DROVER_CHECK(signals_.queue_arrived());
   return notification_.let_through();
 }
@@ -149,6 +159,7 @@ Status ThreadSupervisor::on_signal(const SignalMessage& message) {
 }
 
 Status ThreadSupervisor::on_own_signal(const siginfo_t& info, bool is_sender) {
+  if (is_sender) DROVER_CHECK(control_.hold_in_call());
   DROVER_CHECK(signals_.queue_own(info));
   if (is_sender) notification_.await_firm_wait();
   return {};
@@ -162,7 +173,8 @@ Status ThreadSupervisor::forward(int number, const CallArguments& arguments) {
     DROVER_TRY(const ShortAnswer result, shortcuts_.answer(held));
     if (result) {
       restart_.note(*result);
-      return notification_.answer(*result);
+      DROVER_CHECK(control_.hold_in_call());
+      return state_.gone() ? Status{} : notification_.answer(*result);
     }
   }
   DROVER_TRY(const bool can_travel, call_.marshal(number, arguments, body_.memory));

@@ -91,6 +91,7 @@ class ThreadSupervisor {
 
  private:
   bool has_child() const { return vfork_.has_child() || fork_.has_child(); }
+  Status begin_call(const seccomp_notif& notification);
   Status forward(int number, const CallArguments& arguments);
   bool is_news(const CallReply& reply) const;
   Status answer_from_ahead();

@@ -264,8 +264,13 @@ Program decide(int number, std::int32_t pid, ForeignAddress ours,
                const DifferentRanges& different) {
   const Syscall& row = syscall_row(number);
   if (is_made_by_the_guest(number)) return only_there(ours);
-  if (!ever_local(row)) return {answer(false)};
-  Program program = check_addresses(number, pid, ours, different);
+  const bool changes_mask = number == SYS_rt_sigprocmask || number == SYS_rt_sigreturn;
+  Program program = changes_mask ? if_there(ours, answer(true)) : Program{};
+  if (!ever_local(row)) {
+    program.push_back(answer(false));
+    return program;
+  }
+  append(program, check_addresses(number, pid, ours, different));
   append(program, number == SYS_mmap ? mapping_of_files_there(row, pid, ours) : decide(row, pid));
   return program;
 }

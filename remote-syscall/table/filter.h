@@ -19,8 +19,9 @@ struct DifferentRanges {
 /// The filter of the process `pid` (as it sees itself): SECCOMP_RET_ALLOW for what the table
 /// calls local, SECCOMP_RET_USER_NOTIF for everything else: other classes, unknown numbers,
 /// x32 and 32-bit calls. Where `ours` is the instruction pointer, what the guest makes
-/// the body execute is allowed too: clone3(2), close(2), recvmsg(2), rt_sigaction(2) and mmap(2) of
-/// a file. See Documentation/userspace-api/seccomp_filter.rst.
+/// the body execute is allowed too: clone3(2), close(2), recvmsg(2), rt_sigaction(2), mmap(2) of a
+/// file, and the calls that change the signal mask. See
+/// Documentation/userspace-api/seccomp_filter.rst.
 ///
 /// Elsewhere a local call is held, too, if it may be about memory that differs (local_addresses.h).
 /// One for which a file differs always may: a filter cannot know where files will be mapped.

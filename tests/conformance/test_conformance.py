@@ -3,7 +3,8 @@
     pytest test_conformance.py              everything (root; brings up a lab of three nodes)
     pytest test_conformance.py -k "not moved"   without Drover, as any user
 
-Environment: DROVER_BUILD_DIR (default: build), DROVER_CONFORM_ROUNDS, DROVER_CONFORM_SEED,
+Environment: DROVER_CONFORM_CONF (lines for the nodes' drover.conf),
+DROVER_BUILD_DIR (default: build), DROVER_CONFORM_ROUNDS, DROVER_CONFORM_SEED,
 DROVER_CONFORM_PARALLEL. The seed of the moments of moving is printed; results of the moved runs are
 left in conformance-results.json in the build directory.
 """
@@ -109,7 +110,7 @@ def moved_runs(request, native_runs):
     from lab import Lab  # pylint: disable=import-outside-toplevel
 
     print(f"seed of the moves: DROVER_CONFORM_SEED={SEED}")
-    lab = Lab(3)
+    lab = Lab(3, conf=os.environ.get("DROVER_CONFORM_CONF", "").splitlines())
     runs = None
     try:
         names = selected(request, test_moved.__name__)

@@ -172,8 +172,10 @@ TEST(Filter, TheGuestsOwnCallsAreAllowedFromTheirPlaceAlone) {
   for (int number = 0; number < 600; ++number) {
     seccomp_data data = call(number, {}, AUDIT_ARCH_X86_64);
     data.instruction_pointer = kOurs.value();
+    if (number == SYS_rt_sigprocmask) data.args[1] = kPageSize;  // not only a question
     const bool allowed = number == SYS_clone3 || number == SYS_close || number == SYS_recvmsg ||
-                         number == SYS_rt_sigaction || number == SYS_mmap ||
+                         number == SYS_rt_sigaction || number == SYS_rt_sigprocmask ||
+                         number == SYS_rt_sigreturn || number == SYS_mmap ||
                          may_be_about_a_file(number, {});
     EXPECT_EQ(run(program, data), allowed ? SECCOMP_RET_ALLOW : verdict(number, {}))
         << syscall_name(number);
