@@ -113,6 +113,8 @@ const std::vector<OptionSpec>& key_table() {
        "CPU weight of all guests together; other cgroups have 100", 1, 10000},
       {"adopt", 0, kRules, "RULES", "",
        "processes that may be moved although not started by mosrun"},
+      {"freezable-guests", 0, kYesNo, "yes|no", "no",
+       "let the kernel suspend with guests at any time; if unset, yes in a Xen DomU"},
       {"cache-size-mb", 0, kNumber, "MB", "4096", "maximum size of the file cache", 1, 1U << 30},
       {"history-moves", 0, kNumber, "N", "100000", "number of moves kept in the history", 1,
        10'000'000},

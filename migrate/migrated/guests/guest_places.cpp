@@ -197,6 +197,7 @@ void GuestPlaces::channel(OwnedFd socket, const Ticket& ticket) {
   body.set_job_uid(place.request.uid());
   body.set_job_gid(place.request.gid());
   body.set_outer_uid(place.outer_uid);
+  body.set_freezable(context_.settings.freezable_guests);
   body.set_key(to_field(place.channel_key));
   body.set_protocol(place.answer.protocol());
   body.set_state_format(place.request.home().state_format());

@@ -7,6 +7,7 @@
 
 #include "common/fault.h"
 #include "common/net/control_bus.h"
+#include "common/process/memory_map.h"
 #include "migrate/debug_switch.h"
 
 namespace drover {
@@ -51,6 +52,16 @@ Status check_guest_uids(const Options& options) {
                            user->pw_name + ", whose uid " + std::to_string(user->pw_uid) +
                            " is in the guest uid range");
   return {};
+}
+
+/// Its processes are frozen for each save and live migration (do_suspend in the kernel's
+/// drivers/xen/manage.c).
+bool runs_in_xen_domu() {
+  const auto has = [](const char* file, const char* word) {
+    const auto text = read_proc_file(file);
+    return text && text->find(word) != std::string::npos;
+  };
+  return has("/sys/hypervisor/type", "xen") && !has("/proc/xen/capabilities", "control_d");
 }
 
 /// A node listens at all of these, by one daemon or the other.
@@ -102,6 +113,7 @@ Options daemon_options() {
                           "max-guests-per-user",
                           "guest-weight",
                           "adopt",
+                          "freezable-guests",
                           "cache-dir",
                           "cache-size-mb",
                           "log-level",
@@ -153,6 +165,8 @@ Result<DaemonSettings> daemon_settings(const Options& options) {
   s.allow_narrower_cpus = options.yes("allow-narrower-cpus");
   s.guest_weight = static_cast<unsigned>(options.number("guest-weight"));
   DROVER_TRY(s.adopt, adopt_rules(options));
+  s.freezable_guests =
+      options.given("freezable-guests") ? options.yes("freezable-guests") : runs_in_xen_domu();
   s.cache_dir = options.text("cache-dir");
   s.cache_bytes = static_cast<std::uint64_t>(options.number("cache-size-mb")) << 20;
   s.history_moves = options.number("history-moves");

@@ -46,6 +46,7 @@ struct DaemonSettings {
   bool allow_narrower_cpus = false;
   unsigned guest_weight = 0;  ///< of all guests together, where a process group of the node has 100
   std::vector<AdoptRule> adopt;
+  bool freezable_guests = false;
   std::string cache_dir;
   std::uint64_t cache_bytes = 0;
   std::uint64_t history_moves = 0;
