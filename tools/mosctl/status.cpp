@@ -4,6 +4,7 @@
 #include <cstdio>
 #include <optional>
 
+#include "common/kernel_features.h"
 #include "tools/mosctl/commands.h"
 #include "tools/node_json.h"
 #include "tools/table.h"
@@ -64,6 +65,8 @@ std::string policy_words(const local::NodeStatus& own) {
   if (own.draining()) return words + "guests are being sent away (expel)";
   if (own.no_time_namespaces())
     return words + "not accepting guests: this kernel has no time namespaces";
+  if (!has_checkpoint_restore())
+    return words + "not accepting guests: this kernel lacks CONFIG_CHECKPOINT_RESTORE";
   if (own.spare()) return words + "not accepting guests";
   return words + (own.blocked() ? "not accepting guests (block)" : "accepting guests");
 }

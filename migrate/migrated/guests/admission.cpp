@@ -11,6 +11,7 @@
 #include <sstream>
 
 #include "common/cpu/cpuid_table.h"
+#include "common/kernel_features.h"
 #include "common/local/messages.h"
 #include "common/machine_memory.h"
 #include "common/process/extended_state.h"
@@ -144,6 +145,8 @@ Status admit_body(const peer::PrepareBody& body, const Member& from, const HostP
   if (!state.time_namespaces)
     return refusal("does not accept guests: its kernel has no time namespaces (" + own.kernel() +
                    ")");
+  if (!has_checkpoint_restore())
+    return refusal("does not accept guests: its kernel lacks CONFIG_CHECKPOINT_RESTORE");
   if (policy.block) return refusal("is blocked: it does not accept guests");
   if (state.guests >= policy.max_guests)
     return refusal(fmt::format("already has {} guests (max-guests)", state.guests));

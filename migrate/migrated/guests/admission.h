@@ -43,7 +43,7 @@ Result<HostState> read_host_state();
 NodeMemory read_node_memory(const std::string& top_cgroup);
 
 /// Whether this kernel has them (time_namespaces(7)). Without, a guest's monotonic clock would
-/// jump, so none is taken. User Mode Linux has none.
+/// jump, so none is taken. User Mode Linux 6.12 has none.
 bool has_time_namespaces();
 
 /// Takes the body in, or says why not: "does not take guests" and the like, to be read after

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "common/foreign_words.h"
+#include "common/kernel_features.h"
 #include "common/log.h"
 #include "migrate/migrated/guests/admission.h"
 #include "migrate/migrated/requests/done_reply.h"
@@ -32,9 +33,10 @@ void log_policy(const NodePolicy& policy) {
            policy.stay()    ? "stay"
            : policy.spare() ? "leave wherever possible"
                             : "may leave",
-           policy.draining()                          ? "are sent away"
-           : policy.block() || !has_time_namespaces() ? "are not accepted"
-                                                      : "are accepted");
+           policy.draining() ? "are sent away"
+           : policy.block() || !has_time_namespaces() || !has_checkpoint_restore()
+               ? "are not accepted"
+               : "are accepted");
   if (!policy.saved()) log_warn("{}", unsaved_warning(policy));
 }
 

@@ -6,6 +6,7 @@
 #include <string>
 #include <utility>
 
+#include "common/kernel_features.h"
 #include "common/local/messages.h"
 #include "migrate/migrated/guests/admission.h"
 #include "migrate/migrated/node/node_policy.h"
@@ -27,7 +28,8 @@ Result<LocalServer::Replies> StatusRequests::status(const PeerCredentials& who) 
     status.set_zone(self->zone);
   status.set_jobs(static_cast<std::uint32_t>(jobs_.jobs().size()));
   status.set_guests(static_cast<std::uint32_t>(places_.count()));
-  status.set_blocked(context_.policy.block() || !has_time_namespaces());
+  status.set_blocked(context_.policy.block() || !has_time_namespaces() ||
+                     !has_checkpoint_restore());
   status.set_no_time_namespaces(!has_time_namespaces());
   status.set_stay(context_.policy.stay());
   status.set_spare(context_.policy.spare());
