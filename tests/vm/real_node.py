@@ -42,8 +42,12 @@ class RealNode:
 
     def __init__(self, machines: list[Machine]):
         self.lab = Lab(1, daemons=False)
-        self._connect()
-        self._found(machines)
+        try:
+            self._connect()
+            self._found(machines)
+        except BaseException:
+            self.__exit__()
+            raise
 
     def _connect(self) -> None:
         init = str(self.lab.status()["n1"]["init"])
@@ -89,6 +93,7 @@ class RealNode:
 
     def __exit__(self, *_) -> None:
         print(self.lab.daemon_logs())
+        subprocess.run(["ip", "link", "delete", "real"], check=False)  # it would outlast its namespace for a while
         self.lab.down()
 
 
