@@ -45,6 +45,9 @@ std::string registers_of(const Component& component) {
 }
 
 bool may_be_dropped(const Component& component, ByteView bytes, Toward toward) {
+  // XSAVE writes only two registers of this one. In a signal frame the rest is an old stack.
+  constexpr std::uint32_t kMpxControl = 4;
+  if (component.number == kMpxControl) bytes = bytes.first(std::min<std::size_t>(16, bytes.size()));
   if (std::ranges::all_of(bytes, [](std::byte b) { return b == std::byte{0}; })) return true;
   return component.number == kKeyRights &&
          (toward == Toward::kHome ||

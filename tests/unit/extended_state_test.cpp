@@ -89,6 +89,12 @@ TEST(ExtendedState, ImpossibleFormatsAreRefused) {
   }
 }
 
+TEST(ExtendedState, ThePaddingOfMpxIsNoRegister) {
+  Bytes state = state_in(kIntelWithMpx, 0b10011);
+  std::fill_n(&state[1024], 16, std::byte{0});
+  EXPECT_TRUE(translate_state(state, kIntelWithMpx, kAvx, Toward::kNode));
+}
+
 TEST(ExtendedState, WhatTheLibrarySavesHasToFitIntoTheRoomOfHome) {
   EXPECT_TRUE(check_room_for_state(kWithoutXsave, false, kIntelWithMpx));
   EXPECT_TRUE(check_room_for_state(kAvx, false, kAmdWithKeys));
