@@ -11,8 +11,14 @@
 
 namespace drover {
 
-/// The group at the top of a hierarchy in which each guest has one of its own.
+/// The group in which each guest has one of its own. It is at the top of a hierarchy, or in that of
+/// its unit.
 inline constexpr char kGuestsCgroup[] = "drover-guests";
+
+/// The group that systemd delegates to the unit for the group `name`, while that is running.
+inline std::string unit_cgroup(const std::string& top, const std::string& name) {
+  return top + "/" + name + ".service";
+}
 
 /// One hierarchy's directory.
 struct CgroupDirectory {

@@ -11,15 +11,19 @@ namespace drover {
 GuestProcesses::GuestProcesses(const KernelFiles& files) : files_(files) {
   for (const CgroupDirectory& own :
        parse_cgroups(files.read("/proc/self/cgroup"), files.read("/proc/self/mountinfo"))) {
-    const std::string group = own.top + "/" + kGuestsCgroup;
-    if (own.unified() || own.has("cpu")) groups_.push_back(group);
-    if (own.unified()) usage_path_ = group + "/cpu.stat";
-    if (own.has("cpuacct") && usage_path_.empty()) usage_path_ = group + "/cpuacct.usage";
+    for (const std::string& parent : {own.top, unit_cgroup(own.top, kGuestsCgroup)}) {
+      const std::string group = parent + "/" + kGuestsCgroup;
+      if (own.unified() || own.has("cpu")) groups_.push_back(group);
+      if (own.unified()) usage_paths_.insert(usage_paths_.begin(), group + "/cpu.stat");
+      if (own.has("cpuacct")) usage_paths_.push_back(group + "/cpuacct.usage");
+    }
   }
 }
 
 std::optional<std::uint64_t> GuestProcesses::cpu_time_ns() const {
-  return cgroup_cpu_time_ns(files_, usage_path_);
+  for (const std::string& path : usage_paths_)
+    if (const auto time = cgroup_cpu_time_ns(files_, path)) return time;
+  return std::nullopt;
 }
 
 const std::vector<pid_t>& GuestProcesses::find() {

@@ -26,8 +26,8 @@ class GuestProcesses {
 
  private:
   const KernelFiles& files_;
-  std::vector<std::string> groups_;  // one a hierarchy
-  std::string usage_path_;
+  std::vector<std::string> groups_;       // where they may be, in each hierarchy
+  std::vector<std::string> usage_paths_;  // those of version 2 first
   std::vector<pid_t> pids_;
 };
 

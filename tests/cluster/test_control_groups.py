@@ -258,7 +258,7 @@ def systemd(module_lab):
     made = module_lab(2, conf=["lease-seconds = 8"])
     made.stop_daemon("n1")
     node = SystemdNode(made, "n1")
-    node.run("systemd-run", "--unit=migrated", "-p", "KillMode=process", "-p", "Delegate=yes", BIN / "migrated")
+    node.run("systemd-run", "--unit=migrated", "-p", "KillMode=process", BIN / "migrated")
     wait_until(lambda: node.run(BIN / "mosps", check=False).returncode == 0, what="migrated answers")
     return node
 

@@ -112,6 +112,20 @@ TEST_F(MemoryCgroup, OfVersion2IsReadWithoutItsCacheAndLimited) {
   EXPECT_EQ(std::filesystem::file_size(top_ + "/drover-guests/memory.max"), 4);
 }
 
+TEST_F(MemoryCgroup, IsBelowItsUnitOnceTheOneAtTheTopHasGone) {
+  const std::string below = "drover-guests.service/drover-guests";
+  std::filesystem::create_directories(top_ + "/" + below);
+  EXPECT_EQ(guests_cgroup(top_), top_ + "/drover-guests");
+  std::filesystem::remove(top_ + "/drover-guests");
+  put("cgroup.controllers", "cpu memory\n");
+  put("cgroup.subtree_control", "");
+  EXPECT_FALSE(limit_guests_memory(top_, 4096));
+  EXPECT_EQ(std::filesystem::file_size(top_ + "/cgroup.subtree_control"), 0) << "it is systemd's";
+  put(below + "/memory.max", "");
+  ASSERT_TRUE(limit_guests_memory(top_, 4096));
+  EXPECT_EQ(std::filesystem::file_size(top_ + "/" + below + "/memory.max"), 4);
+}
+
 TEST_F(MemoryCgroup, SlabThatCanBeReclaimedIsNotUsed) {
   put("memory.current", "1000\n");
   put("memory.stat", "anon 300\nslab_reclaimable 600\nslab_unreclaimable 100\nslab 700\n");

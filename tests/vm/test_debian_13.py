@@ -1,6 +1,7 @@
 """The packages on Debian 13, with its own kernel, systemd on version 2 of control groups alone, AppArmor and
 DKMS."""
 
+import errno
 import json
 import time
 
@@ -13,10 +14,21 @@ pytestmark = pytest.mark.slow
 
 START = "systemctl enable --now migrated loadd drover-drain"
 LEASE = 60  # seconds, unless drover.conf says otherwise
+UNIT = "/sys/fs/cgroup/drover-guests.service"
+GUESTS = f"{UNIT}/drover-guests"
 SAVES = 'trap "echo saved; exit 7" TERM; echo $$; while :; do :; done'
 # Once the file is there it fills so many megabytes, and says so.
 GROWS = """$| = 1; print "$$\\n"; my ($file, $megabytes) = @ARGV; sleep 1 until -e $file;
 push @held, "x" x (1 << 20) while $megabytes--; print "grown\\n"; sleep"""
+# Sleeps for an hour by CLOCK_BOOTTIME_ALARM, and says after SIGUSR1 how that ended and how many seconds were left.
+ALARM_SLEEP = """$| = 1; print "$$\\n"; $SIG{USR1} = sub {};
+my $length = pack "qq", 3600, 0; my $left = pack "qq", 0, 0;
+syscall 230, 9, 0, $length, $left; printf "%d %d\\n", $!, unpack "q", $left"""
+PROFILE = "profile lenient flags=(complain) {\n  /usr/** ix,\n  deny /home/anna/secret r,\n}\n"
+# Once the file is there it says what it can read.
+READS = """$| = 1; print "$$\\n"; sleep 1 until -e "/run/read";
+print join(" ", map { open(my $file, "<", $_) ? "read" : "denied" } "/etc/passwd", "/home/anna/secret"), "\\n";
+sleep"""
 
 
 @pytest.fixture(scope="module")
@@ -56,9 +68,16 @@ def test_a_guest_has_its_profile_and_its_low_weight(nodes):
     job.move("two")
     body = two.out("pgrep -x numbers")
     assert two.out(f"cat /proc/{body}/attr/current") == "drover-guest (unconfined)"
-    assert two.out(f"cat /proc/{body}/cgroup").startswith("0::/drover-guests/")
+    assert two.out(f"cat /proc/{body}/cgroup").startswith("0::/drover-guests.service/drover-guests/")
+    assert one.out("cat /proc/$(pgrep -n -x deputy)/cgroup") == "0::/drover-deputies.service/drover-deputies"
+    assert two.out("systemctl show -P Delegate drover-guests drover-deputies").split() == ["yes", "yes"]
     for action in ("true", "systemctl daemon-reload", "systemctl restart migrated"):
-        assert int(two.out(f"{action} && cat /sys/fs/cgroup/drover-guests/cpu.weight")) < 100, action
+        assert two.out(f"{action} && cat {UNIT}/cpu.weight") == "10", action
+    assert one.out("cat /sys/fs/cgroup/system.slice/cpu.weight "
+                   "/sys/fs/cgroup/drover-deputies.service/cpu.weight").split() == ["100", "100"]
+    for machine in nodes:
+        assert machine.out("ls /sys/fs/cgroup | grep drover").split() == ["drover-deputies.service",
+                                                                          "drover-guests.service"]
     job.progress()
     job.finish()
 
@@ -89,6 +108,90 @@ def place_of(one, pid):
     return next(job["where"] for job in json.loads(one.out("mosps --json")) if job["pid"] == int(pid))
 
 
+def has_memory_limit(machine, group=GUESTS):
+    return machine.out(f"cat {group}/memory.max", check=False).isdigit()
+
+
+def test_another_guest_weight_outlasts_a_reload_of_systemd(without_loadd):
+    one, two = without_loadd
+    two.run("echo 'guest-weight = 30' >>/etc/drover/drover.conf && systemctl restart migrated")
+    send_away(one, start_service(one, "weighed", "mosrun -l dash", SAVES))
+    wait_for(lambda: two.out(f"cat {UNIT}/cpu.weight") == "30", "the unit has the weight")
+    assert two.out(f"systemctl daemon-reload && cat {UNIT}/cpu.weight") == "30"
+    two.run("sed -i '/^guest-weight/d' /etc/drover/drover.conf && systemctl restart migrated")
+    one.run("systemctl stop weighed")
+
+
+def test_a_job_outlives_the_units_of_its_groups(without_loadd):
+    one, two = without_loadd
+    job = Job(one)
+    job.move("two")
+    for action in ("systemctl restart $0", "systemctl stop $0 && systemctl start $0"):
+        for machine, unit in ((one, "drover-deputies"), (two, "drover-guests")):
+            machine.run(f"{action.replace('$0', unit)} && systemctl is-active {unit}")
+        wait_for(lambda: has_memory_limit(two), "guests have their limit again")
+        assert int(two.out(f"cat {UNIT}/cpu.weight")) < 100
+        job.progress()
+    assert job.shown()["state"] == "away"
+    job.finish()
+
+
+def test_guests_from_before_the_unit_keep_their_group_until_the_last_has_gone(without_loadd):
+    """As after an upgrade from a release without it."""
+    one, two = without_loadd
+
+    def groups():
+        return two.out("for pid in $(pgrep -x numbers); do cut -d / -f 2 /proc/$pid/cgroup; done").split()
+
+    def wait_until_empty(group):
+        wait_for(lambda: two.out(f"find {group} -mindepth 1 -type d") == "", "no guest is left")
+    wait_until_empty(GUESTS)
+    two.run("systemctl stop drover-guests")
+    jobs = [Job(one), Job(one)]
+    jobs[0].move("two")
+    two.run("systemctl restart migrated && systemctl is-active drover-guests")
+    send_away(one, jobs[1].pid)
+    assert groups() == ["drover-guests"] * 2
+    assert has_memory_limit(two, "/sys/fs/cgroup/drover-guests")
+    jobs[0].finish()
+    jobs[1].move("home")
+    wait_until_empty("/sys/fs/cgroup/drover-guests")
+    jobs[1].move("two")
+    assert groups() == ["drover-guests.service"]
+    two.run("test ! -e /sys/fs/cgroup/drover-guests")
+    jobs[1].finish()
+
+
+def test_a_job_in_complain_mode_moves_and_is_still_denied_what_its_profile_denies(without_loadd):
+    one, _ = without_loadd
+    one.write("/home/anna/secret", "")
+    one.run("chown anna /home/anna/secret && apparmor_parser --replace --skip-cache", data=PROFILE.encode())
+    pid = start_service(one, "reads", "aa-exec -p lenient mosrun -l perl", READS)
+    assert one.out(f"cat /proc/{pid}/attr/current") == "lenient (complain)"
+    send_away(one, pid)
+    one.run("touch /run/read")
+    assert wait_for(lambda: one.out("tail -n +2 /run/reads.out"), "it has tried") == "read denied"
+    assert place_of(one, pid) == "two"
+    one.run("systemctl stop reads")
+
+
+def test_a_sleep_that_would_wake_the_machine_goes_on_over_moves(without_loadd):
+    one, _ = without_loadd
+    pid = start_service(one, "wakes", "-p AmbientCapabilities=CAP_WAKE_ALARM mosrun -l perl", ALARM_SLEEP)
+
+    def sleeps_by_alarm():
+        return one.out(f"cat /proc/{pid}/syscall").startswith("230 0x9 ")
+    wait_for(sleeps_by_alarm, "it sleeps")
+    for _ in range(2):
+        send_away(one, pid)
+        wait_for(sleeps_by_alarm, "it sleeps on")
+        one.run(f"mosmigrate {pid} home")
+        wait_for(sleeps_by_alarm, "it sleeps on at home")
+    one.run(f"kill -USR1 {pid}")
+    error, left = wait_for(lambda: one.out("tail -n +2 /run/wakes.out"), "it has woken").split()
+    assert int(error) == errno.EINTR and 0 < int(left) < 3600
+
+
 def test_a_service_that_is_away_can_be_frozen_and_is_stopped_by_its_handler(without_loadd):
     one, two = without_loadd
     pid = start_service(one, "saves", "mosrun -l dash", SAVES)
@@ -117,7 +220,7 @@ def test_a_guest_that_grows_is_sent_home_and_the_nodes_own_work_lives(without_lo
     pid = start_service(one, "grows", "mosrun -l perl", GROWS, "/run/grow", "450")
     send_away(one, pid)
     assert two.out("cat /proc/$(pgrep -o -x guest)/oom_score_adj") == "1000"
-    assert int(two.out("systemctl daemon-reload && cat /sys/fs/cgroup/drover-guests/memory.max")) < 600 << 20
+    assert int(two.out(f"systemctl daemon-reload && cat {GUESTS}/memory.max")) < 600 << 20
     one.run("touch /run/grow")
     wait_for(lambda: "grown" in one.out("cat /run/grows.out"), "the job has grown")
     assert place_of(one, pid) != "two"

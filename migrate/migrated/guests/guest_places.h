@@ -156,6 +156,7 @@ class GuestPlaces {
   Result<peer::Prepared> make_place(const std::string& from, const peer::PrepareBody& request);
   Result<std::unique_ptr<Place>> start_guest(const PlaceKey& key, SpawnWait wait);
   Result<std::unique_ptr<Place>> take_guest(const PlaceKey& key, const peer::PrepareBody& request);
+  void set_unit_weight();
   void start_spares();
   void spare_gone(pid_t pid);
   Result<std::uint32_t> protocol_with(const peer::PrepareBody& request) const;
@@ -206,6 +207,7 @@ class GuestPlaces {
   std::string memory_cgroup_ = top_memory_cgroup();
   EventLoop::Hold memory_check_;
   bool said_unlimited_ = false;
+  bool setting_weight_ = false;
   std::map<std::uint64_t, EventLoop::Hold> clean_ups_;
   std::uint64_t next_clean_up_ = 0;
 };

@@ -88,7 +88,7 @@ void GuestPlaces::watch_memory() {
   // The limit stays what it was then: a lower one would kill those that are about to leave.
   if (memory.is_short()) return relieve_memory(memory);
   for (const auto& [key, place] : places_) place->shortage.reset();
-  const std::uint64_t used = read_cgroup_memory(memory_cgroup_ + "/" + kGuestsCgroup).used;
+  const std::uint64_t used = read_cgroup_memory(guests_cgroup(memory_cgroup_)).used;
   const Status limited = limit_guests_memory(memory_cgroup_, memory.guests_limit(used));
   if (!limited && !std::exchange(said_unlimited_, true))
     log_warn("guests run without a memory limit: {}", limited.error().message());
@@ -175,7 +175,7 @@ GuestMemory GuestPlaces::measure(Place& place, EventLoop::Clock::time_point now)
 void GuestPlaces::kill_grower(const NodeMemory& memory, const std::vector<PlaceKey>& keys,
                               const std::vector<GuestMemory>& guests) {
   if (can_swap(memory.reserve())) return;
-  const CgroupMemory all = read_cgroup_memory(memory_cgroup_ + "/" + kGuestsCgroup);
+  const CgroupMemory all = read_cgroup_memory(guests_cgroup(memory_cgroup_));
   if (const auto grower = guest_to_kill(memory, all.limit - std::min(all.limit, all.used), guests))
     kill_guest(keys[*grower], "it has grown to the guests' memory limit");
 }

@@ -42,6 +42,7 @@ Result<std::unique_ptr<GuestPlaces::Place>> GuestPlaces::start_guest(const Place
       GuestCgroup::make(fmt::format("{}-{}-{}", home, job, epoch), context_.settings.guest_weight);
   if (!group.shortfall().empty())
     log_warn("guest uid {}: running without a CPU weight: {}", uid, group.shortfall());
+  if (group.unit_has_other_weight()) set_unit_weight();
   auto place = std::make_unique<Place>(std::move(group), uid, PlaceState::kPrepared);
   write_down(key, *place);
   auto started = [&]() -> Result<Program> {
@@ -56,6 +57,17 @@ Result<std::unique_ptr<GuestPlaces::Place>> GuestPlaces::start_guest(const Place
   }
   place->program.emplace(*std::move(started));
   return place;
+}
+
+void GuestPlaces::set_unit_weight() {
+  if (setting_weight_) return;
+  const auto pid = start_setting_guests_weight(context_.settings.guest_weight);
+  if (!pid) return log_warn("cannot apply guest-weight: {}", pid.error().message());
+  setting_weight_ = true;
+  children_.expect(*pid, [this](int status) {
+    setting_weight_ = false;
+    if (status != 0) log_warn("cannot apply guest-weight: systemctl set-property failed");
+  });
 }
 
 // A spare is written down as an empty place for a job that does not exist, so that the next

@@ -1,10 +1,12 @@
 #include "migrate/migrated/programs/spawn_cgroup.h"
 
 #include <fcntl.h>
+#include <spawn.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include <algorithm>
+#include <array>
 #include <charconv>
 #include <csignal>
 #include <fstream>
@@ -48,10 +50,26 @@ Status make_group(const std::string& directory) {
 }
 
 /// Nothing if there is no such file, or it says "max".
-std::optional<std::uint64_t> read_bytes(const std::string& path) {
+std::optional<std::uint64_t> read_cgroup_number(const std::string& path) {
   std::ifstream file(path);
   std::uint64_t bytes = 0;
   return file >> bytes ? std::optional(bytes) : std::nullopt;
+}
+
+bool group_exists(const std::string& directory) { return ::access(directory.c_str(), F_OK) == 0; }
+
+/// Where the group `name` is, or is to be made.
+std::string parent_of_shared(const std::string& top, const std::string& name) {
+  const std::string unit = unit_cgroup(top, name);
+  return group_exists(unit) && !group_exists(top + "/" + name) ? unit : top;
+}
+
+/// Makes the group `name`. One at the top gives way to the unit's once it is empty.
+Result<std::string> make_shared_group(const std::string& top, const std::string& name) {
+  if (group_exists(unit_cgroup(top, name))) ::rmdir((top + "/" + name).c_str());
+  std::string directory = parent_of_shared(top, name) + "/" + name;
+  DROVER_CHECK(make_group(directory));
+  return directory;
 }
 
 }  // namespace
@@ -62,8 +80,8 @@ std::vector<std::string> deputy_join_files(pid_t job) {
   if (!groups) return files;
   for (const CgroupDirectory& group : *groups) {
     if (group.unified()) {
-      const std::string deputies = group.top + "/" + kDeputiesCgroup;
-      if (make_group(deputies)) files.push_back(deputies + "/cgroup.procs");
+      if (const auto deputies = make_shared_group(group.top, kDeputiesCgroup))
+        files.push_back(*deputies + "/cgroup.procs");
     } else if (!group.has("freezer") && !group.has("pids") &&
                group.controllers.find("name=") == std::string::npos) {
       files.push_back(group.path + "/cgroup.procs");
@@ -74,10 +92,12 @@ std::vector<std::string> deputy_join_files(pid_t job) {
 
 CgroupMemory read_cgroup_memory(const std::string& directory) {
   CgroupMemory memory;
-  const auto current = read_bytes(directory + "/memory.current");
-  memory.used = current ? *current : read_bytes(directory + "/memory.usage_in_bytes").value_or(0);
-  memory.limit = read_bytes(directory + (current ? "/memory.max" : "/memory.limit_in_bytes"))
-                     .value_or(UINT64_MAX);
+  const auto current = read_cgroup_number(directory + "/memory.current");
+  memory.used =
+      current ? *current : read_cgroup_number(directory + "/memory.usage_in_bytes").value_or(0);
+  memory.limit =
+      read_cgroup_number(directory + (current ? "/memory.max" : "/memory.limit_in_bytes"))
+          .value_or(UINT64_MAX);
   if (memory.used == 0) return memory;
   // In version 1 "total_" is with the groups below. It has no figure for the slab that can be
   // reclaimed, so there that counts as used.
@@ -104,19 +124,37 @@ std::string top_memory_cgroup() {
   return "";
 }
 
+std::string guests_cgroup(const std::string& top) {
+  return parent_of_shared(top, kGuestsCgroup) + "/" + kGuestsCgroup;
+}
+
+Result<pid_t> start_setting_guests_weight(unsigned weight) {
+  std::array<std::string, 5> words = {"systemctl", "set-property", "--runtime",
+                                      std::string(kGuestsCgroup) + ".service",
+                                      "CPUWeight=" + std::to_string(weight)};
+  std::array<char*, words.size() + 1> arguments{};
+  std::ranges::transform(words, arguments.begin(), [](std::string& word) { return word.data(); });
+  pid_t pid = 0;
+  const int code = ::posix_spawnp(&pid, arguments[0], nullptr, nullptr, arguments.data(), environ);
+  if (code != 0) return Error{code, words[0]};
+  return pid;
+}
+
 Status limit_guests_memory(const std::string& top, std::uint64_t bytes) {
   if (top.empty()) return refusal("no memory controller is mounted");
-  const std::string guests = top + "/" + kGuestsCgroup;
+  const std::string guests = guests_cgroup(top);
   const std::string limit = std::to_string(bytes);
   if (::access((top + "/cgroup.controllers").c_str(), F_OK) != 0)
     return write_text(guests + "/memory.limit_in_bytes", limit);
-  if (write_text(guests + "/memory.max", limit)) return {};
+  Status written = write_text(guests + "/memory.max", limit);
+  // The unit hands the controller down itself.
+  if (written || parent_of_shared(top, kGuestsCgroup) != top) return written;
   DROVER_CHECK(write_text(top + "/cgroup.subtree_control", "+memory"));
   return write_text(guests + "/memory.max", limit);
 }
 
 Status lift_guests_memory_limit(const std::string& top) {
-  if (top.empty() || read_cgroup_memory(top + "/" + kGuestsCgroup).limit == UINT64_MAX) return {};
+  if (top.empty() || read_cgroup_memory(guests_cgroup(top)).limit == UINT64_MAX) return {};
   // Both versions take a number above their highest as no limit.
   return limit_guests_memory(top, UINT64_MAX);
 }
@@ -131,8 +169,9 @@ GuestCgroup GuestCgroup::make(const std::string& name, unsigned weight) {
   bool weighted = false;
   for (const CgroupDirectory& directory : *own) {
     if (!directory.has("cpu") && !directory.unified()) {
-      const std::string guests = directory.top + "/" + kGuestsCgroup;
-      if (directory.has("memory") && make_group(guests)) group.shared_memory_group_ = guests;
+      if (!directory.has("memory")) continue;
+      if (const auto guests = make_shared_group(directory.top, kGuestsCgroup))
+        group.shared_memory_group_ = *guests;
       continue;
     }
     const Status made = group.make_in(directory, name, weight);
@@ -181,19 +220,23 @@ std::vector<std::string> GuestCgroup::join_files() const {
 
 /// Makes the group in one hierarchy.
 Status GuestCgroup::make_in(const CgroupDirectory& own, const std::string& name, unsigned weight) {
-  const std::string guests = own.top + "/" + kGuestsCgroup;
-  DROVER_CHECK(make_group(guests));
+  DROVER_TRY(const std::string guests, make_shared_group(own.top, kGuestsCgroup));
   const std::string directory = guests + "/" + name;
   DROVER_CHECK(make_group(directory));
   directories_.push_back(directory);
-  if (!own.unified()) {
-    const unsigned shares = std::max(kLeastShares, weight * kUsualShares / kUsualWeight);
-    return write_text(guests + "/cpu.shares", std::to_string(shares));
+  const std::string file = own.unified() ? "/cpu.weight" : "/cpu.shares";
+  const unsigned value =
+      own.unified() ? weight : std::max(kLeastShares, weight * kUsualShares / kUsualWeight);
+  if (const std::string parent = parent_of_shared(own.top, kGuestsCgroup); parent != own.top) {
+    const auto set = read_cgroup_number(parent + file);
+    if (!set) return Error{ENOENT, parent + file};
+    unit_has_other_weight_ = *set != value;
+    return {};
   }
   // The controller has to be handed down to have an effect. Only the root may do that while it has
   // processes of its own (cgroups(7), "no internal processes").
-  DROVER_CHECK(write_text(own.top + "/cgroup.subtree_control", "+cpu"));
-  return write_text(guests + "/cpu.weight", std::to_string(weight));
+  if (own.unified()) DROVER_CHECK(write_text(own.top + "/cgroup.subtree_control", "+cpu"));
+  return write_text(guests + file, std::to_string(value));
 }
 
 std::uint64_t guests_cpu_ns() {
@@ -201,7 +244,7 @@ std::uint64_t guests_cpu_ns() {
   if (!own) return 0;
   std::uint64_t best = 0;
   for (const CgroupDirectory& directory : *own) {
-    const std::string guests = directory.top + "/" + kGuestsCgroup;
+    const std::string guests = guests_cgroup(directory.top);
     std::uint64_t used = 0;
     if (directory.unified()) {
       std::istringstream stat(read_text(guests + "/cpu.stat"));

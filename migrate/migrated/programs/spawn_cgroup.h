@@ -1,4 +1,9 @@
 // The control groups that deputies and guests run in (cgroups(7); both versions, and both at once).
+//
+// systemd owns the hierarchy except below a unit with Delegate= (its docs/CGROUP_DELEGATION.md).
+// So "drover-guests" and "drover-deputies" are each in the group of a service of that name, and at
+// the top only where there is none. Those services are at the top themselves, for weights count
+// among siblings only; and they are not migrated's, which is restarted, and needs a usual weight.
 #pragma once
 
 #include <sys/types.h>
@@ -17,7 +22,7 @@ namespace drover {
 /// It is in no group by which the job's processes are listed, signalled or frozen: the job has to
 /// outlive a SIGSTOP to all of them, and a freeze that is longer than its lease; and a unit has
 /// stopped when its own processes have. In version 2, which has one group for everything, all
-/// deputies share "drover-deputies" at the top. In version 1 it joins the job's groups of the other
+/// deputies share "drover-deputies". In version 1 it joins the job's groups of the other
 /// controllers, so that what it uses for the job is counted and limited there.
 std::vector<std::string> deputy_join_files(pid_t job);
 
@@ -32,6 +37,15 @@ CgroupMemory read_cgroup_memory(const std::string& directory);
 /// The highest group that we see in the hierarchy of the memory controller; empty if there is none.
 std::string top_memory_cgroup();
 
+/// The group of all guests in the hierarchy `top`, whether it has been made or not. One at the top
+/// is used for as long as it has guests, as after an upgrade: memory stays charged to the group in
+/// which it was first used, and one limit has to cover all of them.
+std::string guests_cgroup(const std::string& top);
+
+/// Starts systemctl(1) to give the guests' unit this weight, which unlike one written to the group
+/// outlasts a daemon-reload. The caller reaps the child.
+Result<pid_t> start_setting_guests_weight(unsigned weight);
+
 /// Sets the limit of all guests together (guest_memory.h). `top`: as top_memory_cgroup gives it.
 Status limit_guests_memory(const std::string& top, std::uint64_t bytes);
 /// Removes that limit, if there is one.
@@ -41,9 +55,8 @@ Status lift_guests_memory_limit(const std::string& top);
 /// share was made. 0 if there is none.
 std::uint64_t guests_cpu_ns();
 
-/// The group of one guest, "drover-guests/NAME". drover-guests has a low CPU weight, so that guests
-/// yield to the node's own work, and is at the top of the hierarchy, for weights count among
-/// neighbours only: below a service's group it would be weighed against that service.
+/// The group of one guest, "drover-guests/NAME". drover-guests, or its unit, has a low CPU weight,
+/// so that guests yield to the node's own work.
 class GuestCgroup {
  public:
   /// Makes what can be made. What cannot (no cgroups, read-only, no cpu controller) is named
@@ -62,6 +75,9 @@ class GuestCgroup {
   std::string remains() const;
 
   const std::string& shortfall() const { return shortfall_; }
+  /// Whether it is in a unit with another weight than `make` was given: see
+  /// start_setting_guests_weight.
+  bool unit_has_other_weight() const { return unit_has_other_weight_; }
   const std::vector<std::string>& directories() const { return directories_; }
   /// The files that a process writes "0" to in order to join.
   std::vector<std::string> join_files() const;
@@ -73,6 +89,7 @@ class GuestCgroup {
   std::vector<std::string> directories_;
   std::string shared_memory_group_;  // of version 1, where it needs none of its own
   std::string shortfall_;
+  bool unit_has_other_weight_ = false;
 };
 
 }  // namespace drover
