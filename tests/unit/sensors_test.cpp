@@ -248,6 +248,23 @@ TEST_F(SensorsTest, GuestsAreThoseInMigratedsGroups) {
   EXPECT_DOUBLE_EQ(load.guests, 1.5);
 }
 
+TEST_F(SensorsTest, GuestsAreFoundBelowTheirUnit) {
+  mount_v2("/init.scope", "/system.slice/loadd.service");
+  delays(0, 0);
+  const std::string unit = "sys/fs/cgroup/drover-guests.service/";
+  tree_.write(unit + "holder/cgroup.procs", "70\n");
+  tree_.write(unit + "drover-guests/n2-1-1/cgroup.procs", "50\n");
+  tree_.write(unit + "drover-guests/cpu.stat", "usage_usec 0\n");
+  for (const int pid : {50, 70}) process(pid, 0, 0);
+  open();
+  cpu_ticks(200, 0, 0);
+  delays(2 * kSecondNs, 0);
+  process(50, kSecondNs / 4, kSecondNs / 2);
+  process(70, kSecondNs, kSecondNs);
+  tree_.write(unit + "drover-guests/cpu.stat", "usage_usec 500000\n");
+  EXPECT_DOUBLE_EQ(measure().guests, 1);
+}
+
 TEST_F(SensorsTest, NeitherDaemonsNorGuestsThatHaveEndedAreTheOwnersWork) {
   mount_v2("/init.scope", "/system.slice/loadd.service");
   delays(0, 0);
@@ -305,6 +322,13 @@ TEST_F(SensorsTest, SwappingIsInPagesASecond) {
   tree_.write("proc/vmstat", "nr_free_pages 5\npswpin 1100\npswpout 2500\n");
   now_ += seconds(1);
   EXPECT_DOUBLE_EQ(measure().swapping, 300);
+}
+
+TEST_F(SensorsTest, WhatZfsWouldGiveUpIsFree) {
+  tree_.write("proc/spl/kstat/zfs/arcstats",
+              "9 1 0x01\nname type data\nc_min 4 1000\nsize 4 9000\nmfu_evictable_data 4 7000\n");
+  open();
+  EXPECT_EQ(measure().free_bytes, (std::uint64_t{4} << 30) + 7000);
 }
 
 TEST_F(SensorsTest, GarbageIsAsGoodAsNothing) {
