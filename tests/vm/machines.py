@@ -9,6 +9,7 @@ this one. Nothing outlives the test's own process: neither machines nor network.
 """
 
 import base64
+import copy
 import ctypes
 import itertools
 import json
@@ -33,6 +34,10 @@ EMULATION = ("-accel", "tcg,thread=multi")
 IN_TURN = ("-accel", "tcg,thread=single")
 # The clock of such a machine, of one CPU, goes on by a nanosecond with each instruction.
 COUNTED = ("-accel", "tcg,thread=single", "-icount", "shift=0,sleep=off")
+# Memory for a machine that is migrated while it runs. With a multiple of 64 pages, QEMU 7.2 loses
+# what emulated CPUs write meanwhile, and the kernel may die ("physmem: Fix migration dirty bitmap
+# coherency with TCG memory access").
+MIGRATABLE_MEMORY = f"{384 * 1024 - 8}K"
 # cmpxchg16b goes wrong in QEMU 7.2, and a kernel that uses it dies; without it kernels do without.
 CPU = "max,-cx16"
 # With SMAP a Dom0 crashes there, with RDTSCP a PVH DomU.
@@ -148,9 +153,12 @@ class Machine:
                 time.sleep(0.2)
 
 
-def add_tap(number):
+_taps = itertools.count(1)
+
+
+def add_tap():
     """A network card's other end, in the network of the machines."""
-    tap = f"tap{number}"
+    tap = f"tap{next(_taps)}"
     _ip("tuntap", "add", tap, "mode", "tap")
     _ip("link", "set", tap, "master", "machines", "up")
     return tap
@@ -162,15 +170,21 @@ class UserModeLinux(Machine):
     def __init__(self, name, number, memory):
         super().__init__(name, f"10.78.0.{number}")
         LOGS.mkdir(parents=True, exist_ok=True)
-        self._tap = add_tap(number)
+        self._tap = add_tap()
         self.disk = initrd(name, "uml")
         self._sockets = VM / "run" / f"{os.getpid()}-{name}"
         # Each of its processes is one of this machine's, too. In a namespace of their own they end together.
         together = ["unshare", "--pid", "--fork", "--kill-child", "sh", "-c", '"$@" & wait', "sh"]
+        # It needs the C library of its own release. Started by name, that loader would put its heap
+        # where it does not expect it.
+        image = VM / "kernels/uml"
+        linux = ["unshare", "--mount", "sh", "-c", 'mount --bind "$0/ld-linux-x86-64.so.2" '
+                 '/lib64/ld-linux-x86-64.so.2 && LD_LIBRARY_PATH="$0" exec "$0/linux" "$@"', image]
         with open(LOGS / f"{name}.console", "w", encoding="utf-8") as console:
             self._process = subprocess.Popen([
-                *together, VM / "kernels/uml/linux", f"mem={memory}M", f"initrd={self.disk}",
-                f"uml_dir={self._sockets.parent}", f"umid={self._sockets.name}", f"eth0=tuntap,{self._tap}",
+                *together, *linux, f"mem={memory}M", f"initrd={self.disk}",
+                f"uml_dir={self._sockets.parent}", f"umid={self._sockets.name}",
+                f"vec0:transport=tap,ifname={self._tap}",
                 "con=null", "con0=null,fd:1", "ssl=null", f"NAME={name}", f"ADDRESS={self.address}",
             ], stdin=subprocess.DEVNULL, stdout=console, stderr=subprocess.STDOUT,
                 env={**os.environ, "TMPDIR": "/dev/shm"}, preexec_fn=_die_with_parent)
@@ -193,26 +207,30 @@ class QemuMachine(Machine):
         super().__init__(name, f"10.78.0.{number}")
         LOGS.mkdir(parents=True, exist_ok=True)
         self.console = LOGS / f"{name}.console"
-        self._tap = add_tap(number)
-        self._monitor = VM / "run" / f"{os.getpid()}-{name}.monitor"
+        self._tap = add_tap()
         self._saved = VM / "run" / f"{os.getpid()}-{name}.saved"
         self._command = [
             "qemu-system-x86_64", *emulation, "-m", str(memory),
             "-smp", str(cpus), "-display", "none", "-nodefaults", "-no-reboot",
-            "-qmp", f"unix:{self._monitor},server=on,wait=off",
             "-chardev", f"file,id=console,append=on,path={self.console}", "-serial", "chardev:console",
-            "-netdev", f"tap,id=net,ifname={self._tap},script=no,downscript=no",
             "-device", f"{card},netdev=net,mac=52:54:00:78:00:{number:02x},romfile=", *arguments]
         self._log = LOGS / f"{name}.qemu"
         for file in (self.console, self._log):
             file.unlink(missing_ok=True)
         self._start()
 
+    @property
+    def _monitor(self):
+        return VM / "run" / f"{os.getpid()}-{self._tap}.monitor"
+
     def _start(self, *more):
         self._monitor.unlink(missing_ok=True)
+        own = ["-qmp", f"unix:{self._monitor},server=on,wait=off",
+               "-netdev", f"tap,id=net,ifname={self._tap},script=no,downscript=no"]
         with open(self._log, "a", encoding="utf-8") as log:
-            self._process = subprocess.Popen([*self._command, *more], stdin=subprocess.DEVNULL, stdout=log,
-                                             stderr=subprocess.STDOUT, preexec_fn=_die_with_parent)
+            self._process = subprocess.Popen(
+                [*self._command, *own, *more], stdin=subprocess.DEVNULL, stdout=log,
+                stderr=subprocess.STDOUT, preexec_fn=_die_with_parent)
         while self.alive() and not self._monitor.exists():
             time.sleep(0.05)
 
@@ -263,6 +281,21 @@ class QemuMachine(Machine):
         self._wait_until("query-status", "paused")
         self.go_on()
 
+    def migrate(self):
+        """Moves it into another QEMU, at another port of the bridge, while it runs."""
+        source = copy.copy(self)
+        self._tap = add_tap()
+        stream = self._monitor.with_suffix(".stream")
+        try:
+            self._start("-incoming", f"unix:{stream}")
+            self._wait_until("query-status", "inmigrate")
+            source._order("migrate", uri=f"unix:{stream}")
+            source._wait_until("query-migrate", "completed")
+            self._wait_until("query-status", "running")
+        finally:
+            source.stop()
+            stream.unlink(missing_ok=True)
+
     def stop(self):
         self._process.kill()
         self._process.wait()
@@ -291,6 +324,10 @@ class Dom0(QemuMachine):
         self.run(f"xl create -q /root/{name}.cfg")
         self.run(f"rm /root/{name}.initrd /root/{name}.kernel")
         return Machine(name, address)
+
+    def migrate_domu(self, name):
+        """Moves a PVH DomU into a new domain of this host while it runs. That takes its memory twice."""
+        self.run(f"xl migrate -s '' {name} 'xl migrate-receive'", timeout=3 * PATIENCE)
 
 
 def initrd(name, kernel, more=()):

@@ -23,13 +23,23 @@ def test_it_is_known_for_what_it_is(nodes):
     assert uml["block"] and "not accept guests" in uml["why_not"]
 
 
+def test_its_kernel_is_built_without_checkpoint_restore(nodes):
+    """When this fails, Debian has changed that, and moves are worth a new try."""
+    def lacking(machine):
+        return {line.split()[0] for line in machine.out("features").splitlines() if line.endswith(" no")}
+
+    pc, uml = nodes
+    assert lacking(pc) == set()
+    assert lacking(uml) == {"PR_GET_TID_ADDRESS", "kcmp", "timers", "PR_SET_MM_MAP"}
+
+
 def test_it_takes_no_guests_and_says_why(nodes):
     pc, uml = nodes
     job = Job(pc)
     refused = job.migrate("uml")
-    assert "uml does not accept guests: its kernel has no time namespaces" in refused.stderr
+    assert "uml does not accept guests: its kernel lacks CONFIG_CHECKPOINT_RESTORE" in refused.stderr
     uml.run("mosctl noblock")
-    assert "not accepting guests: this kernel has no time namespaces" in uml.run("mosctl status").stdout
+    assert "not accepting guests: this kernel lacks CONFIG_CHECKPOINT_RESTORE" in uml.out("mosctl status")
     job.progress()
     job.finish()
 
@@ -38,7 +48,6 @@ def test_its_jobs_stay_and_say_why(nodes):
     _, uml = nodes
     job = Job(uml)
     refused = job.migrate("pc")
-    # Whichever comes first: its CPU is this machine's, which can do more than the emulated one.
-    assert any(why in refused.stderr for why in ("restartable sequences", "a CPU without", "lacks CPU features"))
+    assert "runs on a kernel without CONFIG_CHECKPOINT_RESTORE" in refused.stderr
     job.progress()
     job.finish()

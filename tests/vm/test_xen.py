@@ -74,15 +74,14 @@ def test_a_job_of_the_domu_goes_to_the_dom0_and_back(xen):
 
 @pytest.mark.parametrize("stop, go_on", [
     ("xl pause u1", "xl unpause u1"),
-    ("xl save u1 /saved/u1 || xl save u1 /saved/u1", "xl restore /saved/u1 && rm /saved/u1"),
+    ("xl save u1 /saved/u1", "xl restore /saved/u1 && rm /saved/u1"),
 ], ids=("paused", "saved"))
 @pytest.mark.parametrize("home", ["dom0", "u1"])
 def test_a_job_outlives_that_a_domu_stands_still(xen, stop, go_on, home):
-    """Be it the node that the job is on, or its home. It calls home seldom: in the first 100 ms
-    of a call a machine cannot be saved, which a second try helps against. A node that has so much
-    to do afterwards that it sends its guests home may do so."""
+    """Be it the node that the job is on, or its home. It calls home all the time. A node that has
+    so much to do afterwards that it sends its guests home may do so."""
     dom0, domu = xen
-    job = Job(dom0 if home == "dom0" else domu, every_ms=1000)
+    job = Job(dom0 if home == "dom0" else domu, every_ms=0, program="numbers /dev/null")
     job.move("u1" if home == "dom0" else "dom0")
     dom0.run(stop)
     time.sleep(5)
