@@ -83,6 +83,7 @@ Injection::Injection(Injection&& o) noexcept
       saved_(o.saved_),
       mask_(o.mask_),
       born_(o.born_),
+      sent_trap_(o.sent_trap_),
       met_stop_(o.met_stop_),
       spares_trap_(o.spares_trap_),
       has_limit_(o.has_limit_),
@@ -244,6 +245,10 @@ Result<Registers> Injection::run_to_trap(const Registers& start, ForeignAddress 
       born_ = static_cast<pid_t>(born);
     }
     if (stop.kind != Stop::Kind::kSignal) continue;
+    if (stop.signal == SIGTRAP && !sent_trap_) {
+      DROVER_TRY(const siginfo_t info, thread_->signal_info());
+      if (info.si_code <= 0) sent_trap_ = info;
+    }
     if (stop.signal == by && r.rip == trap.value()) return r;
     // All others are blocked: such a one is a fault of the call itself.
     if (signal == 0 && stop.signal != by) return broken_into_by(stop.signal);
@@ -278,9 +283,9 @@ Result<Stop> Injection::wait() {
 
 // From a syscall-exit-stop to a stop in the kernel's signal path: only from there does the
 // kernel look at orig_rax and restart an interrupted call by itself.
-Status Injection::settle() {
+Status Injection::settle(int signal) {
   DROVER_CHECK(thread_->interrupt());
-  for (int signal = 0;;) {
+  for (;;) {
     DROVER_CHECK(thread_->resume(signal));
     DROVER_TRY(const Stop stop, wait());
     signal = to_deliver(stop);
@@ -288,10 +293,19 @@ Status Injection::settle() {
   }
 }
 
+// In place of our last trap. What is delivered while it is blocked is queued again (ptrace_signal
+// in kernel/signal.c).
+Status Injection::return_sent_trap() {
+  DROVER_CHECK(thread_->set_signal_info(*sent_trap_));
+  DROVER_CHECK(thread_->set_signal_mask(kAllSignals));
+  return settle(SIGTRAP);
+}
+
 Status Injection::end() {
   if (!active_) return {};
   active_ = false;
-  if (way_back_ || spares_trap_) DROVER_CHECK(settle());
+  if (way_back_ || spares_trap_) DROVER_CHECK(settle(0));
+  if (sent_trap_) DROVER_CHECK(return_sent_trap());
   first_.reset();
   DROVER_CHECK(thread_->set_signal_mask(mask_));
   DROVER_CHECK(thread_->set_registers(saved_));

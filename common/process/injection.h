@@ -102,7 +102,8 @@ class Injection {
   Result<Stop> wait();
   Status to_next_syscall_stop();
   int to_deliver(const Stop& stop);
-  Status settle();
+  Status settle(int signal);
+  Status return_sent_trap();
 
   const TracedThread* thread_;
   ForeignAddress at_;
@@ -112,6 +113,7 @@ class Injection {
   Registers saved_{};
   SignalMask mask_ = 0;
   std::optional<pid_t> born_;
+  std::optional<siginfo_t> sent_trap_;  // by somebody else, while it was unblocked for ours
   bool met_stop_ = false;
   bool spares_trap_ = false;  // a call ends by a stop of ptrace's, not by a trap
   bool has_limit_ = true;

@@ -90,6 +90,29 @@ int niceness(const TracedChild& child) {
   return getpriority(PRIO_PROCESS, static_cast<id_t>(child.pid()));
 }
 
+TEST(Injection, KeepsASigtrapThatSomebodySendsMeanwhile) {
+  TracedChild child([] {
+    sigset_t traps;
+    sigemptyset(&traps);
+    sigaddset(&traps, SIGTRAP);
+    sigprocmask(SIG_BLOCK, &traps, nullptr);
+    siginfo_t info{};
+    const timespec patience{2, 0};
+    while (sigtimedwait(&traps, &info, &patience) < 0 && errno == EINTR) continue;
+    return info.si_signo == SIGTRAP && info.si_pid == getppid() ? 0 : 1;
+  });
+  child.await_sleep();
+  child.seize();
+  child.interrupt();
+  auto injection = Injection::trapping(child.thread(), *child.make_scratch());
+  ASSERT_TRUE(injection);
+  kill(child.pid(), SIGTRAP);
+  EXPECT_EQ(*injection->raw(SYS_getpid, {}), child.pid());
+  EXPECT_TRUE(injection->end());
+  child.detach();
+  EXPECT_EQ(child.end(), 0);
+}
+
 }  // namespace
 
 TEST(Injection, CallsGiveTheirResultsAndLeaveNoTrace) {
