@@ -325,6 +325,10 @@ class Dom0(QemuMachine):
         self.run(f"rm /root/{name}.initrd /root/{name}.kernel")
         return Machine(name, address)
 
+    def migrate_domu(self, name):
+        """Moves a PVH DomU into a new domain of this host while it runs. That takes its memory twice."""
+        self.run(f"xl migrate -s '' {name} 'xl migrate-receive'", timeout=3 * PATIENCE)
+
 
 def initrd(name, kernel, more=()):
     """What a machine with this kernel has for a disk: archives one after the other."""

@@ -5,7 +5,7 @@ import time
 
 import pytest
 
-from machines import MIGRATABLE_MEMORY, Network
+from machines import MIGRATABLE_MEMORY, XEN_PVH_CPU, Network
 from nodes import CONF, Job, found_cluster, known_nodes, set_clock, wait_for
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1200)]
@@ -81,4 +81,29 @@ def test_from_qemu_to_qemu(network):
     assert places(stays, moved) == before
     check_nobody_died(stays, moved)
     stays.run(f"kill {computing}")
+    finish_at_home(jobs)
+
+
+def test_a_pvh_domu(network):
+    """Debian's Xen cannot migrate a PV DomU. Both nodes share the one CPU that does the migration,
+    so with loadd either may rightly send its guest home, once."""
+    dom0 = network.dom0("dom0", cpu=XEN_PVH_CPU, memory=1664)
+    network.up(dom0)
+    domu = dom0.create("u1", memory=288, kind="pvh")
+    network.join(domu)
+    domu.wait_until_up()
+    jobs = exchange_jobs(dom0, domu)
+
+    dom0.migrate_domu("u1")
+
+    for job in jobs:
+        job.progress()
+        assert (job.shown()["state"], job.shown()["moves"]) == ("away", 1)
+    start_loadd(dom0, domu)
+
+    dom0.migrate_domu("u1")
+    time.sleep(AFTERMATH_SECONDS)
+
+    assert all(job.shown()["moves"] <= 2 for job in jobs)
+    check_nobody_died(dom0, domu)
     finish_at_home(jobs)
