@@ -178,7 +178,8 @@ Status parse_process_status(std::string_view text, ProcessStatus& process) {
   if (!good || (!capabilities && status.line("CapPrm")))
     return unexpected_state("/proc/PID/status: malformed");
   process.permitted_capabilities = capabilities.value_or(0);
-  process.nested = status.decimal("NSpid", 1).has_value();
+  for (std::size_t level = 1; const auto pid = status.decimal("NStgid", level); ++level)
+    process.nested_init = *pid == 1;
   process.rss_bytes = status.decimal("VmRSS").value_or(0) << 10;
   process.rss_file_bytes = status.decimal("RssFile").value_or(0) << 10;
   process.swap_bytes = status.decimal("VmSwap").value_or(0) << 10;
@@ -232,7 +233,8 @@ std::vector<std::string> objections_to_moving(const ProcessStatus& process, bool
   if (process.tracer != 0 && !tracer_is_ours)
     reasons.push_back(fmt::format("is traced by process {}", process.tracer));
   if (process.seccomp != 0) reasons.push_back("has its own seccomp filter");
-  if (process.nested) reasons.push_back("runs in its own pid namespace");
+  // The kernel treats its signals specially, and in a sandbox pid 1 is taken.
+  if (process.nested_init) reasons.push_back("is the init process of a pid namespace");
   return reasons;
 }
 

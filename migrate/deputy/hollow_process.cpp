@@ -315,7 +315,7 @@ Status HomeRebuild::map_content(Injection& injection, const Area& want) {
 
 const HollowThread* HomeRebuild::living(pid_t tid) const {
   for (const HollowThread& thread : *threads_) {
-    if (thread.tid() == tid && thread.state() != HollowThread::State::kGone) return &thread;
+    if (thread.inner_tid() == tid && thread.state() != HollowThread::State::kGone) return &thread;
   }
   return nullptr;
 }
@@ -372,7 +372,8 @@ Status HomeRebuild::finish(const ProcessState& state) {
   for (const ThreadState& t : state.threads) {
     const TracedThread& thread = living(t.tid)->thread();
     DROVER_CHECK(thread.set_signal_mask(t.mask));
-    if (!kept_stopped_.contains(t.tid)) DROVER_CHECK(thread.set_options(PTRACE_O_TRACESYSGOOD));
+    if (!kept_stopped_.contains(thread.tid()))
+      DROVER_CHECK(thread.set_options(PTRACE_O_TRACESYSGOOD));
   }
   let_go_threads(state);
   return {};
@@ -384,8 +385,8 @@ void HomeRebuild::let_go_threads(const ProcessState& state) const {
   std::list<TracedThread> threads;
   std::vector<Result<ThreadToFree>> prepared;
   for (const ThreadState& t : state.threads) {
-    if (kept_stopped_.contains(t.tid)) continue;
     const HollowThread* hollow = living(t.tid);
+    if (kept_stopped_.contains(hollow->tid())) continue;
     TracedThread& thread = threads.emplace_back(hollow->thread());
     prepared.push_back(hollow->in_group_stop() ? ThreadToFree(thread)
                                                : ThreadToFree::prepare(thread, *memory_));
@@ -410,7 +411,7 @@ Status HomeRebuild::register_and_send(const ProcessState& state) {
   std::vector<siginfo_t> of_process;
   for (const ThreadState& t : state.threads) {
     for (const siginfo_t& info : t.undelivered) {
-      if (!alone && is_to_process(info, t, memory_->pid())) of_process.push_back(info);
+      if (!alone && is_to_process(info, t, thread_->inner().pid)) of_process.push_back(info);
     }
   }
   struct Done {
@@ -427,8 +428,8 @@ Status HomeRebuild::register_and_send(const ProcessState& state) {
         done.emplace_back(Done{std::move(injection), &t, ReturnedSignals(thread, *memory_, alone)});
     std::vector<siginfo_t> own = t.undelivered;
     if (!alone) {
-      std::erase_if(own,
-                    [&](const siginfo_t& info) { return is_to_process(info, t, memory_->pid()); });
+      std::erase_if(
+          own, [&](const siginfo_t& info) { return is_to_process(info, t, thread_->inner().pid); });
     }
     outcome = now.injection.call_all(*memory_, registrations(t));
     if (outcome) {

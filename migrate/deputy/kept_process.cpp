@@ -69,7 +69,8 @@ int KeptProcess::fatal_signal() const {
   const auto caught = caught_signals(pid);
   if (!pending || !caught) return 0;
   SignalMask waiting = *pending;
-  for (const siginfo_t& info : server_->untold(pid)) waiting |= signal_bit(info.si_signo);
+  for (const siginfo_t& info : server_->untold(process_->threads.front().inner_tid()))
+    waiting |= signal_bit(info.si_signo);
   waiting &= ~(*caught | process_->kept_state->threads.front().mask);
   for (int signal = 1; signal <= kSignalCount; ++signal) {
     const bool by_default =

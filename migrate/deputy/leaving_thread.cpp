@@ -8,6 +8,7 @@
 #include <ctime>
 
 #include "common/process/continued_call.h"
+#include "common/process/inner_ids.h"
 #include "common/process/interrupted_sleep.h"
 #include "common/process/short_transfer.h"
 #include "common/process/timed_wait.h"
@@ -185,7 +186,7 @@ Result<Registers> LeavingThread::rest_of_wait(const Registers& registers) {
   timespec now{};
   clock_gettime(CLOCK_MONOTONIC, &now);
   DROVER_TRY(Injection injection, Injection::returning(thread_, *memory_));
-  DROVER_TRY(const Registers rest, continue_timed_wait(tid_, registers, {},
+  DROVER_TRY(const Registers rest, continue_timed_wait(InnerIds::of(tid_).tid, registers, {},
                                                        std::chrono::seconds(now.tv_sec) +
                                                            std::chrono::nanoseconds(now.tv_nsec),
                                                        *memory_, injection));
@@ -196,7 +197,8 @@ Result<Registers> LeavingThread::rest_of_wait(const Registers& registers) {
 Status LeavingThread::continue_write(const Registers& registers) {
   if (!transfers_wait(pid_, static_cast<int>(registers.rdi))) return {};
   DROVER_TRY(Injection injection, Injection::returning(thread_, *memory_));
-  DROVER_TRY(const Registers rest, continue_short_transfer(tid_, registers, *memory_, injection));
+  DROVER_TRY(const Registers rest,
+             continue_short_transfer(InnerIds::of(tid_).tid, registers, *memory_, injection));
   DROVER_CHECK(injection.end());
   return thread_.set_registers(rest);
 }
@@ -210,8 +212,8 @@ Result<bool> LeavingThread::continue_sleep(const Registers& registers) {
   clock_gettime(sleep->clock, &now);
   const auto until = bounded(now) + bounded(left);
   DROVER_TRY(Injection injection, Injection::returning(thread_, *memory_));
-  DROVER_TRY(const Registers rest,
-             drover::continue_sleep(tid_, registers, *sleep, until, *memory_, injection));
+  DROVER_TRY(const Registers rest, drover::continue_sleep(InnerIds::of(tid_).tid, registers, *sleep,
+                                                          until, *memory_, injection));
   DROVER_CHECK(injection.end());
   DROVER_CHECK(thread_.set_registers(rest));
   return true;

@@ -45,7 +45,7 @@ Result<Identity> identity_of(pid_t pid, const std::string& job, const std::strin
   Identity identity;
   identity.job = job;
   identity.home_node = home;
-  identity.pid = pid;
+  identity.pid = InnerIds::of(pid).pid;
   identity.uid = static_cast<std::uint32_t>(status.decimal("Uid").value_or(~0U));
   identity.gid = static_cast<std::uint32_t>(status.decimal("Gid").value_or(~0U));
   utsname names{};
@@ -265,6 +265,7 @@ Status Outbound::check_may_move() const {
 Status Outbound::capture_threads(ForeignRange vdso) {
   for (const LeavingThread& thread : threads_) {
     DROVER_TRY(ThreadState state, capture_thread(thread.thread(), process_->memory, vdso));
+    state.tid = InnerIds::of(thread.tid()).tid;
     DROVER_TRY(state.schedule, schedule_of(thread.tid()));
     states_.push_back(std::move(state));
   }
@@ -439,7 +440,8 @@ Status Outbound::hollow_out() {
     const Registers& registers = states_[number].registers;
     process_->threads.emplace_back(thread.thread(), process_->memory, scratch_.of_thread(number++),
                                    registers, thread.in_group_stop());
-    if (is_in_forwarded_call(registers, pid_)) process_->in_calls.push_back(thread.tid());
+    const InnerIds& ids = process_->threads.back().inner();
+    if (is_in_forwarded_call(registers, ids.pid)) process_->in_calls.push_back(ids.tid);
   }
   return keep_memory_ ? Status{} : process_->bar_what_is_not_shown(areas_);
 }

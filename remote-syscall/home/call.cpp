@@ -34,13 +34,17 @@ class ScratchReader final : public MemoryReader {
 }  // namespace
 
 bool opened_own_memory(pid_t process, std::int64_t fd) {
-  const std::string pid = std::to_string(process);
-  const std::string link = "/proc/" + pid + "/fd/" + std::to_string(fd);
+  const std::string link = "/proc/" + std::to_string(process) + "/fd/" + std::to_string(fd);
   char target[256];
   const ssize_t n = readlink(link.c_str(), target, sizeof target);
   if (n <= 0) return false;
   const std::string_view path(target, static_cast<std::size_t>(n));
-  if (!path.starts_with("/proc/" + pid + "/")) return false;
+  if (!path.starts_with("/proc/")) return false;
+  // Its /proc may be that of our pid namespace or of its own.
+  const auto is_below = [&](pid_t id) {
+    return path.starts_with("/proc/" + std::to_string(id) + "/");
+  };
+  if (!is_below(process) && !is_below(InnerIds::of(process).pid)) return false;
   // Only now: the server of another file system may be the program, which waits for us.
   struct statfs fs {};
   if (statfs(link.c_str(), &fs) != 0 || fs.f_type != PROC_SUPER_MAGIC) return false;
@@ -188,8 +192,8 @@ Status HomeCall::read_results(std::int64_t came_to, CallReply& reply) {
         process_->memory->read(data + piece.offset, std::span(out_).subspan(at, piece.length)));
     at += piece.length;
   }
-  process_->timers.after(call_.request, thread_->tid(), call_.timer_change, reply.result, pieces_,
-                         out_);
+  process_->timers.after(call_.request, thread_->inner_tid(), call_.timer_change, reply.result,
+                         pieces_, out_);
   reply.pieces = pieces_;
   reply.data = out_;
   return {};
@@ -201,12 +205,12 @@ Status HomeCall::tell_of_changes() {
   if (call_.timer_change) DROVER_CHECK(process_->timers.tell(channel));
   if (has_flag(CallFlag::kChangesLimits)) DROVER_CHECK(process_->limits.tell_changes(channel));
   if (!has_flag(CallFlag::kChangesSchedule)) return {};
-  return HomeSchedules::tell(call_.request, thread_->tid(), *process_->threads, channel);
+  return HomeSchedules::tell(call_.request, thread_->inner_tid(), *process_->threads, channel);
 }
 
 Status HomeCall::send_reply(CallEnd end, CallReply& reply) {
   WireWriter head;
-  OutcomeHead{thread_->tid(), call_.sequence, end}.encode(head);
+  OutcomeHead{thread_->inner_tid(), call_.sequence, end}.encode(head);
   reply.encode_head(head);
   end_call();
   if (process_->view) DROVER_CHECK(process_->view->tell_writes());

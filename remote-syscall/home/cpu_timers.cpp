@@ -100,8 +100,9 @@ void ReportedCpuTime::report(const CpuTime& used) {
 std::uint64_t HomeCpuTimers::Now::home(const CpuClockId& id) {
   auto known = home_.find(id.thread);
   if (known == home_.end()) {
-    const auto used = id.thread == 0 ? cpu_time_of_process(timers_->pid_)
-                                     : cpu_time_of_thread(timers_->pid_, id.thread);
+    const auto used = id.thread == 0
+                          ? cpu_time_of_process(timers_->pid_)
+                          : cpu_time_of_thread(timers_->pid_, timers_->outer_id(id.thread));
     known = home_.emplace(id.thread, used ? *used : CpuTime{}).first;
   }
   return reading(known->second, id.clock);
@@ -117,6 +118,12 @@ std::uint64_t HomeCpuTimers::Now::away(const CpuClockId& id) const {
   if (id.thread == 0) return reading(timers_->process_.total(), id.clock);
   const auto known = timers_->threads_.find(id.thread);
   return known == timers_->threads_.end() ? 0 : reading(known->second.total(), id.clock);
+}
+
+pid_t HomeCpuTimers::outer_id(std::int32_t tid) const {
+  if (!inner_.nested) return tid;
+  const auto outer = outer_thread_id(pid_, tid);
+  return outer ? *outer : 0;
 }
 
 void HomeCpuTimers::told(const CpuUsedMessage& message) {
@@ -191,7 +198,7 @@ void HomeCpuTimers::after(const CallRequest& request, std::int32_t tid,
     case SYS_clock_gettime:
     case SYS_getrusage:
     case SYS_times:
-      return tell_own_cpu(request, charge_, static_cast<std::int32_t>(pid_), tid, data);
+      return tell_own_cpu(request, charge_, inner_.pid, tid, data);
     default:
       return;
   }
@@ -227,8 +234,7 @@ void HomeCpuTimers::after_timer_call(const CallRequest& request,
 
 void HomeCpuTimers::after_create(const CallRequest& request, std::int32_t tid,
                                  std::span<const Piece> pieces, std::span<const std::byte> data) {
-  const auto clock =
-      own_cpu_clock(static_cast<clockid_t>(request.arguments[0]), static_cast<int>(pid_), tid);
+  const auto clock = own_cpu_clock(static_cast<clockid_t>(request.arguments[0]), inner_.pid, tid);
   const auto id = pieces.empty() ? std::nullopt : record_at<std::int32_t>(data);
   if (!clock || !id) return;
   struct Event {

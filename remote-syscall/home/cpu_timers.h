@@ -49,7 +49,7 @@ struct TimerChange {
 
 class HomeCpuTimers {
  public:
-  explicit HomeCpuTimers(pid_t pid) : pid_(pid), charge_(pid) {}
+  explicit HomeCpuTimers(pid_t pid) : pid_(pid), inner_(InnerIds::of(pid)), charge_(pid) {}
 
   /// Takes P's timers over. Its threads, the leading one first, are stopped.
   Status adopt(const std::list<HollowThread>& threads, const ForeignMemory& memory);
@@ -165,7 +165,11 @@ class HomeCpuTimers {
   template <class Use>
   void each_wait(Now& now, Use use) const;
 
+  /// Threads are known here by their inner ids. 0: there is no such thread.
+  pid_t outer_id(std::int32_t tid) const;
+
   pid_t pid_;
+  InnerIds inner_;
   CpuCharge charge_;
   ReportedCpuTime process_;
   std::map<std::int32_t, ReportedCpuTime> threads_;

@@ -132,7 +132,7 @@ Status HomeCpuTimers::adopt(const std::list<HollowThread>& threads, const Foreig
     return std::ranges::find(listed, known.first, &ListedTimer::id) == listed.end();
   });
   for (const ListedTimer& one : listed) {
-    const auto clock = own_cpu_clock(one.clock, static_cast<std::int32_t>(pid_), 0);
+    const auto clock = own_cpu_clock(one.clock, inner_.pid, 0);
     if (!clock) continue;
     const auto [known, is_new] = posix_.try_emplace(one.id);
     PosixTimer& timer = known->second;
@@ -140,7 +140,7 @@ Status HomeCpuTimers::adopt(const std::list<HollowThread>& threads, const Foreig
       timer.clock = *clock;
       timer.notify = one.notify;
       timer.signal = one.signal;
-      timer.target = one.target;
+      timer.target = InnerIds::of(one.target).tid;
       timer.timer = CpuTimer(one.notify == SIGEV_NONE);
       // Of the thread that has made it, which is not said.
       constexpr int kPerThread = 4;
@@ -234,10 +234,10 @@ Result<std::int32_t> HomeCpuTimers::thread_of(InP& p, int id) const {
   std::map<std::int32_t, std::uint64_t> after;
   DROVER_CHECK(read_all(after));
   for (const auto& [tid, used] : before) {
-    if (used == shown && after[tid] == shown) return tid;
+    if (used == shown && after[tid] == shown) return InnerIds::of(tid).tid;
   }
   const auto asked = static_cast<std::int32_t>(pid_);
-  return before[asked] <= shown && shown <= after[asked] ? asked : kNoSuchTimer;
+  return before[asked] <= shown && shown <= after[asked] ? inner_.pid : kNoSuchTimer;
 }
 
 Status HomeCpuTimers::give_back(const std::list<HollowThread>& threads,

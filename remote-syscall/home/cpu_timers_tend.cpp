@@ -46,8 +46,8 @@ HomeThread* sender(std::list<HomeThread>& threads, int signal, std::int32_t user
   HomeThread* taking = nullptr;
   for (HomeThread& thread : threads) {
     const bool takes = !blocks(thread, signal);
-    if (thread.tid() == user && takes) return &thread;
-    if (thread.tid() == user && patient && thread.signals().handles(signal)) return nullptr;
+    if (thread.inner_tid() == user && takes) return &thread;
+    if (thread.inner_tid() == user && patient && thread.signals().handles(signal)) return nullptr;
     if (!thread.idle()) continue;
     if (!first) first = &thread;
     if (!taking && takes) taking = &thread;
@@ -59,7 +59,7 @@ HomeThread* sender(std::list<HomeThread>& threads, int signal, std::int32_t user
 HomeThread* any_sender(std::list<HomeThread>& threads, std::int32_t target) {
   const auto idle = std::ranges::find_if(threads, &HomeThread::idle);
   if (idle != threads.end()) return &*idle;
-  const auto itself = std::ranges::find(threads, target, &HomeThread::tid);
+  const auto itself = std::ranges::find(threads, target, &HomeThread::inner_tid);
   return itself == threads.end() ? nullptr : &*itself;
 }
 
@@ -112,7 +112,7 @@ Status HomeCpuTimers::notice_taken(std::list<HomeThread>& threads, Now& now) {
     const std::uint64_t clock = now.both(timer.clock);
     if (!timer.timer.pending() || clock < timer.look_at) continue;
     const bool to_thread = (timer.notify & SIGEV_THREAD_ID) != 0;
-    const auto pending = pending_signals(to_thread ? timer.target : pid_);
+    const auto pending = pending_signals(to_thread ? outer_id(timer.target) : pid_);
     timer.look_at = timer.timer.next(clock).value_or(kNever);
     const bool there = pending && (*pending & signal_bit(timer.signal)) != 0;
     if (there) continue;
@@ -157,10 +157,11 @@ Result<bool> HomeCpuTimers::send_to_process(std::list<HomeThread>& threads, int 
   siginfo_t info{};
   info.si_signo = signal;
   info.si_code = SI_KERNEL;
-  DROVER_TRY(const auto result, make(thread, call_with(SYS_rt_sigqueueinfo,
-                                                       {static_cast<std::uint64_t>(thread->tid()),
-                                                        static_cast<std::uint64_t>(signal), 0},
-                                                       2, info)));
+  DROVER_TRY(const auto result,
+             make(thread, call_with(SYS_rt_sigqueueinfo,
+                                    {static_cast<std::uint64_t>(thread->inner_tid()),
+                                     static_cast<std::uint64_t>(signal), 0},
+                                    2, info)));
   return result.has_value();
 }
 

@@ -67,7 +67,7 @@ Status HomeDispatcher::on_access(MemoryAccess& access) {
   parking_->note_activity();
   if (call_->active()) return malformed("memory access by a thread that is in a system call");
   signals_->note_seen(access.signals_seen);
-  MemoryAccessed answer{thread_->tid(), MemoryAccessed::End::kHeld, {}};
+  MemoryAccessed answer{thread_->inner_tid(), MemoryAccessed::End::kHeld, {}};
   if (!process_->recalling) {
     DROVER_TRY(answer.end, execute_access(access));
     if (process_->is_over(*thread_)) return {};
@@ -88,7 +88,7 @@ bool HomeDispatcher::is_served(HomeHandler handler) const {
            MappingCall(request.arguments).can_be_served();
   }
   if (holder != nullptr && holder->is_in_the_way_of(request)) return false;
-  const CallClass kind = classify_call(request.number, request.arguments, process_->memory->pid());
+  const CallClass kind = classify_call(request.number, request.arguments, thread_->inner().pid);
   return kind == CallClass::kForwarded || kind == CallClass::kFollowed ||
          handler == HomeHandler::kMakeThread || handler == HomeHandler::kSharedFutex ||
          handler == HomeHandler::kUnmapShared || handler == HomeHandler::kExec;

@@ -30,7 +30,7 @@ void Effects::watch(const std::array<KernelSigaction, kSignalCount>& actions, Si
 Status Effects::call_begins(HollowThread& thread, const CallRequest& request, bool goes_on,
                             const std::function<bool()>& on_regular) {
   if (watching()) {
-    if (!goes_on) have_called_.insert(thread.tid());
+    if (!goes_on) have_called_.insert(thread.inner_tid());
     const Effect effect = effect_of_call(request.number, request.arguments);
     const bool harmless =
         effect == Effect::kNone || (effect == Effect::kNoneOnRegular && on_regular());

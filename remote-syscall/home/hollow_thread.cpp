@@ -30,6 +30,7 @@ bool has_ended(pid_t pid) {
 HollowThread::HollowThread(TracedThread thread, const ForeignMemory& memory, Scratch scratch,
                            const Registers& registers, bool in_group_stop)
     : thread_(thread),
+      inner_(InnerIds::of(thread.tid())),
       memory_(&memory),
       scratch_(scratch),
       base_(registers),

@@ -15,6 +15,7 @@
 
 #include "common/process/foreign_memory.h"
 #include "common/process/injection.h"
+#include "common/process/inner_ids.h"
 #include "common/process/scratch.h"
 #include "common/process/traced_thread.h"
 #include "remote-syscall/memory_access.h"
@@ -46,6 +47,8 @@ class HollowThread {
 
   State state() const { return state_; }
   pid_t tid() const { return thread_.tid(); }
+  const InnerIds& inner() const { return inner_; }
+  pid_t inner_tid() const { return inner_.tid; }
   const TracedThread& thread() const { return thread_; }
   const Scratch& scratch() const { return scratch_; }
 
@@ -152,6 +155,7 @@ class HollowThread {
   static Error call_in_access();
 
   TracedThread thread_;
+  InnerIds inner_;
   const ForeignMemory* memory_;
   Scratch scratch_;
   std::optional<ForeignAddress> next_room_;

@@ -30,7 +30,7 @@ Status RequeuedSignals::queue() {
   for (const siginfo_t& info : all) {
     DROVER_TRY(const bool superseded, is_superseded(info));
     if (superseded) continue;
-    const bool own = !is_leader || is_for_thread(info, process_->memory->pid());
+    const bool own = !is_leader || is_for_thread(info, thread_->inner().pid);
     (own ? to_thread : to_process).push_back(info);
   }
   const bool alone = process_->threads->size() == 1;

@@ -257,8 +257,8 @@ Result<std::vector<ReturnedSignals::Sent>> ReturnedSignals::pending(const Kind& 
 
 Status ReturnedSignals::queue(Injection& injection, Row& row) const {
   const std::vector<Sent>& signals = row.signals;
-  const auto process = static_cast<std::uint64_t>(memory_->pid());
-  const auto thread = static_cast<std::uint64_t>(thread_->tid());
+  const auto process = static_cast<std::uint64_t>(thread_->inner().pid);
+  const auto thread = static_cast<std::uint64_t>(thread_->inner_tid());
   for (std::size_t from = 0; from < signals.size(); from += kMostInARow) {
     const auto some =
         std::span(signals).subspan(from, std::min(kMostInARow, signals.size() - from));

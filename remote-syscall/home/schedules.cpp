@@ -13,11 +13,11 @@ Status HomeSchedules::tell(const CallRequest& request, pid_t caller,
   const auto named =
       static_cast<pid_t>(request.arguments[request.number == SYS_setpriority ? 1 : 0]);
   for (const HollowThread& thread : threads) {
-    if (one && thread.tid() != (named == 0 ? caller : named)) continue;
+    if (one && thread.inner_tid() != (named == 0 ? caller : named)) continue;
     const auto now = schedule_of(thread.tid());
     if (!now) continue;  // it has ended
     DROVER_CHECK(channel.send(type(FrameType::kSchedule),
-                              encode_record(ScheduleMessage{thread.tid(), 0, *now})));
+                              encode_record(ScheduleMessage{thread.inner_tid(), 0, *now})));
   }
   return {};
 }

@@ -33,7 +33,7 @@ HomeServer::HomeServer(std::list<HollowThread>& threads, const ForeignMemory& me
 
 Result<HomeThread*> HomeServer::thread(pid_t tid) {
   for (HomeThread& thread : threads_) {
-    if (thread.tid() == tid) return &thread;
+    if (thread.inner_tid() == tid) return &thread;
   }
   return malformed("message from thread " + std::to_string(tid) +
                    ", which does not belong to the process");
@@ -144,9 +144,9 @@ Status HomeServer::end_thread(HomeThread& thread) {
   process_.effects.happened("the exit of a thread");
   DROVER_CHECK(thread.exit());
   for (const siginfo_t& info : thread.signals().untold()) {
-    if (!is_for_thread(info, process_.memory->pid())) leader().signals().untold().push_back(info);
+    if (!is_for_thread(info, leader().inner_tid())) leader().signals().untold().push_back(info);
   }
-  process_.timers.thread_ended(thread.tid());
+  process_.timers.thread_ended(thread.inner_tid());
   process_.rooms.take_back(thread.tid());
   const HollowThread* const hollow = &thread.hollow();
   threads_.remove_if([&](const HomeThread& other) { return &other == &thread; });
@@ -157,7 +157,7 @@ Status HomeServer::end_thread(HomeThread& thread) {
 Status HomeServer::on_threads(const ThreadsMessage& message) {
   for (auto next = std::next(threads_.begin()); next != threads_.end();) {
     HomeThread& thread = *next++;
-    const bool lives = std::ranges::find(message.tids, thread.tid()) != message.tids.end();
+    const bool lives = std::ranges::find(message.tids, thread.inner_tid()) != message.tids.end();
     if (!lives) DROVER_CHECK(end_thread(thread));
   }
   return {};
@@ -264,7 +264,7 @@ Status HomeServer::take_back(pid_t tid, std::vector<siginfo_t> infos) {
   }
   std::vector<siginfo_t> to_process;
   std::erase_if(infos, [&](const siginfo_t& info) {
-    const bool goes = !is_for_thread(info, process_.memory->pid());
+    const bool goes = !is_for_thread(info, leader().inner_tid());
     if (goes) to_process.push_back(info);
     return goes;
   });
@@ -396,7 +396,7 @@ std::optional<int> HomeServer::wait_status() const {
 
 std::vector<siginfo_t> HomeServer::untold(pid_t tid) const {
   for (const HomeThread& thread : threads_) {
-    if (thread.tid() != tid) continue;
+    if (thread.inner_tid() != tid) continue;
     std::vector<siginfo_t> all = thread.without_room();
     all.insert(all.end(), thread.signals().untold().begin(), thread.signals().untold().end());
     return all;

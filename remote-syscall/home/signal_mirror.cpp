@@ -95,7 +95,8 @@ Status HomeSignalMirror::tell_unblocked(SignalMask mask) {
   if (process_->is_over(*thread_) || (thread_->in_group_stop() && !process_->recalling)) return {};
   signals_->set_unanswered_mask(std::nullopt);
   notice_starvation();
-  return process_->channel->send(type(FrameType::kMaskSet), encode_record(MaskSet{thread_->tid()}));
+  return process_->channel->send(type(FrameType::kMaskSet),
+                                 encode_record(MaskSet{thread_->inner_tid()}));
 }
 
 // Each handler that returns is followed by the next one, without an instruction in between: the

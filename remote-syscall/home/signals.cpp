@@ -13,7 +13,7 @@ Status HomeSignals::tell(const siginfo_t& info) {
   if (process_->view) DROVER_CHECK(process_->view->tell_writes());
   DROVER_CHECK(process_->writes.before_news(*process_->channel));
   SignalMessage message;
-  message.tid = thread_->tid();
+  message.tid = thread_->inner_tid();
   message.info = info;
   call_->note_signal();
   handled_ |= signal_bit(info.si_signo);

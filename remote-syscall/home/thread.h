@@ -38,6 +38,7 @@ class HomeThread {
 
   HollowThread& hollow() { return *thread_; }
   pid_t tid() const { return thread_->tid(); }
+  pid_t inner_tid() const { return thread_->inner_tid(); }
   HomeDispatcher& dispatcher() { return dispatcher_; }
   HomeSignalMirror& mirror() { return mirror_; }
   HomeSignals& signals() { return signals_; }

@@ -51,8 +51,10 @@ Result<std::int64_t> VforkChildren::make(const HollowThread& parent, const CallR
   if (pid < 0) return pid;
 
   MadeChild made{static_cast<std::int32_t>(pid), 0};
+  DROVER_TRY(const pid_t outer, parent.inner().nested ? outer_child_id(parent.tid(), made.pid)
+                                                      : Result<pid_t>(made.pid));
   children_.push_back(
-      {HollowChild(made.pid, parent, *process_->memory, process_->actions), is_by_fork});
+      {HollowChild(outer, parent, *process_->memory, process_->actions), made.pid, is_by_fork});
   if (is_by_fork) children_.back().hollow.hold_all_signals();
   kill_if_failed(children_.back(), children_.back().hollow.take_up(mask));
   if ((flags & CLONE_PIDFD) != 0) {
@@ -76,8 +78,7 @@ Status VforkChildren::on_frame(const Frame& frame) {
 }
 
 VforkChildren::Child* VforkChildren::find(std::int32_t pid) {
-  const auto found = std::ranges::find_if(
-      children_, [&](const Child& child) { return child.hollow.pid() == pid; });
+  const auto found = std::ranges::find(children_, pid, &Child::inner_pid);
   return found != children_.end() ? &*found : nullptr;
 }
 
@@ -141,7 +142,7 @@ Status VforkChildren::undo_forks() {
 Result<bool> VforkChildren::reap(const Child& child) const {
   const HollowThread* const parent = parent_of(child);
   if (parent == nullptr) return malformed("a child of fork has no parent");
-  const auto pid = static_cast<std::uint64_t>(child.hollow.pid());
+  const auto pid = static_cast<std::uint64_t>(child.inner_pid);
   DROVER_TRY(Injection injection, Injection::trapping(parent->thread(), parent->scratch()));
   DROVER_TRY(const std::int64_t reaped,
              injection.raw(SYS_wait4, {pid, 0, std::uint64_t{__WCLONE} | WNOHANG}));
@@ -211,7 +212,7 @@ Status VforkChildren::force_home(Child& child) {
 }
 
 Status VforkChildren::reply(Child& child, ChildEnd end, std::int64_t result) {
-  ChildReply message{child.hollow.pid(), end, {result, {}, {}}};
+  ChildReply message{child.inner_pid, end, {result, {}, {}}};
   const std::optional<CallRequest> call = std::exchange(child.call, std::nullopt);
   const bool began = call && child.started && result != kErestartnointr;
   if (began) ++process_->counters->calls[call->number].served;

@@ -53,6 +53,7 @@ class VforkChildren {
  private:
   struct Child {
     HollowChild hollow;
+    std::int32_t inner_pid = 0;
     bool is_by_fork;
     std::optional<CallRequest> call = {};  // that the guest waits for
     ChildActions actions = {};             // that go with it

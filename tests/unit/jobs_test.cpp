@@ -318,7 +318,7 @@ TEST(ProcessStatusFile, IsRead) {
   EXPECT_EQ(p.gids[0], 100u);
   EXPECT_EQ(p.rss_bytes, 2048u << 10);
   EXPECT_EQ(p.swap_bytes, 4u << 10);
-  EXPECT_FALSE(p.nested);
+  EXPECT_FALSE(p.nested_init);
   EXPECT_TRUE(objections_to_moving(p, false, false).empty());
 }
 
@@ -379,7 +379,8 @@ TEST(Objections, EachIsSaidInWords) {
             "is confined by security profile lsm-profile");
   EXPECT_EQ(only([](ProcessStatus& p) { p.tracer = 77; }), "is traced by process 77");
   EXPECT_EQ(only([](ProcessStatus& p) { p.seccomp = 2; }), "has its own seccomp filter");
-  EXPECT_EQ(only([](ProcessStatus& p) { p.nested = true; }), "runs in its own pid namespace");
+  EXPECT_EQ(only([](ProcessStatus& p) { p.nested_init = true; }),
+            "is the init process of a pid namespace");
 }
 
 TEST(ReadProcess, TellsTheTruthAboutThisOne) {

@@ -11,7 +11,7 @@
 
 #include "common/local/messages.h"
 #include "common/log.h"
-#include "migrate/migrated/jobs/process_tree.h"
+#include "migrate/process_tree.h"
 
 namespace drover {
 namespace {

@@ -17,8 +17,8 @@
 #include "common/process/proc_status.h"
 #include "migrate/migrated/guests/guest_memory.h"
 #include "migrate/migrated/guests/guest_places.h"
-#include "migrate/migrated/jobs/process_tree.h"
 #include "migrate/process_status.h"
+#include "migrate/process_tree.h"
 
 namespace drover {
 namespace {

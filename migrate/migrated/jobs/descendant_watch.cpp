@@ -8,7 +8,7 @@
 
 #include "common/log.h"
 #include "migrate/migrated/jobs/job_record.h"
-#include "migrate/migrated/jobs/process_tree.h"
+#include "migrate/process_tree.h"
 
 namespace drover {
 namespace {

@@ -82,7 +82,7 @@ Result<bool> HomeLookAhead::answer(const HollowThread& thread, const CallRequest
   waiting_ = false;
   if (!made) return made.error();
   if (!judge(batch, walk, mounts, message)) return false;
-  message.tid = thread.tid();
+  message.tid = thread.inner_tid();
   message.fd_steps_seen = fd_steps_;
   keep(batch, places, message);
   DROVER_CHECK(guest.send(type(FrameType::kAnswers), message.encode()));

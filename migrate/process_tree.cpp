@@ -1,4 +1,4 @@
-#include "migrate/migrated/jobs/process_tree.h"
+#include "migrate/process_tree.h"
 
 #include <charconv>
 #include <set>
