@@ -3,7 +3,7 @@ upgraded, or taken back, with jobs and guests running.
 
 The released programs are not in the tree. DROVER_RELEASED_BIN is a directory of them, such as
 
-    git worktree add ../released 17579c5   # and build it there
+    git worktree add ../released 17579c5   # and build it there, optimised: loadd times its own code
 
 Without it these tests are not collected (conftest.py). DROVER_OTHER_RELEASED_BIN may name those of a second
 release, to have all three in one lab.
@@ -18,6 +18,7 @@ import pytest
 from lab import BIN, Lab, wait_until
 from mapping_job import meet_an_older_node
 from numbered_job import NumberedJob
+from spreading import Cluster
 
 OURS, OLD = Path(BIN).resolve(), Path(os.environ["DROVER_RELEASED_BIN"]).resolve()
 PROGRAMS = "/usr/lib/drover"
@@ -46,6 +47,16 @@ def nothing_is_left(lab):
         return [node for node in lab.nodes
                 if lab.exec(node, ["pgrep", "-x", "deputy|guest|numbers"], check=False).stdout]
     wait_until(lambda: not left(), timeout=20, what="no deputy, guest or program is left")
+
+
+@pytest.mark.alone
+@pytest.mark.skipif(not (OLD / "loadd").exists(), reason="that release has no loadd")
+@pytest.mark.parametrize("old", ["n1", "n2"])
+def test_nodes_of_both_releases_gossip_and_spread_jobs(lab, old):
+    cluster = Cluster(lab(2, loadd=True, cpus=0.4, bin_of={old: OLD}))
+    for _ in range(4):
+        cluster.start()
+    cluster.wait_for({"n1": 2, "n2": 2}, timeout=60)
 
 
 @pytest.mark.parametrize("old", [["n1"], ["n2"], ["n1", "n2"], ["n2", "n3"]], ids="-".join)
