@@ -66,7 +66,9 @@ int main(int argc, char** argv) {
     MUST(setitimer(ITIMER_REAL, &off, NULL));
     CHECK(seen(ended_by) == EINTR, "it gave %d", ended_by);
     CHECK(signals >= 1, "no handler ran");
-    CHECK(took >= kLong * kMs && took < kLong * kMs + kLate, "it took %lld us",
+    // Away, the clock is ahead by up to a round trip: a wait that ends at home seems that much
+    // shorter.
+    CHECK(took >= (kLong - 5) * kMs && took < kLong * kMs + kLate, "it took %lld us",
           (long long)took / 1000);
   }
   return conform_end();
