@@ -18,6 +18,7 @@
 #include "common/net/silence.h"
 #include "common/net/tls_socket.h"
 #include "common/process/changed_threads.h"
+#include "common/process/clock_offsets.h"
 #include "common/process/precedence.h"
 #include "common/process/thaw.h"
 #include "common/process/tracer.h"
@@ -45,16 +46,18 @@ const sigset_t kChildSignal = [] {
   return set;
 }();
 
-/// Answers the guest's questions for home's clocks until it knows enough.
-Status tell_clocks(SecureChannel& channel, Clock::time_point deadline) {
+/// Answers the guest's questions for the process's clocks until it knows enough.
+Status tell_clocks(SecureChannel& channel, pid_t pid, Clock::time_point deadline) {
   constexpr int kMostQuestions = 100;
+  DROVER_TRY(const ClockOffsets clocks, ClockOffsets::of(pid));
   for (int i = 0; i < kMostQuestions; ++i) {
     DROVER_TRY(const Frame frame, channel.receive_within(time_left(deadline)));
     if (frame.type == type(FrameType::kClockDone)) return {};
     if (frame.type == type(FrameType::kFailed)) return failure_of(frame);
     if (frame.type != type(FrameType::kClockAsk))
       return malformed("unexpected request from the guest supervisor");
-    const ClockReading reading{now_ns(CLOCK_MONOTONIC), now_ns(CLOCK_BOOTTIME)};
+    const ClockReading reading{clocks.now(CLOCK_MONOTONIC).count(),
+                               clocks.now(CLOCK_BOOTTIME).count()};
     DROVER_CHECK(channel.send(type(FrameType::kClockTell), encode_record(reading)));
   }
   return malformed("too many clock requests from the guest supervisor");
@@ -157,7 +160,7 @@ Result<SecureChannel> Deputy::open_channel(OwnedFd socket, const std::string& ke
     return malformed("expected a hello message from the guest supervisor");
   DROVER_TRY(const Hello answer, Hello::decode(frame.payload));
   DROVER_CHECK(check_hello(answer, hello, "the guest supervisor"));
-  DROVER_CHECK(tell_clocks(channel, deadline));
+  DROVER_CHECK(tell_clocks(channel, pid_, deadline));
   return channel;
 }
 

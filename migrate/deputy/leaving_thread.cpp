@@ -1,12 +1,12 @@
 #include "migrate/deputy/leaving_thread.h"
 
 #include <sys/ptrace.h>
-#include <sys/stat.h>
 #include <sys/syscall.h>
 
 #include <chrono>
 #include <ctime>
 
+#include "common/process/clock_offsets.h"
 #include "common/process/continued_call.h"
 #include "common/process/inner_ids.h"
 #include "common/process/interrupted_sleep.h"
@@ -18,15 +18,6 @@
 
 namespace drover {
 namespace {
-
-/// Whether the process is in our time namespace (time_namespaces(7)).
-bool shares_our_clocks(pid_t pid) {
-  struct stat its {
-  }, ours{};
-  const std::string path = "/proc/" + std::to_string(pid) + "/ns/time";
-  return stat(path.c_str(), &its) == 0 && stat("/proc/self/ns/time", &ours) == 0 &&
-         its.st_ino == ours.st_ino && its.st_dev == ours.st_dev;
-}
 
 /// One that has ended, but of which there is still a trace, cannot be seized: EPERM.
 bool is_ending(pid_t tid) {
@@ -172,8 +163,7 @@ Result<bool> LeavingThread::settle_interrupted_call() {
       (result == -EINTR && is_made_again_after_eintr(static_cast<int>(call)));
   if (!begun_anew) return !waits;
   r.rax = static_cast<std::uint64_t>(kErestartnohand);
-  const bool timed = is_timed_wait(r) && shares_our_clocks(pid_);
-  DROVER_TRY(const bool known, timed ? is_continued(r, *memory_) : false);
+  DROVER_TRY(const bool known, is_timed_wait(r) ? is_continued(r, *memory_) : false);
   if (known) {
     DROVER_TRY(r, rest_of_wait(r));
   }
@@ -183,13 +173,11 @@ Result<bool> LeavingThread::settle_interrupted_call() {
 
 // When it ends is known since it was away.
 Result<Registers> LeavingThread::rest_of_wait(const Registers& registers) {
-  timespec now{};
-  clock_gettime(CLOCK_MONOTONIC, &now);
+  DROVER_TRY(const ClockOffsets clocks, ClockOffsets::of(pid_));
   DROVER_TRY(Injection injection, Injection::returning(thread_, *memory_));
-  DROVER_TRY(const Registers rest, continue_timed_wait(InnerIds::of(tid_).tid, registers, {},
-                                                       std::chrono::seconds(now.tv_sec) +
-                                                           std::chrono::nanoseconds(now.tv_nsec),
-                                                       *memory_, injection));
+  DROVER_TRY(const Registers rest,
+             continue_timed_wait(InnerIds::of(tid_).tid, registers, {}, clocks.now(CLOCK_MONOTONIC),
+                                 *memory_, injection));
   DROVER_CHECK(injection.end());
   return rest;
 }
@@ -206,11 +194,10 @@ Status LeavingThread::continue_write(const Registers& registers) {
 // The kernel has just written the time left to where the program wants it, if it does.
 Result<bool> LeavingThread::continue_sleep(const Registers& registers) {
   const auto sleep = interrupted_sleep(registers);
-  if (!sleep || sleep->left.is_null() || !shares_our_clocks(pid_)) return false;
+  if (!sleep || sleep->left.is_null()) return false;
   DROVER_TRY(const auto left, memory_->read_record<timespec>(sleep->left));
-  timespec now{};
-  clock_gettime(sleep->clock, &now);
-  const auto until = bounded(now) + bounded(left);
+  DROVER_TRY(const ClockOffsets clocks, ClockOffsets::of(pid_));
+  const auto until = clocks.now(sleep->clock) + bounded(left);
   DROVER_TRY(Injection injection, Injection::returning(thread_, *memory_));
   DROVER_TRY(const Registers rest, drover::continue_sleep(InnerIds::of(tid_).tid, registers, *sleep,
                                                           until, *memory_, injection));

@@ -6,9 +6,9 @@
 
 #include <algorithm>
 #include <ctime>
-#include <sstream>
 
 #include "common/clock.h"
+#include "common/process/clock_offsets.h"
 #include "migrate/guest/saved_states.h"
 #include "migrate/image/capture.h"
 #include "migrate/image/content_transfer.h"
@@ -20,28 +20,6 @@
 
 namespace drover {
 namespace {
-
-struct OwnOffsets {
-  std::int64_t monotonic_ns = 0;
-  std::int64_t boottime_ns = 0;
-};
-
-/// The offsets of the time namespace that we are in; none where the kernel has no such thing.
-Result<OwnOffsets> own_time_offsets() {
-  OwnOffsets own;
-  const auto text = read_proc_file("/proc/self/timens_offsets");
-  if (!text) return own;
-  std::istringstream lines(*text);
-  std::string clock;
-  std::int64_t seconds = 0;
-  std::int64_t nanoseconds = 0;
-  while (lines >> clock >> seconds >> nanoseconds) {
-    const std::int64_t offset = seconds * 1'000'000'000 + nanoseconds;
-    if (clock == "monotonic" || clock == "1") own.monotonic_ns = offset;
-    if (clock == "boottime" || clock == "7") own.boottime_ns = offset;
-  }
-  return own;
-}
 
 /// Zeros for one that never came: the other side finds that they are not the content either.
 Status read_content(const OwnedFd& file, std::uint64_t offset, std::span<std::byte> into) {
@@ -112,7 +90,7 @@ Status ImageReceiver::on_identity(const Identity& identity) {
   spec.domain_name = identity.domain_name;
   // Offsets count from the machine's own clocks, and this node may itself live in a time
   // namespace (time_namespaces(7)).
-  DROVER_TRY(const OwnOffsets own, own_time_offsets());
+  DROVER_TRY(const ClockOffsets own, ClockOffsets::own());
   spec.monotonic_offset_ns = own.monotonic_ns + hosting_.home_ahead.monotonic_ns;
   spec.boottime_offset_ns = own.boottime_ns + hosting_.home_ahead.boottime_ns;
   DROVER_CHECK(sandbox_->set_up(spec));

@@ -66,7 +66,7 @@ struct ContentWant {
   static Result<ContentWant> decode(ByteView data);
 };
 
-/// kClockTell: home's clocks.
+/// kClockTell: the process's clocks at home.
 struct ClockReading {
   std::int64_t monotonic_ns = 0;
   std::int64_t boottime_ns = 0;

@@ -18,6 +18,10 @@ STAY_AWAY = ("n2", "n3")
 SHORTEST_STAY_S, LONGEST_STAY_S = 0.02, 0.25
 MOVE_TIMEOUT_S = 30
 END_TIMEOUT_S = 180
+# This share of the programs runs in pid and time namespaces of its own, as a job does after a restart.
+NESTED = float(os.environ.get("DROVER_CONFORM_NESTED", "0.25"))
+NAMESPACE = ["unshare", "--pid", "--fork", "--mount-proc", "--time", "--monotonic=100000", "--boottime=300000",
+             "setsid"]
 
 report_numbers = itertools.count()
 
@@ -45,12 +49,14 @@ class MovedRun:
 class Job:
     """A program that runs on the home node under mosrun."""
 
-    def __init__(self, lab, program, rounds):
+    def __init__(self, lab, program, rounds, nested):
         self.lab = lab
         self.report = f"/tmp/conform-{os.getpid()}-{program.name}-{next(report_numbers)}"
         self.ready = threading.Event()
         self.output = []
         command = ["/usr/bin/python3", str(SOURCES / "parent.py"), self.report]
+        if nested:
+            command = ["sh", "-c", 'OUTER_PROC=9 exec "$@" 9</proc', "sh", *NAMESPACE, *command]
         command += [str(BUILD / "bin" / "mosrun"), str(program.path), "--rounds", str(rounds)]
         self.process = lab.popen(
             HOME_NODE,
@@ -152,7 +158,7 @@ def run_moved(lab, program, rounds, seed):
     """Runs the program under mosrun on n1 and moves it at random moments until it ends."""
     dice = random.Random(f"{seed} {program.name}")
     start = time.monotonic()
-    job = Job(lab, program, rounds)
+    job = Job(lab, program, rounds, nested=random.Random(f"{seed} {program.name} nested").random() < NESTED)
     try:
         job.ready.wait(timeout=END_TIMEOUT_S)
         pid = job.pid()

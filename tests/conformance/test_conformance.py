@@ -5,7 +5,8 @@
 
 Environment: DROVER_CONFORM_CONF (lines for the nodes' drover.conf),
 DROVER_BUILD_DIR (default: build), DROVER_CONFORM_ROUNDS, DROVER_CONFORM_SEED,
-DROVER_CONFORM_PARALLEL. The seed of the moments of moving is printed; results of the moved runs are
+DROVER_CONFORM_PARALLEL, DROVER_CONFORM_NESTED (mover.py).
+The seed of the moments of moving is printed; results of the moved runs are
 left in conformance-results.json in the build directory.
 """
 
