@@ -4,9 +4,10 @@ file(GLOB_RECURSE protos CONFIGURE_DEPENDS *.proto)
 # What mosrun needs, which starts with every job: options, and the client of the local socket. In
 # drover-common they would share object files with what needs TLS and ZeroMQ.
 set(client_sources config.cpp config_file.cpp cpu/features.cpp cpu/level.cpp foreign_words.cpp
-  local/client.cpp local/socket.cpp)
+  local/checkpoint_directory.cpp local/client.cpp local/socket.cpp)
 list(TRANSFORM client_sources PREPEND ${CMAKE_CURRENT_SOURCE_DIR}/)
-set(client_protos ${CMAKE_CURRENT_SOURCE_DIR}/local/local.proto)
+set(client_protos ${CMAKE_CURRENT_SOURCE_DIR}/local/local.proto
+  ${CMAKE_CURRENT_SOURCE_DIR}/local/restart.proto)
 list(REMOVE_ITEM sources ${client_sources})
 list(REMOVE_ITEM protos ${client_protos})
 add_library(drover-client STATIC ${client_sources})

@@ -178,6 +178,7 @@ Status parse_process_status(std::string_view text, ProcessStatus& process) {
   if (!good || (!capabilities && status.line("CapPrm")))
     return unexpected_state("/proc/PID/status: malformed");
   process.permitted_capabilities = capabilities.value_or(0);
+  process.nested = status.decimal("NSpid", 1).has_value();
   for (std::size_t level = 1; const auto pid = status.decimal("NStgid", level); ++level)
     process.nested_init = *pid == 1;
   process.rss_bytes = status.decimal("VmRSS").value_or(0) << 10;

@@ -27,7 +27,8 @@ struct ProcessStatus {
   pid_t tracer = 0;
   unsigned seccomp = 0;  ///< 0 none, 1 strict, 2 filter
   std::uint64_t permitted_capabilities = 0;
-  bool nested_init = false;  ///< it has pid 1 in a namespace below ours
+  bool nested = false;       ///< it has another pid in a namespace of its own
+  bool nested_init = false;  ///< and that is 1
   bool kernel_thread = false;
   std::uint64_t cpu_ns = 0;  ///< user and system time
   std::uint64_t system_ns = 0;

@@ -49,4 +49,14 @@ std::vector<ProcessGlance> glance_at_trees(std::vector<pid_t> pids, const std::s
   return found;
 }
 
+bool descends_from(pid_t pid, pid_t ancestor) {
+  constexpr int kMostGenerations = 4096;  // parents that are read while they change may form a loop
+  for (int i = 0; i < kMostGenerations && pid > 0 && pid != ancestor; ++i) {
+    const auto stat = read_small_file("/proc/" + std::to_string(pid) + "/stat", kLongestStat);
+    ProcessStatus process;
+    pid = stat && parse_process_stat(*stat, process) ? process.parent : 0;
+  }
+  return pid == ancestor;
+}
+
 }  // namespace drover

@@ -19,4 +19,7 @@ std::vector<pid_t> children_of(pid_t pid, const std::string& root = "/proc");
 std::vector<ProcessGlance> glance_at_trees(std::vector<pid_t> pids,
                                            const std::string& root = "/proc");
 
+/// Whether `pid` is `ancestor` or descends from it.
+bool descends_from(pid_t pid, pid_t ancestor);
+
 }  // namespace drover

@@ -15,6 +15,7 @@
 #include <utility>
 #include <vector>
 
+#include "common/clock.h"
 #include "common/config.h"
 #include "common/foreign_words.h"
 #include "common/local/client.h"
@@ -42,6 +43,22 @@ struct Selection {
     return is_all() || pids.contains(pid) || users.contains(uid);
   }
 };
+
+double checkpoint_age_s(const local::Job& job) {
+  return static_cast<double>(std::max<std::int64_t>(wall_clock_ms() - job.checkpoint_ms(), 0)) /
+         1e3;
+}
+
+/// As a column has it: 40s, 12m, 3h, 2d.
+std::string checkpoint_age(const local::Job& job) {
+  if (job.checkpoint_dir().empty()) return "-";
+  if (job.checkpoint_ms() == 0) return "none";
+  const auto age = static_cast<std::int64_t>(checkpoint_age_s(job));
+  for (const auto& [unit, seconds] :
+       {std::pair('d', 86400), std::pair('h', 3600), std::pair('m', 60)})
+    if (age >= std::int64_t{2} * seconds) return fmt::format("{}{}", age / seconds, unit);
+  return fmt::format("{}s", age);
+}
 
 Json to_json(const local::Job& job, const Arguments& arguments) {
   Json calls = Json::object();
@@ -75,6 +92,9 @@ Json to_json(const local::Job& job, const Arguments& arguments) {
           {"keep_memory", job.keep_memory()},
           {"kept", job.kept()},
           {"kept_why_not", job.kept_why_not()},
+          {"checkpoint_dir", job.checkpoint_dir()},
+          {"checkpoint_age_s", job.checkpoint_ms() == 0 ? Json() : Json(checkpoint_age_s(job))},
+          {"checkpoint_error", job.checkpoint_error()},
           {"calls", calls}};
 }
 
@@ -135,6 +155,10 @@ Result<Listing> list_jobs(LocalClient& client, const Options& options, const Sel
                            fmt::format("{:.0f}", job.calls_per_second()), size(job.rss_bytes()),
                            command_line(arguments[i], job.command())});
   }
+  // The column is there only for those who use checkpoints.
+  if (std::ranges::any_of(jobs, &local::Job::checkpoint_pid))
+    for (std::size_t i = 0; i < list.rows.size(); ++i)
+      list.rows[i].insert(list.rows[i].end() - 1, i == 0 ? "CKPT" : checkpoint_age(jobs[i - 1]));
   return list;
 }
 
@@ -245,6 +269,7 @@ Status show_why(LocalClient& client, const Options& options) {
   if (job.kept()) say("if " + job.where() + " is lost, it resumes at home from where it left");
   if (!job.kept_why_not().empty())
     say("if " + job.where() + " is lost, it is killed: " + job.kept_why_not());
+  if (!job.checkpoint_error().empty()) say("cannot checkpoint: " + job.checkpoint_error());
   if (!job.last_refusal().empty()) say("last refusal: " + job.last_refusal());
   return {};
 }

@@ -30,6 +30,7 @@ struct Question {
   std::uint64_t last_seconds = 0;  ///< 0: all that is kept
   std::uint64_t moves = 0;         ///< so many are listed; 0: sums
   bool jobs = false;               ///< sums of jobs that have ended, not of moves
+  bool checkpoints = false;        ///< likewise
   Form form = Form::kTable;
   std::optional<local::ListProcesses> trace;  ///< the timeline of this job, and nothing else
 };
@@ -111,9 +112,9 @@ Json key_to_json(const std::string& by, const std::string& key) {
   return {{by, whole_characters(key)}};
 }
 
-Json to_json(const std::string& by, const local::MoveSum& sum) {
-  Json json = key_to_json(by, sum.key());
-  json.update({{"moves", sum.moves()},
+Json to_json(const Question& question, const local::MoveSum& sum) {
+  Json json = key_to_json(question.by, sum.key());
+  json.update({{question.checkpoints ? "checkpoints" : "moves", sum.moves()},
                {"failed", sum.failed()},
                {"bytes", sum.bytes()},
                {"freeze_s", sum.freeze_ns() / 1e9},
@@ -126,19 +127,21 @@ Status show_sums(LocalClient& client, const Question& question) {
   const std::string& by = question.by;
   local::Request request;
   request.mutable_sum_moves()->set_by(by);
+  request.mutable_sum_moves()->set_checkpoints(question.checkpoints);
   request.mutable_sum_moves()->set_last_seconds(question.last_seconds);
   DROVER_TRY(const local::Reply reply, client.ask_one(request));
   Json list = Json::array();
-  std::vector<Row> rows = {
-      {"MOVES", "FAILED", "SENT", "FREEZE-MS", "LONGEST-MS", "TOOK-S", heading(by)}};
+  std::vector<Row> rows = {{question.checkpoints ? "CHECKPOINTS" : "MOVES", "FAILED",
+                            question.checkpoints ? "WRITTEN" : "SENT", "FREEZE-MS", "LONGEST-MS",
+                            "TOOK-S", heading(by)}};
   for (const local::MoveSum& sum : reply.sums().sums()) {
-    list.push_back(to_json(by, sum));
+    list.push_back(to_json(question, sum));
     const std::uint64_t made = std::max<std::uint64_t>(sum.moves(), 1);
     rows.push_back({std::to_string(sum.moves()), std::to_string(sum.failed()), size(sum.bytes()),
                     milliseconds(sum.freeze_ns() / made), milliseconds(sum.longest_freeze_ns()),
                     seconds(sum.duration_ns() / made), readable_key(by, sum.key())});
   }
-  print(question.form, list, rows, 0, "no moves");
+  print(question.form, list, rows, 0, question.checkpoints ? "no checkpoints" : "no moves");
   return {};
 }
 
@@ -256,7 +259,7 @@ Status show_trace(LocalClient& client, const local::ListProcesses& which) {
 // ---------------------------------------------------------------------------- the command line
 
 Result<local::ListProcesses> job_to_trace(const Options& options) {
-  for (const char* other : {"by", "jobs", "last", "moves", "csv"})
+  for (const char* other : {"by", "jobs", "checkpoints", "last", "moves", "csv"})
     if (options.given(other))
       return invalid_input(fmt::format("--trace and --{} are mutually exclusive", other));
   local::ListProcesses which;
@@ -280,7 +283,10 @@ Result<Question> question_of(const Options& options) {
   }
   question.by = options.text("by");
   question.jobs = options.yes("jobs");
-  if (question.jobs && !options.given("by")) question.by = "user";
+  question.checkpoints = options.yes("checkpoints");
+  if (question.checkpoints && (question.jobs || options.yes("moves")))
+    return invalid_input("--checkpoints, --jobs and --moves are mutually exclusive");
+  if ((question.jobs || question.checkpoints) && !options.given("by")) question.by = "user";
   if (heading(question.by).empty())
     return invalid_input("--by: " + question.by + ": must be node, user, program, hour or day");
   if (question.jobs && question.by == "node")
@@ -317,6 +323,8 @@ int run(int argc, char** argv) {
           {"by", 0, OptionKind::kText, "WHAT", "node", "group by node, user, program, hour or day"})
       .add({"jobs", 0, OptionKind::kSwitch, "", "",
             "show the CPU time of finished jobs, at home and away"})
+      .add(
+          {"checkpoints", 0, OptionKind::kSwitch, "", "", "summarize checkpoints instead of moves"})
       .add({"last", 0, OptionKind::kText, "TIME", "",
             "include only the last TIME, such as 24h or 7d"})
       .add({"moves", 0, OptionKind::kSwitch, "", "",

@@ -10,19 +10,21 @@
 namespace drover {
 
 enum class OnLoss : std::uint8_t {
-  kHold,  ///< it goes on when the node is heard again, and ends if its lease ends before
-  kKill,  ///< it ends as soon as that is noticed
+  kHold,     ///< it goes on when the node is heard again, and ends if its lease ends before
+  kKill,     ///< it ends as soon as that is noticed
+  kRestart,  ///< like kHold, but then all of the job is ended, and mosrun restarts it from a
+             ///< checkpoint
 };
 
 inline std::string_view on_loss_name(OnLoss choice) {
-  return choice == OnLoss::kKill ? "kill" : "hold";
+  return choice == OnLoss::kKill ? "kill" : choice == OnLoss::kRestart ? "restart" : "hold";
 }
 
 /// The choice of that name.
 inline Result<OnLoss> on_loss_named(std::string_view name) {
-  for (const OnLoss choice : {OnLoss::kHold, OnLoss::kKill})
+  for (const OnLoss choice : {OnLoss::kHold, OnLoss::kKill, OnLoss::kRestart})
     if (name == on_loss_name(choice)) return choice;
-  return invalid_input("must be hold or kill, not " + std::string(name));
+  return invalid_input("must be hold, kill or restart, not " + std::string(name));
 }
 
 }  // namespace drover

@@ -40,6 +40,14 @@ groups:
           summary: "{{ $value }} jobs of {{ $labels.instance }} are held"
           description: "The nodes that they run on are unreachable."
 
+      - alert: DroverCheckpointsFail
+        expr: increase(drover_checkpoints_total{outcome="failed"}[2h]) > 2
+        labels:
+          severity: warning
+        annotations:
+          summary: "Checkpoints fail on {{ $labels.instance }}"
+          description: "mosps --why shows the reason for each job."
+
       - alert: DroverMovesFail
         expr: |
           sum by (instance) (rate(drover_moves_total{outcome="failed"}[15m]))

@@ -169,6 +169,7 @@ Status Deputy::begin(const order::Outbound& order, OwnedFd socket) {
   job_ = order.job();
   epoch_ = order.epoch();
   where_ = order.target();
+  ends_with_job_ = order.ends_with_job();
   lease_ = std::clamp(std::chrono::milliseconds(order.lease_ms()), kLease, kLongestLease);
   debug_.refresh();
   trace().note("ordered to move process {} to {}", pid_, where_);
@@ -510,7 +511,7 @@ void Deputy::lost(const Error& seen) {
     text += "; the last of its output may be missing";
   if (!ended) {
     log_error("job {}: {}", job_, text);
-    tell_user(text);
+    if (!ends_with_job_ || !await_end_of_job()) tell_user(text);
   }
   kill(pid_, SIGKILL);
   const std::optional<int> status = await_end();

@@ -148,6 +148,7 @@ class Deputy {
   void report_ended(int wait_status, const std::string& message);
   void over(int wait_status);
   void lost(const Error& seen);
+  bool await_end_of_job();
   std::optional<Error> unread_failure();
   std::optional<int> await_end() const;
   void tell_user(const std::string& text) const;
@@ -175,6 +176,7 @@ class Deputy {
   std::string job_;
   std::string where_;
   std::uint64_t epoch_ = 0;
+  bool ends_with_job_ = false;                // order::Outbound
   std::chrono::milliseconds lease_ = kLease;  // of the body, and what we wait for it ourselves
   bool said_silent_ = false;
   bool said_stopped_ = false;

@@ -161,4 +161,19 @@ void Deputy::report_body_lost(const Error& why, std::chrono::milliseconds wait) 
   static_cast<void>(control_.say(event));
 }
 
+/// False if migrated has not killed the process in all that time.
+bool Deputy::await_end_of_job() {
+  constexpr std::chrono::minutes kLongestOutage{10};
+  constexpr int kLooksInASecond = 100;
+  order::DeputyEvent event;
+  event.mutable_lost();
+  const auto deadline = std::chrono::steady_clock::now() + kLongestOutage;
+  for (int looks = 0; !has_ended(pid_); ++looks) {
+    if (std::chrono::steady_clock::now() > deadline) return false;
+    if (looks % kLooksInASecond == 0) static_cast<void>(control_.say(event));
+    usleep(1'000'000 / kLooksInASecond);
+  }
+  return true;
+}
+
 }  // namespace drover

@@ -103,6 +103,7 @@ Status Daemon::open_records() {
   DROVER_TRY(job_records_, RecordStore::open(directory + "/jobs", boot));
   DROVER_TRY(guest_records_, RecordStore::open(directory + "/guests", boot));
   DROVER_TRY(descendant_records_, RecordStore::open(directory + "/descendants", boot));
+  DROVER_TRY(checkpoint_records_, RecordStore::open(directory + "/checkpoints", boot));
   store_jobs_in(*job_records_, jobs_);
   return {};
 }
@@ -139,6 +140,10 @@ Status Daemon::open_parts() {
   starts_.emplace(*loop_, jobs_, *moves_, descendants_->execs());
   ends_.emplace(*loop_, jobs_, *moves_, *journal_, *starts_);
   resolver_.emplace(settings_, jobs_, *ends_);
+  checkpointed_.emplace(jobs_, *descendants_, *checkpoint_records_);
+  checkpoints_.emplace(context_, *checkpointed_, jobs_, *moves_, *journal_);
+  moves_->use_checkpoints({[this](const Job& job) { return checkpoints_->wants_home(job); },
+                           [this](const Job& job) { checkpointed_->end_after_loss(job); }});
   DROVER_TRY(data_port_, DataPort::open(*loop_, settings_.bind_address, settings_.data_port,
                                         [this](OwnedFd socket, const Preamble& preamble) {
                                           peer_requests_->accept(std::move(socket), preamble);
@@ -148,9 +153,11 @@ Status Daemon::open_parts() {
 
 /// Takes up what the previous migrated has left: jobs, guests, and trust in their nodes.
 void Daemon::resume() {
+  checkpointed_->resume();
   for_each_stored_job(*job_records_,
                       [this](Job job) { resume_job(jobs_.restore(std::move(job))); });
   descendants_->resume();
+  checkpoints_->look();
   places_->resume();
   places_->drain();
   distrust_strangers();
@@ -174,9 +181,11 @@ void Daemon::distrust_strangers() {
 }
 
 Status Daemon::open_local_socket() {
+  checkpoint_requests_.emplace(context_, permissions_, *checkpointed_, *checkpoints_, *journal_);
   job_requests_.emplace(context_, permissions_, jobs_, *descendants_, *moves_, *starts_, *ends_,
-                        *resolver_);
-  job_listing_.emplace(settings_, permissions_, jobs_, *descendants_, *moves_, *resolver_);
+                        *resolver_, *checkpoint_requests_);
+  job_listing_.emplace(settings_, permissions_, jobs_, *descendants_, *moves_, *resolver_,
+                       *checkpointed_);
   process_listing_.emplace(settings_, permissions_, jobs_, *descendants_, *moves_, *ends_);
   policy_requests_.emplace(*loop_, permissions_, context_.policy, debug_, *places_, *moves_);
   status_requests_.emplace(context_, debug_, permissions_, *membership_, *questions_, jobs_,
@@ -184,8 +193,9 @@ Status Daemon::open_local_socket() {
   loadd_requests_.emplace(context_, permissions_, *membership_);
   local_requests_.emplace(
       permissions_, *descendants_,
-      LocalRequests::Handlers{*job_requests_, *job_listing_, *process_listing_, *policy_requests_,
-                              *status_requests_, *loadd_requests_, journal_->history()});
+      LocalRequests::Handlers{*job_requests_, *checkpoint_requests_, *job_listing_,
+                              *process_listing_, *policy_requests_, *status_requests_,
+                              *loadd_requests_, journal_->history()});
   DROVER_TRY(local_,
              LocalServer::open(
                  *loop_, local_socket_path(settings_.run_dir, kMigrated),

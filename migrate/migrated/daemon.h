@@ -9,6 +9,7 @@
 #include "common/local/server.h"
 #include "common/net/control_bus.h"
 #include "migrate/debug_switch.h"
+#include "migrate/migrated/checkpoints/checkpoints.h"
 #include "migrate/migrated/guests/guest_places.h"
 #include "migrate/migrated/history/journal.h"
 #include "migrate/migrated/jobs/descendant_watch.h"
@@ -79,6 +80,7 @@ class Daemon {
   std::optional<RecordStore> job_records_;
   std::optional<RecordStore> guest_records_;
   std::optional<RecordStore> descendant_records_;
+  std::optional<RecordStore> checkpoint_records_;
   JobRegistry jobs_;
   std::optional<DescendantWatch> descendants_;
   std::optional<Dialler> dialler_;
@@ -89,12 +91,15 @@ class Daemon {
   std::optional<JobStarts> starts_;
   std::optional<JobEnds> ends_;
   std::optional<JobResolver> resolver_;
+  std::optional<CheckpointedJobs> checkpointed_;
+  std::optional<Checkpoints> checkpoints_;
 
   std::optional<PeerRequests> peer_requests_;
   std::unique_ptr<Questions> questions_;
   std::unique_ptr<DataPort> data_port_;
 
   Permissions permissions_;
+  std::optional<CheckpointRequests> checkpoint_requests_;
   std::optional<JobRequests> job_requests_;
   std::optional<JobListing> job_listing_;
   std::optional<ProcessListing> process_listing_;

@@ -215,4 +215,4 @@ def test_what_takes_a_held_process_home_does_so_when_its_node_is_heard_again(lab
 def test_an_unknown_choice_is_a_usage_error(default_lab):
     wrong = default_lab.exec("n1", ["mosrun", "--on-loss=pray", "true"], check=False)
     assert wrong.returncode == 2
-    assert wrong.stderr == "mosrun: --on-loss: must be hold or kill, not pray\n"
+    assert wrong.stderr == "mosrun: --on-loss: must be hold, kill or restart, not pray\n"

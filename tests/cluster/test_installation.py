@@ -62,8 +62,9 @@ def test_installed_programs_run(prefix):
 
 @pytest.mark.gate
 def test_systemd_understands_the_units(prefix):
-    units = sorted((prefix / "lib/systemd/system").iterdir())
-    assert {path.stem for path in units} >= {"migrated", "loadd", "drover-drain", "drover-guests", "drover-deputies"}
+    units = sorted((prefix / "lib/systemd/system").glob("*.service"))
+    assert {path.stem for path in units} >= {"migrated", "loadd", "drover-drain", "drover-guests", "drover-deputies",
+                                             "drover-checkpoint"}
     there = [path for path in units
              if all(os.path.exists(program) for program in re.findall(r"^ExecStart=(\S+)", path.read_text(), re.M))]
     done = subprocess.run(["systemd-analyze", "verify", "--man=no", *there], capture_output=True, text=True,

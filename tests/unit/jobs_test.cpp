@@ -318,7 +318,7 @@ TEST(ProcessStatusFile, IsRead) {
   EXPECT_EQ(p.gids[0], 100u);
   EXPECT_EQ(p.rss_bytes, 2048u << 10);
   EXPECT_EQ(p.swap_bytes, 4u << 10);
-  EXPECT_FALSE(p.nested_init);
+  EXPECT_FALSE(p.nested);
   EXPECT_TRUE(objections_to_moving(p, false, false).empty());
 }
 

@@ -19,6 +19,7 @@ const std::map<Verb, std::set<Caller>> kPromised = {
     {Verb::kStatus, {Caller::kOwner, Caller::kLocalRoot, Caller::kLoadd, Caller::kOther}},
     {Verb::kMoveAutomatically, {Caller::kLoadd}},
     {Verb::kLockJob, {Caller::kOwner, Caller::kLocalRoot}},
+    {Verb::kCheckpointJob, {Caller::kOwner, Caller::kLocalRoot}},
     {Verb::kSetPolicy, {Caller::kLocalRoot}},
     {Verb::kCertifyLoadd, {Caller::kLoadd}},
     {Verb::kOfferMembership, {Caller::kLoadd}},

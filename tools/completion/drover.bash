@@ -16,12 +16,12 @@ _drover() {
   local word=${COMP_WORDS[COMP_CWORD]} before=${COMP_WORDS[COMP_CWORD - 1]} words=
   case $before in
     -r | --run-on | -j | --only | revoke) words=$(_drover_nodes) ;;
-    --why | --trace | lock | unlock | explain) words=$(_drover_jobs) ;;
+    --why | --trace | lock | unlock | explain | checkpoint) words=$(_drover_jobs) ;;
     -u | --user) words=$(compgen -u) ;;
-    --on-loss) words='hold kill' ;;
+    --on-loss) words='hold kill restart' ;;
     --sort) words='name load memory guests speed' ;;
     mosctl) words='status check stay nostay spare nospare block noblock expel bring lock unlock explain speed tune unfence
-      debug nodebug nodes init invite join revoke key add' ;;
+      checkpoint debug nodebug nodes init invite join revoke key add' ;;
     mosmigrate | mosps | --pid) words=$(_drover_jobs) ;;
     *) [ "$1" = mosmigrate ] && [ "$COMP_CWORD" = 2 ] && words="home balance $(_drover_nodes)" ;;
   esac
@@ -35,6 +35,7 @@ _drover_mosrun() {
   for ((i = 1; i < COMP_CWORD; i++)); do
     case ${COMP_WORDS[i]} in
       -r | -j | -m | -S | --run-on | --only | --memory | --script | --on-loss | --joblog | --retries) ((i++)) ;;
+      -C | -A | -R | --checkpoint-dir | --checkpoint-every | --restart) ((i++)) ;;
       -*) ;;
       *) break ;;
     esac

@@ -18,7 +18,7 @@ endforeach()
 # What an installation needs, without the tests.
 add_custom_target(programs DEPENDS ${programs})
 install(TARGETS ${programs} RUNTIME DESTINATION ${programs_dir})
-install(PROGRAMS drain-node DESTINATION ${programs_dir})
+install(PROGRAMS drain-node checkpoint-jobs DESTINATION ${programs_dir})
 
 set(links ${CMAKE_CURRENT_BINARY_DIR}/links)
 foreach(program ${programs})
@@ -71,6 +71,9 @@ foreach(unit ${units})
     set(capabilities \"${migrated_capabilities}\")
     configure_file(\"${unit}\" \"${CMAKE_CURRENT_BINARY_DIR}/${name}\" @ONLY)")
   install(FILES ${CMAKE_CURRENT_BINARY_DIR}/${name} DESTINATION lib/systemd/system)
+endforeach()
+foreach(sessions session-.scope user@.service)
+  install(FILES systemd/before-checkpoint.conf DESTINATION lib/systemd/system/${sessions}.d RENAME drover.conf)
 endforeach()
 install(FILES sysusers.conf DESTINATION lib/sysusers.d RENAME drover.conf)
 

@@ -43,6 +43,9 @@ Status debug(const Options& options);
 Status nodebug(const Options& options);
 Status unfence(const Options& options);
 
+// Jobs with mosrun -C (checkpoint.cpp).
+Status checkpoint(const Options& options);
+
 // What loadd goes by (tune.cpp, explain.cpp).
 Status speed(const Options& options);
 Status tune(const Options& options);

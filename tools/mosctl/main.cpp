@@ -18,6 +18,7 @@ constexpr char kUsage[] =
     "       mosctl bring                  stay, and bring this node's jobs home now\n"
     "       mosctl lock PID | unlock PID  do not move this job automatically | undo\n"
     "       mosctl explain PID            explain why a job stays or moves\n"
+    "       mosctl checkpoint PID | all   take a checkpoint of a job now (mosrun -C)\n"
     "       mosctl speed N                set this node's speed; 0 to measure it\n"
     "       mosctl tune [NAME=VALUE...]   show or change loadd's settings\n"
     "       mosctl debug | nodebug        log every step of a move on this node | undo\n"
@@ -43,6 +44,7 @@ Options declare_options() {
                "this node's addresses, preferred first (key, init, join)"});
   options.add(
       {"minutes", 0, OptionKind::kNumber, "M", "10", "how long an invitation is valid", 1, 1440});
+  options.add({"stop", 0, OptionKind::kSwitch, "", "", "end the job after its checkpoint"});
   options.add({"json", 0, OptionKind::kSwitch, "", "", "print JSON"});
   options.operands(1, SIZE_MAX);
   return options;
@@ -56,15 +58,32 @@ struct Command {
 };
 
 constexpr Command kCommands[] = {
-    {"status", 0, 0, print_status}, {"check", 0, 0, check},       {"stay", 0, 0, stay},
-    {"nostay", 0, 0, nostay},       {"spare", 0, 0, spare},       {"nospare", 0, 0, nospare},
-    {"block", 0, 0, block},         {"noblock", 0, 0, noblock},   {"expel", 0, 0, expel},
-    {"bring", 0, 0, bring},         {"lock", 1, 1, lock},         {"unlock", 1, 1, unlock},
-    {"explain", 1, 1, explain},     {"speed", 1, 1, speed},       {"tune", 0, 1000, tune},
-    {"unfence", 0, 0, unfence},     {"nodes", 0, 0, print_nodes}, {"init", 0, 0, init},
-    {"invite", 0, 0, invite},       {"join", 1, 2, join},         {"revoke", 1, 1, revoke},
-    {"key", 0, 0, print_key},       {"add", 1, 1, add},           {"debug", 0, 0, debug},
+    {"status", 0, 0, print_status},
+    {"check", 0, 0, check},
+    {"stay", 0, 0, stay},
+    {"nostay", 0, 0, nostay},
+    {"spare", 0, 0, spare},
+    {"nospare", 0, 0, nospare},
+    {"block", 0, 0, block},
+    {"noblock", 0, 0, noblock},
+    {"expel", 0, 0, expel},
+    {"bring", 0, 0, bring},
+    {"lock", 1, 1, lock},
+    {"unlock", 1, 1, unlock},
+    {"explain", 1, 1, explain},
+    {"speed", 1, 1, speed},
+    {"tune", 0, 1000, tune},
+    {"unfence", 0, 0, unfence},
+    {"nodes", 0, 0, print_nodes},
+    {"init", 0, 0, init},
+    {"invite", 0, 0, invite},
+    {"join", 1, 2, join},
+    {"revoke", 1, 1, revoke},
+    {"key", 0, 0, print_key},
+    {"add", 1, 1, add},
+    {"debug", 0, 0, debug},
     {"nodebug", 0, 0, nodebug},
+    {"checkpoint", 1, 1, checkpoint},
 };
 
 const char* wanted(const Command& command) {

@@ -22,6 +22,8 @@
 #include <utility>
 #include <vector>
 
+#include "common/local/checkpoint_directory.h"
+#include "tools/mosrun/checkpoints.h"
 #include "tools/mosrun/command_process.h"
 #include "tools/mosrun/command_reader.h"
 #include "tools/mosrun/outcome.h"
@@ -41,6 +43,11 @@ constexpr std::size_t kStartingAtOnce = 8;
 /// With --retries, so many tries that were lost with their node do not count.
 constexpr std::size_t kFreeLosses = 10;
 constexpr std::size_t kMostWarnings = 100;
+
+/// As by the OOM killer: its checkpoints are still of use.
+bool was_killed(const Outcome& outcome) {
+  return WIFSIGNALED(outcome.wait_status) && WTERMSIG(outcome.wait_status) == SIGKILL;
+}
 
 class CommandRun {
  public:
@@ -66,6 +73,8 @@ class CommandRun {
     std::size_t losses = 0;
     bool started = false;  ///< its present try
     Collected output{};
+    OwnedFd report{};        ///< of one with checkpoints, which says more when it ends
+    bool can_go_on = false;  ///< from its last checkpoint
     Steady::time_point began{};
   };
 
@@ -74,6 +83,8 @@ class CommandRun {
   void start_some();
   Result<std::optional<Task>> next_task();
   void start(Task task);
+  Result<CommandProcess> start_process(Task& task);
+  std::string checkpoint_dir_of(const Outcome& outcome) const;
   void wait_for_events();
   void take_report(pid_t pid);
   int next_signal();
@@ -181,16 +192,36 @@ Result<std::optional<CommandRun::Task>> CommandRun::next_task() {
 
 void CommandRun::start(Task task) {
   task.started = false;
-  auto output = options_.group ? Collected::make() : Collected();
-  auto process = output ? start_command(launch_, task.outcome.command.text, *output)
-                        : Result<CommandProcess>(output.error());
+  auto process = start_process(task);
   if (!process) {
     give_up(process.error());
     return finish(std::move(task));
   }
-  task.output = *std::move(output);
   starting_.emplace(process->pid, std::move(process->report));
   running_.emplace(process->pid, std::move(task));
+}
+
+Result<CommandProcess> CommandRun::start_process(Task& task) {
+  const std::string& command = task.outcome.command.text;
+  const std::string directory = checkpoint_dir_of(task.outcome);
+  if (directory.empty()) {
+    DROVER_TRY(task.output, options_.group ? Collected::make() : Collected());
+    return start_command(launch_, command, task.output);
+  }
+  // A try that has failed by itself is made again from the beginning.
+  if (task.failures > 0 && !task.can_go_on) remove_command_directory(directory);
+  const bool is_first_try = task.failures + task.losses == 0;
+  DROVER_TRY(const bool goes_on,
+             prepare_command_directory(directory, command,
+                                       !is_first_try || options_.resume != Resume::kNo));
+  DROVER_TRY(task.output, Collected::in_directory(directory, goes_on));
+  return start_kept_command(launch_, command, task.output, directory, goes_on);
+}
+
+/// Empty without -C.
+std::string CommandRun::checkpoint_dir_of(const Outcome& outcome) const {
+  const std::string& all = launch_.job.checkpoint_dir;
+  return all.empty() ? "" : fmt::format("{}/line-{}", all, outcome.command.line);
 }
 
 void CommandRun::wait_for_events() {
@@ -216,7 +247,7 @@ void CommandRun::wait_for_events() {
 }
 
 void CommandRun::take_report(pid_t pid) {
-  const auto starting = starting_.extract(pid);
+  auto starting = starting_.extract(pid);
   if (!starting) return;
   const StartReport report = read_report(starting.mapped());
   if (!report.started) {
@@ -229,6 +260,7 @@ void CommandRun::take_report(pid_t pid) {
     say(report.words);
   Task& task = running_.at(pid);
   task.started = true;
+  if (!launch_.job.checkpoint_dir.empty()) task.report = std::move(starting.mapped());
   task.outcome.kind = Outcome::Kind::kInterrupted;  // until it is seen to end by itself
   task.outcome.began = std::chrono::system_clock::now();
   task.began = Steady::now();
@@ -264,9 +296,14 @@ void CommandRun::ended(pid_t pid, int wait_status) {
   if (!task.started) return finish(std::move(task));
   outcome.wait_status = wait_status;
   outcome.took = Steady::now() - task.began;
-  outcome.lost_on = wait_status == 0 ? "" : lost_with_node(launch_.job.run_dir, pid, wait_status);
-  outcome.kind = outcome.lost_on.empty() ? Outcome::Kind::kFinished : Outcome::Kind::kLost;
-  if (tries_again(task))
+  const JobEnd end = task.report ? read_last_report(task.report, wait_status)
+                                 : end_of_job(launch_.job.run_dir, pid, wait_status);
+  task.can_go_on = end.can_go_on || was_killed(outcome);
+  outcome.lost_on = end.lost_on;
+  outcome.kind = !end.lost_on.empty() ? Outcome::Kind::kLost
+                 : end.can_go_on      ? Outcome::Kind::kInterrupted
+                                      : Outcome::Kind::kFinished;
+  if (outcome.kind != Outcome::Kind::kInterrupted && tries_again(task))
     again_.push_back(std::move(task));
   else
     finish(std::move(task));
@@ -293,12 +330,15 @@ void CommandRun::finish(Task task) {
 Status CommandRun::log_outcome(const Outcome& outcome) {
   const bool over =
       outcome.kind == Outcome::Kind::kFinished || outcome.kind == Outcome::Kind::kLost;
-  if (!log_ || !over) return {};
-  if (const Status logged = log_->add(outcome); !logged) {
+  if (const Status logged = log_ && over ? log_->add(outcome) : Status{}; !logged) {
     log_.reset();
     say(logged.error().message() + "; logging stopped");
     give_up(refusal(""));
   }
+  const std::string directory = checkpoint_dir_of(outcome);
+  if (outcome.kind == Outcome::Kind::kFinished && !directory.empty() &&
+      (!was_killed(outcome) || checkpoint_numbers(directory).empty()))
+    remove_command_directory(directory);
   return {};
 }
 
@@ -390,8 +430,12 @@ rlimit raise_file_limit() {
   return before;
 }
 
-Result<int> prepare_and_run(const JobRequest& request, const BatchOptions& options,
+Result<int> prepare_and_run(JobRequest request, const BatchOptions& options,
                             const std::string& mosrun) {
+  std::optional<Claim> claim;
+  if (!request.checkpoint_dir.empty()) {
+    DROVER_TRY(claim, claim_directory(request, Purpose::kStart));
+  }
   std::optional<JobLog> log;
   if (!options.joblog.empty()) {
     DROVER_TRY(log, JobLog::open(options.joblog, options.resume));

@@ -4,18 +4,18 @@
 #include <fmt/format.h>
 #include <fmt/ranges.h>
 #include <sys/prctl.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
 #include <array>
-#include <chrono>
 #include <climits>
-#include <cstdint>
 #include <cstdlib>
+#include <functional>
 #include <vector>
 
-#include "common/local/client.h"
+#include "common/local/on_loss.h"
+#include "tools/mosrun/checkpoints.h"
 #include "tools/mosrun/files.h"
+#include "tools/mosrun/keeper.h"
 
 namespace drover::mosrun {
 namespace {
@@ -23,11 +23,14 @@ namespace {
 /// The first byte of a report, which is written at once (pipe(7), PIPE_BUF).
 constexpr char kHasStarted = 'S';
 constexpr char kCannotStart = 'E';
+constexpr char kCanGoOn = 'C';
 
 /// The command line of mosrun that asks for the same, of a job that is to start on a given node.
 std::vector<std::string> options_of(const JobRequest& job) {
   std::vector<std::string> words = {"--run-dir", job.run_dir, "--run-on", job.node};
-  if (!job.on_loss.empty()) words.insert(words.end(), {"--on-loss", job.on_loss});
+  // A job keeps --on-loss=restart, like its checkpoints.
+  if (job.on_loss == on_loss_name(OnLoss::kKill))
+    words.insert(words.end(), {"--on-loss", job.on_loss});
   if (job.never_automatic) words.emplace_back("--local");
   if (job.keep_memory) words.emplace_back("--keep-memory");
   if (job.synchronous) words.emplace_back("--sync");
@@ -52,49 +55,95 @@ Status redirect(const Collected& output) {
   return {};
 }
 
-[[noreturn]] void become_command(const Launch& launch, const std::string& command,
-                                 const Collected& output, const OwnedFd& report) {
-  ::setpgid(0, 0);
-  // One that waits in the queue is not to start when nobody is left to log it.
-  ::prctl(PR_SET_PDEATHSIG, SIGKILL, 0, 0, 0);
-  ::sigprocmask(SIG_SETMASK, &launch.blocked, nullptr);
+/// Comes back only if that fails, with the exit status.
+int become_command(const Launch& launch, const JobRequest& job, const std::string& command,
+                   const Collected& output, const OwnedFd& report) {
   const bool one_program = starts_one_program(command);
   std::vector<std::string> words = {"/bin/sh", "-c", one_program ? "exec " + command : command};
   // The move to a given node begins with the first exec, which has to be that of the program.
-  const bool by_mosrun = one_program && launch.job.start == JobRequest::Start::kNode;
-  auto admitted = admit(launch.job, {command}, /*moves=*/!by_mosrun);
+  const bool by_mosrun = one_program && job.start == JobRequest::Start::kNode;
+  auto admitted = admit(job, {command}, /*moves=*/!by_mosrun);
   const Status ready = admitted ? redirect(output) : Status(admitted.error());
   if (!ready) {
     tell_parent(report, kCannotStart, ready.error().message());
-    ::_exit(1);
+    return 1;
   }
   if (by_mosrun && admitted->warning.empty()) {
     admitted->masked = {};  // that one knows the program, and keeps what is set
     words = {"/bin/sh", "-c", R"(exec "$0" "$@" )" + command, launch.mosrun};
-    for (std::string& option : options_of(launch.job)) words.push_back(std::move(option));
+    for (std::string& option : options_of(job)) words.push_back(std::move(option));
   }
-  ::prctl(PR_SET_PDEATHSIG, 0, 0, 0, 0);
+  if (job.checkpoint_dir.empty()) ::prctl(PR_SET_PDEATHSIG, 0, 0, 0, 0);
   tell_parent(report, kHasStarted, admitted->warning);
   ::setrlimit(RLIMIT_NOFILE, &launch.open_files);
-  ::_exit(execute(words, admitted->masked));
+  return execute(words, admitted->masked);
 }
 
-}  // namespace
+int keep_command(const Launch& launch, JobRequest job, const std::string& command,
+                 const Collected& output, const OwnedFd& report, bool goes_on) {
+  const auto claim = claim_directory(job, goes_on ? Purpose::kRestart : Purpose::kStart);
+  const Status ready = claim ? redirect(output) : Status(claim.error());
+  if (!ready) {
+    tell_parent(report, kCannotStart, ready.error().message());
+    return 1;
+  }
+  KeeperHooks hooks{.has_own_streams = true};
+  if (goes_on)
+    hooks.placed = [&] { tell_parent(report, kHasStarted, ""); };
+  else
+    hooks.become_job = [&] { return become_command(launch, job, command, output, report); };
+  const JobEnd end = keep_job(job, *claim, hooks);
+  if (end.can_go_on) tell_parent(report, kCanGoOn, end.lost_on);
+  return end_like(end.wait_status);
+}
 
-Result<CommandProcess> start_command(const Launch& launch, const std::string& command,
-                                     const Collected& output) {
+/// `become` gives the exit status.
+Result<CommandProcess> fork_command(const Launch& launch,
+                                    const std::function<int(const OwnedFd& report)>& become) {
   std::array<int, 2> ends{};
-  if (::pipe2(ends.data(), O_CLOEXEC | O_NONBLOCK) < 0) return errno_error("pipe");
+  // O_DIRECT keeps the reports apart (pipe(2)).
+  if (::pipe2(ends.data(), O_CLOEXEC | O_NONBLOCK | O_DIRECT) < 0) return errno_error("pipe");
   CommandProcess process{0, OwnedFd(ends[0])};
   const OwnedFd to_parent(ends[1]);
   process.pid = ::fork();
   if (process.pid < 0) return errno_error("fork");
   if (process.pid == 0) {
     process.report.reset();
-    become_command(launch, command, output, to_parent);
+    ::setpgid(0, 0);
+    // One that waits in the queue is not to start when nobody is left to log it.
+    ::prctl(PR_SET_PDEATHSIG, SIGKILL, 0, 0, 0);
+    ::sigprocmask(SIG_SETMASK, &launch.blocked, nullptr);
+    ::_exit(become(to_parent));
   }
   ::setpgid(process.pid, process.pid);  // here as well: it may be signalled before it has run
   return process;
+}
+
+}  // namespace
+
+Result<CommandProcess> start_command(const Launch& launch, const std::string& command,
+                                     const Collected& output) {
+  return fork_command(launch, [&](const OwnedFd& report) {
+    return become_command(launch, launch.job, command, output, report);
+  });
+}
+
+Result<CommandProcess> start_kept_command(const Launch& launch, const std::string& command,
+                                          const Collected& output, const std::string& directory,
+                                          bool goes_on) {
+  return fork_command(launch, [&](const OwnedFd& report) {
+    close_all_but({report.get(), output.out.get(), output.err.get()});
+    JobRequest job = launch.job;
+    job.checkpoint_dir = directory;
+    return keep_command(launch, std::move(job), command, output, report, goes_on);
+  });
+}
+
+JobEnd read_last_report(const OwnedFd& report, int wait_status) {
+  std::array<char, PIPE_BUF> text{};
+  const ssize_t got = ::read(report.get(), text.data(), text.size());
+  if (got <= 0 || text[0] != kCanGoOn) return {wait_status};
+  return {wait_status, {text.data() + 1, text.data() + got}, /*can_go_on=*/true};
 }
 
 StartReport read_report(const OwnedFd& report) {
@@ -102,20 +151,6 @@ StartReport read_report(const OwnedFd& report) {
   const ssize_t got = ::read(report.get(), text.data(), text.size());
   if (got <= 0) return {};
   return {text[0] == kHasStarted, {text.data() + 1, text.data() + got}};
-}
-
-std::string lost_with_node(const std::string& run_dir, pid_t pid, int wait_status) {
-  constexpr std::chrono::seconds kPatience{3};
-  auto client = LocalClient::connect(run_dir);
-  local::Request request;
-  request.mutable_list_processes()->set_pid(pid);
-  request.mutable_list_processes()->set_after(UINT64_MAX);
-  const auto reply = client ? client->ask_one(request, kPatience) : client.error();
-  if (reply) return reply->processes().lost_on();
-  // As a shell passes it on, or directly.
-  const int signal =
-      WIFSIGNALED(wait_status) ? WTERMSIG(wait_status) : WEXITSTATUS(wait_status) - 128;
-  return signal == SIGKILL ? "unknown" : "";
 }
 
 bool starts_one_program(const std::string& command) {

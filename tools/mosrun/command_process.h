@@ -10,6 +10,7 @@
 
 #include "common/owned_fd.h"
 #include "common/result.h"
+#include "tools/mosrun/job_end.h"
 #include "tools/mosrun/output.h"
 #include "tools/mosrun/start.h"
 
@@ -36,12 +37,15 @@ struct StartReport {
 /// Forks. The child may wait in the queue, or for a daemon that is being restarted.
 Result<CommandProcess> start_command(const Launch& launch, const std::string& command,
                                      const Collected& output);
+/// Likewise for a command with checkpoints in `directory`, from which it is restarted if it
+/// `goes_on`. The child stays as the job's keeper, and reports once more when the job has ended.
+Result<CommandProcess> start_kept_command(const Launch& launch, const std::string& command,
+                                          const Collected& output, const std::string& directory,
+                                          bool goes_on);
+/// What such a child has said last.
+JobEnd read_last_report(const OwnedFd& report, int wait_status);
 /// Does not wait. Of a process that was killed before it could say anything: not started, no words.
 StartReport read_report(const OwnedFd& report);
-
-/// The node with which a process of the job of `pid`, which has ended, was lost; empty if there is
-/// none. If migrated does not say, one that was killed is taken for lost, with the node "unknown".
-std::string lost_with_node(const std::string& run_dir, pid_t pid, int wait_status);
 
 /// Whether the shell would do no more than to start one program (with redirections perhaps). Then
 /// the job is that program, and not a shell that waits for it at home.

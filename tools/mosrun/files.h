@@ -6,6 +6,7 @@
 #include <functional>
 #include <string>
 #include <string_view>
+#include <vector>
 
 #include "common/owned_fd.h"
 #include "common/result.h"
@@ -23,6 +24,11 @@ Result<OwnedFd> scratch_file();
 /// All of the file, as it is now.
 Extent extent_of(const OwnedFd& file);
 
+/// For a child that does not execute a program: closes its descriptors above the standard ones.
+void close_all_but(std::vector<int> kept);
+
+/// The path of this program.
+std::string own_program();
 /// Where execvp(3) would find the program `name`; empty if nowhere.
 std::string find_program(const std::string& name);
 

@@ -3,13 +3,15 @@
 #include <unistd.h>
 
 #include <cstdio>
-#include <filesystem>
 #include <string>
 
 #include "common/config.h"
 #include "common/cpu/level.h"
 #include "common/local/on_loss.h"
+#include "tools/mosrun/checkpoints.h"
 #include "tools/mosrun/command_file.h"
+#include "tools/mosrun/files.h"
+#include "tools/mosrun/keeper.h"
 #include "tools/mosrun/start.h"
 
 namespace drover::mosrun {
@@ -17,7 +19,8 @@ namespace {
 
 constexpr char kUsage[] =
     "[options] PROGRAM [ARG...]\n"
-    "       mosrun [options] -S N FILE";
+    "       mosrun [options] -S N FILE\n"
+    "       mosrun [options] -R DIR";
 
 Options declare_options() {
   Options options("mosrun", kUsage,
@@ -43,8 +46,13 @@ Options declare_options() {
             "with -S: print a command's output when it finishes"})
       .add({"keep-order", 'k', OptionKind::kSwitch, "", "",
             "like --group, in the order of the file"})
-      .add({"on-loss", 0, OptionKind::kText, "hold|kill", "hold",
+      .add({"on-loss", 0, OptionKind::kText, "hold|kill|restart", "hold",
             "what to do when the job's node is unreachable"})
+      .add({"checkpoint-dir", 'C', OptionKind::kText, "DIR", "", "write checkpoints to DIR"})
+      .add({"checkpoint-every", 'A', OptionKind::kText, "MINUTES", "",
+            "time between checkpoints (default 30; 0: only on request)"})
+      .add({"restart", 'R', OptionKind::kText, "DIR", "",
+            "restart the job from its last checkpoint in DIR"})
       .add({"keep-memory", 0, OptionKind::kSwitch, "", "",
             "keep the job's memory at home, to resume from if its node is lost"})
       .add({"sync", 0, OptionKind::kSwitch, "", "",
@@ -53,8 +61,30 @@ Options declare_options() {
             "CPU features to use: native, x86-64, x86-64-v2, x86-64-v3 or x86-64-v4"})
       .use("run-dir")
       .use("allow-root-jobs")
-      .operands(1, SIZE_MAX, true);
+      .operands(0, SIZE_MAX, true);
   return options;
+}
+
+Status add_checkpoints(const Options& options, JobRequest& request) {
+  const bool restarts = options.given("restart");
+  if (restarts && !options.operands().empty())
+    return invalid_input(options.operands()[0] + ": -R takes no program");
+  if (!restarts && options.operands().empty())
+    return invalid_input("usage: mosrun [options] PROGRAM [ARG...]");
+  for (const char* name : {"checkpoint-dir", "script", "cpu"})
+    if (restarts && options.given(name))
+      return invalid_input(std::string("-R and --") + name + " are mutually exclusive");
+  request.checkpoint_dir = options.text(restarts ? "restart" : "checkpoint-dir");
+  if (request.checkpoint_dir.empty()) {
+    if (restarts || options.given("checkpoint-dir")) return invalid_input("empty directory name");
+    if (options.given("checkpoint-every")) return invalid_input("-A requires -C");
+    if (request.on_loss == on_loss_name(OnLoss::kRestart))
+      return invalid_input("--on-loss=restart requires -C");
+  }
+  if (options.given("checkpoint-every")) {
+    DROVER_TRY(request.checkpoint_interval, parse_minutes(options.text("checkpoint-every")));
+  }
+  return {};
 }
 
 Result<JobRequest> request_of(const Options& options) {
@@ -85,6 +115,7 @@ Result<JobRequest> request_of(const Options& options) {
   request.keep_memory = options.yes("keep-memory");
   request.synchronous = options.yes("sync");
   request.patient = request.start == Start::kQueue || options.given("script");
+  DROVER_CHECK(add_checkpoints(options, request));
   return request;
 }
 
@@ -105,8 +136,25 @@ Result<BatchOptions> batch_of(const Options& options) {
     return invalid_input("--resume requires --joblog");
   batch.tries = options.number("retries");
   batch.keep_order = options.yes("keep-order");
-  batch.group = options.yes("group") || batch.keep_order;
+  // Only output that is in a file can be taken back.
+  batch.group = options.yes("group") || batch.keep_order || options.given("checkpoint-dir");
   return batch;
+}
+
+/// Without `command` it is a restart.
+int run_with_checkpoints(JobRequest request, const std::vector<std::string>& command) {
+  const auto claim =
+      claim_directory(request, command.empty() ? Purpose::kRestart : Purpose::kStart);
+  const Status claimed = claim ? hold_for_job(request, claim->lock) : claim.error();
+  if (!claimed) {
+    say(claimed.error().message());
+    return 1;
+  }
+  if (!command.empty() && request.on_loss != on_loss_name(OnLoss::kRestart))
+    return become_job(request, command);
+  KeeperHooks hooks;
+  if (!command.empty()) hooks.become_job = [&] { return become_job(request, command); };
+  return end_like(keep_job(request, *claim, hooks).wait_status);
 }
 
 int run(int argc, char** argv) {
@@ -126,10 +174,9 @@ int run(int argc, char** argv) {
         stderr);
     request->never_automatic = options.given("script");
   }
-  if (!options.given("script")) return become_job(*request, options.operands());
-  std::error_code no_code;
-  const std::string self = std::filesystem::read_symlink("/proc/self/exe", no_code);
-  return run_command_file(*request, *batch, self);
+  if (options.given("script")) return run_command_file(*request, *batch, own_program());
+  if (request->checkpoint_dir.empty()) return become_job(*request, options.operands());
+  return run_with_checkpoints(*std::move(request), options.operands());
 }
 
 }  // namespace

@@ -1,5 +1,6 @@
 #include "tools/mosrun/output.h"
 
+#include <fcntl.h>
 #include <unistd.h>
 
 namespace drover::mosrun {
@@ -8,6 +9,18 @@ Result<Collected> Collected::make() {
   Collected files;
   DROVER_TRY(files.out, scratch_file());
   DROVER_TRY(files.err, scratch_file());
+  return files;
+}
+
+Result<Collected> Collected::in_directory(const std::string& directory, bool goes_on) {
+  Collected files;
+  for (const auto& [file, name] :
+       {std::pair(&files.out, "/stdout"), std::pair(&files.err, "/stderr")}) {
+    const std::string path = directory + name;
+    file->reset(::open(path.c_str(),
+                       O_RDWR | O_CREAT | O_APPEND | O_CLOEXEC | (goes_on ? 0 : O_TRUNC), 0600));
+    if (!*file) return errno_error(path);
+  }
   return files;
 }
 

@@ -5,6 +5,7 @@
 #include <cstddef>
 #include <functional>
 #include <map>
+#include <string>
 #include <utility>
 
 #include "common/owned_fd.h"
@@ -20,6 +21,8 @@ struct Collected {
   OwnedFd err;
 
   static Result<Collected> make();
+  /// In named files, which a checkpoint can refer to. With `goes_on` what they hold stays.
+  static Result<Collected> in_directory(const std::string& directory, bool goes_on);
 };
 
 /// Passes on the output of commands that have ended, and only then their outcomes: a command is not

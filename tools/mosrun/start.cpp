@@ -17,6 +17,7 @@
 #include "common/foreign_words.h"
 #include "common/local/client.h"
 #include "common/local/states.h"
+#include "tools/mosrun/checkpoints.h"
 #include "tools/mosrun/cpu_switches.h"
 
 namespace drover::mosrun {
@@ -37,13 +38,6 @@ constexpr milliseconds kQuietOutage{3000};
 constexpr milliseconds kPatienceForNodes{1000};
 
 constexpr std::size_t kLongestMessage = 4096;
-
-/// A node, and the connection over which loadd gave it.
-struct Place {
-  std::string node;
-  std::optional<LocalClient> loadd;
-  std::string why_home;  ///< if it was to be another one
-};
 
 std::string joined(const std::vector<std::string>& words) {
   std::string text;
@@ -150,28 +144,6 @@ std::string hint_at_make(const JobRequest& job) {
              : "";
 }
 
-/// Where to start; an empty node is home. What is known to be in vain is not tried: that would take
-/// longer than many a program runs.
-Result<Place> choose_place(const JobRequest& job, const std::vector<std::string>& command) {
-  using Start = JobRequest::Start;
-  const bool particular = job.start == Start::kNode || job.memory_bytes > 0 ||
-                          (job.start == Start::kQueue && !job.only_nodes.empty());
-  const auto nodes = particular ? known_nodes(job) : std::vector<local::Node>();
-  if (const std::string why = why_nowhere(job, nodes); !why.empty()) {
-    if (job.start == Start::kQueue) return refusal(why);
-    return Place{{}, {}, why};
-  }
-  if (job.start == Start::kQueue) return place_from_queue(job, command);
-  if (job.start == Start::kBest) {
-    auto best = best_node(job);
-    return best ? std::move(best) : Place{{}, {}, best.error().message()};
-  }
-  const auto wanted = std::ranges::find(nodes, job.node, &local::Node::node);
-  if (wanted != nodes.end() && node_health_named(wanted->state()) == NodeHealth::kDead)
-    return Place{{}, {}, job.node + " is dead"};
-  return Place{job.node, {}, {}};
-}
-
 /// Registers with the node to start on; with none if loadd has chosen this one. Gives what is
 /// masked.
 Result<CpuFeatures> register_at(LocalClient& migrated, const JobRequest& job, const Place& place) {
@@ -194,12 +166,49 @@ Result<CpuFeatures> register_at(LocalClient& migrated, const JobRequest& job, co
   registered.set_synchronous(job.synchronous);
   registered.mutable_only_nodes()->Assign(job.only_nodes.begin(), job.only_nodes.end());
   registered.set_cpu(job.cpu);
+  if (!job.checkpoint_dir.empty()) *registered.mutable_checkpoints() = plan_of_checkpoints(job);
+  if (job.restored) {
+    registered.set_restored_pid(job.restored->pid());
+    registered.set_restored_from_ms(job.restored->taken_ns() / 1'000'000);
+  }
   DROVER_TRY(const local::Reply reply, migrated.ask_one(request));
   return CpuFeatures::decode(as_bytes(reply.registered().masked_features()));
 }
 
-/// To register twice does no harm: it is the same job.
-Result<Admission> register_self(const JobRequest& job, Place place) {
+std::optional<std::string> own_variable(const char* name) {
+  const char* const value = std::getenv(name);
+  return value == nullptr ? std::nullopt : std::optional<std::string>(value);
+}
+
+}  // namespace
+
+void say(const std::string& what) {
+  std::fprintf(stderr, "mosrun: %s\n", plain_words(what, kLongestMessage).c_str());
+}
+
+// What is known to be in vain is not tried: that would take longer than many a program runs.
+Result<Place> choose_place(const JobRequest& job, const std::vector<std::string>& command) {
+  using Start = JobRequest::Start;
+  const bool particular = job.start == Start::kNode || job.memory_bytes > 0 ||
+                          (job.start == Start::kQueue && !job.only_nodes.empty());
+  const auto nodes = particular ? known_nodes(job) : std::vector<local::Node>();
+  if (const std::string why = why_nowhere(job, nodes); !why.empty()) {
+    if (job.start == Start::kQueue) return refusal(why);
+    return Place{{}, {}, why};
+  }
+  if (job.start == Start::kQueue) return place_from_queue(job, command);
+  if (job.start == Start::kBest) {
+    auto best = best_node(job);
+    return best ? std::move(best) : Place{{}, {}, best.error().message()};
+  }
+  const auto wanted = std::ranges::find(nodes, job.node, &local::Node::node);
+  if (wanted != nodes.end() && node_health_named(wanted->state()) == NodeHealth::kDead)
+    return Place{{}, {}, job.node + " is dead"};
+  return Place{job.node, {}, {}};
+}
+
+// To register twice does no harm: it is the same job.
+Result<Admission> register_job(const JobRequest& job, Place place) {
   for (Outage outage;;) {
     auto client = LocalClient::connect(job.run_dir);
     const auto done =
@@ -214,22 +223,11 @@ Result<Admission> register_self(const JobRequest& job, Place place) {
   }
 }
 
-std::optional<std::string> own_variable(const char* name) {
-  const char* const value = std::getenv(name);
-  return value == nullptr ? std::nullopt : std::optional<std::string>(value);
-}
-
-}  // namespace
-
-void say(const std::string& what) {
-  std::fprintf(stderr, "mosrun: %s\n", plain_words(what, kLongestMessage).c_str());
-}
-
 Result<Admission> admit(const JobRequest& job, const std::vector<std::string>& command,
                         bool moves) {
   DROVER_TRY(Place place, choose_place(job, command));
   if (!moves) place.node.clear();
-  return register_self(job, std::move(place));
+  return register_job(job, std::move(place));
 }
 
 int become_job(const JobRequest& request, const std::vector<std::string>& command) {

@@ -1,6 +1,7 @@
 // How a process becomes a job, and then the job's program.
 #pragma once
 
+#include <chrono>
 #include <cstdint>
 #include <optional>
 #include <string>
@@ -8,6 +9,7 @@
 
 #include "common/cpu/features.h"
 #include "common/local/client.h"
+#include "common/local/restart.pb.h"
 
 namespace drover::mosrun {
 
@@ -29,8 +31,13 @@ struct JobRequest {
   std::string on_loss;
   bool keep_memory = false;
   bool synchronous = false;
-  std::string cpu;       ///< a level's name, kNativeCpu, or empty
-  bool patient = false;  ///< it waits for a migrated that is being restarted
+  std::string cpu;             ///< a level's name, kNativeCpu, or empty
+  bool patient = false;        ///< it waits for a migrated that is being restarted
+  std::string checkpoint_dir;  ///< -C or -R, as claim_directory has made it; or empty
+  /// -A; if it is not given, the default, or for a restart what it was.
+  std::optional<std::chrono::milliseconds> checkpoint_interval;
+  /// Not this process becomes the job, but that one.
+  std::optional<restart::Restored> restored;
 };
 
 /// One line on stderr.
@@ -44,6 +51,17 @@ struct Admission {
   std::string warning;  ///< if it starts at home though it was to start elsewhere
   CpuFeatures masked;   ///< that its libraries are not to use
 };
+
+/// A node, and the connection over which loadd gave it.
+struct Place {
+  std::string node;  ///< empty: home
+  std::optional<LocalClient> loadd;
+  std::string why_home;  ///< if it was to be another one
+};
+
+/// The two steps of `admit`.
+Result<Place> choose_place(const JobRequest& request, const std::vector<std::string>& command);
+Result<Admission> register_job(const JobRequest& request, Place place);
 
 /// Finds a place for this process, in the queue if it is to wait there, and makes it a job.
 /// `command` is shown in the queue. Without `moves` it is not sent to that place.

@@ -30,6 +30,12 @@ std::vector<MetricSpec> migrated_metrics() {
        kHistogram,
        "Duration of moves of this node's jobs.",
        {0.02, 0.05, 0.1, 0.2, 0.5, 1, 2, 5, 10, 30, 60, 300}},
+      {"drover_checkpoints_total", kCounter,
+       "Checkpoints of this node's jobs, by outcome (ok, failed)."},
+      {"drover_checkpoint_bytes_total", kCounter, "Bytes written by those checkpoints."},
+      {"drover_checkpoint_freeze_seconds_total", kCounter,
+       "Time this node's jobs were paused for checkpoints, without their moves."},
+      {"drover_restarts_total", kCounter, "Jobs restarted on this node from a checkpoint."},
       {"drover_jobs", kGauge, "This node's jobs, by state."},
       {"drover_jobs_held", kGauge, "This node's jobs that are on an unreachable node."},
       {"drover_guests", kGauge, "Jobs of other nodes running here."},
@@ -51,7 +57,11 @@ Journal::Journal(std::string node, std::unique_ptr<MoveHistory> history)
     for (const char* outcome : {"ok", "failed"})
       metrics_.add("drover_moves_total", 0,
                    {{"outcome", outcome}, {"reason", std::string(move_cause_name(cause))}});
-  for (const char* name : {"drover_move_bytes_total", "drover_calls_forwarded_total"})
+  for (const char* outcome : {"ok", "failed"})
+    metrics_.add("drover_checkpoints_total", 0, {{"outcome", outcome}});
+  for (const char* name :
+       {"drover_move_bytes_total", "drover_calls_forwarded_total", "drover_checkpoint_bytes_total",
+        "drover_checkpoint_freeze_seconds_total", "drover_restarts_total"})
     metrics_.add(name, 0);
 }
 
@@ -111,6 +121,17 @@ void Journal::ended(const Job& job) {
   ended.set_moves(job.moves);
   history_->add(std::move(ended));
 }
+
+void Journal::ended(const local::Checkpointed& checkpoint) {
+  metrics_.add("drover_checkpoints_total", 1,
+               {{"outcome", checkpoint.error().empty() ? "ok" : "failed"}});
+  metrics_.add("drover_checkpoint_bytes_total", static_cast<double>(checkpoint.bytes()));
+  metrics_.add("drover_checkpoint_freeze_seconds_total",
+               static_cast<double>(checkpoint.freeze_ns()) / 1e9);
+  history_->add(checkpoint);
+}
+
+void Journal::restarted() { metrics_.add("drover_restarts_total", 1); }
 
 void Journal::keep(local::Move move, const Job& job, MoveCause cause) {
   move.set_when_ms(wall_clock_ms());

@@ -32,6 +32,11 @@ class Journal {
   /// The job itself has ended.
   void ended(const Job& job);
 
+  /// An attempt at a checkpoint has.
+  void ended(const local::Checkpointed& checkpoint);
+  /// A job was restarted from one.
+  void restarted();
+
   /// Takes the numbers of now: `jobs` are those that run and those that ended lately.
   void count(const std::vector<std::shared_ptr<Job>>& jobs, std::size_t guests);
 

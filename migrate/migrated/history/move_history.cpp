@@ -73,22 +73,20 @@ MoveHistory::~MoveHistory() {
   if (thread_.joinable()) thread_.join();
 }
 
-void MoveHistory::add(local::Move move) {
+template <class Entry>
+void MoveHistory::enqueue(std::deque<Entry>& queue, Entry entry) {
   {
     const std::lock_guard lock(mutex_);
-    moves_.push_back(std::move(move));
+    queue.push_back(std::move(entry));
     drop_oldest();
   }
   wake_.notify_one();
 }
 
-void MoveHistory::add(local::EndedJob job) {
-  {
-    const std::lock_guard lock(mutex_);
-    jobs_.push_back(std::move(job));
-    drop_oldest();
-  }
-  wake_.notify_one();
+void MoveHistory::add(local::Move move) { enqueue(moves_, std::move(move)); }
+void MoveHistory::add(local::EndedJob job) { enqueue(jobs_, std::move(job)); }
+void MoveHistory::add(local::Checkpointed checkpoint) {
+  enqueue(checkpoints_, std::move(checkpoint));
 }
 
 void MoveHistory::list(std::optional<uid_t> owner, const local::ListMoves& request,
@@ -108,9 +106,10 @@ void MoveHistory::sum(std::optional<uid_t> owner, const local::SumMoves& request
   const std::int64_t since = ms_ago(request.last_seconds());
   ask(
       since,
-      [owner, by = request.by(), since](MoveStore& store) -> Result<local::Reply> {
+      [owner, request, since](MoveStore& store) -> Result<local::Reply> {
+        const auto sum = request.checkpoints() ? &MoveStore::sum_checkpoints : &MoveStore::sum;
         local::Reply reply;
-        DROVER_TRY(*reply.mutable_sums(), store.sum(owner, by, since));
+        DROVER_TRY(*reply.mutable_sums(), (store.*sum)(owner, request.by(), since));
         return reply;
       },
       std::move(answer));
@@ -180,7 +179,7 @@ void MoveHistory::give_answers() {
 void MoveHistory::run() {
   std::unique_lock lock(mutex_);
   for (;;) {
-    const bool waits = !moves_.empty() || !jobs_.empty();
+    const bool waits = !moves_.empty() || !jobs_.empty() || !checkpoints_.empty();
     const bool may_write = waits && (unwritten_.empty() || Clock::now() >= next_try_ || stopping_);
     if (may_write && write_some(lock)) continue;
     if (stopping_) return;
@@ -197,12 +196,18 @@ void MoveHistory::run() {
 bool MoveHistory::write_some(std::unique_lock<std::mutex>& lock) {
   std::vector<local::Move> moves = take_some(moves_);
   std::vector<local::EndedJob> jobs = take_some(jobs_);
+  std::vector<local::Checkpointed> checkpoints = take_some(checkpoints_);
   being_written_ = moves.size();
   lock.unlock();
-  const Status written = store_.add(moves, jobs);
+  const Status written = store_.add(moves, jobs, checkpoints);
   lock.lock();
   being_written_ = 0;
-  if (!written) put_back(std::move(moves), std::move(jobs));
+  if (!written) {
+    return_to(moves_, std::move(moves));
+    return_to(jobs_, std::move(jobs));
+    return_to(checkpoints_, std::move(checkpoints));
+    drop_oldest();
+  }
   note(written);
   return written.ok();
 }
@@ -222,15 +227,10 @@ void MoveHistory::answer_one(std::unique_lock<std::mutex>& lock) {
   ::eventfd_write(event_.get(), 1);
 }
 
-void MoveHistory::put_back(std::vector<local::Move> moves, std::vector<local::EndedJob> jobs) {
-  return_to(moves_, std::move(moves));
-  return_to(jobs_, std::move(jobs));
-  drop_oldest();
-}
-
 void MoveHistory::drop_oldest() {
   for (; moves_.size() > kMostWaiting; ++lost_) moves_.pop_front();
   while (jobs_.size() > kMostWaiting) jobs_.pop_front();
+  while (checkpoints_.size() > kMostWaiting) checkpoints_.pop_front();
 }
 
 void MoveHistory::note(const Status& written) {

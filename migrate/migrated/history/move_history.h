@@ -32,6 +32,7 @@ class MoveHistory {
 
   void add(local::Move move);
   void add(local::EndedJob job);
+  void add(local::Checkpointed checkpoint);
 
   /// Answered on the loop's thread, with every move that was added before: those of `owner`'s
   /// jobs, or all. An answer that may lack some has a warning; sums of nothing are then an error,
@@ -68,6 +69,8 @@ class MoveHistory {
 
   MoveHistory(const std::string& path, std::uint64_t most, OwnedFd answered)
       : store_(path, most), event_(std::move(answered)) {}
+  template <class Entry>
+  void enqueue(std::deque<Entry>& queue, Entry entry);
   void ask(std::int64_t since_ms, std::function<Result<local::Reply>(MoveStore&)> question,
            LocalServer::Answer answer);
   void give_answers();
@@ -76,7 +79,6 @@ class MoveHistory {
   void run();
   bool write_some(std::unique_lock<std::mutex>& lock);
   void answer_one(std::unique_lock<std::mutex>& lock);
-  void put_back(std::vector<local::Move> moves, std::vector<local::EndedJob> jobs);
   void drop_oldest();
   void note(const Status& written);
 
@@ -87,6 +89,7 @@ class MoveHistory {
   std::condition_variable wake_;
   std::deque<local::Move> moves_;
   std::deque<local::EndedJob> jobs_;
+  std::deque<local::Checkpointed> checkpoints_;
   std::size_t being_written_ = 0;
   std::uint64_t lost_ = 0;
   std::string unwritten_;  // that the last write has failed, and why; or empty

@@ -29,6 +29,12 @@ constexpr std::array kSchema = {
     " command BLOB NOT NULL, uid INTEGER NOT NULL, home_ns INTEGER NOT NULL,"
     " away_ns INTEGER NOT NULL, wall_ns INTEGER NOT NULL, moves INTEGER NOT NULL)",
 };
+/// Not a version of its own: a release that does not know the table can go on with the file.
+constexpr char kCheckpointsTable[] =
+    "CREATE TABLE IF NOT EXISTS checkpoints (id INTEGER PRIMARY KEY AUTOINCREMENT,"
+    " ended_ms INTEGER NOT NULL, command BLOB NOT NULL, uid INTEGER NOT NULL,"
+    " bytes INTEGER NOT NULL, freeze_ns INTEGER NOT NULL, duration_ns INTEGER NOT NULL,"
+    " error BLOB NOT NULL)";
 constexpr mode_t kOurs = 0600;
 constexpr char kAside[] = ".damaged";
 constexpr std::uint32_t kUsualList = 1000;
@@ -205,11 +211,13 @@ std::int64_t as_value(std::optional<uid_t> owner) {
 
 void MoveStore::Closer::operator()(sqlite3* database) const { sqlite3_close(database); }
 
-Status MoveStore::add(std::span<const local::Move> moves, std::span<const local::EndedJob> jobs) {
+Status MoveStore::add(std::span<const local::Move> moves, std::span<const local::EndedJob> jobs,
+                      std::span<const local::Checkpointed> checkpoints) {
   return with_file([&]() -> Status {
     DROVER_CHECK(run("BEGIN IMMEDIATE"));
     Status added = insert(moves);
     if (added) added = insert(jobs);
+    if (added && !checkpoints.empty()) added = insert(checkpoints);
     if (added) added = run("COMMIT");
     // After some errors SQLite has done so itself.
     if (!added && sqlite3_get_autocommit(database_.get()) == 0) static_cast<void>(run("ROLLBACK"));
@@ -253,6 +261,22 @@ Status MoveStore::insert(std::span<const local::EndedJob> jobs) {
   return keep_latest("jobs");
 }
 
+Status MoveStore::insert(std::span<const local::Checkpointed> checkpoints) {
+  Query query(database_.get(), path_,
+              "INSERT INTO checkpoints (ended_ms, command, uid, bytes, freeze_ns, duration_ns,"
+              " error) VALUES (?, ?, ?, ?, ?, ?, ?)");
+  for (const local::Checkpointed& checkpoint : checkpoints)
+    DROVER_CHECK(query.with(checkpoint.when_ms())
+                     .with_blob(checkpoint.command())
+                     .with(checkpoint.uid())
+                     .with(as_signed(checkpoint.bytes()))
+                     .with(as_signed(checkpoint.freeze_ns()))
+                     .with(as_signed(checkpoint.duration_ns()))
+                     .with_blob(checkpoint.error())
+                     .run());
+  return keep_latest("checkpoints");
+}
+
 // Ids have no gaps.
 Status MoveStore::keep_latest(const char* table) {
   const std::string name = table;
@@ -293,7 +317,21 @@ Result<local::MoveSums> MoveStore::sum(std::optional<uid_t> owner, const std::st
   const char* key = by == "node" ? "target" : key_of_sums(by);
   if (key == nullptr)
     return invalid_input("moves can be grouped by node, user, program, hour or day");
-  const std::string order = is_time(by) ? "1 DESC" : "2 DESC, 3 DESC, 1";
+  return sum_of_table("moves", key, owner, is_time(by), since_ms);
+}
+
+Result<local::MoveSums> MoveStore::sum_checkpoints(std::optional<uid_t> owner,
+                                                   const std::string& by, std::int64_t since_ms) {
+  const char* key = key_of_sums(by);
+  if (key == nullptr)
+    return invalid_input("checkpoints can be grouped by user, program, hour or day");
+  return sum_of_table("checkpoints", key, owner, is_time(by), since_ms);
+}
+
+Result<local::MoveSums> MoveStore::sum_of_table(const char* table, const char* key,
+                                                std::optional<uid_t> owner, bool by_time,
+                                                std::int64_t since_ms) {
+  const std::string order = by_time ? "1 DESC" : "2 DESC, 3 DESC, 1";
   local::MoveSums sums;
   DROVER_CHECK(with_file([&]() -> Status {
     sums.Clear();
@@ -301,8 +339,8 @@ Result<local::MoveSums> MoveStore::sum(std::optional<uid_t> owner, const std::st
     Query query(database_.get(), path_,
                 "SELECT " + std::string(key) +
                     ", total(length(error) = 0), total(length(error) > 0), total(bytes),"
-                    " total(freeze_ns), max(freeze_ns), total(duration_ns) FROM moves"
-                    " WHERE ended_ms >= ?1 AND (?2 < 0 OR uid = ?2) GROUP BY 1 ORDER BY " +
+                    " total(freeze_ns), max(freeze_ns), total(duration_ns) FROM " +
+                    table + " WHERE ended_ms >= ?1 AND (?2 < 0 OR uid = ?2) GROUP BY 1 ORDER BY " +
                     order + " LIMIT ?3");
     query.with(since_ms).with(as_value(owner)).with(kMostSums);
     return collect(query, sum_of, *sums.mutable_sums());
@@ -391,7 +429,7 @@ Status MoveStore::update_schema() {
     DROVER_CHECK(run("PRAGMA user_version = " + std::to_string(version + 1)));
     DROVER_CHECK(run("COMMIT"));
   }
-  return {};
+  return run(kCheckpointsTable);
 }
 
 Status MoveStore::run(const std::string& sql) { return Query(database_.get(), path_, sql).run(); }

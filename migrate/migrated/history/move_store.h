@@ -27,13 +27,18 @@ class MoveStore {
   MoveStore(std::string path, std::uint64_t most) : path_(std::move(path)), most_(most) {}
 
   /// Adds all or none, and gives them their ids. The oldest go if there are too many.
-  Status add(std::span<const local::Move> moves, std::span<const local::EndedJob> jobs = {});
+  Status add(std::span<const local::Move> moves, std::span<const local::EndedJob> jobs = {},
+             std::span<const local::Checkpointed> checkpoints = {});
 
   /// Of the moves of `owner`'s jobs, or of all. As many as fit into one packet.
   Result<local::MoveList> list(std::optional<uid_t> owner, const local::ListMoves& request);
   /// The same of sums; what ended before `since_ms` is not counted.
   Result<local::MoveSums> sum(std::optional<uid_t> owner, const std::string& by,
                               std::int64_t since_ms);
+
+  /// Likewise of checkpoints, which count as the moves.
+  Result<local::MoveSums> sum_checkpoints(std::optional<uid_t> owner, const std::string& by,
+                                          std::int64_t since_ms);
 
   /// What ended jobs have used, likewise.
   Result<local::JobSums> sum_jobs(std::optional<uid_t> owner, const std::string& by,
@@ -57,6 +62,10 @@ class MoveStore {
   Status update_schema();
   Status insert(std::span<const local::Move> moves);
   Status insert(std::span<const local::EndedJob> jobs);
+  Status insert(std::span<const local::Checkpointed> checkpoints);
+  Result<local::MoveSums> sum_of_table(const char* table, const char* key,
+                                       std::optional<uid_t> owner, bool by_time,
+                                       std::int64_t since_ms);
   Status keep_latest(const char* table);
   Status run(const std::string& sql);
   Status move_aside(const std::string& why);

@@ -32,6 +32,9 @@ class DescendantWatch {
   /// Makes the lineage fit for a list of who is there.
   void refresh();
 
+  /// Looks in /proc for what the events have not told, as the children of a job that was restored.
+  void scan();
+
   /// Calls `answer` with Lineage::starts() as soon as that is not `after`.
   void await_start(std::uint64_t after, std::function<void(std::uint64_t)> answer);
   ExecWatch& execs() { return execs_; }
@@ -57,7 +60,6 @@ class DescendantWatch {
   void pause();
   void pause_for(std::chrono::milliseconds length);
   void end_pause(std::chrono::milliseconds length);
-  void scan();
   void sweep();
   void tend();
   void tell_starts();

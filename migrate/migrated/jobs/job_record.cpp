@@ -92,10 +92,10 @@ Result<Job> decode_job(std::string_view text) {
   job.uid = in.uid();
   job.gid = in.gid();
   job.command = in.command();
-  const bool ends = in.on_loss() == static_cast<std::uint32_t>(OnLoss::kKill);
+  const bool is_known = in.on_loss() <= static_cast<std::uint32_t>(OnLoss::kRestart);
   job.options = {in.never_automatic(),
                  in.memory_bytes(),
-                 ends ? OnLoss::kKill : OnLoss::kHold,
+                 is_known ? static_cast<OnLoss>(in.on_loss()) : OnLoss::kHold,
                  in.keep_memory(),
                  {in.only_nodes().begin(), in.only_nodes().end()},
                  in.adopted(),

@@ -31,6 +31,8 @@ struct JobRoot {
   std::shared_ptr<JobRoot> outermost{};  ///< of mosrun under mosrun: the first one's
   std::uint64_t forgotten = 0;           ///< ended processes that are not remembered any more
   std::string lost_on{};                 ///< the node with which one of its processes was lost
+  bool stopped_at_checkpoint = false;    ///< or about to be
+  std::string restart_obstacle{};        ///< after that loss: what a restart might do twice
 };
 
 class Lineage {

@@ -26,6 +26,8 @@ class JobStarts {
 
   /// The job is to be moved to `target` once its program runs. That is written down.
   void start_on(Job& job, const std::string& target);
+  /// The job has been restored, and runs when the connection of its `mosrun` closes.
+  void runs_when_closed(const Job& job, pid_t mosrun) { restored_[mosrun] = job.pid; }
   /// A local connection of `pid` has closed: if it was mosrun's, by the exec that starts the
   /// program (the socket is close-on-exec), or by its end.
   void program_started(pid_t pid);
@@ -46,6 +48,7 @@ class JobStarts {
   const ExecWatch& execs_;
   AwaitedJobs awaited_;
   std::map<pid_t, std::string> targets_;     // of first moves that are still to come
+  std::map<pid_t, pid_t> restored_;          // by their mosrun
   std::map<pid_t, EventLoop::Hold> timers_;  // of those that are not made at once
 };
 

@@ -45,10 +45,6 @@ std::string describe(const Job& job) {
   return fmt::format("job {} ({})", job.pid, plain_words(job.command));
 }
 
-void note_loss(const Job& job) {
-  if (job.root) job.root->lost_on = job.where;
-}
-
 /// A program's loader has yet to map its libraries, which would bring it home from an older node,
 /// and to choose their code by the CPU.
 bool takes_at_exec(const peer::Prepared& place) {
@@ -98,6 +94,8 @@ void Moves::migrate(const JobPtr& job, const std::string& target, const MoveReas
     done(why);
   };
   if (moves_.count(job->id) || job->moving()) return refuse(try_again("is already being moved"));
+  if (!homeward && checkpoints_.is_wanted_home(*job))
+    return refuse(try_again("is being checkpointed"));
   if (job->state == JobState::kHome) {
     if (homeward) {
       stop_going_back(*job);
@@ -322,6 +320,7 @@ Status Moves::order_deputy(const MovePtr& move, const OwnedFd& socket) {
     outbound.set_lease_ms(static_cast<std::uint32_t>(move->job->lease.count()));
     outbound.set_keep_memory(move->job->options.keep_memory);
     outbound.set_synchronous(move->job->options.synchronous);
+    outbound.set_ends_with_job(move->job->options.on_loss == OnLoss::kRestart);
     outbound.set_at_exec(move->timing.at_exec && takes_at_exec(move->place));
   } else {
     const Member* member = context_.membership->active(move->target);
@@ -436,6 +435,8 @@ void Moves::deputy_says(const std::string& id, const order::DeputyEvent& event) 
       return log_warn("{}: {} is lost: {}; the process resumes at home from where it left in {} s",
                       describe(*job), job->where, event.body_lost().why(),
                       event.body_lost().wait_ms() / 1000);
+    case order::DeputyEvent::kLost:
+      return note_loss(*job);
     case order::DeputyEvent::kSilence:
       return fell_silent(job, event.silence());
     case order::DeputyEvent::kStop:

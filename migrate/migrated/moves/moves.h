@@ -52,6 +52,13 @@ class Moves {
   /// To be set before the loop runs.
   void use_bus(Questions& questions) { questions_ = &questions; }
   void use_journal(Journal& journal) { journal_ = &journal; }
+  /// `is_wanted_home`: a checkpoint of the process's job is under way. `end_job`: a process of a
+  /// job with --on-loss=restart is lost.
+  struct CheckpointHooks {
+    std::function<bool(const Job&)> is_wanted_home;
+    std::function<void(const Job&)> end_job;
+  };
+  void use_checkpoints(CheckpointHooks hooks) { checkpoints_ = std::move(hooks); }
 
   /// Moves the job's process to `target`, a node or "home". `done` is called once, when the move
   /// has ended; what it gives on failure is also kept as the job's last refusal.
@@ -186,6 +193,7 @@ class Moves {
   void deputy_gone(const std::string& id, std::optional<int> wait_status, JobStderr job_stderr);
   void deputy_died(const JobPtr& job, const std::string& how, const JobStderr& job_stderr);
   std::chrono::milliseconds lease_of(const Job& job) const;
+  void note_loss(const Job& job) const;
 
   // After a restart.
   void deputy_was_missed(const JobPtr& job);
@@ -210,6 +218,7 @@ class Moves {
   JobRegistry& jobs_;
   Questions* questions_ = nullptr;
   Journal* journal_ = nullptr;
+  CheckpointHooks checkpoints_;
   DeputyGone deputy_gone_;
   peer::Machine machine_;
   /// The nodes whose last place was one in which a program can load its libraries.

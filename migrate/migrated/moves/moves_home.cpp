@@ -112,6 +112,11 @@ void Moves::bring_home() {
     next_try_ = context_.loop.after(kNextTry, [this] { bring_home(); });
 }
 
+void Moves::note_loss(const Job& job) const {
+  if (job.root) job.root->lost_on = job.where;
+  if (job.options.on_loss == OnLoss::kRestart) checkpoints_.end_job(job);
+}
+
 void Moves::tell_recalled(const Job& job, const std::string& node, const std::string& why_not) {
   peer::PeerMessage message;
   message.mutable_recalled()->set_job(job.id);

@@ -24,6 +24,7 @@ constexpr Rule kRules[] = {
     {Verb::kStatus,            true,  true,  true,  false, true},
     {Verb::kMoveAutomatically, false, false, true,  false, false},
     {Verb::kLockJob,           true,  true,  false, false, false},
+    {Verb::kCheckpointJob,     true,  true,  false, false, false},
     {Verb::kSetPolicy,         false, true,  false, false, false},
     {Verb::kCertifyLoadd,      false, false, true,  false, false},
     {Verb::kOfferMembership,   false, false, true,  false, false},
@@ -89,6 +90,8 @@ std::string_view verb_name(Verb verb) {
       return "move jobs automatically";
     case Verb::kLockJob:
       return "lock this job";
+    case Verb::kCheckpointJob:
+      return "checkpoint this job";
     case Verb::kSetPolicy:
       return "change this node's policy";
     case Verb::kCertifyLoadd:

@@ -22,6 +22,7 @@ enum class Verb {
   kStatus,             ///< this node's name, zone and numbers
   kMoveAutomatically,  ///< move a job of somebody else's, where its owner and the policy allow it
   kLockJob,            ///< say whether a job may be moved automatically
+  kCheckpointJob,      ///< take a checkpoint of a job
   kSetPolicy,          ///< stay, block, expel, bring
   kCertifyLoadd,       ///< be this node's voice in the gossip
   kOfferMembership,    ///< hand in a newer membership list
@@ -40,7 +41,7 @@ inline constexpr Verb kAllVerbs[] = {
     Verb::kStatus,       Verb::kMoveAutomatically, Verb::kLockJob,     Verb::kSetPolicy,
     Verb::kCertifyLoadd, Verb::kOfferMembership,   Verb::kRelieveNode, Verb::kSeeMoves,
     Verb::kPrepareBody,  Verb::kReleaseBody,       Verb::kBodyState,   Verb::kSendBack,
-    Verb::kOpenChannel,  Verb::kAwaitStart,        Verb::kTellCpus,
+    Verb::kOpenChannel,  Verb::kAwaitStart,        Verb::kTellCpus,    Verb::kCheckpointJob,
 };
 
 enum class Caller {

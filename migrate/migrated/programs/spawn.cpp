@@ -306,6 +306,13 @@ Result<Spawned> spawn_guest(const SpawnSettings& settings, uid_t outer_uid,
   return start(launch, wait);
 }
 
+Result<Spawned> spawn_checkpointer(const SpawnSettings& settings) {
+  Launch launch = launch_of(settings, "checkpointer");
+  launch.blocks_signals = true;
+  launch.take_identity = [] { return Status{}; };
+  return start(launch);
+}
+
 Status make_cache_directory(const SpawnSettings& settings, const std::string& directory) {
   DROVER_TRY(const Ids user, deputy_ids(settings));
   return make_directory_of(user, directory);

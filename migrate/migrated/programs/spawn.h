@@ -56,6 +56,10 @@ Result<Spawned> spawn_deputy(const SpawnSettings& settings, const DeputySurround
 Result<Spawned> spawn_guest(const SpawnSettings& settings, uid_t outer_uid,
                             const std::vector<std::string>& join, SpawnWait wait);
 
+/// Starts `checkpointer` as root. It becomes the job's user by itself: before the exec that user
+/// could stop it, with our descriptors open and us waiting.
+Result<Spawned> spawn_checkpointer(const SpawnSettings& settings);
+
 /// Makes the directory of the content cache, settings.deputy_user's own, if it is not there.
 Status make_cache_directory(const SpawnSettings& settings, const std::string& directory);
 

@@ -179,6 +179,12 @@ local::Job JobListing::describe(const Job& job, const ProcessStatus* process) co
   }
   if (const auto* member = process ? jobs_.lineage().find(job.pid, job.start_ticks) : nullptr)
     out.set_started_by(jobs_.lineage().living_ancestor(*member));
+  if (const auto checkpointed = job.root ? checkpointed_.of_root(*job.root) : nullptr) {
+    out.set_checkpoint_dir(checkpointed->plan.directory());
+    out.set_checkpoint_pid(checkpointed->pid);
+    out.set_checkpoint_ms(checkpointed->taken_ms);
+    out.set_checkpoint_error(checkpointed->error);
+  }
   out.set_going_back(moves_.going_back(job));
   out.set_last_refusal(job.last_refusal);
   out.set_wait_status(job.wait_status);

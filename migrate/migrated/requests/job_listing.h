@@ -9,6 +9,7 @@
 #include "common/local/local.pb.h"
 #include "common/local/server.h"
 #include "common/result.h"
+#include "migrate/migrated/checkpoints/checkpointed_jobs.h"
 #include "migrate/migrated/jobs/descendant_watch.h"
 #include "migrate/migrated/jobs/jobs.h"
 #include "migrate/migrated/lifecycle/job_resolver.h"
@@ -24,13 +25,15 @@ class JobListing {
  public:
   /// All outlive this.
   JobListing(const DaemonSettings& settings, const Permissions& permissions, JobRegistry& jobs,
-             DescendantWatch& descendants, const Moves& moves, const JobResolver& resolver)
+             DescendantWatch& descendants, const Moves& moves, const JobResolver& resolver,
+             const CheckpointedJobs& checkpointed)
       : settings_(settings),
         permissions_(permissions),
         jobs_(jobs),
         descendants_(descendants),
         moves_(moves),
-        resolver_(resolver) {}
+        resolver_(resolver),
+        checkpointed_(checkpointed) {}
 
   /// The jobs that they may see. Their records keep the command and CPU time that were read for it.
   Result<LocalServer::Replies> list_jobs(const PeerCredentials& who,
@@ -56,6 +59,7 @@ class JobListing {
   DescendantWatch& descendants_;
   const Moves& moves_;
   const JobResolver& resolver_;
+  const CheckpointedJobs& checkpointed_;
   AdoptCandidates candidates_;
 };
 

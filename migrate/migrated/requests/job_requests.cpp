@@ -16,6 +16,7 @@
 #include "migrate/migrated/jobs/awaited_jobs.h"
 #include "migrate/migrated/requests/done_reply.h"
 #include "migrate/process_status.h"
+#include "migrate/process_tree.h"
 
 namespace drover {
 namespace {
@@ -38,52 +39,68 @@ bool may_yet_register(const PeerCredentials& who, pid_t pid) {
 
 }  // namespace
 
-void JobRequests::register_job(const PeerCredentials& who, const local::RegisterJob& request,
-                               LocalServer::Answer answer) {
-  if (const Status may = check_verb(permissions_.caller(who, who.uid), Verb::kRegisterJob); !may)
-    return answer(may.error());
-  if (who.pid <= 0) return answer(refusal("runs outside this node's pid namespace"));
+Result<LocalServer::Replies> JobRequests::register_job(const PeerCredentials& who,
+                                                       const local::RegisterJob& request) {
+  DROVER_CHECK(check_verb(permissions_.caller(who, who.uid), Verb::kRegisterJob));
+  if (who.pid <= 0) return refusal("runs outside this node's pid namespace");
+  DROVER_TRY(JobOptions options, options_of(request));
+  const auto cpu =
+      context_.cpus.for_job(request.cpu(), *context_.membership, context_.settings.send_zones);
+  if (!cpu) return cpu.error().within("--cpu");
+  options.cpu_level = cpu->level;
+  // The socket tells who connected. It may have been handed on, and the pid be another's by now.
+  const bool is_restored = request.restored_pid() != 0;
+  DROVER_TRY(const ProcessStatus process,
+             read_process(is_restored ? request.restored_pid() : who.pid));
+  if ((who.uid != 0 && process.uids[0] != who.uid) || !descends_from(process.pid, who.pid))
+    return denied("a process can only register itself as a job");
+  if (request.has_checkpoints()) {
+    DROVER_CHECK(checkpoints_.check_plan(process, request));
+  } else if (is_restored || options.on_loss == OnLoss::kRestart) {
+    return invalid_input("a restart requires checkpoints");
+  } else if (const auto outer = jobs_.discipline_of(process.pid);
+             outer && (*outer)->options.on_loss == OnLoss::kRestart &&
+             options.on_loss == OnLoss::kHold) {
+    options.on_loss = OnLoss::kRestart;  // it is a part of that job's checkpoints
+  }
+  descendants_.start();
+  DROVER_TRY(const JobPtr job, ends_.watched(jobs_.add(process.pid, options)));
+  if (request.has_checkpoints()) checkpoints_.add(*job, who.pid, request, *cpu);
+  if (!request.start_on().empty()) starts_.start_on(*job, request.start_on());
+  if (is_restored) {
+    starts_.runs_when_closed(*job, who.pid);
+    descendants_.scan();
+  }
+  local::Reply reply;
+  reply.mutable_registered()->set_job(job->id);
+  reply.mutable_registered()->set_masked_features(to_field(cpu->masked.encode()));
+  return LocalServer::Replies{std::move(reply)};
+}
+
+/// All but the level of the CPU.
+Result<JobOptions> JobRequests::options_of(const local::RegisterJob& request) const {
   JobOptions options;
   options.never_automatic = request.never_automatic();
   options.memory_bytes = request.memory_bytes();
   options.keep_memory = request.keep_memory();
   options.synchronous = request.synchronous();
   if (!request.on_loss().empty()) {
-    const auto on_loss = on_loss_named(request.on_loss());
-    if (!on_loss) return answer(on_loss.error());
-    options.on_loss = *on_loss;
+    DROVER_TRY(options.on_loss, on_loss_named(request.on_loss()));
   }
-  if (request.only_nodes_size() > kMostNamedNodes)
-    return answer(invalid_input("too many nodes specified"));
+  if (request.only_nodes_size() > kMostNamedNodes) return invalid_input("too many nodes specified");
   for (const std::string& node : request.only_nodes()) {
     if (!context_.membership->active(node))
-      return answer(invalid_input(plain_words(node) + " is not a node of the cluster"));
+      return invalid_input(plain_words(node) + " is not a node of the cluster");
     options.only_nodes.push_back(node);
   }
   const std::string& start_on = request.start_on();
   const bool at_home =
       start_on.empty() || start_on == kHomeTarget || start_on == context_.settings.node;
   if (!at_home && !context_.membership->active(start_on))
-    return answer(invalid_input(plain_words(start_on) + " is not a node of the cluster"));
-  const auto cpu =
-      context_.cpus.for_job(request.cpu(), *context_.membership, context_.settings.send_zones);
-  if (!cpu) return answer(cpu.error().within("--cpu"));
-  options.cpu_level = cpu->level;
+    return invalid_input(plain_words(start_on) + " is not a node of the cluster");
   options.best = request.best();
   if (!at_home && !options.best) options.run_on = start_on;
-  // The socket tells who connected. It may have been handed on, and the pid be another's by now.
-  const auto process = read_process(who.pid);
-  if (!process) return answer(process.error());
-  if (who.uid != 0 && process->uids[0] != who.uid)
-    return answer(denied("a process can only register itself as a job"));
-  descendants_.start();
-  const auto job = ends_.watched(jobs_.add(who.pid, options));
-  if (!job) return answer(job.error());
-  if (!start_on.empty()) starts_.start_on(**job, start_on);
-  local::Reply reply;
-  reply.mutable_registered()->set_job((*job)->id);
-  reply.mutable_registered()->set_masked_features(to_field(cpu->masked.encode()));
-  answer(LocalServer::Replies{std::move(reply)});
+  return options;
 }
 
 void JobRequests::migrate_job(const PeerCredentials& who, const local::MigrateJob& request,

@@ -11,6 +11,7 @@
 #include "migrate/migrated/lifecycle/job_starts.h"
 #include "migrate/migrated/moves/moves.h"
 #include "migrate/migrated/node/settings.h"
+#include "migrate/migrated/requests/checkpoint_requests.h"
 #include "migrate/migrated/requests/permissions.h"
 
 namespace drover {
@@ -20,7 +21,7 @@ class JobRequests {
   /// All outlive this.
   JobRequests(const NodeContext& context, const Permissions& permissions, JobRegistry& jobs,
               DescendantWatch& descendants, Moves& moves, JobStarts& starts, JobEnds& ends,
-              JobResolver& resolver)
+              JobResolver& resolver, CheckpointRequests& checkpoints)
       : context_(context),
         permissions_(permissions),
         jobs_(jobs),
@@ -28,13 +29,14 @@ class JobRequests {
         moves_(moves),
         starts_(starts),
         ends_(ends),
-        resolver_(resolver) {}
+        resolver_(resolver),
+        checkpoints_(checkpoints) {}
   JobRequests(const JobRequests&) = delete;
   JobRequests& operator=(const JobRequests&) = delete;
 
   /// Makes the caller a job. mosrun speaks of itself: the socket says which process it is.
-  void register_job(const PeerCredentials& who, const local::RegisterJob& request,
-                    LocalServer::Answer answer);
+  Result<LocalServer::Replies> register_job(const PeerCredentials& who,
+                                            const local::RegisterJob& request);
   /// Answers when the move has ended. A process that is of no job is waited for if it may yet
   /// register, and is otherwise adopted, unless it is loadd that asks.
   void migrate_job(const PeerCredentials& who, const local::MigrateJob& request,
@@ -43,6 +45,8 @@ class JobRequests {
   Result<LocalServer::Replies> lock_job(const PeerCredentials& who, const local::LockJob& request);
 
  private:
+  Result<JobOptions> options_of(const local::RegisterJob& request) const;
+
   const NodeContext& context_;
   const Permissions& permissions_;
   JobRegistry& jobs_;
@@ -51,6 +55,7 @@ class JobRequests {
   JobStarts& starts_;
   JobEnds& ends_;
   JobResolver& resolver_;
+  CheckpointRequests& checkpoints_;
 };
 
 }  // namespace drover

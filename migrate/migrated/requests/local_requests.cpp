@@ -9,9 +9,13 @@ void LocalRequests::dispatch(const PeerCredentials& who, const local::Request& r
   descendants_.catch_up();
   switch (request.request_case()) {
     case local::Request::kRegisterJob:
-      return handlers_.jobs.register_job(who, request.register_job(), std::move(answer));
+      return answer(handlers_.jobs.register_job(who, request.register_job()));
     case local::Request::kMigrateJob:
       return handlers_.jobs.migrate_job(who, request.migrate_job(), std::move(answer));
+    case local::Request::kPrepareCheckpoints:
+      return answer(handlers_.checkpoints.prepare(who, request.prepare_checkpoints()));
+    case local::Request::kCheckpointJob:
+      return handlers_.checkpoints.checkpoint(who, request.checkpoint_job(), std::move(answer));
     case local::Request::kListJobs:
       return answer(handlers_.job_listing.list_jobs(who, request.list_jobs()));
     case local::Request::kAwaitStart:

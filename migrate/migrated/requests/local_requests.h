@@ -20,6 +20,7 @@ class LocalRequests {
  public:
   struct Handlers {
     JobRequests& jobs;
+    CheckpointRequests& checkpoints;
     JobListing& job_listing;
     ProcessListing& process_listing;
     PolicyRequests& policy;

@@ -43,6 +43,8 @@ Result<LocalServer::Replies> ProcessListing::list_now(const PeerCredentials& who
   list.set_home(settings_.node);
   list.set_forgotten(root->forgotten);
   list.set_lost_on(root->lost_on);
+  list.set_restart_obstacle(root->restart_obstacle);
+  list.set_stopped_at_checkpoint(root->stopped_at_checkpoint);
   const auto& members = jobs_.lineage().all();
   for (auto next = members.upper_bound(request.after());
        next != members.end() && list.processes_size() < kProcessesInOneReply; ++next) {

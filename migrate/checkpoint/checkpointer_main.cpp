@@ -1,0 +1,31 @@
+// checkpointer: takes one checkpoint, as the job's user. migrated starts it, with its end of a
+// socket as descriptor 3.
+#include <cstdio>
+
+#include "common/local/messages.h"
+#include "common/local/socket.h"
+#include "migrate/checkpoint/dump.h"
+
+int main() {
+  using namespace drover;
+  LocalSocket migrated{OwnedFd(3)};
+  const auto packet = migrated.receive(kForever);
+  if (!packet || !*packet) {
+    std::fputs("checkpointer: is started by migrated, not by hand\n", stderr);
+    return 2;
+  }
+  const auto order = decode_message<checkpoint::Order>((*packet)->data, "order");
+  const auto taken = order ? checkpoint::take_checkpoint(*order, migrated) : order.error();
+  checkpoint::Report report;
+  if (taken) {
+    report = *taken;
+  } else {
+    report.set_error(taken.error().message());
+    report.set_obstacle(taken.error().kind == ErrorKind::kUnmovable);
+  }
+  static_cast<void>(migrated.send(encode_message(report)));
+  // To close the socket with an answer unread would be an error for migrated, before it has read
+  // that.
+  for (auto more = migrated.receive(kForever); more && *more;) more = migrated.receive(kForever);
+  return taken ? 0 : 1;
+}

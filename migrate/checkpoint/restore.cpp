@@ -1,0 +1,126 @@
+#include "migrate/checkpoint/restore.h"
+
+#include <fcntl.h>
+#include <fmt/chrono.h>
+#include <fmt/format.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <cstdio>
+#include <optional>
+
+#include "common/foreign_words.h"
+#include "common/local/checkpoint_directory.h"
+#include "common/local/messages.h"
+#include "common/protocol.h"
+#include "migrate/checkpoint/file_rollback.h"
+#include "migrate/checkpoint/images.h"
+#include "migrate/checkpoint/job_init.h"
+#include "migrate/checkpoint/namespaces.h"
+#include "migrate/checkpoint/store.h"
+#include "migrate/checkpoint/survey.h"
+
+namespace drover::checkpoint {
+namespace {
+
+void tell_user(const std::string& words) {
+  constexpr std::size_t kLongestLine = 8192;
+  std::fputs(("mosrun: " + plain_words(words, kLongestLine) + "\n").c_str(), stderr);
+}
+
+/// One of a later version is not passed over: the job would lose more than its user expects.
+Result<Checkpoint> newest_whole(const Store& store) {
+  std::optional<Error> damage;
+  for (const std::uint64_t number : checkpoint_numbers(store.directory())) {
+    auto checkpoint = store.verify(number);
+    if (!checkpoint && checkpoint.error().kind == ErrorKind::kRefused) return checkpoint;
+    if (checkpoint && damage) tell_user(damage->message() + "; using the checkpoint before it");
+    if (checkpoint) return checkpoint;
+    if (!damage) damage = checkpoint.error();
+  }
+  return damage.value_or(refusal(store.directory() + " has no checkpoint"));
+}
+
+/// What has gone through a pipe cannot be taken back. A terminal may show some lines twice.
+Status check_streams_unused(const restart::Order& order, const Manifest& manifest) {
+  constexpr const char* kUses[] = {"read its standard input", "written to its standard output",
+                                   "written to its standard error"};
+  for (const StreamUse& use : manifest.streams()) {
+    const auto stream = static_cast<int>(use.stream());
+    if (use.path().empty() && !use.terminal() && stream < order.used_after_ns_size() &&
+        order.used_after_ns(stream) >= manifest.taken_ns())
+      return refusal(fmt::format("the job may have {} since its last checkpoint", kUses[stream]));
+  }
+  return {};
+}
+
+/// A file that is mosrun's stream again is not opened anew, but shared with mosrun's parent as it
+/// was: what that writes after the job then goes behind the job's output.
+bool is_our_stream(const StreamUse& use) {
+  struct stat ours {};
+  struct stat named {};
+  const auto fd = static_cast<int>(use.stream());
+  return (::fcntl(fd, F_GETFL) & kComparedFlags) == use.flags() && ::fstat(fd, &ours) == 0 &&
+         ::stat(use.path().c_str(), &named) == 0 && ours.st_dev == named.st_dev &&
+         ours.st_ino == named.st_ino;
+}
+
+std::vector<StreamUse> streams_to_replace(const Manifest& manifest) {
+  std::vector<StreamUse> streams;
+  for (const StreamUse& use : manifest.streams())
+    if (use.path().empty() || is_our_stream(use)) streams.push_back(use);
+  return streams;
+}
+
+std::string unused_name(const std::string& stem) {
+  for (int number = 1;; ++number)
+    if (std::string path = stem + std::to_string(number); ::access(path.c_str(), F_OK) != 0)
+      return path;
+}
+
+/// The line comes first: if standard error is one of the files, it goes with what is cut off.
+Status roll_back(const restart::Order& order, const Checkpoint& checkpoint,
+                 const FileRollback& rollback, const std::vector<StreamUse>& streams) {
+  const std::string kept = unused_name(order.directory() + "/checkpoint.undone-");
+  const std::time_t taken = checkpoint.manifest.taken_ns() / 1'000'000'000;
+  tell_user(fmt::format("{}restarting {} from its checkpoint of {:%F %T}{}",
+                        order.lost_on().empty() ? "" : order.lost_on() + " is lost; ",
+                        checkpoint.manifest.command(), fmt::localtime(taken),
+                        rollback.keeps_something() ? "; what it wrote since is in " + kept : ""));
+  DROVER_CHECK(rollback.apply(kept));
+  for (const StreamUse& use : streams)
+    if (!use.path().empty() &&
+        ::lseek(static_cast<int>(use.stream()), static_cast<off_t>(use.position()), SEEK_SET) < 0)
+      return errno_error(use.path());
+  return {};
+}
+
+}  // namespace
+
+Status restore_job(const restart::Order& order, LocalSocket& mosrun) {
+  DROVER_TRY(Store store, Store::open(order.directory()));
+  DROVER_TRY(const Checkpoint checkpoint, newest_whole(store));
+  const Manifest& manifest = checkpoint.manifest;
+  DROVER_CHECK(check_cpu(manifest, CpuProfile::decode(field_bytes(order.cpu()))));
+  DROVER_CHECK(check_streams_unused(order, manifest));
+  DROVER_TRY(const FileRollback rollback, FileRollback::plan(checkpoint));
+  const std::vector<StreamUse> streams = streams_to_replace(manifest);
+  DROVER_TRY(const std::string images, store.begin_draft());
+  DROVER_TRY(const pid_t free_pid, adapt_images(checkpoint, streams, images));
+  DROVER_CHECK(make_namespaces({manifest.monotonic_ns(), manifest.boottime_ns()}));
+  DROVER_CHECK(roll_back(order, checkpoint, rollback, streams));
+  return run_job_init({order.criu(), images, free_pid}, checkpoint, std::move(store), mosrun);
+}
+
+Status check_cpu(const Manifest& manifest, CpuProfile node) {
+  const CpuProfile home = CpuProfile::decode(field_bytes(manifest.cpu()));
+  node.traps_cpuid = false;
+  if (const auto objection = cpu_objection(home, node, kNewestProtocol))
+    return refusal("this node " + objection->words);
+  const CpuFeatures lacked =
+      lacked_features(home, node) - CpuFeatures::decode(field_bytes(manifest.masked_features()));
+  if (lacked.empty()) return {};
+  return refusal("this node lacks CPU features that the job may use: " + lacked.in_words());
+}
+
+}  // namespace drover::checkpoint

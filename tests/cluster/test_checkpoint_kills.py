@@ -1,0 +1,68 @@
+"""Kills at random moments of a job that is checkpointed all the time.
+
+Environment: DROVER_KILLS (how many), DROVER_KILLS_SEED.
+"""
+
+import os
+import random
+import time
+
+import pytest
+
+from kept_commands import Desk
+from lab import wait_until
+
+KILLS = int(os.environ.get("DROVER_KILLS", "100"))
+SEED = int(os.environ.get("DROVER_KILLS_SEED", "1"))
+# A second copy, or a wrong rollback, would break the sequence in its output.
+COUNTS = """
+import itertools, time
+ballast = bytes(range(256)) * 100_000
+for n in itertools.count():
+    print(n, flush=True)
+    time.sleep(0.002)
+"""
+
+
+@pytest.mark.slow
+def test_every_restart_is_from_a_whole_checkpoint(lab):
+    dice = random.Random(SEED)
+    desk = Desk(lab(2))
+    desk.write("counts.py", COUNTS)
+    job = desk.start("exec mosrun -C ckpt -A 0.0005 python3 counts.py > out")
+    wait_until(desk.checkpoints, timeout=30, what="a checkpoint")
+
+    def goes_on():
+        size = len(desk.read("out"))
+        wait_until(lambda: len(desk.read("out")) > size, what="it goes on")
+
+    for _ in range(KILLS):
+        pid = desk.first()
+        # From then on it goes there after each checkpoint.
+        if dice.random() < 0.3 and desk.processes()[0]["moves"] == 0:
+            desk.move(pid, "n2")
+        time.sleep(dice.uniform(0, 0.3))
+        victim = dice.choice(["job", "job", "checkpointer", "migrated", "node"])
+        if victim == "checkpointer":
+            desk.run("pkill -KILL -x checkpointer", check=False)
+        elif victim == "migrated":
+            desk.lab.stop_daemon("n1")
+            desk.lab.start_daemon("n1")
+        elif victim == "node":
+            desk.lab.kill("n1")
+            desk.lab.start("n1")
+            wait_until(lambda: desk.lab.status()["n1"]["daemon"], what="migrated answers")
+        if victim in ("checkpointer", "migrated"):
+            goes_on()
+            assert desk.first() == pid and job.poll() is None
+            continue
+        if victim == "job":
+            desk.kill(job)
+        job = desk.start("exec mosrun -R ckpt")
+        said = job.stderr.readline()
+        assert said.startswith("mosrun: restarting python3"), f"seed {SEED}: {said}"
+        desk.first()
+        goes_on()
+    desk.kill(job)
+    lines = desk.read("out").split("\n")[:-1]
+    assert lines == [str(n) for n in range(len(lines))]

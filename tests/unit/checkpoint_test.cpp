@@ -1,0 +1,207 @@
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+
+#include <filesystem>
+#include <fstream>
+#include <map>
+#include <optional>
+#include <random>
+#include <string>
+
+#include "common/local/checkpoint_directory.h"
+#include "common/local/messages.h"
+#include "common/protocol.h"
+#include "migrate/checkpoint/criu.h"
+#include "migrate/checkpoint/criu_program.h"
+#include "migrate/checkpoint/file_records.h"
+#include "migrate/checkpoint/file_rollback.h"
+#include "migrate/checkpoint/restore.h"
+#include "migrate/checkpoint/store.h"
+#include "tests/unit/common_cpus.h"
+
+namespace drover::checkpoint {
+namespace {
+
+namespace fs = std::filesystem;
+using ::testing::ElementsAre;
+using ::testing::HasSubstr;
+
+using Contents = std::optional<std::string>;
+
+Contents contents_of(const std::string& path) {
+  std::ifstream file(path, std::ios::binary);
+  if (!file) return std::nullopt;
+  std::string text(fs::file_size(path), '\0');
+  file.read(text.data(), std::ssize(text));
+  return text;
+}
+
+void put(const std::string& path, const Contents& contents) {
+  if (contents)
+    std::ofstream(path, std::ios::binary) << *contents;
+  else
+    fs::remove(path);
+}
+
+class Checkpoints : public ::testing::Test {
+ protected:
+  void SetUp() override {
+    top_ = ::testing::TempDir() + "checkpoint-XXXXXX";
+    ASSERT_NE(::mkdtemp(top_.data()), nullptr);
+    auto opened = Store::open(top_);
+    ASSERT_TRUE(opened);
+    store_.emplace(*std::move(opened));
+  }
+  void TearDown() override { fs::remove_all(top_); }
+
+  /// `between` runs where the job does: after its files were read ahead, before it is frozen.
+  Result<Checkpoint> take(
+      const Survey& survey, const std::set<std::string>& shared = {},
+      const std::function<void()>& between = [] {}) {
+    DROVER_TRY(const std::string draft, store_->begin_draft());
+    FileRecords files;
+    files.read_ahead(survey);
+    between();
+    DROVER_CHECK(files.take(survey, draft, /*began_ns=*/0));
+    Manifest manifest;
+    DROVER_CHECK(files.finish(shared, store_->latest_manifest().value_or(Manifest()), manifest));
+    DROVER_CHECK(store_->commit_draft(manifest));
+    return store_->verify(checkpoint_numbers(top_).front());
+  }
+
+  Status roll_back(const Checkpoint& checkpoint) {
+    fs::remove_all(kept());
+    DROVER_TRY(const FileRollback rollback, FileRollback::plan(checkpoint));
+    return rollback.apply(kept());
+  }
+  std::string kept() const { return top_ + "/kept"; }
+
+  std::string top_;
+  std::optional<Store> store_;
+};
+
+TEST_F(Checkpoints, ADraftIsNoCheckpointAndTheLastTwoAreKept) {
+  ASSERT_TRUE(store_->begin_draft());
+  EXPECT_THAT(checkpoint_numbers(top_), ElementsAre());
+  for (int i = 0; i < 11; ++i) ASSERT_TRUE(take({}));
+  for (const char* other : {"/checkpoint-", "/checkpoint-012", "/checkpoint-3x"})
+    put(top_ + other, "");
+  EXPECT_THAT(checkpoint_numbers(top_), ElementsAre(11, 10));
+}
+
+TEST(Manifest, EveryChangedOrMissingByteIsNoticed) {
+  Manifest manifest;
+  manifest.set_version(kManifestVersion);
+  manifest.add_files()->set_path("/not \xff UTF-8\n");
+  const std::string text = encode_manifest(manifest);
+  ASSERT_TRUE(decode_manifest(text));
+  EXPECT_EQ(decode_manifest(text)->files(0).path(), manifest.files(0).path());
+  for (std::size_t i = 0; i < text.size(); ++i) {
+    std::string changed = text;
+    changed[i] ^= 1;
+    EXPECT_FALSE(decode_manifest(changed)) << i;
+    EXPECT_FALSE(decode_manifest(text.substr(0, i))) << i;
+  }
+  manifest.set_version(kManifestVersion + 1);
+  EXPECT_EQ(decode_manifest(encode_manifest(manifest)).error().kind, ErrorKind::kRefused);
+}
+
+// The model: a restart either gives every file its contents of the checkpoint and keeps the newer
+// ones, or names a file and changes none.
+TEST_F(Checkpoints, FilesAreRolledBackWhollyOrNotAtAll) {
+  std::mt19937 dice(1);  // NOLINT(cert-msc51-cpp,cert-msc32-c): to be repeatable
+  const auto text = [&] { return std::string(dice() % 5, static_cast<char>('a' + dice() % 2)); };
+  int restarts = 0;
+  for (int round = 0; round < 200; ++round) {
+    SCOPED_TRACE(round);
+    Survey survey;
+    std::set<std::string> shared;
+    std::map<std::string, Contents> then;
+    for (int i = 0; i < 3; ++i) {
+      const std::string path = top_ + "/file" + std::to_string(i);
+      put(path, then[path] = text());
+      survey.files[path].written = dice() % 4 != 0;
+      if (survey.files[path].written && dice() % 5 == 0) shared.insert(path);
+    }
+    const auto checkpoint = take(survey, shared);
+    ASSERT_TRUE(checkpoint) << checkpoint.error().message();
+
+    std::map<std::string, Contents> since;
+    bool can = true;
+    for (const auto& [path, before] : then) {
+      const std::array<Contents, 5> choices = {before, before, *before + text(), text(), {}};
+      const Contents& now = since[path] = choices.at(dice() % choices.size());
+      put(path, now);
+      can = can &&
+            (now == before || (!shared.contains(path) && (survey.files[path].written || !now)));
+    }
+    const Status rolled_back = roll_back(*checkpoint);
+    ASSERT_EQ(rolled_back.ok(), can);
+    restarts += can ? 1 : 0;
+    if (!can) {
+      EXPECT_THAT(rolled_back.error().message(), HasSubstr(top_ + "/file"));
+    }
+    for (const auto& [path, now] : since) {
+      EXPECT_EQ(contents_of(path), can ? then[path] : now);
+      if (!can || !now || now == then[path]) continue;
+      const Contents tail = contents_of(kept() + path + ".tail");
+      EXPECT_EQ(tail ? *then[path] + *tail : contents_of(kept() + path), now);
+    }
+  }
+  EXPECT_GT(restarts, 50);
+}
+
+TEST_F(Checkpoints, ALargeFileIsCutBackButNotIfItWasOverwritten) {
+  const std::string path = top_ + "/large";
+  const std::string begun(FileRecords::kLargestCopy + 1, 'a');
+  put(path, begun);
+  Survey survey;
+  survey.files[path].written = true;
+  const auto checkpoint = take(survey, {}, [&] { put(path, begun + "b"); });
+  ASSERT_TRUE(checkpoint);
+  EXPECT_EQ(checkpoint->manifest.parts_size(), 0);
+  put(path, begun + "bc");
+  ASSERT_TRUE(roll_back(*checkpoint));
+  EXPECT_EQ(fs::file_size(path), begun.size() + 1);
+  EXPECT_EQ(contents_of(kept() + path + ".tail"), "c");
+  put(path, "x" + begun.substr(1) + "bc");
+  EXPECT_EQ(roll_back(*checkpoint).error().message(), path + " has changed since the checkpoint");
+}
+
+Status restart_on(const std::string& node, const std::string& home,
+                  const CpuFeatures& masked = {}) {
+  Manifest manifest;
+  manifest.set_cpu(to_field(cpu(home).encode()));
+  manifest.set_masked_features(to_field(masked.encode()));
+  return check_cpu(manifest, cpu(node));
+}
+
+TEST(Restart, NeedsACpuWithAllThatTheJobMayUse) {
+  for (const auto& [name, profile] : common_cpus()) EXPECT_TRUE(restart_on(name, name)) << name;
+  EXPECT_TRUE(restart_on("zen3", "zen2"));
+  EXPECT_THAT(restart_on("zen2", "zen3").error().message(), HasSubstr("lacks CPU features"));
+  const auto levelled = common_job_cpu(cpu("zen3"), {cpu("zen2")}, std::nullopt);
+  ASSERT_TRUE(levelled);
+  EXPECT_TRUE(restart_on("zen2", "zen3", levelled->masked));
+}
+
+TEST(Restart, IsRefusedWhereOnlyATracerCouldHideWiderRegisters) {
+  ASSERT_FALSE(cpu_objection(cpu("zen3"), cpu("zen4"), kNewestProtocol));
+  EXPECT_THAT(restart_on("zen4", "zen3").error().message(), HasSubstr("allow-narrower-cpus"));
+}
+
+TEST(Criu, MustBeRecent) {
+  for (const char* text : {"Version: 4.1.1\n", "Version: 4.2\nGitID: v4.2\n", "Version: 10.0\n"})
+    EXPECT_TRUE(is_recent_criu(text)) << text;
+  for (const char* text : {"Version: 4.1\n", "Version: 3.17.1\n", "", "usage: 5.5"})
+    EXPECT_FALSE(is_recent_criu(text)) << text;
+}
+
+TEST(Criu, ItsErrorsLoseTheirPlaceInItsSource) {
+  EXPECT_EQ(plain_criu_error("(00.01) 7: Error (criu/tty.c:1): tty: no (such): thing\n"),
+            "tty: no (such): thing");
+  EXPECT_EQ(plain_criu_error(""), "failed");
+}
+
+}  // namespace
+}  // namespace drover::checkpoint

@@ -1,0 +1,187 @@
+#include "tools/mosrun/checkpoints.h"
+
+#include <fcntl.h>
+#include <poll.h>
+#include <sys/file.h>
+#include <sys/prctl.h>
+#include <sys/stat.h>
+#include <sys/syscall.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <charconv>
+#include <cmath>
+#include <filesystem>
+#include <fstream>
+#include <iterator>
+#include <thread>
+
+#include "common/local/checkpoint_directory.h"
+#include "tools/mosrun/files.h"
+
+namespace drover::mosrun {
+namespace {
+
+/// A job that has just ended takes a moment to be gone.
+constexpr std::chrono::milliseconds kEndPatience{2000};
+constexpr std::chrono::milliseconds kNextLook{20};
+
+Error still_running(const std::string& directory) {
+  return try_again(directory + ": its job is still running");
+}
+
+Status make_own_directory(const std::string& directory) {
+  std::error_code ignored;  // mkdir says why
+  std::filesystem::create_directories(std::filesystem::path(directory).parent_path(), ignored);
+  if (::mkdir(directory.c_str(), 0700) < 0 && errno != EEXIST) return errno_error(directory);
+  return check_own_directory(directory);
+}
+
+Result<OwnedFd> take_lock(const std::string& directory) {
+  const std::string path = directory + kCheckpointLock;
+  OwnedFd lock(::open(path.c_str(), O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600));
+  if (!lock) return errno_error(path);
+  for (auto left = kEndPatience; ::flock(lock.get(), LOCK_EX | LOCK_NB) < 0; left -= kNextLook) {
+    if (errno != EWOULDBLOCK) return errno_error(path);
+    if (left.count() <= 0) return still_running(directory);
+    std::this_thread::sleep_for(kNextLook);
+  }
+  return lock;
+}
+
+local::Inode inode_of(int fd, const struct stat& status) {
+  local::Inode inode;
+  inode.set_device(status.st_dev);
+  inode.set_number(status.st_ino);
+  inode.set_terminal(::isatty(fd) != 0);
+  return inode;
+}
+
+[[noreturn]] void hold_until_end(const JobRequest& job, const OwnedFd& lock,
+                                 const OwnedFd& process) {
+  ::prctl(PR_SET_NAME, "mosrun-lock", 0, 0, 0);
+  close_all_but({lock.get(), process.get()});
+  for (const int stream : {STDIN_FILENO, STDOUT_FILENO, STDERR_FILENO})
+    if (stream != lock.get() && stream != process.get()) ::close(stream);
+  [[maybe_unused]] const int moved = ::chdir("/");
+  pollfd ended{process.get(), POLLIN, 0};
+  while (::poll(&ended, 1, -1) < 0) {
+  }
+  for (auto pause = kNextLook;; pause = std::min(2 * pause, kEndPatience / 2)) {
+    const auto unused = await_unused(job, kNoWait);
+    if (unused || unused.error().kind != ErrorKind::kTryAgain) ::_exit(0);
+    std::this_thread::sleep_for(pause);
+  }
+}
+
+}  // namespace
+
+Result<std::chrono::milliseconds> parse_minutes(const std::string& text) {
+  constexpr double kYear = 365 * 24 * 60;
+  double minutes = 0;
+  const char* const end = text.data() + text.size();
+  const auto [rest, code] = std::from_chars(text.data(), end, minutes, std::chars_format::fixed);
+  if (code != std::errc() || rest != end || !(minutes >= 0 && minutes <= kYear))
+    return invalid_input("-A: " + text + ": not a number of minutes, such as 30 or 0.5");
+  return std::chrono::milliseconds(std::llround(std::ceil(minutes * 60'000)));
+}
+
+Result<Claim> claim_directory(JobRequest& job, Purpose purpose) {
+  // A closed one would become the lock, or a socket, and be taken for a stream.
+  for (const int stream : {STDIN_FILENO, STDOUT_FILENO, STDERR_FILENO})
+    if (::fcntl(stream, F_GETFD) < 0 && ::open("/dev/null", O_RDWR) < 0)
+      return errno_error("/dev/null");
+  std::error_code error;
+  const auto path = std::filesystem::weakly_canonical(
+      std::filesystem::absolute(job.checkpoint_dir, error) / "", error);
+  if (error) return Error{error.value(), job.checkpoint_dir};
+  const std::string& directory = job.checkpoint_dir =
+      path.has_filename() ? path : path.parent_path();
+  Claim claim;
+  DROVER_TRY(claim.setting, await_unused(job, kEndPatience));
+  DROVER_CHECK(purpose == Purpose::kStart ? make_own_directory(directory)
+                                          : check_own_directory(directory));
+  const bool has_checkpoints = !checkpoint_numbers(directory).empty();
+  if (purpose == Purpose::kRestart && !has_checkpoints)
+    return refusal(directory + " has no checkpoint");
+  DROVER_TRY(claim.lock, take_lock(directory));
+  if (purpose == Purpose::kStart && has_checkpoints)
+    return refusal(directory + " has checkpoints: restart their job with -R, or remove them");
+  return claim;
+}
+
+Result<local::CheckpointSetting> await_unused(const JobRequest& job,
+                                              std::chrono::milliseconds patience) {
+  local::Request request;
+  request.mutable_prepare_checkpoints()->set_directory(job.checkpoint_dir);
+  for (;; patience -= kNextLook) {
+    auto client = LocalClient::connect(job.run_dir);
+    const auto reply = client ? client->ask_one(request) : client.error();
+    if (reply && !reply->checkpoint_setting().in_use()) return reply->checkpoint_setting();
+    const bool may_come = reply || (job.patient && (!client || client->lost()));
+    if (!may_come || patience.count() <= 0)
+      return reply ? still_running(job.checkpoint_dir) : reply.error();
+    std::this_thread::sleep_for(kNextLook);
+  }
+}
+
+// Not a child, which the program might wait for, and CRIU would dump.
+Status hold_for_job(const JobRequest& job, const OwnedFd& lock) {
+  const OwnedFd self(static_cast<int>(::syscall(SYS_pidfd_open, ::getpid(), 0)));
+  if (!self) return errno_error("pidfd_open");
+  const pid_t child = ::fork();
+  if (child < 0) return errno_error("fork");
+  if (child == 0) {
+    ::setsid();
+    const pid_t holder = ::fork();
+    if (holder == 0) hold_until_end(job, lock, self);
+    ::_exit(holder < 0 ? errno : 0);
+  }
+  int status = 0;
+  ::waitpid(child, &status, 0);
+  return status == 0 ? Status{} : Error{WEXITSTATUS(status), "fork"};
+}
+
+local::CheckpointPlan plan_of_checkpoints(const JobRequest& job) {
+  local::CheckpointPlan plan;
+  plan.set_directory(job.checkpoint_dir);
+  const std::chrono::milliseconds usual =
+      job.restored ? std::chrono::milliseconds(job.restored->interval_ms()) : kUsualInterval;
+  plan.set_interval_ms(static_cast<std::uint64_t>(job.checkpoint_interval.value_or(usual).count()));
+  struct stat status {};
+  for (const int stream : {STDIN_FILENO, STDOUT_FILENO, STDERR_FILENO})
+    *plan.add_streams() = ::fstat(stream, &status) == 0 ? inode_of(stream, status) : local::Inode();
+  std::error_code error;
+  for (std::filesystem::directory_iterator at("/proc/self/fd", error), end; !error && at != end;
+       at.increment(error)) {
+    const int fd = std::atoi(at->path().filename().c_str());
+    if (fd > STDERR_FILENO && ::fcntl(fd, F_GETFD) == 0 && ::fstat(fd, &status) == 0 &&
+        (S_ISFIFO(status.st_mode) || S_ISSOCK(status.st_mode)))
+      *plan.add_inherited() = inode_of(fd, status);
+  }
+  return plan;
+}
+
+Result<bool> prepare_command_directory(const std::string& directory, const std::string& command,
+                                       bool may_go_on) {
+  DROVER_CHECK(make_own_directory(directory));
+  const std::string path = directory + "/command";
+  if (checkpoint_numbers(directory).empty()) {
+    const OwnedFd file(::open(path.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600));
+    if (!file) return errno_error(path);
+    DROVER_CHECK(write_whole(file.get(), command, path));
+    return false;
+  }
+  if (!may_go_on) return refusal(directory + " has checkpoints: use --resume, or remove them");
+  std::ifstream file(path, std::ios::binary);
+  if (std::string(std::istreambuf_iterator(file), {}) == command) return true;
+  return refusal(directory + " has the checkpoints of another command");
+}
+
+void remove_command_directory(const std::string& directory) {
+  std::error_code ignored;
+  std::filesystem::remove_all(directory, ignored);
+}
+
+}  // namespace drover::mosrun
