@@ -95,6 +95,20 @@ def test_three_machines_join_and_eight_jobs_spread(machines):
     wait_until(lambda: spread(first) == [2, 3, 3], timeout=60, every=0.5, what="eight jobs on three machines")
 
 
+def test_the_package_brings_a_criu_for_checkpoints(machines):
+    machine = machines[1]
+    machine.run("sh", "-c", "rm -f /usr/local/sbin/criu; install -d -o 1000 /home/work")
+    assert machine.is_active("drover-checkpoint")
+    script = "cd /home/work; exec mosrun -C ckpt sh -c 'echo $$; until [ -e go ]; do sleep 0.1; done; echo end' >out"
+    # In a session of the machine's own, as after a login: CRIU refuses one whose leader it cannot see.
+    job = machine.popen("setsid", "--wait", "sh", "-c", script, user=USER)
+    pid = wait_until(lambda: machine.out("cat", "/home/work/out", check=False), what="it runs")
+    machine.run("mosctl", "checkpoint", "--stop", pid, user=USER)
+    job.wait(timeout=20)
+    machine.run("sh", "-c", "cd /home/work; touch go; mosrun -R ckpt", user=USER)
+    assert machine.out("cat", "/home/work/out").split() == [pid, "end"]
+
+
 def test_an_upgrade_starts_the_daemons_anew_and_ends_no_job(machines):
     first = machines[0]
     before = jobs(first)

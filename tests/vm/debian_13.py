@@ -65,7 +65,7 @@ def build(repository: str) -> None:
     # By Debian's shell: busybox's would take its own programs for the system's.
     (node / "serve").write_text("#!/bin/sh\n" + (ROOT / "tests/vm/guest/serve").read_text())
     (node / "etc/systemd/system/serve.service").write_text(UNIT)
-    _inside(node, """apt-get -q update; apt-get -qy install /root/*.deb
+    _inside(node, """apt-get -q update; apt-get -qy install libpam-systemd /root/*.deb
                      useradd -m anna; rm /etc/hostname; chmod +x /serve
                      systemctl add-wants multi-user.target serve""")
     for file in (KERNEL, INITRD):

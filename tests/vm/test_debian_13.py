@@ -24,6 +24,9 @@ push @held, "x" x (1 << 20) while $megabytes--; print "grown\\n"; sleep"""
 ALARM_SLEEP = """$| = 1; print "$$\\n"; $SIG{USR1} = sub {};
 my $length = pack "qq", 3600, 0; my $left = pack "qq", 0, 0;
 syscall 230, 9, 0, $length, $left; printf "%d %d\\n", $!, unpack "q", $left"""
+# Prints its pid before and after; SIGTERM would cost it its output.
+COUNTS = """$| = 1; print "$$\\n"; $SIG{TERM} = sub { unlink "out"; exit };
+for (my $n = 0; !-e "go"; ++$n) { print "$n\\n"; select undef, undef, undef, 0.2 } print syscall(39), "\\n";"""
 PROFILE = "profile lenient flags=(complain) {\n  /usr/** ix,\n  deny /home/anna/secret r,\n}\n"
 # Once the file is there it says what it can read.
 READS = """$| = 1; print "$$\\n"; sleep 1 until -e "/run/read";
@@ -227,6 +230,47 @@ def test_a_guest_that_grows_is_sent_home_and_the_nodes_own_work_lives(without_lo
     assert "must leave: it uses" in two.out("journalctl -u migrated")
     two.run("systemctl is-active own && systemctl stop own")
     one.run("systemctl stop grows")
+
+
+def test_a_job_in_a_session_is_checkpointed_at_shutdown_and_restarted_under_yama(network):
+    one, other = joined(network, "five", "six")
+    restrict = "echo 1 >/proc/sys/kernel/yama/ptrace_scope"
+    session = "systemd-run --uid=anna -p PAMName=login --working-directory=/home/anna"
+    other.run("systemctl stop loadd")
+    one.write("/home/anna/counts", COUNTS)
+    # Not as the main process, which systemd would end with the service, wherever it is.
+    one.run(f"{restrict}; {session} sh -c 'mosrun -l -C ckpt perl counts >out & wait'")
+    pid = wait_for(lambda: one.out("head -n 1 /home/anna/out", check=False), "it runs")
+    assert "/session-" in one.out(f"cat /proc/{pid}/cgroup")
+    send_away(one, pid, other.name)
+    boot = one.out("cat /proc/sys/kernel/random/boot_id")
+    one.start("systemctl reboot")
+
+    def has_rebooted():
+        one.wait_until_up()
+        return one.out("cat /proc/sys/kernel/random/boot_id") != boot
+    wait_for(lambda: without_connection_errors(has_rebooted), "it has rebooted")
+    one.run("systemctl is-system-running --wait", check=False)
+    set_clock(one)
+    assert one.run("ls -d /home/anna/ckpt/checkpoint-*", check=False).returncode == 0, \
+        one.out("journalctl -b -1 -n 80")
+
+    one.run(f"{restrict}; {session} sh -c 'mosrun -l -R ckpt 2>said; echo $? >status'")
+    restarted = wait_for(lambda: [job["pid"] for job in json.loads(one.out("mosps --json"))], "it is a job")[0]
+    send_away(one, restarted, other.name)
+    one.run(f"setpriv --reuid=anna --regid=anna --init-groups mosctl checkpoint {restarted}")
+    assert one.out(f"grep CapPrm /proc/{restarted}/status").split()[1] == "0" * 16
+    one.run("touch /home/anna/go")
+    assert wait_for(lambda: one.out("cat /home/anna/status", check=False), "it has ended") == "0"
+    first, *counted, last = one.out("cat /home/anna/out").split()
+    assert (first, counted, last) == (pid, [str(n) for n in range(len(counted))], pid)
+
+
+def without_connection_errors(question):
+    try:
+        return question()
+    except OSError:
+        return False
 
 
 def test_a_node_that_is_shut_down_sends_its_guest_home_first(nodes):
