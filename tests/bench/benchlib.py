@@ -25,8 +25,8 @@ MOVED = re.compile(r"moved from (\S+) to (\S+): frozen ([\d.]+) ms, took ([\d.]+
 class BenchLab(Lab):
     """A lab with a link_bench server on n2, and its nodes on CPUs that we choose."""
 
-    def __init__(self, nodes):
-        super().__init__(nodes, name=f"bench{os.getpid()}")
+    def __init__(self, nodes, **link):
+        super().__init__(nodes, name=f"bench{os.getpid()}", **link)
         self.cpus = {}
         try:
             for node in self.nodes:
@@ -141,6 +141,17 @@ class Subject:
     def end(self):
         self.lab.exec("n1", ["kill", "-KILL", self.pid], check=False)
         self.process.wait(timeout=20)
+
+
+def pauses_since(lab, node, output, since):
+    """The gaps in ms that resident_bench noted itself, of those that ended after `since`."""
+    gaps = []
+    for line in lab.read(node, output).split("\n"):
+        with contextlib.suppress(ValueError):
+            ended, gap = map(float, line.split())
+            if ended > since:
+                gaps.append(gap)
+    return gaps
 
 
 def medians(rounds):
