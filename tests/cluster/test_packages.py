@@ -97,16 +97,16 @@ def test_three_machines_join_and_eight_jobs_spread(machines):
 
 def test_the_package_brings_a_criu_for_checkpoints(machines):
     machine = machines[1]
-    machine.run("sh", "-c", "rm -f /usr/local/sbin/criu; install -d -o 1000 /home/work")
+    machine.run("sh", "-c", "rm -f /usr/local/sbin/criu; install -d -o 1000 /home/desk")
     assert machine.is_active("drover-checkpoint")
-    script = "cd /home/work; exec mosrun -C ckpt sh -c 'echo $$; until [ -e go ]; do sleep 0.1; done; echo end' >out"
+    script = "cd /home/desk; exec mosrun -C ckpt sh -c 'echo $$; until [ -e go ]; do sleep 0.1; done; echo end' >out"
     # In a session of the machine's own, as after a login: CRIU refuses one whose leader it cannot see.
     job = machine.popen("setsid", "--wait", "sh", "-c", script, user=USER)
-    pid = wait_until(lambda: machine.out("cat", "/home/work/out", check=False), what="it runs")
+    pid = wait_until(lambda: machine.out("cat", "/home/desk/out", check=False), what="it runs")
     machine.run("mosctl", "checkpoint", "--stop", pid, user=USER)
     job.wait(timeout=20)
-    machine.run("sh", "-c", "cd /home/work; touch go; mosrun -R ckpt", user=USER)
-    assert machine.out("cat", "/home/work/out").split() == [pid, "end"]
+    machine.run("sh", "-c", "cd /home/desk; touch go; mosrun -R ckpt", user=USER)
+    assert machine.out("cat", "/home/desk/out").split() == [pid, "end"]
 
 
 def test_an_upgrade_starts_the_daemons_anew_and_ends_no_job(machines):
