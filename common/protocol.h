@@ -29,6 +29,8 @@ inline constexpr std::uint32_t kFirstWithMappings = 4;
 inline constexpr std::uint32_t kFirstWithShortcuts = 4;
 /// A process goes to CPUs that lack features of its home's (common/cpu/profile.h).
 inline constexpr std::uint32_t kFirstWithOtherCpus = 4;
+/// Pages can be compressed (migrate/image/page_stream.h).
+inline constexpr std::uint32_t kFirstWithCompression = 4;
 
 /// The versions that a node or a program speaks, from `oldest` to `newest`.
 struct ProtocolRange {

@@ -1,7 +1,9 @@
 #include "common/net/silence.h"
 
+#include <linux/sockios.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
+#include <sys/ioctl.h>
 #include <sys/socket.h>
 
 #include <array>
@@ -32,6 +34,11 @@ std::chrono::milliseconds since_acknowledged(int socket) {
   socklen_t size = sizeof info;
   if (getsockopt(socket, IPPROTO_TCP, TCP_INFO, &info, &size) != 0) return {};
   return std::chrono::milliseconds(info.tcpi_last_ack_recv);
+}
+
+std::size_t unsent_bytes(int socket) {
+  int bytes = 0;
+  return ioctl(socket, SIOCOUTQNSD, &bytes) == 0 ? static_cast<std::size_t>(bytes) : 0;
 }
 
 std::chrono::nanoseconds least_round_trip(int socket) {

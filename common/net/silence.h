@@ -2,6 +2,7 @@
 #pragma once
 
 #include <chrono>
+#include <cstddef>
 
 #include "common/result.h"
 
@@ -15,6 +16,10 @@ Status notice_silence(int socket, std::chrono::milliseconds limit);
 /// How long ago the peer's kernel has last acknowledged anything (tcp(7): TCP_INFO). That is a
 /// silence only if something is being sent.
 std::chrono::milliseconds since_acknowledged(int socket);
+
+/// Bytes that the kernel has been given and not sent yet (tcp(7): SIOCOUTQNSD); 0 if it is not
+/// known.
+std::size_t unsent_bytes(int socket);
 
 /// The shortest round trip that the connection has seen lately; 0 if it is not known.
 std::chrono::nanoseconds least_round_trip(int socket);

@@ -5,13 +5,15 @@
 #include <algorithm>
 
 #include "migrate/deputy/waiting_image.h"
-#include "migrate/image/image.h"
+#include "migrate/image/page_stream.h"
 
 namespace drover {
 
 Status ImageBounds::take(const Frame& frame, Clock::time_point now) {
   if (!is_of_the_image(frame)) return {};
-  const std::uint64_t size = frame.payload.size();
+  const std::uint64_t size = std::max<std::uint64_t>(
+      frame.payload.size(),
+      frame.type == type(FrameType::kPages) ? size_of_pages(frame.payload) : 0);
   taken_ += size;
   if (taken_ > most_bytes_) return refusal("the image is larger than this machine's memory");
   const auto earned = Clock::duration(kGrace) * static_cast<std::int64_t>(size) /

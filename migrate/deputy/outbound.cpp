@@ -352,7 +352,7 @@ Status Outbound::send_image() {
     return shared ? process_->memory.read_unpinned(at, into) : process_->memory.read(at, into);
   };
   DROVER_TRY(const std::uint64_t pages,
-             send_pages(*channel_, read, *process_->pages, used,
+             send_pages(*channel_, read, *process_->pages, used, ZeroPages::kLeftOut,
                         process_->contents.holes_now_clean(areas, *process_->pages)));
   figures_.bytes += pages;
   DROVER_CHECK(trace_.step("deputy.outbound.pages-sent"));

@@ -340,7 +340,8 @@ Result<std::uint64_t> send_as_at_home(SecureChannel& channel, Body& body, const 
   };
   const auto borrow = [&] { return Injection::trapping(body.leader().thread, body.scratch); };
   DROVER_TRY(const auto used, used_parts(body.pid, *body.pages, layout.areas, borrow));
-  DROVER_TRY(const std::uint64_t pages, send_pages(channel, read, *body.pages, used, {}, alive));
+  DROVER_TRY(const std::uint64_t pages,
+             send_pages(channel, read, *body.pages, used, ZeroPages::kCompressed, {}, alive));
   DROVER_CHECK(channel.send(type(FrameType::kState), state.encode(channel.protocol())));
   DROVER_CHECK(channel.send(type(FrameType::kImageEnd), {}));
   return sent + pages;

@@ -3,6 +3,7 @@
 // of the input, or as many pages as it says, addressed near the areas.
 #include <sys/mman.h>
 #include <unistd.h>
+#include <zstd.h>
 
 #include <cstdlib>
 #include <cstring>
@@ -44,13 +45,18 @@ std::vector<Area> areas_of(unsigned allowed) {
   return areas;
 }
 
-/// Three bytes: the page, what is added to its address, and how many half pages follow.
+/// Three bytes: the page, what is added to its address, and how many half pages follow. If they are
+/// compressed, more bytes damage them.
 Bytes frame_near(ByteView how) {
   const auto number = [&](std::size_t i) { return std::to_integer<std::uint64_t>(how[i]); };
   const std::uint64_t address = (address_of(number(0)) - kPageSize).value() + number(1);
   WireWriter w;
   w.record(PagesHead{address});
-  w.raw(Bytes(number(2) * (kPageSize / 2), std::byte{1}));
+  const Bytes pages(number(2) * (kPageSize / 2), std::byte{1});
+  Bytes packed(ZSTD_compressBound(pages.size()));
+  packed.resize(ZSTD_compress(packed.data(), packed.size(), pages.data(), pages.size(), 1));
+  for (std::size_t i = 3; i < how.size(); ++i) packed[(i - 3) % packed.size()] ^= how[i];
+  w.raw(number(1) == kCompressedPages ? packed : pages);
   return w.take();
 }
 

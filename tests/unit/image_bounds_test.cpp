@@ -1,8 +1,9 @@
 #include "migrate/deputy/image_bounds.h"
 
 #include <gtest/gtest.h>
+#include <zstd.h>
 
-#include "migrate/image/image.h"
+#include "migrate/image/page_stream.h"
 
 namespace drover {
 namespace {
@@ -71,6 +72,20 @@ TEST(ImageBounds, ALongerStartIsGivenOnce) {
   EXPECT_EQ(bounds.patience(kStart + 60s), 0ms);
   bounds.begin_anew(kStart + 70s);
   EXPECT_EQ(bounds.patience(kStart + 70s), 20s);
+}
+
+TEST(ImageBounds, CountsCompressedPagesAsWhatTheyBecome) {
+  const Bytes pages(16 * kPageSize);
+  Bytes compressed(pages.size());
+  compressed.resize(
+      ZSTD_compress(compressed.data(), compressed.size(), pages.data(), pages.size(), 1));
+  WireWriter w;
+  w.record(PagesHead{kCompressedPages});
+  w.raw(compressed);
+  const Frame frame{type(FrameType::kPages), w.take()};
+  ImageBounds bounds(kStart, pages.size());
+  EXPECT_TRUE(bounds.take(frame, kStart));
+  EXPECT_FALSE(bounds.take(frame, kStart));
 }
 
 }  // namespace
