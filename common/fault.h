@@ -17,6 +17,7 @@ inline constexpr std::array kFaultPoints = {
     // The deputy, home to remote.
     std::string_view("deputy.outbound.connected"),
     std::string_view("deputy.outbound.contents-sent"),
+    std::string_view("deputy.outbound.pre-copied"),
     std::string_view("deputy.outbound.frozen"),
     std::string_view("deputy.outbound.captured"),
     std::string_view("deputy.outbound.pages-sent"),
@@ -35,12 +36,14 @@ inline constexpr std::array kFaultPoints = {
     std::string_view("guest.image.committed"),
     std::string_view("guest.image.running"),
     // The guest, sending its body's image home or to another guest.
+    std::string_view("guest.leave.prepared"),
     std::string_view("guest.leave.asked"),
     std::string_view("guest.leave.frozen"),
     std::string_view("guest.leave.connected"),
     std::string_view("guest.leave.image-sent"),
     std::string_view("guest.leave.discarded"),
     // The deputy, bringing a process home.
+    std::string_view("deputy.home.pre-copied"),
     std::string_view("deputy.home.call-settled"),
     std::string_view("deputy.home.recalled"),
     std::string_view("deputy.home.laid-out"),
@@ -49,6 +52,7 @@ inline constexpr std::array kFaultPoints = {
     std::string_view("deputy.home.resumed"),
     // The deputy, between two remote nodes.
     std::string_view("deputy.hop.connected"),
+    std::string_view("deputy.hop.prepared"),
     std::string_view("deputy.hop.ordered"),
     std::string_view("deputy.hop.ready"),
     std::string_view("deputy.hop.commit-sent"),

@@ -31,6 +31,8 @@ inline constexpr std::uint32_t kFirstWithShortcuts = 4;
 inline constexpr std::uint32_t kFirstWithOtherCpus = 4;
 /// Pages can be compressed (migrate/image/page_stream.h).
 inline constexpr std::uint32_t kFirstWithCompression = 4;
+/// Memory, and the contents of a hop, are sent while the process runs (migrate/image/pre_copy.h).
+inline constexpr std::uint32_t kFirstWithPreCopy = 4;
 
 /// The versions that a node or a program speaks, from `oldest` to `newest`.
 struct ProtocolRange {

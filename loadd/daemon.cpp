@@ -337,6 +337,7 @@ void LoadDaemon::order(const MoveOrder& move, bool at_exec) {
   wanted.set_target(move.target);
   wanted.set_reason(move.reason);
   wanted.set_at_exec(at_exec);
+  wanted.set_at_once(move.at_once);
   calls_.ask(
       request,
       [this, move, at_exec](const Result<MigratedCalls::Replies>& moved) {

@@ -94,6 +94,15 @@ enum class FrameType : std::uint16_t {
   kChildCall = 130,  // guest: ChildCall
   kChildReply,       // deputy: ChildReply
   kChildState,       // guest: before the image that goes home: ChildState
+
+  // Since version 4: pre-copy (migrate/image/pre_copy_messages.h).
+  kPrepare = 140,  // deputy: send what can be sent while the body runs: PrepareOrder
+  kPrepared,       // guest: that is done; with words: it has failed
+  kUnprepare,  // deputy: the move is given up; guest: the answer, after which nothing of it comes
+  kHeldPages,  // deputy: before a kPrepare: HeldPages
+  kRound,      // in an image, before its layout: Round
+  kSamePages,  // the same: instead of kPages
+  kProgress,   // guest: TransferFigures
 };
 
 /// As it stands in the head of a frame.

@@ -1,6 +1,10 @@
 // mosmigrate: moves a process now and waits for it.
+#include <unistd.h>
+
 #include <charconv>
+#include <csignal>
 #include <cstdio>
+#include <future>
 #include <string>
 #include <string_view>
 
@@ -13,18 +17,59 @@ namespace drover {
 namespace {
 
 constexpr std::string_view kBalance = "balance";
+constexpr std::uint64_t kMegabyte = 1'000'000;
 
 bool parse_pid(const std::string& text, int& pid) {
   const auto [end, code] = std::from_chars(text.data(), text.data() + text.size(), pid);
   return code == std::errc() && end == text.data() + text.size() && pid > 0;
 }
 
-Result<local::Migrated> migrate(const std::string& run_dir, int pid, const std::string& target) {
+Result<local::Reply> ask_migrated(const std::string& run_dir, const local::Request& request,
+                                  std::chrono::milliseconds patience = LocalClient::kPatience) {
   DROVER_TRY(LocalClient client, LocalClient::connect(run_dir));
+  return client.ask_one(request, patience);
+}
+
+/// Empty until the move has taken a while.
+std::string progress_of(const std::string& run_dir, int pid) {
+  local::Request request;
+  request.mutable_job_details()->set_pid(pid);
+  const auto reply = ask_migrated(run_dir, request);
+  if (!reply || reply->jobs().jobs().empty() || !reply->jobs().jobs(0).has_progress()) return "";
+  const local::MoveProgress& progress = reply->jobs().jobs(0).progress();
+  const std::string round =
+      progress.rounds() > 0 ? " in round " + std::to_string(progress.rounds()) : "";
+  return std::to_string(pid) + ": " + std::to_string(progress.bytes() / kMegabyte) + " MB sent, " +
+         std::to_string(progress.left_bytes() / kMegabyte) + " MB left" + round;
+}
+
+/// The first SIGINT cancels the move, and the next one ends the wait for that.
+Result<local::Migrated> migrate(const std::string& run_dir, int pid, const std::string& target) {
+  constexpr std::chrono::milliseconds kGlance{200};
   local::Request request;
   request.mutable_migrate_job()->set_pid(pid);
   request.mutable_migrate_job()->set_target(target);
-  DROVER_TRY(const local::Reply reply, client.ask_one(request, kForever));
+  sigset_t interrupt;
+  sigemptyset(&interrupt);
+  sigaddset(&interrupt, SIGINT);
+  // A shell has its background commands ignore it, and blocked it would count all the same.
+  struct sigaction inherited {};
+  sigaction(SIGINT, nullptr, &inherited);
+  if (inherited.sa_handler != SIG_IGN) pthread_sigmask(SIG_BLOCK, &interrupt, nullptr);
+  auto moved = std::async(std::launch::async, ask_migrated, run_dir, request, kForever);
+  bool shown = false;
+  while (moved.wait_for(kGlance) != std::future_status::ready) {
+    if (const timespec now{}; sigtimedwait(&interrupt, nullptr, &now) == SIGINT) {
+      pthread_sigmask(SIG_UNBLOCK, &interrupt, nullptr);
+      request.mutable_cancel_move()->set_pid(pid);
+      static_cast<void>(ask_migrated(run_dir, request));  // the move's own answer tells
+    }
+    const bool is_watched = tcgetpgrp(STDERR_FILENO) == getpgrp();
+    const std::string line = is_watched ? progress_of(run_dir, pid) : "";
+    if (!line.empty()) shown = std::fprintf(stderr, "\r%s\033[K", line.c_str()) > 0;
+  }
+  if (shown) std::fputs("\r\033[K", stderr);
+  DROVER_TRY(const local::Reply reply, moved.get());
   return reply.migrated();
 }
 

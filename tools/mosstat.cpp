@@ -120,6 +120,8 @@ Json to_json(const Question& question, const local::MoveSum& sum) {
                {"freeze_s", sum.freeze_ns() / 1e9},
                {"longest_freeze_s", sum.longest_freeze_ns() / 1e9},
                {"duration_s", sum.duration_ns() / 1e9}});
+  if (!question.checkpoints)
+    json.update({{"rounds", sum.rounds()}, {"saved_bytes", sum.saved_bytes()}});
   return json;
 }
 
@@ -184,7 +186,9 @@ Json to_json(const local::Move& move) {
           {"bytes", move.bytes()},
           {"freeze_s", move.freeze_ns() / 1e9},
           {"duration_s", move.duration_ns() / 1e9},
-          {"error", move.error()}};
+          {"error", move.error()},
+          {"rounds", move.rounds()},
+          {"saved_bytes", move.saved_bytes()}};
 }
 
 /// Newest first. One answer holds only so many, so they are asked for page by page.
@@ -212,13 +216,14 @@ Status show_moves(LocalClient& client, const Question& question) {
           : (std::time(nullptr) - static_cast<std::int64_t>(question.last_seconds)) * 1000;
   DROVER_TRY(const auto moves, ask_moves(client, question.moves, since_ms));
   Json list = Json::array();
-  std::vector<Row> rows = {
-      {"WHEN", "PID", "USER", "FROM", "TO", "SENT", "FREEZE-MS", "TOOK-S", "COMMAND", "REASON"}};
+  std::vector<Row> rows = {{"WHEN", "PID", "USER", "FROM", "TO", "SENT", "SAVED", "ROUNDS",
+                            "FREEZE-MS", "TOOK-S", "COMMAND", "REASON"}};
   for (const local::Move& move : moves) {
     list.push_back(to_json(move));
     const std::string why = move.error().empty() ? move.reason() : "failed: " + move.error();
     rows.push_back({local_time(move.when_ms()), std::to_string(move.pid()), user_name(move.uid()),
-                    move.from(), move.to(), size(move.bytes()), milliseconds(move.freeze_ns()),
+                    move.from(), move.to(), size(move.bytes()), size(move.saved_bytes()),
+                    std::to_string(move.rounds()), milliseconds(move.freeze_ns()),
                     seconds(move.duration_ns()), move.command(), why});
   }
   print(question.form, list, rows, 4, nullptr);

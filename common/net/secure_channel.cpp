@@ -255,9 +255,11 @@ void SecureChannel::allow_stall(std::chrono::milliseconds stall) {
   if (state_) state_->stall = stall;
 }
 
-void SecureChannel::send_without_waiting() {
-  if (state_) state_->may_wait = kMaxQueued;
+void SecureChannel::send_without_waiting(bool on) {
+  if (state_) state_->may_wait = on ? kMaxQueued : 0;
 }
+
+std::size_t SecureChannel::unsent() const { return state_ ? state_->socket.unsent() : 0; }
 
 int SecureChannel::poll_fd() const { return state_ ? state_->socket.fd() : -1; }
 short SecureChannel::poll_events() const {

@@ -58,7 +58,9 @@ class SecureChannel {
   /// From now on send() waits for room only a moment, as long as no more than kMaxQueued bytes do:
   /// they leave when receive() is called. For who has more to do than to wait for a peer that may
   /// be silent; how long it may be is for him to say.
-  void send_without_waiting();
+  void send_without_waiting(bool on = true);
+  /// Bytes that wait so, or for the next send().
+  std::size_t unsent() const;
 
   /// The next complete frame, or nothing if none has arrived. Never blocks. Once the peer has
   /// closed, or broken the protocol, and all frames before that are taken: an error, every time.

@@ -36,9 +36,9 @@ std::chrono::milliseconds since_acknowledged(int socket) {
   return std::chrono::milliseconds(info.tcpi_last_ack_recv);
 }
 
-std::size_t unsent_bytes(int socket) {
+std::size_t unacknowledged_bytes(int socket) {
   int bytes = 0;
-  return ioctl(socket, SIOCOUTQNSD, &bytes) == 0 ? static_cast<std::size_t>(bytes) : 0;
+  return ioctl(socket, SIOCOUTQ, &bytes) == 0 ? static_cast<std::size_t>(bytes) : 0;
 }
 
 std::chrono::nanoseconds least_round_trip(int socket) {

@@ -17,9 +17,9 @@ Status notice_silence(int socket, std::chrono::milliseconds limit);
 /// silence only if something is being sent.
 std::chrono::milliseconds since_acknowledged(int socket);
 
-/// Bytes that the kernel has been given and not sent yet (tcp(7): SIOCOUTQNSD); 0 if it is not
-/// known.
-std::size_t unsent_bytes(int socket);
+/// Bytes that the kernel has been given and that the peer has not acknowledged (tcp(7): SIOCOUTQ);
+/// 0 if it is not known.
+std::size_t unacknowledged_bytes(int socket);
 
 /// The shortest round trip that the connection has seen lately; 0 if it is not known.
 std::chrono::nanoseconds least_round_trip(int socket);

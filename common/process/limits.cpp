@@ -71,4 +71,9 @@ Result<MemoryLimits> memory_limits_of(pid_t pid) {
   return all;
 }
 
+bool has_memory_limits(pid_t pid) {
+  const auto limits = memory_limits_of(pid);
+  return !limits || limits->address_space.soft != Limit::kNone || limits->data.soft != Limit::kNone;
+}
+
 }  // namespace drover

@@ -42,4 +42,7 @@ std::optional<Limit> limit_in(const std::string& limits, std::string_view name);
 Result<Limit> cpu_limit_of(pid_t pid);
 Result<MemoryLimits> memory_limits_of(pid_t pid);
 
+/// Whether its address space or its data is limited, or may be.
+bool has_memory_limits(pid_t pid);
+
 }  // namespace drover

@@ -4,6 +4,7 @@
 #include <sys/mman.h>
 #include <sys/sysmacros.h>
 
+#include <algorithm>
 #include <array>
 #include <charconv>
 #include <optional>
@@ -206,14 +207,36 @@ Result<ForeignRange> find_vdso(const std::vector<MemoryArea>& areas) {
 }
 
 Result<ForeignRange> vdso_of(pid_t pid) {
-  DROVER_TRY(const std::string maps, read_proc_file("/proc/" + std::to_string(pid) + "/maps"));
-  DROVER_TRY(const auto areas, parse_maps(maps));
+  DROVER_TRY(const auto areas, read_mappings(pid));
   return find_vdso(areas);
 }
 
 Result<std::vector<MemoryArea>> read_memory_areas(pid_t pid) {
   DROVER_TRY(const std::string smaps, read_proc_file("/proc/" + std::to_string(pid) + "/smaps"));
   return parse_smaps(smaps);
+}
+
+Result<std::vector<MemoryArea>> read_mappings(pid_t pid) {
+  DROVER_TRY(const std::string maps, read_proc_file("/proc/" + std::to_string(pid) + "/maps"));
+  return parse_maps(maps);
+}
+
+std::vector<MemoryArea> with_flags_of(std::vector<MemoryArea> mappings,
+                                      const std::vector<MemoryArea>& earlier) {
+  for (MemoryArea& mapping : mappings) {
+    const auto first = std::ranges::partition_point(
+        earlier, [&](const MemoryArea& a) { return a.range.end <= mapping.range.start; });
+    const auto last = std::ranges::partition_point(
+        earlier, [&](const MemoryArea& a) { return a.range.start < mapping.range.end; });
+    if (first >= last) continue;
+    const MemoryArea& was = *std::ranges::max_element(
+        first, last, {}, [](const MemoryArea& area) { return area.range.size(); });
+    mapping.flags = was.flags;
+    mapping.protection_key = was.protection_key;
+    mapping.resident = was.resident;
+    mapping.with_others = was.with_others;
+  }
+  return mappings;
 }
 
 Result<std::string> read_proc_file(const OwnedFd& file) {

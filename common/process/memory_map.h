@@ -106,6 +106,14 @@ Result<ForeignRange> vdso_of(pid_t pid);
 /// for that.
 Result<std::vector<MemoryArea>> read_memory_areas(pid_t pid);
 
+/// The same without flags and sizes (/proc/PID/maps), at a cost that only their number decides.
+Result<std::vector<MemoryArea>> read_mappings(pid_t pid);
+
+/// Such `mappings`, each with what smaps has said of the largest of the `earlier` areas that it
+/// overlaps.
+std::vector<MemoryArea> with_flags_of(std::vector<MemoryArea> mappings,
+                                      const std::vector<MemoryArea>& earlier);
+
 /// The whole of an already open proc file, from its start. For a running process maps is only
 /// consistent in itself, line by line: stop the process first.
 Result<std::string> read_proc_file(const OwnedFd& file);

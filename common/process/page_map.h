@@ -10,6 +10,7 @@
 
 #include "common/foreign_address.h"
 #include "common/owned_fd.h"
+#include "common/process/page_set.h"
 #include "common/result.h"
 
 namespace drover {
@@ -28,13 +29,26 @@ struct PageMapScan {
 };
 inline constexpr unsigned long kPageMapScan = _IOWR('f', 16, PageMapScan);
 
+inline constexpr std::uint64_t kScanProtectsMatching = 1u << 0;
+
+inline constexpr std::uint64_t kPageIsWpAllowed = 1u << 0;
+inline constexpr std::uint64_t kPageIsWritten = 1u << 1;
 inline constexpr std::uint64_t kPageIsFile = 1u << 2;
 inline constexpr std::uint64_t kPageIsPresent = 1u << 3;
 inline constexpr std::uint64_t kPageIsSwapped = 1u << 4;
 inline constexpr std::uint64_t kPageIsPfnZero = 1u << 5;
+inline constexpr std::uint64_t kPageIsHuge = 1u << 6;
 inline constexpr std::uint64_t kPageIsGuard = 1u << 8;  ///< Linux 6.16
 
 }  // namespace uapi
+
+/// Of private memory without a file.
+struct PageStates {
+  PageSet own;      ///< as PageMap::pages_with_own_content
+  PageSet written;  ///< of these (write_tracker.h)
+  PageSet shared;   ///< of these, by soft-dirty bits: the zero page may be among them
+  PageSet huge;     ///< of these, as far as the kernel tells
+};
 
 /// An open /proc/PID/pagemap and the way its kernel can be asked.
 class PageMap {
@@ -58,6 +72,14 @@ class PageMap {
   /// pages with the protection mark as swapped out, and they would be listed as well.
   Result<std::vector<ForeignRange>> pages_with_own_content(ForeignRange range) const;
 
+  // For a WriteTracker, of ranges without a file.
+  /// Whether a userfaultfd with UFFD_FEATURE_WP_ASYNC has registered the page.
+  Result<bool> is_write_protectable(ForeignAddress page) const;
+  /// Of such pages; those that were written are write-protected in the same step.
+  Status add_states_and_protect(ForeignRange range, PageStates& states) const;
+  Status add_written(ForeignRange range, PageSet& written) const;
+  Status add_soft_dirty_states(ForeignRange range, PageStates& states) const;
+
   /// The guard regions of the process, in order; none if the kernel does not tell.
   Result<std::vector<ForeignRange>> guards() const;
   bool knows_guards() const { return knows_guards_; }
@@ -72,8 +94,11 @@ class PageMap {
       : file_(std::move(file)), backend_(backend), knows_guards_(knows_guards) {}
 
   Result<std::vector<ForeignRange>> scan(uapi::PageMapScan query) const;
-  template <class Predicate>
-  Result<std::vector<ForeignRange>> read_entries(ForeignRange range, Predicate wanted) const;
+  template <class Take>
+  Status scan(uapi::PageMapScan query, Take take) const;
+  uapi::PageMapScan query_of_anonymous(ForeignRange range) const;
+  template <class Take>
+  Status read_entries(ForeignRange range, Take take) const;
 
   OwnedFd file_;
   Backend backend_;

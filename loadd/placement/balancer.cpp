@@ -101,7 +101,8 @@ std::vector<MoveOrder> Balancer::State::decide(
     const std::string& target = move.target->name;
     view.ordered(now, *move.job, target);
     orders[move.job->pid] = {move.job->uid, target};
-    planned.push_back({move.job->pid, move.target->home ? "home" : target, move.reason});
+    planned.push_back(
+        {move.job->pid, move.target->home ? "home" : target, move.reason, move.at_once});
   }
   return planned;
 }

@@ -22,8 +22,9 @@ namespace drover {
 /// A move to order now.
 struct MoveOrder {
   pid_t pid = 0;
-  std::string target;  ///< a node's name, or "home"
-  std::string reason;  ///< in a few words, for the history
+  std::string target;    ///< a node's name, or "home"
+  std::string reason;    ///< in a few words, for the history
+  bool at_once = false;  ///< it is not to run on its node while its memory is sent
 };
 
 /// What a process that does not run yet asks for.

@@ -25,6 +25,17 @@ double cpu_time_left(const JobFigures& job) {
   return std::max(std::abs(job.promised - job.lived), kLeastPart * job.lived);
 }
 
+const Place& far_end(const Chooser::Step& step) {
+  return step.to.place->home ? *step.from : *step.to.place;
+}
+
+/// Seconds of a move for which the job still runs. Only nodes with shortcuts can pre-copy.
+double running_time(const JobFigures& job, const Chooser::Step& step) {
+  const Place& node = far_end(step);
+  if (!node.shortcuts) return 0;
+  return (1 - node.tariff.paused_share) * node.tariff.transfer.per_byte * job.carried();
+}
+
 }  // namespace
 
 std::string why_too_old(const Place& place, CpuLevel level) {
@@ -93,16 +104,19 @@ bool Chooser::comes_back(const JobFigures& job, const Step& step) {
 // Both ends work for it, and about equally. Their costs are for a second of the reference machine.
 // That the job waits for its calls does not slow that work.
 double Chooser::cost_of_move(const JobFigures& job, const Step& step) {
-  const Tariff& tariff = (step.to.place->home ? step.from : step.to.place)->tariff;
+  const Tariff& tariff = far_end(step).tariff;
   const double work = tariff.move_cpu.of(job.carried()) * step.from->speed;
-  const double one_way =
-      tariff.downtime.of(job.carried()) + work * (step.here - step.for_calls + step.to.cost);
+  const double one_way = tariff.transfer.of(job.carried()) - running_time(job, step) +
+                         work * (step.here - step.for_calls + step.to.cost);
   return step.from->home && comes_back(job, step) ? 2 * one_way : one_way;
 }
 
 double Chooser::gain(const JobFigures& job, const Demand& demand, const Step& step) const {
   const double left = comes_back(job, step) ? job.stay.value_or(0) : cpu_time_left(job);
-  const double work = std::min(left * step.from->speed, settings_.horizon * demand.threads);
+  // Until its memory has been sent, it runs where it is.
+  const double before = running_time(job, step) * demand.threads / std::max(1.0, step.here);
+  const double work =
+      std::clamp(left * step.from->speed - before, 0.0, settings_.horizon * demand.threads);
   return work * (step.here - step.to.cost);
 }
 

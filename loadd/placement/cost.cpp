@@ -99,7 +99,7 @@ double CostModel::of_calls(const Place& place, const Demand& demand) const {
   };
   const double round_trip = cost(place.tariff.call, place.tariff.call_cpu);
   if (!place.shortcuts) return std::max(demand.calls, demand.file_calls) * round_trip;
-  const double byte = cost(kStreamWaitedFor * place.tariff.downtime.per_byte, kStreamedAtHome);
+  const double byte = cost(kStreamWaitedFor * place.tariff.transfer.per_byte, kStreamedAtHome);
   return demand.calls * round_trip + demand.file_bytes * byte +
          demand.file_calls * cost(kShortcutOnNode, kShortcutAtHome);
 }

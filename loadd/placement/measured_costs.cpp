@@ -14,6 +14,8 @@ constexpr double kNewMeasurement = 0.3;
 constexpr double kHomePerDeputy = 1.5;
 /// Than expected: a pause that may have been for files is believed only if it comes again.
 constexpr double kMostLongerAtExec = 1.5;
+/// The next job may write its memory faster than those before.
+constexpr double kLeastPausedShare = 0.05;
 /// So many calls at least outweigh what a deputy does besides.
 constexpr std::uint64_t kCallsToMeasure = 300;
 constexpr std::chrono::seconds kLongestMeasurement{5};
@@ -44,8 +46,23 @@ void MeasuredCosts::left_home(TimePoint now, const local::Migrated& move,
   const auto pages =
       static_cast<double>(move.bytes() - std::min(move.bytes(), move.content_bytes()));
   double pause = seconds_of(move.freeze_ns());
-  if (at_exec) pause = std::min(pause, kMostLongerAtExec * before.downtime.of(pages));
-  downtimes_[move.to()] = {followed(before.downtime, pages, pause), now};
+  if (at_exec) pause = std::min(pause, kMostLongerAtExec * before.transfer.of(pages));
+  Link link{before.transfer, before.paused_share};
+  const bool is_large = pages * link.transfer.per_byte > link.transfer.fixed;
+  if (move.rounds() == 0) {
+    link.transfer = followed(link.transfer, pages, pause);
+  } else {
+    if (is_large)
+      link.transfer.per_byte =
+          followed(link.transfer.per_byte,
+                   seconds_of(move.duration_ns()) / static_cast<double>(move.bytes()));
+    if (pause < link.transfer.fixed) link.transfer.fixed = followed(link.transfer.fixed, pause);
+  }
+  if (is_large && !at_exec) {
+    const double share = (pause - link.transfer.fixed) / (pages * link.transfer.per_byte);
+    link.paused_share = followed(link.paused_share, std::clamp(share, kLeastPausedShare, 1.0));
+  }
+  links_[move.to()] = {link, now};
   // Contents are read and sent once: that says nothing of the next move.
   if (move.home_cpu_ns() > 0 && move.content_bytes() < move.bytes() / 10)
     move_cpu_ = {followed(before.move_cpu, pages, kHomePerDeputy * seconds_of(move.home_cpu_ns())),
@@ -74,7 +91,7 @@ void MeasuredCosts::take_calls(TimePoint now, const local::JobList& list) {
   }
   served_ = std::move(served);
   const auto is_old = [&](const auto& measured) { return measured.when + kRemembered < now; };
-  std::erase_if(downtimes_, [&](const auto& entry) { return is_old(entry.second); });
+  std::erase_if(links_, [&](const auto& entry) { return is_old(entry.second); });
   std::erase_if(round_trips_, [&](const auto& entry) { return is_old(entry.second); });
   if (move_cpu_ && is_old(*move_cpu_)) move_cpu_.reset();
   if (call_cpu_ && is_old(*call_cpu_)) call_cpu_.reset();
@@ -82,13 +99,15 @@ void MeasuredCosts::take_calls(TimePoint now, const local::JobList& list) {
 
 Tariff MeasuredCosts::of(const std::string& node, const PlacementSettings& settings) const {
   Tariff tariff;
-  tariff.downtime = {settings.freeze, 1 / (settings.bandwidth * 1e6)};
+  tariff.transfer = {settings.freeze, 1 / (settings.bandwidth * 1e6)};
   tariff.call = settings.call_cost / 1000;
   if (move_cpu_) tariff.move_cpu = move_cpu_->value;
   if (call_cpu_) tariff.call_cpu = call_cpu_->value;
-  if (const auto measured = downtimes_.find(node); measured != downtimes_.end()) {
-    if (!settings.freeze_is_set) tariff.downtime.fixed = measured->second.value.fixed;
-    if (!settings.bandwidth_is_set) tariff.downtime.per_byte = measured->second.value.per_byte;
+  if (const auto measured = links_.find(node); measured != links_.end()) {
+    if (!settings.freeze_is_set) tariff.transfer.fixed = measured->second.value.transfer.fixed;
+    if (!settings.bandwidth_is_set)
+      tariff.transfer.per_byte = measured->second.value.transfer.per_byte;
+    tariff.paused_share = measured->second.value.paused_share;
   }
   // The guest has about as much to do for a call as home has.
   if (const auto trip = round_trips_.find(node);

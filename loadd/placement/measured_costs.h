@@ -39,6 +39,11 @@ class MeasuredCosts {
     T value;
     TimePoint when;
   };
+  /// As in Tariff.
+  struct Link {
+    MoveTime transfer;
+    double paused_share = 1;
+  };
   /// Of a job's stay on a node.
   struct Served {
     std::uint64_t moves = 0;
@@ -47,7 +52,7 @@ class MeasuredCosts {
     TimePoint when;
   };
 
-  std::unordered_map<std::string, Measured<MoveTime>> downtimes_;
+  std::unordered_map<std::string, Measured<Link>> links_;
   std::unordered_map<std::string, Measured<double>> round_trips_;  ///< seconds
   std::optional<Measured<MoveTime>> move_cpu_;
   std::optional<Measured<double>> call_cpu_;  ///< seconds

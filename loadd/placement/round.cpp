@@ -13,6 +13,8 @@ namespace drover {
 
 namespace {
 
+/// Of the memory that a node is to keep free; it is short below a half.
+constexpr double kMostLead = 0.4;
 /// A link is not given more at once than it carries in so many seconds.
 constexpr double kLinkSeconds = 2;
 constexpr double kMegabyte = 1e6;
@@ -120,7 +122,13 @@ void Round::relieve_memory() {
   for (Place& place : chooser_.places()) {
     if (!place.believed) continue;
     const double wanted = settings_.memory_reserve * place.total_bytes;
-    if (!is_short_of_memory(place.free_bytes, place.total_bytes, settings_)) continue;
+    // Memory goes on filling while a job is sent, so a large one leaves earlier; but never from a
+    // node that would take it.
+    double lead = 0;
+    for (const Departure& job : jobs_)
+      if (job.place == &place && !place.home) lead = std::max(lead, job.demand.memory / 4);
+    const double free = place.free_bytes - std::min(lead, kMostLead * wanted);
+    if (!is_short_of_memory(free, place.total_bytes, settings_)) continue;
     while (place.free_bytes < wanted && !full()) {
       const Departure* job = best_to_leave(place, wanted - place.free_bytes);
       if (job == nullptr) break;
@@ -268,7 +276,11 @@ bool Round::full() const {
 }
 
 void Round::move(const Departure& job, Place& target, std::string reason) {
-  moves.push_back({job.job, &target, std::move(reason)});
+  const Place& from = *job.place;
+  const bool at_once =
+      !from.home && (from.draining || owner_is_back(from) ||
+                     is_short_of_memory(from.free_bytes, from.total_bytes, settings_));
+  moves.push_back({job.job, &target, std::move(reason), at_once});
   gone_.insert(&job);
   take_away(*job.place, job.demand);
   add(target, job.demand);

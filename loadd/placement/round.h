@@ -24,6 +24,7 @@ struct PlannedMove {
   const JobFigures* job;
   const Place* target;
   std::string reason;
+  bool at_once = false;  ///< its node needs it gone
 };
 
 struct UnderWay {

@@ -25,7 +25,7 @@ Result<Frame> await_commit_answer(SecureChannel& channel, CommitOrder::Move move
 }  // namespace
 
 Status commit_body(SecureChannel& channel, const CommitOrder& order, const MoveTrace& trace,
-                   const std::function<void()>& meanwhile) {
+                   const std::function<void()>& meanwhile, const std::function<Status()>& confirm) {
   const bool hops = order.move == CommitOrder::Move::kHop;
   bool is_over = false;
   const auto committed_at = Clock::now();
@@ -39,7 +39,8 @@ Status commit_body(SecureChannel& channel, const CommitOrder& order, const MoveT
     if (is_over) return failure_of(answer);
     if (answer.type != type(FrameType::kRunning))
       return malformed("unexpected reply from the guest supervisor");
-    return hops ? trace.step("deputy.hop.running") : trace.step("deputy.outbound.running");
+    DROVER_CHECK(hops ? trace.step("deputy.hop.running") : trace.step("deputy.outbound.running"));
+    return confirm ? confirm() : Status{};
   }();
   if (committed) {
     // The body has its lease from our first word on: without this one, a cut just now would cost

@@ -22,7 +22,9 @@ struct CommitOrder {
 /// Tells the guest behind `channel`, which has said kReady, to let its body run, and waits until it
 /// does. After an error the body does not run and never will, so the process may go on where it
 /// was. To be sure of that may take a lease, during which `meanwhile` is called as by end_body().
+/// `confirm` is the last thing that can fail, when the body runs but has had no effect.
 Status commit_body(SecureChannel& channel, const CommitOrder& order, const MoveTrace& trace,
-                   const std::function<void()>& meanwhile);
+                   const std::function<void()>& meanwhile,
+                   const std::function<Status()>& confirm = {});
 
 }  // namespace drover

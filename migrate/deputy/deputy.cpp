@@ -19,6 +19,7 @@
 #include "common/net/tls_socket.h"
 #include "common/process/changed_threads.h"
 #include "common/process/clock_offsets.h"
+#include "common/process/huge_pages.h"
 #include "common/process/precedence.h"
 #include "common/process/thaw.h"
 #include "common/process/tracer.h"
@@ -72,13 +73,28 @@ int Deputy::run() {
   sigfillset(&all);
   sigprocmask(SIG_BLOCK, &all, nullptr);
   int status = 1;
-  run_as_tracer([&] {
+  as_tracer([&] {
     status = hold();
     early_stop_.reset();
   });
   if (once_free_) once_free_();
   await_last_words_heard();
   return status;
+}
+
+void Deputy::as_tracer(const std::function<void()>& work) {
+  run_as_tracer([&] {
+    const Keepalive keepalive([this] {
+      if (pid_ < 0) return;  // a spare
+      control_.say_again(counters());
+      stay_in_touch();
+      debug_.refresh();
+    });
+    const ThawWaiter thaw([this] {
+      if (pid_ >= 0) static_cast<void>(wait_while_frozen(IfLost::kWait));
+    });
+    work();
+  });
 }
 
 /// The process is free of us, so SIGTERM may end the wait: in a shutdown no migrated will come.
@@ -117,26 +133,24 @@ int Deputy::hold() {
     return 1;
   }
   control_.keep(std::move((*first)->fds[1]));
-  const Keepalive keepalive([this] {
-    control_.say_again(counters());
-    stay_in_touch();
-    debug_.refresh();
-  });
   move_began_ = Clock::now();
   pid_ = order.outbound().pid();
-  const ThawWaiter thaw([this] { static_cast<void>(wait_while_frozen(IfLost::kWait)); });
   const Status began = begin(order.outbound(), std::move((*first)->fds.front()));
   if (!began && state_ == State::kServe) {
     lost(began.error());
+    serve();
     return 1;
   }
   const std::string& target = order.outbound().target();
   if (!began) {
-    once_free_ = [=, this] { report_move(home_node_, target, began, MoveReason::asked()); };
+    once_free_ = [=, this] {
+      collapse_huge_pages(pid_, split_huge_pages_);
+      report_move(home_node_, target, began, MoveReason::asked());
+    };
     return 1;
   }
   report_move(home_node_, target, {}, MoveReason::asked());
-  if (auto s = serve(); !s) lost(s.error());
+  serve();
   return 0;
 }
 
@@ -175,8 +189,12 @@ Status Deputy::begin(const order::Outbound& order, OwnedFd socket) {
   trace().note("ordered to move process {} to {}", pid_, where_);
   if (is_frozen(pid_)) return frozen_refusal();
   DROVER_TRY(channel_, open_channel(std::move(socket), order.key(), epoch_, order.protocol()));
-  Outbound outbound(order.pid(), trace(), home_node_, order.root_allowed(), commit(),
-                    order.keep_memory(), *channel_, digests_);
+  Outbound outbound(
+      order.pid(), trace(),
+      {home_node_, order.root_allowed(), commit(), order.keep_memory(), order.pre_copy_from()},
+      {[this](const auto& work) { as_tracer(work); },
+       [this](const auto& figures) { return on_outbound_progress(figures); }},
+      *channel_, digests_);
   if (early_stop_) outbound.take_over(*early_stop_);
   leaving_ = &outbound;
   auto away = outbound.make(order.at_exec());
@@ -184,7 +202,11 @@ Status Deputy::begin(const order::Outbound& order, OwnedFd socket) {
   heard_ = Clock::now();
   figures_ = outbound.figures();
   if (outbound.committed()) change_state(State::kServe);
-  if (!away) return away.error();
+  if (!away) {
+    again_without_pre_copy_ = outbound.again_without_pre_copy();
+    split_huge_pages_ = outbound.give_up_pre_copy();
+    return away.error();
+  }
   process_ = *std::move(away);
   server_.emplace(process_->threads, process_->memory, *channel_, process_->actions, counters_,
                   process_->stopped);
@@ -206,48 +228,118 @@ Status Deputy::prepare_channel() {
   return notice_silence(channel_->poll_fd(), lease_);
 }
 
-Status Deputy::serve() {
+/// Any order but those that concern this move waits for its end.
+Status Deputy::on_outbound_progress(const TransferFigures& figures) {
+  constexpr std::chrono::milliseconds kOrderCheckPeriod{20};
+  if (Clock::now() - orders_checked_ < kOrderCheckPeriod) return {};
+  orders_checked_ = Clock::now();
+  figures_.transfer = figures;
+  report_progress();
+  take_order();
+  return cancelled_ ? Status(*cancelled_) : Status{};
+}
+
+void Deputy::serve() {
   const OwnedFd children(signalfd(-1, &kChildSignal, SFD_CLOEXEC | SFD_NONBLOCK));
-  if (!children) return errno_error("watch the process");
+  if (!children) end_as_lost(errno_error("watch the process"));
   while (!done()) {
-    if (Clock::now() - freeze_checked_ >= kFreezeCheckPeriod)
-      DROVER_CHECK(wait_while_frozen(IfLost::kReturn));
-    DROVER_CHECK(serve_body_frames());
-    if (done()) break;
-    DROVER_CHECK(server_->look(std::exchange(child_signalled_, false)));
-    if (const auto event = server_->take_event()) DROVER_CHECK(on_event(*event));
-    if (done()) break;
-    DROVER_CHECK(server_->rest());
-    DROVER_CHECK(drop_kept());
-    if (view_has_faults_ || (process_->view && process_->view->shows_some()))
-      DROVER_CHECK(tend_view());
-    DROVER_CHECK(tidy_held_files());
-    DROVER_CHECK(beat());
-    if (postponed_ && !silent()) come_home(*std::exchange(postponed_, std::nullopt));
-    if (done()) break;
-    DROVER_CHECK(wait_for_anything(children.get()));
+    Status went = take_turn();
+    if (went && !done()) went = wait_for_anything(children.get());
+    if (!went && !done()) on_failure(went.error());
   }
+  homecoming_.reset();
+  hop_.reset();
+  precedence_.reset();
+}
+
+Status Deputy::take_turn() {
+  switch (state_) {
+    case State::kPreCopyHome:
+    case State::kPreCopyHop:
+      return take_pre_copy_turn();
+    case State::kTakeImage:
+      return take_image_turn();
+    case State::kAwaitHop:
+      return take_hop_turn();
+    case State::kAwaitAnswer:
+      return take_answer_turn();
+    case State::kBodyLost:
+      return take_lost_turn();
+    default:
+      return take_serving_turn();
+  }
+}
+
+// Whether the guest of a move that has failed is lost shows when its answer is waited for.
+void Deputy::on_failure(const Error& why) {
+  if (state_ == State::kTakeImage || state_ == State::kAwaitHop) return fail_move(why);
+  if (state_ == State::kBodyLost) {
+    log_error("job {}: {}", job_, why.message());
+    return end_as_lost(body_lost_->why);
+  }
+  if (is_pre_copying()) fail_move(why);
+  lost(why);
+}
+
+Status Deputy::take_serving_turn() {
+  if (Clock::now() - freeze_checked_ >= kFreezeCheckPeriod)
+    DROVER_CHECK(wait_while_frozen(IfLost::kReturn));
+  DROVER_CHECK(serve_body_frames());
+  if (!serves()) return {};
+  DROVER_CHECK(server_->look(std::exchange(child_signalled_, false)));
+  if (const auto event = server_->take_event()) on_event(*event);
+  if (!serves()) return {};
+  DROVER_CHECK(server_->rest());
+  DROVER_CHECK(drop_kept());
+  drop_leftovers();
+  if (view_has_faults_ || (process_->view && process_->view->shows_some()))
+    DROVER_CHECK(tend_view());
+  DROVER_CHECK(tidy_held_files());
+  DROVER_CHECK(beat());
+  if (postponed_ && !silent()) come_home(*std::exchange(postponed_, std::nullopt));
   return {};
+}
+
+std::chrono::milliseconds Deputy::longest_wait() const {
+  constexpr std::chrono::milliseconds kGlance{200};
+  if (busy_) return {};
+  if (state_ == State::kBodyLost)
+    return body_lost_->is_held ? std::min(kGlance, time_left(body_lost_->ended_by)) : kGlance;
+  if (!put_aside_.empty() || (state_ == State::kServe && !waiting_orders_.empty())) return {};
+  if (state_ == State::kAwaitHop) return std::min(kHeartbeatPeriod, time_left(hop_->deadline()));
+  if (!serves()) return std::min(kHeartbeatPeriod, bounds_->patience(Clock::now()));
+  auto longest = std::min(server_->time_until_park().value_or(kHeartbeatPeriod), kHeartbeatPeriod);
+  if (is_pre_copying() || !process_->leftovers.empty()) longest = std::min(longest, kGlance);
+  const bool shows_some = process_->view && process_->view->shows_some();
+  return shows_some ? std::min(longest, MemoryView::kShownFor) : longest;
 }
 
 // Each call costs one turn or two, so nothing is read that poll has not found ready.
 Status Deputy::wait_for_anything(int children) {
-  auto timeout = std::min(server_->time_until_park().value_or(kHeartbeatPeriod), kHeartbeatPeriod);
-  if (busy_ || !waiting_orders_.empty() || !put_aside_.empty()) timeout = {};
-  const MemoryView* const view = process_->view.get();
-  if (view && view->shows_some()) timeout = std::min(timeout, MemoryView::kShownFor);
-  pollfd ready[] = {{channel_->poll_fd(), channel_->poll_events(), 0},
+  const MemoryView* const view = serves() ? process_->view.get() : nullptr;
+  const bool hears_guest = !hop_ || !hop_->has_lost_source();
+  const SecureChannel* const target = hop_ && hop_->target() ? &*hop_->target() : nullptr;
+  pollfd ready[] = {{hears_guest ? channel_->poll_fd() : -1, channel_->poll_events(), 0},
                     {control_.fd(), POLLIN, 0},
                     {children, POLLIN, 0},
-                    {view ? view->descriptor().get() : -1, POLLIN, 0}};
-  const int n = poll(ready, 4, static_cast<int>(timeout.count()));
+                    {view ? view->descriptor().get() : -1, POLLIN, 0},
+                    {target ? target->poll_fd() : -1, POLLIN, 0}};
+  const int n = poll(ready, std::size(ready), static_cast<int>(longest_wait().count()));
   if (n < 0 && errno != EINTR) return errno_error("wait for the process");
   guest_has_more_ = ready[0].revents != 0;
-  child_signalled_ = ready[2].revents != 0 && take_signals(children) != 0;
+  child_signalled_ = (ready[2].revents != 0 && take_signals(children) != 0) || child_signalled_;
   view_has_faults_ = ready[3].revents != 0;
-  if (waiting_orders_.empty() && ready[1].revents == 0) return {};
-  DROVER_CHECK(wait_while_frozen(IfLost::kReturn));
-  return on_order();
+  const bool has_order = ready[1].revents != 0;
+  if (state_ == State::kServe && (has_order || !waiting_orders_.empty())) {
+    DROVER_CHECK(wait_while_frozen(IfLost::kReturn));
+    on_order();
+  } else if (has_order && state_ == State::kBodyLost) {
+    refuse_orders(
+        try_again("its node " + where_ + " is lost; the process is about to resume at home"));
+  } else if (has_order) {
+    take_order();
+  }
+  return {};
 }
 
 Status Deputy::beat() {
@@ -286,40 +378,27 @@ std::uint32_t Deputy::lease_left_ms() const {
   return static_cast<std::uint32_t>(time_left(heard_ + lease_).count());
 }
 
-void Deputy::report_silence() {
-  if (silent() == said_silent_) return;
-  said_silent_ = !said_silent_;
-  order::DeputyEvent event;
-  event.mutable_silence()->set_silent(said_silent_);
-  if (said_silent_) event.mutable_silence()->set_lease_left_ms(lease_left_ms());
-  static_cast<void>(control_.say(event));
-}
-
-void Deputy::report_stop(bool stopped) {
-  if (std::exchange(said_stopped_, stopped) == stopped) return;
-  order::DeputyEvent event;
-  event.mutable_stop()->set_stopped(said_stopped_);
-  static_cast<void>(control_.say(event));
-}
-
 Status Deputy::serve_body_frames() {
   constexpr int kMostInATurn = 64;
-  for (int i = 0; i < kMostInATurn && !done(); ++i) {
+  for (int i = 0; i < kMostInATurn && serves(); ++i) {
     busy_ = std::exchange(guest_has_more_, false) || !put_aside_.empty() ||
             !channel_->drained_at() ||
             Clock::now() - heard_ > 2 * kHeartbeatPeriod;  // before it is taken for silent
     if (!busy_) return {};
-    DROVER_TRY(const std::optional<Frame> frame, receive_from_guest());
+    DROVER_TRY(std::optional<Frame> frame, receive_from_guest());
     busy_ = frame.has_value();
     if (!frame) return {};
-    DROVER_CHECK(on_body_frame(*frame));
-    if (const auto event = server_->take_event()) DROVER_CHECK(on_event(*event));
+    const bool is_bulk = frame->payload.size() >= kPagesAtOnce / 4 && is_of_pre_copy(*frame);
+    DROVER_CHECK(on_body_frame(*std::move(frame)));
+    if (const auto event = server_->take_event()) on_event(*event);
+    if (is_bulk) return {};  // calls that have ended meanwhile do not wait for more
   }
   return {};
 }
 
-Status Deputy::on_body_frame(const Frame& frame) {
+Status Deputy::on_body_frame(Frame frame) {
   heard_ = Clock::now();
+  if (is_of_pre_copy(frame)) return on_pre_copy_frame(std::move(frame));
   if (frame.type == type(FrameType::kHeartbeat)) {
     DROVER_TRY(const auto beat, decode_record<GuestHeartbeat>(frame.payload, "heartbeat"));
     remote_cpu_ns_ = std::max(remote_cpu_ns_, beat.cpu_ns);
@@ -340,26 +419,32 @@ Status Deputy::on_body_frame(const Frame& frame) {
   return server_->on_frame(frame);
 }
 
-Status Deputy::on_event(const HomeEvent& event) {
-  if (event.kind == HomeEvent::Kind::kEnded) {
-    event.executed ? executed(event.words) : over(event.wait_status);
-    return {};
-  }
+void Deputy::on_event(const HomeEvent& event) {
+  if (event.kind == HomeEvent::Kind::kEnded) return on_end(event);
   come_home(event.call == NeedHome::kInstruction ? MoveReason::instruction(event.words)
                                                  : MoveReason::forced(event.words));
-  return {};
 }
 
-/// While a guest leaves, only how things stand is said; other orders wait for the end of that.
+void Deputy::on_end(const HomeEvent& event) {
+  event.executed ? executed(event.words) : over(event.wait_status);
+}
+
+/// During a move; other orders wait for its end. So does the question how things stand, unless the
+/// process will be where it is or at home then.
 void Deputy::take_order() {
   auto packet = control_.receive(std::chrono::milliseconds(0));
   if (!packet || !*packet) return;
   order::DeputyOrder order;
-  const auto& data = (*packet)->data;
-  if (order.ParseFromArray(data.data(), static_cast<int>(data.size())) && order.has_report()) {
-    return report_standing();
-  }
-  waiting_orders_.push_back(**std::move(packet));
+  static_cast<void>(
+      order.ParseFromArray((*packet)->data.data(), static_cast<int>((*packet)->data.size())));
+  if (order.has_cancel())
+    cancelled_ = refusal("the move was cancelled");
+  else if (order.has_hurry())
+    hurried_ = true;
+  else if (order.has_report() && !hop_ && state_ != State::kOutbound)
+    report_standing();
+  else
+    waiting_orders_.push_back(**std::move(packet));
 }
 
 std::optional<Packet> Deputy::next_order() {
@@ -372,33 +457,28 @@ std::optional<Packet> Deputy::next_order() {
   return first;
 }
 
-Status Deputy::on_order() {
+void Deputy::on_order() {
   auto packet = next_order();
-  if (!packet) return {};
+  if (!packet) return;
   order::DeputyOrder order;
-  if (!order.ParseFromArray(packet->data.data(), static_cast<int>(packet->data.size()))) {
-    log_error("malformed command from migrated");
-    return {};
-  }
-  if (order.has_report()) {
-    report_standing();
-    return {};
-  }
+  if (!order.ParseFromArray(packet->data.data(), static_cast<int>(packet->data.size())))
+    return log_error("malformed command from migrated");
+  if (order.has_report()) return report_standing();
+  if (order.has_cancel() || order.has_hurry()) return;  // the move has ended meanwhile
   move_began_ = Clock::now();
   if (order.has_recall() && order.recall().distrusted() && kept_ && kept_->whole()) {
     const Error why = denied("it is no longer trusted");
     report_move(where_, "home", why, MoveReason::asked());
-    if (!restore_kept(why, /*listens=*/false)) lost(why);
+    begin_to_restore(why, /*listens=*/false);
   } else if (order.has_recall()) {
     const std::string& words = order.recall().reason();
-    come_home(words.empty() ? MoveReason::asked() : MoveReason::from_wire(words));
+    come_home(words.empty() ? MoveReason::asked() : MoveReason::from_wire(words),
+              order.recall().pre_copy_from());
   } else if (order.has_hop() && packet->fds.size() == 1) {
-    DROVER_CHECK(await_children());
-    if (!done()) hop(order.hop(), std::move(packet->fds.front()));
+    hop(order.hop(), std::move(packet->fds.front()));
   } else {
     log_error("unknown command from migrated");
   }
-  return {};
 }
 
 /// P is whole, and runs as soon as it is let go: `once_free` tells of it then.
@@ -413,81 +493,7 @@ void Deputy::dismiss_guest() {
   static_cast<void>(channel_->close());
 }
 
-// ---------------------------------------------------------------------------- reports
-
-void Deputy::report_move(const std::string& from, const std::string& to, const Status& outcome,
-                         const MoveReason& reason) {
-  order::DeputyEvent event;
-  auto* ended = event.mutable_move_ended();
-  ended->set_ok(outcome.ok());
-  if (!outcome) ended->set_error(reason_of(outcome.error()));
-  ended->set_from(from == home_node_ ? "home" : from);
-  ended->set_to(to);
-  ended->set_epoch(epoch_);
-  ended->set_freeze_ns(static_cast<std::uint64_t>(figures_.freeze.count()));
-  ended->set_bytes(figures_.bytes);
-  ended->set_duration_ns(static_cast<std::uint64_t>((Clock::now() - move_began_).count()));
-  ended->set_reason(reason.words());
-  ended->set_for_instruction(reason.is_instruction());
-  ended->set_content_bytes(figures_.content_bytes);
-  if (outcome)
-    trace().note("moved from {} to {}", from, to);
-  else
-    trace().note("not moved from {} to {}: {}", from, to, ended->error());
-  ++(outcome ? moves_ : failed_moves_);
-  static_cast<void>(control_.say(counters()));
-  static_cast<void>(control_.say(event));
-}
-
-/// What went wrong because the process has been killed is of no interest.
-std::string Deputy::reason_of(const Error& why) const {
-  return why.code == ESRCH || has_ended(pid_) ? "the process has exited" : why.message();
-}
-
-order::DeputyEvent Deputy::counters() const {
-  order::DeputyEvent event;
-  auto* counters = event.mutable_counters();
-  counters->set_deputy_cpu_ns(static_cast<std::uint64_t>(now_ns(CLOCK_PROCESS_CPUTIME_ID)));
-  if (channel_) counters->set_round_trip_ns(least_round_trip(channel_->poll_fd()).count());
-  for (const auto& [number, count] : counters_.calls) {
-    auto* call = counters->add_calls();
-    call->set_number(number);
-    call->set_served(count.served);
-    call->set_forced_home(count.forced_home);
-    call->set_answered_away(count.answered_away);
-  }
-  counters->set_moves(moves_);
-  counters->set_failed_moves(failed_moves_);
-  if (process_) counters->set_away_ns(static_cast<std::uint64_t>((Clock::now() - left_).count()));
-  counters->set_remote_cpu_ns(remote_cpu_ns_);
-  if (server_) counters->set_charged_cpu_ns(server_->charged_cpu_ns());
-  counters->set_kept(kept_ && kept_->whole());
-  if (kept_) counters->set_why_not(kept_->why_not());
-  return event;
-}
-
-/// To a migrated that has been started again, and may not know what its predecessor has heard.
-void Deputy::report_standing() {
-  order::DeputyEvent event;
-  event.mutable_standing()->set_where(where_);
-  event.mutable_standing()->set_epoch(epoch_);
-  event.mutable_standing()->set_moves(moves_);
-  event.mutable_standing()->set_silent(said_silent_);
-  if (said_silent_) event.mutable_standing()->set_lease_left_ms(lease_left_ms());
-  event.mutable_standing()->set_body_lost(state_ == State::kBodyLost);
-  event.mutable_standing()->set_stopped(said_stopped_);
-  event.mutable_standing()->set_oldest_protocol(kOldestProtocol);
-  event.mutable_standing()->set_newest_protocol(kNewestProtocol);
-  static_cast<void>(control_.say(counters()));
-  static_cast<void>(control_.say(event));
-}
-
-void Deputy::report_ended(int wait_status, const std::string& message) {
-  order::DeputyEvent event;
-  event.mutable_ended()->set_wait_status(wait_status);
-  event.mutable_ended()->set_message(message);
-  static_cast<void>(control_.say(event));
-}
+// ---------------------------------------------------------------------------- the end
 
 void Deputy::over(int wait_status) {
   dismiss_guest();
@@ -503,7 +509,11 @@ void Deputy::lost(const Error& seen) {
   // What a thread that is held does not know any more is being killed.
   const auto deadline = Clock::now() + kEndPatience;
   while (why.code == ESRCH && !has_ended(pid_) && Clock::now() < deadline) usleep(10'000);
-  if (!has_ended(pid_) && restore_kept(why, /*listens=*/true)) return;
+  if (!has_ended(pid_) && kept_ && kept_->whole()) return begin_to_restore(why, /*listens=*/true);
+  end_as_lost(why);
+}
+
+void Deputy::end_as_lost(const Error& why) {
   const bool ended = has_ended(pid_);
   std::string text = "the process was running on " + where_ + ", which is lost: " + why.message();
   if (kept_ && !kept_->whole()) text += "; it cannot resume at home: " + kept_->why_not();

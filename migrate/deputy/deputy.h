@@ -14,6 +14,8 @@
 #include "migrate/control_line.h"
 #include "migrate/debug_switch.h"
 #include "migrate/deputy/digested_files.h"
+#include "migrate/deputy/homecoming.h"
+#include "migrate/deputy/hop.h"
 #include "migrate/deputy/image_bounds.h"
 #include "migrate/deputy/kept_process.h"
 #include "migrate/deputy/outbound.h"
@@ -45,10 +47,15 @@ class Deputy {
   enum class State : std::uint8_t {
     kOutbound,  ///< the process is about to leave, and is at home if that fails
     kServe,
-    kBodyLost,  ///< P waits for the end of its body, to go on from where it left
-    kHome,      ///< P runs there again
-    kOver,      ///< P has ended
-    kLost,      ///< its body was lost, and P has been ended
+    kPreCopyHome,  ///< serves, and takes pages that come home
+    kPreCopyHop,   ///< serves, while the source sends what it can to the target
+    kTakeImage,    ///< has recalled the body
+    kAwaitHop,     ///< has told the source to stop the body
+    kAwaitAnswer,  ///< the move has failed; the body goes on once its guest has answered
+    kBodyLost,     ///< P waits for the end of its body, to go on from where it left
+    kHome,         ///< P runs there again
+    kOver,         ///< P has ended
+    kLost,         ///< its body was lost, and P has been ended
   };
 
   /// The only function that changes the state.
@@ -60,20 +67,28 @@ class Deputy {
 
   /// Nothing is left to be done.
   bool done() const { return state_ >= State::kHome; }
+  bool is_pre_copying() const {
+    return state_ == State::kPreCopyHome || state_ == State::kPreCopyHop;
+  }
+  bool serves() const { return state_ == State::kServe || is_pre_copying(); }
+  void as_tracer(const std::function<void()>& work);
   int hold();
   Result<std::optional<Packet>> await_first_order();
   void await_last_words_heard() const;
   Status begin(const order::Outbound& order, OwnedFd socket);
   Status prepare_channel();
-  Status serve();
+  Status on_outbound_progress(const TransferFigures& figures);
+  void serve();
+  Status take_turn();
+  void on_failure(const Error& why);
+  Status take_serving_turn();
   Status serve_body_frames();
-  Status on_body_frame(const Frame& frame);
+  Status on_body_frame(Frame frame);
   void take_order();
   std::optional<Packet> next_order();
-  Status on_order();
-  Status await_children();
-  Status serve_children();
-  Status on_event(const HomeEvent& event);
+  void on_order();
+  void on_event(const HomeEvent& event);
+  void on_end(const HomeEvent& event);
   Status beat();
   Status say_alive();
   Status check_silence(std::chrono::milliseconds limit) const;
@@ -83,34 +98,50 @@ class Deputy {
   void report_silence();
   void report_stop(bool stopped);
   Commit commit() const { return {static_cast<std::uint32_t>(lease_.count())}; }
+  std::chrono::milliseconds longest_wait() const;
   Status wait_for_anything(int children);
 
-  /// Brings the process home. A failure leaves it where it is, unless nothing is left there.
-  void come_home(const MoveReason& reason);
-  Status rebuild_at_home();
-  Status take_image(HomeRebuild& rebuild, ProcessState& state);
-  Status take_part(const Frame& frame, HomeRebuild& rebuild, std::optional<Layout>& layout,
-                   ProcessState& state);
-  void hop(const order::Hop& order, OwnedFd socket);
-  Status hop_to(const order::Hop& order, SecureChannel& target);
-  Status await_hop(SecureChannel& target);
-  Result<bool> serve_source(std::optional<Error>& refused);
-  Status commit_hop(SecureChannel& target, const MoveTrace& hop_trace);
   void commit_home(std::function<void()> once_free);
-  void executed(const std::string& call);
   void dismiss_guest();
-  void stay(const Error& why, const Status& hollow = {});
-  Status await_answer();
-  Result<std::optional<Frame>> receive_during_move();
+
+  // Of a move home or to another node (deputy_moves.cpp).
+  void begin_move();
+  Status take_pre_copy_turn();
+  Status send_prepare(const PrepareOrder& order);
+  void unprepare();
+  bool is_of_pre_copy(const Frame& frame) const;
+  Status on_pre_copy_frame(Frame frame);
+  Status order_to_leave(FrameType order, ByteView payload);
+  bool notices_end_event();
+  void fail_move(const Error& why);
+  Status take_answer_turn();
+  void serve_again();
   bool is_answer(const Frame& frame);
+  Result<std::optional<Frame>> receive_during_move();
+  void come_home(const MoveReason& reason, std::uint64_t pre_copy_from = 0);
+  void begin_homecoming();
+  Status prepare_homecoming();
+  Status recall();
+  Status take_image_turn();
+  Status finish_homecoming();
+  void executed(const std::string& call);
+  void hop(const order::Hop& order, OwnedFd socket);
+  Status prepare_hop();
+  Status take_hop_turn();
+  Result<bool> serve_source(std::optional<Error>& refused);
+  Status commit_hop();
+
+  // Calls of its own in P (borrowed_thread.cpp).
+  Status borrow_thread(const std::function<Status(Injection&)>& use);
+  void drop_leftovers();
 
   // Of a process whose memory is kept (lost_body.cpp).
   void keep();
   Status drop_kept();
   Status check_killed_there(const Frame& frame) const;
-  bool restore_kept(const Error& why, bool listens);
+  void begin_to_restore(const Error& why, bool listens);
+  Status take_lost_turn();
   void discard_body();
-  bool await_end_of_body(std::chrono::steady_clock::time_point until);
   bool is_over_at_home();
   bool notices_end();
   void refuse_orders(const Error& why);
@@ -131,7 +162,6 @@ class Deputy {
   Status pause_view();
   Status drop_image();
   Status tend_view();
-  void end_view();
 
   // The files that it maps while away (mapped_files.cpp).
   Status on_frame_of_files(const Frame& frame);
@@ -145,9 +175,11 @@ class Deputy {
   std::string reason_of(const Error& why) const;
   order::DeputyEvent counters() const;
   void report_standing();
+  void report_progress();
   void report_ended(int wait_status, const std::string& message);
   void over(int wait_status);
   void lost(const Error& seen);
+  void end_as_lost(const Error& why);
   bool await_end_of_job();
   std::optional<Error> unread_failure();
   std::optional<int> await_end() const;
@@ -172,6 +204,7 @@ class Deputy {
   std::deque<Frame> put_aside_;
   bool pages_dropped_ = false;  // of the image that is coming home: there was no room for them
   std::chrono::steady_clock::time_point freeze_checked_;
+  std::chrono::steady_clock::time_point drop_failed_at_;  // of P's leftovers
   std::string home_node_;
   std::string job_;
   std::string where_;
@@ -186,6 +219,33 @@ class Deputy {
   std::unique_ptr<AwayProcess> process_;
   std::optional<HomeServer> server_;
   std::optional<KeptProcess> kept_;
+  struct BodyLost {
+    Error why;
+    std::chrono::steady_clock::time_point ended_by;  // nothing of it can run any more then
+    bool is_held = false;                            // all threads of P are stopped
+  };
+  std::optional<BodyLost> body_lost_;
+
+  // Of the move that is under way.
+  std::optional<Homecoming> homecoming_;
+  std::optional<Hop> hop_;
+  MoveReason why_home_ = MoveReason::asked();
+  std::optional<MoveReason> needs_home_;  // has turned up meanwhile
+  std::uint64_t pre_copy_from_ = 0;       // until the guest has been told
+  bool guest_prepares_ = false;
+  bool prepared_ = false;
+  bool hurried_ = false;
+  std::optional<Error> cancelled_;
+  int unprepares_due_ = 0;  // answers, also of earlier moves
+  std::optional<std::chrono::steady_clock::time_point> children_awaited_until_;
+  std::optional<Precedence> precedence_;  // from the recall on
+  std::chrono::steady_clock::time_point paused_at_;
+  std::chrono::steady_clock::time_point progress_reported_;
+  std::chrono::steady_clock::time_point orders_checked_;
+  Status hollow_;  // after a failure: whether P is as it was before
+  bool again_without_pre_copy_ = false;
+  PageSet split_huge_pages_;  // by a pre-copy from home that has failed
+
   bool body_over_ = false;  // its guest has said so: nothing of it is left
   CallCounters counters_;
   std::uint64_t moves_ = 0;

@@ -12,17 +12,26 @@ void Deputy::change_state(State next) {
 }
 
 bool Deputy::may_change(State from, State to) {
+  const bool is_away = from >= State::kServe && from <= State::kAwaitAnswer;
   switch (to) {
     case State::kOutbound:
       break;
     case State::kServe:
-      return from == State::kOutbound;
-    case State::kBodyLost:
+      return from == State::kOutbound || (is_away && from != State::kTakeImage);
+    case State::kPreCopyHome:
+    case State::kPreCopyHop:
       return from == State::kServe;
+    case State::kTakeImage:
+      return from == State::kServe || from == State::kPreCopyHome;
+    case State::kAwaitHop:
+      return from == State::kPreCopyHop;
+    case State::kAwaitAnswer:
+    case State::kBodyLost:
+      return is_away;
     case State::kHome:
     case State::kOver:
     case State::kLost:
-      return from == State::kServe || from == State::kBodyLost;
+      return is_away || from == State::kBodyLost;
   }
   return false;
 }
@@ -33,6 +42,16 @@ std::string_view Deputy::state_name(State state) {
       return "outbound";
     case State::kServe:
       return "serving";
+    case State::kPreCopyHome:
+      return "preparing to come home";
+    case State::kPreCopyHop:
+      return "preparing a hop";
+    case State::kTakeImage:
+      return "receiving";
+    case State::kAwaitHop:
+      return "awaiting the target";
+    case State::kAwaitAnswer:
+      return "undoing a move";
     case State::kBodyLost:
       return "remote process lost";
     case State::kHome:

@@ -9,6 +9,7 @@
 #include "common/process/limits.h"
 #include "migrate/image/area_mapping.h"
 #include "migrate/image/capture.h"
+#include "migrate/image/stage.h"
 
 namespace drover {
 namespace {
@@ -53,7 +54,7 @@ std::vector<ForeignRange> shared_with_kin(const std::vector<MemoryArea>& areas) 
 Result<ForkedMemory> ForkedMemory::set_aside(Injection& injection, const ForeignMemory& memory,
                                              const PageMap& pages,
                                              const std::vector<MemoryArea>& areas, ForeignRange own,
-                                             ForeignRange kept) {
+                                             ForeignRange kept, const PageSet& staged) {
   ForkedMemory kin(memory);
   DROVER_TRY(const MemoryLimits limits, memory_limits_of(memory.pid()));
   if (limits.address_space.hard != Limit::kNone || limits.data.hard != Limit::kNone) return kin;
@@ -61,6 +62,9 @@ Result<ForkedMemory> ForkedMemory::set_aside(Injection& injection, const Foreign
   for (const MemoryArea& area : areas) {
     if (!is_of_kin(area) || area.range.overlaps(own) || area.range.overlaps(kept)) continue;
     const std::uint64_t size = area.range.size();
+    if (staged.overlaps(Stage::place_of({place, place + size}))) continue;
+    const ForeignRange from =
+        staged.contains(area.range) ? Stage::place_of(area.range) : area.range;
     std::vector<ForeignRange> written{area.range};
     if (area.file_backed()) {
       auto told = pages.pages_with_own_content(area.range);
@@ -69,7 +73,7 @@ Result<ForkedMemory> ForkedMemory::set_aside(Injection& injection, const Foreign
     }
     DROVER_TRY(const std::int64_t moved,
                injection.raw(SYS_mremap,
-                             {area.range.start.value(), size, size,
+                             {from.start.value(), size, size,
                               MREMAP_MAYMOVE | MREMAP_FIXED | kMoveButLeaveMapped, place.value()}));
     if (moved < 0) continue;  // it is dropped like all else
     kin.parts_.push_back({area, area.range, place, {}, {}, std::move(written)});
@@ -82,6 +86,40 @@ std::vector<ForeignRange> ForkedMemory::places() const {
   std::vector<ForeignRange> all;
   for (const Part& part : parts_) all.push_back(part.place());
   return all;
+}
+
+bool ForkedMemory::has_part_in(ForeignRange range) const {
+  return std::ranges::any_of(parts_, [&](const Part& part) { return part.range.overlaps(range); });
+}
+
+bool ForkedMemory::has_all_of(ForeignRange range) const {
+  return std::ranges::any_of(parts_, [&](const Part& part) {
+    return part.range.contains(range.start) && range.end <= part.range.end;
+  });
+}
+
+PageSet ForkedMemory::held_pages(const PageMap& pages) const {
+  PageSet held;
+  for (const Part& part : parts_) {
+    const auto own = pages.pages_with_own_content(part.place());
+    if (!own || part.was.file_backed()) continue;
+    for (const ForeignRange& aside : *own) {
+      const ForeignAddress start = part.range.start + (aside.start - part.at);
+      held.add({start, start + aside.size()});
+    }
+  }
+  return held;
+}
+
+Status ForkedMemory::read(ForeignAddress at, std::span<std::byte> into) const {
+  for (const Part& part : parts_) {
+    if (into.empty() || !part.range.contains(at)) continue;
+    const auto some = into.first(std::min<std::uint64_t>(into.size(), part.range.end - at));
+    DROVER_CHECK(memory_->read_unpinned(part.at + (at - part.range.start), some));
+    at = at + some.size();
+    into = into.subspan(some.size());
+  }
+  return into.empty() ? Status{} : unexpected_state("the pages are not held at home");
 }
 
 // An area that has grown at its end is still the same one.
@@ -150,12 +188,20 @@ Status ForkedMemory::take_part(Part& part, ForeignAddress at, ByteView pages,
     if (page > first) DROVER_CHECK(write(aside + first, pages.subspan(first, page - first)));
     while (page < pages.size() && is_same(page)) page += kPageSize;
   }
-  if (!part.taken.empty() && part.taken.back().end == at) {
-    part.taken.back().end = at + pages.size();
-  } else {
-    part.taken.push_back({at, at + pages.size()});
-  }
+  note_taken(part, {at, at + pages.size()});
   return {};
+}
+
+void ForkedMemory::keep(ForeignRange pages) {
+  for (Part& part : parts_)
+    if (part.range.contains(pages.start)) note_taken(part, pages);
+}
+
+void ForkedMemory::note_taken(Part& part, ForeignRange pages) {
+  if (!part.taken.empty() && part.taken.back().end == pages.start)
+    part.taken.back().end = pages.end;
+  else
+    part.taken.push_back(pages);
 }
 
 /// What did not come home the program has not any more.

@@ -30,7 +30,13 @@ constexpr std::uint64_t kLeastRoomBytes = 16 << 20;
 Status Deputy::wait_while_frozen(IfLost if_lost) {
   freeze_checked_ = std::chrono::steady_clock::now();
   if (!is_frozen(pid_)) return {};
-  const bool has_body = leaving_ != nullptr ? leaving_->committed() : state_ == State::kServe;
+  const bool has_body = leaving_ != nullptr
+                            ? leaving_->committed()
+                            : state_ != State::kOutbound && state_ < State::kBodyLost;
+  if (is_pre_copying()) {
+    cancelled_ = frozen_refusal();
+    unprepare();
+  }
   const bool stops_body = has_body && body_runs();
   Status link = stops_body ? channel_->send(type(FrameType::kStop), {}) : Status{};
   if (!server_) heard_ = freeze_checked_;

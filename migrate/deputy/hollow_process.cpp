@@ -70,11 +70,6 @@ auto at_address(const std::vector<T>& list, ForeignAddress a) -> const T* {
 
 }  // namespace
 
-ForeignRange argument_pages(const MemoryFields& memory) {
-  const std::uint64_t end = (memory.env_end + kPageSize - 1) / kPageSize * kPageSize;
-  return {ForeignAddress(memory.arg_start / kPageSize * kPageSize), ForeignAddress(end)};
-}
-
 // Whatever is so little that others may have it stays.
 bool is_dropped(const MemoryArea& area) {
   if (area.special()) return false;
@@ -144,8 +139,19 @@ Status remove_scratch(const TracedThread& thread, const ForeignMemory& memory,
   return injection.end();
 }
 
+// Only we change P's mappings, and none of their flags.
+Result<std::vector<MemoryArea>> HomeRebuild::all_areas() const {
+  if (pre_copied_.places.empty()) return read_memory_areas(memory_->pid());
+  DROVER_TRY(auto all, read_mappings(memory_->pid()));
+  const PageSet staged(pre_copied_.places);
+  std::erase_if(all, [&](const MemoryArea& area) { return staged.contains(area.range); });
+  all = with_flags_of(std::move(all), pre_copied_.areas);
+  for (MemoryArea& area : all) area.resident = std::max(area.resident, kPageSize);
+  return all;
+}
+
 Result<std::vector<MemoryArea>> HomeRebuild::areas() const {
-  DROVER_TRY(auto all, read_memory_areas(memory_->pid()));
+  DROVER_TRY(auto all, all_areas());
   std::erase_if(all, [](const MemoryArea& a) { return a.special(); });
   for (const ForeignRange& place : kin_->places()) all = without(std::move(all), place);
   for (const ForeignRange& place : held_->places()) all = without(std::move(all), place);
@@ -159,18 +165,20 @@ HomeRebuild::~HomeRebuild() {
   }
 }
 
-Status HomeRebuild::lay_out(const Layout& layout) {
+Status HomeRebuild::lay_out(const Layout& layout, PreCopied pre_copied) {
+  pre_copied_ = std::move(pre_copied);
   std::vector<ForeignRange> staying = held_->places();
   staying.push_back(kept_);
   DROVER_CHECK(limits_.lift(layout, staying));
   DROVER_TRY(Injection injection, Injection::trapping(thread_->thread(), thread_->scratch()));
-  DROVER_TRY(const auto filled, read_memory_areas(memory_->pid()));
+  DROVER_TRY(const auto filled, all_areas());
   DROVER_CHECK(
       MemoryDrop(filled, thread_->scratch(), kept_, kin_->places()).drop_all(injection, *memory_));
   DROVER_CHECK(held_->make_way(injection, layout));
   DROVER_CHECK(remove_guards(injection, *pages_));
   DROVER_CHECK(kin_->fit(injection, layout.areas, [this](const MemoryArea& was, const Area& want) {
-    return same_backing(want.range.start, was, want);
+    return same_backing(want.range.start, was, want) &&
+           (pre_copied_.places.empty() || pre_copied_.stays_with_kin(want));
   }));
   DROVER_TRY(const std::uint64_t brk, injection.call("brk", SYS_brk, {layout.brk}));
   if (brk != layout.brk) return unmovable("no room for its heap on the home node");
@@ -195,7 +203,10 @@ Status HomeRebuild::lay_out(const Layout& layout) {
     }
   }
   DROVER_CHECK(injection.end());
-  return view_ ? view_->cover(kin_->places()) : Status{};
+  if (view_ == nullptr) return {};
+  DROVER_TRY(const auto laid_out, all_areas());
+  view_->cover(laid_out, kin_->places());
+  return {};
 }
 
 Status HomeRebuild::put_kin_back() {

@@ -48,9 +48,6 @@ class MemoryDrop {
   std::vector<Piece> pieces_;  // what is left, the last one first
 };
 
-/// The pages of the program's arguments and environment: ps(1) reads them, so they stay.
-ForeignRange argument_pages(const MemoryFields& memory);
-
 /// Puts a body's image back into P. Until `finish`, nothing that is done to P matters to the
 /// program, and P can serve on as the hollow process that it is.
 class HomeRebuild {
@@ -79,8 +76,16 @@ class HomeRebuild {
   /// Without `finish`, P serves on.
   ~HomeRebuild();
 
+  /// Of pages that have come before the layout.
+  struct PreCopied {
+    std::vector<ForeignRange> places;
+    /// P's, from before: with those pages, smaps would take 10 ms for a gigabyte each time.
+    std::vector<MemoryArea> areas;
+    /// Whether what is set aside of an area is of use to it.
+    std::function<bool(const Area&)> stays_with_kin;
+  };
   /// Makes P's areas those of the body.
-  Status lay_out(const Layout& layout);
+  Status lay_out(const Layout& layout, PreCopied pre_copied = {});
   /// All pages have come.
   Status put_kin_back();
   /// Everything besides registers, signals and the registrations that clear_registrations takes
@@ -116,6 +121,7 @@ class HomeRebuild {
   Status load_thread(const HollowThread& thread, const ThreadState& state) const;
   Status register_and_send(const ProcessState& state);
   static Status await_room(Injection& injection, ReturnedSignals& signals);
+  Result<std::vector<MemoryArea>> all_areas() const;
   Result<std::vector<MemoryArea>> areas() const;
 
   const std::list<HollowThread>* threads_;
@@ -131,6 +137,7 @@ class HomeRebuild {
   HeldFiles* held_;
   std::vector<Area> areas_;           // as they were laid out
   std::vector<ForeignRange> guards_;  // that they are to have
+  PreCopied pre_copied_;
   LiftedLimits limits_;
   std::vector<Precedence> first_;  // of P's threads
   std::vector<Displaced> displaced_;

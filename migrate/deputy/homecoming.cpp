@@ -1,23 +1,18 @@
-// The deputy's part of the way home: the image is taken into the process that was left behind.
-#include <poll.h>
+#include "migrate/deputy/homecoming.h"
+
+#include <sys/mman.h>
 
 #include <algorithm>
+#include <utility>
 
-#include "common/log.h"
-#include "common/process/precedence.h"
-#include "migrate/deputy/deputy.h"
+#include "common/process/huge_pages.h"
+#include "common/process/limits.h"
 #include "migrate/deputy/untold_signals.h"
 #include "migrate/deputy/vfork_parents.h"
-#include "migrate/deputy/waiting_image.h"
-#include "migrate/image/page_stream.h"
-#include "migrate/lease.h"
+#include "migrate/image/pre_copy.h"
 
 namespace drover {
 namespace {
-
-using Clock = std::chrono::steady_clock;
-/// For the answer of a guest that may still be dialling, or sending to, the target of a hop.
-constexpr std::chrono::seconds kHopAnswerGrace{60};
 
 /// What a body has used when it was stopped for its image.
 CpuUsedMessage cpu_used_by(const ProcessState& state) {
@@ -31,221 +26,226 @@ CpuUsedMessage cpu_used_by(const ProcessState& state) {
 
 }  // namespace
 
-void Deputy::come_home(const MoveReason& reason) {
-  const Precedence first(0);
-  debug_.refresh();
-  trace().note("bringing the process home from {} ({})", where_, reason.words());
-  const bool forced = reason.cause() == MoveCause::kForced;
-  if (forced && server_->kill_if_output_lost()) return;
-  if (forced) move_began_ = Clock::now();
-  // One that is held for a silent guest is not to be lost for an order.
-  const Status heard = check_silence(kLease);
-  if (!heard && forced) postponed_ = reason;
-  const Status outcome = heard ? rebuild_at_home() : heard;
-  if (done()) return;  // it ended before it could be stopped
-  if (!outcome) {
-    const Status hollow = drop_image();  // first: who hears of the failure may look at its memory
-    report_move(where_, "home", outcome, reason);
-    stay(outcome.error(), hollow);
-    return;
-  }
-  commit_home([this, reason] {
-    static_cast<void>(trace().step("deputy.home.resumed"));  // nothing can fail any more
-    report_move(where_, "home", {}, reason);
-    dismiss_guest();
-  });
+Homecoming::Homecoming(Parts parts, const MoveTrace& trace)
+    : parts_(std::move(parts)),
+      process_(parts_.process),
+      trace_(trace),
+      receiver_(*this, process_->pid, parts_.channel->protocol()),
+      huge_(process_->pid) {}
+
+Homecoming::~Homecoming() {
+  for (const Stage* stage : {&receiver_.stage(), &std::as_const(huge_)})
+    process_->leftovers.add(PageSet(stage->places()), stage->filled_places());
+  if (parts_.kept != nullptr) parts_.kept->postpone_drop(false);
 }
 
-/// P runs another program, and is free of us: the process is at home, and its body is of no use.
-void Deputy::executed(const std::string& call) {
-  figures_ = {};
-  move_began_ = Clock::now();
-  commit_home([this, call] {
-    report_move(where_, "home", {}, MoveReason::forced(call));
-    dismiss_guest();
-  });
-}
-
-/// `hollow`: whether P is as it was before the move. If not, the process is lost.
-void Deputy::stay(const Error& why, const Status& hollow) {
-  log_error("job {}: {}", job_, why.message());
-  Status status = await_answer();
-  if (done()) return;
-  if (status) status = hollow;
-  if (status && process_->view) status = process_->view->resume(*channel_);
-  if (status) status = channel_->send(type(FrameType::kImageRefused), {});
-  told_to_leave_ = false;
-  if (status) status = server_->end_recall();
-  if (!status) lost(status.error());
-}
-
-// A guest that was told to leave answers once; what it had sent until then is of no use now.
-Status Deputy::await_answer() {
-  if (bounds_)
-    bounds_->begin_anew(Clock::now(), lease_);
-  else
-    bounds_.emplace(Clock::now(), machine_memory(),
-                    std::max<Clock::duration>(kHopAnswerGrace, lease_));
-  while (answer_due_) {
-    DROVER_TRY(const std::optional<Frame> frame, receive_during_move());
-    if (done()) return {};
-    if (!frame) continue;
-    if (is_answer(*frame)) break;
-    const auto kind = static_cast<FrameType>(frame->type);
-    if (kind == FrameType::kLayout || kind == FrameType::kPages || kind == FrameType::kState ||
-        kind == FrameType::kNeedHome) {
-      continue;
-    }
-    DROVER_CHECK(on_body_frame(*frame));
-  }
-  return {};
-}
-
-bool Deputy::is_answer(const Frame& frame) {
-  const auto kind = static_cast<FrameType>(frame.type);
-  if (kind != FrameType::kImageEnd && kind != FrameType::kImageSent && kind != FrameType::kFailed) {
+bool Homecoming::prepare() {
+  auto areas = read_memory_areas(process_->pid);
+  if (!areas) return false;
+  areas_of_p_ = *std::move(areas);
+  if (!has_room_for_stage()) {
+    areas_of_p_.clear();
     return false;
   }
-  answer_due_ = false;
+  if (parts_.kept != nullptr) parts_.kept->postpone_drop(true);
+  find_held_pages();
   return true;
 }
 
-/// A frame of a guest that was told to leave, if one comes in a heartbeat's time. The guest has to
-/// get on with it; and the process's user, who may lose patience before we do, may kill it.
-Result<std::optional<Frame>> Deputy::receive_during_move() {
-  DROVER_CHECK(server_->look());
-  const auto event = server_->take_event();
-  if (event && event->kind == HomeEvent::Kind::kEnded) {
-    DROVER_CHECK(on_event(*event));
-    return std::optional<Frame>();
-  }
-  static_cast<void>(say_alive());  // what has come can be taken all the same
-  DROVER_TRY(std::optional<Frame> frame, receive_from_guest());
-  if (frame) heard_ = Clock::now();
-  const bool cut = cut_off();
-  if (cut || !silent()) report_silence();
-  if (cut) DROVER_CHECK(check_silence(lease_));
-  if (frame) DROVER_CHECK(bounds_->take(*frame, Clock::now()));
-  const auto patience = bounds_->patience(Clock::now());
-  if (patience.count() == 0) return Error{ETIMEDOUT, "receive the process image"};
-  if (frame) return frame;
-  pollfd ready[] = {{channel_->poll_fd(), channel_->poll_events(), 0}, {control_.fd(), POLLIN, 0}};
-  poll(ready, 2, static_cast<int>(std::min(patience, kHeartbeatPeriod).count()));
-  if (ready[1].revents != 0) take_order();
-  return std::optional<Frame>();
-}
-
-Status Deputy::rebuild_at_home() {
-  figures_ = {};
-  DROVER_CHECK(server_->settle_writes());
-  DROVER_CHECK(server_->begin_recall());
-  const auto event = server_->take_event();
-  if (event && event->kind == HomeEvent::Kind::kEnded) return on_event(*event);
-  DROVER_CHECK(pause_view());
-  DROVER_CHECK(trace().step("deputy.home.call-settled"));
-  const auto stopped_at = Clock::now();
-  DROVER_CHECK(channel_->send(type(FrameType::kRecall), {}));
-  answer_due_ = told_to_leave_ = true;
-  pages_dropped_ = false;
-  bounds_.emplace(Clock::now(), machine_memory());
-  DROVER_CHECK(trace().step("deputy.home.recalled"));
-
-  HomeRebuild rebuild(process_->threads, process_->memory, *process_->pages, process_->contents,
-                      process_->kept_pages, process_->view.get(), &process_->kin, &process_->held);
-  ProcessState state;
-  DROVER_CHECK(take_image(rebuild, state));
-  if (done()) return {};
-  DROVER_CHECK(server_->settle_writes());
-  DROVER_CHECK(rebuild.put_kin_back());
-  end_view();
-  DROVER_CHECK(trace().step("deputy.home.pages-taken"));
-  DROVER_CHECK(rebuild.load(state));
-  DROVER_CHECK(trace().step("deputy.home.loaded"));
-  DROVER_CHECK(server_->notice_stop());
-  const auto end = server_->take_event();
-  if (end && end->kind == HomeEvent::Kind::kEnded) return on_event(*end);
-  add_unforwarded(state, *server_);
-  DROVER_TRY(const auto families, server_->children().coming_home());
-  for (const auto& family : families) rebuild.keep_stopped(family.parent);
-  DROVER_CHECK(server_->give_back_timers(cpu_used_by(state)));
-  Status finished = rebuild.finish(state);
-  for (const auto& one : rebuild.displaced()) server_->add_unforwarded(one.tid, one.signals);
-  if (!finished) return finished;
-  figures_.freeze = Clock::now() - stopped_at;
-  server_->children().let_go();
-  if (!families.empty()) dismiss_guest();
-  release_vfork_parents(families);
-  return {};
+Result<bool> Homecoming::offer_held_pages() {
+  constexpr std::uint64_t kAtOnce = 1 << 20;
+  if (to_offer_.empty()) return true;
+  ForeignRange range = to_offer_.front();
+  range.end = range.start + std::min(range.size(), kAtOnce);
+  to_offer_.remove(range);
+  Bytes pages(range.size());
+  if (!read_held(range.start, pages)) return false;  // then it travels
+  HeldPages held{range.start, {}};
+  for (std::uint64_t offset = 0; offset < pages.size(); offset += kPageSize)
+    held.digests.push_back(digest_of_page(ByteView(pages).subspan(offset, kPageSize)));
+  DROVER_CHECK(parts_.channel->send(type(FrameType::kHeldPages), held.encode()));
+  return false;
 }
 
 // As long as P can go on from where it left if this fails, nothing is done to it before all has
 // come.
-Status Deputy::take_image(HomeRebuild& rebuild, ProcessState& state) {
-  std::optional<Layout> layout;
-  WaitingImage waiting(kept_ && kept_->whole() ? free_memory() / 2 : 0);
-  const auto take_waiting = [&]() -> Status {
-    while (const auto frame = waiting.next()) {
-      DROVER_CHECK(take_part(*frame, rebuild, layout, state));
-      static_cast<void>(say_alive());
-    }
-    return {};
-  };
-  for (;;) {
-    DROVER_TRY(std::optional<Frame> next, receive_during_move());
-    if (done()) return {};
-    if (!next && cut_off()) return check_silence(kLease);
-    if (!next) continue;
-    Frame& frame = *next;
-    if (is_answer(frame) && frame.type == type(FrameType::kFailed)) return failure_of(frame);
-    if (frame.type == type(FrameType::kImageEnd)) {
-      if (pages_dropped_) return try_again("its control group was frozen during the move");
-      DROVER_CHECK(take_waiting());
-      if (!layout || state.threads.empty()) return malformed("incomplete image");
-      return {};
-    }
-    if (frame.type == type(FrameType::kNeedHome)) continue;  // it is on its way already
-    if (is_of_the_image(frame)) {
-      const bool waits = !layout && waiting.put(frame);
-      if (waits) continue;
-      DROVER_CHECK(take_waiting());
-      DROVER_CHECK(take_part(frame, rebuild, layout, state));
-      continue;
-    }
-    DROVER_CHECK(on_body_frame(frame));
-    const auto event = server_->take_event();
-    if (event && event->kind == HomeEvent::Kind::kEnded) return on_event(*event);
-  }
+void Homecoming::begin_pause() {
+  rebuild_.emplace(process_->threads, process_->memory, *process_->pages, process_->contents,
+                   process_->kept_pages, process_->view.get(), &process_->kin, &process_->held);
+  waiting_.emplace(parts_.kept != nullptr && parts_.kept->whole() ? free_memory() / 2 : 0);
 }
 
-Status Deputy::take_part(const Frame& frame, HomeRebuild& rebuild, std::optional<Layout>& layout,
-                         ProcessState& state) {
-  if (frame.type == type(FrameType::kState)) {
-    DROVER_TRY(state, ProcessState::decode(frame.payload, channel_->protocol()));
-    remote_cpu_ns_ = std::max(remote_cpu_ns_, state.cpu.used.runtime);
-    return {};
+Status Homecoming::take(Frame frame) {
+  const bool is_layout = frame.type == type(FrameType::kLayout);
+  if (!rebuild_ && is_layout) return malformed("unexpected layout in the image");
+  if (frame.type == type(FrameType::kRound) && areas_of_p_.empty())
+    return malformed("unexpected round in the image");
+  if (waiting_) {
+    const bool may_wait = !receiver_.layout() && (is_layout || !waiting_->empty());
+    if (may_wait && waiting_->put(frame)) return {};
+    DROVER_CHECK(take_waiting());
   }
-  if (frame.type == type(FrameType::kPages)) {
-    if (!layout) return malformed("pages received before the layout");
-    // Who waits for one of them goes on with it.
-    const auto write = [this](ForeignAddress at, ByteView pages) {
-      return process_->view ? process_->view->put(at, pages) : process_->memory.write(at, pages);
-    };
-    const auto take = [&](ForeignAddress at, ByteView pages) {
-      return process_->kin.take(at, pages, write);
-    };
-    DROVER_TRY(const std::uint64_t n, receive_pages(take, layout->areas, frame.payload));
-    figures_.bytes += n;
-    return {};
-  }
-  if (layout) return malformed("duplicate layout in the image");
-  DROVER_TRY(layout, Layout::decode(frame.payload));
-  if (layout->scratch != process_->threads.front().scratch().range()) {
+  return receiver_.take(frame);
+}
+
+Status Homecoming::load() {
+  DROVER_CHECK(take_waiting());
+  if (!receiver_.state()) return malformed("incomplete image");
+  DROVER_CHECK(parts_.server->settle_writes());
+  DROVER_CHECK(put_in_place(huge_, {}));
+  DROVER_CHECK(rebuild_->put_kin_back());
+  parts_.server->show_memory(nullptr);
+  process_->view.reset();
+  DROVER_CHECK(trace_.step("deputy.home.pages-taken"));
+  DROVER_CHECK(rebuild_->load(*receiver_.state()));
+  DROVER_CHECK(trace_.step("deputy.home.loaded"));
+  return parts_.server->notice_stop();
+}
+
+Status Homecoming::finish(const std::function<void()>& dismiss) {
+  HomeServer& server = *parts_.server;
+  ProcessState& state = *receiver_.state();
+  add_unforwarded(state, server);
+  DROVER_TRY(const auto families, server.children().coming_home());
+  for (const auto& family : families) rebuild_->keep_stopped(family.parent);
+  DROVER_CHECK(server.give_back_timers(cpu_used_by(state)));
+  Status finished = rebuild_->finish(state);
+  for (const auto& one : rebuild_->displaced()) server.add_unforwarded(one.tid, one.signals);
+  if (!finished) return finished;
+  server.children().let_go();
+  if (!families.empty()) dismiss();
+  release_vfork_parents(families);
+  return {};
+}
+
+// The leftovers may lie where pages are to wait.
+Status Homecoming::borrow(const std::function<Status(Injection&)>& use) {
+  return parts_.borrow([&](Injection& injection) -> Status {
+    DROVER_CHECK(process_->leftovers.drop_all(injection, process_->memory));
+    return use(injection);
+  });
+}
+
+Status Homecoming::read_held(ForeignAddress at, std::span<std::byte> into) {
+  const ForeignRange range{at, at + into.size()};
+  if (!held_.contains(range)) return malformed("unchanged pages: they were not offered");
+  return process_->kept_state ? process_->memory.read_unpinned(at, into)
+                              : process_->kin.read(at, into);
+}
+
+Status Homecoming::lay_out(const Layout& layout, Stage& stage, const PageSet& held) {
+  const HollowThread& leader = process_->threads.front();
+  if (layout.scratch != leader.scratch().range())
     return malformed("the image has a different scratch area");
+  if (parts_.kept != nullptr)
+    parts_.kept->give_up("the memory kept at home was already released for its return");
+  DROVER_CHECK(process_->drop_leftovers());
+  DROVER_CHECK(process_->barred.open(leader, process_->memory));
+  // To stay shared with relatives, what has changed has to be copied in the pause.
+  const auto stays_with_kin = [&](const Area& area) {
+    return 2 * PageSet(held.within(area.range)).bytes() >=
+           PageSet(stage.filled().within(area.range)).bytes();
+  };
+  DROVER_CHECK(rebuild_->lay_out(layout, {stage.places(), areas_of_p_, stays_with_kin}));
+  DROVER_CHECK(stage_huge_areas(layout, stage));
+  DROVER_CHECK(put_in_place(stage, held));
+  return trace_.step("deputy.home.laid-out");
+}
+
+Status Homecoming::write(ForeignAddress at, ByteView pages) {
+  return of_huge_.contains({at, at + pages.size()}) ? huge_.write(at, pages)
+                                                    : write_in_place(at, pages);
+}
+
+// A limit would count a stage, and after mlockall(2) the kernel would fill it.
+bool Homecoming::has_room_for_stage() const {
+  return !has_memory_limits(process_->pid) &&
+         std::ranges::none_of(areas_of_p_, [](const MemoryArea& a) { return a.flags.locked; });
+}
+
+void Homecoming::find_held_pages() {
+  if (!process_->kept_state) {
+    held_ = process_->kin.held_pages(*process_->pages);
+  } else if (parts_.kept->whole()) {
+    for (const MemoryArea& area :
+         without(areas_of_p_, process_->threads.front().scratch().range())) {
+      if (!PreCopy::can_take(area) || area.resident == 0) continue;
+      if (const auto own = process_->pages->pages_with_own_content(area.range))
+        held_.add(PageSet(*own));
+    }
   }
-  if (kept_) kept_->give_up("the memory kept at home was already released for its return");
-  DROVER_CHECK(process_->barred.open(process_->threads.front(), process_->memory));
-  DROVER_CHECK(rebuild.lay_out(*layout));
-  return trace().step("deputy.home.laid-out");
+  to_offer_ = held_;
+}
+
+// What only P knows of an area would be lost with its mapping.
+bool Homecoming::may_replace(const Area& area) const {
+  const auto has_more = [&](const MemoryArea& had) {
+    return had.range.overlaps(area.range) &&
+           (had.flags.mergeable || had.flags.random || had.flags.sequential ||
+            had.name.starts_with("[anon:"));
+  };
+  return !area.range.overlaps(process_->kept_pages) && !process_->kin.has_part_in(area.range) &&
+         std::ranges::none_of(areas_of_p_, has_more);
+}
+
+// The view makes small pages of all that it is given (UFFDIO_COPY).
+Status Homecoming::stage_huge_areas(const Layout& layout, const Stage& pre_copied) {
+  const auto is_large = [&](const Area& area) {
+    return area.kind == AreaKind::kAnonymous && area.range.size() >= 2 * kHugePageSize &&
+           (area.flags & ~(Area::kHugePage | Area::kNoReserve)) == 0 &&
+           area.protection == (PROT_READ | PROT_WRITE) && Stage::has_place_for(area.range) &&
+           !pre_copied.is_mapped_for(area.range);
+  };
+  Round round;
+  std::ranges::copy_if(layout.areas, std::back_inserter(round.areas), is_large);
+  if (!process_->view || round.areas.empty()) return {};
+  if (!huge_pages_are_default())
+    std::erase_if(round.areas, [](const Area& a) { return (a.flags & Area::kHugePage) == 0; });
+  if (round.areas.empty()) return {};
+  if (areas_of_p_.empty()) {
+    DROVER_TRY(areas_of_p_, read_memory_areas(process_->pid));
+  }
+  if (!has_room_for_stage()) return {};
+  std::erase_if(round.areas, [&](const Area& a) { return !may_replace(a); });
+  // If there is no place for them, they come as small pages.
+  if (!huge_.begin_round(round, parts_.borrow)) return {};
+  for (const Area& area : round.areas) of_huge_.add(area.range);
+  return {};
+}
+
+Status Homecoming::put_in_place(Stage& stage, const PageSet& held) {
+  if (stage.places().empty()) return {};
+  const Stage::Copy copy =
+      Stage::copy_by([this](auto at, auto pages) { return write_in_place(at, pages); });
+  const auto copy_changed = [&](ForeignRange range, const ReadPages& read) -> Status {
+    for (const ForeignRange& same : held.within(range)) {
+      if (!process_->kin.has_all_of(same)) continue;
+      if (range.start < same.start) DROVER_CHECK(copy({range.start, same.start}, read));
+      process_->kin.keep(same);
+      range.start = same.end;
+    }
+    return range.start < range.end ? copy(range, read) : Status{};
+  };
+  return parts_.borrow([&](Injection& injection) {
+    return stage.put_in_place(
+        injection, process_->memory, receiver_.layout()->areas,
+        [this](const Area& area) { return may_replace(area); }, copy_changed);
+  });
+}
+
+// Who waits for one of them goes on with it.
+Status Homecoming::write_in_place(ForeignAddress at, ByteView pages) {
+  return process_->kin.take(at, pages, [this](ForeignAddress to, ByteView changed) {
+    return process_->view ? process_->view->put(to, changed) : process_->memory.write(to, changed);
+  });
+}
+
+Status Homecoming::take_waiting() {
+  while (const auto frame = waiting_->next()) {
+    DROVER_CHECK(receiver_.take(*frame));
+    parts_.alive();
+  }
+  return {};
 }
 
 }  // namespace drover

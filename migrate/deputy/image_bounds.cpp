@@ -4,16 +4,18 @@
 
 #include <algorithm>
 
-#include "migrate/deputy/waiting_image.h"
-#include "migrate/image/page_stream.h"
+#include "migrate/image/image_receiver.h"
 
 namespace drover {
 
 Status ImageBounds::take(const Frame& frame, Clock::time_point now) {
-  if (!is_of_the_image(frame)) return {};
-  const std::uint64_t size = std::max<std::uint64_t>(
-      frame.payload.size(),
-      frame.type == type(FrameType::kPages) ? size_of_pages(frame.payload) : 0);
+  if (!ImageReceiver::takes(frame)) return {};
+  std::uint64_t size = frame.payload.size();
+  if (frame.type == type(FrameType::kPages)) size = std::max(size, size_of_pages(frame.payload));
+  if (frame.type == type(FrameType::kSamePages)) {
+    DROVER_TRY(const ForeignRange same, decode_same_pages(frame.payload));
+    size = same.size();
+  }
   taken_ += size;
   if (taken_ > most_bytes_) return refusal("the image is larger than this machine's memory");
   const auto earned = Clock::duration(kGrace) * static_cast<std::int64_t>(size) /

@@ -1,5 +1,8 @@
 #include "migrate/deputy/kept_process.h"
 
+#include <algorithm>
+#include <iterator>
+
 #include "common/process/default_action.h"
 #include "migrate/deputy/untold_signals.h"
 
@@ -28,7 +31,7 @@ void KeptProcess::give_up(const std::string& why) {
 // A call may take as long as it likes, and only a thread that is in none can drop memory. So the
 // last one that rests drops all that is left; otherwise calls go first.
 Status KeptProcess::before_call(HollowThread& thread) {
-  if (dropped_ || server_->resting().size() > 1) return {};
+  if (dropped_ || postponed_ || server_->resting().size() > 1) return {};
   while (!dropped_ && thread.state() != HollowThread::State::kGone) {
     DROVER_CHECK(drop_next(thread));
     meanwhile_();
@@ -37,7 +40,7 @@ Status KeptProcess::before_call(HollowThread& thread) {
 }
 
 Result<bool> KeptProcess::drop_some() {
-  if (whole() || dropped_ || server_->stop_begun()) return false;
+  if (whole() || dropped_ || postponed_ || server_->stop_begun()) return false;
   const auto resting = server_->resting();
   if (resting.empty()) return false;
   DROVER_CHECK(drop_next(*resting.front()));
@@ -47,7 +50,9 @@ Result<bool> KeptProcess::drop_some() {
 Status KeptProcess::drop_next(HollowThread& thread) {
   if (!drop_) {
     DROVER_TRY(const auto areas, read_memory_areas(process_->pid));
-    drop_.emplace(areas, thread.scratch(), process_->kept_pages, process_->held.places());
+    std::vector<ForeignRange> aside = process_->leftovers.places();
+    std::ranges::copy(process_->held.places(), std::back_inserter(aside));
+    drop_.emplace(areas, thread.scratch(), process_->kept_pages, aside);
   }
   DROVER_CHECK(thread.state() == HollowThread::State::kParked ? thread.stop() : Status{});
   if (thread.state() != HollowThread::State::kStopped) return {};
@@ -90,6 +95,7 @@ Status KeptProcess::put_back() {
     if (slept && server_->effects().has_called(thread.tid)) thread.registers.rax = 0;
   }
   DROVER_CHECK(server_->notice_stop_without_body());
+  DROVER_CHECK(process_->drop_leftovers());
   add_unforwarded(state, *server_);
   HomeRebuild rebuild(process_->threads, process_->memory, *process_->pages, process_->contents,
                       process_->kept_pages);

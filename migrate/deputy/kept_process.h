@@ -32,6 +32,9 @@ class KeptProcess {
   /// at once.
   Result<bool> drop_some();
 
+  /// While a homecoming may use it, it is not dropped.
+  void postpone_drop(bool postpone) { postponed_ = postpone; }
+
   /// A signal that waits for P, whose threads are stopped, and would end the program where it left;
   /// 0 if there is none.
   int fatal_signal() const;
@@ -50,6 +53,7 @@ class KeptProcess {
   std::optional<std::string> given_up_;
   std::optional<MemoryDrop> drop_;
   bool dropped_ = false;
+  bool postponed_ = false;
 };
 
 }  // namespace drover

@@ -5,6 +5,7 @@
 
 #include <chrono>
 #include <ctime>
+#include <tuple>
 
 #include "common/process/clock_offsets.h"
 #include "common/process/continued_call.h"
@@ -140,6 +141,7 @@ Status LeavingThread::detach_at_signal() {
 // may be one that the program has just sent itself, and is handled before that call returns.
 Result<bool> LeavingThread::settle_interrupted_call() {
   DROVER_TRY(Registers r, thread_.registers());
+  DROVER_CHECK(recognize_sleep(r));
   const auto call = static_cast<std::int64_t>(r.orig_rax);
   const auto result = static_cast<std::int64_t>(r.rax);
   DROVER_TRY(const bool cut_short, is_cut_short(r, *memory_));
@@ -169,6 +171,21 @@ Result<bool> LeavingThread::settle_interrupted_call() {
   }
   DROVER_CHECK(thread_.set_registers(r));
   return !waits;
+}
+
+Status LeavingThread::recognize_sleep(Registers& r) {
+  if (earlier_ == nullptr || static_cast<std::int64_t>(r.rax) != kErestartRestartblock) return {};
+  if (r.orig_rax != SYS_restart_syscall) {
+    (*earlier_)[tid_] = r;
+    return {};
+  }
+  const auto call_of = [](const Registers& a) {
+    return std::tie(a.rip, a.rsp, a.rdi, a.rsi, a.rdx, a.r10);
+  };
+  const auto earlier = earlier_->find(tid_);
+  if (earlier == earlier_->end() || call_of(earlier->second) != call_of(r)) return {};
+  r.orig_rax = earlier->second.orig_rax;
+  return thread_.set_registers(r);
 }
 
 // When it ends is known since it was away.

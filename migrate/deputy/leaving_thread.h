@@ -2,16 +2,22 @@
 // from which it can go on elsewhere.
 #pragma once
 
+#include <map>
+
 #include "common/process/foreign_memory.h"
 #include "common/process/traced_thread.h"
 
 namespace drover {
 
+/// The registers of threads that a stop of ours has met in a sleep, by thread. The kernel goes on
+/// with that as restart_syscall(2), which does not tell which call it is.
+using EarlierSleeps = std::map<pid_t, Registers>;
+
 class LeavingThread {
  public:
-  /// `memory` outlives this.
-  LeavingThread(pid_t pid, pid_t tid, const ForeignMemory& memory)
-      : pid_(pid), tid_(tid), memory_(&memory) {}
+  /// `memory` and `earlier` outlive this.
+  LeavingThread(pid_t pid, pid_t tid, const ForeignMemory& memory, EarlierSleeps* earlier = nullptr)
+      : pid_(pid), tid_(tid), memory_(&memory), earlier_(earlier) {}
 
   pid_t tid() const { return tid_; }
   const TracedThread& thread() const { return thread_; }
@@ -41,6 +47,7 @@ class LeavingThread {
   Result<std::optional<Stop>> await_signal();
   Status detach_at_signal();
   Result<bool> settle_interrupted_call();
+  Status recognize_sleep(Registers& registers);
   Status continue_write(const Registers& registers);
   Result<bool> continue_sleep(const Registers& registers);
   Result<Registers> rest_of_wait(const Registers& registers);
@@ -48,6 +55,7 @@ class LeavingThread {
   pid_t pid_;
   pid_t tid_;
   const ForeignMemory* memory_;
+  EarlierSleeps* earlier_;
   TracedThread thread_;
   bool seized_ = false;
   bool frozen_ = false;

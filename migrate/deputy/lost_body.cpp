@@ -18,8 +18,6 @@ namespace {
 using Clock = std::chrono::steady_clock;
 /// For a guest that can be heard to say that nothing of its body is left.
 constexpr std::chrono::seconds kFarewell{2};
-/// Between two looks at a process that waits.
-constexpr std::chrono::milliseconds kGlanceAtLost{200};
 constexpr std::chrono::microseconds kNotice{10'000};
 /// For a thread of P that is in a call at home which nothing interrupts.
 constexpr std::chrono::seconds kHoldPatience{30};
@@ -49,27 +47,39 @@ Status Deputy::check_killed_there(const Frame& frame) const {
                                           : Status{};
 }
 
-/// False: it does not, and nothing has been done to it that matters.
-bool Deputy::restore_kept(const Error& why, bool listens) {
-  if (!kept_ || !kept_->whole()) return false;
+/// From now on it waits until nothing of the body can run, with all threads of P stopped, so that
+/// its signals wait for it.
+void Deputy::begin_to_restore(const Error& why, bool listens) {
   if (listens) discard_body();
   channel_->abort();
   const auto silent = Clock::now();
-  const auto until = body_over_ ? silent : surely_ended(silent, lease_);
+  body_lost_ = {why, body_over_ ? silent : surely_ended(silent, lease_)};
   change_state(State::kBodyLost);
-  report_body_lost(why, time_left(until));
-  if (!await_end_of_body(until)) return done();
+  report_body_lost(why, time_left(body_lost_->ended_by));
+  static_cast<void>(server_->take_event());  // why it was to come home
+  busy_ = true;
+}
+
+Status Deputy::take_lost_turn() {
+  BodyLost& lost = *body_lost_;
+  busy_ = false;
+  if (!lost.is_held) {
+    Status held = server_->break_off();
+    lost.is_held = held.ok();
+    if (!held && Clock::now() >= lost.ended_by + kHoldPatience) return held;
+  }
+  keep_alive();
+  if (is_over_at_home() || !lost.is_held || Clock::now() < lost.ended_by) return {};
   if (const Status back = kept_->put_back(); !back) {
-    log_error("job {}: cannot restore the process: {}", job_, back.error().message());
     kept_->give_up(back.error().message());
-    return false;
+    return back.error().within("cannot restore the process");
   }
   log_info("job {}: resumes at home from where it left", job_);
   figures_ = {};
-  commit_home([=, this] {
+  commit_home([this, why = lost.why] {
     report_move(where_, "home", {}, MoveReason::forced(where_ + " is lost: " + why.message()));
   });
-  return true;
+  return {};
 }
 
 /// A guest that can be heard is told to end its body, and says when it has.
@@ -81,28 +91,6 @@ void Deputy::discard_body() {
     heard = frame.ok();
     body_over_ = heard && tells_end(*frame);
   }
-}
-
-/// Waits until nothing of the body can run, with all threads of P stopped, so that its signals wait
-/// for it. False: P has ended, or cannot be stopped.
-bool Deputy::await_end_of_body(Clock::time_point until) {
-  static_cast<void>(server_->take_event());  // why it was to come home
-  Status stopped = server_->break_off();
-  while (!is_over_at_home()) {
-    if (stopped && Clock::now() >= until) return true;
-    if (Clock::now() >= until + kHoldPatience) {
-      log_error("job {}: {}", job_, stopped.error().message());
-      return false;
-    }
-    keep_alive();
-    pollfd order{control_.fd(), POLLIN, 0};
-    const auto pause = std::min(time_left(until), kGlanceAtLost);
-    if (poll(&order, 1, static_cast<int>(pause.count())) > 0)
-      refuse_orders(
-          try_again("its node " + where_ + " is lost; the process is about to resume at home"));
-    if (!stopped) stopped = server_->break_off();
-  }
-  return false;
 }
 
 /// Whether P has ended. A signal that waits and that the program lets end it does so now, unless P
@@ -139,6 +127,7 @@ void Deputy::refuse_orders(const Error& why) {
     return;
   }
   if (order.has_report()) return report_standing();
+  if (!order.has_hop() && !order.has_recall()) return;
   const std::uint64_t epoch = epoch_;
   if (order.has_hop()) epoch_ = order.hop().epoch();
   report_move(where_, order.has_hop() ? order.hop().target() : "home", why, MoveReason::asked());

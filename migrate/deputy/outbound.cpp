@@ -23,11 +23,8 @@
 #include "common/process/thread_list.h"
 #include "common/sha256.h"
 #include "migrate/deputy/commit.h"
-#include "migrate/image/content_transfer.h"
 #include "migrate/image/guard_regions.h"
-#include "migrate/image/page_stream.h"
 #include "migrate/image/protection_keys.h"
-#include "migrate/image/used_parts.h"
 #include "migrate/lease.h"
 #include "migrate/process_status.h"
 #include "remote-syscall/guest/disturbed_call.h"
@@ -58,37 +55,23 @@ Result<Identity> identity_of(pid_t pid, const std::string& job, const std::strin
 
 /// For how many threads that it will make while away there is to be room: it counts in RLIMIT_AS
 /// and RLIMIT_DATA.
-std::size_t spare_threads(pid_t pid) {
-  const auto limits = memory_limits_of(pid);
-  const bool unlimited =
-      limits && limits->address_space.soft == Limit::kNone && limits->data.soft == Limit::kNone;
-  return unlimited ? kSpareThreads : 0;
-}
-
-/// Most areas are, and the page map need not be asked about them.
-bool is_unwritten_code(const Area& part, const std::vector<MemoryArea>& areas) {
-  const auto area = std::ranges::partition_point(
-      areas, [&](const MemoryArea& a) { return a.range.end <= part.range.start; });
-  return area != areas.end() && area->range == part.range && area->unwritten() &&
-         (area->protection & PROT_WRITE) == 0;
-}
+std::size_t spare_threads(pid_t pid) { return has_memory_limits(pid) ? 0 : kSpareThreads; }
 
 Error another_program() { return try_again("it called exec during the migration; try again"); }
 
 }  // namespace
 
-Outbound::Outbound(pid_t pid, const MoveTrace& trace, std::string home_node, bool root_allowed,
-                   Commit lease, bool keep_memory, SecureChannel& channel,
-                   const KnownDigests& digests)
+Outbound::Outbound(pid_t pid, const MoveTrace& trace, Options options, Hooks hooks,
+                   SecureChannel& channel, const KnownDigests& digests)
     : pid_(pid),
       trace_(trace),
-      home_node_(std::move(home_node)),
-      root_allowed_(root_allowed),
-      lease_(lease),
-      keep_memory_(keep_memory),
+      options_(std::move(options)),
+      hooks_(std::move(hooks)),
       channel_(&channel),
       process_(std::make_unique<AwayProcess>()),
-      others_(pid) {
+      others_(pid),
+      sender_(channel, ImageSender::Channel::kOfTheImage,
+              [this] { return hooks_.meanwhile(sender_.transfer()); }) {
   process_->contents.use(digests);
 }
 
@@ -104,17 +87,17 @@ Result<std::unique_ptr<AwayProcess>> Outbound::make(bool at_exec) {
   DROVER_CHECK(trace_.step("deputy.outbound.connected"));
   DROVER_CHECK(open_memory());
   DROVER_CHECK(at_exec || !threads_.empty() ? freeze_at_exec() : freeze_after_contents());
-  if (const Status sent = send_image(); !sent) return why_not_sent(*channel_, sent.error());
+  if (const Status sent = send_image(); !sent) return sender_.explain(sent.error());
   DROVER_CHECK(agree());
   DROVER_CHECK(commit());
-  figures_.freeze = Clock::now() - frozen_at_;
+  freeze_ = Clock::now() - frozen_at_;
   DROVER_CHECK(hollow_out());
   return std::move(process_);
 }
 
 Status Outbound::freeze_after_contents() {
   DROVER_CHECK(unless_replaced(send_in_advance()));
-  DROVER_CHECK(trace_.step("deputy.outbound.contents-sent"));
+  DROVER_CHECK(trace_.step("deputy.outbound.pre-copied"));
   return unless_replaced(freeze());
 }
 
@@ -143,21 +126,29 @@ Status Outbound::open_memory() {
   return {};
 }
 
-// While the process still runs: who it is, and the contents of its file mappings.
+// While the process still runs: who it is, the contents of its file mappings, and most of its
+// memory.
 Status Outbound::send_in_advance() {
   DROVER_TRY(auto areas, read_memory_areas(pid_));
   DROVER_TRY(vdso_, find_vdso(areas));  // first: what fails after it may fail for an execve
   DROVER_CHECK(check_areas_can_move(areas));
   DROVER_CHECK(others_.mark(areas));
   DROVER_CHECK(send_identity());
-  return send_new_contents(areas);
+  DROVER_CHECK(send_new_contents(areas));
+  DROVER_CHECK(trace_.step("deputy.outbound.contents-sent"));
+  return pre_copy(areas);
+}
+
+Status Outbound::check_same_program() const {
+  DROVER_TRY(const ForeignRange vdso, vdso_of(pid_));
+  return process_->memory.replaced() || vdso != vdso_ ? another_program() : Status{};
 }
 
 Status Outbound::send_identity() {
-  DROVER_TRY(Identity identity, identity_of(pid_, std::string(trace_.job()), home_node_));
+  DROVER_TRY(Identity identity, identity_of(pid_, std::string(trace_.job()), options_.home_node));
   DROVER_TRY(const Bytes vdso, read_vdso(process_->memory, vdso_));
   identity.vdso_digest = digest_of(vdso);
-  return channel_->send(type(FrameType::kIdentity), identity.encode());
+  return sender_.send_identity(identity);
 }
 
 /// What a step came to; but if that failed, and the process is another program now, that is why.
@@ -191,9 +182,9 @@ Status Outbound::send_new_contents(const std::vector<MemoryArea>& areas) {
     digests[index].update(into);
     return Status{};
   };
-  DROVER_TRY(const std::uint64_t sent, send_contents(*channel_, first, fresh, read));
-  figures_.bytes += sent;
-  figures_.content_bytes += sent;
+  if (fresh.empty()) return {};
+  DROVER_CHECK(sender_.offer_contents(first, fresh, read));
+  DROVER_CHECK(sender_.send_contents());
   for (auto& [index, digest] : digests) {
     if (digest.finish() != fresh[index - first].key) process_->contents.forget(index);
   }
@@ -204,8 +195,7 @@ Status Outbound::freeze() {
   frozen_at_ = Clock::now();
   DROVER_CHECK(freeze_threads());
   DROVER_CHECK(check_may_move());
-  DROVER_TRY(const ForeignRange vdso, vdso_of(pid_));
-  if (process_->memory.replaced() || vdso != vdso_) return another_program();
+  DROVER_CHECK(check_same_program());
   DROVER_CHECK(open_memory());  // the page map may have been another program's
   return capture_frozen();
 }
@@ -228,7 +218,8 @@ Status Outbound::freeze_threads() {
     if (tids.size() > kMaxThreads) return unmovable("it has too many threads");
     for (const pid_t tid : tids) {
       if (std::ranges::find(threads_, tid, &LeavingThread::tid) != threads_.end()) continue;
-      DROVER_TRY(const bool there, threads_.emplace_back(pid_, tid, process_->memory).seize());
+      DROVER_TRY(const bool there,
+                 threads_.emplace_back(pid_, tid, process_->memory, &sleeps_).seize());
       if (!there) threads_.pop_back();
     }
     // All have been told to stop: one does while another one is seen to.
@@ -250,7 +241,8 @@ Status Outbound::freeze_threads() {
 Status Outbound::check_may_move() const {
   for (const LeavingThread& thread : threads_) {
     DROVER_TRY(const ProcessStatus status, read_process(thread.tid()));
-    const auto objections = objections_to_moving(status, root_allowed_, /*tracer_is_ours=*/true);
+    const auto objections =
+        objections_to_moving(status, options_.root_allowed, /*tracer_is_ours=*/true);
     if (!objections.empty()) return unmovable("declined: " + objections.front());
     if (thread.tid() == pid_) continue;
     for (const int shared : {KCMP_FILES, KCMP_FS}) {
@@ -319,12 +311,41 @@ Status Outbound::send_image() {
   process_->actions = state.actions;
   process_->kept_pages = argument_pages(state.memory);
   DROVER_TRY(areas_, read_memory_areas(pid_));
+  DROVER_CHECK(sort_out_tracked(areas_));
   DROVER_CHECK(check_areas_can_move(areas_));
   DROVER_CHECK(others_.mark(areas_));
-  // Our scratch counts: it is locked if all new memory is to be.
-  const bool locks =
-      std::ranges::any_of(areas_, [](const MemoryArea& a) { return a.flags.locked; });
   auto areas = without(areas_, scratch_.range());
+  DROVER_TRY(const Layout layout, lay_out(areas, state.memory.brk));
+  DROVER_CHECK(trace_.step("deputy.outbound.captured"));
+
+  const PageSet tracked(tracked_);
+  for (MemoryArea& area : areas) area.flags.userfault = tracked.contains(area.range);
+  const PageSet kin(shared_with_kin(areas));
+  const auto read = [&](ForeignAddress at, std::span<std::byte> into) {
+    if (process_->view) return process_->view->read_leaving(at, into, *process_->pages);
+    return kin.overlaps({at, at + into.size()}) ? process_->memory.read_unpinned(at, into)
+                                                : process_->memory.read(at, into);
+  };
+  DROVER_CHECK(sender_.complete({
+      .pid = pid_,
+      .pages = &*process_->pages,
+      .areas = &areas,
+      .layout = &layout,
+      .state = &state,
+      .read = read,
+      .borrow = [this] { return borrow(leader()); },
+      .zeros = ZeroPages::kLeftOut,
+      .also = process_->contents.holes_now_clean(areas, *process_->pages),
+      .before_pages = [this] { return options_.keep_memory ? Status{} : begin_view(); },
+      .after_pages = [this] { return trace_.step("deputy.outbound.pages-sent"); },
+  }));
+  DROVER_CHECK(channel_->send(type(FrameType::kImageEnd), {}));
+  if (options_.keep_memory) process_->kept_state = std::move(state);
+  return trace_.step("deputy.outbound.image-sent");
+}
+
+/// Sends the contents that the guest lacks for it.
+Result<Layout> Outbound::lay_out(std::vector<MemoryArea>& areas, std::uint64_t brk) {
   if (std::ranges::any_of(areas, may_be_under_own_key)) {
     DROVER_TRY(Injection injection, borrow(leader()));
     DROVER_CHECK(leave_out_own_keys(areas, injection, scratch_));
@@ -332,34 +353,15 @@ Status Outbound::send_image() {
   }
   DROVER_CHECK(send_new_contents(areas));
   DROVER_TRY(Layout layout, layout_of(areas, process_->contents, scratch_));
-  layout.brk = state.memory.brk;
+  layout.brk = brk;
   DROVER_CHECK(note_guards(*process_->pages, layout));
-  // The kernel makes none in locked memory, which after mlockall(2) any may be at homecoming.
-  if (locks && !layout.guards.empty())
+  // The kernel makes none in locked memory, which after mlockall(2) any may be at homecoming. Our
+  // scratch counts: it is locked if all new memory is to be.
+  if (!layout.guards.empty() &&
+      std::ranges::any_of(areas_, [](const MemoryArea& a) { return a.flags.locked; }))
     return unmovable("it has both guard regions and locked memory");
   DROVER_CHECK(check_carries(channel_->protocol(), layout));
-  DROVER_CHECK(trace_.step("deputy.outbound.captured"));
-
-  DROVER_CHECK(channel_->send(type(FrameType::kLayout), layout.encode()));
-  if (!keep_memory_) DROVER_CHECK(begin_view());
-  DROVER_TRY(auto used,
-             used_parts(pid_, *process_->pages, layout.areas, [this] { return borrow(leader()); }));
-  std::erase_if(used, [&](const Area& part) { return is_unwritten_code(part, areas); });
-  const auto kin = shared_with_kin(areas);
-  const auto read = [&](ForeignAddress at, std::span<std::byte> into) {
-    if (process_->view) return process_->view->read_leaving(at, into, *process_->pages);
-    const bool shared = std::ranges::any_of(kin, [&](ForeignRange r) { return r.contains(at); });
-    return shared ? process_->memory.read_unpinned(at, into) : process_->memory.read(at, into);
-  };
-  DROVER_TRY(const std::uint64_t pages,
-             send_pages(*channel_, read, *process_->pages, used, ZeroPages::kLeftOut,
-                        process_->contents.holes_now_clean(areas, *process_->pages)));
-  figures_.bytes += pages;
-  DROVER_CHECK(trace_.step("deputy.outbound.pages-sent"));
-  DROVER_CHECK(channel_->send(type(FrameType::kState), state.encode(channel_->protocol())));
-  DROVER_CHECK(channel_->send(type(FrameType::kImageEnd), {}));
-  if (keep_memory_) process_->kept_state = std::move(state);
-  return trace_.step("deputy.outbound.image-sent");
+  return layout;
 }
 
 /// From here on others write nothing into its memory that would be lost.
@@ -373,13 +375,22 @@ Status Outbound::begin_view() {
     return {};
   }
   process_->view = *std::move(view);
-  for (MemoryArea& area : areas_) area.flags.userfault = process_->view->covers(area.range.start);
-  std::vector<ForeignAddress> written_by_kernel;
+  note_covered();
+  return process_->view->hold_writers(written_by_kernel());
+}
+
+void Outbound::note_covered() {
+  for (MemoryArea& area : areas_)
+    area.flags.userfault = process_->view && process_->view->covers(area.range.start);
+}
+
+std::vector<ForeignAddress> Outbound::written_by_kernel() const {
+  std::vector<ForeignAddress> addresses;
   for (const ThreadState& thread : states_) {
-    written_by_kernel.emplace_back(thread.rseq.pointer);
-    written_by_kernel.emplace_back(thread.rseq.pointer + thread.rseq.size);
+    addresses.emplace_back(thread.rseq.pointer);
+    addresses.emplace_back(thread.rseq.pointer + thread.rseq.size);
   }
-  return process_->view->hold_writers(written_by_kernel);
+  return addresses;
 }
 
 /// What the guest says of the image. Its user, who may lose patience first, may kill the process.
@@ -414,10 +425,11 @@ Status Outbound::agree() {
 // over, and P goes on once the body has surely ended.
 Status Outbound::commit() {
   DROVER_CHECK(set_options(PTRACE_O_TRACESYSGOOD | PTRACE_O_EXITKILL));
-  const CommitOrder order{CommitOrder::Move::kOutbound, lease_, process_->stopped};
-  Status committed = commit_body(*channel_, order, trace_, [] {});
-  committed_ = committed.ok();
-  if (!committed) DROVER_CHECK(set_options(PTRACE_O_TRACESYSGOOD));
+  const CommitOrder order{CommitOrder::Move::kOutbound, options_.lease, process_->stopped};
+  Status committed = commit_body(
+      *channel_, order, trace_, [] {}, [this] { return set_tracked_aside(); });
+  committed_ = committed_ || committed.ok();
+  if (!committed_) DROVER_CHECK(set_options(PTRACE_O_TRACESYSGOOD));
   return committed;
 }
 
@@ -427,13 +439,10 @@ Status Outbound::set_options(unsigned long options) const {
 }
 
 Status Outbound::hollow_out() {
-  auto state = states_.begin();
-  for (const LeavingThread& thread : threads_) {
-    DROVER_TRY(Injection injection, Injection::trapping(thread.thread(), scratch_));
-    DROVER_CHECK(clear_registrations(injection, process_->memory, *state++));
-    DROVER_CHECK(injection.end());
-  }
-  if (!keep_memory_) DROVER_CHECK(drop_memory());
+  DROVER_CHECK(clear_all_registrations());
+  if (!options_.keep_memory) DROVER_CHECK(drop_memory());
+  if (tracker_ && !process_->leftovers.empty()) process_->leftovers.add(*std::move(tracker_));
+  tracker_.reset();
   DROVER_CHECK(trace_.step("deputy.outbound.memory-dropped"));
   std::size_t number = 0;
   for (const LeavingThread& thread : threads_) {
@@ -443,15 +452,30 @@ Status Outbound::hollow_out() {
     const InnerIds& ids = process_->threads.back().inner();
     if (is_in_forwarded_call(registers, ids.pid)) process_->in_calls.push_back(ids.tid);
   }
-  return keep_memory_ ? Status{} : process_->bar_what_is_not_shown(areas_);
+  return options_.keep_memory ? Status{} : process_->bar_what_is_not_shown(areas_);
+}
+
+Status Outbound::clear_all_registrations() {
+  if (!std::exchange(has_registrations_, false)) return {};
+  auto state = states_.begin();
+  for (const LeavingThread& thread : threads_) {
+    DROVER_TRY(Injection injection, Injection::trapping(thread.thread(), scratch_));
+    DROVER_CHECK(clear_registrations(injection, process_->memory, *state++));
+    DROVER_CHECK(injection.end());
+  }
+  return {};
 }
 
 // What is set aside leaves its area as it was, but empty.
 Status Outbound::drop_memory() {
   DROVER_TRY(Injection injection, Injection::trapping(leader(), scratch_));
+  DROVER_CHECK(cover_tracked(injection));
+  const PageSet tracked(tracked_);
   DROVER_TRY(process_->kin,
              ForkedMemory::set_aside(injection, process_->memory, *process_->pages, areas_,
-                                     scratch_.range(), process_->kept_pages));
+                                     scratch_.range(), process_->kept_pages, tracked));
+  for (MemoryArea& area : areas_)
+    if (tracked.contains(area.range)) area.resident = 0;
   DROVER_CHECK(
       MemoryDrop(areas_, scratch_, process_->kept_pages).drop_all(injection, process_->memory));
   DROVER_CHECK(injection.end());

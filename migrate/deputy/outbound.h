@@ -12,7 +12,9 @@
 #include "migrate/deputy/early_stop.h"
 #include "migrate/deputy/hollow_process.h"
 #include "migrate/deputy/leaving_thread.h"
+#include "migrate/deputy/leftovers.h"
 #include "migrate/image/capture.h"
+#include "migrate/image/image_sender.h"
 #include "migrate/image/shared_memory.h"
 #include "migrate/move_trace.h"
 
@@ -35,25 +37,41 @@ struct AwayProcess {
   ForkedMemory kin;
   HeldFiles held{memory, contents};
   BarredMemory barred;
+  Leftovers leftovers;
   bool stopped = false;  ///< by a signal, and its body has been told
 
+  /// Its leading thread is stopped.
+  Status drop_leftovers();
   /// Its memory has been dropped, and its leading thread is stopped.
   Status bar_what_is_not_shown(const std::vector<MemoryArea>& areas);
 };
 
 struct MoveFigures {
   std::chrono::nanoseconds freeze{0};
-  std::uint64_t bytes = 0;
-  std::uint64_t content_bytes = 0;  ///< of these, what the node's cache lacked; of an outbound move
+  TransferFigures transfer;
+  std::uint64_t content_bytes = 0;  ///< what the node's cache lacked; of an outbound move
 };
 
 class Outbound {
  public:
-  /// `channel` leads to a guest that has said hello. `root_allowed`: jobs of root may leave.
-  /// `lease`: how long the body may run without a word of ours. `keep_memory`: it is not dropped.
-  /// `trace` names the job. `digests` outlives the process that `make` gives.
-  Outbound(pid_t pid, const MoveTrace& trace, std::string home_node, bool root_allowed,
-           Commit lease, bool keep_memory, SecureChannel& channel, const KnownDigests& digests);
+  struct Options {
+    std::string home_node;
+    bool root_allowed = false;        ///< jobs of root may leave
+    Commit lease;                     ///< how long the body may run without a word of ours
+    bool keep_memory = false;         ///< it is not dropped
+    std::uint64_t pre_copy_from = 0;  ///< as in PrepareOrder
+  };
+  struct Hooks {
+    /// As run_as_tracer.
+    std::function<void(const std::function<void()>&)> as_tracer;
+    /// Called often while the image is sent. An error cancels the move.
+    std::function<Status(const TransferFigures&)> meanwhile;
+  };
+
+  /// `channel` leads to a guest that has said hello. `trace` names the job. `digests` outlives the
+  /// process that `make` gives.
+  Outbound(pid_t pid, const MoveTrace& trace, Options options, Hooks hooks, SecureChannel& channel,
+           const KnownDigests& digests);
   /// Before the commit: the process goes on at home as if nothing had been.
   ~Outbound();
 
@@ -63,7 +81,11 @@ class Outbound {
   /// runs where it was. `at_exec`: it is stopped before its files are sent, for it would only
   /// take home's CPU meanwhile, and fill memory that has to be sent, too.
   Result<std::unique_ptr<AwayProcess>> make(bool at_exec);
-  const MoveFigures& figures() const { return figures_; }
+  MoveFigures figures() const { return {freeze_, sender_.transfer(), sender_.content_bytes()}; }
+  /// After a failure: it would not have been one without pre-copy.
+  bool again_without_pre_copy() const { return again_without_pre_copy_; }
+  /// After a failure: ends the tracking of its writes, and gives the pages that were huge before.
+  PageSet give_up_pre_copy();
   /// The body may run: there is no way back.
   bool committed() const { return committed_; }
   /// A signal has stopped the process. Only during `make`.
@@ -74,6 +96,7 @@ class Outbound {
   Status unless_replaced(Status step) const;
   bool is_another_program() const;
   Status send_in_advance();
+  Status check_same_program() const;
   Status send_identity();
   Status freeze_after_contents();
   Status freeze_at_exec();
@@ -85,11 +108,15 @@ class Outbound {
   Status make_scratch();
   Result<ProcessState> capture();
   Status send_image();
+  Result<Layout> lay_out(std::vector<MemoryArea>& areas, std::uint64_t brk);
   Status begin_view();
+  void note_covered();
+  std::vector<ForeignAddress> written_by_kernel() const;
   Result<Frame> await_answer();
   Status agree();
   Status commit();
   Status hollow_out();
+  Status clear_all_registrations();
   Status drop_memory();
   Result<Injection> borrow(const TracedThread& thread) const;
   Status send_new_contents(const std::vector<MemoryArea>& areas);
@@ -98,12 +125,20 @@ class Outbound {
   Status set_options(unsigned long options) const;
   const TracedThread& leader() const { return threads_.front().thread(); }
 
+  // outbound_pre_copy.cpp
+  Status pre_copy(const std::vector<MemoryArea>& areas);
+  Status make_tracker();
+  Status while_stopped(const std::function<Status()>& work);
+  Status sort_out_tracked(std::vector<MemoryArea>& areas);
+  Status set_tracked_aside();
+  Status check_aside_unwritten();
+  Status put_tracked_back(std::size_t count);
+  Status cover_tracked(Injection& injection);
+
   pid_t pid_;
   MoveTrace trace_;
-  std::string home_node_;
-  bool root_allowed_;
-  Commit lease_;
-  bool keep_memory_;
+  Options options_;
+  Hooks hooks_;
   SecureChannel* channel_;
   std::unique_ptr<AwayProcess> process_;
   ForeignRange vdso_;                 // of the program that the move has begun with
@@ -112,7 +147,14 @@ class Outbound {
   Scratch scratch_;
   std::vector<MemoryArea> areas_;  // while it stands still, the scratch among them
   OthersWithMemory others_;
-  MoveFigures figures_;
+  EarlierSleeps sleeps_;
+  std::optional<WriteTracker> tracker_;
+  std::vector<ForeignRange> tracked_;  // the areas that are, when it stands still for good
+  PageSet filled_aside_;
+  ImageSender sender_;
+  std::chrono::nanoseconds freeze_{0};
+  bool has_registrations_ = true;
+  bool again_without_pre_copy_ = false;
   std::chrono::steady_clock::time_point frozen_at_;
   bool committed_ = false;
 };

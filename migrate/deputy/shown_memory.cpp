@@ -18,17 +18,12 @@ Status Deputy::pause_view() {
   return {};
 }
 
-/// P has its memory.
-void Deputy::end_view() {
-  server_->show_memory(nullptr);
-  process_->view.reset();
-}
-
 /// The homecoming has failed: what has come of the image is old as soon as the body runs. It is
 /// covered before it is dropped: who read it in between would leave a page that nobody watches.
 Status Deputy::drop_image() {
-  if (process_->kept_state) return {};
   const HollowThread& leader = process_->threads.front();
+  if (leader.state() == HollowThread::State::kStopped) DROVER_CHECK(process_->drop_leftovers());
+  if (process_->kept_state) return {};
   if (process_->view) DROVER_CHECK(process_->view->cover(process_->kin.places()));
   if (leader.state() != HollowThread::State::kStopped) return {};
   DROVER_TRY(Injection injection, Injection::trapping(leader.thread(), leader.scratch()));

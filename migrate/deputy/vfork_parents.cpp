@@ -2,7 +2,6 @@
 #include "migrate/deputy/vfork_parents.h"
 
 #include <linux/kcmp.h>
-#include <poll.h>
 #include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -13,13 +12,9 @@
 #include "common/keepalive.h"
 #include "common/process/default_action.h"
 #include "common/process/proc_status.h"
-#include "migrate/deputy/deputy.h"
 
 namespace drover {
 namespace {
-
-/// Most children need a few dozen round trips.
-constexpr std::chrono::seconds kChildPatience{2};
 
 /// A signal that ends the process ends the wait in vfork(2) as well.
 bool has_fatal_signal(pid_t tid) {
@@ -60,29 +55,6 @@ void release_vfork_parents(std::vector<VforkChildren::Family> families) {
     release_others();
     std::erase_if(families, release_if_due);
   }
-}
-
-/// Before a hop, which takes no child along: serves on until there is none, but not for long.
-Status Deputy::await_children() {
-  const auto deadline = std::chrono::steady_clock::now() + kChildPatience;
-  VforkChildren& children = server_->children();
-  children.set_awaited(true);
-  Status served;
-  while (served && !done() && !children.empty() && std::chrono::steady_clock::now() < deadline)
-    served = serve_children();
-  children.set_awaited(false);
-  return served;
-}
-
-Status Deputy::serve_children() {
-  DROVER_CHECK(beat());
-  pollfd ready{channel_->poll_fd(), channel_->poll_events(), 0};
-  if (!busy_ && poll(&ready, 1, 1) > 0) guest_has_more_ = true;
-  DROVER_CHECK(serve_body_frames());
-  if (done()) return {};
-  DROVER_CHECK(server_->look());
-  const auto event = server_->take_event();
-  return event ? on_event(*event) : Status{};
 }
 
 }  // namespace drover

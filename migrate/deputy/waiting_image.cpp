@@ -8,7 +8,7 @@
 
 #include "common/cgroup.h"
 #include "common/machine_memory.h"
-#include "remote-syscall/body_messages.h"
+#include "migrate/image/image_receiver.h"
 
 namespace drover {
 namespace {
@@ -24,7 +24,7 @@ std::optional<std::uint64_t> number_in(const std::filesystem::path& path) {
 }  // namespace
 
 bool WaitingImage::put(Frame& frame) {
-  if (!is_of_the_image(frame) || frame.payload.size() > room_) return false;
+  if (!ImageReceiver::takes(frame) || frame.payload.size() > room_) return false;
   room_ -= frame.payload.size();
   frames_.push_back(std::move(frame));
   return true;
@@ -35,11 +35,6 @@ std::optional<Frame> WaitingImage::next() {
   Frame frame = std::move(frames_.front());
   frames_.pop_front();
   return frame;
-}
-
-bool is_of_the_image(const Frame& frame) {
-  const auto type = static_cast<FrameType>(frame.type);
-  return type == FrameType::kLayout || type == FrameType::kPages || type == FrameType::kState;
 }
 
 std::uint64_t free_memory() {

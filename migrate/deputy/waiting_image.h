@@ -29,9 +29,6 @@ class WaitingImage {
   std::uint64_t room_;
 };
 
-/// Whether the frame carries a part of a process's image.
-bool is_of_the_image(const Frame& frame);
-
 /// Bytes of memory that this program may take without harm to others: of its machine's, and of
 /// what its control groups allow.
 std::uint64_t free_memory();

@@ -76,11 +76,6 @@ std::vector<ForeignRange> between_specials(const std::vector<MemoryArea>& areas)
   return ranges;
 }
 
-Result<std::vector<MemoryArea>> areas_of(pid_t pid) {
-  DROVER_TRY(const std::string maps, read_proc_file("/proc/" + std::to_string(pid) + "/maps"));
-  return parse_maps(maps);
-}
-
 /// The kernel writes these at any time, and ends a process whose it cannot write.
 Status check_kernel_reaches(const Body& body, const ThreadState& thread) {
   const auto is_at_home = [&](std::uint64_t start, std::uint64_t size) {
@@ -116,17 +111,23 @@ Result<BodyBuilder> BodyBuilder::over(Sandbox::Blank blank) {
   return builder;
 }
 
+Status BodyBuilder::borrow(const std::function<Status(Injection&)>& use) {
+  DROVER_TRY(Injection injection, Injection::returning(leader(), body_.memory));
+  DROVER_CHECK(use(injection));
+  return injection.end();
+}
+
 Status BodyBuilder::lay_out(const Layout& layout, const std::vector<OwnedFd>& contents,
-                            Bytes foreign_vdso) {
+                            Bytes foreign_vdso, Stage& stage) {
   foreign_vdso_ = std::move(foreign_vdso);
   areas_ = layout.areas;
-  DROVER_CHECK(empty_out(layout));
-  DROVER_CHECK(map_areas(layout, contents));
+  DROVER_CHECK(empty_out(layout, PageSet(stage.places())));
+  DROVER_CHECK(map_areas(layout, contents, stage));
   return note_mappings(layout);
 }
 
-Status BodyBuilder::empty_out(const Layout& layout) {
-  DROVER_TRY(const auto own, areas_of(body_.pid));
+Status BodyBuilder::empty_out(const Layout& layout, const PageSet& kept) {
+  DROVER_TRY(const auto own, read_mappings(body_.pid));
   const ForeignRange hole = find_hole(layout, own, 16 << 20);
   {
     DROVER_TRY(Injection injection, Injection::returning(leader(), body_.memory));
@@ -136,7 +137,7 @@ Status BodyBuilder::empty_out(const Layout& layout) {
       DROVER_CHECK(
           injection.call("rseq", SYS_rseq, {rseq.pointer, rseq.size, kUnregister, rseq.signature}));
     }
-    for (const ForeignRange& range : between_specials(own))
+    for (const ForeignRange& range : (PageSet(between_specials(own)) - kept).ranges())
       DROVER_CHECK(injection.call("munmap", SYS_munmap, {range.start.value(), range.size()}));
     DROVER_CHECK(injection.call(
         "mmap", SYS_mmap,
@@ -150,7 +151,7 @@ Status BodyBuilder::empty_out(const Layout& layout) {
 
 /// Gives the kernel's own mappings the places that they have at home.
 Status BodyBuilder::move_specials(Injection& injection, const Layout& layout, ForeignRange hole) {
-  DROVER_TRY(const auto now, areas_of(body_.pid));
+  DROVER_TRY(const auto now, read_mappings(body_.pid));
   const auto own = movable_specials(now);
   const auto move = [&](ForeignRange from, ForeignAddress to) {
     return injection.call(
@@ -177,7 +178,7 @@ Status BodyBuilder::move_specials(Injection& injection, const Layout& layout, Fo
 
 /// Does without the kernel's own mappings.
 Status BodyBuilder::drop_specials(Injection& injection) {
-  DROVER_TRY(const auto now, areas_of(body_.pid));
+  DROVER_TRY(const auto now, read_mappings(body_.pid));
   for (const MemoryArea& m : movable_specials(now)) {
     DROVER_CHECK(injection.call("munmap", SYS_munmap, {m.range.start.value(), m.range.size()}));
   }
@@ -207,7 +208,8 @@ Status BodyBuilder::place_specials(const Layout& layout, ForeignRange hole) {
   return injection.end();
 }
 
-Status BodyBuilder::map_areas(const Layout& layout, const std::vector<OwnedFd>& contents) {
+Status BodyBuilder::map_areas(const Layout& layout, const std::vector<OwnedFd>& contents,
+                              Stage& stage) {
   DROVER_TRY(Injection injection, Injection::trapping(leader(), body_.scratch));
   DROVER_CHECK(injection.call("munmap", SYS_munmap, {gate_.value(), kPageSize}));
   body_.protection_keys = keys_of(layout);
@@ -227,9 +229,12 @@ Status BodyBuilder::map_areas(const Layout& layout, const std::vector<OwnedFd>& 
     }
   }
   DROVER_CHECK(injection.call_all(body_.memory, calls));
-  DROVER_CHECK(install_guards(injection, *body_.pages, layout.guards));
   DROVER_CHECK(map_what_stays_home(injection));
   DROVER_CHECK(map_contents(injection, by_content, contents));
+  DROVER_CHECK(stage.put_in_place(
+      injection, body_.memory, layout.areas, [](const Area&) { return true; },
+      Stage::copy_by([this](auto at, auto pages) { return body_.memory.write(at, pages); })));
+  DROVER_CHECK(install_guards(injection, *body_.pages, layout.guards));
   return injection.end();
 }
 
@@ -272,7 +277,7 @@ Status BodyBuilder::map_what_stays_home(Injection& injection) {
 }
 
 Status BodyBuilder::note_mappings(const Layout& layout) {
-  DROVER_TRY(const auto now, areas_of(body_.pid));
+  DROVER_TRY(const auto now, read_mappings(body_.pid));
   body_.note_file_mappings(now);
   for (const Area& area : layout.areas) {
     if (area.kind != AreaKind::kContent) continue;
@@ -323,6 +328,11 @@ Status BodyBuilder::load(const ProcessState& state, const Identity& identity) {
     DROVER_TRY(Injection injection, Injection::trapping(leader(), body_.scratch));
     DROVER_CHECK(protect_filled(injection, areas_));
     DROVER_CHECK(load_process(injection, state));
+    // Now, for later its filter would not let it, and all its threads may be waiting for home.
+    if (is_trackable_) {
+      auto tracker = WriteTracker::over(injection, body_.pid, WriteTracker::Remaps::kEndTracking);
+      if (tracker) tracker_ = *std::move(tracker);
+    }
     constexpr std::uint64_t kKept = Sandbox::kBlankSocket;  // for the files that it will map
     DROVER_CHECK(injection.call("close_range", SYS_close_range, {0, kKept - 1, 0}));
     DROVER_CHECK(injection.call("close_range", SYS_close_range, {kKept + 1, ~0U, 0}));

@@ -8,8 +8,10 @@
 #include <string_view>
 
 #include "common/process/injection.h"
+#include "common/process/write_tracker.h"
 #include "migrate/guest/sandbox.h"
 #include "migrate/image/image.h"
+#include "migrate/image/stage.h"
 #include "remote-syscall/guest/body.h"
 
 namespace drover {
@@ -43,10 +45,13 @@ class BodyBuilder {
   /// Takes the blank over: it is stopped from here on, and dies with us.
   static Result<BodyBuilder> over(Sandbox::Blank blank);
 
-  /// Empties the blank and gives it the areas of the layout. `contents` are the open files that
-  /// hold the contents, by index. `foreign_vdso` is home's if it is another one than ours, or
-  /// empty.
-  Status lay_out(const Layout& layout, const std::vector<OwnedFd>& contents, Bytes foreign_vdso);
+  /// Lends the blank's thread, before `lay_out`.
+  Status borrow(const std::function<Status(Injection&)>& use);
+  /// Empties the blank and gives it the areas of the layout, with the pages of `stage`. `contents`
+  /// are the open files that hold the contents, by index. `foreign_vdso` is home's if it is another
+  /// one than ours, or empty.
+  Status lay_out(const Layout& layout, const std::vector<OwnedFd>& contents, Bytes foreign_vdso,
+                 Stage& stage);
   /// The memory that pages are to be written to.
   const ForeignMemory& memory() const { return body_.memory; }
   /// Puts the foreign vDSO in its place, if there is one, once all pages are written.
@@ -56,6 +61,9 @@ class BodyBuilder {
   Status adapt_to_cpu(const ProcessState& state, const HomeCpu& home);
   /// To be called before `load` (Body::is_freezable).
   void make_freezable() { body_.is_freezable = true; }
+  /// Likewise: its writes can be tracked later, if the kernel can do that.
+  void make_trackable() { is_trackable_ = true; }
+  std::optional<WriteTracker> take_tracker() { return std::move(tracker_); }
   /// Everything but registers: signal actions, memory fields, per-thread registrations, and
   /// last the filter. `possible_cpus` bounds the CPU ids the body may see.
   Status load(const ProcessState& state, const Identity& identity);
@@ -68,11 +76,11 @@ class BodyBuilder {
 
  private:
   explicit BodyBuilder(Sandbox::Blank blank);
-  Status empty_out(const Layout& layout);
+  Status empty_out(const Layout& layout, const PageSet& kept);
   Status place_specials(const Layout& layout, ForeignRange hole);
   Status move_specials(Injection& injection, const Layout& layout, ForeignRange hole);
   Status drop_specials(Injection& injection);
-  Status map_areas(const Layout& layout, const std::vector<OwnedFd>& contents);
+  Status map_areas(const Layout& layout, const std::vector<OwnedFd>& contents, Stage& stage);
   Status map_what_stays_home(Injection& injection);
   Status note_mappings(const Layout& layout);
   using AreasByContent = std::map<std::uint32_t, std::vector<const Area*>>;
@@ -92,6 +100,8 @@ class BodyBuilder {
   ForeignAddress gate_;  // a page of code outside of everything, until the scratch stands
   MappedContents mapped_;
   Bytes foreign_vdso_;
+  bool is_trackable_ = false;
+  std::optional<WriteTracker> tracker_;
 };
 
 }  // namespace drover

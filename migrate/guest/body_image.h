@@ -1,5 +1,4 @@
-// The image of a process at its remote end: taken from a channel and built into a body, or
-// taken from a body and sent on.
+// The image of a process at its remote end: taken from a channel and built into a body.
 #pragma once
 
 #include <optional>
@@ -9,7 +8,7 @@
 #include "migrate/guest/hosted_contents.h"
 #include "migrate/guest/sandbox.h"
 #include "migrate/image/image.h"
-#include "migrate/image/page_stream.h"
+#include "migrate/image/image_receiver.h"
 #include "remote-syscall/guest/body_supervisor.h"
 
 namespace drover {
@@ -29,6 +28,7 @@ struct HostedImage {
   CpuAccount cpu;
   Overruns overruns;
   CpuAccounts threads_cpu;
+  std::optional<WriteTracker> tracker;  // none: it cannot be pre-copied
 };
 
 /// Ids and place of the body, as migrated gave them.
@@ -43,16 +43,16 @@ struct Hosting {
 };
 
 /// Puts a body together from the frames of an image, in their order.
-class ImageReceiver {
+class Arrival final : public ImageSink {
  public:
   /// `sandbox`, which has yet to be set up, and `store` outlive this.
-  ImageReceiver(const Hosting& hosting, Sandbox& sandbox, ContentStore& store)
+  Arrival(const Hosting& hosting, Sandbox& sandbox, ContentStore& store)
       : hosting_(hosting), sandbox_(&sandbox), contents_(store) {}
 
   /// Takes a frame; answers to it go out on `channel`. True when the image is complete.
   Result<bool> on_frame(const Frame& frame, SecureChannel& channel);
 
-  /// The image comes from another guest: its process stands still, and waits for no transfer of
+  /// The image comes from another guest: its process may stand still, and waits for no transfer of
   /// others.
   void expect_hop() { is_hop_ = true; }
 
@@ -65,11 +65,18 @@ class ImageReceiver {
   Status on_identity(const Identity& identity);
   /// Home's vDSO, if it is another one than ours.
   Result<Bytes> foreign_vdso();
-  Status on_layout(Layout layout);
-  Status on_state(ProcessState state);
+  Status borrow(const std::function<Status(Injection&)>& use) override {
+    return builder_->borrow(use);
+  }
+  Status read_held(ForeignAddress at, std::span<std::byte> into) override;
+  Status lay_out(const Layout& layout, Stage& stage, const PageSet& held) override;
+  Status write(ForeignAddress at, ByteView pages) override {
+    return builder_->memory().write(at, pages);
+  }
+  Status load(const ProcessState& state);
   /// How far the process's clock is ahead of what it would be here, in nanoseconds.
   std::int64_t ahead_of_clock(const ProcessState& state) const;
-  Status wait_for_clock() const;
+  Status wait_for_clock();
 
   Hosting hosting_;
   Sandbox* sandbox_;
@@ -78,15 +85,8 @@ class ImageReceiver {
   ContentReceiver contents_;
   HostedImage hosted_;
   std::optional<BodyBuilder> builder_;
-  std::optional<Layout> layout_;
-  std::optional<ProcessState> state_;
+  std::optional<ImageReceiver> receiver_;
   bool is_hop_ = false;
 };
-
-/// Sends the image of a frozen body. With `with_contents`, identity and file contents too: for
-/// another guest; home has those.
-Result<std::uint64_t> send_body_image(SecureChannel& channel, Body& body, const HostedImage& hosted,
-                                      const SignalsOfThreads& undelivered, bool with_contents,
-                                      const SignOfLife& alive = {});
 
 }  // namespace drover

@@ -23,13 +23,8 @@ namespace {
 
 using Clock = std::chrono::steady_clock;
 constexpr std::chrono::seconds kPatience{20};
-constexpr std::chrono::seconds kHandshakePatience{5};
 /// For home's answer to a call, once it has told us to leave.
 constexpr std::chrono::milliseconds kFreezePatience{10'000};
-/// migrated tries every address of the other node.
-constexpr std::chrono::seconds kDialPatience{20};
-/// A migrated that does not read what it is asked: less than a lease, for the process waits.
-constexpr std::chrono::seconds kUnheardPatience{3};
 
 template <std::size_t N>
 Result<std::array<std::byte, N>> exact_bytes(const std::string& text, const char* what) {
@@ -37,14 +32,6 @@ Result<std::array<std::byte, N>> exact_bytes(const std::string& text, const char
   if (text.size() != N) return malformed(std::string(what) + " has an invalid length");
   std::memcpy(out.data(), text.data(), N);
   return out;
-}
-
-/// The channel between two guests. Home has told both what is spoken on it.
-Result<SecureChannel> open_between(OwnedFd socket, ChannelRole role, const HopOrder& order) {
-  DROVER_TRY(SecureChannel channel,
-             SecureChannel::open(std::move(socket), role, order.key, kHandshakePatience));
-  channel.speak(order.protocol_between);
-  return channel;
 }
 
 Result<HomeCpu> home_cpu_in(const order::HostBody& host) {
@@ -98,6 +85,7 @@ int Guest::run() {
 
 void Guest::end_body() {
   alarm_.stop();  // it is killed at once, but may take its time to go
+  departure_.reset();
   supervisor_.reset();
   files_.reset();
   body_.reset();
@@ -114,7 +102,7 @@ void Guest::say_last(FrameType word, const Status& outcome) {
 
 Status Guest::start() {
   std::vector<OwnedFd> fds;
-  DROVER_TRY(const auto order, next_order(fds, std::chrono::seconds(60)));
+  DROVER_TRY(const auto order, next_order(control_, fds, std::chrono::seconds(60)));
   if (!order.has_host_body() || fds.size() < 2 || fds.size() > 3) {
     return malformed("the first command from migrated is not HostBody");
   }
@@ -177,7 +165,7 @@ Status Guest::ask_clocks() {
 Status Guest::take_image() {
   phase_.change(GuestPhase::kTakingImage, trace());
   if (!sandbox_) return sandbox_.error();
-  ImageReceiver receiver(hosting_, *sandbox_, *contents_);
+  Arrival receiver(hosting_, *sandbox_, *contents_);
   std::optional<SecureChannel> source;
   for (;;) {
     SecureChannel& from = source ? *source : *home_;
@@ -185,7 +173,7 @@ Status Guest::take_image() {
     if (frame.type == type(FrameType::kHop)) {
       // The image comes from another guest, not from home.
       DROVER_TRY(const HopOrder expected, HopOrder::decode(frame.payload));
-      DROVER_TRY(source, accept_source(expected));
+      DROVER_TRY(source, accept_source(control_, expected, [this] { return home_waits(); }));
       from_guest_ = true;
       receiver.expect_hop();
       continue;
@@ -259,8 +247,9 @@ Status Guest::serve() {
     if (std::exchange(body_changed_, false)) DROVER_CHECK(supervisor_->look());
     if (phase_.is(GuestPhase::kDiscarded)) break;
     DROVER_CHECK(beat());
-    DROVER_TRY(const auto longest, tend_body());
-    DROVER_CHECK(wait_for_anything(children.get(), longest));
+    DROVER_TRY(const auto for_departure, tend_departure());
+    DROVER_TRY(const auto for_body, tend_body());
+    DROVER_CHECK(wait_for_anything(children.get(), std::min(for_departure, for_body)));
   }
   return {};
 }
@@ -416,16 +405,25 @@ Status Guest::serve_home_frames() {
     switch (static_cast<FrameType>(frame->type)) {
       case FrameType::kHeartbeat:
         break;
+      case FrameType::kHeldPages:
+        DROVER_CHECK(on_held_pages(*frame));
+        break;
+      case FrameType::kPrepare:
+        DROVER_CHECK(prepare(*frame));
+        break;
+      case FrameType::kUnprepare:
+        DROVER_CHECK(unprepare());
+        break;
       case FrameType::kRecall:
-        DROVER_CHECK(leave_for_home());
+        DROVER_CHECK(leave(std::nullopt));
         break;
       case FrameType::kHop: {
-        DROVER_TRY(const HopOrder order, HopOrder::decode(frame->payload));
-        DROVER_CHECK(leave_for(order));
+        DROVER_TRY(HopOrder order, HopOrder::decode(frame->payload));
+        DROVER_CHECK(leave(std::move(order)));
         break;
       }
       case FrameType::kImageRefused:
-        phase_.change(GuestPhase::kServing, trace());
+        if (phase_.is(GuestPhase::kLeaving)) end_departure();
         // It may have waited for us, as the commit may.
         DROVER_CHECK(lease_.check());
         DROVER_CHECK(run_body());
@@ -449,139 +447,10 @@ Status Guest::serve_home_frames() {
   }
 }
 
-// Whoever was told to leave answers once, kImageEnd, kImageSent or kFailed, and stays frozen
-// until it hears what became of its image.
-Status Guest::leave_for_home() {
-  debug_.refresh();
-  phase_.change(GuestPhase::kLeaving, trace());
-  const Status left = [&]() -> Status {
-    DROVER_CHECK(trace().step("guest.leave.asked"));
-    DROVER_CHECK(freeze());
-    if (body_is_over()) return {};
-    DROVER_CHECK(trace().step("guest.leave.frozen"));
-    const auto sent = send_body_image(*home_, *body_, hosted_, supervisor_->undelivered(),
-                                      /*with_contents=*/false);
-    return sent ? Status{} : Status(sent.error());
-  }();
-  if (supervisor_->frozen()) lease_.stands_still();
-  if (left) return body_is_over() ? Status{} : trace().step("guest.leave.image-sent");
-  return say_failed(left.error());
-}
-
-Status Guest::say_failed(const Error& why) {
-  WireWriter w;
-  w.text(why.message());
-  return home_->send(type(FrameType::kFailed), w.data());
-}
-
-Status Guest::leave_for(const HopOrder& order) {
-  debug_.refresh();
-  const MoveTrace hop_trace(job_, order.epoch);
-  phase_.change(GuestPhase::kLeaving, hop_trace);
-  ImageSent sent;
-  std::optional<SecureChannel> target;  // until home knows why it gets no image, if it does not
-  const Status left = [&]() -> Status {
-    DROVER_CHECK(hop_trace.step("guest.leave.asked"));
-    DROVER_CHECK(freeze());
-    if (body_is_over()) return {};
-    DROVER_CHECK(hop_trace.step("guest.leave.frozen"));
-    DROVER_TRY(target, dial(order));
-    DROVER_CHECK(hop_trace.step("guest.leave.connected"));
-    const auto bytes = send_body_image(*target, *body_, hosted_, supervisor_->undelivered(), true,
-                                       [this] { return say_alive(); });
-    if (!bytes) return why_not_sent(*target, bytes.error());
-    sent.bytes = *bytes;
-    return target->close();
-  }();
-  if (supervisor_->frozen()) lease_.stands_still();
-  if (body_is_over()) return {};
-  if (!left) return say_failed(left.error());
-  DROVER_CHECK(home_->send(type(FrameType::kImageSent), encode_record(sent)));
-  return hop_trace.step("guest.leave.image-sent");
-}
-
-Result<order::GuestOrder> Guest::next_order(std::vector<OwnedFd>& fds,
-                                            std::chrono::milliseconds timeout) {
-  DROVER_TRY(std::optional<Packet> packet, control_.receive(timeout));
-  if (!packet) return unreachable("lost the connection to migrated");
-  order::GuestOrder order;
-  if (!order.ParseFromArray(packet->data.data(), static_cast<int>(packet->data.size()))) {
-    return malformed("malformed command from migrated");
-  }
-  fds = std::move(packet->fds);
-  return order;
-}
-
-// Answers that came too late for what was asked then.
-void Guest::forget_orders() {
-  std::vector<OwnedFd> fds;
-  while (next_order(fds, std::chrono::milliseconds(0))) {
-  }
-}
-
-Result<SecureChannel> Guest::dial(const HopOrder& order) {
-  DROVER_CHECK(check_spoken(order.protocol_between, "the guest supervisor on the source node"));
-  DROVER_TRY(OwnedFd socket, ask_for_connection(order));
-  DROVER_CHECK(notice_silence(socket.get(), kLease));
-  return open_between(std::move(socket), ChannelRole::kDialler, order);
-}
-
-Result<OwnedFd> Guest::ask_for_connection(const HopOrder& order) {
-  order::GuestEvent event;
-  event.mutable_dial()->set_address(order.address);
-  event.mutable_dial()->set_ticket(order.ticket.data(), order.ticket.size());
-  forget_orders();
-  const auto asked_at = Clock::now();
-  DROVER_CHECK(control_.say(event));
-  const auto still_there = [&]() -> Status {
-    if (control_.unheard() && Clock::now() - asked_at > kUnheardPatience) {
-      return unreachable("lost the connection to migrated");
-    }
-    return say_alive();
-  };
-  for (;;) {
-    std::vector<OwnedFd> fds;
-    DROVER_TRY(const auto answer,
-               await_order(fds, time_left(asked_at + kDialPatience), still_there));
-    if (answer.has_resumed()) {
-      DROVER_CHECK(control_.say(event));
-    } else if (answer.dialled().ticket() == event.dial().ticket()) {
-      if (!answer.dialled().error().empty()) return unreachable(answer.dialled().error());
-      if (fds.size() != 1) return malformed("migrated connected but sent no socket");
-      return std::move(fds.front());
-    }
-  }
-}
-
-Result<order::GuestOrder> Guest::await_order(std::vector<OwnedFd>& fds,
-                                             std::chrono::milliseconds patience,
-                                             const SignOfLife& meanwhile) {
-  const auto deadline = Clock::now() + patience;
-  for (;;) {
-    auto order = next_order(fds, kHeartbeatPeriod);
-    const bool to_come = !order && order.error().code == ETIMEDOUT && Clock::now() < deadline;
-    if (!to_come) return order;
-    keep_alive();
-    DROVER_CHECK(meanwhile());
-  }
-}
-
 // Before the body is ready, home says nothing; it may give the move up.
 Status Guest::home_waits() {
   DROVER_TRY(const std::optional<Frame> frame, home_->receive());
   return frame ? Status(malformed("unexpected message from the home node")) : Status{};
-}
-
-Result<SecureChannel> Guest::accept_source(const HopOrder& expected) {
-  DROVER_CHECK(check_spoken(expected.protocol_between, "its guest supervisor"));
-  std::vector<OwnedFd> fds;
-  DROVER_TRY(const auto order, await_order(fds, kPatience, [this] { return home_waits(); }));
-  // Nobody can: its ticket was known to the migrated that is no more.
-  if (order.has_resumed()) return try_again("migrated was restarted during the move");
-  if (!order.has_accepted() || fds.size() != 1)
-    return unreachable("the source node did not connect");
-  DROVER_CHECK(notice_silence(fds.front().get(), kLease));
-  return open_between(std::move(fds.front()), ChannelRole::kAcceptor, expected);
 }
 
 }  // namespace drover

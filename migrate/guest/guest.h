@@ -12,6 +12,7 @@
 #include "migrate/guest/body_image.h"
 #include "migrate/guest/body_lease.h"
 #include "migrate/guest/cached_contents.h"
+#include "migrate/guest/departure.h"
 #include "migrate/guest/guest_phase.h"
 #include "migrate/guest/mapped_away.h"
 #include "migrate/lease.h"
@@ -45,9 +46,6 @@ class Guest {
   Status wait_for_anything(int children, std::chrono::nanoseconds longest);
   Status serve_home_frames();
   bool has_heard_all();
-  Status leave_for_home();
-  Status leave_for(const HopOrder& order);
-  Status say_failed(const Error& why);
   bool body_is_over() const { return supervisor_->ended() || supervisor_->exiting(); }
   Status hear_home();
   Result<std::optional<Frame>> receive_from_home();
@@ -58,20 +56,22 @@ class Guest {
   Status beat();
   Status say_alive();
   void report_state();
-  Result<SecureChannel> dial(const HopOrder& order);
-  Result<OwnedFd> ask_for_connection(const HopOrder& order);
-  Result<order::GuestOrder> await_order(std::vector<OwnedFd>& fds,
-                                        std::chrono::milliseconds patience,
-                                        const SignOfLife& meanwhile);
   Status home_waits();
-  Result<order::GuestOrder> next_order(std::vector<OwnedFd>& fds,
-                                       std::chrono::milliseconds timeout);
-  void forget_orders();
-  Result<SecureChannel> accept_source(const HopOrder& expected);
   void end_body();
   void say_last(FrameType word, const Status& outcome);
   std::uint64_t cpu_here_ns() const;
   std::uint64_t cpu_away_ns();
+
+  // Of a move of its body (guest_leave.cpp).
+  Status on_held_pages(const Frame& frame);
+  Status prepare(const Frame& frame);
+  void begin_departure(PrepareOrder order);
+  Result<std::chrono::nanoseconds> tend_departure();
+  Status unprepare();
+  void end_departure();
+  Status leave(std::optional<HopOrder> hop);
+  Status send_image(const MoveTrace& move);
+  Status tell_progress(std::chrono::milliseconds period);
 
   ControlLine control_;
   DebugFollower debug_;
@@ -88,6 +88,10 @@ class Guest {
   std::optional<CachedContents> cached_;
   std::deque<Frame> put_off_;  // of home's: heard, and not yet taken up
   std::optional<BodySupervisor> supervisor_;
+  PageDigests held_;  // by home, for the next departure
+  std::optional<Departure> departure_;
+  bool is_prepared_ = false;  // home has been told
+  std::chrono::steady_clock::time_point progress_told_;
   BodyLease lease_;
   LeaseAlarm alarm_;
   std::chrono::steady_clock::time_point beaten_;  // to home

@@ -14,11 +14,14 @@ bool may_change_phase(GuestPhase::Value from, GuestPhase::Value to) {
     case GuestPhase::kAwaitingCommit:
       return from == GuestPhase::kTakingImage;
     case GuestPhase::kServing:
-      return from == GuestPhase::kAwaitingCommit || from == GuestPhase::kLeaving;
-    case GuestPhase::kLeaving:
+      return from == GuestPhase::kAwaitingCommit || from == GuestPhase::kPreparing ||
+             from == GuestPhase::kLeaving;
+    case GuestPhase::kPreparing:
       return from == GuestPhase::kServing;
+    case GuestPhase::kLeaving:
+      return from == GuestPhase::kServing || from == GuestPhase::kPreparing;
     case GuestPhase::kDiscarded:
-      return from == GuestPhase::kServing || from == GuestPhase::kLeaving;
+      return from >= GuestPhase::kServing && from <= GuestPhase::kLeaving;
     case GuestPhase::kEnded:
       break;
   }
@@ -35,6 +38,8 @@ std::string_view phase_name(GuestPhase::Value phase) {
       return "awaiting commit";
     case GuestPhase::kServing:
       return "serving";
+    case GuestPhase::kPreparing:
+      return "preparing to leave";
     case GuestPhase::kLeaving:
       return "leaving";
     case GuestPhase::kDiscarded:

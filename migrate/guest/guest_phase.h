@@ -14,6 +14,7 @@ class GuestPhase {
     kTakingImage,
     kAwaitingCommit,
     kServing,
+    kPreparing,  ///< serves, and sends what it can of the image
     kLeaving,    ///< was told to leave, and has not heard what became of its image
     kDiscarded,  ///< home has no more use for the body
     kEnded,      ///< nothing is left of the body

@@ -2,6 +2,7 @@
 
 #include <sys/sendfile.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <functional>
@@ -36,6 +37,21 @@ Result<OwnedFd> private_copy(const OwnedFd& file, std::uint64_t size) {
 }
 
 }  // namespace
+
+Status read_hosted_content(const OwnedFd& file, std::uint64_t offset, std::span<std::byte> into) {
+  std::fill(into.begin(), into.end(), std::byte{0});
+  if (!file) return {};
+  const ssize_t n = pread(file.get(), into.data(), into.size(), static_cast<off_t>(offset));
+  if (n != static_cast<ssize_t>(into.size())) return errno_error("read file content");
+  return {};
+}
+
+void ContentReceiver::withdraw(std::uint32_t first) {
+  for (; contents_.all.size() > first; contents_.all.pop_back(), contents_.files.pop_back()) {
+    if (const auto inode = inode_of(contents_.files.back())) inodes_.erase(*inode);
+  }
+  incoming_.erase(incoming_.lower_bound(first), incoming_.end());
+}
 
 Result<ContentWant> ContentReceiver::on_offer(const ContentOffer& offer) {
   if (offer.first_index != contents_.all.size()) {

@@ -19,6 +19,9 @@ struct HostedContents {
   std::vector<OwnedFd> files;
 };
 
+/// Zeros for one that never came: the other side finds that they are not the content either.
+Status read_hosted_content(const OwnedFd& file, std::uint64_t offset, std::span<std::byte> into);
+
 class ContentReceiver {
  public:
   /// `store` outlives this.
@@ -27,6 +30,8 @@ class ContentReceiver {
   /// Takes up an offer, whose indices go on where the last one's ended; the answer says what is
   /// to be sent.
   Result<ContentWant> on_offer(const ContentOffer& offer);
+  /// Forgets those from `first` on, which are about to be offered anew.
+  void withdraw(std::uint32_t first);
   /// To be called before `on_offer`, so that bodies that arrive together share one transfer: waits
   /// for those of the contents that are on their way for another one, for `patience` at most.
   void await_others(const ContentOffer& offer, std::chrono::milliseconds patience);

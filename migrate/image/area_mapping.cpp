@@ -91,6 +91,12 @@ Status protect_filled(Injection& injection, const std::vector<Area>& areas) {
   return {};
 }
 
+void add_calls_to_change_plain(const Area& area, std::uint32_t flags,
+                               std::vector<InjectedCall>& calls) {
+  add_calls_to_advise(area, flags, calls);
+  if (area.protection != (PROT_READ | PROT_WRITE)) calls.push_back(call_to_protect(area, 0));
+}
+
 Status change_area(Injection& injection, const MemoryArea& have, const Area& area) {
   std::vector<InjectedCall> calls;
   add_calls_to_advise(area, area_flags(have), calls);

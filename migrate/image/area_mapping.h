@@ -19,6 +19,10 @@ void add_calls_to_map(const Area& area, std::int64_t fd, std::vector<InjectedCal
 /// their own protection here, when their pages have come.
 Status protect_filled(Injection& injection, const std::vector<Area>& areas);
 
+/// The calls that make readable and writable private memory with these `flags` into the area.
+void add_calls_to_change_plain(const Area& area, std::uint32_t flags,
+                               std::vector<InjectedCall>& calls);
+
 /// Makes a mapping of other advice or protection, as `have` says, into the area.
 Status change_area(Injection& injection, const MemoryArea& have, const Area& area);
 

@@ -39,28 +39,6 @@ const char* why_unmovable(const MemoryArea& area) {
   return nullptr;
 }
 
-/// Fields 26 to 51 of /proc/PID/stat (proc(5)).
-Result<MemoryFields> read_memory_fields(pid_t pid) {
-  DROVER_TRY(const std::string stat, read_proc_file(proc_path(pid, "stat")));
-  const auto name_end = stat.rfind(')');
-  if (name_end == std::string::npos) return unexpected_state("cannot parse /proc/PID/stat");
-  std::array<std::uint64_t, 53> field{};
-  const char* p = stat.c_str() + name_end + 4;  // ") S "
-  for (std::size_t i = 4; i < field.size() && *p; ++i) {
-    char* end = nullptr;
-    field[i] = *p == '-' ? static_cast<std::uint64_t>(std::strtoll(p, &end, 10))
-                         : std::strtoull(p, &end, 10);
-    p = *end == ' ' ? end + 1 : end;
-  }
-  MemoryFields m;
-  m.start_code = field[26], m.end_code = field[27], m.start_stack = field[28];
-  m.start_data = field[45], m.end_data = field[46], m.start_brk = field[47];
-  m.arg_start = field[48], m.arg_end = field[49];
-  m.env_start = field[50], m.env_end = field[51];
-  if (m.start_code == 0) return Error{EACCES, "read the memory fields of the process"};
-  return m;
-}
-
 /// If the thread was stopped inside the vDSO, lets it go on to the first instruction outside:
 /// its half-done reading of the clock belongs to this machine. Signals wait meanwhile.
 Status step_out_of(const TracedThread& thread, const ForeignMemory& memory, ForeignRange vdso) {
@@ -112,6 +90,33 @@ Status step_out_of(const TracedThread& thread, const ForeignMemory& memory, Fore
 }
 
 }  // namespace
+
+// Fields 26 to 51 of /proc/PID/stat (proc(5)).
+Result<MemoryFields> read_memory_fields(pid_t pid) {
+  DROVER_TRY(const std::string stat, read_proc_file(proc_path(pid, "stat")));
+  const auto name_end = stat.rfind(')');
+  if (name_end == std::string::npos) return unexpected_state("cannot parse /proc/PID/stat");
+  std::array<std::uint64_t, 53> field{};
+  const char* p = stat.c_str() + name_end + 4;  // ") S "
+  for (std::size_t i = 4; i < field.size() && *p; ++i) {
+    char* end = nullptr;
+    field[i] = *p == '-' ? static_cast<std::uint64_t>(std::strtoll(p, &end, 10))
+                         : std::strtoull(p, &end, 10);
+    p = *end == ' ' ? end + 1 : end;
+  }
+  MemoryFields m;
+  m.start_code = field[26], m.end_code = field[27], m.start_stack = field[28];
+  m.start_data = field[45], m.end_data = field[46], m.start_brk = field[47];
+  m.arg_start = field[48], m.arg_end = field[49];
+  m.env_start = field[50], m.env_end = field[51];
+  if (m.start_code == 0) return Error{EACCES, "read the memory fields of the process"};
+  return m;
+}
+
+ForeignRange argument_pages(const MemoryFields& memory) {
+  const std::uint64_t end = (memory.env_end + kPageSize - 1) / kPageSize * kPageSize;
+  return {ForeignAddress(memory.arg_start / kPageSize * kPageSize), ForeignAddress(end)};
+}
 
 std::uint32_t area_flags(const MemoryArea& area) {
   const AreaFlags& f = area.flags;

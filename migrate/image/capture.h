@@ -112,6 +112,11 @@ class HomeContents {
   std::uint32_t vdso_index_ = 0;
 };
 
+/// All but `brk`.
+Result<MemoryFields> read_memory_fields(pid_t pid);
+/// The pages of the program's arguments and environment: ps(1) reads them, so they stay.
+ForeignRange argument_pages(const MemoryFields& memory);
+
 /// Area::Flag bits of a mapping.
 std::uint32_t area_flags(const MemoryArea& area);
 

@@ -1,10 +1,7 @@
 #include "migrate/image/content_transfer.h"
 
-#include <poll.h>
-
 #include <algorithm>
-
-#include "common/keepalive.h"
+#include <utility>
 
 namespace drover {
 namespace {
@@ -12,21 +9,6 @@ namespace {
 /// Small, so that there is a sign of life in time on a slow link.
 constexpr std::uint64_t kTransferPiece = 128 << 10;
 constexpr std::chrono::seconds kAnswerTimeout{20};
-constexpr std::chrono::milliseconds kSignPeriod{1000};
-
-Result<Frame> await_answer(SecureChannel& channel, const SignOfLife& alive) {
-  const auto deadline = std::chrono::steady_clock::now() + kAnswerTimeout;
-  for (;;) {
-    DROVER_TRY(std::optional<Frame> answer, channel.receive());
-    if (answer) return *std::move(answer);
-    if (std::chrono::steady_clock::now() >= deadline)
-      return Error{ETIMEDOUT, "wait for the reply to a content offer"};
-    pollfd ready{channel.poll_fd(), POLLIN, 0};
-    poll(&ready, 1, static_cast<int>(kSignPeriod.count()));
-    keep_alive();
-    if (alive) DROVER_CHECK(alive());
-  }
-}
 
 }  // namespace
 
@@ -42,39 +24,54 @@ Result<ReceivedPiece> parse_content_piece(const std::vector<Content>& contents, 
   return ReceivedPiece{head.index, head.offset, data};
 }
 
-Result<std::uint64_t> send_contents(SecureChannel& channel, std::uint32_t first_index,
-                                    const std::vector<Content>& contents, const ContentReader& read,
-                                    const SignOfLife& alive) {
-  if (contents.empty()) return std::uint64_t{0};
-  DROVER_CHECK(channel.send(static_cast<std::uint16_t>(FrameType::kOfferContent),
-                            ContentOffer{first_index, contents}.encode()));
-  DROVER_TRY(const Frame answer, await_answer(channel, alive));
-  if (answer.type == static_cast<std::uint16_t>(FrameType::kFailed)) {
-    WireReader r(answer.payload);
-    return refusal(r.text());
+Result<ContentSender> ContentSender::offer(SecureChannel& channel, std::uint32_t first_index,
+                                           const std::vector<Content>& contents,
+                                           ContentReader read) {
+  DROVER_CHECK(
+      channel.send(type(FrameType::kOfferContent), ContentOffer{first_index, contents}.encode()));
+  ContentSender sender;
+  sender.channel_ = &channel;
+  sender.read_ = std::move(read);
+  sender.first_index_ = first_index;
+  for (const Content& content : contents) sender.sizes_.push_back(content.size);
+  sender.answer_due_ = std::chrono::steady_clock::now() + kAnswerTimeout;
+  return sender;
+}
+
+Result<std::uint64_t> ContentSender::step() {
+  if (awaits_answer()) DROVER_CHECK(take_answer());
+  if (wanted_.empty()) return std::uint64_t{0};
+  const ContentPiece head{wanted_.front(), 0, offset_};
+  const std::uint64_t size = sizes_[head.index - first_index_];
+  piece_.resize(std::min(kTransferPiece, size - offset_));
+  DROVER_CHECK(read_(head.index, offset_, piece_));
+  DROVER_CHECK(
+      channel_->send(type(FrameType::kContent), std::as_bytes(std::span(&head, 1)), piece_));
+  offset_ += piece_.size();
+  if (offset_ == size) {
+    wanted_.pop_front();
+    offset_ = 0;
   }
-  if (answer.type != static_cast<std::uint16_t>(FrameType::kWantContent)) {
+  return piece_.size();
+}
+
+Status ContentSender::take_answer() {
+  DROVER_TRY(const std::optional<Frame> answer, channel_->receive());
+  if (!answer) {
+    if (std::chrono::steady_clock::now() < *answer_due_) return {};
+    return Error{ETIMEDOUT, "wait for the reply to a content offer"};
+  }
+  if (answer->type == type(FrameType::kFailed)) return failure_of(*answer);
+  if (answer->type != type(FrameType::kWantContent))
     return malformed("unexpected reply to a content offer");
-  }
-  DROVER_TRY(const ContentWant want, ContentWant::decode(answer.payload));
-  Bytes buffer(kTransferPiece);
-  std::uint64_t sent = 0;
+  DROVER_TRY(const ContentWant want, ContentWant::decode(answer->payload));
   for (const std::uint32_t index : want.indices) {
-    if (index < first_index || index - first_index >= contents.size()) {
+    if (index < first_index_ || index - first_index_ >= sizes_.size())
       return malformed("request for content that was not offered");
-    }
-    const std::uint64_t size = contents[index - first_index].size;
-    for (std::uint64_t offset = 0; offset < size; offset += kTransferPiece) {
-      const std::span<std::byte> piece(buffer.data(), std::min(kTransferPiece, size - offset));
-      DROVER_CHECK(read(index, offset, piece));
-      const ContentPiece head{index, 0, offset};
-      DROVER_CHECK(channel.send(static_cast<std::uint16_t>(FrameType::kContent),
-                                std::as_bytes(std::span(&head, 1)), piece));
-      if (alive) DROVER_CHECK(alive());
-      sent += piece.size();
-    }
+    if (sizes_[index - first_index_] > 0) wanted_.push_back(index);
   }
-  return sent;
+  answer_due_.reset();
+  return {};
 }
 
 }  // namespace drover

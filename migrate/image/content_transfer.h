@@ -1,11 +1,13 @@
 // Contents of mapped files on a data channel: offered by key, sent only where wanted.
 #pragma once
 
+#include <chrono>
+#include <deque>
 #include <functional>
+#include <optional>
 
 #include "common/net/secure_channel.h"
 #include "migrate/image/image.h"
-#include "migrate/image/page_stream.h"
 
 namespace drover {
 
@@ -23,11 +25,29 @@ struct ReceivedPiece {
 /// Reads a kContent frame. Refuses a piece that does not lie in one of `contents`.
 Result<ReceivedPiece> parse_content_piece(const std::vector<Content>& contents, ByteView payload);
 
-/// Offers `contents`, numbered from `first_index` on, waits for what is wanted and sends that.
-/// Meanwhile calls `alive` at least once a second if the channel takes as much. Gives the bytes of
-/// content sent.
-Result<std::uint64_t> send_contents(SecureChannel& channel, std::uint32_t first_index,
-                                    const std::vector<Content>& contents, const ContentReader& read,
-                                    const SignOfLife& alive = {});
+class ContentSender {
+ public:
+  /// Offers `contents`, numbered from `first_index` on. `channel` outlives the sender.
+  static Result<ContentSender> offer(SecureChannel& channel, std::uint32_t first_index,
+                                     const std::vector<Content>& contents, ContentReader read);
+
+  /// Takes the answer if it has come, or sends a piece of what is wanted: gives its bytes.
+  Result<std::uint64_t> step();
+  bool awaits_answer() const { return answer_due_.has_value(); }
+  bool done() const { return !awaits_answer() && wanted_.empty(); }
+
+ private:
+  ContentSender() = default;
+  Status take_answer();
+
+  SecureChannel* channel_ = nullptr;
+  ContentReader read_;
+  std::uint32_t first_index_ = 0;
+  std::vector<std::uint64_t> sizes_;
+  std::optional<std::chrono::steady_clock::time_point> answer_due_;
+  std::deque<std::uint32_t> wanted_;
+  std::uint64_t offset_ = 0;  // in the first of them
+  Bytes piece_;
+};
 
 }  // namespace drover

@@ -45,11 +45,6 @@ constexpr std::int64_t kMaxClock = INT64_MAX / 2;
 constexpr std::uint8_t kAllIsKnown = 3;
 constexpr std::int32_t kMaxPid = 4'194'304;  // PID_MAX_LIMIT, include/linux/threads.h
 
-bool is_page_range(const ForeignRange& range) {
-  return range.start < range.end && range.start.value() % kPageSize == 0 &&
-         range.end.value() % kPageSize == 0 && range.end.value() <= kUserEnd;
-}
-
 /// Whether a stretch of a file can be mapped: an offset and a length as mmap(2) takes them.
 bool is_file_range(std::uint64_t offset, std::uint64_t size) {
   return offset % kPageSize == 0 && size <= kUserEnd &&
@@ -176,6 +171,11 @@ Status check_threads(const std::vector<ThreadState>& threads) {
 }
 
 }  // namespace
+
+bool is_page_range(const ForeignRange& range) {
+  return range.start < range.end && range.start.value() % kPageSize == 0 &&
+         range.end.value() % kPageSize == 0 && range.end.value() <= kUserEnd;
+}
 
 Bytes Identity::encode() const {
   WireWriter w;

@@ -18,6 +18,9 @@
 
 namespace drover {
 
+/// Whether it is whole pages that a process can have.
+bool is_page_range(const ForeignRange& range);
+
 /// Who the process is: enough to make its place on another node.
 struct Identity {
   std::string job;
@@ -48,6 +51,8 @@ struct Content {
   std::uint64_t mapped_size = 0;
   std::uint8_t is_public = 0;  // anybody may read the file: the cache may share it
   std::string path;
+
+  bool operator==(const Content&) const = default;
 };
 
 struct ContentOffer {

@@ -1,52 +1,76 @@
 // Pages of memory on a data channel.
 //
-// They are compressed while the link is what holds them up: as long as the socket has enough to
-// send for the time that this takes. The payload of such a kPages is a zstd frame (RFC 8878) that
-// states its size, and its address has kCompressedPages added.
+// They are compressed while the link is what holds them up: as long as it has enough to send for
+// the time that this takes. The payload of such a kPages is a zstd frame (RFC 8878) that states its
+// size, and its address has kCompressedPages added.
 #pragma once
 
 #include <functional>
+#include <memory>
 
+#include "common/net/pacer.h"
 #include "common/net/secure_channel.h"
 #include "common/process/foreign_memory.h"
-#include "common/process/page_map.h"
 #include "migrate/image/image.h"
+
+struct ZSTD_CCtx_s;
 
 namespace drover {
 
 /// Called again and again during long work, so that others hear that it goes on.
 using SignOfLife = std::function<Status()>;
+using ReadPages = std::function<Status(ForeignAddress, std::span<std::byte>)>;
+using WritePages = std::function<Status(ForeignAddress, ByteView)>;
 
 inline constexpr std::uint64_t kCompressedPages = 1;
+/// Bytes in a frame. Few, so that there is a sign of life in time on a slow link.
+inline constexpr std::uint64_t kPagesAtOnce = 128 << 10;
 
 enum class ZeroPages : bool {
   kCompressed,
-  /// Those of private anonymous memory, which a new body has anyway. Only when leaving home: P
-  /// keeps some pages, and would never learn that the body has cleared one.
-  kLeftOut,
+  kLeftOut,  ///< the receiver has zeros there anyway
 };
 
-/// Sends the pages of these areas that hold content of the process's own, and all of `also`.
-/// Gives the bytes of memory sent, before compression.
-using ReadPages = std::function<Status(ForeignAddress, std::span<std::byte>)>;
-Result<std::uint64_t> send_pages(SecureChannel& channel, const ReadPages& read,
-                                 const PageMap& pages, const std::vector<Area>& areas,
-                                 ZeroPages zeros, const std::vector<ForeignRange>& also = {},
-                                 const SignOfLife& alive = {});
+class PageSender {
+ public:
+  /// `channel` outlives this.
+  explicit PageSender(SecureChannel& channel) : channel_(&channel), pacer_(channel) {}
 
-/// Why an image could not be sent to a guest. One that gives up says why and hangs up, which is all
-/// that the sender notices.
-Error why_not_sent(SecureChannel& guest, const Error& noticed);
+  /// At most kPagesAtOnce.
+  Status send(ForeignAddress at, ByteView pages, ZeroPages zeros);
+  /// The receiver gets so many bytes in another way.
+  void count_as_saved(std::uint64_t bytes);
+  /// It has been told nothing of so many bytes that it has to be sent some as they are.
+  void count_as_unchanged(std::uint64_t bytes) { unsaid_ += bytes; }
+  bool owes_sign_of_life() const;
+
+  Pacer& pacer() { return pacer_; }
+  /// Bytes of memory so far, and how many of them were not on the wire.
+  std::uint64_t bytes() const { return bytes_; }
+  std::uint64_t saved() const { return saved_; }
+
+ private:
+  struct FreeContext {
+    void operator()(ZSTD_CCtx_s* context) const;
+  };
+  Status send_run(ForeignAddress at, ByteView pages, bool compress);
+  ByteView compressed(ByteView pages);
+
+  SecureChannel* channel_;
+  Pacer pacer_;
+  Bytes compressed_;
+  std::unique_ptr<ZSTD_CCtx_s, FreeContext> context_;
+  std::uint64_t bytes_ = 0;
+  std::uint64_t saved_ = 0;
+  std::uint64_t unsaid_ = 0;  // since the last frame
+};
 
 /// The bytes of memory that a kPages frame claims to hold.
 std::uint64_t size_of_pages(ByteView frame);
 
-/// Has the pages of one kPages frame written. `allowed` is where pages may go: the areas of the
-/// layout; anything else is refused.
-using WritePages = std::function<Status(ForeignAddress, ByteView)>;
+/// Has the pages of one kPages frame written. `allowed` is where pages may go, in order; anything
+/// else is refused.
 Result<std::uint64_t> receive_pages(const WritePages& write, const std::vector<Area>& allowed,
-                                    ByteView frame);
-Result<std::uint64_t> receive_pages(const ForeignMemory& memory, const std::vector<Area>& allowed,
                                     ByteView frame);
 
 }  // namespace drover

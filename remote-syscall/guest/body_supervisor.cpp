@@ -88,6 +88,23 @@ Status BodySupervisor::group_stop() {
   return shortcuts_.flush();
 }
 
+Status BodySupervisor::while_stopped(const std::function<Status()>& work) {
+  std::vector<ThreadSupervisor*> held;
+  Status outcome;
+  for (ThreadSupervisor& thread : threads_) {
+    if (!outcome || ended() || !thread.state().is(RunState::kRunning)) continue;
+    outcome = thread.group_stop();
+    held.push_back(&thread);
+  }
+  if (outcome) outcome = ended() ? process_gone("the process has exited") : work();
+  for (ThreadSupervisor* thread : held) {
+    if (ended() || thread->state().gone() || !thread->state().frozen()) continue;
+    if (const Status runs = thread->run(); !runs) outcome = runs;
+  }
+  forget_ended();
+  return outcome;
+}
+
 // Also those that had been stopped for a move that came to nothing.
 Status BodySupervisor::group_continue() {
   if (!std::exchange(stopped_, false))

@@ -47,6 +47,9 @@ class BodySupervisor {
   /// wait for home need not be stopped for it.
   Status group_stop();
 
+  /// Does `work` while no thread runs. Those that wait for home are not stopped for it.
+  Status while_stopped(const std::function<Status()>& work);
+
   /// All of it.
   bool frozen() const;
   /// The body is gone; home has been told how.

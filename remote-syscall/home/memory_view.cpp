@@ -15,6 +15,7 @@
 #include <cstring>
 
 #include "common/process/taken_descriptor.h"
+#include "common/process/userfaultfd.h"
 #include "common/protocol.h"
 #include "remote-syscall/body_messages.h"
 #include "remote-syscall/home/descriptors.h"
@@ -28,14 +29,6 @@ constexpr std::size_t kMostCalls = 64;
 constexpr std::array<std::byte, kPageSize> kNoPage{};
 
 uffdio_range range_of(ForeignRange range) { return {range.start.value(), range.size()}; }
-
-/// One of ours for a process's.
-Result<OwnedFd> get_descriptor(pid_t pid, std::uint64_t number) {
-  const OwnedFd process(static_cast<int>(syscall(SYS_pidfd_open, pid, 0)));
-  OwnedFd fd(static_cast<int>(syscall(SYS_pidfd_getfd, process.get(), number, 0)));
-  if (!fd) return errno_error("get a descriptor of the process");
-  return fd;
-}
 
 Status send_descriptor(const OwnedFd& socket, const OwnedFd& fd) {
   char byte = 0;
@@ -118,15 +111,6 @@ Result<OwnedFd> make_for_all(Injection& injection, const ForeignMemory& memory,
   return get_descriptor(memory.pid(), numbers.add(made));
 }
 
-/// Faults that others make are errors.
-Result<OwnedFd> make_for_itself(Injection& injection, const ForeignMemory& memory) {
-  BorrowedNumbers numbers(injection);
-  DROVER_TRY(const std::uint64_t made,
-             injection.call("userfaultfd", SYS_userfaultfd,
-                            {O_CLOEXEC | O_NONBLOCK | UFFD_USER_MODE_ONLY}));
-  return get_descriptor(memory.pid(), numbers.add(made));
-}
-
 }  // namespace
 
 Result<std::unique_ptr<MemoryView>> MemoryView::over(Injection& injection, ForeignMemory& memory,
@@ -137,7 +121,7 @@ Result<std::unique_ptr<MemoryView>> MemoryView::over(Injection& injection, Forei
                                ? make_for_all(injection, memory, scratch)
                                : refusal("its guest supervisor does not support memory requests");
   const bool for_all = faults.ok();
-  if (!for_all) faults = make_for_itself(injection, memory);
+  if (!for_all) faults = make_user_mode_userfaultfd(injection, memory.pid());
   if (!faults) return faults.error();
   uffdio_api api{};
   api.api = UFFD_API;

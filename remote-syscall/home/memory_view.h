@@ -72,6 +72,8 @@ class MemoryView {
 
   /// Covers areas that have been made since, but for some.
   Status cover(const std::vector<ForeignRange>& but = {});
+  /// The same for who knows all its `areas`.
+  void cover(const std::vector<MemoryArea>& areas, const std::vector<ForeignRange>& but);
   /// Whether an area that begins there is.
   bool covers(ForeignAddress start) const {
     return std::ranges::binary_search(covered_, start, {}, &ForeignRange::start);
@@ -85,7 +87,6 @@ class MemoryView {
   static constexpr std::chrono::milliseconds kShownFor{20};
 
  private:
-  void cover(const std::vector<MemoryArea>& areas, const std::vector<ForeignRange>& but);
   MemoryView(OwnedFd faults, ForeignMemory& memory, const Scratch& scratch, bool user_only)
       : faults_(std::move(faults)), memory_(&memory), scratch_(scratch), user_only_(user_only) {
     memory.avoid_userfaults(scratch.range());

@@ -1,13 +1,11 @@
 // A process that holds memory, changes some of it steadily, and notes when it did not run: what
 // move moves. Every millisecond it asks for its parent (a forwarded call) and looks at the clock;
 // each gap is a line on stdout: when it ended (seconds since the epoch), how long it was (ms).
-// SIGUSR1 makes it change five per cent of its memory at once, and then say "changed".
 //
 // Usage: resident_bench MEGABYTES DIRTY_MEGABYTES_PER_SECOND [RESERVED_TERABYTES]
 #include <sys/mman.h>
 #include <unistd.h>
 
-#include <csignal>
 #include <cstdint>
 #include <cstdio>
 #include <cstdlib>
@@ -18,8 +16,6 @@ namespace {
 constexpr std::size_t kPage = 4096;
 constexpr double kTick = 0.001;
 constexpr double kGap = 0.004;  // shorter ones are the scheduler's, and would only be many
-
-volatile std::sig_atomic_t change_asked = 0;
 
 double now() {
   timespec t;
@@ -60,7 +56,6 @@ int main(int argc, char** argv) {
   for (std::size_t i = 0; i < pages * kWords; ++i) memory[i] = next_random();
   const auto change = [&](std::size_t page) { memory[page % pages * kWords] = next_random(); };
 
-  std::signal(SIGUSR1, [](int) { change_asked = 1; });
   std::setvbuf(stdout, nullptr, _IOLBF, 0);
   std::puts("ready");
   // By the clock that all nodes share: a program that CRIU restored elsewhere sees a jump of
@@ -76,10 +71,5 @@ int main(int argc, char** argv) {
     owed += dirty_pages_per_s * (time - last < kGap ? time - last : kTick);
     last = time;
     for (; owed >= 1; --owed) change(next_random());
-    if (change_asked) {
-      change_asked = 0;
-      for (std::size_t i = 0; i < pages; i += 20) change(i);
-      std::puts("changed");
-    }
   }
 }

@@ -106,8 +106,10 @@ class Copy:
 class CopyingLab(FaultLab):
     """A lab in which all copies of programs/computes are watched all the time."""
 
-    def __init__(self, nodes, lease):
+    def __init__(self, nodes, lease, pre_copy=True):
         super().__init__(nodes, lease)
+        if not pre_copy:
+            self.switch_off_pre_copy()
         self.prepare({})
         self._known = {}
         self._ends = threading.Event()

@@ -19,7 +19,7 @@ MATRIX = ROOT / "docs" / "fault-matrix.md"
 
 PATIENCE = 25  # seconds after which a process that neither runs nor has ended counts as hung
 # The shortest lease: who is lost is lost soon.
-BASE = "node-name = {}\nallow-root-jobs = yes\nlease-seconds = 8\n"
+BASE = "node-name = {}\nallow-root-jobs = yes\nlease-seconds = 8\npre-copy-from-kb = 1\n"
 
 
 def fault_points():
@@ -167,6 +167,10 @@ class FaultLab:
         self.conf = BASE.replace("= 8", f"= {lease}")
         self.faults = dict.fromkeys(self.lab.nodes)  # nothing is configured yet
         self.inits = {node: status["init"] for node, status in self.lab.status().items()}
+
+    def switch_off_pre_copy(self):
+        """For the daemons that are started from now on."""
+        self.conf = self.conf.replace("pre-copy-from-kb = 1", "pre-copy-from-kb = 0")
 
     def root(self, node):
         return Path(f"/proc/{self.inits[node]}/root")

@@ -213,6 +213,7 @@ def test_a_long_freeze_in_the_middle_of_a_move_costs_nothing(fault_lab, step, pl
 
 def test_a_long_freeze_costs_nothing_if_there_is_no_room_for_the_image_that_comes_home(fault_lab):
     lab = fault_lab.lab
+    fault_lab.switch_off_pre_copy()
     fault_lab.prepare({"n1": "deputy.home.recalled:delay=1000"})
     job = NumberedJob(lab, ballast_mb=250, every_ms=20)
     job.progress(2)

@@ -69,14 +69,14 @@ def test_a_signal_that_crosses_the_end_of_its_thread_is_anothers(three):
 
 
 def test_the_end_of_a_thread_that_a_hop_has_lost_is_told_again(fault_lab):
-    fault_lab.prepare({"n1": "deputy.hop.connected:delay=2500"})
+    fault_lab.prepare({"n1": "deputy.hop.prepared:delay=2500"})
     lab = fault_lab.lab
     began = time.monotonic()
     job = Crowd(lab, "leave", "5000", user=None)
     job.migrate("n2")
     time.sleep(max(0.0, began + 3.5 - time.monotonic()))
     mover = lab.popen("n1", ["mosmigrate", job.pid, "n3"])
-    wait_until(lambda: "fault point deputy.hop.connected: " in fault_lab.log("n1").read_text(),
+    wait_until(lambda: "fault point deputy.hop.prepared: " in fault_lab.log("n1").read_text(),
                what="the hop", timeout=5)
     deafen(lab, "n1", "n2")
     assert mover.wait(timeout=40) == 0

@@ -41,7 +41,7 @@ def status(lab, *options):
 
 @pytest.mark.gate
 def test_a_move_out_a_hop_and_a_move_home_can_be_followed(lab):
-    made = lab(3)
+    made = lab(3, conf=["pre-copy-from-kb = 1"])
     job = NumberedJob(made)
     job.migrate("n2")
     assert made.exec("n1", ["mosctl", "debug"], user=1000, check=False).returncode == 1
@@ -53,14 +53,15 @@ def test_a_move_out_a_hop_and_a_move_home_can_be_followed(lab):
     job.migrate("n3")
     assert_logged(made, "n1", 2, ["job state: away -> hopping", *steps("migrated.home."), *steps("deputy.hop."),
                                   "job state: hopping -> away"])
-    assert_logged(made, "n2", 2, ["guest state: serving -> leaving",
-                                  *steps("guest.leave.", but=["guest.leave.discarded"])])
+    assert_logged(made, "n2", 1, ["guest state: serving -> preparing to leave", "step guest.leave.prepared"])
+    assert_logged(made, "n2", 2, ["guest state: preparing to leave -> leaving",
+                                  *steps("guest.leave.", but=["guest.leave.prepared", "guest.leave.discarded"])])
     assert_logged(made, "n3", 2, [*steps("migrated.target."), "place state: prepared -> in use",
                                   *steps("guest.image."), "guest state: awaiting commit -> serving"])
 
     job.migrate("home")
     assert_logged(made, "n1", 2, ["job state: away -> coming home", *steps("deputy.home."),
-                                  "job state: coming home -> home"], ["deputy state: serving -> home"])
+                                  "job state: coming home -> home"], ["deputy state: receiving -> home"])
     assert_logged(made, "n3", 2, [*steps("guest.leave.", but=["guest.leave.connected"]),
                                   "guest state: discarded -> ended"])
 
@@ -91,5 +92,5 @@ def test_a_restart_ends_it_and_the_next_daemon_reaches_the_old_deputy(lab):
     assert not traced(made, "n1", 2)
     made.exec("n1", ["mosctl", "debug"])
     job.migrate("home")
-    assert_logged(made, "n1", 2, steps("deputy.home."))
+    assert_logged(made, "n1", 2, steps("deputy.home.", but=["deputy.home.pre-copied"]))
     job.finish()

@@ -21,7 +21,7 @@ LONG_SLEEP = 20  # seconds
 
 @pytest.fixture(scope="module")
 def shared_lab():
-    made = CopyingLab(3, 8)
+    made = CopyingLab(3, 8, pre_copy=False)  # a wave strikes while an image fills the deputy
     yield made
     made.down()
 

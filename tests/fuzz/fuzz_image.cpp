@@ -7,6 +7,7 @@
 #include "common/process/scratch.h"
 #include "migrate/image/content_transfer.h"
 #include "migrate/image/image.h"
+#include "migrate/image/stage.h"
 
 using namespace drover;
 
@@ -115,6 +116,15 @@ void check_piece(ByteView bytes) {
   require(piece->offset + piece->data.size() <= contents[piece->index].size);
 }
 
+void check_round(ByteView bytes) {
+  round_trip<Round>(bytes);
+  const auto round = Round::decode(bytes);
+  if (!round) return;
+  for (const Area& area : round->areas)
+    require(is_page_range(Stage::place_of(area.range)) &&
+            !area.range.overlaps(Stage::place_of(area.range)));
+}
+
 void change(Bytes& message, ByteView how) {
   for (; how.size() >= 3; how = how.subspan(3)) {
     const std::size_t at =
@@ -138,7 +148,11 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
                                good_layout().encode(),
                                good_state().encode(),
                                HopOrder{"10.0.0.1:7000", {}, {}, 3}.encode(),
-                               encode_record(ClockReading{1, 1})};
+                               encode_record(ClockReading{1, 1}),
+                               Round{{{pages(20, 4)}, {pages(90, 9)}}, {pages(30, 2)}}.encode(),
+                               PrepareOrder{1, HopOrder{"10.0.0.1:7000", {}, {}, 3}}.encode(),
+                               HeldPages{pages(20, 1).start, {PageDigest(), PageDigest()}}.encode(),
+                               encode_same_pages(pages(20, 4))};
   if (size < 2) return 0;
   ByteView bytes(reinterpret_cast<const std::byte*>(data) + 2, size - 2);
   const std::size_t which = data[0] % std::size(good);
@@ -173,6 +187,17 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
     case 7:
       if (const auto clock = ClockReading::decode(bytes)) require(clock->monotonic_ns >= 0);
       break;
+    case 8:
+      check_round(bytes);
+      break;
+    case 9:
+      round_trip<PrepareOrder>(bytes);
+      break;
+    case 10:
+      round_trip<HeldPages>(bytes);
+      break;
+    default:
+      if (const auto same = decode_same_pages(bytes)) require(same->size() <= kPagesAtOnce);
   }
   return 0;
 }

@@ -72,7 +72,9 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
   // In one go: the fuzzer watches each turn of a loop of ours.
   std::memset(arena().data(), kBefore, arena().size());
   const ForeignMemory memory(getpid(), OwnedFd{});
-  const auto written = receive_pages(memory, areas_of(allowed), frame);
+  const auto written =
+      receive_pages([&](ForeignAddress at, ByteView pages) { return memory.write(at, pages); },
+                    areas_of(allowed), frame);
   static const Bytes untouched(kPageSize, std::byte{kBefore});
   std::uint64_t changed = 0;
   for (std::uint64_t page = 0; page < kPages; ++page) {

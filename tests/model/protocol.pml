@@ -37,6 +37,9 @@
 #ifndef EXITS
 #define EXITS 0
 #endif
+#ifndef PREPARES
+#define PREPARES 0 /* moves from a guest that begin while its body runs */
+#endif
 #ifndef KEEP
 #define KEEP 0 /* P's memory is kept: it may go on from where it left if its body is lost */
 #endif
@@ -62,7 +65,8 @@
 
 mtype:frame = {
   kHop, kImageEnd, kReady, kFailed, kCommit, kRunning, kRecall, kImageRefused, kImageSent,
-  kDiscard, kHeartbeat, kEnded, kCall, kReply, kAction, kExit, kNeedHome
+  kDiscard, kHeartbeat, kEnded, kCall, kReply, kAction, kExit, kNeedHome, kPrepare, kPrepared,
+  kUnprepare
 }
 mtype:call_end = { kDone, kDisturbed, kHeld }
 
@@ -71,7 +75,8 @@ mtype:home = { pRuns, pStopped, pHollow, pEnded }
 /* The deputy, by what it is at. */
 mtype:deputy = {
   dNone, dConnected, dFrozen, dAgree, dCommit, dEndBody, dServe, dTakeImage, dRebuild, dAwaitAnswer,
-  dHopOpen, dAwaitHop, dCommitHop, dHopEndBody, dBodyLost, dOver, dLost, dDead
+  dHopOpen, dAwaitHop, dCommitHop, dHopEndBody, dBodyLost, dOver, dLost, dDead, dPreCopyHome,
+  dPreCopyHop
 }
 /* A guest, by what it is at. */
 mtype:guest = {
@@ -98,6 +103,8 @@ byte moves = MOVES;
 byte faults = FAULTS;
 byte disturbances = DISTURBANCES;
 byte needs = NEEDS;
+byte prepares = PREPARES;
+bool unprepare_due;      /* Deputy::unprepares_due_ */
 byte home_clock = OFF;   /* since kCommit was sent, or since home has broken off */
 bool whole;              /* P has all that it had, and nothing that it has done since had an effect */
 bool left_noted;         /* what it had declared when it left */
@@ -117,12 +124,13 @@ byte late[2];
 bool has_run[2];
 bool from_guest[2];      /* the image comes from the other guest */
 bool leaves_home[2];
+bool preparing[2];       /* it has yet to say kPrepared */
 bool node_dead[2];
 bool blamed[2];          /* a fault has hit this guest, its node, or its link to home */
 
 /* A connection between the deputy and a guest: what is under way, which ends are open. */
-chan to_guest[2] = [5] of { mtype:frame, byte, mtype:call_end };
-chan to_home[2] = [6] of { mtype:frame, byte, byte };
+chan to_guest[2] = [5 + 2 * PREPARES] of { mtype:frame, byte, mtype:call_end };
+chan to_home[2] = [6 + 2 * PREPARES] of { mtype:frame, byte, byte };
 bool home_end[2], guest_end[2];
 bool cut_down[2], cut_up[2];           /* nothing gets through from home, to home */
 bool cut_hop;                          /* nor between the two other nodes */
@@ -141,6 +149,8 @@ hidden byte n, k;
 #else
 #define IMAGE_OF(i) (b_calls[i] | (b_noted[i] << 4))
 #endif
+#define PRE_COPIES (d == dPreCopyHome || d == dPreCopyHop)
+#define SERVES (d == dServe || PRE_COPIES)
 #define DEPUTY_LIVES (d != dNone && d != dOver && d != dLost && d != dDead)
 
 /* Invariant 1: one copy. */
@@ -407,13 +417,14 @@ inline body_frame(word, number, what) {
   if
   :: word == kCall -> on_call(number, what)
   :: word == kAction -> p_noted = true
+  :: word == kUnprepare -> unprepare_due = false
   :: word == kExit ->
      p = pEnded;
      over()
   :: else
   fi
 }
-/* Deputy::rebuild_at_home, up to the order. */
+/* Deputy::recall. */
 inline recall() {
   begin_recall();
   if
@@ -448,6 +459,32 @@ inline fail_hop() {
   d = dAwaitAnswer
 #endif
 }
+/* Deputy::fail_move before the recall: the body has not been stopped. */
+inline unprepare() {
+  tell_guest(cur, kUnprepare, 0, kDone);
+  unprepare_due = true;
+  if
+  :: target != NONE ->
+     close_home_end(target);
+     target = NONE
+  :: else
+  fi;
+  d = dServe
+}
+/* Deputy::prepare_hop, at its end. */
+inline order_hop() {
+  begin_recall(); /* step deputy.hop.prepared */
+  tell_guest(cur, kHop, 0, kDone);
+  answer_due = true;
+  source_gone = false;
+  d = dAwaitHop /* step deputy.hop.ordered */
+}
+inline end_pre_copy() {
+  if
+  :: d == dPreCopyHome -> recall() /* step deputy.home.pre-copied */
+  :: else -> order_hop()
+  fi
+}
 inline give_up_hop() {
   tell_guest(target, kDiscard, 0, kDone);
 #ifdef NO_WAIT_FOR_END_OF_HOP
@@ -472,6 +509,7 @@ inline finish_hop() {
 #ifndef ANSWER_STAYS_DUE
   answer_due = false;
 #endif
+  unprepare_due = false;
   source_gone = false;
   recalling = false;
   tell_guest(cur, kHeartbeat, 0, kDone);
@@ -494,10 +532,11 @@ end:
        recalling = false;
        in_call = false;
        last_call = 0;
+       unprepare_due = false;
        d = dConnected /* step deputy.outbound.connected */
      }
   :: atomic {
-       d == dConnected && p == pRuns -> /* step deputy.outbound.contents-sent */
+       d == dConnected && p == pRuns -> /* step deputy.outbound.contents-sent, deputy.outbound.pre-copied */
        p = pStopped;
 #ifdef EXITKILL_TOO_EARLY
        exitkill = true;
@@ -593,17 +632,18 @@ end:
        :: m == kNeedHome -> recall()
        :: m == kEnded || m == kFailed -> lost(true)
        :: else ->
-          assert(m == kCall || m == kAction || m == kExit);
+          assert(m == kCall || m == kAction || m == kExit ||
+                 (unprepare_due && (m == kPrepared || m == kUnprepare)));
           body_frame(m, n, k)
        fi
      }
   :: atomic {
-       d == dServe && p == pHollow && in_call ->
+       SERVES && p == pHollow && in_call ->
        take_effect(call_made);
        reply(kDone)
      }
   :: atomic {
-       d == dServe && p == pHollow && in_call && disturbances > 0 ->
+       SERVES && p == pHollow && in_call && disturbances > 0 ->
        disturbances--;
        reply(kDisturbed)
      }
@@ -619,6 +659,45 @@ end:
        target = 1 - cur;
        open_place(target);
        d = dHopOpen
+     }
+
+  /* Pre-copy: the body runs, and is served. */
+  :: atomic {
+       d == dServe && p == pHollow && moves > 0 && prepares > 0 && !unprepare_due ->
+       moves--;
+       prepares--;
+       tell_guest(cur, kPrepare, 0, kDone);
+       d = dPreCopyHome
+     }
+  :: atomic {
+       PRE_COPIES && p == pHollow && HEARS_GUEST(cur) ->
+       to_home[cur]?m, n, k;
+       if
+       :: m == kPrepared -> end_pre_copy()
+       :: m == kNeedHome && d == dPreCopyHop ->
+          unprepare();
+          recall()
+       :: m == kNeedHome && d == dPreCopyHome -> recall()
+       :: m == kEnded || m == kFailed ->
+          unprepare();
+          lost(true)
+       :: else -> body_frame(m, n, k)
+       fi
+     }
+  :: atomic { PRE_COPIES && p == pHollow -> end_pre_copy() } /* its node needs it gone */
+  :: atomic { /* it is cancelled, or its target has failed */
+       PRE_COPIES && p == pHollow ->
+#ifdef CANCEL_IS_UNTOLD
+       unprepare_due = true;
+       d = dServe
+#else
+       unprepare()
+#endif
+     }
+  :: atomic {
+       PRE_COPIES && LOST_GUEST(cur) ->
+       unprepare();
+       lost(false)
      }
 
   /* Homecoming. */
@@ -662,7 +741,7 @@ end:
        image = 0;
        d = dNone /* step deputy.home.resumed */
      }
-  /* Deputy::stay: the guest answers once; then the body goes on where it is. */
+  /* Deputy::take_answer_turn: the guest answers once; then the body goes on where it is. */
   :: atomic {
        d == dAwaitAnswer && answer_due && HEARS_GUEST(cur) ->
        to_home[cur]?m, n, k;
@@ -687,11 +766,13 @@ end:
   :: atomic {
        d == dHopOpen && p == pHollow -> /* step deputy.hop.connected */
        tell_guest(target, kHop, 0, kDone);
-       begin_recall();
-       tell_guest(cur, kHop, 0, kDone);
-       answer_due = true;
-       source_gone = false;
-       d = dAwaitHop /* step deputy.hop.ordered */
+       if
+       :: prepares > 0 && !unprepare_due ->
+          prepares--;
+          tell_guest(cur, kPrepare, 0, kDone);
+          d = dPreCopyHop
+       :: true -> order_hop()
+       fi
      }
   :: atomic { d == dHopOpen && LOST_GUEST(target) -> fail_hop() }
   :: atomic {
@@ -754,7 +835,7 @@ end:
   :: atomic { d == dHopEndBody && home_end[target] && LOST_GUEST(target) -> close_home_end(target) }
   :: atomic { d == dHopEndBody && home_clock >= HOME_WAIT -> fail_hop() }
 
-  /* The body is lost, and P is to go on from where it left: Deputy::await_end_of_body. */
+  /* The body is lost, and P is to go on from where it left: Deputy::take_lost_turn. */
   :: atomic {
        d == dBodyLost && p == pHollow && home_clock >= HOME_WAIT ->
        reach(WENT_BACK);
@@ -769,7 +850,7 @@ end:
 
   /* P has ended under the deputy's hands. */
   :: atomic {
-       p == pEnded && (d == dServe || d == dTakeImage || d == dRebuild || d == dAwaitAnswer ||
+       p == pEnded && (SERVES || d == dTakeImage || d == dRebuild || d == dAwaitAnswer ||
                        d == dHopOpen || d == dAwaitHop || d == dBodyLost) ->
        over()
      }
@@ -840,6 +921,7 @@ inline forget(i) {
   has_run[i] = false;
   from_guest[i] = false;
   leaves_home[i] = false;
+  preparing[i] = false;
   g[i] = gNone
 }
 
@@ -953,7 +1035,12 @@ end:
        if
        :: m == kHeartbeat
        :: m == kReply -> on_reply(i, n, e)
+       :: m == kPrepare -> preparing[i] = true
+       :: m == kUnprepare ->
+          preparing[i] = false;
+          tell_home(i, kUnprepare, 0, 0)
        :: m == kRecall || m == kHop ->
+          preparing[i] = false;
           leaves_home[i] = (m == kRecall);
           g[i] = gFreeze /* step guest.leave.asked */
        :: m == kImageRefused ->
@@ -975,6 +1062,11 @@ end:
        :: m == kDiscard -> g[i] = gEnd /* step guest.leave.discarded */
        :: else -> assert(false)
        fi
+     }
+  :: atomic {
+       g[i] == gServe && preparing[i] ->
+       preparing[i] = false;
+       tell_home(i, kPrepared, 0, 0) /* step guest.leave.prepared */
      }
   :: atomic { /* Guest::beat, or LeaseAlarm */
        (g[i] == gServe || g[i] == gFreeze) && clock[i] != OFF && clock[i] >= LEASE ->
@@ -1032,7 +1124,7 @@ end:
        g[i] = gServe
      }
 
-  /* Guest::leave_for_home, Guest::leave_for */
+  /* Guest::leave */
   :: atomic {
        g[i] == gSendHome ->
        tell_home(i, kImageEnd, IMAGE_OF(i), 0);
@@ -1231,7 +1323,7 @@ end:
 #define ALL_DONE(calls) (calls == CALLS && (CALLS == 0 || effects[0] == 1) && \
                          (CALLS < 2 || effects[1] == 1))
 #define AT_HOME (p == pRuns && d == dNone && GONE(0) && GONE(1) && ALL_DONE(p_calls))
-#define AWAY(i) (p == pHollow && d == dServe && cur == i && b[i] == bRuns && GONE(1 - i) && \
+#define AWAY(i) (p == pHollow && d == dServe && !unprepare_due && cur == i && b[i] == bRuns && GONE(1 - i) && \
                  ALL_DONE(b_calls[i]) && p_noted == b_noted[i])
 #define ENDED (p == pEnded && said && GONE(0) && GONE(1))
 

@@ -25,8 +25,10 @@ CLEAN = {
     "two-faults": dict(MOVES=1, FAULTS=2, CALLS=1, NOTES=1),
     "kept": dict(KEEP=1, MOVES=2, FAULTS=1, CALLS=0, NOTES=0),
     "kept-and-two-faults": dict(KEEP=1, MOVES=1, FAULTS=2, CALLS=1, NOTES=1),
+    "pre-copy": dict(PREPARES=1, MOVES=2, FAULTS=1, CALLS=0, NOTES=0),
 }
 LARGE = {
+    "pre-copy-and-a-call": dict(PREPARES=1, MOVES=2, FAULTS=0, CALLS=1, NOTES=1, NEEDS=1),
     "a-disturbed-call": dict(MOVES=2, FAULTS=1, CALLS=1, NOTES=0, DISTURBANCES=1),
     "needs-home-or-exits": dict(MOVES=2, FAULTS=1, CALLS=0, NOTES=0, NEEDS=1, EXITS=1),
     "two-calls": dict(MOVES=2, FAULTS=1, CALLS=2, NOTES=0),
@@ -62,6 +64,7 @@ MUTATIONS = {
     "REFUSED_IMAGE_DISCARDS": (dict(MOVES=2, FAULTS=1), "no move"),
     "ANSWER_STAYS_DUE": (dict(MOVES=3, FAULTS=1), "settled"),
     "NOT_DECLARED_ANEW": (dict(MOVES=2, FAULTS=1, NOTES=1), "settled"),
+    "CANCEL_IS_UNTOLD": (dict(PREPARES=1, MOVES=2, FAULTS=0), "settled"),
     # Of a process whose memory is kept.
     "NO_WAIT_FOR_LEASE": (dict(KEEP=1, MOVES=1, FAULTS=1), "one copy"),
     "NOT_RESET": (dict(KEEP=1, MOVES=1, FAULTS=1), "one copy"),
@@ -105,6 +108,7 @@ NOT_MODELLED = {
     "kAskContent", "kMappedContent", "kUnmapped",
     "kAnsweredAway", "kAnswers", "kAskRead", "kCatchUp", "kRead",
     "kWrites", "kAskCredit", "kCredit", "kReturnCredit", "kRecallCredit",
+    "kHeldPages", "kRound", "kSamePages", "kProgress",
     "kChildCall", "kChildReply", "kChildState",
 }
 

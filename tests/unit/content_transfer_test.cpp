@@ -6,6 +6,8 @@
 #include <future>
 #include <thread>
 
+#include "migrate/image/image_sender.h"
+
 namespace drover {
 namespace {
 
@@ -56,6 +58,13 @@ class Transfer : public testing::Test {
     return {content};
   }
 
+  Result<std::uint64_t> send_one(const ContentReader& read, const SignOfLife& alive) {
+    ImageSender sender(*sender_, ImageSender::Channel::kOfTheImage, alive);
+    DROVER_CHECK(sender.offer_contents(0, one(), read));
+    DROVER_CHECK(sender.send_contents());
+    return sender.content_bytes();
+  }
+
   std::optional<SecureChannel> sender_;
   std::optional<SecureChannel> receiver_;
 };
@@ -63,7 +72,7 @@ class Transfer : public testing::Test {
 TEST_F(Transfer, GivesSignsOfLifeWhileItSends) {
   auto taken = receive(0ms);
   int signs = 0;
-  const auto sent = send_contents(*sender_, 0, one(), nothing, [&] {
+  const auto sent = send_one(nothing, [&] {
     ++signs;
     return Status{};
   });
@@ -78,8 +87,7 @@ TEST_F(Transfer, GivesSignsOfLifeWhileItWaitsForAnAnswer) {
   auto taken = receive(2500ms);
   bool answered = false;
   int signs_before = 0;
-  const auto sent = send_contents(
-      *sender_, 0, one(),
+  const auto sent = send_one(
       [&](std::uint32_t, std::uint64_t, std::span<std::byte>) {
         answered = true;
         return Status{};
@@ -95,8 +103,7 @@ TEST_F(Transfer, GivesSignsOfLifeWhileItWaitsForAnAnswer) {
 
 TEST_F(Transfer, EndsWhenASignOfLifeCannotBeGiven) {
   auto taken = receive(0ms);
-  const auto sent =
-      send_contents(*sender_, 0, one(), nothing, [] { return Status(refusal("home is gone")); });
+  const auto sent = send_one(nothing, [] { return Status(refusal("home is gone")); });
   ASSERT_FALSE(sent);
   EXPECT_EQ(sent.error().message(), "home is gone");
   sender_.reset();

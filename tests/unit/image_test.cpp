@@ -482,11 +482,14 @@ class PagesMessage : public testing::Test {
     return ForeignAddress(reinterpret_cast<std::uint64_t>(at_)) +
            static_cast<std::uint64_t>(page) * kPageSize;
   }
+  static Status write_here(ForeignAddress at, ByteView pages) {
+    return ForeignMemory(getpid(), OwnedFd{}).write(at, pages);
+  }
   std::string receive(std::uint64_t where, std::size_t size) const {
     WireWriter w;
     w.record(PagesHead{where});
     w.raw(Bytes(size, std::byte{1}));
-    const auto n = receive_pages(ForeignMemory(getpid(), OwnedFd{}), areas_, w.data());
+    const auto n = receive_pages(write_here, areas_, w.data());
     if (!n) return n.error().message();
     EXPECT_EQ(*n, size);
     return "taken";
@@ -526,7 +529,7 @@ TEST_F(PagesMessage, AreWholePages) {
   EXPECT_EQ(receive(address(2).value(), kPageSize + 1), malformed);
   EXPECT_EQ(receive(address(2).value() + 1, kPageSize), malformed);
   EXPECT_EQ(receive(UINT64_MAX - kPageSize + 1, kPageSize), malformed);
-  EXPECT_FALSE(receive_pages(ForeignMemory(getpid(), OwnedFd{}), areas_, Bytes(7)).ok());
+  EXPECT_FALSE(receive_pages(write_here, areas_, Bytes(7)).ok());
 }
 
 }  // namespace

@@ -40,6 +40,24 @@ TEST_F(MeasuredCostsTest, FewCallsASecondAreMeasuredOverSeveral) {
   EXPECT_NEAR(of("n2").call_cpu, 0.2e-3, 1e-6);
 }
 
+TEST_F(MeasuredCostsTest, PreCopiedMovesTellThePauseAndTheTransferApart) {
+  const auto move_gigabytes = [&](std::uint64_t rounds, std::uint64_t freeze_ns) {
+    local::Migrated move;
+    move.set_to("n2");
+    move.set_bytes(1'000'000'000);
+    move.set_rounds(rounds);
+    move.set_freeze_ns(freeze_ns);
+    move.set_duration_ns(20'000'000'000);
+    for (int i = 0; i < 30; ++i) costs_.left_home(now_, move, settings_);
+  };
+  move_gigabytes(5, 30'000'000);
+  EXPECT_NEAR(of("n2").transfer.of(1e9), 20, 0.1);
+  EXPECT_LT(of("n2").paused_share, 0.1);
+  move_gigabytes(0, 20'000'000'000);
+  EXPECT_NEAR(of("n2").transfer.of(1e9), 20, 0.1);
+  EXPECT_GT(of("n2").paused_share, 0.9);
+}
+
 TEST_F(MeasuredCostsTest, SmallAndLargeMovesTellWhatAnyTakesUntilThatIsForgotten) {
   const Tariff assumed = of("n2");
   for (int i = 0; i < 60; ++i) {
@@ -50,11 +68,11 @@ TEST_F(MeasuredCostsTest, SmallAndLargeMovesTellWhatAnyTakesUntilThatIsForgotten
     move.set_home_cpu_ns(60'000'000 + move.bytes() * 2);
     costs_.left_home(now_, move, settings_);
   }
-  EXPECT_NEAR(of("n2").downtime.of(1e8), 5.4, 0.1);
+  EXPECT_NEAR(of("n2").transfer.of(1e8), 5.4, 0.1);
   EXPECT_NEAR(of("n3").move_cpu.of(1e8), 1.5 * 0.26, 0.01);
-  EXPECT_DOUBLE_EQ(of("n3").downtime.of(1e8), assumed.downtime.of(1e8));
+  EXPECT_DOUBLE_EQ(of("n3").transfer.of(1e8), assumed.transfer.of(1e8));
   costs_.take_calls(now_ + 2 * MeasuredCosts::kRemembered, {});
-  EXPECT_DOUBLE_EQ(of("n2").downtime.of(1e8), assumed.downtime.of(1e8));
+  EXPECT_DOUBLE_EQ(of("n2").transfer.of(1e8), assumed.transfer.of(1e8));
   EXPECT_DOUBLE_EQ(of("n2").move_cpu.of(1e8), assumed.move_cpu.of(1e8));
 }
 

@@ -22,6 +22,11 @@ std::vector<MetricSpec> migrated_metrics() {
        "automatic (by loadd or a node's policy), forced (the process did something that requires "
        "its home node)."},
       {"drover_move_bytes_total", kCounter, "Bytes sent by moves of this node's jobs."},
+      {"drover_move_saved_bytes_total", kCounter,
+       "Of those bytes, the ones that did not cross the network: zero pages, pages that the home "
+       "node still held, and what compression saved."},
+      {"drover_move_rounds_total", kCounter,
+       "Rounds in which those moves sent memory while the job was running."},
       {"drover_move_freeze_seconds",
        kHistogram,
        "Time this node's jobs were paused for a move.",
@@ -60,7 +65,8 @@ Journal::Journal(std::string node, std::unique_ptr<MoveHistory> history)
   for (const char* outcome : {"ok", "failed"})
     metrics_.add("drover_checkpoints_total", 0, {{"outcome", outcome}});
   for (const char* name :
-       {"drover_move_bytes_total", "drover_calls_forwarded_total", "drover_checkpoint_bytes_total",
+       {"drover_move_bytes_total", "drover_move_saved_bytes_total", "drover_move_rounds_total",
+        "drover_calls_forwarded_total", "drover_checkpoint_bytes_total",
         "drover_checkpoint_freeze_seconds_total", "drover_restarts_total"})
     metrics_.add(name, 0);
 }
@@ -81,6 +87,8 @@ void Journal::ended(const Job& job, const std::string& target, const MoveReason&
     move.set_from(outcome->from());
     move.set_to(outcome->to());
     move.set_bytes(outcome->bytes());
+    move.set_rounds(outcome->rounds());
+    move.set_saved_bytes(outcome->saved_bytes());
     move.set_freeze_ns(outcome->freeze_ns());
     move.set_duration_ns(outcome->duration_ns());
   } else {
@@ -98,6 +106,8 @@ void Journal::ended(const Job& job, const order::MoveEnded& event) {
   move.set_to(event.to());
   if (event.ok()) {
     move.set_bytes(event.bytes());
+    move.set_rounds(event.rounds());
+    move.set_saved_bytes(event.saved_bytes());
     move.set_freeze_ns(event.freeze_ns());
     move.set_duration_ns(event.duration_ns());
   } else {
@@ -145,6 +155,8 @@ void Journal::keep(local::Move move, const Job& job, MoveCause cause) {
       "drover_moves_total", 1,
       {{"outcome", made ? "ok" : "failed"}, {"reason", std::string(move_cause_name(cause))}});
   metrics_.add("drover_move_bytes_total", static_cast<double>(move.bytes()));
+  metrics_.add("drover_move_saved_bytes_total", static_cast<double>(move.saved_bytes()));
+  metrics_.add("drover_move_rounds_total", static_cast<double>(move.rounds()));
   if (made) {
     metrics_.observe("drover_move_freeze_seconds", move.freeze_ns() / 1e9);
     metrics_.observe("drover_move_duration_seconds", move.duration_ns() / 1e9);

@@ -148,6 +148,8 @@ local::Move move_of(const Query& row) {
   move.set_freeze_ns(row.amount(9));
   move.set_duration_ns(row.amount(10));
   move.set_error(row.bytes(11));
+  move.set_rounds(row.amount(12));
+  move.set_saved_bytes(row.amount(13));
   return move;
 }
 
@@ -160,6 +162,8 @@ local::MoveSum sum_of(const Query& row) {
   sum.set_freeze_ns(row.amount(4));
   sum.set_longest_freeze_ns(row.amount(5));
   sum.set_duration_ns(row.amount(6));
+  sum.set_rounds(row.amount(7));
+  sum.set_saved_bytes(row.amount(8));
   return sum;
 }
 
@@ -228,7 +232,8 @@ Status MoveStore::add(std::span<const local::Move> moves, std::span<const local:
 Status MoveStore::insert(std::span<const local::Move> moves) {
   Query query(database_.get(), path_,
               "INSERT INTO moves (ended_ms, command, pid, uid, source, target, reason, bytes,"
-              " freeze_ns, duration_ns, error) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)");
+              " freeze_ns, duration_ns, error, rounds, saved_bytes)"
+              " VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)");
   for (const local::Move& move : moves)
     DROVER_CHECK(query.with(move.when_ms())
                      .with_blob(move.command())
@@ -241,6 +246,8 @@ Status MoveStore::insert(std::span<const local::Move> moves) {
                      .with(as_signed(move.freeze_ns()))
                      .with(as_signed(move.duration_ns()))
                      .with_blob(move.error())
+                     .with(as_signed(move.rounds()))
+                     .with(as_signed(move.saved_bytes()))
                      .run());
   return keep_latest("moves");
 }
@@ -293,7 +300,8 @@ Result<local::MoveList> MoveStore::list(std::optional<uid_t> owner,
     list.Clear();
     Query query(database_.get(), path_,
                 "SELECT id, ended_ms, command, pid, uid, source, target, reason, bytes, freeze_ns,"
-                " duration_ns, error FROM moves WHERE id > ?1 AND id < ?2 AND (?3 < 0 OR uid = ?3)"
+                " duration_ns, error, rounds, saved_bytes FROM moves"
+                " WHERE id > ?1 AND id < ?2 AND (?3 < 0 OR uid = ?3)"
                 " ORDER BY id DESC LIMIT ?4");
     query.with(as_signed(request.after_id()))
         .with(request.before_id() ? as_signed(request.before_id()) : INT64_MAX)
@@ -332,6 +340,8 @@ Result<local::MoveSums> MoveStore::sum_of_table(const char* table, const char* k
                                                 std::optional<uid_t> owner, bool by_time,
                                                 std::int64_t since_ms) {
   const std::string order = by_time ? "1 DESC" : "2 DESC, 3 DESC, 1";
+  const char* of_pre_copy =
+      std::string_view(table) == "moves" ? "total(rounds), total(saved_bytes)" : "0, 0";
   local::MoveSums sums;
   DROVER_CHECK(with_file([&]() -> Status {
     sums.Clear();
@@ -339,9 +349,10 @@ Result<local::MoveSums> MoveStore::sum_of_table(const char* table, const char* k
     Query query(database_.get(), path_,
                 "SELECT " + std::string(key) +
                     ", total(length(error) = 0), total(length(error) > 0), total(bytes),"
-                    " total(freeze_ns), max(freeze_ns), total(duration_ns) FROM " +
-                    table + " WHERE ended_ms >= ?1 AND (?2 < 0 OR uid = ?2) GROUP BY 1 ORDER BY " +
-                    order + " LIMIT ?3");
+                    " total(freeze_ns), max(freeze_ns), total(duration_ns), " +
+                    of_pre_copy + " FROM " + table +
+                    " WHERE ended_ms >= ?1 AND (?2 < 0 OR uid = ?2) GROUP BY 1 ORDER BY " + order +
+                    " LIMIT ?3");
     query.with(since_ms).with(as_value(owner)).with(kMostSums);
     return collect(query, sum_of, *sums.mutable_sums());
   }));
@@ -429,7 +440,19 @@ Status MoveStore::update_schema() {
     DROVER_CHECK(run("PRAGMA user_version = " + std::to_string(version + 1)));
     DROVER_CHECK(run("COMMIT"));
   }
-  return run(kCheckpointsTable);
+  DROVER_CHECK(run(kCheckpointsTable));
+  for (const char* column : {"rounds", "saved_bytes"}) DROVER_CHECK(add_to_moves(column));
+  return {};
+}
+
+/// No version of its own either: releases name the columns that they use.
+Status MoveStore::add_to_moves(const std::string& column) {
+  {
+    Query query(database_.get(), path_, "SELECT 1 FROM pragma_table_info('moves') WHERE name = ?");
+    DROVER_TRY(const bool is_there, query.with_text(column).next());
+    if (is_there) return {};
+  }
+  return run("ALTER TABLE moves ADD COLUMN " + column + " INTEGER NOT NULL DEFAULT 0");
 }
 
 Status MoveStore::run(const std::string& sql) { return Query(database_.get(), path_, sql).run(); }

@@ -60,6 +60,7 @@ class MoveStore {
   Status with_file(const std::function<Status()>& work);
   Status open();
   Status update_schema();
+  Status add_to_moves(const std::string& column);
   Status insert(std::span<const local::Move> moves);
   Status insert(std::span<const local::EndedJob> jobs);
   Status insert(std::span<const local::Checkpointed> checkpoints);

@@ -113,10 +113,11 @@ void Moves::migrate(const JobPtr& job, const std::string& target, const MoveReas
     return refuse(unreachable("has a deputy that is not accepting commands"));
   if (const auto against = reasons(*job); !against.empty())
     return refuse(try_again(against.front()));
-  if (homeward) return begin(job, JobState::kComingHome, kHomeTarget, reason, std::move(done));
+  if (homeward)
+    return begin(job, JobState::kComingHome, kHomeTarget, reason, std::move(done), timing);
   if (target == job->where) return done(nowhere(*job));
   if (const Status good = check_target(target); !good) return refuse(good.error());
-  begin(job, JobState::kHopping, target, reason, std::move(done));
+  begin(job, JobState::kHopping, target, reason, std::move(done), timing);
 }
 
 std::vector<std::string> Moves::reasons(const Job& job) const {
@@ -183,6 +184,7 @@ void Moves::recall(const MovePtr& move) {
   order::DeputyOrder order;
   order.mutable_recall()->set_reason(MoveReason::asked().words());
   order.mutable_recall()->set_distrusted(is_distrusted(*move->job));
+  order.mutable_recall()->set_pre_copy_from(pre_copy_from(*move));
   move->ordered = true;
   ordered_or_failed(move, deputies_.give_order(move->job->id, order));
 }
@@ -321,6 +323,7 @@ Status Moves::order_deputy(const MovePtr& move, const OwnedFd& socket) {
     outbound.set_keep_memory(move->job->options.keep_memory);
     outbound.set_synchronous(move->job->options.synchronous);
     outbound.set_ends_with_job(move->job->options.on_loss == OnLoss::kRestart);
+    outbound.set_pre_copy_from(pre_copy_from(*move));
     outbound.set_at_exec(move->timing.at_exec && takes_at_exec(move->place));
   } else {
     const Member* member = context_.membership->active(move->target);
@@ -332,6 +335,8 @@ Status Moves::order_deputy(const MovePtr& move, const OwnedFd& socket) {
     hop.set_source_address(format_data_address(member->addresses.front()));
     hop.set_source_ticket(move->place.source_ticket());
     hop.set_protocol(move->place.protocol());
+    hop.set_pre_copy_from(pre_copy_from(*move));
+    hop.set_at_once(is_at_once(*move));
   }
   DROVER_CHECK(deputies_.give_order(move->job->id, order, &socket));
   move->trace().note("order sent to the deputy");
@@ -439,6 +444,14 @@ void Moves::deputy_says(const std::string& id, const order::DeputyEvent& event) 
       return note_loss(*job);
     case order::DeputyEvent::kSilence:
       return fell_silent(job, event.silence());
+    case order::DeputyEvent::kProgress:
+      if (const auto move = moves_.find(id); move != moves_.end()) {
+        local::MoveProgress& progress = move->second->progress.emplace();
+        progress.set_bytes(event.progress().bytes());
+        progress.set_left_bytes(event.progress().left_bytes());
+        progress.set_rounds(event.progress().rounds());
+      }
+      return;
     case order::DeputyEvent::kStop:
       job->stopped = event.stop().stopped();
       return;
@@ -477,6 +490,8 @@ void Moves::moved(const JobPtr& job, const MovePtr& move, const order::MoveEnded
   done.set_freeze_ns(event.freeze_ns());
   done.set_bytes(event.bytes());
   done.set_duration_ns(event.duration_ns());
+  done.set_rounds(event.rounds());
+  done.set_saved_bytes(event.saved_bytes());
   if (event.from() == kHomeTarget) {
     done.set_content_bytes(event.content_bytes());
     done.set_home_cpu_ns(job->now.deputy_cpu_ns);
@@ -521,6 +536,7 @@ void Moves::not_moved(const JobPtr& job, const MovePtr& move, const order::MoveE
   // Its process is at home, so the deputy exits.
   deputies_.expect_exit(job->id);
   move->outcome = std::make_unique<Result<local::Migrated>>(why);
+  move->is_to_be_repeated = event.again_without_pre_copy() && !move->without_pre_copy;
 }
 
 void Moves::fell_silent(const JobPtr& job, const order::Silence& silence) {
@@ -556,6 +572,7 @@ void Moves::deputy_gone(const std::string& id, std::optional<int> wait_status,
   jobs_.changed(*job);
   const auto found = moves_.find(id);
   const MovePtr move = found == moves_.end() ? nullptr : found->second;
+  if (move && move->is_to_be_repeated) return repeat_without_pre_copy(move);
   if (move && move->outcome) {
     const auto outcome = std::move(move->outcome);
     finish(move, std::move(*outcome));

@@ -31,12 +31,14 @@ namespace drover {
 /// As the target of a move: the job's home.
 inline constexpr char kHomeTarget[] = "home";
 
-/// Of a move from home.
 struct MoveTiming {
-  /// The process has just executed its program. It is stopped first, while it has little memory.
+  /// From home: the process has just executed its program. It is stopped first, while it has little
+  /// memory.
   bool at_exec = false;
   /// As in a build: both nodes keep spare programs for the next moves.
   bool more_follow = false;
+  /// From another node: it is not to run there any more, at the cost of that node's owner.
+  bool at_once = false;
 };
 
 class Moves {
@@ -64,6 +66,11 @@ class Moves {
   /// has ended; what it gives on failure is also kept as the job's last refusal.
   void migrate(const JobPtr& job, const std::string& target, const MoveReason& reason, Done done,
                MoveTiming timing = {});
+
+  /// The job's move fails, unless it has gone too far.
+  void cancel(const Job& job);
+  /// Of the job's move, once its deputy has told.
+  std::optional<local::MoveProgress> progress(const Job& job) const;
 
   /// Why the job's process cannot move now, in words; none if it can.
   std::vector<std::string> reasons(const Job& job) const;
@@ -120,6 +127,9 @@ class Moves {
     std::optional<DeputySurroundings> surroundings;  // once they have been looked up
     Ticket link{};
     bool linked_anew = false;
+    bool without_pre_copy = false;
+    bool is_to_be_repeated = false;  // so, once its deputy has gone
+    std::optional<local::MoveProgress> progress;
     ProtocolRange spoken;  // by home's end of the channel
     peer::Prepared place;
     bool prepared = false;  // a place at the target waits
@@ -163,6 +173,11 @@ class Moves {
   void start_deputy_ahead(Move& move);
   Status start_deputy(Move& move);
   Status order_deputy(const MovePtr& move, const OwnedFd& socket);
+  bool is_at_once(const Move& move) const;
+  std::uint64_t pre_copy_from(const Move& move) const;
+  void hurry(const Job& job);
+  void steer(const Move& move, const order::DeputyOrder& order);
+  void repeat_without_pre_copy(const MovePtr& move);
   bool current(const MovePtr& move) const;
   void fail(const MovePtr& move, const Error& why);
   void release_place(const Move& move);

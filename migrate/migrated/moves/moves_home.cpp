@@ -12,6 +12,7 @@ void Moves::distrust(const std::string& node) {
     const MovePtr move = found == moves_.end() ? nullptr : found->second;
     const bool goes_there = move && move->target == node;
     if (goes_there || job->where == node) unwanted(job, node, UnwantedPlace::Why::kDistrusted);
+    if (job->where == node) hurry(*job);
     if (goes_there && !move->ordered) fail(move, node_refusal(node + " is no longer trusted"));
   }
   bring_home();
@@ -27,6 +28,7 @@ void Moves::take_back(const JobPtr& job, const std::string& node) {
     bring_home();
   }
   if (job->moving()) tell_recalled(*job, node, "");
+  if (job->where == node) hurry(*job);
 }
 
 void Moves::call_home() {

@@ -108,6 +108,7 @@ Options daemon_options() {
                           "allow-root-jobs",
                           "block",
                           "lease-seconds",
+                          "pre-copy-from-kb",
                           "newest-protocol",
                           "max-guests",
                           "max-guests-per-user",
@@ -158,6 +159,7 @@ Result<DaemonSettings> daemon_settings(const Options& options) {
   s.send_zones = options.names("send-zones");
   s.allow_root_jobs = options.yes("allow-root-jobs");
   s.lease = std::chrono::seconds(options.number("lease-seconds"));
+  s.pre_copy_from_bytes = static_cast<std::uint64_t>(options.number("pre-copy-from-kb")) << 10;
   s.speaks = spoken_up_to(static_cast<std::uint32_t>(options.number("newest-protocol")));
   s.block = options.yes("block");
   s.max_guests = options.number("max-guests");

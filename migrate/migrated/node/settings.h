@@ -40,6 +40,7 @@ struct DaemonSettings {
   bool allow_root_jobs = false;
   std::chrono::seconds lease{0};  ///< for which a job is held whose node has fallen silent
   ProtocolRange speaks{};         ///< versions of the protocol, with other nodes
+  std::uint64_t pre_copy_from_bytes = 0;
   bool block = false;
   std::size_t max_guests = 0;
   std::size_t max_guests_per_user = 0;

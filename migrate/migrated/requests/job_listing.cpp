@@ -101,6 +101,7 @@ Result<LocalServer::Replies> JobListing::job_details(const PeerCredentials& who,
   const JobPtr own = jobs_.find_process(process);
   const Job job = own ? *own : never_moved(process, known->options, known->root, settings_.node);
   local::Job described = describe(job);
+  if (const auto progress = moves_.progress(job)) *described.mutable_progress() = *progress;
   for (const std::string& reason : moves_.reasons(job)) described.add_reasons(reason);
   return in_packets({described});
 }

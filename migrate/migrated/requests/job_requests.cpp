@@ -128,15 +128,25 @@ void JobRequests::migrate_job(const PeerCredentials& who, const local::MigrateJo
                                 : MoveReason::asked();
   const JobPtr adopted = known ? nullptr : *job;
   const bool at_exec = automatic && request.at_exec();
-  moves_.migrate(*job, request.target(), reason,
-                 [this, adopted, answer](Result<local::Migrated> moved) {
-                   if (adopted) ends_.disown_if_unmoved(adopted);
-                   if (!moved) return answer(moved.error());
-                   local::Reply reply;
-                   *reply.mutable_migrated() = *moved;
-                   answer(LocalServer::Replies{std::move(reply)});
-                 },
-                 {.at_exec = at_exec, .more_follow = at_exec});
+  moves_.migrate(
+      *job, request.target(), reason,
+      [this, adopted, answer](Result<local::Migrated> moved) {
+        if (adopted) ends_.disown_if_unmoved(adopted);
+        if (!moved) return answer(moved.error());
+        local::Reply reply;
+        *reply.mutable_migrated() = *moved;
+        answer(LocalServer::Replies{std::move(reply)});
+      },
+      {.at_exec = at_exec, .more_follow = at_exec, .at_once = automatic && request.at_once()});
+}
+
+Result<LocalServer::Replies> JobRequests::cancel_move(const PeerCredentials& who, pid_t pid) {
+  const auto known = resolver_.attributes_of(pid);
+  const std::optional<uid_t> owner = known ? std::optional(known->owner) : std::nullopt;
+  DROVER_CHECK(permissions_.check_process(who, Verb::kMigrateJob, pid, owner));
+  DROVER_TRY(const ProcessStatus process, read_process(pid));
+  if (const JobPtr job = jobs_.find_process(process)) moves_.cancel(*job);
+  return done_reply();
 }
 
 Result<LocalServer::Replies> JobRequests::lock_job(const PeerCredentials& who,

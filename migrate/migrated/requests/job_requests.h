@@ -42,6 +42,7 @@ class JobRequests {
   void migrate_job(const PeerCredentials& who, const local::MigrateJob& request,
                    LocalServer::Answer answer);
   /// Sets whether the job may be moved automatically.
+  Result<LocalServer::Replies> cancel_move(const PeerCredentials& who, pid_t pid);
   Result<LocalServer::Replies> lock_job(const PeerCredentials& who, const local::LockJob& request);
 
  private:

@@ -12,6 +12,8 @@ void LocalRequests::dispatch(const PeerCredentials& who, const local::Request& r
       return answer(handlers_.jobs.register_job(who, request.register_job()));
     case local::Request::kMigrateJob:
       return handlers_.jobs.migrate_job(who, request.migrate_job(), std::move(answer));
+    case local::Request::kCancelMove:
+      return answer(handlers_.jobs.cancel_move(who, request.cancel_move().pid()));
     case local::Request::kPrepareCheckpoints:
       return answer(handlers_.checkpoints.prepare(who, request.prepare_checkpoints()));
     case local::Request::kCheckpointJob:

@@ -1,0 +1,53 @@
+#include "common/net/pacer.h"
+
+#include <algorithm>
+#include <thread>
+
+#include "common/net/silence.h"
+
+namespace drover {
+namespace {
+
+constexpr std::uint64_t kLeastWindow = 128 << 10;
+/// What the sender may be late by without leaving the link idle; others wait about as long.
+constexpr std::chrono::milliseconds kLateness{2};
+constexpr std::chrono::milliseconds kLeastMeasurement{10};
+constexpr std::chrono::milliseconds kLongestWait{20};
+
+}  // namespace
+
+bool Pacer::has_room() {
+  const std::uint64_t on_its_way = unacknowledged_bytes(channel_->poll_fd());
+  measure(channel_->bytes_sent() - std::min(channel_->bytes_sent(), on_its_way));
+  // What is gathered for the next send leaves only with it.
+  return on_its_way + channel_->unsent() < window_ + kLeastWindow && on_its_way < window_;
+}
+
+void Pacer::await_room() {
+  for (const auto deadline = Clock::now() + kLongestWait; !has_room() && Clock::now() < deadline;)
+    std::this_thread::sleep_for(kPause);
+}
+
+bool Pacer::is_behind() const { return unacknowledged_bytes(channel_->poll_fd()) >= kLeastWindow; }
+
+bool Pacer::is_drained() const {
+  return unacknowledged_bytes(channel_->poll_fd()) + channel_->unsent() < kLeastWindow / 2;
+}
+
+// With room for two round trips, a window that limits the rate doubles.
+void Pacer::measure(std::uint64_t acknowledged) {
+  using Seconds = std::chrono::duration<double>;
+  const auto now = Clock::now();
+  if (now - measured_ < kLeastMeasurement) return;
+  const auto round_trip = least_round_trip(channel_->poll_fd());
+  if (now - measured_ < 2 * round_trip) return;
+  if (measured_ != Clock::time_point()) {
+    const double share = Seconds(2 * round_trip + kLateness) / Seconds(now - measured_);
+    const auto arrived = static_cast<double>(acknowledged - std::min(acknowledged, acknowledged_));
+    window_ = std::max(window_ / 2, kLeastWindow + static_cast<std::uint64_t>(arrived * share));
+  }
+  acknowledged_ = acknowledged;
+  measured_ = now;
+}
+
+}  // namespace drover

@@ -1,0 +1,75 @@
+#include "migrate/image/image_receiver.h"
+
+#include <utility>
+
+namespace drover {
+
+bool ImageReceiver::takes(const Frame& frame) {
+  switch (static_cast<FrameType>(frame.type)) {
+    case FrameType::kRound:
+    case FrameType::kSamePages:
+    case FrameType::kPages:
+    case FrameType::kLayout:
+    case FrameType::kState:
+      return true;
+    default:
+      return false;
+  }
+}
+
+Status ImageReceiver::take(const Frame& frame) {
+  switch (static_cast<FrameType>(frame.type)) {
+    case FrameType::kRound:
+      return take_round(frame.payload);
+    case FrameType::kSamePages:
+      return take_same_pages(frame.payload);
+    case FrameType::kPages:
+      return take_pages(frame.payload);
+    case FrameType::kLayout: {
+      if (layout_) return malformed("duplicate layout in the image");
+      DROVER_TRY(layout_, Layout::decode(frame.payload));
+      DROVER_CHECK(stage_.check_clear_of(*layout_));
+      return sink_->lay_out(*layout_, stage_, held_);
+    }
+    default: {
+      if (!layout_ || state_) return malformed("unexpected process state in the image");
+      DROVER_TRY(state_, ProcessState::decode(frame.payload, protocol_));
+      return {};
+    }
+  }
+}
+
+Status ImageReceiver::take_round(ByteView payload) {
+  if (layout_ || protocol_ < kFirstWithPreCopy) return malformed("unexpected round in the image");
+  DROVER_TRY(Round round, Round::decode(payload));
+  if (round.areas.empty()) held_ = {};
+  for (const ForeignRange& range : round.stale) held_.remove(range);
+  return stage_.begin_round(std::move(round),
+                            [this](const auto& use) { return sink_->borrow(use); });
+}
+
+Status ImageReceiver::take_pages(ByteView payload) {
+  if (!layout_ && stage_.areas().empty()) return malformed("pages received before the layout");
+  const auto write = [this](ForeignAddress at, ByteView pages) {
+    if (layout_) return sink_->write(at, pages);
+    held_.remove({at, at + pages.size()});
+    return stage_.write(at, pages);
+  };
+  DROVER_TRY(const std::uint64_t size,
+             receive_pages(write, layout_ ? layout_->areas : stage_.areas(), payload));
+  bytes_ += size;
+  return {};
+}
+
+Status ImageReceiver::take_same_pages(ByteView payload) {
+  if (layout_) return malformed("unexpected unchanged pages in the image");
+  DROVER_TRY(const ForeignRange range, decode_same_pages(payload));
+  Bytes pages(range.size());
+  DROVER_CHECK(sink_->read_held(range.start, pages));
+  DROVER_CHECK(stage_.write(range.start, pages));
+  held_.add(range);
+  bytes_ += range.size();
+  return {};
+}
+
+}  // namespace drover

@@ -1,0 +1,63 @@
+// Takes the memory and state of a process from the frames of an ImageSender, at home or on a node.
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <optional>
+
+#include "common/net/frame.h"
+#include "migrate/image/stage.h"
+
+namespace drover {
+
+/// The process that is to have them.
+class ImageSink {
+ public:
+  ImageSink() = default;
+  ImageSink(const ImageSink&) = delete;
+  ImageSink& operator=(const ImageSink&) = delete;
+  virtual ~ImageSink() = default;
+
+  /// Lends one of its threads, before the layout.
+  virtual Status borrow(const std::function<Status(Injection&)>& use) = 0;
+  /// Reads what it still has of the process that is coming.
+  virtual Status read_held(ForeignAddress at, std::span<std::byte> into) = 0;
+  /// Gives it these areas, and the pages of `stage`. `held`: those that came from `read_held`.
+  virtual Status lay_out(const Layout& layout, Stage& stage, const PageSet& held) = 0;
+  virtual Status write(ForeignAddress at, ByteView pages) = 0;
+};
+
+class ImageReceiver {
+ public:
+  /// Whether a frame is for this to take.
+  static bool takes(const Frame& frame);
+
+  /// `sink`, which is that process, outlives this.
+  ImageReceiver(ImageSink& sink, pid_t pid, std::uint32_t protocol)
+      : sink_(&sink), protocol_(protocol), stage_(pid) {}
+
+  /// Refuses what is out of order.
+  Status take(const Frame& frame);
+
+  /// Once they have come.
+  const std::optional<Layout>& layout() const { return layout_; }
+  std::optional<ProcessState>& state() { return state_; }
+  const Stage& stage() const { return stage_; }
+  /// Of pages so far.
+  std::uint64_t bytes() const { return bytes_; }
+
+ private:
+  Status take_round(ByteView payload);
+  Status take_pages(ByteView payload);
+  Status take_same_pages(ByteView payload);
+
+  ImageSink* sink_;
+  std::uint32_t protocol_;
+  Stage stage_;
+  PageSet held_;
+  std::optional<Layout> layout_;
+  std::optional<ProcessState> state_;
+  std::uint64_t bytes_ = 0;
+};
+
+}  // namespace drover

@@ -1,0 +1,152 @@
+#include "migrate/image/image_sender.h"
+
+#include <sys/mman.h>
+
+#include <algorithm>
+#include <utility>
+
+#include "common/keepalive.h"
+#include "common/net/tls_socket.h"
+#include "migrate/image/used_parts.h"
+
+namespace drover {
+namespace {
+
+/// Most areas are, and the page map need not be asked about them.
+bool is_unwritten_code(const Area& part, const std::vector<MemoryArea>& areas) {
+  const auto area = std::ranges::partition_point(
+      areas, [&](const MemoryArea& a) { return a.range.end <= part.range.start; });
+  return area != areas.end() && area->range == part.range && area->unwritten() &&
+         (area->protection & PROT_WRITE) == 0;
+}
+
+bool has_pages_to_send(const Area& area) {
+  const bool shared = (area.flags & Area::kWasShared) != 0;
+  return (area.flags & (Area::kDroppable | Area::kStaysHome)) == 0 &&
+         !(shared && area.kind == AreaKind::kContent);
+}
+
+}  // namespace
+
+Status ImageSender::send_identity(const Identity& identity) {
+  return channel_->send(type(FrameType::kIdentity), identity.encode());
+}
+
+Status ImageSender::offer_contents(std::uint32_t first, const std::vector<Content>& contents,
+                                   ContentReader read) {
+  DROVER_TRY(contents_, ContentSender::offer(*channel_, first, contents, std::move(read)));
+  return {};
+}
+
+void ImageSender::pre_copy(RunningProcess process, PageDigests held) {
+  pre_copy_.emplace(std::move(process), *channel_, pages_, std::move(held));
+}
+
+Result<Pace> ImageSender::iterate() {
+  if (contents_ && contents_->awaits_answer()) return send_some_content();
+  DROVER_CHECK(check_receiver_listens());
+  if (contents_) return pages_.pacer().has_room() ? send_some_content() : Pace::kWaiting;
+  return pre_copy_ ? pre_copy_->step() : Pace::kDone;
+}
+
+Status ImageSender::send_contents() {
+  while (contents_) {
+    pages_.pacer().await_room();
+    DROVER_TRY(const Pace pace, send_some_content());
+    if (pace == Pace::kWaiting)
+      DROVER_CHECK(wait_for(channel_->poll_fd(), channel_->poll_events(), kKeepalivePeriod));
+    keep_alive();
+    if (alive_) DROVER_CHECK(alive_());
+  }
+  return {};
+}
+
+Status ImageSender::complete(const StoppedProcess& process) {
+  const auto before_pages = [&] {
+    return process.before_pages ? process.before_pages() : Status{};
+  };
+  PageSet sent;
+  if (pre_copy_) {
+    DROVER_CHECK(before_pages());
+    DROVER_TRY(sent, pre_copy_->complete(*process.areas, *process.layout, process.read, alive_));
+  }
+  DROVER_CHECK(channel_->send(type(FrameType::kLayout), process.layout->encode()));
+  if (!pre_copy_) DROVER_CHECK(before_pages());  // while the receiver lays out
+  DROVER_CHECK(send_own_pages(process, sent));
+  if (process.after_pages) DROVER_CHECK(process.after_pages());
+  return channel_->send(type(FrameType::kState), process.state->encode(channel_->protocol()));
+}
+
+TransferFigures ImageSender::transfer() const {
+  TransferFigures transfer{content_bytes_ + pages_.bytes(), pages_.saved(), left_in_pause_};
+  if (pre_copy_) {
+    transfer.left += pre_copy_->bytes_left();
+    transfer.rounds = pre_copy_->rounds();
+  }
+  return transfer;
+}
+
+Error ImageSender::explain(const Error& noticed) {
+  if (kind_ == Channel::kShared) return noticed;
+  const auto said = channel_->receive();
+  const bool gave_up = said && *said && (*said)->type == type(FrameType::kFailed);
+  return gave_up ? failure_of(**said) : noticed;
+}
+
+Result<Pace> ImageSender::send_some_content() {
+  DROVER_TRY(const std::uint64_t sent, contents_->step());
+  content_bytes_ += sent;
+  if (contents_->awaits_answer()) return Pace::kWaiting;
+  if (contents_->done()) contents_.reset();
+  return Pace::kBusy;
+}
+
+Status ImageSender::check_receiver_listens() {
+  if (kind_ == Channel::kShared) return {};
+  DROVER_TRY(const std::optional<Frame> said, channel_->receive());
+  if (!said) return {};
+  if (said->type == type(FrameType::kFailed)) return failure_of(*said);
+  return malformed("unexpected reply from the guest supervisor");
+}
+
+Status ImageSender::send_own_pages(const StoppedProcess& process, const PageSet& sent) {
+  std::vector<Area> areas = process.layout->areas;
+  std::erase_if(areas, [&](const Area& area) {
+    return !has_pages_to_send(area) || sent.contains(area.range) ||
+           is_unwritten_code(area, *process.areas);
+  });
+  DROVER_TRY(const auto used, used_parts(process.pid, *process.pages, areas, process.borrow));
+  std::vector<std::pair<ForeignRange, ZeroPages>> ranges;
+  for (const Area& area : used) {
+    // The page map does not tell which pages of shared memory are the process's own.
+    if ((area.flags & Area::kWasShared) != 0) {
+      ranges.emplace_back(area.range, ZeroPages::kCompressed);
+      continue;
+    }
+    const auto zeros = area.kind == AreaKind::kContent ? ZeroPages::kCompressed : process.zeros;
+    for (const ForeignRange& unsent : sent.gaps(area.range)) {
+      DROVER_TRY(const auto own, process.pages->pages_with_own_content(unsent));
+      for (const ForeignRange& range : own) ranges.emplace_back(range, zeros);
+    }
+  }
+  for (const ForeignRange& range : process.also) ranges.emplace_back(range, ZeroPages::kCompressed);
+  for (const auto& [range, zeros] : ranges) left_in_pause_ += range.size();
+  for (const auto& [range, zeros] : ranges) DROVER_CHECK(send_range(process, range, zeros));
+  return {};
+}
+
+Status ImageSender::send_range(const StoppedProcess& process, ForeignRange range, ZeroPages zeros) {
+  piece_.resize(kPagesAtOnce);
+  for (ForeignAddress at = range.start; at < range.end;) {
+    const auto piece = std::span(piece_).first(std::min(kPagesAtOnce, range.end - at));
+    DROVER_CHECK(process.read(at, piece));
+    pages_.pacer().await_room();
+    DROVER_CHECK(pages_.send(at, piece, zeros));
+    left_in_pause_ -= piece.size();
+    if (alive_) DROVER_CHECK(alive_());
+    at = at + piece.size();
+  }
+  return {};
+}
+
+}  // namespace drover

@@ -1,0 +1,274 @@
+#include "migrate/image/pre_copy.h"
+
+#include <sys/mman.h>
+
+#include <algorithm>
+#include <utility>
+
+#include "common/log.h"
+#include "migrate/image/capture.h"
+#include "migrate/image/stage.h"
+
+namespace drover {
+namespace {
+
+/// After a round that took no longer, the rest is sent in the pause.
+constexpr std::chrono::milliseconds kBriefRound{4};
+constexpr std::uint64_t kMostRounds = 30;
+/// Fifths: of the round before, what the next one may have at most; and of the process's memory,
+/// what may be sent in vain.
+constexpr std::uint64_t kShrinksTo = 4;
+constexpr std::uint64_t kMostWasted = 2;
+/// So often during the first round it is looked for what has been written again.
+constexpr std::uint64_t kLooks = 16;
+constexpr std::uint64_t kLeastBetweenLooks = 1 << 20;
+/// Soft-dirty bits are read for every page that is reserved (used_parts.h).
+constexpr std::uint64_t kMostReservedPerByte = 64;
+constexpr std::uint64_t kQuicklyScanned = 64 << 20;
+/// So many fit into a frame.
+constexpr std::size_t kMostStaleRanges = 1 << 19;
+
+PageSet ranges_of(const std::vector<MemoryArea>& areas) {
+  PageSet all;
+  for (const MemoryArea& area : areas) all.add(area.range);
+  return all;
+}
+
+}  // namespace
+
+bool PreCopy::can_take(const MemoryArea& area) {
+  const AreaFlags& f = area.flags;
+  return area.anonymous() && !area.shared && area.protection == (PROT_READ | PROT_WRITE) &&
+         area.protection_key == 0 && !f.grows_down && !f.locked && !f.droppable && !f.hugetlb &&
+         !f.shadow_stack && !f.sealed && Stage::has_place_for(area.range);
+}
+
+std::uint64_t PreCopy::bytes_of(const std::vector<MemoryArea>& areas) {
+  std::uint64_t bytes = 0;
+  for (const MemoryArea& area : areas) bytes += can_take(area) ? area.resident : 0;
+  return bytes;
+}
+
+Result<Pace> PreCopy::step() {
+  if (is_withdrawn_) return Pace::kDone;
+  if (queue_.empty() || is_wasteful()) return end_round();
+  if (!sender_->pacer().has_room()) return Pace::kWaiting;
+  DROVER_CHECK(send_some(nullptr));
+  if (since_look_ >= std::max(size_ / kLooks, kLeastBetweenLooks)) look_for_rewritten();
+  return Pace::kBusy;
+}
+
+Result<PageSet> PreCopy::complete(const std::vector<MemoryArea>& areas, const Layout& layout,
+                                  const ReadPages& read, const SignOfLife& alive) {
+  PageSet taken = ranges_of(areas);
+  taken.add(layout.scratch);
+  for (const SpecialArea& special : layout.specials) taken.add(special.range);
+  const auto is_taken = [&](ForeignRange range) { return taken.overlaps(Stage::place_of(range)); };
+  if (std::ranges::any_of(staged_.ranges(), is_taken))
+    DROVER_CHECK(withdraw(refusal("it has mapped memory where its pages wait")));
+  if (is_withdrawn_ || rounds_ == 0) return PageSet();
+
+  std::vector<MemoryArea> tracked;
+  std::ranges::copy_if(areas, std::back_inserter(tracked), [&](const MemoryArea& area) {
+    const WriteTracker& tracker = *process_.tracker;
+    return !is_taken(area.range) &&
+           (tracker.is_soft_dirty() ? staged_.overlaps(area.range) : tracker.has_registered(area));
+  });
+  choose_areas(tracked);
+  DROVER_TRY(const PageStates states, process_.tracker->finish(*process_.pages, ranges_));
+  DROVER_CHECK(announce(states));
+  while (!queue_.empty()) {
+    sender_->pacer().await_room();
+    DROVER_CHECK(send_some(&read));
+    if (alive) DROVER_CHECK(alive());
+  }
+  return PageSet(ranges_);
+}
+
+// The pause is not to begin behind what is still on its way.
+Result<Pace> PreCopy::end_round() {
+  if (rounds_ > 0 && !has_new_hints_) {
+    if (!sender_->pacer().is_drained()) return Pace::kWaiting;
+    if (is_last_round_ || is_wasteful() || Clock::now() - round_began_ <= kBriefRound)
+      return Pace::kDone;
+  }
+  if (!std::exchange(has_new_hints_, false) && renew_hints())
+    return Pace::kBusy;  // calls go between
+  DROVER_CHECK(begin_round());
+  return Pace::kBusy;
+}
+
+/// Whether that was needed. smaps takes 10 ms for a gigabyte, and fails if the process changes its
+/// mappings just then.
+bool PreCopy::renew_hints() {
+  const pid_t pid = process_.memory->pid();
+  const auto mappings = read_mappings(pid);
+  if (mappings &&
+      std::ranges::equal(*mappings, process_.areas, {}, &MemoryArea::range, &MemoryArea::range))
+    return false;
+  if (auto areas = read_memory_areas(pid)) process_.areas = *std::move(areas);
+  return has_new_hints_ = true;
+}
+
+Status PreCopy::begin_round() {
+  const pid_t pid = process_.memory->pid();
+
+  Result<PageStates> states = PageStates();
+  DROVER_CHECK(process_.while_stopped([&]() -> Status {
+    DROVER_TRY(const auto now, read_mappings(pid));
+    choose_areas(with_flags_of(now, process_.areas));
+    states = process_.tracker->restart(*process_.pages, ranges_);
+    return {};
+  }));
+  if (!states) return withdraw(states.error());
+  round_began_ = Clock::now();
+  huge_.add(states->huge);
+  const std::uint64_t before = written_;
+  DROVER_CHECK(announce(*states));
+  written_ = queue_.bytes();
+  ++rounds_;
+  is_last_round_ = rounds_ >= kMostRounds || (rounds_ > 1 && 5 * written_ >= kShrinksTo * before);
+  // What another process, or a child of vfork(2), has written unseen shows only in the digests.
+  if (process_.tracker->is_soft_dirty()) {
+    queue_ = states->own;
+    current_ = {};
+  }
+  return {};
+}
+
+void PreCopy::choose_areas(const std::vector<MemoryArea>& all) {
+  const PageSet taken = ranges_of(all);
+  std::vector<MemoryArea> areas = all;
+  for (const ForeignRange& range : process_.left_out) areas = without(std::move(areas), range);
+  areas_.clear();
+  ranges_.clear();
+  for (const MemoryArea& area : areas) {
+    const bool is_sparse =
+        process_.tracker->is_soft_dirty() &&
+        area.range.size() > kQuicklyScanned + kMostReservedPerByte * area.resident;
+    if (!can_take(area) || is_sparse || taken.overlaps(Stage::place_of(area.range))) continue;
+    areas_.push_back({.range = area.range, .flags = area_flags(area) & Stage::kFlags});
+    ranges_.push_back(area.range);
+    staged_.add(area.range);
+    if (area.with_others > 0) forked_.add(area.range);
+  }
+}
+
+Status PreCopy::announce(const PageStates& states) {
+  const PageSet never_sent = states.own - current_;
+  queue_ = states.written;
+  queue_.add(never_sent);
+  if (!process_.tracker->is_soft_dirty()) wasted_ += queue_.bytes() - never_sent.bytes();
+  current_ = states.own - queue_;
+  size_ = std::max(size_, states.own.bytes());
+  since_look_ = 0;
+  const PageSet stale = filled_ - states.own;
+  filled_.remove(stale);
+  const std::vector<ForeignRange> ranges = stale.ranges();
+  if (!digests_.empty()) {
+    for (const ForeignRange& range : ranges)
+      for (auto at = range.start; at < range.end; at = at + kPageSize) digests_.erase(at.value());
+  }
+  auto next = ranges.begin();
+  do {
+    const auto first =
+        std::exchange(next, next + std::min<std::ptrdiff_t>(kMostStaleRanges, ranges.end() - next));
+    DROVER_CHECK(channel_->send(type(FrameType::kRound), Round{areas_, {first, next}}.encode()));
+  } while (next != ranges.end());
+  return {};
+}
+
+/// All will be sent in the pause.
+Status PreCopy::withdraw(const Error& why) {
+  log_info("pre-copy is given up: {}", why.message());
+  is_withdrawn_ = true;
+  queue_ = staged_ = {};
+  return channel_->send(type(FrameType::kRound), Round().encode());
+}
+
+// What has been written again waits for the next round, in which it would be sent anyway.
+void PreCopy::look_for_rewritten() {
+  since_look_ = 0;
+  std::vector<ForeignRange> ranges = ranges_;
+  if (process_.tracker->is_soft_dirty()) {
+    const auto mappings = read_mappings(process_.memory->pid());
+    std::erase_if(ranges, [&](const ForeignRange& range) {
+      return !mappings || std::ranges::count(*mappings, range, &MemoryArea::range) == 0;
+    });
+  }
+  const auto written = process_.tracker->peek(*process_.pages, ranges);
+  if (!written) return;  // the next round will tell
+  const std::uint64_t current_before = current_.bytes();
+  current_ = current_ - *written;
+  wasted_ += current_before - current_.bytes();
+  queue_ = queue_ - *written;
+}
+
+/// Without `read` the process runs: a page that cannot be read has been unmapped.
+Status PreCopy::send_some(const ReadPages* read) {
+  const ForeignMemory& memory = *process_.memory;
+  for (std::uint64_t room = kPagesAtOnce; room > 0 && !queue_.empty();) {
+    ForeignRange range = queue_.front();
+    range.end = range.start + std::min(range.size(), room);
+    queue_.remove(range);
+    room -= range.size();
+    since_look_ += range.size();
+    const auto pages = std::span(piece_).first(range.size());
+    if (read != nullptr) {
+      DROVER_CHECK((*read)(range.start, pages));
+    } else if (forked_.overlaps(range) ? !memory.read_unpinned(range.start, pages)
+                                       : !memory.read(range.start, pages)) {
+      current_.remove(range);
+      continue;
+    }
+    DROVER_CHECK(send_changed(range.start, pages));
+    current_.add(range);
+  }
+  return {};
+}
+
+// In runs of pages that the receiver has got, holds from before, or lacks.
+Status PreCopy::send_changed(ForeignAddress at, ByteView pages) {
+  enum class Has : std::uint8_t { kGot, kHeld, kNothing };
+  const bool remembers = process_.tracker->is_soft_dirty();
+  if (!remembers && held_.empty()) return send_pages(at, pages);
+  const bool owes_sign = sender_->owes_sign_of_life();
+  std::vector<Has> has;
+  for (std::uint64_t offset = 0; offset < pages.size(); offset += kPageSize) {
+    const PageDigest digest = digest_of_page(pages.subspan(offset, kPageSize));
+    const auto is_in = [&](const PageDigests& known) {
+      const auto found = known.find(at.value() + offset);
+      return !owes_sign && found != known.end() && found->second == digest;
+    };
+    has.push_back(is_in(digests_) ? Has::kGot : is_in(held_) ? Has::kHeld : Has::kNothing);
+    if (remembers) digests_[at.value() + offset] = digest;
+  }
+  for (auto run = has.begin(); run != has.end();) {
+    const auto end = std::find_if(run, has.end(), [&](Has other) { return other != *run; });
+    const ForeignRange range{at, at + (end - run) * kPageSize};
+    if (*run == Has::kGot) {
+      sender_->count_as_unchanged(range.size());
+    } else if (*run == Has::kHeld) {
+      filled_.add(range);
+      sender_->count_as_saved(range.size());
+      DROVER_CHECK(channel_->send_soon(type(FrameType::kSamePages), encode_same_pages(range)));
+    } else {
+      DROVER_CHECK(send_pages(at, pages.first(range.size())));
+    }
+    at = range.end;
+    pages = pages.subspan(range.size());
+    run = end;
+  }
+  return {};
+}
+
+Status PreCopy::send_pages(ForeignAddress at, ByteView pages) {
+  const ForeignRange range{at, at + pages.size()};
+  const ZeroPages zeros = filled_.overlaps(range) ? ZeroPages::kCompressed : ZeroPages::kLeftOut;
+  filled_.add(range);
+  return sender_->send(at, pages, zeros);
+}
+
+bool PreCopy::is_wasteful() const { return rounds_ > 0 && 5 * wasted_ > kMostWasted * size_; }
+
+}  // namespace drover

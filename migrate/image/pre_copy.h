@@ -1,0 +1,105 @@
+// The sending side of a pre-copy: memory is sent while its process runs, and what that writes
+// meanwhile is sent again, in rounds, until little is left (Clark et al., "Live Migration of
+// Virtual Machines", NSDI 2005). Only plain private memory without a file: the rest waits for the
+// pause.
+#pragma once
+
+#include <chrono>
+#include <cstdint>
+#include <functional>
+#include <unordered_map>
+#include <vector>
+
+#include "common/process/write_tracker.h"
+#include "migrate/image/page_stream.h"
+#include "migrate/image/pre_copy_messages.h"
+
+namespace drover {
+
+/// What a sender has come to.
+enum class Pace : std::uint8_t {
+  kBusy,     ///< there is more to do at once
+  kWaiting,  ///< for the link or the peer: to be called again after Pacer::kPause
+  kDone,
+};
+
+using PageDigests = std::unordered_map<std::uint64_t, PageDigest>;  // by address
+
+/// All that it points to outlives the PreCopy.
+struct RunningProcess {
+  const ForeignMemory* memory = nullptr;
+  const PageMap* pages = nullptr;
+  WriteTracker* tracker = nullptr;
+  std::vector<MemoryArea> areas;  ///< from smaps, not long ago
+  std::vector<ForeignRange> left_out;
+  /// Calls its argument while no thread of the process runs.
+  std::function<Status(const std::function<Status()>&)> while_stopped;
+};
+
+class PreCopy {
+ public:
+  /// Whether an area, from smaps, is of the kind that is pre-copied.
+  static bool can_take(const MemoryArea& area);
+  /// How much of these areas, from smaps, would be pre-copied.
+  static std::uint64_t bytes_of(const std::vector<MemoryArea>& areas);
+
+  /// `held`: what the receiver has of the process already. `channel` and `sender` outlive this.
+  PreCopy(RunningProcess process, SecureChannel& channel, PageSender& sender, PageDigests held)
+      : process_(std::move(process)),
+        channel_(&channel),
+        sender_(&sender),
+        held_(std::move(held)) {}
+
+  /// Begins a round, or sends a piece of one. It does not wait.
+  Result<Pace> step();
+  /// The last round, of a process that stands still with these `areas`, from smaps, and is to be
+  /// laid out so. Gives the memory of which the receiver has all by then.
+  Result<PageSet> complete(const std::vector<MemoryArea>& areas, const Layout& layout,
+                           const ReadPages& read, const SignOfLife& alive);
+
+  std::uint64_t rounds() const { return rounds_; }
+  std::uint64_t bytes_left() const { return queue_.bytes(); }
+  /// What was in huge pages before it was tracked, which splits them.
+  const PageSet& huge_pages() const { return huge_; }
+
+ private:
+  using Clock = std::chrono::steady_clock;
+
+  Result<Pace> end_round();
+  bool renew_hints();
+  Status begin_round();
+  void choose_areas(const std::vector<MemoryArea>& all);
+  Status announce(const PageStates& states);
+  Status withdraw(const Error& why);
+  void look_for_rewritten();
+  Status send_some(const ReadPages* read);
+  Status send_changed(ForeignAddress at, ByteView pages);
+  Status send_pages(ForeignAddress at, ByteView pages);
+  bool is_wasteful() const;
+
+  RunningProcess process_;
+  SecureChannel* channel_;
+  PageSender* sender_;
+  PageDigests held_;
+  PageDigests digests_;      // of what was sent, if the tracker is not exact
+  std::vector<Area> areas_;  // of this round
+  std::vector<ForeignRange> ranges_;
+  PageSet staged_;   // the areas of all rounds
+  PageSet forked_;   // of them, shared with relatives
+  PageSet filled_;   // the receiver may have more than zeros there
+  PageSet current_;  // it has what the process had when this round began, or later
+  PageSet queue_;    // of this round
+  PageSet huge_;
+  Bytes piece_ = Bytes(kPagesAtOnce);
+  std::uint64_t rounds_ = 0;
+  std::uint64_t size_ = 0;        // the most that the process has had
+  std::uint64_t written_ = 0;     // what this round has begun with
+  std::uint64_t wasted_ = 0;      // sent, and written again
+  std::uint64_t since_look_ = 0;  // bytes taken from the queue
+  Clock::time_point round_began_;
+  bool is_last_round_ = false;
+  bool has_new_hints_ = true;
+  bool is_withdrawn_ = false;
+};
+
+}  // namespace drover
