@@ -35,6 +35,9 @@ class CallRestart {
 
   /// `note` for the call that the thread is stopped in, if any.
   Status note_stopped_call();
+  /// A timed wait for a futex that an earlier stop has turned into restart_syscall(2) shows as what
+  /// it is again: it would be taken for a sleep at home.
+  Status recognize_futex_wait();
   /// A call that was stopped before we took it up has not started at home, whatever it is: a new
   /// one is started again and never seen to be interrupted.
   Status restart_unseen_call() const;
@@ -54,6 +57,7 @@ class CallRestart {
   std::int64_t if_signalled_ = kErestartnointr;
   bool sleeps_at_home_ = false;
   std::optional<LocalSleep> local_sleep_;  // its last call that we have seen, if that is one
+  std::optional<Registers> futex_wait_;    // the last timed one that a stop has come upon
 };
 
 }  // namespace drover

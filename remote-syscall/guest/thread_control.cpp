@@ -165,6 +165,7 @@ Status ThreadControl::wait_for_freeze() {
     if (state_.frozen()) break;  // a fault: it stays where it is
   }
   state_.enter(RunState::kFrozen);
+  DROVER_CHECK(restart_.recognize_futex_wait());
   return restart_.restart_unseen_call();
 }
 
