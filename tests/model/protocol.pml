@@ -432,8 +432,14 @@ inline recall() {
      tell_guest(cur, kRecall, 0, kDone);
      answer_due = true;
      d = dTakeImage /* step deputy.home.recalled */
-  :: faults > 0 ->
+  :: faults > 0 -> /* Deputy::fail_move */
      faults--;
+     if
+     :: d == dPreCopyHome ->
+        tell_guest(cur, kUnprepare, 0, kDone);
+        unprepare_due = true
+     :: else
+     fi;
      d = dAwaitAnswer
   fi
 }
