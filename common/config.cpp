@@ -101,7 +101,7 @@ const std::vector<OptionSpec>& key_table() {
       {"allow-root-jobs", 0, kYesNo, "yes|no", "no", "allow jobs of root to leave this node"},
       {"lease-seconds", 0, kNumber, "S", "60",
        "how long jobs are held while their node is unreachable", 8, 3600},
-      {"pre-copy-from-kb", 0, kNumber, "KB", "0",
+      {"pre-copy-from-kb", 0, kNumber, "KB", "4096",
        "least memory that is sent while a job still runs; 0 for never", 0, 1U << 30},
       {"newest-protocol", 0, kNumber, "N", std::to_string(kNewestProtocol),
        "highest protocol version to use with other nodes", 1, kNewestProtocol},

@@ -130,13 +130,18 @@ Status PageMap::add_soft_dirty_states(ForeignRange range, PageStates& states) co
   return {};
 }
 
-Result<std::vector<ForeignRange>> PageMap::guards() const {
+Result<std::vector<ForeignRange>> PageMap::guards(const PageSet& but) const {
   // Above that is only what a program asks for by address (x86_64/5level-paging.rst).
   constexpr ForeignAddress kEndOfMappings((1ULL << 47) - kPageSize);
-  if (!knows_guards_) return std::vector<ForeignRange>();
-  uapi::PageMapScan query = query_over({ForeignAddress(), kEndOfMappings});
-  query.category_mask = uapi::kPageIsGuard;
-  return scan(query);
+  std::vector<ForeignRange> all;
+  if (!knows_guards_) return all;
+  for (const ForeignRange& range : but.gaps({ForeignAddress(), kEndOfMappings})) {
+    uapi::PageMapScan query = query_over(range);
+    query.category_mask = uapi::kPageIsGuard;
+    DROVER_TRY(const auto found, scan(query));
+    all.insert(all.end(), found.begin(), found.end());
+  }
+  return all;
 }
 
 // To ask whether a page is a file's takes five times as long as all the rest. Holes must not match:

@@ -81,7 +81,7 @@ class PageMap {
   Status add_soft_dirty_states(ForeignRange range, PageStates& states) const;
 
   /// The guard regions of the process, in order; none if the kernel does not tell.
-  Result<std::vector<ForeignRange>> guards() const;
+  Result<std::vector<ForeignRange>> guards(const PageSet& but = {}) const;
   bool knows_guards() const { return knows_guards_; }
 
   Backend backend() const { return backend_; }

@@ -35,7 +35,7 @@ Status Deputy::borrow_thread(const std::function<Status(Injection&)>& use) {
   return used;
 }
 
-/// A piece in each turn in which a thread of P rests; all, if none has for long. What cannot be
+/// A piece now and then while a thread of P rests; all, if none has for long. What cannot be
 /// freed now is tried again.
 void Deputy::drop_leftovers() {
   constexpr std::chrono::milliseconds kLongestWait{500};
@@ -43,7 +43,7 @@ void Deputy::drop_leftovers() {
   const auto now = std::chrono::steady_clock::now();
   if (leftovers.empty() || silent() || now < drop_failed_at_ + kLongestWait) return;
   const bool rests = !server_->resting().empty() && !server_->stop_begun();
-  if (!rests && leftovers.waited() < kLongestWait) return;
+  if (leftovers.waited() < (rests ? Leftovers::kBetweenPieces : kLongestWait)) return;
   const Status dropped = borrow_thread([&](Injection& injection) {
     return rests ? leftovers.drop_next(injection, process_->memory)
                  : leftovers.drop_all(injection, process_->memory);

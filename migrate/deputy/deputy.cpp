@@ -309,7 +309,9 @@ std::chrono::milliseconds Deputy::longest_wait() const {
   if (state_ == State::kAwaitHop) return std::min(kHeartbeatPeriod, time_left(hop_->deadline()));
   if (!serves()) return std::min(kHeartbeatPeriod, bounds_->patience(Clock::now()));
   auto longest = std::min(server_->time_until_park().value_or(kHeartbeatPeriod), kHeartbeatPeriod);
-  if (is_pre_copying() || !process_->leftovers.empty()) longest = std::min(longest, kGlance);
+  if (is_pre_copying()) longest = std::min(longest, kGlance);
+  if (!process_->leftovers.empty())
+    longest = std::min(longest, silent() ? kGlance : Leftovers::kBetweenPieces);
   const bool shows_some = process_->view && process_->view->shows_some();
   return shows_some ? std::min(longest, MemoryView::kShownFor) : longest;
 }

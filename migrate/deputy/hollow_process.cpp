@@ -175,7 +175,7 @@ Status HomeRebuild::lay_out(const Layout& layout, PreCopied pre_copied) {
   DROVER_CHECK(
       MemoryDrop(filled, thread_->scratch(), kept_, kin_->places()).drop_all(injection, *memory_));
   DROVER_CHECK(held_->make_way(injection, layout));
-  DROVER_CHECK(remove_guards(injection, *pages_));
+  DROVER_CHECK(remove_guards(injection, *pages_, PageSet(pre_copied_.places)));
   DROVER_CHECK(kin_->fit(injection, layout.areas, [this](const MemoryArea& was, const Area& want) {
     return same_backing(want.range.start, was, want) &&
            (pre_copied_.places.empty() || pre_copied_.stays_with_kin(want));

@@ -14,6 +14,9 @@ namespace drover {
 
 class Leftovers {
  public:
+  /// Calls are served meanwhile.
+  static constexpr std::chrono::milliseconds kBetweenPieces{3};
+
   /// `places` are mapped, and of these `filled` is in memory.
   void add(const PageSet& places, const PageSet& filled);
   /// It ends when the pages that it tracks are gone, which is quick then.

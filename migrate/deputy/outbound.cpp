@@ -341,7 +341,8 @@ Status Outbound::send_image() {
   }));
   DROVER_CHECK(channel_->send(type(FrameType::kImageEnd), {}));
   if (options_.keep_memory) process_->kept_state = std::move(state);
-  return trace_.step("deputy.outbound.image-sent");
+  DROVER_CHECK(trace_.step("deputy.outbound.image-sent"));
+  return check_no_late_write(read);  // while the guest builds the body
 }
 
 /// Sends the contents that the guest lacks for it.
@@ -354,7 +355,7 @@ Result<Layout> Outbound::lay_out(std::vector<MemoryArea>& areas, std::uint64_t b
   DROVER_CHECK(send_new_contents(areas));
   DROVER_TRY(Layout layout, layout_of(areas, process_->contents, scratch_));
   layout.brk = brk;
-  DROVER_CHECK(note_guards(*process_->pages, layout));
+  DROVER_CHECK(note_guards(*process_->pages, areas, layout));
   // The kernel makes none in locked memory, which after mlockall(2) any may be at homecoming. Our
   // scratch counts: it is locked if all new memory is to be.
   if (!layout.guards.empty() &&
@@ -384,13 +385,16 @@ void Outbound::note_covered() {
     area.flags.userfault = process_->view && process_->view->covers(area.range.start);
 }
 
-std::vector<ForeignAddress> Outbound::written_by_kernel() const {
-  std::vector<ForeignAddress> addresses;
+// glibc's rseq area ends with its thread's stack: the next page is another mapping's.
+PageSet Outbound::written_by_kernel() const {
+  PageSet pages;
   for (const ThreadState& thread : states_) {
-    addresses.emplace_back(thread.rseq.pointer);
-    addresses.emplace_back(thread.rseq.pointer + thread.rseq.size);
+    if (thread.rseq.size == 0) continue;
+    const ForeignAddress first(thread.rseq.pointer / kPageSize * kPageSize);
+    const ForeignAddress last((thread.rseq.pointer + thread.rseq.size - 1) / kPageSize * kPageSize);
+    pages.add({first, last + kPageSize});
   }
-  return addresses;
+  return pages;
 }
 
 /// What the guest says of the image. Its user, who may lose patience first, may kill the process.

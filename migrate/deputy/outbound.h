@@ -111,7 +111,7 @@ class Outbound {
   Result<Layout> lay_out(std::vector<MemoryArea>& areas, std::uint64_t brk);
   Status begin_view();
   void note_covered();
-  std::vector<ForeignAddress> written_by_kernel() const;
+  PageSet written_by_kernel() const;
   Result<Frame> await_answer();
   Status agree();
   Status commit();
@@ -130,6 +130,7 @@ class Outbound {
   Status make_tracker();
   Status while_stopped(const std::function<Status()>& work);
   Status sort_out_tracked(std::vector<MemoryArea>& areas);
+  Status check_no_late_write(const ReadPages& read);
   Status set_tracked_aside();
   Status check_aside_unwritten();
   Status put_tracked_back(std::size_t count);

@@ -26,6 +26,8 @@ InjectedCall call_to_allow(ForeignRange range, std::uint64_t protection) {
   return {"mprotect", SYS_mprotect, {range.start.value(), range.size(), protection}};
 }
 
+Error other_writer() { return try_again("another process is writing to its memory"); }
+
 }  // namespace
 
 // In the end its memory is mapped twice for a moment, which a limit would count.
@@ -41,7 +43,8 @@ Status Outbound::pre_copy(const std::vector<MemoryArea>& areas) {
                     .tracker = &*tracker_,
                     .areas = areas,
                     .left_out = {argument_pages(fields)},
-                    .while_stopped = [this](const auto& work) { return while_stopped(work); }});
+                    .while_stopped = [this](const auto& work) { return while_stopped(work); },
+                    .others_may_write = !options_.keep_memory});
   for (;;) {
     const auto pace = sender_.iterate();
     if (!pace) return sender_.explain(pace.error());
@@ -93,6 +96,13 @@ Status Outbound::sort_out_tracked(std::vector<MemoryArea>& areas) {
   return {};
 }
 
+Status Outbound::check_no_late_write(const ReadPages& read) {
+  if (!sender_.pre_copy() || (sender_.pre_copy()->written_late(read) - written_by_kernel()).empty())
+    return {};
+  again_without_pre_copy_ = true;
+  return other_writer();
+}
+
 // Nothing holds up others who write to tracked memory, and to change that would take 35 ms for a
 // gigabyte. So it is moved aside, with the marks of its pages, once the body runs; and if somebody
 // has written to it since it was read, the move is undone. Who comes upon the emptied areas before
@@ -130,11 +140,9 @@ Status Outbound::check_aside_unwritten() {
   PageStates states;
   for (const ForeignRange& range : tracked_)
     DROVER_CHECK(process_->pages->add_states_and_protect(Stage::place_of(range), states));
-  for (const ForeignAddress address : written_by_kernel()) {
-    const ForeignAddress page = address - address.value() % kPageSize;
-    states.written.remove(Stage::place_of({page, page + kPageSize}));
-  }
-  if (!states.written.empty()) return try_again("another process is writing to its memory");
+  for (const ForeignRange& range : written_by_kernel().ranges())
+    states.written.remove(Stage::place_of(range));
+  if (!states.written.empty()) return other_writer();
   filled_aside_ = std::move(states.own);
   return {};
 }

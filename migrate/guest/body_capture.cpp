@@ -130,7 +130,7 @@ Result<BodyCapture> capture_body(Body& body, const HostedImage& hosted,
   leave_out_own_keys(all, body.protection_keys);
   for (const SpecialArea& s : hosted.foreign_specials) all = without(std::move(all), s.range);
   Layout layout = layout_of_body(with_locks(all, body.locked), hosted, body.scratch);
-  DROVER_CHECK(note_guards(*body.pages, layout));
+  DROVER_CHECK(note_guards(*body.pages, all, layout));
   {
     DROVER_TRY(Injection injection, Injection::trapping(body.leader().thread, body.scratch));
     DROVER_TRY(layout.brk, injection.call("brk", SYS_brk));

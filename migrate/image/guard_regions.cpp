@@ -1,6 +1,8 @@
 #include "migrate/image/guard_regions.h"
 
+#include <sys/mman.h>
 #include <sys/syscall.h>
+#include <unistd.h>
 
 #include <algorithm>
 
@@ -19,10 +21,29 @@ Status advise_each(Injection& injection, const std::vector<ForeignRange>& ranges
   return {};
 }
 
+/// Whether an area without smaps' flag "gu" has none (filesystems/proc.rst; since Linux 6.19).
+bool smaps_tells_of_guards() {
+  void* const page = mmap(nullptr, kPageSize, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+  if (page == MAP_FAILED) return false;
+  madvise(page, kPageSize, kMadvGuardInstall);
+  const auto own = read_memory_areas(getpid());
+  munmap(page, kPageSize);
+  return own && std::ranges::any_of(*own, [](const MemoryArea& a) { return a.flags.guarded; });
+}
+
+/// Where it pays not to look: that takes 3 ms for a gigabyte.
+PageSet large_without_guards(const std::vector<MemoryArea>& areas) {
+  constexpr std::uint64_t kLarge = 64 << 20;
+  PageSet large;
+  for (const MemoryArea& area : areas)
+    if (area.resident >= kLarge && !area.flags.guarded) large.add(area.range);
+  return large.empty() || smaps_tells_of_guards() ? large : PageSet();
+}
+
 }  // namespace
 
-Status note_guards(const PageMap& pages, Layout& layout) {
-  DROVER_TRY(const auto guards, pages.guards());
+Status note_guards(const PageMap& pages, const std::vector<MemoryArea>& areas, Layout& layout) {
+  DROVER_TRY(const auto guards, pages.guards(large_without_guards(areas)));
   for (const ForeignRange& guard : guards) {
     auto area = std::ranges::partition_point(
         layout.areas, [&](const Area& a) { return a.range.end <= guard.start; });
@@ -44,8 +65,8 @@ Status install_guards(Injection& injection, const PageMap& pages,
   return advise_each(injection, guards, kMadvGuardInstall);
 }
 
-Status remove_guards(Injection& injection, const PageMap& pages) {
-  DROVER_TRY(const auto guards, pages.guards());
+Status remove_guards(Injection& injection, const PageMap& pages, const PageSet& but) {
+  DROVER_TRY(const auto guards, pages.guards(but));
   return advise_each(injection, guards, kMadvGuardRemove);
 }
 

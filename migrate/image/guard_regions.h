@@ -6,20 +6,21 @@
 #include <vector>
 
 #include "common/process/injection.h"
+#include "common/process/memory_map.h"
 #include "common/process/page_map.h"
 #include "migrate/image/image.h"
 
 namespace drover {
 
-/// Adds those of a stopped process to its layout. Refuses any in files or in shared memory, whose
-/// contents could not be read there.
-Status note_guards(const PageMap& pages, Layout& layout);
+/// Adds those of a stopped process with these `areas`, from smaps, to its layout. Refuses any in
+/// files or in shared memory, whose contents could not be read there.
+Status note_guards(const PageMap& pages, const std::vector<MemoryArea>& areas, Layout& layout);
 
 /// Gives a process these. What it had in their places is gone.
 Status install_guards(Injection& injection, const PageMap& pages,
                       const std::vector<ForeignRange>& guards);
 
-/// Takes all from a process: they outlast the dropping of its memory.
-Status remove_guards(Injection& injection, const PageMap& pages);
+/// Takes all from a process: they outlast the dropping of its memory. `but` has none.
+Status remove_guards(Injection& injection, const PageMap& pages, const PageSet& but);
 
 }  // namespace drover

@@ -14,6 +14,8 @@ namespace {
 
 /// After a round that took no longer, the rest is sent in the pause.
 constexpr std::chrono::milliseconds kBriefRound{4};
+/// Calls that have waited while smaps was read are served before a round stops the process.
+constexpr std::chrono::milliseconds kForCalls{3};
 constexpr std::uint64_t kMostRounds = 30;
 /// Fifths: of the round before, what the next one may have at most; and of the process's memory,
 /// what may be sent in vain.
@@ -85,6 +87,10 @@ Result<PageSet> PreCopy::complete(const std::vector<MemoryArea>& areas, const La
   return PageSet(ranges_);
 }
 
+PageSet PreCopy::written_late(const ReadPages& read) {
+  return is_withdrawn_ ? PageSet() : late_.take_changed(current_, Clock::now(), read);
+}
+
 // The pause is not to begin behind what is still on its way.
 Result<Pace> PreCopy::end_round() {
   if (rounds_ > 0 && !has_new_hints_) {
@@ -92,8 +98,9 @@ Result<Pace> PreCopy::end_round() {
     if (is_last_round_ || is_wasteful() || Clock::now() - round_began_ <= kBriefRound)
       return Pace::kDone;
   }
-  if (!std::exchange(has_new_hints_, false) && renew_hints())
-    return Pace::kBusy;  // calls go between
+  if (!has_new_hints_) has_new_hints_ = renew_hints();
+  if (has_new_hints_ && Clock::now() - hints_read_ < kForCalls) return Pace::kWaiting;
+  has_new_hints_ = false;
   DROVER_CHECK(begin_round());
   return Pace::kBusy;
 }
@@ -107,12 +114,14 @@ bool PreCopy::renew_hints() {
       std::ranges::equal(*mappings, process_.areas, {}, &MemoryArea::range, &MemoryArea::range))
     return false;
   if (auto areas = read_memory_areas(pid)) process_.areas = *std::move(areas);
-  return has_new_hints_ = true;
+  hints_read_ = Clock::now();
+  return true;
 }
 
 Status PreCopy::begin_round() {
   const pid_t pid = process_.memory->pid();
-
+  current_.remove(late_.take_changed(current_, Clock::now() - LateWrites::kLongestStall,
+                                     std::bind_front(&PreCopy::read_running, this)));
   Result<PageStates> states = PageStates();
   DROVER_CHECK(process_.while_stopped([&]() -> Status {
     DROVER_TRY(const auto now, read_mappings(pid));
@@ -204,9 +213,13 @@ void PreCopy::look_for_rewritten() {
   queue_ = queue_ - *written;
 }
 
+Status PreCopy::read_running(ForeignAddress at, std::span<std::byte> into) const {
+  return forked_.overlaps({at, at + into.size()}) ? process_.memory->read_unpinned(at, into)
+                                                  : process_.memory->read(at, into);
+}
+
 /// Without `read` the process runs: a page that cannot be read has been unmapped.
 Status PreCopy::send_some(const ReadPages* read) {
-  const ForeignMemory& memory = *process_.memory;
   for (std::uint64_t room = kPagesAtOnce; room > 0 && !queue_.empty();) {
     ForeignRange range = queue_.front();
     range.end = range.start + std::min(range.size(), room);
@@ -216,10 +229,12 @@ Status PreCopy::send_some(const ReadPages* read) {
     const auto pages = std::span(piece_).first(range.size());
     if (read != nullptr) {
       DROVER_CHECK((*read)(range.start, pages));
-    } else if (forked_.overlaps(range) ? !memory.read_unpinned(range.start, pages)
-                                       : !memory.read(range.start, pages)) {
+      late_.forget(range);
+    } else if (!read_running(range.start, pages)) {
       current_.remove(range);
       continue;
+    } else if (process_.others_may_write) {
+      late_.note(range.start, pages, round_began_);
     }
     DROVER_CHECK(send_changed(range.start, pages));
     current_.add(range);

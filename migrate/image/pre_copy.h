@@ -11,6 +11,7 @@
 #include <vector>
 
 #include "common/process/write_tracker.h"
+#include "migrate/image/late_writes.h"
 #include "migrate/image/page_stream.h"
 #include "migrate/image/pre_copy_messages.h"
 
@@ -34,6 +35,7 @@ struct RunningProcess {
   std::vector<ForeignRange> left_out;
   /// Calls its argument while no thread of the process runs.
   std::function<Status(const std::function<Status()>&)> while_stopped;
+  bool others_may_write = false;
 };
 
 class PreCopy {
@@ -56,6 +58,8 @@ class PreCopy {
   /// laid out so. Gives the memory of which the receiver has all by then.
   Result<PageSet> complete(const std::vector<MemoryArea>& areas, const Layout& layout,
                            const ReadPages& read, const SignOfLife& alive);
+  /// After `complete`: pages that another process has changed unseen since they were sent.
+  PageSet written_late(const ReadPages& read);
 
   std::uint64_t rounds() const { return rounds_; }
   std::uint64_t bytes_left() const { return queue_.bytes(); }
@@ -72,6 +76,7 @@ class PreCopy {
   Status announce(const PageStates& states);
   Status withdraw(const Error& why);
   void look_for_rewritten();
+  Status read_running(ForeignAddress at, std::span<std::byte> into) const;
   Status send_some(const ReadPages* read);
   Status send_changed(ForeignAddress at, ByteView pages);
   Status send_pages(ForeignAddress at, ByteView pages);
@@ -90,6 +95,7 @@ class PreCopy {
   PageSet current_;  // it has what the process had when this round began, or later
   PageSet queue_;    // of this round
   PageSet huge_;
+  LateWrites late_;
   Bytes piece_ = Bytes(kPagesAtOnce);
   std::uint64_t rounds_ = 0;
   std::uint64_t size_ = 0;        // the most that the process has had
@@ -97,6 +103,7 @@ class PreCopy {
   std::uint64_t wasted_ = 0;      // sent, and written again
   std::uint64_t since_look_ = 0;  // bytes taken from the queue
   Clock::time_point round_began_;
+  Clock::time_point hints_read_ = Clock::now();
   bool is_last_round_ = false;
   bool has_new_hints_ = true;
   bool is_withdrawn_ = false;

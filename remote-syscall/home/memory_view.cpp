@@ -180,18 +180,9 @@ void MemoryView::wake(ForeignRange range) const {
   static_cast<void>(ioctl(faults_.get(), UFFDIO_WAKE, &wanted));
 }
 
-Status MemoryView::hold_writers(const std::vector<ForeignAddress>& but) const {
-  std::set<ForeignAddress> left_out;
-  for (const ForeignAddress address : but) left_out.insert(address - address.value() % kPageSize);
-  for (const ForeignRange& range : covered_) {
-    ForeignAddress at = range.start;
-    for (auto page = left_out.lower_bound(at); page != left_out.end() && *page < range.end;
-         ++page) {
-      if (at < *page) DROVER_CHECK(protect({at, *page}, true));
-      at = *page + kPageSize;
-    }
-    if (at < range.end) DROVER_CHECK(protect({at, range.end}, true));
-  }
+Status MemoryView::hold_writers(const PageSet& but) const {
+  for (const ForeignRange& range : covered_)
+    for (const ForeignRange& part : but.gaps(range)) DROVER_CHECK(protect(part, true));
   return {};
 }
 

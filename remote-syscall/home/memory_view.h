@@ -24,6 +24,7 @@
 #include "common/net/secure_channel.h"
 #include "common/process/memory_map.h"
 #include "common/process/page_map.h"
+#include "common/process/page_set.h"
 #include "remote-syscall/home/hollow_thread.h"
 
 namespace drover {
@@ -44,8 +45,8 @@ class MemoryView {
   Status read_leaving(ForeignAddress at, std::span<std::byte> into, const PageMap& pages) const;
 
   /// Has others who write to its memory wait from now on, while it is sent and then dropped; but
-  /// for pages that have one of these addresses, where the kernel itself writes for the process.
-  Status hold_writers(const std::vector<ForeignAddress>& but) const;
+  /// for these pages, where the kernel itself writes for the process.
+  Status hold_writers(const PageSet& but) const;
   /// It has been dropped, all but `kept`.
   Status let_writers_on(ForeignRange kept) const;
 

@@ -110,6 +110,36 @@ def test_no_write_of_another_process_is_lost(lab, count):
     assert len(check_itself(lab(3, rate=1000, conf=ALWAYS), count, count, "other")) > count / 2
 
 
+# Writes a zero to argv's process and address. It stalls between pinning the page and copying, on a userfaultfd of
+# its own, until its input ends.
+STALLED_WRITER = """
+import ctypes as c, fcntl, mmap, os, struct, sys, threading
+libc, zero = c.CDLL(None), mmap.mmap(-1, 4096, flags=mmap.MAP_PRIVATE)
+source, faults = c.addressof(c.c_char.from_buffer(zero)), libc.syscall(323, 0)
+fcntl.ioctl(faults, 0xc018aa3f, struct.pack("3Q", 0xaa, 0, 0))  # UFFDIO_API
+fcntl.ioctl(faults, 0xc020aa00, struct.pack("4Q", source, 4096, 1, 0))  # UFFDIO_REGISTER
+ours, its = (struct.pack("2Q", at, 1) for at in (source, int(sys.argv[2])))
+threading.Thread(target=lambda: print(libc.process_vm_writev(int(sys.argv[1]), ours, 1, its, 1, 0))).start()
+print(len(os.read(faults, 32)), flush=True)
+sys.stdin.read()
+os.close(faults)
+"""
+
+
+def test_a_write_to_a_page_that_was_pinned_before_the_round_is_not_lost(lab):
+    cluster = lab(2, rate=400, conf=ALWAYS)
+    job = warmed(cluster, "hold(96), globals().update(c=__import__('ctypes'))")
+    # At a low address, so that it is the first page to leave.
+    page = job.ask("c.CDLL(None).mmap(1 << 20, 4096, 3, mmap.MAP_PRIVATE | mmap.MAP_ANONYMOUS, -1, c.c_long(0))")
+    job.ask(f"c.memset({page}, 1, 1)")
+    writer = cluster.popen("n1", ["python3", "-c", STALLED_WRITER, job.pid, page], stdin=subprocess.PIPE, user=0)
+    assert writer.stdout.readline() == "32\n"
+    mover = job.begin_move("n2")
+    assert writer.communicate(timeout=20) == ("1\n", "")
+    assert mover.wait(timeout=60) == 0
+    assert job.ask(f"c.string_at({page}, 1)") == r"b'\x00'"
+
+
 @pytest.mark.gate
 def test_its_calls_are_served_while_its_memory_travels(lab):
     job = warmed(lab(3, rate=400, conf=ALWAYS), "hold(64)")
@@ -197,6 +227,16 @@ def test_a_sleep_without_a_remainder_outlasts_the_rounds(lab):
     assert job.communicate(timeout=20) == ("0\n", "")
 
 
+def test_a_timed_wait_for_a_futex_outlasts_the_rounds(lab):
+    job = warmed(lab(3, rate=400, conf=ALWAYS), "hold(8), globals().update(c=__import__('ctypes'), ended=[])")
+    job.move("n2")
+    wait = "c.CDLL(None).syscall(202, c.byref(c.c_int(0)), 0, 0, c.byref((c.c_long * 2)(1000)))"
+    job.ask(f"threading.Thread(target=lambda: ended.append({wait}), daemon=True).start(), time.sleep(0.1)")
+    for target in ("n3", "home", "n2"):
+        assert job.move(target)["rounds"] > 1
+        assert job.ask("time.sleep(0.1) or ended") == "[]"
+
+
 def test_zeros_and_what_compresses_are_saved(lab):
     job = warmed(lab(3, rate=400, conf=ALWAYS),
                  "globals().update(zeros=bytearray(b'\\0') * (32 << 20), text=b'text' * (8 << 20))")
@@ -227,7 +267,7 @@ def test_kept_pages_do_not_travel_back(lab):
     assert job.communicate(timeout=20) == ("True\n", "")
 
 
-@pytest.mark.parametrize("conf", [ALWAYS, []], ids=["pre-copied", "in the pause"])
+@pytest.mark.parametrize("conf", [ALWAYS, ["pre-copy-from-kb = 0"]], ids=["pre-copied", "in the pause"])
 def test_huge_pages_stay_huge(lab, conf):
     job = Holder(lab(3, conf=conf), "hold(64, mmap.MADV_HUGEPAGE)")
     huge = job.bytes_at_home("AnonHugePages")
@@ -237,6 +277,17 @@ def test_huge_pages_stay_huge(lab, conf):
         job.move(target)
     assert job.bytes_at_home("AnonHugePages") > huge / 2
     assert job.ask("intact()") == "True"
+
+
+def test_a_guard_region_in_a_large_mapping_stays(lab):
+    """MADV_GUARD_INSTALL is 102."""
+    job = Holder(lab(3, conf=ALWAYS), "hold(80), globals().update(c=__import__('ctypes'))")
+    first_page = "c.byref(c.c_char.from_buffer(memory)), 4096"
+    if job.ask(f"c.CDLL(None).madvise({first_page}, 102)") != "0":
+        pytest.skip("this kernel has no guard regions")
+    for target in ("n2", "n3", "home"):
+        job.move(target)
+    assert job.ask(f"c.CDLL(None).write(os.pipe()[1], {first_page})") == "-1"
 
 
 def test_huge_pages_that_a_cancelled_move_has_split_are_joined_again(lab):

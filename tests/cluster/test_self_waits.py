@@ -66,7 +66,7 @@ def page_out(pid, address, size):
 
 
 def test_freed_pages_that_the_kernel_takes_during_a_move_are_zeros(lab):
-    made = lab(2, rate=80)
+    made = lab(2, rate=80, conf=["pre-copy-from-kb = 0"])
     job = start(made, "-c", FREED)
     pid, address = map(int, job.stdout.readline().split())
     (at_home, _), = made.processes("n1", ("python3",))
