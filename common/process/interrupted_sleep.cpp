@@ -4,6 +4,7 @@
 
 #include <array>
 #include <cstddef>
+#include <tuple>
 
 #include "common/process/continued_call.h"
 
@@ -93,6 +94,25 @@ std::optional<Sleep> interrupted_sleep(const Registers& r) {
   const auto clock = continuing_clock(r.rdi);
   if (!clock) return std::nullopt;
   return Sleep{*clock, ForeignAddress(r.rdx), ForeignAddress(r.r10)};
+}
+
+// The kernel goes back to the instruction with restart_syscall's number in rax, whatever orig_rax
+// says, and leaves the arguments as they were (arch_do_signal_or_restart in
+// arch/x86/kernel/signal.c).
+std::optional<Registers> shown_as_earlier_call(Registers now, const Registers& earlier) {
+  constexpr std::uint64_t kSyscallInstruction = 2;  // bytes
+  const auto call_of = [](const Registers& r) {
+    return std::tie(r.rsp, r.rdi, r.rsi, r.rdx, r.r10, r.r8, r.r9);
+  };
+  const bool is_in_it = now.rip == earlier.rip && now.orig_rax == SYS_restart_syscall &&
+                        is_restart(static_cast<std::int64_t>(now.rax));
+  const bool is_before_it =
+      now.rip + kSyscallInstruction == earlier.rip && now.rax == SYS_restart_syscall;
+  if (call_of(now) != call_of(earlier) || (!is_in_it && !is_before_it)) return std::nullopt;
+  now.rip = earlier.rip;
+  now.orig_rax = earlier.orig_rax;
+  now.rax = static_cast<std::uint64_t>(kErestartRestartblock);
+  return now;
 }
 
 Result<Registers> continue_sleep(pid_t tid, const Registers& r, const Sleep& sleep,

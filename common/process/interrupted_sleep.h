@@ -25,6 +25,11 @@ struct Sleep {
 /// last until a point in time or are by a clock of CPU time.
 std::optional<Sleep> interrupted_sleep(const Registers& registers);
 
+/// A thread was stopped at `earlier`, with ERESTART_RESTARTBLOCK. If it is `now` in the
+/// restart_syscall(2) that goes on with that call, or about to make it: registers that show the
+/// call.
+std::optional<Registers> shown_as_earlier_call(Registers now, const Registers& earlier);
+
 /// The registers with which it sleeps on until the clock says `until`, and then returns from
 /// the call that it was in. `tid` is the thread's id at home. Makes or uses a mapping in the
 /// process, by `injection`.

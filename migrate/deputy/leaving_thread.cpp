@@ -5,7 +5,6 @@
 
 #include <chrono>
 #include <ctime>
-#include <tuple>
 
 #include "common/process/clock_offsets.h"
 #include "common/process/continued_call.h"
@@ -174,17 +173,14 @@ Result<bool> LeavingThread::settle_interrupted_call() {
 }
 
 Status LeavingThread::recognize_sleep(Registers& r) {
-  if (earlier_ == nullptr || static_cast<std::int64_t>(r.rax) != kErestartRestartblock) return {};
-  if (r.orig_rax != SYS_restart_syscall) {
-    (*earlier_)[tid_] = r;
-    return {};
-  }
-  const auto call_of = [](const Registers& a) {
-    return std::tie(a.rip, a.rsp, a.rdi, a.rsi, a.rdx, a.r10);
-  };
+  if (earlier_ == nullptr) return {};
+  const auto result = static_cast<std::int64_t>(r.rax);
+  if (result == kErestartRestartblock && r.orig_rax != SYS_restart_syscall) (*earlier_)[tid_] = r;
   const auto earlier = earlier_->find(tid_);
-  if (earlier == earlier_->end() || call_of(earlier->second) != call_of(r)) return {};
-  r.orig_rax = earlier->second.orig_rax;
+  if (earlier == earlier_->end()) return {};
+  const auto shown = shown_as_earlier_call(r, earlier->second);
+  if (!shown) return {};
+  r = *shown;
   return thread_.set_registers(r);
 }
 

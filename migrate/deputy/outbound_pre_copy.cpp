@@ -8,6 +8,7 @@
 #include "common/keepalive.h"
 #include "common/log.h"
 #include "common/process/limits.h"
+#include "common/process/rseq.h"
 #include "migrate/deputy/outbound.h"
 #include "migrate/image/stage.h"
 #include "migrate/lease.h"
@@ -57,6 +58,8 @@ Status Outbound::pre_copy(const std::vector<MemoryArea>& areas) {
 
 Status Outbound::make_tracker() {
   DROVER_CHECK(check_may_move());
+  DROVER_TRY(const RseqRegistration rseq, leader().rseq());
+  DROVER_CHECK(abort_rseq_section(leader(), process_->memory, rseq));
   DROVER_TRY(Injection injection, borrow(leader()));
   auto tracker = WriteTracker::over(injection, pid_, WriteTracker::Remaps::kAreFollowed);
   if (tracker)

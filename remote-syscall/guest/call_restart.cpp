@@ -4,9 +4,9 @@
 #include <sys/syscall.h>
 
 #include <cerrno>
-#include <tuple>
 #include <utility>
 
+#include "common/process/interrupted_sleep.h"
 #include "remote-syscall/guest/disturbed_call.h"
 
 namespace drover {
@@ -40,27 +40,12 @@ Status CallRestart::note_stopped_call() {
   return {};
 }
 
-// For ERESTART_RESTARTBLOCK the kernel goes back to the instruction with restart_syscall's number
-// in rax, whatever orig_rax says, and leaves the arguments as they were (arch_do_signal_or_restart
-// in arch/x86/kernel/signal.c).
 Status CallRestart::recognize_futex_wait() {
-  constexpr std::uint64_t kSyscallInstruction = 2;  // bytes
-  DROVER_TRY(Registers r, thread_.thread.registers());
+  DROVER_TRY(const Registers r, thread_.thread.registers());
   const auto result = static_cast<std::int64_t>(r.rax);
   if (r.orig_rax == SYS_futex && result == kErestartRestartblock) futex_wait_ = r;
-  const auto call_of = [](const Registers& a) {
-    return std::tie(a.rsp, a.rdi, a.rsi, a.rdx, a.r10, a.r8, a.r9);
-  };
-  if (!futex_wait_ || call_of(*futex_wait_) != call_of(r)) return {};
-  const bool is_in_it =
-      r.rip == futex_wait_->rip && r.orig_rax == SYS_restart_syscall && is_restart(result);
-  const bool is_before_it =
-      r.rip + kSyscallInstruction == futex_wait_->rip && r.rax == SYS_restart_syscall;
-  if (!is_in_it && !is_before_it) return {};
-  r.rip = futex_wait_->rip;
-  r.orig_rax = SYS_futex;
-  r.rax = static_cast<std::uint64_t>(kErestartRestartblock);
-  return thread_.thread.set_registers(r);
+  const auto shown = futex_wait_ ? shown_as_earlier_call(r, *futex_wait_) : std::nullopt;
+  return shown ? thread_.thread.set_registers(*shown) : Status{};
 }
 
 Status CallRestart::restart_unseen_call() const {

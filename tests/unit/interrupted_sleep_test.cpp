@@ -82,6 +82,31 @@ TEST(InterruptedSleep, TellsTheTimeLeftToWhomASignalWakes) {
   EXPECT_EQ(child.end(), 0);
 }
 
+TEST(InterruptedSleep, ShowsAgainInRestartSyscallAndJustBeforeIt) {
+  TracedChild child([] {
+    return static_cast<int>(sleep_by_hand(CLOCK_MONOTONIC, {1000, 0}, nullptr));
+  });
+  const auto stopped = [&] {
+    child.await_sleep();
+    child.seize();
+    child.interrupt();
+    const auto r = child.thread().registers();
+    child.detach();
+    return r ? *r : Registers{};
+  };
+  const Registers first = stopped();
+  const Registers second = stopped();
+  ASSERT_EQ(second.orig_rax, SYS_restart_syscall);
+  for (Registers later : {second, restarted(first)}) {
+    const auto shown = shown_as_earlier_call(later, first);
+    ASSERT_TRUE(shown);
+    EXPECT_TRUE(interrupted_sleep(*shown));
+    EXPECT_EQ(shown->rip, first.rip);
+    ++later.rdx;
+    EXPECT_FALSE(shown_as_earlier_call(later, first));
+  }
+}
+
 TEST(InterruptedSleep, IsStartedAgainByTheKernelAfterAnotherStop) {
   TracedChild child([] {
     const timespec length{1000, 0};
