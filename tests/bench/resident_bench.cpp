@@ -6,6 +6,7 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <cstdint>
 #include <cstdio>
 #include <cstdlib>
@@ -16,6 +17,8 @@ namespace {
 constexpr std::size_t kPage = 4096;
 constexpr double kTick = 0.001;
 constexpr double kGap = 0.004;  // shorter ones are the scheduler's, and would only be many
+// A call that queues behind pages must not lower the rate; to make up for a pause would raise it.
+constexpr double kMadeUpFor = 0.01;
 
 double now() {
   timespec t;
@@ -67,8 +70,7 @@ int main(int argc, char** argv) {
     ::getppid();
     const double time = now();
     if (time - last > kGap) std::printf("%.6f %.3f\n", time, (time - last) * 1e3);
-    // What a pause left undone is not made up for: it would only lengthen the pause.
-    owed += dirty_pages_per_s * (time - last < kGap ? time - last : kTick);
+    owed += dirty_pages_per_s * std::min(time - last, kMadeUpFor);
     last = time;
     for (; owed >= 1; --owed) change(next_random());
   }
