@@ -3,7 +3,8 @@
 // Each line carries a number that follows from all before it, so that memory that was lost or
 // came twice shows too. With SHARED, a child that stays where it was started writes into that
 // file as well, through the same open file and so with the same offset; neither says where.
-// EVERY_MS is the pause between two lines, BALLAST_MB memory that it holds on to and checks.
+// EVERY_MS is the pause between two lines, the child's too (2 at least): waking up is much work for
+// an emulated machine. BALLAST_MB is memory that it holds on to and checks.
 // Lines: "NUMBER CHAIN" on stdout, "WHO NUMBER CHAIN" in the file.
 #include <fcntl.h>
 #include <poll.h>
@@ -35,14 +36,14 @@ static void pause_ms(long ms) {
   nanosleep(&t, NULL);
 }
 
-static void child(int shared, int parent) {
+static void child(int shared, int parent, int ms) {
   uint64_t chain = 1;
   char line[64];
   for (unsigned n = 0;; ++n) {
     put(shared, line, snprintf(line, sizeof line, "child %u %016lx\n", n, chain));
     chain = next(chain);
     struct pollfd gone = {parent, POLLIN, 0};
-    if (poll(&gone, 1, 2) != 0) _exit(0);
+    if (poll(&gone, 1, ms) != 0) _exit(0);
   }
 }
 
@@ -67,7 +68,7 @@ int main(int argc, char** argv) {
     if (pid < 0) return 2;
     if (pid == 0) {
       close(alive[1]);
-      child(shared, alive[0]);
+      child(shared, alive[0], ms > 2 ? (int)ms : 2);
     }
     close(alive[0]);
   }
