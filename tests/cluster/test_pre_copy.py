@@ -230,11 +230,14 @@ def test_a_sleep_without_a_remainder_outlasts_the_rounds(lab):
 def test_a_timed_wait_for_a_futex_outlasts_the_rounds(lab):
     job = warmed(lab(3, rate=400, conf=ALWAYS), "hold(8), globals().update(c=__import__('ctypes'), ended=[])")
     job.move("n2")
-    wait = "c.CDLL(None).syscall(202, c.byref(c.c_int(0)), 0, 0, c.byref((c.c_long * 2)(1000)))"
-    job.ask(f"threading.Thread(target=lambda: ended.append({wait}), daemon=True).start(), time.sleep(0.1)")
+    job.ask("globals().update(word=c.byref(c.c_int(0)))")
+    wait = "c.CDLL(None).syscall(202, word, 0, 0, c.byref((c.c_long * 2)(1000)))"
+    waiters = "c.CDLL(None).syscall(202, word, 3, 0, 1, word)"  # FUTEX_REQUEUE to itself wakes nobody
+    job.ask(f"threading.Thread(target=lambda: ended.append({wait}), daemon=True).start()")
+    wait_until(lambda: job.ask(waiters) == "1", what="the thread waits")
     for target in ("n3", "home", "n2"):
         assert job.move(target)["rounds"] > 1
-        assert job.ask("time.sleep(0.1) or ended") == "[]"
+        wait_until(lambda: job.ask(f"{waiters}, ended") == "(1, [])", what="the thread still waits")
 
 
 def test_zeros_and_what_compresses_are_saved(lab):
