@@ -132,10 +132,10 @@ def cluster_section(run: Run, whole: bool) -> None:
 def conformance_section(run: Run, whole: bool) -> None:
     chosen = [] if whole else ["-m", "gate"]
     run.section("conformance", lambda: python_tests("conformance", 3600, ["tests/conformance", *chosen]))
-    if whole:  # the programs are too small to be pre-copied by default
-        run.section("pre-copied", lambda: python_tests(
-            "pre-copied", 3600, ["tests/conformance", "-k", "test_moved"],
-            DROVER_CONFORM_CONF="pre-copy-from-kb = 1"))
+    # The programs are too small to be pre-copied by default.
+    run.section("pre-copied", lambda: python_tests(
+        "pre-copied", 3600, ["tests/conformance", "-k", "test_moved" if whole else "test_moved and rseq"],
+        DROVER_CONFORM_CONF="pre-copy-from-kb = 1"))
 
 
 def model_section(run: Run, _whole: bool) -> None:
