@@ -120,5 +120,5 @@ def pytest_configure(config):
                                        "every change has to pass it")
     config.addinivalue_line("markers", "slow: takes minutes, or adds little to a test without it")
     config.addinivalue_line("markers", "alone: needs the CPUs for itself, so no test runs beside it")
-    config.addinivalue_line("markers", "unsanitized: its clock or its timing a sanitizer would spoil")
+    config.addinivalue_line("markers", "unsanitized: a sanitizer would spoil its clock, timing or use of memory")
     config.addinivalue_line("markers", "matrix: the same moves over and over, at every named step")

@@ -214,6 +214,7 @@ def test_no_line_is_lost_or_run_twice_when_daemons_are_killed(three):
     assert sorted(map(int, written(three, "ran"))) == list(range(count)) and len(logged(three)) == count
 
 
+@pytest.mark.unsanitized
 def test_thousands_wait_and_all_tools_answer(three):
     count = 2000
     three.exec("n3", ["mosctl", "block"])

@@ -276,6 +276,7 @@ while data := os.read(0, 4096): os.write(1, data); time.sleep(0.02)' >{path}pipe
     assert nodes.read("n1", path) == nodes.read("n1", f"{path}piped") == lines(count)
 
 
+@pytest.mark.unsanitized
 @pytest.mark.parametrize("name", ["KILL", "TERM"])
 def test_writes_that_have_returned_are_in_the_file_when_a_killed_job_is_waited_for(nodes, path, name):
     job = WritingJob(nodes, at_home=f"fd = opened('{path}'); 0")

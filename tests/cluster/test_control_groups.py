@@ -211,6 +211,7 @@ def test_a_long_freeze_in_the_middle_of_a_move_costs_nothing(fault_lab, step, pl
     assert job.error == ""
 
 
+@pytest.mark.unsanitized
 def test_a_long_freeze_costs_nothing_if_there_is_no_room_for_the_image_that_comes_home(fault_lab):
     lab = fault_lab.lab
     fault_lab.switch_off_pre_copy()

@@ -21,6 +21,7 @@ def two(lab):
     return made
 
 
+@pytest.mark.unsanitized
 def test_it_leaves_before_it_has_filled_its_memory(two):
     assert two.out("n1", ["mosrun", "-r", "n2", *GROWS]) == "200000000"
     move = json.loads(two.out("n1", ["mosstat", "--json", "--moves", 1]))[0]

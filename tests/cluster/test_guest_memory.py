@@ -103,6 +103,7 @@ def test_a_guest_is_the_first_victim_and_its_program_does_not_see_that(small):
     assert job.grow(0) == [0, 100]
 
 
+@pytest.mark.unsanitized
 def test_a_guest_that_grows_is_sent_home_and_nobody_is_killed(small):
     own = owner(small, 550)
     quiet, growing = guest(small, 20), guest(small)
@@ -111,6 +112,7 @@ def test_a_guest_that_grows_is_sent_home_and_nobody_is_killed(small):
     assert own.grow(0)[0] == 550
 
 
+@pytest.mark.unsanitized
 def test_a_guest_makes_room_when_the_nodes_own_work_grows(small):
     job = guest(small, 300)
     own = owner(small, 550)
@@ -120,6 +122,7 @@ def test_a_guest_makes_room_when_the_nodes_own_work_grows(small):
     assert job.grow(0)[0] == 300
 
 
+@pytest.mark.unsanitized
 def test_a_guest_that_nobody_takes_back_is_killed_at_its_limit(small):
     own = owner(small, 550)
     job = guest(small)
@@ -152,6 +155,7 @@ def test_no_guest_is_taken_that_would_have_to_leave_at_once(small):
     assert "too little memory" in small.exec("n1", ["mosmigrate", job.pid, "n2"], check=False).stderr
 
 
+@pytest.mark.unsanitized
 def test_memory_that_is_promised_to_one_job_is_not_promised_to_another(fault_lab):
     fault_lab.prepare({"n2": "guest.image.begun:delay=3000"})
     small = make_small(fault_lab.lab)
@@ -173,6 +177,7 @@ def test_a_move_fails_if_memory_runs_short_before_its_commit(fault_lab):
     assert (job.grow(0)[0], state(small, job)) == (400, "home")
 
 
+@pytest.mark.unsanitized
 def test_a_job_that_has_just_been_committed_is_sent_home_and_not_killed(fault_lab):
     fault_lab.prepare({"n2": "guest.image.running:delay=4000"})
     small = make_small(fault_lab.lab)
@@ -184,6 +189,7 @@ def test_a_job_that_has_just_been_committed_is_sent_home_and_not_killed(fault_la
     assert job.grow(0)[0] == 400
 
 
+@pytest.mark.unsanitized
 def test_another_guest_leaves_if_the_home_of_the_largest_does_not_answer(lab):
     small = make_small(lab(3))
     largest, other = guest(small, 300, home="n3"), guest(small, 200)
@@ -194,6 +200,7 @@ def test_another_guest_leaves_if_the_home_of_the_largest_does_not_answer(lab):
     assert (largest.grow(0)[0], other.grow(0)[0]) == (300, 200)
 
 
+@pytest.mark.unsanitized
 def test_a_growing_guest_that_nobody_takes_back_is_killed_and_not_a_larger_one(small):
     if len(Path("/proc/swaps").read_text().splitlines()) > 1:
         pytest.skip("this machine has swap space")
@@ -204,6 +211,7 @@ def test_a_growing_guest_that_nobody_takes_back_is_killed_and_not_a_larger_one(s
     assert larger.grow(0)[0] == 600
 
 
+@pytest.mark.unsanitized
 def test_the_limit_ends_with_migrated(small):
     own = owner(small, 550)
     job = guest(small)

@@ -105,6 +105,7 @@ def test_no_page_is_stale_whatever_the_process_does_to_its_memory(lab, count):
     assert len(check_itself(lab(3, rate=1000, conf=ALWAYS), count, count)) > 0.95 * count
 
 
+@pytest.mark.unsanitized
 @pytest.mark.parametrize("count", [90, pytest.param(600, marks=pytest.mark.slow)])
 def test_no_write_of_another_process_is_lost(lab, count):
     assert len(check_itself(lab(3, rate=1000, conf=ALWAYS), count, count, "other")) > count / 2
@@ -140,6 +141,7 @@ def test_a_write_to_a_page_that_was_pinned_before_the_round_is_not_lost(lab):
     assert job.ask(f"c.string_at({page}, 1)") == r"b'\x00'"
 
 
+@pytest.mark.unsanitized
 @pytest.mark.gate
 def test_its_calls_are_served_while_its_memory_travels(lab):
     job = warmed(lab(3, rate=400, conf=ALWAYS), "hold(64)")
