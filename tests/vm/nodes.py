@@ -10,7 +10,7 @@ from numbered_job import ASK_AGAIN, Sequence
 
 CONF = "/etc/drover/drover.conf"
 # A guest supervisor has 5 s to start and shake hands. In a PVH DomU, emulated twice, it needs 3 at best.
-TOO_SLOW = re.compile(r"secure channel: handshake: Connection (timed out|reset by peer)")
+TOO_SLOW = re.compile(r"secure channel: (handshake: Connection reset|(handshake|receive): Connection timed out)")
 
 
 def wait_for(condition, what):
