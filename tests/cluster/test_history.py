@@ -120,7 +120,7 @@ def test_connections_that_say_nothing_take_little_of_migrated(lab):
     assert len(lab.out("n1", ["ls", f"/proc/{pid}/fd"]).split()) < 100
     assert moves(lab)
     rude.communicate("enough\n", timeout=10)
-    assert metrics(lab)["drover_guests"] == 0
+    wait_until(lambda: metrics(lab).get("drover_guests") == 0, what="migrated has counted its guests")
 
 
 @pytest.mark.gate
