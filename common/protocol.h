@@ -12,7 +12,7 @@
 namespace drover {
 
 /// Each version speaks the one before it as well, so that a cluster can be upgraded node by node.
-inline constexpr std::uint32_t kNewestProtocol = 4;
+inline constexpr std::uint32_t kNewestProtocol = 5;
 inline constexpr std::uint32_t kOldestProtocol = 2;
 
 /// A home can be asked to take its body back.
@@ -33,6 +33,11 @@ inline constexpr std::uint32_t kFirstWithOtherCpus = 4;
 inline constexpr std::uint32_t kFirstWithCompression = 4;
 /// Memory, and the contents of a hop, are sent while the process runs (migrate/image/pre_copy.h).
 inline constexpr std::uint32_t kFirstWithPreCopy = 4;
+/// Shortcuts keep the order in which a kernel would have made the calls (docs/protocol.md, "Calls
+/// without a round trip").
+inline constexpr std::uint32_t kFirstWithOrderedShortcuts = 5;
+/// A node that wants its guests gone leaves it to their homes where they go.
+inline constexpr std::uint32_t kFirstWithEviction = 5;
 
 /// The versions that a node or a program speaks, from `oldest` to `newest`.
 struct ProtocolRange {
