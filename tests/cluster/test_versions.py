@@ -9,6 +9,7 @@ from lab import wait_until
 from numbered_job import NumberedJob
 
 CONF = "/etc/drover/drover.conf"
+NEWEST = 5
 
 
 def restart(lab, node, newest):
@@ -49,16 +50,16 @@ def test_a_job_goes_among_nodes_of_both_versions(shared, home):
     job.finish()
     for node in others:
         both_new = "n2" not in (home, node)
-        assert set(spoken(shared, node)[-3:]) == {4 if both_new else 2}
+        assert set(spoken(shared, node)[-3:]) == {NEWEST if both_new else 2}
 
 
 def test_what_nodes_speak_is_shown(shared):
     job = NumberedJob(shared)
     job.migrate("n2")
-    assert protocols(shared, "n1")["n1"] == [2, 4]
+    assert protocols(shared, "n1")["n1"] == [2, NEWEST]
     assert protocols(shared, "n1")["n2"] == [2, 2]
     table = shared.out("n1", ["mosctl", "nodes"]).splitlines()
-    assert "PROTOCOL" in table[0] and " 2-4 " in table[1] and " 2 " in table[2]
+    assert "PROTOCOL" in table[0] and f" 2-{NEWEST} " in table[1] and " 2 " in table[2]
     job.finish()
 
 
@@ -100,7 +101,7 @@ def test_who_reads_the_memory_of_a_job_gets_the_truth_or_an_error(shared, node, 
 def test_a_node_is_upgraded_and_taken_back_with_jobs_and_guests(shared):
     """Both its own job, which is away, and a guest of another node go on, and move on."""
     own, guest = NumberedJob(shared, node="n2"), NumberedJob(shared)
-    for newest in (4, 3, 2):
+    for newest in range(NEWEST, 1, -1):
         own.migrate("n3")
         guest.migrate("n2")
         restart(shared, "n2", newest)

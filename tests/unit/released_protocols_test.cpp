@@ -12,9 +12,14 @@
 #include <sstream>
 
 #include "migrate/image/image.h"
+#include "migrate/image/pre_copy_messages.h"
+#include "remote-syscall/ahead/messages.h"
 #include "remote-syscall/cpu_messages.h"
+#include "remote-syscall/file_mapping.h"
 #include "remote-syscall/memory_access.h"
 #include "remote-syscall/table/marshal.h"
+#include "remote-syscall/vfork_messages.h"
+#include "remote-syscall/write_messages.h"
 
 namespace drover {
 namespace {
@@ -130,6 +135,47 @@ Result<Bytes> as_reply(ByteView payload) {
   return w.take();
 }
 
+Result<Bytes> as_read(ByteView payload) {
+  WireReader r(payload);
+  DROVER_TRY(const ReadHead head, ReadHead::decode(r));
+  WireWriter w;
+  w.record(head);
+  w.raw(r.raw(r.remaining()));
+  return w.take();
+}
+
+Result<Bytes> as_writes(ByteView payload) {
+  DROVER_TRY(const WriteBatch batch, WriteBatch::decode(payload));
+  WireWriter w;
+  w.number(batch.number);
+  for (const WriteBatch::Write& write : batch.writes) {
+    w.record(write.head);
+    w.raw(write.data);
+  }
+  return w.take();
+}
+
+Result<Bytes> as_child_call(ByteView payload) {
+  DROVER_TRY(const ChildCall call, ChildCall::decode(payload));
+  WireWriter w;
+  w.raw(ChildCall::encode_head(call.pid, call.actions, call.request));
+  w.raw(call.request.data);
+  return w.take();
+}
+
+Result<Bytes> as_child_reply(ByteView payload) {
+  DROVER_TRY(const ChildReply message, ChildReply::decode(payload));
+  WireWriter w;
+  w.raw(message.encode_head());
+  w.raw(message.reply.data);
+  return w.take();
+}
+
+Result<Bytes> as_same_pages(ByteView payload) {
+  DROVER_TRY(const ForeignRange pages, decode_same_pages(payload));
+  return encode_same_pages(pages);
+}
+
 using Readers = std::map<FrameType, Again>;
 
 const Readers kReadersOfAll = {
@@ -171,10 +217,35 @@ const Readers kReadersSince3 = {
     {FrameType::kAccessed, as_message<MemoryAccessed>},
 };
 
+const Readers kReadersSince4 = {
+    {FrameType::kMappedContent, as_message<ContentOffer>},
+    {FrameType::kAskContent, as_message<ContentAsked>},
+    {FrameType::kUnmapped, as_message<ContentWant>},
+    {FrameType::kAnsweredAway, as_message<AnsweredAway>},
+    {FrameType::kAnswers, as_message<AnswerBatch>},
+    {FrameType::kCatchUp, as_message<CatchUp>},
+    {FrameType::kAskRead, as_message<ReadAsked>},
+    {FrameType::kRead, as_read},
+    {FrameType::kWrites, as_writes},
+    {FrameType::kAskCredit, as_record<CreditAsked>},
+    {FrameType::kCredit, as_message<CreditGranted>},
+    {FrameType::kReturnCredit, as_record<CreditReturned>},
+    {FrameType::kChildCall, as_child_call},
+    {FrameType::kChildReply, as_child_reply},
+    {FrameType::kChildState, as_message<ChildState>},
+    {FrameType::kPrepare, as_message<PrepareOrder>},
+    {FrameType::kPrepared, as_words},
+    {FrameType::kHeldPages, as_message<HeldPages>},
+    {FrameType::kRound, as_message<Round>},
+    {FrameType::kSamePages, as_same_pages},
+    {FrameType::kProgress, as_record<TransferFigures>},
+};
+
 Readers readers_of(std::uint32_t version) {
   Readers readers = kReadersOfAll;
   readers.emplace(FrameType::kState, as_state_of(version));
   if (version >= 3) readers.insert(kReadersSince3.begin(), kReadersSince3.end());
+  if (version >= 4) readers.insert(kReadersSince4.begin(), kReadersSince4.end());
   return readers;
 }
 
@@ -201,10 +272,12 @@ TEST_P(ReleasedProtocol, MessagesAreReadAndWrittenAsTheyWere) {
 
 TEST(ReleasedProtocols, MessagesWithoutAPayloadHaveTheirNumbers) {
   const std::pair<FrameType, std::uint16_t> all[] = {
-      {FrameType::kClockAsk, 2},      {FrameType::kClockDone, 4}, {FrameType::kImageEnd, 17},
-      {FrameType::kReady, 30},        {FrameType::kRunning, 33},  {FrameType::kRecall, 34},
-      {FrameType::kImageRefused, 36}, {FrameType::kDiscard, 38},  {FrameType::kStop, 85},
-      {FrameType::kContinue, 86}};
+      {FrameType::kClockAsk, 2},       {FrameType::kClockDone, 4},
+      {FrameType::kImageEnd, 17},      {FrameType::kReady, 30},
+      {FrameType::kRunning, 33},       {FrameType::kRecall, 34},
+      {FrameType::kImageRefused, 36},  {FrameType::kDiscard, 38},
+      {FrameType::kStop, 85},          {FrameType::kContinue, 86},
+      {FrameType::kRecallCredit, 124}, {FrameType::kUnprepare, 142}};
   for (const auto& [now, then] : all) EXPECT_EQ(type(now), then);
 }
 
