@@ -1,13 +1,9 @@
 """Fixtures of the cluster tests."""
 
-import os
-
 import pytest
 
 from fault_cases import FaultLab
 from lab import Lab, lab_names, PREFIX, run_moslab
-
-collect_ignore = [] if "DROVER_RELEASED_BIN" in os.environ else ["test_released.py"]
 
 
 def _factory(labs):
@@ -121,4 +117,5 @@ def pytest_configure(config):
     config.addinivalue_line("markers", "slow: takes minutes, or adds little to a test without it")
     config.addinivalue_line("markers", "alone: needs the CPUs for itself, so no test runs beside it")
     config.addinivalue_line("markers", "unsanitized: a sanitizer would spoil its clock, timing or use of memory")
+    config.addinivalue_line("markers", "released: needs the programs of a release (test_released.py)")
     config.addinivalue_line("markers", "matrix: the same moves over and over, at every named step")

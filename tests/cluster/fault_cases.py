@@ -212,6 +212,7 @@ class FaultLab:
                               stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
                 wait_until(lambda: self.answers(node), what=f"migrated on {node}")
                 self.faults[node] = wanted
+        self.lab.note_illegal_changes()
         for node in self.lab.nodes:
             os.truncate(self.log(node), 0)
 

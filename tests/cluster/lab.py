@@ -8,6 +8,7 @@ Labs of one test run have names of their own, and those of each of its workers (
 that runs side by side do not meet.
 """
 
+import contextlib
 import itertools
 import json
 import os
@@ -23,6 +24,9 @@ PREFIX = "-".join([os.environ.get("MOSLAB_TEST_PREFIX", f"test{os.getpid()}"),
 
 # How many times slower than usual this machine is: an emulated one.
 PATIENCE = float(os.environ.get("DROVER_TEST_PATIENCE", "1"))
+
+# What MoveTrace::transition (migrate/move_trace.h) logs about a change that its state machine forbids.
+ILLEGAL_CHANGE = "unexpected change of"
 
 _numbers = itertools.count(1)
 
@@ -69,6 +73,7 @@ class Lab:
         self.name = name or new_name()
         self.nodes = [f"n{i}" for i in range(1, nodes + 1)]
         self._popens = []
+        self._illegal_changes = []
         args = ["up", nodes, "--bin", bin or BIN]
         for option, value in (("--cpus", cpus), ("--rate", rate), ("--rtt", rtt)):
             if value is not None:
@@ -186,16 +191,34 @@ class Lab:
                     text += f"--- {self.name} {node} {daemon}.log\n{done.stdout}"
         return text
 
+    def note_illegal_changes(self):
+        """For down(); to be called before a log is emptied. It reads the nodes' disks, so that it
+        sees the logs of killed nodes too."""
+        directory = f"/run/moslab/{self.name}"
+        try:
+            switch = json.loads(Path(directory, "lab.json").read_text())["switch"]["pid"]
+        except json.JSONDecodeError:
+            return  # a test of moslab has damaged it
+        for node in self.nodes:
+            log = Path(f"/proc/{switch}/root{directory}/disk/{node}/upper/var/log/drover/migrated.log")
+            with contextlib.suppress(FileNotFoundError):  # no daemon has run there
+                self._illegal_changes += [f"{node}: {line}" for line in log.read_text(errors="replace").splitlines()
+                                          if ILLEGAL_CHANGE in line]
+
     def down(self):
-        """Takes the lab down, once."""
+        """Takes the lab down, once. Fails if one of its nodes has logged an illegal change of state."""
         if self.name not in lab_names():
             return
-        self.moslab("down")
+        try:
+            self.note_illegal_changes()
+        finally:
+            self.moslab("down")
         for process in self._popens:
             try:
                 process.communicate(timeout=10)
             except ValueError:
                 process.wait(timeout=10)  # its pipes were closed by the test already
+        assert not self._illegal_changes, "\n".join(self._illegal_changes)
 
     def __enter__(self):
         return self

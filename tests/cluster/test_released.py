@@ -1,12 +1,9 @@
-"""Nodes with the programs of the last release in one cluster with ours, and nodes that are
+"""Nodes with the programs of a release in one cluster with ours, and nodes that are
 upgraded, or taken back, with jobs and guests running.
 
-The released programs are not in the tree. DROVER_RELEASED_BIN is a directory of them, such as
-
-    git worktree add ../released 17579c5   # and build it there, optimised: loadd times its own code
-
-Without it these tests are not collected (conftest.py). DROVER_OTHER_RELEASED_BIN may name those of a second
-release, to have all three in one lab.
+`tests/run --only releases` builds the releases into build/releases and runs these tests with each.
+DROVER_RELEASED_BIN is the directory of a release's programs; DROVER_OTHER_RELEASED_BIN is that of a
+second one, to have all three in one lab.
 """
 
 import json
@@ -16,12 +13,20 @@ from pathlib import Path
 import pytest
 
 from lab import BIN, Lab, wait_until
-from mapping_job import meet_an_older_node
+from mapping_job import MappingJob, meet_an_older_node
 from numbered_job import NumberedJob
 from spreading import Cluster
 
-OURS, OLD = Path(BIN).resolve(), Path(os.environ["DROVER_RELEASED_BIN"]).resolve()
+OURS, OLD = Path(BIN).resolve(), Path(os.environ.get("DROVER_RELEASED_BIN", "/")).resolve()
 PROGRAMS = "/usr/lib/drover"
+FIRST_WITH_MAPPINGS = 4
+
+pytestmark = pytest.mark.released
+
+
+@pytest.fixture(autouse=True)
+def released_programs():
+    assert (OLD / "migrated").exists(), "DROVER_RELEASED_BIN names no release: use tests/run --only releases"
 
 
 def exchange(lab, node, programs):
@@ -42,6 +47,15 @@ def tour(lab, jobs):
             job.progress(10)
 
 
+def protocol_of(lab, node):
+    """The newest version that a node speaks, as n1 knows it once it has sent a job there."""
+    job = NumberedJob(lab)
+    job.migrate(node)
+    job.finish()
+    nodes = json.loads(lab.out("n1", ["mosctl", "nodes", "--json"]))["nodes"]
+    return next(one["protocol"][1] for one in nodes if one["name"] == node)
+
+
 def nothing_is_left(lab):
     def left():
         return [node for node in lab.nodes
@@ -50,7 +64,7 @@ def nothing_is_left(lab):
 
 
 @pytest.mark.alone
-@pytest.mark.skipif(not (OLD / "loadd").exists(), reason="that release has no loadd")
+@pytest.mark.skipif((OLD / "migrated").exists() and not (OLD / "loadd").exists(), reason="that release has no loadd")
 @pytest.mark.parametrize("old", ["n1", "n2"])
 def test_nodes_of_both_releases_gossip_and_spread_jobs(lab, old):
     cluster = Cluster(lab(2, loadd=True, cpus=0.4, bin_of={old: OLD}))
@@ -80,7 +94,15 @@ def test_jobs_go_among_nodes_of_two_releases_and_ours(lab):
 
 
 def test_files_that_were_mapped_away_go_to_a_node_of_the_release(lab):
-    meet_an_older_node(lab(3, bin_of={"n3": OLD}))
+    lab = lab(3, bin_of={"n3": OLD})
+    if protocol_of(lab, "n3") < FIRST_WITH_MAPPINGS:
+        meet_an_older_node(lab)
+        return
+    job = MappingJob(lab)
+    job("a = of('/etc/passwd')")
+    for place in "n3", "n2", "n3":
+        job.move(place)
+        assert job("text(a, of('/etc/group'))") == "roo roo"
 
 
 @pytest.mark.parametrize("before, after", [(OLD, OURS), (OURS, OLD)], ids=["up", "down"])

@@ -4,7 +4,7 @@
     pytest test_conformance.py -k "not moved"   without Drover, as any user
 
 Environment: DROVER_CONFORM_CONF (lines for the nodes' drover.conf),
-DROVER_BUILD_DIR (default: build), DROVER_CONFORM_ROUNDS, DROVER_CONFORM_SEED,
+DROVER_BUILD_DIR (default: build), DROVER_CONFORM_ROUNDS, DROVER_CONFORM_SEED (default: 1),
 DROVER_CONFORM_PARALLEL, DROVER_CONFORM_NESTED (mover.py).
 The seed of the moments of moving is printed; results of the moved runs are
 left in conformance-results.json in the build directory.
@@ -13,7 +13,6 @@ left in conformance-results.json in the build directory.
 import itertools
 import json
 import os
-import random
 import sys
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -29,7 +28,7 @@ from program import BUILD, SOURCES, all_programs, run_here  # noqa: E402
 
 PROGRAMS = {program.name: program for program in all_programs()}
 ROUNDS = int(os.environ.get("DROVER_CONFORM_ROUNDS", "80"))
-SEED = int(os.environ.get("DROVER_CONFORM_SEED", random.SystemRandom().randrange(1 << 32)))
+SEED = int(os.environ.get("DROVER_CONFORM_SEED", "1"))
 PARALLEL = int(os.environ.get("DROVER_CONFORM_PARALLEL", "4"))
 FEWEST_PROGRAMS = 56
 FEWEST_MOVES = 2

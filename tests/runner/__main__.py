@@ -2,14 +2,17 @@
 
 import argparse
 import os
+import random
 import signal
 import sys
 import time
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
 import fuzzing
 import lint
+import releases
 import tidy
 from results import Result
 from suites import FIXED_ADDRESSES, SIDE_BY_SIDE, python_tests, unit_tests
@@ -28,8 +31,8 @@ takes about ten minutes. Logs are in build/logs.
                       to be clean; a change has to pass that, too
   --fast              the same as nothing
 
-A test that fails is run again, up to twice. If it passes then it is named as unsteady, and the run has
-not failed. The last line is "N passed, N failed", and the exit status is 0 only if none failed.
+No test that fails is run again. The last line is "N passed, N failed", and the exit status is 0 only if
+none failed.
 """
 
 # Tests of what has threads: ThreadSanitizer has nothing to say of the others.
@@ -45,16 +48,14 @@ class Run:
         self.began = time.monotonic()
         self.passed = 0
         self.failed = 0
-        self.unsteady: list[str] = []
 
     def section(self, name: str, tests: Callable[[], Result]) -> bool:
         """Runs the tests of a section and says how they went. Whether none failed."""
         since = time.monotonic()
         result = tests()
-        self.passed += len(result.passed) + len(result.unsteady)
+        self.passed += len(result.passed)
         self.failed += len(result.failed)
-        self.unsteady += [f"{test} ({name})" for test in result.unsteady]
-        print(f"{name:14} {len(result.passed) + len(result.unsteady):5} passed, {len(result.failed)} failed"
+        print(f"{name:14} {len(result.passed):5} passed, {len(result.failed)} failed"
               f"  ({time.monotonic() - since:.0f} s)")
         for test in result.failed[:20]:
             print(f"  failed: {test}")
@@ -75,8 +76,6 @@ class Run:
         return self.section(name, run)
 
     def finish(self) -> int:
-        for test in self.unsteady:
-            print(f"unsteady, passed when it was run again: {test}")
         seconds = int(time.monotonic() - self.began)
         print(f"logs: {LOGS}, {seconds // 60} min {seconds % 60} s")
         print(f"{self.passed} passed, {self.failed} failed", flush=True)
@@ -121,7 +120,7 @@ def unit_section(run: Run, _whole: bool) -> None:
 
 
 def cluster_section(run: Run, whole: bool) -> None:
-    only = "" if whole else "gate and "
+    only = "not released and " if whole else "gate and "
     options = [] if whole else ["--first-parameters"]
     run.section("cluster", lambda: python_tests(
         "cluster", 5400, ["tests/cluster", *options, *SIDE_BY_SIDE, "-m", f"{only}not alone"]))
@@ -131,11 +130,25 @@ def cluster_section(run: Run, whole: bool) -> None:
 
 def conformance_section(run: Run, whole: bool) -> None:
     chosen = [] if whole else ["-m", "gate"]
-    run.section("conformance", lambda: python_tests("conformance", 3600, ["tests/conformance", *chosen]))
+    # The gate always has the same seed, so that running it again is no way around a failure.
+    seed = os.environ.get("DROVER_CONFORM_SEED") or str(random.randrange(1 << 32) if whole else 1)
+    run.section("conformance", lambda: python_tests(
+        "conformance", 3600, ["tests/conformance", *chosen], DROVER_CONFORM_SEED=seed))
     # The programs are too small to be pre-copied by default.
     run.section("pre-copied", lambda: python_tests(
         "pre-copied", 3600, ["tests/conformance", "-k", "test_moved" if whole else "test_moved and rseq"],
-        DROVER_CONFORM_CONF="pre-copy-from-kb = 1"))
+        DROVER_CONFORM_CONF="pre-copy-from-kb = 1", DROVER_CONFORM_SEED=seed))
+
+
+def releases_section(run: Run, _whole: bool) -> None:
+    """Each release beside today's programs, and in one test with the next release as well."""
+    built = [release for release in releases.RELEASES
+             if run.check(f"{release}-build", partial(releases.build, release))]
+    for release, other in zip(built, built[1:] + built[:1]):
+        run.section(release, partial(
+            python_tests, release, 3600, ["tests/cluster", "-m", "released"], BUILD / "bin", None,
+            DROVER_RELEASED_BIN=str(releases.programs_of(release)),
+            DROVER_OTHER_RELEASED_BIN=str(releases.programs_of(other))))
 
 
 def model_section(run: Run, _whole: bool) -> None:
@@ -162,7 +175,7 @@ def cluster_asan_section(run: Run, _whole: bool) -> None:
             "programs", *stems("tests/cluster/stand_ins/*.cpp"), *on_the_nodes])):
         run.section("cluster-asan", lambda: python_tests(
             "cluster-asan", 5400, ["tests/cluster", *SIDE_BY_SIDE, "--first-parameters", "-m",
-                                   "not slow and not matrix and not unsanitized and not alone"],
+                                   "not slow and not matrix and not unsanitized and not alone and not released"],
             programs=BUILD / "asan/bin", under=FIXED_ADDRESSES,
             ASAN_OPTIONS="detect_leaks=0:disable_coredump=0"))
 
@@ -184,6 +197,7 @@ SECTIONS: dict[str, Callable[[Run, bool], None]] = {
     "unit": unit_section,
     "cluster": cluster_section,
     "conformance": conformance_section,
+    "releases": releases_section,
     "model": model_section,
     "asan": asan_section,
     "tsan": tsan_section,

@@ -3,7 +3,7 @@
 import os
 from pathlib import Path
 
-from results import Outcomes, Result, read_junit, run_steadily
+from results import Result, result_of
 from workplace import BUILD, JOBS, LOGS, ROOT, Arguments, run_logged
 
 # For tests that wait for something most of the time.
@@ -12,36 +12,28 @@ SIDE_BY_SIDE = ["-n", str(2 * JOBS), "--dist", "loadfile"]
 FIXED_ADDRESSES = ["setarch", os.uname().machine, "-R"]
 
 
-def _log_of(section: str, attempt: int) -> Path:
-    log = LOGS / (f"{section}-again-{attempt}.log" if attempt else f"{section}.log")
-    log.unlink(missing_ok=True)
-    return log
+def _new_file(name: str) -> Path:
+    path = LOGS / name
+    path.unlink(missing_ok=True)
+    return path
 
 
 def unit_tests(section: str, directory: Path, under: Arguments | None = None) -> Result:
     """The unit tests of a build directory, those of them that were built, under a command."""
-    def run(attempt: int) -> tuple[Outcomes, Path]:
-        log, report = _log_of(section, attempt), LOGS / f"{section}.xml"
-        report.unlink(missing_ok=True)
-        chosen = ["--rerun-failed"] if attempt else ["-j", str(JOBS)]
-        run_logged(log, 1200, [
-            *(under or []), "ctest", "--test-dir", str(directory / "tests/unit"), "--timeout", "120",
-            "--output-on-failure", "--exclude-regex", "_NOT_BUILT", "--output-junit", str(report), *chosen])
-        return read_junit(report), log
-    return run_steadily(section, run)
+    log, report = _new_file(f"{section}.log"), _new_file(f"{section}.xml")
+    status = run_logged(log, 1200, [
+        *(under or []), "ctest", "--test-dir", str(directory / "tests/unit"), "--timeout", "120",
+        "--output-on-failure", "--exclude-regex", "_NOT_BUILT", "--output-junit", str(report), "-j", str(JOBS)])
+    return result_of(section, status, report, log)
 
 
 def python_tests(section: str, seconds: float, options: Arguments, programs: Path = BUILD / "bin",
                  under: Arguments | None = None, **environment: str) -> Result:
     """Tests of pytest, for so long at most; `options` name them. They find Drover's programs in PATH."""
-    def run(attempt: int) -> tuple[Outcomes, Path]:
-        log, report = _log_of(section, attempt), LOGS / f"{section}.xml"
-        report.unlink(missing_ok=True)
-        chosen = ["--last-failed", "-n", "0", "--dist", "no"] if attempt else []
-        run_logged(log, seconds, [
-            *(under or []), "/usr/bin/python3", "-m", "pytest", "--timeout", "300", "-ra",
-            "-o", f"cache_dir={LOGS}/pytest-{section}", "--junitxml", str(report), *options, *chosen],
-            DROVER_BIN=str(programs), PYTHONPATH=str(ROOT / "tests/cluster"),
-            PATH=f"{programs}:{os.environ['PATH']}", **environment)
-        return read_junit(report), log
-    return run_steadily(section, run)
+    log, report = _new_file(f"{section}.log"), _new_file(f"{section}.xml")
+    status = run_logged(log, seconds, [
+        *(under or []), "/usr/bin/python3", "-m", "pytest", "--timeout", "300", "-ra",
+        "-p", "no:cacheprovider", "--junitxml", str(report), *options],
+        DROVER_BIN=str(programs), PYTHONPATH=str(ROOT / "tests/cluster"),
+        PATH=f"{programs}:{os.environ['PATH']}", **environment)
+    return result_of(section, status, report, log)

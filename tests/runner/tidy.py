@@ -12,11 +12,12 @@ import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from releases import RELEASES
 from results import Result
 from workplace import BUILD, JOBS, LOGS, ROOT, Arguments, newest, tracked
 
-# To be raised with each release. In a tree without this commit all files count as new.
-LAST_RELEASE = "087d23f"
+# In a tree without this commit all files count as new.
+LAST_RELEASE = RELEASES[-1]
 # The module is compiled by the kernel's rules, with its headers.
 SOURCES = ("*.cpp", "*.c", "*.h", ":!kmod/mos_acct")
 KNOWN_CLEAN = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "drover-tidy"

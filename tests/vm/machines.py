@@ -141,6 +141,14 @@ class Machine:
     def write(self, path, data, **kw):
         self.run(f"cat > {path}", data=data if isinstance(data, bytes) else data.encode(), **kw)
 
+    def illegal_changes(self):
+        """What its migrated has logged of them (migrate/move_trace.h), to a file or to the journal."""
+        command = "(cat /var/log/drover/migrated.log; journalctl -u migrated) | grep 'unexpected change of'"
+        try:
+            return self.run(command, check=False).stdout.splitlines()
+        except OSError:
+            return []  # a test has stopped it
+
     def wait_until_up(self, alive=lambda: True):
         """Waits until it takes commands."""
         deadline = time.monotonic() + PATIENCE
@@ -420,4 +428,9 @@ class Network:
         return self
 
     def __exit__(self, *_):
-        self.stop()
+        """Fails if a machine has logged an illegal change of state, as a lab does."""
+        try:
+            illegal = [f"{machine.name}: {line}" for machine in self.all() for line in machine.illegal_changes()]
+        finally:
+            self.stop()
+        assert not illegal, "\n".join(illegal)

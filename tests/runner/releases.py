@@ -1,0 +1,37 @@
+"""The programs of the releases, built from git and kept in the build directory."""
+
+import shutil
+from pathlib import Path
+
+from workplace import BUILD, JOBS, run_logged
+
+# Each is to share a cluster with today's programs. A new release is appended.
+RELEASES = ["17579c5", "95081e7", "087d23f"]
+# The first has no target for all of its programs.
+TARGETS = {"17579c5": ["contentd", "deputy", "guest", "migrated", "mosctl", "moslab", "mosmigrate", "mosps",
+                       "mosrun"]}
+
+
+def programs_of(release: str) -> Path:
+    """A directory that is either whole or not there."""
+    return BUILD / "releases" / release
+
+
+def build(release: str, log: Path) -> int:
+    """Builds a release's programs unless they are there. It fails in a tree without that commit."""
+    programs = programs_of(release)
+    if programs.exists():
+        return 0
+    tree = programs.with_suffix(".tree")
+    shutil.rmtree(tree, ignore_errors=True)
+    tree.mkdir(parents=True)
+    archive = str(tree / "source.tar")
+    status = (run_logged(log, 60, ["git", "archive", "--output", archive, release]) or
+              run_logged(log, 60, ["tar", "-xf", archive, "-C", str(tree)]) or
+              run_logged(log, 300, ["cmake", "-S", str(tree), "--preset", "release"]) or
+              run_logged(log, 3600, ["cmake", "--build", str(tree / "build"), "-j", str(JOBS), "--target",
+                                     *TARGETS.get(release, ["programs"])], CCACHE_BASEDIR=str(tree)))
+    if status == 0:
+        (tree / "build/bin").rename(programs)
+        shutil.rmtree(tree)
+    return status
