@@ -7,12 +7,18 @@
 #include <utility>
 
 #include "common/process/limits.h"
+#include "common/process/proc_status.h"
 #include "migrate/deputy/hollow_process.h"
 
 namespace drover {
 namespace {
 
-constexpr int kOpenToAll = PROT_READ | PROT_WRITE;
+Result<bool> is_over_data_limit(pid_t pid) {
+  DROVER_TRY(const MemoryLimits limits, memory_limits_of(pid));
+  if (limits.data.soft == Limit::kNone) return false;
+  DROVER_TRY(const ProcStatus status, ProcStatus::read(pid));
+  return status.decimal("VmData").value_or(0) * 1024 > limits.data.soft;
+}
 
 /// Leaves out those that the kernel refuses: one may be sealed (mseal(2)).
 Status protect_each(const HollowThread& leader, const ForeignMemory& memory,
@@ -34,19 +40,32 @@ Status protect_each(const HollowThread& leader, const ForeignMemory& memory,
 
 Status BarredMemory::bar(const HollowThread& leader, const ForeignMemory& memory,
                          std::vector<MemoryArea> areas, const std::vector<ForeignRange>& but) {
-  DROVER_TRY(const MemoryLimits limits, memory_limits_of(memory.pid()));
-  if (limits.data.soft != Limit::kNone) return {};
+  DROVER_TRY(const bool is_over, is_over_data_limit(memory.pid()));
+  if (is_over) return {};
   std::erase_if(areas, [](const MemoryArea& area) {
-    return !is_dropped(area) || area.flags.userfault || area.protection != kOpenToAll;
+    return !is_dropped(area) || area.flags.userfault || (area.protection & PROT_WRITE) == 0;
   });
   for (const ForeignRange& range : but) areas = without(std::move(areas), range);
-  for (const MemoryArea& area : without(std::move(areas), leader.scratch().range()))
-    barred_.push_back(area.range);
-  return protect_each(leader, memory, barred_, PROT_NONE);
+  std::vector<ForeignRange> ranges;
+  for (const MemoryArea& area : without(std::move(areas), leader.scratch().range())) {
+    ranges.push_back(area.range);
+    barred_[area.protection].push_back(area.range);
+  }
+  return protect_each(leader, memory, ranges, PROT_NONE);
 }
 
 Status BarredMemory::open(const HollowThread& leader, const ForeignMemory& memory) {
-  return protect_each(leader, memory, std::exchange(barred_, {}), kOpenToAll);
+  for (const auto& [protection, ranges] : std::exchange(barred_, {}))
+    DROVER_CHECK(protect_each(leader, memory, ranges, static_cast<std::uint64_t>(protection)));
+  return {};
+}
+
+int BarredMemory::protection_of(const MemoryArea& area) const {
+  for (const auto& [protection, ranges] : barred_) {
+    if (std::ranges::any_of(ranges, [&](ForeignRange r) { return r.contains(area.range.start); }))
+      return protection;
+  }
+  return area.protection;
 }
 
 }  // namespace drover

@@ -167,8 +167,8 @@ void Homecoming::find_held_pages() {
   if (!process_->kept_state) {
     held_ = process_->kin.held_pages(*process_->pages);
   } else if (parts_.kept->whole()) {
-    for (const MemoryArea& area :
-         without(areas_of_p_, process_->threads.front().scratch().range())) {
+    for (MemoryArea& area : without(areas_of_p_, process_->threads.front().scratch().range())) {
+      area.protection = process_->barred.protection_of(area);
       if (!PreCopy::can_take(area) || area.resident == 0) continue;
       if (const auto own = process_->pages->pages_with_own_content(area.range))
         held_.add(PageSet(*own));

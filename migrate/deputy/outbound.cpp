@@ -456,7 +456,8 @@ Status Outbound::hollow_out() {
     const InnerIds& ids = process_->threads.back().inner();
     if (is_in_forwarded_call(registers, ids.pid)) process_->in_calls.push_back(ids.tid);
   }
-  return options_.keep_memory ? Status{} : process_->bar_what_is_not_shown(areas_);
+  if (options_.keep_memory) note_covered();
+  return process_->bar_what_is_not_shown(areas_);
 }
 
 Status Outbound::clear_all_registrations() {

@@ -42,7 +42,7 @@ struct AwayProcess {
 
   /// Its leading thread is stopped.
   Status drop_leftovers();
-  /// Its memory has been dropped, and its leading thread is stopped.
+  /// Its leading thread is stopped.
   Status bar_what_is_not_shown(const std::vector<MemoryArea>& areas);
 };
 

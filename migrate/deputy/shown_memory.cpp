@@ -23,9 +23,12 @@ Status Deputy::pause_view() {
 Status Deputy::drop_image() {
   const HollowThread& leader = process_->threads.front();
   if (leader.state() == HollowThread::State::kStopped) DROVER_CHECK(process_->drop_leftovers());
-  if (process_->kept_state) return {};
   if (process_->view) DROVER_CHECK(process_->view->cover(process_->kin.places()));
   if (leader.state() != HollowThread::State::kStopped) return {};
+  if (process_->kept_state) {
+    DROVER_TRY(const auto kept, read_memory_areas(pid_));
+    return process_->bar_what_is_not_shown(kept);
+  }
   DROVER_TRY(Injection injection, Injection::trapping(leader.thread(), leader.scratch()));
   if (!process_->view) {
     DROVER_TRY(const auto uncovered, read_memory_areas(pid_));

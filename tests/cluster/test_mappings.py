@@ -44,9 +44,9 @@ FILE = "at = written(mapped(MAP_PRIVATE, new_file()))"
 class Mapper:
     """PROGRAM as a job of n1."""
 
-    def __init__(self, lab: Lab, code: str) -> None:
+    def __init__(self, lab: Lab, code: str, *options: str) -> None:
         self.lab = lab
-        self.process = lab.popen("n1", ["mosrun", "/usr/bin/python3", "-c", PROGRAM, code],
+        self.process = lab.popen("n1", ["mosrun", *options, "/usr/bin/python3", "-c", PROGRAM, code],
                                  stdin=subprocess.PIPE, stderr=None, bufsize=1)
         self.pid, self.at = self.process.stdout.readline().split()
 
@@ -82,6 +82,18 @@ def test_others_read_the_truth_or_get_an_error(three, code, away):
     for node, seen in (("n2", away), ("n3", away), ("home", "own")):
         assert job.finds_on(node) == "own"
         assert job.others_find() == seen, node
+
+
+@pytest.mark.parametrize("code, options", [
+    pytest.param(ANONYMOUS, ["--keep-memory"], id="kept"),
+    pytest.param(f"{FILE}; import resource; resource.setrlimit(resource.RLIMIT_DATA, (1 << 30,) * 2)", [],
+                 id="limited"),
+    pytest.param(f"{FILE}; c.mprotect(at, 4096, PROT_READ | PROT_WRITE | PROT_EXEC)", [], id="executable"),
+])
+def test_and_never_what_is_old(three, code, options):
+    job = Mapper(three, code, *options)
+    assert (job.finds_on("n2"), job.others_find()) == ("own", "error")
+    assert (job.finds_on("home"), job.others_find()) == ("own", "own")
 
 
 def test_others_get_an_error_after_a_homecoming_that_has_failed(fault_lab):
