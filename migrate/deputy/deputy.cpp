@@ -287,6 +287,7 @@ Status Deputy::take_serving_turn() {
   DROVER_CHECK(serve_body_frames());
   if (!serves()) return {};
   DROVER_CHECK(server_->look(std::exchange(child_signalled_, false)));
+  DROVER_CHECK(server_->watch_files());
   if (const auto event = server_->take_event()) on_event(*event);
   if (!serves()) return {};
   DROVER_CHECK(server_->rest());
@@ -308,8 +309,8 @@ std::chrono::milliseconds Deputy::longest_wait() const {
   if (!put_aside_.empty() || (state_ == State::kServe && !waiting_orders_.empty())) return {};
   if (state_ == State::kAwaitHop) return std::min(kHeartbeatPeriod, time_left(hop_->deadline()));
   if (!serves()) return std::min(kHeartbeatPeriod, bounds_->patience(Clock::now()));
-  auto longest = std::min(server_->time_until_park().value_or(kHeartbeatPeriod), kHeartbeatPeriod);
-  if (is_pre_copying()) longest = std::min(longest, kGlance);
+  auto longest =
+      std::min(server_->time_until_park().value_or(kHeartbeatPeriod), server_->time_until_watch());
   if (!process_->leftovers.empty())
     longest = std::min(longest, silent() ? kGlance : Leftovers::kBetweenPieces);
   const bool shows_some = process_->view && process_->view->shows_some();
@@ -325,12 +326,14 @@ Status Deputy::wait_for_anything(int children) {
                     {control_.fd(), POLLIN, 0},
                     {children, POLLIN, 0},
                     {view ? view->descriptor().get() : -1, POLLIN, 0},
-                    {target ? target->poll_fd() : -1, POLLIN, 0}};
+                    {target ? target->poll_fd() : -1, POLLIN, 0},
+                    {serves() ? server_->lost_readers() : -1, POLLIN, 0}};
   const int n = poll(ready, std::size(ready), static_cast<int>(longest_wait().count()));
   if (n < 0 && errno != EINTR) return errno_error("wait for the process");
   guest_has_more_ = ready[0].revents != 0;
   child_signalled_ = (ready[2].revents != 0 && take_signals(children) != 0) || child_signalled_;
   view_has_faults_ = ready[3].revents != 0;
+  if (ready[5].revents != 0) server_->watch_files_at_once();
   const bool has_order = ready[1].revents != 0;
   if (state_ == State::kServe && (has_order || !waiting_orders_.empty())) {
     DROVER_CHECK(wait_while_frozen(IfLost::kReturn));

@@ -153,6 +153,7 @@ class Deputy {
   Status wait_while_frozen(IfLost if_lost);
   static Error frozen_refusal();
   bool body_runs() const;
+  Status continue_body();
   Status keep_frozen_body(std::uint64_t& room);
   void put_aside(Frame frame, std::uint64_t& room);
   /// The guest's next frame, if there is one: first those that were put aside during a freeze.

@@ -53,11 +53,16 @@ Status Deputy::wait_while_frozen(IfLost if_lost) {
   }
   if (has_ended(pid_)) return {};
   if (bounds_) bounds_->begin_anew(std::chrono::steady_clock::now());
-  if (link && stops_body) link = channel_->send(type(FrameType::kContinue), {});
+  if (link && stops_body) link = continue_body();
   // A body that was told to stop and cannot be told to go on is lost, and has to be noticed as
   // such.
   if (!link && if_lost == IfLost::kWait) channel_->abort();
   return link;
+}
+
+Status Deputy::continue_body() {
+  DROVER_TRY(const bool may_run, server_ ? server_->may_run() : true);
+  return may_run ? channel_->send(type(FrameType::kContinue), {}) : Status{};
 }
 
 Error Deputy::frozen_refusal() { return unmovable("its control group is frozen"); }

@@ -12,6 +12,7 @@
 #include "common/process/limits.h"
 #include "migrate/deputy/file_writers.h"
 #include "migrate/image/area_mapping.h"
+#include "remote-syscall/vfork_messages.h"
 
 namespace drover {
 namespace {
@@ -77,7 +78,7 @@ Result<std::optional<std::int64_t>> HeldFiles::map(const HollowThread& thread,
   if (mapped >= 0) {
     const ForeignAddress start(static_cast<std::uint64_t>(mapped));
     const ForeignRange place{start, start + in_whole_pages(call.length)};
-    if (files.is_still(call.fd, file)) {
+    if (files.is_still(call.fd, file) && watch_->add(file, status, call)) {
       index = keep({place, held_flags(call), status.st_dev, status.st_ino,
                     content_of_file(file, status, call)},
                    status);
@@ -86,6 +87,7 @@ Result<std::optional<std::int64_t>> HeldFiles::map(const HollowThread& thread,
   }
   DROVER_CHECK(tidy(injection));
   DROVER_CHECK(injection.end());
+  unwatch_unless_held({status.st_dev, status.st_ino});
   // That there is no room may be because of what P has and the program has not.
   if (!index) return mapped < 0 && mapped != -ENOMEM && mapped != -EAGAIN ? mapped : Outcome();
   const Content& content = held_.at(*index).content;
@@ -97,7 +99,8 @@ Result<std::optional<std::int64_t>> HeldFiles::map(const HollowThread& thread,
                  (may_execute ? kMappedMayExecute : 0));
 }
 
-bool HeldFiles::may_hold(const MappingCall& call, const OwnedFd& file, const struct stat& status) {
+bool HeldFiles::may_hold(const MappingCall& call, const OwnedFd& file,
+                         const struct stat& status) const {
   const auto limits = memory_limits_of(memory_->pid());
   if (!limits || limits->address_space.soft != Limit::kNone || limits->data.soft != Limit::kNone)
     return false;
@@ -106,15 +109,14 @@ bool HeldFiles::may_hold(const MappingCall& call, const OwnedFd& file, const str
   if (call.length > room) return false;
   const auto size = static_cast<std::uint64_t>(status.st_size);
   return std::min(call.length, size - std::min(size, call.offset)) <= kMostMappedBytes &&
-         !description_is_locked(file) && !(call.is_shared() && has_writer(status));
+         !description_is_locked(file);
 }
 
-/// The body has a copy, which would not show what that one writes.
-bool HeldFiles::has_writer(const struct stat& status) {
-  reading_ = true;
-  const bool has = may_have_writer({status.st_dev, status.st_ino});
-  reading_ = false;
-  return has;
+void HeldFiles::unwatch_unless_held(FileNumbers file) {
+  const auto is_of_it = [&](const auto& entry) {
+    return FileNumbers{entry.second.device, entry.second.inode} == file;
+  };
+  if (std::ranges::none_of(held_, is_of_it)) watch_->drop(file);
 }
 
 /// With the protection that the program asks for, so that the kernel judges that. A loader, known
@@ -188,23 +190,22 @@ std::optional<std::uint32_t> HeldFiles::keep(Held made, const struct stat& statu
 }
 
 bool HeldFiles::is_in_the_way_of(const CallRequest& request) const {
+  const bool may_pass_descriptors =
+      asks_for_child(request) || request.number == SYS_sendmsg || request.number == SYS_sendmmsg;
+  if (may_pass_descriptors && watch_->has_descriptor_to_keep()) return true;
   if (held_.empty()) return false;
   CallArguments a = request.arguments;
   // Pointers are null until they are placed.
   for (const Relocation& pointer : request.relocations)
     if (pointer.where >= Relocation::kArgument) a.at(pointer.where - Relocation::kArgument) = 1;
   return limits_mappings(request.number, a) ||
-         (locks_description(request.number, a) && holds_file_of(static_cast<int>(a[0]), 0));
+         (locks_description(request.number, a) && holds_file_of(static_cast<int>(a[0])));
 }
 
-bool HeldFiles::is_written_by(int fd) const { return holds_file_of(fd, MAP_SHARED); }
-
-bool HeldFiles::holds_file_of(int fd, std::uint64_t with_flags) const {
+bool HeldFiles::holds_file_of(int fd) const {
   const std::string link = fmt::format("/proc/{}/fd/{}", memory_->pid(), fd);
   return std::ranges::any_of(held_, [&](const auto& entry) {
-    const Held& held = entry.second;
-    return (held.flags & with_flags) == with_flags &&
-           link_leads_to(link, {held.device, held.inode});
+    return link_leads_to(link, {entry.second.device, entry.second.inode});
   });
 }
 
@@ -227,8 +228,12 @@ Status HeldFiles::send_piece(const Frame& frame, SecureChannel& guest) {
 // The target of a hop may name one that its source has given up.
 Status HeldFiles::release(const Frame& frame) {
   DROVER_TRY(const ContentWant unmapped, ContentWant::decode(frame.payload));
-  for (const std::uint32_t index : unmapped.indices)
-    if (const auto gone = held_.extract(index)) unmap_later(gone.mapped().place);
+  for (const std::uint32_t index : unmapped.indices) {
+    const auto gone = held_.extract(index);
+    if (!gone) continue;
+    unmap_later(gone.mapped().place);
+    unwatch_unless_held({gone.mapped().device, gone.mapped().inode});
+  }
   return {};
 }
 

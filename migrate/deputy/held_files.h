@@ -10,6 +10,7 @@
 #include <optional>
 #include <vector>
 
+#include "migrate/deputy/mapped_watch.h"
 #include "migrate/image/capture.h"
 #include "remote-syscall/home/file_holder.h"
 
@@ -20,14 +21,16 @@ class HeldFiles final : public FileHolder {
   /// Both outlive this. Ours are numbered behind `contents`, with which the process has left.
   HeldFiles(const ForeignMemory& memory, const HomeContents& contents)
       : memory_(&memory), contents_(&contents) {}
+  /// Before it maps any. Outlives this.
+  void watch_by(MappedWatch& watch) { watch_ = &watch; }
 
   Result<std::optional<std::int64_t>> map(const HollowThread& thread, const MappingCall& call,
                                           HomeFiles& files, SecureChannel& guest) override;
   bool is_in_the_way_of(const CallRequest& request) const override;
-  bool is_written_by(int fd) const override;
+  bool has_changed(Scope scope) override { return watch_->has_changed(scope); }
   /// A file is being read for its digest, or /proc for its writers, which may take long. Nothing is
   /// being sent.
-  bool is_reading() const { return reading_; }
+  bool is_reading() const { return reading_ || watch_->is_searching(); }
 
   /// kAskContent.
   Status send_piece(const Frame& frame, SecureChannel& guest);
@@ -56,18 +59,19 @@ class HeldFiles final : public FileHolder {
     Content content;
   };
 
-  bool may_hold(const MappingCall& call, const OwnedFd& file, const struct stat& status);
-  bool has_writer(const struct stat& status);
+  bool may_hold(const MappingCall& call, const OwnedFd& file, const struct stat& status) const;
+  void unwatch_unless_held(FileNumbers file);
   Result<std::int64_t> map_aside(Injection& injection, const MappingCall& call,
                                  bool& may_execute) const;
   std::optional<std::uint32_t> find_unchanged(const Held& made, const struct stat& status) const;
   std::optional<std::uint32_t> keep(Held made, const struct stat& status);
-  bool holds_file_of(int fd, std::uint64_t with_flags) const;
+  bool holds_file_of(int fd) const;
   void unmap_later(ForeignRange place);
   void drop_pages_later(ForeignRange place);
 
   const ForeignMemory* memory_;
   const HomeContents* contents_;
+  MappedWatch* watch_ = nullptr;
   std::map<std::uint32_t, Held> held_;  // by the number of the content
   std::vector<InjectedCall> tidying_;   // each with an address and a length
   bool reading_ = false;

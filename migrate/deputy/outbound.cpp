@@ -73,6 +73,7 @@ Outbound::Outbound(pid_t pid, const MoveTrace& trace, Options options, Hooks hoo
       sender_(channel, ImageSender::Channel::kOfTheImage,
               [this] { return hooks_.meanwhile(sender_.transfer()); }) {
   process_->contents.use(digests);
+  process_->held.watch_by(process_->watch.emplace(pid, digests));
 }
 
 Outbound::~Outbound() {
@@ -171,6 +172,7 @@ bool Outbound::is_another_program() const {
 
 Status Outbound::send_new_contents(const std::vector<MemoryArea>& areas) {
   const auto first = static_cast<std::uint32_t>(process_->contents.all().size());
+  DROVER_CHECK(process_->watch->add(areas));
   DROVER_TRY(const auto fresh,
              process_->contents.take_up(areas, process_->memory, *process_->pages));
   // The process may run, and change what it has mapped: whatever is sent is checked here as it
@@ -352,7 +354,12 @@ Result<Layout> Outbound::lay_out(std::vector<MemoryArea>& areas, std::uint64_t b
     DROVER_CHECK(leave_out_own_keys(areas, injection, scratch_));
     DROVER_CHECK(injection.end());
   }
+  for (const FileNumbers& file : process_->watch->catch_up())
+    process_->contents.forget_file(file.device, file.inode);
   DROVER_CHECK(send_new_contents(areas));
+  process_->watch->keep_only(areas);
+  if (process_->watch->has_changed(FileHolder::Scope::kAll))
+    return try_again("a file that it has mapped changed during the migration; try again");
   DROVER_TRY(Layout layout, layout_of(areas, process_->contents, scratch_));
   layout.brk = brk;
   DROVER_CHECK(note_guards(*process_->pages, areas, layout));

@@ -35,6 +35,7 @@ struct AwayProcess {
   std::unique_ptr<MemoryView>
       view;  ///< none if its memory has not been dropped, or cannot be shown
   ForkedMemory kin;
+  std::optional<MappedWatch> watch;  ///< from the start of its move
   HeldFiles held{memory, contents};
   BarredMemory barred;
   Leftovers leftovers;

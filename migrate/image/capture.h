@@ -74,6 +74,8 @@ class HomeContents {
 
   /// The content is not what its digest says: `take_up` takes its mapping up anew.
   void forget(std::uint32_t index);
+  /// The same for all of a file.
+  void forget_file(std::uint64_t device, std::uint64_t inode) { by_file_.erase({device, inode}); }
 
   /// Pages that were the process's own when its content was read, so that the content does not
   /// hold what the file has there, and that are its own no longer: they are to be sent as well.

@@ -103,30 +103,6 @@ PartDigest digest_pages(std::uint64_t length,
   return digest;
 }
 
-/// Which of the files that a process has mapped cannot be opened without breaking a lease. Asks the
-/// kernel only when it has to, and once.
-class LeasedFiles {
- public:
-  LeasedFiles(pid_t pid, const std::vector<MemoryArea>& areas) : pid_(pid) {
-    for (const MemoryArea& area : areas)
-      if ((area.protection & PROT_EXEC) != 0) code_.insert(area.inode);
-  }
-
-  bool may_have(const MemoryArea& area) {
-    if (!holds_one_) holds_one_ = holds_file_lease(pid_);
-    // Most processes map only their program and libraries, and are spared the slow question.
-    if (*holds_one_ || code_.contains(area.inode)) return *holds_one_;
-    if (!leased_) leased_ = leased_inodes();
-    return leased_->contains(area.inode);
-  }
-
- private:
-  pid_t pid_;
-  std::set<std::uint64_t> code_;
-  std::optional<bool> holds_one_;
-  std::optional<std::set<std::uint64_t>> leased_;
-};
-
 }  // namespace
 
 bool may_be_read_by_all(const struct stat& file) {

@@ -3,6 +3,7 @@
 #include <fcntl.h>
 #include <fmt/format.h>
 #include <linux/magic.h>
+#include <sys/mman.h>
 #include <sys/stat.h>
 #include <sys/sysmacros.h>
 #include <sys/vfs.h>
@@ -12,17 +13,12 @@
 #include <filesystem>
 #include <fstream>
 
-#include "common/process/memory_map.h"
-
 namespace drover {
-namespace {
 
 std::string mapped_file_link(pid_t pid, ForeignRange mapping) {
   return fmt::format("/proc/{}/map_files/{:x}-{:x}", pid, mapping.start.value(),
                      mapping.end.value());
 }
-
-}  // namespace
 
 Result<struct stat> MappedFile::status_of(pid_t pid, ForeignRange mapping) {
   struct statx known {};
@@ -90,6 +86,19 @@ bool holds_file_lease(pid_t pid) {
     if (info && info->find(" LEASE ") != std::string::npos) return true;
   }
   return false;
+}
+
+LeasedFiles::LeasedFiles(pid_t pid, const std::vector<MemoryArea>& areas) : pid_(pid) {
+  for (const MemoryArea& area : areas)
+    if ((area.protection & PROT_EXEC) != 0) code_.insert(area.inode);
+}
+
+bool LeasedFiles::may_have(const MemoryArea& area) {
+  if (!holds_one_) holds_one_ = holds_file_lease(pid_);
+  // Most processes map only their program and libraries, and are spared the slow question.
+  if (*holds_one_ || code_.contains(area.inode)) return *holds_one_;
+  if (!leased_) leased_ = leased_inodes();
+  return leased_->contains(area.inode);
 }
 
 }  // namespace drover

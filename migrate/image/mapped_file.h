@@ -4,14 +4,21 @@
 #include <sys/stat.h>
 #include <sys/types.h>
 
+#include <optional>
 #include <set>
 #include <span>
+#include <string>
+#include <vector>
 
 #include "common/foreign_address.h"
 #include "common/owned_fd.h"
+#include "common/process/memory_map.h"
 #include "common/result.h"
 
 namespace drover {
+
+/// In /proc/PID/map_files. `mapping` is the whole of one.
+std::string mapped_file_link(pid_t pid, ForeignRange mapping);
 
 class MappedFile {
  public:
@@ -47,5 +54,20 @@ bool holds_file_lease(pid_t pid);
 /// The inodes on which anybody has a lease, also one that only a mapping keeps up. To find that out
 /// takes the kernel milliseconds, in which no file is locked (locks_start() in its fs/locks.c).
 std::set<std::uint64_t> leased_inodes();
+
+/// Which of the files that a process has mapped cannot be opened without breaking a lease. Asks the
+/// kernel only when it has to, and once.
+class LeasedFiles {
+ public:
+  LeasedFiles(pid_t pid, const std::vector<MemoryArea>& areas);
+
+  bool may_have(const MemoryArea& area);
+
+ private:
+  pid_t pid_;
+  std::set<std::uint64_t> code_;
+  std::optional<bool> holds_one_;
+  std::optional<std::set<std::uint64_t>> leased_;
+};
 
 }  // namespace drover

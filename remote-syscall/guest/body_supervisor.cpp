@@ -258,8 +258,7 @@ Status BodySupervisor::on_frame(const Frame& frame) {
     case FrameType::kAccessed: {
       DROVER_TRY(const auto answer, MemoryAccessed::decode(frame.payload));
       DROVER_TRY(ThreadSupervisor* const toucher, thread(answer.tid));
-      DROVER_CHECK(toucher->on_accessed(answer));
-      return stopped_ ? group_stop() : Status{};
+      return toucher->on_accessed(answer, stopped_);
     }
     case FrameType::kMappedContent:
     case FrameType::kContent:

@@ -53,7 +53,7 @@ Status SharedMemoryAccess::begin() {
   return home_.send_access(access);
 }
 
-Status SharedMemoryAccess::finish(const MemoryAccessed& answer) {
+Status SharedMemoryAccess::finish(const MemoryAccessed& answer, bool stays_stopped) {
   if (!state_.is(RunState::kInAccess)) return malformed("unexpected reply to a memory access");
   state_.enter(RunState::kRunning);
   const TracedThread& thread = thread_.thread;
@@ -71,7 +71,9 @@ Status SharedMemoryAccess::finish(const MemoryAccessed& answer) {
     case MemoryAccessed::End::kGoHome:
       return stay_for_home();
   }
-  return thread.resume();
+  if (!stays_stopped) return thread.resume();
+  state_.enter(RunState::kFrozen);
+  return {};
 }
 
 // The rights to memory with protection keys are in the extended state, which a run goes without.

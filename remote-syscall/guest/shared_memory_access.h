@@ -24,8 +24,8 @@ class SharedMemoryAccess {
   /// The thread is stopped by that fault: sends the instruction home. It is frozen before the
   /// instruction instead if it was to freeze, or if the process has to come home for it.
   Status begin();
-  /// Takes home's answer.
-  Status finish(const MemoryAccessed& answer);
+  /// Takes home's answer. In a body that `stays_stopped` the thread runs no instruction with it.
+  Status finish(const MemoryAccessed& answer, bool stays_stopped);
 
  private:
   std::optional<AccessRun> run_at(const Registers& registers) const;

@@ -43,8 +43,8 @@ class Shortcut {
   virtual Status on_news() { return {}; }
   /// The body stands still, to be moved. `flush` follows.
   virtual Status on_freeze() { return on_news(); }
-  /// A write to this file has been answered on the node.
-  virtual Status on_own_write(std::uint64_t /*device*/, std::uint64_t /*inode*/) { return {}; }
+  /// A write that others can see has been answered on the node. The inode is 0 for a pipe.
+  virtual Status on_own_write(std::uint64_t /*inode*/) { return {}; }
   /// Takes a frame of home's: whether it is one of this part's.
   virtual Result<bool> on_frame(const Frame& /*frame*/) { return false; }
   /// When `on_due` is to be called.

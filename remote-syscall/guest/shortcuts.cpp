@@ -46,8 +46,8 @@ Status Shortcuts::on_freeze() {
   return {};
 }
 
-Status Shortcuts::on_own_write(std::uint64_t device, std::uint64_t inode) {
-  for (const auto& part : parts_) DROVER_CHECK(part->on_own_write(device, inode));
+Status Shortcuts::on_own_write(std::uint64_t inode) {
+  for (const auto& part : parts_) DROVER_CHECK(part->on_own_write(inode));
   return {};
 }
 

@@ -29,7 +29,7 @@ class Shortcuts {
   Status flush();
   Status on_news();
   Status on_freeze();
-  Status on_own_write(std::uint64_t device, std::uint64_t inode);
+  Status on_own_write(std::uint64_t inode);
   Result<bool> on_frame(const Frame& frame);
   std::optional<Shortcut::Clock::time_point> due() const;
   /// Calls the parts whose time has come.

@@ -73,6 +73,7 @@ Status ThreadSupervisor::begin_call(const seccomp_notif& notification) {
     return notification_.let_through();
   if (home_.protocol() >= kFirstWithShortcuts && restart_.begins_local_sleep(notification.data)) {
     shortcuts_.count(number);
+    has_slept_ = true;
     return notification_.let_through();
   }
   const CallClass call_class = classify_call(number, arguments, body_.home_pid);
@@ -169,6 +170,8 @@ Status ThreadSupervisor::on_own_signal(const siginfo_t& info, bool is_sender) {
 // costs a round trip. One that goes on after an interruption has begun at home, and ends there.
 Status ThreadSupervisor::forward(int number, const CallArguments& arguments) {
   const HeldCall held{number, arguments, thread_};
+  // Who sleeps gives others time. Only now, for the sleeps of other threads mean nothing to this.
+  if (std::exchange(has_slept_, false)) DROVER_CHECK(shortcuts_.on_news());
   if (!restart_.is_restarted()) {
     DROVER_TRY(const ShortAnswer result, shortcuts_.answer(held));
     if (result) {

@@ -67,7 +67,9 @@ class ThreadSupervisor {
   Status on_reply(ByteView payload);
   Status on_child_reply(const ChildReply& message);
   Status on_mask_set();
-  Status on_accessed(const MemoryAccessed& answer) { return access_.finish(answer); }
+  Status on_accessed(const MemoryAccessed& answer, bool stays_stopped) {
+    return access_.finish(answer, stays_stopped);
+  }
   Status on_signal(const SignalMessage& message);
 
   // For OwnSignals. `is_sender`: the thread waits for the answer to the call that sends it.
@@ -127,6 +129,7 @@ class ThreadSupervisor {
   ForkRunner fork_;
   FileMapper mapper_;
   CallArguments arguments_{};  // of the call that was last forwarded, with the body's addresses
+  bool has_slept_ = false;     // on the node, since that call
 };
 
 }  // namespace drover

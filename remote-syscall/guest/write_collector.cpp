@@ -63,8 +63,7 @@ Result<ShortAnswer> WriteCollector::answer(const HeldCall& call) {
     return ShortAnswer();
   if (granted.kind != WriteTargetKind::kNull && !collect(head, credit)) return ShortAnswer();
 
-  if (granted.kind == WriteTargetKind::kRegular)
-    DROVER_CHECK(shortcuts_.on_own_write(granted.device, granted.inode));
+  if (granted.kind != WriteTargetKind::kNull) DROVER_CHECK(shortcuts_.on_own_write(granted.inode));
   // From the main loop, when the thread has its answer and computes again.
   if (batch_.size() >= kBatchBytes) due_ = Clock::time_point();
   return ShortAnswer(head.size);

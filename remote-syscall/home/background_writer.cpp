@@ -2,6 +2,7 @@
 
 #include <fcntl.h>
 #include <poll.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include <condition_variable>
@@ -19,6 +20,19 @@ constexpr std::chrono::milliseconds kFullPipePatience{20};
 
 bool enlarge_pipe(int fd) { return fcntl(fd, F_SETPIPE_SZ, 2L * fcntl(fd, F_GETPIPE_SZ)) > 0; }
 
+/// Leaves in a write what is behind the bytes that are `done`. The file's offset is moved to where
+/// the program takes it to be.
+void set_aside(BackgroundWriter::Write& write, std::size_t done) {
+  write.data.erase(write.data.begin(), write.data.begin() + static_cast<std::ptrdiff_t>(done));
+  const int fd = write.target->duplicate.get();
+  const auto left = static_cast<off_t>(write.data.size());
+  if (write.offset != WriteHead::kAtPosition) {
+    write.offset += static_cast<off_t>(done);
+  } else if ((fcntl(fd, F_GETFL) & O_APPEND) == 0) {
+    if (const off_t end = lseek(fd, left, SEEK_CUR); end >= left) write.offset = end - left;
+  }
+}
+
 /// Every loop of the deputy's that waits for long wakes up for this signal.
 void wake_deputy() { kill(getpid(), SIGCHLD); }
 
@@ -32,15 +46,15 @@ class BackgroundWriter::Queue {
   std::condition_variable has_work;
   std::condition_variable has_none;
   std::vector<Write> waiting;
-  std::vector<Failure> failures;
+  std::vector<Write> failures;
   bool busy = false;  // with some that wait, or are being made
   bool is_awaited = false;
   std::atomic<bool> stopped = false;
 
  private:
-  void make(const Write& write);
-  /// 0, or an errno.
-  int write_all(const Write& write) const;
+  void make(Write write);
+  /// 0, or an errno. `done` counts the bytes.
+  int write_all(const Write& write, std::size_t& done) const;
 
   std::chrono::steady_clock::time_point enlarge_at_;
 };
@@ -83,7 +97,7 @@ bool BackgroundWriter::await_idle(std::chrono::milliseconds patience) {
   return !queue_->is_awaited;
 }
 
-std::vector<BackgroundWriter::Failure> BackgroundWriter::take_failures() {
+std::vector<BackgroundWriter::Write> BackgroundWriter::take_failures() {
   if (!queue_) return {};
   const std::scoped_lock lock(queue_->mutex);
   return std::exchange(queue_->failures, {});
@@ -98,7 +112,7 @@ void BackgroundWriter::Queue::run() {
     lock.unlock();
 
     enlarge_at_ = std::chrono::steady_clock::now() + kFullPipePatience;
-    for (const Write& write : writes) make(write);
+    for (Write& write : writes) make(std::move(write));
     writes.clear();
 
     lock.lock();
@@ -110,23 +124,31 @@ void BackgroundWriter::Queue::run() {
   }
 }
 
-void BackgroundWriter::Queue::make(const Write& write) {
+void BackgroundWriter::Queue::make(Write write) {
   WriteTarget& target = *write.target;
-  const int error = target.error == 0 ? write_all(write) : 0;
+  std::size_t done = 0;
+  const bool is_tried = target.error == 0;
+  const int error = is_tried ? write_all(write, done) : target.error.load();
   target.settled_bytes += cost_of_write(write.data.size());
   if (error == 0) return;
   target.error = error;
-  const std::scoped_lock lock(mutex);
-  if (error != EPIPE) failures.push_back({target.fd_in_p, error});
-  wake_deputy();
+  if (error != EPIPE) {
+    struct stat status {};
+    if (is_tried && fstat(target.duplicate.get(), &status) == 0)
+      target.size_at_error = status.st_size;
+    set_aside(write, done);
+    const std::scoped_lock lock(mutex);
+    failures.push_back(std::move(write));
+  }
+  if (is_tried) wake_deputy();
 }
 
 // Up to PIPE_BUF bytes go into a pipe as a whole or not at all, blocking or not (pipe(7)).
-int BackgroundWriter::Queue::write_all(const Write& write) const {
+int BackgroundWriter::Queue::write_all(const Write& write, std::size_t& done) const {
   const WriteTarget& target = *write.target;
   const bool is_pipe = target.kind == WriteTargetKind::kPipe;
   const int fd = (is_pipe ? target.nonblocking : target.duplicate).get();
-  for (std::size_t done = 0; done < write.data.size() && !stopped;) {
+  while (done < write.data.size() && !stopped) {
     const ByteView rest = ByteView(write.data).subspan(done);
     const ssize_t n =
         write.offset == WriteHead::kAtPosition

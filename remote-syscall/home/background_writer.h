@@ -23,11 +23,6 @@ class BackgroundWriter {
     std::int64_t offset = WriteHead::kAtPosition;
     Bytes data;
   };
-  /// Not of a pipe without a reader: there the bytes are lost as if they had been in it.
-  struct Failure {
-    int fd_in_p = -1;
-    int error = 0;
-  };
 
   BackgroundWriter() = default;
   BackgroundWriter(const BackgroundWriter&) = delete;
@@ -45,7 +40,10 @@ class BackgroundWriter {
   /// Whether all is done within that time, and no target is held any more. If not, the process gets
   /// a SIGCHLD when it is.
   bool await_idle(std::chrono::milliseconds patience);
-  std::vector<Failure> take_failures();
+  /// What is left of writes that have failed, and those to the same target behind them. Each has
+  /// its place in the file, unless it appends. Not of a pipe without a reader: there the bytes are
+  /// lost as if they had been in it.
+  std::vector<Write> take_failures();
 
  private:
   class Queue;

@@ -13,7 +13,6 @@
 
 #include "common/process/injection.h"
 #include "common/process/short_transfer.h"
-#include "remote-syscall/file_mapping.h"
 #include "remote-syscall/home/schedules.h"
 
 namespace drover {
@@ -109,12 +108,7 @@ Status HomeCall::settle(std::int64_t result) {
   }
   if (has_flag(CallFlag::kOpensFile) && result >= 0)
     process_->files.note_opened(static_cast<int>(result));
-  if (result >= 0 && may_open_to_write(call_.request.number, call_.request.arguments) &&
-      !process_->event && process_->holder != nullptr &&
-      process_->holder->is_written_by(static_cast<int>(result))) {
-    process_->event.emplace().words = "writing to a file that it has mapped with MAP_SHARED";
-  }
-  result = process_->writes.result_of(call_.request, result);
+  result = process_->writes.unwritten().result_of(call_.request, result);
   // With a signal that takes the process home it runs no further: what it is to do, it does there.
   return reply(process_->event ? CallEnd::kHeld : CallEnd::kDone, result, result);
 }
@@ -208,13 +202,26 @@ Status HomeCall::tell_of_changes() {
   return HomeSchedules::tell(call_.request, thread_->inner_tid(), *process_->threads, channel);
 }
 
+/// Changes a reply so that the thread stands still with it. Not one that the guest has to act on,
+/// which tells nothing of others.
+void HomeCall::hold(CallEnd& end, CallReply& reply) const {
+  const HomeHandler handler = syscall_row(call_.request.number).handler;
+  if (end == CallEnd::kGoHome || handler == HomeHandler::kMakeThread ||
+      handler == HomeHandler::kUnmapShared) {
+    return;
+  }
+  // That P has mapped the file is nothing to the program.
+  if (end == CallEnd::kAnswered || handler == HomeHandler::kMapFile) reply.result = kErestartnointr;
+  end = CallEnd::kHeld;
+}
+
 Status HomeCall::send_reply(CallEnd end, CallReply& reply) {
+  DROVER_TRY(const bool may_run, process_->before_news());
+  if (!may_run) hold(end, reply);
   WireWriter head;
   OutcomeHead{thread_->inner_tid(), call_.sequence, end}.encode(head);
   reply.encode_head(head);
   end_call();
-  if (process_->view) DROVER_CHECK(process_->view->tell_writes());
-  DROVER_CHECK(process_->writes.before_news(*process_->channel));
   parking_->note_reply();
   return process_->channel->send(static_cast<std::uint16_t>(FrameType::kReply), head.data(),
                                  reply.data);

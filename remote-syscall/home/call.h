@@ -75,6 +75,7 @@ class HomeCall {
   bool is_disturbed(std::int64_t result) const;
   Status read_results(std::int64_t came_to, CallReply& reply);
   Status tell_of_changes();
+  void hold(CallEnd& end, CallReply& reply) const;
   Status send_reply(CallEnd end, CallReply& reply);
   void end_call();
 

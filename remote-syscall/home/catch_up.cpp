@@ -2,7 +2,9 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <csignal>
 #include <optional>
+#include <string>
 
 #include "remote-syscall/home/descriptors.h"
 #include "remote-syscall/home/server.h"
@@ -14,11 +16,13 @@ void HomeServer::answer_ahead(const SettledFiles& settled, OrderTable orders) {
 }
 
 Status HomeServer::on_read_asked(const ReadAsked& asked) {
-  if (!process_.ahead || process_.recalling || process_.changing_descriptors > 0)
+  if (!process_.ahead || !process_.may_take_shortcuts() || process_.recalling ||
+      process_.changing_descriptors > 0) {
     return HomeReadAhead::refuse(asked, *process_.channel);
-  // Who has written to the process's memory may have said so in this file.
-  const auto tell_writes = [this] {
-    return process_.view ? process_.view->tell_writes() : Status{};
+  }
+  const auto before_news = [this]() -> Status {
+    DROVER_CHECK(process_.before_news());
+    return {};
   };
   const auto is_in_use = [this](int fd) {
     return process_.holding_positions > 0 &&
@@ -29,7 +33,7 @@ Status HomeServer::on_read_asked(const ReadAsked& asked) {
            });
   };
   DROVER_TRY(const bool is_served,
-             process_.ahead->reads.serve(asked, is_in_use, *process_.channel, tell_writes));
+             process_.ahead->reads.serve(asked, is_in_use, *process_.channel, before_news));
   if (!is_served) return HomeReadAhead::refuse(asked, *process_.channel);
   process_.ahead->is_in_use = true;
   return {};
@@ -38,6 +42,7 @@ Status HomeServer::on_read_asked(const ReadAsked& asked) {
 Status HomeServer::check_caught_up() const {
   if (process_.ahead && process_.ahead->is_in_use)
     return unreachable("the state of its files has not arrived");
+  if (process_.is_halted) return unmovable("a file that it has mapped has changed");
   return {};
 }
 
@@ -49,9 +54,7 @@ Status HomeServer::on_catch_up(const CatchUp& message) {
   std::optional<Injection> injection;
   for (const FileStep& step : message.steps) {
     if (step.kind == FileStep::kSeek) {
-      // Another thread, or process, may have closed it.
-      if (const OwnedFd* const file = process_.files.regular(step.fd))
-        lseek(file->get(), step.position, SEEK_SET);
+      if (!process_.ahead->reads.seek(step.fd, step.position)) kill_for_shared_offset(step.fd);
       continue;
     }
     if (!injection) {
@@ -60,11 +63,18 @@ Status HomeServer::on_catch_up(const CatchUp& message) {
       DROVER_TRY(Injection begun, Injection::trapping(thread->thread(), thread->scratch()));
       injection.emplace(std::move(begun));
     }
+    process_.ahead->reads.forget(step.fd);
     DROVER_CHECK(process_.ahead->lookups.make(step, *injection, thread->scratch()));
   }
   process_.ahead->lookups.note(message);
   if (message.is_last) process_.ahead->is_in_use = false;
   return injection ? injection->end() : Status{};
+}
+
+void HomeServer::kill_for_shared_offset(int fd) {
+  process_.writes.tell_user("killed: another process has used descriptor " + std::to_string(fd) +
+                            " while it was read ahead; run the job with mosrun --sync");
+  kill(process_.memory->pid(), SIGKILL);
 }
 
 /// None if the process is ending. There is one: that which has opened or closed the file, for it

@@ -1,6 +1,6 @@
 #include "remote-syscall/home/collected_writes.h"
 
-#include <sys/syscall.h>
+#include <sys/stat.h>
 
 #include <utility>
 
@@ -19,7 +19,8 @@ Status CollectedWrites::on_ask(const CreditAsked& asked, const Asker& asker,
                                SecureChannel& channel) {
   if (const auto known = credits_.find(asked.id); known != credits_.end())
     return raise_limit(asked.id, known->second, channel);
-  const bool is_possible = asker.may_have_credit && !loss_ && credits_.size() < kMostCredits;
+  const bool is_possible =
+      asker.may_have_credit && !unwritten_.loss() && credits_.size() < kMostCredits;
   auto target = is_possible ? targets_.open(asked.fd, asker.files, asker.has_one_thread) : nullptr;
   if (target && target->kind == WriteTargetKind::kNull)
     return send_credit({.id = asked.id, .limit_bytes = UINT64_MAX, .kind = target->kind}, channel);
@@ -66,12 +67,30 @@ Status CollectedWrites::top_up(SecureChannel& channel) {
 }
 
 Status CollectedWrites::notice_failures(SecureChannel& channel) {
-  take_failures();
   return revoke_if([](const WriteTarget& target) { return target.error != 0; }, channel);
 }
 
-Status CollectedWrites::before_news(SecureChannel& channel) {
-  return revoke_if(&WriteTarget::has_lost_reader, channel);
+Status CollectedWrites::check_credit(SecureChannel& channel) {
+  retry();
+  return revoke_if(&WriteTarget::may_fail, channel);
+}
+
+Status CollectedWrites::look(SecureChannel& channel) {
+  targets_.take_lost_readers();
+  DROVER_CHECK(notice_failures(channel));
+  DROVER_CHECK(check_credit(channel));
+  if (unwritten_.loss()) await_written({});
+  return {};
+}
+
+Status CollectedWrites::before_mapping(int fd, HomeFiles& files, SecureChannel& channel) {
+  struct stat file {};
+  if (credits_.empty() || fstat(files.duplicate_of_regular(fd).get(), &file) != 0) return {};
+  return revoke_if(
+      [&](const WriteTarget& target) {
+        return target.device == file.st_dev && target.inode == file.st_ino;
+      },
+      channel);
 }
 
 Status CollectedWrites::recall_credit(SecureChannel& channel) {
@@ -81,9 +100,26 @@ Status CollectedWrites::recall_credit(SecureChannel& channel) {
 }
 
 bool CollectedWrites::await_written(std::chrono::milliseconds patience) {
-  const bool written = writer_.await_idle(patience);
-  take_failures();
-  return written;
+  if (!await_writer(patience)) return false;
+  if (!std::exchange(may_retry_, false) || !unwritten_.loss() || !writer_.start()) return true;
+  writer_.add(unwritten_.take());
+  return await_writer(patience);
+}
+
+bool CollectedWrites::await_writer(std::chrono::milliseconds patience) {
+  const bool is_idle = writer_.await_idle(patience);
+  unwritten_.add(writer_.take_failures());
+  return is_idle;
+}
+
+bool CollectedWrites::tell_of_loss() {
+  const std::optional<Error> loss = unwritten_.loss();
+  if (loss) tell_user(loss->message());
+  return loss.has_value();
+}
+
+void CollectedWrites::tell_user(const std::string& text) {
+  if (tell_user_) std::exchange(tell_user_, nullptr)(text);
 }
 
 void CollectedWrites::begin_anew() {
@@ -95,38 +131,10 @@ void CollectedWrites::begin_anew() {
 
 void CollectedWrites::end() {
   writer_.stop();
+  tell_of_loss();
+  unwritten_ = {};
   credits_.clear();
   recalls_ = 0;
-}
-
-int CollectedWrites::take_error(const CallRequest& request) {
-  switch (request.number) {
-    case SYS_write:
-    case SYS_writev:
-    case SYS_pwrite64:
-    case SYS_pwritev:
-    case SYS_pwritev2:
-    case SYS_fsync:
-    case SYS_fdatasync:
-      return take_error_of(request.arguments[0]);
-    default:
-      return 0;
-  }
-}
-
-// A descriptor that is closed in another way takes its error along.
-std::int64_t CollectedWrites::result_of(const CallRequest& request, std::int64_t result) {
-  if (untold_errors_.empty() || result < 0) return result;
-  const CallArguments& a = request.arguments;
-  if (request.number == SYS_close) return -take_error_of(a[0]);
-  if (request.number == SYS_dup2 || request.number == SYS_dup3) take_error_of(a[1]);
-  if (request.number == SYS_close_range) {
-    std::erase_if(untold_errors_, [&](const auto& entry) {
-      const auto fd = static_cast<unsigned>(entry.first);
-      return fd >= static_cast<unsigned>(a[0]) && fd <= static_cast<unsigned>(a[1]);
-    });
-  }
-  return result;
 }
 
 // In steps of a quarter of the window at least, so that not every batch costs a look at the disk.
@@ -148,20 +156,6 @@ Status CollectedWrites::revoke_if(const std::function<bool(const WriteTarget&)>&
     DROVER_CHECK(send_credit({.id = id}, channel));
   }
   return {};
-}
-
-void CollectedWrites::take_failures() {
-  for (const auto& [fd, error] : writer_.take_failures()) {
-    untold_errors_[fd] = error;
-    loss_ = Error{
-        error, "output is lost: a buffered write to descriptor " + std::to_string(fd) + " failed"};
-    if (tell_user_) tell_user_(loss_->message());
-  }
-}
-
-int CollectedWrites::take_error_of(std::uint64_t fd) {
-  const auto error = untold_errors_.extract(static_cast<int>(fd));
-  return error ? error.mapped() : 0;
 }
 
 }  // namespace drover

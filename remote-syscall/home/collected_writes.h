@@ -11,6 +11,7 @@
 
 #include "common/net/secure_channel.h"
 #include "remote-syscall/home/background_writer.h"
+#include "remote-syscall/home/unwritten_output.h"
 #include "remote-syscall/home/write_target.h"
 #include "remote-syscall/table/marshal.h"
 
@@ -24,6 +25,8 @@ class CollectedWrites {
   /// Of a process that we trace.
   explicit CollectedWrites(pid_t pid) : targets_(pid) {}
   void tell_user_by(TellUser tell) { tell_user_ = std::move(tell); }
+  /// Why the process fails. Only the first reason is told.
+  void tell_user(const std::string& text);
 
   /// What the process is like when credit is asked for.
   struct Asker {
@@ -39,11 +42,16 @@ class CollectedWrites {
   Status on_return(const Frame& frame);
   /// Grants more where writes are done and there is room.
   Status top_up(SecureChannel& channel);
-  /// Ends the credit of descriptors on which a write has failed, and tells the user.
+  /// Ends the credit of descriptors on which a write has failed.
   Status notice_failures(SecureChannel& channel);
-  /// To be called before the process learns anything: that may be that a pipe's reader has gone,
-  /// and then its next write must fail.
-  Status before_news(SecureChannel& channel);
+  /// Ends that of those on which one may fail. To be called before the process learns anything:
+  /// that may be that a pipe's reader has gone, or that the disk is full, or has room again.
+  Status check_credit(SecureChannel& channel);
+  /// The same for a process that learns nothing: now and then, and if `lost_readers` is readable.
+  Status look(SecureChannel& channel);
+  int lost_readers() const { return targets_.lost_readers(); }
+  /// Ends the credit for a file that the process is about to map: its copy would not show them.
+  Status before_mapping(int fd, HomeFiles& files, SecureChannel& channel);
 
   /// Has the supervisor send what it holds, and return all credit.
   Status recall_credit(SecureChannel& channel);
@@ -51,19 +59,19 @@ class CollectedWrites {
   bool is_recalling() const { return recalls_ > 0; }
   /// Writes may have returned on the node of which nothing is known here.
   bool has_credit_out() const { return !credits_.empty(); }
-  /// Whether all that has arrived is written within that time. If not, a SIGCHLD tells when it is.
+  /// Whether all that has arrived is written, or has failed, within that time. If not, a SIGCHLD
+  /// tells when it is.
   bool await_written(std::chrono::milliseconds patience);
+  /// Has that try those again that have failed.
+  void retry() { may_retry_ = true; }
   /// The channel leads to another supervisor now.
   void begin_anew();
   /// Nothing more is written, and the process's files are let go.
   void end();
 
-  /// Why bytes are missing that the program has been told were written.
-  const std::optional<Error>& loss() const { return loss_; }
-  /// The errno with which a call fails unexecuted because of that, once for a descriptor; or 0.
-  int take_error(const CallRequest& request);
-  /// What the program is told of a call that has come to `result`: close(2) closes, and then fails.
-  std::int64_t result_of(const CallRequest& request, std::int64_t result);
+  UnwrittenOutput& unwritten() { return unwritten_; }
+  /// If bytes are missing, tells the user so, once. Whether they are.
+  bool tell_of_loss();
 
  private:
   struct Credit {
@@ -75,8 +83,7 @@ class CollectedWrites {
 
   Status raise_limit(CreditId id, Credit& credit, SecureChannel& channel);
   Status revoke_if(const std::function<bool(const WriteTarget&)>& is_over, SecureChannel& channel);
-  void take_failures();
-  int take_error_of(std::uint64_t fd);
+  bool await_writer(std::chrono::milliseconds patience);
 
   WriteTargets targets_;
   BackgroundWriter writer_;
@@ -84,8 +91,8 @@ class CollectedWrites {
   std::map<CreditId, Credit> credits_;
   std::uint64_t batches_ = 0;
   int recalls_ = 0;
-  std::optional<Error> loss_;
-  std::map<int, int> untold_errors_;  // by descriptor
+  UnwrittenOutput unwritten_;
+  bool may_retry_ = false;
 };
 
 }  // namespace drover

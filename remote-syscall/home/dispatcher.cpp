@@ -29,8 +29,10 @@ Status HomeDispatcher::on_call(WireReader& reader) {
   const HomeHandler handler = syscall_row(call_->request().number).handler;
   if (process_->recalling) return call_->reply(CallEnd::kHeld, kErestartnointr);
   if (!is_served(handler)) return call_->reply(CallEnd::kGoHome, 0);
-  if ((mode & kAheadCall) != 0 && handler == HomeHandler::kReadFile)
-    return call_->reply(CallEnd::kAnswered, 0);
+  if ((mode & kAheadCall) != 0 && handler == HomeHandler::kReadFile) {
+    DROVER_CHECK(call_->reply(CallEnd::kAnswered, 0));
+    return thread_->park();  // or a long run of these would keep its signals waiting
+  }
   if (!goes_on && !process_->event && signals_seen == signals_->count_told()) {
     DROVER_TRY(const bool executed, execute_in_deputy(handler));
     if (executed || !call_->active()) return {};
@@ -46,7 +48,7 @@ Status HomeDispatcher::on_call(WireReader& reader) {
 
   DROVER_TRY(const bool answered, look_ahead(mode));
   if (answered) return {};
-  if (const int error = process_->writes.take_error(call_->request()))
+  if (const int error = process_->writes.unwritten().error_of(call_->request()))
     return call_->reply(CallEnd::kDone, -error);
   DROVER_CHECK(before_execution(goes_on));
   switch (handler) {
@@ -73,9 +75,7 @@ Status HomeDispatcher::on_access(MemoryAccess& access) {
     if (process_->is_over(*thread_)) return {};
   }
   answer.instruction = std::move(access.instruction);
-  // What others have written is known to who finds their word here.
-  if (process_->view) DROVER_CHECK(process_->view->tell_writes());
-  DROVER_CHECK(process_->writes.before_news(*process_->channel));
+  DROVER_CHECK(process_->before_news());  // the guest leaves the thread of a halted body stopped
   parking_->delay();
   return process_->channel->send(type(FrameType::kAccessed), answer.encode());
 }
@@ -121,13 +121,19 @@ Result<bool> HomeDispatcher::execute_in_deputy(HomeHandler handler) {
 }
 
 Result<bool> HomeDispatcher::look_ahead(std::uint8_t mode) {
-  if ((mode & kAheadCall) == 0 || !process_->ahead || thread_->in_group_stop() ||
-      thread_->state() != HollowThread::State::kStopped) {
+  if ((mode & kAheadCall) == 0 || !process_->ahead || !process_->may_take_shortcuts() ||
+      thread_->in_group_stop() || thread_->state() != HollowThread::State::kStopped) {
     return false;
   }
-  DROVER_TRY(const bool answered,
-             process_->ahead->lookups.answer(*thread_, call_->request(), mode, *process_->channel));
-  if (!answered) return false;
+  DROVER_TRY(const std::optional<Bytes> answers,
+             process_->ahead->lookups.answer(*thread_, call_->request(), mode));
+  if (!answers) return false;
+  // Lookups are made with signals blocked. One that was sent before what they tell comes first.
+  DROVER_CHECK(thread_->park());
+  DROVER_CHECK(monitor_->stop());
+  if (!call_->active() || process_->is_over(*thread_)) return true;
+  DROVER_CHECK(process_->before_news());
+  DROVER_CHECK(process_->channel->send(type(FrameType::kAnswers), *answers));
   process_->ahead->is_in_use = true;
   parking_->stop_awaiting_call();
   DROVER_CHECK(call_->reply(CallEnd::kAnswered, 0));
@@ -141,8 +147,10 @@ Status HomeDispatcher::execute_in_p(bool goes_on) {
 }
 
 Status HomeDispatcher::map_file() {
-  DROVER_TRY(auto result, process_->holder->map(*thread_, MappingCall(call_->request().arguments),
-                                                process_->files, *process_->channel));
+  const MappingCall call(call_->request().arguments);
+  DROVER_CHECK(process_->writes.before_mapping(call.fd, process_->files, *process_->channel));
+  DROVER_TRY(auto result,
+             process_->holder->map(*thread_, call, process_->files, *process_->channel));
   parking_->stop_awaiting_call();
   if (result && *result >= 0 && !process_->ahead) *result &= ~kMappedSettled;
   return result ? call_->reply(CallEnd::kDone, *result, *result)
@@ -192,6 +200,9 @@ std::optional<Scratch> HomeDispatcher::free_scratch() const {
 
 Result<MemoryAccessed::End> HomeDispatcher::execute_access(MemoryAccess& access) {
   DROVER_CHECK(monitor_->stop_if_parked());
+  // An older guest lets the thread run for a moment with the answer, even if the body is halted.
+  if (process_->channel->protocol() < kFirstWithOrderedShortcuts)
+    DROVER_CHECK(process_->before_news());
   if (process_->is_over(*thread_) || process_->event) return MemoryAccessed::End::kHeld;
   if (access.signals_seen != signals_->count_told()) return MemoryAccessed::End::kNotYet;
   if (process_->view) DROVER_CHECK(process_->view->take_back(*thread_));

@@ -1,4 +1,5 @@
-// What the home side of a process needs for the files that it maps while away (file_mapping.h).
+// What the home side of a process needs for the files that it has mapped, and maps while away
+// (file_mapping.h).
 #pragma once
 
 #include <optional>
@@ -12,6 +13,9 @@ namespace drover {
 
 class FileHolder {
  public:
+  /// A program may have hundreds of libraries, which take too long to look at for each call.
+  enum class Scope : std::uint8_t { kData, kAll };
+
   virtual ~FileHolder() = default;
 
   /// Has P map the file, by a thread that is stopped, and tells the guest of its content. Gives the
@@ -22,8 +26,8 @@ class FileHolder {
                                                   SecureChannel& guest) = 0;
   /// Whether a call would come to something else because of what P holds.
   virtual bool is_in_the_way_of(const CallRequest& request) const = 0;
-  /// Whether P could write by this descriptor what the body has mapped shared, and would not see.
-  virtual bool is_written_by(int fd) const = 0;
+  /// Whether a file of which the body has a copy mapped has changed, or may have. That stays so.
+  virtual bool has_changed(Scope scope) = 0;
 };
 
 }  // namespace drover

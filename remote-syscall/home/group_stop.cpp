@@ -50,7 +50,8 @@ Status HomeServer::tell_of_end_of_stop() {
   DROVER_CHECK(notice_end());
   if (process_.ending || stop_begun()) return {};  // one of those signals has ended it, or stops it
   if (std::exchange(told_of_stop_, false)) {
-    DROVER_CHECK(process_.channel->send(type(FrameType::kContinue), {}));
+    DROVER_TRY(const bool may_run, process_.before_news());
+    if (may_run) DROVER_CHECK(process_.channel->send(type(FrameType::kContinue), {}));
   }
   DROVER_CHECK(serve_postponed());
   return notice_end();

@@ -12,6 +12,7 @@
 
 #include "common/net/secure_channel.h"
 #include "common/process/queued_signal.h"
+#include "common/protocol.h"
 #include "remote-syscall/body_messages.h"
 #include "remote-syscall/home/ahead/service.h"
 #include "remote-syscall/home/call_rooms.h"
@@ -40,6 +41,9 @@ struct CallCounters {
 
 /// Why a process comes home whose signals starve it.
 inline constexpr const char* kTooManySignals = "signals arriving faster than they can be forwarded";
+
+/// Why a process comes home whose body has an outdated copy of a file.
+inline constexpr const char* kMappedFileChanged = "a change to a file that it has mapped";
 
 /// Something that the server cannot deal with by itself.
 struct HomeEvent {
@@ -83,6 +87,16 @@ struct HomeProcess {
   VforkChildren* children = nullptr;
   int exec_call = -1;  ///< the number of the last execve(2) or execveat(2) that P has begun
 
+  /// A file that it has mapped has changed, and the body has been told to stop.
+  bool is_halted = false;
+
+  /// To be called before the body is sent anything by which it may learn what others have done
+  /// (news.cpp). False: it is halted, and no thread may run on with that.
+  Result<bool> before_news();
+  /// Whether calls on files may be answered on the node, and would keep their order there.
+  bool may_take_shortcuts() const {
+    return allows_shortcuts && channel->protocol() >= kFirstWithOrderedShortcuts;
+  }
   /// The program's action for a signal, from 1 on.
   const KernelSigaction& action(int signal) const {
     return actions[static_cast<std::size_t>(signal - 1)];

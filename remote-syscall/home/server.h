@@ -49,6 +49,16 @@ class HomeServer {
   /// The same, as if nothing had ever been used away.
   Status give_back_timers_as_they_were();
 
+  /// Sees whether the body's mapped files and its credit still hold, if that is due (news.cpp).
+  Status watch_files();
+  std::chrono::milliseconds time_until_watch() const;
+  /// Looks at its mapped files now: false if the body has been stopped for good because of them.
+  Result<bool> may_run();
+  /// Readable when a pipe with credit has lost its reader; -1 if there has been none.
+  int lost_readers() const { return process_.writes.lost_readers(); }
+  /// Makes `watch_files` due.
+  void watch_files_at_once() { files_watched_ = {}; }
+
   /// Tells the guest what others have changed of P. To be called now and then.
   Status tell_of_changes();
   /// The thread of the body is in a call that a move has disturbed, and goes on with it.
@@ -83,8 +93,8 @@ class HomeServer {
   /// Waits a little for those that have arrived. An error if P cannot be let go: some are left, or
   /// one has failed, and the exit status of a process that is free could be 0.
   Status settle_writes();
-  /// For a process that has to come home: kills it if one has failed. Whether it did.
-  bool kill_if_output_lost() const;
+  /// For a process that has to come home: kills it if one still fails. Whether it did.
+  bool kill_if_output_lost();
   /// In a recall: an error if the guest may still have some.
   Status check_writes_arrived() const;
   /// The same if P may lack descriptors or offsets that the program has (catch_up.cpp).
@@ -119,6 +129,7 @@ class HomeServer {
   Status serve(const Frame& frame);
   Status on_read_asked(const ReadAsked& asked);
   Status on_catch_up(const CatchUp& message);
+  void kill_for_shared_offset(int fd);
   Result<HollowThread*> stop_idle_thread();
   Status on_exit(const ExitMessage& message);
   Status end_thread(HomeThread& thread);
@@ -152,6 +163,7 @@ class HomeServer {
   std::size_t postponed_bytes_ = 0;
   std::deque<Frame> behind_writes_;  // older than those
   std::size_t behind_writes_bytes_ = 0;
+  std::chrono::steady_clock::time_point files_watched_ = std::chrono::steady_clock::now();
 };
 
 }  // namespace drover

@@ -10,8 +10,11 @@ namespace drover {
 
 Status HomeSignals::tell(const siginfo_t& info) {
   process_->effects.happened("signal " + std::to_string(info.si_signo));
-  if (process_->view) DROVER_CHECK(process_->view->tell_writes());
-  DROVER_CHECK(process_->writes.before_news(*process_->channel));
+  DROVER_TRY(const bool may_run, process_->before_news());
+  if (!may_run) {
+    untold_.push_back(info);
+    return {};
+  }
   SignalMessage message;
   message.tid = thread_->inner_tid();
   message.info = info;

@@ -68,8 +68,9 @@ bool is_unreaped_zombie(pid_t pid) {
 
 Status HomeServer::settle_writes() {
   CollectedWrites& writes = process_.writes;
+  writes.retry();
   const bool written = writes.await_written(kLastWritesPatience);
-  if (writes.loss()) return *writes.loss();
+  if (auto loss = writes.unwritten().loss()) return *std::move(loss);
   if (!written) return try_again("its output is waiting for a full pipe or a busy disk");
   return {};
 }
@@ -79,8 +80,10 @@ Status HomeServer::check_writes_arrived() const {
   return {};
 }
 
-bool HomeServer::kill_if_output_lost() const {
-  return process_.writes.loss() && kill(process_.memory->pid(), SIGKILL) == 0;
+bool HomeServer::kill_if_output_lost() {
+  CollectedWrites& writes = process_.writes;
+  return writes.unwritten().loss() && !settle_writes() && writes.tell_of_loss() &&
+         kill(process_.memory->pid(), SIGKILL) == 0;
 }
 
 void HomeServer::keep_unread(const Frame& frame) {
@@ -102,6 +105,7 @@ bool HomeServer::finish_writes(bool asks_guest) {
     const auto frame = process_.channel->receive_within(time_left(deadline));
     goes_on = frame && take(*frame);
   }
+  writes.retry();
   const bool complete = writes.await_written(kLastWritesPatience) && !writes.has_credit_out();
   writes.end();
   return complete;
@@ -158,8 +162,8 @@ Status HomeServer::serve_in_turn(const Frame& frame) {
       return writes.on_return(frame);
     case FrameType::kAskCredit: {
       DROVER_TRY(const auto asked, decode_record<CreditAsked>(frame.payload, "credit request"));
-      const bool may_have = process_.allows_shortcuts && !process_.recalling && !process_.ending &&
-                            process_.changing_descriptors == 0;
+      const bool may_have = process_.may_take_shortcuts() && !process_.recalling &&
+                            !process_.ending && process_.changing_descriptors == 0;
       return writes.on_ask(asked, {process_.files, may_have, threads_.size() == 1}, channel);
     }
     default:
@@ -171,10 +175,12 @@ Status HomeServer::serve_in_turn(const Frame& frame) {
 int HomeServer::exit_status_after_writes(int status) {
   constexpr int kStatusBits = 0xff;
   CollectedWrites& writes = process_.writes;
+  writes.retry();
   while (!writes.await_written(kKeepalivePeriod) && !has_ended(process_.memory->pid()))
     keep_alive();
+  const bool is_lost = writes.tell_of_loss();
   writes.end();
-  return writes.loss() && (status & kStatusBits) == 0 ? 1 : status;
+  return is_lost && (status & kStatusBits) == 0 ? 1 : status;
 }
 
 void HomeServer::notice_kill() {

@@ -5,6 +5,7 @@
 #include <linux/magic.h>
 #include <linux/quota.h>
 #include <poll.h>
+#include <sys/epoll.h>
 #include <sys/ioctl.h>
 #include <sys/stat.h>
 #include <sys/statfs.h>
@@ -12,6 +13,7 @@
 #include <sys/syscall.h>
 
 #include <algorithm>
+#include <array>
 #include <climits>
 #include <cstdlib>
 #include <filesystem>
@@ -84,9 +86,15 @@ bool has_cgroup_limit(pid_t pid, const std::string& file) {
 
 }  // namespace
 
-bool WriteTarget::has_lost_reader() const {
-  pollfd end{nonblocking.get(), 0, 0};
-  return nonblocking && poll(&end, 1, 0) == 1;
+bool WriteTarget::may_fail() const {
+  if (kind == WriteTargetKind::kPipe) {
+    pollfd end{nonblocking.get(), 0, 0};
+    return poll(&end, 1, 0) == 1;
+  }
+  struct statfs fs {};
+  return kind == WriteTargetKind::kRegular &&
+         (fstatfs(duplicate.get(), &fs) != 0 ||
+          fs.f_bavail * static_cast<std::uint64_t>(fs.f_bsize) < kLeastFreeBytes);
 }
 
 // What it is, is asked without a word to a file server, which may be down or be the program.
@@ -103,7 +111,7 @@ std::shared_ptr<WriteTarget> WriteTargets::open(int fd, HomeFiles& files, bool h
   } else if (S_ISFIFO(seen.stx_mode) && has_one_thread) {
     std::error_code error;
     const bool has_name = std::filesystem::read_symlink(link, error).is_absolute();
-    fits = (!has_name || seen.stx_dev_major != 0) && open_pipe(*target);
+    fits = !has_name && !error && open_pipe(*target);
   } else if (S_ISCHR(seen.stx_mode)) {
     target->kind = WriteTargetKind::kNull;
     fits = seen.stx_rdev_major == kMemoryDevices && seen.stx_rdev_minor == kNullDevice;
@@ -114,17 +122,18 @@ std::shared_ptr<WriteTarget> WriteTargets::open(int fd, HomeFiles& files, bool h
 
 bool WriteTargets::has_room(const WriteTarget& target) const {
   const int fd = target.duplicate.get();
-  if (target.error != 0 || !takes_plain_writes(target)) return false;
+  if (target.error != 0 || !takes_plain_writes(target) || target.may_fail()) return false;
   if (target.kind == WriteTargetKind::kNull) return true;
   if (target.kind == WriteTargetKind::kPipe) {
     int unread = 0;
-    return ioctl(fd, FIONREAD, &unread) == 0 && unread <= kMostUnreadBytes &&
-           !target.has_lost_reader();
+    return ioctl(fd, FIONREAD, &unread) == 0 && unread <= kMostUnreadBytes;
   }
-  struct statfs fs {};
-  return fstatfs(fd, &fs) == 0 &&
-         fs.f_bavail * static_cast<std::uint64_t>(fs.f_bsize) >= kLeastFreeBytes &&
-         !limits_file_size(pid_);
+  return !limits_file_size(pid_);
+}
+
+void WriteTargets::take_lost_readers() const {
+  std::array<epoll_event, kMostCredits> events{};
+  if (lost_readers_) epoll_wait(lost_readers_.get(), events.data(), events.size(), 0);
 }
 
 bool WriteTargets::open_regular(WriteTarget& target, HomeFiles& files) {
@@ -143,7 +152,7 @@ bool WriteTargets::open_regular(WriteTarget& target, HomeFiles& files) {
 
 // The deputy may open anything: so by its own duplicate, which nobody can replace, and only if
 // that is open for writing.
-bool WriteTargets::open_pipe(WriteTarget& target) const {
+bool WriteTargets::open_pipe(WriteTarget& target) {
   target.kind = WriteTargetKind::kPipe;
   target.duplicate = duplicate_of(target.fd_in_p);
   const int fd = target.duplicate.get();
@@ -151,7 +160,10 @@ bool WriteTargets::open_pipe(WriteTarget& target) const {
   if (!takes_plain_writes(target) || fcntl(fd, F_GETPIPE_SZ) < kMostUnreadBytes) return false;
   const std::string link = "/proc/self/fd/" + std::to_string(fd);
   target.nonblocking.reset(::open(link.c_str(), O_WRONLY | O_NONBLOCK | O_CLOEXEC));
-  return target.nonblocking.valid();
+  if (!lost_readers_) lost_readers_.reset(epoll_create1(EPOLL_CLOEXEC));
+  // EPOLLERR is always waited for (epoll_ctl(2)). The entry ends with our description.
+  epoll_event once{.events = EPOLLONESHOT, .data = {}};
+  return epoll_ctl(lost_readers_.get(), EPOLL_CTL_ADD, target.nonblocking.get(), &once) == 0;
 }
 
 OwnedFd WriteTargets::duplicate_of(int fd) const {

@@ -29,10 +29,14 @@ struct WriteTarget {
 
   // Set by the BackgroundWriter's thread.
   std::atomic<std::uint64_t> settled_bytes = 0;  ///< the cost of writes that are done or dropped
-  std::atomic<int> error = 0;                    ///< of the first that failed; the rest are dropped
+  std::atomic<int> error = 0;  ///< of the first that failed; the rest are not tried
+  std::atomic<std::int64_t> size_at_error = 0;  ///< of the file
 
-  /// Whether it is a pipe that nobody has open for reading.
-  bool has_lost_reader() const;
+  bool is_closed = false;  ///< by the program, after that error
+
+  /// Whether it is a pipe that nobody has open for reading, or a file on a disk that is nearly
+  /// full.
+  bool may_fail() const;
 };
 
 class WriteTargets {
@@ -45,7 +49,8 @@ class WriteTargets {
   ///  - a regular file of a local file system, without set-ID bits (whether a write clears them
   ///    depends on who writes). Not on a mount with quotas or synchronous writes, nor if the job's
   ///    control group limits what the write uses, for the deputy is in another one;
-  ///  - a pipe, or a FIFO on a disk, without O_NONBLOCK, if the process has one thread.
+  ///  - a pipe without O_NONBLOCK, if the process has one thread. Not a FIFO: what is written
+  ///    while its reader is away would have to wait there for the next one.
   /// A process that holds a file lock gets none: SIGKILL releases the lock before the last writes
   /// have arrived.
   std::shared_ptr<WriteTarget> open(int fd, HomeFiles& files, bool has_one_thread);
@@ -54,9 +59,13 @@ class WriteTargets {
   /// The process may have changed in ways that the present supervisor has not seen.
   void begin_anew() { *this = WriteTargets(pid_); }
 
+  /// Readable when one of the pipes has lost its reader, until `take_lost_readers`; or -1.
+  int lost_readers() const { return lost_readers_.get(); }
+  void take_lost_readers() const;
+
  private:
   bool open_regular(WriteTarget& target, HomeFiles& files);
-  bool open_pipe(WriteTarget& target) const;
+  bool open_pipe(WriteTarget& target);
   OwnedFd duplicate_of(int fd) const;
   bool holds_locks();
   bool is_limited_by(const std::string& cgroup_file);
@@ -64,6 +73,7 @@ class WriteTargets {
   pid_t pid_;
   std::optional<bool> holds_locks_;  // the supervisor sees each call that takes one
   std::map<std::string, bool> cgroup_limits_;
+  OwnedFd lost_readers_;  // of epoll(7)
 };
 
 }  // namespace drover

@@ -134,10 +134,11 @@ def test_credit_ends_with_its_descriptor(nodes, path):
     (["--sync"], "fd = opened(path)", "0"),
     ([], "fd = opened(path, os.O_DSYNC)", "0"),
     ([], "fd = 9; os.set_blocking(9, False)", "0"),
+    ([], "os.mkfifo(path); fd = os.open(path, os.O_RDWR)", "0"),
     ([], "fd = opened(path); os.chmod(path, 0o4755)", "0"),
     ([], "fd = opened(path); fcntl.lockf(opened(path + 'lock'), fcntl.LOCK_EX)", "0"),
     ([], "fd = opened(path)", "fcntl.lockf(fd, fcntl.LOCK_EX)"),
-], ids=["sync", "dsync", "nonblocking", "setuid", "lock", "lock-away"])
+], ids=["sync", "dsync", "nonblocking", "fifo", "setuid", "lock", "lock-away"])
 def test_some_writes_are_never_collected(nodes, path, options, at_home, away):
     job = WritingJob(nodes, *options, at_home=f"path = '{path}'; {at_home}; 0", reader="cat >/dev/null")
     job(f"{away}; put([fd], 0, 40)")
@@ -162,13 +163,26 @@ def test_a_disk_that_the_job_fills_stops_the_very_write_that_does_not_fit(nodes,
     assert job.end() == (0, "")
 
 
-def job_that_has_lost_output(nodes, disk):
+@pytest.mark.gate
+def test_and_so_does_one_that_it_fills_by_another_descriptor(nodes, disk):
     job = WritingJob(nodes, at_home=f"fd = opened('{disk}/out'); 0")
+    assert job(f"put([fd], 0, 512); os.posix_fallocate(opened('{disk}/fill'), 0, (40 << 20) - 4096);"
+               "tried(os.write, fd, b'x')") == "ENOSPC"
+    job.await_collected(500)
+    assert job("open('/proc/self/maps') and 42") == "42"
+    assert job.end() == (0, "")
+
+
+def job_with_unwritten_output(nodes, disk, flags=0):
+    """Its deputy stands still while the disk is filled, so that the job still has credit."""
+    job = WritingJob(nodes, at_home=f"fd = opened('{disk}/out', {flags}); 0")
     job("put([fd], 0, 512)")
     job.await_collected(500)
-    nodes.exec("n1", ["dd", "if=/dev/zero", f"of={disk}/fill", "bs=1M"], check=False)
-    assert job("os.write(fd, b'lost')") == "4"
-    nodes.exec("n1", ["rm", f"{disk}/fill"])
+    deputy = nodes.out("n1", ["awk", "/TracerPid/ {print $2}", f"/proc/{job.pid}/status"])
+    assert job("say('spins'); spin(1); put([fd], 512, 520); 'written'") == "spins"
+    nodes.exec("n1", ["sh", "-c", f"kill -STOP {deputy}; dd if=/dev/zero of={disk}/fill bs=1M; sleep 1.2;"
+                                  f"kill -CONT {deputy}"])
+    assert job.answer() == "written"
     return job
 
 
@@ -176,18 +190,33 @@ def says_output_is_lost(job, error):
     return error.startswith(f"drover: {job.pid}: output is lost: ") and "No space left on device" in error
 
 
-@pytest.mark.parametrize("call", ["os.write, fd, b'x'", "os.fsync, fd", "os.close, fd"])
-def test_a_disk_that_another_process_fills_fails_the_next_call_and_the_job(nodes, disk, call):
-    job = job_that_has_lost_output(nodes, disk)
+@pytest.mark.parametrize("flags", ["0", "os.O_APPEND"])
+def test_a_disk_that_another_process_fills_for_a_while_fails_later_writes_and_loses_none(nodes, disk, flags):
+    job = job_with_unwritten_output(nodes, disk, flags)
     job.move("n3")
-    assert job(f"tried({call})") == "ENOSPC"
-    assert job(f"tried({call})") == ("EBADF" if "close" in call else "None")
+    assert job("tried(os.write, fd, b'x'), tried(os.write, fd, b'x'), tried(os.fsync, fd)") == str(("ENOSPC",) * 3)
+    assert job(f"os.unlink('{disk}/fill'); put([fd], 520, 600); open('/proc/self/maps') and 42") == "42"
+    assert job.end() == (0, "")
+    assert nodes.read("n1", f"{disk}/out") == lines(600)
+
+
+@pytest.mark.parametrize("give_up", ["os.ftruncate(fd, 0)", "tried(os.close, fd); os.unlink(path)"])
+def test_output_that_the_job_throws_away_is_not_missed(nodes, disk, give_up):
+    job = job_with_unwritten_output(nodes, disk)
+    job(f"path = '{disk}/out'; {give_up}")
+    assert job.end() == (0, "")
+    assert nodes.out("n1", ["find", disk, "-name", "out", "-size", "+0"]) == ""
+
+
+def test_a_disk_that_stays_full_fails_the_job(nodes, disk):
+    job = job_with_unwritten_output(nodes, disk)
+    assert job("tried(os.close, fd), tried(os.close, fd)") == "('ENOSPC', 'EBADF')"
     status, error = job.end()
     assert status == 1 and says_output_is_lost(job, error), error
 
 
 def test_a_job_that_has_lost_output_does_not_come_home_alive(nodes, disk):
-    job = job_that_has_lost_output(nodes, disk)
+    job = job_with_unwritten_output(nodes, disk)
     refused = job.move("home", check=False)
     assert refused.returncode == 1 and "output is lost" in refused.stderr
     assert job("1 + 1") == "2"
@@ -208,6 +237,13 @@ def test_a_pipe_that_its_reader_closes_ends_the_job_by_sigpipe(nodes, path):
 def test_a_job_that_knows_that_the_reader_has_gone_cannot_write(nodes):
     job = WritingJob(nodes)
     assert job("r, w = os.pipe(); put([w], 0, 100); os.close(r); tried(os.write, w, b'x')") == "EPIPE"
+    job.await_collected(90)
+    assert job.end() == (0, "")
+
+
+def test_nor_can_one_that_has_heard_nothing_since(nodes):
+    job = WritingJob(nodes, reader="head -n 100 >/dev/null")
+    assert job("put([9], 0, 100); spin(1); tried(os.write, 9, b'x')") == "EPIPE"
     job.await_collected(90)
     assert job.end() == (0, "")
 

@@ -106,7 +106,7 @@ class Run:
         def moved():
             done = self.lab.exec("n1", ["mosmigrate", "-v", self.pid, place], check=False, timeout=15)
             assert done.returncode == 0 or ASK_AGAIN.search(done.stderr) or \
-                "came home in the meantime" in done.stderr, done.stderr
+                re.search("came home in the meantime|may be open for writing", done.stderr), done.stderr
             return done.returncode == 0 and done.stdout
         if found := re.search(r"from (\S+) to (\w+)", wait_until(moved, what="the move")):
             self.moves["out" if found[1] == "n1" else "home" if found[2] == "n1" else "hop"] += 1

@@ -81,8 +81,9 @@ import os, time
 while True:
     with open("new", "w") as file:
         file.write(f"{os.fstat(file.fileno()).st_ino:20}" * 2)
+    time.sleep(0.11)
     os.rename("new", "file")
-    time.sleep(0.002)
+    time.sleep(0.15)  # nothing is answered ahead of a file that has just changed
 """], user=USER)
     try:
         here("until [ -e file ]; do sleep 0.01; done")
@@ -149,6 +150,30 @@ for _ in range(3):
     assert printed.splitlines() == ["denied True"] * 3
 
 
+def test_and_those_of_each_thread(two, here):
+    printed = here('echo secret >file; exec "$@"', "mosrun", "-l", "/usr/bin/python3", "-c", PRELUDE + """
+import struct, subprocess, threading
+c = ctypes.CDLL(None)
+rules = c.syscall(444, struct.pack("Q", 1 << 2), 8, 0)  # no file may be read
+if rules < 0:
+    sys.exit(print("no Landlock"))
+turns = threading.Barrier(2)
+def restricted():
+    assert c.prctl(38, 1, 0, 0, 0) == c.syscall(446, rules, 0) == 0
+    turns.wait()
+    turns.wait()
+    print(c.open(b"file", 0))
+threading.Thread(target=restricted).start()
+turns.wait()
+subprocess.run(["mosmigrate", str(os.getpid()), "n2"], check=True)
+time.sleep(0.1)
+c.close(c.open(b"file", 0))
+turns.wait()""")
+    if printed == "no Landlock":
+        pytest.skip("the kernel has no Landlock")
+    assert printed.split()[-1] == "-1"
+
+
 def test_input_that_a_shell_has_redirected_is_read_ahead_and_goes_on_where_the_job_ended(two, here):
     numbers = "".join(f"{n}\n" for n in range(1, 400001)).encode()
     printed = here('seq 400000 >numbers; { "$@"; cat; } <numbers | sha256sum', *python_away("""
@@ -170,6 +195,94 @@ print(*records, sep="\\n", file=open(sys.argv[1], "w"))"""
     here('seq -f %499.0f 3000 >records; exec 3<records; "$@" one & "$@" other; wait', *python_away(reader))
     one, other = (list(map(int, here(f"cat {name}").split())) for name in ("one", "other"))
     assert sorted(one + other) == list(range(1, 3001))
+
+
+# Reads records of the input that it has inherited, and signals another process in their midst.
+SLOW_READER = """
+leave()
+records = [int(os.read(0, 500)) for _ in range(500)]
+os.kill(int(sys.argv[1]), 10)
+until = time.monotonic() + 0.3
+while time.monotonic() < until:
+    records.append(int(os.read(0, 500)))
+    sum(range(100_000))
+print(*records, sep="\\n", file=open("one", "w"))"""
+
+
+def test_a_parent_that_waits_for_another_child_gets_records_of_its_own(here):
+    """The reader ends that child, and the parent reads on."""
+    here("""seq -f %499.0f 9000 >records; exec 3<records; sleep 60 3<&- & other=$!
+            "$@" $other <&3 3<&- & wait $other || :; sleep 0.02; head -c 5000 <&3 >other; wait""",
+         *python_away(SLOW_READER))
+    taken = list(map(int, here("cat one other").split()))
+    assert sorted(taken) == list(range(1, len(taken) + 1))
+
+
+def test_a_job_is_killed_if_its_parent_reads_on_in_a_signal_handler(here):
+    printed = here('seq -f %499.0f 9000 >records; exec "$@" <records 2>&1', "/usr/bin/python3", "-c", """
+import os, signal, subprocess, sys, time
+signal.signal(10, lambda *_: (time.sleep(0.05), os.read(0, 500)))
+print(subprocess.call([*sys.argv[1:], str(os.getpid())]))""", *python_away(SLOW_READER))
+    if "killed: another process has used descriptor 0" in printed:
+        assert printed.endswith("-9")
+    else:
+        taken = list(map(int, here("cat one").split()))
+        assert len(set(range(1, taken[-1])) - set(taken)) == 1, printed
+
+
+def test_one_read_is_of_one_state_of_a_file(two, here):
+    """The other process puts all of the file into its next state with one write, and leaves it alone in between."""
+    writer = two.popen("n1", ["env", "-C", here.directory, "/usr/bin/python3", "-c", """
+import itertools, os, time
+fd = os.open("file", os.O_WRONLY | os.O_CREAT)
+for state in itertools.count():
+    os.pwrite(fd, bytes([state % 256]) * (2 << 20), 0)
+    time.sleep(0.2)"""], user=USER)
+    try:
+        here("until [ -s file ]; do sleep 0.01; done")
+        # At home a read may meet the write, and has the new state first then.
+        assert here('exec "$@"', *python_away("""
+leave()
+joined = 0
+for _ in range(8):
+    fd = os.open("file", os.O_RDONLY)
+    while data := os.read(fd, 30_000):
+        joined += data[0] < data[-1]
+        sum(range(300_000))
+    os.close(fd)
+print(joined, is_away())""")) == "0 True"
+    finally:
+        writer.terminate()
+    assert last_calls(two, "python3")["read"]["answered_away"] > 0
+
+
+def test_a_file_that_is_being_written_is_looked_at_each_time(two, here):
+    """For the program may have waited in a futex, which no supervisor sees."""
+    here('exec "$@"', *python_away("""
+fd = os.open("file", os.O_WRONLY | os.O_CREAT | os.O_DSYNC)
+leave()
+for _ in range(20):
+    os.write(fd, b"x")
+    [os.access("file", os.R_OK, effective_ids=True) for _ in range(5)]"""))
+    assert last_calls(two, "python3")["faccessat2"]["answered_away"] < 50
+
+
+@pytest.mark.gate
+def test_a_process_that_polls_gets_a_signal_before_it_sees_what_came_after_it(here):
+    assert here('exec "$@"', *python_away("""
+import signal, subprocess
+leave()
+signals, seen = [], []
+signal.signal(10, lambda *_: signals.append(1))
+script = f"for n in 1 2 3 4 5; do read go; sleep 0.05; kill -10 {os.getpid()}; : >$n; done"
+other = subprocess.Popen(["sh", "-c", script],
+                         stdin=subprocess.PIPE, bufsize=0)
+for n in range(1, 6):
+    other.stdin.write(b"\\n")
+    while not os.access(str(n), os.F_OK):
+        time.sleep(0.001)
+    seen.append(len(signals) == n)
+print(all(seen), is_away())""")) == "True True"
 
 
 def test_two_descriptors_of_one_description_share_its_offset(two, here):

@@ -49,7 +49,8 @@ def test_a_file_that_is_changed_or_replaced_is_mapped_as_it_is_now(three, path, 
     job = MappingJob(three, place="home")
     assert job(f"a = of('{path}', {flags}); text(a)") == "old"
     job.move("n2")
-    assert job(f"b = of('{path}', {flags}); text(b)") == "old"
+    shell(three, f"rm {path}; echo old >{path}")
+    assert job(f"b = of('{path}', {flags}); seen = text(b); unmap(b); os.close(os.open('/dev/null', 1)); seen") == "old"
     shell(three, f"echo new | dd of={path} conv=notrunc")
     assert job(f"d = of('{path}', {flags}); text(d)") == "new"
     shell(three, f"rm {path}; echo 3rd >{path}")
@@ -84,7 +85,7 @@ def test_equal_files_are_two_again_at_home(three, path):
 def test_home_decides_what_may_be_mapped(three, path):
     shell(three, "mkdir /tmp/noexec; mount -t tmpfs -o noexec none /tmp/noexec; echo old >/tmp/noexec/file")
     job = MappingJob(three)
-    assert job(f"mapped(os.open('{path}', os.O_WRONLY))") == "EACCES"
+    assert job(f"fd = os.open('{path}', os.O_WRONLY); error = mapped(fd); os.close(fd); error") == "EACCES"
     assert job("of('/tmp/noexec/file', protection=PROT_READ | PROT_EXEC)") == "EPERM"
     assert job(f"of('{path}', offset=1), of('{path}', size=0)") == "('EINVAL', 'EINVAL')"
     assert job("of('/tmp/noexec/file', MAP_SHARED, PROT_READ | PROT_WRITE)") == "EACCES"
@@ -151,13 +152,6 @@ def test_other_readers_and_a_writer_that_has_closed_the_file_bring_nobody_home(t
     assert reader.where() == "n2"
 
 
-def test_nor_does_a_writer_if_the_mapping_is_private(three, path):
-    writer, reader = MappingJob(three, place="home"), MappingJob(three)
-    writer(f"os.open('{path}', os.O_WRONLY)")
-    assert reader(f"text(of('{path}'))") == "old"
-    assert reader.where() == "n2"
-
-
 def test_nor_a_writer_of_the_same_inode_number_in_another_file_system(three):
     shell(three, "for d in /tmp/one /tmp/two; do mkdir $d; mount -t tmpfs none $d; echo old >$d/f; done")
     writer, reader = MappingJob(three, place="home"), MappingJob(three)
@@ -196,7 +190,7 @@ def test_home_lets_go_of_a_file_that_is_unmapped(three, path):
 def test_more_files_are_mapped_in_turn_than_can_be_held(three, path):
     job = MappingJob(three)
     shell(three, f"mkdir {path}.d; cd {path}.d; seq 2100 | xargs touch")
-    assert job(f"sum(unmap(of(f'{path}.d/{{n + 1}}')) for n in range(2100))") == "0"
+    assert job(f"sum(unmap(of(f'{path}.d/{{n + 1}}', MAP_PRIVATE | MAP_DENYWRITE)) for n in range(2100))") == "0"
     assert job.where() == "n2"
 
 

@@ -150,17 +150,18 @@ Status FilesAhead::on_freeze() {
   return {};
 }
 
-// The number of an inode may be another file's, too: that costs only a round trip.
-Status FilesAhead::on_own_write(std::uint64_t /*device*/, std::uint64_t inode) {
+// Others may see the write, and act on it, before the next lookup: that has to come after it at
+// home. The number of an inode may be another file's, too: that costs only a round trip.
+Status FilesAhead::on_own_write(std::uint64_t inode) {
   constexpr std::size_t kWrittenBeforeSweep = 64;
   const auto now = Clock::now();
   if (written_.size() > kWrittenBeforeSweep) {
     written_.clear();
     written_unknown_ = now;
   }
-  written_[inode] = now;
-  body_.last_mapping.reset();
-  return inodes_.contains(inode) || streams_.has_inode(inode) ? drop() : Status{};
+  written_[inode] = last_write_ = now;
+  streams_.doubt_ends(now);
+  return streams_.has_inode(inode) ? drop() : drop_answers();
 }
 
 bool FilesAhead::was_written(std::uint64_t inode, Clock::time_point since) const {
@@ -202,8 +203,7 @@ Status FilesAhead::on_answers(AnswerBatch batch) {
   for (Answer& answer : batch.answers) {
     auto held = std::make_shared<HeldAnswer>();
     held->id = next_id_++;
-    if (was_written(answer.inode, ask.mapped())) continue;
-    inodes_.insert(answer.inode);
+    if (last_write_ >= ask.mapped()) continue;
     held->answer = std::move(answer);
     answers_[held->answer.lookup] = held;
   }
@@ -247,7 +247,6 @@ Status FilesAhead::drop_answers() {
   if (files_.is_ahead()) DROVER_CHECK(flush());
   files_.clear();
   answers_.clear();
-  inodes_.clear();
   return {};
 }
 

@@ -9,7 +9,6 @@
 #include <optional>
 #include <string>
 #include <unordered_map>
-#include <unordered_set>
 #include <vector>
 
 #include "remote-syscall/guest/ahead/node_files.h"
@@ -39,7 +38,7 @@ class FilesAhead final : public Shortcut {
   Status flush() override;
   Status on_news() override { return drop(); }
   Status on_freeze() override;
-  Status on_own_write(std::uint64_t device, std::uint64_t inode) override;
+  Status on_own_write(std::uint64_t inode) override;
   Result<bool> on_frame(const Frame& frame) override;
   std::optional<Clock::time_point> due() const override;
   Status on_due() override;
@@ -66,7 +65,6 @@ class FilesAhead final : public Shortcut {
   ReadStreams streams_;
 
   std::unordered_map<Lookup, std::shared_ptr<HeldAnswer>, Lookup::Hash> answers_;
-  std::unordered_set<std::uint64_t> inodes_;        // of those
   std::optional<Clock::time_point> taken_;          // the oldest of them
   Clock::time_point progressed_;                    // when one has last arrived, or was first used
   std::uint64_t next_id_ = 0;                       // behind the last one that has come
@@ -75,6 +73,7 @@ class FilesAhead final : public Shortcut {
   int late_batches_ = 0;                            // in a row
   std::unordered_map<std::uint64_t, Clock::time_point> written_;  // lately, by inode
   Clock::time_point written_unknown_;  // until then any file may have been
+  Clock::time_point last_write_;
 
   CatchUp untold_;
   bool has_been_served_ = false;                  // since it last stood still

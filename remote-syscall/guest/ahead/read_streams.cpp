@@ -43,7 +43,7 @@ Result<std::optional<ReadStreams::Read>> ReadStreams::read(const CallArguments& 
 bool ReadStreams::is_fresh(const Stream& stream) {
   const auto now = Clock::now();
   return stream.pieces_here == 0 || (now - stream.progressed < kAnswerLifetime &&
-                                     now - stream.pieces.front().since < kMostAnswerAge);
+                                     now - stream.pieces.front().taken < kMostAnswerAge);
 }
 
 // A read of a regular file is short only at its end.
@@ -57,7 +57,7 @@ std::optional<ReadStreams::Read> ReadStreams::copy_out(Stream& stream, ForeignAd
     const ByteView rest = ByteView(piece.data).subspan(i == 0 ? stream.position - piece.offset : 0);
     parts.push_back(rest.first(std::min(rest.size(), count - size)));
     size += parts.back().size();
-    is_whole = size == count || piece.data.size() < piece.size;
+    is_whole = size == count || (piece.data.size() < piece.size && piece.asked > ends_doubted_);
   }
   if (!is_whole) return std::nullopt;
   for (const ByteView part : parts) {
@@ -74,7 +74,7 @@ void ReadStreams::drop_used(Stream& stream, Habit& habit) {
   while (stream.pieces_here > 0) {
     const Piece& piece = stream.pieces.front();
     if (stream.position < piece.offset + static_cast<std::int64_t>(piece.size)) return;
-    const auto age = Clock::now() - piece.since;
+    const auto age = Clock::now() - piece.taken;
     if (age < kWindowTooSmall) habit.window = std::min(habit.window + piece.size, kMostWindow);
     if (age > kWindowTooLarge) habit.window -= std::min(habit.window, piece.size / 2);
     stream.pieces.pop_front();
@@ -148,13 +148,13 @@ Status ReadStreams::on_piece(ByteView payload, const WasWritten& was_written) {
   Stream& stream = found->second;
   Piece& piece = stream.pieces[stream.pieces_here];
   const ByteView data = reader.raw(reader.remaining());
-  if (head.is_refused == 0 && !was_written(head.inode, piece.since)) {
+  if (head.is_refused == 0 && !was_written(head.inode, piece.asked)) {
     if (!stream.inode) stream.position = stream.told_position = piece.offset = head.offset;
     if (head.offset != piece.offset || data.size() > piece.size)
       return malformed("read-ahead: data that was not requested");
     stream.inode = head.inode;
     piece.data.assign(data.begin(), data.end());
-    piece.since = clock_.earliest(head.taken_ns, piece.since, Clock::now());
+    piece.taken = clock_.earliest(head.taken_ns, piece.asked, Clock::now());
     piece.is_news = head.is_news != 0;
     stream.progressed = Clock::now();
     ++stream.pieces_here;

@@ -43,6 +43,8 @@ class ReadStreams {
   /// kRead.
   Status on_piece(ByteView payload, const WasWritten& was_written);
 
+  /// What was asked for until now does not tell where a file ends.
+  void doubt_ends(Clock::time_point now) { ends_doubted_ = now; }
   bool has_inode(std::uint64_t inode) const;
   /// Whether P lacks something, unless of `spared`.
   bool is_ahead(std::optional<int> spared) const;
@@ -55,8 +57,9 @@ class ReadStreams {
   struct Piece {
     std::int64_t offset = 0;
     std::size_t size = 0;
-    Clock::time_point since;  // it was asked for; once it is here, taken
-    Bytes data = {};          // shorter than `size` at the end of the file
+    Clock::time_point asked;
+    Clock::time_point taken = {};  // at the earliest
+    Bytes data = {};               // shorter than `size` at the end of the file
     bool is_news = false;
   };
   struct Stream {
@@ -91,6 +94,7 @@ class ReadStreams {
   std::map<int, Stream> streams_;
   std::map<int, Habit> habits_;
   std::uint64_t next_id_ = 0;
+  Clock::time_point ends_doubted_;
 };
 
 }  // namespace drover

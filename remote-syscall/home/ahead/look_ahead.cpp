@@ -15,7 +15,7 @@
 #include "common/clock.h"
 #include "common/process/limits.h"
 #include "common/process/proc_status.h"
-#include "remote-syscall/body_messages.h"
+#include "common/process/thread_list.h"
 #include "remote-syscall/home/ahead/given_file.h"
 #include "remote-syscall/home/descriptors.h"
 
@@ -46,6 +46,16 @@ std::optional<Lookup> lookup_in(const CallRequest& request) {
   return call->complete(std::move(path)) ? std::optional(std::move(call->lookup)) : std::nullopt;
 }
 
+/// One thread makes the lookups of all. Nothing shows which threads have restricted themselves,
+/// but that takes no_new_privs (landlock_restrict_self(2)), and cannot be done while away.
+bool may_have_threads_with_other_rights(pid_t pid) {
+  const auto tids = threads_of(pid);
+  return !tids || (tids->size() > 1 && std::ranges::any_of(*tids, [](pid_t tid) {
+                     const auto status = ProcStatus::read(tid);
+                     return status && status->decimal("NoNewPrivs") != 0U;
+                   }));
+}
+
 std::size_t room_for_held_files() {
   rlimit limit{};
   if (getrlimit(RLIMIT_NOFILE, &limit) != 0 || limit.rlim_cur < kOwnFds) return 0;
@@ -63,10 +73,11 @@ void HomeLookAhead::make_room_for_files() {
   const OwnedFd highest(fcntl(STDIN_FILENO, F_DUPFD_CLOEXEC, static_cast<int>(wanted) - 1));
 }
 
-Result<bool> HomeLookAhead::answer(const HollowThread& thread, const CallRequest& request,
-                                   std::uint8_t mode, SecureChannel& guest) {
+Result<std::optional<Bytes>> HomeLookAhead::answer(const HollowThread& thread,
+                                                   const CallRequest& request, std::uint8_t mode) {
+  using Outcome = std::optional<Bytes>;
   const std::optional<Lookup> lookup = lookup_in(request);
-  if (!lookup || sent_.size() > kMostAnswersSent || !begin(thread)) return false;
+  if (!lookup || sent_.size() > kMostAnswersSent || !begin(thread)) return Outcome();
   const std::uint64_t mounts = files_.mounts().refresh();
   PathWalk walk(memory_.pid(), user_, files_.mounts());
   AnswerBatch message;
@@ -76,22 +87,23 @@ Result<bool> HomeLookAhead::answer(const HollowThread& thread, const CallRequest
                                        : LookupBatch::Opening{};
   });
   const Places places = choose(batch, *lookup, (mode & kLacksContent) != 0);
-  if (places.empty()) return false;
+  if (places.empty()) return Outcome();
   waiting_ = true;
   const Status made = batch.run(thread);
   waiting_ = false;
   if (!made) return made.error();
-  if (!judge(batch, walk, mounts, message)) return false;
+  if (!judge(batch, walk, mounts, message)) return Outcome();
   message.tid = thread.inner_tid();
   message.fd_steps_seen = fd_steps_;
   keep(batch, places, message);
-  DROVER_CHECK(guest.send(type(FrameType::kAnswers), message.encode()));
-  return true;
+  return Outcome(message.encode());
 }
 
 /// Learns who the process is, which stays so while it is away.
 bool HomeLookAhead::begin(const HollowThread& thread) {
   if (history_) return true;
+  if (!rights_differ_) rights_differ_ = may_have_threads_with_other_rights(memory_.pid());
+  if (*rights_differ_) return false;
   constexpr std::size_t kOfFileSystem = 3;  // proc_pid_status(5)
   const auto status = ProcStatus::read(thread.tid());
   struct statx program {};

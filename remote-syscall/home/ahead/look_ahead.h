@@ -31,10 +31,10 @@ class HomeLookAhead {
                 OrderTable orders)
       : memory_(memory), files_(files), settled_(settled), orders_(std::move(orders)) {}
 
-  /// Sends kAnswers, if the call is a lookup that can be answered ahead: whether it has. `thread`
+  /// The kAnswers that is to be sent, if the call is a lookup that can be answered ahead. `thread`
   /// is the caller's, and stopped; `mode` has the bits of CallMode.
-  Result<bool> answer(const HollowThread& thread, const CallRequest& request, std::uint8_t mode,
-                      SecureChannel& guest);
+  Result<std::optional<Bytes>> answer(const HollowThread& thread, const CallRequest& request,
+                                      std::uint8_t mode);
   /// P is making lookups, which may take long. Nothing is being sent.
   bool is_waiting() const { return waiting_; }
   /// Makes a step that opens or closes a descriptor, by a thread that is stopped.
@@ -71,6 +71,7 @@ class HomeLookAhead {
   std::optional<LookupHistory> history_;
   LookupGuess guess_;
   WalkingUser user_;
+  std::optional<bool> rights_differ_;  // among its threads, perhaps
   std::optional<bool> opens_files_;
 
   std::map<std::uint64_t, Sent> sent_;  // by number, until the guest has dropped them

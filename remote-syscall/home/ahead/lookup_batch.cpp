@@ -31,6 +31,11 @@ bool opens_file(const LookupBatch::Entry& entry) {
   return entry.answer.lookup.kind == Lookup::kOpen && entry.end.error == 0;
 }
 
+bool is_of_changing_file(const LookupBatch::Entry& entry) {
+  const struct statx& status = entry.end.node->status;
+  return S_ISREG(status.stx_mode) && is_changing(status.stx_ctime.tv_sec, status.stx_ctime.tv_nsec);
+}
+
 std::size_t room_for_result(const LookupBatch::Entry& entry) {
   switch (entry.answer.lookup.kind) {
     case Lookup::kStat:
@@ -92,7 +97,10 @@ bool LookupBatch::add(const Lookup& lookup, bool sends_content) {
   entry.answer.lookup = lookup;
   entry.end = walk_to(lookup);
   entry.sends_content = sends_content;
-  if (entry.end.node == nullptr || (opens_file(entry) && !may_open(*entry.end.node))) return false;
+  if (entry.end.node == nullptr || is_of_changing_file(entry) ||
+      (opens_file(entry) && !may_open(*entry.end.node))) {
+    return false;
+  }
   if (opens_file(entry)) --opening_->most;
   entry.answer.inode = entry.end.node->status.stx_ino;
   // These say nothing of what is in a directory.

@@ -9,6 +9,7 @@
 #include <cstdlib>
 #include <span>
 #include <string>
+#include <utility>
 
 #include "common/clock.h"
 #include "common/keepalive.h"
@@ -46,12 +47,16 @@ std::string children_of(const std::vector<pid_t>& parents) {
   return all;
 }
 
-/// Whether all are ancestors of the process, with one thread each.
+/// Whether all are ancestors of the process, with one thread and one child each: the end of another
+/// child would end their wait.
 bool are_simple_ancestors(std::vector<pid_t> others, pid_t pid) {
   for (pid_t at = pid; at > 0 && !others.empty();) {
     const auto status = ProcStatus::read(at);
     if (!status) return false;
-    if (status->decimal("Threads") == 1U) std::erase(others, at);
+    const bool is_other = std::ranges::find(others, at) != others.end();
+    if (is_other && status->decimal("Threads") == 1U &&
+        std::ranges::count(children_of({at}), ' ') == 1)
+      std::erase(others, at);
     at = static_cast<pid_t>(status->decimal("PPid").value_or(0));
   }
   return others.empty();
@@ -61,11 +66,11 @@ bool are_simple_ancestors(std::vector<pid_t> others, pid_t pid) {
 
 Result<bool> HomeReadAhead::serve(const ReadAsked& asked, const IsInUse& is_in_use,
                                   SecureChannel& guest,
-                                  const std::function<Status()>& tell_earlier) {
+                                  const std::function<Status()>& before_news) {
   ReadHead head{.stream = asked.stream, .taken_ns = now_ns(CLOCK_MONOTONIC)};
   if (is_in_use(asked.fd) || !read(asked, head)) return false;
   keep_alive();
-  DROVER_CHECK(tell_earlier());
+  DROVER_CHECK(before_news());
   DROVER_CHECK(guest.send(type(FrameType::kRead), std::as_bytes(std::span(&head, 1)),
                           ByteView(buffer_).first(size_read_)));
   return true;
@@ -79,7 +84,10 @@ Status HomeReadAhead::refuse(const ReadAsked& asked, SecureChannel& guest) {
 bool HomeReadAhead::read(const ReadAsked& asked, ReadHead& head) {
   const OwnedFd* const file = files_.regular(asked.fd);
   struct stat before {};
-  if (file == nullptr || fstat(file->get(), &before) != 0) return false;
+  if (file == nullptr || fstat(file->get(), &before) != 0 ||
+      is_changing(before.st_ctim.tv_sec, before.st_ctim.tv_nsec)) {
+    return false;
+  }
   const bool begins = asked.offset == ReadAsked::kAtPosition;
   head.offset = begins ? lseek(file->get(), 0, SEEK_CUR) : asked.offset;
   head.inode = before.st_ino;
@@ -87,17 +95,37 @@ bool HomeReadAhead::read(const ReadAsked& asked, ReadHead& head) {
       !is_only_reader(asked.fd, before.st_size - head.offset)) {
     return false;
   }
+  Stream& stream = streams_[asked.fd];
+  if (begins)
+    stream = {asked.stream, before.st_ctim, head.offset, !files_.holders(asked.fd)->others.empty()};
   const bool is_settled =
       settled_.is_settled(*file, before, static_cast<std::uint64_t>(head.offset), asked.size);
   buffer_.resize(std::max<std::size_t>(buffer_.size(), asked.size));
   const ssize_t got = pread(file->get(), buffer_.data(), asked.size, head.offset);
   struct stat after {};
-  if (got < 0 || fstat(file->get(), &after) != 0) return false;
+  // One read(2) may take bytes of several pieces, so all are of one state of the file.
+  if (got < 0 || fstat(file->get(), &after) != 0 || stream.id != asked.stream ||
+      after.st_ctim.tv_sec != stream.changed.tv_sec ||
+      after.st_ctim.tv_nsec != stream.changed.tv_nsec) {
+    return false;
+  }
   size_read_ = static_cast<std::size_t>(got);
-  const bool is_same = after.st_ctim.tv_sec == before.st_ctim.tv_sec;
-  head.is_news = is_settled && is_same ? 0 : 1;
+  head.is_news = is_settled ? 0 : 1;
   // Fewer bytes are to mean the end, not a bad block.
   return size_read_ == asked.size || head.offset + got >= after.st_size;
+}
+
+// Another thread, or process, may have closed it.
+bool HomeReadAhead::seek(int fd, std::int64_t position) {
+  const OwnedFd* const file = files_.regular(fd);
+  if (file == nullptr) return true;
+  const auto stream = streams_.find(fd);
+  if (stream != streams_.end() && stream->second.is_shared &&
+      lseek(file->get(), 0, SEEK_CUR) != std::exchange(stream->second.offset, position)) {
+    return false;
+  }
+  lseek(file->get(), position, SEEK_SET);
+  return true;
 }
 
 bool HomeReadAhead::has_no_duplicate(int fd) const {

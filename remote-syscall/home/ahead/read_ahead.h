@@ -5,6 +5,7 @@
 #include <chrono>
 #include <cstdint>
 #include <functional>
+#include <map>
 
 #include "common/net/secure_channel.h"
 #include "remote-syscall/ahead/messages.h"
@@ -23,13 +24,26 @@ class HomeReadAhead {
       : pid_(pid), files_(files), settled_(settled) {}
 
   /// Answers by a kRead. False: nothing is read ahead, and nothing has been sent.
-  /// `tell_earlier` is called between the read and that answer.
+  /// `before_news` is called between the read and that answer.
   Result<bool> serve(const ReadAsked& asked, const IsInUse& is_in_use, SecureChannel& guest,
-                     const std::function<Status()>& tell_earlier);
+                     const std::function<Status()>& before_news);
   /// Answers that nothing is read ahead.
   static Status refuse(const ReadAsked& asked, SecureChannel& guest);
+  /// Sets the offset of a descriptor to where the program has read. False if another process has
+  /// moved it meanwhile, so that both may have read the same.
+  bool seek(int fd, std::int64_t position);
+  /// The number is another file's now.
+  void forget(int fd) { streams_.erase(fd); }
 
  private:
+  /// The last one of a descriptor.
+  struct Stream {
+    std::uint64_t id = 0;
+    timespec changed{};       // the file's ctime
+    std::int64_t offset = 0;  // of the open file description
+    bool is_shared = false;   // that is, with an ancestor
+  };
+
   bool read(const ReadAsked& asked, ReadHead& head);
   bool has_no_duplicate(int fd) const;
   bool is_only_reader(int fd, std::int64_t bytes_left);
@@ -37,6 +51,7 @@ class HomeReadAhead {
   pid_t pid_;
   HomeFiles& files_;
   const SettledFiles& settled_;
+  std::map<int, Stream> streams_;
   Bytes buffer_;
   std::size_t size_read_ = 0;
   std::chrono::steady_clock::time_point next_search_;  // for holders

@@ -8,10 +8,21 @@
 #include <cstdint>
 #include <optional>
 
+#include "common/clock.h"
 #include "common/owned_fd.h"
 #include "common/sha256.h"
+#include "remote-syscall/ahead/messages.h"
 
 namespace drover {
+
+/// Whether a file with this ctime is being written. Nothing is answered ahead of such a one: a
+/// program that waits by any means until it stays the same would be told so too soon.
+inline bool is_changing(std::int64_t seconds, std::int64_t nanoseconds) {
+  const std::chrono::nanoseconds age =
+      std::chrono::nanoseconds(now_ns(CLOCK_REALTIME) - nanoseconds) -
+      std::chrono::seconds(seconds);
+  return std::chrono::abs(age) < kAnswerLifetime;
+}
 
 class SettledFiles {
  public:

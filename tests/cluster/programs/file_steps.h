@@ -155,7 +155,7 @@ static void list(int fd, const char* of, size_t room) {
   note("getdents", of, got, in_hex(sum).text);
 }
 
-/* The mapping does not outlast the step: away, it shows the file as it was (drover(7)). */
+/* The mapping does not outlast the step: it would keep the process at home. */
 static void read_mapped(int fd, const char* of) {
   struct stat file = {0};
   if (fstat(fd, &file) != 0 || !S_ISREG(file.st_mode)) return;

@@ -1,0 +1,46 @@
+// A body works with copies of what is at home, and with credit. Before it learns anything that may
+// tell of others, and now and then, home makes sure that these still hold.
+#include <utility>
+
+#include "common/net/tls_socket.h"
+#include "remote-syscall/home/server.h"
+
+namespace drover {
+namespace {
+
+/// The body is stopped for good, so that it stays so if its homecoming fails. Whether it may run.
+Result<bool> halt_if_stale(HomeProcess& process, FileHolder::Scope scope) {
+  if (process.holder == nullptr || !process.holder->has_changed(scope)) return true;
+  if (!process.event) process.event.emplace().words = kMappedFileChanged;
+  if (!std::exchange(process.is_halted, true))
+    DROVER_CHECK(process.channel->send(type(FrameType::kStop), {}));
+  return false;
+}
+
+}  // namespace
+
+// Who has written to the process's memory may have said so by what it is about to learn.
+Result<bool> HomeProcess::before_news() {
+  if (view != nullptr) DROVER_CHECK(view->tell_writes());
+  DROVER_CHECK(writes.check_credit(*channel));
+  return halt_if_stale(*this, FileHolder::Scope::kData);
+}
+
+Status HomeServer::watch_files() {
+  const auto now = std::chrono::steady_clock::now();
+  if (now < files_watched_ + kAnswerLifetime || process_.ending) return {};
+  // A homecoming that has failed is tried again from here.
+  constexpr std::chrono::seconds kPauseWhenHalted{1};
+  files_watched_ = process_.is_halted ? now + kPauseWhenHalted : now;
+  DROVER_CHECK(process_.writes.look(*process_.channel));
+  DROVER_CHECK(may_run());
+  return {};
+}
+
+Result<bool> HomeServer::may_run() { return halt_if_stale(process_, FileHolder::Scope::kAll); }
+
+std::chrono::milliseconds HomeServer::time_until_watch() const {
+  return time_left(files_watched_ + kAnswerLifetime);
+}
+
+}  // namespace drover
