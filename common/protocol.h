@@ -36,7 +36,7 @@ inline constexpr std::uint32_t kFirstWithPreCopy = 4;
 /// Shortcuts keep the order in which a kernel would have made the calls (docs/protocol.md, "Calls
 /// without a round trip").
 inline constexpr std::uint32_t kFirstWithOrderedShortcuts = 5;
-/// A node that wants its guests gone leaves it to their homes where they go.
+/// A deputy sees to it that its process fits at home, and pauses one that cannot leave a full node.
 inline constexpr std::uint32_t kFirstWithEviction = 5;
 
 /// The versions that a node or a program speaks, from `oldest` to `newest`.

@@ -32,11 +32,12 @@ enum class JobStatus : std::uint8_t {
   kHeld,      ///< its node or its deputy does not respond
   kResuming,  ///< it is about to continue at home from its kept memory
   kStopped,
-  kOther,  ///< of a later version
+  kWaiting,  ///< for memory
+  kOther,    ///< of a later version
 };
-inline constexpr std::array<std::string_view, 11> kJobStatusNames = {
-    "home", "leaving",  "away",    "hopping", "coming home", "lost", "ended",
-    "held", "resuming", "stopped", "?"};
+inline constexpr std::array<std::string_view, 12> kJobStatusNames = {
+    "home",  "leaving", "away",     "hopping", "coming home", "lost",
+    "ended", "held",    "resuming", "stopped", "waiting",     "?"};
 
 constexpr std::string_view node_health_name(NodeHealth health) {
   return kNodeHealthNames.at(static_cast<std::size_t>(health));
