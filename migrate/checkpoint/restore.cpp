@@ -17,6 +17,7 @@
 #include "migrate/checkpoint/images.h"
 #include "migrate/checkpoint/job_init.h"
 #include "migrate/checkpoint/namespaces.h"
+#include "migrate/checkpoint/restart_note.h"
 #include "migrate/checkpoint/store.h"
 #include "migrate/checkpoint/survey.h"
 
@@ -78,15 +79,16 @@ std::string unused_name(const std::string& stem) {
       return path;
 }
 
-/// The line comes first: if standard error is one of the files, it goes with what is cut off.
 Status roll_back(const restart::Order& order, const Checkpoint& checkpoint,
                  const FileRollback& rollback, const std::vector<StreamUse>& streams) {
   const std::string kept = unused_name(order.directory() + "/checkpoint.undone-");
   const std::time_t taken = checkpoint.manifest.taken_ns() / 1'000'000'000;
-  tell_user(fmt::format("{}restarting {} from its checkpoint of {:%F %T}{}",
-                        order.lost_on().empty() ? "" : order.lost_on() + " is lost; ",
-                        checkpoint.manifest.command(), fmt::localtime(taken),
-                        rollback.keeps_something() ? "; what it wrote since is in " + kept : ""));
+  write_restart_note(
+      order.directory(), checkpoint.manifest,
+      fmt::format("{}restarting {} from its checkpoint of {:%F %T}{}",
+                  order.lost_on().empty() ? "" : order.lost_on() + " is lost; ",
+                  checkpoint.manifest.command(), fmt::localtime(taken),
+                  rollback.keeps_something() ? "; what it wrote since is in " + kept : ""));
   DROVER_CHECK(rollback.apply(kept));
   for (const StreamUse& use : streams)
     if (!use.path().empty() &&

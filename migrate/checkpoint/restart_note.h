@@ -1,0 +1,16 @@
+// The line that tells the user of a restart.
+#pragma once
+
+#include <string>
+
+#include "migrate/checkpoint/manifest.pb.h"
+
+namespace drover::checkpoint {
+
+/// Writes `words` to standard error, unless that is one of the job's files: the job goes on at the
+/// offset that it had, and would write over them. Then they are appended to checkpoint.restarts in
+/// the job's `directory`.
+void write_restart_note(const std::string& directory, const Manifest& manifest,
+                        const std::string& words);
+
+}  // namespace drover::checkpoint
