@@ -154,8 +154,9 @@ Status Daemon::open_parts() {
 /// Takes up what the previous migrated has left: jobs, guests, and trust in their nodes.
 void Daemon::resume() {
   checkpointed_->resume();
-  for_each_stored_job(*job_records_,
-                      [this](Job job) { resume_job(jobs_.restore(std::move(job))); });
+  for_each_stored_job(*job_records_, [this](Job job) { jobs_.restore(std::move(job)); });
+  // Only now: what has become of one process concerns the records of others.
+  for (const JobPtr& job : jobs_.jobs()) resume_job(job);
   descendants_->resume();
   checkpoints_->look();
   places_->resume();

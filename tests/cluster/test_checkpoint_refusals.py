@@ -111,7 +111,7 @@ def test_the_checkpoint_before_a_damaged_one_is_used(desk):
     assert said == f"mosrun: {desk.path}/ckpt/checkpoint-2/pages-1.img is damaged; using the checkpoint before it"
     assert desk.read("out") == COUNTED
     assert desk.checkpoints() == [1]
-    desk.run("truncate -s -1 ckpt/checkpoint-1/manifest")
+    desk.run("truncate -s -1 ckpt/checkpoint-1/manifest; rm ckpt/checkpoint.lock")  # or it has finished
     assert desk.refused("mosrun -R ckpt") == f"mosrun: {desk.path}/ckpt/checkpoint-1: its manifest is damaged"
 
 

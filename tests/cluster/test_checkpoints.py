@@ -145,7 +145,7 @@ def test_a_terminal_becomes_files_or_another_terminal(desk):
     terminal.expect("^ready")
     desk.checkpoint("--stop")
     terminal.expect("Killed")
-    desk.run("echo 0 > in; mosrun -R ckpt < in > out 2> err")
+    desk.run("echo 0 > in; mosrun -R ckpt < in > out 2> err; rm ckpt/checkpoint.lock")  # or it has finished
     assert (desk.read("out"), desk.read("err").splitlines()[1:]) == ("got 0\n", ["err"])
 
     terminal.line("clear; mosrun -R ckpt; echo status $?")

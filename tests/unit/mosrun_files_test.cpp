@@ -33,6 +33,7 @@ std::vector<std::string> commands_in(const std::string& text) {
   std::vector<std::string> found;
   const auto reader = CommandReader::open(file.path(), [&](const FileCommand& command) {
     found.push_back(std::to_string(command.line) + ":" + command.text);
+    return Status();
   });
   if (!reader) return {reader.error().message().substr(file.path().size() + 2)};
   return found;
@@ -72,10 +73,10 @@ TEST(JobLog, ResumeSkipsWhatHasFinishedInAnyOrder) {
                       log_entry(5, "1") + log_entry(6, "0", 9) + log_entry(7, "-1", 9) +
                       log_entry(8, "1") + log_entry(8, "0") + "9\t:\t1.0\t");
   const auto done = [&](Resume resume) {
-    const auto log = JobLog::open(file.path(), resume);
+    auto log = JobLog::open(file.path(), resume);
     std::string lines;
     for (std::size_t line = 1; log && line <= 10; ++line)
-      if (log->is_done(line)) lines += std::to_string(line);
+      if (*log->done().is_done({line, "a\tb"})) lines += std::to_string(line);
     return lines;
   };
   EXPECT_EQ(done(Resume::kUnfinished), "123568");
@@ -87,6 +88,61 @@ TEST(JobLog, ALineThatWasCutOffIsDropped) {
   auto log = JobLog::open(file.path(), Resume::kUnfinished);
   ASSERT_TRUE(log && log->begin());
   EXPECT_EQ(file.text(), log_entry(1, "0"));
+}
+
+/// As release 087d23f writes it.
+const std::string kLogOfTwo =
+    "Seq\tHost\tStarttime\tJobRuntime\tSend\tReceive\tExitval\tSignal\tCommand\n"
+    "3\t:\t1798412400.125\t     0.002\t0\t0\t1\t0\techo b\n"
+    "1\t:\t1798412400.123\t     0.012\t0\t0\t0\t0\techo a\n";
+
+/// The numbers of the lines that would run, or the error up to its advice.
+std::string resumed(const std::string& logged, const std::string& commands,
+                    Resume resume = Resume::kUnfinished) {
+  auto log = JobLog::open(TextFile(logged).path(), resume);
+  if (!log) return log.error().message();
+  std::string lines;
+  const auto reader =
+      CommandReader::open(TextFile(commands).path(), [&](const FileCommand& command) -> Status {
+        DROVER_TRY(const bool is_done, log->done().is_done(command));
+        if (!is_done) lines += std::to_string(command.line);
+        return {};
+      });
+  const Status checked = reader ? log->done().end_of_file() : Status(reader.error());
+  return checked ? lines : checked.error().what.substr(0, checked.error().what.find(';'));
+}
+
+TEST(JobLog, ADoneCommandThatHasChangedOrMovedStopsTheResume) {
+  EXPECT_EQ(resumed(kLogOfTwo, "echo new\necho a\n\necho b\n"),
+            "cannot resume: line 1 differs from its command in the job log");
+  EXPECT_EQ(resumed(kLogOfTwo, "# title\necho a\n\necho b\n"),
+            "cannot resume: line 2 is in the job log as line 1");
+  EXPECT_EQ(resumed(kLogOfTwo, "echo a\necho b\n"),
+            "cannot resume: line 2 is in the job log as line 3");
+}
+
+TEST(JobLog, OtherEditsAreResumed) {
+  EXPECT_EQ(resumed(kLogOfTwo, "echo a\necho b\necho b\necho a\n"), "24");
+  EXPECT_EQ(resumed(kLogOfTwo, "# echo a\r\nnew\r\n  echo b \r\n"), "2");
+  EXPECT_EQ(resumed(kLogOfTwo, "echo a\n\nmended\n", Resume::kFailed), "3");
+  EXPECT_EQ(resumed(kLogOfTwo + log_entry(3, "0"), "echo a\n\na\tb\n"), "");
+}
+
+TEST(JobLog, ALogThatAnEditorHasSavedIsReadAlike) {
+  std::string windows = "\xEF\xBB\xBF";
+  for (const char c : kLogOfTwo + " \n") windows += c == '\n' ? "\r\n" : std::string(1, c);
+  const std::string unended = kLogOfTwo.substr(0, kLogOfTwo.size() - 1);
+  for (const std::string& text : {windows, unended})
+    EXPECT_EQ(resumed(text, "echo a\nnew\necho b\n"), "2") << text;
+  const TextFile file(unended);
+  auto log = JobLog::open(file.path(), Resume::kUnfinished);
+  ASSERT_TRUE(log && log->begin());
+  EXPECT_EQ(file.text(), kLogOfTwo);
+}
+
+TEST(JobLog, ACommandWhoseEntryWasCutOffAnywhereIsRunAgain) {
+  for (std::size_t size = kLogOfTwo.find("\n1\t"); size < kLogOfTwo.size() - 1; ++size)
+    EXPECT_EQ(resumed(kLogOfTwo.substr(0, size), "echo a\n\necho b\n"), "1") << size;
 }
 
 TEST(JobLog, AnotherFileIsNeitherResumedNorChanged) {

@@ -1,15 +1,12 @@
 #include "tools/mosrun/checkpoints.h"
 
 #include <fcntl.h>
-#include <poll.h>
 #include <sys/file.h>
-#include <sys/prctl.h>
 #include <sys/stat.h>
-#include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include <algorithm>
+#include <array>
 #include <charconv>
 #include <cmath>
 #include <filesystem>
@@ -26,6 +23,7 @@ namespace {
 /// A job that has just ended takes a moment to be gone.
 constexpr std::chrono::milliseconds kEndPatience{2000};
 constexpr std::chrono::milliseconds kNextLook{20};
+constexpr std::string_view kFinishedWith = "finished with status ";
 
 Error still_running(const std::string& directory) {
   return try_again(directory + ": its job is still running");
@@ -58,21 +56,24 @@ local::Inode inode_of(int fd, const struct stat& status) {
   return inode;
 }
 
-[[noreturn]] void hold_until_end(const JobRequest& job, const OwnedFd& lock,
-                                 const OwnedFd& process) {
-  ::prctl(PR_SET_NAME, "mosrun-lock", 0, 0, 0);
-  close_all_but({lock.get(), process.get()});
-  for (const int stream : {STDIN_FILENO, STDOUT_FILENO, STDERR_FILENO})
-    if (stream != lock.get() && stream != process.get()) ::close(stream);
-  [[maybe_unused]] const int moved = ::chdir("/");
-  pollfd ended{process.get(), POLLIN, 0};
-  while (::poll(&ended, 1, -1) < 0) {
-  }
-  for (auto pause = kNextLook;; pause = std::min(2 * pause, kEndPatience / 2)) {
-    const auto unused = await_unused(job, kNoWait);
-    if (unused || unused.error().kind != ErrorKind::kTryAgain) ::_exit(0);
-    std::this_thread::sleep_for(pause);
-  }
+/// What note_if_finished has written.
+std::optional<int> noted_exit_status(const OwnedFd& lock) {
+  std::array<char, 32> text{};
+  if (::pread(lock.get(), text.data(), text.size() - 1, 0) < 0 ||
+      !std::string_view(text.data()).starts_with(kFinishedWith))
+    return std::nullopt;
+  return std::atoi(&text[kFinishedWith.size()]);
+}
+
+Error has_finished_error(const std::string& directory, int exit_status, Purpose purpose) {
+  const std::string fact =
+      directory + ": its job has " + std::string(kFinishedWith) + std::to_string(exit_status);
+  if (purpose == Purpose::kStart)
+    return refusal(fact + "; remove its checkpoints to start another");
+  if (exit_status == 0) return refusal(fact);
+  // It may have failed for a full disk, or have caught a signal.
+  return refusal(fact + "; to undo its work since the last checkpoint, remove " + directory +
+                 kCheckpointLock + " first");
 }
 
 }  // namespace
@@ -106,6 +107,10 @@ Result<Claim> claim_directory(JobRequest& job, Purpose purpose) {
   if (purpose == Purpose::kRestart && !has_checkpoints)
     return refusal(directory + " has no checkpoint");
   DROVER_TRY(claim.lock, take_lock(directory));
+  if (const auto exit_status = noted_exit_status(claim.lock)) {
+    if (has_checkpoints) return has_finished_error(directory, *exit_status, purpose);
+    if (::ftruncate(claim.lock.get(), 0) < 0) return errno_error(directory + kCheckpointLock);
+  }
   if (purpose == Purpose::kStart && has_checkpoints)
     return refusal(directory + " has checkpoints: restart their job with -R, or remove them");
   return claim;
@@ -126,21 +131,28 @@ Result<local::CheckpointSetting> await_unused(const JobRequest& job,
   }
 }
 
-// Not a child, which the program might wait for, and CRIU would dump.
-Status hold_for_job(const JobRequest& job, const OwnedFd& lock) {
-  const OwnedFd self(static_cast<int>(::syscall(SYS_pidfd_open, ::getpid(), 0)));
-  if (!self) return errno_error("pidfd_open");
-  const pid_t child = ::fork();
-  if (child < 0) return errno_error("fork");
-  if (child == 0) {
-    ::setsid();
-    const pid_t holder = ::fork();
-    if (holder == 0) hold_until_end(job, lock, self);
-    ::_exit(holder < 0 ? errno : 0);
+void note_if_finished(const OwnedFd& lock, const JobEnd& end) {
+  if (!end.has_finished()) return;
+  const std::string text =
+      std::string(kFinishedWith) + std::to_string(WEXITSTATUS(end.wait_status)) + "\n";
+  if (::pwrite(lock.get(), text.data(), text.size(), 0) < 0 || ::fdatasync(lock.get()) < 0)
+    say(errno_error("cannot record that the job has finished").message());
+}
+
+void stay_at_home(const JobRequest& job) {
+  auto client = LocalClient::connect(job.run_dir);
+  local::Request request;
+  request.mutable_lock_job()->set_pid(::getpid());
+  request.mutable_lock_job()->set_locked(true);
+  if (!client || !client->ask_one(request)) return;  // it is part of no job
+  request.mutable_migrate_job()->set_pid(::getpid());
+  request.mutable_migrate_job()->set_target("home");
+  // It may be on its way out.
+  for (auto left = kEndPatience; left.count() > 0; left -= kNextLook) {
+    const auto moved = client->ask_one(request);
+    if (moved || moved.error().kind != ErrorKind::kTryAgain) return;
+    std::this_thread::sleep_for(kNextLook);
   }
-  int status = 0;
-  ::waitpid(child, &status, 0);
-  return status == 0 ? Status{} : Error{WEXITSTATUS(status), "fork"};
 }
 
 local::CheckpointPlan plan_of_checkpoints(const JobRequest& job) {

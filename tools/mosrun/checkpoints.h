@@ -7,6 +7,7 @@
 #include "common/local/local.pb.h"
 #include "common/owned_fd.h"
 #include "common/result.h"
+#include "tools/mosrun/job_end.h"
 #include "tools/mosrun/start.h"
 
 namespace drover::mosrun {
@@ -25,14 +26,18 @@ struct Claim {
 enum class Purpose { kStart, kRestart };
 
 /// Makes `job.checkpoint_dir` absolute. To start, the directory is created, and must hold no
-/// checkpoint: that of a week's work is not to be replaced by mistake.
+/// checkpoint: that of a week's work is not to be replaced by mistake. To restart, its job
+/// must not have finished: that would take back its results.
 Result<Claim> claim_directory(JobRequest& job, Purpose purpose);
 /// Waits until nothing of the directory's job runs any more; an error if that takes longer.
 Result<local::CheckpointSetting> await_unused(const JobRequest& job,
                                               std::chrono::milliseconds patience);
-/// Has the lock held until this process and all of the job have ended, by a process that is no part
-/// of the job.
-Status hold_for_job(const JobRequest& job, const OwnedFd& lock);
+/// The exit status is written into the lock file. A new file could come after the job's end, and
+/// get in the way of a script that removes the directory then.
+void note_if_finished(const OwnedFd& lock, const JobEnd& end);
+/// Inside another job: keeps this process and its helpers at home, where the loss of a node does
+/// not end them.
+void stay_at_home(const JobRequest& job);
 
 /// With this process's descriptors.
 local::CheckpointPlan plan_of_checkpoints(const JobRequest& job);

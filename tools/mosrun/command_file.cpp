@@ -184,8 +184,9 @@ Result<std::optional<CommandRun::Task>> CommandRun::next_task() {
   while (!task) {
     DROVER_TRY(auto command, reader_.next());
     if (!command) break;
+    DROVER_TRY(const bool is_done, log_ ? log_->done().is_done(*command) : Result<bool>(false));
     last_line_ = command->line;
-    if (!log_ || !log_->is_done(command->line)) task = Task{{*std::move(command)}, turns_++};
+    if (!is_done) task = Task{{*std::move(command)}, turns_++};
   }
   return task;
 }
@@ -296,8 +297,10 @@ void CommandRun::ended(pid_t pid, int wait_status) {
   if (!task.started) return finish(std::move(task));
   outcome.wait_status = wait_status;
   outcome.took = Steady::now() - task.began;
+  const auto if_unanswered =
+      interrupted_by_ == 0 ? IfUnanswered::kWait : IfUnanswered::kTakeForLost;
   const JobEnd end = task.report ? read_last_report(task.report, wait_status)
-                                 : end_of_job(launch_.job.run_dir, pid, wait_status);
+                                 : end_of_job(launch_.job.run_dir, pid, wait_status, if_unanswered);
   task.can_go_on = end.can_go_on || was_killed(outcome);
   outcome.lost_on = end.lost_on;
   outcome.kind = !end.lost_on.empty() ? Outcome::Kind::kLost
@@ -443,10 +446,13 @@ Result<int> prepare_and_run(JobRequest request, const BatchOptions& options,
   if (log && log->is_file(options.path))
     return invalid_input("--joblog: same file as the command file");
   std::size_t total = 0;
-  DROVER_TRY(CommandReader reader,
-             CommandReader::open(options.path, [&](const FileCommand& command) {
-               if (!log || !log->is_done(command.line)) ++total;
-             }));
+  const auto count = [&](const FileCommand& command) -> Status {
+    DROVER_TRY(const bool is_done, log ? log->done().is_done(command) : Result<bool>(false));
+    if (!is_done) ++total;
+    return {};
+  };
+  DROVER_TRY(CommandReader reader, CommandReader::open(options.path, count));
+  if (log) DROVER_CHECK(log->done().end_of_file());
   DROVER_CHECK(register_runner(request));
   if (log) DROVER_CHECK(log->begin());
   const auto known = reader.checked() ? std::optional(total) : std::nullopt;

@@ -87,7 +87,7 @@ int keep_command(const Launch& launch, JobRequest job, const std::string& comman
     tell_parent(report, kCannotStart, ready.error().message());
     return 1;
   }
-  KeeperHooks hooks{.has_own_streams = true};
+  KeeperHooks hooks{.has_own_streams = true, .if_unanswered = IfUnanswered::kWait};
   if (goes_on)
     hooks.placed = [&] { tell_parent(report, kHasStarted, ""); };
   else

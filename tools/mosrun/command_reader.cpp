@@ -28,7 +28,7 @@ Result<OwnedFd> private_copy(const OwnedFd& file, Extent extent) {
 }  // namespace
 
 Result<CommandReader> CommandReader::open(const std::string& path,
-                                          const std::function<void(const FileCommand&)>& visit) {
+                                          const std::function<Status(const FileCommand&)>& visit) {
   const std::string name = path == "-" ? "standard input" : plain_words(path);
   OwnedFd file(path == "-" ? ::fcntl(STDIN_FILENO, F_DUPFD_CLOEXEC, STDERR_FILENO + 1)
                            : ::open(path.c_str(), O_RDONLY | O_CLOEXEC | O_NOCTTY));
@@ -54,13 +54,10 @@ Result<CommandReader> CommandReader::open(const std::string& path,
   return again;
 }
 
-Status CommandReader::check(const std::function<void(const FileCommand&)>& visit) {
+Status CommandReader::check(const std::function<Status(const FileCommand&)>& visit) {
   while (!at_end()) {
     DROVER_TRY(const auto command, next());
-    if (command)
-      visit(*command);
-    else
-      DROVER_CHECK(read_more());
+    DROVER_CHECK(command ? visit(*command) : read_more());
   }
   return {};
 }

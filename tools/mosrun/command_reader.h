@@ -30,7 +30,7 @@ class CommandReader {
   /// "-" is standard input. A regular file is checked as a whole, with `visit` called for each of
   /// its commands, and then read from a copy: it may be edited while they run.
   static Result<CommandReader> open(const std::string& path,
-                                    const std::function<void(const FileCommand&)>& visit);
+                                    const std::function<Status(const FileCommand&)>& visit);
   bool checked() const { return checked_; }
 
   /// The next command of what has been read; nothing if `read_more` is needed first, or `at_end`.
@@ -43,7 +43,7 @@ class CommandReader {
 
  private:
   CommandReader(OwnedFd file, std::string name) : file_(std::move(file)), name_(std::move(name)) {}
-  Status check(const std::function<void(const FileCommand&)>& visit);
+  Status check(const std::function<Status(const FileCommand&)>& visit);
   Result<std::optional<std::string>> next_line();
 
   OwnedFd file_;

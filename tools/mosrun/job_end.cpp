@@ -3,30 +3,72 @@
 #include <sys/prctl.h>
 #include <sys/wait.h>
 
+#include <algorithm>
+#include <array>
 #include <chrono>
 #include <csignal>
 #include <cstdint>
+#include <thread>
 
 #include "common/local/client.h"
+#include "tools/mosrun/start.h"
 
 namespace drover::mosrun {
+namespace {
 
-JobEnd end_of_job(const std::string& run_dir, pid_t pid, int wait_status) {
-  constexpr std::chrono::seconds kPatience{3};
-  if (wait_status == 0) return {};
+/// kUnreachable if migrated does not answer.
+Result<local::ProcessList> ask_about_job(const std::string& run_dir, pid_t pid) {
   auto client = LocalClient::connect(run_dir);
   local::Request request;
   request.mutable_list_processes()->set_pid(pid);
   request.mutable_list_processes()->set_after(UINT64_MAX);
-  const auto reply = client ? client->ask_one(request, kPatience) : client.error();
-  // As a shell passes it on, or directly.
-  const int signal =
-      WIFSIGNALED(wait_status) ? WTERMSIG(wait_status) : WEXITSTATUS(wait_status) - 128;
-  if (!reply) return {wait_status, signal == SIGKILL ? kUnknownNode : "", signal == SIGKILL};
-  const local::ProcessList& job = reply->processes();
-  return {wait_status, job.lost_on(),
-          !job.lost_on().empty() || (job.stopped_at_checkpoint() && signal == SIGKILL),
-          job.restart_obstacle()};
+  const auto reply = client ? client->ask_one(request) : client.error();
+  if (reply) return reply->processes();
+  return client && !client->lost() ? reply.error() : unreachable(reply.error().message());
+}
+
+/// As a shell passes it on, or directly; 0 if there is none.
+int fatal_signal(int wait_status) {
+  if (WIFSIGNALED(wait_status)) return WTERMSIG(wait_status);
+  const int signal = WEXITSTATUS(wait_status) - 128;
+  return signal > 0 && signal < NSIG ? signal : 0;
+}
+
+bool is_asked_to_end() {
+  sigset_t pending;
+  ::sigpending(&pending);
+  return std::ranges::any_of(std::array{SIGHUP, SIGINT, SIGQUIT, SIGTERM},
+                             [&](int signal) { return ::sigismember(&pending, signal) == 1; });
+}
+
+}  // namespace
+
+bool JobEnd::has_finished() const { return !can_go_on && fatal_signal(wait_status) == 0; }
+
+JobEnd end_of_job(const std::string& run_dir, pid_t pid, int wait_status,
+                  IfUnanswered if_unanswered) {
+  constexpr std::chrono::milliseconds kPause{250};
+  constexpr std::uint64_t kQuietTries = 12;
+  const bool is_killed = fatal_signal(wait_status) == SIGKILL;
+  for (std::uint64_t tries = 1;; ++tries) {
+    const auto job = ask_about_job(run_dir, pid);
+    if (job)
+      return {wait_status, job->lost_on(),
+              !job->lost_on().empty() || (job->stopped_at_checkpoint() && is_killed),
+              job->restart_obstacle()};
+    if (is_killed) break;
+    if (job.error().kind != ErrorKind::kUnreachable || if_unanswered == IfUnanswered::kTrustStatus)
+      return {wait_status};
+    if (if_unanswered == IfUnanswered::kTakeForLost || is_asked_to_end()) break;
+    if (tries == kQuietTries) say("waiting for migrated: " + job.error().message());
+    std::this_thread::sleep_for(kPause);
+  }
+  return {wait_status, kUnknownNode, /*can_go_on=*/true};
+}
+
+std::optional<int> reported_wait_status(const std::string& run_dir, pid_t pid) {
+  const auto job = ask_about_job(run_dir, pid);
+  return job && job->has_wait_status() ? std::optional(job->wait_status()) : std::nullopt;
 }
 
 int end_like(int wait_status) {

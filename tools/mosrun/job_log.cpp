@@ -8,7 +8,9 @@
 
 #include <array>
 #include <charconv>
-#include <iterator>
+#include <optional>
+#include <string_view>
+#include <vector>
 
 #include "common/foreign_words.h"
 #include "tools/mosrun/files.h"
@@ -19,6 +21,36 @@ namespace {
 constexpr std::string_view kLogHeader =
     "Seq\tHost\tStarttime\tJobRuntime\tSend\tReceive\tExitval\tSignal\tCommand\n";
 constexpr std::size_t kLongestEntry = CommandReader::kLongestLine + 1000;
+
+/// Without what an editor on Windows adds: a byte order mark, and a CR.
+std::string_view bare_row(std::string_view row) {
+  constexpr std::string_view kMark = "\xEF\xBB\xBF";
+  if (row.starts_with(kMark)) row.remove_prefix(kMark.size());
+  if (row.ends_with('\r')) row.remove_suffix(1);
+  return row;
+}
+
+bool is_header_or_blank(std::string_view row) {
+  return row.starts_with("Seq\t") || row.find_first_not_of(" \t") == std::string_view::npos;
+}
+
+std::optional<DoneCommands::Entry> parse_entry(std::string_view row, Resume resume,
+                                               bool has_newline) {
+  enum Column { kSeq = 0, kExitValue = 6, kSignal = 7, kBeforeCommand = 8 };
+  std::array<std::string_view, kBeforeCommand> fields;
+  for (std::string_view& field : fields) {
+    const std::size_t tab = row.find('\t');
+    if (tab == std::string_view::npos) return std::nullopt;
+    field = row.substr(0, tab);
+    row.remove_prefix(tab + 1);
+  }
+  std::size_t line = 0;
+  const auto [end, code] = std::from_chars(fields[kSeq].begin(), fields[kSeq].end(), line);
+  if (code != std::errc() || end != fields[kSeq].end()) return std::nullopt;
+  const bool succeeded = fields[kExitValue] == "0" && fields[kSignal] == "0";
+  const bool is_done = succeeded || (resume == Resume::kUnfinished && fields[kExitValue] != "-1");
+  return DoneCommands::Entry(line, row, is_done, has_newline);
+}
 
 }  // namespace
 
@@ -39,12 +71,12 @@ Result<JobLog> JobLog::open(const std::string& name, Resume resume) {
   if (::fcntl(log.file_.get(), F_SETLK, &lock) < 0 && (errno == EAGAIN || errno == EACCES))
     return refusal(log.name_ + ": in use by another mosrun");
   if (resume != Resume::kNo || appends) DROVER_CHECK(log.read_done(resume));
-  if (resume == Resume::kNo) log.done_.clear();
   return log;
 }
 
 Status JobLog::begin() {
   if (regular_ && ::ftruncate(file_.get(), kept_) < 0) return errno_error(name_);
+  if (lacks_newline_) return write_whole(file_.get(), "\n", name_);
   return kept_ == 0 ? write_whole(file_.get(), kLogHeader, name_) : Status();
 }
 
@@ -69,8 +101,11 @@ Status JobLog::add(const Outcome& outcome) {
                      name_);
 }
 
-/// A last line without its end was cut off by a crash or a full disk, and is dropped.
+/// A last line without its newline counts if it has all columns, as after an editor. Otherwise it
+/// was cut off by a crash or a full disk, and is dropped.
 Status JobLog::read_done(Resume resume) {
+  std::vector<DoneCommands::Entry> entries;
+  std::size_t rows = 0;
   std::string pending;
   std::array<char, 16384> buffer{};
   for (ssize_t got = 0; (got = ::read(file_.get(), buffer.data(), buffer.size())) != 0;) {
@@ -78,51 +113,27 @@ Status JobLog::read_done(Resume resume) {
     pending.append(buffer.data(), static_cast<std::size_t>(got));
     std::size_t start = 0;
     for (std::size_t end = 0; (end = pending.find('\n', start)) != std::string::npos;) {
-      DROVER_CHECK(take_entry(std::string_view(pending).substr(start, end - start), resume));
+      const std::string_view row = bare_row(std::string_view(pending).substr(start, end - start));
       start = end + 1;
+      ++rows;
+      if (is_header_or_blank(row)) continue;
+      const auto entry = parse_entry(row, resume, /*has_newline=*/true);
+      if (!entry) return invalid_input(fmt::format("{}: line {}: not a job log", name_, rows));
+      entries.push_back(*entry);
     }
     kept_ += static_cast<off_t>(start);
     pending.erase(0, start);
     if (pending.size() > kLongestEntry) return invalid_input(name_ + ": not a job log");
   }
-  if (kept_ == 0 && !kLogHeader.starts_with(pending))
-    return invalid_input(name_ + ": not a job log");
-  return {};
-}
-
-Status JobLog::take_entry(std::string_view entry, Resume resume) {
-  if (entry.starts_with("Seq\t") || entry.empty()) return {};
-  enum Column { kSeq = 0, kExitValue = 6, kSignal = 7, kBeforeCommand = 8 };
-  std::array<std::string_view, kBeforeCommand> fields;
-  for (std::string_view& field : fields) {
-    const std::size_t tab = entry.find('\t');
-    if (tab == std::string_view::npos) return invalid_input(name_ + ": not a job log");
-    field = entry.substr(0, tab);
-    entry.remove_prefix(tab + 1);
+  if (const auto last = parse_entry(bare_row(pending), resume, /*has_newline=*/false)) {
+    entries.push_back(*last);
+    kept_ += static_cast<off_t>(pending.size());
+    lacks_newline_ = true;
   }
-  std::size_t line = 0;
-  const auto [end, code] = std::from_chars(fields[kSeq].begin(), fields[kSeq].end(), line);
-  if (code != std::errc() || end != fields[kSeq].end())
+  if (kept_ == 0 && !kLogHeader.starts_with(bare_row(pending)))
     return invalid_input(name_ + ": not a job log");
-  const bool succeeded = fields[kExitValue] == "0" && fields[kSignal] == "0";
-  if (succeeded || (resume == Resume::kUnfinished && fields[kExitValue] != "-1")) mark_done(line);
+  if (resume != Resume::kNo) done_ = DoneCommands(std::move(entries));
   return {};
-}
-
-void JobLog::mark_done(std::size_t line) {
-  if (is_done(line)) return;
-  std::size_t last = line;
-  if (const auto following = done_.extract(line + 1)) last = following.mapped();
-  const auto next = done_.upper_bound(line);
-  if (next != done_.begin() && std::prev(next)->second + 1 == line)
-    std::prev(next)->second = last;
-  else
-    done_.emplace(line, last);
-}
-
-bool JobLog::is_done(std::size_t line) const {
-  const auto next = done_.upper_bound(line);
-  return next != done_.begin() && std::prev(next)->second >= line;
 }
 
 }  // namespace drover::mosrun

@@ -5,13 +5,12 @@
 #include <sys/types.h>
 
 #include <cstddef>
-#include <map>
 #include <string>
-#include <string_view>
 #include <utility>
 
 #include "common/owned_fd.h"
 #include "common/result.h"
+#include "tools/mosrun/done_commands.h"
 #include "tools/mosrun/outcome.h"
 
 namespace drover::mosrun {
@@ -29,8 +28,8 @@ class JobLog {
   static Result<JobLog> open(const std::string& name, Resume resume);
   Status begin();
 
-  /// Whether the command of this line is not to be run again.
-  bool is_done(std::size_t line) const;
+  /// Those that are not to be run again.
+  DoneCommands& done() { return done_; }
   /// Whether this is the file at `path`; "-" is standard input.
   bool is_file(const std::string& path) const;
   /// Of a command that has finished, or was lost: that has the exit value -1, and is not done.
@@ -39,14 +38,13 @@ class JobLog {
  private:
   JobLog(OwnedFd file, std::string name) : file_(std::move(file)), name_(std::move(name)) {}
   Status read_done(Resume resume);
-  Status take_entry(std::string_view entry, Resume resume);
-  void mark_done(std::size_t line);
 
   OwnedFd file_;
   std::string name_;
   bool regular_ = false;
-  off_t kept_ = 0;                           // bytes of what is there
-  std::map<std::size_t, std::size_t> done_;  // ranges of lines: first, last
+  off_t kept_ = 0;              // bytes of what is there
+  bool lacks_newline_ = false;  // after these
+  DoneCommands done_;
 };
 
 }  // namespace drover::mosrun

@@ -151,7 +151,9 @@ JobEnd Keeper::run() {
   }
   if (end->can_go_on)
     say_how_to_go_on(end->lost_on.empty() ? "the job was stopped at a checkpoint"
-                                          : "the job has not finished");
+                     : end->lost_on == kUnknownNode
+                         ? "the job may have lost a process while migrated was down"
+                         : "the job has not finished");
   return *end;
 }
 
@@ -170,7 +172,7 @@ Result<JobEnd> Keeper::start() {
   wait_for(first.get(), first, signals);
   int status = 0;
   ::waitpid(child, &status, 0);
-  return end_of_job(request_.run_dir, child, status);
+  return end_of_job(request_.run_dir, child, status, hooks_.if_unanswered);
 }
 
 Result<JobEnd> Keeper::restart_after(const JobEnd& loss) {
@@ -214,7 +216,8 @@ Result<JobEnd> Keeper::restart(const std::string& lost_on) {
   }
   wait_for(restorer.fd(), first, signals);
   const auto ended = next_event(restorer);
-  return end_of_job(request_.run_dir, pid, ended ? ended->wait_status() : SIGKILL);
+  return end_of_job(request_.run_dir, pid, ended ? ended->wait_status() : SIGKILL,
+                    hooks_.if_unanswered);
 }
 
 Result<Admission> Keeper::admit_restored(const restart::Restored& restored, Place place) const {

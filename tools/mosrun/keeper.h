@@ -17,6 +17,7 @@ struct KeeperHooks {
   std::function<void()> placed{};
   /// Its standard streams are files that nobody else uses, and need no watch.
   bool has_own_streams = false;
+  IfUnanswered if_unanswered = IfUnanswered::kTrustStatus;
 };
 
 /// So often in a row a job is restarted from the same checkpoint. More, and it is the job that

@@ -12,6 +12,7 @@
 #include "tools/mosrun/command_file.h"
 #include "tools/mosrun/files.h"
 #include "tools/mosrun/keeper.h"
+#include "tools/mosrun/lock_holder.h"
 #include "tools/mosrun/start.h"
 
 namespace drover::mosrun {
@@ -143,18 +144,21 @@ Result<BatchOptions> batch_of(const Options& options) {
 
 /// Without `command` it is a restart.
 int run_with_checkpoints(JobRequest request, const std::vector<std::string>& command) {
+  const bool becomes_job = !command.empty() && request.on_loss != on_loss_name(OnLoss::kRestart);
+  stay_at_home(request);
   const auto claim =
       claim_directory(request, command.empty() ? Purpose::kRestart : Purpose::kStart);
-  const Status claimed = claim ? hold_for_job(request, claim->lock) : claim.error();
+  const Status claimed = claim ? hold_for_job(request, claim->lock, becomes_job) : claim.error();
   if (!claimed) {
     say(claimed.error().message());
     return 1;
   }
-  if (!command.empty() && request.on_loss != on_loss_name(OnLoss::kRestart))
-    return become_job(request, command);
+  if (becomes_job) return become_job(request, command);
   KeeperHooks hooks;
   if (!command.empty()) hooks.become_job = [&] { return become_job(request, command); };
-  return end_like(keep_job(request, *claim, hooks).wait_status);
+  const JobEnd end = keep_job(request, *claim, hooks);
+  note_if_finished(claim->lock, end);
+  return end_like(end.wait_status);
 }
 
 int run(int argc, char** argv) {

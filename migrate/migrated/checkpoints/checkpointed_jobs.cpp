@@ -42,6 +42,12 @@ void CheckpointedJobs::resume() {
   }
 }
 
+void CheckpointedJobs::add(const CheckpointedPtr& job) {
+  keep(job);
+  for (const ProcessStatus& process : processes(*job))
+    if (!descends_from(process.pid, job->pid)) jobs_.lineage().disown(process.pid);
+}
+
 void CheckpointedJobs::keep(const CheckpointedPtr& job) {
   by_id_[job->id] = job;
   record::Checkpointed out;
@@ -71,7 +77,8 @@ void CheckpointedJobs::sweep() {
 
 CheckpointedPtr CheckpointedJobs::of_root(const JobRoot& root) const {
   auto found = by_id_.find(root.id);
-  if (found == by_id_.end() && root.outermost) found = by_id_.find(root.outermost->id);
+  for (const std::string& id : root.outer_ids)
+    if (found == by_id_.end()) found = by_id_.find(id);
   return found == by_id_.end() ? nullptr : found->second;
 }
 

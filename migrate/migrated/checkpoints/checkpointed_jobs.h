@@ -43,14 +43,16 @@ class CheckpointedJobs {
 
   /// Takes up those of the migrated before.
   void resume();
-  /// Adds it, or writes down what has changed.
+  /// Of one that has just registered. Inside another job, mosrun's process may have left orphans
+  /// before, as the holder of its lock: they are no part of this one.
+  void add(const CheckpointedPtr& job);
+  /// Writes down what has changed.
   void keep(const CheckpointedPtr& job);
   /// Forgets those of which nothing runs any more.
   void sweep();
 
   const std::map<std::string, CheckpointedPtr>& all() const { return by_id_; }
-  /// That which the processes below `root` belong to, or null. It asks nothing of the kernel, and
-  /// may miss it for a mosrun within the job.
+  /// That which the processes below `root` belong to, or null. It asks nothing of the kernel.
   CheckpointedPtr of_root(const JobRoot& root) const;
   /// That of a process, which may also be the mosrun that waits for the job; or null.
   CheckpointedPtr of_process(pid_t pid) const;

@@ -7,6 +7,7 @@
 #include "common/clock.h"
 #include "common/foreign_words.h"
 #include "common/local/messages.h"
+#include "common/local/unknown_node.h"
 #include "common/log.h"
 #include "common/machine_memory.h"
 #include "migrate/migrated/moves/move_messages.h"
@@ -46,6 +47,9 @@ void Checkpoints::look() {
   checkpointed_.sweep();
   std::erase_if(failures_,
                 [&](const auto& one) { return !checkpointed_.all().contains(one.first); });
+  exits_.keep_only([&](const JobRoot& root) { return checkpointed_.all().contains(root.id); });
+  for (const auto& [id, job] : checkpointed_.all())
+    if (const JobPtr first = jobs_.find(id)) exits_.watch(first->root);
   queue_due();
   begin_next();
   std::chrono::nanoseconds pause = kLookOtherwise;
@@ -140,6 +144,9 @@ Status Checkpoints::check_memory(const CheckpointedJob& job) {
 Status Checkpoints::check_one_tree(const CheckpointedJob& job) {
   const JobPtr first = jobs_.find(job.id);
   if (!first || !is_alive(*first)) return process_gone("the job has exited");
+  // It would replace the checkpoints that still have that process.
+  if (const std::string& node = first->root->lost_on; !node.empty() && node != kUnknownNode)
+    return refusal("the job has lost a process on " + node);
   for (const ProcessStatus& process : checkpointed_.processes(job))
     if (!descends_from(process.pid, job.pid) && read_process(process.pid))
       return unmovable(fmt::format("process {} ({}) has outlived its parent", process.pid,

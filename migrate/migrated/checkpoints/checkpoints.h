@@ -15,6 +15,7 @@
 #include "migrate/checkpoint/criu_program.h"
 #include "migrate/migrated/checkpoints/checkpointed_jobs.h"
 #include "migrate/migrated/history/journal.h"
+#include "migrate/migrated/jobs/exit_statuses.h"
 #include "migrate/migrated/moves/moves.h"
 #include "migrate/migrated/node/settings.h"
 
@@ -42,6 +43,9 @@ class Checkpoints {
   /// One job at a time is at home for its checkpoint, so that home needs room for one only. A job
   /// whose disk or homecoming hangs holds up the others for no longer than this.
   static constexpr std::chrono::minutes kLongestTurn{5};
+  /// The first is due so soon, whatever the interval: a job that can have none learns that within a
+  /// minute, while its user is still there.
+  static constexpr std::chrono::milliseconds kLatestFirst = std::chrono::seconds(45);
   /// After a failure. It doubles with each further one, up to the job's interval.
   static constexpr std::chrono::minutes kFirstRetry{1};
   static constexpr std::size_t kMostAsked = 100;
@@ -84,6 +88,7 @@ class Checkpoints {
   Moves& moves_;
   Journal& journal_;
   checkpoint::CriuProgram criu_;
+  ExitStatuses exits_{context_.loop};
   std::list<RoundPtr> rounds_;           // in the order in which they were asked for
   std::map<std::string, int> failures_;  // in a row, by job
   EventLoop::Hold timer_;

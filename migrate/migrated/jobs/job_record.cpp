@@ -75,6 +75,9 @@ std::string encode_job(const Job& job) {
     out.set_root_id(job.root->id);
     out.set_root_pid(job.root->pid);
     out.set_root_command(job.root->command);
+    for (const std::string& id : job.root->outer_ids) out.add_outer_ids(id);
+    out.set_lost_on(job.root->lost_on);
+    out.set_loss_awaits_restart(job.root->loss_awaits_restart);
   }
   if (job.deputy) *out.mutable_deputy() = to_record(*job.deputy);
   return out.SerializeAsString();
@@ -118,9 +121,13 @@ Result<Job> decode_job(std::string_view text) {
   job.before = from_record(in.before());
   job.now = from_record(in.now());
   job.lease = std::chrono::milliseconds(in.lease_ms());
-  if (valid_job_id(in.root_id()))
+  if (valid_job_id(in.root_id())) {
     job.root =
         std::make_shared<JobRoot>(JobRoot{in.root_id(), in.root_pid(), job.uid, in.root_command()});
+    job.root->outer_ids.assign(in.outer_ids().begin(), in.outer_ids().end());
+    job.root->lost_on = in.lost_on();
+    job.root->loss_awaits_restart = in.loss_awaits_restart();
+  }
   if (in.has_deputy()) job.deputy = from_record(in.deputy());
   return job;
 }

@@ -101,11 +101,18 @@ bool is_alive(const Job& job) {
 
 Result<std::shared_ptr<Job>> JobRegistry::add(pid_t pid, const JobOptions& options) {
   DROVER_TRY(const ProcessStatus process, read_(pid));
+  const auto around = discipline_of(pid);
+  const std::shared_ptr<const JobRoot> outer = around ? (*around)->root : nullptr;
   auto job = find_process(process);
   if (!job) job = make(process, options);
   job->options = options;
   if (!options.adopted && (!job->root || job->root->id != job->id)) {
     job->root = std::make_shared<JobRoot>(JobRoot{job->id, pid, job->uid, process.command});
+    if (outer) {
+      std::vector<std::string>& ids = job->root->outer_ids = outer->outer_ids;
+      ids.insert(ids.begin(), outer->id);
+      ids.resize(std::min(ids.size(), JobRoot::kMostOuter));
+    }
     lineage_.add(job, process.parent);
   }
   changed(*job);

@@ -93,6 +93,7 @@ struct Job {
   std::optional<std::chrono::steady_clock::time_point> held_until{};
   /// While its deputy does not respond: when that is killed (stuck_deputy.h).
   std::optional<std::chrono::steady_clock::time_point> deputy_killed_at{};
+  bool loss_noted = false;   ///< see note_lost_process
   bool body_lost = false;    ///< it is about to go on at home from where it left
   bool kept = false;         ///< it could
   std::string kept_why_not;  ///< if its memory was to be kept and it could not

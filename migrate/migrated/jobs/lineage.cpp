@@ -2,6 +2,7 @@
 
 #include <unistd.h>
 
+#include <algorithm>
 #include <ctime>
 
 #include "common/clock.h"
@@ -29,6 +30,10 @@ void rename_member(Lineage::Member& member, const std::string& command) {
 }
 
 }  // namespace
+
+bool JobRoot::is_part_of(const std::string& job) const {
+  return id == job || std::ranges::find(outer_ids, job) != outer_ids.end();
+}
 
 void Lineage::add(const std::shared_ptr<const Job>& job, pid_t parent) {
   Member& member = find(job->pid, job->start_ticks) != nullptr
@@ -106,6 +111,11 @@ void Lineage::sweep(const std::function<bool(pid_t)>& exists) {
       member->ancestor = up->second.ancestor;
   forget_oldest(gone_);
   forget_oldest(gone_brief_);
+}
+
+void Lineage::disown(pid_t pid) {
+  if (Member* const member = by_pid(pid); member != nullptr && !member->has_record())
+    let_go(*member);
 }
 
 const Lineage::Member* Lineage::find(pid_t pid, std::uint64_t start_ticks) const {

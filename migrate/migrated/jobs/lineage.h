@@ -11,6 +11,7 @@
 #include <functional>
 #include <map>
 #include <memory>
+#include <optional>
 #include <span>
 #include <string>
 #include <vector>
@@ -33,6 +34,16 @@ struct JobRoot {
   std::string lost_on{};                 ///< the node with which one of its processes was lost
   bool stopped_at_checkpoint = false;    ///< or about to be
   std::string restart_obstacle{};        ///< after that loss: what a restart might do twice
+  /// All that it has lost belonged to a job within it that has --on-loss=restart.
+  bool loss_awaits_restart = false;
+  /// Of mosrun under mosrun: the ids of the jobs around it, nearest first, up to kMostOuter.
+  std::vector<std::string> outer_ids{};
+  std::optional<int> wait_status{};  ///< see ExitStatuses
+
+  static constexpr std::size_t kMostOuter = 64;
+
+  /// Whether this is the job with that id, or one within it.
+  bool is_part_of(const std::string& job) const;
 };
 
 class Lineage {
@@ -70,6 +81,9 @@ class Lineage {
   /// Lets go of members that do not exist any more. One whose exit was not told is kept until the
   /// next time: its forks may not have been told either.
   void sweep(const std::function<bool(pid_t)>& exists);
+
+  /// The process belongs to no job any more, unless it has a record of its own.
+  void disown(pid_t pid);
 
   /// Null if the process is no member.
   const Member* find(pid_t pid, std::uint64_t start_ticks) const;

@@ -581,7 +581,7 @@ void Moves::deputy_gone(const std::string& id, std::optional<int> wait_status,
   } else if (job->state != JobState::kHome) {
     // A process that was held hollow is dying now (EXITKILL), one that was not goes on: which
     // of the two is seen in a moment.
-    if (job->away()) note_loss(*job);  // its parent may ask before that
+    if (job->away() || !is_alive(*job)) note_loss(*job);  // its parent may ask before that
     const std::string how =
         was_stuck ? "it was not responding and was killed" : describe_end(wait_status);
     auto voice = std::make_shared<JobStderr>(std::move(job_stderr));

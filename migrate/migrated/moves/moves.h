@@ -208,7 +208,7 @@ class Moves {
   void deputy_gone(const std::string& id, std::optional<int> wait_status, JobStderr job_stderr);
   void deputy_died(const JobPtr& job, const std::string& how, const JobStderr& job_stderr);
   std::chrono::milliseconds lease_of(const Job& job) const;
-  void note_loss(const Job& job) const;
+  void note_loss(Job& job) const;
 
   // After a restart.
   void deputy_was_missed(const JobPtr& job);

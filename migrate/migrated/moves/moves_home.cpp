@@ -2,6 +2,7 @@
 #include <fmt/format.h>
 
 #include "common/log.h"
+#include "migrate/migrated/jobs/lost_processes.h"
 #include "migrate/migrated/moves/moves.h"
 
 namespace drover {
@@ -114,8 +115,8 @@ void Moves::bring_home() {
     next_try_ = context_.loop.after(kNextTry, [this] { bring_home(); });
 }
 
-void Moves::note_loss(const Job& job) const {
-  if (job.root) job.root->lost_on = job.where;
+void Moves::note_loss(Job& job) const {
+  note_lost_process(jobs_, job);
   if (job.options.on_loss == OnLoss::kRestart) checkpoints_.end_job(job);
 }
 

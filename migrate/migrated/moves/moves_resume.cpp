@@ -4,6 +4,7 @@
 #include "common/log.h"
 #include "common/names.h"
 #include "migrate/migrated/jobs/job_state.h"
+#include "migrate/migrated/jobs/lost_processes.h"
 #include "migrate/migrated/moves/moves.h"
 
 namespace drover {
@@ -19,6 +20,7 @@ void Moves::resume(const JobPtr& job) {
     return;
   }
   // Its deputy has ended while there was no migrated. A process that it held may be dying of that.
+  if (job->state != JobState::kEnded && !is_alive(*job)) note_unseen_end(jobs_, *job);
   inquests_[job->id] = context_.loop.after(kInquest, [this, job] {
     if (jobs_.find(job->id) == job) deputy_was_missed(job);
     inquests_.erase(job->id);

@@ -1,5 +1,6 @@
 #include "migrate/migrated/requests/checkpoint_requests.h"
 
+#include <algorithm>
 #include <utility>
 
 #include "common/foreign_words.h"
@@ -68,10 +69,11 @@ void CheckpointRequests::add(const Job& job, pid_t mosrun, const local::Register
       process && !is_restored && job.options.on_loss == OnLoss::kRestart)
     mosrun = process->parent;
   const local::CheckpointPlan& plan = request.checkpoints();
-  checkpointed_.keep(std::make_shared<CheckpointedJob>(CheckpointedJob{
+  std::chrono::milliseconds pause(plan.interval_ms());
+  if (!is_restored) pause = std::min(pause, Checkpoints::kLatestFirst);
+  checkpointed_.add(std::make_shared<CheckpointedJob>(CheckpointedJob{
       job.id, job.pid, job.start_ticks, mosrun, job.uid, plan, to_field(cpu.masked.encode()),
-      number_of(cpu.level), request.restored_from_ms(), "",
-      EventLoop::Clock::now() + std::chrono::milliseconds(plan.interval_ms())}));
+      number_of(cpu.level), request.restored_from_ms(), "", EventLoop::Clock::now() + pause}));
   if (is_restored) journal_.restarted();
   checkpoints_.look();
 }

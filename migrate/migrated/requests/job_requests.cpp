@@ -14,6 +14,7 @@
 #include "migrate/migrated/history/journal.h"
 #include "migrate/migrated/jobs/automatic_moves.h"
 #include "migrate/migrated/jobs/awaited_jobs.h"
+#include "migrate/migrated/jobs/lost_processes.h"
 #include "migrate/migrated/requests/done_reply.h"
 #include "migrate/process_status.h"
 #include "migrate/process_tree.h"
@@ -64,10 +65,12 @@ Result<LocalServer::Replies> JobRequests::register_job(const PeerCredentials& wh
     options.on_loss = OnLoss::kRestart;  // it is a part of that job's checkpoints
   }
   descendants_.start();
+  descendants_.catch_up();  // for the job around this one
   DROVER_TRY(const JobPtr job, ends_.watched(jobs_.add(process.pid, options)));
   if (request.has_checkpoints()) checkpoints_.add(*job, who.pid, request, *cpu);
   if (!request.start_on().empty()) starts_.start_on(*job, request.start_on());
   if (is_restored) {
+    note_restart(jobs_, *job);
     starts_.runs_when_closed(*job, who.pid);
     descendants_.scan();
   }

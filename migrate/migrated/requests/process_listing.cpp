@@ -11,6 +11,9 @@ namespace {
 constexpr int kProcessesInOneReply = 500;
 static_assert(std::size_t{100} * kProcessesInOneReply < kMaxPacketBytes);
 
+/// Less than a tool waits for its answer.
+constexpr std::chrono::seconds kLastWordPatience{10};
+
 bool is_below(const JobRoot& own, const JobRoot& root) {
   return own.id == root.id ||
          (own.outermost && own.outermost->id == root.id && own.uid == root.uid);
@@ -20,11 +23,23 @@ bool is_below(const JobRoot& own, const JobRoot& root) {
 
 void ProcessListing::list_processes(const PeerCredentials& who, const local::ListProcesses& request,
                                     LocalServer::Answer answer) {
+  list_when_heard(who, request, std::move(answer), EventLoop::Clock::now() + kLastWordPatience);
+}
+
+void ProcessListing::list_when_heard(const PeerCredentials& who,
+                                     const local::ListProcesses& request,
+                                     LocalServer::Answer answer,
+                                     EventLoop::Clock::time_point deadline) {
   const auto root = root_meant(who, request);
+  const JobPtr first = root ? jobs_.find(root->id) : nullptr;
+  if (!root || (first && is_alive(*first)) || EventLoop::Clock::now() >= deadline)
+    return answer(list_now(who, request));
   for (const JobPtr& job : jobs_.jobs()) {
-    if (!root || job->root != root || !moves_.has_deputy(job->id) || is_alive(*job)) continue;
-    return ends_.await_end(job->pid, [this, who, request, answer = std::move(answer)] {
-      answer(list_now(who, request));
+    if (!job->root || !job->root->is_part_of(root->id) || job->state == JobState::kEnded ||
+        !moves_.has_deputy(job->id) || is_alive(*job))
+      continue;
+    return ends_.await_end(job->pid, [this, who, request, answer = std::move(answer), deadline] {
+      list_when_heard(who, request, answer, deadline);
     });
   }
   answer(list_now(who, request));
@@ -43,6 +58,7 @@ Result<LocalServer::Replies> ProcessListing::list_now(const PeerCredentials& who
   list.set_home(settings_.node);
   list.set_forgotten(root->forgotten);
   list.set_lost_on(root->lost_on);
+  if (root->wait_status) list.set_wait_status(*root->wait_status);
   list.set_restart_obstacle(root->restart_obstacle);
   list.set_stopped_at_checkpoint(root->stopped_at_checkpoint);
   const auto& members = jobs_.lineage().all();

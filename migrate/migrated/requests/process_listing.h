@@ -29,12 +29,14 @@ class ProcessListing {
   ProcessListing(const ProcessListing&) = delete;
   ProcessListing& operator=(const ProcessListing&) = delete;
 
-  /// The answer waits if a process of the job has ended and its deputy has not: a parent hears of a
-  /// process's end before this daemon hears from the deputy whether it was lost.
+  /// The answer about a job that has ended waits for the deputies of its dead processes: a parent
+  /// hears of a process's end before this daemon hears from the deputy whether it was lost.
   void list_processes(const PeerCredentials& who, const local::ListProcesses& request,
                       LocalServer::Answer answer);
 
  private:
+  void list_when_heard(const PeerCredentials& who, const local::ListProcesses& request,
+                       LocalServer::Answer answer, EventLoop::Clock::time_point deadline);
   Result<LocalServer::Replies> list_now(const PeerCredentials& who,
                                         const local::ListProcesses& request);
   std::shared_ptr<const JobRoot> root_meant(const PeerCredentials& who,
