@@ -5,6 +5,7 @@
 
 #include <cstdlib>
 
+#include "common/keepalive.h"
 #include "common/process/memory_map.h"
 #include "common/process/new_thread.h"
 #include "common/process/proc_status.h"
@@ -82,7 +83,21 @@ Status HollowThread::start_to_end(CallRequest& request) {
   DROVER_CHECK(set_up(request));
   in_group_stop_ = at_signal_ = stopping_ = false;
   state_ = State::kCalling;
-  return thread_.resume();  // with no stop at its beginning: who waits for other threads sees none
+  return thread_.resume_to_syscall();
+}
+
+// Of a leading thread that is killed meanwhile nothing is told before the others are waited for.
+Status HollowThread::enter_last_call() {
+  constexpr std::chrono::milliseconds kBetweenLooks{100};
+  for (;;) {
+    DROVER_TRY(const std::optional<Stop> stop, thread_.wait_within(kBetweenLooks));
+    if (!stop && has_ended(tid())) return {};
+    if (!stop) continue;
+    if (stop->gone()) return handle(*stop);
+    if (stop->kind == Stop::Kind::kSyscall) return thread_.resume();
+    DROVER_CHECK(thread_.resume_to_syscall());
+    keep_alive();
+  }
 }
 
 Status HollowThread::start_again(CallRequest& request) {

@@ -83,7 +83,10 @@ class HollowThread {
   Status start(CallRequest& request);
   /// Starts a call that ends the thread or the process, stop or not.
   Status start_to_end(CallRequest& request);
-  /// The same for one that goes on after it was disturbed: signals that wait find the thread in
+  /// Leads it into that call, so that it needs us no more. On its way there any SIGCONT or SIGSTOP
+  /// stops it (ptrace(2), "PTRACE_EVENT stops"), and the other threads would never end.
+  Status enter_last_call();
+  /// As `start`, for one that goes on after it was disturbed: signals that wait find the thread in
   /// it, and end it only if it does not end by itself.
   Status start_again(CallRequest& request);
   /// Makes a call of ours, one that does not wait in the kernel, and waits for its end. It is made

@@ -35,7 +35,8 @@ Status HomeThread::exit_process(int status) {
   request.arguments = {static_cast<std::uint64_t>(status)};
   DROVER_CHECK(thread_->thread().set_signal_mask(kAllSignals));
   ++process_->counters->calls[SYS_exit_group].served;
-  return thread_->start_to_end(request);
+  DROVER_CHECK(thread_->start_to_end(request));
+  return thread_->enter_last_call();
 }
 
 Status HomeThread::exit() {

@@ -356,3 +356,27 @@ def test_its_end_may_cross_stops_and_moves(made, program, number, status):
             job.send(number)
             mover.wait(timeout=30)
         job.await_end(status)
+
+
+# Runs jobs of two threads that end away while they are stopped and continued, and prints their statuses.
+THROTTLE = """
+import random, signal, subprocess, sys, time
+job = "import _thread, os, signal; _thread.start_new(signal.pause, ()); os.write(1, b'x'); os.read(0, 1); "
+for run in range(30):
+    child = subprocess.Popen(["mosrun", "-l", sys.executable, "-Sc", job + sys.argv[1]], stdin=-1, stdout=-1, bufsize=0)
+    child.stdout.read(1)
+    subprocess.run(["mosmigrate", str(child.pid), "n2"], check=True, stdout=subprocess.DEVNULL)
+    child.stdin.close()
+    while child.poll() is None:
+        for number in [signal.SIGSTOP] * (run % 2) + [signal.SIGCONT]:
+            child.send_signal(number)
+            time.sleep(random.random() / 5000)
+    print(child.returncode)
+"""
+
+
+@pytest.mark.parametrize("end, status", [("os._exit(3)", "3"), ("os.kill(os.getpid(), 15); signal.pause()", "-15")],
+                         ids=["exit", "signal"])
+def test_a_process_that_ends_while_it_is_continued_keeps_its_status(made, end, status):
+    done = made.exec("n1", ["/usr/bin/python3", "-c", THROTTLE, end], user=1000)
+    assert (done.stdout.split(), done.stderr) == ([status] * 30, "")
