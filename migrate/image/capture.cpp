@@ -39,6 +39,40 @@ const char* why_unmovable(const MemoryArea& area) {
   return nullptr;
 }
 
+/// What a thread has met while it was single-stepped.
+struct StepEvents {
+  bool stop = false;                   ///< a SIGSTOP, which no mask holds back
+  bool fault = false;                  ///< at memory that stays home
+  std::optional<siginfo_t> sent_trap;  ///< a SIGTRAP that is not of a step
+};
+
+/// An event is reported before the trap of a step that has been made, which is not to stay pending.
+Status step_to_signal(const TracedThread& thread, StepEvents& met) {
+  for (int signal = 0;;) {
+    DROVER_CHECK(thread.step(signal));
+    DROVER_TRY(const Stop stop, thread.wait_while_held());
+    signal = stop.kind == Stop::Kind::kSignal && stop.signal == SIGSTOP ? SIGSTOP : 0;
+    met.stop = met.stop || signal != 0 || stop.kind == Stop::Kind::kGroupStop;
+    if (stop.kind != Stop::Kind::kSignal || signal != 0) continue;
+    DROVER_TRY(const siginfo_t info, thread.signal_info());
+    met.fault = stop.signal == SIGBUS;
+    if (stop.signal == SIGTRAP && info.si_code <= 0 && !met.sent_trap) met.sent_trap = info;
+    return {};
+  }
+}
+
+/// In place of the signal of the last step. What is delivered while it is blocked is queued again
+/// (ptrace_signal in kernel/signal.c).
+Status queue_trap_again(const TracedThread& thread, StepEvents& met) {
+  DROVER_CHECK(thread.set_signal_info(*met.sent_trap));
+  DROVER_CHECK(thread.set_signal_mask(kAllSignals));
+  DROVER_CHECK(thread.interrupt());
+  DROVER_CHECK(thread.resume(SIGTRAP));
+  DROVER_TRY(const Stop stop, thread.wait_while_held());
+  met.stop = met.stop || stop.kind == Stop::Kind::kGroupStop;
+  return {};
+}
+
 /// If the thread was stopped inside the vDSO, lets it go on to the first instruction outside:
 /// its half-done reading of the clock belongs to this machine. Signals wait meanwhile.
 Status step_out_of(const TracedThread& thread, const ForeignMemory& memory, ForeignRange vdso) {
@@ -60,31 +94,20 @@ Status step_out_of(const TracedThread& thread, const ForeignMemory& memory, Fore
   DROVER_TRY(const bool would_show, step_would_show(thread.tid()));
   if (would_show && !at_call()) return reads_clock();
   DROVER_TRY(const SignalMask mask, thread.signal_mask());
-  int signal = 0;  // a SIGSTOP, which no mask holds back
-  bool met_stop = false;
-  bool faults = false;  // at memory that stays home
+  StepEvents met;
   // A step while SIGTRAP is blocked would make the kernel forget the program's handler for it.
   DROVER_CHECK(thread.set_signal_mask(kAllSignals & ~signal_bit(SIGTRAP)));
   const auto deadline = std::chrono::steady_clock::now() + kStepPatience;
   constexpr int kLeastSteps = 300;  // however busy the machine is
-  for (int i = 0; vdso.contains(ForeignAddress(r.rip)) && !at_call(); ++i) {
+  for (int i = 0; vdso.contains(ForeignAddress(r.rip)) && !at_call() && !met.fault; ++i) {
     if (i >= kLeastSteps && std::chrono::steady_clock::now() > deadline) break;
-    DROVER_CHECK(thread.step(signal));
-    DROVER_TRY(const Stop stop, thread.wait_while_held());
-    faults = stop.kind == Stop::Kind::kSignal && stop.signal == SIGBUS;
-    if (faults) break;
-    signal = stop.kind == Stop::Kind::kSignal && stop.signal == SIGSTOP ? SIGSTOP : 0;
-    met_stop = met_stop || signal != 0 || stop.kind == Stop::Kind::kGroupStop;
+    DROVER_CHECK(step_to_signal(thread, met));
     DROVER_TRY(r, thread.registers());
   }
-  if (signal != 0) {
-    DROVER_CHECK(thread.interrupt());
-    DROVER_CHECK(thread.resume(signal));
-    DROVER_CHECK(thread.wait_while_held());
-  }
+  if (met.sent_trap) DROVER_CHECK(queue_trap_again(thread, met));
   DROVER_CHECK(thread.set_signal_mask(mask));
-  if (met_stop) DROVER_CHECK(thread.interrupt());  // it tells of it when it is let go
-  if (faults) return try_again("it is writing the time to shared memory; try again");
+  if (met.stop) DROVER_CHECK(thread.interrupt());  // it tells of it when it is let go
+  if (met.fault) return try_again("it is writing the time to shared memory; try again");
   if (vdso.contains(ForeignAddress(r.rip)) && !at_call()) return reads_clock();
   return {};
 }

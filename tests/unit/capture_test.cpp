@@ -1,31 +1,39 @@
 #include "migrate/image/capture.h"
 
+#include <thread>
+
 #include "tests/unit/traced_child.h"
 
 namespace drover {
+namespace {
+
+int read_clock_for_ever() {
+  for (timespec now{};;) clock_gettime(CLOCK_MONOTONIC, &now);
+}
+
+ForeignRange stop_in_vdso(TracedChild& child) {
+  child.seize();
+  child.interrupt();
+  const ForeignRange vdso = *vdso_of(child.pid());
+  while (!vdso.contains(ForeignAddress(child.thread().registers()->rip))) {
+    EXPECT_TRUE(child.thread().resume());
+    std::this_thread::yield();
+    child.interrupt();
+  }
+  return vdso;
+}
+
+}  // namespace
 
 // No mask holds it back while the thread is led out of the vDSO: the process is stopped, and stays.
 TEST(Capture, AStopIsNotLostIfTheThreadIsInTheVdso) {
   if (kPutsHandlersOff) GTEST_SKIP() << "not with ThreadSanitizer";
-  TracedChild child([] {
-    timespec now{};
-    for (;;) clock_gettime(CLOCK_MONOTONIC, &now);
-    return 0;
-  });
-  child.seize();
-  child.interrupt();
-  const auto areas = read_memory_areas(child.pid());
-  ASSERT_TRUE(areas);
-  const auto vdso = find_vdso(*areas);
-  ASSERT_TRUE(vdso);
-  while (!vdso->contains(ForeignAddress(child.thread().registers()->rip))) {
-    ASSERT_TRUE(child.thread().resume());
-    child.interrupt();
-  }
+  TracedChild child(read_clock_for_ever);
+  const ForeignRange vdso = stop_in_vdso(child);
   kill(child.pid(), SIGSTOP);
-  const auto captured = capture_thread(child.thread(), child.memory(), *vdso);
+  const auto captured = capture_thread(child.thread(), child.memory(), vdso);
   ASSERT_TRUE(captured) << captured.error().message();
-  EXPECT_FALSE(vdso->contains(ForeignAddress(captured->registers.rip)));
+  EXPECT_FALSE(vdso.contains(ForeignAddress(captured->registers.rip)));
   EXPECT_EQ(captured->mask, 0U);
   child.detach();
   int status = 0;
@@ -34,6 +42,24 @@ TEST(Capture, AStopIsNotLostIfTheThreadIsInTheVdso) {
   const auto pending = pending_signals(child.pid());
   ASSERT_TRUE(pending);
   EXPECT_EQ(*pending, 0U);
+}
+
+// It is sent as soon as the steps have begun, which shows in the thread's mask.
+TEST(Capture, NorIsASigtrap) {
+  if (kPutsHandlersOff) GTEST_SKIP() << "not with ThreadSanitizer";
+  for (int round = 0; round < 50; ++round) {
+    TracedChild child(read_clock_for_ever);
+    const ForeignRange vdso = stop_in_vdso(child);
+    {
+      const std::jthread sender([&](const std::stop_token& captured) {
+        while (*blocked_signals(child.pid()) == 0 && !captured.stop_requested()) continue;
+        kill(child.pid(), SIGTRAP);
+      });
+      const auto captured = capture_thread(child.thread(), child.memory(), vdso);
+      ASSERT_TRUE(captured || captured.error().kind == ErrorKind::kTryAgain);
+    }
+    ASSERT_EQ(*pending_signals(child.pid()), signal_bit(SIGTRAP)) << round;
+  }
 }
 
 TEST(Capture, SealedMemoryStays) {
