@@ -20,6 +20,7 @@
 #include "common/net/tls_socket.h"
 #include "common/process/limits.h"
 #include "common/process/proc_status.h"
+#include "common/process/robust_list.h"
 #include "common/process/thread_list.h"
 #include "common/sha256.h"
 #include "migrate/deputy/commit.h"
@@ -56,6 +57,20 @@ Result<Identity> identity_of(pid_t pid, const std::string& job, const std::strin
 /// For how many threads that it will make while away there is to be room: it counts in RLIMIT_AS
 /// and RLIMIT_DATA.
 std::size_t spare_threads(pid_t pid) { return has_memory_limits(pid) ? 0 : kSpareThreads; }
+
+/// If the process were killed while away, those who wait for such a one would wait for ever.
+Status check_no_shared_robust_futex(const std::list<LeavingThread>& threads,
+                                    const std::vector<MemoryArea>& areas,
+                                    const ForeignMemory& memory) {
+  std::vector<ForeignRange> shared;
+  for (const MemoryArea& area : areas)
+    if (area.stays_home) shared.push_back(area.range);
+  for (const LeavingThread& thread : threads) {
+    if (holds_robust_futex_in(shared, thread.tid(), memory))
+      return unmovable("it holds a robust mutex in shared memory");
+  }
+  return {};
+}
 
 Error another_program() { return try_again("it called exec during the migration; try again"); }
 
@@ -316,6 +331,7 @@ Status Outbound::send_image() {
   DROVER_CHECK(sort_out_tracked(areas_));
   DROVER_CHECK(check_areas_can_move(areas_));
   DROVER_CHECK(others_.mark(areas_));
+  DROVER_CHECK(check_no_shared_robust_futex(threads_, areas_, process_->memory));
   auto areas = without(areas_, scratch_.range());
   DROVER_TRY(const Layout layout, lay_out(areas, state.memory.brk));
   DROVER_CHECK(trace_.step("deputy.outbound.captured"));

@@ -1,8 +1,6 @@
 #include "remote-syscall/guest/memory_of_calls.h"
 
 #include <linux/futex.h>
-#include <sys/syscall.h>
-#include <unistd.h>
 
 #include <algorithm>
 #include <csignal>
@@ -11,6 +9,7 @@
 #include <vector>
 
 #include "common/process/memory_map.h"
+#include "common/process/robust_list.h"
 #include "remote-syscall/table/local_addresses.h"
 
 namespace drover {
@@ -71,31 +70,6 @@ bool contents_name_memory_at_home(const Body& body, AddressUse::Contents content
   });
 }
 
-bool holds_robust_futex_at_home(const Body& body, pid_t tid) {
-  struct Head {
-    std::uint64_t first, futex_offset, pending;
-  };
-  std::uint64_t start = 0;
-  std::size_t size = 0;
-  if (syscall(SYS_get_robust_list, tid, &start, &size) != 0 || start == 0) return false;
-  const auto head = body.memory.read_record<Head>(ForeignAddress(start));
-  if (!head) return body.has_at_home(bytes_at(start, size));
-  constexpr std::uint64_t kInheritsPriority = 1;  // a flag in the pointer
-  const auto is_at_home = [&](std::uint64_t entry) {
-    entry &= ~kInheritsPriority;
-    return entry != 0 && (body.has_at_home(bytes_at(entry, 1)) ||
-                          body.has_at_home(bytes_at(entry + head->futex_offset, 1)));
-  };
-  std::uint64_t entry = head->first;
-  for (int i = 0; i < ROBUST_LIST_LIMIT && entry != start; ++i) {
-    if (is_at_home(entry)) return true;
-    const auto next =
-        body.memory.read_record<std::uint64_t>(ForeignAddress(entry & ~kInheritsPriority));
-    entry = next ? *next : start;
-  }
-  return is_at_home(head->pending);
-}
-
 }  // namespace
 
 bool is_about_different_memory(Body& body, int number, const CallArguments& arguments) {
@@ -110,8 +84,9 @@ bool is_about_different_memory(Body& body, int number, const CallArguments& argu
 }
 
 bool ends_in_memory_at_home(const Body& body, const BodyThread& thread) {
-  return !body.stays_home.empty() && (body.has_at_home(bytes_at(thread.clear_child_tid, 1)) ||
-                                      holds_robust_futex_at_home(body, thread.tid));
+  return !body.stays_home.empty() &&
+         (body.has_at_home(bytes_at(thread.clear_child_tid, 1)) ||
+          holds_robust_futex_in(body.stays_home, thread.tid, body.memory));
 }
 
 }  // namespace drover

@@ -5,6 +5,8 @@
 #include <span>
 #include <utility>
 
+#include "common/process/robust_list.h"
+
 namespace drover {
 namespace {
 
@@ -32,6 +34,8 @@ Status SharedMemoryAccess::begin() {
     state_.enter(RunState::kFrozen);
     return {};
   }
+  // If it were killed here, no kernel would free such a mutex.
+  if (holds_robust_futex_in(body_.stays_home, thread_.tid, body_.memory)) return stay_for_home();
   const TracedThread& thread = thread_.thread;
   MemoryAccess access;
   Instruction& instruction = access.instruction;

@@ -202,7 +202,7 @@ def test_the_same_calls_about_other_memory_leave_it_away(three):
             "call('futex_waitv', futexes(own), 1), call('futex', shared, 0, 1)": ("EAGAIN", "EAGAIN"),
             "call('futex_waitv', 8, 1), call('sigaltstack', 8)": ("EFAULT", "EFAULT"),
             "private(4096, shared) != shared, call('sigaltstack', 0, own)": (True, 0),
-            "c.pthread_mutex_lock(m := robust_mutex(shared)), c.pthread_mutex_unlock(m)": (0, 0),
+            "c.pthread_mutex_lock(m := robust_mutex(private())), c.pthread_mutex_unlock(m)": (0, 0),
             "in_thread(int), time.sleep(0.1)": (None, None),
         }.items():
             assert job(line) == str(value)
@@ -217,14 +217,23 @@ def test_msync_of_a_shared_file_is_made_at_home(three):
         assert not job.is_away()
 
 
-def test_who_ends_with_a_robust_mutex_frees_it_for_others(three):
+@pytest.mark.parametrize("end", ["call('exit_group')", "os.kill(os.getpid(), 9)"])
+def test_who_ends_with_a_robust_mutex_frees_it_for_others(three, end):
     with Caller(three, "n2") as job, Caller(three) as other:
         mutex = f"c_void_p(call('shmat', {job('segment')}))"
         assert job("c.pthread_mutex_lock(robust_mutex(shared))") == "0"
         other(f"(mutex := {mutex})")
-        job("call('exit_group')")
+        job(end)
         job.process.wait()
         assert other("errno.errorcode[c.pthread_mutex_trylock(mutex)]") == "EOWNERDEAD"
+
+
+def test_so_it_stays_at_home_while_it_holds_one(three):
+    with Caller(three) as job:
+        assert job("c.pthread_mutex_lock(m := robust_mutex(shared))") == "0"
+        assert "it holds a robust mutex" in three.exec("n1", ["mosmigrate", job.pid, "n2"], check=False).stderr
+        assert job("c.pthread_mutex_unlock(m)") == "0"
+        three.exec("n1", ["mosmigrate", job.pid, "n2"])
 
 
 def test_a_process_whose_stack_for_signals_is_shared_stays_at_home(three):
