@@ -237,6 +237,8 @@ Result<Layout> layout_of(const std::vector<MemoryArea>& areas, const HomeContent
       area.kind = AreaKind::kContent;
       area.content = place->index;
       area.content_offset = place->offset;
+      // As for locked memory, it comes home to discard a page: only there is the file's.
+      if (contents.has_holes(place->index)) area.flags |= Area::kLocked;
     } else {
       area.kind = m.flags.grows_down ? AreaKind::kStack : AreaKind::kAnonymous;
     }

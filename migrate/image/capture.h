@@ -68,6 +68,9 @@ class HomeContents {
   /// Where in the contents a file mapping finds its bytes.
   std::optional<Place> find(const MemoryArea& area) const;
 
+  /// Whether a content lacks pages of its file.
+  bool has_holes(std::uint32_t index) const { return !sources_[index].holes.empty(); }
+
   /// The bytes of a content from `offset` on, into `into`.
   Status read(const ForeignMemory& memory, std::uint32_t index, std::uint64_t offset,
               std::span<std::byte> into) const;

@@ -5,6 +5,7 @@ import subprocess
 import pytest
 
 from lab import Lab
+from mapping_job import MappingJob
 
 # Runs the code that it is given, which sets `at`. Then it answers each line with the three bytes there.
 PROGRAM = """
@@ -124,6 +125,17 @@ def test_a_lease_that_only_a_mapping_holds_is_not_broken(three):
     job = Mapper(three, "fd = new_file(); fcntl.fcntl(fd, fcntl.F_SETLEASE, fcntl.F_WRLCK); "
                         "at = written(mapped(MAP_PRIVATE, fd)); os.close(fd)")
     assert job.finds_on("n2") == "own"
+
+
+def test_who_discards_a_page_of_such_a_file_finds_the_file_there(three):
+    """The deputy could not read that page of the file."""
+    three.write("n1", "/dev/shm/leased", "old")
+    job = MappingJob(three, place=None)
+    job("fd = opened('/dev/shm/leased'); fcntl.fcntl(fd, fcntl.F_SETLEASE, fcntl.F_RDLCK); "
+        "a = mapped(fd, protection=PROT_READ | PROT_WRITE); memmove(a, b'own', 3)")
+    job.move("n2")
+    job.move("n3")
+    assert job("before = text(a); c.madvise(c_long(a), 4096, MADV_DONTNEED); before, text(a)") == "('own', 'old')"
 
 
 def test_a_small_system_v_segment_keeps_nobody_at_home(three):
