@@ -248,6 +248,11 @@ Status ThreadSupervisor::mediate(int number, const CallArguments& arguments) {
       break;
     }
     case SYS_rt_sigaction:
+      // Each trap of ours makes the body's kernel forget that SIGTRAP is ignored.
+      if (static_cast<int>(arguments[0]) == SIGTRAP && arguments[2] != 0 &&
+          body_.actions[SIGTRAP - 1].handler == kSigIgn) {
+        return control_.need_home(number);
+      }
       DROVER_CHECK(mirror_.on_sigaction(arguments));
       break;
     case SYS_set_tid_address:

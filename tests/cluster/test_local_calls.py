@@ -241,3 +241,10 @@ def test_a_process_whose_stack_for_signals_is_shared_stays_at_home(three):
         assert job("call('sigaltstack', put('QiQ', shared, 0, 16384))") == "0"
         assert "rseq area in shared memory" in three.exec("n1", ["mosmigrate", job.pid, "n2"], check=False).stderr
         assert job("1 + 1") == "2"
+
+
+def test_an_ignored_sigtrap_is_reported_as_ignored(three):
+    with Caller(three) as job:
+        assert job("c.signal(5, 1)") == "0"
+        three.exec("n1", ["mosmigrate", job.pid, "n2"])
+        assert job("c.signal(5, 1)") == "1"
