@@ -95,6 +95,11 @@ bool HomeServer::finish_writes(bool asks_guest) {
   const auto take = [&](const Frame& frame) {
     if (frame.type == type(FrameType::kWrites)) return writes.on_batch(frame).ok();
     if (frame.type == type(FrameType::kReturnCredit)) return writes.on_return(frame).ok();
+    // Who reads on is not to get input again whose output has been written.
+    if (frame.type == type(FrameType::kCatchUp) && process_.ahead) {
+      if (const auto message = CatchUp::decode(frame.payload))
+        process_.ahead->reads.catch_up_shared(*message);
+    }
     return writes_can_do_without(frame);
   };
   bool goes_on = std::ranges::all_of(std::exchange(behind_writes_, {}), take) &&
@@ -108,6 +113,7 @@ bool HomeServer::finish_writes(bool asks_guest) {
   writes.retry();
   const bool complete = writes.await_written(kLastWritesPatience) && !writes.has_credit_out();
   writes.end();
+  if (process_.ahead) process_.ahead->reads.forget_all();
   return complete;
 }
 

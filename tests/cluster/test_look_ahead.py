@@ -197,6 +197,20 @@ print(*records, sep="\\n", file=open(sys.argv[1], "w"))"""
     assert sorted(one + other) == list(range(1, 3001))
 
 
+def test_who_reads_on_after_a_killed_filter_gets_no_record_that_has_been_written(here):
+    here("""seq -f %99.0f 100000 >records; : >out
+            for lines in 1000 2000 3000; do
+                { "$@" >>out || :; head -c 100 >>out; } <records & shell=$!
+                until [ "$(wc -l <out)" -gt $lines ]; do sleep 0.01; done
+                pkill -KILL -P $shell; wait; tail -n 2 out >>last; : >out
+            done""", *python_away("""
+leave()
+while os.write(1, os.read(0, 100)):
+    sum(range(10_000))"""))
+    last = list(map(int, here("cat last").split()))
+    assert {after - written for written, after in zip(last[::2], last[1::2])} <= {1, 2}
+
+
 # Reads records of the input that it has inherited, and signals another process in their midst.
 SLOW_READER = """
 leave()

@@ -96,8 +96,11 @@ bool HomeReadAhead::read(const ReadAsked& asked, ReadHead& head) {
     return false;
   }
   Stream& stream = streams_[asked.fd];
-  if (begins)
-    stream = {asked.stream, before.st_ctim, head.offset, !files_.holders(asked.fd)->others.empty()};
+  if (begins) {
+    const bool is_shared = !files_.holders(asked.fd)->others.empty();
+    stream = {asked.stream, before.st_ctim, head.offset,
+              is_shared ? files_.duplicate(asked.fd) : OwnedFd()};
+  }
   const bool is_settled =
       settled_.is_settled(*file, before, static_cast<std::uint64_t>(head.offset), asked.size);
   buffer_.resize(std::max<std::size_t>(buffer_.size(), asked.size));
@@ -115,17 +118,25 @@ bool HomeReadAhead::read(const ReadAsked& asked, ReadHead& head) {
   return size_read_ == asked.size || head.offset + got >= after.st_size;
 }
 
-// Another thread, or process, may have closed it.
+// Another thread, or process, may have closed it, or P may be gone.
 bool HomeReadAhead::seek(int fd, std::int64_t position) {
-  const OwnedFd* const file = files_.regular(fd);
-  if (file == nullptr) return true;
   const auto stream = streams_.find(fd);
-  if (stream != streams_.end() && stream->second.is_shared &&
-      lseek(file->get(), 0, SEEK_CUR) != std::exchange(stream->second.offset, position)) {
-    return false;
+  if (stream != streams_.end() && stream->second.shared) {
+    const int shared = stream->second.shared.get();
+    if (lseek(shared, 0, SEEK_CUR) != std::exchange(stream->second.offset, position)) return false;
+    lseek(shared, position, SEEK_SET);
+  } else if (const OwnedFd* const file = files_.regular(fd)) {
+    lseek(file->get(), position, SEEK_SET);
   }
-  lseek(file->get(), position, SEEK_SET);
   return true;
+}
+
+void HomeReadAhead::catch_up_shared(const CatchUp& message) {
+  for (const FileStep& step : message.steps) {
+    const bool goes_on =
+        step.kind == FileStep::kSeek && streams_.contains(step.fd) && seek(step.fd, step.position);
+    if (!goes_on) forget(step.fd);
+  }
 }
 
 bool HomeReadAhead::has_no_duplicate(int fd) const {

@@ -32,8 +32,12 @@ class HomeReadAhead {
   /// Sets the offset of a descriptor to where the program has read. False if another process has
   /// moved it meanwhile, so that both may have read the same.
   bool seek(int fd, std::int64_t position);
+  /// The process has been killed: tells its ancestors' descriptors how far it had read.
+  void catch_up_shared(const CatchUp& message);
   /// The number is another file's now.
   void forget(int fd) { streams_.erase(fd); }
+  /// Before an ancestor can go on: a duplicate would keep its locks.
+  void forget_all() { streams_.clear(); }
 
  private:
   /// The last one of a descriptor.
@@ -41,7 +45,7 @@ class HomeReadAhead {
     std::uint64_t id = 0;
     timespec changed{};       // the file's ctime
     std::int64_t offset = 0;  // of the open file description
-    bool is_shared = false;   // that is, with an ancestor
+    OwnedFd shared;           // that description, if an ancestor has it too
   };
 
   bool read(const ReadAsked& asked, ReadHead& head);
