@@ -50,7 +50,7 @@ Result<OutcomeHead> OutcomeHead::decode(WireReader& reader) {
   head.sequence = reader.number<std::uint64_t>();
   head.end = reader.number<CallEnd>();
   if (reader.failed()) return malformed("call reply: truncated or malformed message");
-  if (head.end > CallEnd::kAnswered) return malformed("call reply: invalid outcome");
+  if (head.end > CallEnd::kDoneAndHeld) return malformed("call reply: invalid outcome");
   return head;
 }
 

@@ -153,6 +153,7 @@ enum class CallEnd : std::uint8_t {
   kHeld,         ///< the same, or done; it goes on only when the body runs again, here or elsewhere
   kGoHome,       ///< cannot be executed for a process that is away: it must come home for it
   kAnswered,  ///< not executed: what home has sent ahead is likely to answer it (since version 4)
+  kDoneAndHeld,  ///< as kHeld, but a short count is its result (since version 5)
 };
 
 /// Head of a kReply frame; a CallReply follows.

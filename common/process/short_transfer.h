@@ -13,9 +13,9 @@ namespace drover {
 
 /// Whether the call waits until all of what it was given is transferred, if its descriptor is of
 /// a kind that waits.
-bool may_be_cut_short(int number, std::uint64_t fourth_argument);
+bool may_be_cut_short(int number, std::uint64_t third_argument, std::uint64_t fourth_argument);
 
-/// Whether a descriptor of the process is of a kind that waits.
+/// Whether a descriptor of the process is of a kind that waits, and blocking.
 bool transfers_wait(pid_t pid, int fd);
 
 /// Whether a thread with these registers has just returned from such a call that transferred

@@ -25,7 +25,7 @@ bool is_woken_unseen(const Registers& r) {
     case SYS_waitid:
       return true;
     case SYS_recvfrom:
-      return !may_be_cut_short(SYS_recvfrom, r.r10);
+      return !may_be_cut_short(SYS_recvfrom, r.rdx, r.r10);
     default:
       return false;
   }

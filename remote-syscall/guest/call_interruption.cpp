@@ -49,8 +49,8 @@ std::optional<SignalMask> wait_mask_of(const CallRequest& request) {
 }
 
 bool transferred_a_part(const CallRequest& request, std::int64_t result) {
-  return result > 0 && request.number != SYS_recvfrom &&
-         may_be_cut_short(request.number, request.arguments[3]);
+  return result > 0 && request.number != SYS_recvfrom && request.number != SYS_recvmsg &&
+         may_be_cut_short(request.number, request.arguments[2], request.arguments[3]);
 }
 
 }  // namespace

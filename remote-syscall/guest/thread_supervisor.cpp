@@ -208,6 +208,8 @@ Status ThreadSupervisor::finish_call(CallEnd end, CallReply reply) {
   switch (end) {
     case CallEnd::kHeld:
       return interruption_.hold(result);
+    case CallEnd::kDoneAndHeld:
+      return control_.stop_in_call(result);
     case CallEnd::kDisturbed:
       return interruption_.resume(result);
     case CallEnd::kInterrupted:

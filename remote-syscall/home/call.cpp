@@ -167,9 +167,12 @@ bool HomeCall::is_disturbed(std::int64_t result) const {
   if (signal_told_ || !(process_->recalling || call_.disturbed)) return false;
   const CallRequest& request = call_.request;
   if (result == -EINTR) return is_made_again_after_eintr(request.number);
-  const bool counts_bytes = syscall_row(request.number).arguments[1].kind != ArgumentKind::kIovecIn;
+  const ArgumentKind data = syscall_row(request.number).arguments[1].kind;
+  const bool counts_bytes = data != ArgumentKind::kIovecIn && data != ArgumentKind::kMessageIn &&
+                            data != ArgumentKind::kMessageOut;
   const bool complete = counts_bytes && result == static_cast<std::int64_t>(request.arguments[2]);
-  return result > 0 && !complete && may_be_cut_short(request.number, request.arguments[3]) &&
+  return result > 0 && !complete &&
+         may_be_cut_short(request.number, request.arguments[2], request.arguments[3]) &&
          transfers_wait(process_->memory->pid(), static_cast<int>(request.arguments[0]));
 }
 
@@ -218,6 +221,10 @@ void HomeCall::hold(CallEnd& end, CallReply& reply) const {
 Status HomeCall::send_reply(CallEnd end, CallReply& reply) {
   DROVER_TRY(const bool may_run, process_->before_news());
   if (!may_run) hold(end, reply);
+  if (end == CallEnd::kHeld && reply.result > 0 && !is_disturbed(reply.result) &&
+      process_->channel->protocol() >= kFirstWithOrderedShortcuts) {
+    end = CallEnd::kDoneAndHeld;
+  }
   WireWriter head;
   OutcomeHead{thread_->inner_tid(), call_.sequence, end}.encode(head);
   reply.encode_head(head);

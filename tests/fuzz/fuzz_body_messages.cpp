@@ -28,7 +28,7 @@ void read_outcome(ByteView bytes) {
   WireReader reader(bytes);
   const auto head = OutcomeHead::decode(reader);
   if (!head) return;
-  require(head->end <= CallEnd::kAnswered);
+  require(head->end <= CallEnd::kDoneAndHeld);
   CallReply reply;
   if (reply.decode(reader)) require(reply.data.size() <= bytes.size());
 }

@@ -452,7 +452,7 @@ TEST(OutcomeMessage, EndsInAWayThatThereIs) {
     OutcomeHead{7, 1, static_cast<CallEnd>(end)}.encode(w);
     WireReader r(w.data());
     const auto head = OutcomeHead::decode(r);
-    EXPECT_EQ(head.ok(), static_cast<CallEnd>(end) <= CallEnd::kAnswered) << end;
+    EXPECT_EQ(head.ok(), static_cast<CallEnd>(end) <= CallEnd::kDoneAndHeld) << end;
     if (head) {
       EXPECT_EQ(head->sequence, 1U);
     }

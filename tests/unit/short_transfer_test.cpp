@@ -191,6 +191,8 @@ TEST(ShortTransfer, ConcernsPipesSocketsAndTerminals) {
   EXPECT_TRUE(transfers_wait(getpid(), pipe.ends[1]));
   EXPECT_FALSE(transfers_wait(getpid(), file.get()));
   EXPECT_FALSE(transfers_wait(getpid(), 9999));
+  fcntl(pipe.ends[1], F_SETFL, O_NONBLOCK);
+  EXPECT_FALSE(transfers_wait(getpid(), pipe.ends[1]));
 }
 
 // A datagram comes as a whole: what is shorter than the buffer is not cut short.
