@@ -99,10 +99,10 @@ class Wave:
                     self.unkept]:
             job.migrate("n2")
         self.have_effects()
-        for job in (self.long, self.short):
-            job.want("go")  # for when its first sleep ends at home
         self.loses_its_guest_on_its_way_home(self.leaves)
         self.struck = kill_guests(fault_lab, "n2")
+        for job in (self.long, self.short):
+            job.want("go")  # for when its first sleep ends at home; away it would go on to have an effect
 
     def have_effects(self):
         assert "if n2 is lost, it resumes at home from where it left" in self.plain.why()

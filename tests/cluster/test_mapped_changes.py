@@ -104,6 +104,19 @@ def test_who_only_looks_at_the_mapping_sees_it_too_and_the_history_says_why(thre
     wait_until(lambda: "a change to a file that it has mapped" in three.out("n1", ["mosstat", "--moves", "--json"]))
 
 
+def test_sqlite_reads_every_commit_through_its_mapping(three, make):
+    path = make() + ".db"
+    reader, writer = at_home(three, path), at_home(three, path)
+    connect = "import sqlite3; db = sqlite3.connect(path, isolation_level=None)"
+    writer(f"{connect}; db.execute('create table t as select 0 as n'); db.close()")
+    reader(f"{connect}; db.execute('pragma mmap_size=99999').fetchall(); db.execute('select n from t').fetchall()")
+    reader.move("n2")
+    assert reader.mappings_of(path)
+    for n in 1, 2:
+        writer(f"{connect}; db.execute('update t set n = n + 1'); db.close()")
+        assert reader("db.execute('select n from t').fetchall()") == f"[({n},)]"
+
+
 @pytest.mark.gate
 def test_a_process_sees_its_own_writes(three, make):
     job = away_with(three, make())
@@ -155,9 +168,11 @@ def test_a_process_that_cannot_come_home_does_not_go_on_with_the_old_file(fault_
     job = away_with(lab, "/dev/shm/file")
     assert job("print('waits', flush=True); os.read(0, 1), text(a)") == "waits"
     at_home(lab, "/dev/shm/file")(f"{CHANGES['write']}; os.write(os.open('/proc/{job.pid}/fd/0', os.O_WRONLY), b'x')")
-    wait_until(lambda: f"job {job.pid} (python3): could not move" in lab.daemon_logs(), what="a failed homecoming")
-    fault_lab.prepare({})
-    assert job.answer() == "(b'x', 'new')"
+    wait_until(lambda: lab.daemon_logs().count(f"job {job.pid} (python3): could not move") > 1,
+               what="a second homecoming has failed")
+    assert lab.exec("n1", ["mosmigrate", job.pid, "n3"], check=False).returncode == 1
+    lab.exec("n1", ["kill", job.pid])
+    assert job.answer() == ""
 
 
 @ON_DISK
