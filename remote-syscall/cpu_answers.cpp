@@ -8,6 +8,7 @@
 #include <algorithm>
 #include <cstring>
 
+#include "common/process/proc_status.h"
 #include "remote-syscall/cpu_clock_id.h"
 
 namespace drover {
@@ -52,8 +53,15 @@ void add_to_clock(clockid_t id, Body& body, std::int32_t caller, Bytes& data) {
   change_record<timespec>(data, [&](timespec& t) { add_to(t, &timespec::tv_nsec, kSecond, more); });
 }
 
+void raise_maxrss(std::span<std::byte> data, std::uint64_t kib) {
+  change_record<rusage>(data, [&](rusage& usage) {
+    usage.ru_maxrss = std::max(usage.ru_maxrss, static_cast<long>(kib));
+  });
+}
+
 void add_to_usage(int who, Body& body, std::int32_t caller, Bytes& data) {
   if (who == RUSAGE_CHILDREN) return;
+  raise_maxrss(data, peak_kib_of(body));
   const ShownCpuTime more = account_of(body, who == RUSAGE_THREAD ? caller : 0).shown;
   change_record<rusage>(data, [&](rusage& usage) {
     add_to(usage.ru_utime, &timeval::tv_usec, 1'000'000, more.user);
@@ -90,6 +98,8 @@ void tell_own_cpu(const CallRequest& request, CpuCharge& charge, std::int32_t pi
     const std::uint64_t charged = reading(charge.charged(), clock->clock);
     return change_record<timespec>(data, [&](timespec& time) { take_from(time, charged); });
   }
+  if (request.number == SYS_getrusage && which != RUSAGE_CHILDREN)
+    raise_maxrss(data, charge.peak_kib());
   if (request.number == SYS_getrusage && which != RUSAGE_SELF) return;
   const auto own = charge.own();
   if (!own) return;
@@ -103,6 +113,11 @@ void tell_own_cpu(const CallRequest& request, CpuCharge& charge, std::int32_t pi
     times.tms_utime = static_cast<clock_t>(own->user / clock_tick());
     times.tms_stime = static_cast<clock_t>(own->system / clock_tick());
   });
+}
+
+std::uint64_t peak_kib_of(const Body& body) {
+  const auto status = ProcStatus::read(body.pid);
+  return status ? status->decimal("VmHWM").value_or(0) : 0;
 }
 
 bool tells_cpu_time(int number) {

@@ -1,4 +1,5 @@
 // What a program that is away is told of its CPU time: P's, as home has answered, and the body's.
+// Its peak memory is the highest of P's and of all its bodies'.
 #pragma once
 
 #include "remote-syscall/cpu_charge.h"
@@ -11,6 +12,10 @@ namespace drover {
 /// without what was charged to it for its body. The call is one of thread `caller`.
 void tell_own_cpu(const CallRequest& request, CpuCharge& charge, std::int32_t pid,
                   std::int32_t caller, std::span<std::byte> data);
+
+/// The most that was resident of it on this node (VmHWM in proc_pid_status(5)); 0 once it has
+/// ended.
+std::uint64_t peak_kib_of(const Body& body);
 
 /// Whether answers to this call tell of CPU time: clock_gettime, getrusage and times may.
 bool tells_cpu_time(int number);

@@ -1,5 +1,7 @@
 #include "remote-syscall/cpu_charge.h"
 
+#include <algorithm>
+
 #include "common/log.h"
 
 namespace drover {
@@ -31,6 +33,13 @@ void CpuCharge::bring_up_to(const CpuTime& used) {
     log_warn("CPU time of process {} is not counted at home: {}", pid_, done.error().message());
     kernel_.reset();
   }
+}
+
+// A module that refuses, being too old, still counts CPU time, and may yet be replaced.
+void CpuCharge::raise_peak(std::uint64_t kib) {
+  peak_kib_ = std::max(peak_kib_, kib);
+  if (kernel_ && kib != 0 && peak_kib_ > charged_peak_kib_ && kernel_->raise_peak(pid_, peak_kib_))
+    charged_peak_kib_ = peak_kib_;
 }
 
 std::optional<ShownCpuTime> CpuCharge::own() {

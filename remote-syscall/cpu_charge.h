@@ -1,5 +1,5 @@
 // The CPU time that a process uses away, counted by home's kernel as P's, where that has the module
-// mos_acct: so ps, top and the parent's wait4(2) tell of it.
+// mos_acct: so ps, top and the parent's wait4(2) tell of it. Likewise its peak memory.
 #pragma once
 
 #include <sys/types.h>
@@ -23,6 +23,10 @@ class CpuCharge {
   /// The body has used so much in all: what is new of that is charged. What the kernel does not
   /// take is, with the next.
   void bring_up_to(const CpuTime& used);
+  /// A body has had so much resident memory; 0 says nothing.
+  void raise_peak(std::uint64_t kib);
+  /// Of all bodies of this absence. It is known without the module, too.
+  std::uint64_t peak_kib() const { return peak_kib_; }
 
   /// What P's clocks show besides what P has used itself.
   const CpuTime& charged() const { return charged_; }
@@ -38,6 +42,8 @@ class CpuCharge {
   CpuTime charged_;
   ShownCpuTime shown_;  // of the body
   ShownCpuTime own_;
+  std::uint64_t peak_kib_ = 0;
+  std::uint64_t charged_peak_kib_ = 0;
 };
 
 }  // namespace drover

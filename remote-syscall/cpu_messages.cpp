@@ -16,6 +16,7 @@ Bytes CpuUsedMessage::encode() const {
   w.number(rang);
   w.number(static_cast<std::uint32_t>(threads.size()));
   for (const ThreadCpu& thread : threads) w.record(thread);
+  if (peak_kib != 0) w.number(peak_kib);
   return w.take();
 }
 
@@ -28,6 +29,11 @@ Result<CpuUsedMessage> CpuUsedMessage::decode(ByteView data) {
   for (auto left = r.count(sizeof(ThreadCpu)); left > 0 && !r.failed(); --left) {
     m.threads.push_back(r.record<ThreadCpu>());
     if (!is_possible(m.threads.back().used)) return malformed("CPU usage: invalid time");
+  }
+  if (r.remaining() == sizeof m.peak_kib) {
+    m.peak_kib = r.number<std::uint64_t>();
+    if (m.peak_kib == 0 || m.peak_kib > kMostKib)
+      return malformed("CPU usage: invalid peak memory");
   }
   DROVER_CHECK(r.finish("CPU usage"));
   if (!is_possible(m.process)) return malformed("CPU usage: invalid time");

@@ -1,5 +1,5 @@
 // What home and a guest say of the CPU time of a body: home watches timers and
-// limits by it. All of it is nanoseconds.
+// limits by it. All times are nanoseconds.
 #pragma once
 
 #include <array>
@@ -9,6 +9,9 @@
 #include "common/wire.h"
 
 namespace drover {
+
+/// The version of the protocol from which CpuUsedMessage may have `peak_kib`.
+inline constexpr std::uint32_t kFirstWithPeakMemory = 5;
 
 struct ThreadCpu {
   std::int32_t tid = 0;
@@ -22,6 +25,9 @@ struct CpuUsedMessage {
   std::int32_t user = 0;  ///< the thread whose turn it is to be told that the process has used it
   std::uint8_t rang = 0;  ///< what home watches for has come: the watch is over
   std::vector<ThreadCpu> threads;  ///< the caller and those that home watches
+  std::uint64_t peak_kib = 0;      ///< of its resident memory on this node; 0 is not sent
+
+  static constexpr std::uint64_t kMostKib = INT64_MAX / 1024;
 
   Bytes encode() const;
   static Result<CpuUsedMessage> decode(ByteView data);

@@ -39,6 +39,13 @@ Status KernelAccounting::charge(pid_t pid, std::uint64_t user_ns, std::uint64_t 
   });
 }
 
+Status KernelAccounting::raise_peak(pid_t pid, std::uint64_t kib) {
+  return kernel_.tell(MOS_ACCT_CMD_RAISE_PEAK, [&](nl_msg& order) {
+    nla_put_u32(&order, MOS_ACCT_A_PROCESS, static_cast<std::uint32_t>(pid));
+    nla_put_u64(&order, MOS_ACCT_A_PEAK_KIB, kib);
+  });
+}
+
 Result<KernelAccounting::Top> KernelAccounting::top() {
   DROVER_TRY(const NetlinkAnswer answer, kernel_.ask(MOS_ACCT_CMD_GET_TOP, [](nl_msg& question) {
     nla_put_u32(&question, MOS_ACCT_A_COUNT, MOS_ACCT_MOST_TOP);

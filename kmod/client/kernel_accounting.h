@@ -34,6 +34,8 @@ class KernelAccounting {
 
   /// Has so much counted as used by a process that we trace; else it fails with EPERM.
   Status charge(pid_t pid, std::uint64_t user_ns, std::uint64_t system_ns);
+  /// Likewise makes its ru_maxrss at least so much. EOPNOTSUPP from a module that is too old.
+  Status raise_peak(pid_t pid, std::uint64_t kib);
 
   /// The processes that used most CPU time in the module's last interval, of about a second.
   struct Top {

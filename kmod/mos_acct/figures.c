@@ -164,3 +164,23 @@ int mos_charge(struct task_struct *task, u64 utime, u64 stime)
 	spin_unlock_irqrestore(&hand->siglock, flags);
 	return result;
 }
+
+/*
+ * As if a program that it ran before an exec had had so much. getrusage() and
+ * wait_task_zombie() read the field, and exec and exit only ever raise it
+ * (setmax_mm_hiwater_rss).
+ */
+int mos_raise_peak(struct task_struct *task, u64 kib)
+{
+	const unsigned long pages = kib >> (PAGE_SHIFT - 10);
+	struct sighand_struct *hand;
+	unsigned long flags;
+
+	hand = lock_signals(task, &flags);
+	if (!hand)
+		return -ESRCH;
+	if (pages > task->signal->maxrss)
+		WRITE_ONCE(task->signal->maxrss, pages);
+	spin_unlock_irqrestore(&hand->siglock, flags);
+	return 0;
+}

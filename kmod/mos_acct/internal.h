@@ -63,6 +63,7 @@ struct mos_figures {
 void mos_figures_of_thread(struct task_struct *task, struct mos_figures *sum);
 void mos_figures_of_process(struct task_struct *task, struct mos_figures *sum);
 int mos_charge(struct task_struct *task, u64 utime, u64 stime);
+int mos_raise_peak(struct task_struct *task, u64 kib);
 
 /* watch.c: whose end is told */
 

@@ -59,6 +59,13 @@ enum mos_acct_cmd {
 	 */
 	MOS_ACCT_CMD_CHARGE,
 
+	/*
+	 * PROCESS, PEAK_KIB: so much of it was resident on another machine, and
+	 * its ru_maxrss is no less from now on. Only its tracer may say so. An
+	 * older module answers EOPNOTSUPP.
+	 */
+	MOS_ACCT_CMD_RAISE_PEAK,
+
 	__MOS_ACCT_CMD_AFTER_LAST,
 };
 
@@ -117,6 +124,8 @@ enum mos_acct_attr {
 	/* An older module does not send the first, and refuses the second. */
 	MOS_ACCT_A_OF_ALL,	/* flag, of GET_TOP */
 	MOS_ACCT_A_DIRECT,	/* flag, of WATCH */
+
+	MOS_ACCT_A_PEAK_KIB,	/* u64, of RAISE_PEAK */
 
 	__MOS_ACCT_A_AFTER_LAST,
 };

@@ -388,7 +388,7 @@ void mos_tell_exit(struct net *net, u32 port, struct task_struct *leader)
 		genlmsg_multicast_netns(&family, net, skb, 0, 0, GFP_KERNEL);
 }
 
-/* CHARGE */
+/* CHARGE, RAISE_PEAK */
 
 static bool is_traced_by_caller(struct task_struct *task)
 {
@@ -422,6 +422,23 @@ static int charge(struct sk_buff *skb, struct genl_info *info)
 	return result;
 }
 
+static int raise_peak(struct sk_buff *skb, struct genl_info *info)
+{
+	struct task_struct *task;
+	int result;
+	u64 kib;
+
+	if (GENL_REQ_ATTR_CHECK(info, MOS_ACCT_A_PEAK_KIB))
+		return -EINVAL;
+	kib = nla_get_u64(info->attrs[MOS_ACCT_A_PEAK_KIB]);
+	task = find_task(info, MOS_ACCT_A_PROCESS);
+	if (IS_ERR(task))
+		return PTR_ERR(task);
+	result = is_traced_by_caller(task) ? mos_raise_peak(task, kib) : -EPERM;
+	put_task_struct(task);
+	return result;
+}
+
 /* The family */
 
 /* 6.1 has no const in a policy. */
@@ -432,6 +449,10 @@ static struct netlink_range_validation id_range = {
 
 static struct netlink_range_validation time_range = {
 	.max = S64_MAX / 8,
+};
+
+static struct netlink_range_validation kib_range = {
+	.max = S64_MAX / 1024,
 };
 
 static const struct nla_policy task_policy[] = {
@@ -453,6 +474,11 @@ static const struct nla_policy charge_policy[] = {
 	[MOS_ACCT_A_PROCESS] = NLA_POLICY_FULL_RANGE(NLA_U32, &id_range),
 	[MOS_ACCT_A_USER_TIME] = NLA_POLICY_FULL_RANGE(NLA_U64, &time_range),
 	[MOS_ACCT_A_SYSTEM_TIME] = NLA_POLICY_FULL_RANGE(NLA_U64, &time_range),
+};
+
+static const struct nla_policy peak_policy[] = {
+	[MOS_ACCT_A_PROCESS] = NLA_POLICY_FULL_RANGE(NLA_U32, &id_range),
+	[MOS_ACCT_A_PEAK_KIB] = NLA_POLICY_FULL_RANGE(NLA_U64, &kib_range),
 };
 
 /* Of commands that take none: without any policy they would be ignored. */
@@ -497,6 +523,11 @@ static const struct genl_ops commands[] = {
 		.cmd = MOS_ACCT_CMD_CHARGE,
 		.doit = charge,
 		WITH_POLICY(charge_policy),
+	},
+	{
+		.cmd = MOS_ACCT_CMD_RAISE_PEAK,
+		.doit = raise_peak,
+		WITH_POLICY(peak_policy),
 	},
 };
 

@@ -105,6 +105,9 @@ Status Guest::leave(std::optional<HopOrder> hop) {
 
 Status Guest::send_image(const MoveTrace& move) {
   DROVER_CHECK(move.step("guest.leave.asked"));
+  // The image has the CPU time, but not the peak memory.
+  if (home_->protocol() >= kFirstWithPeakMemory && !body_is_over())
+    DROVER_CHECK(supervisor_->tell_cpu_used());
   DROVER_CHECK(freeze());
   if (body_is_over()) return {};
   DROVER_CHECK(move.step("guest.leave.frozen"));

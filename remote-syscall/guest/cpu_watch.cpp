@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "remote-syscall/body_messages.h"
+#include "remote-syscall/cpu_answers.h"
 
 namespace drover {
 namespace {
@@ -61,6 +62,9 @@ Status CpuWatch::tell(std::optional<std::int32_t> caller, bool rang) {
   CpuUsedMessage message;
   message.process = told_ = body_->cpu.process(*body_).used;
   message.rang = rang ? 1 : 0;
+  // Not before calls and for timers, which can be many: it takes a read of /proc.
+  if (!caller && !rang && channel_->protocol() >= kFirstWithPeakMemory)
+    message.peak_kib = peak_kib_of(*body_);
   if (watch_) message.user = next_user(rang);
   std::vector<std::int32_t> tids;
   if (caller) tids.push_back(*caller);

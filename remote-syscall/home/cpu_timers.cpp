@@ -130,6 +130,7 @@ void HomeCpuTimers::told(const CpuUsedMessage& message) {
   process_.report(message.process);
   for (const ThreadCpu& thread : message.threads) threads_[thread.tid].report(thread.used);
   user_ = message.user;
+  charge_.raise_peak(message.peak_kib);
   if (message.rang == 0 || !said_) return;
   said_->process.fill(CpuWatchMessage::kNever);
   for (WatchedThread& thread : said_->threads) thread.at = CpuWatchMessage::kNever;

@@ -7,7 +7,8 @@ import subprocess
 
 import pytest
 
-from lab import wait_until
+from evaluating_job import EvaluatingJob
+from lab import Lab, wait_until
 from meter import USER, Meter
 
 MS = 1000  # what the program tells is in us
@@ -219,3 +220,19 @@ def test_the_body_follows_niceness_and_cpus(meter):
     assert of_program(meter, "n1", niceness) == "7"
     assert meter.ask("on") == str(cpus[-1])
     meter.end()
+
+
+def test_the_program_sees_its_peak_memory_on_every_node(lab: Lab) -> None:
+    program = ("import os, sys; from resource import *; print(os.getpid(), flush=True)\n"
+               "for line in sys.stdin: print(eval(line), flush=True)")
+    with EvaluatingJob(lab, program, "") as job:
+        def peak_mib(who: str = "SELF") -> int:
+            return int(job(f"getrusage(RUSAGE_{who}).ru_maxrss >> 10"))
+        before = peak_mib()
+        job.migrate("n2")
+        assert before <= peak_mib() <= before + 5
+        job("len(b'x' * (200 << 20))")
+        assert 200 <= peak_mib() <= 205 + before
+        job.migrate("n3")
+        assert 200 <= peak_mib() == peak_mib("THREAD") <= 205 + before
+        assert peak_mib("CHILDREN") == 0

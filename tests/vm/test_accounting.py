@@ -7,7 +7,7 @@ import time
 import pytest
 
 from lab import wait_until
-from machines import VM
+from machines import VM, Machine
 from mos_acct import MODULE
 from nodes import Job, found_cluster, known_nodes, wait_for
 
@@ -103,6 +103,19 @@ def test_ps_shows_what_was_used_away(nodes):
     assert close(job.used_at_home(), at_home)
     of_child = job.end()
     assert close(of_child, at_home), (at_home, of_child)
+
+
+def test_time_shows_the_peak_memory_that_was_used_away(nodes: tuple[Machine, Machine]) -> None:
+    home, _ = nodes
+    grows_on_input = """awk '{ s = sprintf("%20000000s", ""); exit }'"""
+    job = home.start(f"cd /home/anna; mkfifo input; time -f %M mosrun -l {grows_on_input} <>input 2>peak", user="anna")
+    pid = wait_for(lambda: home.run("pidof awk", check=False).stdout.strip(), "it runs")
+    home.run(f"mosmigrate {pid} away")
+    home.run("echo >/home/anna/input", user="anna")
+    job.wait(60)
+    assert "(awk): moved from away" not in home.out("cat /var/log/drover/migrated.log")
+    unmoved = int(home.out(f"echo | time -f %M {grows_on_input} 2>&1"))
+    assert int(home.out("tail -n 1 /home/anna/peak")) == pytest.approx(unmoved, rel=0.1)
 
 
 def test_the_module_may_go_and_come_back(nodes):

@@ -161,6 +161,7 @@ def test_who_may_not_is_refused(machine):
     assert refusal(machine, "ask task process=1", user="anna") == denied
     assert refusal(machine, "ask watch process=1", user="anna") == denied
     assert refusal(machine, "ask charge process=1 user_time=1 system_time=1") == denied
+    assert refusal(machine, "ask peak process=1 peak_kib=1") == denied
     with Background(machine, "exec sleep 100", "anna") as own:
         assert ask(machine, "task", process=own.pid, user="anna")["uid"] == 1000
 

@@ -68,6 +68,7 @@ static const struct {
     [MOS_ACCT_A_VCPU_OFFLINE] = {"vcpu_offline", LONG_NUMBER},
     [MOS_ACCT_A_OF_ALL] = {"of_all", FLAG},
     [MOS_ACCT_A_DIRECT] = {"direct", FLAG},
+    [MOS_ACCT_A_PEAK_KIB] = {"peak_kib", LONG_NUMBER},
 };
 enum { ATTRIBUTES = sizeof attributes / sizeof attributes[0] };
 
@@ -75,7 +76,7 @@ static const char* const commands[] = {
     [MOS_ACCT_CMD_GET_TASK] = "task", [MOS_ACCT_CMD_GET_TOP] = "top",
     [MOS_ACCT_CMD_GET_NODE] = "node", [MOS_ACCT_CMD_GET_VCPUS] = "vcpus",
     [MOS_ACCT_CMD_WATCH] = "watch",   [MOS_ACCT_CMD_UNWATCH] = "unwatch",
-    [MOS_ACCT_CMD_CHARGE] = "charge",
+    [MOS_ACCT_CMD_CHARGE] = "charge", [MOS_ACCT_CMD_RAISE_PEAK] = "peak",
 };
 enum { COMMANDS = sizeof commands / sizeof commands[0] };
 
