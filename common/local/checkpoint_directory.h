@@ -18,6 +18,9 @@ inline constexpr char kCheckpointLock[] = "/checkpoint.lock";
 /// stands still for that checkpoint (tools/mosrun/stream_watch.h).
 inline constexpr std::string_view kCheckpointMark = "checkpoint.at-";
 
+/// Followed by a number, a directory with what a restart has replaced. Drover never removes it.
+inline constexpr char kUndonePrefix[] = "checkpoint.undone-";
+
 /// An error unless it is a directory of the caller's.
 Status check_own_directory(const std::string& directory);
 

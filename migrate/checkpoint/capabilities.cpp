@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include <array>
+#include <cstdlib>
 
 namespace drover::checkpoint {
 namespace {
@@ -34,6 +35,16 @@ Status Capabilities::apply() const {
                 static_cast<std::uint32_t>(permitted >> (32 * i)),
                 static_cast<std::uint32_t>(inheritable >> (32 * i))};
   return ::syscall(SYS_capset, &header, words.data()) == 0 ? Status{} : errno_error("capset");
+}
+
+RaisedCapability::RaisedCapability(int number) {
+  Capabilities raised = before_;
+  raised.effective |= capability_bit(number) & raised.permitted;
+  static_cast<void>(raised.apply());
+}
+
+RaisedCapability::~RaisedCapability() {
+  if (!before_.apply()) std::abort();
 }
 
 std::uint64_t own_bounding_set() {

@@ -19,6 +19,18 @@ struct Capabilities {
   Status apply() const;
 };
 
+/// Has a permitted capability in effect while it lives, and leaves errno alone.
+class RaisedCapability {
+ public:
+  explicit RaisedCapability(int number);
+  RaisedCapability(const RaisedCapability&) = delete;
+  RaisedCapability& operator=(const RaisedCapability&) = delete;
+  ~RaisedCapability();
+
+ private:
+  Capabilities before_ = Capabilities::own();
+};
+
 std::uint64_t own_bounding_set();
 
 /// Has programs that are executed from now on keep these, which are permitted.

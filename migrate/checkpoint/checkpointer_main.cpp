@@ -1,10 +1,11 @@
-// checkpointer: takes one checkpoint, as the job's user. migrated starts it, with its end of a
-// socket as descriptor 3.
+// checkpointer: takes one checkpoint, or has a new job's files watched, as the job's user. migrated
+// starts it, with its end of a socket as descriptor 3.
 #include <cstdio>
 
 #include "common/local/messages.h"
 #include "common/local/socket.h"
 #include "migrate/checkpoint/dump.h"
+#include "migrate/checkpoint/watcher_client.h"
 
 int main() {
   using namespace drover;
@@ -15,6 +16,8 @@ int main() {
     return 2;
   }
   const auto order = decode_message<checkpoint::Order>((*packet)->data, "order");
+  // If that fails, the job's first checkpoint says so.
+  if (order && order->watch_only()) return checkpoint::watch_new_job(*order) ? 0 : 1;
   const auto taken = order ? checkpoint::take_checkpoint(*order, migrated) : order.error();
   checkpoint::Report report;
   if (taken) {

@@ -39,16 +39,22 @@ std::string version_of(const std::string& program) {
   return {text.data(), static_cast<std::size_t>(size > 0 ? size : 0)};
 }
 
-}  // namespace
-
-bool is_recent_criu(std::string_view version_text) {
+bool is_at_least(std::string_view version_text, std::array<int, 3> least) {
   std::istringstream text{std::string(version_text)};
   std::string label;
   std::array<int, 3> version{};
   char dot = 0;
   text >> label >> version[0] >> dot >> version[1];
   if (text.peek() == '.') text >> dot >> version[2];
-  return label == "Version:" && version >= std::array{4, 1, 1};
+  return label == "Version:" && version >= least;
+}
+
+}  // namespace
+
+bool is_recent_criu(std::string_view version_text) { return is_at_least(version_text, {4, 1, 1}); }
+
+bool keeps_guard_regions(const std::string& program) {
+  return is_at_least(version_of(program), {4, 2, 0});
 }
 
 Result<std::string> CriuProgram::find() {

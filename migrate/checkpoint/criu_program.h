@@ -12,6 +12,9 @@ namespace drover::checkpoint {
 /// Whether `criu --version` has printed 4.1.1 or later. Earlier ones fail on current kernels.
 bool is_recent_criu(std::string_view version_text);
 
+/// Asks the program whether it is 4.2 or later.
+bool keeps_guard_regions(const std::string& program);
+
 class CriuProgram {
  public:
   /// `own_directory`: that of Drover's programs, where a package puts a CRIU if it brings one.

@@ -1,5 +1,7 @@
 #include "migrate/checkpoint/dump.h"
 
+#include <fmt/format.h>
+#include <fmt/ranges.h>
 #include <sched.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
@@ -15,13 +17,19 @@
 #include "common/local/messages.h"
 #include "common/process/clock_offsets.h"
 #include "common/process/inner_ids.h"
+#include "migrate/checkpoint/closed_files.h"
 #include "migrate/checkpoint/criu.h"
+#include "migrate/checkpoint/criu_limits.h"
+#include "migrate/checkpoint/criu_program.h"
 #include "migrate/checkpoint/file_records.h"
 #include "migrate/checkpoint/identity.h"
 #include "migrate/checkpoint/map_files_proxy.h"
 #include "migrate/checkpoint/namespaces.h"
+#include "migrate/checkpoint/outside_pipes.h"
+#include "migrate/checkpoint/paths.h"
 #include "migrate/checkpoint/store.h"
 #include "migrate/checkpoint/survey.h"
+#include "migrate/checkpoint/watcher_client.h"
 #include "migrate/process_status.h"
 #include "remote-syscall/home/hollow_thread.h"
 
@@ -40,6 +48,20 @@ bool is_dying(pid_t pid) {
   return !pending || (*pending & signal_bit(SIGKILL)) != 0 || has_ended(pid);
 }
 
+/// The commands of mosrun -S mostly run the same programs, and can share their copies.
+Checkpoint checkpoint_to_link_from(const Checkpoint& earlier, const std::string& directory) {
+  const auto is_of_command = [](const std::string& path) {
+    return base_name(path).starts_with("line-");
+  };
+  if (earlier.number != 0 || !is_of_command(directory)) return earlier;
+  for (const auto& other :
+       list_directory(parent_path(directory)).value_or(std::vector<std::string>()))
+    if (Checkpoint found = is_of_command(other) ? latest_checkpoint(other) : Checkpoint();
+        found.number != 0)
+      return found;
+  return {};
+}
+
 struct Setting {
   const Order& order;
   const local::CheckpointPlan& plan;
@@ -47,6 +69,8 @@ struct Setting {
   const std::string& draft;
   const OwnedFd& images;  // the draft, for CRIU
   LocalSocket& migrated;
+  WatcherClient& watcher;
+  const Checkpoint& earlier;
 };
 
 /// One attempt.
@@ -58,7 +82,11 @@ class Dump {
         store_(setting.store),
         draft_(setting.draft),
         images_(setting.images),
-        migrated_(setting.migrated) {}
+        migrated_(setting.migrated),
+        watcher_(setting.watcher),
+        earlier_(setting.earlier.manifest),
+        logs_(store_.directory()),
+        files_(draft_, checkpoint_to_link_from(setting.earlier, store_.directory())) {}
 
   Result<Report> run();
   bool has_frozen() const { return frozen_; }
@@ -67,9 +95,11 @@ class Dump {
   Status prepare();
   Status run_criu_dump();
   Status on_frozen(criu::Options& answer);
+  Status take_files(const Changes& changes);
   Status on_dumped();
   Status await_consent();
   Status commit();
+  void note_warnings();
   Result<Survey> survey(bool are_frozen) const {
     return with_ptrace([&] { return survey_job(order_.pid(), plan_, are_frozen); });
   }
@@ -80,8 +110,12 @@ class Dump {
   const std::string& draft_;
   const OwnedFd& images_;
   LocalSocket& migrated_;
+  WatcherClient& watcher_;
+  const Manifest& earlier_;
+  const ChangeLogs logs_;
+  Status watched_;
   int namespaces_ = 0;
-  Manifest earlier_;
+  bool keeps_guard_regions_ = false;
   Manifest manifest_;
   Survey survey_;
   FileRecords files_;
@@ -113,8 +147,9 @@ Status Dump::prepare() {
   manifest_.set_cpu(order_.cpu());
   manifest_.set_cpu_level(order_.cpu_level());
   manifest_.set_interval_ms(plan_.interval_ms());
-  if (auto earlier = store_.latest_manifest()) {
-    earlier_ = *std::move(earlier);
+  manifest_.set_directory(store_.directory());
+  keeps_guard_regions_ = keeps_guard_regions(order_.criu());
+  if (earlier_.version() != 0) {
     manifest_.set_began_ns(earlier_.began_ns());
     manifest_.set_masked_features(earlier_.masked_features());
   } else {
@@ -123,8 +158,9 @@ Status Dump::prepare() {
                            (static_cast<std::int64_t>(root->start_ticks) - 1) * tick_ns);
     manifest_.set_masked_features(order_.masked_features());
   }
-  DROVER_TRY(const Survey running, survey(/*are_frozen=*/false));
-  files_.read_ahead(running);
+  DROVER_TRY(Survey running, survey(/*are_frozen=*/false));
+  add_closed_files(running, earlier_, logs_.read_from(earlier_.change_log()));
+  files_.read_ahead(running, manifest_.began_ns());
   return {};
 }
 
@@ -166,14 +202,34 @@ Status Dump::on_frozen(criu::Options& answer) {
     file.set_key(key);
     file.set_path(path);
   }
-  files_taken_ = std::async(std::launch::async,
-                            [this] { return files_.take(survey_, draft_, manifest_.began_ns()); });
+  if (!keeps_guard_regions_) DROVER_CHECK(check_guard_regions(survey_.processes));
+  // Before CRIU goes on: its look into a pipe counts as a read.
+  watched_ = watcher_.catch_up();
+  Changes changes = logs_.read_from(earlier_.change_log());
+  if (!watched_) changes.unused_pipes.clear();
+  DROVER_CHECK(note_pipe_use(survey_, earlier_, changes));
+  files_taken_ = std::async(std::launch::async, &Dump::take_files, this, std::move(changes));
   return {};
+}
+
+// The log begins first, so that it has all that others do to a file after we have looked at it.
+Status Dump::take_files(const Changes& changes) {
+  add_closed_files(survey_, earlier_, changes);
+  ChangeRecord first;
+  for (const auto& [path, use] : survey_.files) {
+    const bool is_watched = use.kind == JobFile::DIRECTORY && (use.listed || !use.closed);
+    *(is_watched ? first.add_directories() : first.add_files()) = path;
+  }
+  manifest_.set_change_log(std::max(logs_.newest(), earlier_.change_log()) + 1);
+  DROVER_CHECK(logs_.begin(manifest_.change_log(), first));
+  watched_ = watcher_.use_log(logs_, manifest_.change_log());
+  return files_.take(survey_);
 }
 
 Status Dump::on_dumped() {
   if (!files_taken_.valid()) return unexpected_state("CRIU did not say that it had frozen the job");
   DROVER_CHECK(files_taken_.get());
+  DROVER_CHECK(check_registers(draft_));
   DROVER_CHECK(await_consent());
   // CRIU dumps a job that is being killed all the same, and that must not replace a whole one.
   const std::vector<pid_t>& pids = survey_.processes;
@@ -205,10 +261,30 @@ Status Dump::commit() {
   const auto shared = with_ptrace([&] { return shared_with_others(order_.pid(), survey_.files); });
   // Its ancestors and children would look like others then.
   if (!shared.empty() && is_dying(order_.pid())) return process_gone("the job has exited");
-  DROVER_CHECK(files_.finish(shared, earlier_, manifest_));
+  DROVER_CHECK(files_.finish(shared, manifest_));
+  note_warnings();
   DROVER_TRY(const std::uint64_t bytes, store_.commit_draft(manifest_));
   report_.set_bytes(bytes);
+  logs_.remove_before(earlier_.change_log());
   return {};
+}
+
+void Dump::note_warnings() {
+  std::vector<std::string> warnings;
+  if (has_read_input(manifest_))
+    warnings.emplace_back("it cannot keep the job's standard input, a pipe or socket");
+  if (std::string missed = files_.warning(); !missed.empty()) warnings.push_back(std::move(missed));
+  const std::set<std::string> unwatched = logs_.read_from(manifest_.change_log()).unwatched;
+  if (!watched_)
+    warnings.push_back("changes to files cannot be watched: " + watched_.error().message());
+  else if (!unwatched.empty())
+    warnings.push_back("changes in " + *unwatched.begin() + " cannot be watched");
+  manifest_.set_warning(fmt::format("{}", fmt::join(warnings, "; ")));
+  report_.set_warning(manifest_.warning());
+  report_.set_is_warning_new(!warnings.empty() && manifest_.warning() != earlier_.warning());
+  report_.set_is_stderr_piped(std::ranges::any_of(manifest_.streams(), [](const StreamUse& use) {
+    return use.stream() == STDERR_FILENO && use.path().empty() && !use.terminal();
+  }));
 }
 
 /// CRIU's own words for that are "Unable to spice data" and the like.
@@ -222,14 +298,17 @@ bool is_disk_full(const Error& why, const std::string& directory) {
 }  // namespace
 
 Result<Report> take_checkpoint(const Order& order, LocalSocket& migrated) {
+  WatcherClient watcher(order);
   DROVER_CHECK(become_user_of(order));
   DROVER_TRY(const auto plan,
              decode_message<local::CheckpointPlan>(field_bytes(order.plan()), "order"));
   DROVER_TRY(const Store store, Store::open(plan.directory()));
   DROVER_TRY(const std::string draft, store.begin_draft());
   DROVER_TRY(const OwnedFd images, open_without_links(draft));
+  const Checkpoint earlier = latest_checkpoint(store.directory());
   for (int attempt = 1;; ++attempt) {
-    std::optional<Dump> dump(std::in_place, Setting{order, plan, store, draft, images, migrated});
+    std::optional<Dump> dump(
+        std::in_place, Setting{order, plan, store, draft, images, migrated, watcher, earlier});
     auto report = dump->run();
     if (report) return report;
     const Error why = report.error();

@@ -49,7 +49,11 @@ Result<std::string> digest_of_prefix(const NamedFile& file, std::uint64_t size) 
   return digest.finish();
 }
 
+// Some file systems share the blocks. Between two of them the kernel copies nothing.
 Status copy_rest(const NamedFile& from, std::uint64_t offset, const NamedFile& to) {
+  auto copied = static_cast<off64_t>(offset);
+  while (::copy_file_range(from.fd.get(), &copied, to.fd.get(), nullptr, INT32_MAX, 0) > 0)
+    offset = static_cast<std::uint64_t>(copied);
   FileBuffer buffer;
   for (;;) {
     const ssize_t got =
@@ -68,6 +72,14 @@ Status write_all(const NamedFile& to, ByteView data) {
     data = data.subspan(static_cast<std::size_t>(written));
   }
   return {};
+}
+
+std::int64_t birth_ns(const std::string& path) {
+  struct statx status {};
+  if (::statx(AT_FDCWD, path.c_str(), 0, STATX_BTIME, &status) < 0 ||
+      (status.stx_mask & STATX_BTIME) == 0)
+    return 0;
+  return in_ns({status.stx_btime.tv_sec, status.stx_btime.tv_nsec});
 }
 
 }  // namespace drover::checkpoint

@@ -49,4 +49,15 @@ inline std::int64_t in_ns(const timespec& time) {
   return std::int64_t{time.tv_sec} * 1'000'000'000 + time.tv_nsec;
 }
 
+/// The kernel takes the times of files from a clock that ticks every 10 ms at worst.
+inline constexpr std::int64_t kFileTimeLagNs = 20'000'000;
+
+/// The latest moment that a file's time may stand for. Some file systems keep only even seconds.
+inline std::int64_t latest_ns(const timespec& time) {
+  return in_ns(time) + (time.tv_nsec == 0 ? 2'000'000'000 : kFileTimeLagNs);
+}
+
+/// When the file was created; 0 if its file system does not say.
+std::int64_t birth_ns(const std::string& path);
+
 }  // namespace drover::checkpoint

@@ -1,6 +1,6 @@
 // What a checkpoint records of the job's files, so that a restart can tell whether they are still
-// the same (file_rollback.h). CRIU itself compares only sizes, and not even those of files that are
-// opened for appending.
+// the same, and put them back (rollback_plan.h). CRIU itself compares only sizes, and not even
+// those of files that are opened for appending.
 #pragma once
 
 #include <cstdint>
@@ -12,6 +12,7 @@
 #include "common/result.h"
 #include "migrate/checkpoint/file_contents.h"
 #include "migrate/checkpoint/manifest.pb.h"
+#include "migrate/checkpoint/store.h"
 #include "migrate/checkpoint/survey.h"
 
 namespace drover::checkpoint {
@@ -19,43 +20,74 @@ namespace drover::checkpoint {
 /// Its three steps go in order. As little as possible is left to the one in the job's pause.
 class FileRecords {
  public:
-  /// A file up to this size is copied into the checkpoint if the job writes it; and if it reads it
-  /// and may have made it, as a compiler its temporary files. Smaller ones first, up to the sum.
-  static constexpr std::uint64_t kLargestCopy = std::uint64_t{16} << 20;
-  static constexpr std::uint64_t kMostCopied = std::uint64_t{128} << 20;
-  /// A larger one that the job only reads is known by its size and modification time.
+  /// How much is copied, in this order, and together at most half of the disk's free space.
+  struct Allowance {
+    std::uint64_t bytes;
+    std::size_t files;
+  };
+  /// What a restart is likely to need: files that are open for writing, and temporary ones.
+  static constexpr Allowance kForNeeded{std::uint64_t{4} << 30, 20'000};
+  /// Programs and libraries.
+  static constexpr Allowance kForInstalled{std::uint64_t{4} << 30, 20'000};
+  /// What the job has written before, newest first.
+  static constexpr Allowance kForOwn{std::uint64_t{256} << 20, 5000};
+  /// Other files in its directories, smallest first.
+  static constexpr Allowance kForNear{std::uint64_t{32} << 20, 1000};
+  /// A larger file that is written only at its end is not copied: it can be cut back.
+  static constexpr std::uint64_t kLargestExtended = std::uint64_t{16} << 20;
+  /// A larger one that is not open for writing is known by its size and modification time.
   static constexpr std::uint64_t kLargestDigested = std::uint64_t{1} << 30;
 
-  /// While the job runs: reads the large files that it extends. If it overwrites a part of one
-  /// before it is frozen, the digest fits no state of the file, and a restart is refused.
-  void read_ahead(const Survey& survey);
-  /// While it stands still: records what it can change. Copies go into `draft`. `began_ns`: when
-  /// the job began, by the wall clock.
-  Status take(const Survey& survey, const std::string& draft, std::int64_t began_ns);
+  /// Copies go into `draft`; those that `earlier` has are linked.
+  FileRecords(std::string draft, const Checkpoint& earlier);
+
+  /// While the job runs: records what it does not have open for writing, and reads the large files
+  /// that it extends. If it overwrites a part of one before it is frozen, the digest fits no state
+  /// of the file, and a restart is refused. `began_ns`: when the job began, by the wall clock.
+  void read_ahead(const Survey& survey, std::int64_t began_ns);
+  /// While it stands still: records the rest, and what has changed meanwhile.
+  Status take(const Survey& survey);
   /// When it runs again: puts all into `manifest`, and onto the disk what the job has written.
-  /// `shared`: shared_with_others. `earlier`: a manifest whose digests may still hold.
-  Status finish(const std::set<std::string>& shared, const Manifest& earlier, Manifest& manifest);
+  /// `shared`: shared_with_others.
+  Status finish(const std::set<std::string>& shared, Manifest& manifest);
+  /// After that: which files a restart is likely to need and has no copy of, in words; or empty.
+  std::string warning() const;
 
  private:
+  enum class Need : std::uint8_t { kNeeded, kInstalled, kOwn, kNear, kNone };
   struct Record {
     JobFile entry;
-    NamedFile file;
     FileUse use;
-    NamedFile copy{};
+    dev_t device = 0;
+    Need need = Need::kNone;
+    bool is_copied = false;  // or is to be
   };
   struct Begun {
     ino_t inode = 0;
     PrefixDigest digest;
   };
 
-  Status copy(Record& record, const std::string& draft);
-  Status digest_written(Record& record);
+  Status describe(const Survey& survey, bool is_frozen);
+  static Need need_of(const Record& record);
+  void choose_copies();
+  Status record_unwritten(Record& record);
+  bool reuse(Record& record);
+  Status record_written(Record& record);
+  Status copy(const NamedFile& file, JobFile& entry);
+  std::string next_copy_name();
+  Result<std::string> digest_of_copy(const JobFile& entry) const;
   Status sync_file_systems() const;
 
+  std::string draft_;
+  std::string earlier_path_;
+  std::map<std::string, JobFile> earlier_;
+  std::int64_t began_ns_ = 0;
+  std::uint64_t room_bytes_ = UINT64_MAX;
+  std::map<std::string, JobFile> ahead_;
   std::map<std::string, Begun> begun_;
   std::vector<Record> records_;
   std::vector<StreamUse> streams_;
-  std::size_t copies_ = 0;
+  std::set<std::string> copies_;  // in the draft
 };
 
 }  // namespace drover::checkpoint

@@ -1,119 +1,158 @@
 #include "migrate/checkpoint/file_rollback.h"
 
 #include <fcntl.h>
+#include <fmt/format.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include <algorithm>
+#include <array>
 #include <filesystem>
 
 #include "migrate/checkpoint/file_contents.h"
-#include "migrate/checkpoint/survey.h"
+#include "migrate/checkpoint/paths.h"
 
 namespace drover::checkpoint {
 namespace {
 
-Status make_parents(const std::string& path) {
-  std::error_code error;
-  const std::filesystem::path parent = std::filesystem::path(path).parent_path();
-  std::filesystem::create_directories(parent, error);
-  return error ? Error{error.value(), parent} : Status{};
+using StepAction = RollbackStep::Action;
+
+Status outcome_for(const std::string& path, int result) {
+  return result == 0 ? Status{} : errno_error(path);
 }
 
-/// Whether the file begins with what it held at the checkpoint.
-Result<bool> has_prefix(const JobFile& file, const struct stat& now) {
-  if (static_cast<std::uint64_t>(now.st_size) < file.size()) return false;
-  if (file.sha256().empty()) return in_ns(now.st_mtim) == file.modified_ns();
-  DROVER_TRY(const NamedFile opened, NamedFile::open(file.path(), O_RDONLY));
-  DROVER_TRY(const std::string digest, digest_of_prefix(opened, file.size()));
-  return digest == file.sha256();
+Status make_parents(const std::string& path) {
+  std::error_code error;
+  std::filesystem::create_directories(parent_path(path), error);
+  return error ? Error{error.value(), parent_path(path)} : Status{};
+}
+
+bool loses_something(const RollbackStep& step) {
+  return step.action == StepAction::kRemove || step.action == StepAction::kCutBack ||
+         step.action == StepAction::kOverwrite;
+}
+
+Status copy_by_name(const std::string& from, std::uint64_t offset, const std::string& to, int how) {
+  DROVER_TRY(const NamedFile source, NamedFile::open(from, O_RDONLY));
+  DROVER_TRY(const NamedFile target, NamedFile::open(to, O_WRONLY | how));
+  Status copied = copy_rest(source, offset, target);
+  if (!copied && (how & O_EXCL) != 0) ::unlink(to.c_str());
+  return copied;
+}
+
+// A file with another name may yet be changed under that.
+Status keep_replaced(const RollbackStep& step, const std::string& kept) {
+  const bool is_cut = step.action == StepAction::kCutBack;
+  std::string name = step.path;
+  while (is_cut && ::access(name.c_str(), F_OK) == 0) name += ".tail";
+  const std::string path = kept + name;
+  DROVER_CHECK(make_parents(path));
+  if (step.action == StepAction::kRemove) {
+    struct stat status {};
+    DROVER_CHECK(outcome_for(step.path, ::lstat(step.path.c_str(), &status)));
+    if (S_ISLNK(status.st_mode))
+      return outcome_for(path, ::symlink(link_target(step.path).c_str(), path.c_str()));
+    if (!S_ISREG(status.st_mode)) return {};
+    if (status.st_nlink == 1 && ::link(step.path.c_str(), path.c_str()) == 0) return {};
+  }
+  return copy_by_name(step.path, is_cut ? step.then->size() : 0, path, O_CREAT | O_EXCL);
+}
+
+Status keep_all_replaced(const RollbackPlan& plan, const std::string& kept) {
+  for (const RollbackStep& step : plan.steps)
+    if (loses_something(step)) DROVER_CHECK(keep_replaced(step, kept));
+  DROVER_TRY(const NamedFile directory, NamedFile::open(kept, O_RDONLY));
+  return outcome_for(kept, ::syncfs(directory.fd.get()));
+}
+
+/// make(1) goes by the time. Of another user's file neither can be set, nor has the job done so.
+void set_attributes(const JobFile& file) {
+  constexpr std::int64_t kSecond = 1'000'000'000;
+  const char* const path = file.path().c_str();
+  struct stat now {};
+  if (file.kind() == JobFile::SYMLINK || ::stat(path, &now) < 0) return;
+  const mode_t mode = file.mode() | (S_ISDIR(now.st_mode) ? S_IRWXU : 0);
+  if ((now.st_mode & ACCESSPERMS) != mode) ::chmod(path, mode | (now.st_mode & S_ISGID));
+  const std::array<timespec, 2> times = {
+      {{0, UTIME_OMIT}, {file.modified_ns() / kSecond, file.modified_ns() % kSecond}}};
+  if (in_ns(now.st_mtim) != file.modified_ns()) ::utimensat(AT_FDCWD, path, times.data(), 0);
+}
+
+// In /tmp another user may have taken the name since the plan was made.
+Status create_as_it_was(const JobFile& file, const std::string& copy) {
+  const char* const path = file.path().c_str();
+  DROVER_CHECK(make_parents(path));
+  if (file.kind() == JobFile::REGULAR) return copy_by_name(copy, 0, path, O_CREAT | O_EXCL);
+  if (file.kind() == JobFile::FIFO) return outcome_for(path, ::mkfifo(path, file.mode()));
+  if (file.kind() == JobFile::SYMLINK)
+    return outcome_for(path, ::symlink(file.target().c_str(), path));
+  struct stat status {};
+  const bool is_made =
+      ::lstat(path, &status) == 0 && S_ISDIR(status.st_mode) && status.st_uid == ::geteuid();
+  return is_made ? Status{} : outcome_for(path, ::mkdir(path, S_IRWXU));
+}
+
+Status restore_contents(const RollbackStep& step, const Checkpoint& checkpoint) {
+  const JobFile& file = *step.then;
+  const std::string copy = child_path(checkpoint.path, file.copy());
+  if (step.action == StepAction::kCreate) return create_as_it_was(file, copy);
+  if (step.action == StepAction::kOverwrite) return copy_by_name(copy, 0, step.path, O_TRUNC);
+  if (step.action != StepAction::kCutBack) return {};
+  return outcome_for(step.path, ::truncate(step.path.c_str(), static_cast<off_t>(file.size())));
 }
 
 }  // namespace
 
-Result<FileRollback> FileRollback::plan(const Checkpoint& checkpoint) {
-  FileRollback rollback(checkpoint);
-  for (const JobFile& file : checkpoint.manifest.files()) {
-    DROVER_TRY(const Action action, action_for(file));
-    if (action != Action::kNone) rollback.steps_.push_back({&file, action});
-  }
-  std::map<std::string, FileUse> changed;
-  for (const Step& step : rollback.steps_) changed[step.file->path()].written = true;
-  if (const auto shared = shared_with_others(::getpid(), changed); !shared.empty())
-    return refusal(*shared.begin() +
-                   " has changed since the checkpoint, and another process is writing it");
-  return rollback;
+bool keeps_something(const RollbackPlan& plan) {
+  return std::ranges::any_of(plan.steps, loses_something);
 }
 
-Result<FileRollback::Action> FileRollback::action_for(const JobFile& file) {
-  const Error changed = refusal(file.path() + " has changed since the checkpoint");
-  struct stat now {};
-  if (::stat(file.path().c_str(), &now) < 0) {
-    const bool can_be_made =
-        file.kind() == JobFile::FIFO || (!file.copy().empty() && !file.shared());
-    if (errno == ENOENT && can_be_made) return Action::kCreate;
-    return errno_error(file.path());
-  }
-  const bool is_same_kind = file.kind() == JobFile::FIFO        ? S_ISFIFO(now.st_mode)
-                            : file.kind() == JobFile::DIRECTORY ? S_ISDIR(now.st_mode)
-                                                                : S_ISREG(now.st_mode);
-  if (!is_same_kind) return changed;
-  if (file.kind() != JobFile::REGULAR) return Action::kNone;
-  DROVER_TRY(const bool begins_alike, has_prefix(file, now));
-  if (begins_alike && static_cast<std::uint64_t>(now.st_size) == file.size()) return Action::kNone;
-  if (!file.written() || file.shared() || (!begins_alike && file.copy().empty())) return changed;
-  if (::access(file.path().c_str(), W_OK) < 0) return errno_error(file.path());
-  return begins_alike ? Action::kCutBack : Action::kReplace;
-}
-
-bool FileRollback::keeps_something() const {
-  return std::ranges::any_of(steps_, [](const Step& s) { return s.action != Action::kCreate; });
-}
-
-Status FileRollback::apply(const std::string& kept) const {
-  if (keeps_something()) {
-    if (::mkdir(kept.c_str(), 0700) < 0) return errno_error(kept);
-    for (const Step& step : steps_) {
-      Status saved = keep(step, kept);
-      if (saved) continue;
+Status roll_back_files(const Checkpoint& checkpoint, const RollbackPlan& plan,
+                       const std::string& kept) {
+  if (keeps_something(plan)) {
+    DROVER_CHECK(outcome_for(kept, ::mkdir(kept.c_str(), 0700)));
+    if (Status saved = keep_all_replaced(plan, kept); !saved) {
       std::error_code ignored;
       std::filesystem::remove_all(kept, ignored);
       return saved;
     }
   }
-  for (const Step& step : steps_) DROVER_CHECK(change(step));
+  for (const RollbackStep& step : plan.steps) {
+    if (step.action != StepAction::kMoveBack) continue;
+    DROVER_CHECK(make_parents(step.path));
+    DROVER_CHECK(outcome_for(step.path, ::rename(step.source.c_str(), step.path.c_str())));
+  }
+  // A directory stays if others have put something into it.
+  for (auto step = plan.steps.rbegin(); step != plan.steps.rend(); ++step)
+    if (step->action == StepAction::kRemove && ::remove(step->path.c_str()) < 0 &&
+        errno != ENOTEMPTY)
+      return errno_error(step->path);
+  for (const RollbackStep& step : plan.steps) {
+    if (step.action == StepAction::kRemove) continue;
+    Status restored = restore_contents(step, checkpoint);
+    // Also after an error, or the next plan would take our change for another process's.
+    if (restored || step.action != StepAction::kCreate) set_attributes(*step.then);
+    if (!restored) return restored;
+  }
   return {};
 }
 
-Status FileRollback::keep(const Step& step, const std::string& kept) {
-  if (step.action == Action::kCreate) return {};
-  const bool is_cut = step.action == Action::kCutBack;
-  const std::string path = kept + step.file->path() + (is_cut ? ".tail" : "");
-  DROVER_CHECK(make_parents(path));
-  DROVER_TRY(const NamedFile from, NamedFile::open(step.file->path(), O_RDONLY));
-  DROVER_TRY(const NamedFile to, NamedFile::open(path, O_WRONLY | O_CREAT | O_EXCL));
-  DROVER_CHECK(copy_rest(from, is_cut ? step.file->size() : 0, to));
-  return to.sync();
-}
-
-// In place: the file may have other names, or be mosrun's standard output.
-Status FileRollback::change(const Step& step) const {
-  const JobFile& file = *step.file;
-  if (step.action == Action::kCutBack) {
-    const bool is_cut = ::truncate(file.path().c_str(), static_cast<off_t>(file.size())) == 0;
-    return is_cut ? Status{} : errno_error(file.path());
+Result<std::map<std::string, std::string>> provide_programs(const Checkpoint& checkpoint,
+                                                            const RollbackPlan& plan) {
+  std::map<std::string, std::string> paths;
+  for (const JobFile* const file : plan.upgraded) {
+    const std::string& path = paths[file->path()] =
+        fmt::format("{}/checkpoint.programs/{}{}", parent_path(checkpoint.path), checkpoint.number,
+                    file->path());
+    DROVER_CHECK(make_parents(path));
+    ::unlink(path.c_str());
+    DROVER_CHECK(
+        copy_by_name(child_path(checkpoint.path, file->copy()), 0, path, O_CREAT | O_EXCL));
+    DROVER_CHECK(outcome_for(path, ::chmod(path.c_str(), S_IRUSR | S_IXUSR)));
+    if (::access(path.c_str(), X_OK) < 0)
+      return refusal(file->path() + " has changed, and its copy cannot be executed as " + path);
   }
-  DROVER_CHECK(make_parents(file.path()));
-  if (file.kind() == JobFile::FIFO)
-    return ::mkfifo(file.path().c_str(), file.mode()) == 0 ? Status{} : errno_error(file.path());
-  DROVER_TRY(const NamedFile copy,
-             NamedFile::open(checkpoint_->path + "/" + file.copy(), O_RDONLY));
-  // In /tmp another user may have taken the name since the plan was made.
-  const int how = step.action == Action::kCreate ? O_CREAT | O_EXCL : O_TRUNC;
-  DROVER_TRY(const NamedFile to, NamedFile::open(file.path(), O_WRONLY | how, file.mode()));
-  Status copied = copy_rest(copy, 0, to);
-  if (!copied && step.action == Action::kCreate) ::unlink(file.path().c_str());
-  return copied;
+  return paths;
 }
 
 }  // namespace drover::checkpoint

@@ -1,40 +1,26 @@
-// Puts the files of a job back as a checkpoint has recorded them (file_records.h), or says which
-// one stands in the way. Nothing is lost: what is cut off or replaced is kept.
+// Carries out a RollbackPlan. Nothing is lost: what is removed, cut off or overwritten is kept.
 #pragma once
 
+#include <map>
 #include <string>
-#include <vector>
 
 #include "common/result.h"
+#include "migrate/checkpoint/rollback_plan.h"
 #include "migrate/checkpoint/store.h"
 
 namespace drover::checkpoint {
 
-class FileRollback {
- public:
-  /// Changes nothing. `checkpoint` outlives the result.
-  static Result<FileRollback> plan(const Checkpoint& checkpoint);
+/// Whether `roll_back_files` would keep anything.
+bool keeps_something(const RollbackPlan& plan);
 
-  /// Whether `apply` would keep anything.
-  bool keeps_something() const;
-  /// What is kept goes into the new directory `kept`, by the files' paths, and is on disk before
-  /// any file is changed. If this is cut short, a new plan does the rest.
-  Status apply(const std::string& kept) const;
+/// What is kept goes into the new directory `kept`, by the files' paths, and is on disk before any
+/// file is changed. If this is cut short, a new plan does the rest.
+Status roll_back_files(const Checkpoint& checkpoint, const RollbackPlan& plan,
+                       const std::string& kept);
 
- private:
-  enum class Action { kNone, kCutBack, kReplace, kCreate };
-  struct Step {
-    const JobFile* file;
-    Action action;
-  };
-
-  explicit FileRollback(const Checkpoint& checkpoint) : checkpoint_(&checkpoint) {}
-  static Result<Action> action_for(const JobFile& file);
-  static Status keep(const Step& step, const std::string& kept);
-  Status change(const Step& step) const;
-
-  const Checkpoint* checkpoint_;
-  std::vector<Step> steps_;
-};
+/// Puts the copies of the plan's upgraded programs where they outlast the checkpoint. Gives their
+/// paths by those of the originals.
+Result<std::map<std::string, std::string>> provide_programs(const Checkpoint& checkpoint,
+                                                            const RollbackPlan& plan);
 
 }  // namespace drover::checkpoint

@@ -14,15 +14,28 @@
 
 namespace drover::checkpoint {
 
-Status become_user_of(const Order& order) {
+Result<JobUser> user_of(const Order& order) {
   DROVER_TRY(const ProcStatus status, ProcStatus::read(order.pid()));
-  const uid_t uid = order.uid();
-  if (status.decimal("Uid") != uid) return denied("the job runs as another user by now");
+  if (status.decimal("Uid") != order.uid()) return denied("the job runs as another user by now");
+  JobUser user{order.uid(), static_cast<gid_t>(status.decimal("Gid").value_or(-1))};
+  while (const auto group = status.decimal("Groups", user.groups.size()))
+    user.groups.push_back(static_cast<gid_t>(*group));
+  return user;
+}
+
+Status act_for(const JobUser& user) {
+  if (user.uid == 0) return {};
+  if (::setgroups(user.groups.size(), user.groups.data()) < 0 || ::setgid(user.gid) < 0 ||
+      ::seteuid(user.uid) < 0 || ::prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) < 0)
+    return errno_error("become the job's user");
+  const std::uint64_t wanted = capability_bit(CAP_SYS_ADMIN) | capability_bit(CAP_DAC_READ_SEARCH);
+  return Capabilities{0, Capabilities::own().permitted & wanted, 0}.apply();
+}
+
+Status become_user_of(const Order& order) {
+  DROVER_TRY(const JobUser user, user_of(order));
+  const auto& [uid, gid, groups] = user;
   if (uid == 0) return {};
-  const auto gid = static_cast<gid_t>(status.decimal("Gid").value_or(-1));
-  std::vector<gid_t> groups;
-  while (const auto group = status.decimal("Groups", groups.size()))
-    groups.push_back(static_cast<gid_t>(*group));
   if (::prctl(PR_SET_KEEPCAPS, 1, 0, 0, 0) < 0 || ::setgroups(groups.size(), groups.data()) < 0 ||
       ::setgid(gid) < 0 || ::setuid(uid) < 0 || ::prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) < 0)
     return errno_error("become the job's user");

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <string>
+#include <vector>
 
 #include "common/owned_fd.h"
 #include "common/result.h"
@@ -9,6 +10,17 @@
 #include "migrate/checkpoint/checkpointer.pb.h"
 
 namespace drover::checkpoint {
+
+struct JobUser {
+  uid_t uid = 0;
+  gid_t gid = 0;
+  std::vector<gid_t> groups{};
+};
+Result<JobUser> user_of(const Order& order);
+
+/// From root to the user's rights on files, with the capabilities of file_events.h permitted. The
+/// real user stays root, so that the user can neither signal nor trace this process.
+Status act_for(const JobUser& user);
 
 /// From root to the user and groups of the job, unless that is root's. Programs that are executed
 /// get CAP_CHECKPOINT_RESTORE, for /proc/PID/map_files, and if the order says so CAP_SYS_PTRACE.

@@ -14,33 +14,14 @@
 #include "migrate/checkpoint/capabilities.h"
 #include "migrate/checkpoint/criu.pb.h"
 #include "migrate/checkpoint/file_contents.h"
+#include "migrate/checkpoint/sized_records.h"
+#include "migrate/checkpoint/survey.h"
 
 namespace drover::checkpoint {
 namespace {
 
-/// An image is two magic numbers and records, each after its size. All three have 32 bits.
-constexpr std::size_t kMagicBytes = 8;
-constexpr std::size_t kLargestImage = std::size_t{256} << 20;
 constexpr std::uint32_t kRegularFile = 1;  // REG of fdinfo.proto
 constexpr std::uint32_t kGhostFile = 1;    // GHOST of remap-file-path.proto
-
-std::string record_text(const google::protobuf::MessageLite& record) {
-  const auto size = static_cast<std::uint32_t>(record.ByteSizeLong());
-  return std::string(reinterpret_cast<const char*>(&size), sizeof size) +
-         record.SerializeAsString();
-}
-
-/// Takes one from the beginning of `text`.
-bool take_record(std::string_view& text, google::protobuf::MessageLite& record) {
-  std::uint32_t size = 0;
-  if (text.size() < sizeof size) return false;
-  std::memcpy(&size, text.data(), sizeof size);
-  text.remove_prefix(sizeof size);
-  if (size > text.size() || !record.ParseFromArray(text.data(), static_cast<int>(size)))
-    return false;
-  text.remove_prefix(size);
-  return true;
-}
 
 template <class Record>
 struct Image {
@@ -95,13 +76,26 @@ criu::File handed_file(std::uint32_t id, unsigned stream) {
   regular.set_id(id);
   regular.set_flags(0);
   regular.set_position(0);
-  regular.set_name("/" + stream_key(stream));
+  regular.set_name(stream == kNoStream ? "/" : "/" + stream_key(stream));
   // CRIU requires all of them.
   for (const auto set :
        {&criu::SignalOwner::set_uid, &criu::SignalOwner::set_euid, &criu::SignalOwner::set_signal,
         &criu::SignalOwner::set_pid_type, &criu::SignalOwner::set_pid})
     (regular.mutable_owner()->*set)(0);
   return file;
+}
+
+/// The files have been compared already, and with more care than CRIU takes.
+void use_checked_files(Image<criu::File>& files,
+                       const std::map<std::string, std::string>& programs) {
+  for (criu::File& file : files.records) {
+    if (!file.has_regular()) continue;
+    criu::RegularFile& regular = *file.mutable_regular();
+    regular.clear_size();
+    regular.clear_mode();
+    if (const auto copy = programs.find(regular.name()); copy != programs.end())
+      regular.set_name(copy->second);
+  }
 }
 
 pid_t first_of_free_pids(const std::vector<criu::TreeEntry>& tree) {
@@ -122,7 +116,8 @@ class Adapter {
   Adapter(const Checkpoint& checkpoint, const std::string& into)
       : checkpoint_(checkpoint), into_(into) {}
 
-  Result<pid_t> run(const std::vector<StreamUse>& streams);
+  Result<pid_t> run(const std::vector<StreamUse>& streams,
+                    const std::map<std::string, std::string>& programs);
 
  private:
   Status adapt_part(const std::string& name);
@@ -144,10 +139,12 @@ class Adapter {
   std::set<std::string> written_;
 };
 
-Result<pid_t> Adapter::run(const std::vector<StreamUse>& streams) {
+Result<pid_t> Adapter::run(const std::vector<StreamUse>& streams,
+                           const std::map<std::string, std::string>& programs) {
   DROVER_TRY(auto files, read<criu::File>("files.img"));
   DROVER_CHECK(replace_streams(streams, files));
   name_external(files);
+  use_checked_files(files, programs);
   DROVER_CHECK(relocate_deleted(files));
   DROVER_CHECK(write(files));
   for (const std::string& name : parts("")) DROVER_CHECK(adapt_part(name));
@@ -290,8 +287,9 @@ Result<NamedFile> Adapter::create(const std::string& name) {
 std::string stream_key(unsigned stream) { return "drover-stream-" + std::to_string(stream); }
 
 Result<pid_t> adapt_images(const Checkpoint& checkpoint, const std::vector<StreamUse>& streams,
+                           const std::map<std::string, std::string>& programs,
                            const std::string& into) {
-  return Adapter(checkpoint, into).run(streams);
+  return Adapter(checkpoint, into).run(streams, programs);
 }
 
 }  // namespace drover::checkpoint

@@ -20,6 +20,7 @@
 #include "migrate/checkpoint/file_contents.h"
 #include "migrate/checkpoint/images.h"
 #include "migrate/checkpoint/namespaces.h"
+#include "migrate/checkpoint/paths.h"
 #include "migrate/process_status.h"
 
 namespace drover::checkpoint {
@@ -98,6 +99,9 @@ Status JobInit::restore() {
 // The fdinfo of a pidfd has the pid that the process has for the /proc through which it is read.
 Status JobInit::ask_to_run(pid_t root) {
   root_ = root;
+  // Only now: had CRIU failed, the next restart would have needed the old logs.
+  DROVER_CHECK(ChangeLogs(parent_path(checkpoint_.path))
+                   .begin(checkpoint_.manifest.change_log(), settings_.next_log));
   DROVER_TRY(const OwnedFd pidfd, open_pidfd(root));
   DROVER_TRY(std::string info,
              read_proc_file(outer_proc_, "self/fdinfo/" + std::to_string(pidfd.get())));

@@ -8,14 +8,16 @@
 
 #include "common/local/socket.h"
 #include "common/result.h"
+#include "migrate/checkpoint/change_log.h"
 #include "migrate/checkpoint/store.h"
 
 namespace drover::checkpoint {
 
 struct InitSettings {
   std::string criu;
-  std::string images;  ///< the store's draft, with adapted images
-  pid_t free_pid = 0;  ///< from which on CRIU's own processes are in nobody's way
+  std::string images;     ///< the store's draft, with adapted images
+  pid_t free_pid = 0;     ///< from which on CRIU's own processes are in nobody's way
+  ChangeRecord next_log;  ///< of the RollbackPlan
 };
 
 /// For the caller of make_namespaces: starts the init, and passes signals on to the job until that

@@ -18,8 +18,8 @@ bool stderr_is_job_file(const Manifest& manifest) {
   if (::fstat(STDERR_FILENO, &ours) < 0 || !S_ISREG(ours.st_mode)) return false;
   return std::ranges::any_of(manifest.files(), [&](const JobFile& file) {
     struct stat its {};
-    return ::stat(file.path().c_str(), &its) == 0 && its.st_dev == ours.st_dev &&
-           its.st_ino == ours.st_ino;
+    return !file.closed() && !file.outside() && ::stat(file.path().c_str(), &its) == 0 &&
+           its.st_dev == ours.st_dev && its.st_ino == ours.st_ino;
   });
 }
 

@@ -17,6 +17,7 @@
 #include "migrate/checkpoint/images.h"
 #include "migrate/checkpoint/job_init.h"
 #include "migrate/checkpoint/namespaces.h"
+#include "migrate/checkpoint/restart_check.h"
 #include "migrate/checkpoint/restart_note.h"
 #include "migrate/checkpoint/store.h"
 #include "migrate/checkpoint/survey.h"
@@ -80,16 +81,18 @@ std::string unused_name(const std::string& stem) {
 }
 
 Status roll_back(const restart::Order& order, const Checkpoint& checkpoint,
-                 const FileRollback& rollback, const std::vector<StreamUse>& streams) {
-  const std::string kept = unused_name(order.directory() + "/checkpoint.undone-");
+                 const CheckedRestart& checked, const std::vector<StreamUse>& streams) {
+  const std::string kept = unused_name(order.directory() + "/" + kUndonePrefix);
   const std::time_t taken = checkpoint.manifest.taken_ns() / 1'000'000'000;
   write_restart_note(
       order.directory(), checkpoint.manifest,
       fmt::format("{}restarting {} from its checkpoint of {:%F %T}{}",
                   order.lost_on().empty() ? "" : order.lost_on() + " is lost; ",
                   checkpoint.manifest.command(), fmt::localtime(taken),
-                  rollback.keeps_something() ? "; what it wrote since is in " + kept : ""));
-  DROVER_CHECK(rollback.apply(kept));
+                  keeps_something(checked.files) ? "; what it wrote since is in " + kept : ""));
+  for (const std::string& note : checked.notes)
+    write_restart_note(order.directory(), checkpoint.manifest, note);
+  DROVER_CHECK(roll_back_files(checkpoint, checked.files, kept));
   for (const StreamUse& use : streams)
     if (!use.path().empty() &&
         ::lseek(static_cast<int>(use.stream()), static_cast<off_t>(use.position()), SEEK_SET) < 0)
@@ -105,13 +108,15 @@ Status restore_job(const restart::Order& order, LocalSocket& mosrun) {
   const Manifest& manifest = checkpoint.manifest;
   DROVER_CHECK(check_cpu(manifest, CpuProfile::decode(field_bytes(order.cpu()))));
   DROVER_CHECK(check_streams_unused(order, manifest));
-  DROVER_TRY(const FileRollback rollback, FileRollback::plan(checkpoint));
+  DROVER_TRY(const CheckedRestart checked, check_restart(order, checkpoint));
+  DROVER_TRY(const auto programs, provide_programs(checkpoint, checked.files));
   const std::vector<StreamUse> streams = streams_to_replace(manifest);
   DROVER_TRY(const std::string images, store.begin_draft());
-  DROVER_TRY(const pid_t free_pid, adapt_images(checkpoint, streams, images));
+  DROVER_TRY(const pid_t free_pid, adapt_images(checkpoint, streams, programs, images));
   DROVER_CHECK(make_namespaces({manifest.monotonic_ns(), manifest.boottime_ns()}));
-  DROVER_CHECK(roll_back(order, checkpoint, rollback, streams));
-  return run_job_init({order.criu(), images, free_pid}, checkpoint, std::move(store), mosrun);
+  DROVER_CHECK(roll_back(order, checkpoint, checked, streams));
+  return run_job_init({order.criu(), images, free_pid, checked.files.next_log}, checkpoint,
+                      std::move(store), mosrun);
 }
 
 Status check_cpu(const Manifest& manifest, CpuProfile node) {

@@ -11,6 +11,7 @@
 #include "common/local/messages.h"
 #include "migrate/checkpoint/criu.h"
 #include "migrate/checkpoint/file_contents.h"
+#include "migrate/checkpoint/survey.h"
 
 namespace drover::checkpoint {
 namespace {
@@ -66,21 +67,22 @@ Result<Manifest> decode_manifest(std::string_view text) {
   for (const Part& part : manifest.parts())
     if (part.name().find('/') != std::string::npos) return damaged;
   for (const StreamUse& use : manifest.streams())
-    if (use.stream() > 2) return damaged;
+    if (use.stream() > kNoStream) return damaged;
   return manifest;
+}
+
+Checkpoint latest_checkpoint(const std::string& directory) {
+  for (const std::uint64_t number : checkpoint_numbers(directory)) {
+    const std::string path = checkpoint_path(directory, number);
+    if (auto manifest = read_manifest(path)) return {number, path, *std::move(manifest)};
+  }
+  return {};
 }
 
 Result<Store> Store::open(const std::string& directory) {
   DROVER_CHECK(check_own_directory(directory));
   DROVER_TRY(OwnedFd lock, lock_directory(directory));
   return Store(directory, std::move(lock));
-}
-
-std::optional<Manifest> Store::latest_manifest() const {
-  for (const std::uint64_t number : checkpoint_numbers(directory_))
-    if (auto manifest = read_manifest(checkpoint_path(directory_, number)))
-      return *std::move(manifest);
-  return std::nullopt;
 }
 
 Result<Checkpoint> Store::verify(std::uint64_t number) const {

@@ -6,7 +6,6 @@
 #pragma once
 
 #include <cstdint>
-#include <optional>
 #include <string>
 #include <string_view>
 
@@ -16,7 +15,8 @@
 
 namespace drover::checkpoint {
 
-inline constexpr std::uint32_t kManifestVersion = 1;
+inline constexpr std::uint32_t kManifestVersion = 2;
+inline constexpr std::uint32_t kFirstWithChangeLog = 2;
 
 std::string encode_manifest(const Manifest& manifest);
 /// kMalformed if it is damaged; kRefused if it is of a later version.
@@ -28,14 +28,15 @@ struct Checkpoint {
   Manifest manifest;
 };
 
+/// The newest whose manifest can be read, whatever has become of its parts; or one with number 0.
+Checkpoint latest_checkpoint(const std::string& directory);
+
 class Store {
  public:
   /// Waits until no other process of this machine has a Store of `directory`.
   static Result<Store> open(const std::string& directory);
 
   const std::string& directory() const { return directory_; }
-  /// The newest manifest that can be read, whatever has become of its parts.
-  std::optional<Manifest> latest_manifest() const;
   /// Reads all of it: an error unless it is as it was written.
   Result<Checkpoint> verify(std::uint64_t number) const;
 

@@ -4,23 +4,27 @@
 #include <fmt/format.h>
 #include <linux/magic.h>
 #include <linux/major.h>
+#include <poll.h>
+#include <sys/mman.h>
 #include <sys/stat.h>
 #include <sys/statfs.h>
+#include <sys/syscall.h>
 #include <sys/sysmacros.h>
 #include <sys/xattr.h>
 #include <unistd.h>
 
 #include <algorithm>
 #include <array>
-#include <filesystem>
 #include <optional>
 
 #include "common/process/inner_ids.h"
 #include "common/process/memory_map.h"
 #include "common/process/proc_status.h"
+#include "migrate/checkpoint/paths.h"
 #include "migrate/process_status.h"
 #include "migrate/process_tree.h"
 #include "remote-syscall/home/descriptors.h"
+#include "remote-syscall/home/mount_table.h"
 
 namespace drover::checkpoint {
 namespace {
@@ -54,11 +58,6 @@ struct Opened {
   }
 };
 
-std::string link_target(const std::string& link) {
-  std::error_code ignored;
-  return std::filesystem::read_symlink(link, ignored);
-}
-
 Result<Opened> look_at_descriptor(pid_t pid, int fd) {
   Opened opened{fd, fmt::format("/proc/{}/fd/{}", pid, fd), {}};
   opened.target = link_target(opened.link);
@@ -72,12 +71,19 @@ Result<Opened> look_at_descriptor(pid_t pid, int fd) {
   return opened;
 }
 
-/// Its contents are made up when they are read.
-bool is_of_kernel(const std::string& path) {
-  struct statfs system {};
-  if (::statfs(path.c_str(), &system) < 0) return false;
-  return system.f_type == PROC_SUPER_MAGIC || system.f_type == SYSFS_MAGIC ||
-         system.f_type == CGROUP_SUPER_MAGIC || system.f_type == CGROUP2_SUPER_MAGIC;
+/// What poll(2) says of it. Not to know is like data that waits.
+int poll_descriptor(pid_t pid, int fd) {
+  const auto process = open_pidfd(pid);
+  const OwnedFd same(process ? static_cast<int>(::syscall(SYS_pidfd_getfd, process->get(), fd, 0))
+                             : -1);
+  pollfd state{same.get(), POLLIN, 0};
+  return same && ::poll(&state, 1, 0) >= 0 ? state.revents : POLLIN;
+}
+
+/// As after a shell's process substitution: it is going to be used.
+bool is_named_in_arguments(pid_t pid, int fd) {
+  const auto arguments = read_proc_file(fmt::format("/proc/{}/cmdline", pid));
+  return arguments && arguments->find(fmt::format("/fd/{}", fd) + '\0') != std::string::npos;
 }
 
 bool is_unix_socket(const std::string& link) {
@@ -86,8 +92,15 @@ bool is_unix_socket(const std::string& link) {
   return std::string_view(name.data()).starts_with("UNIX");
 }
 
-/// https://criu.org/External_resources. A stream that is a file needs one, too: after a restart it
-/// is on a mount that the job's namespace does not have.
+bool sees_mount(pid_t pid, std::uint64_t mount) {
+  MountTable mounts(pid);
+  mounts.refresh();
+  return mounts.kind_of(mount) != MountTable::Kind::kUnknown;
+}
+
+/// https://criu.org/External_resources. A stream that is a file needs one after a restart, when it
+/// is on a mount that the job's namespace does not have. It gets none before: on overlayfs the key
+/// can also be that of a directory or a library.
 std::string external_key(const Opened& opened) {
   const struct stat& status = opened.status;
   if (S_ISSOCK(status.st_mode)) return fmt::format("unix[{}]", status.st_ino);
@@ -104,6 +117,8 @@ class Surveyor {
  private:
   Status add_descriptor(const Opened& opened);
   Status add_file(const Opened& opened, std::optional<StreamUse> stream);
+  void add_outside_pipe(const Opened& opened, std::uint32_t stream);
+  void add_if_silly_renamed(const std::string& path, const std::string& link);
   Status add_mapping(const MemoryArea& area);
   std::optional<StreamUse> as_stream(const Opened& opened) const;
 
@@ -147,15 +162,21 @@ Status Surveyor::add_descriptor(const Opened& opened) {
   // As a here-document: CRIU saves its contents.
   if (S_ISREG(mode) && opened.is_deleted() && !opened.writes()) return {};
   const auto stream = as_stream(opened);
-  if (stream) survey_.external.emplace(external_key(opened), opened.target);
-  if (S_ISREG(mode) && !opened.is_deleted()) return add_file(opened, stream);
+  const bool is_inherited =
+      std::ranges::any_of(plan_.inherited(), [&](const auto& one) { return opened.is(one); });
+  if ((S_ISFIFO(mode) || S_ISSOCK(mode)) && (stream || is_inherited)) {
+    add_outside_pipe(opened, stream ? stream->stream() : kNoStream);
+    return {};
+  }
+  const bool is_file = S_ISREG(mode) && !opened.is_deleted();
+  if (stream && (!is_file || !sees_mount(pid_, opened.mount)))
+    survey_.external.emplace(external_key(opened), opened.target);
+  if (is_file) return add_file(opened, stream);
   // /dev/null stays what it is.
   if (stream && (!S_ISCHR(mode) || opened.is_terminal())) {
     survey_.streams.push_back(*stream);
     return {};
   }
-  if (std::ranges::any_of(plan_.inherited(), [&](const auto& one) { return opened.is(one); }))
-    return unmovable(fmt::format("shares descriptor {} with a process outside the job", opened.fd));
   if (S_ISBLK(mode) || (S_ISCHR(mode) && major(opened.status.st_rdev) != MEM_MAJOR))
     return unmovable("has the device " + opened.target + " open");
   const bool is_named = opened.target.starts_with('/') && !opened.is_deleted();
@@ -169,8 +190,12 @@ Status Surveyor::add_file(const Opened& opened, std::optional<StreamUse> stream)
   if (opened.target.ends_with(" (deleted)") && ::access(opened.target.c_str(), F_OK) != 0)
     return unmovable("has " + opened.target + " open, which still has another name");
   FileUse& use = survey_.files[opened.target];
-  const bool extends = (opened.flags & O_APPEND) != 0 ||
-                       opened.position == static_cast<std::uint64_t>(opened.status.st_size);
+  add_if_silly_renamed(opened.target, opened.link);
+  const bool appends = (opened.flags & O_APPEND) != 0;
+  const bool extends =
+      appends || ((opened.flags & O_ACCMODE) == O_WRONLY &&
+                  opened.position == static_cast<std::uint64_t>(opened.status.st_size));
+  use.has_offset = use.has_offset || (opened.writes() && !appends);
   use.written = use.written || opened.writes();
   use.in_place = use.in_place || (opened.writes() && !extends);
   if (stream) {
@@ -181,6 +206,30 @@ Status Surveyor::add_file(const Opened& opened, std::optional<StreamUse> stream)
   return {};
 }
 
+void Surveyor::add_outside_pipe(const Opened& opened, std::uint32_t stream) {
+  const int state = poll_descriptor(pid_, opened.fd);
+  if (opened.target.starts_with("pipe:") && (state & POLLHUP) != 0) return;
+  survey_.external.emplace(external_key(opened), opened.target);
+  StreamUse& use = survey_.streams.emplace_back();
+  use.set_pid(inner_pid_);
+  use.set_fd(opened.fd);
+  use.set_stream(stream);
+  use.set_inode(opened.status.st_ino);
+  use.set_socket(S_ISSOCK(opened.status.st_mode));
+  use.set_has_data((state & POLLIN) != 0 ||
+                   (stream == kNoStream && is_named_in_arguments(pid_, opened.fd)));
+}
+
+// CRIU dumps such a file only with link_remap (check_path_remap in its files-reg.c): a hard link,
+// which the job goes on changing, and which the first restore removes. We keep a copy instead.
+void Surveyor::add_if_silly_renamed(const std::string& path, const std::string& link) {
+  struct statx status {};
+  if (is_silly_renamed(path) &&
+      ::statx(AT_FDCWD, link.c_str(), 0, STATX_INO | STATX_MNT_ID, &status) == 0)
+    survey_.external.emplace(fmt::format("file[{:x}:{:x}]", status.stx_mnt_id, status.stx_ino),
+                             path);
+}
+
 Status Surveyor::add_mapping(const MemoryArea& area) {
   if (!area.file_backed() || area.name == "/dev/zero" || area.name.starts_with("[anon")) return {};
   if (area.name.starts_with("/SYSV")) return unmovable("uses System V shared memory");
@@ -188,13 +237,16 @@ Status Surveyor::add_mapping(const MemoryArea& area) {
   if (!area.name.starts_with('/') || is_device) return unmovable("has mapped " + area.name);
   if (area.deleted) return {};  // CRIU saves its contents
   FileUse& use = survey_.files[area.name];
-  if (!area.shared) return {};
-  // The link has the mode that the file was opened with: mprotect(2) may allow that much.
+  use.executed = use.executed || (area.protection & PROT_EXEC) != 0;
   const std::string link = fmt::format("/proc/{}/map_files/{:x}-{:x}", pid_,
                                        area.range.start.value(), area.range.end.value());
+  add_if_silly_renamed(area.name, link);
+  if (!area.shared) return {};
+  // The link has the mode that the file was opened with: mprotect(2) may allow that much.
   struct stat status {};
   if (::lstat(link.c_str(), &status) < 0) return errno_error(link);
-  if ((status.st_mode & S_IWUSR) != 0) use.written = use.in_place = true;
+  if ((status.st_mode & S_IWUSR) != 0)
+    use.written = use.in_place = use.has_offset = use.mapped = true;
   return {};
 }
 
@@ -216,6 +268,20 @@ std::optional<StreamUse> Surveyor::as_stream(const Opened& opened) const {
 }
 
 }  // namespace
+
+JobFile::Kind kind_of_mode(mode_t mode) {
+  if (S_ISREG(mode)) return JobFile::REGULAR;
+  if (S_ISDIR(mode)) return JobFile::DIRECTORY;
+  if (S_ISFIFO(mode)) return JobFile::FIFO;
+  return S_ISLNK(mode) ? JobFile::SYMLINK : JobFile::OTHER;
+}
+
+bool is_of_kernel(const std::string& path) {
+  struct statfs system {};
+  if (::statfs(path.c_str(), &system) < 0) return false;
+  return system.f_type == PROC_SUPER_MAGIC || system.f_type == SYSFS_MAGIC ||
+         system.f_type == CGROUP_SUPER_MAGIC || system.f_type == CGROUP2_SUPER_MAGIC;
+}
 
 Result<Survey> survey_job(pid_t root, const local::CheckpointPlan& plan, bool are_frozen) {
   Survey survey;
@@ -256,7 +322,7 @@ std::set<std::string> shared_with_others(pid_t root, const std::map<std::string,
       struct stat status {};
       if (file == files.end() || ::lstat(link.c_str(), &status) < 0) continue;
       const bool both_write = file->second.written && (status.st_mode & S_IWUSR) != 0;
-      if (!both_write && file->second.kind != JobFile::FIFO) continue;
+      if (!both_write && (file->second.kind != JobFile::FIFO || file->second.closed)) continue;
       // One that has ended by now may have been the job's.
       if (!descends_from(pid, root) && !descends_from(root, pid) && read_process(pid))
         shared.insert(file->first);

@@ -19,10 +19,27 @@ namespace drover::checkpoint {
 /// Of open(2): a stream that differs in these cannot stand in for the job's.
 inline constexpr int kComparedFlags = O_ACCMODE | O_APPEND;
 
+/// As StreamUse::stream: a pipe or socket that mosrun had beside its standard streams.
+inline constexpr std::uint32_t kNoStream = 3;
+
+JobFile::Kind kind_of_mode(mode_t mode);
+/// Whether its contents are made up when they are read.
+bool is_of_kernel(const std::string& path);
+
 struct FileUse {
   JobFile::Kind kind = JobFile::REGULAR;
   bool written = false;
-  bool in_place = false;  ///< not only at its end
+  bool in_place = false;    ///< not only at its end
+  bool has_offset = false;  ///< not only with O_APPEND
+  bool mapped = false;      ///< for writing
+  bool executed = false;
+  bool closed = false;  ///< as in a JobFile, like the next two
+  bool own = false;
+  bool listed = false;
+  /// The job has had it open for writing since the last checkpoint, and no write was seen. On
+  /// tmpfs, one through a mapping may leave its times as they are.
+  bool was_perhaps_mapped = false;
+  bool is_near = false;  ///< in one of the job's directories, and not hidden
   /// The descriptors for it, if it is one of mosrun's standard streams.
   std::vector<StreamUse> streams{};
 };

@@ -106,6 +106,12 @@ class Desk:
         self.run(f"kill -KILL {' '.join(str(one['pid']) for one in self.processes())}", check=False)
         job.wait(timeout=20)
 
+    def reboot(self) -> None:
+        """A crash of the node."""
+        self.lab.kill(self.node)
+        self.lab.start(self.node)
+        wait_until(lambda: self.lab.status()[self.node]["daemon"], what="migrated answers")
+
     def checkpointed_count(self):
         """A job that was checkpointed at 50, and killed at 99."""
         job = self.start_counting()

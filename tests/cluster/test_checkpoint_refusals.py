@@ -36,7 +36,7 @@ def test_a_changed_file_stops_the_restart_with_its_name(desk):
     desk.count_on()
     desk.kill(job)
     desk.run("cp -p 'in put' old; echo INPUT > 'in put'; touch -r old 'in put'")
-    assert desk.refused("mosrun -R ckpt") == f"mosrun: {desk.path}/in put has changed since the checkpoint"
+    assert desk.refused("mosrun -R ckpt").startswith(f"mosrun: {desk.path}/in put has changed since the checkpoint")
     assert desk.read("out") == COUNTED[:-4]
     desk.run("cp old 'in put'")
     finishes_well(desk, desk.start("exec mosrun -R ckpt"))
@@ -50,9 +50,9 @@ def test_a_file_that_another_process_writes_too_is_not_cut_back(desk):
     desk.count_on()
     desk.kill(job)
     desk.run("echo theirs >> log")
-    assert desk.refused("mosrun -R ckpt") == f"mosrun: {desk.path}/log has changed since the checkpoint"
     # As standard output such a file is like a pipe.
-    assert desk.out(": > log; touch go; mosrun -R ckpt").startswith("51\n")
+    assert desk.out("touch go; mosrun -R ckpt").startswith("51\n")
+    assert desk.read("log") == "theirs\n"
     assert desk.read("out") == COUNTED[:-4]
 
 
@@ -60,7 +60,7 @@ def test_a_file_is_not_cut_back_under_a_writer_that_has_come_since(desk):
     desk.checkpointed_count()
     desk.start("exec 3>> out; echo ready; exec sleep 100").stdout.readline()
     said = desk.refused("mosrun -R ckpt")
-    assert said.endswith("/out has changed since the checkpoint, and another process is writing it")
+    assert "/out has changed since the checkpoint, and another process is writing it" in said
 
 
 @pytest.mark.parametrize("before, why", [
@@ -82,8 +82,8 @@ def test_what_cannot_be_dumped_is_said_once(desk, before, why):
     assert job.stderr.read() == ""
 
 
-def test_a_pipe_from_outside_is_an_obstacle(desk):
-    desk.start("sleep 100 | mosrun -C ckpt python3 count.py 3<&0 < /dev/null > out")
+def test_a_pipe_from_outside_that_brings_data_is_an_obstacle(desk):
+    desk.start("yes | mosrun -C ckpt python3 count.py 3<&0 < /dev/null > out")
     desk.await_text("out", "50\n")
     assert "shares descriptor 3 with a process outside the job" in desk.refused(f"mosctl checkpoint {desk.first()}")
 
@@ -96,7 +96,8 @@ def test_a_full_disk_costs_neither_the_job_nor_its_checkpoints(desk):
     pid = desk.first()
     assert desk.refused(f"mosctl checkpoint --stop {pid}") == \
         f"mosctl: {pid}: cannot checkpoint: {desk.path}/ckpt: No space left on device"
-    assert desk.out("ls ckpt").split() == ["checkpoint-1", "checkpoint.lock", "checkpoint.log", "filler"]
+    assert desk.out("ls ckpt").split() == \
+        ["checkpoint-1", "checkpoint.changes", "checkpoint.lock", "checkpoint.log", "filler"]
     finishes_well(desk, job)
 
 
@@ -200,7 +201,7 @@ def test_without_criu_the_start_says_what_to_install(lab):
     ("-C d -A -1 true", "-A"), ("-C d -A nan true", "-A: nan"), ("--on-loss=restart true", "requires -C"),
     ("-R d true", "true: -R takes no program"), ("-R d -C d", "mutually exclusive"), ("-C '' true", "invalid value"),
     ("-R nowhere", "nowhere: No such file or directory"), ("-R .", "has no checkpoint"),
-    ("-C count.py true", "count.py"),
+    ("-C count.py true", "count.py"), ("--force -C d true", "--force requires -R"),
 ])
 def test_wrong_options_get_one_line(desk, arguments, words):
     assert words in desk.refused(f"mosrun {arguments}")

@@ -99,6 +99,7 @@ while not os.path.exists("go"):
 
 def test_it_is_restarted_on_another_node_that_has_the_same_files(desk):
     desk.checkpointed_count()
+    desk.run("flock ckpt/checkpoint.changes/1 true")  # until the end of the job is in its log
     packed = desk.lab.exec("n1", ["tar", "-C", "/", "-c", desk.path[1:]], text=False).stdout
     desk.lab.exec("n2", ["tar", "-C", "/", "-x"], input=packed, text=False)
     desk.node = "n2"

@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from kept_commands import COUNTED, Desk
 from lab import BIN, Lab, wait_until
 from mapping_job import MappingJob, meet_an_older_node
 from numbered_job import NumberedJob
@@ -179,3 +180,15 @@ def test_old_programs_refuse_what_a_new_daemon_has_agreed(lab):
     tour(lab, [job])
     job.finish()
     nothing_is_left(lab)
+
+
+@pytest.mark.skipif(not (OLD / "checkpointer").exists(), reason="the release takes no checkpoints")
+def test_a_checkpoint_of_the_release_is_restarted_and_followed_by_ours(lab):
+    desk = Desk(lab(1, trees=False, bin_of={"n1": OLD}))
+    desk.checkpointed_count()
+    exchange(desk.lab, "n1", OURS)
+    again = desk.start("exec mosrun -R ckpt")
+    desk.checkpoint("--stop")
+    again.wait(timeout=20)
+    desk.run("touch go; mosrun -R ckpt")
+    assert desk.read("out") == COUNTED

@@ -70,7 +70,7 @@ open("used", "w").write("yes")
 await_file("go")
 """)
     # The pipe of its input is the user's own, and that of its output root's.
-    job = desk.start(f"printf 'one\\ntwo\\n' | mosrun -C ckpt {RESTARTS} python3 pipes.py")
+    job = desk.start(f"yes one | mosrun -C ckpt {RESTARTS} python3 pipes.py")
     assert job.stdout.readline() == "one\n"
     desk.checkpoint()
     first = desk.first()
@@ -141,4 +141,5 @@ def test_the_commands_of_a_file_are_restarted_each_by_itself(lab):
     assert "line-2 has checkpoints: use --resume" in desk.run("mosrun -C ckpt -S 1 commands", check=False).stderr
     done = desk.run(f"touch go; mosrun {options} --resume commands")
     assert done.stdout == COUNTED
-    assert desk.out("ls ckpt") == "checkpoint.lock"
+    assert desk.out("cd ckpt; ls -d * */*").split() == \
+        ["checkpoint.lock", "line-2", "line-2/checkpoint.undone-1", "line-2/checkpoint.undone-2"]

@@ -11,11 +11,15 @@
 #include "common/local/checkpoint_directory.h"
 #include "common/local/messages.h"
 #include "common/protocol.h"
+#include "migrate/checkpoint/change_writer.h"
 #include "migrate/checkpoint/criu.h"
+#include "migrate/checkpoint/criu_limits.h"
 #include "migrate/checkpoint/criu_program.h"
 #include "migrate/checkpoint/file_records.h"
 #include "migrate/checkpoint/file_rollback.h"
+#include "migrate/checkpoint/paths.h"
 #include "migrate/checkpoint/restore.h"
+#include "migrate/checkpoint/sized_records.h"
 #include "migrate/checkpoint/store.h"
 #include "tests/unit/common_cpus.h"
 
@@ -59,20 +63,24 @@ class Checkpoints : public ::testing::Test {
       const Survey& survey, const std::set<std::string>& shared = {},
       const std::function<void()>& between = [] {}) {
     DROVER_TRY(const std::string draft, store_->begin_draft());
-    FileRecords files;
-    files.read_ahead(survey);
+    FileRecords files(draft, latest_checkpoint(top_));
+    files.read_ahead(survey, /*began_ns=*/0);
     between();
-    DROVER_CHECK(files.take(survey, draft, /*began_ns=*/0));
+    DROVER_CHECK(files.take(survey));
     Manifest manifest;
-    DROVER_CHECK(files.finish(shared, store_->latest_manifest().value_or(Manifest()), manifest));
+    DROVER_CHECK(files.finish(shared, manifest));
     DROVER_CHECK(store_->commit_draft(manifest));
     return store_->verify(checkpoint_numbers(top_).front());
   }
 
   Status roll_back(const Checkpoint& checkpoint) {
     fs::remove_all(kept());
-    DROVER_TRY(const FileRollback rollback, FileRollback::plan(checkpoint));
-    return rollback.apply(kept());
+    Changes none;
+    none.is_complete = true;
+    none.until_ns = INT64_MAX;
+    const RollbackPlan plan = plan_rollback(checkpoint.manifest, none, /*boot_ns=*/0);
+    if (!plan.obstacles.empty()) return refusal(plan.obstacles.front());
+    return roll_back_files(checkpoint, plan, kept());
   }
   std::string kept() const { return top_ + "/kept"; }
 
@@ -120,7 +128,7 @@ TEST_F(Checkpoints, FilesAreRolledBackWhollyOrNotAtAll) {
     for (int i = 0; i < 3; ++i) {
       const std::string path = top_ + "/file" + std::to_string(i);
       put(path, then[path] = text());
-      survey.files[path].written = dice() % 4 != 0;
+      survey.files[path].written = survey.files[path].has_offset = dice() % 4 != 0;
       if (survey.files[path].written && dice() % 5 == 0) shared.insert(path);
     }
     const auto checkpoint = take(survey, shared);
@@ -132,8 +140,8 @@ TEST_F(Checkpoints, FilesAreRolledBackWhollyOrNotAtAll) {
       const std::array<Contents, 5> choices = {before, before, *before + text(), text(), {}};
       const Contents& now = since[path] = choices.at(dice() % choices.size());
       put(path, now);
-      can = can &&
-            (now == before || (!shared.contains(path) && (survey.files[path].written || !now)));
+      can = can && (now == before || (!now && is_temporary(path)) ||
+                    (!shared.contains(path) && (survey.files[path].written || !now)));
     }
     const Status rolled_back = roll_back(*checkpoint);
     ASSERT_EQ(rolled_back.ok(), can);
@@ -153,7 +161,7 @@ TEST_F(Checkpoints, FilesAreRolledBackWhollyOrNotAtAll) {
 
 TEST_F(Checkpoints, ALargeFileIsCutBackButNotIfItWasOverwritten) {
   const std::string path = top_ + "/large";
-  const std::string begun(FileRecords::kLargestCopy + 1, 'a');
+  const std::string begun(FileRecords::kLargestExtended + 1, 'a');
   put(path, begun);
   Survey survey;
   survey.files[path].written = true;
@@ -165,7 +173,41 @@ TEST_F(Checkpoints, ALargeFileIsCutBackButNotIfItWasOverwritten) {
   EXPECT_EQ(fs::file_size(path), begun.size() + 1);
   EXPECT_EQ(contents_of(kept() + path + ".tail"), "c");
   put(path, "x" + begun.substr(1) + "bc");
-  EXPECT_EQ(roll_back(*checkpoint).error().message(), path + " has changed since the checkpoint");
+  EXPECT_EQ(roll_back(*checkpoint).error().message(),
+            path + " was overwritten since the checkpoint, which has no copy");
+}
+
+TEST_F(Checkpoints, AChangeLogThatIsCutShortSaysHowFarItGoes) {
+  const ChangeLogs logs(top_);
+  ASSERT_TRUE(logs.begin(1, {}));
+  const std::string path = logs.open(1)->path;
+  constexpr int kRecords = 3;
+  {
+    ChangeWriter writer(*logs.open(1), {});
+    for (int time = 1; time <= kRecords; ++time) {
+      writer.add_own("/file" + std::to_string(time), Change::CREATED);
+      writer.next().set_ended(time == kRecords);
+      writer.write(time);
+    }
+  }
+  const std::string whole = contents_of(path).value_or("");
+  for (std::size_t size = 0; size <= whole.size(); ++size)
+    for (const std::size_t zeros : {0, 100}) {
+      put(path, whole.substr(0, size) + std::string(zeros, '\0'));
+      const Changes changes = logs.read_from(1);
+      EXPECT_EQ(changes.is_complete, size == whole.size()) << size;
+      EXPECT_EQ(std::ssize(changes.paths), changes.until_ns) << size;
+    }
+}
+
+TEST_F(Checkpoints, ADumpWithTilesOfAmxIsRefused) {
+  for (const std::uint64_t components : {0x2e7, 0x602e7}) {
+    criu::Core core;
+    core.mutable_registers()->mutable_floating_point()->mutable_extended()->set_components(
+        components);
+    put(top_ + "/core-7.img", "12345678" + record_text(core));
+    EXPECT_EQ(check_registers(top_).ok(), components == 0x2e7);
+  }
 }
 
 Status restart_on(const std::string& node, const std::string& home,

@@ -32,6 +32,7 @@ Status checkpoint_one(const Options& options, int pid) {
                 {"bytes", taken.bytes()},
                 {"freeze_s", freeze_s},
                 {"duration_s", static_cast<double>(taken.duration_ns()) / 1e9},
+                {"warning", taken.warning()},
                 {"stopped", options.yes("stop")}});
   else if (options.yes("stop"))
     fmt::print("{}: stopped at a checkpoint of {}; to restart it: mosrun -R {}\n", pid,
@@ -39,6 +40,8 @@ Status checkpoint_one(const Options& options, int pid) {
   else
     fmt::print("{}: checkpoint of {} in {}, paused {:.2f} s\n", pid, size(taken.bytes()), directory,
                freeze_s);
+  if (!taken.warning().empty() && !options.yes("json"))
+    fmt::print(stderr, "mosctl: {}: checkpoint taken, but {}\n", pid, printable(taken.warning()));
   return {};
 }
 

@@ -192,8 +192,13 @@ Result<bool> prepare_command_directory(const std::string& directory, const std::
 }
 
 void remove_command_directory(const std::string& directory) {
+  std::error_code error;
   std::error_code ignored;
-  std::filesystem::remove_all(directory, ignored);
+  for (std::filesystem::directory_iterator at(directory, error), end; !error && at != end;
+       at.increment(error))
+    if (!at->path().filename().string().starts_with(kUndonePrefix))
+      std::filesystem::remove_all(at->path(), ignored);
+  ::rmdir(directory.c_str());
 }
 
 }  // namespace drover::mosrun

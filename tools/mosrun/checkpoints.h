@@ -46,6 +46,7 @@ local::CheckpointPlan plan_of_checkpoints(const JobRequest& job);
 /// in it; an error if there is one that it may not go on from, or that is another command's.
 Result<bool> prepare_command_directory(const std::string& directory, const std::string& command,
                                        bool may_go_on);
+/// What restarts have replaced stays in it.
 void remove_command_directory(const std::string& directory);
 
 }  // namespace drover::mosrun

@@ -197,6 +197,7 @@ Result<JobEnd> Keeper::restart(const std::string& lost_on) {
   order.set_criu(setting_.criu());
   order.set_cpu(setting_.cpu());
   order.set_lost_on(lost_on);
+  order.set_force(request_.forces_restart && lost_on.empty());
   if (streams_)
     for (const std::int64_t used : streams_->used_after_ns()) order.add_used_after_ns(used);
   DROVER_TRY(Place place, choose_place(request_, {"mosrun", "-R", request_.checkpoint_dir}));

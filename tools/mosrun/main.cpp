@@ -54,6 +54,8 @@ Options declare_options() {
             "time between checkpoints (default 30; 0: only on request)"})
       .add({"restart", 'R', OptionKind::kText, "DIR", "",
             "restart the job from its last checkpoint in DIR"})
+      .add({"force", 0, OptionKind::kSwitch, "", "",
+            "with -R or --resume: restart even if the result may be wrong"})
       .add({"keep-memory", 0, OptionKind::kSwitch, "", "",
             "keep the job's memory at home, to resume from if its node is lost"})
       .add({"sync", 0, OptionKind::kSwitch, "", "",
@@ -76,6 +78,11 @@ Status add_checkpoints(const Options& options, JobRequest& request) {
     if (restarts && options.given(name))
       return invalid_input(std::string("-R and --") + name + " are mutually exclusive");
   request.checkpoint_dir = options.text(restarts ? "restart" : "checkpoint-dir");
+  request.forces_restart = options.yes("force");
+  const bool resumes =
+      options.given("checkpoint-dir") && (options.yes("resume") || options.yes("resume-failed"));
+  if (request.forces_restart && !restarts && !resumes)
+    return invalid_input("--force requires -R, or -C with --resume");
   if (request.checkpoint_dir.empty()) {
     if (restarts || options.given("checkpoint-dir")) return invalid_input("empty directory name");
     if (options.given("checkpoint-every")) return invalid_input("-A requires -C");

@@ -31,9 +31,10 @@ struct JobRequest {
   std::string on_loss;
   bool keep_memory = false;
   bool synchronous = false;
-  std::string cpu;             ///< a level's name, kNativeCpu, or empty
-  bool patient = false;        ///< it waits for a migrated that is being restarted
-  std::string checkpoint_dir;  ///< -C or -R, as claim_directory has made it; or empty
+  std::string cpu;              ///< a level's name, kNativeCpu, or empty
+  bool patient = false;         ///< it waits for a migrated that is being restarted
+  std::string checkpoint_dir;   ///< -C or -R, as claim_directory has made it; or empty
+  bool forces_restart = false;  ///< --force
   /// -A; if it is not given, the default, or for a restart what it was.
   std::optional<std::chrono::milliseconds> checkpoint_interval;
   /// Not this process becomes the job, but that one.

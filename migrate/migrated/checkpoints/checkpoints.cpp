@@ -10,6 +10,7 @@
 #include "common/local/unknown_node.h"
 #include "common/log.h"
 #include "common/machine_memory.h"
+#include "migrate/migrated/checkpoints/watch_starts.h"
 #include "migrate/migrated/moves/move_messages.h"
 #include "migrate/process_tree.h"
 
@@ -19,6 +20,17 @@ namespace {
 constexpr std::chrono::milliseconds kLookWhileComing{10};
 constexpr std::chrono::milliseconds kLookOtherwise{1000};
 constexpr std::size_t kLongestCheckpointError = 1000;
+
+/// A line through a pipe would keep a job from being restarted when its node is lost.
+void warn_of_checkpoint(const Job& first, const checkpoint::Report& report) {
+  if (!report.is_warning_new()) return;
+  const std::string words = fmt::format("{}: checkpoint taken, but {}", first.pid,
+                                        plain_words(report.warning(), kLongestCheckpointError));
+  log_info("job {}", words);
+  if (first.options.on_loss == OnLoss::kRestart && report.is_stderr_piped()) return;
+  if (const auto voice = JobStderr::of(first.pid, first.uid, first.gid))
+    voice->say("mosrun: " + words);
+}
 
 }  // namespace
 
@@ -160,16 +172,12 @@ Status Checkpoints::start_checkpointer(const RoundPtr& round) {
   // A checkpointer would write where the job's confinement does not let it.
   const auto objections = objections_to_moving(first, /*root_allowed=*/true, true);
   if (!objections.empty()) return unmovable("the job " + objections.front());
-  checkpoint::Order order;
-  order.set_pid(job.pid);
-  order.set_start_ticks(job.start_ticks);
-  order.set_plan(job.plan.SerializeAsString());
+  checkpoint::Order order = checkpointer_order(job, context_);
   DROVER_TRY(*order.mutable_criu(), criu_.find());
   order.set_stop(round->stop);
   order.set_cpu(to_field(context_.cpus.own().encode()));
   order.set_masked_features(job.masked_features);
   order.set_cpu_level(job.cpu_level);
-  order.set_uid(job.uid);
   order.set_traces(!tracing_is_free() || first.permitted_capabilities != 0);
   DROVER_TRY(Spawned spawned, spawn_checkpointer(context_.settings.spawn));
   LocalSocket& socket = round->checkpointer.emplace(std::move(spawned.socket));
@@ -226,6 +234,7 @@ void Checkpoints::finish(const RoundPtr& round, const Result<checkpoint::Report>
   outcome.set_uid(held->job->uid);
   outcome.set_directory(held->job->plan.directory());
   if (report) {
+    outcome.set_warning(plain_words(report->warning(), kLongestCheckpointError));
     outcome.set_bytes(report->bytes());
     outcome.set_freeze_ns(report->freeze_ns());
     outcome.set_duration_ns(
@@ -237,6 +246,7 @@ void Checkpoints::finish(const RoundPtr& round, const Result<checkpoint::Report>
   const bool has_exited = !report && (!first || !is_alive(*first));
   if (!has_exited)
     note_outcome(*held, outcome, report ? std::nullopt : std::optional(report.error().kind));
+  if (report && first && held->askers.empty()) warn_of_checkpoint(*first, *report);
   for (const Done& done : std::exchange(held->askers, {}))
     done(report       ? Result<local::Checkpointed>(outcome)
          : has_exited ? process_gone("the job has exited")

@@ -14,8 +14,8 @@
 #include "common/event_loop.h"
 #include "migrate/migrated/jobs/exec_watch.h"
 #include "migrate/migrated/jobs/jobs.h"
-#include "migrate/migrated/jobs/process_events.h"
 #include "migrate/migrated/node/records.h"
+#include "migrate/process_events.h"
 
 namespace drover {
 

@@ -14,7 +14,7 @@
 
 #include "common/event_loop.h"
 #include "migrate/migrated/jobs/lineage.h"
-#include "migrate/migrated/jobs/process_events.h"
+#include "migrate/process_events.h"
 
 namespace drover {
 

@@ -16,7 +16,7 @@
 #include <string>
 #include <vector>
 
-#include "migrate/migrated/jobs/process_events.h"
+#include "migrate/process_events.h"
 #include "migrate/process_status.h"
 
 namespace drover {

@@ -78,4 +78,16 @@ void CheckpointRequests::add(const Job& job, pid_t mosrun, const local::Register
   checkpoints_.look();
 }
 
+void CheckpointRequests::answer_registration(const PeerCredentials& who,
+                                             const local::RegisterJob& request,
+                                             Result<LocalServer::Replies> replies,
+                                             LocalServer::Answer answer) {
+  if (!replies || !request.has_checkpoints()) return answer(std::move(replies));
+  const auto job = checkpointed_.all().find(replies->front().registered().job());
+  if (job == checkpointed_.all().end()) return answer(std::move(replies));
+  watch_starts_.start(
+      *job->second, who.pid,
+      [replies = std::move(replies), answer = std::move(answer)] { answer(replies); });
+}
+
 }  // namespace drover

@@ -7,6 +7,7 @@
 #include "common/local/local.pb.h"
 #include "common/local/server.h"
 #include "migrate/migrated/checkpoints/checkpoints.h"
+#include "migrate/migrated/checkpoints/watch_starts.h"
 #include "migrate/migrated/requests/permissions.h"
 
 namespace drover {
@@ -31,6 +32,9 @@ class CheckpointRequests {
   /// For a registration with checkpoints: before the process becomes a job, and after.
   Status check_plan(const ProcessStatus& process, const local::RegisterJob& request);
   void add(const Job& job, pid_t mosrun, const local::RegisterJob& request, const JobCpu& cpu);
+  /// Answers any registration; one with checkpoints only when the job's files are watched.
+  void answer_registration(const PeerCredentials& who, const local::RegisterJob& request,
+                           Result<LocalServer::Replies> replies, LocalServer::Answer answer);
 
   static constexpr std::size_t kLargestPlan = 16 * 1024;
   static constexpr std::chrono::milliseconds kLongestInterval = std::chrono::years(1);
@@ -41,6 +45,7 @@ class CheckpointRequests {
   CheckpointedJobs& checkpointed_;
   Checkpoints& checkpoints_;
   Journal& journal_;
+  WatchStarts watch_starts_{context_};
 };
 
 }  // namespace drover

@@ -9,7 +9,9 @@ void LocalRequests::dispatch(const PeerCredentials& who, const local::Request& r
   descendants_.catch_up();
   switch (request.request_case()) {
     case local::Request::kRegisterJob:
-      return answer(handlers_.jobs.register_job(who, request.register_job()));
+      return handlers_.checkpoints.answer_registration(
+          who, request.register_job(), handlers_.jobs.register_job(who, request.register_job()),
+          std::move(answer));
     case local::Request::kMigrateJob:
       return handlers_.jobs.migrate_job(who, request.migrate_job(), std::move(answer));
     case local::Request::kCancelMove:

@@ -1,4 +1,4 @@
-#include "migrate/migrated/jobs/process_events.h"
+#include "migrate/process_events.h"
 
 #include <linux/perf_event.h>
 #include <sys/epoll.h>

@@ -1,0 +1,100 @@
+#include "migrate/checkpoint/authorship.h"
+
+#include <fcntl.h>
+#include <unistd.h>
+
+#include <algorithm>
+
+#include "common/clock.h"
+#include "migrate/checkpoint/paths.h"
+
+namespace drover::checkpoint {
+
+// A container has the machine's clock since boot, but a /proc of its own.
+std::int64_t own_boot_ns() {
+  const std::int64_t now = now_ns(CLOCK_REALTIME);
+  struct stat proc {};
+  const bool is_dated = ::stat("/proc", &proc) == 0 && in_ns(proc.st_ctim) <= now;
+  return std::max(now - now_ns(CLOCK_BOOTTIME), is_dated ? in_ns(proc.st_ctim) : 0);
+}
+
+Authorship::Authorship(const Manifest& manifest, const Changes& changes, std::int64_t boot_ns)
+    : manifest_(manifest),
+      changes_(changes),
+      has_rebooted_(!changes.is_complete && changes.host == own_host_name() &&
+                    boot_ns > changes.until_ns),
+      ended_ns_(changes.is_complete ? changes.until_ns
+                : has_rebooted_     ? boot_ns
+                                    : INT64_MAX) {}
+
+Author Authorship::of(const FileHistory& file) const {
+  const bool was_open = file.then != nullptr && file.then->written();
+  if (file.logged.by_job || was_open)
+    return is_changed_by_others(file) ? Author::kBoth : Author::kJob;
+  // A write through a mapping is logged only when that ends.
+  const bool may_be_mapped = !changes_.is_complete && file.then != nullptr && file.then->closed() &&
+                             file.exists && S_ISREG(file.now.st_mode) && !file.logged.by_others &&
+                             in_ns(file.now.st_ctim) <= ended_ns_;
+  if (!file.is_in_jobs_directory)
+    return may_be_mapped || may_be_unlogged(file) ? guess(file) : Author::kOthers;
+  if (!is_changed_by_others(file)) return Author::kJob;
+  return file.then != nullptr ? Author::kBoth : Author::kOthers;
+}
+
+bool Authorship::has_gap(const std::string& directory) const {
+  return !changes_.is_complete || !is_watched(directory);
+}
+
+// That a file is gone is dated by its directory, whose time later changes overwrite.
+bool Authorship::may_be_unlogged(const FileHistory& file) const {
+  const std::string directory = parent_path(file.path);
+  if (!has_gap(directory)) return false;
+  struct stat dated = file.now;
+  if (!file.exists && ::stat(directory.c_str(), &dated) < 0) return false;
+  return latest_ns(dated.st_ctim) >=
+             (is_watched(directory) ? changes_.until_ns : manifest_.taken_ns()) &&
+         (!file.exists || in_ns(dated.st_ctim) <= ended_ns_);
+}
+
+// Of another machine we cannot tell when it crashed.
+bool Authorship::is_log_broken() const {
+  return changes_.has_lost ||
+         (!changes_.is_complete && !has_rebooted_ && changes_.host == own_host_name());
+}
+
+// Who starts a job shares its streams, and reports its end there. A copy of a file has a new ctime,
+// and a program can set any mtime.
+bool Authorship::is_changed_by_others(const FileHistory& file) const {
+  if (file.then != nullptr && file.then->shared()) return true;
+  bool is_error_log = false;
+  for (const StreamUse& use : manifest_.streams()) {
+    if (use.stream() == STDIN_FILENO || use.path() != file.path) continue;
+    if ((use.flags() & O_APPEND) == 0) return false;
+    is_error_log = is_error_log || use.stream() == STDERR_FILENO;
+  }
+  return file.logged.by_others ||
+         (file.exists && !S_ISDIR(file.now.st_mode) && !is_error_log &&
+          std::min(in_ns(file.now.st_mtim), in_ns(file.now.st_ctim)) > ended_ns_);
+}
+
+// In the moments before a crash it was the job, if the file is its own, or nobody else has been at
+// work in that directory.
+Author Authorship::guess(const FileHistory& file) const {
+  const std::string directory = parent_path(file.path);
+  const bool is_own = file.then != nullptr && file.then->own();
+  if (file.logged.by_others) return is_own && file.exists ? Author::kUnknown : Author::kOthers;
+  if (is_own) return Author::kJob;
+  struct stat parent {};
+  if (::stat(directory.c_str(), &parent) < 0 || (parent.st_mode & S_ISVTX) != 0 ||
+      (file.then == nullptr && file.now.st_uid != ::geteuid()))
+    return Author::kOthers;
+  const bool is_dated = file.exists || in_ns(parent.st_ctim) <= ended_ns_;
+  const bool was_alone = is_watched(directory) && !changes_.shared_directories.contains(directory);
+  return has_rebooted_ && is_dated && was_alone ? Author::kJob : Author::kUnknown;
+}
+
+bool Authorship::is_watched(const std::string& directory) const {
+  return changes_.until_ns != 0 && !changes_.has_lost && !changes_.unwatched.contains(directory);
+}
+
+}  // namespace drover::checkpoint

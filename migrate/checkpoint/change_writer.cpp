@@ -1,0 +1,90 @@
+#include "migrate/checkpoint/change_writer.h"
+
+#include <sys/file.h>
+#include <unistd.h>
+
+#include <algorithm>
+
+#include "migrate/checkpoint/paths.h"
+#include "migrate/checkpoint/sized_records.h"
+
+namespace drover::checkpoint {
+namespace {
+
+constexpr unsigned kOwnKinds = (1U << Change::BY_OTHERS) - 1;
+/// Beside the kinds, of a directory: the log names a change by others in it.
+constexpr unsigned kSharedDirectory = 1U << Change::Kind_ARRAYSIZE;
+
+std::size_t hash_of_path(const std::string& path) { return std::hash<std::string>()(path); }
+
+}  // namespace
+
+ChangeWriter::ChangeWriter(NamedFile log, const ChangeRecord& first) : log_(std::move(log)) {
+  ::flock(log_.fd.get(), LOCK_EX | LOCK_NB);
+  for (const auto* const paths : {&first.directories(), &first.files()})
+    for (const std::string& path : *paths) known_.push_back(hash_of_path(path));
+  std::ranges::sort(known_);
+  next_.set_host(own_host_name());
+}
+
+void ChangeWriter::add_others(const std::string& path) {
+  if (is_known(path) || is_within_own(path)) return add(path, Change::BY_OTHERS);
+  const std::string directory = parent_path(path);
+  if (!is_known(directory)) return;
+  unsigned& kinds = kinds_[hash_of_path(directory)];
+  if ((kinds & kSharedDirectory) != 0 && unrelated_ >= kMostUnrelated) {
+    has_left_out_ = true;
+    return;
+  }
+  kinds |= kSharedDirectory;
+  if (!kinds_.contains(hash_of_path(path))) ++unrelated_;
+  add(path, Change::BY_OTHERS);
+}
+
+void ChangeWriter::write(std::int64_t until_ns) {
+  if (has_lost_) next_.clear_lost();
+  const bool is_due =
+      next_.ByteSizeLong() > 0 || (has_left_out_ && until_ns - written_ns_ > kSyncEveryNs);
+  const bool is_last = next_.ended() || next_.continued();
+  if (is_due) {
+    next_.set_until_ns(written_ns_ = until_ns);
+    has_failed_ = has_failed_ || !write_all(log_, as_bytes(record_text(next_)));
+    has_lost_ = has_lost_ || next_.lost();
+    has_left_out_ = false;
+    next_.Clear();
+  }
+  if (!is_last) sync_if_due(until_ns);
+}
+
+void ChangeWriter::add(const std::string& path, Change::Kind kind) {
+  if (kinds_.size() >= kMostPaths) return next_.set_lost(true);
+  unsigned& kinds = kinds_[hash_of_path(path)];
+  if ((kinds & (1U << kind)) != 0) return;
+  kinds |= 1U << kind;
+  Change& change = *next_.add_changes();
+  change.set_path(path);
+  change.set_kind(kind);
+}
+
+bool ChangeWriter::is_known(const std::string& path) const {
+  return std::ranges::binary_search(known_, hash_of_path(path));
+}
+
+bool ChangeWriter::is_within_own(std::string path) const {
+  for (; !path.empty(); path.resize(path.rfind('/')))
+    if (const auto found = kinds_.find(hash_of_path(path));
+        found != kinds_.end() && (found->second & kOwnKinds) != 0)
+      return true;
+  return false;
+}
+
+// In a thread: the kernel's queue of events would overflow while we wait for a busy disk.
+void ChangeWriter::sync_if_due(std::int64_t now_ns) {
+  if (written_ns_ <= synced_ns_ || now_ns - synced_ns_ < kSyncEveryNs) return;
+  if (syncing_.valid() && syncing_.wait_for(std::chrono::seconds(0)) != std::future_status::ready)
+    return;
+  synced_ns_ = now_ns;
+  syncing_ = std::async(std::launch::async, ::fdatasync, log_.fd.get());
+}
+
+}  // namespace drover::checkpoint

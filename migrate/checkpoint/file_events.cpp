@@ -1,0 +1,272 @@
+#include "migrate/checkpoint/file_events.h"
+
+#include <fcntl.h>
+#include <linux/capability.h>
+#include <mntent.h>
+#include <poll.h>
+#include <sys/stat.h>
+#include <sys/statfs.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <array>
+#include <deque>
+
+#include "migrate/checkpoint/capabilities.h"
+#include "migrate/checkpoint/paths.h"
+
+namespace drover::checkpoint {
+namespace {
+
+constexpr std::uint64_t kNameEvents = FAN_CREATE | FAN_DELETE | FAN_MOVE | FAN_ATTRIB | FAN_ONDIR;
+constexpr std::uint64_t kWriteEvents = FAN_MODIFY | FAN_CLOSE_WRITE;
+constexpr int kAtHandleFid = 0x200;  // AT_HANDLE_FID, Linux 6.5
+constexpr char kOwnMounts[] = "/proc/self/mounts";
+/// Nobody keeps data in these; to look at the first would mount something.
+constexpr std::array<std::string_view, 17> kUnwatchedTypes = {
+    "autofs",  "proc",        "sysfs",    "devtmpfs", "devpts",     "cgroup",
+    "cgroup2", "mqueue",      "debugfs",  "tracefs",  "securityfs", "bpf",
+    "pstore",  "binfmt_misc", "configfs", "efivarfs", "nsfs"};
+
+struct HandleSpace {
+  alignas(file_handle) std::array<char, sizeof(file_handle) + MAX_HANDLE_SZ> bytes{};
+  file_handle* get() { return reinterpret_cast<file_handle*>(bytes.data()); }
+};
+
+/// As events have it; empty if there is none.
+std::string handle_of(const std::string& path) {
+  for (const int flags : {kAtHandleFid, 0}) {
+    HandleSpace space;
+    space.get()->handle_bytes = MAX_HANDLE_SZ;
+    int mount = 0;
+    if (::name_to_handle_at(AT_FDCWD, path.c_str(), space.get(), &mount, flags) == 0)
+      return {space.bytes.data(), sizeof(file_handle) + space.get()->handle_bytes};
+  }
+  return "";
+}
+
+OwnedFd open_fanotify(unsigned flags) {
+  const RaisedCapability admin(CAP_SYS_ADMIN);
+  return OwnedFd(::fanotify_init(FAN_CLOEXEC | FAN_NONBLOCK | FAN_UNLIMITED_MARKS | flags,
+                                 O_RDONLY | O_NONBLOCK | O_CLOEXEC));
+}
+
+/// With the handles of the files themselves, the kernel merges no events of two files that have
+/// had one name: in a merged event the creation came first.
+OwnedFd open_fanotify_for_names() { return open_fanotify(FAN_REPORT_DFID_NAME_TARGET); }
+
+OwnedFd open_watched(const std::string& path) {
+  return OwnedFd(::open(path.c_str(), O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC));
+}
+
+bool mark_file_system(const OwnedFd& group, std::uint64_t events, const OwnedFd& directory) {
+  const RaisedCapability admin(CAP_SYS_ADMIN);
+  return ::fanotify_mark(group.get(), FAN_MARK_ADD | FAN_MARK_FILESYSTEM, events, directory.get(),
+                         nullptr) == 0;
+}
+
+std::string path_of_open(const OwnedFd& file) {
+  return link_target("/proc/self/fd/" + std::to_string(file.get()));
+}
+
+/// Reads at least all that was queued before. An error is that of one event, whose file could not
+/// be opened for us.
+template <class Take>
+void read_fanotify(const OwnedFd& group, FileEvents::Batch& batch, const Take& take) {
+  constexpr int kTwiceTheQueue = 2 * 16384;
+  std::array<char, 8192> buffer;
+  for (int count = 0; count < kTwiceTheQueue; ++count) {
+    const ssize_t got = ::read(group.get(), buffer.data(), buffer.size());
+    if (got < 0 && errno == EAGAIN) return;
+    if (got < 0 && (errno == EMFILE || errno == ENFILE || errno == ENOMEM)) batch.lost = true;
+    std::string_view rest(buffer.data(), static_cast<std::size_t>(std::max<ssize_t>(got, 0)));
+    for (fanotify_event_metadata event{}; !rest.empty(); rest.remove_prefix(event.event_len)) {
+      std::memcpy(&event, rest.data(), sizeof event);
+      ++count;
+      if ((event.mask & FAN_Q_OVERFLOW) != 0)
+        batch.lost = true;
+      else
+        take(event, rest.substr(event.metadata_len, event.event_len - event.metadata_len));
+    }
+  }
+}
+
+Change::Kind kind_of_events(std::uint64_t mask) {
+  if ((mask & FAN_CREATE) != 0) return Change::CREATED;
+  if ((mask & FAN_MOVED_TO) != 0) return Change::ARRIVED;
+  if ((mask & (FAN_DELETE | FAN_MOVED_FROM)) != 0) return Change::REMOVED;
+  return (mask & FAN_MODIFY) != 0 ? Change::WRITTEN : Change::TOUCHED;
+}
+
+}  // namespace
+
+Result<FileEvents> FileEvents::open() {
+  FileEvents events;
+  events.whole_ = open_fanotify_for_names();
+  if (!events.whole_) return errno_error("fanotify_init");
+  events.writes_ = open_fanotify(0);
+  if (!events.writes_) return errno_error("fanotify_init");
+  events.mount_table_.reset(::open(kOwnMounts, O_RDONLY | O_CLOEXEC));
+  events.watch_mounts();
+  return events;
+}
+
+bool FileEvents::watch_directory(const std::string& path) {
+  const OwnedFd directory = open_watched(path);
+  struct stat status {};
+  if (!directory || ::fstat(directory.get(), &status) < 0) return false;
+  const dev_t device = status.st_dev;
+  // The user may have no right to read its mount point.
+  if (!mount_points_.contains(device) && !marked_.contains(device)) watch_mount(path);
+  if (directories_.size() >= prune_at_) {
+    std::erase_if(directories_,
+                  [](const auto& one) { return handle_of(one.second) != one.first.second; });
+    prune_at_ = directories_.size() + kMostSearched;
+  }
+  const std::string handle = handle_of(path);
+  const bool is_known = !handle.empty() && directories_.size() < kMostDirectories;
+  if (is_known) directories_[{device, handle}] = found_[{device, handle}] = path;
+  if (mount_points_.contains(device)) return true;
+  OwnedFd& group = marked_[device];
+  if (!group) group = open_fanotify_for_names();
+  return is_known && ::fanotify_mark(group.get(), FAN_MARK_ADD, kNameEvents | FAN_EVENT_ON_CHILD,
+                                     directory.get(), nullptr) == 0;
+}
+
+void FileEvents::watch_around(const std::string& path) {
+  std::size_t left = kMostSearched;
+  struct stat status {};
+  for (std::string top = path; top != "/" && ::stat(top.c_str(), &status) == 0 &&
+                               status.st_uid == ::geteuid() && marked_.contains(status.st_dev);
+       top = parent_path(top))
+    watch_tree(top, status.st_dev, left);
+}
+
+// Writes are read first and given last, so that none comes before the creation of its file.
+FileEvents::Batch FileEvents::take() {
+  if (pollfd changed{mount_table_.get(), POLLPRI, 0}; ::poll(&changed, 1, 0) > 0) watch_mounts();
+  found_.clear();
+  readable_.clear();
+  Batch batch;
+  read_fanotify(writes_, batch, [&](const auto& event, auto) { add_write(event, batch); });
+  const auto writes = std::ssize(batch.events);
+  read_fanotify(whole_, batch,
+                [&](const auto& event, auto info) { add_named(event, info, 0, batch); });
+  for (const auto& group : marked_)
+    if (group.second)
+      read_fanotify(group.second, batch, [&](const auto& event, auto info) {
+        add_named(event, info, group.first, batch);
+      });
+  std::rotate(batch.events.begin(), batch.events.begin() + writes, batch.events.end());
+  return batch;
+}
+
+// Another user's FUSE server could hold us for ever.
+void FileEvents::watch_mounts() {
+  FILE* const table = ::setmntent(kOwnMounts, "re");
+  if (table == nullptr) return;
+  while (const mntent* const mount = ::getmntent(table)) {
+    const std::string_view type = mount->mnt_type;
+    if (::hasmntopt(mount, MNTOPT_RW) != nullptr && !type.starts_with("fuse") &&
+        std::ranges::find(kUnwatchedTypes, type) == kUnwatchedTypes.end())
+      watch_mount(mount->mnt_dir);
+  }
+  ::endmntent(table);
+}
+
+void FileEvents::watch_mount(const std::string& path) {
+  const OwnedFd directory = open_watched(path);
+  struct stat status {};
+  struct statfs system {};
+  if (!directory || ::fstat(directory.get(), &status) < 0 ||
+      ::fstatfs(directory.get(), &system) < 0)
+    return;
+  const bool may_find = (Capabilities::own().permitted & capability_bit(CAP_DAC_READ_SEARCH)) != 0;
+  if (!may_find || !mark_file_system(whole_, kNameEvents | kWriteEvents, directory)) {
+    mount_points_.erase(status.st_dev);
+    mark_file_system(writes_, kWriteEvents, directory);
+    return;
+  }
+  devices_[{reinterpret_cast<const char*>(&system.f_fsid), sizeof system.f_fsid}] = status.st_dev;
+  std::vector<std::string>& points = mount_points_[status.st_dev];
+  if (std::ranges::find(points, path) == points.end()) points.push_back(path);
+}
+
+void FileEvents::watch_tree(const std::string& top, dev_t device, std::size_t& left) {
+  for (std::deque<std::string> next = {top}; !next.empty(); next.pop_front()) {
+    struct stat status {};
+    if (::lstat(next.front().c_str(), &status) < 0 || !S_ISDIR(status.st_mode) ||
+        status.st_dev != device || !watch_directory(next.front()))
+      continue;
+    if (const auto entries = list_directory(next.front(), left)) {
+      left -= entries->size();
+      next.insert(next.end(), entries->begin(), entries->end());
+    }
+  }
+}
+
+// The descriptor may be of any user's file, and is used for nothing but its name.
+void FileEvents::add_write(const fanotify_event_metadata& event, Batch& batch) {
+  const OwnedFd file(event.fd);
+  std::string path = path_of_open(file);
+  if (path.ends_with(" (deleted)") && ::faccessat(AT_FDCWD, path.c_str(), F_OK, AT_EACCESS) < 0)
+    return;
+  if (path.starts_with('/') && may_name(parent_path(path)))
+    batch.events.push_back({event.pid, std::move(path), kind_of_events(event.mask)});
+}
+
+/// `device`: 0 if the event says which.
+void FileEvents::add_named(const fanotify_event_metadata& event, std::string_view info,
+                           dev_t device, Batch& batch) {
+  fanotify_event_info_header header{};
+  for (;; info.remove_prefix(header.len)) {
+    if (info.empty()) return;
+    std::memcpy(&header, info.data(), sizeof header);
+    if (header.info_type == FAN_EVENT_INFO_TYPE_DFID_NAME) break;
+  }
+  const bool is_whole = device == 0;
+  const auto known = devices_.find(info.substr(sizeof header, sizeof(fsid_t)));
+  if (is_whole && known != devices_.end()) device = known->second;
+  info.remove_prefix(sizeof header + sizeof(fsid_t));
+  std::uint32_t handle_bytes = 0;
+  std::memcpy(&handle_bytes, info.data(), sizeof handle_bytes);
+  const std::string handle(info.substr(0, sizeof(file_handle) + handle_bytes));
+  const std::string_view name = info.data() + handle.size();
+  const Change::Kind kind = kind_of_events(event.mask);
+  const bool is_directory = (event.mask & FAN_ONDIR) != 0;
+  if (is_directory && kind < Change::CREATED) return;
+  const auto [directory, is_new] = found_.try_emplace({device, handle});
+  if (is_new) directory->second = find_directory(device, handle);
+  // If the directory is gone, that is an event in its parent.
+  if (directory->second.empty() || !may_name(directory->second)) return;
+  batch.events.push_back({event.pid, child_path(directory->second, name), kind});
+  if (std::size_t left = kMostSearched; is_directory && !is_whole && kind != Change::REMOVED)
+    watch_tree(batch.events.back().path, device, left);
+}
+
+// A mount point is opened each time: a descriptor would keep it from being unmounted.
+std::string FileEvents::find_directory(dev_t device, const std::string& handle) const {
+  const auto known = directories_.find({device, handle});
+  if (known != directories_.end() && handle_of(known->second) == handle) return known->second;
+  const auto points = mount_points_.find(device);
+  if (points == mount_points_.end()) return "";
+  HandleSpace space;
+  handle.copy(space.bytes.data(), space.bytes.size());
+  for (const std::string& point : points->second) {
+    const OwnedFd mount = open_watched(point);
+    OwnedFd directory;
+    if (const RaisedCapability search(CAP_DAC_READ_SEARCH); mount)
+      directory.reset(
+          ::open_by_handle_at(mount.get(), space.get(), O_PATH | O_DIRECTORY | O_CLOEXEC));
+    if (std::string path = path_of_open(directory); handle_of(path) == handle) return path;
+  }
+  return "";
+}
+
+bool FileEvents::may_name(const std::string& directory) {
+  const auto [known, is_new] = readable_.try_emplace(directory);
+  if (is_new) known->second = ::faccessat(AT_FDCWD, directory.c_str(), R_OK, AT_EACCESS) == 0;
+  return known->second;
+}
+
+}  // namespace drover::checkpoint
