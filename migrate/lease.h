@@ -17,6 +17,9 @@ inline constexpr std::chrono::milliseconds kLease{8000};
 inline constexpr std::chrono::seconds kMargin{1};
 /// For the word that a body runs, after it was told to: sooner than either end's lease is over.
 inline constexpr std::chrono::seconds kRunPatience{5};
+/// For a supervisor to start and to shake hands with home. An emulated node takes seconds for that.
+/// A dead one is noticed after kLease all the same: its kernel acknowledges nothing.
+inline constexpr std::chrono::seconds kHandshakePatience{30};
 /// No guest grants more.
 inline constexpr std::chrono::milliseconds kLongestLease = std::chrono::hours(1);
 

@@ -30,7 +30,6 @@ namespace drover {
 namespace {
 
 using Clock = std::chrono::steady_clock;
-constexpr std::chrono::seconds kHandshake{5};
 /// For a process that has been killed to end.
 constexpr std::chrono::seconds kEndPatience{1};
 /// For a migrated that is being started again to hear how it ended.
@@ -88,6 +87,7 @@ void Deputy::as_tracer(const std::function<void()>& work) {
       if (pid_ < 0) return;  // a spare
       control_.say_again(counters());
       stay_in_touch();
+      keep_source_during_handshake();
       debug_.refresh();
     });
     const ThawWaiter thaw([this] {
@@ -154,17 +154,23 @@ int Deputy::hold() {
   return 0;
 }
 
-// All of it within kHandshake: a body that is away already hears nothing of us meanwhile.
+/// While the target of a hop shakes hands, the source is not read: its kernel speaks for it.
+void Deputy::keep_source_during_handshake() {
+  if (!hop_ || hop_->target() || silent()) return;
+  heard_ = std::max(heard_, Clock::now() - since_acknowledged(channel_->poll_fd()));
+  static_cast<void>(say_alive());
+}
+
 Result<SecureChannel> Deputy::open_channel(OwnedFd socket, const std::string& key,
                                            std::uint64_t epoch, std::uint32_t protocol) {
-  const auto deadline = Clock::now() + kHandshake;
+  const auto deadline = Clock::now() + kHandshakePatience;
   DROVER_CHECK(check_spoken(protocol, "the deputy on the home node"));
   ChannelKey channel_key;
   if (key.size() != channel_key.size()) return malformed("invalid channel key length");
   std::memcpy(channel_key.data(), key.data(), key.size());
+  DROVER_CHECK(notice_silence(socket.get(), kLease));
   DROVER_TRY(SecureChannel channel, SecureChannel::open(std::move(socket), ChannelRole::kDialler,
                                                         channel_key, time_left(deadline)));
-  DROVER_CHECK(notice_silence(channel.poll_fd(), kLease));
   channel.speak(protocol);
   const Hello hello{protocol, job_, epoch};
   DROVER_CHECK(channel.send(type(FrameType::kHello), hello.encode()));

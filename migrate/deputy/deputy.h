@@ -169,6 +169,7 @@ class Deputy {
   Status tidy_held_files();
   void stay_in_touch();
 
+  void keep_source_during_handshake();
   Result<SecureChannel> open_channel(OwnedFd socket, const std::string& key, std::uint64_t epoch,
                                      std::uint32_t protocol);
   void report_move(const std::string& from, const std::string& to, const Status& outcome,

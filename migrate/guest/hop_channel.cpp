@@ -14,11 +14,16 @@ using Clock = std::chrono::steady_clock;
 constexpr std::chrono::seconds kDialPatience{20};
 /// A migrated that does not read what it is asked: less than a lease, for the process may wait.
 constexpr std::chrono::seconds kUnheardPatience{3};
+/// The source cannot renew its body's lease meanwhile. The target is past its slow start: it has
+/// shaken hands with home.
+constexpr std::chrono::milliseconds kSourceHandshakePatience = kLease - 3 * kHeartbeatPeriod;
 
 Result<SecureChannel> open_between(OwnedFd socket, ChannelRole role, const HopOrder& hop) {
   DROVER_CHECK(notice_silence(socket.get(), kLease));
+  const auto patience =
+      role == ChannelRole::kDialler ? kSourceHandshakePatience : kHandshakePatience;
   DROVER_TRY(SecureChannel channel,
-             SecureChannel::open(std::move(socket), role, hop.key, kHandshakePatience));
+             SecureChannel::open(std::move(socket), role, hop.key, patience));
   channel.speak(hop.protocol_between);
   return channel;
 }

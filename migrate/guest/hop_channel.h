@@ -13,8 +13,6 @@
 
 namespace drover {
 
-inline constexpr std::chrono::seconds kHandshakePatience{5};
-
 /// The next order of migrated's, and the descriptors that came with it.
 Result<order::GuestOrder> next_order(ControlLine& control, std::vector<OwnedFd>& fds,
                                      std::chrono::milliseconds timeout);

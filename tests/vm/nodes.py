@@ -1,7 +1,6 @@
 """Drover in virtual machines: a cluster of them, and jobs in it whose output is checked."""
 
 import json
-import re
 import time
 
 from lab import wait_until
@@ -9,8 +8,6 @@ from machines import PATIENCE
 from numbered_job import ASK_AGAIN, Sequence
 
 CONF = "/etc/drover/drover.conf"
-# A guest supervisor has 5 s to start and shake hands. In a PVH DomU, emulated twice, it needs 3 at best.
-TOO_SLOW = re.compile(r"secure channel: (handshake: Connection reset|(handshake|receive): Connection timed out)")
 
 
 def wait_for(condition, what):
@@ -84,7 +81,7 @@ class Job:
         deadline = time.monotonic() + PATIENCE
         while True:
             done = self.machine.run(f"mosmigrate {self.pid} {target}", user="anna", check=False)
-            bad_moment = ASK_AGAIN.search(done.stderr) or TOO_SLOW.search(done.stderr)
+            bad_moment = ASK_AGAIN.search(done.stderr)
             if done.returncode != 1 or not bad_moment or time.monotonic() > deadline:
                 return done
 

@@ -210,6 +210,7 @@ void GuestPlaces::channel(OwnedFd socket, const Ticket& ticket) {
   if (contents) fds.push_back(contents->fd());
   give_order(place, order, fds);
   place.channel_key.fill(std::byte{0});
+  place.is_starting = true;
   start_watchdog(owner->place, place);
 }
 
@@ -272,6 +273,7 @@ void GuestPlaces::guest_overdue(const PlaceKey& key, std::chrono::seconds silenc
   if (place.state.ending()) return;
   if (silence == kLease)
     log_warn("{}: pid {} is not responding", describe(key), place.program->pid());
+  if (place.is_starting && silence <= kHandshakePatience) return;
   const std::chrono::milliseconds told(place.last.lease_ms);
   if (silence <= std::clamp(told, kLease, kLongestLease)) return;
   kill_guest(key, fmt::format("it has not responded for {} s", silence.count()));
@@ -290,6 +292,7 @@ void GuestPlaces::guest_says(const PlaceKey& key) {
         context_.loop.after(kTermPatience, [this, key] { end_guest(key, "it closed its socket"); });
     return;
   }
+  place.is_starting = false;
   if (place.watchdog) {
     if (place.watchdog->overdue()) log_info("{}: responding again", describe(key));
     place.watchdog->reset();
