@@ -190,6 +190,7 @@ Status Deputy::begin(const order::Outbound& order, OwnedFd socket) {
   epoch_ = order.epoch();
   where_ = order.target();
   ends_with_job_ = order.ends_with_job();
+  room_ = HomeRoom(order.claims_file(), pid_);
   lease_ = std::clamp(std::chrono::milliseconds(order.lease_ms()), kLease, kLongestLease);
   debug_.refresh();
   trace().note("ordered to move process {} to {}", pid_, where_);
@@ -254,6 +255,7 @@ void Deputy::serve() {
     if (!went && !done()) on_failure(went.error());
   }
   homecoming_.reset();
+  room_.end();
   hop_.reset();
   precedence_.reset();
 }
@@ -303,7 +305,10 @@ Status Deputy::take_serving_turn() {
     DROVER_CHECK(tend_view());
   DROVER_CHECK(tidy_held_files());
   DROVER_CHECK(beat());
-  if (postponed_ && !silent()) come_home(*std::exchange(postponed_, std::nullopt));
+  DROVER_CHECK(tend_memory_wait());
+  const bool hops_instead = hop_ && room_.shortage();
+  if (postponed_ && !silent() && room_.is_due() && !hops_instead)
+    come_home(*std::exchange(postponed_, std::nullopt));
   return {};
 }
 
@@ -448,6 +453,7 @@ void Deputy::take_order() {
   order::DeputyOrder order;
   static_cast<void>(
       order.ParseFromArray((*packet)->data.data(), static_cast<int>((*packet)->data.size())));
+  if (take_note(order)) return;
   if (order.has_cancel())
     cancelled_ = refusal("the move was cancelled");
   else if (order.has_hurry())
@@ -456,6 +462,13 @@ void Deputy::take_order() {
     report_standing();
   else
     waiting_orders_.push_back(**std::move(packet));
+}
+
+/// Whether it is one of the orders that are taken in any state.
+bool Deputy::take_note(const order::DeputyOrder& order) {
+  if (order.has_body_size()) room_.note_reported_size(order.body_size().bytes());
+  if (order.has_pause() && order.pause().epoch() == epoch_) memory_wait_.pause();
+  return order.has_body_size() || order.has_pause();
 }
 
 std::optional<Packet> Deputy::next_order() {
@@ -474,6 +487,7 @@ void Deputy::on_order() {
   order::DeputyOrder order;
   if (!order.ParseFromArray(packet->data.data(), static_cast<int>(packet->data.size())))
     return log_error("malformed command from migrated");
+  if (take_note(order)) return;
   if (order.has_report()) return report_standing();
   if (order.has_cancel() || order.has_hurry()) return;  // the move has ended meanwhile
   move_began_ = Clock::now();

@@ -14,10 +14,12 @@
 #include "migrate/control_line.h"
 #include "migrate/debug_switch.h"
 #include "migrate/deputy/digested_files.h"
+#include "migrate/deputy/home_room.h"
 #include "migrate/deputy/homecoming.h"
 #include "migrate/deputy/hop.h"
 #include "migrate/deputy/image_bounds.h"
 #include "migrate/deputy/kept_process.h"
+#include "migrate/deputy/memory_wait.h"
 #include "migrate/deputy/outbound.h"
 #include "migrate/deputy/serving_niceness.h"
 #include "migrate/lease.h"
@@ -85,6 +87,7 @@ class Deputy {
   Status serve_body_frames();
   Status on_body_frame(Frame frame);
   void take_order();
+  bool take_note(const order::DeputyOrder& order);
   std::optional<Packet> next_order();
   void on_order();
   void on_event(const HomeEvent& event);
@@ -119,6 +122,8 @@ class Deputy {
   bool is_answer(const Frame& frame);
   Result<std::optional<Frame>> receive_during_move();
   void come_home(const MoveReason& reason, std::uint64_t pre_copy_from = 0);
+  Status tend_memory_wait();
+  Status on_progress(const Frame& frame);
   void begin_homecoming();
   Status prepare_homecoming();
   Status recall();
@@ -215,12 +220,15 @@ class Deputy {
   std::chrono::milliseconds lease_ = kLease;  // of the body, and what we wait for it ourselves
   bool said_silent_ = false;
   bool said_stopped_ = false;
-  std::optional<MoveReason> postponed_;  // why it is to come home once its guest is heard again
-  std::deque<Packet> waiting_orders_;    // that came while a guest was leaving
+  std::optional<MoveReason>
+      postponed_;  // why it is to come home once its guest is heard, and it fits
+  std::deque<Packet> waiting_orders_;  // that came while a guest was leaving
   std::optional<SecureChannel> channel_;
   std::unique_ptr<AwayProcess> process_;
   std::optional<HomeServer> server_;
   std::optional<KeptProcess> kept_;
+  HomeRoom room_;
+  MemoryWait memory_wait_;
   struct BodyLost {
     Error why;
     std::chrono::steady_clock::time_point ended_by;  // nothing of it can run any more then

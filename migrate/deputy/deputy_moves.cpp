@@ -68,8 +68,7 @@ Status Deputy::on_pre_copy_frame(Frame frame) {
   if (unprepares_due_ > 0) {
     if (kind == FrameType::kUnprepare) --unprepares_due_;
   } else if (kind == FrameType::kProgress) {
-    DROVER_TRY(figures_.transfer, decode_record<TransferFigures>(frame.payload, "progress"));
-    report_progress();
+    return on_progress(frame);
   } else if (kind == FrameType::kPrepared) {
     prepared_ = true;
     if (state_ == State::kPreCopyHop && !frame.payload.empty()) cancelled_ = failure_of(frame);
@@ -77,11 +76,27 @@ Status Deputy::on_pre_copy_frame(Frame frame) {
     Status taken = bounds_->take(frame, Clock::now());
     if (taken) taken = homecoming_->take(std::move(frame));
     if (taken) return {};
+    if (room_.shortage() && !room_.holds_as_much()) {
+      cancelled_ = taken.error();
+      return {};
+    }
     log_info("job {}: coming home without pre-copy: {}", job_, taken.error().message());
     unprepare();
     begin_homecoming();
     hurried_ = true;
   }
+  return {};
+}
+
+// Until a page is sent again, what has been sent and what is left add up to the image.
+Status Deputy::on_progress(const Frame& frame) {
+  DROVER_TRY(figures_.transfer, decode_record<TransferFigures>(frame.payload, "progress"));
+  report_progress();
+  const TransferFigures& told = figures_.transfer;
+  if (!homecoming_ || told.rounds > (is_pre_copying() ? 1 : 0)) return {};
+  Status fits = room_.expect(told.bytes + told.left);
+  if (fits || !is_pre_copying()) return fits;
+  cancelled_ = fits.error();
   return {};
 }
 
@@ -122,6 +137,7 @@ void Deputy::fail_move(const Error& why) {
   } else {
     homecoming_.reset();
     if (has_recalled) hollow_ = drop_image();  // first: who hears of it may look at its memory
+    room_.end();
     report_move(where_, "home", why, why_home_);
   }
   log_error("job {}: {}", job_, why.message());
@@ -197,6 +213,11 @@ void Deputy::come_home(const MoveReason& reason, std::uint64_t pre_copy_from) {
     needs_home_ = reason;
     return;
   }
+  if (forced && (!room_.is_due() || !room_.begin())) {
+    room_.end();
+    postponed_ = reason;
+    return;
+  }
   begin_move();
   why_home_ = reason;
   trace().note("bringing the process home from {} ({})", where_, reason.words());
@@ -205,6 +226,7 @@ void Deputy::come_home(const MoveReason& reason, std::uint64_t pre_copy_from) {
   // One that is held for a silent guest is not to be lost for an order.
   Status went = check_silence(kLease);
   if (!went && forced) needs_home_ = reason;
+  if (went && !forced) went = room_.begin();
   if (went && pre_copy_from > 0 && channel_->protocol() >= kFirstWithPreCopy &&
       homecoming_->prepare()) {
     pre_copy_from_ = pre_copy_from;
@@ -216,12 +238,29 @@ void Deputy::come_home(const MoveReason& reason, std::uint64_t pre_copy_from) {
   if (!went && !done()) fail_move(went.error());
 }
 
+Status Deputy::tend_memory_wait() {
+  const MemoryWait::Step step = memory_wait_.take_step();
+  if (step != MemoryWait::Step::kNone && body_runs()) {
+    // Also before it is continued, which a guest takes for an error if another stop has just ended.
+    DROVER_CHECK(channel_->send(type(FrameType::kStop), {}));
+    if (step == MemoryWait::Step::kContinue) DROVER_CHECK(continue_body());
+  }
+  std::string reason;
+  if (const auto& shortage = room_.shortage(); shortage && postponed_)
+    reason = "it has to come home for " + postponed_->words() + ", but " + shortage->message();
+  else if (memory_wait_.is_paused())
+    reason = where_ + " is short of memory, and no other node has taken the process";
+  if (memory_wait_.set_reason(std::move(reason)))
+    tell_user("waiting for memory: " + memory_wait_.reason());
+  return {};
+}
+
 void Deputy::begin_homecoming() {
   const auto borrow = [this](const auto& use) { return borrow_thread(use); };
   const auto alive = [this] { static_cast<void>(say_alive()); };
   homecoming_.reset();
   homecoming_.emplace(Homecoming::Parts{process_.get(), &*server_, kept_ ? &*kept_ : nullptr,
-                                        &*channel_, borrow, alive},
+                                        &*channel_, &room_, borrow, alive},
                       trace());
 }
 
@@ -246,6 +285,7 @@ Status Deputy::recall() {
   bounds_.emplace(Clock::now(), machine_memory());
   change_state(State::kTakeImage);
   homecoming_->begin_pause();
+  DROVER_CHECK(room_.claim());
   return trace().step("deputy.home.recalled");
 }
 
@@ -322,7 +362,9 @@ Status Deputy::prepare_hop() {
   if (!children.empty()) {
     if (!children_awaited_until_) children_awaited_until_ = Clock::now() + kChildPatience;
     if (Clock::now() < *children_awaited_until_) return {};
-    return try_again("it is waiting for a child of vfork to execute a program; try again");
+    // A child of fork(2) that waits for room at home gets no further, and the recall undoes it.
+    if (!postponed_ || !children.are_tentative())
+      return try_again("it is waiting for a child of vfork to execute a program; try again");
   }
   DROVER_CHECK(hop_->trace().step("deputy.hop.prepared"));
   DROVER_CHECK(order_to_leave(FrameType::kHop, hop_->for_source().encode()));
@@ -388,6 +430,9 @@ Status Deputy::commit_hop() {
   // Of the guest that was left; the new one has not been asked.
   answer_due_ = told_to_leave_ = body_over_ = false;
   unprepares_due_ = 0;
+  postponed_.reset();
+  memory_wait_ = {};
+  server_->children().set_awaited(false);
   put_aside_.clear();
   heard_ = Clock::now();
   serve_again();

@@ -19,6 +19,8 @@ void Deputy::report_move(const std::string& from, const std::string& to, const S
   auto* ended = event.mutable_move_ended();
   ended->set_ok(outcome.ok());
   if (!outcome) ended->set_error(reason_of(outcome.error()));
+  if (!outcome && outcome.error().kind == ErrorKind::kNodeRefused && room_.shortage() && !hop_)
+    ended->set_needed_bytes(std::max<std::uint64_t>(room_.size(), 1));
   ended->set_from(from == home_node_ ? "home" : from);
   ended->set_to(to);
   ended->set_epoch(epoch_);
@@ -58,6 +60,7 @@ order::DeputyEvent Deputy::counters() const {
     call->set_answered_away(count.answered_away);
   }
   counters->set_moves(moves_);
+  counters->set_waiting(memory_wait_.reason());
   counters->set_failed_moves(failed_moves_);
   if (process_) counters->set_away_ns(static_cast<std::uint64_t>((Clock::now() - left_).count()));
   counters->set_remote_cpu_ns(remote_cpu_ns_);

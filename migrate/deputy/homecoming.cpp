@@ -82,10 +82,16 @@ Status Homecoming::take(Frame frame) {
     return malformed("unexpected round in the image");
   if (waiting_) {
     const bool may_wait = !receiver_.layout() && (is_layout || !waiting_->empty());
-    if (may_wait && waiting_->put(frame)) return {};
+    if (may_wait && parts_.room->took(frame.payload.size()) && waiting_->put(frame)) return {};
     DROVER_CHECK(take_waiting());
   }
-  return receiver_.take(frame);
+  return receive(frame);
+}
+
+Status Homecoming::receive(const Frame& frame) {
+  const std::uint64_t before = receiver_.bytes();
+  DROVER_CHECK(receiver_.take(frame));
+  return parts_.room->took(receiver_.bytes() - before);
 }
 
 Status Homecoming::load() {
@@ -242,7 +248,7 @@ Status Homecoming::write_in_place(ForeignAddress at, ByteView pages) {
 
 Status Homecoming::take_waiting() {
   while (const auto frame = waiting_->next()) {
-    DROVER_CHECK(receiver_.take(*frame));
+    DROVER_CHECK(receive(*frame));
     parts_.alive();
   }
   return {};

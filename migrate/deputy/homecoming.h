@@ -5,6 +5,7 @@
 #include <optional>
 #include <vector>
 
+#include "migrate/deputy/home_room.h"
 #include "migrate/deputy/kept_process.h"
 #include "migrate/deputy/waiting_image.h"
 #include "migrate/image/image_receiver.h"
@@ -19,6 +20,7 @@ class Homecoming final : public ImageSink {
     HomeServer* server;
     KeptProcess* kept;  ///< none if its memory was not kept
     SecureChannel* channel;
+    HomeRoom* room;
     Stage::Borrow borrow;  ///< lends a thread of P
     std::function<void()> alive;
   };
@@ -57,6 +59,7 @@ class Homecoming final : public ImageSink {
   Status put_in_place(Stage& stage, const PageSet& held);
   Status write_in_place(ForeignAddress at, ByteView pages);
   Status take_waiting();
+  Status receive(const Frame& frame);
 
   Parts parts_;
   AwayProcess* process_;

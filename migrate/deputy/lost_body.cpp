@@ -126,6 +126,7 @@ void Deputy::refuse_orders(const Error& why) {
       !order.ParseFromArray((*packet)->data.data(), static_cast<int>((*packet)->data.size()))) {
     return;
   }
+  if (take_note(order)) return;
   if (order.has_report()) return report_standing();
   if (!order.has_hop() && !order.has_recall()) return;
   const std::uint64_t epoch = epoch_;

@@ -25,12 +25,12 @@ Status Deputy::drop_image() {
   if (leader.state() == HollowThread::State::kStopped) DROVER_CHECK(process_->drop_leftovers());
   if (process_->view) DROVER_CHECK(process_->view->cover(process_->kin.places()));
   if (leader.state() != HollowThread::State::kStopped) return {};
-  if (process_->kept_state) {
+  if (kept_ && kept_->whole()) {
     DROVER_TRY(const auto kept, read_memory_areas(pid_));
     return process_->bar_what_is_not_shown(kept);
   }
   DROVER_TRY(Injection injection, Injection::trapping(leader.thread(), leader.scratch()));
-  if (!process_->view) {
+  if (!process_->view && !kept_) {
     DROVER_TRY(const auto uncovered, read_memory_areas(pid_));
     auto view =
         MemoryView::over(injection, process_->memory, leader.scratch(), *channel_, uncovered);

@@ -122,6 +122,8 @@ Status Guest::send_image(const MoveTrace& move) {
 Status Guest::tell_progress(std::chrono::milliseconds period) {
   const auto now = std::chrono::steady_clock::now();
   if (home_->protocol() < kFirstWithPreCopy || now - progress_told_ < period) return {};
+  // Home learns the image's size from the first that has figures, which is not to wait.
+  if (departure_->figures().bytes == 0 && period.count() > 0) return {};
   progress_told_ = now;
   return home_->send(type(FrameType::kProgress), encode_record(departure_->figures()));
 }

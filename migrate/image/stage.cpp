@@ -131,15 +131,13 @@ Status Stage::put_in_place(Injection& injection, const ForeignMemory& memory,
                            const Copy& copy) {
   if (mapped_.empty()) return {};
   DROVER_TRY(const auto mappings, read_mappings(memory_.pid()));
-  const ReadPages read = [this](ForeignAddress at, std::span<std::byte> into) {
-    return memory_.read(place_of({at, at + into.size()}).start, into);
-  };
+  std::vector<ForeignRange> to_copy;
   std::vector<InjectedCall> calls;
   add_calls_to_purge(calls);
   for (const Area& area : areas) {
     if (!filled_.overlaps(area.range)) continue;
     if (!can_become(area, mappings) || !may_replace(area)) {
-      for (const ForeignRange& part : filled_.within(area.range)) DROVER_CHECK(copy(part, read));
+      for (const ForeignRange& part : filled_.within(area.range)) to_copy.push_back(part);
       continue;
     }
     const std::uint64_t size = area.range.size();
@@ -149,9 +147,36 @@ Status Stage::put_in_place(Injection& injection, const ForeignMemory& memory,
                       area.range.start.value()}});
     add_calls_to_change_plain(area, area.flags & kFlags, calls);
   }
+  DROVER_CHECK(copy_and_free(injection, memory, to_copy, copy));
   add_calls_to_end(calls);
   DROVER_CHECK(injection.call_all(memory, calls));
   mapped_ = {};
+  return {};
+}
+
+// Piece by piece: there may be no room to have them twice.
+Status Stage::copy_and_free(Injection& injection, const ForeignMemory& memory,
+                            const std::vector<ForeignRange>& parts, const Copy& copy) {
+  constexpr std::uint64_t kMostTwice = 2 << 20;
+  const ReadPages read = [this](ForeignAddress at, std::span<std::byte> into) {
+    return memory_.read(place_of({at, at + into.size()}).start, into);
+  };
+  std::vector<InjectedCall> frees;
+  std::uint64_t twice = 0;
+  for (ForeignRange rest : parts) {
+    while (rest.start < rest.end) {
+      const ForeignRange piece{rest.start, rest.start + std::min(rest.size(), kMostTwice - twice)};
+      rest.start = piece.end;
+      DROVER_CHECK(copy(piece, read));
+      frees.push_back(
+          {"madvise", SYS_madvise, {place_of(piece).start.value(), piece.size(), MADV_DONTNEED}});
+      twice += piece.size();
+      if (twice < kMostTwice) continue;
+      DROVER_CHECK(injection.call_all(memory, frees));
+      frees.clear();
+      twice = 0;
+    }
+  }
   return {};
 }
 

@@ -59,6 +59,8 @@ class Stage {
  private:
   void add_calls_for(const Area& area, std::vector<InjectedCall>& calls);
   void add_calls_to_stage(Area area, ForeignRange part, std::vector<InjectedCall>& calls);
+  Status copy_and_free(Injection& injection, const ForeignMemory& memory,
+                       const std::vector<ForeignRange>& parts, const Copy& copy);
   void add_calls_to_purge(std::vector<InjectedCall>& calls);
   void add_calls_to_end(std::vector<InjectedCall>& calls);
   bool can_become(const Area& area, const std::vector<MemoryArea>& mappings) const;

@@ -6,6 +6,7 @@
 // unnoticed.
 #pragma once
 
+#include <algorithm>
 #include <chrono>
 #include <cstdint>
 #include <list>
@@ -42,6 +43,8 @@ class VforkChildren {
   Status undo_forks();
 
   bool empty() const { return children_.empty(); }
+  /// Whether `undo_forks` would leave none.
+  bool are_tentative() const { return std::ranges::all_of(children_, &Child::is_tentative); }
   /// A move waits until there are none: threads that ask for another are held for that move.
   void set_awaited(bool awaited) { awaited_ = awaited; }
   bool awaited() const { return awaited_; }

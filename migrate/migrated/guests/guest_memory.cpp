@@ -37,6 +37,11 @@ std::chrono::milliseconds NodeMemory::next_check() const {
       std::clamp(spare / kFastestBytesPerMs, kSoonestCheckMs, kLatestCheckMs));
 }
 
+// Of one that was asked for, `bytes` is the most that it has had.
+bool GuestMemory::grows() const {
+  return grown > kLeastGrowthBytes || (!asked && bytes > bytes_before + kLeastGrowthBytes);
+}
+
 std::vector<std::size_t> guests_to_send_home(const NodeMemory& node,
                                              const std::vector<GuestMemory>& guests) {
   const auto goes_anyway = [&](std::size_t i) {

@@ -3,7 +3,7 @@
 // There are three lines, one behind the other.
 //  1. Once less than the reserve is available, guests are sent home. A guest stands still as soon
 //     as its home has recalled it; most of the reserve is what it may grow by until then. Moves to
-//     this node fail.
+//     this node fail. One that grows and fits nowhere else is paused until the shortage ends.
 //  2. All guests together have a limit, which leaves the node a quarter of the reserve. There the
 //     kernel kills one of them, and considers no other process (the kernel's
 //     admin-guide/cgroup-v2.rst, "memory.max"). memory.high would slow a guest down instead, but
@@ -42,6 +42,8 @@ struct GuestMemory {
   bool refused = false;            ///< and has said that it cannot, or does not answer
   std::uint64_t grown = 0;         ///< since the node became short
   std::uint64_t step = 0;          ///< of that, since the last check
+
+  bool grows() const;
 };
 
 /// The indexes of those that are to leave a node which is short: all that grow, for they would use

@@ -320,6 +320,9 @@ void GuestPlaces::handle_event(const PlaceKey& key, Place& place, const order::G
       state.set_state(std::string(guest_status_word(place.last.status)));
       state.set_cpu_ns(place.last.cpu_ns);
       state.set_rss_bytes(place.last.rss_bytes);
+      // A second one is the copy in which a child of fork(2) runs.
+      if (const auto all = bodies(place); !all.empty())
+        state.set_anonymous_bytes(anonymous_memory_of(all.front().pid));
       if (questions_ != nullptr) questions_->tell(std::get<0>(key), std::move(message));
       return;
     }

@@ -30,6 +30,7 @@
 #include "migrate/migrated/record.pb.h"
 #include "migrate/move_trace.h"
 #include "migrate/order.pb.h"
+#include "migrate/process_status.h"
 
 namespace drover {
 
@@ -125,6 +126,7 @@ class GuestPlaces {
     std::uint64_t most_bytes = 0;  // a body that ends shows none before they are free
     std::optional<EventLoop::Clock::time_point> asked;  // its home last, to take it back
     EventLoop::Clock::time_point unanswered_since;      // the first question, or the last answer
+    bool grows = false;                                 // or did, until it was paused
   };
   struct Place {
     Place(GuestCgroup group, uid_t uid, PlaceState::Value first)
@@ -174,6 +176,7 @@ class GuestPlaces {
   void end_guest(const PlaceKey& key, const std::string& why);
   void guest_gone(const PlaceKey& key, std::optional<int> wait_status);
   void ask_to_take_back(const PlaceKey& key, Place& place);
+  static std::vector<ProcessStatus> bodies(const Place& place);
   static std::uint64_t bodies_rss(const Place& place);
   void watch_memory();
   void relieve_memory(const NodeMemory& memory);

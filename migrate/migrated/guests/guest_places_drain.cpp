@@ -112,12 +112,14 @@ void GuestPlaces::relieve_memory(const NodeMemory& memory) {
     Place& place = *places_.at(keys[i]);
     if (!place.shortage || place.state.ending()) continue;
     Shortage& shortage = *place.shortage;
+    const bool begins_to_grow =
+        guests[i].grows() && !can_swap(memory.reserve()) && !std::exchange(shortage.grows, true);
     if (!shortage.asked) {
       log_info("process {} of {} must leave: it uses {} MB, and this node has {} MB left",
                place.request.pid(), std::get<0>(keys[i]), guests[i].bytes >> 20,
                memory.available >> 20);
       shortage.unanswered_since = now;
-    } else if (now - *shortage.asked < kAskForMemoryAgain) {
+    } else if (!begins_to_grow && now - *shortage.asked < kAskForMemoryAgain) {
       continue;
     }
     shortage.asked = now;
@@ -180,14 +182,19 @@ void GuestPlaces::kill_grower(const NodeMemory& memory, const std::vector<PlaceK
     kill_guest(keys[*grower], "it has grown to the guests' memory limit");
 }
 
-/// What the bodies of a guest hold in memory: its own uid's processes below it (its sandbox's
-/// init has another).
-std::uint64_t GuestPlaces::bodies_rss(const Place& place) {
-  std::uint64_t sum = 0;
+/// Its own uid's processes below a guest (its sandbox's init has another).
+std::vector<ProcessStatus> GuestPlaces::bodies(const Place& place) {
+  std::vector<ProcessStatus> found;
   for (const pid_t init : children_of(place.program->pid()))
     for (const pid_t body : children_of(init))
-      if (const auto process = read_process(body); process && process->uids[0] == place.outer_uid)
-        sum += process->rss_bytes;
+      if (auto process = read_process(body); process && process->uids[0] == place.outer_uid)
+        found.push_back(*std::move(process));
+  return found;
+}
+
+std::uint64_t GuestPlaces::bodies_rss(const Place& place) {
+  std::uint64_t sum = 0;
+  for (const ProcessStatus& body : bodies(place)) sum += body.rss_bytes;
   return sum;
 }
 
@@ -202,6 +209,7 @@ void GuestPlaces::ask_to_take_back(const PlaceKey& key, Place& place) {
   peer::PeerMessage message;
   message.mutable_take_back()->set_job(job);
   message.mutable_take_back()->set_epoch(epoch);
+  message.mutable_take_back()->set_pause(place.shortage && place.shortage->grows);
   questions_->tell(home, std::move(message));
 }
 

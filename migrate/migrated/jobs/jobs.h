@@ -98,6 +98,7 @@ struct Job {
   bool kept = false;         ///< it could
   std::string kept_why_not;  ///< if its memory was to be kept and it could not
   bool stopped = false;      ///< by a signal, while it is away
+  std::string waiting;       ///< why it is waiting for memory, if it is
   std::uint64_t moves = 0;
   std::uint64_t moves_before = 0;  ///< of deputies that have gone
   std::string last_refusal;
@@ -120,6 +121,7 @@ struct Job {
   void forget_body() {
     silent = stopped = body_lost = kept = false;
     kept_why_not.clear();
+    waiting.clear();
   }
   bool away() const { return state == JobState::kAway; }
   bool moving() const {

@@ -19,12 +19,19 @@ constexpr std::chrono::milliseconds kTimeToSay{300};
 
 }  // namespace
 
+Deputies::Deputies(NodeContext& context, Children& children, Handlers handlers)
+    : context_(context), children_(children), handlers_(std::move(handlers)) {
+  if (const Status made = make_deputies_file(context_.settings.spawn, claims_file()); !made)
+    log_warn("homecomings cannot allow for each other's memory: {}", made.error().message());
+}
+
 Result<ProgramIdentity> Deputies::start(const Job& job, const DeputySurroundings& surroundings) {
   const std::string id = job.id;
   auto job_stderr = JobStderr::of(job.pid, job.uid, job.gid);
   DROVER_TRY(Program program, take_spare_or_spawn(job.pid, surroundings));
   auto deputy = std::make_unique<Deputy>(std::move(program));
   if (job_stderr) deputy->job_stderr = *std::move(job_stderr);
+  deputy->told_size = 0;
   if (const Status listens = listen(id, *deputy); !listens) {
     deputy->program.signal(SIGKILL);
     return listens.error();
@@ -157,6 +164,16 @@ Status Deputies::give_order(const std::string& job, const order::DeputyOrder& or
   const Status sent = socket->send(encode_message(order), fds, kNoWait);
   if (!sent) return sent.error().within("its deputy is not accepting commands");
   return {};
+}
+
+void Deputies::tell_size(const std::string& job, std::uint64_t bytes) {
+  constexpr std::uint64_t kGrainBytes = 4 << 20;
+  bytes -= bytes % kGrainBytes;
+  const auto found = deputies_.find(job);
+  if (found == deputies_.end() || found->second->told_size == bytes) return;
+  order::DeputyOrder order;
+  order.mutable_body_size()->set_bytes(bytes);
+  if (give_order(job, order)) found->second->told_size = bytes;
 }
 
 void Deputies::expect_exit(const std::string& job) {

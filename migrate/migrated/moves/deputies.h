@@ -8,6 +8,7 @@
 #include <optional>
 #include <string>
 
+#include "migrate/memory_claim.h"
 #include "migrate/migrated/jobs/jobs.h"
 #include "migrate/migrated/moves/move_messages.h"
 #include "migrate/migrated/node/settings.h"
@@ -32,8 +33,7 @@ class Deputies {
     std::function<void(const std::string& job, std::chrono::seconds silence)> overdue;
   };
 
-  Deputies(NodeContext& context, Children& children, Handlers handlers)
-      : context_(context), children_(children), handlers_(std::move(handlers)) {}
+  Deputies(NodeContext& context, Children& children, Handlers handlers);
 
   /// Starts the deputy of a job that has none. The value is what it is known by, to be written
   /// down before it gets an order.
@@ -50,6 +50,10 @@ class Deputies {
   /// Finds the job's deputy of the life before, and has it say how things stand. ESRCH if it has
   /// ended.
   Status find_again(const Job& job);
+  /// Of MemoryClaim.
+  std::string claims_file() const { return context_.settings.run_dir + MemoryClaim::kFile; }
+  /// Tells it how large its body is, if that has changed by much.
+  void tell_size(const std::string& job, std::uint64_t bytes);
   bool present(const std::string& job) const { return deputies_.count(job) > 0; }
   /// Gives an order and, with it, a copy of `fd`. Never waits.
   Status give_order(const std::string& job, const order::DeputyOrder& order,
@@ -77,6 +81,7 @@ class Deputies {
     EventLoop::Hold end_watch;
     EventLoop::Hold timer;
     std::optional<Watchdog> watchdog;
+    std::optional<std::uint64_t> told_size;  // not known of one that was found
   };
 
   struct Spare {

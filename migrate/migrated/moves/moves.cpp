@@ -181,6 +181,11 @@ void Moves::connect(const MovePtr& move) {
 void Moves::recall(const MovePtr& move) {
   move->trace().note("process {}: recalling it from {} ({})", move->job->pid, move->job->where,
                      move->reason.words());
+  if (!deputy_minds_memory(*move->job)) {
+    MemoryClaim& claim = move->claim.emplace(deputies_.claims_file(), move->job->pid);
+    if (const auto fits = claim.renew(move->job->away_rss_bytes); !fits)
+      return fail(move, fits.error());
+  }
   order::DeputyOrder order;
   order.mutable_recall()->set_reason(MoveReason::asked().words());
   order.mutable_recall()->set_distrusted(is_distrusted(*move->job));
@@ -209,8 +214,8 @@ void Moves::link_ready(const MovePtr& move, Result<Peers::LinkName> link) {
   prepare.set_pid(move->job->pid);
   prepare.set_uid(move->job->uid);
   prepare.set_gid(move->job->gid);
-  prepare.set_memory_bytes(std::max({move->job->options.memory_bytes, move->job->away_rss_bytes,
-                                     process->rss_bytes + process->swap_bytes}));
+  move->rss_bytes = std::max(move->job->away_rss_bytes, process->rss_bytes + process->swap_bytes);
+  prepare.set_memory_bytes(std::max(move->job->options.memory_bytes, move->rss_bytes));
   *prepare.mutable_home() = machine_;
   prepare.set_link(to_field(*link));
   prepare.set_from_guest(move->kind == JobState::kHopping);
@@ -323,6 +328,7 @@ Status Moves::order_deputy(const MovePtr& move, const OwnedFd& socket) {
     outbound.set_keep_memory(move->job->options.keep_memory);
     outbound.set_synchronous(move->job->options.synchronous);
     outbound.set_ends_with_job(move->job->options.on_loss == OnLoss::kRestart);
+    outbound.set_claims_file(deputies_.claims_file());
     outbound.set_pre_copy_from(pre_copy_from(*move));
     outbound.set_at_exec(move->timing.at_exec && takes_at_exec(move->place));
   } else {
@@ -419,6 +425,9 @@ void Moves::deputy_says(const std::string& id, const order::DeputyEvent& event) 
       counters.charged_cpu_ns = event.counters().charged_cpu_ns();
       counters.deputy_cpu_ns = event.counters().deputy_cpu_ns();
       counters.round_trip_ns = event.counters().round_trip_ns();
+      if (job->waiting.empty() && !event.counters().waiting().empty())
+        log_warn("{}: waiting for memory: {}", describe(*job), event.counters().waiting());
+      job->waiting = event.counters().waiting();
       job->kept = event.counters().kept();
       job->kept_why_not = event.counters().why_not();
       return job->count(std::move(counters), EventLoop::Clock::now());
@@ -479,7 +488,8 @@ void Moves::moved(const JobPtr& job, const MovePtr& move, const order::MoveEnded
   const auto stayed = EventLoop::Clock::now() - job->last_move;
   job->last_move = EventLoop::Clock::now();
   job->goes_back = false;
-  job->away_rss_bytes = 0;
+  // Until its node reports. The size of a program at its exec says nothing.
+  job->away_rss_bytes = move && !to_home && !move->timing.at_exec ? move->rss_bytes : 0;
   job->silent = false;
   if (to_home) job->forget_body();
   log_info("{}: moved from {} to {}, frozen {:.1f} ms, {} bytes, epoch {} ({})", describe(*job),
@@ -521,7 +531,9 @@ void Moves::moved(const JobPtr& job, const MovePtr& move, const order::MoveEnded
 
 void Moves::not_moved(const JobPtr& job, const MovePtr& move, const order::MoveEnded& event) {
   const bool too_long = event.error().size() > kMostWordsOfText;
-  const Error why = refusal(too_long ? "error message from its deputy is too long" : event.error());
+  Error why = refusal(too_long ? "error message from its deputy is too long" : event.error());
+  if (event.needed_bytes() > 0) why.kind = ErrorKind::kNodeRefused;
+  job->away_rss_bytes = std::max(job->away_rss_bytes, event.needed_bytes());
   const bool ours = move && (move->kind == JobState::kComingHome || move->epoch == event.epoch());
   if (!ours) {
     log_warn("{}: could not move from {} to {}: {}", describe(*job), event.from(), event.to(),

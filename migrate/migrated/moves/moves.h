@@ -16,6 +16,7 @@
 #include "migrate/migrated/history/journal.h"
 #include "migrate/migrated/jobs/jobs.h"
 #include "migrate/migrated/moves/deputies.h"
+#include "migrate/migrated/moves/eviction.h"
 #include "migrate/migrated/node/drain_waiters.h"
 #include "migrate/migrated/node/settings.h"
 #include "migrate/migrated/peers/data_port.h"
@@ -85,9 +86,12 @@ class Moves {
   /// or on its way comes home.
   void distrust(const std::string& node);
 
-  /// `node`, which has a body of the job, sends its guests away: the job comes home, and the node
-  /// is told so, or why not.
-  void take_back(const JobPtr& job, const std::string& node);
+  /// `node`, which has a body of the job, sends its guests away: the job comes home, or goes to
+  /// another node if it does not fit here. The node is told so, or why not. `pause`: as in
+  /// TakeBack.
+  void take_back(const JobPtr& job, const std::string& node, bool pause);
+  /// What the job's node reports.
+  void note_size(Job& job, const peer::BodyState& state);
   /// All jobs that are away, or on their way, come home.
   void call_home();
   /// Those that have not come need not any more.
@@ -97,6 +101,8 @@ class Moves {
 
   /// A homecoming of these kinds that failed is tried again after this.
   static constexpr std::chrono::seconds kNextTry{5};
+  /// A node that has not asked for so long does not want its guest gone any more.
+  static constexpr std::chrono::seconds kTakeBackLife{4};
 
   /// Of a process of `mosrun -l -r NODE` that was forced home: why it is here, and when it goes
   /// back. Empty of all others.
@@ -130,7 +136,9 @@ class Moves {
     bool without_pre_copy = false;
     bool is_to_be_repeated = false;  // so, once its deputy has gone
     std::optional<local::MoveProgress> progress;
-    ProtocolRange spoken;  // by home's end of the channel
+    std::uint64_t rss_bytes = 0;       // when the target was asked
+    std::optional<MemoryClaim> claim;  // for an older deputy, which makes none
+    ProtocolRange spoken;              // by home's end of the channel
     peer::Prepared place;
     bool prepared = false;  // a place at the target waits
     bool ordered = false;   // the deputy has the order
@@ -148,6 +156,14 @@ class Moves {
     enum class Why { kDistrusted, kSentBack, kCalledHome };
     std::string node;
     Why why;
+    bool is_called_home = false;              // also from the node that it is evicted to
+    EventLoop::Clock::time_point asked_at{};  // by the node, last
+    // Once there has been no room for it.
+    Eviction eviction{};
+    std::string why_it_stays{};
+    EventLoop::Clock::time_point next_try{};
+
+    std::string reason() const;
   };
 
   /// How a process of `mosrun -l -r` has fared with going back.
@@ -187,6 +203,10 @@ class Moves {
   void unwanted(const JobPtr& job, const std::string& node, UnwantedPlace::Why why);
   bool is_distrusted(const Job& job) const;
   void bring_home();
+  void not_brought_home(const JobPtr& job, const Error& why);
+  void evict(const JobPtr& job);
+  Eviction::Candidates eviction_candidates(const Job& job) const;
+  static bool deputy_minds_memory(const Job& job);
   void tell_recalled(const Job& job, const std::string& node, const std::string& why_not);
 
   // Jobs that are to be where they were.

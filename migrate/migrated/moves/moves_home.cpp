@@ -1,5 +1,7 @@
-// Jobs that are not to be where they are: what Moves does until they have come home.
+// Jobs that are not to be where they are: what Moves does until they have left.
 #include <fmt/format.h>
+
+#include <algorithm>
 
 #include "common/log.h"
 #include "migrate/migrated/jobs/lost_processes.h"
@@ -19,17 +21,36 @@ void Moves::distrust(const std::string& node) {
   bring_home();
 }
 
-void Moves::take_back(const JobPtr& job, const std::string& node) {
+void Moves::take_back(const JobPtr& job, const std::string& node, bool pause) {
   const auto known = unwanted_places_.find(job->id);
   // For one that is only called home, the node is not told how that goes.
   const bool seen_to = known != unwanted_places_.end() && known->second.node == node &&
                        known->second.why != UnwantedPlace::Why::kCalledHome;
-  if (job->away() && !seen_to) {
+  const std::string why_it_stays = seen_to ? known->second.why_it_stays : "";
+  if (seen_to) {
+    known->second.asked_at = EventLoop::Clock::now();
+  } else if (job->away()) {
     unwanted(job, node, UnwantedPlace::Why::kSentBack);
     bring_home();
   }
-  if (job->moving()) tell_recalled(*job, node, "");
+  // One more attempt is no news before its pages flow.
+  if (job->moving() || !why_it_stays.empty())
+    tell_recalled(*job, node, progress(*job) ? "" : why_it_stays);
   if (job->where == node) hurry(*job);
+  if (pause && deputy_minds_memory(*job)) {
+    order::DeputyOrder order;
+    order.mutable_pause()->set_epoch(job->body_epoch);
+    static_cast<void>(deputies_.give_order(job->id, order));  // the node asks again
+  }
+}
+
+void Moves::note_size(Job& job, const peer::BodyState& state) {
+  job.away_rss_bytes = state.rss_bytes();
+  if (deputy_minds_memory(job)) deputies_.tell_size(job.id, state.anonymous_bytes());
+}
+
+bool Moves::deputy_minds_memory(const Job& job) {
+  return job.deputy && job.deputy->speaks.has(kFirstWithEviction);
 }
 
 void Moves::call_home() {
@@ -39,13 +60,14 @@ void Moves::call_home() {
     const bool comes = job->state == JobState::kComingHome;
     if (found != moves_.end() && !comes)
       unwanted(job, found->second->target, UnwantedPlace::Why::kCalledHome);
-    else if (job->away())
+    else if (job->away() || comes)
       unwanted(job, job->where, UnwantedPlace::Why::kCalledHome);
   }
   bring_home();
 }
 
 void Moves::end_call_home() {
+  for (auto& [id, place] : unwanted_places_) place.is_called_home = false;
   std::erase_if(unwanted_places_, [](const auto& entry) {
     return entry.second.why == UnwantedPlace::Why::kCalledHome;
   });
@@ -55,9 +77,14 @@ Remaining Moves::away() const {
   Remaining remaining;
   for (const JobPtr& job : jobs_.jobs()) {
     if (!job->away() && !job->moving()) continue;
-    remaining.moving = remaining.moving || job->moving();
+    // One more attempt at a home without room is no news before its pages flow.
+    const auto place = unwanted_places_.find(job->id);
+    const bool lacked_room =
+        place != unwanted_places_.end() && place->second.next_try != EventLoop::Clock::time_point{};
+    const bool moves = job->moving() && (!lacked_room || progress(*job));
+    remaining.moving = remaining.moving || moves;
     std::string words = fmt::format("process {} on {}", job->pid, job->where);
-    if (job->moving())
+    if (moves)
       words += " is being moved";
     else if (!job->last_refusal.empty())
       words += " " + job->last_refusal;
@@ -72,7 +99,10 @@ void Moves::unwanted(const JobPtr& job, const std::string& node, UnwantedPlace::
   if (known != unwanted_places_.end() && known->second.node == node &&
       known->second.why == UnwantedPlace::Why::kDistrusted)
     return;
-  unwanted_places_.insert_or_assign(job->id, UnwantedPlace{node, why});
+  const bool is_called_home = why == UnwantedPlace::Why::kCalledHome ||
+                              (known != unwanted_places_.end() && known->second.is_called_home);
+  unwanted_places_.insert_or_assign(
+      job->id, UnwantedPlace{node, why, is_called_home, EventLoop::Clock::now()});
 }
 
 bool Moves::is_distrusted(const Job& job) const {
@@ -80,39 +110,102 @@ bool Moves::is_distrusted(const Job& job) const {
   return found != unwanted_places_.end() && found->second.why == UnwantedPlace::Why::kDistrusted;
 }
 
+std::string Moves::UnwantedPlace::reason() const {
+  switch (why) {
+    case Why::kDistrusted:
+      return node + " is no longer trusted";
+    case Why::kSentBack:
+      return node + " is sending its guests away";
+    case Why::kCalledHome:
+      break;
+  }
+  return "called home";
+}
+
 /// A move that is under way is let end first: only then is it known where the process is.
 void Moves::bring_home() {
-  const auto reason = [](const UnwantedPlace& place) {
-    switch (place.why) {
-      case UnwantedPlace::Why::kDistrusted:
-        return place.node + " is no longer trusted";
-      case UnwantedPlace::Why::kSentBack:
-        return place.node + " is sending its guests away";
-      case UnwantedPlace::Why::kCalledHome:
-        break;
-    }
-    return std::string("called home");
-  };
-  const auto places = unwanted_places_;  // a homecoming that fails at once changes nothing here
-  for (const auto& [id, place] : places) {
+  const auto now = EventLoop::Clock::now();
+  auto next_try = now + kNextTry;
+  std::vector<std::string> ids;  // a move that fails at once comes back here
+  for (const auto& [id, place] : unwanted_places_) ids.push_back(id);
+  for (const std::string& id : ids) {
     const JobPtr job = jobs_.find(id);
-    if (moves_.count(id) || (job && job->moving())) continue;
-    // One that was called home while it was on its way may have stayed where it was.
-    const bool anywhere = place.why == UnwantedPlace::Why::kCalledHome;
-    if (job && job->away() && (anywhere || job->where == place.node))
-      migrate(job, kHomeTarget, MoveReason::automatic(reason(place)),
-              [this, job, place = place, anywhere,
-               why = reason(place)](const Result<local::Migrated>& moved) {
-                if (moved && !anywhere) sent_home(*job, place.node, why);
-                if (!moved && place.why == UnwantedPlace::Why::kSentBack)
-                  tell_recalled(*job, place.node, moved.error().message());
-              });
-    else
+    if (!unwanted_places_.contains(id) || moves_.count(id) || (job && job->moving())) continue;
+    UnwantedPlace& place = unwanted_places_.at(id);
+    const bool may_stay = !place.why_it_stays.empty() && now - place.asked_at > kTakeBackLife;
+    const bool is_settled = !job || job->where != place.node || may_stay;
+    if (!job || !job->away() || (is_settled && !place.is_called_home)) {
       unwanted_places_.erase(id);
+      continue;
+    }
+    if (is_settled) place = {job->where, UnwantedPlace::Why::kCalledHome, true};
+    if (now < place.next_try) {
+      next_try = std::min(next_try, place.next_try);
+      continue;
+    }
+    migrate(job, kHomeTarget, MoveReason::automatic(place.reason()),
+            [this, job, place](const Result<local::Migrated>& moved) {
+              if (!moved) return not_brought_home(job, moved.error());
+              if (place.why != UnwantedPlace::Why::kCalledHome)
+                sent_home(*job, place.node, place.reason());
+            });
   }
   next_try_.reset();
   if (!unwanted_places_.empty())
-    next_try_ = context_.loop.after(kNextTry, [this] { bring_home(); });
+    next_try_ = context_.loop.after(next_try - now, [this] { bring_home(); });
+}
+
+void Moves::not_brought_home(const JobPtr& job, const Error& why) {
+  const auto found = unwanted_places_.find(job->id);
+  if (found == unwanted_places_.end()) return;
+  UnwantedPlace& place = found->second;
+  const bool lacks_room = why.kind == ErrorKind::kNodeRefused;
+  if (lacks_room) place.next_try = EventLoop::Clock::now() + kNextTry;
+  if (place.why != UnwantedPlace::Why::kSentBack) return;
+  if (!lacks_room) {
+    place.why_it_stays.clear();
+    return tell_recalled(*job, place.node, why.message());
+  }
+  place.eviction.refused_by_home(why);
+  evict(job);
+}
+
+void Moves::evict(const JobPtr& job) {
+  UnwantedPlace& place = unwanted_places_.at(job->id);
+  const auto target = place.eviction.next_node(eviction_candidates(*job));
+  if (!target) {
+    place.next_try = EventLoop::Clock::now() + kNextTry;
+    place.why_it_stays = place.eviction.refusals();
+    job->last_refusal = fmt::format("cannot leave {}: {}", place.node, place.why_it_stays);
+    return tell_recalled(*job, place.node, place.why_it_stays);
+  }
+  migrate(job, *target, MoveReason::automatic(place.reason()),
+          [this, job](const Result<local::Migrated>& moved) {
+            const auto found = unwanted_places_.find(job->id);
+            if (moved || !job->away() || found == unwanted_places_.end() ||
+                found->second.why != UnwantedPlace::Why::kSentBack)
+              return;
+            found->second.eviction.refused_by_node(moved.error());
+            evict(job);
+          });
+}
+
+/// A lock or the policy to stay does not count: it is away, and cannot remain where it is.
+Eviction::Candidates Moves::eviction_candidates(const Job& job) const {
+  Eviction::Candidates nodes;
+  const auto& only = job.options.only_nodes;
+  for (const Member& member : context_.membership->members())
+    if (check_target(member.name) && (only.empty() || std::ranges::count(only, member.name) > 0))
+      nodes[member.name] = 0;
+  nodes.erase(context_.settings.node);
+  nodes.erase(job.where);
+  for (const std::string& node : unfit_nodes(job, job.command)) nodes.erase(node);
+  for (const JobPtr& other : jobs_.jobs()) {
+    const auto move = moves_.find(other->id);
+    const auto node = nodes.find(move == moves_.end() ? other->where : move->second->target);
+    if (node != nodes.end()) ++node->second;
+  }
+  return nodes;
 }
 
 void Moves::note_loss(Job& job) const {

@@ -318,6 +318,13 @@ Status make_cache_directory(const SpawnSettings& settings, const std::string& di
   return make_directory_of(user, directory);
 }
 
+Status make_deputies_file(const SpawnSettings& settings, const std::string& path) {
+  DROVER_TRY(const Ids user, deputy_ids(settings));
+  const OwnedFd file(::open(path.c_str(), O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600));
+  if (!file || ::fchown(file.get(), user.uid, user.gid) != 0) return errno_error(path);
+  return {};
+}
+
 Result<Spawned> spawn_content_keeper(const SpawnSettings& settings, const std::string& directory,
                                      std::uint64_t limit_bytes) {
   DROVER_TRY(const Ids user, deputy_ids(settings));

@@ -63,6 +63,9 @@ Result<Spawned> spawn_checkpointer(const SpawnSettings& settings);
 /// Makes the directory of the content cache, settings.deputy_user's own, if it is not there.
 Status make_cache_directory(const SpawnSettings& settings, const std::string& directory);
 
+/// Makes a file that only deputies and root can open, if it is not there.
+Status make_deputies_file(const SpawnSettings& settings, const std::string& path);
+
 /// Starts `contentd`, the keeper of the content cache, as settings.deputy_user and without any
 /// capability.
 Result<Spawned> spawn_content_keeper(const SpawnSettings& settings, const std::string& directory,

@@ -49,13 +49,6 @@ Status make_group(const std::string& directory) {
   return {};
 }
 
-/// Nothing if there is no such file, or it says "max".
-std::optional<std::uint64_t> read_cgroup_number(const std::string& path) {
-  std::ifstream file(path);
-  std::uint64_t bytes = 0;
-  return file >> bytes ? std::optional(bytes) : std::nullopt;
-}
-
 bool group_exists(const std::string& directory) { return ::access(directory.c_str(), F_OK) == 0; }
 
 /// Where the group `name` is, or is to be made.
@@ -88,27 +81,6 @@ std::vector<std::string> deputy_join_files(pid_t job) {
     }
   }
   return files;
-}
-
-CgroupMemory read_cgroup_memory(const std::string& directory) {
-  CgroupMemory memory;
-  const auto current = read_cgroup_number(directory + "/memory.current");
-  memory.used =
-      current ? *current : read_cgroup_number(directory + "/memory.usage_in_bytes").value_or(0);
-  memory.limit =
-      read_cgroup_number(directory + (current ? "/memory.max" : "/memory.limit_in_bytes"))
-          .value_or(UINT64_MAX);
-  if (memory.used == 0) return memory;
-  // In version 1 "total_" is with the groups below. It has no figure for the slab that can be
-  // reclaimed, so there that counts as used.
-  const std::string prefix = current ? "" : "total_";
-  std::ifstream stat(directory + "/memory.stat");
-  std::string name;
-  for (std::uint64_t bytes = 0; stat >> name >> bytes;)
-    if (name == prefix + "active_file" || name == prefix + "inactive_file" ||
-        name == "slab_reclaimable")
-      memory.used -= std::min(memory.used, bytes);
-  return memory;
 }
 
 std::string top_memory_cgroup() {

@@ -14,6 +14,7 @@
 
 #include "common/cgroup.h"
 #include "common/result.h"
+#include "migrate/memory_limits.h"
 
 namespace drover {
 
@@ -25,14 +26,6 @@ namespace drover {
 /// deputies share "drover-deputies". In version 1 it joins the job's groups of the other
 /// controllers, so that what it uses for the job is counted and limited there.
 std::vector<std::string> deputy_join_files(pid_t job);
-
-/// What a group's memory controller says, in bytes.
-struct CgroupMemory {
-  std::uint64_t limit = UINT64_MAX;
-  std::uint64_t used = 0;  ///< without cache that can be dropped
-};
-/// Of either version. A group without the controller has no limit, and uses nothing.
-CgroupMemory read_cgroup_memory(const std::string& directory);
 
 /// The highest group that we see in the hierarchy of the memory controller; empty if there is none.
 std::string top_memory_cgroup();

@@ -40,6 +40,7 @@ JobStatus listed_status(const Job& job, const ProcessStatus* process) {
   if (job.body_lost && job.away()) return JobStatus::kResuming;
   if (job.silent && job.away()) return JobStatus::kHeld;
   if (job.stopped && job.away()) return JobStatus::kStopped;
+  if (!job.waiting.empty() && job.away()) return JobStatus::kWaiting;
   if (job.state == JobState::kHome && process != nullptr && process->state == 'T')
     return JobStatus::kStopped;
   return status_of(job.state);
@@ -187,7 +188,7 @@ local::Job JobListing::describe(const Job& job, const ProcessStatus* process) co
     out.set_checkpoint_error(checkpointed->error);
   }
   out.set_going_back(moves_.going_back(job));
-  out.set_last_refusal(job.last_refusal);
+  out.set_last_refusal(job.waiting.empty() ? job.last_refusal : job.waiting);
   out.set_wait_status(job.wait_status);
   out.set_command(job.command);
   out.set_cpu_home_ns(job.last_cpu_home_ns);
