@@ -146,10 +146,10 @@ def test_a_terminal_becomes_files_or_another_terminal(desk):
     terminal.expect("^ready")
     desk.checkpoint("--stop")
     terminal.expect("Killed")
-    desk.run("echo 0 > in; mosrun -R ckpt < in > out 2> err; rm ckpt/checkpoint.lock")  # or it has finished
+    desk.run("echo 0 > in; mosrun -R ckpt < in > out 2> err")
     assert (desk.read("out"), desk.read("err").splitlines()[1:]) == ("got 0\n", ["err"])
 
-    terminal.line("clear; mosrun -R ckpt; echo status $?")
+    terminal.line("clear; mosrun --force -R ckpt; echo status $?")  # it has finished
     terminal.expect("restarting sh")
     terminal.line("1000")
     terminal.expect("^got 1000")

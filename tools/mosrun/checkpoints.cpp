@@ -72,8 +72,7 @@ Error has_finished_error(const std::string& directory, int exit_status, Purpose 
     return refusal(fact + "; remove its checkpoints to start another");
   if (exit_status == 0) return refusal(fact);
   // It may have failed for a full disk, or have caught a signal.
-  return refusal(fact + "; to undo its work since the last checkpoint, remove " + directory +
-                 kCheckpointLock + " first");
+  return refusal(fact + "; --force undoes its work since the last checkpoint");
 }
 
 }  // namespace
@@ -108,7 +107,8 @@ Result<Claim> claim_directory(JobRequest& job, Purpose purpose) {
     return refusal(directory + " has no checkpoint");
   DROVER_TRY(claim.lock, take_lock(directory));
   if (const auto exit_status = noted_exit_status(claim.lock)) {
-    if (has_checkpoints) return has_finished_error(directory, *exit_status, purpose);
+    const bool is_forced = purpose == Purpose::kRestart && job.forces_restart;
+    if (has_checkpoints && !is_forced) return has_finished_error(directory, *exit_status, purpose);
     if (::ftruncate(claim.lock.get(), 0) < 0) return errno_error(directory + kCheckpointLock);
   }
   if (purpose == Purpose::kStart && has_checkpoints)
