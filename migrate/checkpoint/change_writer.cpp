@@ -19,6 +19,15 @@ std::size_t hash_of_path(const std::string& path) { return std::hash<std::string
 
 }  // namespace
 
+PathHashes hashes_upwards(std::string path) {
+  PathHashes hashes = {hash_of_path(path)};
+  do {
+    path = parent_path(path);
+    hashes.push_back(hash_of_path(path));
+  } while (path != "/");
+  return hashes;
+}
+
 ChangeWriter::ChangeWriter(NamedFile log, const ChangeRecord& first) : log_(std::move(log)) {
   ::flock(log_.fd.get(), LOCK_EX | LOCK_NB);
   for (const auto* const paths : {&first.directories(), &first.files()})
@@ -27,17 +36,17 @@ ChangeWriter::ChangeWriter(NamedFile log, const ChangeRecord& first) : log_(std:
   next_.set_host(own_host_name());
 }
 
-void ChangeWriter::add_others(const std::string& path) {
-  if (is_known(path) || is_within_own(path)) return add(path, Change::BY_OTHERS);
-  const std::string directory = parent_path(path);
+void ChangeWriter::add_others(const std::string& path, const PathHashes& hashes) {
+  if (is_known(hashes[0]) || is_within_own(hashes)) return add(path, Change::BY_OTHERS);
+  const std::size_t directory = hashes[1];
   if (!is_known(directory)) return;
-  unsigned& kinds = kinds_[hash_of_path(directory)];
+  unsigned& kinds = kinds_[directory];
   if ((kinds & kSharedDirectory) != 0 && unrelated_ >= kMostUnrelated) {
     has_left_out_ = true;
     return;
   }
   kinds |= kSharedDirectory;
-  if (!kinds_.contains(hash_of_path(path))) ++unrelated_;
+  if (!kinds_.contains(hashes[0])) ++unrelated_;
   add(path, Change::BY_OTHERS);
 }
 
@@ -66,16 +75,15 @@ void ChangeWriter::add(const std::string& path, Change::Kind kind) {
   change.set_kind(kind);
 }
 
-bool ChangeWriter::is_known(const std::string& path) const {
-  return std::ranges::binary_search(known_, hash_of_path(path));
+bool ChangeWriter::is_known(std::size_t hash) const {
+  return std::ranges::binary_search(known_, hash);
 }
 
-bool ChangeWriter::is_within_own(std::string path) const {
-  for (; !path.empty(); path.resize(path.rfind('/')))
-    if (const auto found = kinds_.find(hash_of_path(path));
-        found != kinds_.end() && (found->second & kOwnKinds) != 0)
-      return true;
-  return false;
+bool ChangeWriter::is_within_own(const PathHashes& hashes) const {
+  return std::ranges::any_of(hashes, [this](std::size_t hash) {
+    const auto found = kinds_.find(hash);
+    return found != kinds_.end() && (found->second & kOwnKinds) != 0;
+  });
 }
 
 // In a thread: the kernel's queue of events would overflow while we wait for a busy disk.

@@ -13,13 +13,17 @@
 
 namespace drover::checkpoint {
 
+/// Of a path, of its directory, and so on up to the root. They serve the logs of all jobs.
+using PathHashes = std::vector<std::size_t>;
+PathHashes hashes_upwards(std::string path);
+
 class ChangeWriter {
  public:
   /// `first`: the record that `log` has.
   ChangeWriter(NamedFile log, const ChangeRecord& first);
 
   void add_own(const std::string& path, Change::Kind kind) { add(path, kind); }
-  void add_others(const std::string& path);
+  void add_others(const std::string& path, const PathHashes& hashes);
   /// For all else that the next record is to say.
   ChangeRecord& next() { return next_; }
   /// Writes that record, if there is anything to say. All before `until_ns` has been added. After
@@ -36,8 +40,8 @@ class ChangeWriter {
 
  private:
   void add(const std::string& path, Change::Kind kind);
-  bool is_known(const std::string& path) const;
-  bool is_within_own(std::string path) const;
+  bool is_known(std::size_t hash) const;
+  bool is_within_own(const PathHashes& hashes) const;
   void sync_if_due(std::int64_t now_ns);
 
   NamedFile log_;

@@ -121,6 +121,7 @@ bool FileEvents::watch_directory(const std::string& path) {
   if (directories_.size() >= prune_at_) {
     std::erase_if(directories_,
                   [](const auto& one) { return handle_of(one.second) != one.first.second; });
+    searched_.clear();
     prune_at_ = directories_.size() + kMostSearched;
   }
   const std::string handle = handle_of(path);
@@ -139,7 +140,8 @@ void FileEvents::watch_around(const std::string& path) {
   for (std::string top = path; top != "/" && ::stat(top.c_str(), &status) == 0 &&
                                status.st_uid == ::geteuid() && marked_.contains(status.st_dev);
        top = parent_path(top))
-    watch_tree(top, status.st_dev, left);
+    if (searched_.emplace(status.st_dev, handle_of(top)).second)
+      watch_tree(top, status.st_dev, left);
 }
 
 // Writes are read first and given last, so that none comes before the creation of its file.

@@ -14,6 +14,7 @@
 
 #include <cstddef>
 #include <map>
+#include <set>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -71,6 +72,7 @@ class FileEvents {
   std::map<dev_t, std::vector<std::string>> mount_points_;  // of those in whole_
   std::map<std::string, dev_t, std::less<>> devices_;       // likewise, by f_fsid
   std::map<DirectoryId, std::string> directories_;          // where they were last seen
+  std::set<DirectoryId> searched_;  // by watch_around; what is new in them is marked as it comes
   std::size_t prune_at_ = kMostSearched;
   // These two hold for one batch.
   std::map<DirectoryId, std::string> found_;

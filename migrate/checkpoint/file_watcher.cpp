@@ -95,7 +95,7 @@ void FileWatcher::run(LocalSocket first) {
     for (const LocalSocket& client : clients_) watched.push_back({client.fd(), POLLIN, 0});
     ::poll(watched.data(), watched.size(), kWatcherPauseMs);
     if (watched.front().revents != 0)
-      if (auto client = listener_.accept(kNoWait)) greet(*std::move(client));
+      while (auto client = listener_.accept(kNoWait)) greet(*std::move(client));
     clients_.remove_if([this](LocalSocket& client) { return !serve(client); });
     catch_up();
     if (round % kRoundsBetweenCpuChecks != 0) continue;
@@ -217,8 +217,10 @@ void FileWatcher::add_event(const FileEvent& event) {
   if (event.pid == ::getpid() || (found != owners_.end() && owner == nullptr)) return;
   if (owner != nullptr) owner->log->add_own(event.path, event.kind);
   if (event.kind == Change::TOUCHED) return;
+  const PathHashes hashes = hashes_upwards(event.path);
   for (const WatchedJob& job : jobs_)
-    if (&job != owner && event.pid != job.request.mosrun_pid()) job.log->add_others(event.path);
+    if (&job != owner && event.pid != job.request.mosrun_pid())
+      job.log->add_others(event.path, hashes);
 }
 
 void FileWatcher::add_pipe_events() {

@@ -40,17 +40,24 @@ Result<LocalSocket> start_file_watcher(const JobUser& user, const std::string& p
   ::_exit(0);
 }
 
-/// One that is about to exit does not greet us. Jobs with other groups see other files.
+/// One that is about to exit does not greet us.
+Result<LocalSocket> connect_to_running(const std::string& path) {
+  DROVER_TRY(LocalSocket running, LocalSocket::connect_at_once(path));
+  DROVER_CHECK(await_watch_answer(running));
+  return running;
+}
+
+/// Jobs with other groups see other files.
 Result<LocalSocket> connect_to_watcher(const Order& order) {
   DROVER_TRY(const JobUser user, user_of(order));
   const std::string directory = fmt::format("{}/file-watchers/{}", order.run_dir(), user.uid);
   DROVER_CHECK(make_private_directory(parent_path(directory)));
   DROVER_CHECK(make_private_directory(directory));
-  DROVER_TRY(const OwnedFd lock, lock_directory(directory));
   const std::string groups = fmt::format("{} {}", user.gid, fmt::join(user.groups, " "));
   const std::string path = fmt::format("{}/{:x}", directory, std::hash<std::string>()(groups));
-  if (auto running = LocalSocket::connect_at_once(path); running && await_watch_answer(*running))
-    return running;
+  if (auto running = connect_to_running(path)) return running;
+  DROVER_TRY(const OwnedFd lock, lock_directory(directory));
+  if (auto running = connect_to_running(path)) return running;
   DROVER_TRY(LocalSocket started, start_file_watcher(user, path));
   DROVER_CHECK(await_watch_answer(started));
   return started;
