@@ -14,6 +14,7 @@
 #include "common/protocol.h"
 #include "remote-syscall/body_messages.h"
 #include "remote-syscall/file_mapping.h"
+#include "remote-syscall/home/vfork_children.h"
 #include "remote-syscall/vfork_messages.h"
 
 namespace drover {
@@ -26,6 +27,7 @@ Status HomeDispatcher::on_call(WireReader& reader) {
   const auto mode = reader.number<std::uint8_t>();
   const bool goes_on = (mode & kRestartedCall) != 0;
   DROVER_CHECK(call_->receive(reader));
+  process_->children->new_programs().note_call(thread_->tid(), call_->request());
   const HomeHandler handler = syscall_row(call_->request().number).handler;
   if (process_->recalling) return call_->reply(CallEnd::kHeld, kErestartnointr);
   if (!is_served(handler)) return call_->reply(CallEnd::kGoHome, 0);
@@ -51,6 +53,8 @@ Status HomeDispatcher::on_call(WireReader& reader) {
   if (const int error = process_->writes.unwritten().error_of(call_->request()))
     return call_->reply(CallEnd::kDone, -error);
   DROVER_CHECK(before_execution(goes_on));
+  if (const auto result = process_->children->new_programs().execute(call_->request()))
+    return call_->reply(CallEnd::kDone, *result, *result);
   switch (handler) {
     case HomeHandler::kMapFile:
       return map_file();

@@ -110,7 +110,7 @@ Status HollowChild::handle(const Stop& stop) {
   }
   if (state_ == State::kDying) return {};
   if (stop.kind == Stop::Kind::kEvent) {  // PTRACE_EVENT_EXEC
-    DROVER_CHECK(thread_.detach());
+    if (!is_forked_) DROVER_CHECK(thread_.detach());
     has_executed_ = true;
     state_ = State::kOver;
     return {};
@@ -139,7 +139,7 @@ Status HollowChild::on_signal(int signal) {
   const std::uint64_t handler = actions_[static_cast<std::size_t>(signal - 1)].handler;
   const DefaultAction action = handler == kSigDfl ? default_action(signal) : DefaultAction::kIgnore;
   const bool is_held = handler > kSigIgn || action == DefaultAction::kCore ||
-                       (holds_all_signals_ && action != DefaultAction::kIgnore);
+                       (is_forked_ && action != DefaultAction::kIgnore);
   if (!is_held) return resume(signal);
   DROVER_TRY(held_signal_, thread_.signal_info());
   return rest_before_result();

@@ -3,7 +3,7 @@
 //
 // A program that it executes has the privileges that it would have untraced, set-user-ID or not:
 // the kernel takes them away only if the tracer lacks CAP_SYS_PTRACE (cap_bprm_creds_from_file in
-// its security/commoncap.c). So the child is let go before anything else is done with it.
+// its security/commoncap.c). So the child makes no call of the guest's after that.
 #pragma once
 
 #include <csignal>
@@ -31,8 +31,9 @@ class HollowChild {
   /// Waits for its first stop, and gives it a mask.
   Status take_up(SignalMask mask);
 
-  /// From now on it neither stops nor ends by a signal that can be held: its parent would hear.
-  void hold_all_signals() { holds_all_signals_ = true; }
+  /// It is a child of fork(2). So it neither stops nor ends by a signal that can be held, for its
+  /// parent would hear; and after its exec it is left stopped (new_programs.h).
+  void mark_forked() { is_forked_ = true; }
 
   pid_t pid() const { return thread_.tid(); }
   pid_t parent() const { return parent_; }
@@ -40,7 +41,7 @@ class HollowChild {
   ForeignAddress room() const { return scratch_.data() + Scratch::kOwnDataSize; }
   /// It is stopped, and in no call.
   bool rests() const { return state_ == State::kResting; }
-  /// It has executed a program and is free, or it has ended and its parent may wait for it.
+  /// It has executed a program, or it has ended and its parent may wait for it.
   bool is_over() const { return state_ == State::kOver; }
   bool has_executed() const { return has_executed_; }
   /// It has come upon a signal that takes its memory, to be handled or to dump core. That is
@@ -95,7 +96,7 @@ class HollowChild {
   State state_ = State::kResting;
   bool stopping_ = false;
   bool has_executed_ = false;
-  bool holds_all_signals_ = false;
+  bool is_forked_ = false;
   std::optional<std::int64_t> result_;
   std::optional<siginfo_t> held_signal_;
 };

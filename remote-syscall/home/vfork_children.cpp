@@ -55,7 +55,7 @@ Result<std::int64_t> VforkChildren::make(const HollowThread& parent, const CallR
                                                       : Result<pid_t>(made.pid));
   children_.push_back(
       {HollowChild(outer, parent, *process_->memory, process_->actions), made.pid, is_by_fork});
-  if (is_by_fork) children_.back().hollow.hold_all_signals();
+  if (is_by_fork) children_.back().hollow.mark_forked();
   kill_if_failed(children_.back(), children_.back().hollow.take_up(mask));
   if ((flags & CLONE_PIDFD) != 0) {
     DROVER_TRY(made.pidfd, process_->memory->read_record<std::int32_t>(pidfd));
@@ -110,6 +110,7 @@ Status VforkChildren::look() {
   }
   children_.remove_if(
       [](const Child& child) { return child.hollow.is_over() && !child.is_tentative(); });
+  process_->recalling ? new_programs_.release_all() : new_programs_.look();
   return {};
 }
 
@@ -164,6 +165,8 @@ Status VforkChildren::settle(Child& child) {
       process_->event.emplace().words = "the end of a child of fork";
     return {};
   }
+  if (hollow.is_over() && child.is_by_fork)
+    new_programs_.add(hollow.pid(), child.inner_pid, hollow.parent());
   if (hollow.is_over()) return reply(child, ChildEnd::kOver, 0);
   if (!hollow.rests()) return {};
   if (const auto signal = hollow.held_signal(); signal && !process_->recalling && !process_->event)
@@ -226,7 +229,7 @@ Status VforkChildren::reply(Child& child, ChildEnd end, std::int64_t result) {
       DROVER_CHECK(process_->memory->read(room + piece.offset, std::span(data).last(piece.length)));
     }
   }
-  if (process_->view != nullptr) DROVER_CHECK(process_->view->tell_writes());
+  DROVER_CHECK(process_->before_news());
   return process_->channel->send(type(FrameType::kChildReply), message.encode_head(), data);
 }
 

@@ -14,6 +14,7 @@
 #include <vector>
 
 #include "remote-syscall/home/hollow_child.h"
+#include "remote-syscall/home/new_programs.h"
 #include "remote-syscall/home/process.h"
 
 namespace drover {
@@ -41,6 +42,8 @@ class VforkChildren {
   Status stop();
   /// After that, while P's threads are stopped: removes the children of fork(2).
   Status undo_forks();
+
+  NewPrograms& new_programs() { return new_programs_; }
 
   bool empty() const { return children_.empty(); }
   /// Whether `undo_forks` would leave none.
@@ -82,6 +85,7 @@ class VforkChildren {
 
   HomeProcess* process_;
   std::list<Child> children_;  // one for each thread at most
+  NewPrograms new_programs_;
   bool awaited_ = false;
 };
 

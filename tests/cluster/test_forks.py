@@ -76,6 +76,21 @@ def test_the_child_has_the_pid_that_its_parent_is_told(three):
     assert job.where() == "n2"
 
 
+def test_the_parent_alone_can_put_the_child_into_a_group(three):
+    job = start(three)
+    job("r, w = os.pipe(); show = 'cut -d\" \" -f5 /proc/self/stat | cat'; 0")
+    child = job("pid = launch(show, 'os.dup2(w, 1)'); os.close(w); os.setpgid(pid, pid); pid")
+    assert job("int(os.read(r, 99)), status(pid)") == f"({child}, 0)"
+    assert job.where() == "n2"
+
+
+def test_the_child_of_a_parent_that_makes_no_further_call_runs(three):
+    job = start(three)
+    job.begin("launch('echo runs'); any(iter(int, 1))")
+    assert job.answer() == "runs"
+    three.exec("n1", ["kill", job.pid])
+
+
 @pytest.mark.parametrize("first", [
     "os._exit(7)",
     "os.read(r, 1)",  # waits for its parent
