@@ -221,7 +221,13 @@ Status Deputy::begin(const order::Outbound& order, OwnedFd socket) {
   server_->hold_files(process_->held);
   if (!order.synchronous()) server_->allow_shortcuts();
   if (!order.synchronous()) server_->answer_ahead(settled_, std::move(orders_));
-  server_->tell_user_by([this](const std::string& text) { tell_user(text); });
+  // The server speaks only when it kills the process or has lost its output.
+  server_->tell_user_by([this](const std::string& text) {
+    tell_user(text);
+    order::DeputyEvent event;
+    event.mutable_lost();
+    static_cast<void>(control_.say(event));
+  });
   DROVER_CHECK(server_->adopt_timers());
   for (const pid_t tid : process_->in_calls) server_->await_call(tid);
   if (process_->kept_state) keep();

@@ -174,6 +174,10 @@ Status HomeServer::on_fatal(const FatalMessage& message) {
   process_.files.forget_all();
   process_.ending = true;
   if (leader().hollow().state() == HollowThread::State::kGone) return {};
+  // The program's own SIGKILL, or its user's, would have been P's.
+  if (message.info.si_signo == SIGKILL)
+    process_.writes.tell_user(
+        "killed on the node where it was running, perhaps for lack of memory");
   process_.timers.charge(true);
   return leader().hollow().begin_to_die(message.info.si_signo);
 }

@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 
-from lab import wait_until
+from lab import Lab, wait_until
 
 # Executes each line, and answers on stdout with the value of what stands behind its last semicolon.
 PROGRAM = """
@@ -173,9 +173,9 @@ def test_and_so_does_one_that_it_fills_by_another_descriptor(nodes, disk):
     assert job.end() == (0, "")
 
 
-def job_with_unwritten_output(nodes, disk, flags=0):
+def job_with_unwritten_output(nodes, disk, flags=0, wrapper=()):
     """Its deputy stands still while the disk is filled, so that the job still has credit."""
-    job = WritingJob(nodes, at_home=f"fd = opened('{disk}/out', {flags}); 0")
+    job = WritingJob(nodes, *wrapper, at_home=f"fd = opened('{disk}/out', {flags}); 0")
     job("put([fd], 0, 512)")
     job.await_collected(500)
     deputy = nodes.out("n1", ["awk", "/TracerPid/ {print $2}", f"/proc/{job.pid}/status"])
@@ -213,6 +213,25 @@ def test_a_disk_that_stays_full_fails_the_job(nodes, disk):
     assert job("tried(os.close, fd), tried(os.close, fd)") == "('ENOSPC', 'EBADF')"
     status, error = job.end()
     assert status == 1 and says_output_is_lost(job, error), error
+
+
+AS_LINE = ("sh", "-c", """exec 8<&0; echo '"$PYTHON" -c "$CODE" <&8; true' | PYTHON=$0 CODE=$2 mosrun -S 1 -""")
+
+
+def test_a_line_whose_process_is_killed_by_its_node_is_no_success(lab) -> None:
+    two = lab(2)
+    job = WritingJob(two, *AS_LINE)
+    two.exec("n2", ["pkill", "-KILL", "-x", "python3"])
+    job.process.wait(timeout=30)
+    status, error = job.end()
+    assert status == 1 and "killed on the node" in error and "1 of 1 commands lost" in error, error
+
+
+def test_a_line_whose_process_is_killed_for_lost_output_is_no_success(nodes: Lab, disk: str) -> None:
+    job = job_with_unwritten_output(nodes, disk, wrapper=AS_LINE)
+    job.begin("open('/proc/self/maps')")
+    status, error = job.end()
+    assert status == 1 and "1 of 1 commands lost" in error, error
 
 
 def test_a_job_that_has_lost_output_does_not_come_home_alive(nodes, disk):
