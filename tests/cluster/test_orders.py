@@ -9,6 +9,7 @@ import pytest
 
 from fault_cases import MOVES, Case, fault_points
 from lab import wait_until
+from mapping_job import MappingJob
 from numbered_job import NumberedJob
 
 STEPS = [point for point in fault_points() if point.startswith("migrated.home.")]
@@ -124,3 +125,12 @@ def test_root_moves_a_process_that_mosrun_has_not_started(fault_lab):
               "mosmigrate $! n2 && mosps --json; kill $!")
     job, = json.loads(fault_lab.lab.out("n1", ["sh", "-c", script]))
     assert (job["command"], job["where"]) == ("sleep", "n2")
+
+
+def test_an_order_right_after_a_forced_homecoming_is_carried_out(fault_lab):
+    """migrated has not heard of the homecoming when the order comes."""
+    fault_lab.prepare({"n1": "deputy.home.resumed:delay=1000"})
+    job = MappingJob(fault_lab.lab)
+    job("open('/proc/self/maps').close()")
+    job.move("n3")
+    assert job.where() == "n3"

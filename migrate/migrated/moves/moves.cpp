@@ -101,7 +101,12 @@ void Moves::migrate(const JobPtr& job, const std::string& target, const MoveReas
       stop_going_back(*job);
       return done(nowhere(*job));
     }
-    if (deputies_.present(job->id)) return refuse(try_again("is still arriving at home"));
+    if (deputies_.present(job->id)) {
+      if (reason.cause() != MoveCause::kAsked || after_arrival_.contains(job->id))
+        return refuse(try_again("is still arriving at home"));
+      after_arrival_[job->id] = [=, this] { migrate(job, target, reason, done, timing); };
+      return;
+    }
     if (const Status good = check_target(target); !good) return refuse(good.error());
     const auto against = reasons(*job);
     if (!against.empty()) return refuse(unmovable("declined: " + against.front()));
@@ -523,10 +528,17 @@ void Moves::moved(const JobPtr& job, const MovePtr& move, const order::MoveEnded
   else if (!move && reason.cause() == MoveCause::kForced)
     forced_home(job, from, reason.words(), stayed);
   if (!move) return;
-  if (move->kind == JobState::kComingHome)
+  if (move->kind == JobState::kComingHome) {
     move->outcome = std::make_unique<Result<local::Migrated>>(done);
-  else
-    fail(move, try_again("it came home in the meantime: " + event.reason()));
+    return;
+  }
+  // Its user wants it there, from wherever it is by now.
+  if (move->reason.cause() == MoveCause::kAsked) {
+    move->done = [this, job, target = move->target, asked = std::move(move->done)](const auto&) {
+      migrate(job, target, MoveReason::asked(), asked);
+    };
+  }
+  fail(move, try_again("it came home in the meantime: " + event.reason()));
 }
 
 void Moves::not_moved(const JobPtr& job, const MovePtr& move, const order::MoveEnded& event) {
@@ -576,7 +588,8 @@ void Moves::deputy_overdue(const std::string& id, std::chrono::seconds silence) 
 void Moves::deputy_gone(const std::string& id, std::optional<int> wait_status,
                         JobStderr job_stderr) {
   const JobPtr job = jobs_.find(id);
-  if (!job) return;
+  const auto next_move = after_arrival_.extract(id);
+  if (!job) return next_move ? next_move.mapped()() : void();
   const bool was_stuck = std::exchange(job->deputy_killed_at, std::nullopt).has_value();
   job->settle_counters();
   job->deputy.reset();
@@ -604,6 +617,7 @@ void Moves::deputy_gone(const std::string& id, std::optional<int> wait_status,
     });
     return;
   }
+  if (next_move) next_move.mapped()();
   deputy_gone_(job);
 }
 

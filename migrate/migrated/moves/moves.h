@@ -264,6 +264,8 @@ class Moves {
   EventLoop::Hold next_try_;
   Deputies deputies_;
   std::map<std::string, EventLoop::Hold> inquests_;  // into deputies that died, by job
+  // Moves that users have asked for while the deputy of a homecoming had yet to exit, by job.
+  std::map<std::string, std::function<void()>> after_arrival_;
 };
 
 }  // namespace drover
