@@ -8,7 +8,6 @@
 
 #include <sys/types.h>
 
-#include <compare>
 #include <filesystem>
 #include <functional>
 #include <set>
@@ -23,7 +22,10 @@ struct FileNumbers {
   dev_t device = 0;
   ino_t inode = 0;
 
-  std::strong_ordering operator<=>(const FileNumbers&) const = default;
+  bool operator==(const FileNumbers&) const = default;
+  bool operator<(const FileNumbers& other) const {
+    return device != other.device ? device < other.device : inode < other.inode;
+  }
 };
 
 /// Whether a link of /proc/PID/fd leads to this file. Asks no file server, which may be the
