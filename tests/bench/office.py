@@ -80,9 +80,9 @@ def fetch_gawk(sources):
 class Office(Lab):
     """A lab on whose n1 the workloads run."""
 
-    def __init__(self, nodes, cpus, sources, options):
+    def __init__(self, nodes, cpus, sources, options, programs=None):
         super().__init__(nodes, cpus=cpus, rtt=options.rtt, rate=options.rate, loadd=True, mask=[sources],
-                         trees=False)
+                         trees=False, bin=programs)
         self.sources = sources
 
     def run(self, name, *launcher, path=PATH):
