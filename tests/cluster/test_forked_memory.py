@@ -15,7 +15,7 @@ file.truncate({MEGABYTES} << 20)
 memory = mmap.mmap(file.fileno() if sys.argv[1] == "file" else -1, {MEGABYTES} << 20, flags=mmap.MAP_PRIVATE)
 for at in range(0, len(memory), 4096):
     memory[at:at + 8] = at.to_bytes(8, "little")
-child = os.fork() or signal.pause()
+child = os.fork() or os.closerange(3, 9) or signal.pause()  # with the file open it could write to it
 print(os.getpid(), flush=True)
 for line in sys.stdin:
     print(all(memory[at:at + 8] == at.to_bytes(8, "little")

@@ -1,5 +1,7 @@
 """A node that is a member of the cluster, but not by the keys that it has."""
 
+import re
+
 import pytest
 
 from lab import wait_until
@@ -38,6 +40,8 @@ def test_a_node_without_its_keys_says_so_and_can_join_again(lab):
     assert invitation.wait(timeout=20) == 0
     wait_until(lambda: "the keys of n2 match the membership list again" in log(made, "n2"),
                what="it is known again")
+    newest = re.findall(r"membership list \d+:", log(made, "n2"))[-1]
+    wait_until(lambda: newest in log(made, "n1"), what="n1 has read the new list, too")
     job.migrate("n2", user=OWNER)
     job.progress(5)
     job.finish()

@@ -20,6 +20,7 @@ int main(int argc, char** argv) {
   int file = MUST(open(conform_dir(), O_RDWR | O_TMPFILE, 0600));
   MUST(ftruncate(file, (off_t)size / 2));
   MUST(mmap(memory + size / 2, size / 2, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_FIXED, file, 0));
+  close(file);  // a child that could write to it would keep its parent at home
   uint64_t seeds[kPages];
   for (uint64_t i = 0; i < kPages; ++i) fill(memory + i * kPage, kPage, seeds[i] = i + 1);
   conform_helper(other);
