@@ -231,6 +231,8 @@ Result<bool> HollowThread::take_waiting_signal() {
   constexpr std::chrono::milliseconds kDelivery{20};
   DROVER_TRY(const bool waits, signal_waits());
   if (!waits) return true;
+  DROVER_TRY(const Registers r, thread_.registers());
+  if (ForeignAddress(r.rip) == scratch_.after_trap()) return true;  // it came after the call
   state_ = State::kCalling;
   result_.reset();
   DROVER_TRY(const auto other_stop, thread_.go_on_in_call());
@@ -329,9 +331,17 @@ Status HollowThread::on_stop(const Stop& stop) {
   state_ = State::kStopped;
 
   const bool trap = stop.kind == Stop::Kind::kSignal && stop.signal == SIGTRAP;
-  if (calling && trap && ForeignAddress(r.rip) == scratch_.after_trap()) {
+  if (calling && (trap || stop.by_event()) && ForeignAddress(r.rip) == scratch_.after_trap()) {
     result_ = static_cast<std::int64_t>(r.rax);
-    return {};
+    // An event is reported before a trap that has been raised already. Left pending, that would be
+    // taken for a SIGTRAP of the program's.
+    Stop next = stop;
+    while (next.by_event()) {
+      in_group_stop_ = next.kind == Stop::Kind::kGroupStop;
+      DROVER_CHECK(thread_.resume());
+      DROVER_TRY(next, thread_.wait_for_stop());
+    }
+    return next.gone() ? handle(next) : Status{};
   }
   // What the call had come to when it was disturbed: rip is past the instruction whether or
   // not it took effect; rax tells.

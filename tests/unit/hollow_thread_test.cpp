@@ -90,6 +90,27 @@ TEST(HollowThread, ThatGetsNoCpuToExitIsWaitedFor) {
   sched_setaffinity(0, sizeof others, &others);
 }
 
+// The thread is put into the moment between the instruction and the delivery of its signal.
+TEST(HollowThread, LeavesNoTrapPendingIfAStopMeetsTheEndOfItsCall) {
+  HollowChild hollow;
+  const TracedThread& thread = hollow->thread();
+  CallRequest request = waiting_call();
+  ASSERT_TRUE(hollow->start(request));
+  kill(thread.tid(), SIGSTOP);
+  ASSERT_EQ(thread.wait_for_stop()->signal, SIGSTOP);
+  Registers r = *thread.registers();
+  r.rip = hollow->scratch().after_trap().value();
+  r.rax = 7;
+  ASSERT_TRUE(thread.set_registers(r));
+  syscall(SYS_tgkill, thread.tid(), thread.tid(), SIGTRAP);
+  ASSERT_TRUE(thread.resume(SIGSTOP));
+
+  ASSERT_TRUE(hollow->stop());
+  EXPECT_TRUE(hollow->in_group_stop());
+  EXPECT_EQ(hollow->take_result(), 7);
+  EXPECT_EQ(*pending_signals(thread.tid()), 0U);
+}
+
 TEST(HollowThread, MakesNoSystemCallForAnAccessToMemory) {
   constexpr std::array kCallAndTrap{std::byte{0x0f}, std::byte{0x05}, std::byte{0xcc}};
   for (const bool as_run : {false, true}) {
