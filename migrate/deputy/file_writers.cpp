@@ -5,6 +5,7 @@
 #include <sys/mman.h>
 #include <sys/stat.h>
 #include <sys/sysmacros.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <optional>
@@ -46,10 +47,11 @@ bool link_leads_to(const std::string& link, FileNumbers file) { return file_behi
 
 WrittenFiles WrittenFiles::find(pid_t own) {
   WrittenFiles found;
+  const std::string deputy = std::to_string(getpid());  // it has duplicates of those of `own`
   found.for_each_entry("/proc", [&](const std::filesystem::path& entry) {
-    if (entry.filename().native().find_first_not_of("0123456789") == std::string::npos)
-      found.look_at_process(entry,
-                            entry.filename() == std::to_string(own) ? found.own_ : found.files_);
+    const std::string name = entry.filename();
+    if (name.find_first_not_of("0123456789") == std::string::npos && name != deputy)
+      found.look_at_process(entry, name == std::to_string(own) ? found.own_ : found.files_);
   });
   return found;
 }

@@ -8,6 +8,7 @@
 #include <cstdint>
 #include <utility>
 
+#include "common/process/queued_signal.h"
 #include "remote-syscall/guest/memory_of_calls.h"
 #include "remote-syscall/guest/remembered_answers.h"
 
