@@ -287,10 +287,13 @@ Result<Injection> Outbound::borrow(const TracedThread& thread) const {
 
 Status Outbound::make_scratch() {
   DROVER_TRY(Injection injection, borrow(leader()));
+  // Left to itself the kernel may choose what the program has just unmapped, and will map again.
+  constexpr std::uint64_t kBelowVdso = std::uint64_t{256} << 30;
+  const std::uint64_t hint = vdso_.start.value() - std::min(vdso_.start.value(), kBelowVdso);
   const auto map_for = [&](std::size_t threads) {
     return injection.call(
         "mmap", SYS_mmap,
-        {0, Scratch::size_for(threads), PROT_READ | PROT_WRITE,
+        {hint, Scratch::size_for(threads), PROT_READ | PROT_WRITE,
          MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, static_cast<std::uint64_t>(-1), 0});
   };
   std::size_t threads = threads_.size() + spare_threads(pid_);

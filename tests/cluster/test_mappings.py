@@ -138,6 +138,13 @@ def test_who_discards_a_page_of_such_a_file_finds_the_file_there(three):
     assert job("before = text(a); c.madvise(c_long(a), 4096, MADV_DONTNEED); before, text(a)") == "('own', 'old')"
 
 
+def test_addresses_that_were_unmapped_before_a_move_are_free_after_it(three):
+    job = MappingJob(three, place=None)
+    job("size, flags = 1 << 30, MAP_PRIVATE | MAP_ANONYMOUS; a = mapped(-1, flags, size=size); unmap(a, size)")
+    job.move("n2")
+    assert job("mapped(-1, flags | MAP_FIXED_NOREPLACE, size=size, at=a) == a") == "True"
+
+
 def test_a_small_system_v_segment_keeps_nobody_at_home(three):
     job = Mapper(three, "at = written(c_void_p(c.shmat(c.shmget(0, 4096, 0o600), None, 0)))")
     for node in ("n2", "n3", "home"):
