@@ -23,8 +23,8 @@ target_include_directories(drover-client SYSTEM PUBLIC ${Protobuf_INCLUDE_DIRS})
 
 add_library(drover-common STATIC ${sources})
 # Each of these has a Record, and the code that reads it, of its own.
-set_source_files_properties(process/interrupted_sleep.cpp process/returning_call.cpp
-  process/short_transfer.cpp process/timed_wait.cpp PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
+set_source_files_properties(process/interrupted/interrupted_sleep.cpp process/injection/returning_call.cpp
+  process/interrupted/short_transfer.cpp process/interrupted/timed_wait.cpp PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 # Only programs that use these load ZeroMQ, Prometheus and libnl.
 set_source_files_properties(cluster/identity.cpp generic_netlink.cpp metrics.cpp net/control_bus.cpp
   PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)

@@ -25,7 +25,7 @@ inline constexpr std::uint32_t kFirstWithOverruns = 3;
 inline constexpr std::uint32_t kFirstWithGuards = 3;
 /// A process maps files while it is away (remote-syscall/file_mapping.h).
 inline constexpr std::uint32_t kFirstWithMappings = 4;
-/// Calls are answered on the node (remote-syscall/guest/shortcut.h).
+/// Calls are answered on the node (remote-syscall/guest/shortcuts/shortcut.h).
 inline constexpr std::uint32_t kFirstWithShortcuts = 4;
 /// A process goes to CPUs that lack features of its home's (common/cpu/profile.h).
 inline constexpr std::uint32_t kFirstWithOtherCpus = 4;

@@ -15,7 +15,7 @@
 #include <vector>
 
 #include "common/foreign_address.h"
-#include "common/process/traced_thread.h"
+#include "common/process/tracing/traced_thread.h"
 #include "remote-syscall/table/marshal.h"
 
 namespace drover {

@@ -11,8 +11,8 @@
 #include <vector>
 
 #include "common/net/frame.h"
-#include "common/process/schedule.h"
-#include "common/process/traced_thread.h"
+#include "common/process/time/schedule.h"
+#include "common/process/tracing/traced_thread.h"
 #include "common/wire.h"
 
 namespace drover {
@@ -76,7 +76,7 @@ enum class FrameType : std::uint16_t {
   kAskContent,           // guest: it lacks that: ContentAsked; the answer is a kContent
   kUnmapped,             // guest: the body maps these contents no more: ContentWant
 
-  // Since version 4: calls without a round trip (guest/shortcut.h).
+  // Since version 4: calls without a round trip (guest/shortcuts/shortcut.h).
   kAnsweredAway = 110,  // guest: AnsweredAway
   kAnswers,             // deputy: lookups that it has made ahead: AnswerBatch (ahead/messages.h)
   kCatchUp,             // guest: what the program has done with them: CatchUp

@@ -5,7 +5,7 @@
 #include <list>
 #include <map>
 
-#include "common/process/cpu_time.h"
+#include "common/process/time/cpu_time.h"
 #include "common/result.h"
 
 namespace drover {

@@ -4,7 +4,7 @@
 #include <cstdint>
 #include <optional>
 
-#include "common/process/cpu_time.h"
+#include "common/process/time/cpu_time.h"
 
 namespace drover {
 

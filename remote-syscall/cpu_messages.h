@@ -5,7 +5,7 @@
 #include <array>
 #include <vector>
 
-#include "common/process/cpu_time.h"
+#include "common/process/time/cpu_time.h"
 #include "common/wire.h"
 
 namespace drover {

@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "common/process/extended_state.h"
+#include "common/process/threads/extended_state.h"
 
 namespace drover {
 namespace {

@@ -9,7 +9,7 @@
 #include <array>
 #include <cstddef>
 
-#include "common/process/traced_thread.h"
+#include "common/process/tracing/traced_thread.h"
 #include "common/wire.h"
 
 namespace drover {

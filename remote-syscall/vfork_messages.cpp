@@ -3,7 +3,7 @@
 #include <sched.h>
 #include <sys/syscall.h>
 
-#include "common/process/extended_state.h"
+#include "common/process/threads/extended_state.h"
 
 namespace drover {
 

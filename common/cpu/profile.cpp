@@ -8,7 +8,7 @@
 #include <algorithm>
 #include <csignal>
 
-#include "common/process/extended_state.h"
+#include "common/process/threads/extended_state.h"
 #include "common/protocol.h"
 
 namespace drover {

@@ -3,9 +3,9 @@
 #include <sstream>
 #include <string>
 
-#include "common/process/memory_map.h"
+#include "common/process/memory/memory_map.h"
 #include "common/process/proc_status.h"
-#include "common/process/thread_list.h"
+#include "common/process/threads/thread_list.h"
 
 namespace drover {
 

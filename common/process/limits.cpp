@@ -2,7 +2,7 @@
 
 #include <charconv>
 
-#include "common/process/memory_map.h"
+#include "common/process/memory/memory_map.h"
 
 namespace drover {
 namespace {

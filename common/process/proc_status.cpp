@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <charconv>
 
-#include "common/process/memory_map.h"
+#include "common/process/memory/memory_map.h"
 
 namespace drover {
 

@@ -4,7 +4,7 @@
 #include <ctime>
 #include <utility>
 
-#include "common/process/cpu_time.h"
+#include "common/process/time/cpu_time.h"
 #include "loadd/sensors/mos_acct_times.h"
 #include "loadd/sensors/taskstats_times.h"
 

@@ -4,7 +4,7 @@
 #include <fmt/format.h>
 
 #include "common/durable_file.h"
-#include "common/process/page_map.h"
+#include "common/process/memory/page_map.h"
 #include "migrate/checkpoint/criu.pb.h"
 #include "migrate/checkpoint/file_contents.h"
 #include "migrate/checkpoint/identity.h"

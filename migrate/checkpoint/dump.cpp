@@ -15,8 +15,8 @@
 #include "common/clock.h"
 #include "common/local/checkpoint_directory.h"
 #include "common/local/messages.h"
-#include "common/process/clock_offsets.h"
 #include "common/process/inner_ids.h"
+#include "common/process/time/clock_offsets.h"
 #include "migrate/checkpoint/closed_files.h"
 #include "migrate/checkpoint/criu.h"
 #include "migrate/checkpoint/criu_limits.h"
@@ -31,7 +31,7 @@
 #include "migrate/checkpoint/survey.h"
 #include "migrate/checkpoint/watcher_client.h"
 #include "migrate/process_status.h"
-#include "remote-syscall/home/hollow_thread.h"
+#include "remote-syscall/home/threads/hollow_thread.h"
 
 namespace drover::checkpoint {
 namespace {

@@ -13,7 +13,7 @@
 
 #include "common/local/messages.h"
 #include "common/local/restart.pb.h"
-#include "common/process/memory_map.h"
+#include "common/process/memory/memory_map.h"
 #include "common/process/proc_status.h"
 #include "migrate/checkpoint/capabilities.h"
 #include "migrate/checkpoint/criu.h"

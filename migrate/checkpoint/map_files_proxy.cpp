@@ -14,7 +14,7 @@
 #include <array>
 #include <cstddef>
 
-#include "common/process/foreign_memory.h"
+#include "common/process/memory/foreign_memory.h"
 
 namespace drover::checkpoint {
 namespace {

@@ -9,7 +9,7 @@
 #include <unistd.h>
 
 #include "common/clock.h"
-#include "common/process/clock_offsets.h"
+#include "common/process/time/clock_offsets.h"
 #include "migrate/checkpoint/capabilities.h"
 #include "migrate/checkpoint/file_contents.h"
 #include "migrate/process_status.h"

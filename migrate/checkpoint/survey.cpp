@@ -18,13 +18,13 @@
 #include <optional>
 
 #include "common/process/inner_ids.h"
-#include "common/process/memory_map.h"
+#include "common/process/memory/memory_map.h"
 #include "common/process/proc_status.h"
 #include "migrate/checkpoint/paths.h"
 #include "migrate/process_status.h"
 #include "migrate/process_tree.h"
-#include "remote-syscall/home/descriptors.h"
-#include "remote-syscall/home/mount_table.h"
+#include "remote-syscall/home/files/descriptors.h"
+#include "remote-syscall/home/files/mount_table.h"
 
 namespace drover::checkpoint {
 namespace {

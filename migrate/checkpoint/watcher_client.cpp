@@ -13,7 +13,7 @@
 #include "migrate/checkpoint/file_watcher.h"
 #include "migrate/checkpoint/identity.h"
 #include "migrate/checkpoint/paths.h"
-#include "remote-syscall/home/descriptors.h"
+#include "remote-syscall/home/files/descriptors.h"
 
 namespace drover::checkpoint {
 namespace {

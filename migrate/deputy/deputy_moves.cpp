@@ -4,7 +4,7 @@
 #include <utility>
 
 #include "common/log.h"
-#include "migrate/deputy/commit.h"
+#include "migrate/deputy/departure/commit.h"
 #include "migrate/deputy/deputy.h"
 
 namespace drover {

@@ -15,7 +15,7 @@
 #include "common/cgroup.h"
 #include "common/keepalive.h"
 #include "migrate/deputy/deputy.h"
-#include "migrate/deputy/waiting_image.h"
+#include "migrate/deputy/homecoming/waiting_image.h"
 
 namespace drover {
 namespace {

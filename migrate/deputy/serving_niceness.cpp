@@ -6,7 +6,7 @@
 #include <utility>
 
 #include "common/clock.h"
-#include "common/process/precedence.h"
+#include "common/process/time/precedence.h"
 
 namespace drover {
 

@@ -17,16 +17,16 @@
 #include <cstddef>
 #include <cstring>
 
-#include "common/process/memory_map.h"
-#include "common/process/new_thread.h"
-#include "common/process/taken_descriptor.h"
+#include "common/process/injection/new_thread.h"
+#include "common/process/injection/taken_descriptor.h"
+#include "common/process/memory/memory_map.h"
 #include "migrate/guest/saved_states.h"
 #include "migrate/guest/vdso_stand_in.h"
 #include "migrate/image/area_mapping.h"
 #include "migrate/image/guard_regions.h"
 #include "migrate/image/protection_keys.h"
 #include "migrate/image/registrations.h"
-#include "remote-syscall/guest/body_limits.h"
+#include "remote-syscall/guest/memory/body_limits.h"
 #include "remote-syscall/table/filter.h"
 
 namespace drover {

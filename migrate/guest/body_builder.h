@@ -7,8 +7,8 @@
 #include <set>
 #include <string_view>
 
-#include "common/process/injection.h"
-#include "common/process/write_tracker.h"
+#include "common/process/injection/injection.h"
+#include "common/process/memory/write_tracker.h"
 #include "migrate/guest/sandbox.h"
 #include "migrate/image/image.h"
 #include "migrate/image/stage.h"

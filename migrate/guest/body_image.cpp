@@ -4,7 +4,7 @@
 #include <ctime>
 
 #include "common/clock.h"
-#include "common/process/clock_offsets.h"
+#include "common/process/time/clock_offsets.h"
 #include "migrate/image/capture.h"
 #include "migrate/image/foreign_vdso.h"
 

@@ -14,7 +14,7 @@
 #include "common/log.h"
 #include "common/net/silence.h"
 #include "common/net/tls_socket.h"
-#include "common/process/changed_threads.h"
+#include "common/process/tracing/changed_threads.h"
 #include "migrate/contentd/cache_server.h"
 #include "migrate/guest_status.h"
 

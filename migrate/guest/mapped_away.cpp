@@ -11,8 +11,8 @@
 
 #include "common/keepalive.h"
 #include "common/log.h"
-#include "common/process/memory_map.h"
-#include "common/process/taken_descriptor.h"
+#include "common/process/injection/taken_descriptor.h"
+#include "common/process/memory/memory_map.h"
 
 namespace drover {
 namespace {

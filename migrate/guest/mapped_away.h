@@ -10,7 +10,7 @@
 #include <set>
 
 #include "migrate/guest/body_image.h"
-#include "remote-syscall/guest/file_source.h"
+#include "remote-syscall/guest/memory/file_source.h"
 
 namespace drover {
 

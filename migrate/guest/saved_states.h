@@ -1,6 +1,6 @@
-// Extended state (common/process/extended_state.h) that lies on a thread's stack, to be loaded
-// again: that of the code which a signal handler has interrupted, and what the C library has saved
-// while it looks up a function. Another CPU would load it wrongly, or not at all.
+// Extended state (common/process/threads/extended_state.h) that lies on a thread's stack, to be
+// loaded again: that of the code which a signal handler has interrupted, and what the C library has
+// saved while it looks up a function. Another CPU would load it wrongly, or not at all.
 //
 // Nothing says where it is, so it is known by its looks, and some that is found is long dead and
 // partly written over. Therefore only a word that it was known by is changed on the stack: a signal
@@ -8,8 +8,8 @@
 // frame is that of the kernel's arch/x86/include/uapi/asm/sigcontext.h.
 #pragma once
 
-#include "common/process/extended_state.h"
-#include "common/process/injection.h"
+#include "common/process/injection/injection.h"
+#include "common/process/threads/extended_state.h"
 
 namespace drover {
 

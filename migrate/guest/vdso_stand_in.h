@@ -3,7 +3,7 @@
 
 #include <vector>
 
-#include "common/process/injection.h"
+#include "common/process/injection/injection.h"
 #include "migrate/image/image.h"
 
 namespace drover {

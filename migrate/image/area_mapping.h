@@ -1,8 +1,8 @@
 // Mappings as an image describes them, made inside a stopped process (mmap(2), madvise(2)).
 #pragma once
 
-#include "common/process/injection.h"
-#include "common/process/memory_map.h"
+#include "common/process/injection/injection.h"
+#include "common/process/memory/memory_map.h"
 #include "migrate/image/image.h"
 
 namespace drover {

@@ -9,7 +9,7 @@
 #include <cstring>
 #include <ctime>
 
-#include "common/process/rseq.h"
+#include "common/process/threads/rseq.h"
 #include "migrate/image/foreign_vdso.h"
 #include "migrate/image/registrations.h"
 #include "migrate/image/shared_memory.h"

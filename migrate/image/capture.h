@@ -9,11 +9,11 @@
 #include <tuple>
 #include <vector>
 
-#include "common/process/foreign_memory.h"
-#include "common/process/injection.h"
-#include "common/process/memory_map.h"
-#include "common/process/page_map.h"
-#include "common/process/scratch.h"
+#include "common/process/injection/injection.h"
+#include "common/process/injection/scratch.h"
+#include "common/process/memory/foreign_memory.h"
+#include "common/process/memory/memory_map.h"
+#include "common/process/memory/page_map.h"
 #include "common/sha256.h"
 #include "migrate/image/image.h"
 #include "migrate/image/known_digests.h"

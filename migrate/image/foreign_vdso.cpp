@@ -10,7 +10,7 @@
 #include <string_view>
 #include <vector>
 
-#include "common/process/memory_map.h"
+#include "common/process/memory/memory_map.h"
 #include "common/sha256.h"
 
 namespace drover {

@@ -5,9 +5,9 @@
 
 #include <vector>
 
-#include "common/process/injection.h"
-#include "common/process/memory_map.h"
-#include "common/process/page_map.h"
+#include "common/process/injection/injection.h"
+#include "common/process/memory/memory_map.h"
+#include "common/process/memory/page_map.h"
 #include "migrate/image/image.h"
 
 namespace drover {

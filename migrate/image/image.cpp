@@ -6,9 +6,9 @@
 #include <functional>
 #include <set>
 
-#include "common/process/extended_state.h"
-#include "common/process/scratch.h"
-#include "remote-syscall/home/call_rooms.h"
+#include "common/process/injection/scratch.h"
+#include "common/process/threads/extended_state.h"
+#include "remote-syscall/home/calls/call_rooms.h"
 
 namespace drover {
 namespace {

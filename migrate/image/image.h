@@ -9,12 +9,12 @@
 
 #include "common/foreign_address.h"
 #include "common/process/limits.h"
-#include "common/process/schedule.h"
-#include "common/process/traced_thread.h"
+#include "common/process/time/schedule.h"
+#include "common/process/tracing/traced_thread.h"
 #include "common/protocol.h"
 #include "remote-syscall/body_messages.h"
 #include "remote-syscall/cpu_account.h"
-#include "remote-syscall/guest/timer_overruns.h"
+#include "remote-syscall/guest/signals/timer_overruns.h"
 
 namespace drover {
 
@@ -221,7 +221,7 @@ inline constexpr std::size_t kMaxContents = 1 << 16;
 /// Each costs a millisecond or more of the time for which all stand still.
 inline constexpr std::size_t kMaxThreads = 1 << 9;
 /// For so many threads more than it has a process that leaves gets room at home. Further ones share
-/// some of that (remote-syscall/home/call_rooms.h).
+/// some of that (remote-syscall/home/calls/call_rooms.h).
 inline constexpr std::size_t kSpareThreads = 32;
 /// The kernel makes a handful of them.
 inline constexpr std::size_t kMaxSpecials = 64;

@@ -6,7 +6,7 @@
 #include <optional>
 #include <vector>
 
-#include "common/process/injection.h"
+#include "common/process/injection/injection.h"
 #include "migrate/image/content_transfer.h"
 #include "migrate/image/pre_copy.h"
 

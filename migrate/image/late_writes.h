@@ -9,7 +9,7 @@
 #include <cstddef>
 #include <map>
 
-#include "common/process/page_set.h"
+#include "common/process/memory/page_set.h"
 #include "migrate/image/page_stream.h"
 
 namespace drover {

@@ -12,7 +12,7 @@
 
 #include "common/foreign_address.h"
 #include "common/owned_fd.h"
-#include "common/process/memory_map.h"
+#include "common/process/memory/memory_map.h"
 #include "common/result.h"
 
 namespace drover {

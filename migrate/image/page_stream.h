@@ -10,7 +10,7 @@
 
 #include "common/net/pacer.h"
 #include "common/net/secure_channel.h"
-#include "common/process/foreign_memory.h"
+#include "common/process/memory/foreign_memory.h"
 #include "migrate/image/image.h"
 
 struct ZSTD_CCtx_s;

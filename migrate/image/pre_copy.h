@@ -10,7 +10,7 @@
 #include <unordered_map>
 #include <vector>
 
-#include "common/process/write_tracker.h"
+#include "common/process/memory/write_tracker.h"
 #include "migrate/image/late_writes.h"
 #include "migrate/image/page_stream.h"
 #include "migrate/image/pre_copy_messages.h"

@@ -6,8 +6,8 @@
 #include <cstdint>
 #include <vector>
 
-#include "common/process/injection.h"
-#include "common/process/memory_map.h"
+#include "common/process/injection/injection.h"
+#include "common/process/memory/memory_map.h"
 #include "migrate/image/image.h"
 
 namespace drover {

@@ -17,7 +17,7 @@
 #include <utility>
 #include <vector>
 
-#include "common/process/memory_map.h"
+#include "common/process/memory/memory_map.h"
 
 namespace drover {
 

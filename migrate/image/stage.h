@@ -8,9 +8,9 @@
 #include <map>
 #include <vector>
 
-#include "common/process/injection.h"
-#include "common/process/memory_map.h"
-#include "common/process/page_set.h"
+#include "common/process/injection/injection.h"
+#include "common/process/memory/memory_map.h"
+#include "common/process/memory/page_set.h"
 #include "migrate/image/page_stream.h"
 #include "migrate/image/pre_copy_messages.h"
 

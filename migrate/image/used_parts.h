@@ -9,8 +9,8 @@
 #include <functional>
 #include <vector>
 
-#include "common/process/injection.h"
-#include "common/process/page_map.h"
+#include "common/process/injection/injection.h"
+#include "common/process/memory/page_map.h"
 #include "migrate/image/image.h"
 
 namespace drover {

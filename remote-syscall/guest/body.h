@@ -10,18 +10,18 @@
 #include <vector>
 
 #include "common/owned_fd.h"
-#include "common/process/foreign_memory.h"
+#include "common/process/injection/scratch.h"
 #include "common/process/limits.h"
-#include "common/process/memory_map.h"
-#include "common/process/page_map.h"
-#include "common/process/scratch.h"
-#include "common/process/traced_thread.h"
+#include "common/process/memory/foreign_memory.h"
+#include "common/process/memory/memory_map.h"
+#include "common/process/memory/page_map.h"
+#include "common/process/tracing/traced_thread.h"
 #include "remote-syscall/body_messages.h"
 #include "remote-syscall/cpu_account.h"
 #include "remote-syscall/guest/ahead/content_source.h"
-#include "remote-syscall/guest/file_source.h"
-#include "remote-syscall/guest/home_cpu.h"
-#include "remote-syscall/guest/timer_overruns.h"
+#include "remote-syscall/guest/cpu/home_cpu.h"
+#include "remote-syscall/guest/memory/file_source.h"
+#include "remote-syscall/guest/signals/timer_overruns.h"
 
 namespace drover {
 

@@ -6,13 +6,13 @@
 #include <algorithm>
 #include <memory>
 
-#include "common/process/changed_threads.h"
-#include "common/process/queued_signal.h"
+#include "common/process/threads/queued_signal.h"
+#include "common/process/tracing/changed_threads.h"
 #include "remote-syscall/guest/ahead/files_ahead.h"
-#include "remote-syscall/guest/body_limits.h"
-#include "remote-syscall/guest/own_signals.h"
-#include "remote-syscall/guest/remembered_answers.h"
-#include "remote-syscall/guest/write_collector.h"
+#include "remote-syscall/guest/memory/body_limits.h"
+#include "remote-syscall/guest/shortcuts/remembered_answers.h"
+#include "remote-syscall/guest/shortcuts/write_collector.h"
+#include "remote-syscall/guest/signals/own_signals.h"
 
 namespace drover {
 

@@ -9,8 +9,8 @@
 #include <optional>
 #include <vector>
 
-#include "remote-syscall/guest/cpu_watch.h"
-#include "remote-syscall/guest/thread_supervisor.h"
+#include "remote-syscall/guest/cpu/cpu_watch.h"
+#include "remote-syscall/guest/threads/thread_supervisor.h"
 
 namespace drover {
 

@@ -14,11 +14,11 @@
 #include <cstdlib>
 #include <cstring>
 
-#include "common/process/taken_descriptor.h"
-#include "common/process/userfaultfd.h"
+#include "common/process/injection/taken_descriptor.h"
+#include "common/process/memory/userfaultfd.h"
 #include "common/protocol.h"
 #include "remote-syscall/body_messages.h"
-#include "remote-syscall/home/descriptors.h"
+#include "remote-syscall/home/files/descriptors.h"
 
 namespace drover {
 namespace {

@@ -22,10 +22,10 @@
 #include <vector>
 
 #include "common/net/secure_channel.h"
-#include "common/process/memory_map.h"
-#include "common/process/page_map.h"
-#include "common/process/page_set.h"
-#include "remote-syscall/home/hollow_thread.h"
+#include "common/process/memory/memory_map.h"
+#include "common/process/memory/page_map.h"
+#include "common/process/memory/page_set.h"
+#include "remote-syscall/home/threads/hollow_thread.h"
 
 namespace drover {
 

@@ -11,19 +11,19 @@
 #include <string>
 
 #include "common/net/secure_channel.h"
-#include "common/process/queued_signal.h"
+#include "common/process/threads/queued_signal.h"
 #include "common/protocol.h"
 #include "remote-syscall/body_messages.h"
 #include "remote-syscall/home/ahead/service.h"
-#include "remote-syscall/home/call_rooms.h"
-#include "remote-syscall/home/collected_writes.h"
-#include "remote-syscall/home/cpu_timers.h"
-#include "remote-syscall/home/effects.h"
-#include "remote-syscall/home/file_holder.h"
-#include "remote-syscall/home/files.h"
-#include "remote-syscall/home/hollow_thread.h"
+#include "remote-syscall/home/calls/call_rooms.h"
+#include "remote-syscall/home/calls/effects.h"
+#include "remote-syscall/home/files/file_holder.h"
+#include "remote-syscall/home/files/files.h"
 #include "remote-syscall/home/limits.h"
 #include "remote-syscall/home/memory_view.h"
+#include "remote-syscall/home/threads/hollow_thread.h"
+#include "remote-syscall/home/timers/cpu_timers.h"
+#include "remote-syscall/home/writes/collected_writes.h"
 
 namespace drover {
 

@@ -6,8 +6,8 @@
 #include <functional>
 #include <iterator>
 
-#include "common/process/changed_threads.h"
-#include "common/process/queued_signal.h"
+#include "common/process/threads/queued_signal.h"
+#include "common/process/tracing/changed_threads.h"
 
 namespace drover {
 

@@ -5,8 +5,8 @@
 #include <list>
 #include <vector>
 
-#include "remote-syscall/home/thread.h"
-#include "remote-syscall/home/vfork_children.h"
+#include "remote-syscall/home/children/vfork_children.h"
+#include "remote-syscall/home/threads/thread.h"
 
 namespace drover {
 

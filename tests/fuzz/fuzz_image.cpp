@@ -4,7 +4,7 @@
 #include <algorithm>
 #include <cstdlib>
 
-#include "common/process/scratch.h"
+#include "common/process/injection/scratch.h"
 #include "migrate/image/content_transfer.h"
 #include "migrate/image/image.h"
 #include "migrate/image/stage.h"

@@ -5,7 +5,7 @@
 
 #include "common/cpu/cpuid_table.h"
 #include "common/cpu/profile.h"
-#include "common/process/extended_state.h"
+#include "common/process/threads/extended_state.h"
 #include "common/protocol.h"
 
 using namespace drover;

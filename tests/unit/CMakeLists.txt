@@ -4,7 +4,7 @@ target_precompile_headers(test-headers PRIVATE <algorithm> <chrono> <filesystem>
                           <string> <vector> <gmock/gmock.h> <gtest/gtest.h> <spdlog/spdlog.h>)
 
 # One test program a file, named after it.
-file(GLOB tests CONFIGURE_DEPENDS *_test.cpp)
+file(GLOB_RECURSE tests CONFIGURE_DEPENDS *_test.cpp)
 foreach(source ${tests})
   get_filename_component(name ${source} NAME_WE)
   add_executable(${name} ${source})

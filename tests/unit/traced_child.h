@@ -11,8 +11,8 @@
 #include <csignal>
 #include <cstdlib>
 
-#include "common/process/injection.h"
-#include "common/process/memory_map.h"
+#include "common/process/injection/injection.h"
+#include "common/process/memory/memory_map.h"
 
 namespace drover {
 

@@ -14,7 +14,7 @@
 #include "common/kernel_features.h"
 #include "common/local/messages.h"
 #include "common/machine_memory.h"
-#include "common/process/extended_state.h"
+#include "common/process/threads/extended_state.h"
 #include "migrate/image/foreign_vdso.h"
 #include "migrate/migrated/programs/spawn_cgroup.h"
 

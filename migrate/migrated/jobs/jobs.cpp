@@ -4,7 +4,7 @@
 
 #include <algorithm>
 
-#include "common/process/traced_thread.h"
+#include "common/process/tracing/traced_thread.h"
 #include "migrate/migrated/jobs/job_state.h"
 #include "migrate/migrated/peers/job_id.h"
 

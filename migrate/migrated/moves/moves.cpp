@@ -12,7 +12,7 @@
 #include "migrate/lease.h"
 #include "migrate/migrated/jobs/job_state.h"
 #include "migrate/migrated/moves/stuck_deputy.h"
-#include "remote-syscall/home/hollow_thread.h"
+#include "remote-syscall/home/threads/hollow_thread.h"
 
 namespace drover {
 namespace {

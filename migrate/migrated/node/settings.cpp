@@ -7,7 +7,7 @@
 
 #include "common/fault.h"
 #include "common/net/control_bus.h"
-#include "common/process/memory_map.h"
+#include "common/process/memory/memory_map.h"
 #include "migrate/debug_switch.h"
 
 namespace drover {

@@ -9,7 +9,7 @@
 #include <utility>
 
 #include "remote-syscall/body_messages.h"
-#include "remote-syscall/guest/remembered_answers.h"
+#include "remote-syscall/guest/shortcuts/remembered_answers.h"
 
 namespace drover {
 namespace {

@@ -13,7 +13,7 @@
 
 #include "remote-syscall/guest/ahead/node_files.h"
 #include "remote-syscall/guest/ahead/read_streams.h"
-#include "remote-syscall/guest/shortcuts.h"
+#include "remote-syscall/guest/shortcuts/shortcuts.h"
 
 namespace drover {
 

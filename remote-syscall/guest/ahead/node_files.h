@@ -12,7 +12,7 @@
 
 #include "remote-syscall/ahead/messages.h"
 #include "remote-syscall/guest/ahead/content_source.h"
-#include "remote-syscall/guest/shortcut.h"
+#include "remote-syscall/guest/shortcuts/shortcut.h"
 
 namespace drover {
 

@@ -12,7 +12,7 @@
 #include "common/net/secure_channel.h"
 #include "remote-syscall/ahead/messages.h"
 #include "remote-syscall/guest/ahead/home_clock.h"
-#include "remote-syscall/guest/shortcut.h"
+#include "remote-syscall/guest/shortcuts/shortcut.h"
 
 namespace drover {
 

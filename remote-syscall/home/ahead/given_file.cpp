@@ -10,7 +10,7 @@
 #include <vector>
 
 #include "common/local/socket.h"
-#include "common/process/taken_descriptor.h"
+#include "common/process/injection/taken_descriptor.h"
 
 namespace drover {
 

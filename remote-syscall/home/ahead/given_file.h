@@ -2,8 +2,8 @@
 // whatever has become of its name since (unix(7), SCM_RIGHTS).
 #pragma once
 
-#include "common/process/injection.h"
-#include "remote-syscall/home/files.h"
+#include "common/process/injection/injection.h"
+#include "remote-syscall/home/files/files.h"
 
 namespace drover {
 

@@ -15,9 +15,9 @@
 #include "common/clock.h"
 #include "common/process/limits.h"
 #include "common/process/proc_status.h"
-#include "common/process/thread_list.h"
+#include "common/process/threads/thread_list.h"
 #include "remote-syscall/home/ahead/given_file.h"
-#include "remote-syscall/home/descriptors.h"
+#include "remote-syscall/home/files/descriptors.h"
 
 namespace drover {
 namespace {

@@ -9,12 +9,12 @@
 #include <utility>
 #include <vector>
 
-#include "common/process/injection.h"
+#include "common/process/injection/injection.h"
 #include "remote-syscall/ahead/messages.h"
 #include "remote-syscall/home/ahead/path_walk.h"
 #include "remote-syscall/home/ahead/settled_files.h"
-#include "remote-syscall/home/files.h"
-#include "remote-syscall/home/hollow_thread.h"
+#include "remote-syscall/home/files/files.h"
+#include "remote-syscall/home/threads/hollow_thread.h"
 
 namespace drover {
 

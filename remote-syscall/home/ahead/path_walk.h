@@ -19,7 +19,7 @@
 #include <vector>
 
 #include "common/owned_fd.h"
-#include "remote-syscall/home/mount_table.h"
+#include "remote-syscall/home/files/mount_table.h"
 
 namespace drover {
 

@@ -13,10 +13,10 @@
 
 #include "common/clock.h"
 #include "common/keepalive.h"
-#include "common/process/memory_map.h"
+#include "common/process/memory/memory_map.h"
 #include "common/process/proc_status.h"
 #include "remote-syscall/body_messages.h"
-#include "remote-syscall/home/descriptors.h"
+#include "remote-syscall/home/files/descriptors.h"
 
 namespace drover {
 namespace {

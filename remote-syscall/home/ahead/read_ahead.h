@@ -10,7 +10,7 @@
 #include "common/net/secure_channel.h"
 #include "remote-syscall/ahead/messages.h"
 #include "remote-syscall/home/ahead/settled_files.h"
-#include "remote-syscall/home/files.h"
+#include "remote-syscall/home/files/files.h"
 
 namespace drover {
 

@@ -1,0 +1,238 @@
+#include "common/process/interrupted/short_transfer.h"
+
+#include <fcntl.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
+#include <sys/syscall.h>
+#include <sys/uio.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <array>
+#include <cstddef>
+#include <string>
+
+#include "common/owned_fd.h"
+#include "common/process/interrupted/continued_call.h"
+
+namespace drover {
+namespace {
+
+constexpr std::size_t kMostVectorsOfACall = 1024;  // UIO_MAXIOV
+
+/// What the code finds behind itself. The first four stand where the first release has them, whose
+/// nodes may go on with a call of ours, and we with one of theirs.
+struct Record {
+  std::uint64_t done, second_argument, third_argument, back_to;
+  std::uint64_t first_argument, fourth_argument, fifth_argument, sixth_argument;
+  std::uint64_t number, second_of_rest, third_of_rest, stack_pointer;
+};
+
+// At the start of a page; the displacements are those of Record's fields. It waits by pselect6(2)
+// until something of the rest can be transferred, and then transfers it: so a signal that the
+// program handles ends the call here, too, though SA_RESTART would begin a transfer anew that has
+// not come to anything. The set of descriptors stands in this page, where the program cannot write:
+// that the kernel cannot either (EFAULT) means that it has waited to the end.
+constexpr std::array<unsigned char, 115> kCode = {
+    // clang-format off
+    0x0f, 0x05,                                // syscall
+    0x48, 0x8b, 0x3d, 0x97, 0x00, 0x00, 0x00,  // mov rdi, [first_argument]
+    0x4c, 0x8b, 0x15, 0x98, 0x00, 0x00, 0x00,  // mov r10, [fourth_argument]
+    0x4c, 0x8b, 0x05, 0x99, 0x00, 0x00, 0x00,  // mov r8, [fifth_argument]
+    0x4c, 0x8b, 0x0d, 0x9a, 0x00, 0x00, 0x00,  // mov r9, [sixth_argument]
+    0x48, 0x83, 0xf8, 0xf2,                    // cmp rax, -EFAULT
+    0x74, 0x05,                                // je ready
+    0x48, 0x85, 0xc0,                          // test rax, rax
+    0x78, 0x25,                                // js broken
+    0x48, 0x8b, 0x35, 0x98, 0x00, 0x00, 0x00,  // mov rsi, [second_of_rest]
+    0x48, 0x8b, 0x15, 0x99, 0x00, 0x00, 0x00,  // mov rdx, [third_of_rest]
+    0x48, 0x8b, 0x05, 0x82, 0x00, 0x00, 0x00,  // mov rax, [number]
+    0x0f, 0x05,                                // syscall
+    0x48, 0x85, 0xc0,                          // test rax, rax
+    0x78, 0x09,                                // js broken
+    0x48, 0x03, 0x05, 0x34, 0x00, 0x00, 0x00,  // add rax, [done]
+    0xeb, 0x07,                                // jmp out
+    0x48, 0x8b, 0x05, 0x2b, 0x00, 0x00, 0x00,  // mov rax, [done]
+    0x48, 0x8b, 0x35, 0x2c, 0x00, 0x00, 0x00,  // mov rsi, [second_argument]
+    0x48, 0x8b, 0x15, 0x2d, 0x00, 0x00, 0x00,  // mov rdx, [third_argument]
+    0x48, 0x8b, 0x0d, 0x2e, 0x00, 0x00, 0x00,  // mov rcx, [back_to]
+    0x48, 0x8b, 0x25, 0x67, 0x00, 0x00, 0x00,  // mov rsp, [stack_pointer]
+    0xff, 0xe1,                                // jmp rcx
+    // clang-format on
+};
+constexpr std::uint64_t kAfterTransfer = 0x40;  // its second call
+/// At the end of the page: a bit for each descriptor that it can wait for.
+constexpr std::uint64_t kSetSize = 1024;
+constexpr std::uint64_t kSetOffset = kPageSize - kSetSize;
+/// Before that, the msghdr of a sendmsg(2).
+constexpr std::uint64_t kMessageOffset = kSetOffset - sizeof(msghdr);
+/// That of a recvmsg(2) is written to, so it is pushed on the stack, beyond the red zone.
+constexpr std::uint64_t kMessageOnStack = 128 + sizeof(msghdr);
+
+constexpr std::size_t kMostVectors =
+    (kMessageOffset - ContinuationPage::kExtraOffset) / sizeof(iovec);
+
+static_assert(ContinuationPage::kRecordOffset == 128 && sizeof(kCode) <= 128 &&
+              sizeof(Record) <= ContinuationPage::kExtraOffset - 128);
+static_assert(offsetof(Record, done) == 0 && offsetof(Record, second_argument) == 8 &&
+              offsetof(Record, third_argument) == 16 && offsetof(Record, back_to) == 24 &&
+              offsetof(Record, first_argument) == 32 && offsetof(Record, fourth_argument) == 40 &&
+              offsetof(Record, fifth_argument) == 48 && offsetof(Record, sixth_argument) == 56 &&
+              offsetof(Record, number) == 64 && offsetof(Record, second_of_rest) == 72 &&
+              offsetof(Record, third_of_rest) == 80 && offsetof(Record, stack_pointer) == 88);
+
+bool has_message(const Registers& r) {
+  return r.orig_rax == SYS_sendmsg || r.orig_rax == SYS_recvmsg;
+}
+
+Result<std::vector<iovec>> vectors_of(const Registers& r, const ForeignMemory& memory) {
+  std::uint64_t at = r.rsi, count = r.rdx;
+  if (has_message(r)) {
+    DROVER_TRY(const auto message, memory.read_record<msghdr>(ForeignAddress(r.rsi)));
+    at = reinterpret_cast<std::uint64_t>(message.msg_iov);
+    count = message.msg_iovlen;
+  }
+  if (count > kMostVectorsOfACall) return unexpected_state("too many I/O vectors");
+  std::vector<iovec> vectors(count);
+  DROVER_CHECK(memory.read(ForeignAddress(at), std::as_writable_bytes(std::span(vectors))));
+  return vectors;
+}
+
+Result<std::uint64_t> asked_for(const Registers& r, const ForeignMemory& memory) {
+  if (r.orig_rax != SYS_writev && !has_message(r)) return r.rdx;
+  DROVER_TRY(const auto vectors, vectors_of(r, memory));
+  std::uint64_t total = 0;
+  for (const iovec& v : vectors) total += v.iov_len;
+  return total;
+}
+
+/// What is left of the vectors once `done` bytes have been written.
+std::vector<iovec> rest_of(const std::vector<iovec>& vectors, std::uint64_t done) {
+  std::vector<iovec> rest;
+  for (iovec v : vectors) {
+    const std::uint64_t skipped = std::min<std::uint64_t>(done, v.iov_len);
+    done -= skipped;
+    v.iov_base = static_cast<char*>(v.iov_base) + skipped;
+    v.iov_len -= skipped;
+    if (v.iov_len != 0 && rest.size() < kMostVectors) rest.push_back(v);
+  }
+  return rest;
+}
+
+/// Sets the arguments with which the rest is transferred. Ancillary data went with the first part.
+Status describe_rest(const Registers& r, const ContinuationPage& page, const ForeignMemory& memory,
+                     Record& record) {
+  record.second_of_rest = r.rsi + r.rax;
+  record.third_of_rest = r.rdx - r.rax;
+  if (r.orig_rax != SYS_writev && !has_message(r)) return {};
+  DROVER_TRY(const auto vectors, vectors_of(r, memory));
+  const auto left = rest_of(vectors, r.rax);
+  DROVER_CHECK(memory.write(page.extra(), std::as_bytes(std::span(left))));
+  record.second_of_rest = page.extra().value();
+  record.third_of_rest = left.size();
+  if (!has_message(r)) return {};
+  msghdr message{};
+  message.msg_iov = reinterpret_cast<iovec*>(page.extra().value());
+  message.msg_iovlen = left.size();
+  record.second_of_rest = r.orig_rax == SYS_sendmsg ? page.start.value() + kMessageOffset
+                                                    : record.stack_pointer - kMessageOnStack;
+  record.third_of_rest = r.rdx;
+  return memory.write_record(ForeignAddress(record.second_of_rest), message);
+}
+
+/// Not a socket of datagrams, which come and go as a whole.
+bool is_stream(const OwnedFd& socket) {
+  int type = 0;
+  socklen_t size = sizeof type;
+  return getsockopt(socket.get(), SOL_SOCKET, SO_TYPE, &type, &size) == 0 && type == SOCK_STREAM;
+}
+
+/// Waits, as the code begins, until the call can go on; or does not, for a descriptor that is too
+/// high.
+Result<Registers> begin_to_wait(const Registers& r, const ContinuationPage& page,
+                                const Record& record, const ForeignMemory& memory) {
+  Registers rest = r;
+  if (r.orig_rax == SYS_recvmsg) rest.rsp = record.second_of_rest;
+  if (r.rdi >= kSetSize * 8) {
+    rest.rsi = record.second_of_rest;
+    rest.rdx = record.third_of_rest;
+    rest = in_continued_call(rest, page, r.orig_rax);
+    rest.rip = (page.code() + kAfterTransfer).value();
+    return rest;
+  }
+  std::array<std::uint64_t, kSetSize / 8> set{};
+  set[r.rdi / 64] = std::uint64_t{1} << r.rdi % 64;
+  const ForeignAddress at = page.start + kSetOffset;
+  DROVER_CHECK(memory.write(at, std::as_bytes(std::span(set))));
+  const bool reads = r.orig_rax == SYS_recvfrom || r.orig_rax == SYS_recvmsg;
+  rest.rdi = r.rdi + 1;
+  rest.rsi = reads ? at.value() : 0;
+  rest.rdx = reads ? 0 : at.value();
+  rest.r10 = rest.r8 = rest.r9 = 0;  // for ever, with the program's signal mask
+  return in_continued_call(rest, page, SYS_pselect6);
+}
+
+}  // namespace
+
+bool may_be_cut_short(int number, std::uint64_t third_argument, std::uint64_t fourth_argument) {
+  if (number == SYS_write || number == SYS_writev) return true;
+  const std::uint64_t flags =
+      number == SYS_sendmsg || number == SYS_recvmsg ? third_argument : fourth_argument;
+  if ((flags & MSG_DONTWAIT) != 0) return false;
+  // What is only looked at stays where it is: the rest cannot be had by itself.
+  if (number == SYS_recvfrom || number == SYS_recvmsg)
+    return (flags & (MSG_WAITALL | MSG_PEEK)) == MSG_WAITALL;
+  return number == SYS_sendto || number == SYS_sendmsg;
+}
+
+bool transfers_wait(pid_t pid, int fd) {
+  struct stat st {};
+  const std::string link = "/proc/" + std::to_string(pid) + "/fd/" + std::to_string(fd);
+  if (stat(link.c_str(), &st) != 0) return false;
+  if (!S_ISSOCK(st.st_mode) && !S_ISFIFO(st.st_mode) && !S_ISCHR(st.st_mode)) return false;
+  const OwnedFd process(static_cast<int>(syscall(SYS_pidfd_open, pid, 0)));
+  const OwnedFd file(static_cast<int>(syscall(SYS_pidfd_getfd, process.get(), fd, 0)));
+  if (file && (fcntl(file.get(), F_GETFL) & O_NONBLOCK) != 0) return false;
+  return !S_ISSOCK(st.st_mode) || is_stream(file);
+}
+
+Result<bool> is_cut_short(const Registers& r, const ForeignMemory& memory) {
+  const auto number = static_cast<std::int64_t>(r.orig_rax);
+  const auto result = static_cast<std::int64_t>(r.rax);
+  if (number < 0 || result <= 0 || !may_be_cut_short(static_cast<int>(number), r.rdx, r.r10))
+    return false;
+  if (number == SYS_recvmsg) {
+    // Ancillary data ends a call early anyway (unix(7)), and the rest would have no room for it.
+    DROVER_TRY(const auto message, memory.read_record<msghdr>(ForeignAddress(r.rsi)));
+    if (message.msg_control != nullptr) return false;
+  }
+  DROVER_TRY(const std::uint64_t asked, asked_for(r, memory));
+  return static_cast<std::uint64_t>(result) < asked;
+}
+
+Result<Registers> continue_short_transfer(pid_t tid, const Registers& r,
+                                          const ForeignMemory& memory, Injection& injection) {
+  DROVER_TRY(const ContinuationPage page, continuation_page(tid, r, memory, injection));
+  Record record{};
+  if (page.in_use) {
+    DROVER_TRY(record, memory.read_record<Record>(page.record()));
+    record.done += r.rax;
+  } else {
+    record.done = r.rax;
+    record.second_argument = r.rsi;
+    record.third_argument = r.rdx;
+    record.back_to = r.rip;
+  }
+  record.first_argument = r.rdi;
+  record.fourth_argument = r.r10;
+  record.fifth_argument = r.r8;
+  record.sixth_argument = r.r9;
+  record.number = r.orig_rax;
+  if (!page.in_use || r.orig_rax != SYS_recvmsg) record.stack_pointer = r.rsp;
+  DROVER_CHECK(describe_rest(r, page, memory, record));
+  DROVER_CHECK(memory.write(page.code(), std::as_bytes(std::span(kCode))));
+  DROVER_CHECK(memory.write_record(page.record(), record));
+  return begin_to_wait(r, page, record, memory);
+}
+
+}  // namespace drover

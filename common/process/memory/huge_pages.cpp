@@ -1,0 +1,36 @@
+#include "common/process/memory/huge_pages.h"
+
+#include <sys/syscall.h>
+#include <unistd.h>
+
+#include <chrono>
+#include <string>
+
+#include "common/owned_fd.h"
+#include "common/process/memory/memory_map.h"
+
+namespace drover {
+
+bool huge_pages_are_default() {
+  const auto mode = read_proc_file("/sys/kernel/mm/transparent_hugepage/enabled");
+  return mode && mode->find("[always]") != std::string::npos;
+}
+
+void collapse_huge_pages(pid_t pid, const PageSet& pages) {
+  constexpr int kMadvCollapse = 25;  // Linux 6.1
+  if (pages.empty()) return;
+  const auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(2);
+  const OwnedFd process(static_cast<int>(syscall(SYS_pidfd_open, pid, 0)));
+  for (const ForeignRange& range : pages.ranges()) {
+    const std::uint64_t first = (range.start.value() + kHugePageSize - 1) / kHugePageSize;
+    for (std::uint64_t page = first; page < range.end.value() / kHugePageSize; ++page) {
+      if (std::chrono::steady_clock::now() > deadline) return;
+      const struct {
+        std::uint64_t start, size;  // an iovec
+      } one{page * kHugePageSize, kHugePageSize};
+      syscall(SYS_process_madvise, process.get(), &one, 1, kMadvCollapse, 0);
+    }
+  }
+}
+
+}  // namespace drover

@@ -1,0 +1,551 @@
+#include "migrate/deputy/departure/outbound.h"
+
+#include <fcntl.h>
+#include <linux/kcmp.h>
+#include <poll.h>
+#include <sys/mman.h>
+#include <sys/ptrace.h>
+#include <sys/stat.h>
+#include <sys/syscall.h>
+#include <sys/utsname.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cstring>
+#include <ctime>
+#include <map>
+
+#include "common/keepalive.h"
+#include "common/log.h"
+#include "common/net/tls_socket.h"
+#include "common/process/limits.h"
+#include "common/process/proc_status.h"
+#include "common/process/threads/robust_list.h"
+#include "common/process/threads/thread_list.h"
+#include "common/sha256.h"
+#include "migrate/deputy/departure/commit.h"
+#include "migrate/image/guard_regions.h"
+#include "migrate/image/protection_keys.h"
+#include "migrate/lease.h"
+#include "migrate/process_status.h"
+#include "remote-syscall/guest/calls/disturbed_call.h"
+
+namespace drover {
+namespace {
+
+using Clock = std::chrono::steady_clock;
+constexpr std::chrono::seconds kBuildPatience{60};
+/// Between two looks at the process while a guest is waited for.
+constexpr std::chrono::milliseconds kGlance{500};
+
+Result<Identity> identity_of(pid_t pid, const std::string& job, const std::string& home) {
+  DROVER_TRY(const ProcStatus status, ProcStatus::read(pid));
+  Identity identity;
+  identity.job = job;
+  identity.home_node = home;
+  identity.pid = InnerIds::of(pid).pid;
+  identity.uid = static_cast<std::uint32_t>(status.decimal("Uid").value_or(~0U));
+  identity.gid = static_cast<std::uint32_t>(status.decimal("Gid").value_or(~0U));
+  utsname names{};
+  uname(&names);
+  identity.host_name = names.nodename;
+  identity.domain_name = names.domainname;
+  identity.possible_cpus = static_cast<std::uint32_t>(sysconf(_SC_NPROCESSORS_CONF));
+  return identity;
+}
+
+/// For how many threads that it will make while away there is to be room: it counts in RLIMIT_AS
+/// and RLIMIT_DATA.
+std::size_t spare_threads(pid_t pid) { return has_memory_limits(pid) ? 0 : kSpareThreads; }
+
+/// If the process were killed while away, those who wait for such a one would wait for ever.
+Status check_no_shared_robust_futex(const std::list<LeavingThread>& threads,
+                                    const std::vector<MemoryArea>& areas,
+                                    const ForeignMemory& memory) {
+  std::vector<ForeignRange> shared;
+  for (const MemoryArea& area : areas)
+    if (area.stays_home) shared.push_back(area.range);
+  for (const LeavingThread& thread : threads) {
+    if (holds_robust_futex_in(shared, thread.tid(), memory))
+      return unmovable("it holds a robust mutex in shared memory");
+  }
+  return {};
+}
+
+Error another_program() { return try_again("it called exec during the migration; try again"); }
+
+}  // namespace
+
+Outbound::Outbound(pid_t pid, const MoveTrace& trace, Options options, Hooks hooks,
+                   SecureChannel& channel, const KnownDigests& digests)
+    : pid_(pid),
+      trace_(trace),
+      options_(std::move(options)),
+      hooks_(std::move(hooks)),
+      channel_(&channel),
+      process_(std::make_unique<AwayProcess>()),
+      others_(pid),
+      sender_(channel, ImageSender::Channel::kOfTheImage,
+              [this] { return hooks_.meanwhile(sender_.transfer()); }) {
+  process_->contents.use(digests);
+  process_->held.watch_by(process_->watch.emplace(pid, digests));
+}
+
+Outbound::~Outbound() {
+  if (!committed_) undo();
+}
+
+void Outbound::take_over(EarlyStop& stop) {
+  if (const auto thread = stop.take(pid_, process_->memory)) threads_.push_back(*thread);
+}
+
+Result<std::unique_ptr<AwayProcess>> Outbound::make(bool at_exec) {
+  DROVER_CHECK(trace_.step("deputy.outbound.connected"));
+  DROVER_CHECK(open_memory());
+  DROVER_CHECK(at_exec || !threads_.empty() ? freeze_at_exec() : freeze_after_contents());
+  if (const Status sent = send_image(); !sent) return sender_.explain(sent.error());
+  DROVER_CHECK(agree());
+  DROVER_CHECK(commit());
+  freeze_ = Clock::now() - frozen_at_;
+  DROVER_CHECK(hollow_out());
+  return std::move(process_);
+}
+
+Status Outbound::freeze_after_contents() {
+  DROVER_CHECK(unless_replaced(send_in_advance()));
+  DROVER_CHECK(trace_.step("deputy.outbound.pre-copied"));
+  return unless_replaced(freeze());
+}
+
+// It may still be within its execve, or in the next one: it stops only when that is done
+// (ptrace(2), PTRACE_INTERRUPT), and is whatever program it is then. The guest makes its sandbox
+// while the rest is captured; the contents go with the image.
+Status Outbound::freeze_at_exec() {
+  frozen_at_ = Clock::now();
+  if (threads_.empty()) EarlyStop::await_end(pid_);
+  if (const auto vdso = vdso_of(pid_)) vdso_ = *vdso;
+  DROVER_CHECK(freeze_threads());
+  DROVER_CHECK(check_may_move());
+  DROVER_CHECK(open_memory());
+  DROVER_TRY(vdso_, vdso_of(pid_));
+  DROVER_CHECK(send_identity());
+  return capture_frozen();
+}
+
+Status Outbound::open_memory() {
+  process_->pid = pid_;
+  DROVER_TRY(process_->memory, ForeignMemory::of(pid_));
+  const std::string path = "/proc/" + std::to_string(pid_) + "/pagemap";
+  OwnedFd pagemap(open(path.c_str(), O_RDONLY | O_CLOEXEC));
+  if (!pagemap) return errno_error("open " + path);
+  DROVER_TRY(process_->pages, PageMap::over(std::move(pagemap)));
+  return {};
+}
+
+// While the process still runs: who it is, the contents of its file mappings, and most of its
+// memory.
+Status Outbound::send_in_advance() {
+  DROVER_TRY(auto areas, read_memory_areas(pid_));
+  DROVER_TRY(vdso_, find_vdso(areas));  // first: what fails after it may fail for an execve
+  DROVER_CHECK(check_areas_can_move(areas));
+  DROVER_CHECK(others_.mark(areas));
+  DROVER_CHECK(send_identity());
+  DROVER_CHECK(send_new_contents(areas));
+  DROVER_CHECK(trace_.step("deputy.outbound.contents-sent"));
+  return pre_copy(areas);
+}
+
+Status Outbound::check_same_program() const {
+  DROVER_TRY(const ForeignRange vdso, vdso_of(pid_));
+  return process_->memory.replaced() || vdso != vdso_ ? another_program() : Status{};
+}
+
+Status Outbound::send_identity() {
+  DROVER_TRY(Identity identity, identity_of(pid_, std::string(trace_.job()), options_.home_node));
+  DROVER_TRY(const Bytes vdso, read_vdso(process_->memory, vdso_));
+  identity.vdso_digest = digest_of(vdso);
+  return sender_.send_identity(identity);
+}
+
+/// What a step came to; but if that failed, and the process is another program now, that is why.
+Status Outbound::unless_replaced(Status step) const {
+  return step || !is_another_program() ? std::move(step) : another_program();
+}
+
+// In the midst of an execve it is neither the one nor the other, and has no vDSO for a moment.
+bool Outbound::is_another_program() const {
+  constexpr timespec kPause{0, 10'000'000};
+  if (process_->memory.replaced()) return true;
+  for (int looks = 0; looks < 10; ++looks) {
+    const auto areas = read_memory_areas(pid_);
+    if (!areas) return false;
+    if (const auto vdso = find_vdso(*areas)) return *vdso != vdso_;
+    nanosleep(&kPause, nullptr);
+  }
+  return false;
+}
+
+Status Outbound::send_new_contents(const std::vector<MemoryArea>& areas) {
+  const auto first = static_cast<std::uint32_t>(process_->contents.all().size());
+  DROVER_CHECK(process_->watch->add(areas));
+  DROVER_TRY(const auto fresh,
+             process_->contents.take_up(areas, process_->memory, *process_->pages));
+  // The process may run, and change what it has mapped: whatever is sent is checked here as it
+  // will be there.
+  std::map<std::uint32_t, Sha256> digests;
+  const auto read = [&](std::uint32_t index, std::uint64_t offset, std::span<std::byte> into) {
+    const Status got = process_->contents.read(process_->memory, index, offset, into);
+    if (!got) std::fill(into.begin(), into.end(), std::byte{0});
+    digests[index].update(into);
+    return Status{};
+  };
+  if (fresh.empty()) return {};
+  DROVER_CHECK(sender_.offer_contents(first, fresh, read));
+  DROVER_CHECK(sender_.send_contents());
+  for (auto& [index, digest] : digests) {
+    if (digest.finish() != fresh[index - first].key) process_->contents.forget(index);
+  }
+  return {};
+}
+
+Status Outbound::freeze() {
+  frozen_at_ = Clock::now();
+  DROVER_CHECK(freeze_threads());
+  DROVER_CHECK(check_may_move());
+  DROVER_CHECK(check_same_program());
+  DROVER_CHECK(open_memory());  // the page map may have been another program's
+  return capture_frozen();
+}
+
+Status Outbound::capture_frozen() {
+  process_->stopped = std::ranges::any_of(threads_, &LeavingThread::in_group_stop);
+  DROVER_CHECK(capture_threads(vdso_));
+  DROVER_CHECK(trace_.step("deputy.outbound.frozen"));
+  return make_scratch();
+}
+
+// Only now: a traced process would wait for us with every signal that it gets. Until all are held
+// they may make others.
+Status Outbound::freeze_threads() {
+  const auto deadline = Clock::now() + kStopPatience;
+  std::size_t held = 0;  // one that was taken over has only been told to stop
+  for (bool all_held = false; !all_held; held = threads_.size()) {
+    if (Clock::now() > deadline) return try_again("it is creating threads too quickly; try again");
+    DROVER_TRY(const auto tids, threads_of(pid_));
+    if (tids.size() > kMaxThreads) return unmovable("it has too many threads");
+    for (const pid_t tid : tids) {
+      if (std::ranges::find(threads_, tid, &LeavingThread::tid) != threads_.end()) continue;
+      DROVER_TRY(const bool there,
+                 threads_.emplace_back(pid_, tid, process_->memory, &sleeps_).seize());
+      if (!there) threads_.pop_back();
+    }
+    // All have been told to stop: one does while another one is seen to.
+    for (auto thread = std::next(threads_.begin(), held); thread != threads_.end();) {
+      DROVER_TRY(const bool there, thread->freeze_outside(vdso_));
+      thread = there ? std::next(thread) : threads_.erase(thread);
+    }
+    if (threads_.empty() || threads_.front().tid() != pid_)
+      return process_gone("the process has exited");
+    // Not because the list shows no other: it ends at a thread that ends while it is read, and one
+    // that has ended since may have made another one before.
+    DROVER_TRY(const ProcessStatus status, read_process(pid_));
+    all_held = static_cast<std::size_t>(status.threads) == threads_.size();
+  }
+  return {};
+}
+
+// migrated has seen no objection, but the process has been running since.
+Status Outbound::check_may_move() const {
+  for (const LeavingThread& thread : threads_) {
+    DROVER_TRY(const ProcessStatus status, read_process(thread.tid()));
+    const auto objections =
+        objections_to_moving(status, options_.root_allowed, /*tracer_is_ours=*/true);
+    if (!objections.empty()) return unmovable("declined: " + objections.front());
+    if (thread.tid() == pid_) continue;
+    for (const int shared : {KCMP_FILES, KCMP_FS}) {
+      const long differs = syscall(SYS_kcmp, pid_, thread.tid(), shared, 0, 0);
+      if (differs < 0) return errno_error("kcmp: check whether its threads share their files");
+      if (differs != 0) return unmovable("declined: its threads do not share their files");
+    }
+  }
+  return {};
+}
+
+Status Outbound::capture_threads(ForeignRange vdso) {
+  for (const LeavingThread& thread : threads_) {
+    DROVER_TRY(ThreadState state, capture_thread(thread.thread(), process_->memory, vdso));
+    state.tid = InnerIds::of(thread.tid()).tid;
+    DROVER_TRY(state.schedule, schedule_of(thread.tid()));
+    states_.push_back(std::move(state));
+  }
+  return {};
+}
+
+Result<Injection> Outbound::borrow(const TracedThread& thread) const {
+  return Injection::returning(thread, process_->memory, vdso_);
+}
+
+Status Outbound::make_scratch() {
+  DROVER_TRY(Injection injection, borrow(leader()));
+  // Left to itself the kernel may choose what the program has just unmapped, and will map again.
+  constexpr std::uint64_t kBelowVdso = std::uint64_t{256} << 30;
+  const std::uint64_t hint = vdso_.start.value() - std::min(vdso_.start.value(), kBelowVdso);
+  const auto map_for = [&](std::size_t threads) {
+    return injection.call(
+        "mmap", SYS_mmap,
+        {hint, Scratch::size_for(threads), PROT_READ | PROT_WRITE,
+         MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, static_cast<std::uint64_t>(-1), 0});
+  };
+  std::size_t threads = threads_.size() + spare_threads(pid_);
+  auto mapped = map_for(threads);
+  if (!mapped && mapped.error().code == ENOMEM) mapped = map_for(threads = threads_.size());
+  DROVER_TRY(const std::uint64_t start, std::move(mapped));
+  scratch_ = Scratch(ForeignAddress(start), threads);
+  DROVER_CHECK(scratch_.write_code(process_->memory));
+  DROVER_CHECK(injection.call("mprotect", SYS_mprotect, {start, kPageSize, PROT_READ | PROT_EXEC}));
+  return injection.end();
+}
+
+// Only for as long as it takes: while the image is sent, the process stands where it stood, and
+// were we to die, the kernel itself would see to the call that it is in and to signals that wait.
+Result<ProcessState> Outbound::capture() {
+  ProcessState process;
+  {
+    DROVER_TRY(Injection injection, borrow(leader()));
+    DROVER_TRY(process, capture_process(pid_, injection, process_->memory, scratch_));
+    DROVER_CHECK(injection.end());
+  }
+  auto state = states_.begin();
+  for (const LeavingThread& thread : threads_) {
+    DROVER_TRY(Injection injection, borrow(thread.thread()));
+    DROVER_CHECK(complete_thread(injection, process_->memory, scratch_, *state++));
+    DROVER_CHECK(injection.end());
+  }
+  return process;
+}
+
+Status Outbound::send_image() {
+  DROVER_TRY(ProcessState state, capture());
+  state.threads = states_;
+  DROVER_TRY(state.limits, memory_limits_of(pid_));
+  process_->actions = state.actions;
+  process_->kept_pages = argument_pages(state.memory);
+  DROVER_TRY(areas_, read_memory_areas(pid_));
+  DROVER_CHECK(sort_out_tracked(areas_));
+  DROVER_CHECK(check_areas_can_move(areas_));
+  DROVER_CHECK(others_.mark(areas_));
+  DROVER_CHECK(check_no_shared_robust_futex(threads_, areas_, process_->memory));
+  auto areas = without(areas_, scratch_.range());
+  DROVER_TRY(const Layout layout, lay_out(areas, state.memory.brk));
+  DROVER_CHECK(trace_.step("deputy.outbound.captured"));
+
+  const PageSet tracked(tracked_);
+  for (MemoryArea& area : areas) area.flags.userfault = tracked.contains(area.range);
+  const PageSet kin(shared_with_kin(areas));
+  const auto read = [&](ForeignAddress at, std::span<std::byte> into) {
+    if (process_->view) return process_->view->read_leaving(at, into, *process_->pages);
+    return kin.overlaps({at, at + into.size()}) ? process_->memory.read_unpinned(at, into)
+                                                : process_->memory.read(at, into);
+  };
+  DROVER_CHECK(sender_.complete({
+      .pid = pid_,
+      .pages = &*process_->pages,
+      .areas = &areas,
+      .layout = &layout,
+      .state = &state,
+      .read = read,
+      .borrow = [this] { return borrow(leader()); },
+      .zeros = ZeroPages::kLeftOut,
+      .also = process_->contents.holes_now_clean(areas, *process_->pages),
+      .before_pages = [this] { return options_.keep_memory ? Status{} : begin_view(); },
+      .after_pages = [this] { return trace_.step("deputy.outbound.pages-sent"); },
+  }));
+  DROVER_CHECK(channel_->send(type(FrameType::kImageEnd), {}));
+  if (options_.keep_memory) process_->kept_state = std::move(state);
+  DROVER_CHECK(trace_.step("deputy.outbound.image-sent"));
+  return check_no_late_write(read);  // while the guest builds the body
+}
+
+/// Sends the contents that the guest lacks for it.
+Result<Layout> Outbound::lay_out(std::vector<MemoryArea>& areas, std::uint64_t brk) {
+  if (std::ranges::any_of(areas, may_be_under_own_key)) {
+    DROVER_TRY(Injection injection, borrow(leader()));
+    DROVER_CHECK(leave_out_own_keys(areas, injection, scratch_));
+    DROVER_CHECK(injection.end());
+  }
+  for (const FileNumbers& file : process_->watch->catch_up())
+    process_->contents.forget_file(file.device, file.inode);
+  DROVER_CHECK(send_new_contents(areas));
+  process_->watch->keep_only(areas);
+  if (process_->watch->has_changed(FileHolder::Scope::kAll))
+    return try_again("a file that it has mapped changed during the migration; try again");
+  DROVER_TRY(Layout layout, layout_of(areas, process_->contents, scratch_));
+  layout.brk = brk;
+  DROVER_CHECK(note_guards(*process_->pages, areas, layout));
+  // The kernel makes none in locked memory, which after mlockall(2) any may be at homecoming. Our
+  // scratch counts: it is locked if all new memory is to be.
+  if (!layout.guards.empty() &&
+      std::ranges::any_of(areas_, [](const MemoryArea& a) { return a.flags.locked; }))
+    return unmovable("it has both guard regions and locked memory");
+  DROVER_CHECK(check_carries(channel_->protocol(), layout));
+  return layout;
+}
+
+/// From here on others write nothing into its memory that would be lost.
+Status Outbound::begin_view() {
+  DROVER_TRY(Injection injection, borrow(leader()));
+  auto view = MemoryView::over(injection, process_->memory, scratch_, *channel_, areas_);
+  DROVER_CHECK(injection.end());
+  if (!view) {
+    log_info("job {}: its memory will not be visible to other processes: {}", trace_.job(),
+             view.error().message());
+    return {};
+  }
+  process_->view = *std::move(view);
+  note_covered();
+  return process_->view->hold_writers(written_by_kernel());
+}
+
+void Outbound::note_covered() {
+  for (MemoryArea& area : areas_)
+    area.flags.userfault = process_->view && process_->view->covers(area.range.start);
+}
+
+// glibc's rseq area ends with its thread's stack: the next page is another mapping's.
+PageSet Outbound::written_by_kernel() const {
+  PageSet pages;
+  for (const ThreadState& thread : states_) {
+    if (thread.rseq.size == 0) continue;
+    const ForeignAddress first(thread.rseq.pointer / kPageSize * kPageSize);
+    const ForeignAddress last((thread.rseq.pointer + thread.rseq.size - 1) / kPageSize * kPageSize);
+    pages.add({first, last + kPageSize});
+  }
+  return pages;
+}
+
+/// What the guest says of the image. Its user, who may lose patience first, may kill the process.
+Result<Frame> Outbound::await_answer() {
+  const auto deadline = Clock::now() + kBuildPatience;
+  for (;;) {
+    DROVER_TRY(const std::optional<Frame> answer, channel_->receive());
+    if (answer) return *answer;
+    const auto patience = time_left(deadline);
+    if (patience.count() == 0)
+      return Error{ETIMEDOUT, "wait for the guest supervisor to confirm the image"};
+    for (LeavingThread& thread : threads_) {
+      DROVER_TRY(const bool there, thread.is_there());
+      if (!there) return process_gone("the process has exited");
+    }
+    pollfd ready{channel_->poll_fd(), POLLIN, 0};
+    poll(&ready, 1, static_cast<int>(std::min(kGlance, patience).count()));
+    keep_alive();
+  }
+}
+
+Status Outbound::agree() {
+  DROVER_TRY(const Frame answer, await_answer());
+  if (answer.type == type(FrameType::kFailed)) return failure_of(answer);
+  if (answer.type != type(FrameType::kReady))
+    return malformed("unexpected reply from the guest supervisor");
+  return trace_.step("deputy.outbound.ready");
+}
+
+// The commit. From here on a hollow process without a tracer would be lost, so it dies with us.
+// Until the body is known to run, P still has all it had: if something goes wrong, the epoch is
+// over, and P goes on once the body has surely ended.
+Status Outbound::commit() {
+  DROVER_CHECK(set_options(PTRACE_O_TRACESYSGOOD | PTRACE_O_EXITKILL));
+  const CommitOrder order{CommitOrder::Move::kOutbound, options_.lease, process_->stopped};
+  Status committed = commit_body(
+      *channel_, order, trace_, [] {}, [this] { return set_tracked_aside(); });
+  committed_ = committed_ || committed.ok();
+  if (!committed_) DROVER_CHECK(set_options(PTRACE_O_TRACESYSGOOD));
+  return committed;
+}
+
+Status Outbound::set_options(unsigned long options) const {
+  for (const LeavingThread& thread : threads_) DROVER_CHECK(thread.thread().set_options(options));
+  return {};
+}
+
+Status Outbound::hollow_out() {
+  DROVER_CHECK(clear_all_registrations());
+  if (!options_.keep_memory) DROVER_CHECK(drop_memory());
+  if (tracker_ && !process_->leftovers.empty()) process_->leftovers.add(*std::move(tracker_));
+  tracker_.reset();
+  DROVER_CHECK(trace_.step("deputy.outbound.memory-dropped"));
+  std::size_t number = 0;
+  for (const LeavingThread& thread : threads_) {
+    const Registers& registers = states_[number].registers;
+    process_->threads.emplace_back(thread.thread(), process_->memory, scratch_.of_thread(number++),
+                                   registers, thread.in_group_stop());
+    const InnerIds& ids = process_->threads.back().inner();
+    if (is_in_forwarded_call(registers, ids.pid)) process_->in_calls.push_back(ids.tid);
+  }
+  if (options_.keep_memory) note_covered();
+  return process_->bar_what_is_not_shown(areas_);
+}
+
+Status Outbound::clear_all_registrations() {
+  if (!std::exchange(has_registrations_, false)) return {};
+  auto state = states_.begin();
+  for (const LeavingThread& thread : threads_) {
+    DROVER_TRY(Injection injection, Injection::trapping(thread.thread(), scratch_));
+    DROVER_CHECK(clear_registrations(injection, process_->memory, *state++));
+    DROVER_CHECK(injection.end());
+  }
+  return {};
+}
+
+// What is set aside leaves its area as it was, but empty.
+Status Outbound::drop_memory() {
+  DROVER_TRY(Injection injection, Injection::trapping(leader(), scratch_));
+  DROVER_CHECK(cover_tracked(injection));
+  const PageSet tracked(tracked_);
+  DROVER_TRY(process_->kin,
+             ForkedMemory::set_aside(injection, process_->memory, *process_->pages, areas_,
+                                     scratch_.range(), process_->kept_pages, tracked));
+  for (MemoryArea& area : areas_)
+    if (tracked.contains(area.range)) area.resident = 0;
+  DROVER_CHECK(
+      MemoryDrop(areas_, scratch_, process_->kept_pages).drop_all(injection, process_->memory));
+  DROVER_CHECK(injection.end());
+  return process_->view ? process_->view->let_writers_on(process_->kept_pages) : Status{};
+}
+
+void Outbound::undo() {
+  process_->view.reset();  // before it runs, and writes itself
+  Status outcome;
+  const bool has_scratch = scratch_.exists();
+  if (const auto held = has_scratch ? threads_.front().hold() : Result<bool>(false);
+      held && *held) {
+    const ThreadState& state = states_.front();
+    outcome = remove_scratch(leader(), process_->memory, scratch_);
+    if (outcome) outcome = leader().set_registers(state.registers);
+    if (outcome) outcome = leader().set_signal_mask(state.mask);
+  }
+  if (const Status let_go = let_go_threads(); !let_go) outcome = let_go;
+  if (!outcome)
+    log_error("job {}: cannot roll back the move: {}", trace_.job(), outcome.error().message());
+}
+
+// Each as soon as it has stopped: none waits for another one, nor does a signal that it gets.
+Status Outbound::let_go_threads() {
+  constexpr timespec kPause{0, 10'000'000};
+  Status outcome;
+  for (const auto deadline = Clock::now() + kStopPatience;;) {
+    bool all = true;
+    for (LeavingThread& thread : threads_) {
+      const auto let_go = thread.let_go();
+      if (!let_go) outcome = let_go.error();
+      all = all && (!let_go || *let_go);
+    }
+    if (all || Clock::now() >= deadline) break;
+    keep_alive();
+    nanosleep(&kPause, nullptr);
+  }
+  threads_.clear();
+  return outcome;
+}
+
+}  // namespace drover

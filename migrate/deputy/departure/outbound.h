@@ -1,0 +1,164 @@
+// Home to remote: the move of a process away from its home, as the deputy makes it.
+#pragma once
+
+#include <chrono>
+#include <list>
+#include <memory>
+#include <optional>
+
+#include "common/net/secure_channel.h"
+#include "common/process/memory/page_map.h"
+#include "migrate/deputy/departure/early_stop.h"
+#include "migrate/deputy/departure/leaving_thread.h"
+#include "migrate/deputy/memory/barred_memory.h"
+#include "migrate/deputy/memory/hollow_process.h"
+#include "migrate/deputy/memory/leftovers.h"
+#include "migrate/image/capture.h"
+#include "migrate/image/image_sender.h"
+#include "migrate/image/shared_memory.h"
+#include "migrate/move_trace.h"
+
+namespace drover {
+
+/// A process that is away, seen from home.
+struct AwayProcess {
+  pid_t pid = -1;
+  ForeignMemory memory;
+  std::optional<PageMap> pages;
+  HomeContents contents;
+  std::array<KernelSigaction, kSignalCount> actions{};
+  ForeignRange kept_pages;          ///< of memory that is not dropped
+  std::list<HollowThread> threads;  ///< the leading one first
+  std::vector<pid_t> in_calls;      ///< those that were when they left
+  /// If its memory has not been dropped: what else it was when it left.
+  std::optional<ProcessState> kept_state;
+  std::unique_ptr<MemoryView>
+      view;  ///< none if its memory has not been dropped, or cannot be shown
+  ForkedMemory kin;
+  std::optional<MappedWatch> watch;  ///< from the start of its move
+  HeldFiles held{memory, contents};
+  BarredMemory barred;
+  Leftovers leftovers;
+  bool stopped = false;  ///< by a signal, and its body has been told
+
+  /// Its leading thread is stopped.
+  Status drop_leftovers();
+  /// Its leading thread is stopped.
+  Status bar_what_is_not_shown(const std::vector<MemoryArea>& areas);
+};
+
+struct MoveFigures {
+  std::chrono::nanoseconds freeze{0};
+  TransferFigures transfer;
+  std::uint64_t content_bytes = 0;  ///< what the node's cache lacked; of an outbound move
+};
+
+class Outbound {
+ public:
+  struct Options {
+    std::string home_node;
+    bool root_allowed = false;        ///< jobs of root may leave
+    Commit lease;                     ///< how long the body may run without a word of ours
+    bool keep_memory = false;         ///< it is not dropped
+    std::uint64_t pre_copy_from = 0;  ///< as in PrepareOrder
+  };
+  struct Hooks {
+    /// As run_as_tracer.
+    std::function<void(const std::function<void()>&)> as_tracer;
+    /// Called often while the image is sent. An error cancels the move.
+    std::function<Status(const TransferFigures&)> meanwhile;
+  };
+
+  /// `channel` leads to a guest that has said hello. `trace` names the job. `digests` outlives the
+  /// process that `make` gives.
+  Outbound(pid_t pid, const MoveTrace& trace, Options options, Hooks hooks, SecureChannel& channel,
+           const KnownDigests& digests);
+  /// Before the commit: the process goes on at home as if nothing had been.
+  ~Outbound();
+
+  /// Before `make`, which then stops the process at once, as `at_exec`.
+  void take_over(EarlyStop& stop);
+  /// Makes the move. On success the process is away and its hollow rest is held; on failure it
+  /// runs where it was. `at_exec`: it is stopped before its files are sent, for it would only
+  /// take home's CPU meanwhile, and fill memory that has to be sent, too.
+  Result<std::unique_ptr<AwayProcess>> make(bool at_exec);
+  MoveFigures figures() const { return {freeze_, sender_.transfer(), sender_.content_bytes()}; }
+  /// After a failure: it would not have been one without pre-copy.
+  bool again_without_pre_copy() const { return again_without_pre_copy_; }
+  /// After a failure: ends the tracking of its writes, and gives the pages that were huge before.
+  PageSet give_up_pre_copy();
+  /// The body may run: there is no way back.
+  bool committed() const { return committed_; }
+  /// A signal has stopped the process. Only during `make`.
+  bool stopped() const { return process_->stopped; }
+
+ private:
+  Status open_memory();
+  Status unless_replaced(Status step) const;
+  bool is_another_program() const;
+  Status send_in_advance();
+  Status check_same_program() const;
+  Status send_identity();
+  Status freeze_after_contents();
+  Status freeze_at_exec();
+  Status freeze();
+  Status capture_frozen();
+  Status freeze_threads();
+  Status check_may_move() const;
+  Status capture_threads(ForeignRange vdso);
+  Status make_scratch();
+  Result<ProcessState> capture();
+  Status send_image();
+  Result<Layout> lay_out(std::vector<MemoryArea>& areas, std::uint64_t brk);
+  Status begin_view();
+  void note_covered();
+  PageSet written_by_kernel() const;
+  Result<Frame> await_answer();
+  Status agree();
+  Status commit();
+  Status hollow_out();
+  Status clear_all_registrations();
+  Status drop_memory();
+  Result<Injection> borrow(const TracedThread& thread) const;
+  Status send_new_contents(const std::vector<MemoryArea>& areas);
+  void undo();
+  Status let_go_threads();
+  Status set_options(unsigned long options) const;
+  const TracedThread& leader() const { return threads_.front().thread(); }
+
+  // outbound_pre_copy.cpp
+  Status pre_copy(const std::vector<MemoryArea>& areas);
+  Status make_tracker();
+  Status while_stopped(const std::function<Status()>& work);
+  Status sort_out_tracked(std::vector<MemoryArea>& areas);
+  Status check_no_late_write(const ReadPages& read);
+  Status set_tracked_aside();
+  Status check_aside_unwritten();
+  Status put_tracked_back(std::size_t count);
+  Status cover_tracked(Injection& injection);
+
+  pid_t pid_;
+  MoveTrace trace_;
+  Options options_;
+  Hooks hooks_;
+  SecureChannel* channel_;
+  std::unique_ptr<AwayProcess> process_;
+  ForeignRange vdso_;                 // of the program that the move has begun with
+  std::list<LeavingThread> threads_;  // the leading one first
+  std::vector<ThreadState> states_;   // in the same order
+  Scratch scratch_;
+  std::vector<MemoryArea> areas_;  // while it stands still, the scratch among them
+  OthersWithMemory others_;
+  EarlierSleeps sleeps_;
+  std::optional<WriteTracker> tracker_;
+  std::vector<ForeignRange> tracked_;  // the areas that are, when it stands still for good
+  PageSet filled_aside_;
+  ImageSender sender_;
+  std::chrono::nanoseconds freeze_{0};
+  bool has_registrations_ = true;
+  bool again_without_pre_copy_ = false;
+  std::chrono::steady_clock::time_point frozen_at_;
+  bool committed_ = false;
+};
+
+}  // namespace drover

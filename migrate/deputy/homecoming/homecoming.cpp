@@ -1,0 +1,257 @@
+#include "migrate/deputy/homecoming/homecoming.h"
+
+#include <sys/mman.h>
+
+#include <algorithm>
+#include <utility>
+
+#include "common/process/limits.h"
+#include "common/process/memory/huge_pages.h"
+#include "migrate/deputy/homecoming/untold_signals.h"
+#include "migrate/deputy/homecoming/vfork_parents.h"
+#include "migrate/image/pre_copy.h"
+
+namespace drover {
+namespace {
+
+/// What a body has used when it was stopped for its image.
+CpuUsedMessage cpu_used_by(const ProcessState& state) {
+  CpuUsedMessage used;
+  used.process = state.cpu.used;
+  for (const ThreadState& thread : state.threads) {
+    used.threads.push_back({thread.tid, 0, thread.cpu.used});
+  }
+  return used;
+}
+
+}  // namespace
+
+Homecoming::Homecoming(Parts parts, const MoveTrace& trace)
+    : parts_(std::move(parts)),
+      process_(parts_.process),
+      trace_(trace),
+      receiver_(*this, process_->pid, parts_.channel->protocol()),
+      huge_(process_->pid) {}
+
+Homecoming::~Homecoming() {
+  for (const Stage* stage : {&receiver_.stage(), &std::as_const(huge_)})
+    process_->leftovers.add(PageSet(stage->places()), stage->filled_places());
+  if (parts_.kept != nullptr) parts_.kept->postpone_drop(false);
+}
+
+bool Homecoming::prepare() {
+  auto areas = read_memory_areas(process_->pid);
+  if (!areas) return false;
+  areas_of_p_ = *std::move(areas);
+  if (!has_room_for_stage()) {
+    areas_of_p_.clear();
+    return false;
+  }
+  if (parts_.kept != nullptr) parts_.kept->postpone_drop(true);
+  find_held_pages();
+  return true;
+}
+
+Result<bool> Homecoming::offer_held_pages() {
+  constexpr std::uint64_t kAtOnce = 1 << 20;
+  if (to_offer_.empty()) return true;
+  ForeignRange range = to_offer_.front();
+  range.end = range.start + std::min(range.size(), kAtOnce);
+  to_offer_.remove(range);
+  Bytes pages(range.size());
+  if (!read_held(range.start, pages)) return false;  // then it travels
+  HeldPages held{range.start, {}};
+  for (std::uint64_t offset = 0; offset < pages.size(); offset += kPageSize)
+    held.digests.push_back(digest_of_page(ByteView(pages).subspan(offset, kPageSize)));
+  DROVER_CHECK(parts_.channel->send(type(FrameType::kHeldPages), held.encode()));
+  return false;
+}
+
+// As long as P can go on from where it left if this fails, nothing is done to it before all has
+// come.
+void Homecoming::begin_pause() {
+  rebuild_.emplace(process_->threads, process_->memory, *process_->pages, process_->contents,
+                   process_->kept_pages, process_->view.get(), &process_->kin, &process_->held);
+  waiting_.emplace(parts_.kept != nullptr && parts_.kept->whole() ? free_memory() / 2 : 0);
+}
+
+Status Homecoming::take(Frame frame) {
+  const bool is_layout = frame.type == type(FrameType::kLayout);
+  if (!rebuild_ && is_layout) return malformed("unexpected layout in the image");
+  if (frame.type == type(FrameType::kRound) && areas_of_p_.empty())
+    return malformed("unexpected round in the image");
+  if (waiting_) {
+    const bool may_wait = !receiver_.layout() && (is_layout || !waiting_->empty());
+    if (may_wait && parts_.room->took(frame.payload.size()) && waiting_->put(frame)) return {};
+    DROVER_CHECK(take_waiting());
+  }
+  return receive(frame);
+}
+
+Status Homecoming::receive(const Frame& frame) {
+  const std::uint64_t before = receiver_.bytes();
+  DROVER_CHECK(receiver_.take(frame));
+  return parts_.room->took(receiver_.bytes() - before);
+}
+
+Status Homecoming::load() {
+  DROVER_CHECK(take_waiting());
+  if (!receiver_.state()) return malformed("incomplete image");
+  DROVER_CHECK(parts_.server->settle_writes());
+  DROVER_CHECK(put_in_place(huge_, {}));
+  DROVER_CHECK(rebuild_->put_kin_back());
+  parts_.server->show_memory(nullptr);
+  process_->view.reset();
+  DROVER_CHECK(trace_.step("deputy.home.pages-taken"));
+  DROVER_CHECK(rebuild_->load(*receiver_.state()));
+  DROVER_CHECK(trace_.step("deputy.home.loaded"));
+  return parts_.server->notice_stop();
+}
+
+Status Homecoming::finish(const std::function<void()>& dismiss) {
+  HomeServer& server = *parts_.server;
+  ProcessState& state = *receiver_.state();
+  add_unforwarded(state, server);
+  DROVER_TRY(const auto families, server.children().coming_home());
+  for (const auto& family : families) rebuild_->keep_stopped(family.parent);
+  DROVER_CHECK(server.give_back_timers(cpu_used_by(state)));
+  Status finished = rebuild_->finish(state);
+  for (const auto& one : rebuild_->displaced()) server.add_unforwarded(one.tid, one.signals);
+  if (!finished) return finished;
+  server.children().let_go();
+  if (!families.empty()) dismiss();
+  release_vfork_parents(families);
+  return {};
+}
+
+// The leftovers may lie where pages are to wait.
+Status Homecoming::borrow(const std::function<Status(Injection&)>& use) {
+  return parts_.borrow([&](Injection& injection) -> Status {
+    DROVER_CHECK(process_->leftovers.drop_all(injection, process_->memory));
+    return use(injection);
+  });
+}
+
+Status Homecoming::read_held(ForeignAddress at, std::span<std::byte> into) {
+  const ForeignRange range{at, at + into.size()};
+  if (!held_.contains(range)) return malformed("unchanged pages: they were not offered");
+  return process_->kept_state ? process_->memory.read_unpinned(at, into)
+                              : process_->kin.read(at, into);
+}
+
+Status Homecoming::lay_out(const Layout& layout, Stage& stage, const PageSet& held) {
+  const HollowThread& leader = process_->threads.front();
+  if (layout.scratch != leader.scratch().range())
+    return malformed("the image has a different scratch area");
+  if (parts_.kept != nullptr)
+    parts_.kept->give_up("the memory kept at home was already released for its return");
+  DROVER_CHECK(process_->drop_leftovers());
+  DROVER_CHECK(process_->barred.open(leader, process_->memory));
+  // To stay shared with relatives, what has changed has to be copied in the pause.
+  const auto stays_with_kin = [&](const Area& area) {
+    return 2 * PageSet(held.within(area.range)).bytes() >=
+           PageSet(stage.filled().within(area.range)).bytes();
+  };
+  DROVER_CHECK(rebuild_->lay_out(layout, {stage.places(), areas_of_p_, stays_with_kin}));
+  DROVER_CHECK(stage_huge_areas(layout, stage));
+  DROVER_CHECK(put_in_place(stage, held));
+  return trace_.step("deputy.home.laid-out");
+}
+
+Status Homecoming::write(ForeignAddress at, ByteView pages) {
+  return of_huge_.contains({at, at + pages.size()}) ? huge_.write(at, pages)
+                                                    : write_in_place(at, pages);
+}
+
+// A limit would count a stage, and after mlockall(2) the kernel would fill it.
+bool Homecoming::has_room_for_stage() const {
+  return !has_memory_limits(process_->pid) &&
+         std::ranges::none_of(areas_of_p_, [](const MemoryArea& a) { return a.flags.locked; });
+}
+
+void Homecoming::find_held_pages() {
+  if (!process_->kept_state) {
+    held_ = process_->kin.held_pages(*process_->pages);
+  } else if (parts_.kept->whole()) {
+    for (MemoryArea& area : without(areas_of_p_, process_->threads.front().scratch().range())) {
+      area.protection = process_->barred.protection_of(area);
+      if (!PreCopy::can_take(area) || area.resident == 0) continue;
+      if (const auto own = process_->pages->pages_with_own_content(area.range))
+        held_.add(PageSet(*own));
+    }
+  }
+  to_offer_ = held_;
+}
+
+// What only P knows of an area would be lost with its mapping.
+bool Homecoming::may_replace(const Area& area) const {
+  const auto has_more = [&](const MemoryArea& had) {
+    return had.range.overlaps(area.range) &&
+           (had.flags.mergeable || had.flags.random || had.flags.sequential ||
+            had.name.starts_with("[anon:"));
+  };
+  return !area.range.overlaps(process_->kept_pages) && !process_->kin.has_part_in(area.range) &&
+         std::ranges::none_of(areas_of_p_, has_more);
+}
+
+// The view makes small pages of all that it is given (UFFDIO_COPY).
+Status Homecoming::stage_huge_areas(const Layout& layout, const Stage& pre_copied) {
+  const auto is_large = [&](const Area& area) {
+    return area.kind == AreaKind::kAnonymous && area.range.size() >= 2 * kHugePageSize &&
+           (area.flags & ~(Area::kHugePage | Area::kNoReserve)) == 0 &&
+           area.protection == (PROT_READ | PROT_WRITE) && Stage::has_place_for(area.range) &&
+           !pre_copied.is_mapped_for(area.range);
+  };
+  Round round;
+  std::ranges::copy_if(layout.areas, std::back_inserter(round.areas), is_large);
+  if (!process_->view || round.areas.empty()) return {};
+  if (!huge_pages_are_default())
+    std::erase_if(round.areas, [](const Area& a) { return (a.flags & Area::kHugePage) == 0; });
+  if (round.areas.empty()) return {};
+  if (areas_of_p_.empty()) {
+    DROVER_TRY(areas_of_p_, read_memory_areas(process_->pid));
+  }
+  if (!has_room_for_stage()) return {};
+  std::erase_if(round.areas, [&](const Area& a) { return !may_replace(a); });
+  // If there is no place for them, they come as small pages.
+  if (!huge_.begin_round(round, parts_.borrow)) return {};
+  for (const Area& area : round.areas) of_huge_.add(area.range);
+  return {};
+}
+
+Status Homecoming::put_in_place(Stage& stage, const PageSet& held) {
+  if (stage.places().empty()) return {};
+  const Stage::Copy copy =
+      Stage::copy_by([this](auto at, auto pages) { return write_in_place(at, pages); });
+  const auto copy_changed = [&](ForeignRange range, const ReadPages& read) -> Status {
+    for (const ForeignRange& same : held.within(range)) {
+      if (!process_->kin.has_all_of(same)) continue;
+      if (range.start < same.start) DROVER_CHECK(copy({range.start, same.start}, read));
+      process_->kin.keep(same);
+      range.start = same.end;
+    }
+    return range.start < range.end ? copy(range, read) : Status{};
+  };
+  return parts_.borrow([&](Injection& injection) {
+    return stage.put_in_place(
+        injection, process_->memory, receiver_.layout()->areas,
+        [this](const Area& area) { return may_replace(area); }, copy_changed);
+  });
+}
+
+// Who waits for one of them goes on with it.
+Status Homecoming::write_in_place(ForeignAddress at, ByteView pages) {
+  return process_->kin.take(at, pages, [this](ForeignAddress to, ByteView changed) {
+    return process_->view ? process_->view->put(to, changed) : process_->memory.write(to, changed);
+  });
+}
+
+Status Homecoming::take_waiting() {
+  while (const auto frame = waiting_->next()) {
+    DROVER_CHECK(receive(*frame));
+    parts_.alive();
+  }
+  return {};
+}
+
+}  // namespace drover

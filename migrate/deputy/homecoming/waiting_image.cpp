@@ -1,0 +1,62 @@
+#include "migrate/deputy/homecoming/waiting_image.h"
+
+#include <unistd.h>
+
+#include <algorithm>
+#include <filesystem>
+#include <fstream>
+
+#include "common/cgroup.h"
+#include "common/machine_memory.h"
+#include "migrate/image/image_receiver.h"
+
+namespace drover {
+namespace {
+
+/// What a file says in its first word; nothing if there is no such file, or no number in it.
+std::optional<std::uint64_t> number_in(const std::filesystem::path& path) {
+  std::ifstream file(path);
+  std::uint64_t number = 0;
+  if (!(file >> number)) return std::nullopt;
+  return number;
+}
+
+}  // namespace
+
+bool WaitingImage::put(Frame& frame) {
+  if (!ImageReceiver::takes(frame) || frame.payload.size() > room_) return false;
+  room_ -= frame.payload.size();
+  frames_.push_back(std::move(frame));
+  return true;
+}
+
+std::optional<Frame> WaitingImage::next() {
+  if (frames_.empty()) return std::nullopt;
+  Frame frame = std::move(frames_.front());
+  frames_.pop_front();
+  return frame;
+}
+
+std::uint64_t free_memory() {
+  std::uint64_t free = read_machine_memory().available;
+  const auto groups = cgroups_of(getpid());
+  if (!groups) return free;
+  for (const CgroupDirectory& group : *groups) free = std::min(free, free_in_cgroup(group.path));
+  return free;
+}
+
+std::uint64_t free_in_cgroup(const std::string& directory) {
+  std::uint64_t free = UINT64_MAX;
+  for (std::filesystem::path at = directory; at.has_relative_path(); at = at.parent_path()) {
+    auto used = number_in(at / "memory.current");
+    auto limit = number_in(at / "memory.max");  // "max" is none
+    if (!used) {
+      used = number_in(at / "memory.usage_in_bytes");
+      limit = number_in(at / "memory.limit_in_bytes");
+    }
+    if (used && limit) free = std::min(free, *limit - std::min(*limit, *used));
+  }
+  return free;
+}
+
+}  // namespace drover

@@ -1,0 +1,32 @@
+// Memory of P that is the body's now and that no view covers (remote-syscall/home/memory_view.h):
+// mappings of files, memory that is locked or shared, and all with mosrun --keep-memory. Others
+// would read zeros there, or the file, or what is old, and what they write would be lost. So all
+// access is taken from it while the process is away, and process_vm_readv(2) and
+// process_vm_writev(2) fail with EFAULT.
+#pragma once
+
+#include <map>
+#include <vector>
+
+#include "common/process/memory/memory_map.h"
+#include "remote-syscall/home/threads/hollow_thread.h"
+
+namespace drover {
+
+class BarredMemory {
+ public:
+  /// Bars what the program could write of its `areas`, but for these ranges. `leader` is stopped.
+  /// Bars nothing of a process that is over its limit of data, which would not get it back
+  /// (getrlimit(2), RLIMIT_DATA).
+  Status bar(const HollowThread& leader, const ForeignMemory& memory, std::vector<MemoryArea> areas,
+             const std::vector<ForeignRange>& but);
+  /// Before P is laid out anew, which sees to whatever the kernel refuses here.
+  Status open(const HollowThread& leader, const ForeignMemory& memory);
+  /// What an area of P has once it is open again.
+  int protection_of(const MemoryArea& area) const;
+
+ private:
+  std::map<int, std::vector<ForeignRange>> barred_;  // by the protection that they had
+};
+
+}  // namespace drover

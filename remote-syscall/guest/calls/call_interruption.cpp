@@ -1,0 +1,103 @@
+#include "remote-syscall/guest/calls/call_interruption.h"
+
+#include <sys/syscall.h>
+
+#include <cerrno>
+#include <cstring>
+#include <optional>
+
+#include "common/log.h"
+#include "common/process/interrupted/short_transfer.h"
+
+namespace drover {
+namespace {
+
+/// Where in the request's data the pointer stored at `where` leads.
+std::optional<std::uint32_t> target_of(const CallRequest& request, std::uint32_t where) {
+  for (const Relocation& relocation : request.relocations) {
+    if (relocation.where == where) return relocation.target;
+  }
+  return std::nullopt;
+}
+
+/// The signal mask of its own that a call waits under, if it does.
+std::optional<SignalMask> wait_mask_of(const CallRequest& request) {
+  std::uint32_t argument = 0;
+  switch (request.number) {
+    case SYS_rt_sigsuspend:
+      argument = 0;
+      break;
+    case SYS_ppoll:
+      argument = 3;
+      break;
+    case SYS_epoll_pwait:
+    case SYS_epoll_pwait2:
+      argument = 4;
+      break;
+    case SYS_pselect6:
+      argument = 5;  // of a pointer to the mask
+      break;
+    default:
+      return std::nullopt;
+  }
+  auto at = target_of(request, Relocation::kArgument + argument);
+  if (at && request.number == SYS_pselect6) at = target_of(request, *at);
+  if (!at || *at + sizeof(SignalMask) > request.data.size()) return std::nullopt;
+  SignalMask mask = 0;
+  std::memcpy(&mask, request.data.data() + *at, sizeof mask);
+  return mask;
+}
+
+bool transferred_a_part(const CallRequest& request, std::int64_t result) {
+  return result > 0 && request.number != SYS_recvfrom && request.number != SYS_recvmsg &&
+         may_be_cut_short(request.number, request.arguments[2], request.arguments[3]);
+}
+
+}  // namespace
+
+bool CallInterruption::may_be_by_signals(std::int64_t result) const {
+  return signals_.has_arrived() &&
+         (result == -EINTR || transferred_a_part(call_.request(), result));
+}
+
+// With a signal pending in the body, the kernel there turns a restart code into EINTR or a restart,
+// as the handler says.
+Status CallInterruption::end_by_signals(std::int64_t result) {
+  DROVER_TRY(const SignalQueue::Interruption by,
+             signals_.queue_interrupting(wait_mask_of(call_.request())));
+  // Under its own mask the call would have found the signal at once.
+  if (by.under_wait_mask) {
+    const bool begun = result != kErestartnointr;
+    return deliver_under_wait_mask(*by.under_wait_mask, begun ? result : kErestartnohand);
+  }
+  // Nothing that the body takes now: the call has ended for no reason that the program sees.
+  if (!by.delivered) return resume(result == -EINTR ? kErestartnohand : result);
+  notification_.await_firm_wait();
+  return notification_.answer(result);
+}
+
+Status CallInterruption::hold(std::int64_t result) {
+  restart_.note(result);
+  DROVER_CHECK(control_.stop_in_call(result));
+  if (state_.gone()) return {};
+  // Without help it is made again, longer than it would have been, or shows as a short write: no
+  // reason to lose the process.
+  const Status continued = restart_.continue_disturbed(call_.sent());
+  if (!continued)
+    log_warn("cannot resume an interrupted system call: {}", continued.error().message());
+  return {};
+}
+
+Status CallInterruption::resume(std::int64_t result) {
+  DROVER_CHECK(hold(result));
+  return state_.gone() ? Status{} : control_.run();
+}
+
+// sigsuspend, ppoll and their like wait under a mask of their own, which only P had.
+Status CallInterruption::deliver_under_wait_mask(const siginfo_t& info, std::int64_t result) {
+  restart_.note(result);
+  DROVER_CHECK(control_.stop_in_call(result));
+  return state_.gone() ? Status{} : stops_.deliver_blocked(info);
+}
+
+}  // namespace drover

@@ -1,0 +1,92 @@
+#include "remote-syscall/guest/memory/memory_of_calls.h"
+
+#include <linux/futex.h>
+
+#include <algorithm>
+#include <csignal>
+#include <cstdint>
+#include <string>
+#include <vector>
+
+#include "common/process/memory/memory_map.h"
+#include "common/process/threads/robust_list.h"
+#include "remote-syscall/table/local_addresses.h"
+
+namespace drover {
+namespace {
+
+/// A byte at least: mremap(2) takes the length 0 for the mapping that is there.
+ForeignRange bytes_at(std::uint64_t address, std::uint64_t length) {
+  length = std::min(std::max<std::uint64_t>(length, 1), UINT64_MAX - address);
+  return {ForeignAddress(address), ForeignAddress(address + length)};
+}
+
+ForeignRange range_of_use(const AddressUse& use, const CallArguments& arguments) {
+  const ArgumentLength& length = use.length;
+  const std::uint64_t address = arguments[use.argument], value = arguments[length.argument];
+  switch (length.source) {
+    case ArgumentLength::kSize:
+      return bytes_at(address, value);
+    case ArgumentLength::kUnsigned:
+      return bytes_at(address, std::uint64_t{length.unit} * static_cast<std::uint32_t>(value));
+    case ArgumentLength::kNodeMask:
+      return bytes_at(address, (value + 62) / 64 * 8);
+    case ArgumentLength::kPages:
+      return bytes_at(address, (value + kPageSize - 1) / kPageSize);
+    default:
+      return bytes_at(address, length.fixed);
+  }
+}
+
+bool any_overlaps(const std::vector<ForeignRange>& ranges, ForeignRange range) {
+  return std::ranges::any_of(ranges, [&](ForeignRange r) { return r.overlaps(range); });
+}
+
+/// mremap(2) is how realloc(3) grows a large block, so the kernel is asked for the mappings only if
+/// there may be a file's.
+bool has_file_in(Body& body, ForeignRange range) {
+  if (!any_overlaps(body.file_mappings, range)) return false;
+  const auto maps = read_proc_file("/proc/" + std::to_string(body.pid) + "/maps");
+  if (const auto areas = maps ? parse_maps(*maps) : maps.error()) body.note_file_mappings(*areas);
+  return any_overlaps(body.file_mappings, range);
+}
+
+/// What cannot be read, or is too much, the kernel refuses here as at home.
+bool contents_name_memory_at_home(const Body& body, AddressUse::Contents contents,
+                                  ForeignRange range) {
+  if (contents == AddressUse::kSignalStack) {
+    const auto stack = body.memory.read_record<stack_t>(range.start);
+    return stack && (stack->ss_flags & SS_DISABLE) == 0 &&
+           body.has_at_home(
+               bytes_at(reinterpret_cast<std::uint64_t>(stack->ss_sp), stack->ss_size));
+  }
+  if (contents != AddressUse::kFutexes || range.size() > FUTEX_WAITV_MAX * sizeof(futex_waitv))
+    return false;
+  // The kernel takes them one by one, and may come upon such a one before one that it cannot read.
+  std::vector<futex_waitv> futexes(range.size() / sizeof(futex_waitv));
+  body.memory.read_as_process(range.start, std::as_writable_bytes(std::span(futexes)));
+  return std::ranges::any_of(futexes, [&](const futex_waitv& futex) {
+    return body.has_at_home(bytes_at(futex.uaddr, sizeof(std::uint32_t)));
+  });
+}
+
+}  // namespace
+
+bool is_about_different_memory(Body& body, int number, const CallArguments& arguments) {
+  return std::ranges::any_of(local_addresses(number).all(), [&](const AddressUse& use) {
+    if (use.only_if && !use.only_if->holds(arguments, body.home_pid)) return false;
+    const ForeignRange range = range_of_use(use, arguments);
+    if ((use.differs_in & kLockedMemory) != 0 && any_overlaps(body.locked, range)) return true;
+    if ((use.differs_in & kMemoryOfFile) != 0 && has_file_in(body, range)) return true;
+    return (use.differs_in & kMemoryAtHome) != 0 && !body.stays_home.empty() &&
+           (body.has_at_home(range) || contents_name_memory_at_home(body, use.contents, range));
+  });
+}
+
+bool ends_in_memory_at_home(const Body& body, const BodyThread& thread) {
+  return !body.stays_home.empty() &&
+         (body.has_at_home(bytes_at(thread.clear_child_tid, 1)) ||
+          holds_robust_futex_in(body.stays_home, thread.tid, body.memory));
+}
+
+}  // namespace drover

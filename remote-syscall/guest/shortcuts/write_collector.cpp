@@ -1,0 +1,215 @@
+#include "remote-syscall/guest/shortcuts/write_collector.h"
+
+#include <fcntl.h>
+#include <sys/ioctl.h>
+#include <sys/syscall.h>
+
+#include <algorithm>
+#include <bit>
+#include <climits>
+#include <cstring>
+#include <utility>
+
+#include "remote-syscall/file_mapping.h"
+
+namespace drover {
+namespace {
+
+constexpr std::size_t kBatchBytes = 64 << 10;
+constexpr std::chrono::milliseconds kBatchDelay{5};
+/// Credit costs home about as much as a few calls, so it is not asked for a file that gets fewer.
+constexpr std::uint64_t kWritesBeforeCredit = 4;
+/// Beyond that the counts begin anew: a program may write to any number, open or not.
+constexpr std::size_t kMostCountedDescriptors = 4096;
+
+bool is_plain_write(int number) {
+  return number == SYS_write || number == SYS_writev || number == SYS_pwrite64;
+}
+
+bool takes_file_lock(int number, const CallArguments& a) {
+  const auto command = static_cast<int>(a[1]);
+  return locks_description(number, a) ||
+         (number == SYS_fcntl && (command == F_SETLK || command == F_SETLKW));
+}
+
+/// Status flags and the offset belong to the description, which other descriptors may have, too.
+bool ends_all_credit(int number, const CallArguments& a) {
+  const auto second = static_cast<std::int64_t>(a[1]);
+  if (number == SYS_fcntl) return static_cast<int>(second) == F_SETFL;
+  if (number == SYS_ioctl) return static_cast<unsigned>(second) == FIONBIO;
+  if (number == SYS_lseek) return second > kMostCollectedOffset;
+  return has_any(flags_of_call(number, a), CallFlag::kChangesAnyFd | CallFlag::kChangesLimits);
+}
+
+}  // namespace
+
+Result<ShortAnswer> WriteCollector::answer(const HeldCall& call) {
+  if (!is_plain_write(call.number)) return ShortAnswer();
+  const auto found = credits_.find(static_cast<int>(call.arguments[0]));
+  if (found == credits_.end() || found->second.granted.limit_bytes == 0) return ShortAnswer();
+  Credit& credit = found->second;
+  const CreditGranted& granted = credit.granted;
+  // All calls wait behind bytes that do not fit into a pipe: also those of a thread that reads it.
+  if (granted.kind == WriteTargetKind::kPipe && body_.threads.size() > 1) return ShortAnswer();
+
+  WriteHead head{.credit = granted.id};
+  if (call.number == SYS_pwrite64) {
+    if (granted.kind != WriteTargetKind::kRegular || call.arguments[3] > kMostCollectedOffset)
+      return ShortAnswer();
+    head.offset = static_cast<std::int64_t>(call.arguments[3]);
+  }
+  head.size = find_buffers(call, credit_window_bytes(granted.kind) / 4);
+  if (head.size == 0 || credit.used_bytes + cost_of_write(head.size) > granted.limit_bytes)
+    return ShortAnswer();
+  if (granted.kind != WriteTargetKind::kNull && !collect(head, credit)) return ShortAnswer();
+
+  if (granted.kind != WriteTargetKind::kNull) DROVER_CHECK(shortcuts_.on_own_write(granted.inode));
+  // From the main loop, when the thread has its answer and computes again.
+  if (batch_.size() >= kBatchBytes) due_ = Clock::time_point();
+  return ShortAnswer(head.size);
+}
+
+Status WriteCollector::before_forwarding(const HeldCall& call) {
+  const CallArguments& a = call.arguments;
+  if (is_plain_write(call.number)) return ask_for_credit(static_cast<int>(a[0]));
+  if (takes_file_lock(call.number, a)) uses_locks_ = true;
+  if (uses_locks_ || ends_all_credit(call.number, a)) return give_back_all();
+  const CallFlag flags = flags_of_call(call.number, a);
+  if (has_any(flags, CallFlag::kChangesFirstFd | CallFlag::kChangesSecondFd)) {
+    const auto fd = static_cast<int>(a[has_any(flags, CallFlag::kChangesFirstFd) ? 0 : 1]);
+    forwarded_writes_.erase(fd);
+    DROVER_CHECK(give_back(fd));
+  }
+  return batch_.empty() ? Status{} : flush_before_message();
+}
+
+Status WriteCollector::flush() {
+  if (batch_.empty()) return {};
+  const std::uint64_t number = batches_sent_++;
+  const ByteView head = std::as_bytes(std::span(&number, 1));
+  Status sent = message_follows_ ? channel_.send_soon(type(FrameType::kWrites), head, batch_)
+                                 : channel_.send(type(FrameType::kWrites), head, batch_);
+  batch_.clear();
+  due_.reset();
+  return sent;
+}
+
+Result<bool> WriteCollector::on_frame(const Frame& frame) {
+  if (frame.type == type(FrameType::kCredit)) {
+    DROVER_TRY(const auto granted, CreditGranted::decode(frame.payload));
+    DROVER_CHECK(on_credit(granted));
+    return true;
+  }
+  if (frame.type != type(FrameType::kRecallCredit)) return false;
+  DROVER_CHECK(on_recall());
+  return true;
+}
+
+std::uint64_t WriteCollector::find_buffers(const HeldCall& call, std::uint64_t most_bytes) {
+  const ForeignAddress first(call.arguments[1]);
+  const std::uint64_t count = call.arguments[2];
+  if (call.number != SYS_writev) {
+    buffers_.assign(1, {first.value(), count});
+  } else {
+    if (count > IOV_MAX) return 0;
+    buffers_.resize(count);
+    const auto all = std::as_writable_bytes(std::span(buffers_));
+    if (body_.memory.read_as_process(first, all) != all.size()) return 0;
+  }
+  std::uint64_t total = 0;
+  for (const Buffer& buffer : buffers_) {
+    if (buffer.size > most_bytes - total) return 0;
+    total += buffer.size;
+  }
+  return total;
+}
+
+bool WriteCollector::collect(const WriteHead& head, Credit& credit) {
+  const bool joins = joins_last(head, credit.granted.kind);
+  const std::size_t before = batch_.size();
+  batch_.resize(before + (joins ? head.size : cost_of_write(head.size)));
+  std::span<std::byte> room = std::span(batch_).last(head.size);
+  for (const auto& [address, size] : buffers_) {
+    if (body_.memory.read_as_process(ForeignAddress(address), room.first(size)) != size) {
+      batch_.resize(before);
+      return false;
+    }
+    room = room.subspan(size);
+  }
+  if (joins) {
+    last_.size += head.size;
+  } else {
+    last_ = head;
+    last_at_ = before;
+  }
+  std::memcpy(&batch_[last_at_], &last_, sizeof last_);
+  credit.used_bytes += batch_.size() - before;
+  if (!due_) due_ = Clock::now() + kBatchDelay;
+  return true;
+}
+
+// No write is split, so that with O_APPEND nothing of others comes into its middle. In a pipe the
+// same holds only up to PIPE_BUF (pipe(7)).
+bool WriteCollector::joins_last(const WriteHead& head, WriteTargetKind kind) const {
+  if (batch_.empty() || last_.credit != head.credit) return false;
+  if (kind == WriteTargetKind::kPipe) return last_.size + head.size <= PIPE_BUF;
+  if (last_.offset == WriteHead::kAtPosition) return head.offset == WriteHead::kAtPosition;
+  return head.offset == last_.offset + static_cast<std::int64_t>(last_.size);
+}
+
+// One that has been refused is asked for again, ever more seldom.
+Status WriteCollector::ask_for_credit(int fd) {
+  if (uses_locks_) return {};
+  auto found = credits_.find(fd);
+  if (found == credits_.end()) {
+    if (forwarded_writes_.size() > kMostCountedDescriptors) forwarded_writes_.clear();
+    const std::uint64_t writes = ++forwarded_writes_[fd];
+    const bool is_due = writes >= kWritesBeforeCredit && std::has_single_bit(writes);
+    if (!is_due || credits_.size() >= kMostCredits) return {};
+    found = credits_.emplace(fd, Credit{{.id = ++last_id_}}).first;
+  }
+  DROVER_CHECK(flush_before_message());
+  const CreditAsked asked{.id = found->second.granted.id, .fd = fd};
+  return channel_.send_soon(type(FrameType::kAskCredit), encode_record(asked));
+}
+
+// It may have crossed the return of that credit.
+Status WriteCollector::on_credit(const CreditGranted& granted) {
+  const auto found = std::ranges::find(credits_, granted.id,
+                                       [](const auto& entry) { return entry.second.granted.id; });
+  if (found == credits_.end()) return {};
+  if (granted.limit_bytes == 0) return give_back(found->first);
+  found->second.granted = granted;
+  return {};
+}
+
+Status WriteCollector::on_recall() {
+  credits_.clear();
+  forwarded_writes_.clear();
+  DROVER_CHECK(flush_before_message());
+  return channel_.send(type(FrameType::kReturnCredit), encode_record(CreditReturned{}));
+}
+
+Status WriteCollector::give_back(int fd) {
+  const auto credit = credits_.extract(fd);
+  if (!credit) return {};
+  if (credit.mapped().used_bytes > 0) forwarded_writes_.erase(fd);
+  DROVER_CHECK(flush_before_message());
+  return channel_.send_soon(type(FrameType::kReturnCredit),
+                            encode_record(CreditReturned{credit.mapped().granted.id}));
+}
+
+Status WriteCollector::give_back_all() {
+  while (!credits_.empty()) DROVER_CHECK(give_back(credits_.begin()->first));
+  return {};
+}
+
+// Both then cost home one wake-up.
+Status WriteCollector::flush_before_message() {
+  message_follows_ = true;
+  Status flushed = shortcuts_.flush();
+  message_follows_ = false;
+  return flushed;
+}
+
+}  // namespace drover

@@ -1,0 +1,288 @@
+#include "remote-syscall/guest/threads/thread_supervisor.h"
+
+#include <linux/audit.h>
+#include <linux/futex.h>
+#include <sys/syscall.h>
+
+#include <algorithm>
+#include <cstdint>
+#include <utility>
+
+#include "common/process/threads/queued_signal.h"
+#include "remote-syscall/guest/memory/memory_of_calls.h"
+#include "remote-syscall/guest/shortcuts/remembered_answers.h"
+
+namespace drover {
+namespace {
+
+/// A futex in memory that stays home is waited for and woken in P. One that has a second one may
+/// have it in memory that is here, and is left to home, as is all else.
+bool is_futex_in_p(const Body& body, int number, const CallArguments& arguments) {
+  const int operation = static_cast<int>(arguments[1]) & FUTEX_CMD_MASK;
+  const bool has_second =
+      operation == FUTEX_REQUEUE || operation == FUTEX_CMP_REQUEUE || operation == FUTEX_WAKE_OP;
+  const ForeignAddress word(arguments[0]);
+  return number == SYS_futex && !has_second && body.has_at_home({word, word + 1});
+}
+
+}  // namespace
+
+ThreadSupervisor::ThreadSupervisor(Body& body, BodyThread& thread, SecureChannel& channel,
+                                   CpuWatch& cpu, Shortcuts& shortcuts)
+    : body_(body),
+      thread_(thread),
+      cpu_(cpu),
+      shortcuts_(shortcuts),
+      home_(thread, channel, shortcuts),
+      notification_(body, thread, state_),
+      mirror_(body, thread, state_, home_, cpu),
+      signals_(body, thread, state_, home_, mirror_),
+      restart_(body, thread),
+      access_(body, thread, state_, home_),
+      stops_(body, thread, state_, home_, mirror_, signals_, restart_, access_),
+      control_(body, thread, state_, home_, notification_, signals_, restart_, stops_),
+      call_(body, thread, state_, home_, cpu, restart_),
+      interruption_(state_, notification_, signals_, restart_, stops_, control_, call_),
+      creator_(body, thread, state_, home_, control_, call_),
+      vfork_(body, thread, state_, home_, stops_, control_, call_),
+      fork_(body, thread, state_, home_, control_, call_),
+      mapper_(body, thread, state_, home_, control_, call_) {}
+
+Status ThreadSupervisor::dispatch(const seccomp_notif& notification) {
+  notification_.begin(notification);
+  // These have been looked at before: a child's calls, and an exit that is made again after a thaw.
+  if (has_child() || state_.leaving()) return notification_.let_through();
+  if (state_.exiting()) return {};
+  DROVER_CHECK(begin_call(notification));
+  // Only now, while the call is on its way home.
+  const bool awaits_reply = state_.waits_in_kernel() || state_.is(RunState::kInMaskChange);
+  return awaits_reply ? control_.hold_in_call() : Status{};
+}
+
+Status ThreadSupervisor::begin_call(const seccomp_notif& notification) {
+  const int number = notification.data.nr;
+  constexpr int kX32Bit = 0x40000000;
+  // A signal that was sent before the call is taken before it: the call begins after that.
+  DROVER_TRY(const bool signal_first, signals_.has_deliverable());
+  if (signal_first) return notification_.answer(restart_.if_signalled());
+  if (notification.data.arch != AUDIT_ARCH_X86_64 || (number & kX32Bit) != 0) {
+    return control_.need_home(number);
+  }
+  const CallArguments arguments = notified_arguments(notification.data);
+  // The rest of a sleep waits in P; that of a wait for a futex in the body itself.
+  if (number == SYS_restart_syscall && !restart_.sleeps_at_home())
+    return notification_.let_through();
+  if (home_.protocol() >= kFirstWithShortcuts && restart_.begins_local_sleep(notification.data)) {
+    shortcuts_.count(number);
+    has_slept_ = true;
+    return notification_.let_through();
+  }
+  const CallClass call_class = classify_call(number, arguments, body_.home_pid);
+  if ((call_class == CallClass::kLocal || call_class == CallClass::kBoth) &&
+      is_about_different_memory(body_, number, arguments)) {
+    if (can_unmap_in_p(number, arguments)) return unmap_in_p(arguments);
+    return is_futex_in_p(body_, number, arguments) ? forward(number, arguments)
+                                                   : control_.need_home(number);
+  }
+  switch (call_class) {
+    case CallClass::kForwarded:
+    case CallClass::kFollowed:
+      return forward(number, arguments);
+    case CallClass::kBoth:
+      return mediate(number, arguments);
+    case CallClass::kExit:
+      return end(number, arguments);
+    case CallClass::kLocal:
+      return notification_.let_through();
+    case CallClass::kServed:
+      if (is_clone(number)) return clone(number, arguments);
+      if (mapper_.needs_no_round_trip(arguments)) shortcuts_.count(number);
+      return mapper_.begin(arguments);
+    case CallClass::kComeHome:
+      return is_exec(number) ? exec(number, arguments) : control_.need_home(number);
+  }
+  return control_.need_home(number);
+}
+
+bool ThreadSupervisor::may_get_descriptor() const {
+  const CallRequest& call = call_.request();
+  return state_.in_call() && !has_any(flags_of_call(call.number, call.arguments),
+                                      CallFlag::kNoEffect | CallFlag::kMakesNoFd);
+}
+
+Status ThreadSupervisor::look() {
+  DROVER_CHECK(fork_.look());
+  return vfork_.has_child() ? vfork_.look() : control_.look();
+}
+
+Status ThreadSupervisor::wait_stopped() {
+  if (!state_.waits_in_kernel() || std::chrono::steady_clock::now() - call_.sent() < kLongCall)
+    return {};
+  DROVER_CHECK(control_.stop_in_call(kErestartnointr));
+  state_.enter(state_.gone() ? RunState::kInCall : RunState::kInCallStopped);
+  return {};
+}
+
+Status ThreadSupervisor::on_reply(ByteView payload) {
+  WireReader r(payload);
+  DROVER_TRY(const OutcomeHead head, OutcomeHead::decode(r));
+  CallReply reply;
+  DROVER_CHECK(reply.decode(r));
+  if (!state_.in_call() || mapper_.awaits_content() || has_child() || !call_.is_answered_by(head))
+    return malformed("unexpected reply to a system call");
+  if (head.end == CallEnd::kAnswered) return answer_from_ahead();
+  if (head.end != CallEnd::kDone || is_news(reply)) DROVER_CHECK(shortcuts_.on_news());
+  return finish_call(head.end, std::move(reply));
+}
+
+Status ThreadSupervisor::on_child_reply(const ChildReply& message) {
+  if (fork_.has_child(message.pid)) return fork_.on_reply(message);
+  return vfork_.has_child(message.pid) ? vfork_.on_reply(message) : Status{};
+}
+
+bool ThreadSupervisor::is_news(const CallReply& reply) const {
+  const CallRequest& call = call_.request();
+  if (call.number == SYS_mmap) return reply.result < 0 || (reply.result & kMappedSettled) == 0;
+  return !asks_about_itself({call.number, arguments_, thread_}, body_.home_pid);
+}
+
+Status ThreadSupervisor::on_mask_set() {
+  if (!state_.is(RunState::kInMaskChange))
+    return malformed("unexpected reply to a signal mask change");
+  state_.enter(RunState::kRunning);
+  if (body_.is_freezable) return control_.finish_mask_change();
+  DROVER_CHECK(signals_.queue_arrived());
+  return notification_.let_through();
+}
+
+Status ThreadSupervisor::on_signal(const SignalMessage& message) {
+  DROVER_CHECK(mirror_.tell_untold());
+  return signals_.receive(message);
+}
+
+Status ThreadSupervisor::on_own_signal(const siginfo_t& info, bool is_sender) {
+  if (is_sender) DROVER_CHECK(control_.hold_in_call());
+  DROVER_CHECK(signals_.queue_own(info));
+  if (is_sender) notification_.await_firm_wait();
+  return {};
+}
+
+// Every call that the table describes for home passes here, and here alone it is decided that it
+// costs a round trip. One that goes on after an interruption has begun at home, and ends there.
+Status ThreadSupervisor::forward(int number, const CallArguments& arguments) {
+  const HeldCall held{number, arguments, thread_};
+  // Who sleeps gives others time. Only now, for the sleeps of other threads mean nothing to this.
+  if (std::exchange(has_slept_, false)) DROVER_CHECK(shortcuts_.on_news());
+  if (!restart_.is_restarted()) {
+    DROVER_TRY(const ShortAnswer result, shortcuts_.answer(held));
+    if (result) {
+      restart_.note(*result);
+      DROVER_CHECK(control_.hold_in_call());
+      return state_.gone() ? Status{} : notification_.answer(*result);
+    }
+  }
+  DROVER_TRY(const bool can_travel, call_.marshal(number, arguments, body_.memory));
+  if (!can_travel) return control_.need_home(number);
+  arguments_ = arguments;
+  DROVER_TRY(const std::uint8_t mode,
+             restart_.is_restarted() ? kPlainCall : shortcuts_.ask_ahead(held));
+  DROVER_CHECK(shortcuts_.before_forwarding(held));
+  return call_.send(mode);
+}
+
+// What home has sent may be of no use after all: then it executes the call, which is still new.
+Status ThreadSupervisor::answer_from_ahead() {
+  const HeldCall held{call_.request().number, arguments_, thread_};
+  DROVER_TRY(const ShortAnswer result, shortcuts_.answer_again(held));
+  if (result) return return_from_call(*result);
+  if (signals_.has_arrived()) return interruption_.end_by_signals(kErestartnointr);
+  DROVER_CHECK(shortcuts_.before_forwarding(held));
+  return call_.send();
+}
+
+// For kDone this needs the request and a reply to it, but not that the request has been sent.
+Status ThreadSupervisor::finish_call(CallEnd end, CallReply reply) {
+  const int number = call_.request().number;
+  DROVER_TRY(const std::int64_t result, call_.apply(end, std::move(reply)));
+  if (end == CallEnd::kGoHome) return control_.need_home(number);
+  restart_.note(result);
+  switch (end) {
+    case CallEnd::kHeld:
+      return interruption_.hold(result);
+    case CallEnd::kDoneAndHeld:
+      return control_.stop_in_call(result);
+    case CallEnd::kDisturbed:
+      return interruption_.resume(result);
+    case CallEnd::kInterrupted:
+      return interruption_.end_by_signals(result);
+    case CallEnd::kDone:
+    case CallEnd::kGoHome:
+    case CallEnd::kAnswered:
+      break;
+  }
+  if (interruption_.may_be_by_signals(result)) return interruption_.end_by_signals(result);
+  if (asks_for_child(call_.request()) && result > 0)
+    return asks_for_fork(call_.request()) ? fork_.begin(result) : vfork_.begin(result);
+  if (is_clone(number) && result > 0) return creator_.finish(static_cast<std::int32_t>(result));
+  if (number == SYS_mmap && result >= 0) return mapper_.on_mapped_at_home(result);
+  if (number == SYS_munmap && result == 0) return unmap_here();
+  return return_from_call(result);
+}
+
+Status ThreadSupervisor::return_from_call(std::int64_t result) {
+  if (signals_.has_arrived()) {
+    DROVER_CHECK(signals_.queue_arrived());
+    notification_.await_firm_wait();
+  }
+  return notification_.answer(result);
+}
+
+// The body's kernel executes these calls, after what they change has been noted.
+Status ThreadSupervisor::mediate(int number, const CallArguments& arguments) {
+  switch (number) {
+    case SYS_rt_sigprocmask:
+      DROVER_CHECK(mirror_.on_sigprocmask(arguments));
+      if (state_.is(RunState::kInMaskChange)) return {};  // until on_mask_set
+      break;
+    case SYS_rt_sigreturn: {
+      DROVER_TRY(const bool mirrored, mirror_.on_sigreturn());
+      if (!mirrored) return control_.need_home(number);
+      if (state_.is(RunState::kInMaskChange)) return {};
+      break;
+    }
+    case SYS_rt_sigaction:
+      // Each trap of ours makes the body's kernel forget that SIGTRAP is ignored.
+      if (static_cast<int>(arguments[0]) == SIGTRAP && arguments[2] != 0 &&
+          body_.actions[SIGTRAP - 1].handler == kSigIgn) {
+        return control_.need_home(number);
+      }
+      DROVER_CHECK(mirror_.on_sigaction(arguments));
+      break;
+    case SYS_set_tid_address:
+      thread_.clear_child_tid = arguments[0];
+      break;
+    default:
+      return control_.need_home(number);
+  }
+  return notification_.let_through();
+}
+
+Status ThreadSupervisor::end(int number, const CallArguments& arguments) {
+  const bool whole_process = number == SYS_exit_group || body_.threads.size() == 1;
+  // A leading thread stays as a zombie until the others have ended: there is no such body.
+  if (!whole_process && thread_.home_tid == body_.home_pid) return control_.need_home(number);
+  const auto needs_home = [&](const BodyThread& thread) {
+    return (whole_process || &thread == &thread_) && ends_in_memory_at_home(body_, thread);
+  };
+  if (std::ranges::any_of(body_.threads, needs_home)) return control_.need_home(number);
+  state_.enter(whole_process ? RunState::kExitingGroup : RunState::kExiting);
+  if (whole_process) {
+    DROVER_CHECK(shortcuts_.on_news());  // home holds no file for it when it has ended
+    DROVER_CHECK(cpu_.tell());
+    DROVER_CHECK(shortcuts_.tell_counts());
+  }
+  DROVER_CHECK(home_.send_exit(static_cast<std::int32_t>(arguments[0]), whole_process));
+  return whole_process ? Status{} : notification_.let_through();
+}
+
+}  // namespace drover

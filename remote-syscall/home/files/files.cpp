@@ -1,0 +1,193 @@
+#include "remote-syscall/home/files/files.h"
+
+#include <fcntl.h>
+#include <linux/kcmp.h>
+#include <linux/magic.h>
+#include <sys/stat.h>
+#include <sys/statfs.h>
+#include <sys/syscall.h>
+#include <sys/uio.h>
+#include <unistd.h>
+
+#include <cerrno>
+#include <string>
+
+namespace drover {
+namespace {
+
+constexpr std::size_t kMostFiles = 64;
+constexpr long kXfs = 0x58465342;         // XFS_SUPER_MAGIC
+constexpr std::uint64_t kStatSize = 144;  // of the kernel's struct stat
+
+/// File systems whose files look the same to whoever has them open, on disks of this machine.
+bool is_local(long type) {
+  return type == EXT4_SUPER_MAGIC || type == kXfs || type == BTRFS_SUPER_MAGIC ||
+         type == F2FS_SUPER_MAGIC || type == TMPFS_MAGIC || type == OVERLAYFS_SUPER_MAGIC;
+}
+
+/// Whether nothing is behind a position: a read was not cut short by what was not in memory.
+bool ends_at(int fd, off_t position) {
+  struct stat st {};
+  return fstat(fd, &st) == 0 && position >= st.st_size;
+}
+
+/// Ids of a file's owner are told as the asker's user namespace has them.
+bool shares_user_namespace(pid_t pid) {
+  struct stat own {};
+  struct stat other {};
+  const std::string path = "/proc/" + std::to_string(pid) + "/ns/user";
+  return stat("/proc/self/ns/user", &own) == 0 && stat(path.c_str(), &other) == 0 &&
+         own.st_dev == other.st_dev && own.st_ino == other.st_ino;
+}
+
+}  // namespace
+
+HomeFiles::HomeFiles(pid_t pid)
+    : pid_(pid), pidfd_(static_cast<int>(syscall(SYS_pidfd_open, pid, 0))), mounts_(pid) {
+  if (!shares_user_namespace(pid)) pidfd_.reset();  // P executes all
+}
+
+bool HomeFiles::executes(HomeHandler handler) {
+  return handler == HomeHandler::kReadFile || handler == HomeHandler::kReadFileAt ||
+         handler == HomeHandler::kSeekFile || handler == HomeHandler::kStatFile;
+}
+
+std::optional<std::int64_t> HomeFiles::execute(const CallRequest& request, Bytes& out) {
+  const HomeHandler handler = syscall_row(request.number).handler;
+  if (!executes(handler)) return std::nullopt;
+  File* file = this->file(static_cast<int>(request.arguments[0]));
+  if (!file) return std::nullopt;
+  switch (handler) {
+    case HomeHandler::kReadFile:
+      return read(*file, request, /*positioned=*/false, out);
+    case HomeHandler::kReadFileAt:
+      return read(*file, request, /*positioned=*/true, out);
+    case HomeHandler::kStatFile:
+      return stat(*file, request, out);
+    case HomeHandler::kSeekFile:
+      out.clear();
+      return seek(*file, request);
+    default:
+      return std::nullopt;
+  }
+}
+
+std::optional<std::int64_t> HomeFiles::seek(const File& file, const CallRequest& request) {
+  if (request.arguments[2] > SEEK_END) return std::nullopt;  // for data or holes: on the disk
+  const std::int64_t at =
+      syscall(SYS_lseek, file.fd.get(), request.arguments[1], request.arguments[2]);
+  return at < 0 ? -errno : at;
+}
+
+std::optional<std::int64_t> HomeFiles::stat(const File& file, const CallRequest& request,
+                                            Bytes& out) {
+  if (request.outs.size() != 1 || request.outs[0].capacity != kStatSize) return std::nullopt;
+  out.resize(kStatSize);
+  if (syscall(SYS_fstat, file.fd.get(), out.data()) != 0) return std::nullopt;
+  return 0;
+}
+
+std::optional<std::int64_t> HomeFiles::read(const File& file, const CallRequest& request,
+                                            bool positioned, Bytes& out) {
+  if (request.outs.size() != 1) return std::nullopt;
+  const std::uint64_t length = request.arguments[2];
+  if (length == 0 || request.outs[0].capacity != length) return std::nullopt;
+  const int fd = file.fd.get();
+  const auto position =
+      positioned ? static_cast<off_t>(request.arguments[3]) : lseek(fd, 0, SEEK_CUR);
+  if (position < 0) return std::nullopt;
+  out.resize(length);
+  // Looked at first, which moves nothing: all of it or nothing, and never a wait for the disk.
+  const iovec all{out.data(), out.size()};
+  ssize_t got = preadv2(fd, &all, 1, position, file.in_memory ? 0 : RWF_NOWAIT);
+  if (got < 0) return std::nullopt;
+  if (static_cast<std::uint64_t>(got) < length && !ends_at(fd, position + got)) return std::nullopt;
+  // By one call that moves the offset, as the kernel keeps others from it meanwhile.
+  if (!positioned) got = ::read(fd, out.data(), length);
+  if (got < 0) return std::nullopt;
+  out.resize(static_cast<std::size_t>(got));
+  return got;
+}
+
+const OwnedFd* HomeFiles::regular(int fd) {
+  const File* const found = file(fd);
+  return found != nullptr ? &found->fd : nullptr;
+}
+
+OwnedFd HomeFiles::duplicate(int fd) const {
+  return OwnedFd(static_cast<int>(syscall(SYS_pidfd_getfd, pidfd_.get(), fd, 0)));
+}
+
+OwnedFd HomeFiles::duplicate_of_regular(int fd) {
+  auto inspected = inspect(fd);
+  return inspected ? std::move(inspected->fd) : OwnedFd();
+}
+
+HomeFiles::File* HomeFiles::file(int fd) {
+  auto known = files_.find(fd);
+  if (known != files_.end() && known->second.fd && !is_still(fd, known->second.fd)) {
+    files_.erase(known);
+    known = files_.end();
+  }
+  if (known == files_.end()) {
+    if (files_.size() >= kMostFiles) files_.clear();
+    auto inspected = inspect(fd);
+    if (!inspected) return nullptr;
+    known = files_.emplace(fd, *std::move(inspected)).first;
+  }
+  return known->second.fd ? &known->second : nullptr;
+}
+
+// Nothing: there is no such descriptor, or not for us. fstat, fstatfs and even close may wait for a
+// file server, which may be down, or be the program, which waits for us; statx(2) with
+// AT_STATX_DONT_SYNC asks none.
+std::optional<HomeFiles::File> HomeFiles::inspect(int fd) {
+  const std::string link = "/proc/" + std::to_string(pid_) + "/fd/" + std::to_string(fd);
+  struct statx seen {};
+  if (statx(AT_FDCWD, link.c_str(), AT_STATX_DONT_SYNC, STATX_TYPE | STATX_MNT_ID, &seen) != 0)
+    return std::nullopt;
+  if (!S_ISREG(seen.stx_mode) || is_on_other_file_system(seen.stx_mnt_id)) return File{};
+  OwnedFd duplicate = this->duplicate(fd);
+  if (!duplicate) return std::nullopt;
+  struct stat st {};
+  struct statfs fs {};
+  const int flags = fcntl(duplicate.get(), F_GETFL);
+  const bool fits = flags >= 0 && (flags & (O_DIRECT | O_PATH)) == 0 &&
+                    fstat(duplicate.get(), &st) == 0 && S_ISREG(st.st_mode) &&
+                    fstatfs(duplicate.get(), &fs) == 0 && is_local(fs.f_type);
+  if (!fits || !is_still(fd, duplicate)) return File{};
+  return File{std::move(duplicate), fs.f_type == TMPFS_MAGIC};
+}
+
+bool HomeFiles::is_on_other_file_system(std::uint64_t mount) {
+  mounts_.refresh();
+  return mounts_.kind_of(mount) == MountTable::Kind::kOther;
+}
+
+// Another process may share P's table of descriptors, and change it.
+bool HomeFiles::is_still(int fd, const OwnedFd& duplicate) const {
+  return syscall(SYS_kcmp, pid_, getpid(), KCMP_FILE, fd, duplicate.get()) == 0;
+}
+
+void HomeFiles::before_in_p(const CallRequest& request) {
+  const CallArguments& a = request.arguments;
+  const CallFlag flags = flags_of_call(request.number, a);
+  if (has_any(flags, CallFlag::kChangesFirstFd)) forget(static_cast<int>(a[0]));
+  if (has_any(flags, CallFlag::kChangesSecondFd)) forget(static_cast<int>(a[1]));
+  if (has_any(flags, CallFlag::kChangesAnyFd)) forget_all();
+  if (request.number != SYS_sendmsg && request.number != SYS_sendmmsg) return;
+  // A descriptor that is on its way through a socket is seen in no process.
+  for (auto& [fd, holders] : holders_) holders = Holders{.others = {}, .may_read = true};
+}
+
+void HomeFiles::forget(int fd) {
+  files_.erase(fd);
+  holders_.erase(fd);
+}
+
+void HomeFiles::forget_all() {
+  files_.clear();
+  holders_.clear();
+}
+
+}  // namespace drover

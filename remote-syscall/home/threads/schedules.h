@@ -1,0 +1,23 @@
+// How the threads of a process that is away are scheduled: home decides, and the guest is told, for
+// the body is to follow.
+#pragma once
+
+#include <list>
+#include <map>
+
+#include "common/net/secure_channel.h"
+#include "common/process/time/schedule.h"
+#include "remote-syscall/home/threads/hollow_thread.h"
+#include "remote-syscall/table/marshal.h"
+
+namespace drover {
+
+class HomeSchedules {
+ public:
+  /// Thread `caller` has made a call with CallFlag::kChangesSchedule: tells the guest of the
+  /// threads that it concerns.
+  static Status tell(const CallRequest& request, pid_t caller,
+                     const std::list<HollowThread>& threads, SecureChannel& channel);
+};
+
+}  // namespace drover

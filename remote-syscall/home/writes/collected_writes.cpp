@@ -1,0 +1,161 @@
+#include "remote-syscall/home/writes/collected_writes.h"
+
+#include <sys/stat.h>
+
+#include <utility>
+
+#include "remote-syscall/body_messages.h"
+
+namespace drover {
+namespace {
+
+Status send_credit(const CreditGranted& granted, SecureChannel& channel) {
+  return channel.send(type(FrameType::kCredit), encode_record(granted));
+}
+
+}  // namespace
+
+Status CollectedWrites::on_ask(const CreditAsked& asked, const Asker& asker,
+                               SecureChannel& channel) {
+  if (const auto known = credits_.find(asked.id); known != credits_.end())
+    return raise_limit(asked.id, known->second, channel);
+  const bool is_possible =
+      asker.may_have_credit && !unwritten_.loss() && credits_.size() < kMostCredits;
+  auto target = is_possible ? targets_.open(asked.fd, asker.files, asker.has_one_thread) : nullptr;
+  if (target && target->kind == WriteTargetKind::kNull)
+    return send_credit({.id = asked.id, .limit_bytes = UINT64_MAX, .kind = target->kind}, channel);
+  if (!target || !writer_.start()) return send_credit({.id = asked.id}, channel);
+  const CreditGranted granted{asked.id, credit_window_bytes(target->kind), target->device,
+                              target->inode, target->kind};
+  credits_[asked.id] = {std::move(target), granted.limit_bytes};
+  return send_credit(granted, channel);
+}
+
+Status CollectedWrites::on_batch(const Frame& frame) {
+  DROVER_TRY(const WriteBatch batch, WriteBatch::decode(frame.payload));
+  if (batch.number != batches_) return malformed("collected writes are out of order");
+  std::vector<BackgroundWriter::Write> writes;
+  for (const auto& [head, data] : batch.writes) {
+    const auto found = credits_.find(head.credit);
+    if (found == credits_.end()) return malformed("collected writes without credit");
+    Credit& credit = found->second;
+    credit.used_bytes += cost_of_write(head.size);
+    if (credit.used_bytes > credit.limit_bytes)
+      return malformed("collected writes exceed their credit");
+    writes.push_back({credit.target, head.offset, Bytes(data.begin(), data.end())});
+  }
+  ++batches_;
+  if (!writes.empty()) writer_.add(std::move(writes));
+  return {};
+}
+
+Status CollectedWrites::on_return(const Frame& frame) {
+  DROVER_TRY(const auto returned, decode_record<CreditReturned>(frame.payload, "returned credit"));
+  if (returned.id != CreditReturned::kAll) {
+    credits_.erase(returned.id);  // or it has been refused
+    return {};
+  }
+  if (recalls_ == 0) return malformed("credit returned that was not recalled");
+  --recalls_;
+  credits_.clear();
+  return {};
+}
+
+Status CollectedWrites::top_up(SecureChannel& channel) {
+  for (auto& [id, credit] : credits_) DROVER_CHECK(raise_limit(id, credit, channel));
+  return {};
+}
+
+Status CollectedWrites::notice_failures(SecureChannel& channel) {
+  return revoke_if([](const WriteTarget& target) { return target.error != 0; }, channel);
+}
+
+Status CollectedWrites::check_credit(SecureChannel& channel) {
+  retry();
+  return revoke_if(&WriteTarget::may_fail, channel);
+}
+
+Status CollectedWrites::look(SecureChannel& channel) {
+  targets_.take_lost_readers();
+  DROVER_CHECK(notice_failures(channel));
+  DROVER_CHECK(check_credit(channel));
+  if (unwritten_.loss()) await_written({});
+  return {};
+}
+
+Status CollectedWrites::before_mapping(int fd, HomeFiles& files, SecureChannel& channel) {
+  struct stat file {};
+  if (credits_.empty() || fstat(files.duplicate_of_regular(fd).get(), &file) != 0) return {};
+  return revoke_if(
+      [&](const WriteTarget& target) {
+        return target.device == file.st_dev && target.inode == file.st_ino;
+      },
+      channel);
+}
+
+Status CollectedWrites::recall_credit(SecureChannel& channel) {
+  if (credits_.empty()) return {};
+  ++recalls_;
+  return channel.send(type(FrameType::kRecallCredit), {});
+}
+
+bool CollectedWrites::await_written(std::chrono::milliseconds patience) {
+  if (!await_writer(patience)) return false;
+  if (!std::exchange(may_retry_, false) || !unwritten_.loss() || !writer_.start()) return true;
+  writer_.add(unwritten_.take());
+  return await_writer(patience);
+}
+
+bool CollectedWrites::await_writer(std::chrono::milliseconds patience) {
+  const bool is_idle = writer_.await_idle(patience);
+  unwritten_.add(writer_.take_failures());
+  return is_idle;
+}
+
+bool CollectedWrites::tell_of_loss() {
+  const std::optional<Error> loss = unwritten_.loss();
+  if (loss) tell_user(loss->message());
+  return loss.has_value();
+}
+
+void CollectedWrites::tell_user(const std::string& text) {
+  if (tell_user_) std::exchange(tell_user_, nullptr)(text);
+}
+
+void CollectedWrites::begin_anew() {
+  targets_.begin_anew();
+  credits_.clear();
+  batches_ = 0;
+  recalls_ = 0;
+}
+
+void CollectedWrites::end() {
+  writer_.stop();
+  tell_of_loss();
+  unwritten_ = {};
+  credits_.clear();
+  recalls_ = 0;
+}
+
+// In steps of a quarter of the window at least, so that not every batch costs a look at the disk.
+Status CollectedWrites::raise_limit(CreditId id, Credit& credit, SecureChannel& channel) {
+  const WriteTarget& target = *credit.target;
+  const std::uint64_t window = credit_window_bytes(target.kind);
+  const std::uint64_t limit = target.settled_bytes + window;
+  if (credit.revoked || limit < credit.limit_bytes + window / 4 || !targets_.has_room(target))
+    return {};
+  credit.limit_bytes = limit;
+  return send_credit({id, limit, target.device, target.inode, target.kind}, channel);
+}
+
+Status CollectedWrites::revoke_if(const std::function<bool(const WriteTarget&)>& is_over,
+                                  SecureChannel& channel) {
+  for (auto& [id, credit] : credits_) {
+    if (credit.revoked || !is_over(*credit.target)) continue;
+    credit.revoked = true;
+    DROVER_CHECK(send_credit({.id = id}, channel));
+  }
+  return {};
+}
+
+}  // namespace drover
