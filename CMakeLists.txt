@@ -1,5 +1,5 @@
 cmake_minimum_required(VERSION 3.25)
-project(drover VERSION 0.1.0 LANGUAGES CXX C)
+project(drover VERSION 0.1.0 LANGUAGES CXX C ASM)
 
 set(CMAKE_CXX_STANDARD 20)
 set(CMAKE_CXX_STANDARD_REQUIRED ON)
@@ -18,6 +18,9 @@ if(CMAKE_UNITY_BUILD)
   add_compile_options($<$<COMPILE_LANGUAGE:CXX>:-Wno-subobject-linkage>)
 endif()
 include_directories(${CMAKE_SOURCE_DIR})
+# An object file holds a whole folder, of which a program is to carry only what it calls.
+add_compile_options($<$<COMPILE_LANGUAGE:CXX>:-ffunction-sections>)
+add_link_options($<$<LINK_LANGUAGE:CXX>:LINKER:--as-needed$<COMMA>--gc-sections>)
 if(DROVER_SANITIZE)
   # gcc 12 warns wrongly of what the sanitizers' own code leaves uninitialized.
   add_compile_options(-fsanitize=${DROVER_SANITIZE} -fno-omit-frame-pointer -Wno-maybe-uninitialized)
@@ -58,9 +61,12 @@ set_target_properties(PkgConfig::ZMQ PROPERTIES INTERFACE_COMPILE_OPTIONS ""
 pkg_check_modules(NL REQUIRED IMPORTED_TARGET libnl-genl-3.0)
 pkg_check_modules(ZSTD REQUIRED IMPORTED_TARGET libzstd)
 pkg_check_modules(NCURSES REQUIRED IMPORTED_TARGET ncursesw)
+# _GNU_SOURCE implies its macros, with which the precompiled header would not be used.
+set_target_properties(PkgConfig::NCURSES PROPERTIES INTERFACE_COMPILE_OPTIONS "")
 
 enable_testing()
 include(GoogleTest)
+include(common/build.cmake)
 
 add_subdirectory(common)
 add_subdirectory(kmod/client)

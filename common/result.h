@@ -4,9 +4,11 @@
 #include <cerrno>
 #include <cstdint>
 #include <cstring>
+#include <new>
 #include <string>
+#include <string_view>
+#include <type_traits>
 #include <utility>
-#include <variant>
 
 namespace drover {
 
@@ -32,57 +34,90 @@ constexpr ErrorKind error_kind_numbered(std::uint32_t number) {
   return known ? static_cast<ErrorKind>(number) : ErrorKind::kRefused;
 }
 
-/// What failed and why. `code` is an errno value, or 0 when the kernel gave none.
+/// What failed and why. `code` is an errno value, or 0 when the kernel gave none. Nothing of it is
+/// inline: thousands of places pass an error on, and each would be compiled with a copy.
 struct Error {
+  Error() = default;
+  Error(int code, std::string what, ErrorKind kind = ErrorKind::kSystem);
+  [[gnu::cold]] Error(const Error&);
+  Error(Error&&) noexcept;
+  Error& operator=(const Error&);
+  Error& operator=(Error&&) noexcept;
+  ~Error();
+
+  /// One line for a person: "what: why".
+  [[gnu::cold]] std::string message() const;
+  /// The same error, said from one level further out: "outer: inner".
+  [[gnu::cold]] Error within(std::string_view outer) const;
+
   int code = 0;
   std::string what;
   ErrorKind kind = ErrorKind::kSystem;
-
-  /// One line for a person: "what: why".
-  std::string message() const { return code ? what + ": " + std::strerror(code) : what; }
-
-  /// The same error, said from one level further out: "outer: inner".
-  Error within(const std::string& outer) const { return {code, outer + ": " + what, kind}; }
 };
 
 /// An error carrying the current errno.
-inline Error errno_error(std::string what) { return {errno, std::move(what)}; }
+[[gnu::cold]] Error errno_error(std::string_view what);
 
 // Errors of our own, with no errno behind them: one function for each kind.
-inline Error refusal(std::string why) { return {0, std::move(why), ErrorKind::kRefused}; }
-inline Error invalid_input(std::string why) {
-  return {0, std::move(why), ErrorKind::kInvalidInput};
-}
-inline Error malformed(std::string why) { return {0, std::move(why), ErrorKind::kMalformed}; }
-inline Error denied(std::string why) { return {0, std::move(why), ErrorKind::kDenied}; }
-inline Error unmovable(std::string why) { return {0, std::move(why), ErrorKind::kUnmovable}; }
-inline Error try_again(std::string why) { return {0, std::move(why), ErrorKind::kTryAgain}; }
-inline Error process_gone(std::string why) { return {0, std::move(why), ErrorKind::kProcessGone}; }
-inline Error unreachable(std::string why) { return {0, std::move(why), ErrorKind::kUnreachable}; }
-inline Error node_refusal(std::string why) { return {0, std::move(why), ErrorKind::kNodeRefused}; }
-inline Error unexpected_state(std::string why) {
-  return {0, std::move(why), ErrorKind::kUnexpected};
-}
+[[gnu::cold]] Error refusal(std::string_view why);
+[[gnu::cold]] Error invalid_input(std::string_view why);
+[[gnu::cold]] Error malformed(std::string_view why);
+[[gnu::cold]] Error denied(std::string_view why);
+[[gnu::cold]] Error unmovable(std::string_view why);
+[[gnu::cold]] Error try_again(std::string_view why);
+[[gnu::cold]] Error process_gone(std::string_view why);
+[[gnu::cold]] Error unreachable(std::string_view why);
+[[gnu::cold]] Error node_refusal(std::string_view why);
+[[gnu::cold]] Error unexpected_state(std::string_view why);
 
+/// Throws std::logic_error: a Result was asked for what it does not hold.
+[[noreturn]] void misused_result();
+
+/// A union, since a std::variant for each T is slow to compile.
 template <class T>
 class [[nodiscard]] Result {
  public:
-  Result(T value) : state_(std::in_place_index<0>, std::move(value)) {}
-  Result(Error error) : state_(std::in_place_index<1>, std::move(error)) {}
+  Result(T value) : ok_(true), value_(std::move(value)) {}
+  Result(Error error) : error_(std::move(error)) {}
+  Result(const Result& other) requires std::is_copy_constructible_v<T> { become(other); }
+  Result(Result&& other) noexcept { become(std::move(other)); }
+  Result& operator=(Result other) noexcept {
+    destroy();
+    become(std::move(other));
+    return *this;
+  }
+  ~Result() { destroy(); }
 
-  bool ok() const { return state_.index() == 0; }
+  bool ok() const { return ok_; }
   explicit operator bool() const { return ok(); }
 
-  T& operator*() & { return std::get<0>(state_); }
-  const T& operator*() const& { return std::get<0>(state_); }
-  T&& operator*() && { return std::get<0>(std::move(state_)); }
-  T* operator->() { return &std::get<0>(state_); }
-  const T* operator->() const { return &std::get<0>(state_); }
+  T& operator*() & { return *operator->(); }
+  const T& operator*() const& { return *operator->(); }
+  T&& operator*() && { return std::move(**this); }
+  T* operator->() { return require(ok_), &value_; }
+  const T* operator->() const { return require(ok_), &value_; }
 
-  const Error& error() const { return std::get<1>(state_); }
+  const Error& error() const { return require(!ok_), error_; }
 
  private:
-  std::variant<T, Error> state_;
+  static void require(bool is_there) {
+    if (!is_there) misused_result();
+  }
+  template <class Other>
+  void become(Other&& other) {
+    ok_ = other.ok_;
+    if (ok_)
+      new (&value_) T(std::forward<Other>(other).value_);
+    else
+      new (&error_) Error(std::forward<Other>(other).error_);
+  }
+  void destroy() { ok_ ? value_.~T() : error_.~Error(); }
+
+  bool ok_ = false;
+  union {
+    T value_;
+    Error error_;
+  };
 };
 
 template <>

@@ -9,8 +9,6 @@ namespace drover {
 
 namespace {
 
-constexpr double kMegabyte = 1e6;
-
 /// Right after a move the next one has to gain so many times more than later.
 constexpr double kUnsettled = 5;
 

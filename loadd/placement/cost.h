@@ -10,6 +10,8 @@
 
 namespace drover {
 
+inline constexpr double kMegabyte = 1e6;
+
 /// Seconds, for a move that carries so many bytes.
 struct MoveTime {
   double fixed = 0;

@@ -17,7 +17,6 @@ namespace {
 constexpr double kMostLead = 0.4;
 /// A link is not given more at once than it carries in so many seconds.
 constexpr double kLinkSeconds = 2;
-constexpr double kMegabyte = 1e6;
 
 /// All nodes are compared for so many jobs in one round at most.
 constexpr std::size_t kMostCompared = 200;

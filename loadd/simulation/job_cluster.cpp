@@ -11,7 +11,6 @@ namespace drover {
 
 namespace {
 
-constexpr double kMegabyte = 1e6;
 constexpr double kGuestWeight = guest_share(kDefaultGuestWeight);
 
 /// Part of its memory that a program writes while the rest is carried: carried again, while it

@@ -2,6 +2,5 @@
 file(GLOB benchmarks CONFIGURE_DEPENDS *_bench.cpp)
 foreach(source ${benchmarks})
   get_filename_component(name ${source} NAME_WE)
-  add_executable(${name} ${source})
-  target_link_libraries(${name} PRIVATE drover-migrate)
+  drover_program(${name} ${source} drover-migrate)
 endforeach()

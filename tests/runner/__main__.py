@@ -36,8 +36,8 @@ none failed.
 """
 
 # Tests of what has threads: ThreadSanitizer has nothing to say of the others.
-THREADED = ["control_bus", "content_cache", "hosted_contents", "metrics", "mosctl_answering", "mosmon_feed",
-            "move_history", "peer_link", "questions", "secure_channel"]
+THREADED = ["Answering", "CacheServer", "ContentCache", "ContentsOfAGuest", "ControlBus", "MemoryStore", "Metrics",
+            "Mosmon", "MoveHistory", "MoveStore", "PeerLink", "Questions", "SecureChannel"]
 LINES_OF_A_LOG = 25
 
 
@@ -156,13 +156,13 @@ def model_section(run: Run, _whole: bool) -> None:
 
 
 def asan_section(run: Run, _whole: bool) -> None:
-    if run.check("asan-build", sanitized("asan", stems("tests/unit/*_test.cpp"))):
+    if run.check("asan-build", sanitized("asan", ["unit-tests"])):
         run.section("asan", lambda: unit_tests("asan", BUILD / "asan", FIXED_ADDRESSES))
 
 
 def tsan_section(run: Run, _whole: bool) -> None:
-    if run.check("tsan-build", sanitized("tsan", [f"{name}_test" for name in THREADED])):
-        run.section("tsan", lambda: unit_tests("tsan", BUILD / "tsan", FIXED_ADDRESSES))
+    if run.check("tsan-build", sanitized("tsan", ["common_test", "migrate_test", "tools_test"])):
+        run.section("tsan", lambda: unit_tests("tsan", BUILD / "tsan", FIXED_ADDRESSES, "|".join(THREADED)))
 
 
 def cluster_asan_section(run: Run, _whole: bool) -> None:

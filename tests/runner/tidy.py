@@ -1,14 +1,17 @@
 """clang-tidy, on every C and C++ file that is new or has changed since the last release.
 
-It takes seconds for each, so a file that was found clean is remembered by its content, outside of
-the tree: another clone on this machine finds that, too.
+Nearly all of its time goes into the system's headers, so the files of a folder are checked as one
+text. A file that was found clean is remembered by its content, outside of the tree: another clone on
+this machine finds that, too.
 """
 
 import hashlib
 import json
 import os
+import re
 import shlex
 import subprocess
+import tempfile
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -21,7 +24,8 @@ LAST_RELEASE = RELEASES[-1]
 # The module is compiled by the kernel's rules, with its headers.
 SOURCES = ("*.cpp", "*.c", "*.h", ":!kmod/mos_acct")
 KNOWN_CLEAN = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "drover-tidy"
-SECONDS_FOR_A_FILE = 900
+SECONDS_FOR_A_BATCH = 900
+ENTRY_POINT = re.compile(r"^int main\(|LLVMFuzzerTestOneInput", re.MULTILINE)
 
 
 def check(whole: bool) -> Result:
@@ -31,10 +35,20 @@ def check(whole: bool) -> Result:
         names += tracked(*SOURCES, ":!tests")
     tidy = Tidy(LOGS / "tidy.log")
     units = sorted({unit_of(name) for name in names})
+    unknown = [unit for unit in units if whole or not tidy.is_known(unit)]
     with ThreadPoolExecutor(JOBS) as pool:
-        clean = list(pool.map(lambda unit: (not whole and tidy.is_known(unit)) or tidy.passes(unit), units))
-    return Result(passed=[unit for unit, good in zip(units, clean) if good],
-                  failed=[unit for unit, good in zip(units, clean) if not good], logs=[tidy.log])
+        failed = [unit for found in pool.map(tidy.failures, batches_of(unknown)) for unit in found]
+    return Result(passed=[unit for unit in units if unit not in failed], failed=failed, logs=[tidy.log])
+
+
+def batches_of(units: list[str]) -> list[list[str]]:
+    """By the folders that the build compiles together, too. C, and a program's main file, stand alone."""
+    batches: dict[tuple[str, ...], list[str]] = {}
+    for unit in units:
+        alone = "-xc" in language_of(unit) or ENTRY_POINT.search((ROOT / unit).read_text())
+        folder = Path(unit).parent.parts[:3 if unit.startswith("tests/") else 2]
+        batches.setdefault((unit,) if alone else folder, []).append(unit)
+    return sorted(batches.values(), key=len, reverse=True)
 
 
 def changed_files() -> list[str]:
@@ -65,21 +79,41 @@ class Tidy:
     def is_known(self, unit: str) -> bool:
         return self._mark(unit).exists()
 
-    def passes(self, unit: str) -> bool:
-        mark = self._mark(unit)  # of what is checked, should it be edited meanwhile
-        done = subprocess.run(
-            ["timeout", str(SECONDS_FOR_A_FILE), self._program, "--quiet", unit, "--", *language_of(unit),
-             *self._options], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False)
-        if done.returncode != 0:
-            with self.log.open("ab") as log:
-                log.write(done.stdout + f"{unit}: exit status {done.returncode}\n".encode())
-            return False
+    def failures(self, units: list[str]) -> list[str]:
+        """Those that have findings; all, if the findings are in other files."""
+        marks = [self._mark(unit) for unit in units]  # of what is checked, should it be edited meanwhile
+        status, output = self._run(units[0]) if len(units) == 1 else self._run_joined(units)
+        if len(units) > 1 and "error: redefinition of" in output:
+            half = len(units) // 2
+            return self.failures(units[:half]) + self.failures(units[half:])
+        if status != 0:
+            with self.log.open("a") as log:
+                log.write(f"{output}{os.path.commonpath(units)}: exit status {status}\n")
+            return [unit for unit in units if f"{unit}:" in output] or units
         try:
             KNOWN_CLEAN.mkdir(parents=True, exist_ok=True)
-            mark.touch()
+            for mark in marks:
+                mark.touch()
         except OSError:
-            pass  # then it is checked again the next time
-        return True
+            pass  # then they are checked again the next time
+        return []
+
+    def _run_joined(self, units: list[str]) -> tuple[int, str]:
+        """Sources are copied, not included: some checks look at the main file only."""
+        texts = {unit: f'#include "{unit}"' if unit.endswith(".h") else (ROOT / unit).read_text() for unit in units}
+        origins = [f"{unit}:{line + 1}" for unit, text in texts.items() for line in range(text.count("\n") + 1)]
+        with tempfile.NamedTemporaryFile("w", suffix=".cpp") as joined:
+            joined.write("\n".join(texts.values()))
+            joined.flush()
+            status, output = self._run(joined.name)
+        return status, re.sub(rf"{re.escape(joined.name)}:(\d+)", lambda found: origins[int(found[1]) - 1], output)
+
+    def _run(self, file: str) -> tuple[int, str]:
+        done = subprocess.run(
+            ["timeout", str(SECONDS_FOR_A_BATCH), self._program, "--quiet", f"--config-file={ROOT}/.clang-tidy", file,
+             "--", *language_of(file), *self._options],
+            stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace", check=False)
+        return done.returncode, done.stdout
 
     def _mark(self, unit: str) -> Path:
         files = [path for path in (ROOT / unit, (ROOT / unit).with_suffix(".h")) if path.exists()]

@@ -33,6 +33,8 @@ def prepare() -> None:
             # What another clone has compiled is found, too.
             "CCACHE_BASEDIR": str(ROOT),
             "CCACHE_NOHASHDIR": "1",
+            # Else nothing behind a precompiled header is cached.
+            "CCACHE_SLOPPINESS": "pch_defines,time_macros",
         }
 
 

@@ -1,37 +1,25 @@
-# The headers that nearly all tests include, compiled once.
-add_library(test-headers OBJECT test_headers.cpp)
-target_precompile_headers(test-headers PRIVATE <algorithm> <chrono> <filesystem> <functional> <map>
-                          <string> <vector> <gmock/gmock.h> <gtest/gtest.h> <spdlog/spdlog.h>)
+# What is tested is as optimized as ever.
+add_compile_options(-O0 -g0)
+add_compile_definitions(DROVER_SOURCE_DIR="${CMAKE_SOURCE_DIR}")
 
-# One test program a file, named after it.
-file(GLOB_RECURSE tests CONFIGURE_DEPENDS *_test.cpp)
-foreach(source ${tests})
-  get_filename_component(name ${source} NAME_WE)
-  add_executable(${name} ${source})
+add_library(test-headers OBJECT ${CMAKE_BINARY_DIR}/empty.cpp)
+target_precompile_headers(test-headers PRIVATE ${DROVER_HEADERS} <gmock/gmock.h> <gtest/gtest.h>)
+target_link_libraries(test-headers PRIVATE fmt::fmt GTest::gmock)
+
+# One program for each folder of the product. Its files are compiled together, so each has a namespace
+# of its name.
+add_custom_target(unit-tests)
+foreach(folder common loadd migrate remote-syscall tools)
+  set(name ${folder}_test)
+  file(GLOB_RECURSE sources CONFIGURE_DEPENDS ${folder}/*.cpp)
+  add_executable(${name} ${sources})
+  set_target_properties(${name} PROPERTIES UNITY_BUILD_BATCH_SIZE 20)
   target_precompile_headers(${name} REUSE_FROM test-headers)
-  if(name MATCHES "^moslab_")
-    target_link_libraries(${name} PRIVATE moslab-parts)
-  endif()
-  if(name MATCHES "^(mosctl|mosmon|mosrun)_")
-    target_link_libraries(${name} PRIVATE ${CMAKE_MATCH_1}-parts)
-  endif()
-  if(name STREQUAL "generic_netlink_test")
-    target_link_libraries(${name} PRIVATE PkgConfig::NL)
-  endif()
-  if(name STREQUAL "mosrun_start_test")
-    add_dependencies(${name} mosrun)
-  endif()
-  # Tests of one file share files, uids and counts of processes: one of them at a time.
+  target_link_libraries(${name} PRIVATE drover-migrate drover-loadd tools-table GTest::gmock GTest::gtest_main)
+  # Tests of one program share files, uids and counts of processes: one of them at a time.
   gtest_discover_tests(${name} DISCOVERY_TIMEOUT 60 PROPERTIES RESOURCE_LOCK ${name})
+  add_dependencies(unit-tests ${name})
 endforeach()
-
-foreach(target test-headers ${tests})
-  cmake_path(GET target STEM target)
-  target_link_libraries(${target} PRIVATE drover-migrate drover-loadd tools-table GTest::gmock
-                        GTest::gtest_main)
-  target_compile_definitions(${target} PRIVATE DROVER_SOURCE_DIR="${CMAKE_SOURCE_DIR}")
-  # Compiles in two thirds of the time. What is tested is as optimized as ever.
-  target_compile_options(${target} PRIVATE -O0 -g0)
-  # Each is one file.
-  set_target_properties(${target} PROPERTIES UNITY_BUILD OFF)
-endforeach()
+target_link_libraries(common_test PRIVATE PkgConfig::NL)
+target_link_libraries(tools_test PRIVATE mosctl-parts moslab-parts mosmon-parts mosrun-parts)
+add_dependencies(tools_test mosrun)

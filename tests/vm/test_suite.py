@@ -52,7 +52,7 @@ def test_the_cluster_tests_pass(machine):
     told = run_inside(machine, f"""
 export PATH={ROOT}/build/bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin HOME=/root
 export PYTHONPATH=tests/cluster PYTHONDONTWRITEBYTECODE=1 DROVER_TEST_PATIENCE={PATIENCE}
-cd {ROOT}/tests/cluster && ls {FILES} | sed s:^:tests/cluster/: >/tmp/files && cd {ROOT} &&
+cd {ROOT} && for name in {FILES}; do ls tests/cluster/*/$name; done >/tmp/files &&
 /usr/bin/python3 -m pytest -p no:cacheprovider --timeout {300 * PATIENCE} --tb=short -v \
   --first-parameters -m "not slow and not matrix and not alone" \
   $(cat /tmp/files) | tee /dev/console

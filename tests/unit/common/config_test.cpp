@@ -10,7 +10,7 @@
 #include "common/log.h"
 #include "common/protocol.h"
 
-namespace drover {
+namespace drover::config_test {
 namespace {
 
 class ConfigTest : public ::testing::Test {
@@ -318,4 +318,4 @@ TEST(LogTest, APeersTextCannotForgeALine) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::config_test

@@ -8,7 +8,7 @@
 
 #include "common/config.h"
 
-namespace drover {
+namespace drover::example_config_test {
 namespace {
 
 /// The example's lines `#key = value`, as they are once somebody has removed the #.
@@ -55,4 +55,4 @@ TEST(ExampleConfigTest, TheManualExplainsEveryKey) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::example_config_test

@@ -7,7 +7,7 @@
 #include "migrate/order.pb.h"
 #include "remote-syscall/body_messages.h"
 
-using namespace drover;
+namespace drover::foreign_words_test {
 
 TEST(ForeignWords, ControlCharactersAreReplaced) {
   EXPECT_EQ(plain_words("a b~\n\x1b[2J\x7f\u0085\u009b2J"), "a b~??[2J???2J");
@@ -82,3 +82,5 @@ TEST(ForeignWords, WhateverAFileIsCalledItsNameCanBeTold) {
   ASSERT_TRUE(read.ParseFromArray(packet.data(), static_cast<int>(packet.size())));
   EXPECT_EQ(read.move_ended().error(), event.move_ended().error());
 }
+
+}  // namespace drover::foreign_words_test

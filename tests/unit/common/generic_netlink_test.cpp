@@ -6,7 +6,7 @@
 
 #include <set>
 
-namespace drover {
+namespace drover::generic_netlink_test {
 namespace {
 
 // The family that every kernel has: it tells of the others.
@@ -71,4 +71,4 @@ TEST(GenericNetlink, KnowsWhatTheKernelDoesNotHave) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::generic_netlink_test

@@ -2,7 +2,7 @@
 
 #include <gtest/gtest.h>
 
-namespace drover {
+namespace drover::line_budget_test {
 namespace {
 
 using namespace std::chrono_literals;
@@ -27,4 +27,4 @@ TEST(LineBudgetTest, IsWholeAgainAfterSilence) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::line_budget_test

@@ -9,7 +9,7 @@
 #include "migrate/migrated/guests/admission.h"
 #include "tests/unit/kernel_tree.h"
 
-namespace drover {
+namespace drover::machine_memory_test {
 namespace {
 
 /// A file server of 1000 MB, of which the kernel calls 20 available.
@@ -80,4 +80,4 @@ TEST_F(MachineMemoryTest, AnIdleFileServerHasRoomForGuestsAndForJobsThatComeHome
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::machine_memory_test

@@ -10,7 +10,7 @@
 
 #include "common/owned_fd.h"
 
-namespace drover {
+namespace drover::metrics_test {
 namespace {
 
 const std::vector<MetricSpec> kSpecs = {
@@ -98,4 +98,4 @@ TEST(MetricsServer, ATakenPortIsAnErrorAndNotTheEnd) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::metrics_test

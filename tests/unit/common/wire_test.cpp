@@ -4,7 +4,7 @@
 
 #include "common/net/frame.h"
 
-namespace drover {
+namespace drover::wire_test {
 namespace {
 
 enum class Colour : std::uint16_t { kRed = 3 };
@@ -158,4 +158,4 @@ TEST(FrameAssembler, HeadersThatAreNoneFail) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::wire_test

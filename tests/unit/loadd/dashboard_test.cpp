@@ -10,7 +10,7 @@
 #include "loadd/loadd_metrics.h"
 #include "migrate/migrated/history/journal.h"
 
-namespace drover {
+namespace drover::dashboard_test {
 namespace {
 
 std::string read_document(const std::string& name) {
@@ -82,4 +82,4 @@ TEST(MetricNames, AreNotSharedByTheDaemons) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::dashboard_test

@@ -8,7 +8,7 @@
 
 #include "common/log_level.h"
 
-namespace drover {
+namespace drover::debug_switch_test {
 namespace {
 
 class DebugSwitchTest : public ::testing::Test {
@@ -66,4 +66,4 @@ TEST_F(DebugSwitchTest, WithoutItsFileNothingChanges) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::debug_switch_test

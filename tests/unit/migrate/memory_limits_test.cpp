@@ -4,7 +4,7 @@
 
 #include "tests/unit/kernel_tree.h"
 
-namespace drover {
+namespace drover::memory_limits_test {
 namespace {
 
 TEST(MemoryLimits, EveryLimitedGroupAboveAProcessCountsWithoutItsCache) {
@@ -40,4 +40,4 @@ TEST(MemoryLimits, HalfOfTheSwapThatAGroupMayUseCounts) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::memory_limits_test

@@ -2,7 +2,7 @@
 
 #include <gtest/gtest.h>
 
-namespace drover {
+namespace drover::move_reason_test {
 namespace {
 
 TEST(MoveReasonTest, AnOrderHasTheWordThatReleasedVersionsKnow) {
@@ -21,4 +21,4 @@ TEST(MoveReasonTest, TheWordsOfAnAutomaticMoveDoNotChangeItsCause) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::move_reason_test

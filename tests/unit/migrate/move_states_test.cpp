@@ -10,7 +10,7 @@
 #include "migrate/migrated/jobs/job_state.h"
 #include "migrate/move_trace.h"
 
-namespace drover {
+namespace drover::move_states_test {
 namespace {
 
 constexpr char kJob[] = "0123456789abcdef0123456789abcdef";
@@ -67,4 +67,4 @@ TEST(MoveStatesTest, GuestsKeepTheWordsOfReleasedVersions) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::move_states_test

@@ -8,7 +8,7 @@
 #include <set>
 #include <thread>
 
-namespace drover {
+namespace drover::process_tree_test {
 namespace {
 
 /// A process that waits to be killed, and one of its own that it has started.
@@ -53,4 +53,4 @@ TEST(ProcessTree, WhatAnyThreadHasStartedIsFoundOnce) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::process_tree_test

@@ -21,7 +21,7 @@
 #include "remote-syscall/vfork_messages.h"
 #include "remote-syscall/write_messages.h"
 
-namespace drover {
+namespace drover::released_protocols_test {
 namespace {
 
 std::ifstream kept_file(std::uint32_t version, const std::string& name) {
@@ -324,4 +324,4 @@ TEST_P(ReleasedProtocol, BetweenDaemonsAndTheirProgramsThereAreOnlyMoreFields) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::released_protocols_test

@@ -8,7 +8,7 @@
 
 #include "remote-syscall/memory_access.h"
 
-namespace drover {
+namespace drover::access_run_test {
 namespace {
 
 constexpr ForeignAddress kRunStart(0x400000);
@@ -133,4 +133,4 @@ TEST(AccessRun, ALongerOneIsRefused) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::access_run_test

@@ -13,7 +13,7 @@
 #include "remote-syscall/cpu_clock_id.h"
 #include "remote-syscall/guest/body.h"
 
-using namespace drover;
+namespace drover::cpu_account_test {
 
 namespace {
 
@@ -183,3 +183,5 @@ TEST(CpuAnswers, ThatCarryNothingStayEmpty) {
   add_body_cpu(request, {}, body, kPid, data);
   EXPECT_TRUE(data.empty());
 }
+
+}  // namespace drover::cpu_account_test

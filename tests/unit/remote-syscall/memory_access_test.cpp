@@ -5,7 +5,7 @@
 #include <algorithm>
 #include <initializer_list>
 
-namespace drover {
+namespace drover::memory_access_test {
 namespace {
 
 Instruction instruction(std::initializer_list<int> code) {
@@ -58,4 +58,4 @@ TEST(MemoryAccess, NoBytesAreReadBeyondAnInstruction) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::memory_access_test

@@ -10,7 +10,7 @@
 #include <fstream>
 #include <iterator>
 
-namespace drover {
+namespace drover::arguments_test {
 namespace {
 
 using namespace std::chrono_literals;
@@ -62,4 +62,4 @@ TEST(CommandLine, HasTheProgramWithoutItsDirectoryAndItsArguments) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::arguments_test

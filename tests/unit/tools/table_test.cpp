@@ -4,7 +4,7 @@
 
 #include <array>
 
-namespace drover {
+namespace drover::table_test {
 namespace {
 
 TEST(Table, ColumnsAreAsWideAsTheirWidestCell) {
@@ -77,4 +77,4 @@ TEST(Csv, TextStaysText) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::table_test

@@ -7,7 +7,7 @@
 #include <string>
 #include <vector>
 
-namespace drover {
+namespace drover::timeline_test {
 namespace {
 
 class TimelineTest : public ::testing::Test {
@@ -75,4 +75,4 @@ TEST_F(TimelineTest, MovesOfOthersWithTheSamePidAreNotItsOwn) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::timeline_test

@@ -2,7 +2,7 @@
 
 #include <gtest/gtest.h>
 
-namespace drover {
+namespace drover::ed25519_test {
 namespace {
 
 Bytes from_hex(std::string_view hex) {
@@ -68,4 +68,4 @@ TEST(Ed25519, AnEmptyMessageCanBeSigned) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::ed25519_test

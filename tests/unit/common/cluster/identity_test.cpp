@@ -11,7 +11,7 @@
 
 #include "common/base64.h"
 
-namespace drover {
+namespace drover::identity_test {
 namespace {
 
 namespace fs = std::filesystem;
@@ -205,4 +205,4 @@ TEST(Base64Test, OnlyTheOneSpellingOfBytesIsRead) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::identity_test

@@ -2,7 +2,7 @@
 
 #include <gtest/gtest.h>
 
-namespace drover {
+namespace drover::loadd_certificate_test {
 namespace {
 
 class LoaddCertificateTest : public ::testing::Test {
@@ -50,4 +50,4 @@ TEST_F(LoaddCertificateTest, IncarnationsGrowAndAClearanceBeginsANewTerm) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::loadd_certificate_test

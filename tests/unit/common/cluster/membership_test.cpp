@@ -10,7 +10,7 @@
 
 #include "common/base64.h"
 
-namespace drover {
+namespace drover::membership_test {
 namespace {
 
 NodeKeyLine node(const std::string& name, const NodePublicKeys& keys) {
@@ -238,4 +238,4 @@ TEST_F(MembershipTest, TheAdministratorsPublicKeyComesBack) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::membership_test

@@ -12,7 +12,7 @@
 #include "tests/unit/common_cpus.h"
 #include "tests/unit/kernel_tree.h"
 
-namespace drover {
+namespace drover::cpu_profile_test {
 namespace {
 
 using ::testing::ElementsAre;
@@ -179,4 +179,4 @@ TEST_F(ClusterCpusTest, AProgramIsKeptForAWhileFromNodesThatLackAsMuch) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::cpu_profile_test

@@ -7,7 +7,7 @@
 #include "common/local/messages.h"
 #include "common/local/server.h"
 
-namespace drover {
+namespace drover::local_server_test {
 namespace {
 
 constexpr int kPackets = 40;
@@ -77,4 +77,4 @@ TEST(LocalServer, ManyOfOneUserLeaveRoomForOthers) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::local_server_test

@@ -11,7 +11,7 @@
 
 #include "common/local/socket.h"
 
-namespace drover {
+namespace drover::local_socket_test {
 namespace {
 
 using namespace std::chrono_literals;
@@ -210,4 +210,4 @@ TEST_F(LocalSocketTest, WhoConnectsAtOnceDoesNotWaitForAListenerThatHangs) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::local_socket_test

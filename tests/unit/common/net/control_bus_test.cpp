@@ -14,7 +14,7 @@
 
 #include "common/owned_fd.h"
 
-namespace drover {
+namespace drover::control_bus_test {
 namespace {
 
 using namespace std::chrono_literals;
@@ -598,4 +598,4 @@ TEST_F(ControlBusTest, ThreadsMaySendAndReceiveAtOnce) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::control_bus_test

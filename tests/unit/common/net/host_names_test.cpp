@@ -6,7 +6,7 @@
 #include <atomic>
 #include <semaphore>
 
-namespace drover {
+namespace drover::host_names_test {
 namespace {
 
 /// Answers when it is told to, and at once for the name "quick".
@@ -93,4 +93,4 @@ TEST_F(HostNamesTest, WhereTheNodeHasAnsweredComesFirst) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::host_names_test

@@ -15,7 +15,7 @@
 
 #include "common/clock.h"
 
-namespace drover {
+namespace drover::peer_link_test {
 namespace {
 
 using namespace std::chrono_literals;
@@ -321,4 +321,4 @@ TEST(PeerLink, AHandshakeWithAnyByteChangedIsNotEstablished) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::peer_link_test

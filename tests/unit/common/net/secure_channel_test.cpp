@@ -14,7 +14,7 @@
 
 #include "tests/fuzz/raw_dialler.h"
 
-namespace drover {
+namespace drover::secure_channel_test {
 namespace {
 
 using namespace std::chrono_literals;
@@ -619,4 +619,4 @@ TEST(SecureChannel, AKeyUpdateByThePeerIsFollowed) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::secure_channel_test

@@ -4,7 +4,7 @@
 
 #include "tests/unit/traced_child.h"
 
-namespace drover {
+namespace drover::continued_call_test {
 
 // Those that were made without CLONE_SETTLS have one thread-local storage in common.
 TEST(ContinuedCall, OfEveryThreadHasAPageThatIsItsOwn) {
@@ -31,4 +31,4 @@ TEST(ContinuedCall, OfEveryThreadHasAPageThatIsItsOwn) {
   EXPECT_TRUE(pages.contains(again->start.value()));
 }
 
-}  // namespace drover
+}  // namespace drover::continued_call_test

@@ -12,7 +12,7 @@
 
 #include "common/owned_fd.h"
 
-using namespace drover;
+namespace drover::cpu_time_test {
 
 namespace {
 
@@ -167,3 +167,5 @@ TEST_F(CpuAlarms, OnAProcessThatHasEndedNeverRing) {
   EXPECT_TRUE(late.set(CpuClock::kRuntime, 1));
   EXPECT_FALSE(await(0));
 }
+
+}  // namespace drover::cpu_time_test

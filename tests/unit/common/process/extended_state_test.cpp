@@ -5,7 +5,7 @@
 #include "migrate/guest/saved_states.h"
 #include "tests/unit/traced_child.h"
 
-namespace drover {
+namespace drover::extended_state_test {
 namespace {
 
 const StateFormat kWithoutXsave;
@@ -218,4 +218,4 @@ TEST(SavedStates, ACompactedOneNamesOnlyWhatTheOtherCpuKnows) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::extended_state_test

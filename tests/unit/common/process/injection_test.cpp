@@ -13,7 +13,7 @@
 #include "migrate/image/capture.h"
 #include "tests/unit/traced_child.h"
 
-namespace drover {
+namespace drover::injection_test {
 namespace {
 
 using std::chrono::milliseconds;
@@ -462,4 +462,4 @@ TEST(Injection, HowTheProcessEndedIsStillToldAfterwards) {
   EXPECT_TRUE(WIFEXITED(status) && WEXITSTATUS(status) == 7);
 }
 
-}  // namespace drover
+}  // namespace drover::injection_test

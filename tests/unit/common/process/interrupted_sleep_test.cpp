@@ -6,7 +6,7 @@
 
 #include "tests/unit/traced_child.h"
 
-namespace drover {
+namespace drover::interrupted_sleep_test {
 namespace {
 
 using std::chrono::milliseconds;
@@ -146,4 +146,4 @@ TEST(InterruptedSleep, IsOneOfAGivenLengthByAClockOfTime) {
   EXPECT_FALSE(interrupted_sleep(r));
 }
 
-}  // namespace drover
+}  // namespace drover::interrupted_sleep_test

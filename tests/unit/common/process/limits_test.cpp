@@ -7,7 +7,7 @@
 #include "remote-syscall/guest/memory/body_limits.h"
 #include "tests/unit/traced_child.h"
 
-using namespace drover;
+namespace drover::limits_test {
 
 namespace {
 
@@ -99,3 +99,5 @@ TEST(BodyLimits, OfABodyThatHasEndedDoNotMatter) {
   body.pid = 1 << 22;
   EXPECT_TRUE(limit_body(body, MemoryLimits{}));
 }
+
+}  // namespace drover::limits_test

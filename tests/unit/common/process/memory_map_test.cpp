@@ -8,7 +8,7 @@
 
 #include <cstdlib>
 
-namespace drover {
+namespace drover::memory_map_test {
 namespace {
 
 const char kSmaps[] =
@@ -185,4 +185,4 @@ TEST(MemoryMap, names_the_file_that_it_cannot_read) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::memory_map_test

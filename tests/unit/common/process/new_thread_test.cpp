@@ -10,7 +10,7 @@
 #include "common/process/threads/thread_list.h"
 #include "tests/unit/traced_child.h"
 
-namespace drover {
+namespace drover::new_thread_test {
 namespace {
 
 constexpr std::uint64_t kThread =
@@ -151,4 +151,4 @@ TEST(SoftLimit, IsTheOneInForce) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::new_thread_test

@@ -7,7 +7,7 @@
 
 #include <cstring>
 
-namespace drover {
+namespace drover::page_map_test {
 namespace {
 
 constexpr std::uint64_t kHugePage = 2 * 1024 * 1024;
@@ -178,4 +178,4 @@ TEST(PageMap, crosses_a_huge_empty_reservation_quickly_with_the_scan) {
 TEST(PageMap, needs_a_descriptor) { EXPECT_FALSE(PageMap::over(OwnedFd())); }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::page_map_test

@@ -6,7 +6,7 @@
 #include <bitset>
 #include <random>
 
-namespace drover {
+namespace drover::page_set_test {
 namespace {
 
 constexpr std::uint64_t kPages = 48;
@@ -50,4 +50,4 @@ TEST(PageSetTest, BehavesAsASetOfSinglePages) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::page_set_test

@@ -3,7 +3,7 @@
 #include <gtest/gtest.h>
 #include <unistd.h>
 
-namespace drover {
+namespace drover::proc_status_test {
 namespace {
 
 TEST(ProcStatus, AProgramsNameIsNotTakenForALine) {
@@ -24,4 +24,4 @@ TEST(ProcStatus, ReadsWhatTheKernelWrites) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::proc_status_test

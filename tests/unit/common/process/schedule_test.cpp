@@ -12,7 +12,7 @@
 #include "remote-syscall/body_messages.h"
 #include "tests/unit/traced_child.h"
 
-namespace drover {
+namespace drover::schedule_test {
 namespace {
 
 /// The first CPU of those, alone.
@@ -104,4 +104,4 @@ TEST(Schedule, SaidByAPeerIsOneThatThereIs) {
   EXPECT_FALSE(ScheduleMessage::decode({}));
 }
 
-}  // namespace drover
+}  // namespace drover::schedule_test

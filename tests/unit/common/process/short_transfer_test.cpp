@@ -12,7 +12,7 @@
 
 #include "tests/unit/traced_child.h"
 
-namespace drover {
+namespace drover::short_transfer_test {
 namespace {
 
 constexpr std::size_t kAll = 300'000;
@@ -208,4 +208,4 @@ TEST(ShortTransfer, DoesNotConcernDatagrams) {
   close(ends[1]);
 }
 
-}  // namespace drover
+}  // namespace drover::short_transfer_test

@@ -8,7 +8,7 @@
 #include <future>
 #include <thread>
 
-namespace drover {
+namespace drover::sleeping_call_test {
 namespace {
 
 TEST(SleepingCall, AThreadThatNeverSleepsIsGivenUp) {
@@ -43,4 +43,4 @@ TEST(SleepingCall, OneThatSleepsTellsItsStack) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::sleeping_call_test

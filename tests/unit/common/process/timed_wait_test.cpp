@@ -8,7 +8,7 @@
 
 #include "tests/unit/traced_child.h"
 
-namespace drover {
+namespace drover::timed_wait_test {
 namespace {
 
 using std::chrono::milliseconds;
@@ -112,4 +112,4 @@ TEST(TimedWait, IsOneThatEndsAndIsMadeAgain) {
   EXPECT_FALSE(is_timed_wait(r));
 }
 
-}  // namespace drover
+}  // namespace drover::timed_wait_test

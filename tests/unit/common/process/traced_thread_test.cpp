@@ -7,7 +7,7 @@
 #include "common/process/tracing/changed_threads.h"
 #include "tests/unit/traced_child.h"
 
-namespace drover {
+namespace drover::traced_thread_test {
 namespace {
 
 std::unique_ptr<TracedChild> sleeper() {
@@ -64,4 +64,4 @@ TEST(TracedThread, AllThatHaveStoppedAreFoundAndFewWithoutALookAtTheOthers) {
   }
 }
 
-}  // namespace drover
+}  // namespace drover::traced_thread_test

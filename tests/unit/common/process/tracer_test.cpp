@@ -13,7 +13,7 @@
 
 #include "tests/unit/traced_child.h"
 
-namespace drover {
+namespace drover::tracer_test {
 namespace {
 
 using Clock = std::chrono::steady_clock;
@@ -193,4 +193,4 @@ TEST(Tracer, OneThatIsKilledWhileItLetsGoLeavesNoSignalBlocked) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::tracer_test

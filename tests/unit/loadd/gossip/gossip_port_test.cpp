@@ -6,7 +6,7 @@
 
 #include <map>
 
-namespace drover {
+namespace drover::gossip_port_test {
 namespace {
 
 using namespace std::chrono_literals;
@@ -125,4 +125,4 @@ TEST_F(GossipPortTest, ANameWithASecondNodeElsewhereIsFenced) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::gossip_port_test

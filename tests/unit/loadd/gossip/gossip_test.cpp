@@ -7,7 +7,7 @@
 #include <functional>
 #include <map>
 
-namespace drover {
+namespace drover::gossip_test {
 namespace {
 
 using namespace std::chrono_literals;
@@ -399,4 +399,4 @@ TEST_F(GossipTest, AnIdleNodeThatAnswersSlowlyIsNotBelieved) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::gossip_test

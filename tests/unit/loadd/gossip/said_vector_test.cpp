@@ -8,7 +8,7 @@
 #include "loadd/gossip/message.h"
 #include "tests/unit/common_cpus.h"
 
-namespace drover {
+namespace drover::said_vector_test {
 namespace {
 
 using namespace std::chrono_literals;
@@ -137,4 +137,4 @@ TEST(GossipMessageTest, ArrivesWholeOrNotAtAll) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::said_vector_test

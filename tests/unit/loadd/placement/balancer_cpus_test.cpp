@@ -5,7 +5,7 @@
 #include "tests/unit/common_cpus.h"
 #include "tests/unit/loadd/placement/balancer_fixture.h"
 
-namespace drover {
+namespace drover::balancer_cpus_test {
 namespace {
 
 using ::testing::ElementsAre;
@@ -74,4 +74,4 @@ TEST(Slowness, GuestsOfABusyNodeGetWhatTheirWeightGives) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::balancer_cpus_test

@@ -15,7 +15,7 @@ namespace drover {
 using std::chrono::milliseconds;
 using std::chrono::seconds;
 
-inline constexpr std::uint64_t kMegabyte = 1'000'000;
+inline constexpr std::uint64_t kMb = 1'000'000;
 
 /// Node n1 with its jobs, and what it knows of the others. Loads follow from the jobs and `owner`.
 class BalancerTest : public ::testing::Test {
@@ -30,8 +30,8 @@ class BalancerTest : public ::testing::Test {
     KnownNode known;
     known.vector.node = name;
     known.vector.load.cpus = 1;
-    known.vector.load.free_bytes = 15000 * kMegabyte;
-    known.vector.load.total_bytes = 16000 * kMegabyte;
+    known.vector.load.free_bytes = 15000 * kMb;
+    known.vector.load.total_bytes = 16000 * kMb;
     known.zone = "lab";
     known.health = NodeHealth::kAlive;
     return nodes_.emplace_back(known);
@@ -44,7 +44,7 @@ class BalancerTest : public ::testing::Test {
     job.uid = 1000;
     job.where = where;
     job.lived = 60;
-    job.memory = 20 * kMegabyte;
+    job.memory = 20 * kMb;
     return jobs_.emplace_back(job);
   }
   void jobs(const std::string& where, int count) {
@@ -101,7 +101,7 @@ class BalancerTest : public ::testing::Test {
     JobFigures& started = job("n1");
     started.lived = 0.05;
     started.promised = promised;
-    started.memory = kMegabyte;
+    started.memory = kMb;
     std::vector<JobFigures> glanced = jobs_;
     for (JobFigures& job : glanced) {
       job.span = 0;
@@ -116,7 +116,7 @@ class BalancerTest : public ::testing::Test {
     JobFigures& started = job("n1");
     started.lived = 0;
     started.promised = promised;
-    started.memory = kMegabyte;
+    started.memory = kMb;
     started.file_calls = 10'000;
     const auto order = balancer_.place_at_exec(now_, nodes_, started);
     if (order) started.where = order->target;

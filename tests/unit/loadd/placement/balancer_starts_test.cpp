@@ -2,7 +2,7 @@
 #include "common/protocol.h"
 #include "tests/unit/loadd/placement/balancer_fixture.h"
 
-namespace drover {
+namespace drover::balancer_starts_test {
 namespace {
 
 TEST_F(BalancerTest, WhatTakesLongAsARuleIsPlacedWhenItStarts) {
@@ -81,11 +81,11 @@ TEST_F(BalancerTest, WhoAsksForTheBestNodeNextIsSentElsewhere) {
 }
 
 TEST_F(BalancerTest, TheBestNodeHasWhatIsAskedFor) {
-  node("n3").vector.load.total_bytes = node("n3").vector.load.free_bytes = 64000 * kMegabyte;
+  node("n3").vector.load.total_bytes = node("n3").vector.load.free_bytes = 64000 * kMb;
   decide();
-  EXPECT_EQ(*balancer_.best_node(now_, nodes_, {32000 * kMegabyte, {}}, false), "n3");
+  EXPECT_EQ(*balancer_.best_node(now_, nodes_, {32000 * kMb, {}}, false), "n3");
   EXPECT_EQ(*balancer_.best_node(now_, nodes_, {0, {"n4"}}, false), "n4");
-  const auto none = balancer_.best_node(now_, nodes_, {100000 * kMegabyte, {}}, false);
+  const auto none = balancer_.best_node(now_, nodes_, {100000 * kMb, {}}, false);
   ASSERT_FALSE(none);
   EXPECT_NE(none.error().message().find("too little memory"), std::string::npos);
 }
@@ -108,4 +108,4 @@ TEST_F(BalancerTest, AnIdleHomeIsTheBestNode) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::balancer_starts_test

@@ -5,7 +5,7 @@
 #include "common/protocol.h"
 #include "tests/unit/loadd/placement/balancer_fixture.h"
 
-namespace drover {
+namespace drover::balancer_test {
 namespace {
 
 TEST_F(BalancerTest, EightEqualJobsSpreadEvenlyOverFourEqualNodes) {
@@ -100,9 +100,9 @@ TEST_F(BalancerTest, WhoHasHardlyRunIsNotWorthAMove) {
 
 TEST_F(BalancerTest, WhoReadsFasterThanTheLinkCarriesStays) {
   owner_["n1"] = 3;
-  job("n1").file_bytes = 500 * kMegabyte;
+  job("n1").file_bytes = 500 * kMb;
   EXPECT_EQ(settle(10), 0);
-  jobs_[0].file_bytes = 30 * kMegabyte;
+  jobs_[0].file_bytes = 30 * kMb;
   EXPECT_EQ(settle(10), 1);
 }
 
@@ -134,9 +134,9 @@ TEST_F(BalancerTest, HoweverCrowdedHomeIsNobodyLeavesWhoseMoveOrCallsCostItMoreT
 
 TEST_F(BalancerTest, ALinkThatHasBeenSlowKeepsLargeJobsAtHomeUnlessItsBandwidthIsSet) {
   jobs("n1", 2);
-  for (JobFigures& job : jobs_) job.memory = 500 * kMegabyte;
+  for (JobFigures& job : jobs_) job.memory = 500 * kMb;
   local::Migrated slow;
-  slow.set_bytes(100 * kMegabyte);
+  slow.set_bytes(100 * kMb);
   slow.set_freeze_ns(100'000'000'000);
   for (const char* name : {"n2", "n3", "n4", "n2", "n3", "n4", "n2", "n3", "n4"}) {
     slow.set_to(name);
@@ -149,7 +149,7 @@ TEST_F(BalancerTest, ALinkThatHasBeenSlowKeepsLargeJobsAtHomeUnlessItsBandwidthI
 
 TEST_F(BalancerTest, MemoryIsNoReasonWhereAllHavePlenty) {
   jobs("n1", 40);
-  node("n1").vector.load.free_bytes -= kMegabyte;
+  node("n1").vector.load.free_bytes -= kMb;
   for (KnownNode& known : nodes_) known.vector.load.cpus = 0.1;
   const std::vector<MoveOrder> orders = decide();
   ASSERT_FALSE(orders.empty());
@@ -178,16 +178,16 @@ TEST_F(BalancerTest, MuchMemoryHasToBeEarnedBack) {
   jobs("n1", 2);
   for (JobFigures& job : jobs_) {
     job.lived = 10;
-    job.memory = 5000 * kMegabyte;  // 50 s
+    job.memory = 5000 * kMb;  // 50 s
   }
   EXPECT_TRUE(decide().empty());
-  for (JobFigures& job : jobs_) job.memory = 50 * kMegabyte;
+  for (JobFigures& job : jobs_) job.memory = 50 * kMb;
   EXPECT_EQ(decide().size(), 1U);
 }
 
 TEST_F(BalancerTest, IdleJobsStay) {
   jobs("n1", 4);
-  job("n1").memory = kMegabyte;
+  job("n1").memory = kMb;
   wants_[jobs_.back().pid] = 0;
   settle(10);
   EXPECT_EQ(jobs_.back().where, "n1");
@@ -307,7 +307,7 @@ TEST_F(BalancerTest, ALinkerThatHasJustLeftAndOnlyWaitsForItsCallsComesBack) {
   linker.lived = 0.3;
   linker.calls = 45000;
   linker.since_move = 3.5;
-  linker.memory = 100 * kMegabyte;
+  linker.memory = 100 * kMb;
   balancer_.settings().bandwidth = 1000;
   balancer_.settings().call_cost = 0.5;
   wants_[linker.pid] = 0.05;
@@ -316,12 +316,12 @@ TEST_F(BalancerTest, ALinkerThatHasJustLeftAndOnlyWaitsForItsCallsComesBack) {
 
 TEST_F(BalancerTest, ANodeShortOfMemoryLosesTheSmallestThatIsEnough) {
   jobs("n2", 3);
-  jobs_[0].memory = 100 * kMegabyte;
-  jobs_[1].memory = 1500 * kMegabyte;
-  jobs_[2].memory = 4000 * kMegabyte;
+  jobs_[0].memory = 100 * kMb;
+  jobs_[1].memory = 1500 * kMb;
+  jobs_[2].memory = 4000 * kMb;
   for (const JobFigures& job : jobs_) wants_[job.pid] = 0;
   ASSERT_EQ(settle(5), 0);
-  node("n2").vector.load.free_bytes = 300 * kMegabyte;
+  node("n2").vector.load.free_bytes = 300 * kMb;
   const auto orders = decide();
   ASSERT_FALSE(orders.empty());
   EXPECT_EQ(orders[0].pid, jobs_[1].pid);
@@ -329,8 +329,8 @@ TEST_F(BalancerTest, ANodeShortOfMemoryLosesTheSmallestThatIsEnough) {
 }
 
 TEST_F(BalancerTest, WhoLeavesForMemoryIsNotSaidToLeaveForCpuTime) {
-  job("n2").memory = 4000 * kMegabyte;
-  node("n2").vector.load.free_bytes = 1300 * kMegabyte;
+  job("n2").memory = 4000 * kMb;
+  node("n2").vector.load.free_bytes = 1300 * kMb;
   std::vector<MoveOrder> orders;
   for (int i = 0; i < 30 && orders.empty(); ++i) orders = decide();
   ASSERT_FALSE(orders.empty());
@@ -339,9 +339,9 @@ TEST_F(BalancerTest, WhoLeavesForMemoryIsNotSaidToLeaveForCpuTime) {
 }
 
 TEST_F(BalancerTest, ANodeWithoutRoomInMemoryIsNotEntered) {
-  for (const char* name : {"n2", "n3"}) node(name).vector.load.free_bytes = 2000 * kMegabyte;
+  for (const char* name : {"n2", "n3"}) node(name).vector.load.free_bytes = 2000 * kMb;
   jobs("n1", 2);
-  for (JobFigures& job : jobs_) job.room = 1000 * kMegabyte;
+  for (JobFigures& job : jobs_) job.room = 1000 * kMb;
   settle(5);
   EXPECT_EQ(spread(), (std::vector{1, 0, 0, 1}));
 }
@@ -544,4 +544,4 @@ TEST(PlacementSettingsTest, AreTunedWithinTheirBounds) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::balancer_test

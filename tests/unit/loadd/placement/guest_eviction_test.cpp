@@ -2,7 +2,7 @@
 
 #include <gtest/gtest.h>
 
-namespace drover {
+namespace drover::guest_eviction_test {
 namespace {
 
 /// A node of two CPUs with a guest, and nothing to complain of.
@@ -60,4 +60,4 @@ TEST(GuestEviction, ANodeWithoutGuestsHasNobodyToSend) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::guest_eviction_test

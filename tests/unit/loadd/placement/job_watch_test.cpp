@@ -2,7 +2,7 @@
 
 #include <gtest/gtest.h>
 
-namespace drover {
+namespace drover::job_watch_test {
 namespace {
 
 using std::chrono::seconds;
@@ -72,4 +72,4 @@ TEST_F(JobWatchTest, WhoIsOnItsWayIsNotSettledAndWhoHasEndedIsGone) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::job_watch_test

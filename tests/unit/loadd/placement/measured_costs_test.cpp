@@ -2,7 +2,7 @@
 
 #include <gtest/gtest.h>
 
-namespace drover {
+namespace drover::measured_costs_test {
 namespace {
 
 class MeasuredCostsTest : public testing::Test {
@@ -77,4 +77,4 @@ TEST_F(MeasuredCostsTest, SmallAndLargeMovesTellWhatAnyTakesUntilThatIsForgotten
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::measured_costs_test

@@ -2,7 +2,7 @@
 
 #include <gtest/gtest.h>
 
-namespace drover {
+namespace drover::program_history_test {
 namespace {
 
 class ProgramHistoryTest : public ::testing::Test {
@@ -321,4 +321,4 @@ TEST_F(ProgramHistoryTest, OnlySoManyProgramsAreRemembered) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::program_history_test

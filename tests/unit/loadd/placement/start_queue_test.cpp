@@ -4,7 +4,7 @@
 
 #include "loadd/placement/queue.h"
 
-namespace drover {
+namespace drover::start_queue_test {
 namespace {
 
 using std::chrono::seconds;
@@ -206,4 +206,4 @@ TEST_F(StartQueueTest, WhoHasGoneDoesNotStart) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::start_queue_test

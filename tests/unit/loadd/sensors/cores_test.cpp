@@ -2,10 +2,10 @@
 
 #include <gmock/gmock.h>
 
-#include "kernel_tree.h"
 #include "loadd/sensors/sensors.h"
+#include "tests/unit/kernel_tree.h"
 
-namespace drover {
+namespace drover::cores_test {
 namespace {
 
 class CoresTest : public ::testing::Test {
@@ -52,4 +52,4 @@ TEST_F(CoresTest, EfficiencyCoresAreKnownByTheirPmuOrTheirFrequency) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::cores_test

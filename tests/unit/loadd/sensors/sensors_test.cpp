@@ -3,9 +3,9 @@
 #include <fmt/format.h>
 #include <gtest/gtest.h>
 
-#include "kernel_tree.h"
+#include "tests/unit/kernel_tree.h"
 
-namespace drover {
+namespace drover::sensors_test {
 namespace {
 
 using std::chrono::seconds;
@@ -388,4 +388,4 @@ TEST(Sensors, ReadThisMachine) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::sensors_test

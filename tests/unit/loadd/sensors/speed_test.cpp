@@ -3,9 +3,9 @@
 #include <gtest/gtest.h>
 
 #include "common/durable_file.h"
-#include "kernel_tree.h"
+#include "tests/unit/kernel_tree.h"
 
-namespace drover {
+namespace drover::speed_test {
 namespace {
 
 class SpeedTest : public ::testing::Test {
@@ -73,4 +73,4 @@ TEST(RecentSpeed, IsTheBestOfTheLastThreeThatWereTakenAtLeisure) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::speed_test

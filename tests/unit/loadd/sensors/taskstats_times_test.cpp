@@ -11,7 +11,7 @@
 #include "loadd/sensors/process_demand.h"
 #include "loadd/sensors/sensors.h"
 
-namespace drover {
+namespace drover::taskstats_times_test {
 namespace {
 
 void compute_ms(long ms) {
@@ -112,4 +112,4 @@ TEST(TaskstatsTimes, AreNotUsedByWhoChoosesAgainWithoutRights) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::taskstats_times_test

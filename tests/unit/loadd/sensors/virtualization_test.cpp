@@ -2,9 +2,9 @@
 
 #include <gtest/gtest.h>
 
-#include "kernel_tree.h"
+#include "tests/unit/kernel_tree.h"
 
-namespace drover {
+namespace drover::virtualization_test {
 namespace {
 
 constexpr char kHypervisorBit[] =
@@ -83,4 +83,4 @@ TEST_F(VirtualizationTest, AContainerWhateverItsMachineIs) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::virtualization_test

@@ -2,7 +2,7 @@
 
 #include <gtest/gtest.h>
 
-namespace drover {
+namespace drover::xen_run_states_test {
 namespace {
 
 using RunStates = KernelAccounting::RunStates;
@@ -66,4 +66,4 @@ TEST_F(XenSharesTest, CountersThatBeginAnewChangeNothing) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::xen_run_states_test

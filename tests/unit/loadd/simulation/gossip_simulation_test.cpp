@@ -4,7 +4,7 @@
 
 #include <nlohmann/json.hpp>
 
-namespace drover {
+namespace drover::gossip_simulation_test {
 namespace {
 
 TEST(GossipSimulationTest, TheSameSeedGivesTheSameRun) {
@@ -74,4 +74,4 @@ TEST(GossipSimulationTest, SettingsAreNamesWithNumbers) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::gossip_simulation_test

@@ -2,7 +2,7 @@
 
 #include "loadd/simulation/jobs.h"
 
-namespace drover {
+namespace drover::job_simulation_test {
 namespace {
 
 /// What the balancers of a few nodes do in a minute or ten of simulated time.
@@ -23,4 +23,4 @@ INSTANTIATE_TEST_SUITE_P(Small, JobScenario,
 TEST(JobSimulationTest, AnUnknownScenarioIsRefused) { EXPECT_FALSE(simulate_jobs("no", 1)); }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::job_simulation_test

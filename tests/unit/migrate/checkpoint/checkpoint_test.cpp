@@ -23,7 +23,7 @@
 #include "migrate/checkpoint/store.h"
 #include "tests/unit/common_cpus.h"
 
-namespace drover::checkpoint {
+namespace drover::checkpoint::checkpoint_test {
 namespace {
 
 namespace fs = std::filesystem;
@@ -246,4 +246,4 @@ TEST(Criu, ItsErrorsLoseTheirPlaceInItsSource) {
 }
 
 }  // namespace
-}  // namespace drover::checkpoint
+}  // namespace drover::checkpoint::checkpoint_test

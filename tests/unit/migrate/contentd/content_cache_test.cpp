@@ -21,7 +21,7 @@
 
 #include "migrate/contentd/cache_server.h"
 
-namespace drover {
+namespace drover::content_cache_test {
 namespace {
 
 constexpr std::uint64_t kLimit = 64 << 20;
@@ -657,4 +657,4 @@ TEST_F(CacheServerTest, a_full_cache_leaves_contents_in_memory_and_says_so) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::content_cache_test

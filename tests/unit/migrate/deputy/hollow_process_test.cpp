@@ -11,7 +11,7 @@
 
 #include "tests/unit/traced_child.h"
 
-namespace drover {
+namespace drover::hollow_process_test {
 namespace {
 
 constexpr int kRealtime = 40;
@@ -537,4 +537,4 @@ TEST(Capture, WhatIsWrittenToOneMappingOfAFileIsNotInTheContentOfAnother) {
   EXPECT_EQ(byte[0], std::byte{'b'});
 }
 
-}  // namespace drover
+}  // namespace drover::hollow_process_test

@@ -5,7 +5,7 @@
 
 #include "migrate/image/page_stream.h"
 
-namespace drover {
+namespace drover::image_bounds_test {
 namespace {
 
 using namespace std::chrono_literals;
@@ -89,4 +89,4 @@ TEST(ImageBounds, CountsCompressedPagesAsWhatTheyBecome) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::image_bounds_test

@@ -10,7 +10,7 @@
 
 #include "migrate/process_status.h"
 
-namespace drover {
+namespace drover::leaving_thread_test {
 namespace {
 
 // For as long as another one lives a leading thread that has ended can be seen; any thread can for
@@ -40,4 +40,4 @@ TEST(LeavingThread, OneThatHasEndedIsNotThere) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::leaving_thread_test

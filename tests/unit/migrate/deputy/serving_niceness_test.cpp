@@ -6,7 +6,7 @@
 
 #include <thread>
 
-namespace drover {
+namespace drover::serving_niceness_test {
 
 TEST(ServingNiceness, ABusyDeputyHasNoPrecedence) {
   EXPECT_EQ(ServingNiceness::due(0, 0.1), -20);
@@ -24,4 +24,4 @@ TEST(ServingNiceness, FollowsAJobThatIsReniced) {
   }).join();
 }
 
-}  // namespace drover
+}  // namespace drover::serving_niceness_test

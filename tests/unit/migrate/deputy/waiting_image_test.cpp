@@ -8,7 +8,7 @@
 
 #include "remote-syscall/body_messages.h"
 
-namespace drover {
+namespace drover::waiting_image_test {
 namespace {
 
 Frame frame(FrameType kind, std::size_t size) { return {type(kind), Bytes(size)}; }
@@ -85,4 +85,4 @@ TEST(FreeMemory, IsSomeOfTheMachines) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::waiting_image_test

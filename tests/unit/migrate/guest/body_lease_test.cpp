@@ -6,7 +6,7 @@
 
 #include <csignal>
 
-namespace drover {
+namespace drover::body_lease_test {
 namespace {
 
 using namespace std::chrono_literals;
@@ -114,4 +114,4 @@ TEST(LeaseAlarmTest, ALeaseThatBeginsAnewPutsItOff) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::body_lease_test

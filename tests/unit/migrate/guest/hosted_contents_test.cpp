@@ -4,7 +4,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-namespace drover {
+namespace drover::hosted_contents_test {
 namespace {
 
 Content content_of(const std::string& text) {
@@ -111,4 +111,4 @@ TEST_F(ContentsOfAGuest, RefusesWhatIsOutOfOrder) {
   EXPECT_FALSE(receiver.usable(7));
 }
 
-}  // namespace drover
+}  // namespace drover::hosted_contents_test

@@ -42,7 +42,7 @@ drover_test_syscall:
 )");
 extern "C" char drover_test_syscall[];
 
-namespace drover {
+namespace drover::sandbox_test {
 namespace {
 
 /// Of the current guest, and the next one init's: a fresh pair each, as migrated gives them. No
@@ -746,4 +746,4 @@ TEST_F(SandboxTest, the_identity_survives_the_exec_of_the_guest) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::sandbox_test

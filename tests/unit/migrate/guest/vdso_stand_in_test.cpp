@@ -9,7 +9,7 @@
 
 #include "common/process/memory/memory_map.h"
 
-namespace drover {
+namespace drover::vdso_stand_in_test {
 namespace {
 
 ForeignRange vdso;
@@ -45,4 +45,4 @@ TEST(VdsoStandIn, AHandlerThatReturnsToTheVdsoIsFound) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::vdso_stand_in_test

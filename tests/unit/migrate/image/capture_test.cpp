@@ -4,7 +4,7 @@
 
 #include "tests/unit/traced_child.h"
 
-namespace drover {
+namespace drover::capture_test {
 namespace {
 
 int read_clock_for_ever() {
@@ -90,4 +90,4 @@ TEST(Capture, OfSharedFilesOnlyTheCountersOfAJavaMachineAreWrittenBack) {
   EXPECT_FALSE(is_written_back(area));
 }
 
-}  // namespace drover
+}  // namespace drover::capture_test

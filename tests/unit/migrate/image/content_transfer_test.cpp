@@ -8,7 +8,7 @@
 
 #include "migrate/image/image_sender.h"
 
-namespace drover {
+namespace drover::content_transfer_test {
 namespace {
 
 using namespace std::chrono_literals;
@@ -111,4 +111,4 @@ TEST_F(Transfer, EndsWhenASignOfLifeCannotBeGiven) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::content_transfer_test

@@ -12,7 +12,7 @@
 #include <cstring>
 #include <ctime>
 
-namespace drover {
+namespace drover::foreign_vdso_test {
 namespace {
 
 /// Memory with this content that can be executed, or that leads anywhere else. Never given back.
@@ -132,4 +132,4 @@ TEST(ForeignVdso, HasFewSegments) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::foreign_vdso_test

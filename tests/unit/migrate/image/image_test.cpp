@@ -14,7 +14,7 @@
 #include "migrate/image/page_stream.h"
 #include "remote-syscall/home/calls/call_rooms.h"
 
-namespace drover {
+namespace drover::image_test {
 namespace {
 
 constexpr std::uint64_t kUserEnd = 1ULL << 56;
@@ -533,4 +533,4 @@ TEST_F(PagesMessage, AreWholePages) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::image_test

@@ -11,7 +11,7 @@
 
 #include "migrate/image/capture.h"
 
-namespace drover {
+namespace drover::known_digests_test {
 namespace {
 
 using namespace std::chrono_literals;
@@ -139,4 +139,4 @@ TEST(KnownDigests, AFullTableForgetsButNeverErrs) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::known_digests_test

@@ -6,7 +6,7 @@
 
 #include "tests/unit/traced_child.h"
 
-namespace drover {
+namespace drover::used_parts_test {
 namespace {
 
 TEST(UsedParts, OfTerabytesLittleIsLeftAndNoPageIsMissed) {
@@ -45,4 +45,4 @@ TEST(UsedParts, OfTerabytesLittleIsLeftAndNoPageIsMissed) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::used_parts_test

@@ -6,7 +6,7 @@
 
 #include "migrate/image/image.h"
 
-namespace drover {
+namespace drover::wire_holes_test {
 namespace {
 
 /// An object on memory that was used before: `found` stands in its holes.
@@ -97,4 +97,4 @@ TEST(Holes, OfAnAlternateStackAreNotSent) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::wire_holes_test

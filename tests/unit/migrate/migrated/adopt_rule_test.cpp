@@ -2,7 +2,7 @@
 
 #include <gtest/gtest.h>
 
-namespace drover {
+namespace drover::adopt_rule_test {
 namespace {
 
 using std::chrono::nanoseconds;
@@ -71,4 +71,4 @@ TEST(AdoptRule, AMisspeltRuleIsRefused) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::adopt_rule_test

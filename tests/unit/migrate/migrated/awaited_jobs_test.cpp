@@ -2,7 +2,7 @@
 
 #include <gtest/gtest.h>
 
-namespace drover {
+namespace drover::awaited_jobs_test {
 namespace {
 
 using namespace std::chrono_literals;
@@ -44,4 +44,4 @@ TEST(AwaitedJobs, AnOrderForAProcessThatDoesNotBecomeAJobIsTriedInTheEnd) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::awaited_jobs_test

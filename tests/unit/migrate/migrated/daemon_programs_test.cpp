@@ -10,7 +10,7 @@
 #include "migrate/migrated/programs/programs.h"
 #include "migrate/order.pb.h"
 
-namespace drover {
+namespace drover::daemon_programs_test {
 namespace {
 
 using std::chrono::milliseconds;
@@ -191,4 +191,4 @@ TEST(AControlLine, ClosesWithItsOnlyOtherEnd) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::daemon_programs_test

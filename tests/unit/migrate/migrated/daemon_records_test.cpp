@@ -8,7 +8,7 @@
 
 #include "migrate/migrated/node/records.h"
 
-namespace drover {
+namespace drover::daemon_records_test {
 namespace {
 
 class RecordsTest : public ::testing::Test {
@@ -103,4 +103,4 @@ TEST_F(RecordsTest, OneMigratedAtATimeWorksInADirectory) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::daemon_records_test

@@ -13,7 +13,7 @@
 
 #include "migrate/migrated/moves/move_messages.h"
 
-namespace drover {
+namespace drover::daemon_say_test {
 namespace {
 
 constexpr std::chrono::seconds kPatience{20};
@@ -118,4 +118,4 @@ TEST_F(JobStderrTest, APipeEndsWithItsOwnWriters) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::daemon_say_test

@@ -8,7 +8,7 @@
 #include <filesystem>
 #include <thread>
 
-namespace drover {
+namespace drover::exit_statuses_test {
 namespace {
 
 /// What is heard of a process that does `act` once it is watched.
@@ -47,4 +47,4 @@ TEST(ExitStatuses, TheEndOfAReapedProcessIsKnownAmongFewJobsAndMany) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::exit_statuses_test

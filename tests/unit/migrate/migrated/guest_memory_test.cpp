@@ -14,7 +14,7 @@
 
 #include "migrate/migrated/programs/spawn_cgroup.h"
 
-namespace drover {
+namespace drover::guest_memory_test {
 namespace {
 
 using testing::ElementsAre;
@@ -141,4 +141,4 @@ TEST_F(MemoryCgroup, OfVersion1IsReadWithTheGroupsBelow) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::guest_memory_test

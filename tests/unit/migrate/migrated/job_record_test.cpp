@@ -4,7 +4,7 @@
 
 #include "migrate/migrated/peers/job_id.h"
 
-namespace drover {
+namespace drover::job_record_test {
 namespace {
 
 Job away_job() {
@@ -108,4 +108,4 @@ TEST(JobRecord, ThatIsNotOneIsRefused) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::job_record_test

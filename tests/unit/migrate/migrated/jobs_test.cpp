@@ -12,7 +12,7 @@
 
 #include "migrate/migrated/peers/job_id.h"
 
-namespace drover {
+namespace drover::jobs_test {
 namespace {
 
 using std::chrono::milliseconds;
@@ -550,4 +550,4 @@ TEST_F(JobsTest, BriefProcessesDoNotPushOutTheOthersThatAreRemembered) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::jobs_test

@@ -12,7 +12,7 @@
 #include <string>
 #include <vector>
 
-namespace drover {
+namespace drover::move_history_test {
 namespace {
 
 constexpr uid_t kAnn = 1000;
@@ -308,4 +308,4 @@ TEST_F(MoveHistoryTest, ManyQuestionsAtATimeAreRefused) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::move_history_test

@@ -11,7 +11,7 @@
 #include "migrate/migrated/jobs/automatic_moves.h"
 #include "migrate/migrated/node/loadd_incarnation.h"
 
-namespace drover {
+namespace drover::node_policy_test {
 namespace {
 
 class NodePolicyTest : public ::testing::Test {
@@ -157,4 +157,4 @@ TEST(AutomaticMoves, JobsOfANodeThatKeepsThemOnlyComeHome) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::node_policy_test

@@ -12,7 +12,7 @@
 #include "migrate/migrated/peers/questions.h"
 #include "tests/unit/common_cpus.h"
 
-namespace drover {
+namespace drover::peer_messages_test {
 namespace {
 
 peer::PeerMessage well_formed() {
@@ -280,4 +280,4 @@ TEST(ClockSkew, IsWhatTheRoundTripCannotExplain) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::peer_messages_test

@@ -7,7 +7,7 @@
 #include "common/local/messages.h"
 #include "common/log.h"
 
-namespace drover {
+namespace drover::questions_test {
 namespace {
 
 using namespace std::chrono_literals;
@@ -129,4 +129,4 @@ TEST_F(QuestionsTest, ToANodeWithoutAVersionInCommonFailInWords) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::questions_test

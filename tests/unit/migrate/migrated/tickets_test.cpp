@@ -6,7 +6,7 @@
 #include <set>
 #include <string>
 
-namespace drover {
+namespace drover::tickets_test {
 namespace {
 
 using std::chrono::seconds;
@@ -90,4 +90,4 @@ TEST(Preamble, AnyOtherHeaderIsRefused) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::tickets_test

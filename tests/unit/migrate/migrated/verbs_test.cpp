@@ -6,7 +6,7 @@
 #include <set>
 #include <string>
 
-namespace drover {
+namespace drover::verbs_test {
 namespace {
 
 // What migrated(8) and mosps(1) promise, written a second time on purpose: a
@@ -79,4 +79,4 @@ TEST(Verbs, LoaddIsWhoRunsAsItsUserAndNobodyIfThereIsNone) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::verbs_test

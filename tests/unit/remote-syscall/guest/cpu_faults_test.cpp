@@ -10,7 +10,7 @@
 #include "common/process/threads/queued_signal.h"
 #include "tests/unit/traced_child.h"
 
-namespace drover {
+namespace drover::cpu_faults_test {
 namespace {
 
 constexpr std::string_view kCpuid = "\x0f\xa2";
@@ -163,4 +163,4 @@ TEST(SignalFrames, OneInHomesFormatIsToldFromOurs) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::cpu_faults_test

@@ -2,7 +2,7 @@
 
 #include <gtest/gtest.h>
 
-namespace drover {
+namespace drover::home_clock_test {
 namespace {
 
 using std::chrono::milliseconds;
@@ -33,4 +33,4 @@ TEST(HomeClock, NothingIsFromTheFutureAfterASuspend) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::home_clock_test

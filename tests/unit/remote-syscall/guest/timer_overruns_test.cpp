@@ -4,7 +4,7 @@
 #include <sys/signalfd.h>
 #include <sys/syscall.h>
 
-namespace drover {
+namespace drover::timer_overruns_test {
 namespace {
 
 constexpr int kTimer = 3;
@@ -88,4 +88,4 @@ TEST(TimerOverruns, AreHomesToTellWhenACallHasTakenTheSignalSince) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::timer_overruns_test

@@ -10,7 +10,7 @@
 
 #include "remote-syscall/body_messages.h"
 
-namespace drover {
+namespace drover::collected_writes_test {
 namespace {
 
 using namespace std::chrono_literals;
@@ -100,4 +100,4 @@ TEST_F(CollectedWritesTest, ReturnedCreditKeepsNoPipeOpen) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::collected_writes_test

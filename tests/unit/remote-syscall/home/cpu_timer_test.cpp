@@ -8,7 +8,7 @@
 #include "remote-syscall/cpu_messages.h"
 #include "remote-syscall/home/timers/timers_of_process.h"
 
-using namespace drover;
+namespace drover::cpu_timer_test {
 
 namespace {
 
@@ -204,3 +204,5 @@ TEST(CpuMessages, TellOfTimesAndClocksThatThereAre) {
   EXPECT_FALSE(CpuWatchMessage::decode(longer));
   EXPECT_FALSE(CpuWatchMessage::decode(ByteView(whole).first(whole.size() - 1)));
 }
+
+}  // namespace drover::cpu_timer_test

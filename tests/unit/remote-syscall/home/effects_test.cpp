@@ -6,7 +6,7 @@
 
 #include "tests/unit/traced_child.h"
 
-namespace drover {
+namespace drover::effects_test {
 namespace {
 
 constexpr std::uint64_t kDefault = 0;
@@ -135,4 +135,4 @@ TEST_F(EffectsTest, WhoForgetsItsChildrenCannotUndoThat) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::effects_test

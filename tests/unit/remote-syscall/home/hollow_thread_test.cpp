@@ -13,7 +13,7 @@
 
 #include "tests/unit/traced_child.h"
 
-namespace drover {
+namespace drover::hollow_thread_test {
 namespace {
 
 /// A child that is hollow: it rests, and executes what it is told.
@@ -348,4 +348,4 @@ TEST(HollowThread, DiesByTheSignalThatItIsTold) {
   EXPECT_TRUE(WIFSIGNALED(hollow->wait_status()) && WTERMSIG(hollow->wait_status()) == SIGTERM);
 }
 
-}  // namespace drover
+}  // namespace drover::hollow_thread_test

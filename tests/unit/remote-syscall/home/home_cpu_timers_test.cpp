@@ -13,7 +13,7 @@
 #include "remote-syscall/home/timers/cpu_timers.h"
 #include "tests/unit/traced_child.h"
 
-namespace drover {
+namespace drover::home_cpu_timers_test {
 namespace {
 
 using namespace std::chrono_literals;
@@ -781,4 +781,4 @@ TEST(HomeCpuTimers, AtTheHardLimitItEnds) {
   away.child().ended();
 }
 
-}  // namespace drover
+}  // namespace drover::home_cpu_timers_test

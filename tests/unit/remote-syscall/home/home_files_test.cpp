@@ -12,7 +12,7 @@
 #include "remote-syscall/home/files/files.h"
 #include "tests/unit/traced_child.h"
 
-namespace drover {
+namespace drover::home_files_test {
 namespace {
 
 /// Marshals from the test's own memory, as a body's calls are from its.
@@ -201,4 +201,4 @@ TEST(HomeFiles, NoticesThatAnotherHasReplacedADescriptor) {
   unlink(name);
 }
 
-}  // namespace drover
+}  // namespace drover::home_files_test

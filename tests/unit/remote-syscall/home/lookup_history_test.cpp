@@ -8,7 +8,7 @@
 #include <string>
 #include <vector>
 
-namespace drover {
+namespace drover::lookup_history_test {
 namespace {
 
 using testing::ElementsAre;
@@ -81,4 +81,4 @@ TEST(LookupOrders, NoneCanMakeTheProcessChangeAFile) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::lookup_history_test

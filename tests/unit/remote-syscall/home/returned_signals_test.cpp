@@ -10,7 +10,7 @@
 
 #include "tests/unit/traced_child.h"
 
-namespace drover {
+namespace drover::returned_signals_test {
 namespace {
 
 const int kSignal = SIGRTMIN + 2;
@@ -322,4 +322,4 @@ TEST(ReturnedSignals, ComeOnceThoughAnotherThreadTakesThem) {
   for (int i = 0; i < value; ++i) EXPECT_EQ(seen.times[i], 1) << i;
 }
 
-}  // namespace drover
+}  // namespace drover::returned_signals_test

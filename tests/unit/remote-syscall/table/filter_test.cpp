@@ -25,7 +25,7 @@
 #include "remote-syscall/table/syscall_table.h"
 #include "tests/unit/syscall_number.h"
 
-namespace drover {
+namespace drover::filter_test {
 namespace {
 
 constexpr std::int32_t kPid = 4711;
@@ -352,4 +352,4 @@ TEST(Filter, TheKernelTakesItAndNotifiesOnlyWhatIsNotLocal) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::filter_test

@@ -36,7 +36,7 @@
 
 #include "common/owned_fd.h"
 
-namespace drover {
+namespace drover::marshal_test {
 namespace {
 
 /// The memory of this process, as a guest sees that of a body.
@@ -852,4 +852,4 @@ TEST_F(MarshalTest, AnyArgumentsAreMarshalledOrRefused) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::marshal_test

@@ -19,7 +19,7 @@
 
 #include "tests/unit/syscall_number.h"
 
-namespace drover {
+namespace drover::syscall_table_test {
 namespace {
 
 constexpr std::int32_t kPid = 4711;
@@ -605,4 +605,4 @@ TEST(SyscallTable, PrctlsThatConcernTheBodyComeHome) {
 }
 
 }  // namespace
-}  // namespace drover
+}  // namespace drover::syscall_table_test

@@ -1,10 +1,10 @@
+#include "tools/mosctl/answering.h"
+
 #include <gtest/gtest.h>
 #include <poll.h>
 #include <sys/socket.h>
 
-#include "tools/mosctl/answering.h"
-
-namespace drover::mosctl {
+namespace drover::mosctl::answering_test {
 namespace {
 
 constexpr Token kToken{std::byte{1}, std::byte{2}};
@@ -81,4 +81,4 @@ TEST(Answering, OfTooManyTheFirstIsCutOff) {
 }
 
 }  // namespace
-}  // namespace drover::mosctl
+}  // namespace drover::mosctl::answering_test

@@ -1,10 +1,10 @@
+#include "tools/mosctl/invitation.h"
+
 #include <gtest/gtest.h>
 
 #include <algorithm>
 
-#include "tools/mosctl/invitation.h"
-
-namespace drover::mosctl {
+namespace drover::mosctl::invitation_test {
 namespace {
 
 Token token_of(unsigned char seed) {
@@ -86,4 +86,4 @@ TEST(Invitation, MessagesAreReadAsTheyWereWritten) {
 }
 
 }  // namespace
-}  // namespace drover::mosctl
+}  // namespace drover::mosctl::invitation_test

@@ -1,11 +1,11 @@
+#include "tools/mosctl/joining.h"
+
 #include <gtest/gtest.h>
 #include <sys/socket.h>
 
 #include <thread>
 
-#include "tools/mosctl/joining.h"
-
-namespace drover::mosctl {
+namespace drover::mosctl::joining_test {
 namespace {
 
 constexpr Token kToken{std::byte{1}, std::byte{2}};
@@ -98,4 +98,4 @@ TEST(Joining, AStrangerWhoTalksNonsenseHasNoToken) {
 }
 
 }  // namespace
-}  // namespace drover::mosctl
+}  // namespace drover::mosctl::joining_test

@@ -1,8 +1,8 @@
-#include <gtest/gtest.h>
-
 #include "tools/mosctl/probe.h"
 
-namespace drover::mosctl {
+#include <gtest/gtest.h>
+
+namespace drover::mosctl::probe_test {
 namespace {
 
 TEST(Probe, VersionsThatDoNotMeetAreAFaultOfTheOlderNode) {
@@ -16,4 +16,4 @@ TEST(Probe, VersionsThatDoNotMeetAreAFaultOfTheOlderNode) {
 }
 
 }  // namespace
-}  // namespace drover::mosctl
+}  // namespace drover::mosctl::probe_test

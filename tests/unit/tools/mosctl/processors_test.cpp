@@ -1,9 +1,10 @@
+#include "tools/mosctl/processors.h"
+
 #include <gmock/gmock.h>
 
 #include "tests/unit/common_cpus.h"
-#include "tools/mosctl/processors.h"
 
-namespace drover::mosctl {
+namespace drover::mosctl::processors_test {
 namespace {
 
 TEST(WhoSendsWhere, NothingIsSaidOfEqualCpus) {
@@ -32,4 +33,4 @@ TEST(WhoSendsWhere, EachRefusalHasItsRemedy) {
 }
 
 }  // namespace
-}  // namespace drover::mosctl
+}  // namespace drover::mosctl::processors_test

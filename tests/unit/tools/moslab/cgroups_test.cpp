@@ -1,8 +1,8 @@
-#include <gtest/gtest.h>
-
 #include "tools/moslab/cgroups.h"
 
-namespace drover::moslab {
+#include <gtest/gtest.h>
+
+namespace drover::moslab::cgroups_test {
 namespace {
 
 TEST(MoslabCgroups, PureV2IsOneHierarchyAtItsMountPoint) {
@@ -47,4 +47,4 @@ TEST(MoslabCgroups, AHierarchyThatIsMountedTwiceCountsOnce) {
 }
 
 }  // namespace
-}  // namespace drover::moslab
+}  // namespace drover::moslab::cgroups_test

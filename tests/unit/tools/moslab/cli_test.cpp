@@ -1,10 +1,10 @@
+#include "tools/moslab/cli.h"
+
 #include <gtest/gtest.h>
 
 #include <filesystem>
 
-#include "tools/moslab/cli.h"
-
-namespace drover::moslab {
+namespace drover::moslab::cli_test {
 namespace {
 
 Command parsed(const std::vector<std::string>& args) {
@@ -76,4 +76,4 @@ TEST(MoslabCommandLine, WhatMakesNoSenseIsRefusedInWords) {
 }
 
 }  // namespace
-}  // namespace drover::moslab
+}  // namespace drover::moslab::cli_test

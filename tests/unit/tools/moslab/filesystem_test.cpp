@@ -1,8 +1,8 @@
-#include <gtest/gtest.h>
-
 #include "tools/moslab/filesystem.h"
 
-namespace drover::moslab {
+#include <gtest/gtest.h>
+
+namespace drover::moslab::filesystem_test {
 namespace {
 
 TEST(MoslabFilesystem, PrivateIsWhatANodeHasOfItsOwnAndAllBelow) {
@@ -26,4 +26,4 @@ TEST(MoslabFilesystem, NodesSeeTheHostsOtherDisksButNotItsOwnPlaces) {
 }
 
 }  // namespace
-}  // namespace drover::moslab
+}  // namespace drover::moslab::filesystem_test

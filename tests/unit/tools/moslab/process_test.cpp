@@ -1,11 +1,12 @@
+#include "tools/moslab/process.h"
+
 #include <gtest/gtest.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
 #include "tools/moslab/node.h"
-#include "tools/moslab/process.h"
 
-namespace drover::moslab {
+namespace drover::moslab::process_test {
 namespace {
 
 TEST(MoslabProcess, AProcessIsFoundByItsNameOnlyWhileItLives) {
@@ -52,4 +53,4 @@ TEST(MoslabNode, ClocksOfNodesAreMinutesApart) {
 }
 
 }  // namespace
-}  // namespace drover::moslab
+}  // namespace drover::moslab::process_test

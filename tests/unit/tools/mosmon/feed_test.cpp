@@ -1,3 +1,5 @@
+#include "tools/mosmon/feed.h"
+
 #include <gtest/gtest.h>
 #include <poll.h>
 #include <sys/wait.h>
@@ -11,10 +13,9 @@
 #include "common/local/server.h"
 #include "migrate/process_status.h"
 #include "tools/mosmon/actions.h"
-#include "tools/mosmon/feed.h"
 #include "tools/mosmon/json.h"
 
-namespace drover::mosmon {
+namespace drover::mosmon::feed_test {
 namespace {
 
 class MosmonFeedTest : public ::testing::Test {
@@ -149,4 +150,4 @@ TEST(MosmonJsonTest, HasNodesMovesAndNothingThatIsNoUtf8) {
 }
 
 }  // namespace
-}  // namespace drover::mosmon
+}  // namespace drover::mosmon::feed_test

@@ -1,12 +1,12 @@
+#include "tools/mosmon/frame.h"
+
 #include <fmt/format.h>
 #include <gtest/gtest.h>
 
 #include <cmath>
 #include <limits>
 
-#include "tools/mosmon/frame.h"
-
-namespace drover::mosmon {
+namespace drover::mosmon::frame_test {
 namespace {
 
 using namespace std::chrono_literals;
@@ -453,4 +453,4 @@ TEST(MosmonClusterTest, SortsNamesAsPeopleCountAndFiguresHighestFirst) {
 }
 
 }  // namespace
-}  // namespace drover::mosmon
+}  // namespace drover::mosmon::frame_test

@@ -5,7 +5,7 @@
 
 #include "tests/unit/common_cpus.h"
 
-namespace drover::mosrun {
+namespace drover::mosrun::cpu_switches_test {
 namespace {
 
 using ::testing::ElementsAre;
@@ -56,4 +56,4 @@ TEST(CpuSwitches, WhatTheUserHasSetStays) {
 }
 
 }  // namespace
-}  // namespace drover::mosrun
+}  // namespace drover::mosrun::cpu_switches_test

@@ -1,3 +1,5 @@
+#include "tools/mosrun/files.h"
+
 #include <gtest/gtest.h>
 #include <sys/mman.h>
 
@@ -5,10 +7,9 @@
 #include <vector>
 
 #include "tools/mosrun/command_reader.h"
-#include "tools/mosrun/files.h"
 #include "tools/mosrun/job_log.h"
 
-namespace drover::mosrun {
+namespace drover::mosrun::files_test {
 namespace {
 
 class TextFile {
@@ -154,4 +155,4 @@ TEST(JobLog, AnotherFileIsNeitherResumedNorChanged) {
 }
 
 }  // namespace
-}  // namespace drover::mosrun
+}  // namespace drover::mosrun::files_test

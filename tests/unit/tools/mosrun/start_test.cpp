@@ -1,4 +1,6 @@
 // mosrun against two daemons that say what the test wants.
+#include "tools/mosrun/start.h"
+
 #include <fcntl.h>
 #include <gtest/gtest.h>
 #include <sys/syscall.h>
@@ -13,9 +15,8 @@
 #include "common/local/server.h"
 #include "tools/mosrun/command_file.h"
 #include "tools/mosrun/command_process.h"
-#include "tools/mosrun/start.h"
 
-namespace drover::mosrun {
+namespace drover::mosrun::start_test {
 namespace {
 
 LocalServer::Replies replies(const std::function<void(local::Reply&)>& fill) {
@@ -284,4 +285,4 @@ TEST_F(MosrunStart, ASignalEndsWhatTheCommandsHaveStarted) {
 }
 
 }  // namespace
-}  // namespace drover::mosrun
+}  // namespace drover::mosrun::start_test

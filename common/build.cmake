@@ -1,0 +1,69 @@
+# How the C++ of the product is compiled. Most of a small file's time goes into headers and into the
+# templates that every other file instantiates, too. So a folder is compiled as one file, behind a
+# precompiled header.
+
+add_library(drover-headers OBJECT ${CMAKE_BINARY_DIR}/empty.cpp)
+file(CONFIGURE OUTPUT ${CMAKE_BINARY_DIR}/empty.cpp CONTENT "")
+set(DROVER_HEADERS <algorithm> <chrono> <deque> <filesystem> <fstream> <functional> <future> <list> <map>
+    <memory> <optional> <random> <set> <span> <sstream> <unordered_map> <fmt/format.h>
+    <google/protobuf/extension_set.h> <google/protobuf/generated_message_util.h>)
+list(TRANSFORM DROVER_HEADERS REPLACE "<(.*)>" "$<$<COMPILE_LANGUAGE:CXX>:<\\1$<ANGLE-R>>")
+target_precompile_headers(drover-headers PRIVATE ${DROVER_HEADERS})
+target_link_libraries(drover-headers PRIVATE fmt::fmt)
+
+# Compiles together the sources of a target that have their first folder below `top` in common. A
+# program then links nothing of the folders that it does not use.
+function(drover_unite_folders target top)
+  set_target_properties(${target} PROPERTIES UNITY_BUILD_MODE GROUP)
+  get_target_property(sources ${target} SOURCES)
+  list(FILTER sources INCLUDE REGEX "\\.cpp$")
+  foreach(source ${sources})
+    file(RELATIVE_PATH below ${top} ${source})
+    string(REGEX REPLACE "^[^/]+$|/.*" "" folder ${below})
+    set_source_files_properties(${source} PROPERTIES UNITY_GROUP of_${folder})
+  endforeach()
+endfunction()
+
+# drover_library(NAME [FOLDER dir] [FILES file...] [EXCEPT file...] [PLAIN_HEADERS])
+# A library of the sources and .proto files in a folder and below, or of those named, without the
+# programs' main.cpp and NAME_main.cpp. PLAIN_HEADERS: its flags do not fit the precompiled header.
+function(drover_library name)
+  cmake_parse_arguments(PARSE_ARGV 1 "" PLAIN_HEADERS FOLDER "FILES;EXCEPT")
+  get_filename_component(top ./${_FOLDER} ABSOLUTE)
+  list(TRANSFORM _FILES PREPEND ${top}/ OUTPUT_VARIABLE files)
+  list(TRANSFORM _EXCEPT PREPEND ${top}/)
+  if(NOT files)
+    file(GLOB_RECURSE files CONFIGURE_DEPENDS ${top}/*.cpp ${top}/*.S ${top}/*.proto)
+    list(FILTER files EXCLUDE REGEX "[/_]main\\.cpp$")
+    list(REMOVE_ITEM files ${_EXCEPT})
+  endif()
+  add_library(${name} STATIC ${files})
+  drover_unite_folders(${name} ${top})
+  if(NOT _PLAIN_HEADERS)
+    target_precompile_headers(${name} REUSE_FROM drover-headers)
+  endif()
+  if(files MATCHES "\\.proto")
+    protobuf_generate(TARGET ${name} OUT_VAR generated)
+    set_source_files_properties(${generated} PROPERTIES UNITY_GROUP messages)
+    target_include_directories(${name} PUBLIC ${CMAKE_BINARY_DIR} PRIVATE ${CMAKE_CURRENT_BINARY_DIR})
+  endif()
+endfunction()
+
+# drover_program(NAME SOURCE LIBRARY...)
+function(drover_program name source)
+  add_executable(${name} ${source})
+  set_target_properties(${name} PROPERTIES UNITY_BUILD OFF)
+  target_precompile_headers(${name} REUSE_FROM drover-headers)
+  target_link_libraries(${name} PRIVATE ${ARGN})
+endfunction()
+
+# Each shared library takes a program half a millisecond to start, so those that start with every job
+# or move have these two linked in. Later versions of protobuf need dozens of Abseil's libraries.
+find_library(STATIC_PROTOBUF_LITE libprotobuf-lite.a)
+find_library(STATIC_PROGRAM_OPTIONS libboost_program_options.a)
+if(STATIC_PROTOBUF_LITE AND STATIC_PROGRAM_OPTIONS AND Protobuf_VERSION VERSION_LESS 3.22
+   AND NOT DROVER_SANITIZE AND NOT DROVER_FUZZ)
+  set(DROVER_STATIC_LIBRARIES ${STATIC_PROTOBUF_LITE} ${STATIC_PROGRAM_OPTIONS})
+endif()
+# fmt has no static library. Not a plain -D, which clang-tidy would be given for all files.
+set(DROVER_WITHOUT_LIBFMT -Wp,-DFMT_HEADER_ONLY)
