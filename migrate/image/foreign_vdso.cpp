@@ -1,7 +1,6 @@
 #include "migrate/image/foreign_vdso.h"
 
 #include <elf.h>
-#include <sys/syscall.h>
 
 #include <algorithm>
 #include <array>
@@ -14,39 +13,20 @@
 #include "common/sha256.h"
 
 namespace drover {
+
+extern "C" const std::array<std::byte, kPageSize> kVdsoCalls;  // foreign_vdso.S
+extern "C" const std::array<std::byte, 6> kVdsoJump;
+
 namespace {
 
-/// A function of the vDSO's, and the system call that does the same with the same arguments.
+/// The functions of the vDSO for which a system call does the same, in the order of kVdsoCalls.
 /// What is not here has none, and is no use to a program that can move (__vdso_sgx_enter_enclave).
-struct Function {
-  std::string_view name;
-  std::uint32_t call;
-};
-constexpr std::array kFunctions{
-    Function{"__vdso_clock_gettime", SYS_clock_gettime},
-    Function{"__vdso_gettimeofday", SYS_gettimeofday},
-    Function{"__vdso_time", SYS_time},
-    Function{"__vdso_clock_getres", SYS_clock_getres},
-    Function{"__vdso_getcpu", SYS_getcpu},
-    Function{"__vdso_getrandom", SYS_getrandom},
-};
+constexpr std::array<std::string_view, 6> kFunctions{"__vdso_clock_gettime", "__vdso_gettimeofday",
+                                                     "__vdso_time",          "__vdso_clock_getres",
+                                                     "__vdso_getcpu",        "__vdso_getrandom"};
 
 constexpr std::size_t kCallSize = 32;  // of the page, for each function
-
-// getrandom(2) does not know the question that programs ask the vDSO's function first, with -1 as
-// its fifth argument: how large its state is. To be told that there is none they are prepared.
-constexpr std::array<unsigned char, 14> kNoState = {
-    // clang-format off
-    0x49, 0x83, 0xf8, 0xff,  // cmp r8,-1
-    0x75, 0x08,  // jne behind this
-    0x48, 0xc7, 0xc0, 0xda, 0xff, 0xff, 0xff,  // mov rax,-ENOSYS
-    0xc3,  // ret
-    // clang-format on
-};
-
-/// `jmp [rip]` and where to: one instruction, so that nobody is ever stopped between two.
-constexpr std::array<unsigned char, 6> kJump = {0xff, 0x25, 0, 0, 0, 0};
-constexpr std::size_t kJumpSize = kJump.size() + sizeof(std::uint64_t);
+constexpr std::size_t kJumpSize = sizeof kVdsoJump + sizeof(std::uint64_t);
 
 template <typename T>
 std::optional<T> record_at(ByteView bytes, std::uint64_t offset) {
@@ -128,23 +108,7 @@ std::string vdso_build(ByteView vdso) {
              : std::string(reinterpret_cast<const char*>(digest.data()), digest.size());
 }
 
-Bytes calls_for_vdso() {
-  Bytes page(kPageSize, std::byte{0xcc});
-  std::byte* slot = page.data();
-  for (const Function& function : kFunctions) {
-    std::byte* at = slot;
-    if (function.call == SYS_getrandom) {
-      std::memcpy(at, kNoState.data(), kNoState.size());
-      at += kNoState.size();
-    }
-    constexpr std::array<unsigned char, 3> kSyscallAndReturn = {0x0f, 0x05, 0xc3};
-    *at = std::byte{0xb8};  // mov eax,number
-    std::memcpy(at + 1, &function.call, sizeof function.call);
-    std::memcpy(at + 5, kSyscallAndReturn.data(), kSyscallAndReturn.size());
-    slot += kCallSize;
-  }
-  return page;
-}
+Bytes calls_for_vdso() { return {kVdsoCalls.begin(), kVdsoCalls.end()}; }
 
 Status lead_to_calls(std::span<std::byte> vdso, ForeignAddress calls) {
   const auto tables = find_tables(vdso);
@@ -154,7 +118,7 @@ Status lead_to_calls(std::span<std::byte> vdso, ForeignAddress calls) {
     const auto symbol = record_at<Elf64_Sym>(vdso, at);
     if (!symbol) return unexpected_state("cannot parse the vDSO of its kernel");
     const std::string_view name = name_at(vdso, tables->names + symbol->st_name);
-    const auto* function = std::ranges::find(kFunctions, name, &Function::name);
+    const auto* function = std::ranges::find(kFunctions, name);
     if (function == kFunctions.end()) continue;
     if (symbol->st_size < kJumpSize || symbol->st_value > vdso.size() - kJumpSize) {
       return refusal("the vDSO of its kernel has no room to patch " + std::string(name));
@@ -162,8 +126,8 @@ Status lead_to_calls(std::span<std::byte> vdso, ForeignAddress calls) {
     const std::uint64_t target =
         (calls + static_cast<std::uint64_t>(function - kFunctions.begin()) * kCallSize).value();
     std::byte* entry = vdso.data() + symbol->st_value;
-    std::memcpy(entry, kJump.data(), kJump.size());
-    std::memcpy(entry + kJump.size(), &target, sizeof target);
+    std::memcpy(entry, kVdsoJump.data(), kVdsoJump.size());
+    std::memcpy(entry + kVdsoJump.size(), &target, sizeof target);
   }
   return {};
 }

@@ -12,6 +12,9 @@
 #include "common/process/time/schedule.h"
 
 namespace drover {
+
+extern "C" const std::array<std::byte, 128> kReturningCode;  // returning_call.S
+
 namespace {
 
 /// What the code puts back: all that a system call needs or changes.
@@ -22,43 +25,8 @@ struct Record {
   std::int64_t nice;
 };
 
-constexpr std::uint64_t kRecordOffset = 128;
+constexpr std::uint64_t kRecordOffset = sizeof kReturningCode;
 constexpr std::uint64_t kWayBackOffset = 2;
-
-// None of it changes the flags. In brackets: fields of the record.
-constexpr std::array<unsigned char, 124> kCode = {
-    // clang-format off
-    0x0f, 0x05,  // syscall
-    0xb8, 0x8d, 0x00, 0x00, 0x00,  // mov eax,setpriority
-    0xbf, 0x00, 0x00, 0x00, 0x00,  // mov edi,PRIO_PROCESS
-    0xbe, 0x00, 0x00, 0x00, 0x00,  // mov esi,0
-    0x8b, 0x15, 0xc1, 0x00, 0x00, 0x00,  // mov edx,[nice]
-    0x0f, 0x05,  // syscall
-    0xb8, 0x0e, 0x00, 0x00, 0x00,  // mov eax,rt_sigprocmask
-    0xbf, 0x02, 0x00, 0x00, 0x00,  // mov edi,SIG_SETMASK
-    0x48, 0x8d, 0x35, 0xa6, 0x00, 0x00, 0x00,  // lea rsi,[mask]
-    0xba, 0x00, 0x00, 0x00, 0x00,  // mov edx,0
-    0x41, 0xba, 0x08, 0x00, 0x00, 0x00,  // mov r10d,8
-    0x0f, 0x05,  // syscall
-    0x48, 0x8b, 0x05, 0x42, 0x00, 0x00, 0x00,  // mov rax,[rax]
-    0x48, 0x8b, 0x3d, 0x43, 0x00, 0x00, 0x00,  // mov rdi,[rdi]
-    0x48, 0x8b, 0x35, 0x44, 0x00, 0x00, 0x00,  // mov rsi,[rsi]
-    0x48, 0x8b, 0x15, 0x45, 0x00, 0x00, 0x00,  // mov rdx,[rdx]
-    0x4c, 0x8b, 0x15, 0x46, 0x00, 0x00, 0x00,  // mov r10,[r10]
-    0x4c, 0x8b, 0x05, 0x47, 0x00, 0x00, 0x00,  // mov r8,[r8]
-    0x4c, 0x8b, 0x0d, 0x48, 0x00, 0x00, 0x00,  // mov r9,[r9]
-    0x48, 0x8b, 0x0d, 0x49, 0x00, 0x00, 0x00,  // mov rcx,[rcx]
-    0x4c, 0x8b, 0x1d, 0x4a, 0x00, 0x00, 0x00,  // mov r11,[r11]
-    0xff, 0x25, 0x4c, 0x00, 0x00, 0x00,  // jmp [back_to]
-    // clang-format on
-};
-static_assert(sizeof(kCode) <= kRecordOffset && offsetof(Record, rax) == 0 &&
-              offsetof(Record, rdi) == 8 && offsetof(Record, rsi) == 16 &&
-              offsetof(Record, rdx) == 24 && offsetof(Record, r10) == 32 &&
-              offsetof(Record, r8) == 40 && offsetof(Record, r9) == 48 &&
-              offsetof(Record, rcx) == 56 && offsetof(Record, r11) == 64 &&
-              offsetof(Record, back_to) == 72 && offsetof(Record, mask) == 80 &&
-              offsetof(Record, nice) == 88);
 constexpr std::uint64_t kSize = kRecordOffset + sizeof(Record);
 
 Result<ForeignAddress> find_room(const ForeignMemory& memory, std::optional<ForeignRange> known) {
@@ -113,7 +81,7 @@ Result<ReturningCall> ReturningCall::put(const TracedThread& thread, const Forei
   const Record record{r.rax, r.rdi, r.rsi, r.rdx, r.r10, r.r8,
                       r.r9,  r.rcx, r.r11, r.rip, mask,  schedule.nice};
   Bytes code(kSize);
-  std::memcpy(code.data(), kCode.data(), sizeof kCode);
+  std::memcpy(code.data(), kReturningCode.data(), sizeof kReturningCode);
   std::memcpy(code.data() + kRecordOffset, &record, sizeof record);
   DROVER_CHECK(memory.write(at, code));
   return ReturningCall(memory, at, std::move(before));

@@ -7,6 +7,8 @@
 
 namespace drover {
 
+extern "C" const std::byte kScratchCode[208];  // scratch.S
+
 /// Where things stand in the mapping, as one thread of the process uses it: the code is for all,
 /// room for data each has its own. The same range is kept free in the body, so that what the
 /// program maps while away never stands in the way at home.
@@ -75,7 +77,9 @@ class Scratch {
   ForeignAddress table() const { return data() + 4 * kPageSize; }
 
   /// Writes the code page. The mapping must exist and be writable.
-  Status write_code(const ForeignMemory& memory) const;
+  Status write_code(const ForeignMemory& memory) const {
+    return memory.write(start_, kScratchCode);
+  }
 
  private:
   ForeignAddress start_;

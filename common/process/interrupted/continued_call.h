@@ -4,6 +4,7 @@
 // then on: it needs no tracer, and moves like the rest of its memory.
 #pragma once
 
+#include <array>
 #include <chrono>
 #include <ctime>
 
@@ -13,8 +14,9 @@ namespace drover {
 
 /// A page of the mapping, for one call.
 struct ContinuationPage {
-  static constexpr std::uint64_t kRecordOffset = 128;
+  static constexpr std::uint64_t kRecordOffset = 128;  ///< as in machine_code.inc
   static constexpr std::uint64_t kExtraOffset = 256;
+  using Code = std::array<std::byte, kRecordOffset>;
 
   ForeignAddress start;
   bool in_use = false;  ///< the thread is in it: the call was being continued already

@@ -16,6 +16,9 @@
 #include "common/process/interrupted/continued_call.h"
 
 namespace drover {
+
+extern "C" const ContinuationPage::Code kTransferCode;  // short_transfer.S
+
 namespace {
 
 constexpr std::size_t kMostVectorsOfACall = 1024;  // UIO_MAXIOV
@@ -28,38 +31,6 @@ struct Record {
   std::uint64_t number, second_of_rest, third_of_rest, stack_pointer;
 };
 
-// At the start of a page; the displacements are those of Record's fields. It waits by pselect6(2)
-// until something of the rest can be transferred, and then transfers it: so a signal that the
-// program handles ends the call here, too, though SA_RESTART would begin a transfer anew that has
-// not come to anything. The set of descriptors stands in this page, where the program cannot write:
-// that the kernel cannot either (EFAULT) means that it has waited to the end.
-constexpr std::array<unsigned char, 115> kCode = {
-    // clang-format off
-    0x0f, 0x05,                                // syscall
-    0x48, 0x8b, 0x3d, 0x97, 0x00, 0x00, 0x00,  // mov rdi, [first_argument]
-    0x4c, 0x8b, 0x15, 0x98, 0x00, 0x00, 0x00,  // mov r10, [fourth_argument]
-    0x4c, 0x8b, 0x05, 0x99, 0x00, 0x00, 0x00,  // mov r8, [fifth_argument]
-    0x4c, 0x8b, 0x0d, 0x9a, 0x00, 0x00, 0x00,  // mov r9, [sixth_argument]
-    0x48, 0x83, 0xf8, 0xf2,                    // cmp rax, -EFAULT
-    0x74, 0x05,                                // je ready
-    0x48, 0x85, 0xc0,                          // test rax, rax
-    0x78, 0x25,                                // js broken
-    0x48, 0x8b, 0x35, 0x98, 0x00, 0x00, 0x00,  // mov rsi, [second_of_rest]
-    0x48, 0x8b, 0x15, 0x99, 0x00, 0x00, 0x00,  // mov rdx, [third_of_rest]
-    0x48, 0x8b, 0x05, 0x82, 0x00, 0x00, 0x00,  // mov rax, [number]
-    0x0f, 0x05,                                // syscall
-    0x48, 0x85, 0xc0,                          // test rax, rax
-    0x78, 0x09,                                // js broken
-    0x48, 0x03, 0x05, 0x34, 0x00, 0x00, 0x00,  // add rax, [done]
-    0xeb, 0x07,                                // jmp out
-    0x48, 0x8b, 0x05, 0x2b, 0x00, 0x00, 0x00,  // mov rax, [done]
-    0x48, 0x8b, 0x35, 0x2c, 0x00, 0x00, 0x00,  // mov rsi, [second_argument]
-    0x48, 0x8b, 0x15, 0x2d, 0x00, 0x00, 0x00,  // mov rdx, [third_argument]
-    0x48, 0x8b, 0x0d, 0x2e, 0x00, 0x00, 0x00,  // mov rcx, [back_to]
-    0x48, 0x8b, 0x25, 0x67, 0x00, 0x00, 0x00,  // mov rsp, [stack_pointer]
-    0xff, 0xe1,                                // jmp rcx
-    // clang-format on
-};
 constexpr std::uint64_t kAfterTransfer = 0x40;  // its second call
 /// At the end of the page: a bit for each descriptor that it can wait for.
 constexpr std::uint64_t kSetSize = 1024;
@@ -72,14 +43,7 @@ constexpr std::uint64_t kMessageOnStack = 128 + sizeof(msghdr);
 constexpr std::size_t kMostVectors =
     (kMessageOffset - ContinuationPage::kExtraOffset) / sizeof(iovec);
 
-static_assert(ContinuationPage::kRecordOffset == 128 && sizeof(kCode) <= 128 &&
-              sizeof(Record) <= ContinuationPage::kExtraOffset - 128);
-static_assert(offsetof(Record, done) == 0 && offsetof(Record, second_argument) == 8 &&
-              offsetof(Record, third_argument) == 16 && offsetof(Record, back_to) == 24 &&
-              offsetof(Record, first_argument) == 32 && offsetof(Record, fourth_argument) == 40 &&
-              offsetof(Record, fifth_argument) == 48 && offsetof(Record, sixth_argument) == 56 &&
-              offsetof(Record, number) == 64 && offsetof(Record, second_of_rest) == 72 &&
-              offsetof(Record, third_of_rest) == 80 && offsetof(Record, stack_pointer) == 88);
+static_assert(ContinuationPage::kRecordOffset + sizeof(Record) <= ContinuationPage::kExtraOffset);
 
 bool has_message(const Registers& r) {
   return r.orig_rax == SYS_sendmsg || r.orig_rax == SYS_recvmsg;
@@ -230,7 +194,7 @@ Result<Registers> continue_short_transfer(pid_t tid, const Registers& r,
   record.number = r.orig_rax;
   if (!page.in_use || r.orig_rax != SYS_recvmsg) record.stack_pointer = r.rsp;
   DROVER_CHECK(describe_rest(r, page, memory, record));
-  DROVER_CHECK(memory.write(page.code(), std::as_bytes(std::span(kCode))));
+  DROVER_CHECK(memory.write(page.code(), kTransferCode));
   DROVER_CHECK(memory.write_record(page.record(), record));
   return begin_to_wait(r, page, record, memory);
 }

@@ -3,13 +3,14 @@
 #include <sys/syscall.h>
 
 #include <algorithm>
-#include <array>
-#include <cstddef>
 #include <ctime>
 
 #include "common/process/interrupted/continued_call.h"
 
 namespace drover {
+
+extern "C" const ContinuationPage::Code kTimedWaitCode;  // timed_wait.S
+
 namespace {
 
 using std::chrono::milliseconds;
@@ -25,22 +26,6 @@ struct Record {
   std::uint64_t back_to;
   std::int64_t until_ns;
 };
-
-// Makes the call, and puts the arguments back, and the address in rcx, as a system call does.
-constexpr std::array<unsigned char, 46> kCode = {
-    0x0f, 0x05,                                // syscall
-    0x48, 0x8b, 0x3d, 0x77, 0x00, 0x00, 0x00,  // mov rdi, [first]
-    0x48, 0x8b, 0x35, 0x78, 0x00, 0x00, 0x00,  // mov rsi, [second]
-    0x48, 0x8b, 0x15, 0x79, 0x00, 0x00, 0x00,  // mov rdx, [third]
-    0x4c, 0x8b, 0x15, 0x7a, 0x00, 0x00, 0x00,  // mov r10, [fourth]
-    0x4c, 0x8b, 0x05, 0x7b, 0x00, 0x00, 0x00,  // mov r8, [fifth]
-    0x48, 0x8b, 0x0d, 0x7c, 0x00, 0x00, 0x00,  // mov rcx, [back_to]
-    0xff, 0xe1,                                // jmp rcx
-};
-static_assert(ContinuationPage::kRecordOffset == 128 && sizeof(kCode) <= 128);
-static_assert(offsetof(Record, first) == 0 && offsetof(Record, second) == 8 &&
-              offsetof(Record, third) == 16 && offsetof(Record, fourth) == 24 &&
-              offsetof(Record, fifth) == 32 && offsetof(Record, back_to) == 40);
 
 /// Where a call has its limit of time: milliseconds, or the address of a struct timespec.
 struct Limit {
@@ -102,7 +87,7 @@ Result<Registers> continue_timed_wait(pid_t tid, const Registers& r, nanoseconds
     rest.*limit->argument =
         static_cast<std::uint64_t>(std::chrono::ceil<milliseconds>(left).count());
   }
-  DROVER_CHECK(memory.write(page.code(), std::as_bytes(std::span(kCode))));
+  DROVER_CHECK(memory.write(page.code(), kTimedWaitCode));
   DROVER_CHECK(memory.write_record(page.record(), record));
   return in_continued_call(rest, page, r.orig_rax);
 }
