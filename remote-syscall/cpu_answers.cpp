@@ -120,10 +120,6 @@ std::uint64_t peak_kib_of(const Body& body) {
   return status ? status->decimal("VmHWM").value_or(0) : 0;
 }
 
-bool tells_cpu_time(int number) {
-  return number == SYS_clock_gettime || number == SYS_getrusage || number == SYS_times;
-}
-
 void add_body_cpu(const CallRequest& request, const CallReply& reply, Body& body,
                   std::int32_t caller, Bytes& data) {
   if (reply.pieces.empty()) return;

@@ -17,9 +17,6 @@ void tell_own_cpu(const CallRequest& request, CpuCharge& charge, std::int32_t pi
 /// ended.
 std::uint64_t peak_kib_of(const Body& body);
 
-/// Whether answers to this call tell of CPU time: clock_gettime, getrusage and times may.
-bool tells_cpu_time(int number);
-
 /// Adds what the body has used to `data`, the contents of the reply's pieces. The call is one of
 /// thread `caller`.
 void add_body_cpu(const CallRequest& request, const CallReply& reply, Body& body,

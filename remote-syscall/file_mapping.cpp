@@ -1,9 +1,7 @@
 #include "remote-syscall/file_mapping.h"
 
-#include <fcntl.h>
 #include <sys/mman.h>
 #include <sys/resource.h>
-#include <sys/syscall.h>
 
 #include "remote-syscall/body_messages.h"
 
@@ -30,21 +28,13 @@ bool LastMapping::covers(const MappingCall& other) const {
 }
 
 bool locks_description(int number, const CallArguments& arguments) {
-  const auto command = static_cast<int>(arguments[1]);
-  return number == SYS_flock ||
-         (number == SYS_fcntl &&
-          (command == F_OFD_SETLK || command == F_OFD_SETLKW || command == F_SETLEASE));
-}
-
-bool may_open_to_write(int number, const CallArguments& arguments) {
-  if (number == SYS_open) return (arguments[1] & O_ACCMODE) != O_RDONLY;
-  if (number == SYS_openat) return (arguments[2] & O_ACCMODE) != O_RDONLY;
-  return number == SYS_creat || number == SYS_openat2;
+  return call_has(number, arguments, CallFlag::kLocksDescription);
 }
 
 bool limits_mappings(int number, const CallArguments& arguments) {
-  if (number != SYS_setrlimit && (number != SYS_prlimit64 || arguments[2] == 0)) return false;
-  const auto resource = static_cast<int>(arguments[number == SYS_setrlimit ? 0 : 1]);
+  const auto index = syscall_row(number).find(ArgumentRole::kResource);
+  if (!index || call_has(number, arguments, CallFlag::kNoEffect)) return false;
+  const auto resource = static_cast<int>(arguments[*index]);
   return resource == RLIMIT_AS || resource == RLIMIT_DATA;
 }
 

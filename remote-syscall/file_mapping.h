@@ -57,15 +57,8 @@ inline constexpr std::uint64_t kMostMappedBytes = 1 << 30;
 /// At one time. Each is a mapping in P and a descriptor in the guest.
 inline constexpr std::uint32_t kMostMappedContents = 2048;
 
-// The guest does not see munmap(2), so P may hold a file for longer than the program does. These
-// calls could tell; the guest looks at the body's mappings before it forwards one.
-
-/// It takes a lock or a lease that lasts as long as the open file description, which a mapping
-/// keeps (flock(2), fcntl(2)).
 bool locks_description(int number, const CallArguments& arguments);
-/// It opens a file, and may do so for writing.
-bool may_open_to_write(int number, const CallArguments& arguments);
-/// It limits the address space or the data of a process, in which P's mappings count.
+/// Whether a call limits the address space or the data of a process, in which P's mappings count.
 bool limits_mappings(int number, const CallArguments& arguments);
 
 /// kAskContent.

@@ -1,7 +1,6 @@
 #include "remote-syscall/vfork_messages.h"
 
 #include <sched.h>
-#include <sys/syscall.h>
 
 #include "common/process/threads/extended_state.h"
 
@@ -16,23 +15,9 @@ bool asks_for_fork(const CallRequest& request) {
 }
 
 bool is_executed_by_child(int number, const CallArguments& arguments) {
-  switch (number) {
-    // The body would answer these for the parent.
-    case SYS_getpid:
-    case SYS_gettid:
-    case SYS_kill:
-    case SYS_tkill:
-    case SYS_tgkill:
-    case SYS_rt_sigprocmask:
-    case SYS_exit:
-    case SYS_exit_group:
-    case SYS_execve:
-    case SYS_execveat:
-      return true;
-    default:
-      const CallClass kind = classify_call(number, arguments, 0);
-      return kind == CallClass::kForwarded || kind == CallClass::kFollowed;
-  }
+  if (call_has(number, arguments, CallFlag::kSentByChild)) return true;
+  const CallClass kind = classify_call(number, arguments, 0);
+  return kind == CallClass::kForwarded || kind == CallClass::kFollowed;
 }
 
 Bytes ChildCall::encode_head(std::int32_t pid, const ChildActions& actions,

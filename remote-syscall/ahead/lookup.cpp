@@ -2,10 +2,8 @@
 
 #include <fcntl.h>
 #include <sys/stat.h>
-#include <sys/syscall.h>
 #include <unistd.h>
 
-#include <algorithm>
 #include <functional>
 #include <utility>
 
@@ -39,65 +37,6 @@ bool has_valid_flags(const Lookup& lookup) {
   return false;
 }
 
-/// `first`: which argument the path is. One before it is a directory.
-LookupCall lookup_call(Lookup::Kind kind, const CallArguments& arguments, std::uint32_t first) {
-  LookupCall call;
-  call.lookup.kind = kind;
-  call.path_argument = first;
-  call.from_working_directory = first == 0 || static_cast<int>(arguments[0]) == AT_FDCWD;
-  return call;
-}
-
-std::optional<LookupCall> any_lookup_call(int number, const CallArguments& a) {
-  const auto low = [&](std::size_t index) { return static_cast<std::uint32_t>(a[index]); };
-  LookupCall call;
-  switch (number) {
-    case SYS_stat:
-    case SYS_lstat:
-    case SYS_newfstatat: {
-      const std::uint32_t first = number == SYS_newfstatat ? 1 : 0;
-      call = lookup_call(Lookup::kStat, a, first);
-      call.lookup.flags = first == 1 ? low(3) : number == SYS_lstat ? AT_SYMLINK_NOFOLLOW : 0;
-      call.out = a[first + 1];
-      call.room = sizeof(struct stat);
-      return call;
-    }
-    case SYS_statx:
-      call = lookup_call(Lookup::kStatx, a, 1);
-      call.lookup.flags = low(2);
-      call.lookup.mask = low(3);
-      call.out = a[4];
-      call.room = sizeof(struct statx);
-      return call;
-    case SYS_access:
-    case SYS_faccessat:
-    case SYS_faccessat2:
-      call = lookup_call(Lookup::kAccess, a, number == SYS_access ? 0 : 1);
-      call.lookup.mask = low(*call.path_argument + 1);
-      call.lookup.flags = number == SYS_faccessat2 ? low(3) : 0;
-      return call;
-    case SYS_readlink:
-    case SYS_readlinkat:
-      call = lookup_call(Lookup::kReadLink, a, number == SYS_readlink ? 0 : 1);
-      call.out = a[*call.path_argument + 1];
-      call.room = std::max(static_cast<int>(a[*call.path_argument + 2]), 0);
-      return call.room > 0 ? std::optional(call) : std::nullopt;
-    case SYS_open:
-    case SYS_openat:
-      call = lookup_call(Lookup::kOpen, a, number == SYS_open ? 0 : 1);
-      call.lookup.flags = low(*call.path_argument + 1) & ~kOpenFlagsOfNoAccount;
-      call.close_on_exec = (low(*call.path_argument + 1) & O_CLOEXEC) != 0;
-      return call;
-    case SYS_getcwd:
-      call.lookup.kind = Lookup::kGetCwd;
-      call.out = a[0];
-      call.room = a[1];
-      return call;
-    default:
-      return std::nullopt;
-  }
-}
-
 }  // namespace
 
 bool Lookup::is_valid() const {
@@ -114,8 +53,31 @@ std::size_t Lookup::Hash::operator()(const Lookup& lookup) const {
 }
 
 std::optional<LookupCall> LookupCall::of(int number, const CallArguments& arguments) {
-  std::optional<LookupCall> call = any_lookup_call(number, arguments);
-  return call && has_valid_flags(call->lookup) ? call : std::nullopt;
+  const Syscall& row = syscall_row(number);
+  if (!row.lookup) return std::nullopt;
+  LookupCall call;
+  Lookup& lookup = call.lookup;
+  lookup.kind = *row.lookup;
+  if (has_any(row.flags, CallFlag::kNoFollow)) lookup.flags = AT_SYMLINK_NOFOLLOW;
+  for (std::uint32_t i = 0; i < row.arity; ++i) {
+    const Argument& argument = row.arguments[i];
+    const auto value = static_cast<std::uint32_t>(arguments[i]);
+    if (argument.role == ArgumentRole::kLookupFlags) lookup.flags = value;
+    if (argument.role == ArgumentRole::kLookupMask) lookup.mask = value;
+    if (argument.kind == ArgumentKind::kString) call.path_argument = i;
+    if (argument.kind != ArgumentKind::kOut) continue;
+    call.out = arguments[i];
+    call.room = argument.length.bytes(arguments);
+  }
+  // An argument before the path is a directory.
+  if (call.path_argument > 0U)
+    call.from_working_directory = static_cast<int>(arguments[0]) == AT_FDCWD;
+  if (lookup.kind == Lookup::kOpen) {
+    call.close_on_exec = (lookup.flags & O_CLOEXEC) != 0;
+    lookup.flags &= ~kOpenFlagsOfNoAccount;
+  }
+  if (lookup.kind == Lookup::kReadLink && call.room == 0) return std::nullopt;
+  return has_valid_flags(lookup) ? std::optional(call) : std::nullopt;
 }
 
 bool LookupCall::complete(std::string path) {

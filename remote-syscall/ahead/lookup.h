@@ -12,7 +12,8 @@
 namespace drover {
 
 struct Lookup {
-  enum Kind : std::uint8_t { kStat, kStatx, kAccess, kReadLink, kOpen, kGetCwd };
+  using Kind = Syscall::LookupKind;
+  using enum Syscall::LookupKind;
   /// Longer ones are executed at home.
   static constexpr std::size_t kMostPath = 1023;
 

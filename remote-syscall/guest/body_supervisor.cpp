@@ -145,8 +145,11 @@ Status BodySupervisor::release_files_before(const seccomp_data& call) {
   constexpr int kMappingsBetweenReleases = 32;
   const CallArguments a = notified_arguments(call);
   const bool is_due = call.nr == SYS_mmap && ++mappings_since_release_ >= kMappingsBetweenReleases;
+  // The guest does not see munmap(2), so P may hold a file for longer than the program does. These
+  // calls could tell; the guest looks at the body's mappings before it forwards one.
   const bool could_tell =
-      locks_description(call.nr, a) || may_open_to_write(call.nr, a) || limits_mappings(call.nr, a);
+      call_has(call.nr, a, CallFlag::kLocksDescription | CallFlag::kOpensToWrite) ||
+      limits_mappings(call.nr, a);
   return is_due || could_tell ? release_files() : Status{};
 }
 

@@ -107,6 +107,11 @@ Status apply_reply(const CallRequest& request, const CallReply& reply, MemoryWri
 
 // ---- The wire ----
 
+std::optional<std::uint32_t> CallRequest::target_of(std::uint32_t where) const {
+  const auto found = std::ranges::find(relocations, where, &Relocation::where);
+  return found == relocations.end() ? std::nullopt : std::optional(found->target);
+}
+
 void CallRequest::clear() {
   number = -1;
   arguments = {};

@@ -75,7 +75,6 @@ class Marshaller {
   Status room(std::uint64_t more) const;
   Error too_large() const;
 
-  std::uint64_t length_of(const ArgumentLength&) const;
   template <class T>
   T peek(std::uint32_t offset) const {
     T value;
@@ -187,14 +186,14 @@ Status Marshaller::pass_in(std::size_t index, const Argument& argument) {
 Status Marshaller::pass_out(std::size_t index, const Argument& argument) {
   if (argument.kind == kValueResult) return value_result(index, argument);
   if (argument.kind != kOut) return {};
-  const std::uint64_t size = length_of(argument.length);
+  const std::uint64_t size = argument.length.bytes(original_);
   if (!user_range(original_[index], 0)) return point_argument(index, std::nullopt);
   DROVER_TRY(const std::uint32_t offset, reserve(original_[index], size, shape_of(argument)));
   return point_argument(index, offset);
 }
 
 Status Marshaller::buffer_in(std::size_t index, const Argument& argument) {
-  const std::uint64_t size = length_of(argument.length);
+  const std::uint64_t size = argument.length.bytes(original_);
   std::uint64_t front = size;
   DROVER_TRY(const Offset offset,
              append(original_[index], size, argument.partial ? &front : nullptr));
@@ -543,32 +542,6 @@ Status Marshaller::room(std::uint64_t more) const {
 Error Marshaller::too_large() const {
   return refusal(std::string(row_.name) + ": more than " + std::to_string(kMaxCallBytes >> 20) +
                  " MiB in one call");
-}
-
-std::uint64_t Marshaller::length_of(const ArgumentLength& length) const {
-  const std::uint64_t value = original_[length.argument];
-  const auto as_int = static_cast<std::int32_t>(value);
-  // So large a count stays large: it is refused, not wrapped around.
-  const auto scaled = [&](std::uint64_t count) {
-    return std::min(count, std::uint64_t{1} << 40) * length.unit + length.fixed;
-  };
-  switch (length.source) {
-    case ArgumentLength::kFixed:
-      return length.fixed;
-    case ArgumentLength::kSize:
-      return scaled(value);
-    case ArgumentLength::kInt:
-      return scaled(static_cast<std::uint64_t>(std::max(as_int, 0)));
-    case ArgumentLength::kUnsigned:
-      return scaled(static_cast<std::uint32_t>(value));
-    case ArgumentLength::kFdSet:
-      return as_int <= 0 ? 0 : (static_cast<std::uint64_t>(as_int) + 63) / 64 * 8;
-    case ArgumentLength::kNodeMask:  // copy_nodes_to_user() in the kernel's mm/mempolicy.c
-      return (std::min(value, std::uint64_t{1} << 40) + 62) / 64 * 8;
-    case ArgumentLength::kPages:
-      return (value + kPageSize - 1) / kPageSize;
-  }
-  return 0;
 }
 
 }  // namespace

@@ -91,6 +91,10 @@ struct CallRequest {
   std::vector<OutRange> outs;
   Bytes data;
 
+  bool has(CallFlag wanted) const { return call_has(number, arguments, wanted); }
+  /// Where in the scratch the pointer leads that a Relocation::where names.
+  std::optional<std::uint32_t> target_of(std::uint32_t where) const;
+
   void clear();
   /// Writes everything but `data`, which must follow at once (as the body of the frame).
   void encode_head(WireWriter&) const;

@@ -18,6 +18,7 @@
 #include <initializer_list>
 #include <iterator>
 
+#include "common/foreign_address.h"
 #include "remote-syscall/table/local_addresses.h"
 
 namespace drover {
@@ -27,13 +28,14 @@ namespace {
 
 using enum CallClass;
 using enum ArgumentKind;
+using enum ArgumentRole;
 using enum CallFlag;
 using enum HomeHandler;
 
 constexpr Argument v{};  // a value
 constexpr Argument path{.kind = kString};
 constexpr Argument strings{.kind = kStrings};
-constexpr Argument mask_pack{.kind = kMaskPack};
+constexpr Argument mask_pack{.kind = kMaskPack, .role = kWaitMask};
 constexpr Argument message_in{.kind = kMessageIn};
 constexpr Argument message_out{.kind = kMessageOut};
 constexpr Argument sized_in{.kind = kSizedIn};
@@ -78,6 +80,10 @@ constexpr Argument at_least(std::uint8_t result, Argument argument) {
   argument.least_result = result;
   return argument;
 }
+constexpr Argument as(ArgumentRole role, Argument argument = v) {
+  argument.role = role;
+  return argument;
+}
 constexpr Argument always(Argument argument) {
   argument.when = ReturnWhen::kAlways;
   return argument;
@@ -91,7 +97,7 @@ constexpr Argument time_left{
     .kind = kInOut, .length = exactly(16), .when = ReturnWhen::kAlways, .fault_ignored = true};
 /// What a sleep leaves when it is interrupted; nothing if it was absolute, so it goes in too.
 constexpr Argument time_unslept{
-    .kind = kInOut, .length = exactly(16), .when = ReturnWhen::kInterrupted};
+    .kind = kInOut, .role = kTimeUnslept, .length = exactly(16), .when = ReturnWhen::kInterrupted};
 
 constexpr Argument iovec_in(std::uint8_t count) {
   return {.kind = kIovecIn, .length = size(count, 16), .partial = true};
@@ -209,6 +215,11 @@ struct Row {
     row.syscall.handler = at_home;
     return row;
   }
+  constexpr Row lookup(Syscall::LookupKind kind) const {
+    Row row = *this;
+    row.syscall.lookup = kind;
+    return row;
+  }
   constexpr Row addresses(std::initializer_list<AddressUse> uses) const {
     Row row = *this;
     row.has_addresses = true;
@@ -263,7 +274,8 @@ static_assert(ascending(), "every number once, in order");
 
 constexpr bool has_flags_only_if_marshallable(const Row& row) {
   const Syscall& call = row.syscall;
-  return call.marshallable || (call.flags | call.flags_if | call.flags_unless) == kNoFlags;
+  constexpr CallFlag kOfAny = kLocalInChild | kSentByChild | kEndsWithChild | kPrecedesSetpgid;
+  return call.marshallable || (call.flags | call.flags_if | call.flags_unless | kOfAny) == kOfAny;
 }
 static_assert(std::ranges::all_of(kRows, has_flags_only_if_marshallable),
               "no such call is forwarded");
@@ -352,6 +364,38 @@ std::string_view syscall_name(int number) {
   return row.known() ? row.name : "unknown";
 }
 
+std::optional<std::uint32_t> Syscall::find(ArgumentRole role) const {
+  for (std::uint32_t i = 0; i < arity; ++i)
+    if (arguments[i].role == role) return i;
+  return std::nullopt;
+}
+
+std::uint64_t ArgumentLength::bytes(const CallArguments& arguments) const {
+  const std::uint64_t value = arguments[argument];
+  const auto as_int = static_cast<std::int32_t>(value);
+  // So large a count stays large: it is refused, not wrapped around.
+  const auto scaled = [&](std::uint64_t count) {
+    return std::min(count, std::uint64_t{1} << 40) * unit + fixed;
+  };
+  switch (source) {
+    case kFixed:
+      return fixed;
+    case kSize:
+      return scaled(value);
+    case kInt:
+      return scaled(static_cast<std::uint64_t>(std::max(as_int, 0)));
+    case kUnsigned:
+      return scaled(static_cast<std::uint32_t>(value));
+    case kFdSet:
+      return as_int <= 0 ? 0 : (static_cast<std::uint64_t>(as_int) + 63) / 64 * 8;
+    case kNodeMask:  // copy_nodes_to_user() in the kernel's mm/mempolicy.c
+      return (std::min(value, std::uint64_t{1} << 40) + 62) / 64 * 8;
+    case kPages:
+      return (value + kPageSize - 1) / kPageSize;
+  }
+  return 0;
+}
+
 bool Condition::holds(const CallArguments& arguments, std::int32_t pid) const {
   const std::uint64_t whole = arguments[argument];
   const auto value = static_cast<std::uint32_t>(whole);
@@ -392,6 +436,10 @@ CallFlag flags_of_call(int number, const CallArguments& arguments) {
   const Choice* choice =
       row.chosen ? listed_choice(row.arguments[*row.chosen], arguments) : nullptr;
   return choice ? flags | choice->flags : flags;
+}
+
+bool call_has(int number, const CallArguments& arguments, CallFlag wanted) {
+  return has_any(flags_of_call(number, arguments), wanted);
 }
 
 Effect effect_of_call(int number, const CallArguments& arguments) {

@@ -31,8 +31,7 @@ enum class CallClass : std::uint8_t {
   kExit,       ///< exit and exit_group
 };
 
-/// What a call does that home has to know of. Bits: combine them with `|`, test them with
-/// `has_any`.
+/// What a call does that others have to know of. Bits: combine them with `|`, test with `has_any`.
 enum class CallFlag : std::uint32_t {
   kNoFlags = 0,
   /// It changes nothing but its caller's memory. A process whose memory is kept at home (mosrun
@@ -71,6 +70,35 @@ enum class CallFlag : std::uint32_t {
   /// It may wait for long, and takes no descriptor number, as none with kNoEffect does: other
   /// threads can open files on the node meanwhile.
   kMakesNoFd = 1 << 11,
+  kOpensToWrite = 1 << 12,  ///< kOpensFile, and perhaps for writing
+  kNoFollow = 1 << 13,      ///< a lookup as with AT_SYMLINK_NOFOLLOW
+  kSendsFds = 1 << 14,      ///< it may pass descriptors through a socket
+  /// It takes a lock or a lease that lasts as long as the open file description, which a mapping
+  /// keeps (flock(2), fcntl(2)).
+  kLocksDescription = 1 << 15,
+  kLocksRecords = 1 << 16,       ///< it takes a lock that belongs to the process
+  kSetsStatusFlags = 1 << 17,    ///< of an open file description
+  kReportsWriteError = 1 << 18,  ///< it fails if a collected write to its descriptor has
+  kCollectable = 1 << 19,        ///< a write that may be collected on the node
+
+  kTellsCpuTime = 1 << 20,    ///< its answer may, and then lacks the body's (cpu_answers.h)
+  kUsesItimer = 1 << 21,      ///< it sets or reads a timer of setitimer(2)
+  kUsesPosixTimer = 1 << 22,  ///< it makes, sets or reads one of timer_create(2)
+  kTakesSignal = 1 << 23,     ///< it may return a pending signal in its second argument
+
+  // Questions whose answers the guest remembers. All their pointers are for results.
+  kAsksOfProcess = 1 << 24,  ///< the answer is the same for all threads
+  kAsksOfThread = 1 << 25,   ///< each thread has its own
+  kAsksForIds = 1 << 26,     ///< likewise, and a call that changes it brings the process home
+
+  // For a child before its exec (vfork_messages.h).
+  kLocalInChild = 1 << 27,  ///< if its class is kLocal, it is for the child, too
+  kSentByChild = 1 << 28,   ///< whatever its class: the body would answer it for the parent
+  /// It does not wait for others, and nothing is left of it when the child is killed. An exec that
+  /// succeeds is the end of the doubt.
+  kEndsWithChild = 1 << 29,
+  /// A parent makes it before it sets its child's group: it closes pipes, or logs the pid.
+  kPrecedesSetpgid = 1 << 30,
 };
 
 constexpr CallFlag operator|(CallFlag a, CallFlag b) {
@@ -118,6 +146,22 @@ enum class ArgumentKind : std::uint8_t {
   kChosen,       ///< what it is depends on argument `length.argument`: see `choices`
 };
 
+/// What an argument means, for code that serves several calls which have it in different places.
+enum class ArgumentRole : std::uint8_t {
+  kNoRole,
+  kLookupFlags,  ///< Lookup::flags (ahead/lookup.h)
+  kLookupMask,   ///< Lookup::mask
+  kWaitMask,     ///< the signal mask that the call waits under
+  kResource,     ///< RLIMIT_*
+  kNewSetting,   ///< of a timer
+  // How long the call sleeps, if it has kNoEffect.
+  kTimespec,
+  kTimeval,
+  kMilliseconds,
+  kTimeByClock,  ///< a timespec, behind a clock and flags
+  kTimeUnslept,  ///< what is left of that after an interruption
+};
+
 /// From where the length of a buffer is known. bytes = fixed + unit * (argument's value).
 struct ArgumentLength {
   enum Source : std::uint8_t {
@@ -133,6 +177,8 @@ struct ArgumentLength {
   std::uint8_t argument = 0;
   std::uint16_t unit = 0;
   std::uint16_t fixed = 0;
+
+  std::uint64_t bytes(const CallArguments& arguments) const;
 };
 
 /// After which results the out part of an argument is written back.
@@ -148,6 +194,7 @@ struct Choice;
 /// How one argument is marshalled.
 struct Argument {
   ArgumentKind kind = ArgumentKind::kValue;
+  ArgumentRole role = ArgumentRole::kNoRole;
   ArgumentLength length = {};
   /// Out: 0 returns all of it, else `result * result_unit + length.fixed` bytes.
   std::uint16_t result_unit = 0;
@@ -213,6 +260,8 @@ enum class Effect : std::uint8_t {
 
 /// A row of the table. `arguments` says nothing for classes that never marshal.
 struct Syscall {
+  enum LookupKind : std::uint8_t { kStat, kStatx, kAccess, kReadLink, kOpen, kGetCwd };
+
   std::string_view name;
   CallClass call_class = CallClass::kComeHome;
   std::uint8_t arity = 0;
@@ -220,8 +269,8 @@ struct Syscall {
   /// The first that holds decides.
   std::span<const Exception> exceptions = {};
   HomeHandler handler = HomeHandler::kExecuteInP;
-  /// Whatever the arguments are; `flags_of_call` has all. Of what is not sent home they say
-  /// nothing.
+  std::optional<LookupKind> lookup = {};  ///< what it asks, if it may be answered ahead
+  /// Whatever the arguments are; `flags_of_call` has all.
   CallFlag flags = CallFlag::kNoFlags;
   /// Further flags, by whether `flags_condition` holds.
   CallFlag flags_if = CallFlag::kNoFlags;
@@ -231,6 +280,8 @@ struct Syscall {
   std::optional<std::uint8_t> chosen = {};
 
   bool known() const { return !name.empty(); }
+  /// The index of the argument that has this role.
+  std::optional<std::uint32_t> find(ArgumentRole role) const;
   /// Whether the row says how all arguments travel (else the call can only come home or stay).
   bool marshallable = false;
 };
@@ -246,6 +297,8 @@ CallClass classify_call(int number, const CallArguments& arguments, std::int32_t
 
 /// The flags of a call with these arguments: its row's and its choice's.
 CallFlag flags_of_call(int number, const CallArguments& arguments);
+/// Whether any of `wanted` is among them.
+bool call_has(int number, const CallArguments& arguments, CallFlag wanted);
 
 /// What these flags say of its effect.
 Effect effect_of_call(int number, const CallArguments& arguments);

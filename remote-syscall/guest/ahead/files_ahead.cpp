@@ -1,7 +1,5 @@
 #include "remote-syscall/guest/ahead/files_ahead.h"
 
-#include <sys/syscall.h>
-
 #include <algorithm>
 #include <array>
 #include <cstring>
@@ -42,7 +40,7 @@ Result<ShortAnswer> FilesAhead::answer(const HeldCall& call) {
     }
     if (const auto lookup = lookup_of(call)) return answer_lookup(*lookup, call.thread);
   }
-  return call.number == SYS_read ? answer_read(call.arguments) : ShortAnswer();
+  return call.handler() == HomeHandler::kReadFile ? answer_read(call.arguments) : ShortAnswer();
 }
 
 std::optional<LookupCall> FilesAhead::lookup_of(const HeldCall& call) const {
@@ -94,7 +92,7 @@ Result<ShortAnswer> FilesAhead::answer_read(const CallArguments& arguments) {
 
 Result<std::uint8_t> FilesAhead::ask_ahead(const HeldCall& call) {
   const auto now = Clock::now();
-  if (call.number == SYS_read) {
+  if (call.handler() == HomeHandler::kReadFile) {
     const int fd = static_cast<int>(call.arguments[0]);
     if (files_.has(fd) || !streams_.wants(call.arguments)) return kPlainCall;
     DROVER_CHECK(all_.flush());

@@ -1,7 +1,5 @@
 #include "remote-syscall/guest/ahead/read_streams.h"
 
-#include <sys/syscall.h>
-
 #include <algorithm>
 #include <utility>
 
@@ -130,11 +128,9 @@ Status ReadStreams::ask(const CallArguments& arguments) {
 }
 
 void ReadStreams::note_call(const HeldCall& call) {
-  if (call.number == SYS_read) return;
-  const CallFlag flags = flags_of_call(call.number, call.arguments);
-  if (has_any(flags, CallFlag::kChangesFirstFd)) habits_.erase(static_cast<int>(call.arguments[0]));
-  if (has_any(flags, CallFlag::kChangesSecondFd))
-    habits_.erase(static_cast<int>(call.arguments[1]));
+  if (call.handler() == HomeHandler::kReadFile) return;
+  if (call.has(CallFlag::kChangesFirstFd)) habits_.erase(static_cast<int>(call.arguments[0]));
+  if (call.has(CallFlag::kChangesSecondFd)) habits_.erase(static_cast<int>(call.arguments[1]));
   for (auto& [fd, habit] : habits_) habit.reads_in_a_row = 0;
 }
 

@@ -12,36 +12,13 @@
 namespace drover {
 namespace {
 
-/// Where in the request's data the pointer stored at `where` leads.
-std::optional<std::uint32_t> target_of(const CallRequest& request, std::uint32_t where) {
-  for (const Relocation& relocation : request.relocations) {
-    if (relocation.where == where) return relocation.target;
-  }
-  return std::nullopt;
-}
-
 /// The signal mask of its own that a call waits under, if it does.
 std::optional<SignalMask> wait_mask_of(const CallRequest& request) {
-  std::uint32_t argument = 0;
-  switch (request.number) {
-    case SYS_rt_sigsuspend:
-      argument = 0;
-      break;
-    case SYS_ppoll:
-      argument = 3;
-      break;
-    case SYS_epoll_pwait:
-    case SYS_epoll_pwait2:
-      argument = 4;
-      break;
-    case SYS_pselect6:
-      argument = 5;  // of a pointer to the mask
-      break;
-    default:
-      return std::nullopt;
-  }
-  auto at = target_of(request, Relocation::kArgument + argument);
-  if (at && request.number == SYS_pselect6) at = target_of(request, *at);
+  const Syscall& row = syscall_row(request.number);
+  const auto index = row.find(ArgumentRole::kWaitMask);
+  if (!index) return std::nullopt;
+  auto at = request.target_of(Relocation::kArgument + *index);
+  if (at && row.arguments[*index].kind == ArgumentKind::kMaskPack) at = request.target_of(*at);
   if (!at || *at + sizeof(SignalMask) > request.data.size()) return std::nullopt;
   SignalMask mask = 0;
   std::memcpy(&mask, request.data.data() + *at, sizeof mask);

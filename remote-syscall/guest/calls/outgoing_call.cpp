@@ -67,7 +67,7 @@ Status OutgoingCall::send(std::uint8_t mode) {
 
 Result<std::int64_t> OutgoingCall::apply(CallEnd end, CallReply reply) {
   Bytes with_ours;
-  if (tells_cpu_time(request_.number)) {
+  if (request_.has(CallFlag::kTellsCpuTime)) {
     with_ours.assign(reply.data.begin(), reply.data.end());
     add_body_cpu(request_, reply, body_, thread_.home_tid, with_ours);
     reply.data = with_ours;

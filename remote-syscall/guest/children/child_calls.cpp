@@ -12,24 +12,10 @@ namespace drover {
 
 bool ChildCalls::is_local(const Registers& call) const {
   const auto number = static_cast<int>(call.orig_rax);
-  switch (number) {
-    case SYS_brk:
-    case SYS_mmap:
-    case SYS_munmap:
-    case SYS_mprotect:
-    case SYS_madvise:
-    case SYS_futex:
-    case SYS_sched_yield:
-    case SYS_getrandom:
-    case SYS_time:
-    case SYS_gettimeofday:
-    case SYS_clock_gettime:
-      return is_by_syscall_instruction(call) &&
-             classify_call(number, arguments_in(call), body_.home_pid) == CallClass::kLocal &&
-             !is_about_different_memory(body_, number, arguments_in(call));
-    default:
-      return false;
-  }
+  const CallArguments arguments = arguments_in(call);
+  return call_has(number, arguments, CallFlag::kLocalInChild) && is_by_syscall_instruction(call) &&
+         classify_call(number, arguments, body_.home_pid) == CallClass::kLocal &&
+         !is_about_different_memory(body_, number, arguments);
 }
 
 Result<std::optional<Stop>> ChildCalls::skip() const {

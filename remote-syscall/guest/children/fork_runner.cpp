@@ -2,7 +2,6 @@
 
 #include <fcntl.h>
 #include <linux/sched.h>
-#include <sys/ioctl.h>
 #include <sys/mman.h>
 #include <sys/resource.h>
 #include <sys/syscall.h>
@@ -37,39 +36,19 @@ bool names_null_device(const ForeignMemory& memory, std::uint64_t address) {
   return name && *name == kName;
 }
 
-/// Whether a call does not wait for others, and nothing is left of it when the child is killed. An
-/// exec that succeeds is the end of the doubt.
+/// CallFlag::kEndsWithChild, also where a row cannot say it.
 bool ends_with_child(int number, const CallArguments& a, const ForeignMemory& memory,
                      std::int32_t pid) {
   const auto is_itself = [pid](std::uint64_t id) {
     return static_cast<pid_t>(id) == 0 || static_cast<pid_t>(id) == pid;
   };
-  const auto command = static_cast<std::uint32_t>(a[1]);
   switch (number) {
-    // clang-format off
-    case SYS_execve: case SYS_execveat:
-    case SYS_brk: case SYS_munmap: case SYS_rt_sigaction: case SYS_rt_sigprocmask:
-    case SYS_close: case SYS_close_range: case SYS_dup: case SYS_dup2: case SYS_dup3:
-    case SYS_chdir: case SYS_fchdir: case SYS_umask: case SYS_setsid: case SYS_setrlimit:
-    case SYS_getpid: case SYS_gettid: case SYS_getppid: case SYS_getpgrp: case SYS_getrlimit:
-    case SYS_getuid: case SYS_geteuid: case SYS_getgid: case SYS_getegid: case SYS_getpriority:
-    case SYS_stat: case SYS_fstat: case SYS_newfstatat: case SYS_access: case SYS_getcwd:
-    case SYS_getrandom: case SYS_clock_gettime:
-      return true;
-    // clang-format on
-    case SYS_mmap:
-      return (a[3] & MAP_ANONYMOUS) != 0;
     case SYS_setpgid:
       return is_itself(a[0]) && is_itself(a[1]);
     case SYS_prlimit64:
       return is_itself(a[0]);
     case SYS_setpriority:
       return a[0] == PRIO_PROCESS && is_itself(a[1]);
-    case SYS_fcntl:
-      return command == F_DUPFD || command == F_DUPFD_CLOEXEC || command == F_GETFD ||
-             command == F_SETFD || command == F_GETFL;
-    case SYS_ioctl:
-      return command == FIOCLEX || command == FIONCLEX || command == TCGETS;
     case SYS_lseek:
       return a[1] == 0 && a[2] == SEEK_CUR;
     case SYS_open:
@@ -77,7 +56,7 @@ bool ends_with_child(int number, const CallArguments& a, const ForeignMemory& me
     case SYS_openat:
       return names_null_device(memory, a[1]);
     default:
-      return false;
+      return call_has(number, a, CallFlag::kEndsWithChild);
   }
 }
 

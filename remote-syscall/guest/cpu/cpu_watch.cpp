@@ -1,7 +1,5 @@
 #include "remote-syscall/guest/cpu/cpu_watch.h"
 
-#include <sys/syscall.h>
-
 #include <algorithm>
 
 #include "remote-syscall/body_messages.h"
@@ -14,43 +12,17 @@ constexpr std::uint64_t kNoTime = CpuWatchMessage::kNever;
 /// Of what is left until home wants a word, home may not know so large a part.
 constexpr std::uint64_t kUntoldPart = 16;
 
-bool is_about_timers(int number) {
-  switch (number) {
-    case SYS_getitimer:
-    case SYS_setitimer:
-    case SYS_timer_create:
-    case SYS_timer_settime:
-    case SYS_timer_gettime:
-    case SYS_timer_getoverrun:
-    case SYS_setrlimit:
-    case SYS_prlimit64:
-      return true;
-    default:
-      return false;
-  }
-}
-
 /// Whether P may take a signal in it that was pending, and tells of a timer's overruns until then.
-bool may_take_signal(int number) {
-  switch (number) {
-    case SYS_read:
-    case SYS_rt_sigtimedwait:
-    case SYS_rt_sigsuspend:
-    case SYS_ppoll:
-    case SYS_pselect6:
-    case SYS_epoll_pwait:
-    case SYS_epoll_pwait2:
-      return true;
-    default:
-      return false;
-  }
+bool may_take_signal(const CallRequest& call) {
+  return call.has(CallFlag::kTakesSignal) || syscall_row(call.number).find(ArgumentRole::kWaitMask);
 }
 
 }  // namespace
 
 Status CpuWatch::before_call(const CallRequest& request, std::int32_t caller) {
-  const bool needed = is_about_timers(request.number) ||
-                      (home_counts_ && (may_take_signal(request.number) || has_used_much()));
+  const bool needed =
+      request.has(CallFlag::kUsesItimer | CallFlag::kUsesPosixTimer | CallFlag::kChangesLimits) ||
+      (home_counts_ && (may_take_signal(request) || has_used_much()));
   return needed ? tell(caller) : Status{};
 }
 

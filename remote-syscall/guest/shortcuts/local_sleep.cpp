@@ -53,30 +53,20 @@ SleepLength length_by_clock(const Body& body, const CallArguments& a) {
 }
 
 SleepLength length_of_sleep(const Body& body, int number, const CallArguments& a) {
-  const auto is_zero = [&](std::size_t i) { return static_cast<int>(a[i]) == 0; };
-  switch (number) {
-    case SYS_nanosleep:
-      return timespec_at(body, a[0]);
-    case SYS_clock_nanosleep:
-      return length_by_clock(body, a);
-    case SYS_select:
-      return is_zero(0) ? timeval_at(body, a[4]) : std::nullopt;
-    case SYS_pselect6:
-      return is_zero(0) && a[5] == 0 ? timespec_at(body, a[4]) : std::nullopt;
-    case SYS_ppoll:
-      return is_zero(1) && a[3] == 0 ? timespec_at(body, a[2]) : std::nullopt;
-    case SYS_poll:
-      if (!is_zero(1) || static_cast<int>(a[2]) < 0) return std::nullopt;
-      return std::chrono::milliseconds(static_cast<int>(a[2]));
-    default:
-      return std::nullopt;
-  }
+  if (!call_has(number, a, CallFlag::kNoEffect)) return std::nullopt;
+  const Syscall& row = syscall_row(number);
+  if (const auto i = row.find(ArgumentRole::kWaitMask); i && a[*i] != 0) return std::nullopt;
+  if (const auto i = row.find(ArgumentRole::kTimespec)) return timespec_at(body, a[*i]);
+  if (const auto i = row.find(ArgumentRole::kTimeval)) return timeval_at(body, a[*i]);
+  if (const auto i = row.find(ArgumentRole::kMilliseconds); i && static_cast<int>(a[*i]) >= 0)
+    return std::chrono::milliseconds(static_cast<int>(a[*i]));
+  return row.find(ArgumentRole::kTimeByClock) ? length_by_clock(body, a) : std::nullopt;
 }
 
 /// Where an interrupted sleep has the time left written; null if nowhere.
 ForeignAddress place_of_time_left(const seccomp_data& call) {
-  if (call.nr == SYS_nanosleep) return ForeignAddress(call.args[1]);
-  return ForeignAddress(call.nr == SYS_clock_nanosleep ? call.args[3] : 0);
+  const auto index = syscall_row(call.nr).find(ArgumentRole::kTimeUnslept);
+  return ForeignAddress(index ? call.args[*index] : 0);
 }
 
 }  // namespace

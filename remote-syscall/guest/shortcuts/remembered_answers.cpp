@@ -14,13 +14,6 @@ namespace {
 constexpr std::size_t kMostRemembered = 4096;
 constexpr std::size_t kMostRememberedBytes = 1024;
 
-/// A call that changes one of these brings the process home.
-bool asks_for_ids(int number) {
-  return number == SYS_getuid || number == SYS_geteuid || number == SYS_getgid ||
-         number == SYS_getegid || number == SYS_getresuid || number == SYS_getresgid ||
-         number == SYS_getgroups;
-}
-
 /// Whom a call asks about: 0 for the process, or its own thread. Nothing for any other call. All
 /// its pointers are for results. The CPU time of the process is one answer for all threads, or it
 /// could step back from one to the next.
@@ -31,17 +24,10 @@ std::optional<std::int32_t> subject_of_question(const HeldCall& call, std::int32
     return holds ? std::optional(subject) : std::nullopt;
   };
   switch (call.number) {
-    case SYS_uname:
-    case SYS_sysinfo:
-    case SYS_getrlimit:
-    case SYS_times:
-      return 0;
     case SYS_prlimit64:
       return if_so(first == 0 && call.arguments[2] == 0, 0);
     case SYS_getrusage:
       return if_so(first != RUSAGE_CHILDREN, first == RUSAGE_THREAD ? caller : 0);
-    case SYS_clock_getres:
-      return if_so(first >= 0, 0);
     case SYS_clock_gettime: {
       const auto clock = own_cpu_clock(first, pid, caller);
       return clock ? if_so(clock->thread == 0 || clock->thread == caller, clock->thread)
@@ -49,10 +35,9 @@ std::optional<std::int32_t> subject_of_question(const HeldCall& call, std::int32
     }
     case SYS_sched_getaffinity:
       return if_so(first == 0 || first == caller, caller);
-    case SYS_get_mempolicy:
-      return caller;
     default:
-      return if_so(asks_for_ids(call.number), caller);
+      if (call.has(CallFlag::kAsksOfProcess)) return 0;
+      return if_so(call.has(CallFlag::kAsksOfThread | CallFlag::kAsksForIds), caller);
   }
 }
 
@@ -139,7 +124,7 @@ std::optional<RememberedAnswers::Question> RememberedAnswers::question_of(
 
 // News that has come while the question was under way may be younger than the reply.
 bool RememberedAnswers::is_current(const Question& question, const Answer& answer) const {
-  return asks_for_ids(question.number) ||
+  return call_has(question.number, question.arguments, CallFlag::kAsksForIds) ||
          (answer.asked > news_ && Clock::now() - answer.asked < kLifetime);
 }
 

@@ -18,6 +18,9 @@ struct HeldCall {
   int number;
   const CallArguments& arguments;
   const BodyThread& thread;
+
+  bool has(CallFlag wanted) const { return call_has(number, arguments, wanted); }
+  HomeHandler handler() const { return syscall_row(number).handler; }
 };
 
 /// The result of a call, or a negative errno; nothing if the call has to go home.

@@ -1,16 +1,10 @@
 #include "remote-syscall/guest/shortcuts/write_collector.h"
 
-#include <fcntl.h>
-#include <sys/ioctl.h>
-#include <sys/syscall.h>
-
 #include <algorithm>
 #include <bit>
 #include <climits>
 #include <cstring>
 #include <utility>
-
-#include "remote-syscall/file_mapping.h"
 
 namespace drover {
 namespace {
@@ -22,29 +16,17 @@ constexpr std::uint64_t kWritesBeforeCredit = 4;
 /// Beyond that the counts begin anew: a program may write to any number, open or not.
 constexpr std::size_t kMostCountedDescriptors = 4096;
 
-bool is_plain_write(int number) {
-  return number == SYS_write || number == SYS_writev || number == SYS_pwrite64;
-}
-
-bool takes_file_lock(int number, const CallArguments& a) {
-  const auto command = static_cast<int>(a[1]);
-  return locks_description(number, a) ||
-         (number == SYS_fcntl && (command == F_SETLK || command == F_SETLKW));
-}
-
 /// Status flags and the offset belong to the description, which other descriptors may have, too.
-bool ends_all_credit(int number, const CallArguments& a) {
-  const auto second = static_cast<std::int64_t>(a[1]);
-  if (number == SYS_fcntl) return static_cast<int>(second) == F_SETFL;
-  if (number == SYS_ioctl) return static_cast<unsigned>(second) == FIONBIO;
-  if (number == SYS_lseek) return second > kMostCollectedOffset;
-  return has_any(flags_of_call(number, a), CallFlag::kChangesAnyFd | CallFlag::kChangesLimits);
+bool ends_all_credit(const HeldCall& call) {
+  if (call.handler() == HomeHandler::kSeekFile)
+    return static_cast<std::int64_t>(call.arguments[1]) > kMostCollectedOffset;
+  return call.has(CallFlag::kSetsStatusFlags | CallFlag::kChangesAnyFd | CallFlag::kChangesLimits);
 }
 
 }  // namespace
 
 Result<ShortAnswer> WriteCollector::answer(const HeldCall& call) {
-  if (!is_plain_write(call.number)) return ShortAnswer();
+  if (!call.has(CallFlag::kCollectable)) return ShortAnswer();
   const auto found = credits_.find(static_cast<int>(call.arguments[0]));
   if (found == credits_.end() || found->second.granted.limit_bytes == 0) return ShortAnswer();
   Credit& credit = found->second;
@@ -53,7 +35,7 @@ Result<ShortAnswer> WriteCollector::answer(const HeldCall& call) {
   if (granted.kind == WriteTargetKind::kPipe && body_.threads.size() > 1) return ShortAnswer();
 
   WriteHead head{.credit = granted.id};
-  if (call.number == SYS_pwrite64) {
+  if (!call.has(CallFlag::kHoldsPosition)) {
     if (granted.kind != WriteTargetKind::kRegular || call.arguments[3] > kMostCollectedOffset)
       return ShortAnswer();
     head.offset = static_cast<std::int64_t>(call.arguments[3]);
@@ -71,12 +53,11 @@ Result<ShortAnswer> WriteCollector::answer(const HeldCall& call) {
 
 Status WriteCollector::before_forwarding(const HeldCall& call) {
   const CallArguments& a = call.arguments;
-  if (is_plain_write(call.number)) return ask_for_credit(static_cast<int>(a[0]));
-  if (takes_file_lock(call.number, a)) uses_locks_ = true;
-  if (uses_locks_ || ends_all_credit(call.number, a)) return give_back_all();
-  const CallFlag flags = flags_of_call(call.number, a);
-  if (has_any(flags, CallFlag::kChangesFirstFd | CallFlag::kChangesSecondFd)) {
-    const auto fd = static_cast<int>(a[has_any(flags, CallFlag::kChangesFirstFd) ? 0 : 1]);
+  if (call.has(CallFlag::kCollectable)) return ask_for_credit(static_cast<int>(a[0]));
+  if (call.has(CallFlag::kLocksDescription | CallFlag::kLocksRecords)) uses_locks_ = true;
+  if (uses_locks_ || ends_all_credit(call)) return give_back_all();
+  if (call.has(CallFlag::kChangesFirstFd | CallFlag::kChangesSecondFd)) {
+    const auto fd = static_cast<int>(a[call.has(CallFlag::kChangesFirstFd) ? 0 : 1]);
     forwarded_writes_.erase(fd);
     DROVER_CHECK(give_back(fd));
   }
@@ -108,7 +89,7 @@ Result<bool> WriteCollector::on_frame(const Frame& frame) {
 std::uint64_t WriteCollector::find_buffers(const HeldCall& call, std::uint64_t most_bytes) {
   const ForeignAddress first(call.arguments[1]);
   const std::uint64_t count = call.arguments[2];
-  if (call.number != SYS_writev) {
+  if (syscall_row(call.number).arguments[1].kind != ArgumentKind::kIovecIn) {
     buffers_.assign(1, {first.value(), count});
   } else {
     if (count > IOV_MAX) return 0;

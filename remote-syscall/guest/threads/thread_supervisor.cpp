@@ -105,9 +105,7 @@ Status ThreadSupervisor::begin_call(const seccomp_notif& notification) {
 }
 
 bool ThreadSupervisor::may_get_descriptor() const {
-  const CallRequest& call = call_.request();
-  return state_.in_call() && !has_any(flags_of_call(call.number, call.arguments),
-                                      CallFlag::kNoEffect | CallFlag::kMakesNoFd);
+  return state_.in_call() && !call_.request().has(CallFlag::kNoEffect | CallFlag::kMakesNoFd);
 }
 
 Status ThreadSupervisor::look() {
@@ -223,9 +221,10 @@ Status ThreadSupervisor::finish_call(CallEnd end, CallReply reply) {
   if (interruption_.may_be_by_signals(result)) return interruption_.end_by_signals(result);
   if (asks_for_child(call_.request()) && result > 0)
     return asks_for_fork(call_.request()) ? fork_.begin(result) : vfork_.begin(result);
+  const HomeHandler handler = syscall_row(number).handler;
   if (is_clone(number) && result > 0) return creator_.finish(static_cast<std::int32_t>(result));
-  if (number == SYS_mmap && result >= 0) return mapper_.on_mapped_at_home(result);
-  if (number == SYS_munmap && result == 0) return unmap_here();
+  if (handler == HomeHandler::kMapFile && result >= 0) return mapper_.on_mapped_at_home(result);
+  if (handler == HomeHandler::kUnmapShared && result == 0) return unmap_here();
   return return_from_call(result);
 }
 

@@ -35,13 +35,12 @@ std::optional<Lookup> lookup_in(const CallRequest& request) {
   std::optional<LookupCall> call = LookupCall::of(request.number, request.arguments);
   if (!call) return std::nullopt;
   std::string path;
-  for (const Relocation& pointer : request.relocations) {
-    if (!call->path_argument || pointer.where != Relocation::kArgument + *call->path_argument ||
-        pointer.target >= request.data.size()) {
-      continue;
-    }
-    const char* const text = reinterpret_cast<const char*>(request.data.data()) + pointer.target;
-    path.assign(text, strnlen(text, request.data.size() - pointer.target));
+  const auto at = call->path_argument
+                      ? request.target_of(Relocation::kArgument + *call->path_argument)
+                      : std::nullopt;
+  if (at && *at < request.data.size()) {
+    const char* const text = reinterpret_cast<const char*>(request.data.data()) + *at;
+    path.assign(text, strnlen(text, request.data.size() - *at));
   }
   return call->complete(std::move(path)) ? std::optional(std::move(call->lookup)) : std::nullopt;
 }

@@ -4,7 +4,6 @@
 #include <sys/syscall.h>
 
 #include <algorithm>
-#include <array>
 
 #include "common/process/injection/injection.h"
 
@@ -12,13 +11,6 @@ namespace drover {
 namespace {
 
 constexpr std::chrono::milliseconds kLongestHold{100};
-
-/// A parent closes its ends of pipes, or logs the pid.
-bool may_lead_to_setpgid(int number) {
-  constexpr std::array kCalls{SYS_setpgid, SYS_getpgid, SYS_getpgrp, SYS_getpid,
-                              SYS_close,   SYS_dup2,    SYS_fcntl,   SYS_write};
-  return std::ranges::find(kCalls, number) != kCalls.end();
-}
 
 // An interrupt is reported before any signal that waits.
 Result<std::int64_t> set_own_group(const TracedThread& child, std::uint64_t group) {
@@ -53,7 +45,7 @@ void NewPrograms::add(pid_t child, std::int32_t inner_pid, pid_t parent) {
 
 void NewPrograms::note_call(pid_t parent, const CallRequest& request) {
   for (Held& child : held_)
-    if (child.parent == parent && !may_lead_to_setpgid(request.number)) child.until = {};
+    if (child.parent == parent && !request.has(CallFlag::kPrecedesSetpgid)) child.until = {};
   look();
 }
 

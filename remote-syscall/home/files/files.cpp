@@ -175,7 +175,7 @@ void HomeFiles::before_in_p(const CallRequest& request) {
   if (has_any(flags, CallFlag::kChangesFirstFd)) forget(static_cast<int>(a[0]));
   if (has_any(flags, CallFlag::kChangesSecondFd)) forget(static_cast<int>(a[1]));
   if (has_any(flags, CallFlag::kChangesAnyFd)) forget_all();
-  if (request.number != SYS_sendmsg && request.number != SYS_sendmmsg) return;
+  if (!has_any(flags, CallFlag::kSendsFds)) return;
   // A descriptor that is on its way through a socket is seen in no process.
   for (auto& [fd, holders] : holders_) holders = Holders{.others = {}, .may_read = true};
 }

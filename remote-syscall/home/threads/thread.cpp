@@ -2,8 +2,6 @@
 
 #include <sys/syscall.h>
 
-#include "remote-syscall/cpu_answers.h"
-
 namespace drover {
 
 HomeThread::HomeThread(HollowThread& thread, HomeProcess& process)
@@ -52,7 +50,7 @@ Status HomeThread::exit() {
 }
 
 bool HomeThread::asks_for_cpu_time() const {
-  return call_.active() && tells_cpu_time(call_.request().number);
+  return call_.active() && call_.has_flag(CallFlag::kTellsCpuTime);
 }
 
 std::optional<int> HomeThread::uses_position_of() const {

@@ -44,18 +44,7 @@ std::optional<Error> UnwrittenOutput::loss() const {
 }
 
 int UnwrittenOutput::error_of(const CallRequest& request) const {
-  switch (request.number) {
-    case SYS_write:
-    case SYS_writev:
-    case SYS_pwrite64:
-    case SYS_pwritev:
-    case SYS_pwritev2:
-    case SYS_fsync:
-    case SYS_fdatasync:
-      return error_on(request.arguments[0]);
-    default:
-      return 0;
-  }
+  return request.has(CallFlag::kReportsWriteError) ? error_on(request.arguments[0]) : 0;
 }
 
 std::int64_t UnwrittenOutput::result_of(const CallRequest& request, std::int64_t result) {
@@ -66,8 +55,7 @@ std::int64_t UnwrittenOutput::result_of(const CallRequest& request, std::int64_t
     result = -error_on(first);
     note_closed(first, first);
   }
-  if ((request.number == SYS_dup2 || request.number == SYS_dup3) && first != second)
-    note_closed(second, second);
+  if (request.has(CallFlag::kChangesSecondFd) && first != second) note_closed(second, second);
   if (request.number == SYS_close_range && (request.arguments[2] & CLOSE_RANGE_CLOEXEC) == 0)
     note_closed(first, second);
   return result;
