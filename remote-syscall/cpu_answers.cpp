@@ -6,9 +6,9 @@
 #include <unistd.h>
 
 #include <algorithm>
-#include <cstring>
 
 #include "common/process/proc_status.h"
+#include "common/records.h"
 #include "remote-syscall/cpu_clock_id.h"
 
 namespace drover {
@@ -25,15 +25,6 @@ void add_to(Time& time, long Time::*part, std::int64_t units, std::uint64_t ns) 
   if (time.*part < units) return;
   time.*part -= units;
   ++time.tv_sec;
-}
-
-template <class T, class Change>
-void change_record(std::span<std::byte> data, Change change) {
-  T value;
-  if (data.size() < sizeof value) return;
-  std::memcpy(&value, data.data(), sizeof value);
-  change(value);
-  std::memcpy(data.data(), &value, sizeof value);
 }
 
 /// The unit of times(2), in nanoseconds.

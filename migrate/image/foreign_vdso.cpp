@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "common/process/memory/memory_map.h"
+#include "common/records.h"
 #include "common/sha256.h"
 
 namespace drover {
@@ -27,14 +28,6 @@ constexpr std::array<std::string_view, 6> kFunctions{"__vdso_clock_gettime", "__
 
 constexpr std::size_t kCallSize = 32;  // of the page, for each function
 constexpr std::size_t kJumpSize = sizeof kVdsoJump + sizeof(std::uint64_t);
-
-template <typename T>
-std::optional<T> record_at(ByteView bytes, std::uint64_t offset) {
-  T record;
-  if (offset > bytes.size() || bytes.size() - offset < sizeof record) return std::nullopt;
-  std::memcpy(&record, bytes.data() + offset, sizeof record);
-  return record;
-}
 
 /// The segments of a vDSO; none if it is no ELF file, or has more than a vDSO would: each of them
 /// may have to be read whole.

@@ -65,9 +65,9 @@ struct HomeProcess {
   std::function<bool()> gives_back_signals;
   const ForeignMemory* memory;
   SecureChannel* channel;
-  HomeFiles files;
-  HomeLimits limits;
-  HomeCpuTimers timers;
+  HomeFiles files{memory->pid()};
+  HomeLimits limits{memory->pid()};
+  HomeCpuTimers timers{*threads, *memory};
   std::array<KernelSigaction, kSignalCount> actions;
   CallCounters* counters;
   bool recalling = false;

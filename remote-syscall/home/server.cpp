@@ -1,7 +1,5 @@
 #include "remote-syscall/home/server.h"
 
-#include <sys/syscall.h>
-
 #include <algorithm>
 #include <functional>
 #include <iterator>
@@ -20,9 +18,6 @@ HomeServer::HomeServer(std::list<HollowThread>& threads, const ForeignMemory& me
                    [this] { return std::ranges::any_of(threads_, &HomeThread::gives_back); },
                .memory = &memory,
                .channel = &channel,
-               .files = HomeFiles(memory.pid()),
-               .limits = HomeLimits(memory.pid()),
-               .timers = HomeCpuTimers(memory.pid()),
                .actions = actions,
                .counters = &counters,
                .event = {}},
@@ -282,23 +277,6 @@ Status HomeServer::tell_of_changes() {
   return process_.limits.tell_changes(*process_.channel);
 }
 
-Status HomeServer::adopt_timers() {
-  timers_are_ours_ = true;
-  return process_.timers.adopt(*process_.threads, *process_.memory);
-}
-
-Status HomeServer::give_back_timers(const std::optional<CpuUsedMessage>& last) {
-  if (!std::exchange(timers_are_ours_, false)) return {};
-  if (last) process_.timers.told(*last);
-  process_.timers.charge(true);
-  return process_.timers.give_back(*process_.threads, *process_.memory);
-}
-
-Status HomeServer::give_back_timers_as_they_were() {
-  process_.timers.forget_away();
-  return give_back_timers({});
-}
-
 // A call under way that tells of CPU time is answered by what was charged before it (tell_own_cpu).
 void HomeServer::charge() {
   const bool asks = std::ranges::any_of(threads_, &HomeThread::asks_for_cpu_time);
@@ -307,7 +285,7 @@ void HomeServer::charge() {
 
 // In a stop nothing is used, and what was due before it comes after it.
 Status HomeServer::tend_timers() {
-  if (!timers_are_ours_ || process_.recalling || process_.event || process_.ending) return {};
+  if (process_.recalling || process_.event || process_.ending) return {};
   if (stop_begun()) return {};
   return process_.timers.tend(threads_, *process_.channel);
 }
@@ -374,13 +352,13 @@ Status HomeServer::attach(SecureChannel& channel) {
   process_.timers.begin_anew();
   told_of_stop_ = stop_begun();
   for (HomeThread& thread : threads_) thread.begin_anew();
-  return timers_are_ours_ ? Status{} : adopt_timers();
+  return process_.timers.adopt();
 }
 
 Status HomeServer::end_recall() {
   if (!process_.recalling) return {};
   process_.recalling = false;
-  if (!timers_are_ours_) DROVER_CHECK(adopt_timers());
+  DROVER_CHECK(process_.timers.adopt());
   for (HomeThread& thread : threads_) {
     // Also those that it blocks by now: what a handler blocks, the guest keeps until its end.
     for (const siginfo_t& info : std::exchange(thread.signals().untold(), {})) {

@@ -42,12 +42,14 @@ class HomeServer {
   /// `rest`. Nothing if none is.
   std::optional<std::chrono::milliseconds> time_until_park() const;
   /// Takes P's timers by CPU time over, which count both sides from now on: before anything else.
-  Status adopt_timers();
+  Status adopt_timers() { return process_.timers.adopt(); }
   /// Gives them back; `last` is what the body has used in all, if that is known. If P does not come
   /// home after all, `end_recall` takes them over again.
-  Status give_back_timers(const std::optional<CpuUsedMessage>& last);
+  Status give_back_timers(const std::optional<CpuUsedMessage>& last) {
+    return process_.timers.give_back(last);
+  }
   /// The same, as if nothing had ever been used away.
-  Status give_back_timers_as_they_were();
+  Status give_back_timers_as_they_were() { return process_.timers.give_back_as_they_were(); }
 
   /// Sees whether the body's mapped files and its credit still hold, if that is due (news.cpp).
   Status watch_files();
@@ -156,7 +158,6 @@ class HomeServer {
 
   HomeProcess process_;
   VforkChildren children_{process_};
-  bool timers_are_ours_ = false;
   std::list<HomeThread> threads_;  // of each of the process that has not ended
   bool told_of_stop_ = false;
   std::deque<Frame> postponed_;  // of a body that had not heard of the stop yet

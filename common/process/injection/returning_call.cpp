@@ -10,6 +10,7 @@
 
 #include "common/process/memory/memory_map.h"
 #include "common/process/time/schedule.h"
+#include "common/records.h"
 
 namespace drover {
 
@@ -52,17 +53,13 @@ Registers restarted(Registers r) {
 }
 
 Result<std::uint64_t> loaded_size(ByteView vdso) {
-  Elf64_Ehdr head{};
-  if (vdso.size() < sizeof head) return unexpected_state("the process's vDSO is too short");
-  std::memcpy(&head, vdso.data(), sizeof head);
+  const auto head = record_at<Elf64_Ehdr>(vdso);
+  if (!head) return unexpected_state("the process's vDSO is too short");
   std::uint64_t loaded = 0;
-  for (std::uint64_t i = 0; i < head.e_phnum; ++i) {
-    Elf64_Phdr part{};
-    const std::uint64_t at = head.e_phoff + i * sizeof part;
-    if (at > vdso.size() - sizeof part)
-      return unexpected_state("the process's vDSO is not an ELF file");
-    std::memcpy(&part, vdso.data() + at, sizeof part);
-    if (part.p_type == PT_LOAD) loaded = std::max(loaded, part.p_offset + part.p_filesz);
+  for (std::uint64_t i = 0; i < head->e_phnum; ++i) {
+    const auto part = record_at<Elf64_Phdr>(vdso, head->e_phoff + i * sizeof(Elf64_Phdr));
+    if (!part) return unexpected_state("the process's vDSO is not an ELF file");
+    if (part->p_type == PT_LOAD) loaded = std::max(loaded, part->p_offset + part->p_filesz);
   }
   if (loaded == 0 || loaded > vdso.size())
     return unexpected_state("the process's vDSO is not an ELF file");

@@ -3,11 +3,11 @@
 #include <sys/syscall.h>
 
 #include <cerrno>
-#include <cstring>
 #include <optional>
 
 #include "common/log.h"
 #include "common/process/interrupted/short_transfer.h"
+#include "common/records.h"
 
 namespace drover {
 namespace {
@@ -19,10 +19,7 @@ std::optional<SignalMask> wait_mask_of(const CallRequest& request) {
   if (!index) return std::nullopt;
   auto at = request.target_of(Relocation::kArgument + *index);
   if (at && row.arguments[*index].kind == ArgumentKind::kMaskPack) at = request.target_of(*at);
-  if (!at || *at + sizeof(SignalMask) > request.data.size()) return std::nullopt;
-  SignalMask mask = 0;
-  std::memcpy(&mask, request.data.data() + *at, sizeof mask);
-  return mask;
+  return at ? record_at<SignalMask>(request.data, *at) : std::nullopt;
 }
 
 bool transferred_a_part(const CallRequest& request, std::int64_t result) {

@@ -3,7 +3,7 @@
 #include <sys/signalfd.h>
 #include <sys/syscall.h>
 
-#include <cstring>
+#include "common/records.h"
 
 namespace drover {
 namespace {
@@ -12,11 +12,7 @@ namespace {
 template <class Record, class Use>
 void each_record(ByteView data, Use use) {
   if (data.size() % sizeof(Record) != 0) return;
-  for (; !data.empty(); data = data.subspan(sizeof(Record))) {
-    Record record;
-    std::memcpy(&record, data.data(), sizeof record);
-    use(record);
-  }
+  for (; !data.empty(); data = data.subspan(sizeof(Record))) use(*record_at<Record>(data));
 }
 
 }  // namespace

@@ -190,7 +190,7 @@ Status HomeCall::read_results(std::int64_t came_to, CallReply& reply) {
     at += piece.length;
   }
   process_->timers.after(call_.request, thread_->inner_tid(), call_.timer_change, reply.result,
-                         pieces_, out_);
+                         out_);
   reply.pieces = pieces_;
   reply.data = out_;
   return {};

@@ -68,7 +68,7 @@ class HomeCall {
     bool disturbed = false;            // by something that the program is not to see
     bool changes_descriptors = false;  // and is counted for that in the HomeProcess
     bool holds_position = false;       // the same
-    std::optional<TimerChange> timer_change;
+    std::optional<TimerSetting> timer_change;
   };
 
   bool find_room();

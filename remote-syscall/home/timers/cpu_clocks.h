@@ -1,0 +1,68 @@
+// The CPU clocks of a process that is away: what P uses, and what its guests report.
+#pragma once
+
+#include <map>
+
+#include "common/process/inner_ids.h"
+#include "remote-syscall/cpu_charge.h"
+#include "remote-syscall/cpu_clock_id.h"
+#include "remote-syscall/cpu_messages.h"
+
+namespace drover {
+
+/// What is told in pieces, by one guest after the other: each goes on where the last one ended, or
+/// begins anew.
+class ReportedCpuTime {
+ public:
+  void report(const CpuTime& used);
+  CpuTime total() const { return elsewhere_ + last_; }
+
+ private:
+  CpuTime elsewhere_;
+  CpuTime last_;
+};
+
+class HomeCpuClocks {
+ public:
+  /// The clocks, read at most once.
+  class Now {
+   public:
+    explicit Now(const HomeCpuClocks& clocks) : clocks_(&clocks) {}
+    /// As P's kernel has it.
+    std::uint64_t home(const CpuClockId& id);
+    /// Without what was charged to P.
+    std::uint64_t own(const CpuClockId& id);
+    std::uint64_t away(const CpuClockId& id) const;
+    std::uint64_t both(const CpuClockId& id) { return own(id) + away(id); }
+
+   private:
+    const HomeCpuClocks* clocks_;
+    std::map<std::int32_t, CpuTime> home_;
+  };
+
+  explicit HomeCpuClocks(pid_t pid) : pid_(pid), inner_(InnerIds::of(pid)), charge_(pid) {}
+
+  pid_t pid() const { return pid_; }
+  pid_t inner_pid() const { return inner_.pid; }
+  /// Threads are known here by their inner ids. 0: there is no such thread.
+  pid_t outer_id(std::int32_t tid) const;
+
+  /// What the body has used.
+  void told(const CpuUsedMessage& message);
+  /// Has that counted as P's.
+  void charge_all() { charge_.bring_up_to(process_.total()); }
+  CpuCharge& charge() { return charge_; }
+  const CpuTime& charged() const { return charge_.charged(); }
+  /// All of that is to count no more.
+  void forget_away();
+  void thread_ended(std::int32_t tid) { threads_.erase(tid); }
+
+ private:
+  pid_t pid_;
+  InnerIds inner_;
+  CpuCharge charge_;
+  ReportedCpuTime process_;
+  std::map<std::int32_t, ReportedCpuTime> threads_;
+};
+
+}  // namespace drover
