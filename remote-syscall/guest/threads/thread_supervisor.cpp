@@ -8,6 +8,7 @@
 #include <cstdint>
 #include <utility>
 
+#include "common/process/injection/injection.h"
 #include "common/process/threads/queued_signal.h"
 #include "remote-syscall/guest/memory/memory_of_calls.h"
 #include "remote-syscall/guest/shortcuts/remembered_answers.h"
@@ -23,6 +24,11 @@ bool is_futex_in_p(const Body& body, int number, const CallArguments& arguments)
       operation == FUTEX_REQUEUE || operation == FUTEX_CMP_REQUEUE || operation == FUTEX_WAKE_OP;
   const ForeignAddress word(arguments[0]);
   return number == SYS_futex && !has_second && body.has_at_home({word, word + 1});
+}
+
+ForeignRange pages_to_unmap(const CallArguments& a) {
+  const std::uint64_t length = (a[1] + kPageSize - 1) / kPageSize * kPageSize;
+  return {ForeignAddress(a[0]), ForeignAddress(a[0] + length)};
 }
 
 }  // namespace
@@ -234,6 +240,60 @@ Status ThreadSupervisor::return_from_call(std::int64_t result) {
     notification_.await_firm_wait();
   }
   return notification_.answer(result);
+}
+
+// A program inherits that SIGTRAP is ignored, but each trap of ours in P ends that
+// (force_sig_info_to_task in the kernel's kernel/signal.c).
+bool ThreadSupervisor::can_start_programs() const {
+  return home_.starts_programs() && body_.actions[SIGTRAP - 1].handler != kSigIgn;
+}
+
+Status ThreadSupervisor::clone(int number, const CallArguments& arguments) {
+  const auto child = WantedChild::of_call(number, arguments, body_);
+  if (!child) return creator_.begin(number, arguments);
+  if (!can_start_programs()) return control_.need_home(number);
+  DROVER_CHECK(shortcuts_.before_forwarding({number, arguments, thread_}));
+  return child->is_by_fork() ? fork_.ask(number, *child) : vfork_.ask(number, *child);
+}
+
+// If it succeeds, no reply comes and the body is discarded: so nothing may be left here that the
+// new program, or others, would get.
+Status ThreadSupervisor::exec(int number, const CallArguments& arguments) {
+  const bool leaves_nothing = body_.threads.size() == 1 && signals_.undelivered().empty() &&
+                              !ends_in_memory_at_home(body_, thread_);
+  if (!can_start_programs() || !leaves_nothing) return control_.need_home(number);
+  DROVER_CHECK(cpu_.tell());
+  DROVER_CHECK(shortcuts_.tell_counts());
+  return forward(number, arguments);
+}
+
+// munmap(2) of memory that stays home: P unmaps it, then the body unmaps what stands in for it. A
+// worker of a pool does that with its semaphores before it exits, and would come home only to end.
+// Only one whole mapping, which is how they are unmapped as a rule.
+bool ThreadSupervisor::can_unmap_in_p(int number, const CallArguments& arguments) const {
+  if (number != SYS_munmap || home_.protocol() < kFirstWithShortcuts) return false;
+  const ForeignRange range = pages_to_unmap(arguments);
+  return std::ranges::count(body_.stays_home, range) > 0 &&
+         std::ranges::none_of(body_.locked, [&](ForeignRange r) { return r.overlaps(range); });
+}
+
+Status ThreadSupervisor::unmap_in_p(const CallArguments& arguments) {
+  arguments_ = arguments;
+  call_.set_plain(SYS_munmap, arguments);
+  DROVER_CHECK(shortcuts_.before_forwarding({SYS_munmap, arguments, thread_}));
+  return call_.send();
+}
+
+// If another thread has unmapped it meanwhile, the place may be something else's by now.
+Status ThreadSupervisor::unmap_here() {
+  const ForeignRange range = pages_to_unmap(arguments_);
+  if (std::erase(body_.stays_home, range) == 0) return return_from_call(0);
+  DROVER_CHECK(control_.stop_in_call(0));
+  if (state_.gone()) return {};
+  DROVER_TRY(Injection injection, Injection::trapping(thread_.thread, body_.scratch));
+  DROVER_CHECK(injection.call("munmap", SYS_munmap, {range.start.value(), range.size()}));
+  DROVER_CHECK(injection.end());
+  return control_.run();
 }
 
 // The body's kernel executes these calls, after what they change has been noted.

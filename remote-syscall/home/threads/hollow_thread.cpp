@@ -21,6 +21,10 @@ bool is_fault(const siginfo_t& info) {
   return is_kind && info.si_code > 0;
 }
 
+bool is_raised_by_run(const siginfo_t& info) {
+  return is_fault(info) || (info.si_signo == SIGTRAP && info.si_code > 0);
+}
+
 }  // namespace
 
 bool has_ended(pid_t pid) {
@@ -126,47 +130,104 @@ Result<std::optional<std::int64_t>> HollowThread::call(CallRequest& request) {
 
 Result<MemoryAccessed::End> HollowThread::execute(Instruction& instruction) {
   using End = MemoryAccessed::End;
-  constexpr std::chrono::seconds kDiskPatience{2};
   if (state_ != State::kStopped || in_group_stop_) return End::kNotYet;
   DROVER_TRY(const SignalMask mask, thread_.signal_mask());
   const bool blocks_traps = (mask & signal_bit(SIGTRAP)) != 0;
   DROVER_TRY(const bool would_show, blocks_traps ? step_would_show(tid()) : false);
   if (would_show) return End::kGoHome;
   const ForeignAddress at = scratch_.borrowed_instruction();
-  DROVER_CHECK(memory_->write(at, instruction.code));
-  Registers r = instruction.registers;
-  r.rip = at.value();
-  r.orig_rax = static_cast<std::uint64_t>(-1);
   DROVER_CHECK(thread_.set_extended_state(instruction.extended_state));
-  DROVER_CHECK(thread_.set_registers(r));
-  at_signal_ = false;
+  DROVER_CHECK(load_borrowed(instruction.code, instruction.registers));
   DROVER_CHECK(thread_.step_without_calls());
-  DROVER_TRY(std::optional<Stop> stop, thread_.wait_within(kDiskPatience));
-  const bool waits = !stop;  // for a page that does not come
-  if (waits) {
-    DROVER_CHECK(thread_.interrupt());
-    DROVER_TRY(stop, thread_.wait_for_stop());
-  }
-  if (stop->kind == Stop::Kind::kSyscall) return call_in_access();
+  bool is_stuck = false;
+  DROVER_TRY(const Stop stop, await_borrowed(is_stuck));
   siginfo_t info{};
-  if (stop->kind == Stop::Kind::kSignal) {
+  if (stop.kind == Stop::Kind::kSignal) {
     DROVER_TRY(info, thread_.signal_info());
   }
-  if (stop->signal == SIGTRAP && info.si_code == TRAP_TRACE) {
+  if (stop.signal == SIGTRAP && info.si_code == TRAP_TRACE) {
     if (blocks_traps) DROVER_CHECK(thread_.set_signal_mask(mask));  // the step has unblocked it
-    DROVER_TRY(r, thread_.registers());
+    DROVER_TRY(Registers r, thread_.registers());
     r.rip = instruction.registers.rip + (r.rip - at.value());
     instruction.registers = r;
     DROVER_TRY(instruction.extended_state, thread_.extended_state());
     DROVER_CHECK(to_pause_loop());
     return End::kDone;
   }
-  if (!stop->gone()) DROVER_CHECK(to_pause_loop());
-  if (waits || is_fault(info)) return End::kGoHome;
+  if (!stop.gone()) DROVER_CHECK(to_pause_loop());
+  if (is_stuck || is_fault(info)) return End::kGoHome;
   // As it comes to one that rests.
   state_ = State::kParked;
-  DROVER_CHECK(handle(*stop));
+  DROVER_CHECK(handle(stop));
   return End::kNotYet;
+}
+
+// Wherever it stops, what it has done is done: the body goes on from there, and comes upon an
+// instruction that has faulted here as the first of its next run.
+Result<MemoryAccessed::End> HollowThread::execute_run(ByteView code, Registers& registers) {
+  using End = MemoryAccessed::End;
+  if (state_ != State::kStopped || in_group_stop_) return End::kNotYet;
+  DROVER_TRY(const SignalMask mask, thread_.signal_mask());
+  const bool blocks_traps = (mask & signal_bit(SIGTRAP)) != 0;
+  DROVER_TRY(const bool would_show, blocks_traps ? step_would_show(tid()) : false);
+  if (would_show) return End::kGoHome;
+  DROVER_CHECK(load_borrowed(code, registers));
+  bool is_stuck = false;
+  DROVER_TRY(const Stop stop, run_to_stop(is_stuck));
+  siginfo_t info{};
+  if (stop.kind == Stop::Kind::kSignal) {
+    DROVER_TRY(info, thread_.signal_info());
+  }
+  const bool by_itself = is_raised_by_run(info);
+  Registers r{};
+  if (!stop.gone()) {
+    DROVER_TRY(r, thread_.registers());
+    r.rip -= scratch_.borrowed_instruction().value();
+    if (by_itself) DROVER_CHECK(thread_.set_signal_mask(mask));  // which that has unblocked
+    DROVER_CHECK(to_pause_loop());
+  }
+  if (!by_itself && !stop.by_event()) {
+    state_ = State::kParked;  // as it comes to one that rests
+    DROVER_CHECK(handle(stop));
+  }
+  if (r.rip == 0) return by_itself || is_stuck ? End::kGoHome : End::kNotYet;
+  registers = r;
+  return End::kDone;
+}
+
+// An event is reported before a trap or fault that has been raised already, which is not to be
+// left for whatever the thread does next. If the process is being stopped, it takes part when it
+// is parked.
+Result<Stop> HollowThread::run_to_stop(bool& is_stuck) {
+  for (;;) {
+    DROVER_CHECK(thread_.resume_without_calls());
+    DROVER_TRY(const Stop stop, await_borrowed(is_stuck));
+    if (!stop.by_event()) return stop;
+    in_group_stop_ = stop.kind == Stop::Kind::kGroupStop;
+    DROVER_TRY(const bool has_raised, fault_waits(tid()));
+    if (!has_raised) return stop;
+  }
+}
+
+Status HollowThread::load_borrowed(ByteView code, Registers r) {
+  DROVER_CHECK(memory_->write(scratch_.borrowed_instruction(), code));
+  r.rip = scratch_.borrowed_instruction().value();
+  r.orig_rax = static_cast<std::uint64_t>(-1);
+  at_signal_ = false;
+  return thread_.set_registers(r);
+}
+
+Result<Stop> HollowThread::await_borrowed(bool& is_stuck) {
+  constexpr std::chrono::seconds kDiskPatience{2};
+  DROVER_TRY(std::optional<Stop> stop, thread_.wait_within(kDiskPatience));
+  if (!stop) {  // it waits for a page that does not come
+    is_stuck = true;
+    DROVER_CHECK(thread_.interrupt());
+    DROVER_TRY(stop, thread_.wait_for_stop());
+  }
+  // P could execute a set-user-ID program by it, and would still be the guest's to command.
+  if (stop->kind == Stop::Kind::kSyscall) return malformed("memory access: it makes a system call");
+  return *stop;
 }
 
 Status HollowThread::set_up(CallRequest& request) {

@@ -155,7 +155,8 @@ class HollowThread {
   Status resume();
   Status on_call_stop();
   Result<Stop> run_to_stop(bool& is_stuck);
-  static Error call_in_access();
+  Status load_borrowed(ByteView code, Registers registers);
+  Result<Stop> await_borrowed(bool& is_stuck);
 
   TracedThread thread_;
   InnerIds inner_;
