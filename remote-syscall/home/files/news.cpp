@@ -1,9 +1,8 @@
-// A body works with copies of what is at home, and with credit. Before it learns anything that may
-// tell of others, and now and then, home makes sure that these still hold.
+#include "remote-syscall/home/files/news.h"
+
 #include <utility>
 
 #include "common/net/tls_socket.h"
-#include "remote-syscall/home/server.h"
 
 namespace drover {
 namespace {
@@ -26,21 +25,21 @@ Result<bool> HomeProcess::before_news() {
   return halt_if_stale(*this, FileHolder::Scope::kData);
 }
 
-Status HomeServer::watch_files() {
+Status FileWatch::look() {
   const auto now = std::chrono::steady_clock::now();
-  if (now < files_watched_ + kAnswerLifetime || process_.ending) return {};
+  if (now < looked_ + kAnswerLifetime || process_.ending) return {};
   // A homecoming that has failed is tried again from here.
   constexpr std::chrono::seconds kPauseWhenHalted{1};
-  files_watched_ = process_.is_halted ? now + kPauseWhenHalted : now;
+  looked_ = process_.is_halted ? now + kPauseWhenHalted : now;
   DROVER_CHECK(process_.writes.look(*process_.channel));
   DROVER_CHECK(may_run());
   return {};
 }
 
-Result<bool> HomeServer::may_run() { return halt_if_stale(process_, FileHolder::Scope::kAll); }
+Result<bool> FileWatch::may_run() { return halt_if_stale(process_, FileHolder::Scope::kAll); }
 
-std::chrono::milliseconds HomeServer::time_until_watch() const {
-  return time_left(files_watched_ + kAnswerLifetime);
+std::chrono::milliseconds FileWatch::time_until_look() const {
+  return time_left(looked_ + kAnswerLifetime);
 }
 
 }  // namespace drover

@@ -1,11 +1,6 @@
-// A stop of the whole process by a signal, while it is away. P's threads take part in it by
-// themselves (hollow_thread.h). Once all of them have, the body is told to stand still, and when P
-// goes on, so does the body, after it has been told of the signals that have come meanwhile. What
-// the body said before it heard of the stop, it said a little late: that waits for the end of the
-// stop.
-#include <algorithm>
+#include "remote-syscall/home/signals/group_stop.h"
 
-#include "remote-syscall/home/server.h"
+#include <algorithm>
 
 namespace drover {
 namespace {
@@ -24,32 +19,24 @@ bool only_tells_offsets(const Frame& frame) {
 
 }  // namespace
 
-bool HomeServer::stop_begun() const {
-  return std::ranges::any_of(*process_.threads, &HollowThread::in_group_stop);
-}
-
-Status HomeServer::follow_stop() {
+Status GroupStop::follow(const NoticeEnd& notice_end) {
   if (process_.recalling || process_.ending) return {};
-  if (!stop_begun()) {
-    if (told_of_stop_ || !postponed_.empty()) return tell_of_end_of_stop();
-    for (HomeThread& thread : threads_) DROVER_CHECK(thread.mirror().end_unblocking());
+  if (!threads_.stop_begun()) {
+    if (told_ || !postponed_.empty()) return tell_of_end(notice_end);
+    for (HomeThread& thread : threads_.all()) DROVER_CHECK(thread.mirror().end_unblocking());
     return {};
   }
   const bool complete = std::ranges::all_of(*process_.threads, &HollowThread::has_joined_stop);
-  return complete && !told_of_stop_ ? tell_of_stop() : Status{};
-}
-
-Status HomeServer::tell_of_stop() {
-  if (process_.event) return {};
-  told_of_stop_ = true;
+  if (!complete || process_.event || std::exchange(told_, true)) return {};
   return process_.channel->send(type(FrameType::kStop), {});
 }
 
-Status HomeServer::tell_of_end_of_stop() {
-  for (HomeThread& thread : threads_) DROVER_CHECK(thread.mirror().continue_after_stop());
+Status GroupStop::tell_of_end(const NoticeEnd& notice_end) {
+  for (HomeThread& thread : threads_.all()) DROVER_CHECK(thread.mirror().continue_after_stop());
   DROVER_CHECK(notice_end());
-  if (process_.ending || stop_begun()) return {};  // one of those signals has ended it, or stops it
-  if (std::exchange(told_of_stop_, false)) {
+  if (process_.ending || threads_.stop_begun())
+    return {};  // one of those signals has ended it, or stops it
+  if (std::exchange(told_, false)) {
     DROVER_TRY(const bool may_run, process_.before_news());
     if (may_run) DROVER_CHECK(process_.channel->send(type(FrameType::kContinue), {}));
   }
@@ -57,13 +44,13 @@ Status HomeServer::tell_of_end_of_stop() {
   return notice_end();
 }
 
-bool HomeServer::waits_for_end_of_stop(const Frame& frame) const {
+bool GroupStop::holds_back(const Frame& frame) const {
   if (process_.recalling || process_.ending) return false;
   if (frame.type == type(FrameType::kFatal)) return false;  // nothing waits any more
-  return !postponed_.empty() || (stop_begun() && !only_tells_offsets(frame));
+  return !postponed_.empty() || (threads_.stop_begun() && !only_tells_offsets(frame));
 }
 
-Status HomeServer::postpone(const Frame& frame) {
+Status GroupStop::postpone(const Frame& frame) {
   postponed_bytes_ += sizeof frame + frame.payload.size();
   if (postponed_bytes_ > kMostPostponed)
     return malformed("the remote process keeps running although it should be stopped");
@@ -72,11 +59,12 @@ Status HomeServer::postpone(const Frame& frame) {
 }
 
 // But not beyond the next stop.
-Status HomeServer::serve_postponed() {
-  while (!postponed_.empty() && !process_.ending && (process_.recalling || !stop_begun())) {
+Status GroupStop::serve_postponed() {
+  while (!postponed_.empty() && !process_.ending &&
+         (process_.recalling || !threads_.stop_begun())) {
     const Frame frame = std::move(postponed_.front());
     postponed_.pop_front();
-    DROVER_CHECK(serve_after_writes(frame));
+    DROVER_CHECK(barrier_.on_frame(frame));
   }
   if (postponed_.empty()) postponed_bytes_ = 0;
   return {};
