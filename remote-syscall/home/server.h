@@ -45,9 +45,8 @@ class HomeServer {
   /// Takes one frame of the running body's.
   Status on_frame(const Frame& frame);
   /// Takes up what has happened to P. To be called whenever a child of ours may have changed.
-  Status look() { return look(/*child_signalled=*/true); }
-  /// The same for who takes SIGCHLD: the kernel is asked only if one has come since the last look.
-  Status look(bool child_signalled);
+  /// Who takes SIGCHLD says whether one has come since the last look: else the kernel is not asked.
+  Status look(bool child_signalled = true);
 
   /// Tells the guest what others have changed of P. To be called now and then.
   Status tell_of_changes();

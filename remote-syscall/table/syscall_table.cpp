@@ -442,12 +442,6 @@ bool call_has(int number, const CallArguments& arguments, CallFlag wanted) {
   return has_any(flags_of_call(number, arguments), wanted);
 }
 
-Effect effect_of_call(int number, const CallArguments& arguments) {
-  const CallFlag flags = flags_of_call(number, arguments);
-  if (has_any(flags, kNoEffect)) return Effect::kNone;
-  return has_any(flags, kNoEffectOnRegular) ? Effect::kNoneOnRegular : Effect::kSome;
-}
-
 const Argument* resolve_argument(const Syscall& row, std::size_t index,
                                  const CallArguments& arguments, Argument& storage) {
   const Argument& argument = row.arguments[index];

@@ -251,13 +251,6 @@ struct Exception {
   constexpr std::span<const Condition> all() const { return {conditions.data(), count}; }
 };
 
-/// Whether it makes a difference, besides to its caller's memory, that a call has been made.
-enum class Effect : std::uint8_t {
-  kSome,           ///< it does, or may
-  kNone,           ///< nobody can tell
-  kNoneOnRegular,  ///< nobody can tell, if its first argument is the descriptor of a regular file
-};
-
 /// A row of the table. `arguments` says nothing for classes that never marshal.
 struct Syscall {
   enum LookupKind : std::uint8_t { kStat, kStatx, kAccess, kReadLink, kOpen, kGetCwd };
@@ -299,9 +292,6 @@ CallClass classify_call(int number, const CallArguments& arguments, std::int32_t
 CallFlag flags_of_call(int number, const CallArguments& arguments);
 /// Whether any of `wanted` is among them.
 bool call_has(int number, const CallArguments& arguments, CallFlag wanted);
-
-/// What these flags say of its effect.
-Effect effect_of_call(int number, const CallArguments& arguments);
 
 /// How argument `index` travels when the arguments are these: kChosen resolved. Nothing if the
 /// choice is not one that can be marshalled (an unknown ioctl).

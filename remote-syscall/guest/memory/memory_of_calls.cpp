@@ -23,19 +23,10 @@ ForeignRange bytes_at(std::uint64_t address, std::uint64_t length) {
 
 ForeignRange range_of_use(const AddressUse& use, const CallArguments& arguments) {
   const ArgumentLength& length = use.length;
-  const std::uint64_t address = arguments[use.argument], value = arguments[length.argument];
-  switch (length.source) {
-    case ArgumentLength::kSize:
-      return bytes_at(address, value);
-    case ArgumentLength::kUnsigned:
-      return bytes_at(address, std::uint64_t{length.unit} * static_cast<std::uint32_t>(value));
-    case ArgumentLength::kNodeMask:
-      return bytes_at(address, (value + 62) / 64 * 8);
-    case ArgumentLength::kPages:
-      return bytes_at(address, (value + kPageSize - 1) / kPageSize);
-    default:
-      return bytes_at(address, length.fixed);
-  }
+  // A mapping may be larger than any buffer, at whose limit `bytes` stops counting.
+  const bool is_size = length.source == ArgumentLength::kSize;
+  return bytes_at(arguments[use.argument],
+                  is_size ? arguments[length.argument] : length.bytes(arguments));
 }
 
 bool any_overlaps(const std::vector<ForeignRange>& ranges, ForeignRange range) {

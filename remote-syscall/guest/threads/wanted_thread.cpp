@@ -13,14 +13,15 @@ constexpr std::uint64_t kNeeded = CLONE_VM | CLONE_FS | CLONE_FILES | CLONE_SIGH
 constexpr std::uint64_t kPossible = kNeeded | CLONE_SYSVSEM | CLONE_SETTLS | CLONE_PARENT_SETTID |
                                     CLONE_CHILD_SETTID | CLONE_CHILD_CLEARTID;
 
-/// The arguments of clone3(2); none if the structure is longer than what we know, or cannot be
-/// read.
+/// The arguments of clone3(2); none if the structure is longer than what we know, cannot be
+/// read, or has half of a stack.
 std::optional<clone_args> read_arguments(const ForeignMemory& memory, std::uint64_t at,
                                          std::uint64_t size) {
   clone_args arguments{};
   if (size < CLONE_ARGS_SIZE_VER0 || size > sizeof arguments) return std::nullopt;
   const auto bytes = std::as_writable_bytes(std::span(&arguments, 1)).first(size);
   if (!memory.read(ForeignAddress(at), bytes)) return std::nullopt;
+  if ((arguments.stack == 0) != (arguments.stack_size == 0)) return std::nullopt;
   return arguments;
 }
 
@@ -46,7 +47,6 @@ std::optional<WantedThread> WantedThread::of_call(int number, const CallArgument
     return std::nullopt;
   }
   if (given->exit_signal != 0 || given->set_tid_size != 0) return std::nullopt;
-  if (number == SYS_clone3 && (given->stack == 0) != (given->stack_size == 0)) return std::nullopt;
   WantedThread wanted;
   wanted.stack_pointer = given->stack + given->stack_size;
   wanted.clear_child_tid = (given->flags & CLONE_CHILD_CLEARTID) != 0 ? given->child_tid : 0;

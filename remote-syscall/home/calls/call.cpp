@@ -56,6 +56,21 @@ bool opened_own_memory(pid_t process, std::int64_t fd) {
   return false;
 }
 
+Status read_returned(const CallRequest& request, std::int64_t result, const ForeignMemory& memory,
+                     ForeignAddress room, CallReply& reply, Bytes& data) {
+  ScratchReader reader(memory);
+  DROVER_TRY(const std::size_t total,
+             pieces_to_return(request, result, reader, room, reply.pieces));
+  data.resize(total);
+  std::size_t at = 0;
+  for (const Piece& piece : reply.pieces) {
+    DROVER_CHECK(memory.read(room + piece.offset, std::span(data).subspan(at, piece.length)));
+    at += piece.length;
+  }
+  reply.data = data;
+  return {};
+}
+
 Status HomeCall::accept(std::uint64_t sequence) {
   if (call_.active) return malformed("system call from a thread that is already in one");
   if (sequence <= call_.sequence) return malformed("duplicate system call");
@@ -129,7 +144,11 @@ Status HomeCall::reply(CallEnd end, std::int64_t result, std::optional<std::int6
   CallReply reply;
   reply.result = result;
   const bool began = came_to && *came_to != kErestartnointr;
-  if (began) DROVER_CHECK(read_results(*came_to, reply));
+  if (began) {
+    DROVER_CHECK(read_returned(call_.request, *came_to, *process_->memory, room_, reply, out_));
+    process_->timers.after(call_.request, thread_->inner_tid(), call_.timer_change, reply.result,
+                           out_);
+  }
   if (began && *came_to != kErestartRestartblock) process_->rooms.take_back(thread_->tid());
   if (began && *came_to == 0) DROVER_CHECK(tell_of_changes());
   if (end == CallEnd::kInterrupted) parking_->stop_awaiting_call();
@@ -141,11 +160,10 @@ Status HomeCall::reply(CallEnd end, std::int64_t result, std::optional<std::int6
 Status HomeCall::reply_with_output(std::int64_t result) {
   CallReply reply;
   reply.result = result;
-  pieces_.clear();
   if (!out_.empty()) {
-    pieces_.push_back({call_.request.outs.front().offset, static_cast<std::uint32_t>(out_.size())});
+    reply.pieces.push_back(
+        {call_.request.outs.front().offset, static_cast<std::uint32_t>(out_.size())});
   }
-  reply.pieces = pieces_;
   reply.data = out_;
   ++process_->counters->calls[call_.request.number].served;
   parking_->stop_awaiting_call();
@@ -176,33 +194,13 @@ bool HomeCall::is_disturbed(std::int64_t result) const {
          transfers_wait(process_->memory->pid(), static_cast<int>(request.arguments[0]));
 }
 
-/// Puts into the reply what the call has written into P's scratch.
-Status HomeCall::read_results(std::int64_t came_to, CallReply& reply) {
-  ScratchReader reader(*process_->memory);
-  const ForeignAddress data = room_;
-  DROVER_TRY(const std::size_t total,
-             pieces_to_return(call_.request, came_to, reader, data, pieces_));
-  out_.resize(total);
-  std::size_t at = 0;
-  for (const Piece& piece : pieces_) {
-    DROVER_CHECK(
-        process_->memory->read(data + piece.offset, std::span(out_).subspan(at, piece.length)));
-    at += piece.length;
-  }
-  process_->timers.after(call_.request, thread_->inner_tid(), call_.timer_change, reply.result,
-                         out_);
-  reply.pieces = pieces_;
-  reply.data = out_;
-  return {};
-}
-
 /// The call has succeeded: tells the guest what the body is to follow.
 Status HomeCall::tell_of_changes() {
   SecureChannel& channel = *process_->channel;
   if (call_.timer_change) DROVER_CHECK(process_->timers.tell(channel));
   if (has_flag(CallFlag::kChangesLimits)) DROVER_CHECK(process_->limits.tell_changes(channel));
   if (!has_flag(CallFlag::kChangesSchedule)) return {};
-  return HomeSchedules::tell(call_.request, thread_->inner_tid(), *process_->threads, channel);
+  return tell_schedules(call_.request, thread_->inner_tid(), *process_->threads, channel);
 }
 
 /// Changes a reply so that the thread stands still with it. Not one that the guest has to act on,

@@ -3,7 +3,6 @@
 
 #include <cstdint>
 #include <optional>
-#include <vector>
 
 #include "common/result.h"
 #include "common/wire.h"
@@ -18,6 +17,10 @@ namespace drover {
 
 /// Whether a descriptor of a process is a view of its own memory: only home has the truth of that.
 bool opened_own_memory(pid_t process, std::int64_t fd);
+
+/// Puts into the reply what a call has written into its room in P. The bytes are kept in `data`.
+Status read_returned(const CallRequest& request, std::int64_t result, const ForeignMemory& memory,
+                     ForeignAddress room, CallReply& reply, Bytes& data);
 
 class HomeCall {
  public:
@@ -73,7 +76,6 @@ class HomeCall {
 
   bool find_room();
   bool is_disturbed(std::int64_t result) const;
-  Status read_results(std::int64_t came_to, CallReply& reply);
   Status tell_of_changes();
   void hold(CallEnd& end, CallReply& reply) const;
   Status send_reply(CallEnd end, CallReply& reply);
@@ -86,7 +88,6 @@ class HomeCall {
   ForeignAddress room_;       // in P, of the buffers of the call that was started last
   bool signal_told_ = false;  // since it was started
   Bytes out_;                 // reused: contents of a reply
-  std::vector<Piece> pieces_;
 };
 
 }  // namespace drover

@@ -6,17 +6,14 @@
 namespace drover {
 namespace {
 
-constexpr std::uint64_t kDefault = 0;
-constexpr std::uint64_t kIgnore = 1;
-
 bool is_ignored(int signal, const KernelSigaction& action) {
-  return action.handler == kIgnore ||
-         (action.handler == kDefault && default_action(signal) == DefaultAction::kIgnore);
+  return action.handler == kSigIgn ||
+         (action.handler == kSigDfl && default_action(signal) == DefaultAction::kIgnore);
 }
 
 /// Whether children that end are never waited for (wait(2)).
 bool forgets_children(const KernelSigaction& action) {
-  return action.handler == kIgnore || (action.flags & SA_NOCLDWAIT) != 0;
+  return action.handler == kSigIgn || (action.flags & SA_NOCLDWAIT) != 0;
 }
 
 }  // namespace
@@ -31,9 +28,8 @@ Status Effects::call_begins(HollowThread& thread, const CallRequest& request, bo
                             const std::function<bool()>& on_regular) {
   if (watching()) {
     if (!goes_on) have_called_.insert(thread.inner_tid());
-    const Effect effect = effect_of_call(request.number, request.arguments);
-    const bool harmless =
-        effect == Effect::kNone || (effect == Effect::kNoneOnRegular && on_regular());
+    const bool harmless = request.has(CallFlag::kNoEffect) ||
+                          (request.has(CallFlag::kNoEffectOnRegular) && on_regular());
     if (!harmless) happened(std::string(syscall_name(request.number)));
   }
   return first_ && before_call_ ? before_call_(thread) : Status{};
@@ -52,7 +48,7 @@ void Effects::signal_ignored(int signal) {
 // A stop and its end leave no trace in a program that knew of it neither then nor when it left.
 void Effects::stops(int signal) {
   if (!watching()) return;
-  const bool by_default = actions_[static_cast<std::size_t>(signal - 1)].handler == kDefault;
+  const bool by_default = actions_[static_cast<std::size_t>(signal - 1)].handler == kSigDfl;
   if (!by_default || (blocked_ & signal_bit(signal)) != 0) {
     happened("signal " + std::to_string(signal));
   }

@@ -21,17 +21,6 @@ using ChildEnd = ChildReply::End;
 /// A child that makes no call for so long is looked at for signals.
 constexpr std::chrono::milliseconds kQuietChild{100};
 
-class RoomReader final : public MemoryReader {
- public:
-  explicit RoomReader(const HomeProcess& process) : process_(process) {}
-  Result<std::size_t> read(ForeignAddress from, std::span<std::byte> into) override {
-    return process_.memory->read_some(from, into);
-  }
-
- private:
-  const HomeProcess& process_;
-};
-
 }  // namespace
 
 // Without CLONE_VFORK: the parent's thread is to take signals, and may have to come home.
@@ -221,13 +210,8 @@ Status VforkChildren::reply(Child& child, ChildEnd end, std::int64_t result) {
   if (began) ++process_->counters->calls[call->number].served;
   Bytes data;
   if (began && (end == ChildEnd::kDone || end == ChildEnd::kHeld)) {
-    RoomReader reader(*process_);
-    const ForeignAddress room = child.hollow.room();
-    DROVER_CHECK(pieces_to_return(*call, result, reader, room, message.reply.pieces));
-    for (const Piece& piece : message.reply.pieces) {
-      data.resize(data.size() + piece.length);
-      DROVER_CHECK(process_->memory->read(room + piece.offset, std::span(data).last(piece.length)));
-    }
+    DROVER_CHECK(
+        read_returned(*call, result, *process_->memory, child.hollow.room(), message.reply, data));
   }
   DROVER_CHECK(process_->before_news());
   return process_->channel->send(type(FrameType::kChildReply), message.encode_head(), data);

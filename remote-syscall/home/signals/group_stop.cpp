@@ -34,8 +34,8 @@ Status GroupStop::follow(const NoticeEnd& notice_end) {
 Status GroupStop::tell_of_end(const NoticeEnd& notice_end) {
   for (HomeThread& thread : threads_.all()) DROVER_CHECK(thread.mirror().continue_after_stop());
   DROVER_CHECK(notice_end());
-  if (process_.ending || threads_.stop_begun())
-    return {};  // one of those signals has ended it, or stops it
+  // One of those signals may have ended it, or stop it.
+  if (process_.ending || threads_.stop_begun()) return {};
   if (std::exchange(told_, false)) {
     DROVER_TRY(const bool may_run, process_.before_news());
     if (may_run) DROVER_CHECK(process_.channel->send(type(FrameType::kContinue), {}));

@@ -7,8 +7,8 @@
 
 namespace drover {
 
-Status HomeSchedules::tell(const CallRequest& request, pid_t caller,
-                           const std::list<HollowThread>& threads, SecureChannel& channel) {
+Status tell_schedules(const CallRequest& request, pid_t caller,
+                      const std::list<HollowThread>& threads, SecureChannel& channel) {
   const bool one = request.number != SYS_setpriority || request.arguments[0] == PRIO_PROCESS;
   const auto named =
       static_cast<pid_t>(request.arguments[request.number == SYS_setpriority ? 1 : 0]);

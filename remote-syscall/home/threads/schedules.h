@@ -3,7 +3,6 @@
 #pragma once
 
 #include <list>
-#include <map>
 
 #include "common/net/secure_channel.h"
 #include "common/process/time/schedule.h"
@@ -12,12 +11,9 @@
 
 namespace drover {
 
-class HomeSchedules {
- public:
-  /// Thread `caller` has made a call with CallFlag::kChangesSchedule: tells the guest of the
-  /// threads that it concerns.
-  static Status tell(const CallRequest& request, pid_t caller,
-                     const std::list<HollowThread>& threads, SecureChannel& channel);
-};
+/// Thread `caller` has made a call with CallFlag::kChangesSchedule: tells the guest of the
+/// threads that it concerns.
+Status tell_schedules(const CallRequest& request, pid_t caller,
+                      const std::list<HollowThread>& threads, SecureChannel& channel);
 
 }  // namespace drover

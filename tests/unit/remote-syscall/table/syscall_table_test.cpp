@@ -388,6 +388,14 @@ TEST(SyscallTable, LengthsAreTakenFromValues) {
   }
 }
 
+enum class Effect { kSome, kNone, kNoneOnRegular };
+
+Effect effect_of_call(int number, const CallArguments& arguments) {
+  if (call_has(number, arguments, CallFlag::kNoEffect)) return Effect::kNone;
+  return call_has(number, arguments, CallFlag::kNoEffectOnRegular) ? Effect::kNoneOnRegular
+                                                                   : Effect::kSome;
+}
+
 Effect effect_of(const char* name, CallArguments arguments = {}) {
   return effect_of_call(syscall_number(name), arguments);
 }
