@@ -15,17 +15,23 @@ int main(int argc, char** argv) {
     for (const auto point : drover::kFaultPoints) std::cout << point << '\n';
     return 0;
   }
+  if (argc > 1 && std::string_view(argv[1]) == "--list-transitions") {
+    std::cout << drover::DeputyState::transitions();
+    return 0;
+  }
   // First: an older migrated gives none, and the number would soon be another file's.
-  drover::KnownDigests digests{drover::OwnedFd{drover::KnownDigests::kDescriptor}};
-  drover::OrderTable orders{drover::OwnedFd{drover::OrderTable::kDescriptor}};
-  auto debug = drover::DebugFollower::inherited();
+  drover::Deputy::Node home{
+      argc > 1 ? argv[1] : "home",
+      drover::KnownDigests{drover::OwnedFd{drover::KnownDigests::kDescriptor}},
+      drover::OrderTable{drover::OwnedFd{drover::OrderTable::kDescriptor}},
+      drover::DebugFollower::inherited()};
   drover::HomeLookAhead::make_room_for_files();
   drover::log_init("deputy", drover::LogLevel::kInfo);
   prctl(PR_SET_DUMPABLE, 0);
   constexpr int kControl = 3;
   drover::reuse_freed_memory();
   drover::warm_up_tls(kControl, drover::ChannelRole::kDialler);
-  drover::Deputy deputy(drover::LocalSocket(drover::OwnedFd(kControl)), argc > 1 ? argv[1] : "home",
-                        std::move(digests), std::move(orders), std::move(debug));
+  drover::LinkClock clock;
+  drover::Deputy deputy(drover::LocalSocket(drover::OwnedFd(kControl)), std::move(home), clock);
   return deputy.run();
 }

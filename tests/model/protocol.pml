@@ -59,6 +59,9 @@
 #endif
 #define COMMIT_PATIENCE 1
 #define RUN_PATIENCE 2
+#if COMMIT_PATIENCE >= RUN_PATIENCE || RUN_PATIENCE >= LEASE || DRIFT >= MARGIN
+#error the times are not in the order of the code
+#endif
 
 #define OFF 255
 #define NONE 2
@@ -92,7 +95,7 @@ bool exitkill;           /* PTRACE_O_EXITKILL: P dies with the deputy */
 bool said;               /* the user knows why P has ended */
 byte cur = NONE;         /* the guest that the deputy serves, or sends P to */
 byte target = NONE;      /* of a hop */
-bool answer_due;         /* Deputy::answer_due_ */
+bool answer_due;         /* SupervisorLink::answer_due_ */
 bool source_gone;        /* of a hop, from where the deputy stands */
 bool recalling;          /* HomeProcess::recalling */
 bool in_call;            /* a forwarded call is under way in P */
@@ -104,7 +107,7 @@ byte faults = FAULTS;
 byte disturbances = DISTURBANCES;
 byte needs = NEEDS;
 byte prepares = PREPARES;
-bool unprepare_due;      /* Deputy::unprepares_due_ */
+bool unprepare_due;      /* SupervisorLink::unprepares_due_ */
 byte home_clock = OFF;   /* since kCommit was sent, or since home has broken off */
 bool whole;              /* P has all that it had, and nothing that it has done since had an effect */
 bool left_noted;         /* what it had declared when it left */
@@ -140,7 +143,7 @@ chan hop_image[2] = [1] of { byte };   /* from the other guest to this one */
 /* Of one step only: what has just been received. */
 hidden mtype:frame m;
 hidden mtype:call_end e;
-hidden byte n, k;
+hidden byte n, k, was;
 
 #define RUNS(i) (b[i] == bRuns || b[i] == bInCall)
 #define LINKED(i) (!cut_down[i] && !cut_up[i])
@@ -253,6 +256,20 @@ inline open_place(i) {
 
 /* ---------------------------------------------------------------------------- the deputy */
 
+/* With TRANSITIONS, the verifier prints each change of state when it first meets it. */
+inline become(next) {
+#ifdef TRANSITIONS
+  was = d;
+  d = next;
+  c_code {
+    static char seen[256][256];
+    if (!seen[was][now.d]) printf("transition %d %d\n", was, now.d);
+    seen[was][now.d] = 1;
+  }
+#else
+  d = next
+#endif
+}
 /* Outbound::undo: P goes on where it stood, untraced. */
 inline undo() {
   if
@@ -265,10 +282,10 @@ inline undo() {
   home_clock = OFF;
   close_home_end(cur);
   cur = NONE;
-  d = dNone
+  become(dNone)
 }
-/* Deputy::over: P has ended. */
-inline over() {
+/* end_with_status: P has ended. */
+inline end_as(state) {
   said = true;
   tell_guest(cur, kDiscard, 0, kDone);
   close_home_end(cur);
@@ -280,8 +297,9 @@ inline over() {
   fi;
   home_clock = OFF;
   in_call = false;
-  d = dOver
+  become(state)
 }
+#define over() end_as(dOver)
 #ifdef NOT_RESET
 bool sends_on[2]; /* what had not left home when it broke off does so later */
 #define HEARD_JUST_NOW(i) sends_on[i]
@@ -299,9 +317,9 @@ inline put_back() {
   whole = false;
   home_clock = OFF;
   cur = NONE;
-  d = dNone
+  become(dNone)
 }
-/* Deputy::goes_back: home has said its last word, and what has not left home never does. The
+/* resume_at_home: home has said its last word, and what has not left home never does. The
  * body's lease counts from there, if it has not begun to end before. */
 inline break_off() {
   if
@@ -334,10 +352,10 @@ inline break_off() {
 #ifdef NO_WAIT_FOR_LEASE
   put_back()
 #else
-  d = dBodyLost
+  become(dBodyLost)
 #endif
 }
-/* Deputy::lost: the body is. P goes on from where it left, or it ends, and its user is told.
+/* lose_body: P goes on from where it left, or it ends, and its user is told.
  * Invariant 4: that takes a fault of the one guest, of its node or of its link; the target of a hop
  * may do what it will. `ended`: the guest has said that nothing of the body is left. */
 inline lost(ended) {
@@ -361,11 +379,10 @@ inline lost(ended) {
      exitkill = false;
      p = pRuns;
      one_copy();
-     d = dNone
+     become(dNone)
 #else
      p = pEnded;
-     over();
-     d = dLost
+     end_as(dLost)
 #endif
   fi
 }
@@ -424,15 +441,15 @@ inline body_frame(word, number, what) {
   :: else
   fi
 }
-/* Deputy::recall. */
+/* recall_body. */
 inline recall() {
   begin_recall();
   if
   :: true -> /* step deputy.home.call-settled */
      tell_guest(cur, kRecall, 0, kDone);
      answer_due = true;
-     d = dTakeImage /* step deputy.home.recalled */
-  :: faults > 0 -> /* Deputy::fail_move */
+     become(dTakeImage) /* step deputy.home.recalled */
+  :: faults > 0 -> /* fail_homecoming */
      faults--;
      if
      :: d == dPreCopyHome ->
@@ -440,10 +457,10 @@ inline recall() {
         unprepare_due = true
      :: else
      fi;
-     d = dAwaitAnswer
+     become(dAwaitAnswer)
   fi
 }
-/* commit_body after its failure, end_body. */
+/* SupervisorLink::commit after its failure, end_body. */
 inline give_up_commit() {
 #ifdef HEARTBEAT_IN_DOUBT
   tell_guest(cur, kHeartbeat, 0, kDone);
@@ -452,7 +469,7 @@ inline give_up_commit() {
 #ifdef NO_WAIT_FOR_END
   undo()
 #else
-  d = dEndBody
+  become(dEndBody)
 #endif
 }
 inline fail_hop() {
@@ -462,10 +479,10 @@ inline fail_hop() {
 #ifdef FAILED_HOP_IS_LOSS
   lost(false)
 #else
-  d = dAwaitAnswer
+  become(dAwaitAnswer)
 #endif
 }
-/* Deputy::fail_move before the recall: the body has not been stopped. */
+/* PreCopying::give_up, before the recall: the body has not been stopped. */
 inline unprepare() {
   tell_guest(cur, kUnprepare, 0, kDone);
   unprepare_due = true;
@@ -475,15 +492,15 @@ inline unprepare() {
      target = NONE
   :: else
   fi;
-  d = dServe
+  become(dServe)
 }
-/* Deputy::prepare_hop, at its end. */
+/* PreparingHop::prepare, at its end. */
 inline order_hop() {
   begin_recall(); /* step deputy.hop.prepared */
   tell_guest(cur, kHop, 0, kDone);
   answer_due = true;
   source_gone = false;
-  d = dAwaitHop /* step deputy.hop.ordered */
+  become(dAwaitHop) /* step deputy.hop.ordered */
 }
 inline end_pre_copy() {
   if
@@ -496,7 +513,7 @@ inline give_up_hop() {
 #ifdef NO_WAIT_FOR_END_OF_HOP
   fail_hop()
 #else
-  d = dHopEndBody
+  become(dHopEndBody)
 #endif
 }
 inline finish_hop() {
@@ -519,7 +536,7 @@ inline finish_hop() {
   source_gone = false;
   recalling = false;
   tell_guest(cur, kHeartbeat, 0, kDone);
-  d = dServe
+  become(dServe)
 }
 
 active proctype Deputy() {
@@ -539,7 +556,7 @@ end:
        in_call = false;
        last_call = 0;
        unprepare_due = false;
-       d = dConnected /* step deputy.outbound.connected */
+       become(dConnected) /* step deputy.outbound.connected */
      }
   :: atomic {
        d == dConnected && p == pRuns -> /* step deputy.outbound.contents-sent, deputy.outbound.pre-copied */
@@ -547,12 +564,12 @@ end:
 #ifdef EXITKILL_TOO_EARLY
        exitkill = true;
 #endif
-       d = dFrozen /* step deputy.outbound.frozen, deputy.outbound.captured */
+       become(dFrozen) /* step deputy.outbound.frozen, deputy.outbound.captured */
      }
   :: atomic {
        d == dFrozen && p == pStopped -> /* step deputy.outbound.pages-sent */
        tell_guest(cur, kImageEnd, p_calls | (p_noted << 4), kDone);
-       d = dAgree /* step deputy.outbound.image-sent */
+       become(dAgree) /* step deputy.outbound.image-sent */
      }
   :: atomic {
        d == dAgree && HEARS_GUEST(cur) ->
@@ -564,7 +581,7 @@ end:
 #endif
           home_clock = 0;
           tell_guest(cur, kCommit, 0, kDone);
-          d = dCommit /* step deputy.outbound.commit-sent */
+          become(dCommit) /* step deputy.outbound.commit-sent */
        :: else -> undo()
        fi
      }
@@ -586,10 +603,16 @@ end:
           fi;
           reach(OUTBOUND);
           whole = KEEP;
+#ifdef TRANSITIONS
+          if /* both kinds of process in one exploration */
+          :: whole = true
+          :: whole = false
+          fi;
+#endif
           left_noted = p_noted;
           home_clock = OFF;
           tell_guest(cur, kHeartbeat, 0, kDone);
-          d = dServe /* step deputy.outbound.memory-dropped */
+          become(dServe) /* step deputy.outbound.memory-dropped */
        :: m == kFailed || m == kEnded -> undo()
        :: else -> assert(false)
        fi
@@ -664,7 +687,7 @@ end:
        moves--;
        target = 1 - cur;
        open_place(target);
-       d = dHopOpen
+       become(dHopOpen)
      }
 
   /* Pre-copy: the body runs, and is served. */
@@ -673,7 +696,7 @@ end:
        moves--;
        prepares--;
        tell_guest(cur, kPrepare, 0, kDone);
-       d = dPreCopyHome
+       become(dPreCopyHome)
      }
   :: atomic {
        PRE_COPIES && p == pHollow && HEARS_GUEST(cur) ->
@@ -695,7 +718,7 @@ end:
        PRE_COPIES && p == pHollow ->
 #ifdef CANCEL_IS_UNTOLD
        unprepare_due = true;
-       d = dServe
+       become(dServe)
 #else
        unprepare()
 #endif
@@ -714,15 +737,17 @@ end:
        :: m == kImageEnd -> /* step deputy.home.laid-out, deputy.home.pages-taken */
           answer_due = false;
           image = n;
-          d = dRebuild
+          become(dRebuild)
        :: m == kFailed ->
           answer_due = false;
-          d = dAwaitAnswer
-       :: m == kEnded -> lost(true)
+          become(dAwaitAnswer)
+       :: m == kEnded ->
+          become(dAwaitAnswer);
+          lost(true)
        :: else -> body_frame(m, n, k)
        fi
      }
-  :: atomic { d == dTakeImage && LOST_GUEST(cur) -> lost(false) }
+  :: atomic { d == dTakeImage && LOST_GUEST(cur) -> become(dAwaitAnswer); lost(false) }
   :: atomic { /* until all of it has come, nothing is done to what was kept */
        (d == dTakeImage || d == dRebuild) && faults > 0 ->
        faults--;
@@ -730,7 +755,7 @@ end:
        :: d == dRebuild -> whole = false
        :: else
        fi;
-       d = dAwaitAnswer
+       become(dAwaitAnswer)
      }
   :: atomic {
        d == dRebuild && p == pHollow -> /* step deputy.home.loaded */
@@ -745,9 +770,9 @@ end:
        close_home_end(cur);
        cur = NONE;
        image = 0;
-       d = dNone /* step deputy.home.resumed */
+       become(dNone) /* step deputy.home.resumed */
      }
-  /* Deputy::take_answer_turn: the guest answers once; then the body goes on where it is. */
+  /* Undoing: the guest answers once; then the body goes on where it is. */
   :: atomic {
        d == dAwaitAnswer && answer_due && HEARS_GUEST(cur) ->
        to_home[cur]?m, n, k;
@@ -765,7 +790,7 @@ end:
        tell_guest(cur, kImageRefused, 0, kDone);
        recalling = false;
        source_gone = false;
-       d = dServe
+       become(dServe)
      }
 
   /* Hop. */
@@ -776,7 +801,7 @@ end:
        :: prepares > 0 && !unprepare_due ->
           prepares--;
           tell_guest(cur, kPrepare, 0, kDone);
-          d = dPreCopyHop
+          become(dPreCopyHop)
        :: true -> order_hop()
        fi
      }
@@ -793,7 +818,7 @@ end:
        :: m == kReady -> /* step deputy.hop.ready */
           home_clock = 0;
           tell_guest(target, kCommit, 0, kDone);
-          d = dCommitHop /* step deputy.hop.commit-sent */
+          become(dCommitHop) /* step deputy.hop.commit-sent */
        :: else -> fail_hop()
        fi
      }
@@ -841,7 +866,7 @@ end:
   :: atomic { d == dHopEndBody && home_end[target] && LOST_GUEST(target) -> close_home_end(target) }
   :: atomic { d == dHopEndBody && home_clock >= HOME_WAIT -> fail_hop() }
 
-  /* The body is lost, and P is to go on from where it left: Deputy::take_lost_turn. */
+  /* The body is lost, and P is to go on from where it left: BodyLost. */
   :: atomic {
        d == dBodyLost && p == pHollow && home_clock >= HOME_WAIT ->
        reach(WENT_BACK);

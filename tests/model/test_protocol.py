@@ -8,6 +8,7 @@ in the environment more is explored than a run of all tests has the time for.
 import os
 import re
 import subprocess
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -15,6 +16,7 @@ import pytest
 
 ROOT = Path(__file__).resolve().parents[2]
 MODEL = Path(__file__).with_name("protocol.pml")
+BIN = Path(os.environ.get("DROVER_BIN", ROOT / "build" / "bin"))
 MEMORY_MB = 3500
 
 # What is explored: orders to move, faults, calls of the program, and what else it does.
@@ -112,6 +114,23 @@ NOT_MODELLED = {
     "kChildCall", "kChildReply", "kChildState",
 }
 
+# The deputy's state for each of the model's, which also has the steps within one turn of its loop.
+DEPUTY_STATES = {
+    **dict.fromkeys(("dConnected", "dFrozen", "dAgree", "dCommit", "dEndBody"), "outbound"),
+    **dict.fromkeys(("dTakeImage", "dRebuild"), "receiving"),
+    **dict.fromkeys(("dHopOpen", "dPreCopyHop"), "preparing a hop"),
+    **dict.fromkeys(("dAwaitHop", "dCommitHop", "dHopEndBody"), "awaiting the target"),
+    "dServe": "serving", "dPreCopyHome": "preparing to come home", "dAwaitAnswer": "undoing a move",
+    "dBodyLost": "remote process lost", "dNone": "home", "dOver": "ended", "dLost": "lost",
+}
+TRANSITIONS_NOT_MODELLED = {
+    # P executes another program.
+    "serving -> home", "preparing to come home -> home", "preparing a hop -> home",
+    "awaiting the target -> home", "undoing a move -> home",
+    # P cannot be stopped, or not be restored from its kept memory.
+    "remote process lost -> lost",
+}
+
 
 class Exploration:
     """What spin is to walk through: the model within bounds, as it is or with a mutation."""
@@ -159,6 +178,8 @@ EXPLORATIONS = {
        for name in REACHED},
     **{("reached", name): Exploration(PLAIN | dict(KEEP=1, MOVES=1, FAULTS=1, REACH=name))
        for name in REACHED_KEPT},
+    ("transitions", "deputy"): Exploration(
+        PLAIN | dict(TRANSITIONS=1, PREPARES=1, MOVES=2, FAULTS=1)),
     ("ends", "all"): Exploration(PLAIN | dict(MOVES=2, FAULTS=1), cycles=True),
     ("ends", "kept"): Exploration(PLAIN | dict(KEEP=1, MOVES=2, FAULTS=1), cycles=True),
 }
@@ -238,9 +259,13 @@ def enumerators(text, name):
     return set(re.findall(r"^\s*(k\w+)", re.sub(r"//.*", "", body), re.M))
 
 
+def model_list(name: str) -> list[str]:
+    declared = re.findall(rf"mtype:{name} = {{(.*?)}}", MODEL.read_text(), re.S)[0]
+    return re.findall(r"\w+", declared)
+
+
 def model_set(name):
-    declared = re.search(rf"mtype:{name} = {{(.*?)}}", MODEL.read_text(), re.S)[1]
-    return set(re.findall(r"\w+", declared))
+    return set(model_list(name))
 
 
 def test_messages_are_those_of_the_code():
@@ -248,16 +273,30 @@ def test_messages_are_those_of_the_code():
     assert model_set("frame") | NOT_MODELLED == known
     assert not model_set("frame") & NOT_MODELLED
     ends = enumerators(code("remote-syscall/body_messages.h"), "CallEnd")
-    assert model_set("call_end") | {"kInterrupted", "kGoHome", "kAnswered"} == ends
+    assert model_set("call_end") | {"kInterrupted", "kGoHome", "kAnswered", "kDoneAndHeld"} == ends
 
 
-def test_states_of_the_deputy_are_those_of_the_model():
-    known = {f"d{name[1:]}" for name in enumerators(code("migrate/deputy/deputy.h"), "State")}
-    assert known - model_set("deputy") == {"dOutbound", "dHome"}  # in the model P's: at home
+def listed_by_deputy(what: str) -> list[str]:
+    return subprocess.check_output([BIN / "deputy", f"--list-{what}"], text=True).splitlines()
+
+
+@all_of("transitions")
+def test_states_and_transitions_are_those_of_the_code(
+        explored: Callable[[tuple[str, str]], Outcome], which: tuple[str, str]) -> None:
+    seen = explored(which)
+    assert seen.errors == 0
+    assert set(DEPUTY_STATES) | {"dDead"} == model_set("deputy")
+    numbered = dict(enumerate(reversed(model_list("deputy")), 1))  # as spin does
+    changes = {(DEPUTY_STATES[numbered[int(old)]], DEPUTY_STATES[numbered[int(new)]])
+               for old, new in re.findall(r"^transition (\d+) (\d+)$", seen.output, re.M)}
+    # The next move from home has another deputy.
+    of_model = {f"{old} -> {new}" for old, new in changes if old not in (new, "home")}
+    assert of_model | TRANSITIONS_NOT_MODELLED == set(listed_by_deputy("transitions"))
+    assert not of_model & TRANSITIONS_NOT_MODELLED
 
 
 def test_steps_are_those_of_the_code():
-    known = set(re.findall(r'string_view\("([\w.-]+)"\)', code("common/fault.h")))
+    known = set(listed_by_deputy("fault-points"))
     steps = re.findall(r"step ((?:[a-z]+\.[a-z.-]+(?:, )?)+)", MODEL.read_text())
     assert {name for line in steps for name in line.split(", ")} == known
 
@@ -271,27 +310,5 @@ def test_every_state_is_documented_and_its_function_exists():
     for state, where in rows:
         for function in re.findall(r"`(\w+::\w+|\w+)\(\)`", where):
             assert re.search(rf"\b{function}\(", sources), f"{state}: {function}"
-
-
-def seconds(path, name):
-    text = code(path)
-    found = re.search(rf"{name}{{(\d+)}}", text)
-    unit = 1000 if re.search(rf"milliseconds {name}\b", text) else 1
-    return int(found[1]) / unit
-
-
-def test_times_are_in_the_order_of_the_code():
-    lease = seconds("migrate/lease.h", "kLease")
-    margin = seconds("migrate/lease.h", "kMargin")
-    patience = seconds("migrate/lease.h", "kRunPatience")
-    assert "receive_within(kLease / 2)" in code("migrate/guest/guest.cpp")
-    assert "committed_at + kLease + kMargin" in code("migrate/deputy/body_end.cpp")
-    assert "return silent + lease + kMargin" in code("migrate/lease.h")
-    grace, slack = (seconds("migrate/guest/body_lease.cpp", name) for name in ("kGrace", "kSlack"))
-    assert 0 < slack < grace < margin
-    text = MODEL.read_text()
-    model = {name: int(re.search(rf"#define {name} (\d+)", text)[1])
-             for name in ("COMMIT_PATIENCE", "RUN_PATIENCE", "LEASE", "MARGIN", "DRIFT")}
-    assert 0 < lease / 2 < patience < lease < lease + margin
-    assert 0 < model["COMMIT_PATIENCE"] < model["RUN_PATIENCE"] < model["LEASE"]
-    assert model["DRIFT"] < model["MARGIN"]
+        for name in re.findall(r"class `(\w+)`", where):
+            assert f"class {name} " in sources, f"{state}: {name}"

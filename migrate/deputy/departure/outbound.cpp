@@ -2,7 +2,6 @@
 
 #include <fcntl.h>
 #include <linux/kcmp.h>
-#include <poll.h>
 #include <sys/mman.h>
 #include <sys/ptrace.h>
 #include <sys/stat.h>
@@ -14,19 +13,19 @@
 #include <cstring>
 #include <ctime>
 #include <map>
+#include <thread>
 
 #include "common/keepalive.h"
 #include "common/log.h"
-#include "common/net/tls_socket.h"
 #include "common/process/limits.h"
 #include "common/process/proc_status.h"
 #include "common/process/threads/robust_list.h"
+#include "common/process/threads/rseq.h"
 #include "common/process/threads/thread_list.h"
 #include "common/sha256.h"
-#include "migrate/deputy/departure/commit.h"
 #include "migrate/image/guard_regions.h"
 #include "migrate/image/protection_keys.h"
-#include "migrate/lease.h"
+#include "migrate/image/stage.h"
 #include "migrate/process_status.h"
 #include "remote-syscall/guest/calls/disturbed_call.h"
 
@@ -72,23 +71,45 @@ Status check_no_shared_robust_futex(const std::list<LeavingThread>& threads,
   return {};
 }
 
+InjectedCall call_to_move(ForeignRange from, ForeignRange to, int flags) {
+  return {"mremap",
+          SYS_mremap,
+          {from.start.value(), from.size(), from.size(),
+           static_cast<std::uint64_t>(MREMAP_MAYMOVE | MREMAP_FIXED | flags), to.start.value()}};
+}
+
+InjectedCall call_to_allow(ForeignRange range, std::uint64_t protection) {
+  return {"mprotect", SYS_mprotect, {range.start.value(), range.size(), protection}};
+}
+
 Error another_program() { return try_again("it called exec during the migration; try again"); }
+Error other_writer() { return try_again("another process is writing to its memory"); }
 
 }  // namespace
 
-Outbound::Outbound(pid_t pid, const MoveTrace& trace, Options options, Hooks hooks,
-                   SecureChannel& channel, const KnownDigests& digests)
-    : pid_(pid),
-      trace_(trace),
-      options_(std::move(options)),
+Status AwayProcess::drop_leftovers() {
+  if (leftovers.empty()) return {};
+  return inject(threads.front(), [this](Injection& in) { return leftovers.drop_all(in, memory); });
+}
+
+Status AwayProcess::bar_what_is_not_shown(const std::vector<MemoryArea>& areas) {
+  std::vector<ForeignRange> but = kin.places();
+  but.push_back(kept_pages);
+  return barred.bar(threads.front(), memory, areas, but);
+}
+
+Outbound::Outbound(const order::Outbound& order, std::string home_node, Hooks hooks,
+                   SupervisorLink& link, const KnownDigests& digests)
+    : order_(order),
+      home_node_(std::move(home_node)),
       hooks_(std::move(hooks)),
-      channel_(&channel),
+      link_(link),
       process_(std::make_unique<AwayProcess>()),
-      others_(pid),
-      sender_(channel, ImageSender::Channel::kOfTheImage,
+      others_(pid_),
+      sender_(link.channel(), ImageSender::Channel::kOfTheImage,
               [this] { return hooks_.meanwhile(sender_.transfer()); }) {
   process_->contents.use(digests);
-  process_->held.watch_by(process_->watch.emplace(pid, digests));
+  process_->held.watch_by(process_->watch.emplace(pid_, digests));
 }
 
 Outbound::~Outbound() {
@@ -99,10 +120,10 @@ void Outbound::take_over(EarlyStop& stop) {
   if (const auto thread = stop.take(pid_, process_->memory)) threads_.push_back(*thread);
 }
 
-Result<std::unique_ptr<AwayProcess>> Outbound::make(bool at_exec) {
+Result<std::unique_ptr<AwayProcess>> Outbound::make() {
   DROVER_CHECK(trace_.step("deputy.outbound.connected"));
   DROVER_CHECK(open_memory());
-  DROVER_CHECK(at_exec || !threads_.empty() ? freeze_at_exec() : freeze_after_contents());
+  DROVER_CHECK(order_.at_exec() || !threads_.empty() ? freeze_at_exec() : freeze_after_contents());
   if (const Status sent = send_image(); !sent) return sender_.explain(sent.error());
   DROVER_CHECK(agree());
   DROVER_CHECK(commit());
@@ -155,13 +176,69 @@ Status Outbound::send_in_advance() {
   return pre_copy(areas);
 }
 
+// In the end its memory is mapped twice for a moment, which a limit would count.
+Status Outbound::pre_copy(const std::vector<MemoryArea>& areas) {
+  if (order_.pre_copy_from() == 0 || link_.channel().protocol() < kFirstWithPreCopy ||
+      PreCopy::bytes_of(areas) < order_.pre_copy_from() || has_memory_limits(pid_))
+    return {};
+  DROVER_CHECK(while_stopped([this] { return make_tracker(); }));
+  if (!tracker_) return {};
+  DROVER_TRY(const MemoryFields fields, read_memory_fields(pid_));
+  sender_.pre_copy({.memory = &process_->memory,
+                    .pages = &*process_->pages,
+                    .tracker = &*tracker_,
+                    .areas = areas,
+                    .left_out = {argument_pages(fields)},
+                    .while_stopped = [this](const auto& work) { return while_stopped(work); },
+                    .others_may_write = !order_.keep_memory()});
+  for (;;) {
+    const auto pace = sender_.iterate();
+    if (!pace) return sender_.explain(pace.error());
+    if (*pace == Pace::kDone) return {};
+    if (*pace == Pace::kWaiting) std::this_thread::sleep_for(Pacer::kPause);
+    keep_alive();
+    DROVER_CHECK(hooks_.meanwhile(sender_.transfer()));
+  }
+}
+
+Status Outbound::make_tracker() {
+  DROVER_CHECK(check_may_move());
+  DROVER_TRY(const RseqRegistration rseq, leader().rseq());
+  DROVER_CHECK(abort_rseq_section(leader(), process_->memory, rseq));
+  DROVER_TRY(Injection injection, borrow(leader()));
+  auto tracker = WriteTracker::over(injection, pid_, WriteTracker::Remaps::kAreFollowed);
+  if (tracker)
+    tracker_ = *std::move(tracker);
+  else
+    log_info("job {}: moving without pre-copy: {}", trace_.job(), tracker.error().message());
+  return injection.end();
+}
+
+// By a tracer of its own, at whose end the process is free: a traced one would wait for us with
+// every signal that it gets.
+Status Outbound::while_stopped(const std::function<Status()>& work) {
+  Status outcome;
+  hooks_.as_tracer([&] {
+    outcome = freeze_threads();
+    if (outcome) outcome = check_same_program();
+    if (outcome) outcome = work();
+    if (const Status let_go = let_go_threads(); outcome) outcome = let_go;
+  });
+  return outcome;
+}
+
+PageSet Outbound::give_up_pre_copy() {
+  tracker_.reset();
+  return sender_.pre_copy() ? sender_.pre_copy()->huge_pages() : PageSet();
+}
+
 Status Outbound::check_same_program() const {
   DROVER_TRY(const ForeignRange vdso, vdso_of(pid_));
   return process_->memory.replaced() || vdso != vdso_ ? another_program() : Status{};
 }
 
 Status Outbound::send_identity() {
-  DROVER_TRY(Identity identity, identity_of(pid_, std::string(trace_.job()), options_.home_node));
+  DROVER_TRY(Identity identity, identity_of(pid_, std::string(trace_.job()), home_node_));
   DROVER_TRY(const Bytes vdso, read_vdso(process_->memory, vdso_));
   identity.vdso_digest = digest_of(vdso);
   return sender_.send_identity(identity);
@@ -219,7 +296,12 @@ Status Outbound::freeze() {
 
 Status Outbound::capture_frozen() {
   process_->stopped = std::ranges::any_of(threads_, &LeavingThread::in_group_stop);
-  DROVER_CHECK(capture_threads(vdso_));
+  for (const LeavingThread& thread : threads_) {
+    DROVER_TRY(ThreadState state, capture_thread(thread.thread(), process_->memory, vdso_));
+    state.tid = InnerIds::of(thread.tid()).tid;
+    DROVER_TRY(state.schedule, schedule_of(thread.tid()));
+    states_.push_back(std::move(state));
+  }
   DROVER_CHECK(trace_.step("deputy.outbound.frozen"));
   return make_scratch();
 }
@@ -259,7 +341,7 @@ Status Outbound::check_may_move() const {
   for (const LeavingThread& thread : threads_) {
     DROVER_TRY(const ProcessStatus status, read_process(thread.tid()));
     const auto objections =
-        objections_to_moving(status, options_.root_allowed, /*tracer_is_ours=*/true);
+        objections_to_moving(status, order_.root_allowed(), /*tracer_is_ours=*/true);
     if (!objections.empty()) return unmovable("declined: " + objections.front());
     if (thread.tid() == pid_) continue;
     for (const int shared : {KCMP_FILES, KCMP_FS}) {
@@ -267,16 +349,6 @@ Status Outbound::check_may_move() const {
       if (differs < 0) return errno_error("kcmp: check whether its threads share their files");
       if (differs != 0) return unmovable("declined: its threads do not share their files");
     }
-  }
-  return {};
-}
-
-Status Outbound::capture_threads(ForeignRange vdso) {
-  for (const LeavingThread& thread : threads_) {
-    DROVER_TRY(ThreadState state, capture_thread(thread.thread(), process_->memory, vdso));
-    state.tid = InnerIds::of(thread.tid()).tid;
-    DROVER_TRY(state.schedule, schedule_of(thread.tid()));
-    states_.push_back(std::move(state));
   }
   return {};
 }
@@ -357,13 +429,37 @@ Status Outbound::send_image() {
       .borrow = [this] { return borrow(leader()); },
       .zeros = ZeroPages::kLeftOut,
       .also = process_->contents.holes_now_clean(areas, *process_->pages),
-      .before_pages = [this] { return options_.keep_memory ? Status{} : begin_view(); },
+      .before_pages = [this] { return order_.keep_memory() ? Status{} : begin_view(); },
       .after_pages = [this] { return trace_.step("deputy.outbound.pages-sent"); },
   }));
-  DROVER_CHECK(channel_->send(type(FrameType::kImageEnd), {}));
-  if (options_.keep_memory) process_->kept_state = std::move(state);
+  DROVER_CHECK(link_.send(FrameType::kImageEnd));
+  if (order_.keep_memory()) process_->kept_state = std::move(state);
   DROVER_CHECK(trace_.step("deputy.outbound.image-sent"));
   return check_no_late_write(read);  // while the guest builds the body
+}
+
+/// Notes which of the frozen process's areas stay tracked. All others become as if they had never
+/// been, and no area shows that it is.
+Status Outbound::sort_out_tracked(std::vector<MemoryArea>& areas) {
+  PageSet taken;
+  for (const MemoryArea& area : areas) taken.add(area.range);
+  for (MemoryArea& area : areas) {
+    if (!tracker_ || !tracker_->has_registered(area)) continue;
+    area.flags.userfault = false;
+    if (PreCopy::can_take(area) && !taken.overlaps(Stage::place_of(area.range)) &&
+        !area.range.overlaps(process_->kept_pages))
+      tracked_.push_back(area.range);
+    else
+      DROVER_CHECK(tracker_->release(area.range));
+  }
+  return {};
+}
+
+Status Outbound::check_no_late_write(const ReadPages& read) {
+  if (!sender_.pre_copy() || (sender_.pre_copy()->written_late(read) - written_by_kernel()).empty())
+    return {};
+  again_without_pre_copy_ = true;
+  return other_writer();
 }
 
 /// Sends the contents that the guest lacks for it.
@@ -387,14 +483,14 @@ Result<Layout> Outbound::lay_out(std::vector<MemoryArea>& areas, std::uint64_t b
   if (!layout.guards.empty() &&
       std::ranges::any_of(areas_, [](const MemoryArea& a) { return a.flags.locked; }))
     return unmovable("it has both guard regions and locked memory");
-  DROVER_CHECK(check_carries(channel_->protocol(), layout));
+  DROVER_CHECK(check_carries(link_.channel().protocol(), layout));
   return layout;
 }
 
 /// From here on others write nothing into its memory that would be lost.
 Status Outbound::begin_view() {
   DROVER_TRY(Injection injection, borrow(leader()));
-  auto view = MemoryView::over(injection, process_->memory, scratch_, *channel_, areas_);
+  auto view = MemoryView::over(injection, process_->memory, scratch_, link_.channel(), areas_);
   DROVER_CHECK(injection.end());
   if (!view) {
     log_info("job {}: its memory will not be visible to other processes: {}", trace_.job(),
@@ -425,20 +521,18 @@ PageSet Outbound::written_by_kernel() const {
 
 /// What the guest says of the image. Its user, who may lose patience first, may kill the process.
 Result<Frame> Outbound::await_answer() {
-  const auto deadline = Clock::now() + kBuildPatience;
+  const auto deadline = link_.clock().now() + kBuildPatience;
   for (;;) {
-    DROVER_TRY(const std::optional<Frame> answer, channel_->receive());
+    DROVER_TRY(const std::optional<Frame> answer, link_.receive());
     if (answer) return *answer;
-    const auto patience = time_left(deadline);
+    const auto patience = link_.clock().until(deadline);
     if (patience.count() == 0)
       return Error{ETIMEDOUT, "wait for the guest supervisor to confirm the image"};
     for (LeavingThread& thread : threads_) {
       DROVER_TRY(const bool there, thread.is_there());
       if (!there) return process_gone("the process has exited");
     }
-    pollfd ready{channel_->poll_fd(), POLLIN, 0};
-    poll(&ready, 1, static_cast<int>(std::min(kGlance, patience).count()));
-    keep_alive();
+    link_.wait(std::min(kGlance, patience));
   }
 }
 
@@ -455,12 +549,95 @@ Status Outbound::agree() {
 // over, and P goes on once the body has surely ended.
 Status Outbound::commit() {
   DROVER_CHECK(set_options(PTRACE_O_TRACESYSGOOD | PTRACE_O_EXITKILL));
-  const CommitOrder order{CommitOrder::Move::kOutbound, options_.lease, process_->stopped};
-  Status committed = commit_body(
-      *channel_, order, trace_, [] {}, [this] { return set_tracked_aside(); });
+  Status committed = link_.commit(
+      {.stopped = process_->stopped, .confirm = [this] { return set_tracked_aside(); }});
   committed_ = committed_ || committed.ok();
   if (!committed_) DROVER_CHECK(set_options(PTRACE_O_TRACESYSGOOD));
   return committed;
+}
+
+// Nothing holds up others who write to tracked memory, and to change that would take 35 ms for a
+// gigabyte. So it is moved aside, with the marks of its pages, once the body runs; and if somebody
+// has written to it since it was read, the move is undone. Who comes upon the emptied areas before
+// the view covers them gets an error.
+Status Outbound::set_tracked_aside() {
+  if (tracked_.empty() || order_.keep_memory()) return {};
+  const auto began = link_.clock().now();
+  DROVER_CHECK(clear_all_registrations());
+  std::vector<InjectedCall> calls;
+  for (const ForeignRange& range : tracked_)
+    calls.push_back(call_to_move(range, Stage::place_of(range), MREMAP_DONTUNMAP));
+  std::size_t moved = 0;
+  Status outcome = [&]() -> Status {
+    for (const ForeignRange& range : tracked_) DROVER_CHECK(tracker_->refuse_missing(range));
+    DROVER_TRY(Injection injection, Injection::trapping(leader(), scratch_));
+    for (const InjectedCall& call : calls) {
+      DROVER_CHECK(injection.call(call.what, call.number, call.arguments));
+      ++moved;
+    }
+    DROVER_CHECK(injection.end());
+    DROVER_CHECK(check_aside_unwritten());
+    // As by a freeze of its control group: the body has heard nothing of us meanwhile.
+    if (link_.clock().now() - began > kLease / 4)
+      return try_again("it was held up at the end of the move; try again");
+    return {};
+  }();
+  if (outcome) return {};
+  again_without_pre_copy_ = true;
+  // P without its memory must never run.
+  if (!put_tracked_back(moved)) committed_ = true;
+  return outcome;
+}
+
+Status Outbound::check_aside_unwritten() {
+  PageStates states;
+  for (const ForeignRange& range : tracked_)
+    DROVER_CHECK(process_->pages->add_states_and_protect(Stage::place_of(range), states));
+  for (const ForeignRange& range : written_by_kernel().ranges())
+    states.written.remove(Stage::place_of(range));
+  if (!states.written.empty()) return other_writer();
+  filled_aside_ = std::move(states.own);
+  return {};
+}
+
+Status Outbound::put_tracked_back(std::size_t count) {
+  std::vector<InjectedCall> calls;
+  for (const ForeignRange& range : std::span(tracked_).first(count))
+    calls.push_back(call_to_move(Stage::place_of(range), range, 0));
+  DROVER_TRY(Injection by_leader, Injection::trapping(leader(), scratch_));
+  DROVER_CHECK(by_leader.call_all(process_->memory, calls));
+  DROVER_CHECK(by_leader.end());
+  tracker_.reset();
+  auto state = states_.begin();
+  for (const LeavingThread& thread : threads_) {
+    DROVER_TRY(Injection injection, Injection::trapping(thread.thread(), scratch_));
+    DROVER_CHECK(injection.call_all(process_->memory, registrations(*state++)));
+    DROVER_CHECK(injection.end());
+  }
+  return {};
+}
+
+/// Hands the emptied areas from the tracker to the view, and what is aside to the leftovers.
+Status Outbound::cover_tracked(Injection& injection) {
+  if (tracked_.empty()) return {};
+  const auto allow_all = [&](std::uint64_t protection) {
+    std::vector<InjectedCall> calls;
+    for (const ForeignRange& range : tracked_) calls.push_back(call_to_allow(range, protection));
+    return injection.call_all(process_->memory, calls);
+  };
+  DROVER_CHECK(allow_all(PROT_NONE));
+  for (const ForeignRange& range : tracked_) DROVER_CHECK(tracker_->release(range));
+  if (process_->view) process_->view->cover(areas_, {});
+  DROVER_CHECK(allow_all(PROT_READ | PROT_WRITE));
+  note_covered();
+  const PageSet kin(shared_with_kin(areas_));
+  PageSet places;
+  for (const ForeignRange& range : tracked_) {
+    places.add(Stage::place_of(range));
+    if (kin.overlaps(range)) DROVER_CHECK(tracker_->release(Stage::place_of(range)));
+  }
+  process_->leftovers.add(places, filled_aside_);
+  return {};
 }
 
 Status Outbound::set_options(unsigned long options) const {
@@ -470,7 +647,7 @@ Status Outbound::set_options(unsigned long options) const {
 
 Status Outbound::hollow_out() {
   DROVER_CHECK(clear_all_registrations());
-  if (!options_.keep_memory) DROVER_CHECK(drop_memory());
+  if (!order_.keep_memory()) DROVER_CHECK(drop_memory());
   if (tracker_ && !process_->leftovers.empty()) process_->leftovers.add(*std::move(tracker_));
   tracker_.reset();
   DROVER_CHECK(trace_.step("deputy.outbound.memory-dropped"));
@@ -482,7 +659,7 @@ Status Outbound::hollow_out() {
     const InnerIds& ids = process_->threads.back().inner();
     if (is_in_forwarded_call(registers, ids.pid)) process_->in_calls.push_back(ids.tid);
   }
-  if (options_.keep_memory) note_covered();
+  if (order_.keep_memory()) note_covered();
   return process_->bar_what_is_not_shown(areas_);
 }
 

@@ -6,17 +6,17 @@
 #include <memory>
 #include <optional>
 
-#include "common/net/secure_channel.h"
 #include "common/process/memory/page_map.h"
 #include "migrate/deputy/departure/early_stop.h"
 #include "migrate/deputy/departure/leaving_thread.h"
+#include "migrate/deputy/link/supervisor_link.h"
 #include "migrate/deputy/memory/barred_memory.h"
 #include "migrate/deputy/memory/hollow_process.h"
 #include "migrate/deputy/memory/leftovers.h"
 #include "migrate/image/capture.h"
 #include "migrate/image/image_sender.h"
 #include "migrate/image/shared_memory.h"
-#include "migrate/move_trace.h"
+#include "migrate/order.pb.h"
 
 namespace drover {
 
@@ -55,13 +55,6 @@ struct MoveFigures {
 
 class Outbound {
  public:
-  struct Options {
-    std::string home_node;
-    bool root_allowed = false;        ///< jobs of root may leave
-    Commit lease;                     ///< how long the body may run without a word of ours
-    bool keep_memory = false;         ///< it is not dropped
-    std::uint64_t pre_copy_from = 0;  ///< as in PrepareOrder
-  };
   struct Hooks {
     /// As run_as_tracer.
     std::function<void(const std::function<void()>&)> as_tracer;
@@ -69,9 +62,8 @@ class Outbound {
     std::function<Status(const TransferFigures&)> meanwhile;
   };
 
-  /// `channel` leads to a guest that has said hello. `trace` names the job. `digests` outlives the
-  /// process that `make` gives.
-  Outbound(pid_t pid, const MoveTrace& trace, Options options, Hooks hooks, SecureChannel& channel,
+  /// `link` is open. `order` outlives this, and `digests` the process that `make` gives.
+  Outbound(const order::Outbound& order, std::string home_node, Hooks hooks, SupervisorLink& link,
            const KnownDigests& digests);
   /// Before the commit: the process goes on at home as if nothing had been.
   ~Outbound();
@@ -81,7 +73,7 @@ class Outbound {
   /// Makes the move. On success the process is away and its hollow rest is held; on failure it
   /// runs where it was. `at_exec`: it is stopped before its files are sent, for it would only
   /// take home's CPU meanwhile, and fill memory that has to be sent, too.
-  Result<std::unique_ptr<AwayProcess>> make(bool at_exec);
+  Result<std::unique_ptr<AwayProcess>> make();
   MoveFigures figures() const { return {freeze_, sender_.transfer(), sender_.content_bytes()}; }
   /// After a failure: it would not have been one without pre-copy.
   bool again_without_pre_copy() const { return again_without_pre_copy_; }
@@ -105,7 +97,6 @@ class Outbound {
   Status capture_frozen();
   Status freeze_threads();
   Status check_may_move() const;
-  Status capture_threads(ForeignRange vdso);
   Status make_scratch();
   Result<ProcessState> capture();
   Status send_image();
@@ -125,8 +116,6 @@ class Outbound {
   Status let_go_threads();
   Status set_options(unsigned long options) const;
   const TracedThread& leader() const { return threads_.front().thread(); }
-
-  // outbound_pre_copy.cpp
   Status pre_copy(const std::vector<MemoryArea>& areas);
   Status make_tracker();
   Status while_stopped(const std::function<Status()>& work);
@@ -137,11 +126,12 @@ class Outbound {
   Status put_tracked_back(std::size_t count);
   Status cover_tracked(Injection& injection);
 
-  pid_t pid_;
-  MoveTrace trace_;
-  Options options_;
+  const order::Outbound& order_;
+  pid_t pid_ = order_.pid();
+  std::string home_node_;
   Hooks hooks_;
-  SecureChannel* channel_;
+  SupervisorLink& link_;
+  MoveTrace trace_ = link_.trace();
   std::unique_ptr<AwayProcess> process_;
   ForeignRange vdso_;                 // of the program that the move has begun with
   std::list<LeavingThread> threads_;  // the leading one first

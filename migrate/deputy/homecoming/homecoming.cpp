@@ -26,17 +26,13 @@ CpuUsedMessage cpu_used_by(const ProcessState& state) {
 
 }  // namespace
 
-Homecoming::Homecoming(Parts parts, const MoveTrace& trace)
-    : parts_(std::move(parts)),
-      process_(parts_.process),
-      trace_(trace),
-      receiver_(*this, process_->pid, parts_.channel->protocol()),
-      huge_(process_->pid) {}
+Homecoming::Homecoming(ServedProcess& served, SupervisorLink& link, HomeRoom& room)
+    : served_(served), link_(link), room_(room) {}
 
 Homecoming::~Homecoming() {
   for (const Stage* stage : {&receiver_.stage(), &std::as_const(huge_)})
     process_->leftovers.add(PageSet(stage->places()), stage->filled_places());
-  if (parts_.kept != nullptr) parts_.kept->postpone_drop(false);
+  if (served_.kept() != nullptr) served_.kept()->postpone_drop(false);
 }
 
 bool Homecoming::prepare() {
@@ -47,7 +43,7 @@ bool Homecoming::prepare() {
     areas_of_p_.clear();
     return false;
   }
-  if (parts_.kept != nullptr) parts_.kept->postpone_drop(true);
+  if (served_.kept() != nullptr) served_.kept()->postpone_drop(true);
   find_held_pages();
   return true;
 }
@@ -63,7 +59,7 @@ Result<bool> Homecoming::offer_held_pages() {
   HeldPages held{range.start, {}};
   for (std::uint64_t offset = 0; offset < pages.size(); offset += kPageSize)
     held.digests.push_back(digest_of_page(ByteView(pages).subspan(offset, kPageSize)));
-  DROVER_CHECK(parts_.channel->send(type(FrameType::kHeldPages), held.encode()));
+  DROVER_CHECK(link_.send(FrameType::kHeldPages, held.encode()));
   return false;
 }
 
@@ -72,7 +68,7 @@ Result<bool> Homecoming::offer_held_pages() {
 void Homecoming::begin_pause() {
   rebuild_.emplace(process_->threads, process_->memory, *process_->pages, process_->contents,
                    process_->kept_pages, process_->view.get(), &process_->kin, &process_->held);
-  waiting_.emplace(parts_.kept != nullptr && parts_.kept->whole() ? free_memory() / 2 : 0);
+  waiting_.emplace(served_.can_resume() ? free_memory() / 2 : 0);
 }
 
 Status Homecoming::take(Frame frame) {
@@ -82,7 +78,7 @@ Status Homecoming::take(Frame frame) {
     return malformed("unexpected round in the image");
   if (waiting_) {
     const bool may_wait = !receiver_.layout() && (is_layout || !waiting_->empty());
-    if (may_wait && parts_.room->took(frame.payload.size()) && waiting_->put(frame)) return {};
+    if (may_wait && room_.took(frame.payload.size()) && waiting_->put(frame)) return {};
     DROVER_CHECK(take_waiting());
   }
   return receive(frame);
@@ -91,25 +87,25 @@ Status Homecoming::take(Frame frame) {
 Status Homecoming::receive(const Frame& frame) {
   const std::uint64_t before = receiver_.bytes();
   DROVER_CHECK(receiver_.take(frame));
-  return parts_.room->took(receiver_.bytes() - before);
+  return room_.took(receiver_.bytes() - before);
 }
 
 Status Homecoming::load() {
   DROVER_CHECK(take_waiting());
   if (!receiver_.state()) return malformed("incomplete image");
-  DROVER_CHECK(parts_.server->settle_writes());
+  DROVER_CHECK(served_.server().settle_writes());
   DROVER_CHECK(put_in_place(huge_, {}));
   DROVER_CHECK(rebuild_->put_kin_back());
-  parts_.server->show_memory(nullptr);
+  served_.server().show_memory(nullptr);
   process_->view.reset();
-  DROVER_CHECK(trace_.step("deputy.home.pages-taken"));
+  DROVER_CHECK(link_.trace().step("deputy.home.pages-taken"));
   DROVER_CHECK(rebuild_->load(*receiver_.state()));
-  DROVER_CHECK(trace_.step("deputy.home.loaded"));
-  return parts_.server->notice_stop();
+  DROVER_CHECK(link_.trace().step("deputy.home.loaded"));
+  return served_.server().notice_stop();
 }
 
 Status Homecoming::finish(const std::function<void()>& dismiss) {
-  HomeServer& server = *parts_.server;
+  HomeServer& server = served_.server();
   ProcessState& state = *receiver_.state();
   add_unforwarded(state, server);
   DROVER_TRY(const auto families, server.children().coming_home());
@@ -126,7 +122,7 @@ Status Homecoming::finish(const std::function<void()>& dismiss) {
 
 // The leftovers may lie where pages are to wait.
 Status Homecoming::borrow(const std::function<Status(Injection&)>& use) {
-  return parts_.borrow([&](Injection& injection) -> Status {
+  return served_.borrow_thread([&](Injection& injection) -> Status {
     DROVER_CHECK(process_->leftovers.drop_all(injection, process_->memory));
     return use(injection);
   });
@@ -143,8 +139,8 @@ Status Homecoming::lay_out(const Layout& layout, Stage& stage, const PageSet& he
   const HollowThread& leader = process_->threads.front();
   if (layout.scratch != leader.scratch().range())
     return malformed("the image has a different scratch area");
-  if (parts_.kept != nullptr)
-    parts_.kept->give_up("the memory kept at home was already released for its return");
+  if (served_.kept() != nullptr)
+    served_.kept()->give_up("the memory kept at home was already released for its return");
   DROVER_CHECK(process_->drop_leftovers());
   DROVER_CHECK(process_->barred.open(leader, process_->memory));
   // To stay shared with relatives, what has changed has to be copied in the pause.
@@ -155,7 +151,7 @@ Status Homecoming::lay_out(const Layout& layout, Stage& stage, const PageSet& he
   DROVER_CHECK(rebuild_->lay_out(layout, {stage.places(), areas_of_p_, stays_with_kin}));
   DROVER_CHECK(stage_huge_areas(layout, stage));
   DROVER_CHECK(put_in_place(stage, held));
-  return trace_.step("deputy.home.laid-out");
+  return link_.trace().step("deputy.home.laid-out");
 }
 
 Status Homecoming::write(ForeignAddress at, ByteView pages) {
@@ -172,7 +168,7 @@ bool Homecoming::has_room_for_stage() const {
 void Homecoming::find_held_pages() {
   if (!process_->kept_state) {
     held_ = process_->kin.held_pages(*process_->pages);
-  } else if (parts_.kept->whole()) {
+  } else if (served_.kept()->whole()) {
     for (MemoryArea& area : without(areas_of_p_, process_->threads.front().scratch().range())) {
       area.protection = process_->barred.protection_of(area);
       if (!PreCopy::can_take(area) || area.resident == 0) continue;
@@ -214,7 +210,8 @@ Status Homecoming::stage_huge_areas(const Layout& layout, const Stage& pre_copie
   if (!has_room_for_stage()) return {};
   std::erase_if(round.areas, [&](const Area& a) { return !may_replace(a); });
   // If there is no place for them, they come as small pages.
-  if (!huge_.begin_round(round, parts_.borrow)) return {};
+  if (!huge_.begin_round(round, [this](const auto& use) { return served_.borrow_thread(use); }))
+    return {};
   for (const Area& area : round.areas) of_huge_.add(area.range);
   return {};
 }
@@ -232,7 +229,7 @@ Status Homecoming::put_in_place(Stage& stage, const PageSet& held) {
     }
     return range.start < range.end ? copy(range, read) : Status{};
   };
-  return parts_.borrow([&](Injection& injection) {
+  return served_.borrow_thread([&](Injection& injection) {
     return stage.put_in_place(
         injection, process_->memory, receiver_.layout()->areas,
         [this](const Area& area) { return may_replace(area); }, copy_changed);
@@ -249,7 +246,7 @@ Status Homecoming::write_in_place(ForeignAddress at, ByteView pages) {
 Status Homecoming::take_waiting() {
   while (const auto frame = waiting_->next()) {
     DROVER_CHECK(receive(*frame));
-    parts_.alive();
+    static_cast<void>(link_.say_alive());
   }
   return {};
 }

@@ -7,7 +7,7 @@
 
 #include "migrate/deputy/homecoming/home_room.h"
 #include "migrate/deputy/homecoming/waiting_image.h"
-#include "migrate/deputy/memory/kept_process.h"
+#include "migrate/deputy/serving/served_process.h"
 #include "migrate/image/image_receiver.h"
 
 namespace drover {
@@ -15,17 +15,7 @@ namespace drover {
 class Homecoming final : public ImageSink {
  public:
   /// All outlive the homecoming.
-  struct Parts {
-    AwayProcess* process;
-    HomeServer* server;
-    KeptProcess* kept;  ///< none if its memory was not kept
-    SecureChannel* channel;
-    HomeRoom* room;
-    Stage::Borrow borrow;  ///< lends a thread of P
-    std::function<void()> alive;
-  };
-
-  Homecoming(Parts parts, const MoveTrace& trace);
+  Homecoming(ServedProcess& served, SupervisorLink& link, HomeRoom& room);
   /// What has come of the image stays in P, among its leftovers.
   ~Homecoming() override;
 
@@ -61,16 +51,17 @@ class Homecoming final : public ImageSink {
   Status take_waiting();
   Status receive(const Frame& frame);
 
-  Parts parts_;
-  AwayProcess* process_;
-  MoveTrace trace_;
-  ImageReceiver receiver_;
+  ServedProcess& served_;
+  SupervisorLink& link_;
+  HomeRoom& room_;
+  AwayProcess* process_ = &served_.away();
+  ImageReceiver receiver_{*this, process_->pid, link_.channel().protocol()};
   std::vector<MemoryArea> areas_of_p_;  // from smaps, before pages have come
   PageSet held_;
   PageSet to_offer_;
   std::optional<HomeRebuild> rebuild_;
   std::optional<WaitingImage> waiting_;
-  Stage huge_;
+  Stage huge_{process_->pid};
   PageSet of_huge_;
 };
 

@@ -6,7 +6,7 @@
 
 #include <algorithm>
 
-#include "migrate/image/capture.h"
+#include "migrate/deputy/memory/hollow_process.h"
 
 namespace drover {
 namespace {
@@ -35,11 +35,6 @@ bool is_wanted(const MemoryArea& area, const Layout& layout) {
   return area.name == "[heap]" || std::ranges::any_of(layout.areas, [&](const Area& want) {
            return want.range.overlaps(area.range);
          });
-}
-
-Status unmap(Injection& injection, ForeignRange range) {
-  const auto unmapped = injection.call("munmap", SYS_munmap, {range.start.value(), range.size()});
-  return unmapped ? Status{} : Status(unmapped.error());
 }
 
 }  // namespace

@@ -8,6 +8,8 @@
 #include <optional>
 #include <string>
 
+#include "migrate/move_reason.h"
+
 namespace drover {
 
 class MemoryWait {
@@ -25,11 +27,17 @@ class MemoryWait {
   Step take_step();
   bool is_paused() const { return paused_until_.has_value(); }
 
+  /// Why it is to come home once its guest is heard, and it fits.
+  void postpone(MoveReason reason) { postponed_ = std::move(reason); }
+  const std::optional<MoveReason>& postponed() const { return postponed_; }
+  MoveReason take_postponed() { return *std::exchange(postponed_, std::nullopt); }
+
   /// Why it waits now; empty if it does not. True if it is time to tell its user, once in a wait.
   bool set_reason(std::string reason);
   const std::string& reason() const { return reason_; }
 
  private:
+  std::optional<MoveReason> postponed_;
   std::optional<Clock::time_point> paused_until_;
   bool is_stop_due_ = false;
   std::string reason_;

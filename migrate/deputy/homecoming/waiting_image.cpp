@@ -4,24 +4,11 @@
 
 #include <algorithm>
 #include <filesystem>
-#include <fstream>
 
-#include "common/cgroup.h"
-#include "common/machine_memory.h"
 #include "migrate/image/image_receiver.h"
+#include "migrate/memory_limits.h"
 
 namespace drover {
-namespace {
-
-/// What a file says in its first word; nothing if there is no such file, or no number in it.
-std::optional<std::uint64_t> number_in(const std::filesystem::path& path) {
-  std::ifstream file(path);
-  std::uint64_t number = 0;
-  if (!(file >> number)) return std::nullopt;
-  return number;
-}
-
-}  // namespace
 
 bool WaitingImage::put(Frame& frame) {
   if (!ImageReceiver::takes(frame) || frame.payload.size() > room_) return false;
@@ -48,11 +35,11 @@ std::uint64_t free_memory() {
 std::uint64_t free_in_cgroup(const std::string& directory) {
   std::uint64_t free = UINT64_MAX;
   for (std::filesystem::path at = directory; at.has_relative_path(); at = at.parent_path()) {
-    auto used = number_in(at / "memory.current");
-    auto limit = number_in(at / "memory.max");  // "max" is none
+    auto used = read_cgroup_number(at / "memory.current");
+    auto limit = read_cgroup_number(at / "memory.max");  // "max" is none
     if (!used) {
-      used = number_in(at / "memory.usage_in_bytes");
-      limit = number_in(at / "memory.limit_in_bytes");
+      used = read_cgroup_number(at / "memory.usage_in_bytes");
+      limit = read_cgroup_number(at / "memory.limit_in_bytes");
     }
     if (used && limit) free = std::min(free, *limit - std::min(*limit, *used));
   }

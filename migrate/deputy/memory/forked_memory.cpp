@@ -7,8 +7,8 @@
 #include <utility>
 
 #include "common/process/limits.h"
+#include "migrate/deputy/memory/hollow_process.h"
 #include "migrate/image/area_mapping.h"
-#include "migrate/image/capture.h"
 #include "migrate/image/stage.h"
 
 namespace drover {
@@ -35,11 +35,6 @@ ForeignAddress free_place(const std::vector<MemoryArea>& areas) {
     if (area.range.end > free && area.range.start.value() < 2 * kAside.value())
       free = area.range.end;
   return free;
-}
-
-Status forget(Injection& injection, ForeignRange range) {
-  const auto unmapped = injection.call("munmap", SYS_munmap, {range.start.value(), range.size()});
-  return unmapped ? Status{} : Status(unmapped.error());
 }
 
 }  // namespace
@@ -140,7 +135,7 @@ Status ForkedMemory::fit(Injection& injection, const std::vector<Area>& areas,
                                    {part.at.value(), part.range.size(), area->range.size(), 0}));
     }
     if (area == areas.end() || in_the_way || at < 0) {
-      DROVER_CHECK(forget(injection, part.place()));
+      DROVER_CHECK(unmap(injection, part.place()));
       continue;
     }
     part.range = area->range;

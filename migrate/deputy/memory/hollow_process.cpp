@@ -70,6 +70,17 @@ auto at_address(const std::vector<T>& list, ForeignAddress a) -> const T* {
 
 }  // namespace
 
+Status inject(const HollowThread& thread, const std::function<Status(Injection&)>& use) {
+  DROVER_TRY(Injection injection, Injection::trapping(thread.thread(), thread.scratch()));
+  DROVER_CHECK(use(injection));
+  return injection.end();
+}
+
+Status unmap(Injection& injection, ForeignRange range) {
+  const auto unmapped = injection.call("munmap", SYS_munmap, {range.start.value(), range.size()});
+  return unmapped ? Status{} : Status(unmapped.error());
+}
+
 // Whatever is so little that others may have it stays.
 bool is_dropped(const MemoryArea& area) {
   if (area.special()) return false;
@@ -134,8 +145,7 @@ Status MemoryDrop::drop_all(Injection& injection, const ForeignMemory& memory) {
 Status remove_scratch(const TracedThread& thread, const ForeignMemory& memory,
                       const Scratch& scratch) {
   DROVER_TRY(Injection injection, Injection::returning(thread, memory));
-  DROVER_CHECK(injection.call("munmap", SYS_munmap,
-                              {scratch.range().start.value(), scratch.range().size()}));
+  DROVER_CHECK(unmap(injection, scratch.range()));
   return injection.end();
 }
 
@@ -211,9 +221,7 @@ Status HomeRebuild::lay_out(const Layout& layout, PreCopied pre_copied) {
 
 Status HomeRebuild::put_kin_back() {
   if (kin_->places().empty()) return {};
-  DROVER_TRY(Injection injection, Injection::trapping(thread_->thread(), thread_->scratch()));
-  DROVER_CHECK(kin_->put_back(injection));
-  return injection.end();
+  return inject(*thread_, [this](Injection& injection) { return kin_->put_back(injection); });
 }
 
 // An area that is to be there stays one mapping: calls such as mremap(2) refuse a range that
@@ -232,9 +240,7 @@ Status HomeRebuild::unmap_all_but_kept(Injection& injection, const std::vector<M
   for (const MemoryArea& area : have) {
     ForeignAddress at = area.range.start;
     const auto unmap_to = [&](ForeignAddress end) -> Status {
-      if (at >= end) return {};
-      const auto unmapped = injection.call("munmap", SYS_munmap, {at.value(), end - at});
-      return unmapped ? Status{} : Status(unmapped.error());
+      return at < end ? unmap(injection, {at, end}) : Status{};
     };
     while (want != layout.areas.end() && want->range.start < area.range.end) {
       if (kept_for(*want, have) == &area) {
@@ -412,9 +418,7 @@ void HomeRebuild::let_go_threads(const ProcessState& state) const {
 // Not before: after a homecoming that fails, the next one needs them.
 Status HomeRebuild::release_held_files() {
   if (held_->places().empty()) return {};
-  DROVER_TRY(Injection injection, Injection::trapping(thread_->thread(), thread_->scratch()));
-  DROVER_CHECK(held_->release_all(injection));
-  return injection.end();
+  return inject(*thread_, [this](Injection& injection) { return held_->release_all(injection); });
 }
 
 Status HomeRebuild::register_and_send(const ProcessState& state) {

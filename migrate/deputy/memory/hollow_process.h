@@ -20,6 +20,10 @@ namespace drover {
 
 class ReturnedSignals;
 
+/// Lets `use` make calls in a thread of P that is stopped.
+Status inject(const HollowThread& thread, const std::function<Status(Injection&)>& use);
+Status unmap(Injection& injection, ForeignRange range);
+
 /// Whether P does without what is in this area while the process is away.
 bool is_dropped(const MemoryArea& area);
 

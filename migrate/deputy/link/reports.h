@@ -1,0 +1,74 @@
+// What a deputy tells its migrated (order.proto), and the user of its process.
+#pragma once
+
+#include "migrate/control_line.h"
+#include "migrate/deputy/departure/outbound.h"
+#include "migrate/move_reason.h"
+
+namespace drover {
+
+struct MoveReport {
+  /// Of a move that begins now, from `source` to home.
+  explicit MoveReport(const SupervisorLink& source, MoveReason why = MoveReason::asked())
+      : from(source.node()),
+        epoch(source.epoch()),
+        reason(std::move(why)),
+        began(source.clock().now()) {}
+  MoveReport(const SupervisorLink& source, const order::Hop& hop) : MoveReport(source) {
+    to = hop.target();
+    epoch = hop.epoch();
+  }
+
+  std::string from;
+  std::string to = "home";
+  std::uint64_t epoch;  ///< as in MoveTrace
+  MoveReason reason;
+  LinkClock::Time began;
+  MoveFigures figures;
+  std::uint64_t needed_bytes = 0;
+  bool again_without_pre_copy = false;
+};
+
+class DeputyReports {
+ public:
+  /// `count` fills in the counters that others keep. `control` and `link` outlive this.
+  DeputyReports(ControlLine& control, const SupervisorLink& link, pid_t pid, std::string home_node,
+                std::function<void(order::Counters&)> count)
+      : control_(control),
+        link_(link),
+        pid_(pid),
+        home_node_(std::move(home_node)),
+        count_(std::move(count)) {}
+
+  void alive() { control_.say_again(counters()); }
+  void progress(const TransferFigures& figures);
+  void move_ended(const MoveReport& move, const Status& outcome = {});
+  /// To a migrated that has been started again, and may not know what its predecessor has heard.
+  void standing(bool body_lost);
+  /// These two say only what has changed.
+  void silence();
+  void stop(bool stopped);
+  void body_lost(const Error& why, std::chrono::milliseconds wait);
+  void lost();
+  /// Without a message it has ended by itself, and its last counters go first.
+  void ended(int wait_status, const std::string& message = {});
+  /// A line on the standard error of the process.
+  void tell_user(const std::string& text) const;
+
+ private:
+  order::DeputyEvent counters() const;
+  std::string reason_of(const Error& why) const;
+  void say(const order::DeputyEvent& event) { static_cast<void>(control_.say(event)); }
+
+  ControlLine& control_;
+  const SupervisorLink& link_;
+  pid_t pid_;
+  std::string home_node_;
+  std::function<void(order::Counters&)> count_;
+  std::uint64_t moves_ = 0;
+  std::uint64_t failed_moves_ = 0;
+  bool said_silent_ = false;
+  bool said_stopped_ = false;
+};
+
+}  // namespace drover

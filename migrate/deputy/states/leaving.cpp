@@ -1,0 +1,88 @@
+// The first state: its one turn is the whole move from home.
+#include "common/cgroup.h"
+#include "common/process/memory/huge_pages.h"
+#include "migrate/deputy/deputy.h"
+
+namespace drover {
+namespace {
+
+class LeavingHome final : public DeputyState {
+ public:
+  LeavingHome(Deputy& deputy, OwnedFd socket, std::optional<EarlyStop>& early_stop)
+      : DeputyState(deputy, Kind::kOutbound, DeputyMove{MoveReport(deputy.link())}),
+        socket_(std::move(socket)),
+        early_stop_(early_stop) {
+    move_->report.from = deputy.home().name;
+    move_->report.to = link_.node();
+  }
+
+  Turn take_turn() override {
+    DROVER_CHECK(leave());
+    return then(serve_body(deputy_), [&deputy = deputy_, report = move_->report] {
+      deputy.reports().move_ended(report);
+      return stay();
+    });
+  }
+
+  NextState on_failure(const Error& why) override {
+    if (committed_) return then(serve_body(deputy_), [why] { return why; });
+    return end_at_home(deputy_, [&deputy = deputy_, report = move_->report, split = split_, why] {
+      collapse_huge_pages(deputy.pid(), split);
+      deputy.reports().move_ended(report, why);
+    });
+  }
+
+ private:
+  Status leave() {
+    const Precedence first(0);
+    const order::Outbound& order = deputy_.first_order();
+    deputy_.home().debug.refresh();
+    link_.trace().note("ordered to move process {} to {}", order.pid(), order.target());
+    if (is_frozen(order.pid())) return frozen_refusal();
+    DROVER_CHECK(link_.open(std::move(socket_), order.key(), order.protocol(), order.pid()));
+    Outbound outbound(order, deputy_.home().name,
+                      {[this](const auto& work) { deputy_.as_tracer(work); },
+                       [this](const auto& figures) { return on_progress(figures); }},
+                      link_, deputy_.home().digests);
+    if (early_stop_) outbound.take_over(*early_stop_);
+    making_ = &outbound;
+    auto away = outbound.make();
+    making_ = nullptr;
+    committed_ = outbound.committed();
+    link_.note_heard();
+    move_->report.figures = outbound.figures();
+    if (away) return deputy_.begin_to_serve(*std::move(away));
+    move_->report.again_without_pre_copy = outbound.again_without_pre_copy();
+    split_ = outbound.give_up_pre_copy();
+    return away.error();
+  }
+
+  Status on_progress(const TransferFigures& figures) override {
+    constexpr std::chrono::milliseconds kOrderCheckPeriod{20};
+    if (now() - orders_checked_ < kOrderCheckPeriod) return {};
+    orders_checked_ = now();
+    DROVER_CHECK(DeputyState::on_progress(figures));
+    DROVER_CHECK(take_order());
+    return move_->wanted;
+  }
+
+  bool has_body() const override { return making_ ? making_->committed() : committed_; }
+  bool body_runs() const override {
+    return making_ ? !making_->stopped() : DeputyState::body_runs();
+  }
+
+  OwnedFd socket_;
+  std::optional<EarlyStop>& early_stop_;
+  const Outbound* making_ = nullptr;
+  bool committed_ = false;
+  LinkClock::Time orders_checked_;
+  PageSet split_;  // huge pages, by a pre-copy that has failed
+};
+
+}  // namespace
+
+NextState leave_home(Deputy& deputy, OwnedFd socket, std::optional<EarlyStop>& early_stop) {
+  return std::make_unique<LeavingHome>(deputy, std::move(socket), early_stop);
+}
+
+}  // namespace drover
