@@ -27,10 +27,6 @@ bool LastMapping::covers(const MappingCall& other) const {
          start % kPageSize == 0 && start < size && other.length > 0 && other.length <= size - start;
 }
 
-bool locks_description(int number, const CallArguments& arguments) {
-  return call_has(number, arguments, CallFlag::kLocksDescription);
-}
-
 bool limits_mappings(int number, const CallArguments& arguments) {
   const auto index = syscall_row(number).find(ArgumentRole::kResource);
   if (!index || call_has(number, arguments, CallFlag::kNoEffect)) return false;

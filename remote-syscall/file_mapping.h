@@ -57,7 +57,6 @@ inline constexpr std::uint64_t kMostMappedBytes = 1 << 30;
 /// At one time. Each is a mapping in P and a descriptor in the guest.
 inline constexpr std::uint32_t kMostMappedContents = 2048;
 
-bool locks_description(int number, const CallArguments& arguments);
 /// Whether a call limits the address space or the data of a process, in which P's mappings count.
 bool limits_mappings(int number, const CallArguments& arguments);
 

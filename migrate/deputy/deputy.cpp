@@ -152,14 +152,14 @@ Turn Deputy::wait_for_anything(int children) {
                     {children, POLLIN, 0},
                     {view ? view->descriptor().get() : -1, POLLIN, 0},
                     {wait.target, POLLIN, 0},
-                    {wait.serves ? server().lost_readers() : -1, POLLIN, 0}};
+                    {wait.serves ? server().files().lost_readers() : -1, POLLIN, 0}};
   const bool has_work = ready_.work || (wait.hears_guest && link_->has_deferred());
   const int n = clock_.poll(ready, has_work ? kNoWait : wait.longest);
   if (n < 0 && errno != EINTR) return errno_error("wait for the process");
   ready_.frames = ready[0].revents != 0;
   ready_.child = (ready[2].revents != 0 && take_signals(children) != 0) || ready_.child;
   ready_.faults = ready[3].revents != 0;
-  if (ready[5].revents != 0) server().watch_files_at_once();
+  if (ready[5].revents != 0) server().files().make_due();
   return ready[1].revents != 0 || wait.has_order ? state_->take_order() : stay();
 }
 

@@ -92,7 +92,7 @@ Status HomeServer::serve(const Frame& frame) {
     }
     case FrameType::kNeedHome: {
       DROVER_TRY(const auto m, decode_record<NeedHome>(frame.payload, "need home"));
-      HomeEvent event;
+      HomeEvent& event = process_.event.emplace();
       event.call = m.call;
       event.words = m.call >= 0                         ? std::string(syscall_name(m.call))
                     : m.call == NeedHome::kSignals      ? kTooManySignals
@@ -100,7 +100,6 @@ Status HomeServer::serve(const Frame& frame) {
                     : m.call == NeedHome::kInstruction  ? "an instruction that the node's CPU lacks"
                                                         : "a fault in the program";
       if (m.call >= 0) ++process_.counters->calls[m.call].forced_home;
-      process_.event = event;
       return {};
     }
     case FrameType::kFatal: {
@@ -163,7 +162,7 @@ Status HomeServer::notice_end() {
     if (&thread != &threads_.leader()) DROVER_CHECK(thread.hollow().await_end());
   }
   DROVER_CHECK(leader().await_end());
-  HomeEvent event;
+  HomeEvent& event = process_.event.emplace();
   event.kind = HomeEvent::Kind::kEnded;
   event.wait_status = leader().wait_status();
   event.executed = leader().has_executed();
@@ -172,7 +171,6 @@ Status HomeServer::notice_end() {
     ++process_.counters->calls[process_.exec_call].forced_home;
     process_.timers.charge(true);
   }
-  process_.event = event;
   return {};
 }
 

@@ -87,31 +87,6 @@ class HomeServer {
   std::optional<int> wait_status() const;
   std::optional<HomeEvent> take_event() { return std::exchange(process_.event, {}); }
 
-  // As in the parts above.
-  Status rest() { return threads_.rest(); }
-  auto time_until_park() const { return threads_.time_until_park(); }
-  void await_call(pid_t tid) { threads_.await_call(tid); }
-  auto resting() { return threads_.resting(); }
-  bool stop_begun() const { return threads_.stop_begun(); }
-  auto untold(pid_t tid) const { return threads_.untold(tid); }
-  void add_unforwarded(pid_t tid, const std::vector<siginfo_t>& infos) {
-    threads_.add_unforwarded(tid, infos);
-  }
-  Status adopt_timers() { return timers().adopt(); }
-  Status give_back_timers(const std::optional<CpuUsedMessage>& last) {
-    return timers().give_back(last);
-  }
-  Status give_back_timers_as_they_were() { return timers().give_back_as_they_were(); }
-  std::uint64_t charged_cpu_ns() const { return timers().charged_ns(); }
-  Status watch_files() { return files_.look(); }
-  auto time_until_watch() const { return files_.time_until_look(); }
-  void watch_files_at_once() { files_.make_due(); }
-  Result<bool> may_run() { return files_.may_run(); }
-  int lost_readers() const { return files_.lost_readers(); }
-  Status settle_writes() { return barrier_.settle(); }
-  bool kill_if_output_lost() { return barrier_.kill_if_output_lost(); }
-  Status check_writes_arrived() const { return barrier_.check_arrived(); }
-
  private:
   HollowThread& leader() const { return process_.threads->front(); }
   Status serve(const Frame& frame);

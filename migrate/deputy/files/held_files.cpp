@@ -190,8 +190,7 @@ std::optional<std::uint32_t> HeldFiles::keep(Held made, const struct stat& statu
 }
 
 bool HeldFiles::is_in_the_way_of(const CallRequest& request) const {
-  const bool may_pass_descriptors =
-      asks_for_child(request) || request.number == SYS_sendmsg || request.number == SYS_sendmmsg;
+  const bool may_pass_descriptors = asks_for_child(request) || request.has(CallFlag::kSendsFds);
   if (may_pass_descriptors && watch_->has_descriptor_to_keep()) return true;
   if (held_.empty()) return false;
   CallArguments a = request.arguments;
@@ -199,7 +198,7 @@ bool HeldFiles::is_in_the_way_of(const CallRequest& request) const {
   for (const Relocation& pointer : request.relocations)
     if (pointer.where >= Relocation::kArgument) a.at(pointer.where - Relocation::kArgument) = 1;
   return limits_mappings(request.number, a) ||
-         (locks_description(request.number, a) && holds_file_of(static_cast<int>(a[0])));
+         (request.has(CallFlag::kLocksDescription) && holds_file_of(static_cast<int>(a[0])));
 }
 
 bool HeldFiles::holds_file_of(int fd) const {

@@ -93,7 +93,7 @@ Status Homecoming::receive(const Frame& frame) {
 Status Homecoming::load() {
   DROVER_CHECK(take_waiting());
   if (!receiver_.state()) return malformed("incomplete image");
-  DROVER_CHECK(served_.server().settle_writes());
+  DROVER_CHECK(served_.server().writes().settle());
   DROVER_CHECK(put_in_place(huge_, {}));
   DROVER_CHECK(rebuild_->put_kin_back());
   served_.server().show_memory(nullptr);
@@ -110,9 +110,10 @@ Status Homecoming::finish(const std::function<void()>& dismiss) {
   add_unforwarded(state, server);
   DROVER_TRY(const auto families, server.children().coming_home());
   for (const auto& family : families) rebuild_->keep_stopped(family.parent);
-  DROVER_CHECK(server.give_back_timers(cpu_used_by(state)));
+  DROVER_CHECK(server.timers().give_back(cpu_used_by(state)));
   Status finished = rebuild_->finish(state);
-  for (const auto& one : rebuild_->displaced()) server.add_unforwarded(one.tid, one.signals);
+  for (const auto& one : rebuild_->displaced())
+    server.threads().add_unforwarded(one.tid, one.signals);
   if (!finished) return finished;
   server.children().let_go();
   if (!families.empty()) dismiss();

@@ -31,7 +31,7 @@ void KeptProcess::give_up(const std::string& why) {
 // A call may take as long as it likes, and only a thread that is in none can drop memory. So the
 // last one that rests drops all that is left; otherwise calls go first.
 Status KeptProcess::before_call(HollowThread& thread) {
-  if (dropped_ || postponed_ || server_->resting().size() > 1) return {};
+  if (dropped_ || postponed_ || server_->threads().resting().size() > 1) return {};
   while (!dropped_ && thread.state() != HollowThread::State::kGone) {
     DROVER_CHECK(drop_next(thread));
     meanwhile_();
@@ -40,8 +40,8 @@ Status KeptProcess::before_call(HollowThread& thread) {
 }
 
 Result<bool> KeptProcess::drop_some() {
-  if (whole() || dropped_ || postponed_ || server_->stop_begun()) return false;
-  const auto resting = server_->resting();
+  if (whole() || dropped_ || postponed_ || server_->threads().stop_begun()) return false;
+  const auto resting = server_->threads().resting();
   if (resting.empty()) return false;
   DROVER_CHECK(drop_next(*resting.front()));
   return !dropped_;
@@ -74,7 +74,7 @@ int KeptProcess::fatal_signal() const {
   const auto caught = caught_signals(pid);
   if (!pending || !caught) return 0;
   SignalMask waiting = *pending;
-  for (const siginfo_t& info : server_->untold(process_->threads.front().inner_tid()))
+  for (const siginfo_t& info : server_->threads().untold(process_->threads.front().inner_tid()))
     waiting |= signal_bit(info.si_signo);
   waiting &= ~(*caught | process_->kept_state->threads.front().mask);
   for (int signal = 1; signal <= kSignalCount; ++signal) {
@@ -101,7 +101,7 @@ Status KeptProcess::put_back() {
   HomeRebuild rebuild(process_->threads, process_->memory, *process_->pages, process_->contents,
                       process_->kept_pages);
   DROVER_CHECK(rebuild.load(state));
-  DROVER_CHECK(server_->give_back_timers_as_they_were());
+  DROVER_CHECK(server_->timers().give_back_as_they_were());
   return rebuild.finish(state);
 }
 

@@ -14,8 +14,8 @@ ServedProcess::ServedProcess(std::unique_ptr<AwayProcess> away, SupervisorLink& 
 }
 
 Status ServedProcess::begin() {
-  DROVER_CHECK(server_.adopt_timers());
-  for (const pid_t tid : away_->in_calls) server_.await_call(tid);
+  DROVER_CHECK(server_.timers().adopt());
+  for (const pid_t tid : away_->in_calls) server_.threads().await_call(tid);
   if (away_->kept_state)
     kept_.emplace(*away_, server_, [this] { static_cast<void>(link_.say_alive()); });
   return link_.begin_service();
@@ -31,7 +31,7 @@ void ServedProcess::count(order::Counters& counters) const {
   }
   counters.set_away_ns(time_away().count());
   counters.set_remote_cpu_ns(remote_cpu_ns_);
-  counters.set_charged_cpu_ns(server_.charged_cpu_ns());
+  counters.set_charged_cpu_ns(server_.timers().charged_ns());
   counters.set_kept(can_resume());
   if (kept_) counters.set_why_not(kept_->why_not());
 }
@@ -60,7 +60,7 @@ Status ServedProcess::on_frame(const Frame& frame) {
 }
 
 Status ServedProcess::tend(bool view_has_faults) {
-  DROVER_CHECK(server_.rest());
+  DROVER_CHECK(server_.threads().rest());
   DROVER_TRY(const bool has_more_to_drop, kept_ ? kept_->drop_some() : false);
   if (has_more_to_drop) look_again_();
   drop_leftovers();
@@ -74,8 +74,8 @@ Status ServedProcess::tend(bool view_has_faults) {
 
 std::chrono::milliseconds ServedProcess::time_until_due() const {
   constexpr std::chrono::milliseconds kWhileSilent{200};
-  auto longest =
-      std::min(server_.time_until_park().value_or(kHeartbeatPeriod), server_.time_until_watch());
+  auto longest = std::min(server_.threads().time_until_park().value_or(kHeartbeatPeriod),
+                          server_.files().time_until_look());
   if (!away_->leftovers.empty())
     longest = std::min(longest, link_.silent() ? kWhileSilent : Leftovers::kBetweenPieces);
   const bool shows_some = away_->view && away_->view->shows_some();
@@ -139,8 +139,8 @@ Status ServedProcess::drop_image() {
 
 /// One that is in no call, unless a signal stops the process.
 HollowThread* ServedProcess::resting_thread() {
-  const auto resting = server_.resting();
-  return resting.empty() || server_.stop_begun() ? nullptr : resting.front();
+  const auto resting = server_.threads().resting();
+  return resting.empty() || server_.threads().stop_begun() ? nullptr : resting.front();
 }
 
 /// A piece now and then while a thread of P rests; all, if none has for long. What cannot be

@@ -125,7 +125,7 @@ class PreCopyingHome final : public PreCopying {
 
   // Its thread waits, and so pre-copy gains nothing any more.
   NextState on_need_home(const MoveReason& reason) override {
-    if (deputy_.server().kill_if_output_lost()) return stay();
+    if (deputy_.server().writes().kill_if_output_lost()) return stay();
     move_->is_due = true;
     needs_home_ = reason;
     return stay();
@@ -165,7 +165,7 @@ class PreCopyingHome final : public PreCopying {
 NextState come_home(Deputy& deputy, const MoveReason& reason, std::uint64_t pre_copy_from) {
   SupervisorLink& link = deputy.link();
   const bool forced = reason.cause() == MoveCause::kForced;
-  if (forced && deputy.server().kill_if_output_lost()) return stay();
+  if (forced && deputy.server().writes().kill_if_output_lost()) return stay();
   if (forced && (!deputy.room().is_due() || !deputy.room().begin())) {
     deputy.room().end();
     deputy.memory_wait().postpone(reason);

@@ -114,11 +114,12 @@ class AwaitingTarget final : public DeputyState {
 
   Turn commit() {
     HomeServer& server = deputy_.server();
-    DROVER_CHECK(server.check_writes_arrived());
+    DROVER_CHECK(server.writes().check_arrived());
     DROVER_CHECK(server.check_caught_up());
     DROVER_CHECK(target_.trace().step("deputy.hop.ready"));
     const auto beat = [this] { static_cast<void>(link_.say_alive()); };
-    DROVER_CHECK(target_.commit({.hops = true, .stopped = server.stop_begun(), .meanwhile = beat}));
+    DROVER_CHECK(target_.commit(
+        {.hops = true, .stopped = server.threads().stop_begun(), .meanwhile = beat}));
     move_->report.figures.freeze = now() - move_->paused_at;
     link_.dismiss();
     link_ = std::move(target_);

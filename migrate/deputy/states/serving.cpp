@@ -15,7 +15,7 @@ Turn Serving::take_turn() {
   }
   if (Turn turn = serve_frames(); !turn || *turn) return turn;
   DROVER_CHECK(deputy_.server().look(std::exchange(deputy_.ready().child, false)));
-  DROVER_CHECK(deputy_.server().watch_files());
+  DROVER_CHECK(deputy_.server().files().look());
   if (NextState next = take_event()) return next;
   DROVER_CHECK(deputy_.process()->tend(deputy_.ready().faults));
   DROVER_CHECK(deputy_.beat());
@@ -123,7 +123,7 @@ void PreCopying::on_freeze() {
 Turn pause_for_move(Deputy& deputy, DeputyMove& move, FrameType order, ByteView payload) {
   const bool comes_home = order == FrameType::kRecall;
   move.precedence.emplace(0);
-  if (comes_home) DROVER_CHECK(deputy.server().settle_writes());
+  if (comes_home) DROVER_CHECK(deputy.server().writes().settle());
   DROVER_CHECK(deputy.server().begin_recall());
   if (NextState end = end_by(deputy, deputy.server().take_event())) return end;
   DROVER_CHECK(deputy.process()->pause_view());

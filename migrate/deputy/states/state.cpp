@@ -163,7 +163,7 @@ Result<std::optional<Frame>> DeputyState::receive_during_move() {
 }
 
 Status DeputyState::continue_body() {
-  DROVER_TRY(const bool may_run, deputy_.process() ? deputy_.server().may_run() : true);
+  DROVER_TRY(const bool may_run, deputy_.process() ? deputy_.server().files().may_run() : true);
   return may_run ? link_.send(FrameType::kContinue) : Status{};
 }
 

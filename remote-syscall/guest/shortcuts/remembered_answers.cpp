@@ -14,9 +14,9 @@ namespace {
 constexpr std::size_t kMostRemembered = 4096;
 constexpr std::size_t kMostRememberedBytes = 1024;
 
-/// Whom a call asks about: 0 for the process, or its own thread. Nothing for any other call. All
-/// its pointers are for results. The CPU time of the process is one answer for all threads, or it
-/// could step back from one to the next.
+/// Whom a call asks about: 0 for the process, or its own thread. Nothing for any other call. The
+/// CPU time of the process is one answer for all threads, or it could step back from one to the
+/// next.
 std::optional<std::int32_t> subject_of_question(const HeldCall& call, std::int32_t pid) {
   const std::int32_t caller = call.thread.home_tid;
   const auto first = static_cast<std::int32_t>(call.arguments[0]);

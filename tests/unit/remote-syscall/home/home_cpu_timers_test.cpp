@@ -71,7 +71,7 @@ class Away {
       actions.at(static_cast<std::size_t>(signal - 1)).handler = 0x1000;
     }
     server_.emplace(threads_, child_->memory(), *home_, actions, counters_);
-    EXPECT_TRUE(server_->adopt_timers());
+    EXPECT_TRUE(server_->timers().adopt());
   }
   ~Away() { munmap(made, sizeof(Made)); }
 
@@ -134,7 +134,7 @@ class Away {
   std::optional<siginfo_t> signal() {
     for (int i = 0; i < 2000 && signals_.empty(); ++i) {
       EXPECT_TRUE(server_->look());
-      EXPECT_TRUE(server_->rest());
+      EXPECT_TRUE(server_->threads().rest());
       hear();
       if (signals_.empty()) usleep(1000);
     }
@@ -150,7 +150,7 @@ class Away {
     const auto deadline = std::chrono::steady_clock::now() + 20s;
     while (!condition() && std::chrono::steady_clock::now() < deadline) {
       EXPECT_TRUE(server_->look());
-      EXPECT_TRUE(server_->rest());
+      EXPECT_TRUE(server_->threads().rest());
       hear();
     }
     return condition();
@@ -617,7 +617,7 @@ TEST(HomeCpuTimers, ComeHomeWithWhatIsLeft) {
   ASSERT_TRUE(away.server().begin_recall());
   CpuUsedMessage last;
   last.process = {50 * kMs, 50 * kMs, 0};
-  ASSERT_TRUE(away.server().give_back_timers(last));
+  ASSERT_TRUE(away.server().timers().give_back(last));
   const itimerspec posix = away.timer_in_p();
   EXPECT_LE(in_ns(posix.it_value), 40 * kMs);
   EXPECT_GT(in_ns(posix.it_value), 20 * kMs);
@@ -640,7 +640,7 @@ TEST(HomeCpuTimers, WhoseSignalIsPendingComeHomeWithIt) {
   away.block(timer_signal(), false);
   away.use(25 * kMs);
   ASSERT_TRUE(away.server().begin_recall());
-  ASSERT_TRUE(away.server().give_back_timers({}));
+  ASSERT_TRUE(away.server().timers().give_back({}));
   EXPECT_EQ(*pending_signals(away.pid()) & timer_signal(), timer_signal());
   const itimerspec left = away.timer_in_p();
   EXPECT_EQ(in_ns(left.it_interval), 10 * kMs);
@@ -658,7 +658,7 @@ TEST(HomeCpuTimers, GoBackAsTheyWereIfNothingOfTheBodyCounts) {
   away.use(70 * kMs);
   EXPECT_FALSE(away.server().effects().first());
   ASSERT_TRUE(away.server().break_off());
-  ASSERT_TRUE(away.server().give_back_timers_as_they_were());
+  ASSERT_TRUE(away.server().timers().give_back_as_they_were());
   const itimerspec left = away.timer_in_p();
   EXPECT_GT(in_ns(left.it_value), 60 * kMs);
   EXPECT_LE(in_ns(left.it_value), 90 * kMs);
@@ -707,7 +707,7 @@ TEST(HomeCpuTimers, ExpireOnceHoweverAStopCrosses) {
     ASSERT_TRUE(info) << i;
     ASSERT_EQ(info->si_signo, kTimerSignal);
     ASSERT_LE(info->si_overrun, 1) << i;
-    ASSERT_TRUE(away.await([&] { return !away.server().stop_begun(); })) << i;
+    ASSERT_TRUE(away.await([&] { return !away.server().threads().stop_begun(); })) << i;
     ASSERT_TRUE(away.no_signal()) << i;
     const bool ends = !in_call || away.await([&] { return away.end_of_call().has_value(); });
     ASSERT_TRUE(ends) << i;
