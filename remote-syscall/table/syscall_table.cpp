@@ -15,8 +15,8 @@
 #include <array>
 #include <csignal>
 #include <ctime>
+#include <functional>
 #include <initializer_list>
-#include <iterator>
 
 #include "common/foreign_address.h"
 #include "remote-syscall/table/local_addresses.h"
@@ -259,18 +259,15 @@ constexpr auto kRows = std::to_array<Row>({
 });
 
 constexpr bool sorted(std::span<const Choice> choices) {
-  return std::is_sorted(choices.begin(), choices.end(),
-                        [](const Choice& a, const Choice& b) { return a.selector < b.selector; });
+  return std::ranges::is_sorted(choices, {}, &Choice::selector);
 }
 static_assert(sorted(kFcntl) && sorted(kIoctl) && sorted(kPrctl) && sorted(kSemctl) &&
               sorted(kMsgctl) && sorted(kFutexFourth));
 
-constexpr bool ascending() {
-  for (std::size_t i = 1; i < std::size(kRows); ++i)
-    if (kRows[i - 1].number >= kRows[i].number) return false;
-  return kRows[std::size(kRows) - 1].number < kSyscallLimit;
-}
-static_assert(ascending(), "every number once, in order");
+static_assert(std::ranges::adjacent_find(kRows, std::greater_equal(), &Row::number) ==
+                      kRows.end() &&
+                  kRows.back().number < kSyscallLimit,
+              "every number once, in order");
 
 constexpr bool has_flags_only_if_marshallable(const Row& row) {
   const Syscall& call = row.syscall;
