@@ -6,6 +6,8 @@
 namespace drover {
 
 inline constexpr std::size_t kMaxNameLength = 63;
+/// As the target of a move: the job's home.
+inline constexpr char kHomeTarget[] = "home";
 
 /// Whether `name` is [a-z0-9][a-z0-9.-]{0,62}: safe in file names, tables and host names.
 constexpr bool valid_name(std::string_view name) {

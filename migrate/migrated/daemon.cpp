@@ -123,32 +123,45 @@ Status Daemon::open_bus(bool keys_were_missing) {
 Status Daemon::open_parts() {
   dialler_.emplace(*loop_);
   peers_.emplace(context_, *dialler_);
-  places_.emplace(context_, *children_, *dialler_, *peers_, *guest_records_);
-  moves_.emplace(context_, *children_, *dialler_, *peers_, jobs_,
-                 [this](const JobPtr& job) { ends_->end_if_over(job); });
-  peer_requests_.emplace(*peers_, jobs_, *places_, *moves_);
   DROVER_TRY(questions_,
              Questions::create(*loop_, *bus_, settings_.speaks,
                                [this](const std::string& from, const peer::PeerMessage& message) {
                                  return peer_requests_->dispatch(from, message);
                                }));
-  places_->use_bus(*questions_);
-  moves_->use_bus(*questions_);
+  places_.emplace(context_, *children_, *dialler_, *peers_, *questions_, *guest_records_);
   DROVER_TRY(journal_, Journal::open(*loop_, settings_));
-  moves_->use_journal(*journal_);
+  open_moves();
+  peer_requests_.emplace(*peers_, jobs_, *places_, *deputies_, *recalls_);
   journal_timer_ = loop_->every(Journal::kPeriod, [this] { count(); });
   starts_.emplace(*loop_, jobs_, *moves_, descendants_->execs());
-  ends_.emplace(*loop_, jobs_, *moves_, *journal_, *starts_);
+  ends_.emplace(*loop_, jobs_, *moves_, *returns_, *journal_, *starts_);
   resolver_.emplace(settings_, jobs_, *ends_);
   checkpointed_.emplace(jobs_, *descendants_, *checkpoint_records_);
   checkpoints_.emplace(context_, *checkpointed_, jobs_, *moves_, *journal_);
-  moves_->use_checkpoints({[this](const Job& job) { return checkpoints_->wants_home(job); },
-                           [this](const Job& job) { checkpointed_->end_after_loss(job); }});
   DROVER_TRY(data_port_, DataPort::open(*loop_, settings_.bind_address, settings_.data_port,
                                         [this](OwnedFd socket, const Preamble& preamble) {
                                           peer_requests_->accept(std::move(socket), preamble);
                                         }));
   return {};
+}
+
+void Daemon::open_moves() {
+  remote_places_.emplace(context_, jobs_, *dialler_, *peers_, *questions_);
+  deputies_.emplace(context_, *children_);
+  const Moves::Hooks of_moves{
+      .is_wanted_home = [this](const Job& job) { return checkpoints_->wants_home(job); },
+      .is_distrusted = [this](const Job& job) { return recalls_->is_distrusted(job); },
+      .must_leave = [this](const Job& job) { return recalls_->must_leave(job); },
+      .brought_home = [this](const Job& job) { recalls_->forget(job); },
+      .ended_outward = [this] { recalls_->bring_home(); }};
+  moves_.emplace(context_, jobs_, *remote_places_, *deputies_, *journal_, of_moves);
+  returns_.emplace(context_, jobs_, *moves_);
+  recalls_.emplace(context_, jobs_, *questions_, *deputies_, *moves_, *returns_);
+  const DeputyReports::Hooks of_reports{
+      .deputy_gone = [this](const JobPtr& job) { ends_->end_if_over(job); },
+      .end_job = [this](const Job& job) { checkpointed_->end_after_loss(job); }};
+  reports_.emplace(context_, jobs_, *journal_, *deputies_, *moves_, *returns_, *recalls_,
+                   of_reports);
 }
 
 /// Takes up what the previous migrated has left: jobs, guests, and trust in their nodes.
@@ -166,7 +179,7 @@ void Daemon::resume() {
 
 void Daemon::resume_job(const JobPtr& job) {
   ends_->resume(job);
-  moves_->resume(job);
+  reports_->resume(job);
   starts_->resume(*job);
   ends_->end_if_over(job);
 }
@@ -185,12 +198,12 @@ Status Daemon::open_local_socket() {
   checkpoint_requests_.emplace(context_, permissions_, *checkpointed_, *checkpoints_, *journal_);
   job_requests_.emplace(context_, permissions_, jobs_, *descendants_, *moves_, *starts_, *ends_,
                         *resolver_, *checkpoint_requests_);
-  job_listing_.emplace(settings_, permissions_, jobs_, *descendants_, *moves_, *resolver_,
-                       *checkpointed_);
+  job_listing_.emplace(settings_, permissions_, jobs_, *descendants_, *moves_, *returns_,
+                       *resolver_, *checkpointed_);
   process_listing_.emplace(settings_, permissions_, jobs_, *descendants_, *moves_, *ends_);
-  policy_requests_.emplace(*loop_, permissions_, context_.policy, debug_, *places_, *moves_);
+  policy_requests_.emplace(*loop_, permissions_, context_.policy, debug_, *places_, *recalls_);
   status_requests_.emplace(context_, debug_, permissions_, *membership_, *questions_, jobs_,
-                           journal_->history(), *places_, *moves_);
+                           journal_->history(), *places_, *recalls_);
   loadd_requests_.emplace(context_, permissions_, *membership_);
   local_requests_.emplace(
       permissions_, *descendants_,
@@ -210,7 +223,7 @@ Status Daemon::open_local_socket() {
 
 void Daemon::distrust(const std::string& node) {
   log_warn("{} is no longer trusted", node);
-  moves_->distrust(node);
+  recalls_->distrust(node);
   peers_->drop(node);
   places_->end_guests_of(node);
 }

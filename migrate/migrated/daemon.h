@@ -17,7 +17,7 @@
 #include "migrate/migrated/lifecycle/job_ends.h"
 #include "migrate/migrated/lifecycle/job_resolver.h"
 #include "migrate/migrated/lifecycle/job_starts.h"
-#include "migrate/migrated/moves/moves.h"
+#include "migrate/migrated/moves/deputy_reports.h"
 #include "migrate/migrated/node/node_membership.h"
 #include "migrate/migrated/node/records.h"
 #include "migrate/migrated/node/settings.h"
@@ -55,6 +55,7 @@ class Daemon {
   Status open_records();
   Status open_bus(bool keys_were_missing);
   Status open_parts();
+  void open_moves();
   void resume();
   void resume_job(const JobPtr& job);
   void distrust_strangers();
@@ -66,8 +67,8 @@ class Daemon {
   void write_down_jobs();
 
   // A part has references only to those above it, which are destroyed after it. What leads
-  // downwards (the callbacks of moves_ and membership_, and use_bus()) is not used before
-  // open_parts() has returned, nor by destructors.
+  // downwards (callbacks and hooks) is not used before open_parts() has returned, nor by
+  // destructors.
   DaemonSettings settings_;
   OwnedFd claim_;  // to the run directory
   std::unique_ptr<EventLoop> loop_;
@@ -85,9 +86,15 @@ class Daemon {
   std::optional<DescendantWatch> descendants_;
   std::optional<Dialler> dialler_;
   std::optional<Peers> peers_;
+  std::unique_ptr<Questions> questions_;
   std::optional<GuestPlaces> places_;
   std::unique_ptr<Journal> journal_;
+  std::optional<RemotePlaces> remote_places_;
+  std::optional<Deputies> deputies_;
   std::optional<Moves> moves_;
+  std::optional<Returns> returns_;
+  std::optional<Recalls> recalls_;
+  std::optional<DeputyReports> reports_;
   std::optional<JobStarts> starts_;
   std::optional<JobEnds> ends_;
   std::optional<JobResolver> resolver_;
@@ -95,7 +102,6 @@ class Daemon {
   std::optional<Checkpoints> checkpoints_;
 
   std::optional<PeerRequests> peer_requests_;
-  std::unique_ptr<Questions> questions_;
   std::unique_ptr<DataPort> data_port_;
 
   Permissions permissions_;

@@ -323,7 +323,7 @@ void GuestPlaces::handle_event(const PlaceKey& key, Place& place, const order::G
       // A second one is the copy in which a child of fork(2) runs.
       if (const auto all = bodies(place); !all.empty())
         state.set_anonymous_bytes(anonymous_memory_of(all.front().pid));
-      if (questions_ != nullptr) questions_->tell(std::get<0>(key), std::move(message));
+      questions_.tell(std::get<0>(key), std::move(message));
       return;
     }
     case order::GuestEvent::kEnded:

@@ -55,18 +55,16 @@ class GuestUids {
 class GuestPlaces {
  public:
   GuestPlaces(NodeContext& context, Children& children, Dialler& dialler, Peers& peers,
-              const RecordStore& records)
+              Questions& questions, const RecordStore& records)
       : context_(context),
         children_(children),
         dialler_(dialler),
         peers_(peers),
+        questions_(questions),
         records_(records),
         machine_(own_machine()),
         contents_(context, children),
         uids_(context.settings.guest_uid_base, context.settings.guest_uid_count) {}
-
-  /// For what guests report to their homes; to be set before the loop runs.
-  void use_bus(Questions& questions) { questions_ = &questions; }
 
   /// Answers with Prepared or Refused. Asked again for the same job and epoch, it answers the
   /// same as long as the place is there.
@@ -198,8 +196,8 @@ class GuestPlaces {
   Children& children_;
   Dialler& dialler_;
   Peers& peers_;
+  Questions& questions_;
   const RecordStore& records_;
-  Questions* questions_ = nullptr;
   peer::Machine machine_;
   ContentKeeper contents_;
   GuestUids uids_;

@@ -200,8 +200,8 @@ std::uint64_t GuestPlaces::bodies_rss(const Place& place) {
 
 void GuestPlaces::ask_to_take_back(const PlaceKey& key, Place& place) {
   const auto& [home, job, epoch] = key;
-  const auto spoken = questions_->spoken().find(home);
-  if (spoken != questions_->spoken().end() && spoken->second.newest < kFirstWithTakeBack) {
+  const auto spoken = questions_.spoken().find(home);
+  if (spoken != questions_.spoken().end() && spoken->second.newest < kFirstWithTakeBack) {
     place.not_recalled =
         "its home node speaks " + in_words(spoken->second) + ", which cannot recall it on request";
     return;
@@ -210,7 +210,7 @@ void GuestPlaces::ask_to_take_back(const PlaceKey& key, Place& place) {
   message.mutable_take_back()->set_job(job);
   message.mutable_take_back()->set_epoch(epoch);
   message.mutable_take_back()->set_pause(place.shortage && place.shortage->grows);
-  questions_->tell(home, std::move(message));
+  questions_.tell(home, std::move(message));
 }
 
 void GuestPlaces::recalled(const std::string& from, const peer::Recalled& answer) {

@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "common/foreign_words.h"
 #include "common/process/tracing/traced_thread.h"
 #include "migrate/migrated/jobs/job_state.h"
 #include "migrate/migrated/peers/job_id.h"
@@ -57,6 +58,10 @@ std::uint64_t JobCounters::served() const {
   std::uint64_t sum = 0;
   for (const auto& [number, call] : calls) sum += call.served;
   return sum;
+}
+
+std::string describe(const Job& job) {
+  return fmt::format("job {} ({})", job.pid, plain_words(job.command));
 }
 
 JobCounters Job::counters() const {

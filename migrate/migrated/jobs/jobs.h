@@ -123,6 +123,9 @@ struct Job {
     kept_why_not.clear();
     waiting.clear();
   }
+  bool deputy_speaks(std::uint32_t protocol) const {
+    return deputy && deputy->speaks.has(protocol);
+  }
   bool away() const { return state == JobState::kAway; }
   bool moving() const {
     return state == JobState::kLeaving || state == JobState::kHopping ||
@@ -141,6 +144,8 @@ using JobPtr = std::shared_ptr<Job>;
 
 /// Whether the job's process is there, and is not being killed.
 bool is_alive(const Job& job);
+/// "job PID (COMMAND)", for the log.
+std::string describe(const Job& job);
 
 /// Knows a process by its pid and start time, so that a reused pid is nobody.
 class JobRegistry {
@@ -184,6 +189,9 @@ class JobRegistry {
   /// is not known any more.
   void changed(const Job& job) const {
     if (jobs_.count(job.id)) records_.keep(job);
+  }
+  void stop_going_back(Job& job) const {
+    if (std::exchange(job.goes_back, false)) changed(job);
   }
   /// A job's process has ended: the record moves to `ended`.
   void end(const std::string& id, std::chrono::steady_clock::time_point when);

@@ -31,7 +31,8 @@ void JobEnds::end_if_over(const JobPtr& job) {
   const auto watch = watches_.find(job->id);
   if (watch == watches_.end() || !watch->second.ended || moves_.has_deputy(job->id)) return;
   watches_.erase(watch);
-  moves_.job_ended(job);
+  returns_.forget(*job);
+  moves_.fail(*job, process_gone("has exited"));
   journal_.ended(*job);
   jobs_.end(job->id, EventLoop::Clock::now());
   awaited_.has_come(job->pid);

@@ -15,16 +15,19 @@
 #include "migrate/migrated/jobs/jobs.h"
 #include "migrate/migrated/lifecycle/job_starts.h"
 #include "migrate/migrated/moves/moves.h"
+#include "migrate/migrated/moves/returns.h"
 
 namespace drover {
 
 class JobEnds {
  public:
-  /// All five outlive this.
-  JobEnds(EventLoop& loop, JobRegistry& jobs, Moves& moves, Journal& journal, JobStarts& starts)
+  /// All outlive this.
+  JobEnds(EventLoop& loop, JobRegistry& jobs, Moves& moves, Returns& returns, Journal& journal,
+          JobStarts& starts)
       : loop_(loop),
         jobs_(jobs),
         moves_(moves),
+        returns_(returns),
         journal_(journal),
         starts_(starts),
         awaited_(loop) {}
@@ -62,6 +65,7 @@ class JobEnds {
   EventLoop& loop_;
   JobRegistry& jobs_;
   Moves& moves_;
+  Returns& returns_;
   Journal& journal_;
   JobStarts& starts_;
   AwaitedJobs awaited_;                      // questions that wait for the last word of a deputy

@@ -19,8 +19,8 @@ constexpr std::chrono::milliseconds kTimeToSay{300};
 
 }  // namespace
 
-Deputies::Deputies(NodeContext& context, Children& children, Handlers handlers)
-    : context_(context), children_(children), handlers_(std::move(handlers)) {
+Deputies::Deputies(NodeContext& context, Children& children)
+    : context_(context), children_(children) {
   if (const Status made = make_deputies_file(context_.settings.spawn, claims_file()); !made)
     log_warn("homecomings cannot allow for each other's memory: {}", made.error().message());
 }

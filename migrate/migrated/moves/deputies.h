@@ -33,7 +33,9 @@ class Deputies {
     std::function<void(const std::string& job, std::chrono::seconds silence)> overdue;
   };
 
-  Deputies(NodeContext& context, Children& children, Handlers handlers);
+  Deputies(NodeContext& context, Children& children);
+  /// To be called before the loop runs.
+  void report_to(Handlers handlers) { handlers_ = std::move(handlers); }
 
   /// Starts the deputy of a job that has none. The value is what it is known by, to be written
   /// down before it gets an order.

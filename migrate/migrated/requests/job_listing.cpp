@@ -10,6 +10,8 @@
 #include <string>
 #include <utility>
 
+#include "migrate/migrated/moves/move_rules.h"
+
 namespace drover {
 namespace {
 
@@ -103,7 +105,7 @@ Result<LocalServer::Replies> JobListing::job_details(const PeerCredentials& who,
   const Job job = own ? *own : never_moved(process, known->options, known->root, settings_.node);
   local::Job described = describe(job);
   if (const auto progress = moves_.progress(job)) *described.mutable_progress() = *progress;
-  for (const std::string& reason : moves_.reasons(job)) described.add_reasons(reason);
+  for (const std::string& reason : reasons_to_stay(job, settings_)) described.add_reasons(reason);
   return in_packets({described});
 }
 
@@ -187,7 +189,7 @@ local::Job JobListing::describe(const Job& job, const ProcessStatus* process) co
     out.set_checkpoint_ms(checkpointed->taken_ms);
     out.set_checkpoint_error(checkpointed->error);
   }
-  out.set_going_back(moves_.going_back(job));
+  out.set_going_back(returns_.going_back(job));
   out.set_last_refusal(job.waiting.empty() ? job.last_refusal : job.waiting);
   out.set_wait_status(job.wait_status);
   out.set_command(job.command);
@@ -211,7 +213,7 @@ local::Job JobListing::describe(const Job& job, const ProcessStatus* process) co
     }
   }
   out.set_cpu_level(number_of(job.options.cpu_level));
-  for (std::string& node : moves_.unfit_nodes(job, out.command()))
+  for (std::string& node : returns_.unfit_nodes(job, out.command()))
     out.add_unfit_nodes(std::move(node));
   out.set_deputy_cpu_ns(job.now.deputy_cpu_ns);
   out.set_round_trip_ns(job.now.round_trip_ns);

@@ -14,6 +14,7 @@
 #include "migrate/migrated/jobs/jobs.h"
 #include "migrate/migrated/lifecycle/job_resolver.h"
 #include "migrate/migrated/moves/moves.h"
+#include "migrate/migrated/moves/returns.h"
 #include "migrate/migrated/node/settings.h"
 #include "migrate/migrated/requests/adopt_candidates.h"
 #include "migrate/migrated/requests/permissions.h"
@@ -25,13 +26,14 @@ class JobListing {
  public:
   /// All outlive this.
   JobListing(const DaemonSettings& settings, const Permissions& permissions, JobRegistry& jobs,
-             DescendantWatch& descendants, const Moves& moves, const JobResolver& resolver,
-             const CheckpointedJobs& checkpointed)
+             DescendantWatch& descendants, const Moves& moves, const Returns& returns,
+             const JobResolver& resolver, const CheckpointedJobs& checkpointed)
       : settings_(settings),
         permissions_(permissions),
         jobs_(jobs),
         descendants_(descendants),
         moves_(moves),
+        returns_(returns),
         resolver_(resolver),
         checkpointed_(checkpointed) {}
 
@@ -58,6 +60,7 @@ class JobListing {
   JobRegistry& jobs_;
   DescendantWatch& descendants_;
   const Moves& moves_;
+  const Returns& returns_;
   const JobResolver& resolver_;
   const CheckpointedJobs& checkpointed_;
   AdoptCandidates candidates_;

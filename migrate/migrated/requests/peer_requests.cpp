@@ -17,8 +17,11 @@ std::optional<peer::PeerMessage> PeerRequests::dispatch(const std::string& from,
     const peer::BodyState& state = message.body_state();
     const JobPtr job = jobs_.find(state.job());
     // Only the node that the body was sent to is listened to, and only about that body.
-    if (job && job->where == from && job->body_epoch == state.epoch())
-      moves_.note_size(*job, state);
+    if (job && job->where == from && job->body_epoch == state.epoch()) {
+      job->away_rss_bytes = state.rss_bytes();
+      if (job->deputy_speaks(kFirstWithEviction))
+        deputies_.tell_size(job->id, state.anonymous_bytes());
+    }
   }
   if (message.has_take_back() && allowed(Verb::kSendBack)) take_back(from, message.take_back());
   if (message.has_recalled() && allowed(Verb::kSendBack))
@@ -37,7 +40,7 @@ void PeerRequests::accept(OwnedFd socket, const Preamble& preamble) {
 void PeerRequests::take_back(const std::string& from, const peer::TakeBack& message) {
   const JobPtr job = jobs_.find(message.job());
   if (job && job->where == from && job->body_epoch == message.epoch())
-    moves_.take_back(job, from, message.pause());
+    recalls_.take_back(job, from, message.pause());
 }
 
 }  // namespace drover

@@ -7,7 +7,7 @@
 #include "common/owned_fd.h"
 #include "migrate/migrated/guests/guest_places.h"
 #include "migrate/migrated/jobs/jobs.h"
-#include "migrate/migrated/moves/moves.h"
+#include "migrate/migrated/moves/recalls.h"
 #include "migrate/migrated/peer.pb.h"
 #include "migrate/migrated/peers/peers.h"
 #include "migrate/migrated/peers/tickets.h"
@@ -16,9 +16,10 @@ namespace drover {
 
 class PeerRequests {
  public:
-  /// All four outlive this.
-  PeerRequests(Peers& peers, JobRegistry& jobs, GuestPlaces& places, Moves& moves)
-      : peers_(peers), jobs_(jobs), places_(places), moves_(moves) {}
+  /// All outlive this.
+  PeerRequests(Peers& peers, JobRegistry& jobs, GuestPlaces& places, Deputies& deputies,
+               Recalls& recalls)
+      : peers_(peers), jobs_(jobs), places_(places), deputies_(deputies), recalls_(recalls) {}
 
   /// Takes a message of the node `from`, and returns the answer if it needs one.
   std::optional<peer::PeerMessage> dispatch(const std::string& from,
@@ -32,7 +33,8 @@ class PeerRequests {
   Peers& peers_;
   JobRegistry& jobs_;
   GuestPlaces& places_;
-  Moves& moves_;
+  Deputies& deputies_;
+  Recalls& recalls_;
 };
 
 }  // namespace drover

@@ -43,14 +43,14 @@ void log_policy(const NodePolicy& policy) {
 }  // namespace
 
 PolicyRequests::PolicyRequests(EventLoop& loop, const Permissions& permissions, NodePolicy& policy,
-                               DebugSwitch& debug, GuestPlaces& places, Moves& moves)
+                               DebugSwitch& debug, GuestPlaces& places, Recalls& recalls)
     : permissions_(permissions),
       policy_(policy),
       debug_(debug),
       places_(places),
-      moves_(moves),
+      recalls_(recalls),
       expelled_(loop, [&places] { return places.remaining(); }),
-      brought_(loop, [&moves] { return moves.away(); }) {}
+      brought_(loop, [&recalls] { return recalls.away(); }) {}
 
 Result<LocalServer::Replies> PolicyRequests::set_policy(const PeerCredentials& who,
                                                         const local::SetPolicy& request) {
@@ -62,7 +62,7 @@ Result<LocalServer::Replies> PolicyRequests::set_policy(const PeerCredentials& w
   if (request.has_stay()) policy_.set_stay(request.stay());
   if (request.has_spare()) policy_.set_spare(request.spare());
   if ((request.has_stay() || request.has_spare()) && !policy_.stay()) {
-    moves_.end_call_home();
+    recalls_.end_call_home();
     brought_.call_off("jobs are allowed to leave again");
   }
   if (request.has_block()) {
@@ -87,7 +87,7 @@ void PolicyRequests::bring(const PeerCredentials& who, LocalServer::Answer answe
     return answer(may.error());
   policy_.set_stay(true);
   log_policy(policy_);
-  moves_.call_home();
+  recalls_.call_home();
   brought_.await(with_warning(policy_, std::move(answer)));
 }
 

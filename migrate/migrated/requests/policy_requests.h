@@ -8,7 +8,7 @@
 #include "common/result.h"
 #include "migrate/debug_switch.h"
 #include "migrate/migrated/guests/guest_places.h"
-#include "migrate/migrated/moves/moves.h"
+#include "migrate/migrated/moves/recalls.h"
 #include "migrate/migrated/node/drain_waiters.h"
 #include "migrate/migrated/node/node_policy.h"
 #include "migrate/migrated/requests/permissions.h"
@@ -19,7 +19,7 @@ class PolicyRequests {
  public:
   /// All outlive this.
   PolicyRequests(EventLoop& loop, const Permissions& permissions, NodePolicy& policy,
-                 DebugSwitch& debug, GuestPlaces& places, Moves& moves);
+                 DebugSwitch& debug, GuestPlaces& places, Recalls& recalls);
   PolicyRequests(const PolicyRequests&) = delete;
   PolicyRequests& operator=(const PolicyRequests&) = delete;
 
@@ -39,7 +39,7 @@ class PolicyRequests {
   NodePolicy& policy_;
   DebugSwitch& debug_;
   GuestPlaces& places_;
-  Moves& moves_;
+  Recalls& recalls_;
   DrainWaiters expelled_;  // guests, whom somebody waits to see gone
   DrainWaiters brought_;   // own jobs, likewise
 };

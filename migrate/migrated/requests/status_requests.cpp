@@ -42,7 +42,7 @@ Result<LocalServer::Replies> StatusRequests::status(const PeerCredentials& who) 
     status.set_cpu_level(number_of(cpu->level));
   status.set_guest_weight(context_.settings.guest_weight);
   status.set_guest_cpu_ns(guests_cpu_ns());
-  status.set_jobs_away(static_cast<std::uint32_t>(moves_.away().words.size()));
+  status.set_jobs_away(static_cast<std::uint32_t>(recalls_.away().words.size()));
   status.add_daemons(getpid());
   if (const auto keeper = places_.keeper_pid()) status.add_daemons(*keeper);
   status.set_version(DROVER_VERSION);

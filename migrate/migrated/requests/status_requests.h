@@ -7,7 +7,7 @@
 #include "migrate/migrated/guests/guest_places.h"
 #include "migrate/migrated/history/move_history.h"
 #include "migrate/migrated/jobs/jobs.h"
-#include "migrate/migrated/moves/moves.h"
+#include "migrate/migrated/moves/recalls.h"
 #include "migrate/migrated/node/node_membership.h"
 #include "migrate/migrated/node/settings.h"
 #include "migrate/migrated/peers/questions.h"
@@ -21,7 +21,7 @@ class StatusRequests {
   StatusRequests(const NodeContext& context, const DebugSwitch& debug,
                  const Permissions& permissions, const NodeMembership& membership,
                  const Questions& questions, const JobRegistry& jobs, const MoveHistory& history,
-                 const GuestPlaces& places, const Moves& moves)
+                 const GuestPlaces& places, const Recalls& recalls)
       : context_(context),
         debug_(debug),
         permissions_(permissions),
@@ -30,7 +30,7 @@ class StatusRequests {
         jobs_(jobs),
         history_(history),
         places_(places),
-        moves_(moves) {}
+        recalls_(recalls) {}
 
   /// The node's name, policy and numbers, what is wrong with it, and who speaks which protocol.
   Result<LocalServer::Replies> status(const PeerCredentials& who) const;
@@ -46,7 +46,7 @@ class StatusRequests {
   const JobRegistry& jobs_;
   const MoveHistory& history_;
   const GuestPlaces& places_;
-  const Moves& moves_;
+  const Recalls& recalls_;
 };
 
 }  // namespace drover

@@ -1,5 +1,5 @@
-// Jobs that were forced home: where they are not to go again, and what Moves does until those of
-// mosrun -l -r are on their node again.
+#include "migrate/migrated/moves/returns.h"
+
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -9,7 +9,6 @@
 #include "common/log.h"
 #include "migrate/migrated/jobs/automatic_moves.h"
 #include "migrate/migrated/moves/move_messages.h"
-#include "migrate/migrated/moves/moves.h"
 
 namespace drover {
 namespace {
@@ -22,7 +21,7 @@ bool is_bound_to_node(const Job& job) {
 
 }  // namespace
 
-std::string Moves::going_back(const Job& job) const {
+std::string Returns::going_back(const Job& job) const {
   const auto found = returns_.find(job.id);
   if (!job.goes_back || job.state != JobState::kHome || found == returns_.end()) return "";
   const std::chrono::duration<double> left = found->second.due - EventLoop::Clock::now();
@@ -30,11 +29,10 @@ std::string Moves::going_back(const Job& job) const {
                      std::max(left.count(), 0.0), found->second.why_home);
 }
 
-void Moves::forced_home(const JobPtr& job, const std::string& from, const std::string& reason,
-                        EventLoop::Clock::duration away_for) {
-  // On another node it was by its user's order; and one that was sent away is not wanted there.
-  if (!is_bound_to_node(*job) || from != job->options.run_on || unwanted_places_.count(job->id))
-    return;
+void Returns::forced_home(const JobPtr& job, const std::string& from, const std::string& reason,
+                          EventLoop::Clock::duration away_for) {
+  // On another node it was by its user's order.
+  if (!is_bound_to_node(*job) || from != job->options.run_on) return;
   if (away_for >= kSettled) returns_[job->id].pause = {};
   job->goes_back = true;
   jobs_.changed(*job);
@@ -46,12 +44,12 @@ void Moves::forced_home(const JobPtr& job, const std::string& from, const std::s
                           from, why));
 }
 
-std::vector<std::string> Moves::unfit_nodes(const Job& job, const std::string& command) const {
+std::vector<std::string> Returns::unfit_nodes(const Job& job, const std::string& command) const {
   return context_.cpus.unfit_nodes({job.uid, command, number_of(job.options.cpu_level)},
                                    EventLoop::Clock::now());
 }
 
-void Moves::lacked_instruction(const Job& job, const std::string& node) {
+void Returns::lacked_instruction(const Job& job, const std::string& node) {
   const auto process = read_process(job.pid);
   const std::string& command = process ? process->command : job.command;
   context_.cpus.note_fault({job.uid, command, number_of(job.options.cpu_level)}, node,
@@ -59,12 +57,12 @@ void Moves::lacked_instruction(const Job& job, const std::string& node) {
   sent_home(job, node, "its CPU lacks an instruction that the program uses");
 }
 
-void Moves::sent_home(const Job& job, const std::string& from, const std::string& why) {
+void Returns::sent_home(const Job& job, const std::string& from, const std::string& why) {
   if (is_bound_to_node(job) && from == job.options.run_on)
     say_why_home(job, fmt::format("cannot stay on {}: {}; running at home", from, why));
 }
 
-void Moves::go_back_later(const JobPtr& job, const std::string& why_home) {
+void Returns::go_back_later(const JobPtr& job, const std::string& why_home) {
   Return& back = returns_[job->id];
   back.pause = std::clamp(2 * back.pause, kFirstPause, kLongestPause);
   back.why_home = why_home;
@@ -72,10 +70,10 @@ void Moves::go_back_later(const JobPtr& job, const std::string& why_home) {
   back.timer = context_.loop.after(back.pause, [this, job] { go_back(job); });
 }
 
-void Moves::go_back(const JobPtr& job) {
+void Returns::go_back(const JobPtr& job) {
   if (!job->goes_back) return;
-  if (!is_bound_to_node(*job) || !is_alive(*job)) return stop_going_back(*job);
-  if (job->state != JobState::kHome || deputies_.present(job->id)) {
+  if (!is_bound_to_node(*job) || !is_alive(*job)) return jobs_.stop_going_back(*job);
+  if (job->state != JobState::kHome || moves_.has_deputy(job->id)) {
     returns_[job->id].timer = context_.loop.after(kFirstPause, [this, job] { go_back(job); });
     return;
   }
@@ -89,10 +87,10 @@ void Moves::go_back(const JobPtr& job) {
   if (!may) {
     job->last_refusal = fmt::format("cannot move to {}: {}", node, may.error().message());
     say_why_not(may.error());
-    return stop_going_back(*job);
+    return jobs_.stop_going_back(*job);
   }
   const MoveReason reason = MoveReason::automatic(kGoesBack);
-  migrate(job, node, reason, [this, job, say_why_not](const Result<local::Migrated>& moved) {
+  moves_.migrate(job, node, reason, [this, job, say_why_not](const Result<local::Migrated>& moved) {
     if (moved || !job->goes_back || !is_alive(*job)) return;
     go_back_later(job, "the last attempt failed: " + moved.error().message());
     // What speaks against it for a moment, such as a child that has not executed yet, is no news.
@@ -100,11 +98,7 @@ void Moves::go_back(const JobPtr& job) {
   });
 }
 
-void Moves::stop_going_back(Job& job) {
-  if (std::exchange(job.goes_back, false)) jobs_.changed(job);
-}
-
-void Moves::say_why_home(const Job& job, const std::string& words) {
+void Returns::say_why_home(const Job& job, const std::string& words) {
   if (std::exchange(returns_[job.id].said, true)) return;
   log_info("job {}: {}", job.pid, words);
   if (const auto voice = JobStderr::of(job.pid, job.uid, job.gid))

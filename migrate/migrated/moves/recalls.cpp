@@ -1,27 +1,29 @@
-// Jobs that are not to be where they are: what Moves does until they have left.
+#include "migrate/migrated/moves/recalls.h"
+
 #include <fmt/format.h>
 
 #include <algorithm>
 
-#include "common/log.h"
-#include "migrate/migrated/jobs/lost_processes.h"
-#include "migrate/migrated/moves/moves.h"
+#include "migrate/migrated/moves/move_rules.h"
 
 namespace drover {
 
-void Moves::distrust(const std::string& node) {
+void Recalls::distrust(const std::string& node) {
   for (const JobPtr& job : jobs_.jobs()) {
-    const auto found = moves_.find(job->id);
-    const MovePtr move = found == moves_.end() ? nullptr : found->second;
-    const bool goes_there = move && move->target == node;
+    const bool goes_there = moves_.target(*job) == node;
     if (goes_there || job->where == node) unwanted(job, node, UnwantedPlace::Why::kDistrusted);
-    if (job->where == node) hurry(*job);
-    if (goes_there && !move->ordered) fail(move, node_refusal(node + " is no longer trusted"));
+    if (job->where == node) moves_.hurry(*job);
+    if (goes_there) moves_.fail_unless_ordered(*job, node_refusal(node + " is no longer trusted"));
   }
   bring_home();
 }
 
-void Moves::take_back(const JobPtr& job, const std::string& node, bool pause) {
+void Recalls::distrust_place_of(const JobPtr& job) {
+  unwanted(job, job->where, UnwantedPlace::Why::kDistrusted);
+  bring_home();
+}
+
+void Recalls::take_back(const JobPtr& job, const std::string& node, bool pause) {
   const auto known = unwanted_places_.find(job->id);
   // For one that is only called home, the node is not told how that goes.
   const bool seen_to = known != unwanted_places_.end() && known->second.node == node &&
@@ -35,45 +37,36 @@ void Moves::take_back(const JobPtr& job, const std::string& node, bool pause) {
   }
   // One more attempt is no news before its pages flow.
   if (job->moving() || !why_it_stays.empty())
-    tell_recalled(*job, node, progress(*job) ? "" : why_it_stays);
-  if (job->where == node) hurry(*job);
-  if (pause && deputy_minds_memory(*job)) {
+    tell_recalled(*job, node, moves_.progress(*job) ? "" : why_it_stays);
+  if (job->where == node) moves_.hurry(*job);
+  if (pause && job->deputy_speaks(kFirstWithEviction)) {
     order::DeputyOrder order;
     order.mutable_pause()->set_epoch(job->body_epoch);
     static_cast<void>(deputies_.give_order(job->id, order));  // the node asks again
   }
 }
 
-void Moves::note_size(Job& job, const peer::BodyState& state) {
-  job.away_rss_bytes = state.rss_bytes();
-  if (deputy_minds_memory(job)) deputies_.tell_size(job.id, state.anonymous_bytes());
-}
-
-bool Moves::deputy_minds_memory(const Job& job) {
-  return job.deputy && job.deputy->speaks.has(kFirstWithEviction);
-}
-
-void Moves::call_home() {
+void Recalls::call_home() {
   for (const JobPtr& job : jobs_.jobs()) {
-    stop_going_back(*job);
-    const auto found = moves_.find(job->id);
+    jobs_.stop_going_back(*job);
+    const auto target = moves_.target(*job);
     const bool comes = job->state == JobState::kComingHome;
-    if (found != moves_.end() && !comes)
-      unwanted(job, found->second->target, UnwantedPlace::Why::kCalledHome);
+    if (target && !comes)
+      unwanted(job, *target, UnwantedPlace::Why::kCalledHome);
     else if (job->away() || comes)
       unwanted(job, job->where, UnwantedPlace::Why::kCalledHome);
   }
   bring_home();
 }
 
-void Moves::end_call_home() {
+void Recalls::end_call_home() {
   for (auto& [id, place] : unwanted_places_) place.is_called_home = false;
   std::erase_if(unwanted_places_, [](const auto& entry) {
     return entry.second.why == UnwantedPlace::Why::kCalledHome;
   });
 }
 
-Remaining Moves::away() const {
+Remaining Recalls::away() const {
   Remaining remaining;
   for (const JobPtr& job : jobs_.jobs()) {
     if (!job->away() && !job->moving()) continue;
@@ -81,7 +74,7 @@ Remaining Moves::away() const {
     const auto place = unwanted_places_.find(job->id);
     const bool lacked_room =
         place != unwanted_places_.end() && place->second.next_try != EventLoop::Clock::time_point{};
-    const bool moves = job->moving() && (!lacked_room || progress(*job));
+    const bool moves = job->moving() && (!lacked_room || moves_.progress(*job));
     remaining.moving = remaining.moving || moves;
     std::string words = fmt::format("process {} on {}", job->pid, job->where);
     if (moves)
@@ -93,7 +86,7 @@ Remaining Moves::away() const {
   return remaining;
 }
 
-void Moves::unwanted(const JobPtr& job, const std::string& node, UnwantedPlace::Why why) {
+void Recalls::unwanted(const JobPtr& job, const std::string& node, UnwantedPlace::Why why) {
   const auto known = unwanted_places_.find(job->id);
   // Distrust outweighs the rest: what such a node sends is not wanted.
   if (known != unwanted_places_.end() && known->second.node == node &&
@@ -105,12 +98,18 @@ void Moves::unwanted(const JobPtr& job, const std::string& node, UnwantedPlace::
       job->id, UnwantedPlace{node, why, is_called_home, EventLoop::Clock::now()});
 }
 
-bool Moves::is_distrusted(const Job& job) const {
+bool Recalls::is_distrusted(const Job& job) const {
   const auto found = unwanted_places_.find(job.id);
   return found != unwanted_places_.end() && found->second.why == UnwantedPlace::Why::kDistrusted;
 }
 
-std::string Moves::UnwantedPlace::reason() const {
+bool Recalls::must_leave(const Job& job) const {
+  const auto found = unwanted_places_.find(job.id);
+  return found != unwanted_places_.end() && found->second.node == job.where &&
+         found->second.why != UnwantedPlace::Why::kCalledHome;
+}
+
+std::string Recalls::UnwantedPlace::reason() const {
   switch (why) {
     case Why::kDistrusted:
       return node + " is no longer trusted";
@@ -123,14 +122,14 @@ std::string Moves::UnwantedPlace::reason() const {
 }
 
 /// A move that is under way is let end first: only then is it known where the process is.
-void Moves::bring_home() {
+void Recalls::bring_home() {
   const auto now = EventLoop::Clock::now();
   auto next_try = now + kNextTry;
   std::vector<std::string> ids;  // a move that fails at once comes back here
   for (const auto& [id, place] : unwanted_places_) ids.push_back(id);
   for (const std::string& id : ids) {
     const JobPtr job = jobs_.find(id);
-    if (!unwanted_places_.contains(id) || moves_.count(id) || (job && job->moving())) continue;
+    if (!unwanted_places_.contains(id) || (job && (moves_.target(*job) || job->moving()))) continue;
     UnwantedPlace& place = unwanted_places_.at(id);
     const bool may_stay = !place.why_it_stays.empty() && now - place.asked_at > kTakeBackLife;
     const bool is_settled = !job || job->where != place.node || may_stay;
@@ -143,19 +142,19 @@ void Moves::bring_home() {
       next_try = std::min(next_try, place.next_try);
       continue;
     }
-    migrate(job, kHomeTarget, MoveReason::automatic(place.reason()),
-            [this, job, place](const Result<local::Migrated>& moved) {
-              if (!moved) return not_brought_home(job, moved.error());
-              if (place.why != UnwantedPlace::Why::kCalledHome)
-                sent_home(*job, place.node, place.reason());
-            });
+    moves_.migrate(job, kHomeTarget, MoveReason::automatic(place.reason()),
+                   [this, job, place](const Result<local::Migrated>& moved) {
+                     if (!moved) return not_brought_home(job, moved.error());
+                     if (place.why != UnwantedPlace::Why::kCalledHome)
+                       returns_.sent_home(*job, place.node, place.reason());
+                   });
   }
   next_try_.reset();
   if (!unwanted_places_.empty())
     next_try_ = context_.loop.after(next_try - now, [this] { bring_home(); });
 }
 
-void Moves::not_brought_home(const JobPtr& job, const Error& why) {
+void Recalls::not_brought_home(const JobPtr& job, const Error& why) {
   const auto found = unwanted_places_.find(job->id);
   if (found == unwanted_places_.end()) return;
   UnwantedPlace& place = found->second;
@@ -170,7 +169,7 @@ void Moves::not_brought_home(const JobPtr& job, const Error& why) {
   evict(job);
 }
 
-void Moves::evict(const JobPtr& job) {
+void Recalls::evict(const JobPtr& job) {
   UnwantedPlace& place = unwanted_places_.at(job->id);
   const auto target = place.eviction.next_node(eviction_candidates(*job));
   if (!target) {
@@ -179,46 +178,41 @@ void Moves::evict(const JobPtr& job) {
     job->last_refusal = fmt::format("cannot leave {}: {}", place.node, place.why_it_stays);
     return tell_recalled(*job, place.node, place.why_it_stays);
   }
-  migrate(job, *target, MoveReason::automatic(place.reason()),
-          [this, job](const Result<local::Migrated>& moved) {
-            const auto found = unwanted_places_.find(job->id);
-            if (moved || !job->away() || found == unwanted_places_.end() ||
-                found->second.why != UnwantedPlace::Why::kSentBack)
-              return;
-            found->second.eviction.refused_by_node(moved.error());
-            evict(job);
-          });
+  moves_.migrate(job, *target, MoveReason::automatic(place.reason()),
+                 [this, job](const Result<local::Migrated>& moved) {
+                   const auto found = unwanted_places_.find(job->id);
+                   if (moved || !job->away() || found == unwanted_places_.end() ||
+                       found->second.why != UnwantedPlace::Why::kSentBack)
+                     return;
+                   found->second.eviction.refused_by_node(moved.error());
+                   evict(job);
+                 });
 }
 
 /// A lock or the policy to stay does not count: it is away, and cannot remain where it is.
-Eviction::Candidates Moves::eviction_candidates(const Job& job) const {
+Eviction::Candidates Recalls::eviction_candidates(const Job& job) const {
   Eviction::Candidates nodes;
   const auto& only = job.options.only_nodes;
   for (const Member& member : context_.membership->members())
-    if (check_target(member.name) && (only.empty() || std::ranges::count(only, member.name) > 0))
+    if (check_move_target(context_, member.name) &&
+        (only.empty() || std::ranges::count(only, member.name) > 0))
       nodes[member.name] = 0;
   nodes.erase(context_.settings.node);
   nodes.erase(job.where);
-  for (const std::string& node : unfit_nodes(job, job.command)) nodes.erase(node);
+  for (const std::string& node : returns_.unfit_nodes(job, job.command)) nodes.erase(node);
   for (const JobPtr& other : jobs_.jobs()) {
-    const auto move = moves_.find(other->id);
-    const auto node = nodes.find(move == moves_.end() ? other->where : move->second->target);
+    const auto node = nodes.find(moves_.target(*other).value_or(other->where));
     if (node != nodes.end()) ++node->second;
   }
   return nodes;
 }
 
-void Moves::note_loss(Job& job) const {
-  note_lost_process(jobs_, job);
-  if (job.options.on_loss == OnLoss::kRestart) checkpoints_.end_job(job);
-}
-
-void Moves::tell_recalled(const Job& job, const std::string& node, const std::string& why_not) {
+void Recalls::tell_recalled(const Job& job, const std::string& node, const std::string& why_not) {
   peer::PeerMessage message;
   message.mutable_recalled()->set_job(job.id);
   message.mutable_recalled()->set_epoch(job.body_epoch);
   message.mutable_recalled()->set_why_not(why_not);
-  questions_->tell(node, std::move(message));
+  questions_.tell(node, std::move(message));
 }
 
 }  // namespace drover

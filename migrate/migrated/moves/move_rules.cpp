@@ -1,0 +1,52 @@
+#include "migrate/migrated/moves/move_rules.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+
+#include "migrate/migrated/moves/stuck_deputy.h"
+
+namespace drover {
+
+std::vector<std::string> reasons_to_stay(const Job& job, const DaemonSettings& settings) {
+  if (job.state == JobState::kLost || job.state == JobState::kEnded) return {"has exited"};
+  if (job.deputy_killed_at) return {why_held_for_deputy(job)};
+  if (job.moving()) return {"is already being moved"};
+  if (job.body_lost)
+    return {
+        fmt::format("is waiting for the remote process on {} to exit: that node is lost, and the "
+                    "job will resume at home from where it left",
+                    job.where)};
+  if (job.silent) return {why_held(job)};
+  if (job.away()) return {};
+  const auto process = read_process(job.pid);
+  if (!process || process->start_ticks != job.start_ticks) return {"has exited"};
+  return objections_to_moving(*process, settings.allow_root_jobs, false);
+}
+
+std::string why_held(const Job& job) {
+  std::string words = "is held: " + job.where + " is unreachable";
+  if (!job.held_until) return words;
+  const std::chrono::duration<double> left = *job.held_until - EventLoop::Clock::now();
+  return words + fmt::format("; if this persists, {} in {:.0f} s",
+                             job.kept ? job.where + " is considered lost" : "the process is killed",
+                             std::max(left.count(), 0.0));
+}
+
+Status check_move_target(const NodeContext& context, const std::string& target) {
+  const Member* member = context.membership->find(target);
+  if (member == nullptr) return node_refusal(target + " is not a node of the cluster");
+  if (member->revoked) return node_refusal(target + " has been revoked");
+  if (!context.membership->active(context.settings.node))
+    return refusal("this node is not a member of a cluster");
+  if (!context.estranged.empty())
+    return refusal("this node " + context.estranged + " (mosctl status)");
+  const auto& zones = context.settings.send_zones;
+  if (std::ranges::find(zones, member->zone) == zones.end())
+    return node_refusal(
+        fmt::format("{} is in zone {}, to which this node does not send jobs (send-zones)", target,
+                    member->zone));
+  return {};
+}
+
+}  // namespace drover

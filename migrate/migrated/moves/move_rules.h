@@ -1,0 +1,19 @@
+// What stands in the way of a move, as far as home can tell before it begins.
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "migrate/migrated/jobs/jobs.h"
+#include "migrate/migrated/node/settings.h"
+
+namespace drover {
+
+/// Why the job's process cannot move now, in words; none if it can.
+std::vector<std::string> reasons_to_stay(const Job& job, const DaemonSettings& settings);
+/// Of one whose node is silent: what will become of it, and when.
+std::string why_held(const Job& job);
+/// Whether this node sends jobs to that one.
+Status check_move_target(const NodeContext& context, const std::string& target);
+
+}  // namespace drover

@@ -1,0 +1,93 @@
+// Places for this node's jobs on other nodes: peer link, PrepareBody, connection by ticket. Every
+// step has a time limit of its own, and none touches the process.
+#pragma once
+
+#include <functional>
+#include <map>
+#include <memory>
+#include <set>
+#include <string>
+
+#include "migrate/migrated/guests/admission.h"
+#include "migrate/migrated/jobs/jobs.h"
+#include "migrate/migrated/peers/data_port.h"
+#include "migrate/migrated/peers/peers.h"
+#include "migrate/migrated/peers/questions.h"
+#include "migrate/move_reason.h"
+#include "migrate/move_trace.h"
+
+namespace drover {
+
+struct RemotePlace {
+  OwnedFd socket;   ///< to its supervisor
+  std::string key;  ///< of the channel on that socket
+  std::uint32_t protocol = 0;
+  std::string source_ticket;    ///< for the node that a hop starts from
+  bool takes_at_exec = false;   ///< a program can load its libraries there
+  std::uint64_t rss_bytes = 0;  ///< of the process, when the node was asked
+};
+
+class RemotePlaces {
+ public:
+  struct Wanted {
+    JobPtr job;
+    std::string node;
+    MoveReason reason;
+    bool is_hop = false;
+    bool more_follow = false;
+    /// The node has been asked, and is starting a supervisor.
+    std::function<void()> asked;
+    /// Called once, unless the request is forgotten first.
+    std::function<void(Result<RemotePlace>)> ready;
+  };
+
+  RemotePlaces(NodeContext& context, JobRegistry& jobs, Dialler& dialler, Peers& peers,
+               Questions& questions)
+      : context_(context), jobs_(jobs), dialler_(dialler), peers_(peers), questions_(questions) {}
+
+  /// Gives the job a new epoch, and takes the place of its earlier request.
+  void request(Wanted wanted);
+  /// Tells the node, if it was asked for a place, that nobody will come; one with a body in it
+  /// pays no heed. Said even if no answer has come: that may be on its way.
+  void release(const Job& job);
+  void forget(const Job& job) { requests_.erase(job.id); }
+  /// RemotePlace::takes_at_exec of the node's last place.
+  bool took_at_exec(const std::string& node) const { return take_at_exec_.contains(node); }
+
+ private:
+  struct Request : Wanted {
+    Ticket link{};
+    bool linked_anew = false;
+    ProtocolRange spoken{};  // by home's end of the channel
+    std::chrono::nanoseconds asked_at{};
+    Ticket ticket{};
+    RemotePlace place{};
+
+    MoveTrace trace() const { return {job->id, job->epoch}; }
+  };
+  using RequestPtr = std::shared_ptr<Request>;
+  template <class T>
+  using Step = Status (RemotePlaces::*)(const RequestPtr&, Result<T>);
+
+  // The steps, in order.
+  void connect(const RequestPtr& request);
+  Status linked(const RequestPtr& request, Result<Peers::LinkName> link);
+  Status prepared(const RequestPtr& request, Result<peer::PeerMessage> answer);
+  Status dialled(const RequestPtr& request, Result<OwnedFd> socket);
+
+  template <class T>
+  std::function<void(Result<T>)> then(const RequestPtr& request, Step<T> step);
+  bool is_current(const RequestPtr& request) const;
+  Result<ProtocolRange> spoken_by_deputy(const Request& request) const;
+
+  NodeContext& context_;
+  JobRegistry& jobs_;
+  Dialler& dialler_;
+  Peers& peers_;
+  Questions& questions_;
+  peer::Machine machine_ = own_machine();
+  std::set<std::string> take_at_exec_;
+  std::map<std::string, RequestPtr> requests_;  // by job
+};
+
+}  // namespace drover
