@@ -1,28 +1,12 @@
 #include "common/cgroup.h"
 
 #include <algorithm>
-#include <fstream>
-#include <sstream>
+
+#include "common/kernel_file.h"
+#include "common/text.h"
 
 namespace drover {
 namespace {
-
-std::string read_text(const std::string& path) {
-  std::ifstream file(path);
-  std::ostringstream text;
-  text << file.rdbuf();
-  return text.str();
-}
-
-std::vector<std::string> words_of(std::string_view text, char separator) {
-  std::vector<std::string> parts;
-  for (;;) {
-    const std::size_t end = text.find(separator);
-    parts.emplace_back(text.substr(0, end));
-    if (end == std::string_view::npos) return parts;
-    text.remove_prefix(end + 1);
-  }
-}
 
 struct CgroupMount {
   std::string root;
@@ -35,16 +19,16 @@ struct CgroupMount {
 bool parse_mount(const std::string& line, CgroupMount& mount) {
   const std::size_t dash = line.find(" - ");
   if (dash == std::string::npos) return false;
-  const auto before = words_of(std::string_view(line).substr(0, dash), ' ');
-  const auto after = words_of(std::string_view(line).substr(dash + 3), ' ');
+  const auto before = split_fields(std::string_view(line).substr(0, dash), " ");
+  const auto after = split_fields(std::string_view(line).substr(dash + 3), " ");
   if (before.size() < 5 || after.size() < 3) return false;
-  mount = {before[3], before[4], after[0] == "cgroup2", words_of(after[2], ',')};
+  mount = {before[3], before[4], after[0] == "cgroup2", split_fields(after[2], ",")};
   return after[0] == "cgroup" || after[0] == "cgroup2";
 }
 
 bool carries(const CgroupMount& mount, const std::string& controllers) {
   if (controllers.empty() || mount.unified) return controllers.empty() && mount.unified;
-  return std::ranges::all_of(words_of(controllers, ','), [&](const std::string& name) {
+  return std::ranges::all_of(split_fields(controllers, ","), [&](const std::string& name) {
     return std::ranges::find(mount.options, name) != mount.options.end();
   });
 }
@@ -53,25 +37,25 @@ bool carries(const CgroupMount& mount, const std::string& controllers) {
 bool is_told_to_freeze(const CgroupDirectory& group) {
   if (!group.unified()) {
     if (!group.has("freezer")) return false;
-    const std::string state = read_text(group.path + "/freezer.state");
+    const std::string state = read_kernel_text(group.path + "/freezer.state");
     return state.starts_with("FROZEN") || state.starts_with("FREEZING");
   }
   for (std::string path = group.path; path.size() >= group.top.size(); path.erase(path.rfind('/')))
-    if (read_text(path + "/cgroup.freeze").starts_with('1')) return true;
+    if (read_kernel_text(path + "/cgroup.freeze").starts_with('1')) return true;
   return false;
 }
 
 }  // namespace
 
 bool CgroupDirectory::has(std::string_view controller) const {
-  const auto names = words_of(controllers, ',');
+  const auto names = split_fields(controllers, ",");
   return std::ranges::find(names, controller) != names.end();
 }
 
 Result<std::vector<CgroupDirectory>> cgroups_of(pid_t pid) {
-  const std::string text = read_text("/proc/" + std::to_string(pid) + "/cgroup");
+  const std::string text = read_kernel_text("/proc/" + std::to_string(pid) + "/cgroup");
   if (text.empty()) return Error{ESRCH, "cgroups of process " + std::to_string(pid)};
-  return parse_cgroups(text, read_text("/proc/self/mountinfo"));
+  return parse_cgroups(text, read_kernel_text("/proc/self/mountinfo"));
 }
 
 bool is_frozen(pid_t pid) {
@@ -81,11 +65,11 @@ bool is_frozen(pid_t pid) {
 
 std::vector<CgroupDirectory> parse_cgroups(std::string_view cgroup, std::string_view mountinfo) {
   std::vector<CgroupMount> mounts;
-  for (const std::string& line : words_of(mountinfo, '\n'))
+  for (const std::string& line : split_fields(mountinfo, "\n"))
     if (CgroupMount mount; parse_mount(line, mount)) mounts.push_back(std::move(mount));
 
   std::vector<CgroupDirectory> found;
-  for (const std::string& line : words_of(cgroup, '\n')) {
+  for (const std::string& line : split_fields(cgroup, "\n")) {
     const std::size_t first = line.find(':');
     const std::size_t second = line.find(':', first + 1);
     if (first == std::string::npos || second == std::string::npos) continue;

@@ -3,6 +3,7 @@
 #include <chrono>
 #include <cstdint>
 #include <ctime>
+#include <string>
 
 namespace drover {
 
@@ -17,6 +18,14 @@ inline std::int64_t now_ns(clockid_t clock) {
 inline std::int64_t wall_clock_ms() {
   const auto now = std::chrono::system_clock::now().time_since_epoch();
   return std::chrono::duration_cast<std::chrono::milliseconds>(now).count();
+}
+
+/// In this machine's time zone. `format`: of strftime(3), for at most 63 bytes.
+inline std::string local_time(std::time_t when, const char* format) {
+  std::tm parts{};
+  char text[64];
+  return {text,
+          ::localtime_r(&when, &parts) ? std::strftime(text, sizeof text, format, &parts) : 0};
 }
 
 }  // namespace drover

@@ -9,7 +9,6 @@
 
 #include <algorithm>
 #include <boost/program_options.hpp>
-#include <charconv>
 #include <climits>
 #include <cstdio>
 #include <cstdlib>
@@ -21,6 +20,7 @@
 #include "common/names.h"
 #include "common/owned_fd.h"
 #include "common/protocol.h"
+#include "common/text.h"
 
 namespace drover {
 namespace {
@@ -137,22 +137,7 @@ const OptionSpec* find_spec(std::span<const OptionSpec> specs, std::string_view 
   return nullptr;
 }
 
-std::vector<std::string> split_names(std::string_view text) {
-  std::vector<std::string> names(1);
-  for (const char c : text) {
-    if (c != ',' && c != ' ' && c != '\t')
-      names.back() += c;
-    else if (!names.back().empty())
-      names.emplace_back();
-  }
-  if (names.back().empty()) names.pop_back();
-  return names;
-}
-
-bool parse_number(std::string_view text, std::uint64_t& value) {
-  const auto [end, code] = std::from_chars(text.data(), text.data() + text.size(), value);
-  return code == std::errc() && end == text.data() + text.size();
-}
+std::vector<std::string> split_names(std::string_view text) { return split_words(text, ", \t"); }
 
 /// A value as the program wants it: where capitals cannot matter they do not.
 std::string in_its_own_words(const OptionSpec& spec, const std::string& text) {
@@ -189,7 +174,6 @@ std::string objection_to_word(std::string words, const std::string& text) {
 
 /// "" if `text` is a value that `spec` allows, else why not.
 std::string objection(const OptionSpec& spec, const std::string& text) {
-  std::uint64_t value = 0;
   switch (spec.kind) {
     case OptionKind::kSwitch:
     case OptionKind::kText:
@@ -213,7 +197,8 @@ std::string objection(const OptionSpec& spec, const std::string& text) {
     case OptionKind::kNumber:
       break;
   }
-  if (parse_number(text, value) && value >= spec.least && value <= spec.most) return "";
+  const auto value = parse_number(text);
+  if (value && *value >= spec.least && *value <= spec.most) return "";
   if (spec.most == UINT64_MAX) return fmt::format("must be an integer of at least {}", spec.least);
   return fmt::format("must be an integer from {} to {}", spec.least, spec.most);
 }
@@ -502,11 +487,11 @@ const std::string& Options::text(std::string_view name) const {
 }
 
 std::uint64_t Options::number(std::string_view name) const {
-  std::uint64_t value = 0;
   const std::string& written = text(name);
-  if (!written.empty() && !parse_number(written, value))
+  const auto value = parse_number(written);
+  if (!value && !written.empty())
     throw std::logic_error("option is not a number: " + std::string(name));
-  return value;
+  return value.value_or(0);
 }
 
 std::uint16_t Options::port(std::string_view name) const {

@@ -6,13 +6,13 @@
 #include <csignal>
 #include <utility>
 
+#include "common/signal_set.h"
+
 namespace drover {
 
 Result<DaemonSignals> DaemonSignals::watch(EventLoop& loop, std::function<void()> read_anew,
                                            std::function<void(int signal)> stops) {
-  sigset_t set;
-  ::sigemptyset(&set);
-  for (const int signal : {SIGTERM, SIGINT, SIGHUP}) ::sigaddset(&set, signal);
+  const sigset_t set = signal_set({SIGTERM, SIGINT, SIGHUP});
   DaemonSignals signals;
   signals.fd_.reset(::signalfd(-1, &set, SFD_CLOEXEC | SFD_NONBLOCK));
   if (!signals.fd_) return errno_error("signalfd");

@@ -18,4 +18,20 @@ Sha256Digest Sha256::finish() {
   return digest;
 }
 
+Sha256Digest sha256(ByteView data) {
+  Sha256 digest;
+  digest.update(data);
+  return digest.finish();
+}
+
+std::string hexadecimal(ByteView bytes) {
+  static constexpr char kDigits[] = "0123456789abcdef";
+  std::string text;
+  for (const std::byte b : bytes) {
+    text += kDigits[std::to_integer<unsigned>(b) >> 4];
+    text += kDigits[std::to_integer<unsigned>(b) & 15];
+  }
+  return text;
+}
+
 }  // namespace drover

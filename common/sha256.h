@@ -25,4 +25,8 @@ class Sha256 {
   std::unique_ptr<evp_md_ctx_st, Free> context_;
 };
 
+Sha256Digest sha256(ByteView data);
+/// As digests, keys and ids are written: two lowercase digits for each byte.
+std::string hexadecimal(ByteView bytes);
+
 }  // namespace drover

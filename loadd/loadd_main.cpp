@@ -6,6 +6,7 @@
 
 #include "common/daemon_priority.h"
 #include "common/log.h"
+#include "common/signal_set.h"
 #include "loadd/daemon.h"
 #include "loadd/simulation/gossip_simulation.h"
 #include "loadd/simulation/jobs.h"
@@ -68,10 +69,7 @@ int run(int argc, char** argv) {
 
   take_daemon_priority();
   // Before any thread is started: all threads are to leave these to the loop.
-  sigset_t signals;
-  ::sigemptyset(&signals);
-  for (const int signal : {SIGTERM, SIGINT, SIGHUP}) ::sigaddset(&signals, signal);
-  ::sigprocmask(SIG_BLOCK, &signals, nullptr);
+  change_signal_mask(SIG_BLOCK, signal_set({SIGTERM, SIGINT, SIGHUP}));
   ::signal(SIGPIPE, SIG_IGN);
 
   auto daemon = LoadDaemon::open(*settings);

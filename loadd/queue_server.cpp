@@ -2,7 +2,6 @@
 
 #include <fmt/format.h>
 #include <sys/resource.h>
-#include <sys/syscall.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -102,11 +101,9 @@ void QueueServer::start() {
   }
 }
 
-/// A pidfd is readable once its process has ended, and needs no privilege (pidfd_open(2)).
 Status QueueServer::watch(pid_t pid) {
   Running running;
-  running.pidfd.reset(static_cast<int>(::syscall(SYS_pidfd_open, pid, 0)));
-  if (!running.pidfd) return errno_error("pidfd_open");
+  DROVER_TRY(running.pidfd, Pidfd::open(pid));
   DROVER_TRY(running.watch, loop_->watch(running.pidfd.get(), EPOLLIN,
                                          [this, pid](std::uint32_t) { release(pid); }));
   running_.emplace(pid, std::move(running));

@@ -12,7 +12,7 @@
 
 #include "common/event_loop.h"
 #include "common/local/server.h"
-#include "common/owned_fd.h"
+#include "common/process/pidfd.h"
 #include "loadd/placement/balancer.h"
 #include "loadd/placement/queue.h"
 
@@ -45,7 +45,7 @@ class QueueServer {
 
  private:
   struct Running {
-    OwnedFd pidfd;
+    Pidfd pidfd;
     EventLoop::Hold watch;  // before the pidfd goes
   };
 

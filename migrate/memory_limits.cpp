@@ -5,14 +5,15 @@
 #include <algorithm>
 #include <fstream>
 
+#include "common/kernel_file.h"
 #include "common/process/proc_status.h"
 
 namespace drover {
 namespace {
 
 std::uint64_t left_below(const std::string& limit_file, const std::string& usage_file) {
-  const auto limit = read_cgroup_number(limit_file);
-  return limit ? *limit - std::min(*limit, read_cgroup_number(usage_file).value_or(0)) : UINT64_MAX;
+  const auto limit = read_kernel_number(limit_file);
+  return limit ? *limit - std::min(*limit, read_kernel_number(usage_file).value_or(0)) : UINT64_MAX;
 }
 
 /// Version 1 limits the sum of memory and swap.
@@ -25,25 +26,19 @@ std::uint64_t swap_left_in(const std::string& directory, bool unified) {
 
 /// With a swappiness of 0, a group at its limit kills instead.
 bool swaps_at_limit(const CgroupDirectory& own) {
-  return read_cgroup_number(own.unified() ? "/proc/sys/vm/swappiness"
+  return read_kernel_number(own.unified() ? "/proc/sys/vm/swappiness"
                                           : own.path + "/memory.swappiness") != 0;
 }
 
 }  // namespace
 
-std::optional<std::uint64_t> read_cgroup_number(const std::string& path) {
-  std::ifstream file(path);
-  std::uint64_t bytes = 0;
-  return file >> bytes ? std::optional(bytes) : std::nullopt;
-}
-
 CgroupMemory read_cgroup_memory(const std::string& directory) {
   CgroupMemory memory;
-  const auto current = read_cgroup_number(directory + "/memory.current");
+  const auto current = read_kernel_number(directory + "/memory.current");
   memory.used =
-      current ? *current : read_cgroup_number(directory + "/memory.usage_in_bytes").value_or(0);
+      current ? *current : read_kernel_number(directory + "/memory.usage_in_bytes").value_or(0);
   memory.limit =
-      read_cgroup_number(directory + (current ? "/memory.max" : "/memory.limit_in_bytes"))
+      read_kernel_number(directory + (current ? "/memory.max" : "/memory.limit_in_bytes"))
           .value_or(UINT64_MAX);
   if (memory.used == 0) return memory;
   // In version 1 "total_" is with the groups below. It has no figure for the slab that can be
@@ -69,7 +64,7 @@ std::vector<MemoryDomain> read_memory_domains(const std::vector<CgroupDirectory>
   for (std::string path = own == groups.end() ? "" : own->path;
        !path.empty() && path.size() >= own->top.size(); path.erase(path.rfind('/'))) {
     const auto limit =
-        read_cgroup_number(path + (own->unified() ? "/memory.max" : "/memory.limit_in_bytes"));
+        read_kernel_number(path + (own->unified() ? "/memory.max" : "/memory.limit_in_bytes"));
     const bool is_limited = limit && *limit < machine.total;
     if (free_swap > 0 && (is_limited || own->unified()))
       free_swap = std::min(free_swap, swap_left_in(path, own->unified()));

@@ -13,9 +13,6 @@
 
 namespace drover {
 
-/// Nothing if there is no such file, or it says "max".
-std::optional<std::uint64_t> read_cgroup_number(const std::string& path);
-
 /// What a group's memory controller says, in bytes.
 struct CgroupMemory {
   std::uint64_t limit = UINT64_MAX;

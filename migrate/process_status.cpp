@@ -1,20 +1,18 @@
 #include "migrate/process_status.h"
 
-#include <fcntl.h>
 #include <fmt/format.h>
 #include <linux/capability.h>
 #include <sys/stat.h>
-#include <sys/syscall.h>
 #include <unistd.h>
 
 #include <algorithm>
-#include <charconv>
 #include <csignal>
-#include <filesystem>
 
 #include "common/kernel_features.h"
-#include "common/owned_fd.h"
+#include "common/kernel_file.h"
+#include "common/process/proc_stat.h"
 #include "common/process/proc_status.h"
+#include "common/text.h"
 
 namespace drover {
 namespace {
@@ -23,38 +21,6 @@ constexpr unsigned long kKernelThreadFlag = 0x00200000;  // PF_KTHREAD of linux/
 /// pam_systemd(8) gives CAP_WAKE_ALARM to logins on a seat. It allows only timers that wake the
 /// machine (capabilities(7)), and P makes those at home.
 constexpr std::uint64_t kHarmlessCapabilities = std::uint64_t{1} << CAP_WAKE_ALARM;
-
-Result<std::string> read_small_file(const std::string& path) {
-  OwnedFd fd(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
-  if (!fd) return errno_error(path);
-  std::string text;
-  char buffer[4096];
-  for (;;) {
-    const ssize_t n = ::read(fd.get(), buffer, sizeof buffer);
-    if (n == 0) return text;
-    if (n > 0)
-      text.append(buffer, static_cast<std::size_t>(n));
-    else if (errno != EINTR)
-      return errno_error(path);
-  }
-}
-
-template <class T>
-bool parse_number(std::string_view text, T& value, int base = 10) {
-  const auto [end, code] = std::from_chars(text.data(), text.data() + text.size(), value, base);
-  return code == std::errc() && end == text.data() + text.size();
-}
-
-std::vector<std::string_view> words(std::string_view text) {
-  std::vector<std::string_view> found;
-  std::size_t at = 0;
-  while ((at = text.find_first_not_of(" \t\n", at)) != std::string_view::npos) {
-    const std::size_t end = std::min(text.find_first_of(" \t\n", at), text.size());
-    found.push_back(text.substr(at, end - at));
-    at = end;
-  }
-  return found;
-}
 
 /// Leaves `value` as it is if there is no such line; false if its value is no number.
 template <class T>
@@ -71,7 +37,7 @@ bool looks_dumpable(const std::string& directory, uid_t effective) {
   struct stat status {};
   if (::stat((directory + "/status").c_str(), &status) < 0) return true;
   if (status.st_uid == effective) return true;
-  const auto text = read_small_file(directory + "/status");
+  const auto text = read_proc_file(directory + "/status");
   return !text || !ProcStatus(*text).has_memory();
 }
 
@@ -90,10 +56,10 @@ bool is_unconfined_context(std::string_view context) {
 std::string read_confinement(const std::string& directory) {
   // Of the LSMs with profiles, AppArmor is the one that answers here; "unconfined" is none.
   for (const char* file : {"/attr/apparmor/current", "/attr/current"}) {
-    auto text = read_small_file(directory + file);
+    auto text = read_proc_file(directory + file);
     if (!text) continue;
     text->resize(std::min(text->find('\0'), text->size()));  // SELinux ends it so
-    const auto found = words(*text);
+    const auto found = split_words(*text);
     std::string label(found.empty() ? "" : found[0]);
     if (label.empty() || label == "unconfined" || label == "kernel") return "";
     // Ubuntu has profiles that confine nothing, for programs that make user namespaces. In complain
@@ -111,8 +77,8 @@ Result<ProcessStatus> read_process(pid_t pid, const std::string& root) {
   const std::string directory = root + "/" + std::to_string(pid);
   ProcessStatus process;
   process.pid = pid;
-  const auto stat = read_small_file(directory + "/stat");
-  const auto status = read_small_file(directory + "/status");
+  const auto stat = read_proc_file(directory + "/stat");
+  const auto status = read_proc_file(directory + "/status");
   if (!stat || !status) return Error{ESRCH, "process " + std::to_string(pid)};
   DROVER_CHECK(parse_process_stat(*stat, process));
   DROVER_CHECK(parse_process_status(*status, process));
@@ -122,46 +88,24 @@ Result<ProcessStatus> read_process(pid_t pid, const std::string& root) {
 }
 
 Transfers transfers_of(pid_t pid) {
-  const auto text = read_small_file(fmt::format("/proc/{}/io", pid));
-  if (!text) return {};
-  const auto fields = words(*text);
-  Transfers sum;
-  for (std::size_t i = 0; i + 1 < fields.size(); i += 2) {
-    std::uint64_t count = 0;
-    if (!parse_number(fields[i + 1], count)) continue;
-    if (fields[i].starts_with("sysc")) sum.calls += count;
-    if (fields[i].ends_with("char:")) sum.bytes += count;
-  }
-  return sum;
+  const ProcStatus io(read_kernel_text(fmt::format("/proc/{}/io", pid)));
+  const auto count = [&](const char* name) { return io.decimal(name).value_or(0); };
+  return {count("syscr") + count("syscw"), count("rchar") + count("wchar")};
 }
 
-Result<OwnedFd> open_pidfd(pid_t pid) {
-  OwnedFd fd(static_cast<int>(::syscall(SYS_pidfd_open, pid, 0)));
-  if (!fd) return errno_error("process " + std::to_string(pid));
-  return fd;
-}
-
-Result<std::vector<pid_t>> list_processes(const std::string& root) {
-  std::vector<pid_t> pids;
-  std::error_code error;
-  for (const auto& entry : std::filesystem::directory_iterator(root, error)) {
-    pid_t pid = 0;
-    if (parse_number(entry.path().filename().native(), pid) && pid > 0) pids.push_back(pid);
-  }
-  if (error) return Error{error.value(), root};
-  return pids;
+std::optional<ProcessGlance> glance_at_process(pid_t pid, const std::string& root) {
+  const std::string stat = read_kernel_text(root + "/" + std::to_string(pid) + "/stat");
+  ProcessStatus process;
+  if (!parse_process_stat(stat, process) || process.kernel_thread) return std::nullopt;
+  return ProcessGlance{pid, process.parent, process.start_ticks, process.cpu_ns};
 }
 
 Result<std::vector<ProcessGlance>> glance_at_processes(const std::string& root) {
-  DROVER_TRY(const std::vector<pid_t> pids, list_processes(root));
+  DROVER_TRY(const std::vector<pid_t> pids, numbered_entries(root));
   std::vector<ProcessGlance> found;
   found.reserve(pids.size());
-  for (const pid_t pid : pids) {
-    const auto stat = read_small_file(root + "/" + std::to_string(pid) + "/stat");
-    ProcessStatus process;
-    if (!stat || !parse_process_stat(*stat, process) || process.kernel_thread) continue;
-    found.push_back({pid, process.parent, process.start_ticks, process.cpu_ns});
-  }
+  for (const pid_t pid : pids)
+    if (const auto glance = glance_at_process(pid, root)) found.push_back(*glance);
   return found;
 }
 
@@ -188,25 +132,14 @@ Status parse_process_status(std::string_view text, ProcessStatus& process) {
 }
 
 Status parse_process_stat(std::string_view text, ProcessStatus& process) {
-  // The command is in parentheses and may hold some itself: it ends at the last one.
-  const std::size_t open = text.find('(');
-  const std::size_t close = text.rfind(')');
-  if (open == std::string_view::npos || close == std::string_view::npos || close < open)
-    return unexpected_state("/proc/PID/stat: malformed");
-  process.command = text.substr(open + 1, close - open - 1);
-  const auto fields = words(text.substr(close + 1));  // field 3 of proc(5) is fields[0]
-  unsigned long flags = 0;
-  std::uint64_t user = 0;
-  std::uint64_t system = 0;
-  if (fields.size() < 20 || fields[0].size() != 1 || !parse_number(fields[1], process.parent) ||
-      !parse_number(fields[6], flags) || !parse_number(fields[11], user) ||
-      !parse_number(fields[12], system) || !parse_number(fields[19], process.start_ticks))
-    return unexpected_state("/proc/PID/stat: malformed");
-  process.state = fields[0][0];
-  process.kernel_thread = flags & kKernelThreadFlag;
-  const auto ticks_per_second = static_cast<std::uint64_t>(::sysconf(_SC_CLK_TCK));
-  process.cpu_ns = (user + system) * (1'000'000'000 / ticks_per_second);
-  process.system_ns = system * (1'000'000'000 / ticks_per_second);
+  DROVER_TRY(const ProcStat stat, ProcStat::parse(text));
+  process.command = stat.command();
+  process.state = stat.state();
+  process.parent = static_cast<pid_t>(stat[ProcStat::kParent]);
+  process.start_ticks = stat[ProcStat::kStartTicks];
+  process.kernel_thread = stat[ProcStat::kFlags] & kKernelThreadFlag;
+  process.system_ns = stat.nanoseconds(ProcStat::kSystemTicks);
+  process.cpu_ns = stat.nanoseconds(ProcStat::kUserTicks) + process.system_ns;
   return {};
 }
 

@@ -6,11 +6,11 @@
 
 #include <array>
 #include <cstdint>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
 
-#include "common/owned_fd.h"
 #include "common/result.h"
 
 namespace drover {
@@ -48,10 +48,6 @@ struct Transfers {
 };
 /// Those that it has made (/proc/PID/io); none if the kernel does not count them.
 Transfers transfers_of(pid_t pid);
-/// Readable when the process has ended (pidfd_open(2)).
-Result<OwnedFd> open_pidfd(pid_t pid);
-/// The processes there are.
-Result<std::vector<pid_t>> list_processes(const std::string& root = "/proc");
 
 /// What one look at a process tells: enough to find whose it is, and cheap enough for all of them.
 struct ProcessGlance {
@@ -60,6 +56,8 @@ struct ProcessGlance {
   std::uint64_t start_ticks = 0;
   std::uint64_t cpu_ns = 0;
 };
+/// Kernel threads count as none.
+std::optional<ProcessGlance> glance_at_process(pid_t pid, const std::string& root = "/proc");
 Result<std::vector<ProcessGlance>> glance_at_processes(const std::string& root = "/proc");
 
 /// Fill in what the two files say; an error if a field that is needed is not there.

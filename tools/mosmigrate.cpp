@@ -1,7 +1,6 @@
 // mosmigrate: moves a process now and waits for it.
 #include <unistd.h>
 
-#include <charconv>
 #include <csignal>
 #include <cstdio>
 #include <future>
@@ -10,6 +9,8 @@
 
 #include "common/config.h"
 #include "common/local/client.h"
+#include "common/signal_set.h"
+#include "common/text.h"
 #include "tools/explanation.h"
 #include "tools/terminal_text.h"
 
@@ -18,11 +19,6 @@ namespace {
 
 constexpr std::string_view kBalance = "balance";
 constexpr std::uint64_t kMegabyte = 1'000'000;
-
-bool parse_pid(const std::string& text, int& pid) {
-  const auto [end, code] = std::from_chars(text.data(), text.data() + text.size(), pid);
-  return code == std::errc() && end == text.data() + text.size() && pid > 0;
-}
 
 Result<local::Reply> ask_migrated(const std::string& run_dir, const local::Request& request,
                                   std::chrono::milliseconds patience = LocalClient::kPatience) {
@@ -49,13 +45,9 @@ Result<local::Migrated> migrate(const std::string& run_dir, int pid, const std::
   local::Request request;
   request.mutable_migrate_job()->set_pid(pid);
   request.mutable_migrate_job()->set_target(target);
-  sigset_t interrupt;
-  sigemptyset(&interrupt);
-  sigaddset(&interrupt, SIGINT);
-  // A shell has its background commands ignore it, and blocked it would count all the same.
-  struct sigaction inherited {};
-  sigaction(SIGINT, nullptr, &inherited);
-  if (inherited.sa_handler != SIG_IGN) pthread_sigmask(SIG_BLOCK, &interrupt, nullptr);
+  // A shell has its background commands ignore it.
+  const sigset_t interrupt = signals_not_ignored({SIGINT});
+  change_signal_mask(SIG_BLOCK, interrupt);
   auto moved = std::async(std::launch::async, ask_migrated, run_dir, request, kForever);
   bool shown = false;
   while (moved.wait_for(kGlance) != std::future_status::ready) {
@@ -97,13 +89,13 @@ int run(int argc, char** argv) {
       .use("run-dir")
       .operands(2, 2);
   options.parse_or_exit(argc, argv);
-  const std::string& pid_text = options.operands()[0];
   const std::string& wanted = options.operands()[1];
-  int pid = 0;
-  if (!parse_pid(pid_text, pid)) {
-    print_error("mosmigrate", invalid_input(pid_text + ": not a process id"));
+  const auto parsed = parse_pid(options.operands()[0]);
+  if (!parsed) {
+    print_error("mosmigrate", parsed.error());
     return 2;
   }
+  const pid_t pid = *parsed;
 
   const std::string& run_dir = options.text("run-dir");
   const auto target = wanted == kBalance ? best_target(run_dir, pid) : Result<std::string>(wanted);

@@ -4,12 +4,10 @@
 
 #include <algorithm>
 #include <array>
-#include <charconv>
 #include <cstdint>
 #include <cstdio>
 #include <set>
 #include <span>
-#include <sstream>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -19,6 +17,7 @@
 #include "common/config.h"
 #include "common/foreign_words.h"
 #include "common/local/client.h"
+#include "common/text.h"
 #include "migrate/image/capture.h"
 #include "migrate/image/shared_memory.h"
 #include "remote-syscall/table/syscall_table.h"
@@ -275,11 +274,8 @@ Status show_why(LocalClient& client, const Options& options) {
 }
 
 /// The words of a list with commas or blanks between them; an error if it has none.
-Result<std::vector<std::string>> words_of_list(std::string list) {
-  std::ranges::replace(list, ',', ' ');
-  std::istringstream stream(list);
-  std::vector<std::string> words;
-  for (std::string word; stream >> word;) words.push_back(word);
+Result<std::vector<std::string>> words_of_list(const std::string& list) {
+  std::vector<std::string> words = split_words(list, ", \t\n\v\f\r");
   if (words.empty()) return invalid_input("empty list of pids or users");
   return words;
 }
@@ -294,10 +290,7 @@ Result<Selection> selection_of(const Options& options) {
   for (const std::string& list : lists) {
     DROVER_TRY(const auto words, words_of_list(list));
     for (const std::string& word : words) {
-      pid_t pid = 0;
-      const auto [end, code] = std::from_chars(word.data(), word.data() + word.size(), pid);
-      if (code != std::errc() || end != word.data() + word.size() || pid <= 0)
-        return invalid_input(word + ": not a process id");
+      DROVER_TRY(const pid_t pid, parse_pid(word));
       selection.pids.insert(pid);
     }
   }

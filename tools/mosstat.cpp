@@ -13,6 +13,7 @@
 #include "common/config.h"
 #include "common/foreign_words.h"
 #include "common/local/client.h"
+#include "common/text.h"
 #include "migrate/migrated/peers/job_id.h"
 #include "tools/table.h"
 #include "tools/timeline.h"
@@ -55,15 +56,6 @@ Result<std::uint64_t> parse_span(const std::string& text) {
 
 std::string milliseconds(std::uint64_t ns) { return fmt::format("{:.1f}", ns / 1e6); }
 
-std::string local_time(std::int64_t ms) {
-  const std::time_t when = ms / 1000;
-  std::tm parts{};
-  char text[32] = "";
-  if (::localtime_r(&when, &parts) != nullptr)
-    std::strftime(text, sizeof text, "%Y-%m-%d %H:%M:%S", &parts);
-  return text;
-}
-
 /// Hours, minutes and seconds.
 std::string clock_time(std::uint64_t ns) {
   const std::uint64_t seconds = ns / 1'000'000'000;
@@ -84,9 +76,7 @@ void print(Form form, const Json& list, const std::vector<Row>& rows, std::size_
 }
 
 std::int64_t as_number(const std::string& text) {
-  std::int64_t number = 0;
-  std::from_chars(text.data(), text.data() + text.size(), number);
-  return number;
+  return parse_number<std::int64_t>(text).value_or(0);
 }
 
 // ---------------------------------------------------------------------------- sums
@@ -101,8 +91,8 @@ std::string heading(const std::string& by) {
 
 std::string readable_key(const std::string& by, const std::string& key) {
   if (by == "user") return user_name(static_cast<std::uint32_t>(as_number(key)));
-  if (by == "hour") return local_time(as_number(key)).substr(0, 16);
-  if (by == "day") return local_time(as_number(key)).substr(0, 10);
+  if (by == "hour") return local_time(as_number(key) / 1000, "%F %R");
+  if (by == "day") return local_time(as_number(key) / 1000, "%F");
   return key;
 }
 
@@ -221,10 +211,11 @@ Status show_moves(LocalClient& client, const Question& question) {
   for (const local::Move& move : moves) {
     list.push_back(to_json(move));
     const std::string why = move.error().empty() ? move.reason() : "failed: " + move.error();
-    rows.push_back({local_time(move.when_ms()), std::to_string(move.pid()), user_name(move.uid()),
-                    move.from(), move.to(), size(move.bytes()), size(move.saved_bytes()),
-                    std::to_string(move.rounds()), milliseconds(move.freeze_ns()),
-                    seconds(move.duration_ns()), move.command(), why});
+    rows.push_back({local_time(move.when_ms() / 1000, "%F %T"), std::to_string(move.pid()),
+                    user_name(move.uid()), move.from(), move.to(), size(move.bytes()),
+                    size(move.saved_bytes()), std::to_string(move.rounds()),
+                    milliseconds(move.freeze_ns()), seconds(move.duration_ns()), move.command(),
+                    why});
   }
   print(question.form, list, rows, 4, nullptr);
   return {};

@@ -5,12 +5,12 @@
 
 #include <algorithm>
 #include <array>
-#include <charconv>
 #include <cstdio>
 #include <map>
 #include <numeric>
 
 #include "common/foreign_words.h"
+#include "common/text.h"
 
 namespace drover {
 
@@ -150,11 +150,8 @@ std::string user_name(std::uint32_t uid) {
 
 Result<std::uint32_t> user_id(const std::string& name) {
   if (const passwd* entry = ::getpwnam(name.c_str())) return entry->pw_uid;
-  std::uint32_t uid = 0;
-  const auto [end, code] = std::from_chars(name.data(), name.data() + name.size(), uid);
-  if (code != std::errc() || end != name.data() + name.size())
-    return invalid_input(name + ": no such user");
-  return uid;
+  if (const auto uid = parse_number<std::uint32_t>(name)) return *uid;
+  return invalid_input(name + ": no such user");
 }
 
 std::string seconds(std::uint64_t ns) { return fmt::format("{:.1f}", ns / 1e9); }

@@ -1,16 +1,16 @@
 #include "common/cluster/identity.h"
 
 #include <openssl/crypto.h>
-#include <openssl/evp.h>
 #include <zmq.h>
 
 #include <algorithm>
-#include <charconv>
 #include <filesystem>
 
 #include "common/base64.h"
 #include "common/durable_file.h"
 #include "common/openssl_error.h"
+#include "common/sha256.h"
+#include "common/text.h"
 
 namespace drover {
 namespace {
@@ -75,30 +75,12 @@ Status ensure_key(const std::string& path, Create create) {
 
 /// The first `bytes` of the SHA-256 of `data` in hexadecimal digits.
 std::string short_digest(ByteView data, std::size_t bytes) {
-  unsigned char digest[EVP_MAX_MD_SIZE] = {};
-  EVP_Digest(data.data(), data.size(), digest, nullptr, EVP_sha256(), nullptr);
-  static constexpr char kDigits[] = "0123456789abcdef";
-  std::string text;
-  for (std::size_t i = 0; i < bytes; ++i) {
-    text += kDigits[digest[i] >> 4];
-    text += kDigits[digest[i] & 15];
-  }
-  return text;
-}
-
-std::vector<std::string_view> parts_of(std::string_view text, char separator) {
-  std::vector<std::string_view> parts;
-  for (;;) {
-    const std::size_t end = text.find(separator);
-    parts.push_back(text.substr(0, end));
-    if (end == std::string_view::npos) return parts;
-    text.remove_prefix(end + 1);
-  }
+  return hexadecimal(sha256(data)).substr(0, 2 * bytes);
 }
 
 bool read_port(std::string_view text, std::uint16_t& port) {
-  const auto [end, code] = std::from_chars(text.data(), text.data() + text.size(), port);
-  return code == std::errc() && end == text.data() + text.size() && port != 0;
+  port = parse_number<std::uint16_t>(text).value_or(0);
+  return port != 0;
 }
 
 Result<NodeAddress> parse_address(std::string_view text) {
@@ -114,7 +96,7 @@ Result<NodeAddress> parse_address(std::string_view text) {
     address.host = text.substr(0, text.find(':'));
     text.remove_prefix(address.host.size());
   }
-  const auto ports = parts_of(text, ':');
+  const auto ports = split_fields(text, ":");
   if (ports.size() != 3 || !ports[0].empty() || !read_port(ports[1], address.data_port) ||
       !read_port(ports[2], address.control_port) || !valid_host(address.host))
     return error;
@@ -268,7 +250,7 @@ Result<NodeKeyLine> parse_node_key(std::string_view line) {
     std::copy_n(all.begin() + static_cast<std::ptrdiff_t>(offset), key.size(), key.begin());
     offset += key.size();
   }
-  for (const std::string_view part : parts_of(line, ',')) {
+  for (const std::string& part : split_fields(line, ",")) {
     DROVER_TRY(NodeAddress address, parse_address(part));
     node.addresses.push_back(std::move(address));
     if (node.addresses.size() > kMaxAddresses) return invalid_input("node key: too many addresses");

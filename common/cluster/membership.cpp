@@ -1,6 +1,5 @@
 #include "common/cluster/membership.h"
 
-#include <openssl/evp.h>
 #include <openssl/rand.h>
 
 #include <algorithm>
@@ -9,6 +8,7 @@
 #include "common/base64.h"
 #include "common/durable_file.h"
 #include "common/openssl_error.h"
+#include "common/sha256.h"
 
 namespace drover {
 namespace {
@@ -17,23 +17,6 @@ using Json = nlohmann::json;
 
 constexpr std::string_view kFileKind = "drover-members:v1 ";
 constexpr std::string_view kAdminKeyKind = "drover-admin:v1:";
-
-std::string hexadecimal(ByteView bytes) {
-  static constexpr char kDigits[] = "0123456789abcdef";
-  std::string text;
-  for (const std::byte b : bytes) {
-    text += kDigits[std::to_integer<unsigned>(b) >> 4];
-    text += kDigits[std::to_integer<unsigned>(b) & 15];
-  }
-  return text;
-}
-
-std::string sha256(std::string_view text) {
-  std::array<std::byte, 32> digest{};
-  EVP_Digest(text.data(), text.size(), reinterpret_cast<unsigned char*>(digest.data()), nullptr,
-             EVP_sha256(), nullptr);
-  return hexadecimal(digest);
-}
 
 Bytes signed_bytes(std::string_view json) {
   std::string text(kMembershipContext);
@@ -294,7 +277,7 @@ Status Membership::index() {
       if (!by_key_.emplace(as_key(key), i).second)
         return malformed(member.name + ": duplicate key");
   }
-  digest_ = sha256(json());
+  digest_ = hexadecimal(sha256(as_bytes(json())));
   return {};
 }
 

@@ -90,6 +90,51 @@ std::vector<OwnedFd> take_fds(msghdr& message) {
 
 }  // namespace
 
+Status send_packet(int socket, ByteView data, std::span<const int> fds, int flags) {
+  if (fds.size() > kMaxPacketFds) return Error{ETOOMANYREFS, "send"};
+  iovec part{const_cast<std::byte*>(data.data()), data.size()};
+  msghdr message{};
+  message.msg_iov = &part;
+  message.msg_iovlen = 1;
+  ControlBuffer control{};
+  if (!fds.empty()) {
+    message.msg_control = control.bytes;
+    message.msg_controllen = CMSG_SPACE(fds.size_bytes());
+    cmsghdr* header = CMSG_FIRSTHDR(&message);
+    header->cmsg_level = SOL_SOCKET;
+    header->cmsg_type = SCM_RIGHTS;
+    header->cmsg_len = CMSG_LEN(fds.size_bytes());
+    std::memcpy(CMSG_DATA(header), fds.data(), fds.size_bytes());
+  }
+  while (::sendmsg(socket, &message, flags | MSG_NOSIGNAL) < 0)
+    if (errno != EINTR) return errno_error("send");
+  return {};
+}
+
+Result<Packet> receive_packet(int socket, std::size_t most_bytes, std::size_t most_fds, int flags) {
+  Packet packet;
+  packet.data.resize(most_bytes);
+  iovec part{packet.data.data(), packet.data.size()};
+  ControlBuffer control{};
+  msghdr message{};
+  message.msg_iov = &part;
+  message.msg_iovlen = 1;
+  if (most_fds > 0) {
+    message.msg_control = control.bytes;
+    message.msg_controllen = CMSG_LEN(std::min(most_fds, kMaxPacketFds) * sizeof(int));
+  }
+  ssize_t size;
+  do {
+    size = ::recvmsg(socket, &message, MSG_CMSG_CLOEXEC | flags);
+  } while (size < 0 && (errno == EINTR || errno == ECONNRESET));
+  if (size < 0) return errno_error("receive");
+  packet.fds = take_fds(message);
+  if (message.msg_flags & MSG_TRUNC) return Error{EMSGSIZE, "receive"};
+  if (message.msg_flags & MSG_CTRUNC) return Error{EMFILE, "receive descriptors"};
+  packet.data.resize(static_cast<std::size_t>(size));
+  return packet;
+}
+
 LocalSocket::LocalSocket(OwnedFd socket) : socket_(std::move(socket)) {
   // The kernel's default send buffer is smaller than kMaxPacketBytes; where the limit of the
   // machine (net.core.wmem_max) forbids the room, a large send says EMSGSIZE.
@@ -120,26 +165,9 @@ Result<std::pair<LocalSocket, LocalSocket>> LocalSocket::pair() {
 Status LocalSocket::send(ByteView data, std::span<const int> fds, milliseconds timeout) {
   if (data.empty()) return Error{EINVAL, "send an empty packet"};
   if (data.size() > kMaxPacketBytes) return Error{EMSGSIZE, "send"};
-  if (fds.size() > kMaxPacketFds) return Error{ETOOMANYREFS, "send"};
-
-  iovec part{const_cast<std::byte*>(data.data()), data.size()};
-  msghdr message{};
-  message.msg_iov = &part;
-  message.msg_iovlen = 1;
-  ControlBuffer control{};
-  if (!fds.empty()) {
-    message.msg_control = control.bytes;
-    message.msg_controllen = CMSG_SPACE(fds.size_bytes());
-    cmsghdr* header = CMSG_FIRSTHDR(&message);
-    header->cmsg_level = SOL_SOCKET;
-    header->cmsg_type = SCM_RIGHTS;
-    header->cmsg_len = CMSG_LEN(fds.size_bytes());
-    std::memcpy(CMSG_DATA(header), fds.data(), fds.size_bytes());
-  }
   for (;;) {
-    if (::sendmsg(fd(), &message, MSG_DONTWAIT | MSG_NOSIGNAL) >= 0) return {};
-    if (errno == EINTR) continue;
-    if (errno != EAGAIN) return errno_error("send");
+    Status sent = send_packet(fd(), data, fds, MSG_DONTWAIT);
+    if (sent || sent.error().code != EAGAIN) return sent;
     DROVER_CHECK(wait_for(fd(), POLLOUT, timeout));
   }
 }
@@ -160,25 +188,8 @@ Result<std::optional<Packet>> LocalSocket::receive(milliseconds timeout, std::si
   }
   if (size == 0) return std::optional<Packet>();
 
-  Packet packet;
-  packet.data.resize(std::min<std::size_t>(static_cast<std::size_t>(size), kMaxPacketBytes));
-  iovec part{packet.data.data(), packet.data.size()};
-  ControlBuffer control{};
-  msghdr message{};
-  message.msg_iov = &part;
-  message.msg_iovlen = 1;
-  if (most_fds > 0) {
-    message.msg_control = control.bytes;
-    message.msg_controllen = CMSG_LEN(std::min(most_fds, kMaxPacketFds) * sizeof(int));
-  }
-  do {
-    size = ::recvmsg(fd(), &message, MSG_CMSG_CLOEXEC | MSG_DONTWAIT);
-  } while (size < 0 && (errno == EINTR || errno == ECONNRESET));
-  if (size < 0) return errno_error("receive");
-  packet.fds = take_fds(message);
-  if (message.msg_flags & MSG_TRUNC) return Error{EMSGSIZE, "receive"};
-  if (message.msg_flags & MSG_CTRUNC) return Error{EMFILE, "receive descriptors"};
-  packet.data.resize(static_cast<std::size_t>(size));
+  const auto most_bytes = std::min(static_cast<std::size_t>(size), kMaxPacketBytes);
+  DROVER_TRY(Packet packet, receive_packet(fd(), most_bytes, most_fds, MSG_DONTWAIT));
   return std::optional(std::move(packet));
 }
 

@@ -32,6 +32,12 @@ struct Packet {
   std::vector<OwnedFd> fds;
 };
 
+/// One sendmsg(2) or recvmsg(2) with these `flags`, on any Unix socket. At its end a packet is
+/// empty.
+Status send_packet(int socket, ByteView data, std::span<const int> fds, int flags = 0);
+Result<Packet> receive_packet(int socket, std::size_t most_bytes, std::size_t most_fds,
+                              int flags = 0);
+
 /// Who was at the other end when the connection was made (SO_PEERCRED, socket(7)), as the
 /// kernel says it: ids outside this program's namespaces are 0 (pid) or 65534 (uid, gid).
 struct PeerCredentials {

@@ -2,7 +2,6 @@
 
 #include <arpa/inet.h>
 #include <fcntl.h>
-#include <netdb.h>
 #include <sys/eventfd.h>
 #include <sys/socket.h>
 
@@ -17,6 +16,7 @@
 
 #include "common/log.h"
 #include "common/net/host_names.h"
+#include "common/net/tcp_socket.h"
 #include "common/owned_fd.h"
 
 #if defined(__SANITIZE_THREAD__)
@@ -46,31 +46,6 @@ constexpr int kHandshakeMs = 5000;
 constexpr int kLingerMs = 200;
 constexpr milliseconds kFirstRedial{1500};  // a handshake is four round trips
 constexpr milliseconds kQueueTick{200};
-
-/// A listening TCP socket of ours, so that ZeroMQ's side of it can be remade at any time.
-Result<OwnedFd> listen_at(const std::string& bus, const std::string& host, std::uint16_t port) {
-  const std::string where = bus + " at " + host + " port " + std::to_string(port);
-  addrinfo hints{}, *found = nullptr;
-  hints.ai_flags = AI_NUMERICHOST | AI_PASSIVE;
-  hints.ai_socktype = SOCK_STREAM;
-  const int code = ::getaddrinfo(host.c_str(), std::to_string(port).c_str(), &hints, &found);
-  if (code != 0) return Error{0, where + ": " + ::gai_strerror(code)};
-  const std::unique_ptr<addrinfo, void (*)(addrinfo*)> address(found, ::freeaddrinfo);
-  OwnedFd fd(::socket(found->ai_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0));
-  const int one = 1;
-  if (!fd || ::setsockopt(fd.get(), SOL_SOCKET, SO_REUSEADDR, &one, sizeof one) < 0 ||
-      ::bind(fd.get(), found->ai_addr, found->ai_addrlen) < 0 || ::listen(fd.get(), SOMAXCONN) < 0)
-    return errno_error(where);
-  return fd;
-}
-
-std::uint16_t port_of(const OwnedFd& socket) {
-  sockaddr_storage address{};
-  socklen_t size = sizeof address;
-  ::getsockname(socket.get(), reinterpret_cast<sockaddr*>(&address), &size);
-  return ntohs(address.ss_family == AF_INET6 ? reinterpret_cast<sockaddr_in6&>(address).sin6_port
-                                             : reinterpret_cast<sockaddr_in&>(address).sin_port);
-}
 
 /// One of the places at which a node may listen.
 struct BusEndpoint {
@@ -266,7 +241,9 @@ Result<ControlBus> ControlBus::open_gossip(const CurveKeys& gossip,
 Result<ControlBus> ControlBus::open(const Plane& plane, const CurveKeys& keys,
                                     std::shared_ptr<const Membership> members,
                                     const std::string& bind_host, std::uint16_t port) {
-  DROVER_TRY(OwnedFd listener, listen_at(plane.name, bind_host, port));
+  // A socket of ours, so that ZeroMQ's side of it can be remade at any time.
+  const auto where = std::string(plane.name) + " at " + bind_host + " port " + std::to_string(port);
+  DROVER_TRY(OwnedFd listener, tcp_listen(bind_host, port, where));
   DROVER_TRY(Event wake, Event::create());
   DROVER_TRY(Event ready, Event::create());
   try {

@@ -1,8 +1,7 @@
 #include "common/process/limits.h"
 
-#include <charconv>
-
 #include "common/process/memory/memory_map.h"
+#include "common/text.h"
 
 namespace drover {
 namespace {
@@ -28,10 +27,7 @@ std::string_view next_word(std::string_view& row) {
 
 std::optional<std::uint64_t> limit_value(std::string_view word) {
   if (word == "unlimited") return Limit::kNone;
-  std::uint64_t value = 0;
-  const auto [end, error] = std::from_chars(word.data(), word.data() + word.size(), value);
-  if (error != std::errc() || end != word.data() + word.size()) return std::nullopt;
-  return value;
+  return parse_number(word);
 }
 
 Result<Limit> required(const std::string& limits, std::string_view name) {

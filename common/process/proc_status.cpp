@@ -1,9 +1,9 @@
 #include "common/process/proc_status.h"
 
 #include <algorithm>
-#include <charconv>
 
-#include "common/process/memory/memory_map.h"
+#include "common/kernel_file.h"
+#include "common/text.h"
 
 namespace drover {
 
@@ -39,11 +39,7 @@ std::optional<std::uint64_t> ProcStatus::number(std::string_view name, std::size
         values.find_first_not_of(kSeparators, values.find_first_of(kSeparators));
     values.remove_prefix(std::min(next, values.size()));
   }
-  const std::string_view word = values.substr(0, values.find_first_of(kSeparators));
-  std::uint64_t value = 0;
-  const auto [end, code] = std::from_chars(word.data(), word.data() + word.size(), value, base);
-  if (code != std::errc() || end != word.data() + word.size()) return std::nullopt;
-  return value;
+  return parse_number(values.substr(0, values.find_first_of(kSeparators)), base);
 }
 
 }  // namespace drover

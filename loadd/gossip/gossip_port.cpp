@@ -3,6 +3,7 @@
 #include <ctime>
 #include <random>
 
+#include "common/clock.h"
 #include "common/log.h"
 
 namespace drover {
@@ -10,12 +11,7 @@ namespace {
 
 using std::chrono::milliseconds;
 
-milliseconds read_clock(clockid_t clock) {
-  timespec time{};
-  ::clock_gettime(clock, &time);
-  return std::chrono::duration_cast<milliseconds>(std::chrono::seconds(time.tv_sec) +
-                                                  std::chrono::nanoseconds(time.tv_nsec));
-}
+milliseconds read_clock(clockid_t clock) { return milliseconds(now_ns(clock) / 1'000'000); }
 
 Result<std::shared_ptr<const GossipMembers>> verified(const std::string& file,
                                                       const Ed25519PublicKey& admin) {

@@ -27,10 +27,8 @@ constexpr double kIdleThreads = 0.5;
 
 std::uint64_t id_of(ByteView name) {
   if (name.empty()) return 0;
-  Sha256 sum;
-  sum.update(name);
   std::uint64_t id = 0;
-  std::memcpy(&id, sum.finish().data(), sizeof id);
+  std::memcpy(&id, sha256(name).data(), sizeof id);
   return id;
 }
 

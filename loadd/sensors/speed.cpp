@@ -9,6 +9,7 @@
 #include <cstdint>
 #include <ctime>
 
+#include "common/clock.h"
 #include "common/cpu/pinned_thread.h"
 #include "common/durable_file.h"
 #include "common/log.h"
@@ -55,11 +56,7 @@ void float_round() {
   keep(x);
 }
 
-double read_ns(clockid_t clock) {
-  timespec time{};
-  ::clock_gettime(clock, &time);
-  return static_cast<double>(time.tv_sec) * 1e9 + static_cast<double>(time.tv_nsec);
-}
+double read_ns(clockid_t clock) { return static_cast<double>(now_ns(clock)); }
 
 /// This thread's own, unless that goes by the kernel's ticks, as in User Mode Linux.
 clockid_t choose_clock() {

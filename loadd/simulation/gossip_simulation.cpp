@@ -1,13 +1,13 @@
 #include "loadd/simulation/gossip_simulation.h"
 
 #include <algorithm>
-#include <charconv>
 #include <cmath>
 #include <map>
 #include <nlohmann/json.hpp>
 #include <optional>
 #include <set>
 
+#include "common/text.h"
 #include "loadd/simulation/gossip_cluster.h"
 
 namespace drover {
@@ -203,15 +203,9 @@ class Run {
 Status change_setting(SimulationSettings& s, const std::string& word) {
   const std::size_t equals = word.find('=');
   const std::string name = word.substr(0, equals);
-  double value = 0;
-  if (equals != std::string::npos) {
-    const char* end = word.data() + word.size();
-    const auto [rest, error] = std::from_chars(word.data() + equals + 1, end, value);
-    if (error != std::errc() || rest != end || !(value >= 0) || value > kNoLimit)
-      return invalid_input(word + ": invalid number");
-  } else {
-    return invalid_input(word + ": not of the form NAME=NUMBER");
-  }
+  if (equals == std::string::npos) return invalid_input(word + ": not of the form NAME=NUMBER");
+  const double value = parse_number<double>(word.substr(equals + 1)).value_or(-1);
+  if (!(value >= 0) || value > kNoLimit) return invalid_input(word + ": invalid number");
   const std::map<std::string, double SimulationSettings::*> plain = {
       {"seconds", &SimulationSettings::seconds},
       {"loss", &SimulationSettings::loss},

@@ -8,6 +8,7 @@
 
 #include "common/local/messages.h"
 #include "common/local/socket.h"
+#include "common/signal_set.h"
 
 namespace drover::checkpoint {
 namespace {
@@ -16,9 +17,7 @@ namespace {
 void shield_from_signals() {
   for (const int signal : {SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGTSTP, SIGPIPE, SIGXFSZ})
     ::signal(signal, SIG_IGN);
-  sigset_t none;
-  ::sigemptyset(&none);
-  ::sigprocmask(SIG_SETMASK, &none, nullptr);
+  change_signal_mask(SIG_SETMASK, signal_set({}));
 }
 
 /// Comes back only if it fails.

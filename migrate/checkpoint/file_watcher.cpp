@@ -13,6 +13,7 @@
 
 #include "common/clock.h"
 #include "common/local/messages.h"
+#include "common/process/pidfd.h"
 #include "migrate/checkpoint/change_writer.h"
 #include "migrate/checkpoint/file_events.h"
 #include "migrate/process_events.h"
@@ -44,9 +45,8 @@ Status send_watch_answer(LocalSocket& client, const Status& outcome) {
 
 /// By then it has closed its files.
 bool has_exited_wholly(pid_t pid) {
-  const auto pidfd = open_pidfd(pid);
-  pollfd ended{pidfd ? pidfd->get() : -1, POLLIN, 0};
-  return !pidfd || ::poll(&ended, 1, 0) > 0;
+  const auto pidfd = Pidfd::open(pid);
+  return !pidfd || pidfd->has_ended();
 }
 
 class FileWatcher {

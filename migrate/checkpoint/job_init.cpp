@@ -14,7 +14,9 @@
 #include "common/local/messages.h"
 #include "common/local/restart.pb.h"
 #include "common/process/memory/memory_map.h"
+#include "common/process/pidfd.h"
 #include "common/process/proc_status.h"
+#include "common/signal_set.h"
 #include "migrate/checkpoint/capabilities.h"
 #include "migrate/checkpoint/criu.h"
 #include "migrate/checkpoint/file_contents.h"
@@ -26,17 +28,10 @@
 namespace drover::checkpoint {
 namespace {
 
-/// Those that terminals, shells and supervisors send to a process group, and SIGCHLD. One that is
-/// ignored, as by nohup(1), stays so.
+/// Those that terminals, shells and supervisors send to a process group, and SIGCHLD.
 sigset_t awaited_signals() {
-  sigset_t signals;
-  ::sigemptyset(&signals);
-  for (const int signal :
-       {SIGCHLD, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGTSTP, SIGCONT, SIGWINCH})
-    if (struct sigaction now{};
-        ::sigaction(signal, nullptr, &now) == 0 && now.sa_handler != SIG_IGN)
-      ::sigaddset(&signals, signal);
-  return signals;
+  return signals_not_ignored(
+      {SIGCHLD, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGTSTP, SIGCONT, SIGWINCH});
 }
 
 /// A reader of the job's output is to see its end when the job closes it.
@@ -102,7 +97,7 @@ Status JobInit::ask_to_run(pid_t root) {
   // Only now: had CRIU failed, the next restart would have needed the old logs.
   DROVER_CHECK(ChangeLogs(parent_path(checkpoint_.path))
                    .begin(checkpoint_.manifest.change_log(), settings_.next_log));
-  DROVER_TRY(const OwnedFd pidfd, open_pidfd(root));
+  DROVER_TRY(const Pidfd pidfd, Pidfd::open(root));
   DROVER_TRY(std::string info,
              read_proc_file(outer_proc_, "self/fdinfo/" + std::to_string(pidfd.get())));
   restart::Event event;

@@ -1,6 +1,5 @@
 #include "migrate/checkpoint/namespaces.h"
 
-#include <fcntl.h>
 #include <fmt/format.h>
 #include <linux/capability.h>
 #include <sched.h>
@@ -9,6 +8,8 @@
 #include <unistd.h>
 
 #include "common/clock.h"
+#include "common/kernel_file.h"
+#include "common/process/pidfd.h"
 #include "common/process/time/clock_offsets.h"
 #include "migrate/checkpoint/capabilities.h"
 #include "migrate/checkpoint/file_contents.h"
@@ -17,28 +18,17 @@
 namespace drover::checkpoint {
 namespace {
 
-constexpr std::int64_t kSecondNs = 1'000'000'000;
 /// To choose pids, to restore a bounding set, and to trace under Yama.
 constexpr std::uint64_t kCriuInside = capability_bit(CAP_CHECKPOINT_RESTORE) |
                                       capability_bit(CAP_SETPCAP) | capability_bit(CAP_SYS_PTRACE);
-
-Status write_proc_file(const std::string& path, const std::string& text) {
-  DROVER_TRY(const NamedFile file, NamedFile::open(path, O_WRONLY));
-  return write_all(file, as_bytes(text));
-}
-
-std::string offset_line(const char* clock, std::int64_t ns) {
-  const std::int64_t rest = (ns % kSecondNs + kSecondNs) % kSecondNs;
-  return fmt::format("{} {} {}\n", clock, (ns - rest) / kSecondNs, rest);
-}
 
 Status make_user_namespace() {
   const uid_t uid = ::geteuid();
   const gid_t gid = ::getegid();
   if (::unshare(CLONE_NEWUSER) < 0) return errno_error("unshare");
-  DROVER_CHECK(write_proc_file("/proc/self/setgroups", "deny"));
-  DROVER_CHECK(write_proc_file("/proc/self/uid_map", fmt::format("{0} {0} 1", uid)));
-  DROVER_CHECK(write_proc_file("/proc/self/gid_map", fmt::format("{0} {0} 1", gid)));
+  DROVER_CHECK(write_kernel_file("/proc/self/setgroups", "deny"));
+  DROVER_CHECK(write_kernel_file("/proc/self/uid_map", fmt::format("{0} {0} 1", uid)));
+  DROVER_CHECK(write_kernel_file("/proc/self/gid_map", fmt::format("{0} {0} 1", gid)));
   return make_ambient(kCriuInside);
 }
 
@@ -50,10 +40,9 @@ Status make_namespaces(const JobClocks& clocks) {
     return made.error().within("a restart needs a user namespace, which this machine refuses");
   if (::unshare(CLONE_NEWPID | CLONE_NEWTIME) < 0)
     return errno_error("create pid and time namespaces");
-  return write_proc_file(
-      "/proc/self/timens_offsets",
-      offset_line("monotonic", own.monotonic_ns + clocks.monotonic_ns - now_ns(CLOCK_MONOTONIC)) +
-          offset_line("boottime", own.boottime_ns + clocks.boottime_ns - now_ns(CLOCK_BOOTTIME)));
+  const ClockOffsets offsets{own.monotonic_ns + clocks.monotonic_ns - now_ns(CLOCK_MONOTONIC),
+                             own.boottime_ns + clocks.boottime_ns - now_ns(CLOCK_BOOTTIME)};
+  return write_kernel_file("/proc/self/timens_offsets", offsets.lines());
 }
 
 // What is mounted outside from now on still appears inside.
@@ -63,7 +52,8 @@ Status furnish_namespaces(pid_t next_pid) {
   if (::mount("proc", "/proc", "proc", MS_NOSUID | MS_NODEV | MS_NOEXEC, nullptr) < 0)
     return errno_error("mount /proc for the job");
   // Otherwise CRIU gets the lowest pids, and says so if the job needs one of those.
-  static_cast<void>(write_proc_file("/proc/sys/kernel/ns_last_pid", std::to_string(next_pid - 1)));
+  static_cast<void>(
+      write_kernel_file("/proc/sys/kernel/ns_last_pid", std::to_string(next_pid - 1)));
   return {};
 }
 
@@ -87,7 +77,7 @@ Result<int> other_namespaces(pid_t pid) {
 }
 
 Status join_namespaces(pid_t pid, int which) {
-  DROVER_TRY(const OwnedFd process, open_pidfd(pid));
+  DROVER_TRY(const Pidfd process, Pidfd::open(pid));
   if (::setns(process.get(), which) < 0) return errno_error("enter the job's namespaces");
   return (which & CLONE_NEWUSER) != 0 ? make_ambient(kCriuInside) : Status{};
 }

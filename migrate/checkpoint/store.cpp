@@ -19,11 +19,7 @@ namespace {
 constexpr std::string_view kManifestHead = "drover checkpoint\n";
 constexpr char kManifestFile[] = "/manifest";
 
-std::string digest_of_text(std::string_view text) {
-  Sha256 hash;
-  hash.update(as_bytes(text));
-  return to_field(hash.finish());
-}
+std::string digest_of_text(std::string_view text) { return to_field(sha256(as_bytes(text))); }
 
 Result<Manifest> read_manifest(const std::string& path) {
   DROVER_CHECK(check_own_directory(path));

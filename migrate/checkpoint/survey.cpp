@@ -8,7 +8,6 @@
 #include <sys/mman.h>
 #include <sys/stat.h>
 #include <sys/statfs.h>
-#include <sys/syscall.h>
 #include <sys/sysmacros.h>
 #include <sys/xattr.h>
 #include <unistd.h>
@@ -17,8 +16,10 @@
 #include <array>
 #include <optional>
 
+#include "common/kernel_file.h"
 #include "common/process/inner_ids.h"
 #include "common/process/memory/memory_map.h"
+#include "common/process/pidfd.h"
 #include "common/process/proc_status.h"
 #include "migrate/checkpoint/paths.h"
 #include "migrate/process_status.h"
@@ -73,9 +74,7 @@ Result<Opened> look_at_descriptor(pid_t pid, int fd) {
 
 /// What poll(2) says of it. Not to know is like data that waits.
 int poll_descriptor(pid_t pid, int fd) {
-  const auto process = open_pidfd(pid);
-  const OwnedFd same(process ? static_cast<int>(::syscall(SYS_pidfd_getfd, process->get(), fd, 0))
-                             : -1);
+  const OwnedFd same = duplicate_descriptor(pid, fd);
   pollfd state{same.get(), POLLIN, 0};
   return same && ::poll(&state, 1, 0) >= 0 ? state.revents : POLLIN;
 }
@@ -311,7 +310,7 @@ bool has_network_socket(pid_t pid) {
 
 std::set<std::string> shared_with_others(pid_t root, const std::map<std::string, FileUse>& files) {
   std::set<std::string> shared;
-  const auto pids = list_processes();
+  const auto pids = numbered_entries("/proc");
   if (!pids || files.empty()) return shared;
   for (const pid_t pid : *pids) {
     const auto fds = pid == ::getpid() ? std::nullopt : open_descriptors(pid, SIZE_MAX);

@@ -94,16 +94,6 @@ void MemoryStore::keep(const ContentKey& key, const OwnedFd& file) {
   if (copy) held_.insert_or_assign(key, std::move(copy));
 }
 
-std::string hexadecimal(const ContentKey& key) {
-  constexpr char kDigits[] = "0123456789abcdef";
-  std::string text;
-  for (const std::byte b : key) {
-    text.push_back(kDigits[std::to_integer<unsigned>(b) >> 4]);
-    text.push_back(kDigits[std::to_integer<unsigned>(b) & 15]);
-  }
-  return text;
-}
-
 Status HashedFile::write(std::uint64_t offset, ByteView data) {
   if (offset > size_ || data.size() > size_ - offset) {
     return malformed("content: data exceeds its size");

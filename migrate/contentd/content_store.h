@@ -18,8 +18,6 @@ namespace drover {
 /// SHA-256 of the full bytes.
 using ContentKey = Sha256Digest;
 
-std::string hexadecimal(const ContentKey& key);
-
 /// Who may be given a content that is already here. That it is here says that somebody has it.
 enum class Sharing : std::uint8_t {
   kPrivate,  ///< bodies of the same user of the same home

@@ -15,6 +15,7 @@
 #include "common/net/silence.h"
 #include "common/net/tls_socket.h"
 #include "common/process/tracing/changed_threads.h"
+#include "common/signal_set.h"
 #include "migrate/contentd/cache_server.h"
 #include "migrate/guest_status.h"
 
@@ -55,10 +56,7 @@ Status step_after(const Frame& frame, const MoveTrace& trace) {
 }
 
 OwnedFd child_signals() {
-  sigset_t set;
-  sigemptyset(&set);
-  sigaddset(&set, SIGCHLD);
-  sigaddset(&set, CpuAlarm::signal());
+  const sigset_t set = signal_set({SIGCHLD, CpuAlarm::signal()});
   sigprocmask(SIG_BLOCK, &set, nullptr);
   return OwnedFd(signalfd(-1, &set, SFD_CLOEXEC | SFD_NONBLOCK));
 }

@@ -1,12 +1,10 @@
 #include "migrate/guest/sandbox.h"
 
-#include <fcntl.h>
 #include <linux/sched.h>
 #include <sched.h>
 #include <sys/prctl.h>
 #include <sys/ptrace.h>
 #include <sys/socket.h>
-#include <sys/syscall.h>
 #include <sys/time.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -14,6 +12,8 @@
 #include <csignal>
 #include <cstring>
 
+#include "common/kernel_file.h"
+#include "common/local/socket.h"
 #include "migrate/guest/sandbox_init.h"
 
 namespace drover {
@@ -44,32 +44,10 @@ Status check_spec(const SandboxSpec& spec) {
   return {};
 }
 
-Result<std::pair<OwnedFd, OwnedFd>> socket_pair() {
-  int ends[2];
-  if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends) < 0) {
-    return errno_error("socketpair");
-  }
-  return std::pair(OwnedFd(ends[0]), OwnedFd(ends[1]));
-}
-
 /// One page of our own data and, if `fd` is one, a descriptor.
 Status send_with_fd(const OwnedFd& socket, const void* data, std::size_t size, int fd) {
-  iovec part{const_cast<void*>(data), size};
-  alignas(cmsghdr) char control[CMSG_SPACE(sizeof fd)] = {};
-  msghdr message{};
-  message.msg_iov = &part;
-  message.msg_iovlen = 1;
-  if (fd >= 0) {
-    message.msg_control = control;
-    message.msg_controllen = sizeof control;
-    cmsghdr* const rights = CMSG_FIRSTHDR(&message);
-    rights->cmsg_level = SOL_SOCKET;
-    rights->cmsg_type = SCM_RIGHTS;
-    rights->cmsg_len = CMSG_LEN(sizeof fd);
-    std::memcpy(CMSG_DATA(rights), &fd, sizeof fd);
-  }
-  if (sendmsg(socket.get(), &message, MSG_NOSIGNAL) < 0) return errno_error("sendmsg");
-  return {};
+  return send_packet(socket.get(), {static_cast<const std::byte*>(data), size},
+                     std::span(&fd, fd >= 0 ? 1 : 0));
 }
 
 /// Init's answer; the process is empty when the answer carries none.
@@ -108,18 +86,12 @@ Result<Sandbox::Process> receive_reply(const OwnedFd& control) {
   return process;
 }
 
-Status write_file(const std::string& path, const std::string& text) {
-  const OwnedFd file(open(path.c_str(), O_WRONLY | O_CLOEXEC));
-  if (!file || write(file.get(), text.data(), text.size()) < 0) return errno_error(path);
-  return {};
-}
-
 /// Two lines: the job's id is ours outside, init's is the next one.
 Status write_map(pid_t init, const char* name, std::uint32_t job_id, std::uint32_t outer_id) {
-  return write_file("/proc/" + std::to_string(init) + "/" + name,
-                    std::to_string(job_id) + " " + std::to_string(outer_id) + " 1\n" +
-                        std::to_string(sandbox_init::id_beside(job_id)) + " " +
-                        std::to_string(outer_id + 1) + " 1\n");
+  return write_kernel_file("/proc/" + std::to_string(init) + "/" + name,
+                           std::to_string(job_id) + " " + std::to_string(outer_id) + " 1\n" +
+                               std::to_string(sandbox_init::id_beside(job_id)) + " " +
+                               std::to_string(outer_id + 1) + " 1\n");
 }
 
 /// Padding is sent too, and nothing of the guest's stack is to be in it.
@@ -135,7 +107,7 @@ void describe_for_init(const SandboxSpec& spec, sandbox_init::SetUp& message) {
 }
 
 /// Starts init; it waits for its id maps. `ours` is closed in it, as everything is.
-Result<pid_t> start_init(OwnedFd theirs, OwnedFd& pidfd) {
+Result<pid_t> start_init(OwnedFd theirs, Pidfd& pidfd) {
   // The files of init in proc, which hold the maps, belong to us only if it is dumpable.
   const int dumpable = prctl(PR_GET_DUMPABLE);
   prctl(PR_SET_DUMPABLE, 1);
@@ -153,15 +125,15 @@ Result<pid_t> start_init(OwnedFd theirs, OwnedFd& pidfd) {
 }  // namespace
 
 Result<Sandbox> Sandbox::start() {
-  DROVER_TRY(auto sockets, socket_pair());
+  DROVER_TRY(auto sockets, LocalSocket::pair());
   const int on = 1;
-  setsockopt(sockets.first.get(), SOL_SOCKET, SO_PASSCRED, &on, sizeof on);
-  setsockopt(sockets.first.get(), SOL_SOCKET, SO_RCVTIMEO, &kInitPatience, sizeof kInitPatience);
+  setsockopt(sockets.first.fd(), SOL_SOCKET, SO_PASSCRED, &on, sizeof on);
+  setsockopt(sockets.first.fd(), SOL_SOCKET, SO_RCVTIMEO, &kInitPatience, sizeof kInitPatience);
 
-  OwnedFd pidfd;
-  const auto init = start_init(std::move(sockets.second), pidfd);
+  Pidfd pidfd;
+  const auto init = start_init(sockets.second.release(), pidfd);
   if (!init) return init.error().within("sandbox");
-  return Sandbox(*init, std::move(pidfd), std::move(sockets.first));
+  return Sandbox(*init, std::move(pidfd), sockets.first.release());
 }
 
 Status Sandbox::set_up(const SandboxSpec& spec) {
@@ -190,11 +162,11 @@ Result<Sandbox::Process> Sandbox::ask(std::int32_t kind, pid_t pid_inside, int p
 
 Result<Sandbox::Blank> Sandbox::make_blank(pid_t pid_inside) {
   const std::string doing = "sandbox: create process " + std::to_string(pid_inside);
-  auto sockets = socket_pair();
+  auto sockets = LocalSocket::pair();
   if (!sockets) return sockets.error().within(doing);
-  auto process = ask(sandbox_init::kMakeBlank, pid_inside, sockets->second.get());
+  auto process = ask(sandbox_init::kMakeBlank, pid_inside, sockets->second.fd());
   if (!process) return process.error().within(doing);
-  return Blank{*std::move(process), std::move(sockets->first)};
+  return Blank{*std::move(process), sockets->first.release()};
 }
 
 Result<Sandbox::Process> Sandbox::open_process(pid_t pid_inside) {
@@ -215,7 +187,7 @@ void Sandbox::destroy() {
   if (init_ == 0) return;
   const pid_t init = std::exchange(init_, 0);
   control_.reset();
-  syscall(SYS_pidfd_send_signal, init_pidfd_.get(), SIGKILL, nullptr, 0);
+  init_pidfd_.signal(SIGKILL);
   // Init ends only when every process in it is reaped, and those that we trace are ours to reap,
   // threads included: waiting for init alone would wait forever. An init that failed early is
   // not in its own group yet, but has no children either.

@@ -22,6 +22,7 @@
 #include <string>
 
 #include "common/owned_fd.h"
+#include "common/process/pidfd.h"
 #include "common/result.h"
 
 namespace drover {
@@ -47,7 +48,7 @@ class Sandbox {
   struct Process {
     pid_t pid = 0;         ///< as the guest sees it
     pid_t pid_inside = 0;  ///< as it sees itself
-    OwnedFd pidfd;
+    Pidfd pidfd;
     OwnedFd pagemap;  ///< for PageMap
     OwnedFd mem;      ///< read and write, also pages that the process may not write
   };
@@ -75,7 +76,7 @@ class Sandbox {
   Result<Process> open_process(pid_t pid_inside);
 
   /// Becomes readable for poll(2) when init, and so every process of the sandbox, has ended.
-  const OwnedFd& init_pidfd() const { return init_pidfd_; }
+  const Pidfd& init_pidfd() const { return init_pidfd_; }
 
   /// Kills every process of the sandbox, reaps init and all that the caller traces in it, and
   /// returns when nothing is left. Doing it again does nothing.
@@ -86,12 +87,12 @@ class Sandbox {
   ~Sandbox() { destroy(); }
 
  private:
-  Sandbox(pid_t init, OwnedFd init_pidfd, OwnedFd control)
+  Sandbox(pid_t init, Pidfd init_pidfd, OwnedFd control)
       : init_(init), init_pidfd_(std::move(init_pidfd)), control_(std::move(control)) {}
   Result<Process> ask(std::int32_t kind, pid_t pid_inside, int passed_fd);
 
   pid_t init_ = 0;  ///< 0: nothing left to destroy
-  OwnedFd init_pidfd_;
+  Pidfd init_pidfd_;
   OwnedFd control_;  ///< SEQPACKET to init
 };
 

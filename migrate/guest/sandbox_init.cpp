@@ -18,6 +18,8 @@
 #include <csignal>
 #include <cstdio>
 
+#include "common/local/socket.h"
+#include "common/process/time/clock_offsets.h"
 #include "remote-syscall/body_messages.h"
 
 namespace drover::sandbox_init {
@@ -110,23 +112,12 @@ Result<OwnedFd> empty_root() {
   return proc;
 }
 
-std::string offset_line(const char* clock, std::int64_t ns) {
-  constexpr std::int64_t kSecond = 1'000'000'000;
-  std::int64_t seconds = ns / kSecond, rest = ns % kSecond;
-  if (rest < 0) {  // the kernel wants 0 <= nanoseconds < 1 s
-    rest += kSecond;
-    seconds -= 1;
-  }
-  return std::string(clock) + " " + std::to_string(seconds) + " " + std::to_string(rest) + "\n";
-}
-
 /// The time namespace that init's children are born into.
 Status set_clocks(const SetUp& spec, const OwnedFd& proc) {
   DROVER_CHECK(check(unshare(CLONE_NEWTIME), "unshare time"));
   const OwnedFd file(openat(proc.get(), "self/timens_offsets", O_WRONLY | O_CLOEXEC));
   DROVER_CHECK(check(file.get(), "open timens_offsets"));
-  const std::string lines = offset_line("monotonic", spec.monotonic_offset_ns) +
-                            offset_line("boottime", spec.boottime_offset_ns);
+  const std::string lines = ClockOffsets{spec.monotonic_offset_ns, spec.boottime_offset_ns}.lines();
   return check(write(file.get(), lines.data(), lines.size()), "set clock offsets");
 }
 
@@ -163,27 +154,16 @@ Result<OwnedFd> set_up(const SetUp& spec) {
 
 Result<Request> next_request(OwnedFd& passed) {
   Request request;
-  iovec data{&request, sizeof request};
-  alignas(cmsghdr) char control[CMSG_SPACE(sizeof(int))];
-  msghdr message{};
-  message.msg_iov = &data;
-  message.msg_iovlen = 1;
-  message.msg_control = control;
-  message.msg_controllen = sizeof control;
-  const ssize_t n = recvmsg(kInitControl, &message, MSG_CMSG_CLOEXEC);
-  if (n < 0) return errno_error("recvmsg");
-  if (n != sizeof request) return unreachable("end of requests");
-  for (cmsghdr* c = CMSG_FIRSTHDR(&message); c; c = CMSG_NXTHDR(&message, c)) {
-    if (c->cmsg_level != SOL_SOCKET || c->cmsg_type != SCM_RIGHTS) continue;
-    int fd;
-    std::memcpy(&fd, CMSG_DATA(c), sizeof fd);
-    passed.reset(fd);
-  }
+  DROVER_TRY(Packet packet, receive_packet(kInitControl, sizeof request, 1));
+  if (packet.data.size() != sizeof request) return unreachable("end of requests");
+  std::memcpy(&request, packet.data.data(), sizeof request);
+  if (!packet.fds.empty()) passed = std::move(packet.fds.front());
   return request;
 }
 
 struct Answer {
-  OwnedFd pidfd, pagemap, mem;
+  Pidfd pidfd;
+  OwnedFd pagemap, mem;
 };
 
 void send_reply(const Status& status, const Answer& answer, pid_t pid) {
@@ -243,8 +223,9 @@ Status make_blank(const SetUp& spec, const OwnedFd& proc, pid_t pid, OwnedFd& so
 }
 
 Status open_process(const OwnedFd& proc, pid_t pid, Answer& answer) {
-  answer.pidfd.reset(static_cast<int>(syscall(SYS_pidfd_open, pid, 0)));
-  DROVER_CHECK(check(answer.pidfd.get(), "pidfd_open"));
+  auto process = Pidfd::open(pid);
+  if (!process) return Error{process.error().code, "pidfd_open"};
+  answer.pidfd = *std::move(process);
   return open_files(proc, pid, answer);
 }
 
@@ -326,7 +307,7 @@ Status forbid_core_dumps() {
   return check(setrlimit(RLIMIT_CORE, &limit), "limit core dumps");
 }
 
-Result<pid_t> clone_process(std::uint64_t flags, int exit_signal, OwnedFd& pidfd,
+Result<pid_t> clone_process(std::uint64_t flags, int exit_signal, Pidfd& pidfd,
                             std::span<const pid_t> set_tid) {
   int fd = -1;
   clone_args arguments{};

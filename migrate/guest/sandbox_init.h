@@ -11,6 +11,7 @@
 #include <span>
 
 #include "common/owned_fd.h"
+#include "common/process/pidfd.h"
 #include "common/result.h"
 #include "migrate/guest/sandbox.h"
 
@@ -64,7 +65,7 @@ void reset_signals();
 Status forbid_core_dumps();
 
 /// clone3(2); 0 in the child.
-Result<pid_t> clone_process(std::uint64_t flags, int exit_signal, OwnedFd& pidfd,
+Result<pid_t> clone_process(std::uint64_t flags, int exit_signal, Pidfd& pidfd,
                             std::span<const pid_t> set_tid);
 
 }  // namespace drover::sandbox_init

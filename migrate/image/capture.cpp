@@ -9,6 +9,7 @@
 #include <cstring>
 #include <ctime>
 
+#include "common/process/proc_stat.h"
 #include "common/process/threads/rseq.h"
 #include "migrate/image/foreign_vdso.h"
 #include "migrate/image/registrations.h"
@@ -114,24 +115,15 @@ Status step_out_of(const TracedThread& thread, const ForeignMemory& memory, Fore
 
 }  // namespace
 
-// Fields 26 to 51 of /proc/PID/stat (proc(5)).
 Result<MemoryFields> read_memory_fields(pid_t pid) {
-  DROVER_TRY(const std::string stat, read_proc_file(proc_path(pid, "stat")));
-  const auto name_end = stat.rfind(')');
-  if (name_end == std::string::npos) return unexpected_state("cannot parse /proc/PID/stat");
-  std::array<std::uint64_t, 53> field{};
-  const char* p = stat.c_str() + name_end + 4;  // ") S "
-  for (std::size_t i = 4; i < field.size() && *p; ++i) {
-    char* end = nullptr;
-    field[i] = *p == '-' ? static_cast<std::uint64_t>(std::strtoll(p, &end, 10))
-                         : std::strtoull(p, &end, 10);
-    p = *end == ' ' ? end + 1 : end;
-  }
+  DROVER_TRY(const ProcStat stat, ProcStat::read(pid));
   MemoryFields m;
-  m.start_code = field[26], m.end_code = field[27], m.start_stack = field[28];
-  m.start_data = field[45], m.end_data = field[46], m.start_brk = field[47];
-  m.arg_start = field[48], m.arg_end = field[49];
-  m.env_start = field[50], m.env_end = field[51];
+  m.start_code = stat[ProcStat::kStartCode], m.end_code = stat[ProcStat::kEndCode];
+  m.start_stack = stat[ProcStat::kStartStack];
+  m.start_data = stat[ProcStat::kStartData], m.end_data = stat[ProcStat::kEndData];
+  m.start_brk = stat[ProcStat::kStartBrk];
+  m.arg_start = stat[ProcStat::kArgStart], m.arg_end = stat[ProcStat::kArgEnd];
+  m.env_start = stat[ProcStat::kEnvStart], m.env_end = stat[ProcStat::kEnvEnd];
   if (m.start_code == 0) return Error{EACCES, "read the memory fields of the process"};
   return m;
 }
@@ -191,11 +183,7 @@ Result<Bytes> read_vdso(const ForeignMemory& memory, ForeignRange vdso) {
   return image;
 }
 
-Sha256Digest digest_of(ByteView vdso) {
-  Sha256 digest;
-  digest.update(vdso);
-  return digest.finish();
-}
+Sha256Digest digest_of(ByteView vdso) { return sha256(vdso); }
 
 bool is_written_back(const MemoryArea& area) {
   constexpr std::string_view kDirectory = "/tmp/hsperfdata_";

@@ -60,10 +60,8 @@ Result<Round> Round::decode(ByteView data) {
 }
 
 PageDigest digest_of_page(ByteView page) {
-  Sha256 sha;
-  sha.update(page);
   PageDigest digest{};
-  std::copy_n(sha.finish().begin(), digest.size(), digest.begin());
+  std::copy_n(sha256(page).begin(), digest.size(), digest.begin());
   return digest;
 }
 

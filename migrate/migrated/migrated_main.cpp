@@ -8,6 +8,7 @@
 
 #include "common/daemon_priority.h"
 #include "common/log.h"
+#include "common/signal_set.h"
 #include "migrate/migrated/daemon.h"
 
 namespace drover {
@@ -35,10 +36,7 @@ int run(int argc, char** argv) {
 
   take_daemon_priority();
   // Before any thread is started: all threads are to leave these to the loop.
-  sigset_t signals;
-  ::sigemptyset(&signals);
-  for (const int signal : {SIGTERM, SIGINT, SIGHUP, SIGCHLD}) ::sigaddset(&signals, signal);
-  ::sigprocmask(SIG_BLOCK, &signals, nullptr);
+  change_signal_mask(SIG_BLOCK, signal_set({SIGTERM, SIGINT, SIGHUP, SIGCHLD}));
   ::signal(SIGPIPE, SIG_IGN);
   // The node's keys are in this memory.
   ::prctl(PR_SET_DUMPABLE, 0, 0, 0, 0);

@@ -1,5 +1,4 @@
 // What the commands share that ask a daemon.
-#include <charconv>
 
 #include "tools/mosctl/commands.h"
 
@@ -18,13 +17,19 @@ Result<std::vector<local::Reply>> ask_nodes(const Options& options) {
   return client.ask(request);
 }
 
-Result<int> pid_operand(const Options& options) {
-  const std::string& text = options.operands()[1];
-  int pid = 0;
-  const auto [end, code] = std::from_chars(text.data(), text.data() + text.size(), pid);
-  if (code != std::errc() || end != text.data() + text.size() || pid <= 0)
-    return invalid_input(text + ": not a process id");
-  return pid;
+Result<Healths> ask_healths(const Options& options) {
+  DROVER_TRY(const auto replies, ask_nodes(options));
+  Healths healths;
+  for (const local::Reply& reply : replies)
+    for (const local::Node& node : reply.nodes().nodes()) healths[node.node()] = node;
+  return healths;
+}
+
+Result<local::NodeStatus> ask_status(const Options& options) {
+  local::Request request;
+  request.mutable_status();
+  DROVER_TRY(const local::Reply reply, ask(options, kMigrated, request));
+  return reply.status();
 }
 
 }  // namespace drover::mosctl

@@ -145,13 +145,9 @@ void check_clocks(const std::string& self, const std::vector<const Member*>& oth
                                             seconds(*probed[i].clock_ahead), kRemedy));
 }
 
-std::map<std::string, local::Node> heard_nodes(const Options& options) {
-  std::map<std::string, local::Node> nodes;
-  const auto known = ask_nodes(options);
-  if (!known) return nodes;
-  for (const local::Reply& reply : *known)
-    for (const local::Node& node : reply.nodes().nodes()) nodes[node.node()] = node;
-  return nodes;
+Healths heard_nodes(const Options& options) {
+  const auto healths = ask_healths(options);
+  return healths ? *healths : Healths();
 }
 
 /// A node that does not answer, but has been heard since it was `asked`, is not off.

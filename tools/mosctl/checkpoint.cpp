@@ -7,6 +7,7 @@
 #include <future>
 #include <set>
 
+#include "common/text.h"
 #include "tools/mosctl/commands.h"
 #include "tools/table.h"
 #include "tools/terminal_text.h"
@@ -72,7 +73,7 @@ Status checkpoint_all(const Options& options) {
 
 Status checkpoint(const Options& options) {
   if (options.operands()[1] == "all") return checkpoint_all(options);
-  DROVER_TRY(const int pid, pid_operand(options));
+  DROVER_TRY(const int pid, parse_pid(options.operands()[1]));
   return checkpoint_one(options, pid);
 }
 

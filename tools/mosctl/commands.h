@@ -4,6 +4,7 @@
 #pragma once
 
 #include <chrono>
+#include <map>
 #include <string>
 #include <vector>
 
@@ -57,8 +58,10 @@ Result<local::Reply> ask(const Options& options, const char* daemon, const local
 
 /// The nodes as this node's loadd knows them, in one or several replies.
 Result<std::vector<local::Reply>> ask_nodes(const Options& options);
-
-/// The operand after the command as the id of a process.
-Result<int> pid_operand(const Options& options);
+/// The same by their names.
+using Healths = std::map<std::string, local::Node>;
+Result<Healths> ask_healths(const Options& options);
+/// Of its migrated.
+Result<local::NodeStatus> ask_status(const Options& options);
 
 }  // namespace drover::mosctl

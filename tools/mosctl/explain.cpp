@@ -3,6 +3,7 @@
 
 #include <cstdio>
 
+#include "common/text.h"
 #include "tools/explanation.h"
 #include "tools/mosctl/commands.h"
 #include "tools/table.h"
@@ -26,7 +27,7 @@ void show_json(int pid, const local::Explanation& explanation) {
 }  // namespace
 
 Status explain(const Options& options) {
-  DROVER_TRY(const int pid, pid_operand(options));
+  DROVER_TRY(const int pid, parse_pid(options.operands()[1]));
   const auto explanation = explain_job(options.text("run-dir"), pid);
   if (!explanation) return explanation.error().within(std::to_string(pid));
   if (options.yes("json")) {

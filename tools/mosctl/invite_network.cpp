@@ -3,13 +3,11 @@
 #include <arpa/inet.h>
 #include <ifaddrs.h>
 #include <net/if.h>
-#include <netdb.h>
 #include <openssl/rand.h>
 #include <poll.h>
 
-#include <memory>
-
 #include "common/net/host_names.h"
+#include "common/net/tcp_socket.h"
 #include "common/net/tls_socket.h"
 #include "common/openssl_error.h"
 #include "tools/mosctl/own_line.h"
@@ -22,22 +20,6 @@ using std::chrono::milliseconds;
 constexpr int kBacklog = 16;
 constexpr std::size_t kMostQuestion = 512;
 constexpr milliseconds kAskAgain{500};
-
-struct AddressesFree {
-  void operator()(addrinfo* all) const { ::freeaddrinfo(all); }
-};
-using Addresses = std::unique_ptr<addrinfo, AddressesFree>;
-
-Result<Addresses> look_up(const std::string& host, std::uint16_t port) {
-  addrinfo hints{};
-  hints.ai_socktype = SOCK_STREAM;
-  hints.ai_flags = AI_NUMERICHOST | AI_NUMERICSERV;
-  addrinfo* all = nullptr;
-  const int code = ::getaddrinfo(host.c_str(), std::to_string(port).c_str(), &hints, &all);
-  if (code == EAI_SYSTEM) return errno_error(host);
-  if (code != 0) return unreachable(host + ": " + ::gai_strerror(code));
-  return Addresses(all);
-}
 
 sockaddr_in ipv4(const std::string& address, std::uint16_t port) {
   sockaddr_in to{};
@@ -56,16 +38,7 @@ Result<OwnedFd> udp_socket() {
 }  // namespace
 
 Result<OwnedFd> listen_at(const std::string& address, std::uint16_t port) {
-  const std::string where = address + " port " + std::to_string(port);
-  DROVER_TRY(const Addresses found, look_up(address, port));
-  OwnedFd socket(::socket(found->ai_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
-  if (!socket) return errno_error(where);
-  const int yes = 1;
-  ::setsockopt(socket.get(), SOL_SOCKET, SO_REUSEADDR, &yes, sizeof yes);
-  if (::bind(socket.get(), found->ai_addr, found->ai_addrlen) < 0 ||
-      ::listen(socket.get(), kBacklog) < 0)
-    return errno_error(where);
-  return socket;
+  return tcp_listen(address, port, address + " port " + std::to_string(port), kBacklog);
 }
 
 Result<OwnedFd> listen_for_questions(std::uint16_t port) {
@@ -94,7 +67,7 @@ Result<OwnedFd> connect_to(const std::string& host, std::uint16_t port,
   DROVER_TRY(const IpAddresses ips, resolve_host(host));
   Error why = unreachable(host);
   for (const std::string& ip : ips) {
-    DROVER_TRY(const Addresses one, look_up(ip, port));
+    DROVER_TRY(const TcpAddress one, tcp_address(ip, port));
     OwnedFd socket(::socket(one->ai_family, SOCK_STREAM | SOCK_CLOEXEC, 0));
     // connect(2) waits no longer than this, either (socket(7)).
     const timeval limit{patience.count(), 0};

@@ -20,26 +20,11 @@ using Protocols = std::map<std::string, ProtocolRange>;
 /// What nodes have said to this one's migrated; nothing if there is none.
 Protocols ask_protocols(const Options& options) {
   Protocols protocols;
-  auto client = LocalClient::connect(options.text("run-dir"));
-  if (!client) return protocols;
-  local::Request request;
-  request.mutable_status();
-  const auto reply = client->ask_one(request);
-  if (!reply) return protocols;
-  for (const local::NodeProtocol& one : reply->status().protocols())
+  const auto status = ask_status(options);
+  if (!status) return protocols;
+  for (const local::NodeProtocol& one : status->protocols())
     protocols[one.node()] = {one.oldest(), one.newest()};
   return protocols;
-}
-
-/// What loadd has heard of each node.
-using Healths = std::map<std::string, local::Node>;
-
-Result<Healths> ask_healths(const Options& options) {
-  DROVER_TRY(const auto replies, ask_nodes(options));
-  Healths healths;
-  for (const local::Reply& reply : replies)
-    for (const local::Node& node : reply.nodes().nodes()) healths[node.node()] = node;
-  return healths;
 }
 
 /// In the words of people: "alive" and "suspect" are gossip's.

@@ -1,5 +1,6 @@
 // mosctl stay, nostay, spare, nospare, block, noblock, expel, bring, lock, unlock, unfence: what
 // may come and go. mosctl debug, nodebug: what is logged of it.
+#include "common/text.h"
 #include "tools/mosctl/commands.h"
 
 namespace drover::mosctl {
@@ -36,7 +37,7 @@ Status set_debug(const Options& options, bool debug) {
 }
 
 Status set_locked(const Options& options, bool locked) {
-  DROVER_TRY(const int pid, pid_operand(options));
+  DROVER_TRY(const int pid, parse_pid(options.operands()[1]));
   local::Request request;
   request.mutable_lock_job()->set_pid(pid);
   request.mutable_lock_job()->set_locked(locked);

@@ -26,13 +26,6 @@ struct Picture {
   }
 };
 
-Result<local::NodeStatus> ask_migrated(const Options& options) {
-  local::Request request;
-  request.mutable_status();
-  DROVER_TRY(const local::Reply reply, ask(options, kMigrated, request));
-  return reply.status();
-}
-
 Json to_json(const local::NodeStatus& own) {
   const std::vector<std::string> warnings(own.warnings().begin(), own.warnings().end());
   Json json = {{"node", own.node()},       {"zone", own.zone()},
@@ -130,7 +123,7 @@ void show_known(const std::vector<local::Reply>& known) {
 }  // namespace
 
 Status print_status(const Options& options) {
-  const Picture picture{ask_migrated(options), ask_nodes(options)};
+  const Picture picture{ask_status(options), ask_nodes(options)};
   if (!picture.own && !picture.known) return picture.own.error();
   if (options.yes("json")) {
     show_json(picture);

@@ -1,10 +1,10 @@
 // mosctl tune, speed: what loadd goes by.
 #include <fmt/format.h>
 
-#include <charconv>
 #include <cmath>
 #include <set>
 
+#include "common/text.h"
 #include "tools/mosctl/commands.h"
 #include "tools/table.h"
 
@@ -12,10 +12,8 @@ namespace drover::mosctl {
 namespace {
 
 Result<double> parse_value(const std::string& text) {
-  double value = 0;
-  const auto [end, code] = std::from_chars(text.data(), text.data() + text.size(), value);
-  if (code != std::errc() || end != text.data() + text.size() || !std::isfinite(value))
-    return invalid_input(text + ": not a number");
+  const double value = parse_number<double>(text).value_or(NAN);
+  if (!std::isfinite(value)) return invalid_input(text + ": not a number");
   return value;
 }
 

@@ -1,6 +1,5 @@
 #include "tools/moslab/cgroups.h"
 
-#include <fcntl.h>
 #include <sched.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -9,12 +8,12 @@
 #include <cmath>
 #include <csignal>
 #include <filesystem>
-#include <fstream>
 #include <set>
 #include <sstream>
 #include <thread>
 
-#include "common/owned_fd.h"
+#include "common/kernel_file.h"
+#include "common/text.h"
 
 namespace drover::moslab {
 namespace {
@@ -39,13 +38,6 @@ constexpr milliseconds kRemovePatience{5000};
 
 const std::set<std::string> kWanted = {"cpu", "cpuacct", "memory", "freezer", "pids"};
 
-std::vector<std::string> split(const std::string& text, char separator) {
-  std::vector<std::string> parts;
-  std::istringstream stream(text);
-  for (std::string part; std::getline(stream, part, separator);) parts.push_back(part);
-  return parts;
-}
-
 /// The v1 controllers among a mount's options that the kernel knows, in the kernel's order, when
 /// one of them is of use to a node.
 std::string wanted_controllers(const std::string& super_options) {
@@ -54,7 +46,7 @@ std::string wanted_controllers(const std::string& super_options) {
       "blkio", "net_cls", "net_prio", "rdma",    "hugetlb", "misc",   "perf_event"};
   std::string all;
   bool useful = false;
-  for (const std::string& option : split(super_options, ',')) {
+  for (const std::string& option : split_words(super_options, ",")) {
     if (!known.count(option)) continue;
     all += (all.empty() ? "" : ",") + option;
     useful = useful || kWanted.count(option);
@@ -64,7 +56,7 @@ std::string wanted_controllers(const std::string& super_options) {
 
 /// The path of the reader in the hierarchy with these controllers ("" for v2).
 std::string own_path(const std::string& own, const std::string& controllers) {
-  for (const std::string& line : split(own, '\n')) {
+  for (const std::string& line : split_words(own, "\n")) {
     const auto first = line.find(':');
     const auto second = line.find(':', first + 1);
     if (second == std::string::npos) continue;
@@ -75,12 +67,6 @@ std::string own_path(const std::string& own, const std::string& controllers) {
   return "/";
 }
 
-Status write_file(const std::string& path, const std::string& text) {
-  OwnedFd fd(open(path.c_str(), O_WRONLY | O_CLOEXEC));
-  if (!fd || write(fd.get(), text.data(), text.size()) < 0) return errno_error("write " + path);
-  return {};
-}
-
 Status make_dir(const std::string& path) {
   if (mkdir(path.c_str(), 0755) != 0) return errno_error("mkdir " + path);
   return {};
@@ -89,7 +75,7 @@ Status make_dir(const std::string& path) {
 /// Hands the controllers on to the children of a v2 group, as far as the group has them.
 void delegate(const std::string& dir) {
   for (const char* controller : {"+cpu", "+memory", "+pids"})
-    (void)write_file(dir + "/" + kSubtreeControl, controller);
+    (void)write_kernel_file(dir + "/" + kSubtreeControl, controller);
 }
 
 /// A group and all below it, deepest first.
@@ -110,12 +96,11 @@ bool kill_once(const std::string& dir) {
   // A frozen process dies only when thawed (v1); in v2 cgroup.kill reaches frozen ones too.
   for (const std::string& group : subtree(dir)) {
     if (fs::exists(group + "/" + kFreezerState))
-      (void)write_file(group + "/" + kFreezerState, "THAWED");
+      (void)write_kernel_file(group + "/" + kFreezerState, "THAWED");
   }
-  const bool at_once = write_file(dir + "/" + kKill, "1").ok();
+  const bool at_once = write_kernel_file(dir + "/" + kKill, "1").ok();
   for (const std::string& group : subtree(dir)) {
-    std::ifstream procs(group + "/" + kProcs);
-    for (pid_t pid; procs >> pid;) {
+    for (const pid_t pid : read_kernel_pids(group + "/" + kProcs)) {
       if (pid == getpid()) continue;
       found = true;
       if (!at_once && pid > 0) kill(pid, SIGKILL);
@@ -156,7 +141,7 @@ Status remove_below(const std::string& dir) {
 std::vector<Hierarchy> parse_hierarchies(const std::string& mountinfo, const std::string& own) {
   std::vector<Hierarchy> found;
   std::set<std::string> seen;
-  for (const std::string& line : split(mountinfo, '\n')) {
+  for (const std::string& line : split_words(mountinfo, "\n")) {
     // ID PARENT MAJ:MIN ROOT MOUNTPOINT OPTIONS [FIELDS...] - TYPE SOURCE SUPEROPTIONS
     std::istringstream fields(line);
     std::string skip, root, mount, type, source, options;
@@ -178,11 +163,8 @@ std::vector<Hierarchy> parse_hierarchies(const std::string& mountinfo, const std
 }
 
 Result<std::vector<Hierarchy>> find_hierarchies() {
-  auto read_all = [](const char* path) {
-    std::ifstream file(path);
-    return std::string((std::istreambuf_iterator<char>(file)), {});
-  };
-  auto found = parse_hierarchies(read_all("/proc/self/mountinfo"), read_all("/proc/self/cgroup"));
+  auto found = parse_hierarchies(read_kernel_text("/proc/self/mountinfo"),
+                                 read_kernel_text("/proc/self/cgroup"));
   if (found.empty()) return refusal("cgroups: none are mounted");
   return found;
 }
@@ -216,23 +198,23 @@ Status LabCgroups::limit_cpus(const std::string& node, double cpus) const {
   const std::string period = std::to_string(kPeriodMicroseconds);
   for (const Hierarchy& hierarchy : hierarchies_) {
     const std::string dir = node_dir(hierarchy, node) + "/";
-    if (fs::exists(dir + kQuotaV2)) return write_file(dir + kQuotaV2, quota + " " + period);
+    if (fs::exists(dir + kQuotaV2)) return write_kernel_file(dir + kQuotaV2, quota + " " + period);
     if (!fs::exists(dir + kQuotaV1)) continue;
-    DROVER_CHECK(write_file(dir + kPeriodV1, period));
-    return write_file(dir + kQuotaV1, quota);
+    DROVER_CHECK(write_kernel_file(dir + kPeriodV1, period));
+    return write_kernel_file(dir + kQuotaV1, quota);
   }
   return refusal("limit CPUs: this machine has no cpu cgroup controller");
 }
 
 Status LabCgroups::join_control() const {
   for (const Hierarchy& hierarchy : hierarchies_)
-    DROVER_CHECK(write_file(node_dir(hierarchy, kControlGroup) + "/" + kProcs, "0"));
+    DROVER_CHECK(write_kernel_file(node_dir(hierarchy, kControlGroup) + "/" + kProcs, "0"));
   return {};
 }
 
 Status LabCgroups::found_namespace(const std::string& node) const {
   for (const Hierarchy& hierarchy : hierarchies_)
-    DROVER_CHECK(write_file(node_dir(hierarchy, node) + "/" + kProcs, "0"));
+    DROVER_CHECK(write_kernel_file(node_dir(hierarchy, node) + "/" + kProcs, "0"));
   if (unshare(CLONE_NEWCGROUP) != 0) return errno_error("create a cgroup namespace");
   DROVER_CHECK(join_node(node, NodePart::kSystem));
   for (const Hierarchy& hierarchy : hierarchies_) {
@@ -244,7 +226,7 @@ Status LabCgroups::found_namespace(const std::string& node) const {
 Status LabCgroups::join_node(const std::string& node, NodePart part) const {
   const std::string group = part == NodePart::kSystem ? kSystemGroup : kUserGroup;
   for (const Hierarchy& hierarchy : hierarchies_)
-    DROVER_CHECK(write_file(node_dir(hierarchy, node) + "/" + group + "/" + kProcs, "0"));
+    DROVER_CHECK(write_kernel_file(node_dir(hierarchy, node) + "/" + group + "/" + kProcs, "0"));
   return {};
 }
 

@@ -10,6 +10,7 @@
 #include <functional>
 #include <nlohmann/json.hpp>
 
+#include "common/signal_set.h"
 #include "tools/moslab/daemons.h"
 #include "tools/moslab/filesystem.h"
 #include "tools/moslab/network.h"
@@ -23,9 +24,7 @@ namespace {
 class Interruptions {
  public:
   Interruptions() {
-    sigemptyset(&waited_);
-    for (const int signal : {SIGCHLD, SIGINT, SIGTERM, SIGHUP, SIGQUIT})
-      sigaddset(&waited_, signal);
+    waited_ = signal_set({SIGCHLD, SIGINT, SIGTERM, SIGHUP, SIGQUIT});
     sigprocmask(SIG_BLOCK, &waited_, &before_);
     std::signal(SIGCHLD, SIG_DFL);  // a caller may have it ignored, and then there is no status
   }

@@ -15,6 +15,7 @@
 #include <cstdlib>
 #include <filesystem>
 
+#include "common/signal_set.h"
 #include "tools/moslab/filesystem.h"
 
 namespace drover::moslab {
@@ -45,10 +46,7 @@ bool in_foreground() { return tcgetpgrp(STDIN_FILENO) == getpgrp(); }
 
 /// Makes `group` the terminal's foreground group. SIGTTOU would stop a background caller.
 void give_terminal(pid_t group) {
-  sigset_t block, old;
-  sigemptyset(&block);
-  sigaddset(&block, SIGTTOU);
-  sigprocmask(SIG_BLOCK, &block, &old);
+  const sigset_t old = change_signal_mask(SIG_BLOCK, signal_set({SIGTTOU}));
   tcsetpgrp(STDIN_FILENO, group);
   sigprocmask(SIG_SETMASK, &old, nullptr);
 }
@@ -155,11 +153,9 @@ Result<int> run_in_node(const Lab& lab, const ExecRequest& request) {
   auto init = named == lab.inits.end() ? std::nullopt : open_process(named->second);
   if (!init) return unreachable(node_name(request.node) + ": the node is off");
 
-  sigset_t waited, mask;
-  sigemptyset(&waited);
-  sigaddset(&waited, SIGCHLD);
+  sigset_t waited = signal_set({SIGCHLD});
   for (const int signal : kForwarded) sigaddset(&waited, signal);
-  sigprocmask(SIG_BLOCK, &waited, &mask);
+  const sigset_t mask = change_signal_mask(SIG_BLOCK, waited);
 
   const Terminal terminal = choose_terminal();
   int fds[2];

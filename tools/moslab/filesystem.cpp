@@ -16,6 +16,8 @@
 #include <set>
 #include <sstream>
 
+#include "common/kernel_file.h"
+
 namespace drover::moslab {
 namespace {
 
@@ -66,11 +68,6 @@ Status write_text(const std::string& path, const std::string& text) {
   file.close();
   if (!file) return errno_error("write " + path);
   return {};
-}
-
-std::string read_text(const std::string& path) {
-  std::ifstream file(path);
-  return std::string((std::istreambuf_iterator<char>(file)), {});
 }
 
 Status do_mount(const std::string& source, const std::string& target, const char* type,
@@ -252,7 +249,7 @@ Status enter_new_root(const Lab& lab, int index) {
   umask(022);
   if (mount(nullptr, "/", nullptr, MS_REC | MS_PRIVATE, nullptr) != 0)
     return errno_error("make mounts private");
-  const auto extra = disk_mounts(read_text("/proc/self/mountinfo"));
+  const auto extra = disk_mounts(read_kernel_text("/proc/self/mountinfo"));
   DROVER_CHECK(mount_overlay("/", disk, "upper", root));
   for (const std::string& path : extra) DROVER_CHECK(show_host_dir(root, disk, path));
   DROVER_CHECK(mount_volatile(root, lab.hierarchies));

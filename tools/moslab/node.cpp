@@ -2,12 +2,10 @@
 
 #include <fcntl.h>
 #include <linux/close_range.h>
-#include <poll.h>
 #include <sched.h>
 #include <sys/mount.h>
 #include <sys/prctl.h>
 #include <sys/stat.h>
-#include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -16,6 +14,7 @@
 #include <cstdlib>
 #include <functional>
 
+#include "common/signal_set.h"
 #include "tools/moslab/delaying_switch.h"
 #include "tools/moslab/filesystem.h"
 #include "tools/moslab/network.h"
@@ -66,9 +65,7 @@ void detach() {
   setsid();
   const int null = open("/dev/null", O_RDWR);
   for (int fd = 0; fd <= 2; ++fd) dup2(null, fd);
-  sigset_t none;
-  sigemptyset(&none);
-  sigprocmask(SIG_SETMASK, &none, nullptr);
+  change_signal_mask(SIG_SETMASK, signal_set({}));
   for (int signal = 1; signal < SIGRTMIN; ++signal) std::signal(signal, SIG_DFL);
   prctl(PR_SET_PDEATHSIG, 0);
   close_range(3, ~0U, CLOSE_RANGE_CLOEXEC);
@@ -194,11 +191,10 @@ Status power_cut(Lab& lab, int index) {
   auto init = open_process(lab.inits[index]);
   if (!init) return refusal(name + ": already off");
   DROVER_CHECK(disconnect_node(lab, index));
-  syscall(SYS_pidfd_send_signal, init->get(), SIGKILL, nullptr, 0);
+  init->signal(SIGKILL);
   DROVER_CHECK(lab.cgroups().kill_node(name));
   // All of a pid namespace is gone when its init is.
-  pollfd polled{init->get(), POLLIN, 0};
-  if (poll(&polled, 1, kDeathPatienceMs) != 1)
+  if (!init->has_ended(std::chrono::milliseconds(kDeathPatienceMs)))
     return unexpected_state(name + ": its init did not exit");
   lab.inits.erase(index);
   return lab.cgroups().remove_node(name);
@@ -206,9 +202,7 @@ Status power_cut(Lab& lab, int index) {
 
 int run_init() {
   prctl(PR_SET_NAME, kInitRole);
-  sigset_t child;
-  sigemptyset(&child);
-  sigaddset(&child, SIGCHLD);
+  const sigset_t child = signal_set({SIGCHLD});
   sigprocmask(SIG_BLOCK, &child, nullptr);
   for (;;) {
     while (waitpid(-1, nullptr, WNOHANG) > 0) {

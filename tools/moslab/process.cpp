@@ -8,8 +8,9 @@
 
 #include <array>
 #include <csignal>
-#include <fstream>
-#include <sstream>
+
+#include "common/process/proc_stat.h"
+#include "common/signal_set.h"
 
 namespace drover::moslab {
 namespace {
@@ -30,9 +31,7 @@ Result<Pipe> make_pipe() {
   dup2(in, STDIN_FILENO);
   dup2(out, STDOUT_FILENO);
   dup2(err, STDERR_FILENO);
-  sigset_t none;
-  sigemptyset(&none);
-  sigprocmask(SIG_SETMASK, &none, nullptr);
+  change_signal_mask(SIG_SETMASK, signal_set({}));
   auto give_up = [&](const std::string& why) {
     dprintf(STDERR_FILENO, "%s\n", why.c_str());
     _exit(127);
@@ -81,27 +80,16 @@ std::string first_line(const std::string& text) { return text.substr(0, text.fin
 }  // namespace
 
 Result<ProcessName> name_process(pid_t pid) {
-  std::ifstream file("/proc/" + std::to_string(pid) + "/stat");
-  std::string text((std::istreambuf_iterator<char>(file)), {});
-  // The second field is the command in parentheses and may hold anything, so count from its end.
-  const auto end = text.rfind(')');
-  if (end == std::string::npos) return Error{ESRCH, "inspect process " + std::to_string(pid)};
-  std::istringstream fields(text.substr(end + 1));
-  std::string field;
-  for (int i = 3; i <= 22; ++i) fields >> field;
-  return ProcessName{pid, std::stoull(field)};
+  const auto stat = ProcStat::read(pid);
+  if (!stat) return Error{ESRCH, "inspect process " + std::to_string(pid)};
+  return ProcessName{pid, (*stat)[ProcStat::kStartTicks]};
 }
 
-std::optional<OwnedFd> open_process(const ProcessName& process) {
-  if (process.pid <= 0) return std::nullopt;
-  OwnedFd fd(static_cast<int>(syscall(SYS_pidfd_open, process.pid, 0)));
-  if (!fd) return std::nullopt;
-  auto now = name_process(process.pid);
-  if (!now || now->start_ticks != process.start_ticks) return std::nullopt;
+std::optional<Pidfd> open_process(const ProcessName& process) {
+  auto opened = Pidfd::open(process.pid, process.start_ticks);
   // A zombie can still be opened, but it has no namespaces any more.
-  pollfd polled{fd.get(), POLLIN, 0};
-  if (poll(&polled, 1, 0) == 1) return std::nullopt;
-  return fd;
+  if (!opened || opened->has_ended()) return std::nullopt;
+  return *std::move(opened);
 }
 
 Result<CommandOutput> run_command(const std::vector<std::string>& argv,

@@ -11,6 +11,7 @@
 #include <vector>
 
 #include "common/owned_fd.h"
+#include "common/process/pidfd.h"
 #include "common/result.h"
 
 namespace drover::moslab {
@@ -25,8 +26,8 @@ struct ProcessName {
 /// The name of a living process.
 Result<ProcessName> name_process(pid_t pid);
 
-/// A pidfd of that very process, or nothing when it is gone. See pidfd_open(2).
-std::optional<OwnedFd> open_process(const ProcessName& process);
+/// A pidfd of that very process, or nothing when it is gone.
+std::optional<Pidfd> open_process(const ProcessName& process);
 
 /// What a finished command printed.
 struct CommandOutput {

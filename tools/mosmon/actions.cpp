@@ -2,7 +2,6 @@
 
 #include <fmt/format.h>
 #include <sys/eventfd.h>
-#include <sys/syscall.h>
 #include <unistd.h>
 
 #include <cerrno>
@@ -14,6 +13,7 @@
 
 #include "common/local/client.h"
 #include "common/owned_fd.h"
+#include "common/process/pidfd.h"
 #include "migrate/process_status.h"
 
 namespace drover::mosmon {
@@ -54,11 +54,10 @@ std::string signal_name(int signal) {
 
 Status send_signal(ProcessId process, int signal) {
   // In this order: if the pid is still that process's, it was so when the pidfd was opened.
-  const auto pidfd = open_pidfd(process.pid);
+  const auto pidfd = Pidfd::open(process.pid);
   DROVER_CHECK(check_still_there(process));
   if (!pidfd) return pidfd.error();
-  if (::syscall(SYS_pidfd_send_signal, pidfd->get(), signal, nullptr, 0) < 0)
-    return errno_error("kill");
+  if (!pidfd->signal(signal)) return errno_error("kill");
   return {};
 }
 

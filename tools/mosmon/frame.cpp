@@ -6,6 +6,7 @@
 #include <cmath>
 #include <ctime>
 
+#include "common/clock.h"
 #include "common/foreign_words.h"
 #include "common/local/states.h"
 #include "tools/mosmon/page.h"
@@ -310,10 +311,7 @@ int first_shown(const Page& page, int wanted, int shown) {
 }  // namespace
 
 std::string clock_time(WallTime when) {
-  const std::time_t seconds = std::chrono::system_clock::to_time_t(when);
-  std::tm parts{};
-  ::localtime_r(&seconds, &parts);
-  return fmt::format("{:02}:{:02}:{:02}", parts.tm_hour, parts.tm_min, parts.tm_sec);
+  return local_time(std::chrono::system_clock::to_time_t(when), "%T");
 }
 
 std::string cut(std::string_view text, int width) {

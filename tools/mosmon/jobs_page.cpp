@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <ctime>
 
+#include "common/clock.h"
 #include "common/foreign_words.h"
 #include "tools/mosmon/page.h"
 #include "tools/terminal_text.h"
@@ -16,11 +17,7 @@ using std::chrono::hours;
 std::string since(WallTime when, WallTime now) {
   if (when == WallTime{}) return "-";
   if (now - when < hours(24)) return clock_time(when);
-  const std::time_t seconds = std::chrono::system_clock::to_time_t(when);
-  std::tm parts{};
-  char text[16] = {};
-  ::localtime_r(&seconds, &parts);
-  return {text, std::strftime(text, sizeof text, "%b %e", &parts)};
+  return local_time(std::chrono::system_clock::to_time_t(when), "%b %e");
 }
 
 /// Minutes and seconds, as in top(1).

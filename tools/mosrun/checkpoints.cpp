@@ -7,14 +7,15 @@
 #include <unistd.h>
 
 #include <array>
-#include <charconv>
 #include <cmath>
 #include <filesystem>
 #include <fstream>
 #include <iterator>
 #include <thread>
 
+#include "common/kernel_file.h"
 #include "common/local/checkpoint_directory.h"
+#include "common/text.h"
 #include "tools/mosrun/files.h"
 
 namespace drover::mosrun {
@@ -79,10 +80,8 @@ Error has_finished_error(const std::string& directory, int exit_status, Purpose 
 
 Result<std::chrono::milliseconds> parse_minutes(const std::string& text) {
   constexpr double kYear = 365 * 24 * 60;
-  double minutes = 0;
-  const char* const end = text.data() + text.size();
-  const auto [rest, code] = std::from_chars(text.data(), end, minutes, std::chars_format::fixed);
-  if (code != std::errc() || rest != end || !(minutes >= 0 && minutes <= kYear))
+  const double minutes = parse_number<double>(text, std::chars_format::fixed).value_or(-1);
+  if (!(minutes >= 0 && minutes <= kYear))
     return invalid_input("-A: " + text + ": not a number of minutes, such as 30 or 0.5");
   return std::chrono::milliseconds(std::llround(std::ceil(minutes * 60'000)));
 }
@@ -164,10 +163,9 @@ local::CheckpointPlan plan_of_checkpoints(const JobRequest& job) {
   struct stat status {};
   for (const int stream : {STDIN_FILENO, STDOUT_FILENO, STDERR_FILENO})
     *plan.add_streams() = ::fstat(stream, &status) == 0 ? inode_of(stream, status) : local::Inode();
-  std::error_code error;
-  for (std::filesystem::directory_iterator at("/proc/self/fd", error), end; !error && at != end;
-       at.increment(error)) {
-    const int fd = std::atoi(at->path().filename().c_str());
+  const auto open = numbered_entries("/proc/self/fd");
+  if (!open) return plan;
+  for (const int fd : *open) {
     if (fd > STDERR_FILENO && ::fcntl(fd, F_GETFD) == 0 && ::fstat(fd, &status) == 0 &&
         (S_ISFIFO(status.st_mode) || S_ISSOCK(status.st_mode)))
       *plan.add_inherited() = inode_of(fd, status);

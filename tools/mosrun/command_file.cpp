@@ -23,6 +23,7 @@
 #include <vector>
 
 #include "common/local/checkpoint_directory.h"
+#include "common/signal_set.h"
 #include "tools/mosrun/checkpoints.h"
 #include "tools/mosrun/command_process.h"
 #include "tools/mosrun/command_reader.h"
@@ -140,17 +141,11 @@ int CommandRun::run() {
   return 128 + interrupted_by_;
 }
 
-/// Signals are waited for, not handled. One that is ignored, as by nohup(1), stays so: blocked, it
-/// would come all the same.
+/// Signals are waited for, not handled.
 Status CommandRun::take_signals() {
   ::signal(SIGCHLD, SIG_DFL);
-  sigset_t signals;
-  ::sigemptyset(&signals);
-  for (const int signal : {SIGCHLD, SIGINT, SIGTERM, SIGHUP, SIGQUIT, SIGTSTP, SIGPIPE}) {
-    struct sigaction now {};
-    if (::sigaction(signal, nullptr, &now) == 0 && now.sa_handler != SIG_IGN)
-      ::sigaddset(&signals, signal);
-  }
+  const sigset_t signals =
+      signals_not_ignored({SIGCHLD, SIGINT, SIGTERM, SIGHUP, SIGQUIT, SIGTSTP, SIGPIPE});
   ::sigprocmask(SIG_BLOCK, &signals, &launch_.blocked);
   // What a command leaves behind becomes a child of ours, and so can be waited for when all end.
   ::prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0);

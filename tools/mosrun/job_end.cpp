@@ -11,6 +11,7 @@
 #include <thread>
 
 #include "common/local/client.h"
+#include "common/signal_set.h"
 #include "tools/mosrun/start.h"
 
 namespace drover::mosrun {
@@ -76,10 +77,7 @@ int end_like(int wait_status) {
   const int signal = WTERMSIG(wait_status);
   ::prctl(PR_SET_DUMPABLE, 0, 0, 0, 0);  // its core would replace the job's
   ::signal(signal, SIG_DFL);
-  sigset_t only;
-  ::sigemptyset(&only);
-  ::sigaddset(&only, signal);
-  ::sigprocmask(SIG_UNBLOCK, &only, nullptr);
+  change_signal_mask(SIG_UNBLOCK, signal_set({signal}));
   ::raise(signal);
   return 128 + signal;
 }

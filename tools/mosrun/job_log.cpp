@@ -7,12 +7,12 @@
 #include <unistd.h>
 
 #include <array>
-#include <charconv>
 #include <optional>
 #include <string_view>
 #include <vector>
 
 #include "common/foreign_words.h"
+#include "common/text.h"
 #include "tools/mosrun/files.h"
 
 namespace drover::mosrun {
@@ -44,12 +44,11 @@ std::optional<DoneCommands::Entry> parse_entry(std::string_view row, Resume resu
     field = row.substr(0, tab);
     row.remove_prefix(tab + 1);
   }
-  std::size_t line = 0;
-  const auto [end, code] = std::from_chars(fields[kSeq].begin(), fields[kSeq].end(), line);
-  if (code != std::errc() || end != fields[kSeq].end()) return std::nullopt;
+  const auto line = parse_number(fields[kSeq]);
+  if (!line) return std::nullopt;
   const bool succeeded = fields[kExitValue] == "0" && fields[kSignal] == "0";
   const bool is_done = succeeded || (resume == Resume::kUnfinished && fields[kExitValue] != "-1");
-  return DoneCommands::Entry(line, row, is_done, has_newline);
+  return DoneCommands::Entry(*line, row, is_done, has_newline);
 }
 
 }  // namespace

@@ -4,7 +4,6 @@
 #include <poll.h>
 #include <sys/prctl.h>
 #include <sys/signalfd.h>
-#include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -18,6 +17,8 @@
 #include "common/local/checkpoint_directory.h"
 #include "common/local/messages.h"
 #include "common/local/on_loss.h"
+#include "common/process/pidfd.h"
+#include "common/signal_set.h"
 #include "tools/mosrun/files.h"
 #include "tools/mosrun/stream_watch.h"
 
@@ -35,12 +36,8 @@ constexpr std::chrono::milliseconds kStreamPause{10};
 class HeldSignals {
  public:
   HeldSignals() {
-    sigset_t held;
-    ::sigemptyset(&held);
-    for (const int signal : {SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGALRM})
-      if (struct sigaction now{};
-          ::sigaction(signal, nullptr, &now) == 0 && now.sa_handler != SIG_IGN)
-        ::sigaddset(&held, signal);
+    const sigset_t held =
+        signals_not_ignored({SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGALRM});
     ::sigprocmask(SIG_BLOCK, &held, &before_);
     waiting_.reset(::signalfd(-1, &held, SFD_CLOEXEC | SFD_NONBLOCK));
   }
@@ -52,12 +49,11 @@ class HeldSignals {
   int fd() const { return waiting_.get(); }
   /// What comes from the keyboard has gone to the job as well, or to its restorer. True if one of
   /// them asks a program to end.
-  bool pass_on(const OwnedFd& process) const {
+  bool pass_on(const Pidfd& process) const {
     bool ends = false;
     for (signalfd_siginfo info{}; ::read(waiting_.get(), &info, sizeof info) > 0;) {
       const auto signal = static_cast<int>(info.ssi_signo);
-      if (info.ssi_code != SI_KERNEL || signal == SIGHUP)
-        ::syscall(SYS_pidfd_send_signal, process.get(), signal, nullptr, 0);
+      if (info.ssi_code != SI_KERNEL || signal == SIGHUP) process.signal(signal);
       ends = ends || (signal != SIGUSR1 && signal != SIGUSR2 && signal != SIGALRM);
     }
     return ends;
@@ -67,12 +63,6 @@ class HeldSignals {
   sigset_t before_{};
   OwnedFd waiting_;
 };
-
-Result<OwnedFd> pidfd_of(pid_t pid) {
-  OwnedFd pidfd(static_cast<int>(::syscall(SYS_pidfd_open, pid, 0)));
-  if (!pidfd) return errno_error("pidfd_open");
-  return pidfd;
-}
 
 /// Gives our end of its descriptor 3.
 Result<LocalSocket> start_restorer(const std::string& program) {
@@ -111,7 +101,7 @@ class Keeper {
   Result<JobEnd> restart(const std::string& lost_on);
   Result<JobEnd> restart_after(const JobEnd& loss);
   Result<Admission> admit_restored(const restart::Restored& restored, Place place) const;
-  void wait_for(int end, const OwnedFd& first, const HeldSignals& signals);
+  void wait_for(int end, const Pidfd& first, const HeldSignals& signals);
   void watch_streams(std::int64_t taken_ns);
   std::uint64_t newest_checkpoint() const;
   void say_how_to_go_on(const std::string& what) const;
@@ -168,7 +158,7 @@ Result<JobEnd> Keeper::start() {
     ::prctl(PR_SET_PDEATHSIG, SIGKILL, 0, 0, 0);
     ::_exit(::getppid() == keeper ? hooks_.become_job() : 1);
   }
-  DROVER_TRY(const OwnedFd first, pidfd_of(child));
+  DROVER_TRY(const Pidfd first, Pidfd::open(child));
   wait_for(first.get(), first, signals);
   int status = 0;
   ::waitpid(child, &status, 0);
@@ -207,7 +197,7 @@ Result<JobEnd> Keeper::restart(const std::string& lost_on) {
   DROVER_CHECK(restorer.send(encode_message(order)));
   DROVER_TRY(const restart::Event restored, next_event(restorer));
   const pid_t pid = restored.restored().pid();
-  DROVER_TRY(const OwnedFd first, pidfd_of(pid));
+  DROVER_TRY(const Pidfd first, Pidfd::open(pid));
   const HeldSignals signals;
   {
     DROVER_TRY(const Admission admission, admit_restored(restored.restored(), std::move(place)));
@@ -230,7 +220,7 @@ Result<Admission> Keeper::admit_restored(const restart::Restored& restored, Plac
 }
 
 /// Until `end` is readable.
-void Keeper::wait_for(int end, const OwnedFd& first, const HeldSignals& signals) {
+void Keeper::wait_for(int end, const Pidfd& first, const HeldSignals& signals) {
   for (;;) {
     std::array<pollfd, 3> watched = {
         {{end, POLLIN, 0}, {signals.fd(), POLLIN, 0}, {streams_ ? streams_->fd() : -1, POLLIN, 0}}};

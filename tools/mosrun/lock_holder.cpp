@@ -1,19 +1,17 @@
 #include "tools/mosrun/lock_holder.h"
 
-#include <poll.h>
 #include <sys/ioctl.h>
 #include <sys/prctl.h>
-#include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
 #include <algorithm>
 #include <array>
-#include <fstream>
 #include <optional>
-#include <sstream>
 #include <thread>
 
+#include "common/process/pidfd.h"
+#include "common/process/proc_stat.h"
 #include "tools/mosrun/checkpoints.h"
 #include "tools/mosrun/files.h"
 #include "tools/mosrun/job_end.h"
@@ -32,7 +30,7 @@ struct PidfdInfo {
   std::int32_t wait_status;
 };
 
-std::optional<int> status_of_reaped(const OwnedFd& process) {
+std::optional<int> status_of_reaped(const Pidfd& process) {
   constexpr std::uint64_t kExitInfo = 1 << 3;
   PidfdInfo info{kExitInfo, 0, {}, 0};
   if (::ioctl(process.get(), _IOWR(0xFF, 11, PidfdInfo), &info) < 0 || (info.mask & kExitInfo) == 0)
@@ -40,24 +38,17 @@ std::optional<int> status_of_reaped(const OwnedFd& process) {
   return info.wait_status;
 }
 
-std::optional<int> status_of_zombie(const OwnedFd& process, pid_t pid) {
+std::optional<int> status_of_zombie(const Pidfd& process, pid_t pid) {
   // A reader who may not trace the process gets 0 for both. Otherwise a zombie's wchan is 1.
-  constexpr int kWchan = 35;
-  constexpr int kExitCode = 52;
-  std::string text;
-  std::getline(std::ifstream("/proc/" + std::to_string(pid) + "/stat"), text, '\0');
-  std::istringstream fields(text.substr(text.rfind(')') + 1));
-  for (int field = 3; field < kExitCode; ++field)
-    if (!(fields >> text) || (field == kWchan && text == "0")) return std::nullopt;
-  int status = 0;
+  const auto stat = ProcStat::read(pid);
+  if (!stat || (*stat)[ProcStat::kWchan] == 0) return std::nullopt;
   // While it is still there, its pid is no other's.
-  if (!(fields >> status) || ::syscall(SYS_pidfd_send_signal, process.get(), 0, nullptr, 0) < 0)
-    return std::nullopt;
-  return status;
+  if (!process.signal(0)) return std::nullopt;
+  return static_cast<int>((*stat)[ProcStat::kExitCode]);
 }
 
 // The kernel tells migrated a moment after the process has ended.
-std::optional<int> await_wait_status(const JobRequest& job, const OwnedFd& process, pid_t pid) {
+std::optional<int> await_wait_status(const JobRequest& job, const Pidfd& process, pid_t pid) {
   for (auto pause = kHolderFirstPause; pause < kHolderLongestPause / 2; pause *= 2) {
     if (const auto status = status_of_zombie(process, pid)) return status;
     if (const auto status = status_of_reaped(process)) return status;
@@ -68,15 +59,14 @@ std::optional<int> await_wait_status(const JobRequest& job, const OwnedFd& proce
 }
 
 /// `first` is the pid of `process` if that becomes the job, or else 0.
-[[noreturn]] void hold_until_end(const JobRequest& job, const OwnedFd& lock, const OwnedFd& process,
+[[noreturn]] void hold_until_end(const JobRequest& job, const OwnedFd& lock, const Pidfd& process,
                                  pid_t first) {
   ::prctl(PR_SET_NAME, "mosrun-lock", 0, 0, 0);
   close_all_but({lock.get(), process.get()});
   for (const int stream : {STDIN_FILENO, STDOUT_FILENO, STDERR_FILENO})
     if (stream != lock.get() && stream != process.get()) ::close(stream);
   [[maybe_unused]] const int moved = ::chdir("/");
-  pollfd ended{process.get(), POLLIN, 0};
-  while (::poll(&ended, 1, -1) < 0) {
+  while (!process.has_ended(kForever)) {
   }
   if (const auto status = first == 0 ? std::nullopt : await_wait_status(job, process, first))
     note_if_finished(lock, end_of_job(job.run_dir, first, *status, IfUnanswered::kTrustStatus));
@@ -92,8 +82,7 @@ std::optional<int> await_wait_status(const JobRequest& job, const OwnedFd& proce
 // Not a child, which the program might wait for, and CRIU would dump.
 Status hold_for_job(const JobRequest& job, const OwnedFd& lock, bool becomes_job) {
   const pid_t pid = ::getpid();
-  const OwnedFd self(static_cast<int>(::syscall(SYS_pidfd_open, pid, 0)));
-  if (!self) return errno_error("pidfd_open");
+  DROVER_TRY(const Pidfd self, Pidfd::open(pid));
   const pid_t child = ::fork();
   if (child < 0) return errno_error("fork");
   if (child == 0) {

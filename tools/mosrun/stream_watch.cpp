@@ -3,7 +3,6 @@
 #include <fcntl.h>
 #include <poll.h>
 #include <sys/stat.h>
-#include <sys/syscall.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -108,7 +107,7 @@ WatchableOutputs::WatchableOutputs() {
       const pid_t copier = has_pipe && one.original ? ::fork() : -1;
       if (copier < 0) return;
       if (copier == 0) copy_output(reader, one.original);
-      one.copier.reset(static_cast<int>(::syscall(SYS_pidfd_open, copier, 0)));
+      if (auto process = Pidfd::open(copier)) one.copier = *std::move(process);
       ::dup2(writer.get(), stream);
     }
     replaced_.push_back(std::move(one));
@@ -117,10 +116,10 @@ WatchableOutputs::WatchableOutputs() {
 
 // Not for long: what the job has left running may hold the pipe.
 WatchableOutputs::~WatchableOutputs() {
-  constexpr int kPatienceMs = 1000;
+  constexpr std::chrono::seconds kPatience{1};
   for (const Replaced& one : replaced_) ::dup2(one.original.get(), one.stream);
   for (const Replaced& one : replaced_)
-    if (pollfd ended{one.copier.get(), POLLIN, 0}; one.copier) ::poll(&ended, 1, kPatienceMs);
+    if (one.copier) one.copier.has_ended(kPatience);
 }
 
 }  // namespace drover::mosrun

@@ -16,6 +16,7 @@
 #include <vector>
 
 #include "common/owned_fd.h"
+#include "common/process/pidfd.h"
 
 namespace drover::mosrun {
 
@@ -56,7 +57,7 @@ class WatchableOutputs {
   struct Replaced {
     int stream;
     OwnedFd original;
-    OwnedFd copier;  // a pidfd, or none
+    Pidfd copier;  // or none
   };
   std::vector<Replaced> replaced_;
 };

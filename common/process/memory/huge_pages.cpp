@@ -6,8 +6,8 @@
 #include <chrono>
 #include <string>
 
-#include "common/owned_fd.h"
 #include "common/process/memory/memory_map.h"
+#include "common/process/pidfd.h"
 
 namespace drover {
 
@@ -20,7 +20,8 @@ void collapse_huge_pages(pid_t pid, const PageSet& pages) {
   constexpr int kMadvCollapse = 25;  // Linux 6.1
   if (pages.empty()) return;
   const auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(2);
-  const OwnedFd process(static_cast<int>(syscall(SYS_pidfd_open, pid, 0)));
+  const auto process = Pidfd::open(pid);
+  if (!process) return;
   for (const ForeignRange& range : pages.ranges()) {
     const std::uint64_t first = (range.start.value() + kHugePageSize - 1) / kHugePageSize;
     for (std::uint64_t page = first; page < range.end.value() / kHugePageSize; ++page) {
@@ -28,7 +29,7 @@ void collapse_huge_pages(pid_t pid, const PageSet& pages) {
       const struct {
         std::uint64_t start, size;  // an iovec
       } one{page * kHugePageSize, kHugePageSize};
-      syscall(SYS_process_madvise, process.get(), &one, 1, kMadvCollapse, 0);
+      syscall(SYS_process_madvise, process->get(), &one, 1, kMadvCollapse, 0);
     }
   }
 }

@@ -1,6 +1,5 @@
 #include "common/process/memory/memory_map.h"
 
-#include <fcntl.h>
 #include <sys/mman.h>
 #include <sys/sysmacros.h>
 
@@ -237,35 +236,6 @@ std::vector<MemoryArea> with_flags_of(std::vector<MemoryArea> mappings,
     mapping.with_others = was.with_others;
   }
   return mappings;
-}
-
-Result<std::string> read_proc_file(const OwnedFd& file) {
-  // Proc files have no size; the kernel gives at most what its own buffer holds at a time.
-  std::array<char, 16 << 10> piece;
-  std::string text;
-  while (true) {
-    const ssize_t n =
-        pread(file.get(), piece.data(), piece.size(), static_cast<off_t>(text.size()));
-    if (n == 0) return text;
-    if (n < 0 && errno != EINTR) return errno_error("read proc file");
-    if (n > 0) text.append(piece.data(), static_cast<std::size_t>(n));
-  }
-}
-
-Result<std::string> read_proc_file(const std::string& path) {
-  const OwnedFd file(open(path.c_str(), O_RDONLY | O_CLOEXEC));
-  if (!file) return errno_error("open " + path);
-  auto text = read_proc_file(file);
-  if (!text) return Error{text.error().code, "read " + path};
-  return text;
-}
-
-Result<std::string> read_proc_file(const OwnedFd& directory, const std::string& name) {
-  const OwnedFd file(openat(directory.get(), name.c_str(), O_RDONLY | O_CLOEXEC));
-  if (!file) return errno_error("open " + name);
-  auto text = read_proc_file(file);
-  if (!text) return Error{text.error().code, "read " + name};
-  return text;
 }
 
 }  // namespace drover

@@ -10,7 +10,7 @@
 #include <vector>
 
 #include "common/foreign_address.h"
-#include "common/owned_fd.h"
+#include "common/kernel_file.h"
 #include "common/result.h"
 
 namespace drover {
@@ -113,15 +113,5 @@ Result<std::vector<MemoryArea>> read_mappings(pid_t pid);
 /// overlaps.
 std::vector<MemoryArea> with_flags_of(std::vector<MemoryArea> mappings,
                                       const std::vector<MemoryArea>& earlier);
-
-/// The whole of an already open proc file, from its start. For a running process maps is only
-/// consistent in itself, line by line: stop the process first.
-Result<std::string> read_proc_file(const OwnedFd& file);
-
-/// The whole of a proc file named by its path.
-Result<std::string> read_proc_file(const std::string& path);
-
-/// The whole of a proc file named relative to an open directory such as /proc/PID.
-Result<std::string> read_proc_file(const OwnedFd& directory, const std::string& name);
 
 }  // namespace drover

@@ -5,11 +5,12 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
+#include "common/process/pidfd.h"
+
 namespace drover {
 
 Result<OwnedFd> get_descriptor(pid_t pid, std::uint64_t number) {
-  const OwnedFd process(static_cast<int>(syscall(SYS_pidfd_open, pid, 0)));
-  OwnedFd fd(static_cast<int>(syscall(SYS_pidfd_getfd, process.get(), number, 0)));
+  OwnedFd fd = duplicate_descriptor(pid, static_cast<int>(number));
   if (!fd) return errno_error("get a descriptor of the process");
   return fd;
 }

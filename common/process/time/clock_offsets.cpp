@@ -55,4 +55,13 @@ std::chrono::nanoseconds ClockOffsets::now(clockid_t clock) const {
   return std::chrono::nanoseconds(now_ns(clock) + offset);
 }
 
+std::string ClockOffsets::lines() const {
+  const auto line = [](const std::string& clock, std::int64_t ns) {
+    constexpr std::int64_t kNs = 1'000'000'000;
+    const std::int64_t rest = (ns % kNs + kNs) % kNs;  // the kernel wants 0 <= nanoseconds < 1 s
+    return clock + " " + std::to_string((ns - rest) / kNs) + " " + std::to_string(rest) + "\n";
+  };
+  return line("monotonic", monotonic_ns) + line("boottime", boottime_ns);
+}
+
 }  // namespace drover

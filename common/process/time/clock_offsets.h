@@ -23,6 +23,8 @@ struct ClockOffsets {
 
   /// What a process with these offsets from us reads now.
   std::chrono::nanoseconds now(clockid_t clock) const;
+  /// What sets them when it is written to /proc/PID/timens_offsets.
+  std::string lines() const;
 };
 
 }  // namespace drover

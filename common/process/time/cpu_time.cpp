@@ -3,10 +3,10 @@
 #include <unistd.h>
 
 #include <algorithm>
-#include <cstdio>
 #include <string>
 
-#include "common/process/memory/memory_map.h"
+#include "common/kernel_file.h"
+#include "common/process/proc_stat.h"
 
 namespace drover {
 namespace {
@@ -25,24 +25,6 @@ Result<std::uint64_t> read_clock_of(pid_t pid, CpuClock clock) {
     return errno_error("read the CPU clock of process " + std::to_string(pid));
   }
   return in_ns(t);
-}
-
-/// Fields 14 and 15 of its stat (proc(5)).
-Result<CpuTime> read_ticks(const std::string& directory) {
-  static const auto ticks_per_second = static_cast<std::uint64_t>(sysconf(_SC_CLK_TCK));
-  DROVER_TRY(const std::string stat, read_proc_file(directory + "stat"));
-  const auto name_end = stat.rfind(')');
-  unsigned long user = 0;
-  unsigned long system = 0;
-  if (name_end == std::string::npos ||
-      std::sscanf(stat.c_str() + name_end + 1,
-                  " %*c %*d %*d %*d %*d %*d %*u %*u %*u %*u %*u %lu %lu", &user, &system) != 2) {
-    return unexpected_state("cannot parse the stat file of a thread");
-  }
-  CpuTime used;
-  used.user = user * (kSecond / ticks_per_second);
-  used.system = system * (kSecond / ticks_per_second);
-  return used;
 }
 
 }  // namespace
@@ -100,13 +82,14 @@ Result<CpuTime> cpu_time_of_process(pid_t pid) {
 }
 
 Result<CpuTime> cpu_time_of_thread(pid_t pid, pid_t tid) {
-  const std::string directory =
-      "/proc/" + std::to_string(pid) + "/task/" + std::to_string(tid) + "/";
-  DROVER_TRY(CpuTime used, read_ticks(directory));
-  const auto exact = read_proc_file(directory + "schedstat");
-  unsigned long runtime = 0;
-  const bool known = exact && std::sscanf(exact->c_str(), "%lu", &runtime) == 1 && runtime != 0;
-  used.runtime = known ? runtime : used.user + used.system;
+  const std::string tasks = "/proc/" + std::to_string(pid) + "/task";
+  DROVER_TRY(const ProcStat stat, ProcStat::read(tid, tasks));
+  CpuTime used;
+  used.user = stat.nanoseconds(ProcStat::kUserTicks);
+  used.system = stat.nanoseconds(ProcStat::kSystemTicks);
+  const auto runtime =
+      read_kernel_number(tasks + "/" + std::to_string(tid) + "/schedstat").value_or(0);
+  used.runtime = runtime != 0 ? runtime : used.user + used.system;
   return used;
 }
 

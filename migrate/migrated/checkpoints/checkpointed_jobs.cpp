@@ -1,7 +1,6 @@
 #include "migrate/migrated/checkpoints/checkpointed_jobs.h"
 
 #include <fmt/format.h>
-#include <sys/syscall.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -9,6 +8,7 @@
 #include <set>
 
 #include "common/log.h"
+#include "common/process/pidfd.h"
 #include "migrate/checkpoint/survey.h"
 #include "migrate/migrated/record.pb.h"
 #include "migrate/process_tree.h"
@@ -18,10 +18,9 @@ namespace {
 
 /// Never to another process that has its pid by now, nor to another user's.
 void signal_process(pid_t pid, std::uint64_t start_ticks, uid_t uid, int signal) {
-  const auto pidfd = open_pidfd(pid);
+  const auto pidfd = Pidfd::open(pid);
   const auto now = read_process(pid);
-  if (pidfd && now && now->start_ticks == start_ticks && now->uids[0] == uid)
-    ::syscall(SYS_pidfd_send_signal, pidfd->get(), signal, nullptr, 0);
+  if (pidfd && now && now->start_ticks == start_ticks && now->uids[0] == uid) pidfd->signal(signal);
 }
 
 }  // namespace

@@ -1,6 +1,5 @@
 #include "migrate/migrated/checkpoints/watch_starts.h"
 
-#include <sys/syscall.h>
 #include <unistd.h>
 
 #include <csignal>
@@ -40,7 +39,7 @@ Status WatchStarts::begin(const CheckpointedJob& job, pid_t asker,
   checkpoint::Order order = checkpointer_order(job, context_);
   order.set_watch_only(true);
   DROVER_TRY(Spawned spawned, spawn_checkpointer(context_.settings.spawn));
-  DROVER_TRY(OwnedFd process, open_pidfd(spawned.pid));
+  DROVER_TRY(Pidfd process, Pidfd::open(spawned.pid));
   Start start{std::move(spawned.socket), std::move(process), done};
   DROVER_TRY(start.exit, context_.loop.watch(start.process.get(), EPOLLIN,
                                              [this, id = job.id](std::uint32_t) { finish(id); }));
@@ -53,7 +52,7 @@ Status WatchStarts::begin(const CheckpointedJob& job, pid_t asker,
 // One that is late is killed: a log that began after the job would look complete.
 void WatchStarts::finish(const std::string& id) {
   const auto start = starts_.extract(id);
-  ::syscall(SYS_pidfd_send_signal, start.mapped().process.get(), SIGKILL, nullptr, 0);
+  start.mapped().process.signal(SIGKILL);
   start.mapped().done();
 }
 

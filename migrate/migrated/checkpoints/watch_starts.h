@@ -6,6 +6,7 @@
 #include <functional>
 #include <map>
 
+#include "common/process/pidfd.h"
 #include "migrate/checkpoint/checkpointer.pb.h"
 #include "migrate/migrated/checkpoints/checkpointed_jobs.h"
 #include "migrate/migrated/node/settings.h"
@@ -32,7 +33,7 @@ class WatchStarts {
  private:
   struct Start {
     LocalSocket checkpointer;
-    OwnedFd process;
+    Pidfd process;
     std::function<void()> done;
     EventLoop::Hold exit{};
     EventLoop::Hold timer{};

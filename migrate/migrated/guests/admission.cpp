@@ -7,14 +7,15 @@
 
 #include <algorithm>
 #include <ctime>
-#include <fstream>
-#include <sstream>
 
+#include "common/clock.h"
 #include "common/cpu/cpuid_table.h"
 #include "common/kernel_features.h"
+#include "common/kernel_file.h"
 #include "common/local/messages.h"
 #include "common/machine_memory.h"
 #include "common/process/threads/extended_state.h"
+#include "common/text.h"
 #include "migrate/image/foreign_vdso.h"
 #include "migrate/migrated/programs/spawn_cgroup.h"
 
@@ -23,13 +24,8 @@ namespace {
 
 /// How many ids a list like "0-3,8-11" allows for: the highest and one.
 std::uint32_t possible_ids(const char* path) {
-  std::ifstream file(path);
-  std::string text;
-  std::getline(file, text);
-  const std::size_t last = text.find_last_of(",-");
-  std::istringstream number(last == std::string::npos ? text : text.substr(last + 1));
-  std::uint32_t highest = 0;
-  return number >> highest ? highest + 1 : 1;
+  const auto ids = split_words(read_kernel_text(path), ",-\n");
+  return ids.empty() ? 1 : parse_number<std::uint32_t>(ids.back()).value_or(0) + 1;
 }
 
 CpuFeatures features_of(const peer::Machine& machine) {
@@ -112,8 +108,8 @@ peer::Machine own_machine() {
 
 Result<HostState> read_host_state() {
   HostState state;
-  std::ifstream pid_max("/proc/sys/kernel/pid_max");
-  if (!(pid_max >> state.pid_max)) return unexpected_state("cannot read /proc/sys/kernel/pid_max");
+  state.pid_max = read_kernel_number("/proc/sys/kernel/pid_max").value_or(0);
+  if (state.pid_max == 0) return unexpected_state("cannot read /proc/sys/kernel/pid_max");
   const NodeMemory memory = read_node_memory(top_memory_cgroup());
   state.available_memory = memory.available;
   state.memory_reserve = memory.reserve();
@@ -187,10 +183,6 @@ std::chrono::nanoseconds least_clock_skew(std::chrono::nanoseconds asked,
   return std::chrono::nanoseconds::zero();
 }
 
-std::chrono::nanoseconds wall_clock() {
-  timespec now{};
-  ::clock_gettime(CLOCK_REALTIME, &now);
-  return std::chrono::seconds(now.tv_sec) + std::chrono::nanoseconds(now.tv_nsec);
-}
+std::chrono::nanoseconds wall_clock() { return std::chrono::nanoseconds(now_ns(CLOCK_REALTIME)); }
 
 }  // namespace drover

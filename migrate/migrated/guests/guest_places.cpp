@@ -9,6 +9,7 @@
 #include <array>
 #include <csignal>
 
+#include "common/kernel_file.h"
 #include "common/local/messages.h"
 #include "common/log.h"
 #include "migrate/process_tree.h"
@@ -42,7 +43,7 @@ std::string describe(const Key& key) {
 /// The effective uids of all processes: those that their directories in /proc belong to.
 std::set<uid_t> uids_in_use() {
   std::set<uid_t> uids;
-  const auto pids = list_processes();
+  const auto pids = numbered_entries("/proc");
   if (!pids) return uids;
   for (const pid_t pid : *pids) {
     struct stat status {};

@@ -8,8 +8,8 @@
 #include <algorithm>
 #include <array>
 #include <cstdio>
-#include <ctime>
 
+#include "common/clock.h"
 #include "common/foreign_words.h"
 #include "common/local/socket.h"
 #include "common/log.h"
@@ -179,17 +179,17 @@ local::JobSum job_sum_of(const Query& row) {
 }
 
 /// Takes what a query gives, as much as fits into a packet.
-template <class Sum>
-Status collect(Query& query, Sum (*read)(const Query&),
-               google::protobuf::RepeatedPtrField<Sum>& sums) {
+template <class Entry>
+Status collect(Query& query, Entry (*read)(const Query&),
+               google::protobuf::RepeatedPtrField<Entry>& entries) {
   std::size_t size = 0;
   for (;;) {
     DROVER_TRY(const bool more, query.next());
     if (!more) return {};
-    Sum sum = read(query);
-    size += sum.ByteSizeLong() + kEntryHead;
+    Entry entry = read(query);
+    size += entry.ByteSizeLong() + kEntryHead;
     if (size > kRoomForMoves) return {};
-    *sums.Add() = std::move(sum);
+    *entries.Add() = std::move(entry);
   }
 }
 
@@ -307,15 +307,7 @@ Result<local::MoveList> MoveStore::list(std::optional<uid_t> owner,
         .with(request.before_id() ? as_signed(request.before_id()) : INT64_MAX)
         .with(as_value(owner))
         .with(request.most() ? request.most() : kUsualList);
-    std::size_t size = 0;
-    for (;;) {
-      DROVER_TRY(const bool more, query.next());
-      if (!more) return {};
-      local::Move move = move_of(query);
-      size += move.ByteSizeLong() + kEntryHead;
-      if (size > kRoomForMoves) return {};
-      *list.add_moves() = std::move(move);
-    }
+    return collect(query, move_of, *list.mutable_moves());
   }));
   return list;
 }
@@ -384,13 +376,9 @@ std::string MoveStore::damage(std::int64_t since_ms) const {
   // Its ctime is that of the rename.
   struct stat status {};
   if (::stat(aside.c_str(), &status) < 0 || status.st_ctime < since_ms / 1000) return "";
-  std::tm parts{};
-  char when[32] = "";
-  if (::localtime_r(&status.st_ctime, &parts) != nullptr)
-    std::strftime(when, sizeof when, "%Y-%m-%d %H:%M", &parts);
   return fmt::format(
       "the history was damaged: entries before {} are missing; remove {} to clear this message",
-      when, aside);
+      local_time(status.st_ctime, "%F %R"), aside);
 }
 
 Status MoveStore::with_file(const std::function<Status()>& work) {

@@ -52,11 +52,7 @@ void JobEnds::disown_if_unmoved(const JobPtr& job) {
 Status JobEnds::watch_job(const JobPtr& job) {
   if (watches_.count(job->id)) return {};
   JobWatch watch;
-  DROVER_TRY(watch.pidfd, open_pidfd(job->pid));
-  // The pid may have been given to another since the record was made.
-  const auto process = read_process(job->pid);
-  if (!process || process->start_ticks != job->start_ticks)
-    return Error{ESRCH, "process " + std::to_string(job->pid)};
+  DROVER_TRY(watch.pidfd, Pidfd::open(job->pid, job->start_ticks));
   DROVER_TRY(watch.watch, loop_.watch(watch.pidfd.get(), EPOLLIN,
                                       [this, id = job->id](std::uint32_t) { process_ended(id); }));
   watches_.emplace(job->id, std::move(watch));

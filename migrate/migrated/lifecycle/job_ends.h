@@ -8,7 +8,7 @@
 #include <string>
 
 #include "common/event_loop.h"
-#include "common/owned_fd.h"
+#include "common/process/pidfd.h"
 #include "common/result.h"
 #include "migrate/migrated/history/journal.h"
 #include "migrate/migrated/jobs/awaited_jobs.h"
@@ -54,7 +54,7 @@ class JobEnds {
 
  private:
   struct JobWatch {
-    OwnedFd pidfd;
+    Pidfd pidfd;
     EventLoop::Hold watch;  // before the pidfd goes
     bool ended = false;
   };

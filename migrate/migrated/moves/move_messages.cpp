@@ -9,7 +9,9 @@
 #include <unistd.h>
 
 #include <array>
-#include <cstring>
+
+#include "common/local/socket.h"
+#include "common/process/pidfd.h"
 
 namespace drover {
 namespace {
@@ -36,48 +38,10 @@ std::array<char, 32> own_link(int fd) {
   return link;
 }
 
-/// A message of one byte, with room for one descriptor (unix(7)).
-struct DescriptorMessage {
-  DescriptorMessage() {
-    header.msg_iov = &part;
-    header.msg_iovlen = 1;
-    header.msg_control = control.data();
-    header.msg_controllen = control.size();
-  }
-  DescriptorMessage(const DescriptorMessage&) = delete;
-  DescriptorMessage& operator=(const DescriptorMessage&) = delete;
-
-  char byte = 0;
-  iovec part{&byte, 1};
-  alignas(cmsghdr) std::array<char, CMSG_SPACE(sizeof(int))> control{};
-  msghdr header{};
-};
-
-bool send_descriptor(int socket, int fd) {
-  DescriptorMessage message;
-  cmsghdr* const rights = CMSG_FIRSTHDR(&message.header);
-  rights->cmsg_level = SOL_SOCKET;
-  rights->cmsg_type = SCM_RIGHTS;
-  rights->cmsg_len = CMSG_LEN(sizeof fd);
-  std::memcpy(CMSG_DATA(rights), &fd, sizeof fd);
-  return ::sendmsg(socket, &message.header, MSG_NOSIGNAL) == 1;
-}
-
-/// A copy of the descriptor in the socket's queue, which stays there; -1 if none is.
-int peek_descriptor(int socket) {
-  DescriptorMessage message;
-  if (::recvmsg(socket, &message.header, MSG_PEEK | MSG_CMSG_CLOEXEC) != 1) return -1;
-  const cmsghdr* const rights = CMSG_FIRSTHDR(&message.header);
-  if (rights == nullptr || rights->cmsg_type != SCM_RIGHTS) return -1;
-  int fd = -1;
-  std::memcpy(&fd, CMSG_DATA(rights), sizeof fd);
-  return fd;
-}
-
 /// Puts what the process has for a stderr into the socket's queue.
-[[noreturn]] void keep_stderr(int process, int socket) {
+[[noreturn]] void keep_stderr(const Pidfd& process, int socket) {
   ::alarm(kPatienceSeconds);
-  int fd = static_cast<int>(::syscall(SYS_pidfd_getfd, process, STDERR_FILENO, 0));
+  int fd = process.duplicate(STDERR_FILENO).release();
   // What the process has open for writing, and nothing else, will be written to.
   const int mode = fd < 0 ? O_RDONLY : ::fcntl(fd, F_GETFL) & O_ACCMODE;
   struct stat status {};
@@ -86,7 +50,7 @@ int peek_descriptor(int socket) {
     if (!may_be_opened_again(status)) ::_exit(1);
     fd = ::open(own_link(fd).data(), O_PATH | O_CLOEXEC);
   }
-  ::_exit(fd >= 0 && send_descriptor(socket, fd) ? 0 : 1);
+  ::_exit(fd >= 0 && send_packet(socket, as_bytes("2"), std::array{fd}) ? 0 : 1);
 }
 
 /// Writes as the job's user, so that a file which the user chose cannot make us do what only root
@@ -94,7 +58,8 @@ int peek_descriptor(int socket) {
 [[noreturn]] void write_as_user(uid_t uid, gid_t gid, int kept, const char* line,
                                 std::size_t size) {
   ::alarm(kPatienceSeconds);
-  int fd = peek_descriptor(kept);
+  const auto copy = receive_packet(kept, 1, 1, MSG_PEEK);  // it stays in the queue
+  int fd = copy && !copy->fds.empty() ? copy->fds.front().get() : -1;
   if (fd >= 0 && (::fcntl(fd, F_GETFL) & O_PATH) != 0)
     fd = ::open(own_link(fd).data(), O_WRONLY | O_APPEND | O_NONBLOCK | O_NOCTTY | O_CLOEXEC);
   // The library's calls would want to tell all threads, which are not here any more.
@@ -109,16 +74,11 @@ int peek_descriptor(int socket) {
 }  // namespace
 
 Result<JobStderr> JobStderr::of(pid_t pid, uid_t uid, gid_t gid) {
-  const OwnedFd process(static_cast<int>(::syscall(SYS_pidfd_open, pid, 0)));
-  if (!process) return errno_error("process " + std::to_string(pid));
-  int ends[2];
-  if (::socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends) < 0)
-    return errno_error("socketpair");
-  OwnedFd kept(ends[0]);
-  const OwnedFd filled(ends[1]);
-  if (::fork() == 0) keep_stderr(process.get(), filled.get());
+  DROVER_TRY(const Pidfd process, Pidfd::open(pid));
+  DROVER_TRY(auto ends, LocalSocket::pair());
+  if (::fork() == 0) keep_stderr(process, ends.second.fd());
   // Reaped by Children, as is the one below.
-  return JobStderr(std::move(kept), uid, gid);
+  return JobStderr(ends.first.release(), uid, gid);
 }
 
 void JobStderr::say(const std::string& line) const {

@@ -4,9 +4,10 @@
 #include <pwd.h>
 
 #include <algorithm>
-#include <charconv>
-#include <fstream>
 #include <set>
+
+#include "common/kernel_file.h"
+#include "common/text.h"
 
 namespace drover {
 namespace {
@@ -20,38 +21,21 @@ bool is_ordinary(uid_t uid) {
   return uid >= kFirstOrdinaryUid && (uid < kFirstDynamicUid || uid > kLastSpecialUid);
 }
 
-std::vector<std::string_view> split(std::string_view text, std::string_view separators) {
-  std::vector<std::string_view> parts;
-  while (!text.empty()) {
-    const std::size_t end = std::min(text.find_first_of(separators), text.size());
-    if (end > 0) parts.push_back(text.substr(0, end));
-    text.remove_prefix(std::min(end + 1, text.size()));
-  }
-  return parts;
-}
-
-template <class Number>
-bool read_number(std::string_view text, Number& value) {
-  const auto [end, code] = std::from_chars(text.data(), text.data() + text.size(), value);
-  return code == std::errc() && end == text.data() + text.size();
-}
-
 Result<uid_t> user_id(const std::string& name) {
-  uid_t uid = 0;
-  if (!read_number(name, uid)) {
+  auto uid = parse_number<uid_t>(name);
+  if (!uid) {
     const passwd* user = ::getpwnam(name.c_str());
     if (user == nullptr) return invalid_input(name + ": no such user");
     uid = user->pw_uid;
   }
-  if (uid == 0) return invalid_input("processes of root cannot be adopted");
-  return uid;
+  if (*uid == 0) return invalid_input("processes of root cannot be adopted");
+  return *uid;
 }
 
 Status take_condition(std::string_view word, AdoptRule& rule) {
   const std::size_t equals = word.find('=');
   const std::string_view name = word.substr(0, equals);
   const std::string value(equals == std::string_view::npos ? "" : word.substr(equals + 1));
-  std::uint32_t seconds = 0;
   if (value.empty()) {
     return invalid_input(std::string(word) + ": expected name=value");
   } else if (name == "user") {
@@ -61,8 +45,9 @@ Status take_condition(std::string_view word, AdoptRule& rule) {
   } else if (name == "command") {
     rule.command = value;
   } else if (name == "cpu") {
-    if (!read_number(value, seconds)) return invalid_input("cpu must be a number of seconds");
-    rule.cpu = std::chrono::seconds(seconds);
+    const auto seconds = parse_number<std::uint32_t>(value);
+    if (!seconds) return invalid_input("cpu must be a number of seconds");
+    rule.cpu = std::chrono::seconds(*seconds);
   } else {
     return invalid_input(std::string(name) + ": expected user, cgroup, command or cpu");
   }
@@ -76,7 +61,7 @@ bool fits(const std::string& pattern, std::string_view text) {
 /// Any of the paths in lines of the form "4:cpu,cpuacct:/PATH" (cgroups(7)).
 bool is_in(const std::string& pattern, std::string_view cgroups) {
   if (pattern.empty()) return true;
-  return std::ranges::any_of(split(cgroups, "\n"), [&](std::string_view line) {
+  return std::ranges::any_of(split_words(cgroups, "\n"), [&](std::string_view line) {
     const std::size_t path = line.find(":/");
     return path != std::string_view::npos && fits(pattern, line.substr(path + 1));
   });
@@ -99,8 +84,8 @@ std::string why_never_met(std::string_view name, std::string_view pattern) {
 
 Result<std::vector<AdoptRule>> parse_adopt_rules(std::string_view text) {
   std::vector<AdoptRule> rules;
-  for (const std::string_view part : split(text, ";")) {
-    const auto conditions = split(part, " \t");
+  for (const std::string_view part : split_words(text, ";")) {
+    const auto conditions = split_words(part, " \t");
     if (conditions.empty()) continue;
     AdoptRule rule;
     for (const std::string_view condition : conditions)
@@ -112,9 +97,9 @@ Result<std::vector<AdoptRule>> parse_adopt_rules(std::string_view text) {
 
 std::vector<std::string> adopt_rule_mistakes(std::string_view text) {
   std::vector<std::string> mistakes;
-  for (const std::string_view rule : split(text, ";")) {
+  for (const std::string_view rule : split_words(text, ";")) {
     std::set<std::string_view> names;
-    for (const std::string_view condition : split(rule, " \t")) {
+    for (const std::string_view condition : split_words(rule, " \t")) {
       const std::size_t equals = condition.find('=');
       if (equals == std::string_view::npos) continue;
       const std::string_view name = condition.substr(0, equals);
@@ -140,9 +125,7 @@ bool adopts(const std::vector<AdoptRule>& rules, const ProcessStatus& process,
 }
 
 bool tracing_is_free(const std::string& root) {
-  std::ifstream file(root + "/sys/kernel/yama/ptrace_scope");
-  int scope = 0;
-  return !(file >> scope) || scope == 0;
+  return read_kernel_number(root + "/sys/kernel/yama/ptrace_scope").value_or(0) == 0;
 }
 
 }  // namespace drover

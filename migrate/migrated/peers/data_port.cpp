@@ -1,7 +1,6 @@
 #include "migrate/migrated/peers/data_port.h"
 
 #include <fcntl.h>
-#include <netdb.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <sys/socket.h>
@@ -9,25 +8,10 @@
 #include <utility>
 
 #include "common/log.h"
+#include "common/net/tcp_socket.h"
 
 namespace drover {
 namespace {
-
-struct AddressListFree {
-  void operator()(addrinfo* list) const { ::freeaddrinfo(list); }
-};
-using AddressList = std::unique_ptr<addrinfo, AddressListFree>;
-
-Result<AddressList> look_up(const std::string& host, std::uint16_t port, int flags) {
-  addrinfo hints{};
-  hints.ai_family = AF_UNSPEC;
-  hints.ai_socktype = SOCK_STREAM;
-  hints.ai_flags = flags | AI_NUMERICSERV;
-  addrinfo* found = nullptr;
-  const int code = ::getaddrinfo(host.c_str(), std::to_string(port).c_str(), &hints, &found);
-  if (code != 0) return invalid_input(host + ": " + ::gai_strerror(code));
-  return AddressList(found);
-}
 
 Status set_blocking(int fd, bool blocking) {
   const int flags = ::fcntl(fd, F_GETFL);
@@ -36,29 +20,14 @@ Status set_blocking(int fd, bool blocking) {
   return {};
 }
 
-std::uint16_t bound_port(int fd) {
-  sockaddr_storage address{};
-  socklen_t size = sizeof address;
-  if (::getsockname(fd, reinterpret_cast<sockaddr*>(&address), &size) < 0) return 0;
-  return ntohs(address.ss_family == AF_INET6
-                   ? reinterpret_cast<const sockaddr_in6&>(address).sin6_port
-                   : reinterpret_cast<const sockaddr_in&>(address).sin_port);
-}
-
 }  // namespace
 
 Result<std::unique_ptr<DataPort>> DataPort::open(EventLoop& loop, const std::string& host,
                                                  std::uint16_t port, Receiver receiver) {
   const std::string what = "data port " + host + ":" + std::to_string(port);
-  DROVER_TRY(const AddressList found, look_up(host, port, AI_NUMERICHOST | AI_PASSIVE));
-  OwnedFd fd(::socket(found->ai_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
-  if (!fd) return errno_error(what);
-  const int on = 1;
-  ::setsockopt(fd.get(), SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);
-  if (::bind(fd.get(), found->ai_addr, found->ai_addrlen) < 0 || ::listen(fd.get(), SOMAXCONN) < 0)
-    return errno_error(what);
+  DROVER_TRY(OwnedFd fd, tcp_listen(host, port, what));
   std::unique_ptr<DataPort> self(new DataPort(loop, std::move(fd), std::move(receiver)));
-  self->port_ = bound_port(self->listener_.get());
+  self->port_ = port_of(self->listener_);
   DROVER_TRY(self->watch_, loop.watch(self->listener_.get(), EPOLLIN,
                                       [p = self.get()](std::uint32_t) { p->accept_one(); }));
   return self;
@@ -172,7 +141,7 @@ void Dialler::names_resolved() {
 
 void Dialler::connect(const std::shared_ptr<Attempt>& attempt) {
   const std::string what = format_data_address(attempt->address);
-  const auto found = look_up(attempt->ips.front(), attempt->address.data_port, AI_NUMERICHOST);
+  const auto found = tcp_address(attempt->ips.front(), attempt->address.data_port);
   if (!found) return failed(attempt, found.error());
   attempt->socket.reset(
       ::socket((*found)->ai_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));

@@ -1,19 +1,14 @@
 #include "migrate/migrated/peers/job_id.h"
 
-#include <fmt/format.h>
-
 #include <algorithm>
 #include <cstddef>
 
+#include "common/sha256.h"
 #include "migrate/migrated/peers/tickets.h"
 
 namespace drover {
 
-std::string new_job_id() {
-  std::string id;
-  for (const std::byte b : random_ticket()) id += fmt::format("{:02x}", std::to_integer<int>(b));
-  return id;
-}
+std::string new_job_id() { return hexadecimal(random_ticket()); }
 
 bool valid_job_id(std::string_view id) {
   return id.size() == 32 && std::ranges::all_of(id, [](char c) {

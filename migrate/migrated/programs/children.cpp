@@ -5,12 +5,12 @@
 
 #include <csignal>
 
+#include "common/signal_set.h"
+
 namespace drover {
 
 Result<std::unique_ptr<Children>> Children::create(EventLoop& loop) {
-  sigset_t signals;
-  ::sigemptyset(&signals);
-  ::sigaddset(&signals, SIGCHLD);
+  const sigset_t signals = signal_set({SIGCHLD});
   OwnedFd fd(::signalfd(-1, &signals, SFD_CLOEXEC | SFD_NONBLOCK));
   if (!fd) return errno_error("signalfd");
   std::unique_ptr<Children> children(new Children(std::move(fd)));

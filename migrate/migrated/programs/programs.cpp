@@ -3,13 +3,12 @@
 #include <fmt/format.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
-#include <sys/syscall.h>
 #include <unistd.h>
 
-#include <charconv>
 #include <csignal>
 #include <filesystem>
 
+#include "common/text.h"
 #include "migrate/process_status.h"
 
 namespace drover {
@@ -40,11 +39,8 @@ std::optional<int> descriptor_of(pid_t pid, std::uint64_t socket_inode) {
   std::error_code error;
   for (const auto& entry :
        std::filesystem::directory_iterator(fmt::format("/proc/{}/fd", pid), error)) {
-    if (std::filesystem::read_symlink(entry.path(), error) != wanted) continue;
-    const std::string name = entry.path().filename();
-    int number = -1;
-    if (std::from_chars(name.data(), name.data() + name.size(), number).ec == std::errc())
-      return number;
+    if (std::filesystem::read_symlink(entry.path(), error) == wanted)
+      return parse_number<int>(entry.path().filename().native());
   }
   return std::nullopt;
 }
@@ -53,7 +49,7 @@ std::optional<int> descriptor_of(pid_t pid, std::uint64_t socket_inode) {
 
 Result<Program> Program::started(Spawned spawned) {
   const auto make = [&]() -> Result<Program> {
-    DROVER_TRY(OwnedFd pidfd, open_pidfd(spawned.pid));
+    DROVER_TRY(Pidfd pidfd, Pidfd::open(spawned.pid));
     DROVER_TRY(const ProgramIdentity identity, identify(spawned.pid, spawned.socket.fd()));
     return Program(identity, std::move(pidfd));
   };
@@ -66,19 +62,14 @@ Result<Program> Program::started(Spawned spawned) {
 }
 
 Result<Program> Program::find(const ProgramIdentity& identity) {
-  const Error gone{ESRCH, fmt::format("process {}", identity.pid)};
-  if (identity.pid <= 0) return gone;
-  // In this order: what has the pid after the pidfd was opened and began when ours did, is ours.
-  DROVER_TRY(OwnedFd pidfd, open_pidfd(identity.pid));
-  DROVER_TRY(const ProcessStatus process, read_process(identity.pid));
-  if (process.start_ticks != identity.start_ticks) return gone;
+  DROVER_TRY(Pidfd pidfd, Pidfd::open(identity.pid, identity.start_ticks));
   return Program(identity, std::move(pidfd));
 }
 
 Status Program::reclaim_socket() {
   const auto number = descriptor_of(identity_.pid, identity_.socket_inode);
   if (!number) return Error{ENOENT, "its socket to migrated"};
-  OwnedFd socket(static_cast<int>(::syscall(SYS_pidfd_getfd, pidfd_.get(), *number, 0)));
+  OwnedFd socket = pidfd_.duplicate(*number);
   if (!socket) return errno_error("its socket to migrated");
   // It may have put something else in that place.
   const auto cookie = socket_cookie(socket.get());
@@ -87,8 +78,6 @@ Status Program::reclaim_socket() {
   return {};
 }
 
-void Program::signal(int number) const {
-  ::syscall(SYS_pidfd_send_signal, pidfd_.get(), number, nullptr, 0);
-}
+void Program::signal(int number) const { pidfd_.signal(number); }
 
 }  // namespace drover

@@ -13,7 +13,7 @@
 #include <optional>
 
 #include "common/local/socket.h"
-#include "common/owned_fd.h"
+#include "common/process/pidfd.h"
 #include "common/protocol.h"
 #include "common/result.h"
 #include "migrate/migrated/programs/spawn.h"
@@ -51,11 +51,11 @@ class Program {
   void signal(int number) const;
 
  private:
-  Program(const ProgramIdentity& identity, OwnedFd pidfd)
+  Program(const ProgramIdentity& identity, Pidfd pidfd)
       : identity_(identity), pidfd_(std::move(pidfd)) {}
 
   ProgramIdentity identity_;
-  OwnedFd pidfd_;
+  Pidfd pidfd_;
   std::optional<LocalSocket> socket_;
 };
 

@@ -20,6 +20,7 @@
 #include <string_view>
 
 #include "common/daemon_priority.h"
+#include "common/kernel_file.h"
 #include "migrate/debug_switch.h"
 #include "migrate/deputy/serving_niceness.h"
 #include "migrate/guest/sandbox.h"
@@ -180,13 +181,25 @@ Result<Spawned> start(const Launch& launch, SpawnWait wait = SpawnWait::kForExec
   return Error{error.code, launch.program + ": " + error.step};
 }
 
+struct Ids {
+  uid_t uid = 0;
+  gid_t gid = 0;
+};
+
+/// Becomes an ordinary user: what root could do goes with its uid.
+Status become(Ids user) {
+  if (::setgroups(0, nullptr) < 0) return errno_error("setgroups");
+  if (::setresgid(user.gid, user.gid, user.gid) < 0) return errno_error("setresgid");
+  if (::setresuid(user.uid, user.uid, user.uid) < 0) return errno_error("setresuid");
+  if (::prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) < 0) return errno_error("PR_SET_NO_NEW_PRIVS");
+  return {};
+}
+
 /// Becomes the deputies' user, keeping the capabilities above through exec (capabilities(7),
 /// "Ambient capability set").
 Status become_deputy(uid_t uid, gid_t gid) {
   if (::prctl(PR_SET_KEEPCAPS, 1, 0, 0, 0) < 0) return errno_error("PR_SET_KEEPCAPS");
-  if (::setgroups(0, nullptr) < 0) return errno_error("setgroups");
-  if (::setresgid(gid, gid, gid) < 0) return errno_error("setresgid");
-  if (::setresuid(uid, uid, uid) < 0) return errno_error("setresuid");
+  DROVER_CHECK(become({uid, gid}));
   __user_cap_header_struct header{_LINUX_CAPABILITY_VERSION_3, 0};
   __user_cap_data_struct data[2] = {};
   std::span<const int> capabilities = kDeputyCapabilities;
@@ -201,19 +214,12 @@ Status become_deputy(uid_t uid, gid_t gid) {
   for (const int capability : capabilities)
     if (::prctl(PR_CAP_AMBIENT, PR_CAP_AMBIENT_RAISE, capability, 0, 0) < 0)
       return errno_error("PR_CAP_AMBIENT_RAISE");
-  if (::prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) < 0) return errno_error("PR_SET_NO_NEW_PRIVS");
   return {};
 }
 
 /// Children inherit it. Written with CAP_SYS_RESOURCE, it is also the least that they can set
 /// (the kernel's filesystems/proc.rst); and a body has no way to this node's /proc.
-Status become_first_oom_victim() {
-  constexpr std::string_view kHighest = "1000";
-  const OwnedFd file(::open("/proc/self/oom_score_adj", O_WRONLY | O_CLOEXEC));
-  if (!file || ::write(file.get(), kHighest.data(), kHighest.size()) < 0)
-    return errno_error("oom_score_adj");
-  return {};
-}
+Status become_first_oom_victim() { return write_kernel_file("/proc/self/oom_score_adj", "1000"); }
 
 Launch launch_of(const SpawnSettings& settings, const char* name) {
   Launch launch;
@@ -228,26 +234,12 @@ OwnedFd open_debug_switch(const SpawnSettings& settings) {
   return OwnedFd(::open(settings.debug_switch.c_str(), O_RDONLY | O_NOFOLLOW | O_CLOEXEC));
 }
 
-struct Ids {
-  uid_t uid = 0;
-  gid_t gid = 0;
-};
-
 Result<Ids> deputy_ids(const SpawnSettings& settings) {
   errno = 0;
   const passwd* user = ::getpwnam(settings.deputy_user.c_str());
   if (user == nullptr)
     return Error{errno, "deputy-user " + settings.deputy_user + ": no such user"};
   return Ids{user->pw_uid, user->pw_gid};
-}
-
-/// Becomes an ordinary user: what root could do goes with its uid.
-Status become(Ids user) {
-  if (::setgroups(0, nullptr) < 0) return errno_error("setgroups");
-  if (::setresgid(user.gid, user.gid, user.gid) < 0) return errno_error("setresgid");
-  if (::setresuid(user.uid, user.uid, user.uid) < 0) return errno_error("setresuid");
-  if (::prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) < 0) return errno_error("PR_SET_NO_NEW_PRIVS");
-  return {};
 }
 
 /// A directory of that user's alone. One that is there already is left as it is.

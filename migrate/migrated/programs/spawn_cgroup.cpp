@@ -9,11 +9,10 @@
 #include <array>
 #include <charconv>
 #include <csignal>
-#include <fstream>
 #include <optional>
 #include <sstream>
 
-#include "common/owned_fd.h"
+#include "common/kernel_file.h"
 
 namespace drover {
 namespace {
@@ -24,23 +23,9 @@ constexpr unsigned kUsualWeight = 100;
 constexpr unsigned kLeastShares = 2;
 constexpr char kDeputiesCgroup[] = "drover-deputies";
 
-std::string read_text(const std::string& path) {
-  std::ifstream file(path);
-  std::ostringstream text;
-  text << file.rdbuf();
-  return text.str();
-}
-
-Status write_text(const std::string& path, std::string_view text) {
-  OwnedFd fd(::open(path.c_str(), O_WRONLY | O_CLOEXEC));
-  if (!fd || ::write(fd.get(), text.data(), text.size()) < 0) return errno_error(path);
-  return {};
-}
-
 void kill_members(const std::string& directory) {
-  if (write_text(directory + "/cgroup.kill", "1")) return;  // version 2, from Linux 5.14
-  std::istringstream members(read_text(directory + "/cgroup.procs"));
-  for (pid_t pid = 0; members >> pid;)
+  if (write_kernel_file(directory + "/cgroup.kill", "1")) return;  // version 2, from Linux 5.14
+  for (const pid_t pid : read_kernel_pids(directory + "/cgroup.procs"))
     if (pid > 0) ::kill(pid, SIGKILL);
 }
 
@@ -88,9 +73,9 @@ std::string top_memory_cgroup() {
   if (!own) return "";
   for (const CgroupDirectory& group : *own) {
     const bool has_memory =
-        group.unified()
-            ? read_text(group.top + "/cgroup.controllers").find("memory") != std::string::npos
-            : group.has("memory");
+        group.unified() ? read_kernel_text(group.top + "/cgroup.controllers").find("memory") !=
+                              std::string::npos
+                        : group.has("memory");
     if (has_memory) return group.top;
   }
   return "";
@@ -117,12 +102,12 @@ Status limit_guests_memory(const std::string& top, std::uint64_t bytes) {
   const std::string guests = guests_cgroup(top);
   const std::string limit = std::to_string(bytes);
   if (::access((top + "/cgroup.controllers").c_str(), F_OK) != 0)
-    return write_text(guests + "/memory.limit_in_bytes", limit);
-  Status written = write_text(guests + "/memory.max", limit);
+    return write_kernel_file(guests + "/memory.limit_in_bytes", limit);
+  Status written = write_kernel_file(guests + "/memory.max", limit);
   // The unit hands the controller down itself.
   if (written || parent_of_shared(top, kGuestsCgroup) != top) return written;
-  DROVER_CHECK(write_text(top + "/cgroup.subtree_control", "+memory"));
-  return write_text(guests + "/memory.max", limit);
+  DROVER_CHECK(write_kernel_file(top + "/cgroup.subtree_control", "+memory"));
+  return write_kernel_file(guests + "/memory.max", limit);
 }
 
 Status lift_guests_memory_limit(const std::string& top) {
@@ -176,9 +161,9 @@ bool GuestCgroup::remove() {
 std::string GuestCgroup::remains() const {
   std::string words;
   for (const std::string& directory : directories_) {
-    std::istringstream members(read_text(directory + "/cgroup.procs"));
     words += (words.empty() ? "" : ", ") + directory;
-    for (std::string pid; members >> pid;) words += " process " + pid;
+    for (const pid_t pid : read_kernel_pids(directory + "/cgroup.procs"))
+      words += " process " + std::to_string(pid);
   }
   return words;
 }
@@ -200,15 +185,15 @@ Status GuestCgroup::make_in(const CgroupDirectory& own, const std::string& name,
   const unsigned value =
       own.unified() ? weight : std::max(kLeastShares, weight * kUsualShares / kUsualWeight);
   if (const std::string parent = parent_of_shared(own.top, kGuestsCgroup); parent != own.top) {
-    const auto set = read_cgroup_number(parent + file);
+    const auto set = read_kernel_number(parent + file);
     if (!set) return Error{ENOENT, parent + file};
     unit_has_other_weight_ = *set != value;
     return {};
   }
   // The controller has to be handed down to have an effect. Only the root may do that while it has
   // processes of its own (cgroups(7), "no internal processes").
-  if (own.unified()) DROVER_CHECK(write_text(own.top + "/cgroup.subtree_control", "+cpu"));
-  return write_text(guests + file, std::to_string(value));
+  if (own.unified()) DROVER_CHECK(write_kernel_file(own.top + "/cgroup.subtree_control", "+cpu"));
+  return write_kernel_file(guests + file, std::to_string(value));
 }
 
 std::uint64_t guests_cpu_ns() {
@@ -219,12 +204,11 @@ std::uint64_t guests_cpu_ns() {
     const std::string guests = guests_cgroup(directory.top);
     std::uint64_t used = 0;
     if (directory.unified()) {
-      std::istringstream stat(read_text(guests + "/cpu.stat"));
+      std::istringstream stat(read_kernel_text(guests + "/cpu.stat"));
       std::string name;
       if (stat >> name >> used && name == "usage_usec") best = std::max(best, used * 1000);
     } else if (directory.controllers.find("cpuacct") != std::string::npos) {
-      std::istringstream usage(read_text(guests + "/cpuacct.usage"));
-      if (usage >> used) best = std::max(best, used);
+      best = std::max(best, read_kernel_number(guests + "/cpuacct.usage").value_or(0));
     }
   }
   return best;

@@ -8,6 +8,7 @@
 #include <string>
 #include <utility>
 
+#include "common/clock.h"
 #include "common/foreign_words.h"
 #include "common/local/messages.h"
 #include "common/local/on_loss.h"
@@ -29,10 +30,7 @@ constexpr int kMostNamedNodes = 1000;
 bool may_yet_register(const PeerCredentials& who, pid_t pid) {
   const auto process = read_process(pid);
   if (!process || (who.uid != 0 && who.uid != process->uids[0])) return false;
-  timespec now{};
-  ::clock_gettime(CLOCK_BOOTTIME, &now);
-  const std::chrono::nanoseconds up =
-      std::chrono::seconds(now.tv_sec) + std::chrono::nanoseconds(now.tv_nsec);
+  const std::chrono::nanoseconds up(now_ns(CLOCK_BOOTTIME));
   const std::chrono::duration<double> began(static_cast<double>(process->start_ticks) /
                                             static_cast<double>(::sysconf(_SC_CLK_TCK)));
   return up - began < AwaitedJobs::kPatience;
