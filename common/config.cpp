@@ -21,6 +21,7 @@
 #include "common/owned_fd.h"
 #include "common/protocol.h"
 #include "common/text.h"
+#include "common/version.h"
 
 namespace drover {
 namespace {
@@ -362,7 +363,7 @@ void Options::parse_or_exit(int argc, const char* const* argv) {
   if (*outcome == Outcome::kHelp)
     std::fputs(help().c_str(), stdout);
   else
-    std::printf("%s (Drover) %s\n", program_.c_str(), DROVER_VERSION);
+    print_version(program_.c_str());
   if (std::fflush(stdout) != 0) {
     std::fprintf(stderr, "%s: stdout: %s\n", program_.c_str(), std::strerror(errno));
     std::exit(1);

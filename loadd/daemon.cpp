@@ -269,6 +269,7 @@ void LoadDaemon::tell_cpus(const std::vector<KnownNode>& nodes) {
 
 NodeVector LoadDaemon::own_vector() const {
   NodeVector own;
+  own.version = DROVER_VERSION;
   own.load = load_;
   own.machine = sensors_->machine();
   own.machine.cpu = cpu_;

@@ -87,6 +87,7 @@ local::Node LoadDaemon::describe(const KnownNode& node) const {
   out.set_kernel(said.machine.kernel);
   out.set_cpu(to_field(said.machine.cpu.encode()));
   out.set_newest_protocol(said.speaks.newest);
+  out.set_version(said.version);
   return out;
 }
 

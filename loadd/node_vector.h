@@ -77,6 +77,7 @@ struct NodeVector {
   bool draining = false;
   ProtocolRange speaks{};
   std::uint32_t guest_weight = kDefaultGuestWeight;
+  std::string version{};  ///< of its loadd, cut to 16 bytes
 };
 
 /// What this node knows of another, for placement and for tools.

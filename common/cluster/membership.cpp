@@ -224,6 +224,10 @@ Status Membership::add(const NodeKeyLine& node) {
   const Member added{node.name, node.keys, node.zone, node.addresses, false};
   DROVER_CHECK(check_member(added));
   const Member* known = find(node.name);
+  if (node.name == kHomeTarget && (!known || known->revoked))
+    return invalid_input(
+        "home: this name means a job's home node: give the machine a different host name or "
+        "node-name");
   if (known && !known->revoked && known->keys != node.keys)
     return refusal(node.name +
                    ": another member has this name: give the new machine a different host name or "

@@ -65,7 +65,8 @@ class Membership {
 
   /// Signs a node in, or changes the zone and addresses of one that is in with the same keys
   /// (nothing, and not the serial, if they are the same).
-  /// A revoked name may come back with new keys only.
+  /// A revoked name may come back with new keys only. No new node may be called "home", for no job
+  /// could be sent to it; one that an earlier release has admitted stays.
   Status add(const NodeKeyLine& node);
   /// Excludes a node for good.
   Status revoke(std::string_view name);

@@ -8,6 +8,9 @@ namespace drover {
 namespace {
 
 constexpr std::size_t kMaxKernelLength = 32;
+constexpr std::size_t kMaxVersionLength = 16;
+/// What all releases that send no version call themselves.
+constexpr char kUnsaidVersion[] = "0.1.0";
 constexpr double kCpuStep = 1.0 / 16;
 constexpr double kSpeedStep = 1.0 / 1024;
 constexpr double kLoadStep = 1.0 / 16;
@@ -41,12 +44,25 @@ Parting parting_of(std::uint8_t flags) {
   return flags & kHasLeft ? Parting::kLeft : Parting::kNone;
 }
 
+void write_word(WireWriter& w, std::string_view word) {
+  w.number(static_cast<std::uint8_t>(word.size()));
+  w.raw(as_bytes(word));
+}
+
+std::string read_word(WireReader& r, std::size_t longest) {
+  std::string word;
+  for (const std::byte b : r.raw(std::min<std::size_t>(r.number<std::uint8_t>(), longest))) {
+    const char c = static_cast<char>(b);
+    word += c > ' ' && c < 127 ? c : '?';
+  }
+  return word;
+}
+
 }  // namespace
 
 Bytes encode_vector(const NodeVector& vector, GossipId id, Parting parting) {
   const Load& load = vector.load;
   const Machine& machine = vector.machine;
-  const std::string kernel = machine.kernel.substr(0, kMaxKernelLength);
   WireWriter w;
   w.number(id);
   w.number(vector.incarnation);
@@ -71,14 +87,14 @@ Bytes encode_vector(const NodeVector& vector, GossipId id, Parting parting) {
   w.number(cut<std::uint16_t>(vector.least_running));
   w.number(cut<std::uint8_t>(vector.speaks.oldest));
   w.number(cut<std::uint8_t>(vector.speaks.newest));
-  w.number(static_cast<std::uint8_t>(kernel.size()));
-  w.raw(as_bytes(kernel));
+  write_word(w, machine.kernel.substr(0, kMaxKernelLength));
   w.number(fixed<std::uint16_t>(load.slow_cpus, kCpuStep));
   w.number(fixed<std::uint8_t>(load.slow_worth, kShareStep));
   w.number(cut<std::uint16_t>(vector.guest_weight));
   const Bytes cpu = machine.cpu.encode();
   w.number(static_cast<std::uint8_t>(cpu.size()));
   w.raw(cpu);
+  write_word(w, vector.version.substr(0, kMaxVersionLength));
   return w.take();
 }
 
@@ -130,15 +146,13 @@ NodeVector decode_vector(const SaidVector& said) {
   vector.least_running = r.number<std::uint16_t>();
   vector.speaks.oldest = r.number<std::uint8_t>();
   vector.speaks.newest = r.number<std::uint8_t>();
-  const ByteView kernel = r.raw(std::min<std::size_t>(r.number<std::uint8_t>(), kMaxKernelLength));
-  for (const std::byte b : kernel) {
-    const char c = static_cast<char>(b);
-    machine.kernel += c > ' ' && c < 127 ? c : '?';
-  }
+  machine.kernel = read_word(r, kMaxKernelLength);
   load.slow_cpus = std::min(r.number<std::uint16_t>() * kCpuStep, load.cpus - kCpuStep);
   load.slow_worth = r.number<std::uint8_t>() * kShareStep;
   if (const auto weight = r.number<std::uint16_t>(); weight > 0) vector.guest_weight = weight;
   machine.cpu = CpuProfile::decode(r.raw(r.number<std::uint8_t>()));
+  vector.version = read_word(r, kMaxVersionLength);
+  if (vector.version.empty()) vector.version = kUnsaidVersion;
   return vector;
 }
 

@@ -4,10 +4,12 @@
 
 #include "common/local/messages.h"
 #include "common/local/socket.h"
+#include "common/version.h"
 #include "migrate/checkpoint/dump.h"
 #include "migrate/checkpoint/watcher_client.h"
 
-int main() {
+int main(int argc, char** argv) {
+  if (drover::answer_version("checkpointer", argc, argv)) return 0;
   using namespace drover;
   LocalSocket migrated{OwnedFd(3)};
   const auto packet = migrated.receive(kForever);

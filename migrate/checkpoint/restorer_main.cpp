@@ -6,9 +6,11 @@
 #include <cstdio>
 
 #include "common/local/messages.h"
+#include "common/version.h"
 #include "migrate/checkpoint/restore.h"
 
-int main() {
+int main(int argc, char** argv) {
+  if (drover::answer_version("restorer", argc, argv)) return 0;
   using namespace drover;
   LocalSocket mosrun{OwnedFd(3)};
   const auto packet = mosrun.receive(kForever);

@@ -8,9 +8,11 @@
 
 #include "common/durable_file.h"
 #include "common/log.h"
+#include "common/version.h"
 #include "migrate/contentd/cache_server.h"
 
 int main(int argc, char** argv) {
+  if (drover::answer_version("contentd", argc, argv)) return 0;
   using namespace drover;
   std::uint64_t limit = 0;
   const std::string_view size = argc == 3 ? argv[2] : "";

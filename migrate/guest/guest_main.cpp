@@ -5,11 +5,13 @@
 
 #include "common/fault.h"
 #include "common/log.h"
+#include "common/version.h"
 #include "migrate/guest/guest.h"
 #include "migrate/guest/sandbox.h"
 #include "migrate/warm_up.h"
 
 int main(int argc, char** argv) {
+  if (drover::answer_version("guest", argc, argv)) return 0;
   if (argc > 1 && std::string_view(argv[1]) == "--list-fault-points") {
     for (const auto point : drover::kFaultPoints) std::cout << point << '\n';
     return 0;

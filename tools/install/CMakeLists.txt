@@ -52,11 +52,10 @@ install(FILES ${CMAKE_CURRENT_BINARY_DIR}/drover.conf ${CMAKE_SOURCE_DIR}/README
 
 # The kernel module is built where it is used, by DKMS: docs/kernel-module.md.
 set(module ${CMAKE_SOURCE_DIR}/kmod/mos_acct)
-file(STRINGS ${module}/dkms.conf module_version REGEX "^PACKAGE_VERSION=")
-string(REGEX REPLACE ".*\"(.*)\"" "mos_acct-\\1" module_directory ${module_version})
+configure_file(${module}/dkms.conf.in dkms.conf @ONLY)
 file(GLOB module_files CONFIGURE_DEPENDS ${module}/*.[ch])
-install(FILES ${module_files} ${module}/Kbuild ${module}/Makefile ${module}/dkms.conf ${CMAKE_SOURCE_DIR}/kmod/LICENSE
-        DESTINATION src/${module_directory})
+install(FILES ${module_files} ${module}/Kbuild ${module}/Makefile ${CMAKE_CURRENT_BINARY_DIR}/dkms.conf
+        ${CMAKE_SOURCE_DIR}/kmod/LICENSE DESTINATION src/mos_acct-${PROJECT_VERSION})
 
 # systemd looks below /usr/local as it does below /usr. Where the programs are is only known when they
 # are installed: --prefix may say something else than the build did.

@@ -42,6 +42,13 @@ bool is_heard(const local::Node& node) {
   return node_health_named(node.state()) != NodeHealth::kUnknown;
 }
 
+std::optional<std::string> version_of(const Member& member, const Healths& healths) {
+  const auto health = healths.find(member.name);
+  if (health == healths.end() || member.revoked || health->second.version().empty())
+    return std::nullopt;
+  return printable(health->second.version());
+}
+
 /// "12 s ago".
 std::string written_age(const local::Node& node) {
   const std::uint64_t seconds = node.age_ms() / 1000;
@@ -57,6 +64,7 @@ void show_json(const Membership& list, const Protocols& protocols, const Healths
     const auto spoken = protocols.find(member.name);
     const auto health = healths.find(member.name);
     const bool heard = health != healths.end() && !member.revoked && is_heard(health->second);
+    const auto version = version_of(member, healths);
     Json addresses = Json::array();
     for (const NodeAddress& address : member.addresses)
       addresses.push_back({{"host", address.host},
@@ -72,7 +80,8 @@ void show_json(const Membership& list, const Protocols& protocols, const Healths
                      {"protocol", spoken == protocols.end()
                                       ? Json(nullptr)
                                       : Json{spoken->second.oldest, spoken->second.newest}},
-                     {"fingerprint", fingerprint(member.keys)}});
+                     {"fingerprint", fingerprint(member.keys)},
+                     {"version", version ? Json(*version) : Json(nullptr)}});
   }
   print_json({{"cluster", list.cluster()}, {"serial", list.serial()}, {"nodes", std::move(nodes)}});
 }
@@ -97,7 +106,7 @@ std::string written(const std::string& node, const Protocols& protocols) {
 
 void show_table(const Membership& list, const Protocols& protocols, const Healths& healths) {
   std::vector<Row> rows = {
-      {"NAME", "ZONE", "ADDRESS", "STATE", "HEARD", "LOAD", "PROTOCOL", "FINGERPRINT"}};
+      {"NAME", "ZONE", "ADDRESS", "STATE", "HEARD", "LOAD", "PROTOCOL", "FINGERPRINT", "VERSION"}};
   for (const Member& member : list.members()) {
     const auto health = healths.find(member.name);
     const bool known = health != healths.end() && !member.revoked;
@@ -108,7 +117,8 @@ void show_table(const Membership& list, const Protocols& protocols, const Health
                     : known ? "never"
                             : "-",
                     present ? fmt::format("{:.2f}", sane(health->second.load())) : "-",
-                    written(member.name, protocols), fingerprint(member.keys)});
+                    written(member.name, protocols), fingerprint(member.keys),
+                    version_of(member, healths).value_or("?")});
   }
   print_table(rows, 4, FirstColumn::kName);
 }

@@ -4,10 +4,11 @@ import json
 import os
 import re
 import subprocess
+from pathlib import Path
 
 import pytest
 
-from lab import BIN, wait_until
+from lab import BIN, ROOT, wait_until
 
 pytestmark = pytest.mark.unsanitized  # it installs what was built with the release preset
 
@@ -51,6 +52,16 @@ def test_everything_is_in_its_place(tmp_path):
     assert "#data-port = 7471\n" in (usr / "share/doc/drover/drover.conf").read_text()
     assert "ExecStart=/usr/libexec/drover/migrated\n" in unit(usr, "migrated.service")
     assert [path.name for path in tmp_path.iterdir()] == ["usr"]
+
+
+def test_every_program_and_the_module_have_the_version_of_the_project(prefix: Path) -> None:
+    version, = re.findall(r"project\(drover VERSION (\S+)", (ROOT / "CMakeLists.txt").read_text())
+    programs = [path for path in (prefix / "libexec/drover").iterdir() if (BIN / path.name).exists()]
+    assert {"mosrun", "moslab", "loadd", "deputy", "restorer"} <= {path.name for path in programs}
+    for program in programs:
+        words = subprocess.check_output([program, "--version"], text=True).split()
+        assert (words[0], words[-1]) == (program.name, version)
+    assert (prefix / f"src/mos_acct-{version}/dkms.conf").exists()
 
 
 def test_installed_programs_run(prefix):

@@ -81,6 +81,8 @@ def test_installing_makes_users_and_starts_nothing(machines):
         assert not any(machine.is_active(unit) for unit in UNITS)
         assert machine.run("systemctl", "is-enabled", "migrated", check=False).stdout == "disabled\n"
         assert "mosctl" in machine.out("mosctl", "--version")
+        packaged = machine.out("dpkg-query", "--show", "drover").split()[-1]
+        assert packaged.split("-")[0] == machine.out("mosctl", "--version").split()[-1]
 
 
 def test_three_machines_join_and_eight_jobs_spread(machines):

@@ -68,10 +68,14 @@ def nothing_is_left(lab):
 @pytest.mark.skipif((OLD / "migrated").exists() and not (OLD / "loadd").exists(), reason="that release has no loadd")
 @pytest.mark.parametrize("old", ["n1", "n2"])
 def test_nodes_of_both_releases_gossip_and_spread_jobs(lab, old):
-    cluster = Cluster(lab(2, loadd=True, cpus=0.4, bin_of={old: OLD}))
+    two = lab(2, loadd=True, cpus=0.4, bin_of={old: OLD})
+    cluster = Cluster(two)
     for _ in range(4):
         cluster.start()
     cluster.wait_for({"n1": 2, "n2": 2}, timeout=60)
+    listed = json.loads(two.out("n2" if old == "n1" else "n1", ["mosctl", "nodes", "--json"]))["nodes"]
+    assert {one["name"]: one["version"] for one in listed} == {
+        node: two.out(node, ["loadd", "--version"]).split()[-1] for node in two.nodes}
 
 
 @pytest.mark.parametrize("old", [["n1"], ["n2"], ["n1", "n2"], ["n2", "n3"]], ids="-".join)

@@ -5,7 +5,7 @@ import re
 
 import pytest
 
-from lab import wait_until
+from lab import Lab, wait_until
 from numbered_job import NumberedJob
 from terminal import Terminal
 
@@ -51,6 +51,14 @@ def test_mosmon_has_a_page_of_jobs(two):
     job.finish()
 
 
+def test_mosctl_nodes_shows_the_version_of_each_node(two: Lab) -> None:
+    version = two.out("n2", ["loadd", "--version"]).split()[-1]
+    wait_until(lambda: line_of(two, "n2")["STATE"] == "up", what="n2 is up")
+    assert [line_of(two, node)["VERSION"] for node in ("n1", "n2")] == [version, version]
+    nodes = json.loads(two.out("n1", ["mosctl", "--json", "nodes"]))["nodes"]
+    assert [node["version"] for node in nodes] == [version, version]
+
+
 @pytest.mark.gate
 def test_mosctl_nodes_says_who_is_up(two):
     wait_until(lambda: line_of(two, "n2")["STATE"] == "up", what="n2 is up")
@@ -70,4 +78,5 @@ def test_mosctl_nodes_says_who_is_up(two):
                what="loadd has ended")
     done = two.exec("n1", ["mosctl", "nodes"])
     assert re.search(r"^n2 .* member ", done.stdout, re.M)
+    assert line_of(two, "n2")["VERSION"] == "?"
     assert done.stderr.startswith("mosctl: cannot determine which nodes are up: cannot reach loadd")

@@ -69,6 +69,26 @@ TEST_F(MembershipTest, ASignedListComesBackAsItWas) {
   EXPECT_EQ(list->find("n3"), nullptr);
 }
 
+TEST_F(MembershipTest, NoNewNodeIsCalledHome) {
+  const Status added = list_.add(node("home", new_keys()));
+  ASSERT_FALSE(added);
+  EXPECT_EQ(added.error().kind, ErrorKind::kInvalidInput);
+  EXPECT_EQ(list_.serial(), 2u);
+  EXPECT_TRUE(list_.add(node("home2", new_keys())));
+}
+
+TEST_F(MembershipTest, AStoredListWithANodeCalledHomeOpensAndCanBeChanged) {
+  auto list = verify(sign(json_.replace(json_.find("\"n2\""), 4, "\"home\"")));
+  ASSERT_TRUE(list) << list.error().message();
+  NodeKeyLine moved = node("home", n2_);
+  moved.zone = "attic";
+  ASSERT_TRUE(list->add(moved));
+  EXPECT_EQ(list->find("home")->zone, "attic");
+  EXPECT_TRUE(list->add(node("n3", new_keys())));
+  EXPECT_TRUE(list->revoke("home"));
+  EXPECT_FALSE(list->add(node("home", new_keys())));
+}
+
 TEST_F(MembershipTest, AKeyOfOneKindIsNoKeyOfAnother) {
   EXPECT_EQ(list_.active_by_control(n1_.gossip), nullptr);
   EXPECT_EQ(list_.active_by_gossip(n1_.control), nullptr);

@@ -31,6 +31,7 @@ NodeVector full_vector() {
   v.least_running = 1;
   v.stay = v.draining = true;
   v.speaks = {1, 2};
+  v.version = "10.20.30\nand-much-more";
   return v;
 }
 
@@ -71,6 +72,7 @@ TEST(SaidVectorTest, SaysWhatTheNodeSaidInUnder250Bytes) {
   EXPECT_NEAR(back.load.slow_worth, 0.25, 0.01);
   EXPECT_EQ(back.machine.cpu, v.machine.cpu);
   EXPECT_EQ(back.guest_weight, 50U);
+  EXPECT_EQ(back.version, "10.20.30?and-muc");
 }
 
 TEST(SaidVectorTest, OneOfProtocol3HasWholeCpusOfAnUnknownKind) {
@@ -82,6 +84,7 @@ TEST(SaidVectorTest, OneOfProtocol3HasWholeCpusOfAnUnknownKind) {
   EXPECT_EQ(back.load.slow_cpus, 0);
   EXPECT_FALSE(back.machine.cpu.known());
   EXPECT_EQ(back.guest_weight, kDefaultGuestWeight);
+  EXPECT_EQ(back.version, "0.1.0");
 }
 
 TEST(SaidVectorTest, AbsurdNumbersAreCut) {
