@@ -11,11 +11,6 @@
 namespace drover {
 namespace {
 
-std::string directory_of(const std::string& path) {
-  const std::string parent = std::filesystem::path(path).parent_path().string();
-  return parent.empty() ? "." : parent;
-}
-
 bool owned_by_us_or_root(const struct stat& status) {
   return status.st_uid == ::geteuid() || status.st_uid == 0;
 }
@@ -39,6 +34,11 @@ Status sync_directory(const std::string& path) {
 }
 
 }  // namespace
+
+std::string parent_of(const std::string& path) {
+  const std::string parent = std::filesystem::path(path).parent_path().string();
+  return parent.empty() ? "." : parent;
+}
 
 Result<std::string> read_small_file(const std::string& path, std::size_t limit,
                                     FilePrivacy privacy) {
@@ -84,12 +84,12 @@ Status write_durably(const std::string& path, std::string_view text, mode_t mode
     ::unlink(temporary.c_str());
     return Error{status.error().code, path};
   }
-  return sync_directory(directory_of(path));
+  return sync_directory(parent_of(path));
 }
 
 Status make_directories(const std::string& path, mode_t mode) {
   std::error_code code;
-  const std::string parent = directory_of(path);
+  const std::string parent = parent_of(path);
   if (parent != path) std::filesystem::create_directories(parent, code);
   if (code) return Error{code.value(), parent};
   if (::mkdir(path.c_str(), mode) < 0 && errno != EEXIST) return errno_error(path);

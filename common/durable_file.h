@@ -22,6 +22,9 @@ enum class FilePrivacy {
 Result<std::string> read_small_file(const std::string& path, std::size_t limit,
                                     FilePrivacy privacy = FilePrivacy::kPublic);
 
+/// The directory that the file at `path` is in.
+std::string parent_of(const std::string& path);
+
 /// Changes with every new version of the file at `path` that `write_durably` or an editor makes.
 std::string file_stamp(const std::string& path);
 

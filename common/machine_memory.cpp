@@ -4,6 +4,9 @@
 #include <fstream>
 #include <limits>
 
+#include "common/kernel_file.h"
+#include "common/process/proc_status.h"
+
 namespace drover {
 namespace {
 
@@ -12,16 +15,9 @@ void skip_line(std::istream& file) {
 }
 
 MachineMemory read_meminfo(const std::string& path) {
-  MachineMemory memory;
-  std::ifstream file(path);
-  std::string name;
-  for (std::uint64_t kilobytes = 0; file >> name >> kilobytes; skip_line(file)) {
-    if (name == "MemTotal:") memory.total = kilobytes << 10;
-    if (name != "MemAvailable:") continue;
-    memory.available = kilobytes << 10;
-    break;
-  }
-  return memory;
+  const ProcStatus lines(read_kernel_text(path));
+  return {.total = lines.decimal("MemTotal").value_or(0) << 10,
+          .available = lines.decimal("MemAvailable").value_or(0) << 10};
 }
 
 /// In bytes.

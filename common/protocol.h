@@ -11,7 +11,7 @@
 
 namespace drover {
 
-/// Each version speaks the one before it as well, so that a cluster can be upgraded node by node.
+/// A node speaks all of these, so that a cluster can be upgraded node by node.
 inline constexpr std::uint32_t kNewestProtocol = 5;
 inline constexpr std::uint32_t kOldestProtocol = 2;
 

@@ -1,6 +1,5 @@
 #include "loadd/daemon.h"
 
-#include <fmt/format.h>
 #include <sys/prctl.h>
 
 #include <algorithm>

@@ -1,5 +1,6 @@
 // /proc/PID/status (proc_pid_status(5)): lines of "Name:" and values with blanks between them. The
-// kernel escapes a newline in the program's name, so no line can be forged.
+// kernel escapes a newline in the program's name, so no line can be forged. Files such as io,
+// fdinfo and meminfo have the same form.
 #pragma once
 
 #include <sys/types.h>

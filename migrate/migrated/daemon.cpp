@@ -205,19 +205,15 @@ Status Daemon::open_local_socket() {
   status_requests_.emplace(context_, debug_, permissions_, *membership_, *questions_, jobs_,
                            journal_->history(), *places_, *recalls_);
   loadd_requests_.emplace(context_, permissions_, *membership_);
-  local_requests_.emplace(
-      permissions_, *descendants_,
-      LocalRequests::Handlers{*job_requests_, *checkpoint_requests_, *job_listing_,
-                              *process_listing_, *policy_requests_, *status_requests_,
-                              *loadd_requests_, journal_->history()});
-  DROVER_TRY(local_,
-             LocalServer::open(
-                 *loop_, local_socket_path(settings_.run_dir, kMigrated),
-                 [this](const PeerCredentials& who, const local::Request& request,
-                        LocalServer::Answer answer) {
-                   local_requests_->dispatch(who, request, std::move(answer));
-                 },
-                 [this](const PeerCredentials& who) { starts_->program_started(who.pid); }));
+  const LocalHandlers handlers{permissions_,          *descendants_,     *job_requests_,
+                               *checkpoint_requests_, *job_listing_,     *process_listing_,
+                               *policy_requests_,     *status_requests_, *loadd_requests_,
+                               journal_->history()};
+  DROVER_TRY(local_, LocalServer::open(*loop_, local_socket_path(settings_.run_dir, kMigrated),
+                                       std::bind_front(dispatch_request, handlers),
+                                       [this](const PeerCredentials& who) {
+                                         starts_->program_started(who.pid);
+                                       }));
   return {};
 }
 

@@ -112,7 +112,6 @@ class Daemon {
   std::optional<PolicyRequests> policy_requests_;
   std::optional<StatusRequests> status_requests_;
   std::optional<LoaddRequests> loadd_requests_;
-  std::optional<LocalRequests> local_requests_;
   std::unique_ptr<LocalServer> local_;
 
   DaemonSignals signals_;

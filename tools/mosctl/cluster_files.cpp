@@ -10,12 +10,6 @@ std::string admin_key_path(const Options& options) {
 
 std::string serial_path(const Options& options) { return options.text("admin-dir") + "/serial"; }
 
-std::string parent_of(const std::string& path) {
-  const std::size_t slash = path.rfind('/');
-  if (slash == std::string::npos) return ".";
-  return slash == 0 ? "/" : path.substr(0, slash);
-}
-
 Result<Membership> load_list(const Options& options) {
   const auto admin = load_admin_public_key(options.text("admin-key"));
   if (!admin && admin.error().code == ENOENT)

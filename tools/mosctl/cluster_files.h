@@ -13,8 +13,6 @@ namespace drover::mosctl {
 std::string admin_key_path(const Options& options);
 /// Of the last list that was signed here.
 std::string serial_path(const Options& options);
-/// The directory that the file at `path` is in.
-std::string parent_of(const std::string& path);
 
 /// The membership list of this node. Where there is none the error says how to get one.
 Result<Membership> load_list(const Options& options);

@@ -2,7 +2,6 @@
 #include <fmt/format.h>
 
 #include <cstdio>
-#include <optional>
 
 #include "common/kernel_features.h"
 #include "tools/mosctl/commands.h"

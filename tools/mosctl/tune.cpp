@@ -2,7 +2,6 @@
 #include <fmt/format.h>
 
 #include <cmath>
-#include <set>
 
 #include "common/text.h"
 #include "tools/mosctl/commands.h"

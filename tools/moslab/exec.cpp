@@ -1,11 +1,9 @@
 #include "tools/moslab/exec.h"
 
-#include <fcntl.h>
 #include <grp.h>
 #include <pwd.h>
 #include <sched.h>
 #include <sys/ioctl.h>
-#include <sys/syscall.h>
 #include <sys/wait.h>
 #include <termios.h>
 #include <unistd.h>
@@ -158,16 +156,14 @@ Result<int> run_in_node(const Lab& lab, const ExecRequest& request) {
   const sigset_t mask = change_signal_mask(SIG_BLOCK, waited);
 
   const Terminal terminal = choose_terminal();
-  int fds[2];
-  if (pipe2(fds, O_CLOEXEC) != 0) return errno_error("pipe");
-  OwnedFd placed(fds[0]), place(fds[1]);
+  DROVER_TRY(Pipe placed, make_pipe());
   // Children are born into that pid namespace from now on; this process stays where it is.
   if (setns(init->get(), CLONE_NEWPID) != 0) return errno_error("enter " + node_name(request.node));
   const pid_t child = fork();
   if (child < 0) return errno_error("fork");
   if (child == 0) {
-    place.reset();
-    run_child(lab, request, init->get(), terminal, std::move(placed), mask);
+    placed.write_end.reset();
+    run_child(lab, request, init->get(), terminal, std::move(placed.read_end), mask);
   }
   bool foreground = false;
   if (terminal == Terminal::kForeground) {
@@ -176,7 +172,7 @@ Result<int> run_in_node(const Lab& lab, const ExecRequest& request) {
     foreground = in_foreground();
     if (foreground) give_terminal(child);
   }
-  place.reset();
+  placed.write_end.reset();
   return wait_for(child, terminal, foreground, waited);
 }
 

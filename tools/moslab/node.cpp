@@ -14,6 +14,7 @@
 #include <cstdlib>
 #include <functional>
 
+#include "common/kernel_file.h"
 #include "common/signal_set.h"
 #include "tools/moslab/delaying_switch.h"
 #include "tools/moslab/filesystem.h"
@@ -22,22 +23,13 @@
 namespace drover::moslab {
 namespace {
 
-constexpr int kDeathPatienceMs = 10000;
+constexpr std::chrono::seconds kDeathPatience{10};
 constexpr int kNodeNamespaces =
     CLONE_NEWNS | CLONE_NEWNET | CLONE_NEWUTS | CLONE_NEWIPC | CLONE_NEWPID | CLONE_NEWTIME;
 
 /// A pipe through which a child says what went wrong; it closes unused when the child has become
 /// what it should be, because an exec closes it.
-struct Verdict {
-  OwnedFd read_end;
-  OwnedFd write_end;
-
-  static Result<Verdict> open() {
-    int fds[2];
-    if (pipe2(fds, O_CLOEXEC) != 0) return errno_error("pipe");
-    return Verdict{OwnedFd(fds[0]), OwnedFd(fds[1])};
-  }
-
+struct Verdict : Pipe {
   /// For the child: says the error and ends.
   [[noreturn]] void fail(const Error& error) const {
     const std::string text = error.message();
@@ -71,13 +63,6 @@ void detach() {
   close_range(3, ~0U, CLOSE_RANGE_CLOEXEC);
 }
 
-Status write_own(const char* path, const std::string& text) {
-  OwnedFd fd(open(path, O_WRONLY | O_CLOEXEC));
-  if (!fd || write(fd.get(), text.data(), text.size()) < 0)
-    return errno_error(std::string("write ") + path);
-  return {};
-}
-
 Status become_switch(const Lab& lab, int self) {
   if (unshare(CLONE_NEWNS | CLONE_NEWNET) != 0)
     return errno_error("create the switch's namespaces");
@@ -105,7 +90,7 @@ Status become_init(const Lab& lab, int index, int self) {
 Status make_node(const Lab& lab, int index, int self, const Verdict& verdict, int pid_out) {
   DROVER_CHECK(lab.cgroups().found_namespace(node_name(index)));
   if (unshare(kNodeNamespaces) != 0) return errno_error("create the node's namespaces");
-  DROVER_CHECK(write_own("/proc/self/timens_offsets", clock_offsets(index)));
+  DROVER_CHECK(write_kernel_file("/proc/self/timens_offsets", clock_offsets(index)));
   const pid_t init = fork();
   if (init < 0) return errno_error("fork the node's init");
   if (init == 0) {
@@ -119,7 +104,9 @@ Status make_node(const Lab& lab, int index, int self, const Verdict& verdict, in
 
 /// Forks a child that does `work`, and waits until the child and all it left behind has either
 /// become another program or said why not.
-Result<pid_t> supervise(Verdict verdict, const std::function<Status(const Verdict&)>& work) {
+Result<pid_t> supervise(const std::function<Status(const Verdict&)>& work) {
+  DROVER_TRY(Pipe pipe, make_pipe());
+  Verdict verdict{std::move(pipe)};
   const pid_t child = fork();
   if (child < 0) return errno_error("fork");
   if (child == 0) {
@@ -143,8 +130,7 @@ Status start_switch(Lab& lab) {
   const std::string disks = lab_dir(lab.spec.name) + "/disk";
   if (mkdir(disks.c_str(), 0700) != 0) return errno_error("mkdir " + disks);
   DROVER_TRY(OwnedFd self, open_self());
-  DROVER_TRY(Verdict verdict, Verdict::open());
-  DROVER_TRY(pid_t child, supervise(std::move(verdict), [&](const Verdict&) {
+  DROVER_TRY(pid_t child, supervise([&](const Verdict&) {
                detach();
                return become_switch(lab, self.get());
              }));
@@ -166,17 +152,14 @@ Status boot_node(Lab& lab, int index) {
       lab.spec.cpus.empty() ? 0 : lab.spec.cpus[static_cast<std::size_t>(index - 1)];
   DROVER_CHECK(lab.cgroups().create_node(name, cpus));
   DROVER_TRY(OwnedFd self, open_self());
-  DROVER_TRY(Verdict verdict, Verdict::open());
-  int fds[2];
-  if (pipe2(fds, O_CLOEXEC) != 0) return errno_error("pipe");
-  OwnedFd pid_in(fds[0]), pid_out(fds[1]);
-  auto between = supervise(std::move(verdict), [&](const Verdict& v) {
-    return make_node(lab, index, self.get(), v, pid_out.get());
+  DROVER_TRY(const Pipe for_pid, make_pipe());
+  auto between = supervise([&](const Verdict& v) {
+    return make_node(lab, index, self.get(), v, for_pid.write_end.get());
   });
   if (!between) return between.error().within("boot " + name);
   waitpid(*between, nullptr, 0);
   pid_t init = 0;
-  if (read(pid_in.get(), &init, sizeof init) != sizeof init)
+  if (read(for_pid.read_end.get(), &init, sizeof init) != sizeof init)
     return unexpected_state("boot " + name + ": its init did not start");
   DROVER_TRY(lab.inits[index], name_process(init));
   DROVER_CHECK(connect_node(lab, index));
@@ -194,8 +177,7 @@ Status power_cut(Lab& lab, int index) {
   init->signal(SIGKILL);
   DROVER_CHECK(lab.cgroups().kill_node(name));
   // All of a pid namespace is gone when its init is.
-  if (!init->has_ended(std::chrono::milliseconds(kDeathPatienceMs)))
-    return unexpected_state(name + ": its init did not exit");
+  if (!init->has_ended(kDeathPatience)) return unexpected_state(name + ": its init did not exit");
   lab.inits.erase(index);
   return lab.cgroups().remove_node(name);
 }

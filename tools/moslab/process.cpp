@@ -15,17 +15,6 @@
 namespace drover::moslab {
 namespace {
 
-struct Pipe {
-  OwnedFd read_end;
-  OwnedFd write_end;
-};
-
-Result<Pipe> make_pipe() {
-  int fds[2];
-  if (pipe2(fds, O_CLOEXEC) != 0) return errno_error("pipe");
-  return Pipe{OwnedFd(fds[0]), OwnedFd(fds[1])};
-}
-
 [[noreturn]] void run_child(const std::vector<std::string>& argv, const CommandOptions& options,
                             int in, int out, int err) {
   dup2(in, STDIN_FILENO);
@@ -78,6 +67,12 @@ void exchange(const std::string& input, OwnedFd in, OwnedFd out, OwnedFd err, Co
 std::string first_line(const std::string& text) { return text.substr(0, text.find('\n')); }
 
 }  // namespace
+
+Result<Pipe> make_pipe() {
+  int fds[2];
+  if (pipe2(fds, O_CLOEXEC) != 0) return errno_error("pipe");
+  return Pipe{OwnedFd(fds[0]), OwnedFd(fds[1])};
+}
 
 Result<ProcessName> name_process(pid_t pid) {
   const auto stat = ProcStat::read(pid);

@@ -16,6 +16,13 @@
 
 namespace drover::moslab {
 
+struct Pipe {
+  OwnedFd read_end;
+  OwnedFd write_end;
+};
+/// An exec closes both ends.
+Result<Pipe> make_pipe();
+
 /// A process by pid and start time (field 22 of /proc/PID/stat, in clock ticks since boot):
 /// together they are never used twice.
 struct ProcessName {

@@ -1,5 +1,4 @@
 // mosmon: the cluster at a glance, live on a terminal or as one frame of text.
-#include <fmt/format.h>
 #include <unistd.h>
 
 #include <algorithm>

@@ -12,31 +12,32 @@ struct Rule {
   bool loadd;
   bool remote_node;
   bool other;
+  std::string_view words;
 };
 
 // clang-format off
 constexpr Rule kRules[] = {
-    //                          owner  root   loadd  node   other
-    {Verb::kRegisterJob,       true,  true,  false, false, false},
-    {Verb::kMigrateJob,        true,  true,  false, false, false},
-    {Verb::kSeeJob,            true,  true,  true,  false, false},
-    {Verb::kListGuests,        true,  true,  true,  false, true},
-    {Verb::kStatus,            true,  true,  true,  false, true},
-    {Verb::kMoveAutomatically, false, false, true,  false, false},
-    {Verb::kLockJob,           true,  true,  false, false, false},
-    {Verb::kCheckpointJob,     true,  true,  false, false, false},
-    {Verb::kSetPolicy,         false, true,  false, false, false},
-    {Verb::kCertifyLoadd,      false, false, true,  false, false},
-    {Verb::kOfferMembership,   false, false, true,  false, false},
-    {Verb::kTellCpus,          false, false, true,  false, false},
-    {Verb::kRelieveNode,       false, false, true,  false, false},
-    {Verb::kAwaitStart,        false, false, true,  false, false},
-    {Verb::kSeeMoves,          true,  true,  true,  false, false},
-    {Verb::kPrepareBody,       false, false, false, true,  false},
-    {Verb::kReleaseBody,       false, false, false, true,  false},
-    {Verb::kBodyState,         false, false, false, true,  false},
-    {Verb::kSendBack,          false, false, false, true,  false},
-    {Verb::kOpenChannel,       false, false, false, true,  false},
+  //                         owner  root   loadd  node   other
+  {Verb::kRegisterJob,       true,  true,  false, false, false, "register a job"},
+  {Verb::kMigrateJob,        true,  true,  false, false, false, "move this job"},
+  {Verb::kSeeJob,            true,  true,  true,  false, false, "see this job"},
+  {Verb::kListGuests,        true,  true,  true,  false, true,  "list guests"},
+  {Verb::kStatus,            true,  true,  true,  false, true,  "query this node's status"},
+  {Verb::kMoveAutomatically, false, false, true,  false, false, "move jobs automatically"},
+  {Verb::kLockJob,           true,  true,  false, false, false, "lock this job"},
+  {Verb::kCheckpointJob,     true,  true,  false, false, false, "checkpoint this job"},
+  {Verb::kSetPolicy,         false, true,  false, false, false, "change this node's policy"},
+  {Verb::kCertifyLoadd,      false, false, true,  false, false, "act for this node"},
+  {Verb::kOfferMembership,   false, false, true,  false, false, "offer a membership list"},
+  {Verb::kTellCpus,          false, false, true,  false, false, "report the CPUs of other nodes"},
+  {Verb::kRelieveNode,       false, false, true,  false, false, "send this node's guests away"},
+  {Verb::kAwaitStart,        false, false, true,  false, false, "wait for the descendants of jobs"},
+  {Verb::kSeeMoves,          true,  true,  true,  false, false, "see moves"},
+  {Verb::kPrepareBody,       false, false, false, true,  false, "prepare a remote process"},
+  {Verb::kReleaseBody,       false, false, false, true,  false, "release a remote process"},
+  {Verb::kBodyState,         false, false, false, true,  false, "report on a remote process"},
+  {Verb::kSendBack,          false, false, false, true,  false, "send a remote process back"},
+  {Verb::kOpenChannel,       false, false, false, true,  false, "open a data channel"},
 };
 // clang-format on
 static_assert(std::size(kRules) == std::size(kAllVerbs));
@@ -75,48 +76,8 @@ Status check_verb(Caller caller, Verb verb) {
 }
 
 std::string_view verb_name(Verb verb) {
-  switch (verb) {
-    case Verb::kRegisterJob:
-      return "register a job";
-    case Verb::kMigrateJob:
-      return "move this job";
-    case Verb::kSeeJob:
-      return "see this job";
-    case Verb::kListGuests:
-      return "list guests";
-    case Verb::kStatus:
-      return "query this node's status";
-    case Verb::kMoveAutomatically:
-      return "move jobs automatically";
-    case Verb::kLockJob:
-      return "lock this job";
-    case Verb::kCheckpointJob:
-      return "checkpoint this job";
-    case Verb::kSetPolicy:
-      return "change this node's policy";
-    case Verb::kCertifyLoadd:
-      return "act for this node";
-    case Verb::kOfferMembership:
-      return "offer a membership list";
-    case Verb::kTellCpus:
-      return "report the CPUs of other nodes";
-    case Verb::kRelieveNode:
-      return "send this node's guests away";
-    case Verb::kAwaitStart:
-      return "wait for the descendants of jobs";
-    case Verb::kSeeMoves:
-      return "see moves";
-    case Verb::kPrepareBody:
-      return "prepare a remote process";
-    case Verb::kReleaseBody:
-      return "release a remote process";
-    case Verb::kBodyState:
-      return "report on a remote process";
-    case Verb::kSendBack:
-      return "send a remote process back";
-    case Verb::kOpenChannel:
-      return "open a data channel";
-  }
+  for (const Rule& rule : kRules)
+    if (rule.verb == verb) return rule.words;
   return "do this";
 }
 

@@ -7,9 +7,7 @@
 
 #include <algorithm>
 #include <array>
-#include <charconv>
 #include <csignal>
-#include <optional>
 #include <sstream>
 
 #include "common/kernel_file.h"

@@ -16,33 +16,22 @@
 
 namespace drover {
 
-class LocalRequests {
- public:
-  struct Handlers {
-    JobRequests& jobs;
-    CheckpointRequests& checkpoints;
-    JobListing& job_listing;
-    ProcessListing& process_listing;
-    PolicyRequests& policy;
-    StatusRequests& status;
-    LoaddRequests& loadd;
-    MoveHistory& history;  ///< is told whose moves the caller may see
-  };
-
-  /// All outlive this.
-  LocalRequests(const Permissions& permissions, DescendantWatch& descendants,
-                const Handlers& handlers)
-      : permissions_(permissions), descendants_(descendants), handlers_(handlers) {}
-
-  /// Has the request answered, now or later. The kernel's events about processes are taken first,
-  /// so that a process that has just been started is known.
-  void dispatch(const PeerCredentials& who, const local::Request& request,
-                LocalServer::Answer answer);
-
- private:
-  const Permissions& permissions_;
-  DescendantWatch& descendants_;
-  Handlers handlers_;
+struct LocalHandlers {
+  const Permissions& permissions;
+  DescendantWatch& descendants;
+  JobRequests& jobs;
+  CheckpointRequests& checkpoints;
+  JobListing& job_listing;
+  ProcessListing& process_listing;
+  PolicyRequests& policy;
+  StatusRequests& status;
+  LoaddRequests& loadd;
+  MoveHistory& history;  ///< is told whose moves the caller may see
 };
+
+/// Has the request answered, now or later. The kernel's events about processes are taken first,
+/// so that a process that has just been started is known.
+void dispatch_request(const LocalHandlers& handlers, const PeerCredentials& who,
+                      const local::Request& request, LocalServer::Answer answer);
 
 }  // namespace drover
