@@ -458,8 +458,7 @@ Status BodyBuilder::install_filter() {
         fd, injection.call("seccomp", SYS_seccomp, {SECCOMP_SET_MODE_FILTER, flags, at.value()}));
     DROVER_CHECK(injection.end());
   }
-  body_.listener.reset(
-      static_cast<int>(syscall(SYS_pidfd_getfd, body_.pidfd.get(), static_cast<int>(fd), 0)));
+  body_.listener = body_.pidfd.duplicate(static_cast<int>(fd));
   if (!body_.listener) return errno_error("get the seccomp listener of the remote process");
   DROVER_TRY(Injection injection, Injection::trapping(leader(), body_.scratch));
   DROVER_CHECK(injection.call("close", SYS_close, {fd}));

@@ -15,6 +15,7 @@
 #include "common/process/memory/foreign_memory.h"
 #include "common/process/memory/memory_map.h"
 #include "common/process/memory/page_map.h"
+#include "common/process/pidfd.h"
 #include "common/process/tracing/traced_thread.h"
 #include "remote-syscall/body_messages.h"
 #include "remote-syscall/cpu_account.h"
@@ -48,7 +49,7 @@ struct Body {
   ForeignMemory memory;
   std::optional<PageMap> pages;
   Scratch scratch;
-  OwnedFd pidfd;
+  Pidfd pidfd;
   OwnedFd listener;  ///< of its seccomp filter
   /// Any signal ends a wait for the listener's answer (call_notification.h).
   bool is_freezable = false;

@@ -12,8 +12,8 @@
 #include <algorithm>
 #include <array>
 #include <cstdlib>
-#include <cstring>
 
+#include "common/local/socket.h"
 #include "common/process/injection/taken_descriptor.h"
 #include "common/process/memory/userfaultfd.h"
 #include "common/protocol.h"
@@ -29,25 +29,6 @@ constexpr std::size_t kMostCalls = 64;
 constexpr std::array<std::byte, kPageSize> kNoPage{};
 
 uffdio_range range_of(ForeignRange range) { return {range.start.value(), range.size()}; }
-
-Status send_descriptor(const OwnedFd& socket, const OwnedFd& fd) {
-  char byte = 0;
-  iovec part{&byte, 1};
-  alignas(cmsghdr) std::array<char, CMSG_SPACE(sizeof(int))> control{};
-  msghdr message{};
-  message.msg_iov = &part;
-  message.msg_iovlen = 1;
-  message.msg_control = control.data();
-  message.msg_controllen = control.size();
-  cmsghdr* const rights = CMSG_FIRSTHDR(&message);
-  rights->cmsg_level = SOL_SOCKET;
-  rights->cmsg_type = SCM_RIGHTS;
-  rights->cmsg_len = CMSG_LEN(sizeof(int));
-  const int number = fd.get();
-  std::memcpy(CMSG_DATA(rights), &number, sizeof number);
-  if (sendmsg(socket.get(), &message, MSG_NOSIGNAL) != 1) return errno_error("pass a descriptor");
-  return {};
-}
 
 /// Descriptors that a process has for a moment. None of them is of a file: closing one gives up no
 /// lock of the program's (fcntl(2)).
@@ -102,7 +83,8 @@ Result<OwnedFd> make_for_all(Injection& injection, const ForeignMemory& memory,
   const std::uint64_t ours = numbers.add(static_cast<std::uint64_t>(pair[0]));
   numbers.add(static_cast<std::uint64_t>(pair[1]));
   DROVER_TRY(const OwnedFd socket, get_descriptor(memory.pid(), ours));
-  DROVER_CHECK(send_descriptor(socket, device));
+  const Status sent = send_packet(socket.get(), std::array{std::byte{}}, std::array{device.get()});
+  if (!sent) return Error{sent.error().code, "pass a descriptor"};
   DROVER_TRY(const std::int64_t passed, take_descriptor(injection, memory, room, pair[1]));
   const std::uint64_t its = numbers.add(static_cast<std::uint64_t>(passed));
   DROVER_TRY(const std::uint64_t made,

@@ -14,6 +14,7 @@
 
 #include "common/owned_fd.h"
 #include "common/process/interrupted/continued_call.h"
+#include "common/process/pidfd.h"
 
 namespace drover {
 
@@ -154,8 +155,7 @@ bool transfers_wait(pid_t pid, int fd) {
   const std::string link = "/proc/" + std::to_string(pid) + "/fd/" + std::to_string(fd);
   if (stat(link.c_str(), &st) != 0) return false;
   if (!S_ISSOCK(st.st_mode) && !S_ISFIFO(st.st_mode) && !S_ISCHR(st.st_mode)) return false;
-  const OwnedFd process(static_cast<int>(syscall(SYS_pidfd_open, pid, 0)));
-  const OwnedFd file(static_cast<int>(syscall(SYS_pidfd_getfd, process.get(), fd, 0)));
+  const OwnedFd file = duplicate_descriptor(pid, fd);
   if (file && (fcntl(file.get(), F_GETFL) & O_NONBLOCK) != 0) return false;
   return !S_ISSOCK(st.st_mode) || is_stream(file);
 }

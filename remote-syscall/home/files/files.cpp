@@ -42,9 +42,9 @@ bool shares_user_namespace(pid_t pid) {
 
 }  // namespace
 
-HomeFiles::HomeFiles(pid_t pid)
-    : pid_(pid), pidfd_(static_cast<int>(syscall(SYS_pidfd_open, pid, 0))), mounts_(pid) {
-  if (!shares_user_namespace(pid)) pidfd_.reset();  // P executes all
+HomeFiles::HomeFiles(pid_t pid) : pid_(pid), mounts_(pid) {
+  if (!shares_user_namespace(pid)) return;  // P executes all
+  if (auto opened = Pidfd::open(pid)) pidfd_ = *std::move(opened);
 }
 
 bool HomeFiles::executes(HomeHandler handler) {
@@ -114,9 +114,7 @@ const OwnedFd* HomeFiles::regular(int fd) {
   return found != nullptr ? &found->fd : nullptr;
 }
 
-OwnedFd HomeFiles::duplicate(int fd) const {
-  return OwnedFd(static_cast<int>(syscall(SYS_pidfd_getfd, pidfd_.get(), fd, 0)));
-}
+OwnedFd HomeFiles::duplicate(int fd) const { return pidfd_.duplicate(fd); }
 
 OwnedFd HomeFiles::duplicate_of_regular(int fd) {
   auto inspected = inspect(fd);

@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "common/owned_fd.h"
+#include "common/process/pidfd.h"
 #include "remote-syscall/home/files/mount_table.h"
 #include "remote-syscall/table/marshal.h"
 #include "remote-syscall/table/syscall_table.h"
@@ -78,7 +79,7 @@ class HomeFiles {
                                           bool positioned, Bytes& out);
 
   pid_t pid_;
-  OwnedFd pidfd_;
+  Pidfd pidfd_;
   std::map<int, File> files_;
   std::map<int, std::optional<Holders>> holders_;
   MountTable mounts_;

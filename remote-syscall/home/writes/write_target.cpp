@@ -21,6 +21,7 @@
 #include "common/cgroup.h"
 #include "common/process/limits.h"
 #include "common/process/memory/memory_map.h"
+#include "common/process/pidfd.h"
 
 namespace drover {
 namespace {
@@ -166,10 +167,7 @@ bool WriteTargets::open_pipe(WriteTarget& target) {
   return epoll_ctl(lost_readers_.get(), EPOLL_CTL_ADD, target.nonblocking.get(), &once) == 0;
 }
 
-OwnedFd WriteTargets::duplicate_of(int fd) const {
-  const OwnedFd process(static_cast<int>(syscall(SYS_pidfd_open, pid_, 0)));
-  return OwnedFd(static_cast<int>(syscall(SYS_pidfd_getfd, process.get(), fd, 0)));
-}
+OwnedFd WriteTargets::duplicate_of(int fd) const { return duplicate_descriptor(pid_, fd); }
 
 bool WriteTargets::holds_locks() {
   if (!holds_locks_) holds_locks_ = has_locked_descriptor(pid_);
