@@ -89,7 +89,7 @@ std::vector<MoveOrder> Balancer::State::decide(
     return unheard || (job.best && job.watched < settings.settle) ||
            view.placed_by_user(now, job, settings.settle);
   };
-  std::vector<Departure> departures;
+  std::vector<MovableJob> departures;
   for (const JobFigures& job : jobs)
     if (job.settled && !job.never_automatic && !orders.contains(job.pid) && may_move(job))
       if (Place* place = chooser.find(view.place_of(job)))

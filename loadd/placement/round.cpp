@@ -33,7 +33,7 @@ constexpr Demand kAnyJob{1, 0, 0};
 
 class Round {
  public:
-  Round(const PlacementSettings& settings, Chooser& chooser, const std::vector<Departure>& jobs,
+  Round(const PlacementSettings& settings, Chooser& chooser, const std::vector<MovableJob>& jobs,
         UnderWay under_way, std::mt19937_64& random)
       : settings_(settings),
         chooser_(chooser),
@@ -49,7 +49,7 @@ class Round {
 
  private:
   struct Hope {
-    const Departure* job;
+    const MovableJob* job;
     double gain;
   };
 
@@ -57,17 +57,17 @@ class Round {
   std::unordered_map<const Place*, int> fair_shares(std::chrono::duration<double> vectors_age);
   double even_load() const;
   Chooser::Choice cheapest(const Place* but) const;
-  void consider(const Departure& job, int& allowed);
-  const Departure* best_to_leave(const Place& place, double missing) const;
+  void consider(const MovableJob& job, int& allowed);
+  const MovableJob* best_to_leave(const Place& place, double missing) const;
   bool full() const;
-  void move(const Departure& job, Place& target, std::string reason);
+  void move(const MovableJob& job, Place& target, std::string reason);
 
   const PlacementSettings& settings_;
   Chooser& chooser_;
-  const std::vector<Departure>& jobs_;
+  const std::vector<MovableJob>& jobs_;
   UnderWay under_way_;
   std::mt19937_64& random_;
-  std::unordered_set<const Departure*> gone_;
+  std::unordered_set<const MovableJob*> gone_;
 };
 
 bool owner_is_back(const Place& place) {
@@ -81,7 +81,7 @@ bool calls_home_a_lot(const Place& from, const Demand& demand) {
 }
 
 /// By the part of the cost that makes most of the difference.
-std::string reason_to_leave(const Departure& job, const Chooser::Step& step,
+std::string reason_to_leave(const MovableJob& job, const Chooser::Step& step,
                             const CostModel& costs) {
   const Place& from = *step.from;
   const Place& to = *step.to.place;
@@ -104,7 +104,7 @@ std::string reason_to_leave(const Departure& job, const Chooser::Step& step,
 }
 
 void Round::leave_draining() {
-  for (const Departure& job : jobs_) {
+  for (const MovableJob& job : jobs_) {
     if (!job.place->draining || job.place->home) continue;
     if (full()) return;
     const auto best = chooser_.best(job.demand, job.needs, job.place, &random_);
@@ -123,12 +123,12 @@ void Round::relieve_memory() {
     // Memory goes on filling while a job is sent, so a large one leaves earlier; but never from a
     // node that would take it.
     double lead = 0;
-    for (const Departure& job : jobs_)
+    for (const MovableJob& job : jobs_)
       if (job.place == &place && !place.home) lead = std::max(lead, job.demand.memory / 4);
     const double free = place.free_bytes - std::min(lead, kMostLead * wanted);
     if (!is_short_of_memory(free, place.total_bytes, settings_)) continue;
     while (place.free_bytes < wanted && !full()) {
-      const Departure* job = best_to_leave(place, wanted - place.free_bytes);
+      const MovableJob* job = best_to_leave(place, wanted - place.free_bytes);
       if (job == nullptr) break;
       const auto best = chooser_.best(job->demand, job->needs, &place, &random_);
       move(*job, *best->place, place.name + " is short of memory");
@@ -137,9 +137,9 @@ void Round::relieve_memory() {
 }
 
 /// The smallest that is enough, or else the largest.
-const Departure* Round::best_to_leave(const Place& place, double missing) const {
-  const Departure* best = nullptr;
-  for (const Departure& job : jobs_) {
+const MovableJob* Round::best_to_leave(const Place& place, double missing) const {
+  const MovableJob* best = nullptr;
+  for (const MovableJob& job : jobs_) {
     if (job.place != &place || gone_.contains(&job) || job.demand.memory < kLeastRelief) continue;
     if (!chooser_.best(job.demand, job.needs, &place, nullptr)) continue;
     const double memory = job.demand.memory;
@@ -175,7 +175,7 @@ std::vector<Round::Hope> Round::hopes() const {
     if (place.home) home = &place;
   const Chooser::Choice from_home = cheapest(home);
   const Chooser::Choice from_elsewhere = cheapest(nullptr);
-  for (const Departure& job : jobs_) {
+  for (const MovableJob& job : jobs_) {
     if (gone_.contains(&job) || !job.place->believed) continue;
     if (job.place->home && job.demand.threads < settings_.least_cpu) continue;
     if (job.placed_by_user && !owner_is_back(*job.place)) continue;
@@ -201,7 +201,7 @@ std::unordered_map<const Place*, int> Round::fair_shares(
     return place.owner + place.guests - level * place.capacity();
   };
   std::unordered_map<const Place*, double> ours;
-  for (const Departure& job : jobs_) ours[job.place] += job.demand.threads;
+  for (const MovableJob& job : jobs_) ours[job.place] += job.demand.threads;
   std::unordered_map<const Place*, double> too_much;
   double all = 0;
   double own = 0;
@@ -254,7 +254,7 @@ Chooser::Choice Round::cheapest(const Place* but) const {
   return least;
 }
 
-void Round::consider(const Departure& job, int& allowed) {
+void Round::consider(const MovableJob& job, int& allowed) {
   const double here = chooser_.costs().to_keep(*job.place, job.demand);
   const auto best = chooser_.best(job.demand, job.needs, job.place, &random_);
   if (!best) return;
@@ -273,7 +273,7 @@ bool Round::full() const {
          under_way_.bytes > kLinkSeconds * settings_.bandwidth * kMegabyte;
 }
 
-void Round::move(const Departure& job, Place& target, std::string reason) {
+void Round::move(const MovableJob& job, Place& target, std::string reason) {
   const Place& from = *job.place;
   const bool at_once =
       !from.home && (from.draining || owner_is_back(from) ||
@@ -290,7 +290,7 @@ void Round::move(const Departure& job, Place& target, std::string reason) {
 
 std::vector<PlannedMove> plan_moves(const PlacementSettings& settings, Chooser& chooser,
                                     std::chrono::duration<double> vectors_age,
-                                    const std::vector<Departure>& jobs, UnderWay under_way,
+                                    const std::vector<MovableJob>& jobs, UnderWay under_way,
                                     std::mt19937_64& random) {
   Round round(settings, chooser, jobs, under_way, random);
   round.leave_draining();

@@ -12,7 +12,7 @@
 namespace drover {
 
 /// A job that may be moved.
-struct Departure {
+struct MovableJob {
   const JobFigures* job;
   Place* place;  ///< where it is
   Demand demand;
@@ -36,7 +36,7 @@ struct UnderWay {
 /// about to run out lose their best candidate; then those go that gain by it, the most first.
 std::vector<PlannedMove> plan_moves(const PlacementSettings& settings, Chooser& chooser,
                                     std::chrono::duration<double> vectors_age,
-                                    const std::vector<Departure>& jobs, UnderWay under_way,
+                                    const std::vector<MovableJob>& jobs, UnderWay under_way,
                                     std::mt19937_64& random);
 
 /// Of the vectors that are believed.
