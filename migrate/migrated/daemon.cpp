@@ -157,11 +157,11 @@ void Daemon::open_moves() {
   moves_.emplace(context_, jobs_, *remote_places_, *deputies_, *journal_, of_moves);
   returns_.emplace(context_, jobs_, *moves_);
   recalls_.emplace(context_, jobs_, *questions_, *deputies_, *moves_, *returns_);
-  const DeputyReports::Hooks of_reports{
+  const DeputyEvents::Hooks of_events{
       .deputy_gone = [this](const JobPtr& job) { ends_->end_if_over(job); },
       .end_job = [this](const Job& job) { checkpointed_->end_after_loss(job); }};
-  reports_.emplace(context_, jobs_, *journal_, *deputies_, *moves_, *returns_, *recalls_,
-                   of_reports);
+  deputy_events_.emplace(context_, jobs_, *journal_, *deputies_, *moves_, *returns_, *recalls_,
+                         of_events);
 }
 
 /// Takes up what the previous migrated has left: jobs, guests, and trust in their nodes.
@@ -179,7 +179,7 @@ void Daemon::resume() {
 
 void Daemon::resume_job(const JobPtr& job) {
   ends_->resume(job);
-  reports_->resume(job);
+  deputy_events_->resume(job);
   starts_->resume(*job);
   ends_->end_if_over(job);
 }

@@ -17,7 +17,7 @@
 #include "migrate/migrated/lifecycle/job_ends.h"
 #include "migrate/migrated/lifecycle/job_resolver.h"
 #include "migrate/migrated/lifecycle/job_starts.h"
-#include "migrate/migrated/moves/deputy_reports.h"
+#include "migrate/migrated/moves/deputy_events.h"
 #include "migrate/migrated/node/node_membership.h"
 #include "migrate/migrated/node/records.h"
 #include "migrate/migrated/node/settings.h"
@@ -94,7 +94,7 @@ class Daemon {
   std::optional<Moves> moves_;
   std::optional<Returns> returns_;
   std::optional<Recalls> recalls_;
-  std::optional<DeputyReports> reports_;
+  std::optional<DeputyEvents> deputy_events_;
   std::optional<JobStarts> starts_;
   std::optional<JobEnds> ends_;
   std::optional<JobResolver> resolver_;

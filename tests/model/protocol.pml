@@ -1299,7 +1299,7 @@ inline kill_deputy() {
      /* Invariant 4: before the commit, P outlives it. */
      assert(d != dConnected && d != dFrozen && d != dAgree);
      p = pEnded;
-     said = true /* by migrated: Moves::deputy_died */
+     said = true /* by migrated: DeputyEvents::deputy_died */
   :: !exitkill && p != pEnded ->
      p = pRuns; /* a tracee whose tracer has gone runs on */
      one_copy()

@@ -74,7 +74,7 @@ class Moves {
   /// For a job whose state says already what has become of it.
   void finish(const Job& job, Result<local::Migrated> outcome);
 
-  // What deputies tell (deputy_reports.h). False: that is not about a move of ours.
+  // What deputies tell (deputy_events.h). False: that is not about a move of ours.
   void note_progress(const Job& job, const local::MoveProgress& progress);
   bool arrived(Job& job, std::uint64_t epoch, const local::Migrated& figures);
   void came_home(const JobPtr& job, const std::string& reason, const local::Migrated& figures);

@@ -1,4 +1,4 @@
-#include "migrate/migrated/moves/deputy_reports.h"
+#include "migrate/migrated/moves/deputy_events.h"
 
 #include <fmt/format.h>
 #include <sys/wait.h>
@@ -57,9 +57,9 @@ void take_counters(Job& job, const order::Counters& told) {
 
 }  // namespace
 
-DeputyReports::DeputyReports(NodeContext& context, JobRegistry& jobs, Journal& journal,
-                             Deputies& deputies, Moves& moves, Returns& returns, Recalls& recalls,
-                             Hooks hooks)
+DeputyEvents::DeputyEvents(NodeContext& context, JobRegistry& jobs, Journal& journal,
+                           Deputies& deputies, Moves& moves, Returns& returns, Recalls& recalls,
+                           Hooks hooks)
     : context_(context),
       jobs_(jobs),
       journal_(journal),
@@ -71,11 +71,11 @@ DeputyReports::DeputyReports(NodeContext& context, JobRegistry& jobs, Journal& j
   const auto overdue = [this](const std::string& id, std::chrono::seconds silence) {
     if (const JobPtr job = jobs_.find(id)) handle_stuck_deputy(*job, deputies_, silence);
   };
-  deputies.report_to({std::bind_front(&DeputyReports::deputy_says, this),
-                      std::bind_front(&DeputyReports::deputy_gone, this), overdue});
+  deputies.report_to({std::bind_front(&DeputyEvents::deputy_says, this),
+                      std::bind_front(&DeputyEvents::deputy_gone, this), overdue});
 }
 
-void DeputyReports::resume(const JobPtr& job) {
+void DeputyEvents::resume(const JobPtr& job) {
   if (job->goes_back) returns_.go_back_later(job, "it was forced home");
   if (const Status found = deputies_.find_again(*job); found) return;
   job->settle_counters();
@@ -93,7 +93,7 @@ void DeputyReports::resume(const JobPtr& job) {
   });
 }
 
-void DeputyReports::deputy_says(const std::string& id, const order::DeputyEvent& event) {
+void DeputyEvents::deputy_says(const std::string& id, const order::DeputyEvent& event) {
   const JobPtr job = jobs_.find(id);
   if (!job) return;
   if (std::exchange(job->deputy_killed_at, std::nullopt))
@@ -140,7 +140,7 @@ void DeputyReports::deputy_says(const std::string& id, const order::DeputyEvent&
   }
 }
 
-void DeputyReports::moved(const JobPtr& job, const order::MoveEnded& event) {
+void DeputyEvents::moved(const JobPtr& job, const order::MoveEnded& event) {
   if (!valid_name(event.to()))
     return log_warn("{}: its deputy reported an invalid node name", describe(*job));
   const bool to_home = event.to() == kHomeTarget || event.to() == context_.settings.node;
@@ -189,7 +189,7 @@ void DeputyReports::moved(const JobPtr& job, const order::MoveEnded& event) {
   moves_.came_home(job, event.reason(), done);
 }
 
-void DeputyReports::not_moved(const JobPtr& job, const order::MoveEnded& event) {
+void DeputyEvents::not_moved(const JobPtr& job, const order::MoveEnded& event) {
   const bool too_long = event.error().size() > kMostWordsOfText;
   Error why = refusal(too_long ? "error message from its deputy is too long" : event.error());
   if (event.needed_bytes() > 0) why.kind = ErrorKind::kNodeRefused;
@@ -207,7 +207,7 @@ void DeputyReports::not_moved(const JobPtr& job, const order::MoveEnded& event) 
 }
 
 /// What the deputy has said before, to whom ever, is in this.
-void DeputyReports::standing(const JobPtr& job, const order::Standing& standing) {
+void DeputyEvents::standing(const JobPtr& job, const order::Standing& standing) {
   if (!valid_name(standing.where()))
     return log_warn("job {}: its deputy reported an invalid node name", job->pid);
   job->where = standing.where();
@@ -226,7 +226,7 @@ void DeputyReports::standing(const JobPtr& job, const order::Standing& standing)
   recalls_.distrust_place_of(job);
 }
 
-void DeputyReports::fell_silent(const JobPtr& job, const order::Silence& silence) {
+void DeputyEvents::fell_silent(const JobPtr& job, const order::Silence& silence) {
   job->silent = silence.silent();
   job->held_until = end_of_lease(silence.lease_left_ms());
   if (job->silent) return log_warn("{}: {}", describe(*job), why_held(*job));
@@ -234,8 +234,8 @@ void DeputyReports::fell_silent(const JobPtr& job, const order::Silence& silence
   recalls_.bring_home();
 }
 
-void DeputyReports::deputy_gone(const std::string& id, std::optional<int> wait_status,
-                                JobStderr job_stderr) {
+void DeputyEvents::deputy_gone(const std::string& id, std::optional<int> wait_status,
+                               JobStderr job_stderr) {
   const JobPtr job = jobs_.find(id);
   if (!job) return moves_.begin_deferred(id);
   const bool was_stuck = std::exchange(job->deputy_killed_at, std::nullopt).has_value();
@@ -266,8 +266,8 @@ void DeputyReports::deputy_gone(const std::string& id, std::optional<int> wait_s
 }
 
 /// It has ended though its process was away or on the way.
-void DeputyReports::deputy_died(const JobPtr& job, const std::string& how,
-                                const JobStderr& job_stderr) {
+void DeputyEvents::deputy_died(const JobPtr& job, const std::string& how,
+                               const JobStderr& job_stderr) {
   if (is_alive(*job)) {
     at_home(job);
     log_error("{}: its deputy died ({}); the process continues at home", describe(*job), how);
@@ -285,7 +285,7 @@ void DeputyReports::deputy_died(const JobPtr& job, const std::string& how,
 }
 
 /// Nobody was there to hear how it ended: the process tells.
-void DeputyReports::deputy_was_missed(const JobPtr& job) {
+void DeputyEvents::deputy_was_missed(const JobPtr& job) {
   if (is_alive(*job)) {
     if (job->state != JobState::kLeaving) ++job->moves;
     log_info("job {}: is at home; its deputy exited while migrated was not running", job->pid);
@@ -299,14 +299,14 @@ void DeputyReports::deputy_was_missed(const JobPtr& job) {
   hooks_.deputy_gone(job);
 }
 
-void DeputyReports::at_home(const JobPtr& job) {
+void DeputyEvents::at_home(const JobPtr& job) {
   change_job_state(*job, JobState::kHome);
   job->where = context_.settings.node;
   job->moves_before = job->moves;
   jobs_.changed(*job);
 }
 
-void DeputyReports::note_loss(Job& job) const {
+void DeputyEvents::note_loss(Job& job) const {
   note_lost_process(jobs_, job);
   if (job.options.on_loss == OnLoss::kRestart) hooks_.end_job(job);
 }

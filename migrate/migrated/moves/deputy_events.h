@@ -13,7 +13,7 @@
 
 namespace drover {
 
-class DeputyReports {
+class DeputyEvents {
  public:
   struct Hooks {
     /// What waited for that may be done.
@@ -22,8 +22,8 @@ class DeputyReports {
     std::function<void(const Job&)> end_job;
   };
 
-  DeputyReports(NodeContext& context, JobRegistry& jobs, Journal& journal, Deputies& deputies,
-                Moves& moves, Returns& returns, Recalls& recalls, Hooks hooks);
+  DeputyEvents(NodeContext& context, JobRegistry& jobs, Journal& journal, Deputies& deputies,
+               Moves& moves, Returns& returns, Recalls& recalls, Hooks hooks);
 
   /// Takes up a job of the life before: finds its deputy, which says how things stand, or what
   /// has become of its process.
