@@ -8,6 +8,7 @@
 #include "common/process/tracing/changed_threads.h"
 #include "common/process/tracing/thaw.h"
 #include "common/process/tracing/tracer.h"
+#include "common/signal_set.h"
 
 namespace drover {
 namespace {
@@ -16,13 +17,7 @@ namespace {
 constexpr std::chrono::seconds kLastWordsPatience{30};
 constexpr std::chrono::milliseconds kTermCheckPeriod{500};
 
-const sigset_t kChildSignal = [] {
-  sigset_t set;
-  sigemptyset(&set);
-  sigaddset(&set, SIGCHLD);
-  sigaddset(&set, CpuAlarm::signal());
-  return set;
-}();
+const sigset_t kChildSignal = signal_set({SIGCHLD, CpuAlarm::signal()});
 
 }  // namespace
 

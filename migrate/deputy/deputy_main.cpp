@@ -7,10 +7,12 @@
 
 #include "common/fault.h"
 #include "common/log.h"
+#include "common/version.h"
 #include "migrate/deputy/deputy.h"
 #include "migrate/warm_up.h"
 
 int main(int argc, char** argv) {
+  if (drover::answer_version("deputy", argc, argv)) return 0;
   if (argc > 1 && std::string_view(argv[1]) == "--list-fault-points") {
     for (const auto point : drover::kFaultPoints) std::cout << point << '\n';
     return 0;

@@ -1,9 +1,9 @@
 #include "migrate/deputy/link/reports.h"
 
-#include <sys/syscall.h>
 #include <unistd.h>
 
 #include "common/clock.h"
+#include "common/process/pidfd.h"
 
 namespace drover {
 
@@ -96,8 +96,7 @@ void DeputyReports::ended(int wait_status, const std::string& message) {
 }
 
 void DeputyReports::tell_user(const std::string& text) const {
-  const OwnedFd pidfd(static_cast<int>(syscall(SYS_pidfd_open, pid_, 0)));
-  const OwnedFd err(static_cast<int>(syscall(SYS_pidfd_getfd, pidfd.get(), STDERR_FILENO, 0)));
+  const OwnedFd err = duplicate_descriptor(pid_, STDERR_FILENO);
   if (!err) return;
   const std::string line = "drover: " + std::to_string(pid_) + ": " + text + "\n";
   pollfd takes{err.get(), POLLOUT, 0};
