@@ -52,10 +52,14 @@ void add_perf_record(std::span<const char> record, ProcessEvents::Batch& batch) 
     const Kind kind = header.type == PERF_RECORD_FORK ? Kind::kFork : Kind::kExit;
     if (task.pid > 0 && task.pid == task.tid)
       batch.events.push_back({kind, task.pid, task.ppid, when});
-  } else if (header.type == PERF_RECORD_COMM && (header.misc & PERF_RECORD_MISC_COMM_EXEC) != 0) {
+  } else if (header.type == PERF_RECORD_COMM) {
     const auto comm = perf_field<PerfCommRecord>(record);
     std::string name(comm.name.begin(), std::ranges::find(comm.name, '\0'));
-    if (comm.pid > 0) batch.events.push_back({Kind::kExec, comm.pid, 0, when, std::move(name)});
+    if (comm.pid <= 0) return;
+    if ((header.misc & PERF_RECORD_MISC_COMM_EXEC) == 0)
+      batch.names.emplace_back(comm.pid, std::move(name));
+    else
+      batch.events.push_back({Kind::kExec, comm.pid, 0, when, std::move(name)});
   }
 }
 

@@ -52,8 +52,9 @@ class ProcessEvents {
   void wake(bool on);
 
   struct Batch {
-    std::vector<ProcessEvent> events;  ///< of this pid namespace, in their order
-    bool lost = false;                 ///< a ring was full
+    std::vector<ProcessEvent> events;                    ///< of this pid namespace, in their order
+    bool lost = false;                                   ///< a ring was full
+    std::vector<std::pair<pid_t, std::string>> names{};  ///< that processes gave to their threads
   };
   /// What has happened since the last time. Makes no system call.
   Batch take();

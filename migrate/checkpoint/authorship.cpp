@@ -6,6 +6,7 @@
 #include <algorithm>
 
 #include "common/clock.h"
+#include "migrate/checkpoint/closed_files.h"
 #include "migrate/checkpoint/paths.h"
 
 namespace drover::checkpoint {
@@ -28,8 +29,7 @@ Authorship::Authorship(const Manifest& manifest, const Changes& changes, std::in
                                     : INT64_MAX) {}
 
 Author Authorship::of(const FileHistory& file) const {
-  const bool was_open = file.then != nullptr && file.then->written();
-  if (file.logged.by_job || was_open)
+  if (file.logged.by_job || file.was_open())
     return is_changed_by_others(file) ? Author::kBoth : Author::kJob;
   // A write through a mapping is logged only when that ends.
   const bool may_be_mapped = !changes_.is_complete && file.then != nullptr && file.then->closed() &&
@@ -37,7 +37,8 @@ Author Authorship::of(const FileHistory& file) const {
                              in_ns(file.now.st_ctim) <= ended_ns_;
   if (!file.is_in_jobs_directory)
     return may_be_mapped || may_be_unlogged(file) ? guess(file) : Author::kOthers;
-  if (!is_changed_by_others(file)) return Author::kJob;
+  if (!is_changed_by_others(file))
+    return file.then == nullptr && may_have_arrived(file) ? Author::kUnknown : Author::kJob;
   return file.then != nullptr ? Author::kBoth : Author::kOthers;
 }
 
@@ -53,7 +54,7 @@ bool Authorship::may_be_unlogged(const FileHistory& file) const {
   if (!file.exists && ::stat(directory.c_str(), &dated) < 0) return false;
   return latest_ns(dated.st_ctim) >=
              (is_watched(directory) ? changes_.until_ns : manifest_.taken_ns()) &&
-         (!file.exists || in_ns(dated.st_ctim) <= ended_ns_);
+         (!file.exists || file.was_open() || in_ns(dated.st_ctim) <= ended_ns_);
 }
 
 // Of another machine we cannot tell when it crashed.
@@ -62,19 +63,29 @@ bool Authorship::is_log_broken() const {
          (!changes_.is_complete && !has_rebooted_ && changes_.host == own_host_name());
 }
 
-// Who starts a job shares its streams, and reports its end there. A copy of a file has a new ctime,
-// and a program can set any mtime.
+// Who starts a job shares its standard error, and reports its end there; who restarts it may repeat
+// a redirection that empties the file. A copy of a file has a new ctime, and a program can set any
+// mtime.
 bool Authorship::is_changed_by_others(const FileHistory& file) const {
   if (file.then != nullptr && file.then->shared()) return true;
-  bool is_error_log = false;
   for (const StreamUse& use : manifest_.streams()) {
     if (use.stream() == STDIN_FILENO || use.path() != file.path) continue;
-    if ((use.flags() & O_APPEND) == 0) return false;
-    is_error_log = is_error_log || use.stream() == STDERR_FILENO;
+    const bool is_for_job_alone =
+        (use.flags() & O_APPEND) == 0 || is_checkpoint_entry(parent_path(file.path));
+    if (is_for_job_alone && (use.stream() == STDERR_FILENO || file.now.st_size == 0)) return false;
   }
-  return file.logged.by_others ||
-         (file.exists && !S_ISDIR(file.now.st_mode) && !is_error_log &&
-          std::min(in_ns(file.now.st_mtim), in_ns(file.now.st_ctim)) > ended_ns_);
+  if (file.logged.by_others) return true;
+  if (!file.exists || S_ISDIR(file.now.st_mode)) return false;
+  return std::min(in_ns(file.now.st_mtim), in_ns(file.now.st_ctim)) > ended_ns_ ||
+         ((file.then != nullptr || file.logged.by_job) && may_have_arrived(file));
+}
+
+// After the job's end, with an old mtime, as by mv(1) or cp -p. The ctime says nothing if the
+// checkpoints have been copied too, or if a restart that failed has put the file back.
+bool Authorship::may_have_arrived(const FileHistory& file) const {
+  return file.exists && in_ns(file.now.st_ctim) > ended_ns_ &&
+         birth_ns(manifest_.directory()) <= ended_ns_ &&
+         (file.then == nullptr || file.then->modified_ns() != in_ns(file.now.st_mtim));
 }
 
 // In the moments before a crash it was the job, if the file is its own, or nobody else has been at

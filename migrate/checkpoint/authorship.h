@@ -27,6 +27,8 @@ struct FileHistory {
   struct stat now {};
   PathChanges logged{};
   bool is_in_jobs_directory = false;  ///< one that the job has made, renamed or removed since
+
+  bool was_open() const { return then != nullptr && then->written(); }  ///< for writing
 };
 
 /// When this machine, or container, last started, by the wall clock.
@@ -47,6 +49,7 @@ class Authorship {
 
  private:
   bool is_changed_by_others(const FileHistory& file) const;
+  bool may_have_arrived(const FileHistory& file) const;
   Author guess(const FileHistory& file) const;
   bool is_watched(const std::string& directory) const;
 

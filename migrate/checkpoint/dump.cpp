@@ -262,6 +262,7 @@ Status Dump::commit() {
   // Its ancestors and children would look like others then.
   if (!shared.empty() && is_dying(order_.pid())) return process_gone("the job has exited");
   DROVER_CHECK(files_.finish(shared, manifest_));
+  note_awaited_input(order_.pid(), manifest_);
   note_warnings();
   DROVER_TRY(const std::uint64_t bytes, store_.commit_draft(manifest_));
   report_.set_bytes(bytes);
@@ -271,8 +272,10 @@ Status Dump::commit() {
 
 void Dump::note_warnings() {
   std::vector<std::string> warnings;
-  if (has_read_input(manifest_))
+  if (has_read(manifest_, STDIN_FILENO))
     warnings.emplace_back("it cannot keep the job's standard input, a pipe or socket");
+  if (has_read(manifest_, kNoStream))
+    warnings.emplace_back("it cannot tell whether a pipe from outside the job has been used");
   if (std::string missed = files_.warning(); !missed.empty()) warnings.push_back(std::move(missed));
   const std::set<std::string> unwatched = logs_.read_from(manifest_.change_log()).unwatched;
   if (!watched_)

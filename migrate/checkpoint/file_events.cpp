@@ -11,6 +11,7 @@
 #include <algorithm>
 #include <array>
 #include <deque>
+#include <thread>
 
 #include "migrate/checkpoint/capabilities.h"
 #include "migrate/checkpoint/paths.h"
@@ -65,6 +66,17 @@ bool mark_file_system(const OwnedFd& group, std::uint64_t events, const OwnedFd&
                          nullptr) == 0;
 }
 
+/// Ready when the file system has answered. A future of std::async could not be abandoned.
+std::future<void> probe_mount(const std::string& path) {
+  std::packaged_task<void()> probe([path] {
+    struct statfs system {};
+    ::fstatfs(open_watched(path).get(), &system);
+  });
+  std::future<void> answered = probe.get_future();
+  std::thread(std::move(probe)).detach();
+  return answered;
+}
+
 std::string path_of_open(const OwnedFd& file) {
   return link_target("/proc/self/fd/" + std::to_string(file.get()));
 }
@@ -107,7 +119,7 @@ Result<FileEvents> FileEvents::open() {
   events.writes_ = open_fanotify(0);
   if (!events.writes_) return errno_error("fanotify_init");
   events.mount_table_.reset(::open(kOwnMounts, O_RDONLY | O_CLOEXEC));
-  events.watch_mounts();
+  events.probe_mounts();
   return events;
 }
 
@@ -146,7 +158,12 @@ void FileEvents::watch_around(const std::string& path) {
 
 // Writes are read first and given last, so that none comes before the creation of its file.
 FileEvents::Batch FileEvents::take() {
-  if (pollfd changed{mount_table_.get(), POLLPRI, 0}; ::poll(&changed, 1, 0) > 0) watch_mounts();
+  if (pollfd changed{mount_table_.get(), POLLPRI, 0}; ::poll(&changed, 1, 0) > 0) probe_mounts();
+  std::erase_if(probes_, [this](const auto& probe) {
+    if (probe.second.wait_for(std::chrono::seconds(0)) != std::future_status::ready) return false;
+    watch_mount(probe.first);
+    return true;
+  });
   found_.clear();
   readable_.clear();
   Batch batch;
@@ -164,16 +181,20 @@ FileEvents::Batch FileEvents::take() {
 }
 
 // Another user's FUSE server could hold us for ever.
-void FileEvents::watch_mounts() {
+void FileEvents::probe_mounts() {
   FILE* const table = ::setmntent(kOwnMounts, "re");
   if (table == nullptr) return;
+  std::vector<const std::future<void>*> started;
   while (const mntent* const mount = ::getmntent(table)) {
     const std::string_view type = mount->mnt_type;
     if (::hasmntopt(mount, MNTOPT_RW) != nullptr && !type.starts_with("fuse") &&
-        std::ranges::find(kUnwatchedTypes, type) == kUnwatchedTypes.end())
-      watch_mount(mount->mnt_dir);
+        std::ranges::find(kUnwatchedTypes, type) == kUnwatchedTypes.end() &&
+        !probes_.contains(mount->mnt_dir))
+      started.push_back(&(probes_[mount->mnt_dir] = probe_mount(mount->mnt_dir)));
   }
   ::endmntent(table);
+  const auto deadline = std::chrono::steady_clock::now() + kMountPatience;
+  for (const auto* const probe : started) probe->wait_until(deadline);
 }
 
 void FileEvents::watch_mount(const std::string& path) {

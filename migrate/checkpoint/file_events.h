@@ -13,6 +13,7 @@
 #include <sys/types.h>
 
 #include <cstddef>
+#include <future>
 #include <map>
 #include <set>
 #include <string>
@@ -50,11 +51,13 @@ class FileEvents {
   /// Entries that are looked at in one search for directories to mark.
   static constexpr std::size_t kMostSearched = 20'000;
   static constexpr std::size_t kMostDirectories = 200'000;
+  /// A mount that takes longer to answer, as when its server is down, is watched once it does.
+  static constexpr std::chrono::milliseconds kMountPatience{200};
 
  private:
   FileEvents() = default;
 
-  void watch_mounts();
+  void probe_mounts();
   void watch_mount(const std::string& path);
   void watch_tree(const std::string& top, dev_t device, std::size_t& left);
   void add_write(const fanotify_event_metadata& event, Batch& batch);
@@ -64,6 +67,7 @@ class FileEvents {
   bool may_name(const std::string& directory);
 
   using DirectoryId = std::pair<dev_t, std::string>;  // with its handle
+  std::map<std::string, std::future<void>> probes_;   // of mounts that are yet to be watched
   OwnedFd mount_table_;
   OwnedFd whole_;   // the group for file systems that are watched as a whole
   OwnedFd writes_;  // and for writes to the others

@@ -18,6 +18,7 @@
 #include "migrate/checkpoint/file_events.h"
 #include "migrate/process_events.h"
 #include "migrate/process_tree.h"
+#include "remote-syscall/home/writes/background_writer.h"
 
 namespace drover::checkpoint {
 namespace {
@@ -63,6 +64,7 @@ class FileWatcher {
  private:
   void greet(LocalSocket client);
   bool serve(LocalSocket& client);
+  std::list<WatchedJob>::iterator find_job(const WatchRequest& request);
   Status begin_log(const WatchRequest& request, std::vector<OwnedFd> fds);
   void watch_pipe(WatchedJob& job, const OwnedFd& pipe);
   void catch_up();
@@ -70,6 +72,7 @@ class FileWatcher {
   bool follow_processes();
   void add_event(const FileEvent& event);
   void add_pipe_events();
+  void add_if_deputy(pid_t pid, const std::string& thread_name);
   void add_tree(pid_t root, WatchedJob* job);
   void add_process(pid_t pid, WatchedJob* job);
   void forget_process(pid_t pid);
@@ -82,6 +85,9 @@ class FileWatcher {
   std::list<WatchedJob> jobs_;
   // Null for migrated and its programs, whose messages on a job's stderr are nobody's changes.
   std::unordered_map<pid_t, WatchedJob*> owners_;
+  // With the first process of their job. A process makes the first writes to each file itself, so
+  // its own log needs nothing of its deputy.
+  std::unordered_map<pid_t, pid_t> deputies_;
   std::set<pid_t> exiting_;
   std::int64_t until_ns_ = 0;
 };
@@ -118,8 +124,15 @@ bool FileWatcher::serve(LocalSocket& client) {
   // One that has given up waiting has let the job run on.
   if (pollfd gone{client.fd(), 0, 0}; !request || ::poll(&gone, 1, 0) > 0) return false;
   catch_up();
-  const Status done = packet->fds.empty() ? Status{} : begin_log(*request, std::move(packet->fds));
+  Status done = find_job(*request) != jobs_.end() ? Status{} : refusal("the job is not watched");
+  if (!packet->fds.empty()) done = begin_log(*request, std::move(packet->fds));
   return send_watch_answer(client, done).ok();
+}
+
+std::list<WatchedJob>::iterator FileWatcher::find_job(const WatchRequest& request) {
+  return std::ranges::find_if(jobs_, [&](const WatchedJob& one) {
+    return one.request.pid() == request.pid() && one.request.start_ticks() == request.start_ticks();
+  });
 }
 
 // The job stands still, or has not begun.
@@ -130,9 +143,7 @@ Status FileWatcher::begin_log(const WatchRequest& request, std::vector<OwnedFd> 
   for (const std::string& directory : first.directories())
     if (!files_.watch_directory(directory)) log->next().add_unwatched(directory);
   if (!owners_.contains(request.migrated_pid())) add_process(request.migrated_pid(), nullptr);
-  auto job = std::ranges::find_if(jobs_, [&](const WatchedJob& one) {
-    return one.request.pid() == request.pid() && one.request.start_ticks() == request.start_ticks();
-  });
+  auto job = find_job(request);
   if (job == jobs_.end()) {
     job = jobs_.insert(job, {request});
     add_tree(request.pid(), &*job);
@@ -204,6 +215,7 @@ bool FileWatcher::follow_processes() {
     if (const auto parent = owners_.find(event.parent); parent != owners_.end())
       add_process(event.pid, parent->second);
   }
+  for (const auto& [pid, name] : batch.names) add_if_deputy(pid, name);
   if (!batch.lost) return true;
   for (const auto& [pid, job] : owners_)
     if (has_exited_wholly(pid)) exiting_.insert(pid);
@@ -215,11 +227,12 @@ void FileWatcher::add_event(const FileEvent& event) {
   const auto found = owners_.find(event.pid);
   const WatchedJob* const owner = found == owners_.end() ? nullptr : found->second;
   if (event.pid == ::getpid() || (found != owners_.end() && owner == nullptr)) return;
-  if (owner != nullptr) owner->log->add_own(event.path, event.kind);
+  const pid_t served = deputies_.contains(event.pid) ? deputies_.at(event.pid) : 0;
+  if (owner != nullptr && served == 0) owner->log->add_own(event.path, event.kind);
   if (event.kind == Change::TOUCHED) return;
   const PathHashes hashes = hashes_upwards(event.path);
   for (const WatchedJob& job : jobs_)
-    if (&job != owner && event.pid != job.request.mosrun_pid())
+    if (&job != owner && served != job.request.pid() && event.pid != job.request.mosrun_pid())
       job.log->add_others(event.path, hashes);
 }
 
@@ -229,6 +242,22 @@ void FileWatcher::add_pipe_events() {
       if ((event.mask & IN_ACCESS) != 0)
         if (const auto pipe = job.unused_pipes.extract(event.wd))
           job.log->next().add_used_pipes(pipe.mapped());
+}
+
+// A deputy may still write when its process has been killed, so the log waits for it. Anybody can
+// take such a name: it waits only for the real tracer.
+void FileWatcher::add_if_deputy(pid_t pid, const std::string& thread_name) {
+  const auto job_of = [this](pid_t one) { return owners_.contains(one) ? owners_[one] : nullptr; };
+  if (!thread_name.starts_with(BackgroundWriter::kNamePrefix) || job_of(pid) != nullptr) return;
+  forget_process(pid);
+  const pid_t served = std::atoi(&thread_name[BackgroundWriter::kNamePrefix.size()]);
+  WatchedJob* const job = job_of(served);
+  if (job == nullptr) return;
+  if (const auto process = read_process(served); process && process->tracer == pid)
+    add_process(pid, job);
+  else
+    exiting_.insert(pid);
+  deputies_[pid] = job->request.pid();
 }
 
 void FileWatcher::add_tree(pid_t root, WatchedJob* job) {
@@ -248,6 +277,7 @@ void FileWatcher::add_process(pid_t pid, WatchedJob* job) {
 
 void FileWatcher::forget_process(pid_t pid) {
   exiting_.erase(pid);
+  deputies_.erase(pid);
   if (const auto known = owners_.extract(pid); known && known.mapped() != nullptr)
     --known.mapped()->processes;
 }

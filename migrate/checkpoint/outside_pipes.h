@@ -12,12 +12,17 @@
 
 namespace drover::checkpoint {
 
-/// At a checkpoint: notes in `survey` whether standard input has been read. kUnmovable if another
-/// such descriptor has been used. `changes`: since `earlier`.
+/// At a checkpoint: notes in `survey` which of them may have been read. kUnmovable if one beside
+/// the streams is known to be in use. `changes`: since `earlier`.
 Status note_pipe_use(Survey& survey, const Manifest& earlier, const Changes& changes);
+/// An empty standard input counts as having data if its writer is no ancestor of the job: it is
+/// then the command before it in a pipeline, and not sshd or cron.
+void note_awaited_input(pid_t root, Manifest& manifest);
 
-/// Whether the job had read from such a standard input before the checkpoint.
-bool has_read_input(const Manifest& manifest);
+/// Whether such a `stream`, or one of kNoStream, may have been read before the checkpoint.
+bool has_read(const Manifest& manifest, std::uint32_t stream);
+/// At a restart: whether we have only /dev/null for a standard input that had not ended.
+bool lacks_input(const Manifest& manifest);
 
 /// At a restart, in words. `has_same_input`: it is by the mosrun that still has the job's streams,
 /// and has watched them itself.

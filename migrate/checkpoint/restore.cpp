@@ -17,6 +17,7 @@
 #include "migrate/checkpoint/images.h"
 #include "migrate/checkpoint/job_init.h"
 #include "migrate/checkpoint/namespaces.h"
+#include "migrate/checkpoint/outside_pipes.h"
 #include "migrate/checkpoint/restart_check.h"
 #include "migrate/checkpoint/restart_note.h"
 #include "migrate/checkpoint/store.h"
@@ -92,12 +93,23 @@ Status roll_back(const restart::Order& order, const Checkpoint& checkpoint,
                   keeps_something(checked.files) ? "; what it wrote since is in " + kept : ""));
   for (const std::string& note : checked.notes)
     write_restart_note(order.directory(), checkpoint.manifest, note);
+  // Only from here on is a job that had finished unfinished again.
+  const std::string lock = order.directory() + kCheckpointLock;
+  if (order.force() && ::truncate(lock.c_str(), 0) < 0) return errno_error(lock);
   DROVER_CHECK(roll_back_files(checkpoint, checked.files, kept));
   for (const StreamUse& use : streams)
     if (!use.path().empty() &&
         ::lseek(static_cast<int>(use.stream()), static_cast<off_t>(use.position()), SEEK_SET) < 0)
       return errno_error(use.path());
   return {};
+}
+
+/// The job is not to take /dev/null for the end of its input.
+Status make_input_fail(const restart::Order& order, const Manifest& manifest) {
+  write_restart_note(order.directory(), manifest,
+                     "the job's standard input was a pipe, and can no longer be read");
+  DROVER_TRY(const NamedFile null, NamedFile::open("/dev/null", O_WRONLY));
+  return ::dup2(null.fd.get(), STDIN_FILENO) < 0 ? errno_error("dup2") : Status{};
 }
 
 }  // namespace
@@ -115,6 +127,7 @@ Status restore_job(const restart::Order& order, LocalSocket& mosrun) {
   DROVER_TRY(const pid_t free_pid, adapt_images(checkpoint, streams, programs, images));
   DROVER_CHECK(make_namespaces({manifest.monotonic_ns(), manifest.boottime_ns()}));
   DROVER_CHECK(roll_back(order, checkpoint, checked, streams));
+  if (lacks_input(manifest) && !order.force()) DROVER_CHECK(make_input_fail(order, manifest));
   return run_job_init({order.criu(), images, free_pid, checked.files.next_log}, checkpoint,
                       std::move(store), mosrun);
 }

@@ -179,9 +179,11 @@ void RollbackPlanner::plan_changed_by_others(const FileHistory& file, Likeness l
       return add_step(Action::kCreate, file);
     return object(file, " is gone, and the checkpoint has no copy");
   }
-  if (then.closed()) return leave(file);
+  const bool has_lost_work =
+      then.own() && then.kind() != JobFile::OTHER && likeness != Likeness::kExtended;
+  if (then.closed() && !has_lost_work) return leave(file);
   if (then.installed() && !then.copy().empty()) return plan_.upgraded.push_back(&then);
-  if (is_missing && then.kind() != JobFile::DIRECTORY && can_be_created(then))
+  if (is_missing && (then.kind() != JobFile::DIRECTORY || then.closed()) && can_be_created(then))
     return add_step(Action::kCreate, file);
   object(file, is_missing ? " is gone" : " has changed since the checkpoint");
 }

@@ -1,6 +1,6 @@
 // What a restart has to do to the job's files, and what stands in its way. What the job has changed
 // since the checkpoint is undone. What others have changed stays, and is in the way only if the job
-// has the file open, or has changed it too.
+// has the file open, or has changed it too. Files of the job that they have removed are recreated.
 #pragma once
 
 #include <cstdint>

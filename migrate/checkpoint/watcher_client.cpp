@@ -110,7 +110,7 @@ Status WatcherClient::ask(std::span<const int> fds) {
   if (!socket_) return socket_.error();
   Status done = socket_->send(encode_message(request_), fds);
   if (done) done = await_watch_answer(*socket_);
-  if (!done) socket_ = done.error();
+  if (!done && done.error().kind != ErrorKind::kRefused) socket_ = done.error();
   return done;
 }
 

@@ -11,13 +11,13 @@
 
 namespace drover::checkpoint {
 
-/// Once something has failed, every call gives that error.
+/// Once the connection has failed, every call gives that error.
 class WatcherClient {
  public:
   /// As root, and without threads: starts the watcher if none runs.
   explicit WatcherClient(const Order& order);
 
-  /// When this returns, the job's log has all that has happened.
+  /// When this returns, the job's log has all that has happened. An error if it is not watched.
   Status catch_up() { return ask({}); }
   /// From now on the job's changes go into that log. `pipes`: those from outside, for a new job.
   Status use_log(const ChangeLogs& logs, std::uint64_t number, std::span<const OwnedFd> pipes = {});

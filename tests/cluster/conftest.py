@@ -1,8 +1,11 @@
 """Fixtures of the cluster tests."""
 
+from collections.abc import Callable
+
 import pytest
 
 from fault_cases import FaultLab
+from kept_commands import Desk
 from lab import Lab, lab_names, PREFIX, run_moslab
 
 
@@ -41,6 +44,18 @@ def module_lab():
     labs = []
     yield _factory(labs)
     _take_down(labs)
+
+
+@pytest.fixture(scope="module")
+def nodes(module_lab: Callable[..., Lab]) -> Lab:
+    return module_lab(2)
+
+
+@pytest.fixture
+def desk(nodes: Lab, request: pytest.FixtureRequest) -> Desk:
+    """A new directory in the lab that all tests of a file share."""
+    request.node.labs = [nodes]
+    return Desk(nodes)
 
 
 @pytest.fixture

@@ -108,7 +108,8 @@ Result<Claim> claim_directory(JobRequest& job, Purpose purpose) {
   if (const auto exit_status = noted_exit_status(claim.lock)) {
     const bool is_forced = purpose == Purpose::kRestart && job.forces_restart;
     if (has_checkpoints && !is_forced) return has_finished_error(directory, *exit_status, purpose);
-    if (::ftruncate(claim.lock.get(), 0) < 0) return errno_error(directory + kCheckpointLock);
+    if (!is_forced && ::ftruncate(claim.lock.get(), 0) < 0)
+      return errno_error(directory + kCheckpointLock);
   }
   if (purpose == Purpose::kStart && has_checkpoints)
     return refusal(directory + " has checkpoints: restart their job with -R, or remove them");

@@ -2,6 +2,7 @@
 
 #include <fcntl.h>
 #include <poll.h>
+#include <sys/prctl.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -63,7 +64,10 @@ bool BackgroundWriter::start() {
   if (queue_) return true;
   auto queue = std::make_shared<Queue>();
   try {
-    thread_ = std::thread([queue] { queue->run(); });
+    thread_ = std::thread([queue, name = name_] {
+      prctl(PR_SET_NAME, name.c_str(), 0, 0, 0);
+      queue->run();
+    });
   } catch (const std::system_error&) {
     return false;
   }

@@ -24,7 +24,11 @@ class BackgroundWriter {
     Bytes data;
   };
 
-  BackgroundWriter() = default;
+  /// With the pid of the process, the thread's name. It tells the file watcher whose writes these
+  /// are (migrate/checkpoint/file_watcher.h), even if both have exited by the time it looks.
+  static constexpr std::string_view kNamePrefix = "drover:";
+
+  explicit BackgroundWriter(pid_t pid) : name_(std::string(kNamePrefix) + std::to_string(pid)) {}
   BackgroundWriter(const BackgroundWriter&) = delete;
   BackgroundWriter& operator=(const BackgroundWriter&) = delete;
   ~BackgroundWriter() { stop(); }
@@ -48,6 +52,7 @@ class BackgroundWriter {
  private:
   class Queue;
 
+  std::string name_;
   std::shared_ptr<Queue> queue_;  // the thread may outlive this
   std::thread thread_;
 };

@@ -23,7 +23,7 @@ class CollectedWrites {
   using TellUser = std::function<void(const std::string&)>;
 
   /// Of a process that we trace.
-  explicit CollectedWrites(pid_t pid) : targets_(pid) {}
+  explicit CollectedWrites(pid_t pid) : targets_(pid), writer_(pid) {}
   void tell_user_by(TellUser tell) { tell_user_ = std::move(tell); }
   /// Why the process fails. Only the first reason is told.
   void tell_user(const std::string& text);

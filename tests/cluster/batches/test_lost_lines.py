@@ -2,26 +2,18 @@
 
 import json
 import subprocess
-from collections.abc import Callable
 
 import pytest
 
 from kept_commands import COUNTED, Desk
-from lab import Lab, wait_until
+from lab import wait_until
 
 RUN = "mosrun -l -S 1 --joblog log"
 PIPELINE = "python3 count.py | cat > out"
 
 
-@pytest.fixture(scope="module")
-def nodes(module_lab: Callable[..., Lab]) -> Lab:
-    return module_lab(2)
-
-
 @pytest.fixture
-def desk(nodes: Lab, request: pytest.FixtureRequest) -> Desk:
-    request.node.labs = [nodes]
-    desk = Desk(nodes)
+def desk(desk: Desk) -> Desk:
     desk.write("count.py", "import os; open('pid', 'w').write(str(os.getpid()))" + desk.read("count.py"))
     return desk
 

@@ -2,23 +2,11 @@
 
 import json
 import subprocess
-from collections.abc import Callable
 
 import pytest
 
 from kept_commands import COUNTED, Desk
-from lab import Lab, wait_until
-
-
-@pytest.fixture(scope="module")
-def nodes(module_lab: Callable[..., Lab]) -> Lab:
-    return module_lab(2)
-
-
-@pytest.fixture
-def desk(nodes: Lab, request: pytest.FixtureRequest) -> Desk:
-    request.node.labs = [nodes]
-    return Desk(nodes)
+from lab import wait_until
 
 
 def lose_python(desk: Desk) -> None:

@@ -11,17 +11,6 @@ from kept_commands import COUNTED, Desk
 from lab import wait_until
 
 
-@pytest.fixture(scope="module")
-def nodes(module_lab):
-    return module_lab(2)
-
-
-@pytest.fixture
-def desk(nodes, request):
-    request.node.labs = [nodes]
-    return Desk(nodes)
-
-
 def finishes_well(desk, job):
     desk.run("touch more go")
     assert job.wait(timeout=20) == 0

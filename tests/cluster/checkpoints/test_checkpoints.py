@@ -12,17 +12,6 @@ from lab import wait_until
 from terminal import Terminal
 
 
-@pytest.fixture(scope="module")
-def nodes(module_lab):
-    return module_lab(2)
-
-
-@pytest.fixture
-def desk(nodes, request):
-    request.node.labs = [nodes]
-    return Desk(nodes)
-
-
 @pytest.mark.gate
 def test_a_job_that_is_away_is_checkpointed_restarted_and_moves_again(desk):
     job = desk.start("exec mosrun -C ckpt sh -c 'python3 count.py | cat; echo after' > out")

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from kept_commands import Desk
-from lab import Lab, wait_until
+from lab import Lab, ROOT, wait_until
 
 # A job's "pause N" says where it is, and waits for the file goN, which the test makes in the job's directory.
 PAUSE = 'pause() { echo here > at$1; until [ -e go$1 ]; do sleep 0.02; done; }\n'
@@ -19,6 +19,8 @@ def pause(n):
         time.sleep(0.02)
 """
 HINT = " (--force restarts it regardless)"
+BOTH = " was changed by another process as well as by the job"
+AWAIT_END_OF_LOG = "flock ckpt/checkpoint.changes/1 true"
 # Names, kinds, modes, targets and contents.
 STATE = ("find . -name ckpt -prune -o -name '[ag][to][0-9]' -o -printf '%p %y %m %l\\n' -type f -exec cksum {} + "
          "| sort")
@@ -27,12 +29,6 @@ STATE = ("find . -name ckpt -prune -o -name '[ag][to][0-9]' -o -printf '%p %y %m
 @pytest.fixture(scope="module")
 def nodes(module_lab: Any) -> Lab:
     return module_lab(1)
-
-
-@pytest.fixture
-def desk(nodes: Lab, request: pytest.FixtureRequest) -> Desk:
-    request.node.labs = [nodes]
-    return Desk(nodes)
 
 
 @pytest.fixture(params=["overlayfs", "tmpfs"])
@@ -114,10 +110,52 @@ def test_a_file_that_both_have_changed_is_in_the_way(any_desk: Desk, when: str) 
     crash(desk, "echo 1 > rows1; pause 1; for n in 1 2 3 4 5 6; do echo 2 >> rows$n; done; pause 2",
           meanwhile=theirs if when == "before" else ":")
     if when == "after":
-        desk.run(f"flock ckpt/checkpoint.changes/1 true; {theirs}")
+        desk.run(f"{AWAIT_END_OF_LOG}; {theirs}")
     assert refusal(desk).endswith(f"; and 1 more, listed in {desk.path}/ckpt/checkpoint.obstacles{HINT}")
     assert desk.read("ckpt/checkpoint.obstacles").splitlines() == \
-        [f"{desk.path}/rows{n} was changed by another process as well as by the job" for n in range(1, 7)]
+        [f"{desk.path}/rows{n}{BOTH}" for n in range(1, 7)]
+
+
+@pytest.mark.parametrize("output", [">> log 2>&1", "> log"])
+def test_a_later_result_in_the_jobs_output_is_not_cut_off(desk: Desk, output: str) -> None:
+    crash(desk, "pause 1; echo a; pause 2", f"exec mosrun -C ckpt sh job {output}")
+    desk.run(f"{AWAIT_END_OF_LOG}; echo b >> log")
+    assert refusal(desk) == f"{desk.path}/log{BOTH}{HINT}"
+
+
+@pytest.mark.parametrize("arrival, obstacle", [
+    ("mv old/notes out", "notes was created since the checkpoint, perhaps by the job"),
+    ("mv old out", "old was created since the checkpoint, perhaps by the job"),
+    ("cp -p old/notes out/rows", "rows" + BOTH),
+], ids=["file", "directory", "copy"])
+def test_what_arrives_with_an_old_time_is_not_the_jobs(desk: Desk, arrival: str, obstacle: str) -> None:
+    desk.run("mkdir old; echo mine > old/notes")
+    crash(desk, "pause 1; mkdir out; exec 3> out/rows; echo 1 >&3; pause 2")
+    desk.run(f"{AWAIT_END_OF_LOG}; {arrival}")
+    assert refusal(desk) == f"{desk.path}/out/{obstacle}{HINT}"
+
+
+@pytest.mark.parametrize("loss", ["rm -r out", ": > out/rows"], ids=["removed", "emptied"])
+def test_earlier_work_that_others_have_destroyed_is_recreated_or_named(desk: Desk, loss: str) -> None:
+    crash(desk, "mkdir out; echo 1 >> out/rows; pause 1; pause 2; echo 2 >> out/rows")
+    desk.run(loss)
+    if loss.startswith("rm"):
+        assert desk.out("mosrun -R ckpt; cat out/rows") == "1\n2"
+    else:
+        assert refusal(desk) == f"{desk.path}/out/rows has changed since the checkpoint{HINT}"
+
+
+def test_a_job_stays_finished_until_a_forced_restart_is_possible(desk: Desk) -> None:
+    desk.run("truncate -s 40M in; touch -d 2020-01-01 in")
+    crash(desk, "exec 3< in; pause 1; pause 2; pause 3")
+    desk.run("touch go3; mosrun -R ckpt && mv in aside")
+    assert refusal(desk, "mosrun --force -R ckpt") == f"{desk.path}/in is gone"
+    desk.run("mv aside in; rm go3 at3")
+    assert "has finished with status 0" in refusal(desk)
+    again = desk.start("exec mosrun --force -R ckpt")
+    desk.await_text("at3", "here")
+    desk.kill(again)
+    desk.run("touch go3; mosrun -R ckpt")
 
 
 def test_input_that_came_after_the_checkpoint_and_was_used_up_is_missed(desk: Desk) -> None:
@@ -147,6 +185,47 @@ def test_what_it_writes_while_away_is_the_jobs(lab: Any) -> None:
     go_to_second_pause(desk)
     desk.kill(job)
     assert desk.out("touch go2; mosrun -R ckpt; cat rows") == "1"
+
+
+def test_the_collected_writes_of_another_job_are_not_cut_off(lab: Any) -> None:
+    desk = Desk(lab(2))
+    job = start(desk, "pause 1; echo A >> rows; pause 2")
+    desk.write("other", PYTHON_PAUSE + """
+rows = open("rows", "ab", 0)
+print(os.getpid(), flush=True)
+for step in (3, 4):
+    pause(step)
+    for _ in range(20): rows.write(b"B")
+""")
+    other = desk.start("exec mosrun python3 other")
+    desk.move(int(other.stdout.readline()), "n2")
+    desk.run("touch go3")
+    desk.await_text("at4", "here")
+    desk.checkpoint()
+    desk.run("touch go4")
+    assert other.wait(timeout=20) == 0
+    go_to_second_pause(desk)
+    desk.kill(job)
+    desk.run("touch go2")
+    assert refusal(desk) == f"{desk.path}/rows{BOTH}{HINT}"
+
+
+@pytest.mark.parametrize("is_watcher_late", [False, True])
+def test_its_own_collected_writes_are_undone_after_a_restart_of_migrated(lab: Any, is_watcher_late: bool) -> None:
+    desk = Desk(lab(2))
+    job = start(desk, "pause(1); rows = open('rows', 'ab', 0); [rows.write(b'A') for _ in range(20)]; pause(2)",
+                "exec mosrun -C ckpt python3 job")
+    desk.checkpoint()
+    desk.lab.stop_daemon("n1")
+    desk.lab.start_daemon("n1")
+    if is_watcher_late:
+        signal_watcher(desk, "STOP")
+    desk.move(desk.first(), "n2")
+    go_to_second_pause(desk)
+    desk.kill(job)
+    if is_watcher_late:
+        signal_watcher(desk, "CONT")
+    assert desk.out("touch go2; mosrun -R ckpt && cat rows") == "A" * 20
 
 
 @pytest.mark.parametrize("rows, journal", [(6000, "delete"), (25000, "delete"), (6000, "wal")])
@@ -224,6 +303,21 @@ def test_piped_input_that_was_not_begun_has_to_be_given_again(desk: Desk) -> Non
     assert desk.out("seq 100000 | mosrun -R ckpt") == "99999"
 
 
+def test_piped_input_that_was_yet_to_come_has_to_be_given_again(desk: Desk) -> None:
+    crash(desk, "pause 1; pause 2; wc -l", "until [ -e at2 ]; do sleep 0.02; done | mosrun -C ckpt sh job")
+    assert "has to be given again" in refusal(desk, "mosrun -R ckpt < /dev/null")
+
+
+def test_an_idle_pipe_from_its_starter_is_not_taken_to_have_ended(desk: Desk) -> None:
+    desk.write("starter", "#!/usr/bin/python3\nimport subprocess, sys\n"
+               "subprocess.Popen(sys.argv[1:], stdin=subprocess.PIPE).wait()")
+    crash(desk, "pause 1; pause 2; pause 3; cat || echo fails", "chmod +x starter; ./starter mosrun -C ckpt sh job")
+    again = desk.start("exec mosrun -R ckpt < /dev/null")
+    desk.checkpoint("--stop")
+    assert "standard input was a pipe, and can no longer be read" in again.communicate(timeout=20)[1]
+    assert desk.out("touch go3; mosrun -R ckpt") == "fails"
+
+
 def test_the_rest_of_an_input_whose_writer_has_gone_is_kept(desk: Desk) -> None:
     crash(desk, "read a; until [ -e closed ]; do :; done; pause 1; read a; pause 2; wc -l",
           "(seq 100; exec >&-; touch closed) | mosrun -C ckpt sh job")
@@ -293,6 +387,17 @@ def test_after_a_reboot_times_tell_what_the_log_lacks_and_tmp_is_filled_again(la
         assert desk.out("mosrun -R ckpt").split() == ["1", "2", "3", "kept"]
 
 
+def test_a_later_row_of_others_does_not_hide_the_jobs_last_before_a_reboot(lab: Any) -> None:
+    desk = Desk(lab(1))
+    start(desk, "exec 3>> rows; pause 1; echo A >&3; pause 2")
+    desk.checkpoint()
+    signal_watcher(desk, "STOP")
+    go_to_second_pause(desk)
+    desk.reboot()
+    desk.run("touch go1 go2; echo B >> rows")
+    assert refusal(desk) == f"{desk.path}/rows{BOTH}{HINT}"
+
+
 def test_a_write_through_a_mapping_is_undone_after_a_reboot(lab: Any) -> None:
     desk = Desk(lab(1))
     start(desk, """
@@ -324,6 +429,37 @@ def test_the_death_of_the_watcher_is_an_obstacle_until_the_next_checkpoint(lab: 
     assert refusal(desk).startswith("not all of the job's changes to files were recorded")
     assert desk.out("mv ckpt/checkpoint.aside ckpt/checkpoint-2; mosrun -R ckpt; cat rows") == "1"
     wait_until(lambda: desk.run("pgrep -x file-watcher", check=False).returncode == 1, what="the watcher exits")
+
+
+def test_pipes_may_have_been_used_after_the_death_of_the_watcher(lab: Any) -> None:
+    desk = Desk(lab(1))
+    job = start(desk, "pause 1; read a; pause 2; wc -l", "seq 100000 | mosrun -C ckpt sh job 7>&1 > out | cat")
+    signal_watcher(desk, "KILL")
+    go_to_second_pause(desk)
+    for options in ([], ["--stop"]):
+        assert desk.checkpoint(*options)["warning"] == (
+            "it cannot keep the job's standard input, a pipe or socket; "
+            "it cannot tell whether a pipe from outside the job has been used")
+    job.wait(timeout=20)
+    assert refusal(desk, "seq 100000 | mosrun -R ckpt") == (
+        "descriptor 7, a pipe from outside the job, may have been used; "
+        f"the job may have read a part of its standard input, a pipe or socket{HINT}")
+
+
+def test_a_mount_that_does_not_answer_holds_up_no_other(lab: Any) -> None:
+    """The way to its mount point leads through a file server that is stopped."""
+    desk = Desk(lab(1))
+    program = (ROOT / "tests/cluster/programs/file_server.py").read_text()
+    server = desk.lab.popen("n1", ["python3", "-c", program, "/run/served"], stdin=subprocess.PIPE)
+    pid = int(server.stdout.readline())
+    job = start(desk, "pause 1; echo 1 >> rows; pause 2")
+    desk.checkpoint()
+    desk.lab.exec("n1", ["sh", "-ec", f"mount --bind {desk.path}/count.py /run/served/file; kill -STOP {pid}; "
+                         "mkdir /run/new; mount -t tmpfs new /run/new"])
+    go_to_second_pause(desk)
+    desk.kill(job)
+    assert desk.out("touch go2; mosrun -R ckpt && cat rows") == "1"
+    wait_until(lambda: desk.run("pgrep -x -r R,S,D file-watcher", check=False).returncode == 1, what="it exits")
 
 
 def test_nothing_is_named_or_copied_that_the_user_cannot_read(any_desk: Desk) -> None:
