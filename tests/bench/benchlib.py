@@ -6,6 +6,7 @@ import json
 import os
 import platform
 import re
+import shlex
 import statistics
 import subprocess
 import sys
@@ -177,6 +178,7 @@ def surroundings():
     commit = subprocess.run(["git", "-C", ROOT, "describe", "--always", "--dirty"],
                             capture_output=True, text=True, check=False).stdout.strip()
     return {"date": time.strftime("%Y-%m-%d %H:%M UTC", time.gmtime()),
+            "command": shlex.join([f"tests/bench/{Path(sys.argv[0]).name}", *sys.argv[1:]]),
             "kernel": platform.release(), "cpu": cpu.group(1) if cpu else platform.machine(),
             "cpus": os.cpu_count(), "commit": commit or None,
             "load_before": [round(load, 2) for load in os.getloadavg()]}
