@@ -104,7 +104,7 @@ def test_files_that_were_mapped_away_go_to_a_node_of_the_release(lab):
         meet_an_older_node(lab)
         return
     job = MappingJob(lab)
-    job("a = of('/etc/passwd')")
+    job("a = of('/etc/passwd'); 0")
     for place in "n3", "n2", "n3":
         job.move(place)
         assert job("text(a, of('/etc/group'))") == "roo roo"
