@@ -56,6 +56,7 @@ ThreadSupervisor::ThreadSupervisor(Body& body, BodyThread& thread, SecureChannel
 
 Status ThreadSupervisor::dispatch(const seccomp_notif& notification) {
   notification_.begin(notification);
+  sleeps_.on_call(thread_.thread.tid());
   // These have been looked at before: a child's calls, and an exit that is made again after a thaw.
   if (has_child() || state_.leaving()) return notification_.let_through();
   if (state_.exiting()) return {};
@@ -80,7 +81,7 @@ Status ThreadSupervisor::begin_call(const seccomp_notif& notification) {
     return notification_.let_through();
   if (home_.protocol() >= kFirstWithShortcuts && restart_.begins_local_sleep(notification.data)) {
     shortcuts_.count(number);
-    has_slept_ = true;
+    sleeps_.note_sleep();
     return notification_.let_through();
   }
   const CallClass call_class = classify_call(number, arguments, body_.home_pid);
@@ -134,6 +135,7 @@ Status ThreadSupervisor::on_reply(ByteView payload) {
   DROVER_CHECK(reply.decode(r));
   if (!state_.in_call() || mapper_.awaits_content() || has_child() || !call_.is_answered_by(head))
     return malformed("unexpected reply to a system call");
+  sleeps_.on_return();
   if (head.end == CallEnd::kAnswered) return answer_from_ahead();
   if (head.end != CallEnd::kDone || is_news(reply)) DROVER_CHECK(shortcuts_.on_news());
   return finish_call(head.end, std::move(reply));
@@ -176,7 +178,7 @@ Status ThreadSupervisor::on_own_signal(const siginfo_t& info, bool is_sender) {
 Status ThreadSupervisor::forward(int number, const CallArguments& arguments) {
   const HeldCall held{number, arguments, thread_};
   // Who sleeps gives others time. Only now, for the sleeps of other threads mean nothing to this.
-  if (std::exchange(has_slept_, false)) DROVER_CHECK(shortcuts_.on_news());
+  if (sleeps_.take()) DROVER_CHECK(shortcuts_.on_news());
   if (!restart_.is_restarted()) {
     DROVER_TRY(const ShortAnswer result, shortcuts_.answer(held));
     if (result) {

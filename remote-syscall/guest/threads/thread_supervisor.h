@@ -20,6 +20,7 @@
 #include "remote-syscall/guest/memory/file_mapper.h"
 #include "remote-syscall/guest/memory/shared_memory_access.h"
 #include "remote-syscall/guest/shortcuts/shortcuts.h"
+#include "remote-syscall/guest/shortcuts/sleep_detector.h"
 #include "remote-syscall/guest/signals/signal_mirror.h"
 #include "remote-syscall/guest/signals/signal_queue.h"
 #include "remote-syscall/guest/threads/run_state.h"
@@ -129,7 +130,7 @@ class ThreadSupervisor {
   ForkRunner fork_;
   FileMapper mapper_;
   CallArguments arguments_{};  // of the call that was last forwarded, with the body's addresses
-  bool has_slept_ = false;     // on the node, since that call
+  SleepDetector sleeps_;
 };
 
 }  // namespace drover

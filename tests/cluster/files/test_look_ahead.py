@@ -316,3 +316,33 @@ input()
 print(ctypes.CDLL(None).stat(b"/usr", None), os.path.exists("/usr"), is_away())"""], stdin=subprocess.PIPE)
     far.exec("n1", ["mosmigrate", job.stdout.readline().strip(), "n2"])
     assert job.communicate("\n", timeout=60)[0] == "-1 True True\n"
+
+
+def test_a_wait_for_a_futex_ages_the_answers_like_any_sleep(two, here):
+    here("for n in $(seq 0 19); do : >$n; done")
+    # Every fifth of a second it looks at another file twice; between the two, a child at home writes to that.
+    missed = here('exec "$@"', "mosrun", "-l", "/usr/bin/python3", "-c", PRELUDE + """
+import threading
+start = time.monotonic() + 1
+def until(moment):
+    time.sleep(max(0, start + moment - time.monotonic()))
+if os.fork() == 0:
+    os.system(f"mosmigrate {os.getppid()} n2")
+    for n in range(20):
+        until(n / 5 + 0.02)
+        os.truncate(str(n), 1)
+        os.symlink(str(time.monotonic()), f"{n}.done")
+    os._exit(0)
+leave()
+unseen = {}
+for n in range(20):
+    until(n / 5)
+    [os.stat(str(n)) for _ in range(9)]
+    threading.Event().wait(0.06)
+    woke = time.monotonic()
+    if os.stat(str(n)).st_size == 0:
+        unseen[n] = woke
+os.wait()
+print([n for n, woke in unseen.items() if float(os.readlink(f"{n}.done")) < woke - 0.005])
+""")
+    assert missed == "[]"
