@@ -262,7 +262,6 @@ void HomeServer::answer_ahead(const SettledFiles& settled, OrderTable orders) {
 Status HomeServer::check_caught_up() const {
   if (process_.ahead && process_.ahead->is_in_use)
     return unreachable("the state of its files has not arrived");
-  if (process_.is_halted) return unmovable("a file that it has mapped has changed");
   return {};
 }
 

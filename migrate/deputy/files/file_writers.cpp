@@ -47,10 +47,12 @@ bool link_leads_to(const std::string& link, FileNumbers file) { return file_behi
 
 WrittenFiles WrittenFiles::find(pid_t own) {
   WrittenFiles found;
-  const std::string deputy = std::to_string(getpid());  // it has duplicates of those of `own`
+  // Deputies have many descriptors, but to write only duplicates of those of their processes.
+  const auto deputy = file_behind("/proc/self/exe");
   found.for_each_entry("/proc", [&](const std::filesystem::path& entry) {
     const std::string name = entry.filename();
-    if (name.find_first_not_of("0123456789") == std::string::npos && name != deputy)
+    if (name.find_first_not_of("0123456789") != std::string::npos) return;
+    if (!deputy || file_behind(entry / "exe") != deputy)
       found.look_at_process(entry, name == std::to_string(own) ? found.own_ : found.files_);
   });
   return found;

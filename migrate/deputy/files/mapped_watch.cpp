@@ -26,6 +26,10 @@ constexpr std::chrono::seconds kSearchTimeToBegin{1};
 constexpr int kSearchShareOneIn = 10;
 /// IN_OPEN is raised before the descriptor shows in /proc (do_sys_openat2() in fs/open.c).
 constexpr std::chrono::milliseconds kSecondSearchAfter{100};
+/// Each worker of a pool opens the same input, for which the deputies of all others would search.
+/// After so many searches in vain, one that no news waits for is made only now and then.
+constexpr int kPromptSearches = 4;
+constexpr std::chrono::seconds kRoutineSearchPeriod{1};
 
 std::optional<struct statx> look_at_handle(const OwnedFd& handle, unsigned what) {
   struct statx seen {};
@@ -52,6 +56,20 @@ bool shows_change_at(const struct statx& seen, std::int64_t time_ns) {
   const std::chrono::milliseconds tick(seen.stx_ctime.tv_nsec != 0 ? 20 : 2000);
   return std::chrono::nanoseconds(time_ns) - since_epoch(seen.stx_ctime) > tick;
 }
+
+FilePart part_of(const struct statx& seen, std::uint64_t offset, std::uint64_t length) {
+  const FileNumbers numbers = numbers_in(seen);
+  return {numbers.device,
+          numbers.inode,
+          static_cast<std::int64_t>(seen.stx_size),
+          since_epoch(seen.stx_ctime).count(),
+          offset,
+          length};
+}
+
+/// A part that no file has. Among the known digests it tells other deputies that the file had no
+/// writer in this state, and that its times will show a later one.
+FilePart no_writer_mark(const struct statx& seen) { return part_of(seen, UINT64_MAX, 1); }
 
 /// Takes up that it has lost a name, as a library does that is upgraded.
 bool is_unchanged(const OwnedFd& handle, struct statx& seen) {
@@ -121,7 +139,7 @@ Status MappedWatch::add_area(const MemoryArea& area, bool is_code,
 // It may also have passed such a descriptor on.
 std::vector<FileNumbers> MappedWatch::catch_up() {
   was_opened_ = was_opened_ || has_descriptor_to_keep();
-  changed_ = changed_ || has_new_writer();
+  changed_ = changed_ || has_new_writer(false);
   std::vector<FileNumbers> unsure;
   for (const auto& [numbers, file] : files_)
     if (file.left_with && is_open_in_process(file)) unsure.push_back(*file.left_with);
@@ -198,7 +216,7 @@ Result<MappedWatch::File*> MappedWatch::take_up(const std::string& link, const s
 
 Status MappedWatch::watch_data(File& file, const DataMapping& mapping) {
   file.is_data = true;
-  if (is_settled(file, mapping)) return {};
+  if (known_->find(no_writer_mark(file.seen)) || is_settled(file, mapping)) return {};
   mounts_.refresh();
   const std::uint64_t mount = file.seen.stx_mnt_id;
   const bool has_server = mounts_.has_server(mount);
@@ -208,24 +226,20 @@ Status MappedWatch::watch_data(File& file, const DataMapping& mapping) {
   if (std::exchange(file.was_searched, true)) return {};
   const FileNumbers numbers = numbers_in(file.seen);
   // So one search is enough for all that a linker maps.
-  if (mounts_.writes_back(mount) && written_ && !written_->may_have(numbers) &&
-      shows_change_at(file.seen, search_began_ns_)) {
+  if (written_ && !written_->may_have(numbers) && times_tell_from(file, search_began_ns_))
     return {};
-  }
   to_search_.push_back(numbers);
-  const bool times_will_tell =
-      mounts_.writes_back(mount) && shows_change_at(file.seen, now_ns(CLOCK_REALTIME));
-  return has_server || times_will_tell ? Status{} : watch_openers(file);
+  return has_server || times_tell_from(file, now_ns(CLOCK_REALTIME)) ? Status{}
+                                                                     : watch_openers(file);
+}
+
+/// Whether they show a writer that maps the file after that time of the wall clock.
+bool MappedWatch::times_tell_from(const File& file, std::int64_t time_ns) const {
+  return mounts_.writes_back(file.seen.stx_mnt_id) && shows_change_at(file.seen, time_ns);
 }
 
 bool MappedWatch::is_settled(const File& file, const DataMapping& mapping) {
-  const FileNumbers numbers = numbers_in(file.seen);
-  const FilePart part{numbers.device,
-                      numbers.inode,
-                      static_cast<std::int64_t>(file.seen.stx_size),
-                      since_epoch(file.seen.stx_ctime).count(),
-                      mapping.offset,
-                      mapping.length};
+  const FilePart part = part_of(file.seen, mapping.offset, mapping.length);
   if (known_->find(part)) return true;
   if (!S_ISREG(file.seen.stx_mode) || time_since_change(file.seen) < KnownDigests::kLeastAge)
     return false;
@@ -253,43 +267,51 @@ Status MappedWatch::check_no_writers() {
   if (files.empty()) return {};
   const bool is_searched = search();
   for (const FileNumbers& numbers : files) {
-    if (is_searched && !written_->may_have(numbers)) continue;
     File& file = files_.at(numbers);
-    file.was_searched = false;
-    return cannot_watch(file.name, "which may be open for writing");
+    if (!is_searched || written_->may_have(numbers)) {
+      file.was_searched = false;
+      return cannot_watch(file.name, "which may be open for writing");
+    }
+    if (times_tell_from(file, search_began_ns_) && !written_->is_open_in_own(numbers))
+      known_->remember(no_writer_mark(file.seen), {});
   }
   return {};
 }
 
-/// False if that has taken too much time by now.
+/// False if that has taken too much CPU time by now.
 bool MappedWatch::search() {
-  const auto began = Clock::now();
-  if (searched_ > kSearchTimeToBegin + (began - began_) / kSearchShareOneIn) return false;
+  const std::int64_t used_ns = now_ns(CLOCK_THREAD_CPUTIME_ID);
+  if (searched_ > kSearchTimeToBegin + (Clock::now() - began_) / kSearchShareOneIn) return false;
   search_began_ns_ = now_ns(CLOCK_REALTIME);
   searching_ = true;
   written_ = WrittenFiles::find(pid_);
   searching_ = false;
-  searched_ += Clock::now() - began;
+  searched_at_ = Clock::now();
+  ++searches_;
+  searched_ += std::chrono::nanoseconds(now_ns(CLOCK_THREAD_CPUTIME_ID) - used_ns);
   return true;
 }
 
 bool MappedWatch::has_changed(FileHolder::Scope scope) {
   const auto differs = [scope](auto& entry) {
     File& file = entry.second;
-    const bool counts = file.is_data || scope == FileHolder::Scope::kAll;
+    const bool counts = file.is_data || scope != FileHolder::Scope::kData;
     return counts && !is_unchanged(file.handle, file.seen);
   };
-  changed_ = changed_ || has_new_writer() || std::ranges::any_of(files_, differs);
+  changed_ = changed_ || has_new_writer(scope == FileHolder::Scope::kRoutine) ||
+             std::ranges::any_of(files_, differs);
   return changed_;
 }
 
-bool MappedWatch::has_new_writer() {
+bool MappedWatch::has_new_writer(bool may_wait) {
   if (!events_) return false;
   if (has_events_of_writer()) return true;
   const auto now = Clock::now();
   if (!was_opened_ && (!search_again_ || now < *search_again_)) return false;
-  search_again_.reset();
-  if (std::exchange(was_opened_, false)) search_again_ = now + kSecondSearchAfter;
+  if (may_wait && searches_ >= kPromptSearches && now < searched_at_ + kRoutineSearchPeriod)
+    return false;
+  was_opened_ = false;
+  if (search_again_ <= now) search_again_.reset();
   const auto has_writer = [this](const auto& entry) {
     return entry.second.watch >= 0 && written_->may_have(entry.first);
   };
@@ -310,7 +332,9 @@ bool MappedWatch::has_events_of_writer() {
       if ((event.mask & IN_Q_OVERFLOW) != 0) return true;
       if (!is_watched(event.wd)) continue;
       if ((event.mask & (IN_MODIFY | IN_CLOSE_WRITE)) != 0) return true;
-      was_opened_ = was_opened_ || (event.mask & IN_OPEN) != 0;
+      if ((event.mask & IN_OPEN) == 0) continue;
+      was_opened_ = true;
+      search_again_ = Clock::now() + kSecondSearchAfter;
     }
   }
   return false;

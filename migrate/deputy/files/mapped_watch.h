@@ -83,11 +83,12 @@ class MappedWatch {
   Status add_area(const MemoryArea& area, bool is_code, const std::function<bool()>& may_open);
   Status watch_data(File& file, const DataMapping& mapping);
   bool is_settled(const File& file, const DataMapping& mapping);
+  bool times_tell_from(const File& file, std::int64_t time_ns) const;
   Status watch_openers(File& file);
   Status check_no_writers();
   bool search();
   bool is_open_in_process(const File& file) const;
-  bool has_new_writer();
+  bool has_new_writer(bool may_wait);
   bool has_events_of_writer();
   void forget(const File& file) const;
 
@@ -103,6 +104,8 @@ class MappedWatch {
   std::optional<Clock::time_point> search_again_;
   Clock::time_point began_ = Clock::now();
   Clock::duration searched_{};
+  Clock::time_point searched_at_;
+  std::int64_t searches_ = 0;
   bool searching_ = false;
   bool changed_ = false;
 };

@@ -118,8 +118,9 @@ class AwaitingTarget final : public DeputyState {
     DROVER_CHECK(server.check_caught_up());
     DROVER_CHECK(target_.trace().step("deputy.hop.ready"));
     const auto beat = [this] { static_cast<void>(link_.say_alive()); };
-    DROVER_CHECK(target_.commit(
-        {.hops = true, .stopped = server.threads().stop_begun(), .meanwhile = beat}));
+    DROVER_CHECK(target_.commit({.hops = true,
+                                 .stopped = server.threads().stop_begun() || server.is_halted(),
+                                 .meanwhile = beat}));
     move_->report.figures.freeze = now() - move_->paused_at;
     link_.dismiss();
     link_ = std::move(target_);

@@ -14,7 +14,8 @@ namespace drover {
 class FileHolder {
  public:
   /// A program may have hundreds of libraries, which take too long to look at for each call.
-  enum class Scope : std::uint8_t { kData, kAll };
+  /// kRoutine: all, but no news waits for the answer.
+  enum class Scope : std::uint8_t { kData, kAll, kRoutine };
 
   virtual ~FileHolder() = default;
 

@@ -32,7 +32,7 @@ Status FileWatch::look() {
   constexpr std::chrono::seconds kPauseWhenHalted{1};
   looked_ = process_.is_halted ? now + kPauseWhenHalted : now;
   DROVER_CHECK(process_.writes.look(*process_.channel));
-  DROVER_CHECK(may_run());
+  DROVER_CHECK(halt_if_stale(process_, FileHolder::Scope::kRoutine));
   return {};
 }
 

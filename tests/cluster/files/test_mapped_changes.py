@@ -59,6 +59,7 @@ def at_home(lab, path):
     pytest.param("/dev/shm", "store", "MAP_SHARED", "home", marks=pytest.mark.gate),
     ("/dev/shm", "store", "MAP_PRIVATE", "n2"),
     ("/dev/shm", "write", "MAP_PRIVATE", "n3"),
+    ("/var/tmp", "store", "MAP_SHARED", "n2"),  # an overlay
     pytest.param("/tmp/ext4", "store", "MAP_PRIVATE", "n2", marks=[ON_DISK, pytest.mark.gate]),
     pytest.param("/tmp/ext4", "write", "MAP_SHARED", "n3", marks=ON_DISK),
     pytest.param("/tmp/ext4", "old-times", "MAP_SHARED", "home", marks=ON_DISK),
@@ -170,7 +171,10 @@ def test_a_process_that_cannot_come_home_does_not_go_on_with_the_old_file(fault_
     at_home(lab, "/dev/shm/file")(f"{CHANGES['write']}; os.write(os.open('/proc/{job.pid}/fd/0', os.O_WRONLY), b'x')")
     wait_until(lambda: lab.daemon_logs().count(f"job {job.pid} (python3): could not move") > 1,
                what="a second homecoming has failed")
-    assert lab.exec("n1", ["mosmigrate", job.pid, "n3"], check=False).returncode == 1
+    # Its node can be drained all the same, between two attempts to bring it home.
+    wait_until(lambda: lab.exec("n1", ["mosmigrate", job.pid, "n3"], check=False).returncode == 0, what="it hops")
+    failed = lab.daemon_logs().count("could not move")
+    wait_until(lambda: lab.daemon_logs().count("could not move") > failed + 1, what="two more have failed")
     lab.exec("n1", ["kill", job.pid])
     assert job.answer() == ""
 
@@ -188,3 +192,17 @@ def test_files_that_have_settled(three, make):
     writer("memmove(w, b'new', 3)")
     assert reader("text(a)") == "new"
     assert own(f"a = of('{collected}'); os.pwrite(fd, b'new', 0); text(a)") == "new"
+
+
+@pytest.mark.parametrize("directory", ["/dev/shm", pytest.param("/tmp/ext4", marks=ON_DISK)])
+def test_a_writer_that_comes_after_many_readers_is_seen_by_all(three, make, directory):
+    path = make(directory)
+    looking, told = (away_with(three, path) for _ in range(2))
+    other = at_home(three, path)
+    for _ in range(6):
+        other("open(path).close()")
+        assert [looking("text(a)"), told("text(a)")] == ["old", "old"]
+    assert [looking.where(), told.where()] == ["n2", "n2"]
+    other(CHANGES["store"])
+    assert told("text(a)") == "new"
+    wait_until(lambda: looking.where() == "home", what="who gets no news comes home")
