@@ -102,7 +102,10 @@ Status DeputyState::wait_while_frozen(IfLost if_lost) {
   Status linked = stops_body ? link_.send(FrameType::kStop) : Status{};
   if (!is_away) link_.note_heard();
   std::uint64_t room = free_memory() / 2 + kLeastRoomBytes;
-  while (is_frozen(pid) && !has_ended(pid) && (linked || if_lost == IfLost::kWait)) {
+  // A call in P need not be brought to its end if P is about to be killed.
+  const bool dies_with_body = kind_ == Kind::kServe && is_away && !deputy_.process()->can_resume();
+  const bool outwaits_loss = if_lost == IfLost::kWait && !dies_with_body;
+  while (is_frozen(pid) && !has_ended(pid) && (linked || outwaits_loss)) {
     keep_alive();
     if (has_body() && linked) linked = keep_frozen_body(room);
     if (is_away) deputy_.reports().stop(true);
