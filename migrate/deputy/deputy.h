@@ -7,7 +7,7 @@
 #include "migrate/deputy/homecoming/home_room.h"
 #include "migrate/deputy/homecoming/memory_wait.h"
 #include "migrate/deputy/serving/served_process.h"
-#include "migrate/deputy/serving_niceness.h"
+#include "migrate/deputy/serving/serving_niceness.h"
 #include "migrate/deputy/states/state.h"
 
 namespace drover {

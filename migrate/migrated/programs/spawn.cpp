@@ -22,7 +22,7 @@
 #include "common/daemon_priority.h"
 #include "common/kernel_file.h"
 #include "migrate/debug_switch.h"
-#include "migrate/deputy/serving_niceness.h"
+#include "migrate/deputy/serving/serving_niceness.h"
 #include "migrate/guest/sandbox.h"
 #include "migrate/image/known_digests.h"
 #include "migrate/migrated/programs/spawn_cgroup.h"

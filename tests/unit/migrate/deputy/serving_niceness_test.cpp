@@ -1,4 +1,4 @@
-#include "migrate/deputy/serving_niceness.h"
+#include "migrate/deputy/serving/serving_niceness.h"
 
 #include <gtest/gtest.h>
 #include <sys/resource.h>

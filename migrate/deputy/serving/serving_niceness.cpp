@@ -1,4 +1,4 @@
-#include "migrate/deputy/serving_niceness.h"
+#include "migrate/deputy/serving/serving_niceness.h"
 
 #include <sys/resource.h>
 
