@@ -133,6 +133,8 @@ def preprocessor_options() -> Arguments:
     others, or not at all, as the fuzz targets; and its other options are gcc's."""
     options: dict[str, None] = {}
     for entry in json.loads((BUILD / "compile_commands.json").read_text()):
+        if entry["file"].endswith(".S"):
+            continue  # CMake names /usr/include for these, which breaks #include_next
         words = shlex.split(entry["command"].replace("-isystem ", "-isystem"))
         options |= dict.fromkeys(word for word in words if word.startswith(("-D", "-I", "-isystem")))
     return list(options)
