@@ -230,8 +230,8 @@ Chooser Balancer::State::chooser(const std::vector<KnownNode>& nodes) const {
     places[i].believed = places[i].home || believed(nodes[i], settings);
     places[i].tariff = costs.of(places[i].name, settings);
     places[i].shortcuts =
-        own != nodes.end() &&
-        std::min(own->vector.speaks.newest, nodes[i].vector.speaks.newest) >= kFirstWithShortcuts;
+        own != nodes.end() && std::min(own->vector.speaks.newest, nodes[i].vector.speaks.newest) >=
+                                  kFirstWithOrderedShortcuts;
     if (places[i].home && home.spare) places[i].speed /= kSpared;
     places[i].why_not = own == nodes.end() ? "this node does not know its own load yet"
                                            : why_closed(home, own->vector, nodes[i], settings);
