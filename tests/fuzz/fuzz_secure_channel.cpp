@@ -72,7 +72,7 @@ void any_plaintext(ByteView bytes, bool farewell) {
     check_frames(*channel, plain, farewell);
   });
   {
-    testing::RawDialler dialler(s.wire.get(), kKey);
+    RawDialler dialler(s.wire.get(), kKey);
     require(dialler.connect());
     for (std::size_t at = 0; at < plain.size(); at += piece)
       if (!dialler.write(plain.subspan(at, std::min(piece, plain.size() - at)))) break;

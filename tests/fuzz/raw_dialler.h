@@ -10,7 +10,7 @@
 #include <span>
 #include <string_view>
 
-namespace drover::testing {
+namespace drover {
 
 class RawDialler {
  public:
@@ -76,4 +76,4 @@ class RawDialler {
   SSL* ssl_ = nullptr;
 };
 
-}  // namespace drover::testing
+}  // namespace drover

@@ -28,24 +28,25 @@ struct Record {
 };
 
 /// Where a call has its limit of time: milliseconds, or the address of a struct timespec.
-struct Limit {
+struct WaitLimit {
   std::uint64_t number;
   decltype(&Registers::rdx) argument;
   bool is_timespec;
 };
-constexpr Limit kLimits[] = {
+constexpr WaitLimit kLimits[] = {
     {SYS_poll, &Registers::rdx, false},           {SYS_epoll_wait, &Registers::r10, false},
     {SYS_epoll_pwait, &Registers::r10, false},    {kEpollPwait2, &Registers::r10, true},
     {SYS_rt_sigtimedwait, &Registers::rdx, true}, {SYS_semtimedop, &Registers::r10, true},
 };
 
-const Limit* limit_of(const Registers& r) {
+const WaitLimit* limit_of(const Registers& r) {
   const auto found =
-      std::ranges::find(kLimits, static_cast<std::uint64_t>(r.orig_rax), &Limit::number);
+      std::ranges::find(kLimits, static_cast<std::uint64_t>(r.orig_rax), &WaitLimit::number);
   return found == std::end(kLimits) ? nullptr : found;
 }
 
-Result<nanoseconds> length_of(const Registers& r, const Limit& limit, const ForeignMemory& memory) {
+Result<nanoseconds> length_of(const Registers& r, const WaitLimit& limit,
+                              const ForeignMemory& memory) {
   if (!limit.is_timespec) {
     return nanoseconds(milliseconds(static_cast<std::int32_t>(r.*limit.argument)));
   }
@@ -57,7 +58,7 @@ Result<nanoseconds> length_of(const Registers& r, const Limit& limit, const Fore
 
 bool is_timed_wait(const Registers& r) {
   if (!is_restart(static_cast<std::int64_t>(r.rax))) return false;
-  const Limit* limit = limit_of(r);
+  const WaitLimit* limit = limit_of(r);
   if (!limit) return false;
   const auto value = static_cast<std::uint64_t>(r.*limit->argument);
   return limit->is_timespec ? value != 0 : static_cast<std::int32_t>(value) > 0;
@@ -66,7 +67,7 @@ bool is_timed_wait(const Registers& r) {
 Result<Registers> continue_timed_wait(pid_t tid, const Registers& r, nanoseconds so_far,
                                       nanoseconds now, const ForeignMemory& memory,
                                       Injection& injection) {
-  const Limit* limit = limit_of(r);
+  const WaitLimit* limit = limit_of(r);
   if (!limit) return unexpected_state("not a system call with a timeout");
   DROVER_TRY(const ContinuationPage page, continuation_page(tid, r, memory, injection));
   Record record{r.rdi, r.rsi, r.rdx, r.r10, r.r8, r.rip, 0};

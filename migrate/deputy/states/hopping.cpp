@@ -57,7 +57,7 @@ class AwaitingTarget final : public DeputyState {
       more = more && served;
       if (more) deputy_.ready().work = true;
     }
-    DROVER_CHECK(of_target);
+    if (!of_target) return of_target.error();
     // What the source has said of the program comes before its answer.
     const bool is_late = now() >= deadline_;
     if (ready_) return source_lost_ || !link_.answer_due() || is_late ? commit() : stay();
@@ -130,7 +130,7 @@ class AwaitingTarget final : public DeputyState {
     return then(serve_body(deputy_), [&deputy = deputy_, report = move_->report]() -> Turn {
       const Status attached = deputy.server().attach(deputy.link().channel());
       deputy.reports().move_ended(report);
-      DROVER_CHECK(attached);
+      if (!attached) return attached.error();
       DROVER_CHECK(deputy.process()->resume_view());
       DROVER_CHECK(deputy.link().begin_service());
       return stay_unless_failed(deputy.server().end_recall());

@@ -324,7 +324,7 @@ TEST(SecureChannel, AWrongKeyIsRefusedOnBothSides) {
 TEST(SecureChannel, AKeyUnderAnotherNameIsRefused) {
   auto [end, wire] = unix_pair();
   auto acceptor = open_acceptor(std::move(end), key_of(1));
-  testing::RawDialler dialler(wire.get(), key_of(1), "drover channel 9");
+  RawDialler dialler(wire.get(), key_of(1), "drover channel 9");
   EXPECT_FALSE(dialler.connect());
   EXPECT_FALSE(acceptor.get());
 }
@@ -485,7 +485,7 @@ TEST(SecureChannel, OversizedFramesAreRefusedOnBothSides) {
   const auto announce = [](std::array<std::byte, 8> header) {
     auto [end, wire] = unix_pair();
     auto acceptor = open_acceptor(std::move(end), key_of(1));
-    testing::RawDialler dialler(wire.get(), key_of(1));
+    RawDialler dialler(wire.get(), key_of(1));
     EXPECT_TRUE(dialler.connect());
     auto channel = acceptor.get();
     EXPECT_TRUE(channel);
@@ -511,7 +511,7 @@ TEST(SecureChannel, OversizedFramesAreRefusedOnBothSides) {
 TEST(SecureChannel, AFrameInOneByteRecordsArrivesWhole) {
   auto [end, wire] = unix_pair();
   auto acceptor = open_acceptor(std::move(end), key_of(1));
-  testing::RawDialler dialler(wire.get(), key_of(1));
+  RawDialler dialler(wire.get(), key_of(1));
   ASSERT_TRUE(dialler.connect());
   auto channel = acceptor.get();
   ASSERT_TRUE(channel);
@@ -550,7 +550,7 @@ TEST(SecureChannel, AFarewellIsToldFromABrokenConnection) {
 TEST(SecureChannel, AFarewellInsideAFrameIsABrokenConnection) {
   auto [end, wire] = unix_pair();
   auto acceptor = open_acceptor(std::move(end), key_of(1));
-  testing::RawDialler dialler(wire.get(), key_of(1));
+  RawDialler dialler(wire.get(), key_of(1));
   ASSERT_TRUE(dialler.connect());
   auto channel = acceptor.get();
   ASSERT_TRUE(channel);
@@ -603,7 +603,7 @@ TEST(SecureChannel, AMovedFromChannelOnlyGivesErrors) {
 TEST(SecureChannel, AKeyUpdateByThePeerIsFollowed) {
   auto [end, wire] = unix_pair();
   auto acceptor = open_acceptor(std::move(end), key_of(1));
-  testing::RawDialler dialler(wire.get(), key_of(1));
+  RawDialler dialler(wire.get(), key_of(1));
   ASSERT_TRUE(dialler.connect());
   auto channel = acceptor.get();
   ASSERT_TRUE(channel);

@@ -26,7 +26,7 @@ void on_signal(int /*number*/, siginfo_t* /*info*/, void* context) {
   greg_t& interrupted = static_cast<ucontext_t*>(context)->uc_mcontext.gregs[REG_RIP];
   elsewhere = returns_elsewhere();
   const greg_t before = interrupted;
-  interrupted = static_cast<greg_t>(vdso.start.value() + 100);
+  interrupted = static_cast<greg_t>(vdso.start.value()) + 100;
   elsewhere_from_vdso = returns_elsewhere();
   interrupted = before;
 }
