@@ -19,7 +19,7 @@ TICKS = 100  # a second, of /proc/PID/stat
 @pytest.fixture(scope="module")
 def nodes(network):
     """Two of them; the module is loaded at home."""
-    home, away = machines = [network.machine(name, kernel="6.1") for name in ("home", "away")]
+    home, away = machines = [network.machine(name, kernel="6.1") for name in ("desk", "away")]
     network.up(*machines)
     home.write(MODULE, (VM / "kernels/6.1/mos_acct/mos_acct.ko").read_bytes())
     home.run(f"insmod {MODULE}")

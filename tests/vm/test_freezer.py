@@ -13,7 +13,7 @@ FREEZE = "for _ in $(seq 30); do echo freeze >/sys/power/state || exit 1; sleep 
 @pytest.fixture(scope="module")
 def nodes(network):
     """By name. Debian's kernels for clouds have no pm_test."""
-    machines = [network.machine(name, kernel="6.1-suite") for name in ("home", "away")]
+    machines = [network.machine(name, kernel="6.1-suite") for name in ("desk", "away")]
     network.up(*machines)
     found_cluster(machines, ["freezable-guests = yes"], with_loadd=False)
     for machine in machines:
@@ -21,9 +21,9 @@ def nodes(network):
     return {machine.name: machine for machine in machines}
 
 
-@pytest.mark.parametrize("frozen", ["home", "away"])
+@pytest.mark.parametrize("frozen", ["desk", "away"])
 def test_a_node_is_frozen_while_a_job_calls_home_all_the_time(nodes, frozen):
-    job = Job(nodes["home"], every_ms=0, program="numbers /dev/null")
+    job = Job(nodes["desk"], every_ms=0, program="numbers /dev/null")
     job.move("away")
     nodes[frozen].run(FREEZE)
     job.progress()

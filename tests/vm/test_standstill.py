@@ -15,7 +15,7 @@ SECONDS = 5
 @pytest.fixture(scope="module")
 def nodes(network):
     """By name: the home of all jobs, and where they go."""
-    machines = [network.machine(name, kernel="6.1") for name in ("home", "away")]
+    machines = [network.machine(name, kernel="6.1") for name in ("desk", "away")]
     network.up(*machines)
     found_cluster(machines)
     return {machine.name: machine for machine in machines}
@@ -32,20 +32,20 @@ def come_home(job, late):
     job.finish()
 
 
-@pytest.mark.parametrize("paused", ["home", "away"])
+@pytest.mark.parametrize("paused", ["desk", "away"])
 def test_a_job_outlives_a_pause(nodes, paused):
-    job = Job(nodes["home"])
+    job = Job(nodes["desk"])
     job.move("away")
     nodes[paused].pause()
     time.sleep(SECONDS)
-    other = nodes["away" if paused == "home" else "home"]
+    other = nodes["away" if paused == "desk" else "desk"]
     assert known_nodes(other)[paused]["state"] != "dead"
     nodes[paused].go_on()
     come_home(job, nodes[paused])
 
 
 def test_a_job_outlives_that_its_node_is_saved_and_restored(nodes):
-    job = Job(nodes["home"])
+    job = Job(nodes["desk"])
     job.move("away")
     nodes["away"].save()
     time.sleep(SECONDS)
@@ -54,7 +54,7 @@ def test_a_job_outlives_that_its_node_is_saved_and_restored(nodes):
 
 
 def test_a_node_that_is_set_back_is_fenced_until_its_administrator_has_looked(nodes):
-    home, away = nodes["home"], nodes["away"]
+    home, away = nodes["desk"], nodes["away"]
 
     def state():
         return known_nodes(home)["away"]["state"]
