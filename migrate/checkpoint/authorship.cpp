@@ -10,6 +10,22 @@
 #include "migrate/checkpoint/paths.h"
 
 namespace drover::checkpoint {
+namespace {
+
+/// Not with one that objects to this very file.
+bool ends_with_line_of_mosrun(const FileHistory& file) {
+  constexpr off_t kLongestLine = 16 << 10;
+  const off_t size = std::min(file.now.st_size, kLongestLine);
+  std::string end(size, '\0');
+  const auto opened = NamedFile::open(file.path, O_RDONLY);
+  if (!opened || ::pread(opened->fd.get(), end.data(), size, file.now.st_size - size) != size)
+    return false;
+  const std::size_t at = end.rfind("mosrun: ");
+  return at != std::string::npos && end.find('\n', at) == end.size() - 1 &&
+         end.find(file.path, at) == std::string::npos;
+}
+
+}  // namespace
 
 // A container has the machine's clock since boot, but a /proc of its own.
 std::int64_t own_boot_ns() {
@@ -63,18 +79,23 @@ bool Authorship::is_log_broken() const {
          (!changes_.is_complete && !has_rebooted_ && changes_.host == own_host_name());
 }
 
-// Who starts a job shares its standard error, and reports its end there; who restarts it may repeat
-// a redirection that empties the file. A copy of a file has a new ctime, and a program can set any
+// Who starts a job shares its standard error, and reports its end there. If that is its standard
+// output too, a later line may be a result, unless it is mosrun's. Who restarts a job may repeat a
+// redirection that empties the file. A copy of a file has a new ctime, and a program can set any
 // mtime.
 bool Authorship::is_changed_by_others(const FileHistory& file) const {
   if (file.then != nullptr && file.then->shared()) return true;
+  std::set<int> streams;
+  bool is_for_job_alone = false;
   for (const StreamUse& use : manifest_.streams()) {
     if (use.stream() == STDIN_FILENO || use.path() != file.path) continue;
-    const bool is_for_job_alone =
-        (use.flags() & O_APPEND) == 0 || is_checkpoint_entry(parent_path(file.path));
-    if (is_for_job_alone && (use.stream() == STDERR_FILENO || file.now.st_size == 0)) return false;
+    streams.insert(use.stream());
+    is_for_job_alone = (use.flags() & O_APPEND) == 0 || is_checkpoint_entry(parent_path(file.path));
   }
+  if (is_for_job_alone && (!streams.contains(STDOUT_FILENO) || file.now.st_size == 0)) return false;
   if (file.logged.by_others) return true;
+  if (is_for_job_alone && streams.contains(STDERR_FILENO) && ends_with_line_of_mosrun(file))
+    return false;
   if (!file.exists || S_ISDIR(file.now.st_mode)) return false;
   return std::min(in_ns(file.now.st_mtim), in_ns(file.now.st_ctim)) > ended_ns_ ||
          ((file.then != nullptr || file.logged.by_job) && may_have_arrived(file));

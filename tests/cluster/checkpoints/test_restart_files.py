@@ -116,11 +116,20 @@ def test_a_file_that_both_have_changed_is_in_the_way(any_desk: Desk, when: str) 
         [f"{desk.path}/rows{n}{BOTH}" for n in range(1, 7)]
 
 
-@pytest.mark.parametrize("output", [">> log 2>&1", "> log"])
+@pytest.mark.parametrize("output", [">> log 2>&1", "> log", "> log 2>&1"])
 def test_a_later_result_in_the_jobs_output_is_not_cut_off(desk: Desk, output: str) -> None:
     crash(desk, "pause 1; echo a; pause 2", f"exec mosrun -C ckpt sh job {output}")
     desk.run(f"{AWAIT_END_OF_LOG}; echo b >> log")
     assert refusal(desk) == f"{desk.path}/log{BOTH}{HINT}"
+    desk.run("! mosrun -R ckpt 2>> log")
+    assert refusal(desk) == f"{desk.path}/log{BOTH}{HINT}"
+
+
+def test_a_late_message_of_mosrun_in_the_jobs_output_is_no_obstacle(desk: Desk) -> None:
+    crash(desk, "pause 1; echo a; pause 2; echo b", "exec mosrun -C ckpt sh job > log 2>&1")
+    desk.run(f"{AWAIT_END_OF_LOG}; ! mosrun -R mistyped 2>> log")
+    desk.run("mosrun -R ckpt")
+    assert desk.read("log") == "a\nb\n"
 
 
 @pytest.mark.parametrize("arrival, obstacle", [
