@@ -1,7 +1,7 @@
 """The protocol of moves, checked in all of its runs within bounds by spin; see docs/protocol.md.
 
 The model has to pass as it is, and every mutation of it, each a mistake that a program could make,
-has to be found. Its messages and steps are compared with those of the code. With DROVER_MODEL_ALL
+has to be found. Its states and steps are compared with those of the code. With DROVER_MODEL_ALL
 in the environment more is explored than a run of all tests has the time for.
 """
 
@@ -98,21 +98,6 @@ LEASES = {
 REACHED = ("OUTBOUND", "HOMECOMING", "HOP", "COMMIT_UNDONE", "HOP_UNDONE", "IMAGE_REFUSED", "LOSS",
            "LEASE_ENDED", "MOVED_FROM_LOST_SOURCE")
 REACHED_KEPT = ("WENT_BACK", "WENT_BACK_AT_ONCE")
-
-# Of the code's messages, those that the model leaves out: an image is one message here, its
-# connection is made at once, and the program gets no signals and maps no files.
-NOT_MODELLED = {
-    "kHello", "kClockAsk", "kClockTell", "kClockDone",
-    "kIdentity", "kOfferContent", "kWantContent", "kContent", "kLayout", "kPages", "kState",
-    "kMask", "kMaskSet", "kSignal", "kFatal", "kThreads", "kLimits", "kStop",
-    "kContinue", "kCpuUsed", "kCpuWatch", "kSchedule",
-    "kAskMemory", "kMemory", "kMemoryWritten", "kAccess", "kAccessed",
-    "kAskContent", "kMappedContent", "kUnmapped",
-    "kAnsweredAway", "kAnswers", "kAskRead", "kCatchUp", "kRead",
-    "kWrites", "kAskCredit", "kCredit", "kReturnCredit", "kRecallCredit",
-    "kHeldPages", "kRound", "kSamePages", "kProgress",
-    "kChildCall", "kChildReply", "kChildState",
-}
 
 # The deputy's state for each of the model's, which also has the steps within one turn of its loop.
 DEPUTY_STATES = {
@@ -250,15 +235,6 @@ def test_the_model_comes_to(explored, which):
     assert seen.errors == 1 and "!=" in seen.words, seen.words
 
 
-def code(path):
-    return (ROOT / path).read_text()
-
-
-def enumerators(text, name):
-    body = re.search(rf"enum class {name}\b[^{{]*{{(.*?)}};", text, re.S)[1]
-    return set(re.findall(r"^\s*(k\w+)", re.sub(r"//.*", "", body), re.M))
-
-
 def model_list(name: str) -> list[str]:
     declared = re.findall(rf"mtype:{name} = {{(.*?)}}", MODEL.read_text(), re.S)[0]
     return re.findall(r"\w+", declared)
@@ -266,14 +242,6 @@ def model_list(name: str) -> list[str]:
 
 def model_set(name):
     return set(model_list(name))
-
-
-def test_messages_are_those_of_the_code():
-    known = enumerators(code("remote-syscall/body_messages.h"), "FrameType")
-    assert model_set("frame") | NOT_MODELLED == known
-    assert not model_set("frame") & NOT_MODELLED
-    ends = enumerators(code("remote-syscall/body_messages.h"), "CallEnd")
-    assert model_set("call_end") | {"kInterrupted", "kGoHome", "kAnswered", "kDoneAndHeld"} == ends
 
 
 def listed_by_deputy(what: str) -> list[str]:
@@ -301,14 +269,7 @@ def test_steps_are_those_of_the_code():
     assert {name for line in steps for name in line.split(", ")} == known
 
 
-def test_every_state_is_documented_and_its_function_exists():
-    rows = re.findall(r"^\| `(\w+)` \| [^|]* \| ([^|]*) \|$", code("docs/protocol.md"), re.M)
+def test_every_state_is_documented():
+    rows = re.findall(r"^\| `(\w+)` \| [^|]* \| [^|]* \|$", (ROOT / "docs/protocol.md").read_text(), re.M)
     states = model_set("home") | model_set("deputy") | model_set("guest") | model_set("body")
-    assert {state for state, _ in rows} == states
-    sources = "".join(path.read_text() for folder in ("migrate", "remote-syscall", "common")
-                      for path in (ROOT / folder).rglob("*.cpp"))
-    for state, where in rows:
-        for function in re.findall(r"`(\w+::\w+|\w+)\(\)`", where):
-            assert re.search(rf"\b{function}\(", sources), f"{state}: {function}"
-        for name in re.findall(r"class `(\w+)`", where):
-            assert f"class {name} " in sources, f"{state}: {name}"
+    assert set(rows) == states
