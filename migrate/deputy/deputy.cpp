@@ -44,7 +44,7 @@ void Deputy::as_tracer(const std::function<void()>& work) {
       home_.debug.refresh();
     });
     const ThawWaiter thaw([this] {
-      if (state_) static_cast<void>(state_->wait_while_frozen(DeputyState::IfLost::kWait));
+      return state_ ? state_->wait_while_frozen(DeputyState::IfLost::kWait) : Status{};
     });
     work();
   });

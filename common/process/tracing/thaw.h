@@ -6,22 +6,24 @@
 #include <functional>
 #include <utility>
 
+#include "common/result.h"
+
 namespace drover {
 
 /// While it lives, it says how the thread that has made it waits for the thaw of its tracees.
 class ThawWaiter {
  public:
-  /// `wait` returns as soon as they are not frozen.
-  explicit ThawWaiter(std::function<void()> wait) : wait_(std::move(wait)) { of_thread() = this; }
+  /// `wait` returns as soon as they are not frozen, or with an error that ends the wait for them.
+  explicit ThawWaiter(std::function<Status()> wait) : wait_(std::move(wait)) { of_thread() = this; }
   ThawWaiter(const ThawWaiter&) = delete;
   ThawWaiter& operator=(const ThawWaiter&) = delete;
   ~ThawWaiter() { of_thread() = nullptr; }
 
   /// Waits, if the calling thread has a ThawWaiter. The value is how long that took.
-  static std::chrono::steady_clock::duration wait() {
-    if (of_thread() == nullptr) return {};
+  static Result<std::chrono::steady_clock::duration> wait() {
+    if (of_thread() == nullptr) return std::chrono::steady_clock::duration{};
     const auto began = std::chrono::steady_clock::now();
-    of_thread()->wait_();
+    DROVER_CHECK(of_thread()->wait_());
     return std::chrono::steady_clock::now() - began;
   }
 
@@ -31,7 +33,7 @@ class ThawWaiter {
     return waiter;
   }
 
-  std::function<void()> wait_;
+  std::function<Status()> wait_;
 };
 
 }  // namespace drover

@@ -135,7 +135,8 @@ Result<std::optional<Stop>> TracedThread::poll_until(std::chrono::steady_clock::
       taken = true;
     } else {
       keep_alive();
-      deadline += ThawWaiter::wait();
+      DROVER_TRY(const auto frozen, ThawWaiter::wait());
+      deadline += frozen;
     }
   }
 }

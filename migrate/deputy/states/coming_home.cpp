@@ -131,6 +131,7 @@ class PreCopyingHome final : public PreCopying {
     return stay();
   }
 
+  // Only the first round tells the image's size: later ones send pages again.
   Status on_progress(const TransferFigures& told) override {
     DROVER_CHECK(PreCopying::on_progress(told));
     const Status fits = told.rounds > 1 ? Status{} : deputy_.room().expect(told.bytes + told.left);

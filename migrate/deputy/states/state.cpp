@@ -103,7 +103,8 @@ Status DeputyState::wait_while_frozen(IfLost if_lost) {
   if (!is_away) link_.note_heard();
   std::uint64_t room = free_memory() / 2 + kLeastRoomBytes;
   // A call in P need not be brought to its end if P is about to be killed.
-  const bool dies_with_body = kind_ == Kind::kServe && is_away && !deputy_.process()->can_resume();
+  const bool dies_with_body = kind_ >= Kind::kServe && kind_ <= Kind::kPreCopyHop && is_away &&
+                              !deputy_.process()->can_resume();
   const bool outwaits_loss = if_lost == IfLost::kWait && !dies_with_body;
   while (is_frozen(pid) && !has_ended(pid) && (linked || outwaits_loss)) {
     keep_alive();
@@ -119,7 +120,7 @@ Status DeputyState::wait_while_frozen(IfLost if_lost) {
   if (linked && stops_body) linked = continue_body();
   // A body that was told to stop and cannot be told to go on is lost, which has to be noticed.
   if (!linked && if_lost == IfLost::kWait) link_.channel().abort();
-  return linked;
+  return outwaits_loss ? Status{} : linked;
 }
 
 /// One that was told to leave stands still already, and a kContinue would let it run.

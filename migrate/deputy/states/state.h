@@ -65,7 +65,7 @@ class DeputyState {
   Kind kind() const { return kind_; }
   bool is_last() const { return kind_ >= Kind::kHome; }
 
-  /// Gives `state` something to do on entry, when its predecessor is gone.
+  /// Gives `state` work to do on entry, when its predecessor is gone. It has no own `enter`.
   static NextState then(NextState state, std::function<Turn()> first);
   virtual Turn enter() { return first_ ? first_() : stay(); }
   /// One turn of the loop.

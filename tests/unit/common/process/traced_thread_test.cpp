@@ -5,6 +5,7 @@
 #include <vector>
 
 #include "common/process/tracing/changed_threads.h"
+#include "common/process/tracing/thaw.h"
 #include "tests/unit/traced_child.h"
 
 namespace drover::traced_thread_test {
@@ -37,6 +38,14 @@ TEST(TracedThread, AWaitForOneLeavesTheWordThatAnotherOneHasStopped) {
   const auto stopped = other->thread().poll();
   EXPECT_TRUE(stopped && *stopped);
   pthread_sigmask(SIG_SETMASK, &before, nullptr);
+}
+
+TEST(TracedThread, AWaitEndsWhenTheThawIsGivenUp) {
+  const auto child = sleeper();
+  const ThawWaiter thaw([]() -> Status { return unreachable("its node is lost"); });
+  const auto stop = child->thread().wait_for_stop();
+  ASSERT_FALSE(stop);
+  EXPECT_EQ(stop.error().kind, ErrorKind::kUnreachable);
 }
 
 TEST(TracedThread, AllThatHaveStoppedAreFoundAndFewWithoutALookAtTheOthers) {
