@@ -17,6 +17,7 @@
 #include <cstddef>
 #include <cstring>
 
+#include "common/process/injection/memory_calls.h"
 #include "common/process/injection/new_thread.h"
 #include "common/process/injection/taken_descriptor.h"
 #include "common/process/memory/memory_map.h"
@@ -138,7 +139,7 @@ Status BodyBuilder::empty_out(const Layout& layout, const PageSet& kept) {
           injection.call("rseq", SYS_rseq, {rseq.pointer, rseq.size, kUnregister, rseq.signature}));
     }
     for (const ForeignRange& range : (PageSet(between_specials(own)) - kept).ranges())
-      DROVER_CHECK(injection.call("munmap", SYS_munmap, {range.start.value(), range.size()}));
+      DROVER_CHECK(injection.call(call_to_unmap(range)));
     DROVER_CHECK(injection.call(
         "mmap", SYS_mmap,
         {hole.start.value(), kPageSize, PROT_READ | PROT_WRITE | PROT_EXEC,
@@ -153,11 +154,6 @@ Status BodyBuilder::empty_out(const Layout& layout, const PageSet& kept) {
 Status BodyBuilder::move_specials(Injection& injection, const Layout& layout, ForeignRange hole) {
   DROVER_TRY(const auto now, read_mappings(body_.pid));
   const auto own = movable_specials(now);
-  const auto move = [&](ForeignRange from, ForeignAddress to) {
-    return injection.call(
-        "mremap", SYS_mremap,
-        {from.start.value(), from.size(), from.size(), MREMAP_MAYMOVE | MREMAP_FIXED, to.value()});
-  };
   if (own.size() != layout.specials.size()) return refusal("the vDSO of its kernel differs");
   // By way of the hole: a target may lie where another one still is.
   ForeignAddress at = hole.start;
@@ -168,11 +164,11 @@ Status BodyBuilder::move_specials(Injection& injection, const Layout& layout, Fo
         [&](const SpecialArea& s) { return s.name == m.name && s.range.size() == m.range.size(); });
     if (target == layout.specials.end()) return refusal("the vDSO of its kernel differs");
     if (at + m.range.size() > hole.end) return refusal("the vDSO of its kernel is too large");
-    DROVER_CHECK(move(m.range, at));
+    DROVER_CHECK(injection.call(call_to_move(m.range, at)));
     second.push_back({{at, at + m.range.size()}, target->range.start});
     at = at + m.range.size();
   }
-  for (const auto& [from, to] : second) DROVER_CHECK(move(from, to));
+  for (const auto& [from, to] : second) DROVER_CHECK(injection.call(call_to_move(from, to)));
   return {};
 }
 
@@ -180,7 +176,7 @@ Status BodyBuilder::move_specials(Injection& injection, const Layout& layout, Fo
 Status BodyBuilder::drop_specials(Injection& injection) {
   DROVER_TRY(const auto now, read_mappings(body_.pid));
   for (const MemoryArea& m : movable_specials(now)) {
-    DROVER_CHECK(injection.call("munmap", SYS_munmap, {m.range.start.value(), m.range.size()}));
+    DROVER_CHECK(injection.call(call_to_unmap(m.range)));
   }
   return {};
 }

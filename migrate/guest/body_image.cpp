@@ -50,7 +50,7 @@ Status Arrival::on_identity(const Identity& identity) {
   if (identity.uid != hosting_.job_uid)
     return denied("the image belongs to another user's process");
   DROVER_TRY(const ByteView vdso, own_vdso());
-  same_vdso_ = identity.vdso_digest == digest_of(vdso);
+  same_vdso_ = identity.vdso_digest == sha256(vdso);
   own_vdso_build_ = vdso_build(vdso);
   hosted_.identity = identity;
   SandboxSpec spec;

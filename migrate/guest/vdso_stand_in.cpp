@@ -7,6 +7,7 @@
 #include <cstring>
 #include <span>
 
+#include "common/process/injection/memory_calls.h"
 #include "migrate/image/foreign_vdso.h"
 
 namespace drover {
@@ -58,13 +59,9 @@ Status load_vdso(Injection& injection, const ForeignMemory& memory, const Layout
   }
   DROVER_TRY(const ForeignAddress calls, place_calls(injection, memory, layout));
   DROVER_CHECK(lead_to_calls(vdso, calls));
-  const auto protect = [&](std::uint64_t protection) {
-    return injection.call("mprotect", SYS_mprotect,
-                          {place->range.start.value(), place->range.size(), protection});
-  };
-  DROVER_CHECK(protect(PROT_READ | PROT_WRITE));
+  DROVER_CHECK(injection.call(call_to_allow(place->range, PROT_READ | PROT_WRITE)));
   DROVER_CHECK(memory.write(place->range.start, vdso));
-  DROVER_CHECK(protect(kExecutable));
+  DROVER_CHECK(injection.call(call_to_allow(place->range, kExecutable)));
   return {};
 }
 

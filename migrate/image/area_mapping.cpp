@@ -3,6 +3,7 @@
 #include <sys/mman.h>
 #include <sys/syscall.h>
 
+#include "common/process/injection/memory_calls.h"
 #include "migrate/image/capture.h"
 
 namespace drover {
@@ -45,16 +46,12 @@ void add_calls_to_advise(const Area& area, std::uint32_t have, std::vector<Injec
     const bool is = (have & a.flag) != 0, wanted = (area.flags & a.flag) != 0;
     const int advice = wanted ? a.advice : a.opposite;
     if (is == wanted || advice == kNoOpposite) continue;
-    calls.push_back(
-        {"madvise",
-         SYS_madvise,
-         {area.range.start.value(), area.range.size(), static_cast<std::uint64_t>(advice)}});
+    calls.push_back(call_to_advise(area.range, advice));
   }
 }
 
 Status call_each(Injection& injection, const std::vector<InjectedCall>& calls) {
-  for (const InjectedCall& call : calls)
-    DROVER_CHECK(injection.call(call.what, call.number, call.arguments));
+  for (const InjectedCall& call : calls) DROVER_CHECK(injection.call(call));
   return {};
 }
 

@@ -183,8 +183,6 @@ Result<Bytes> read_vdso(const ForeignMemory& memory, ForeignRange vdso) {
   return image;
 }
 
-Sha256Digest digest_of(ByteView vdso) { return sha256(vdso); }
-
 bool is_written_back(const MemoryArea& area) {
   constexpr std::string_view kDirectory = "/tmp/hsperfdata_";
   const std::string_view name = area.name;

@@ -34,8 +34,6 @@ Status check_areas_can_move(const std::vector<MemoryArea>& areas);
 
 /// The vDSO as the kernel made it, whatever a returning call has left in it.
 Result<Bytes> read_vdso(const ForeignMemory& memory, ForeignRange vdso);
-/// What an image names it by.
-Sha256Digest digest_of(ByteView vdso);
 
 /// Whether the content of a file is no secret between users: it is root's, and world-readable.
 bool may_be_read_by_all(const struct stat& file);

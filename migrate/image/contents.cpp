@@ -225,7 +225,7 @@ Result<Content> HomeContents::describe_vdso(const MemoryArea& area, const Foreig
   DROVER_TRY(vdso_, read_vdso(memory, area.range));
   vdso_index_ = static_cast<std::uint32_t>(contents_.size());
   Content content;
-  content.key = digest_of(vdso_);
+  content.key = sha256(vdso_);
   content.size = content.mapped_size = vdso_.size();
   content.path = area.name;
   content.is_public = 1;

@@ -7,6 +7,7 @@
 #include <utility>
 
 #include "common/keepalive.h"
+#include "common/process/injection/memory_calls.h"
 #include "migrate/image/area_mapping.h"
 
 namespace drover {
@@ -15,10 +16,6 @@ namespace {
 constexpr std::uint64_t kHalfOfAddresses = std::uint64_t{1} << 46;
 /// Less than this is not worth a thread of the process before the end.
 constexpr std::uint64_t kMostStaleBytes = 64 << 20;
-
-InjectedCall call_to_unmap(ForeignRange place) {
-  return {"munmap", SYS_munmap, {place.start.value(), place.size()}};
-}
 
 /// Ranges of a set may have grown together across the middle.
 std::vector<ForeignRange> places_of(const PageSet& pages) {
@@ -62,7 +59,7 @@ Status Stage::begin_round(Round round, const Borrow& borrow) {
   if (calls.empty()) return {};
   return borrow([&](Injection& injection) -> Status {
     for (const InjectedCall& call : calls) {
-      DROVER_CHECK(injection.call(call.what, call.number, call.arguments));
+      DROVER_CHECK(injection.call(call));
       const ForeignAddress start(call.arguments[0]);
       const ForeignRange place{start, start + call.arguments[1]};
       if (call.number == SYS_mmap) mapped_.add(place_of(place));
@@ -96,7 +93,7 @@ void Stage::add_calls_to_stage(Area area, ForeignRange part, std::vector<Injecte
 
 void Stage::add_calls_to_purge(std::vector<InjectedCall>& calls) {
   for (const ForeignRange& place : places_of(std::exchange(stale_, {})))
-    calls.push_back({"madvise", SYS_madvise, {place.start.value(), place.size(), MADV_DONTNEED}});
+    calls.push_back(call_to_advise(place, MADV_DONTNEED));
 }
 
 void Stage::add_calls_to_end(std::vector<InjectedCall>& calls) {
@@ -140,11 +137,7 @@ Status Stage::put_in_place(Injection& injection, const ForeignMemory& memory,
       for (const ForeignRange& part : filled_.within(area.range)) to_copy.push_back(part);
       continue;
     }
-    const std::uint64_t size = area.range.size();
-    calls.push_back({"mremap",
-                     SYS_mremap,
-                     {place_of(area.range).start.value(), size, size, MREMAP_MAYMOVE | MREMAP_FIXED,
-                      area.range.start.value()}});
+    calls.push_back(call_to_move(place_of(area.range), area.range.start));
     add_calls_to_change_plain(area, area.flags & kFlags, calls);
   }
   DROVER_CHECK(copy_and_free(injection, memory, to_copy, copy));
@@ -168,8 +161,7 @@ Status Stage::copy_and_free(Injection& injection, const ForeignMemory& memory,
       const ForeignRange piece{rest.start, rest.start + std::min(rest.size(), kMostTwice - twice)};
       rest.start = piece.end;
       DROVER_CHECK(copy(piece, read));
-      frees.push_back(
-          {"madvise", SYS_madvise, {place_of(piece).start.value(), piece.size(), MADV_DONTNEED}});
+      frees.push_back(call_to_advise(place_of(piece), MADV_DONTNEED));
       twice += piece.size();
       if (twice < kMostTwice) continue;
       DROVER_CHECK(injection.call_all(memory, frees));

@@ -90,9 +90,6 @@ Program test(const Condition& condition, std::int32_t pid) {
     case Condition::kEquals:
       program.push_back(jump(BPF_JEQ, condition.low, 0, kFail));
       break;
-    case Condition::kDiffers:
-      program.push_back(jump(BPF_JEQ, condition.low, kFail, 0));
-      break;
     case Condition::kRange:
       program.push_back(jump(BPF_JGE, condition.low, 0, kFail));
       program.push_back(jump(BPF_JGT, condition.high, kFail, 0));

@@ -399,8 +399,6 @@ bool Condition::holds(const CallArguments& arguments, std::int32_t pid) const {
   switch (test) {
     case kEquals:
       return (value & mask) == low;
-    case kDiffers:
-      return (value & mask) != low;
     case kRange:
       return low <= (value & mask) && (value & mask) <= high;
     case kInSet: {

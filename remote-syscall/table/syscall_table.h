@@ -226,7 +226,6 @@ struct Choice {
 struct Condition {
   enum Test : std::uint8_t {
     kEquals,   ///< (value & mask) == low
-    kDiffers,  ///< (value & mask) != low
     kRange,    ///< low <= (value & mask) <= high
     kInSet,    ///< (value & mask) < 64, and that bit is set in high:low
     kOwnPid,   ///< value is the process's own pid

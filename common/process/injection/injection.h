@@ -58,6 +58,7 @@ class Injection {
   /// The same, with a failed call as an error named `what`.
   Result<std::uint64_t> call(const char* what, long number,
                              std::array<std::uint64_t, 6> arguments = {});
+  Result<std::uint64_t> call(const InjectedCall& c) { return call(c.what, c.number, c.arguments); }
 
   /// The same for calls that are made one after the other, with one stop for all, up to one that
   /// fails. Only by the scratch; `memory` is the thread's.

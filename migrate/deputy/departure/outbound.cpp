@@ -17,6 +17,7 @@
 
 #include "common/keepalive.h"
 #include "common/log.h"
+#include "common/process/injection/memory_calls.h"
 #include "common/process/limits.h"
 #include "common/process/proc_status.h"
 #include "common/process/threads/robust_list.h"
@@ -69,17 +70,6 @@ Status check_no_shared_robust_futex(const std::list<LeavingThread>& threads,
       return unmovable("it holds a robust mutex in shared memory");
   }
   return {};
-}
-
-InjectedCall call_to_move(ForeignRange from, ForeignRange to, int flags) {
-  return {"mremap",
-          SYS_mremap,
-          {from.start.value(), from.size(), from.size(),
-           static_cast<std::uint64_t>(MREMAP_MAYMOVE | MREMAP_FIXED | flags), to.start.value()}};
-}
-
-InjectedCall call_to_allow(ForeignRange range, std::uint64_t protection) {
-  return {"mprotect", SYS_mprotect, {range.start.value(), range.size(), protection}};
 }
 
 Error another_program() { return try_again("it called exec during the migration; try again"); }
@@ -240,7 +230,7 @@ Status Outbound::check_same_program() const {
 Status Outbound::send_identity() {
   DROVER_TRY(Identity identity, identity_of(pid_, std::string(trace_.job()), home_node_));
   DROVER_TRY(const Bytes vdso, read_vdso(process_->memory, vdso_));
-  identity.vdso_digest = digest_of(vdso);
+  identity.vdso_digest = sha256(vdso);
   return sender_.send_identity(identity);
 }
 
@@ -566,13 +556,13 @@ Status Outbound::set_tracked_aside() {
   DROVER_CHECK(clear_all_registrations());
   std::vector<InjectedCall> calls;
   for (const ForeignRange& range : tracked_)
-    calls.push_back(call_to_move(range, Stage::place_of(range), MREMAP_DONTUNMAP));
+    calls.push_back(call_to_move(range, Stage::place_of(range).start, MREMAP_DONTUNMAP));
   std::size_t moved = 0;
   Status outcome = [&]() -> Status {
     for (const ForeignRange& range : tracked_) DROVER_CHECK(tracker_->refuse_missing(range));
     DROVER_TRY(Injection injection, Injection::trapping(leader(), scratch_));
     for (const InjectedCall& call : calls) {
-      DROVER_CHECK(injection.call(call.what, call.number, call.arguments));
+      DROVER_CHECK(injection.call(call));
       ++moved;
     }
     DROVER_CHECK(injection.end());
@@ -603,7 +593,7 @@ Status Outbound::check_aside_unwritten() {
 Status Outbound::put_tracked_back(std::size_t count) {
   std::vector<InjectedCall> calls;
   for (const ForeignRange& range : std::span(tracked_).first(count))
-    calls.push_back(call_to_move(Stage::place_of(range), range, 0));
+    calls.push_back(call_to_move(Stage::place_of(range), range.start));
   DROVER_TRY(Injection by_leader, Injection::trapping(leader(), scratch_));
   DROVER_CHECK(by_leader.call_all(process_->memory, calls));
   DROVER_CHECK(by_leader.end());

@@ -9,6 +9,7 @@
 #include <utility>
 
 #include "common/keepalive.h"
+#include "common/process/injection/memory_calls.h"
 #include "common/process/limits.h"
 #include "migrate/deputy/files/file_writers.h"
 #include "migrate/image/area_mapping.h"
@@ -22,7 +23,6 @@ constexpr ForeignAddress kHeldFrom(0x4800'0000'0000);
 /// Of address space. At homecoming P has each mapping twice, and ours may need another place
 /// above kHeldFrom, between those of the program.
 constexpr std::uint64_t kMostHeldSpace = std::uint64_t{4} << 40;
-constexpr std::uint64_t kMoveAndKeep = MREMAP_MAYMOVE | MREMAP_FIXED | 4;  // MREMAP_DONTUNMAP
 
 std::uint64_t in_whole_pages(std::uint64_t size) {
   return (size + kPageSize - 1) / kPageSize * kPageSize;
@@ -236,9 +236,7 @@ Status HeldFiles::release(const Frame& frame) {
   return {};
 }
 
-void HeldFiles::unmap_later(ForeignRange place) {
-  tidying_.push_back({"munmap", SYS_munmap, {place.start.value(), place.size()}});
-}
+void HeldFiles::unmap_later(ForeignRange place) { tidying_.push_back(call_to_unmap(place)); }
 
 /// They count as P's resident memory.
 void HeldFiles::drop_pages_later(ForeignRange place) {
@@ -246,8 +244,7 @@ void HeldFiles::drop_pages_later(ForeignRange place) {
     return c.arguments[0] == place.start.value();
   };
   if (std::ranges::none_of(tidying_, is_there))
-    tidying_.push_back(
-        {"madvise", SYS_madvise, {place.start.value(), place.size(), MADV_DONTNEED}});
+    tidying_.push_back(call_to_advise(place, MADV_DONTNEED));
 }
 
 // Pages stay where the kernel refuses, as after mlockall(2).
@@ -298,10 +295,9 @@ Status HeldFiles::map_area(Injection& injection, const Area& area) const {
   const Held& held = held_.at(area.content);
   if (((area.flags & Area::kWasShared) != 0) != ((held.flags & MAP_SHARED) != 0))
     return malformed("layout: a file mapping changed between private and shared");
-  const std::uint64_t size = area.range.size();
-  DROVER_CHECK(injection.call("mremap", SYS_mremap,
-                              {held.place.start.value() + area.content_offset, size, size,
-                               kMoveAndKeep, area.range.start.value()}));
+  const ForeignAddress from = held.place.start + area.content_offset;
+  DROVER_CHECK(injection.call(
+      call_to_move({from, from + area.range.size()}, area.range.start, MREMAP_DONTUNMAP)));
   MemoryArea copy;
   copy.protection = PROT_READ;
   return change_area(injection, copy, area);

@@ -1,11 +1,11 @@
 #include "migrate/deputy/memory/barred_memory.h"
 
 #include <sys/mman.h>
-#include <sys/syscall.h>
 
 #include <algorithm>
 #include <utility>
 
+#include "common/process/injection/memory_calls.h"
 #include "common/process/limits.h"
 #include "common/process/proc_status.h"
 #include "migrate/deputy/memory/hollow_process.h"
@@ -29,7 +29,7 @@ Status protect_each(const HollowThread& leader, const ForeignMemory& memory,
   while (!ranges.empty()) {
     std::vector<InjectedCall> calls;
     for (const ForeignRange& range : ranges.first(std::min(ranges.size(), kInARow)))
-      calls.push_back({"mprotect", SYS_mprotect, {range.start.value(), range.size(), protection}});
+      calls.push_back(call_to_allow(range, protection));
     DROVER_TRY(const CallsMade made, injection.call_while_good(memory, calls));
     ranges = ranges.subspan(std::min(made.good + 1, calls.size()));
   }

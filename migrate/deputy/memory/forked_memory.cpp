@@ -6,6 +6,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "common/process/injection/memory_calls.h"
 #include "common/process/limits.h"
 #include "migrate/deputy/memory/hollow_process.h"
 #include "migrate/image/area_mapping.h"
@@ -17,7 +18,6 @@ namespace {
 /// Far from where kernels, loaders and runtimes map: what the program maps while away is to find
 /// its room free.
 constexpr ForeignAddress kAside(0x2000'0000'0000);
-constexpr int kMoveButLeaveMapped = 4;  // MREMAP_DONTUNMAP, Linux 5.7; of files 5.13
 
 bool is_of_kin(const MemoryArea& area) {
   const AreaFlags& f = area.flags;
@@ -67,9 +67,7 @@ Result<ForkedMemory> ForkedMemory::set_aside(Injection& injection, const Foreign
       written = *std::move(told);
     }
     DROVER_TRY(const std::int64_t moved,
-               injection.raw(SYS_mremap,
-                             {from.start.value(), size, size,
-                              MREMAP_MAYMOVE | MREMAP_FIXED | kMoveButLeaveMapped, place.value()}));
+               injection.raw(SYS_mremap, call_to_move(from, place, MREMAP_DONTUNMAP).arguments));
     if (moved < 0) continue;  // it is dropped like all else
     kin.parts_.push_back({area, area.range, place, {}, {}, std::move(written)});
     place = place + size + kPageSize;  // apart, or two would be one
@@ -205,7 +203,7 @@ Status ForkedMemory::empty_rest(Injection& injection, const ForeignMemory& memor
   std::vector<InjectedCall> calls;
   ForeignAddress at = part.range.start;
   const auto empty_to = [&](ForeignAddress end) {
-    if (at < end) calls.push_back({"madvise", SYS_madvise, {at.value(), end - at, MADV_DONTNEED}});
+    if (at < end) calls.push_back(call_to_advise({at, end}, MADV_DONTNEED));
   };
   for (const ForeignRange& taken : part.taken) {
     empty_to(taken.start);
@@ -217,9 +215,8 @@ Status ForkedMemory::empty_rest(Injection& injection, const ForeignMemory& memor
 
 Status ForkedMemory::put_back(Injection& injection) {
   for (const Part& part : std::exchange(parts_, {})) {
-    DROVER_CHECK(injection.call("mremap", SYS_mremap,
-                                {part.at.value(), part.range.size(), part.range.size(),
-                                 MREMAP_MAYMOVE | MREMAP_FIXED, part.range.start.value()}));
+    DROVER_CHECK(
+        injection.call(call_to_move({part.at, part.at + part.range.size()}, part.range.start)));
     DROVER_CHECK(empty_rest(injection, *memory_, part));
     DROVER_CHECK(change_area(injection, part.was, part.area));
   }

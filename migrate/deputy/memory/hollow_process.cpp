@@ -15,6 +15,7 @@
 #include <utility>
 
 #include "common/log.h"
+#include "common/process/injection/memory_calls.h"
 #include "common/process/threads/queued_signal.h"
 #include "common/process/tracing/tracer.h"
 #include "migrate/deputy/homecoming/signal_actions.h"
@@ -77,7 +78,7 @@ Status inject(const HollowThread& thread, const std::function<Status(Injection&)
 }
 
 Status unmap(Injection& injection, ForeignRange range) {
-  const auto unmapped = injection.call("munmap", SYS_munmap, {range.start.value(), range.size()});
+  const auto unmapped = injection.call(call_to_unmap(range));
   return unmapped ? Status{} : Status(unmapped.error());
 }
 
@@ -121,10 +122,7 @@ Status MemoryDrop::drop_next(Injection& injection, const ForeignMemory& memory) 
   std::uint64_t resident = 0;
   for (auto piece = pieces_.rbegin();
        piece != pieces_.rend() && calls.size() < kMostDropCalls && resident < kDropPiece; ++piece) {
-    calls.push_back({"madvise",
-                     SYS_madvise,
-                     {piece->range.start.value(), piece->range.size(),
-                      static_cast<std::uint64_t>(piece->advice)}});
+    calls.push_back(call_to_advise(piece->range, piece->advice));
     resident += piece->resident;
   }
   DROVER_TRY(const CallsMade made, injection.call_while_good(memory, calls));

@@ -1,11 +1,10 @@
 #include "migrate/deputy/memory/leftovers.h"
 
-#include <sys/syscall.h>
-
 #include <algorithm>
 #include <cstdint>
 
 #include "common/keepalive.h"
+#include "common/process/injection/memory_calls.h"
 
 namespace drover {
 
@@ -29,8 +28,7 @@ Status Leftovers::drop_next(Injection& injection, const ForeignMemory& memory) {
   }
   if (filled_.empty()) below.end = ForeignAddress(UINT64_MAX);
   std::vector<InjectedCall> calls;
-  for (const ForeignRange& place : places_.within(below))
-    calls.push_back({"munmap", SYS_munmap, {place.start.value(), place.size()}});
+  for (const ForeignRange& place : places_.within(below)) calls.push_back(call_to_unmap(place));
   DROVER_CHECK(injection.call_all(memory, calls));
   places_.remove(below);
   since_ = std::chrono::steady_clock::now();

@@ -116,7 +116,7 @@ std::shared_ptr<WriteTarget> WriteTargets::open(int fd, HomeFiles& files, bool h
   } else if (S_ISCHR(seen.stx_mode)) {
     target->kind = WriteTargetKind::kNull;
     fits = seen.stx_rdev_major == kMemoryDevices && seen.stx_rdev_minor == kNullDevice;
-    if (fits) target->duplicate = duplicate_of(fd);
+    if (fits) target->duplicate = duplicate_descriptor(pid_, fd);
   }
   return fits && has_room(*target) && !holds_locks() ? target : nullptr;
 }
@@ -155,7 +155,7 @@ bool WriteTargets::open_regular(WriteTarget& target, HomeFiles& files) {
 // that is open for writing.
 bool WriteTargets::open_pipe(WriteTarget& target) {
   target.kind = WriteTargetKind::kPipe;
-  target.duplicate = duplicate_of(target.fd_in_p);
+  target.duplicate = duplicate_descriptor(pid_, target.fd_in_p);
   const int fd = target.duplicate.get();
   // A small one is so on purpose, or because its user has no pages left to enlarge it with.
   if (!takes_plain_writes(target) || fcntl(fd, F_GETPIPE_SZ) < kMostUnreadBytes) return false;
@@ -166,8 +166,6 @@ bool WriteTargets::open_pipe(WriteTarget& target) {
   epoll_event once{.events = EPOLLONESHOT, .data = {}};
   return epoll_ctl(lost_readers_.get(), EPOLL_CTL_ADD, target.nonblocking.get(), &once) == 0;
 }
-
-OwnedFd WriteTargets::duplicate_of(int fd) const { return duplicate_descriptor(pid_, fd); }
 
 bool WriteTargets::holds_locks() {
   if (!holds_locks_) holds_locks_ = has_locked_descriptor(pid_);

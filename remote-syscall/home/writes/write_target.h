@@ -66,7 +66,6 @@ class WriteTargets {
  private:
   bool open_regular(WriteTarget& target, HomeFiles& files);
   bool open_pipe(WriteTarget& target);
-  OwnedFd duplicate_of(int fd) const;
   bool holds_locks();
   bool is_limited_by(const std::string& cgroup_file);
 
