@@ -7,11 +7,15 @@
 
 namespace drover {
 
+inline std::int64_t in_ns(const timespec& time) {
+  return std::int64_t{time.tv_sec} * 1'000'000'000 + time.tv_nsec;
+}
+
 /// What a clock of this node says (clock_gettime(2)), in nanoseconds.
 inline std::int64_t now_ns(clockid_t clock) {
   timespec t{};
   clock_gettime(clock, &t);
-  return std::int64_t{t.tv_sec} * 1'000'000'000 + t.tv_nsec;
+  return in_ns(t);
 }
 
 /// Milliseconds since 1970.

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "common/foreign_words.h"
+#include "common/text.h"
 
 namespace drover {
 namespace {
@@ -36,11 +37,6 @@ std::string without_lookalikes(std::string_view text) {
   return plain;
 }
 
-std::string_view trimmed(std::string_view text) {
-  text.remove_prefix(std::min(text.find_first_not_of(kBlanks), text.size()));
-  return text.substr(0, text.find_last_not_of(kBlanks) + 1);
-}
-
 /// A value without its comment and its quotes. A quote counts where a word begins, so that an
 /// apostrophe is no quote.
 Result<std::string> value_of(std::string_view text) {
@@ -58,19 +54,20 @@ Result<std::string> value_of(std::string_view text) {
       value += c;
   }
   if (quote != 0) return invalid_input(std::string("missing closing quote (") + quote + ")");
-  return std::string(trimmed(value));
+  return std::string(trimmed(value, kBlanks));
 }
 
 Result<ConfigEntry> read_line(std::string_view line) {
   if (line.substr(0, line.find('#')).find('\0') != std::string_view::npos)
     return invalid_input("contains a NUL byte: not a text file");
   const std::size_t sign = line.find('=');
-  const std::string key(trimmed(line.substr(0, sign)));
+  const std::string key(trimmed(line.substr(0, sign), kBlanks));
   if (sign == std::string_view::npos || key.empty() || key.find('#') != std::string::npos)
-    return invalid_input(plain_words(trimmed(line), 100) + ": not of the form key = value");
+    return invalid_input(plain_words(trimmed(line, kBlanks), 100) +
+                         ": not of the form key = value");
   ConfigEntry entry;
   for (const char c : key) entry.key += c >= 'A' && c <= 'Z' ? static_cast<char>(c - 'A' + 'a') : c;
-  auto value = value_of(trimmed(line.substr(sign + 1)));
+  auto value = value_of(trimmed(line.substr(sign + 1), kBlanks));
   if (!value) return value.error().within(plain_words(entry.key, 100));
   entry.value = *std::move(value);
   return entry;
@@ -88,7 +85,7 @@ Result<std::vector<ConfigEntry>> read_config_text(std::string_view text) {
   const char end = rest.find('\n') == std::string_view::npos ? '\r' : '\n';
   std::vector<ConfigEntry> entries;
   for (int number = 1; !rest.empty(); ++number) {
-    const std::string_view line = trimmed(rest.substr(0, rest.find(end)));
+    const std::string_view line = trimmed(rest.substr(0, rest.find(end)), kBlanks);
     rest.remove_prefix(std::min(rest.find(end), rest.size() - 1) + 1);
     if (line.empty() || line.starts_with('#')) continue;
     auto entry = read_line(line);

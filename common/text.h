@@ -48,4 +48,18 @@ inline std::vector<std::string> split_words(std::string_view text,
   return words;
 }
 
+/// Without any of the `blanks` at either end.
+inline std::string_view trimmed(std::string_view text, std::string_view blanks) {
+  text.remove_prefix(std::min(text.find_first_not_of(blanks), text.size()));
+  return text.substr(0, text.find_last_not_of(blanks) + 1);
+}
+
+/// As execve(2) takes them. They point into `words`.
+inline std::vector<char*> exec_pointers(const std::vector<std::string>& words) {
+  std::vector<char*> list;
+  for (const std::string& word : words) list.push_back(const_cast<char*>(word.c_str()));
+  list.push_back(nullptr);
+  return list;
+}
+
 }  // namespace drover

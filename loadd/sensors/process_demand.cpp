@@ -4,6 +4,7 @@
 #include <ctime>
 #include <utility>
 
+#include "common/clock.h"
 #include "common/process/time/cpu_time.h"
 #include "loadd/sensors/mos_acct_times.h"
 #include "loadd/sensors/taskstats_times.h"
@@ -30,8 +31,7 @@ std::optional<KernelAccounting> module_of(const KernelFiles& files) {
 std::uint64_t run_time(pid_t pid, SeenProcess& seen) {
   timespec time{};
   if (::clock_gettime(process_cpu_clock(pid, CpuClock::kRuntime), &time) != 0) return 0;
-  const std::uint64_t clock = static_cast<std::uint64_t>(time.tv_sec) * 1'000'000'000 +
-                              static_cast<std::uint64_t>(time.tv_nsec);
+  const auto clock = static_cast<std::uint64_t>(in_ns(time));
   if (clock < seen.clock) {  // another process of the same number
     seen.counters.clear();
     seen.clock = 0;

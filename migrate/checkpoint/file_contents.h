@@ -6,6 +6,7 @@
 #include <cstdint>
 #include <string>
 
+#include "common/clock.h"
 #include "common/owned_fd.h"
 #include "common/result.h"
 #include "common/sha256.h"
@@ -44,10 +45,6 @@ Result<std::string> digest_of_prefix(const NamedFile& file, std::uint64_t size);
 Status copy_rest(const NamedFile& from, std::uint64_t offset, const NamedFile& to);
 /// At its position.
 Status write_all(const NamedFile& to, ByteView data);
-
-inline std::int64_t in_ns(const timespec& time) {
-  return std::int64_t{time.tv_sec} * 1'000'000'000 + time.tv_nsec;
-}
 
 /// The kernel takes the times of files from a clock that ticks every 10 ms at worst.
 inline constexpr std::int64_t kFileTimeLagNs = 20'000'000;

@@ -9,6 +9,7 @@
 #include <algorithm>
 #include <vector>
 
+#include "common/clock.h"
 #include "common/log.h"
 
 namespace drover {
@@ -53,8 +54,6 @@ void remove_if_abandoned(int directory, const std::string& name) {
   const OwnedFd file(openat(directory, name.c_str(), O_RDONLY | O_NOFOLLOW | O_CLOEXEC));
   if (file && flock(file.get(), LOCK_EX | LOCK_NB) == 0) unlinkat(directory, name.c_str(), 0);
 }
-
-std::int64_t nanoseconds(const timespec& t) { return t.tv_sec * 1'000'000'000LL + t.tv_nsec; }
 
 }  // namespace
 
@@ -169,7 +168,7 @@ Result<std::unique_ptr<ContentCache::CacheFilling>> ContentCache::fill(std::stri
 }
 
 ContentCache::Stamp ContentCache::stamp_of(const struct stat& status) {
-  return {status.st_ino, status.st_size, nanoseconds(status.st_mtim), nanoseconds(status.st_ctim)};
+  return {status.st_ino, status.st_size, in_ns(status.st_mtim), in_ns(status.st_ctim)};
 }
 
 Result<OwnedFd> ContentCache::open_scope(std::string_view scope, bool create) const {
@@ -192,7 +191,7 @@ void ContentCache::for_each_file(Each each) const {
     for_each_name(directory_, scope.c_str(), [&](int within, const std::string& name) {
       struct stat status;
       if (!is_key(name) || fstatat(within, name.c_str(), &status, AT_SYMLINK_NOFOLLOW) < 0) return;
-      each(Stored{nanoseconds(status.st_mtim), static_cast<std::uint64_t>(status.st_size),
+      each(Stored{in_ns(status.st_mtim), static_cast<std::uint64_t>(status.st_size),
                   scope + "/" + name});
     });
   });

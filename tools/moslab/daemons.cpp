@@ -61,8 +61,7 @@ std::string configuration(const Lab& lab, int index) {
 }
 
 std::string trimmed(const std::string& text) {
-  const auto end = text.find_last_not_of(" \n\r\t");
-  return end == std::string::npos ? "" : text.substr(0, end + 1);
+  return text.substr(0, text.find_last_not_of(" \n\r\t") + 1);
 }
 
 /// A key line as the release before has it (common/cluster/identity.h): the first node may be of

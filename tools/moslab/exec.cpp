@@ -14,6 +14,7 @@
 #include <filesystem>
 
 #include "common/signal_set.h"
+#include "common/text.h"
 #include "tools/moslab/filesystem.h"
 
 namespace drover::moslab {
@@ -99,9 +100,7 @@ void found_session() {
   if (request.user) {
     if (Status done = become_user(*request.user); !done) give_up(done.error(), kExecFailed);
   }
-  std::vector<char*> argv;
-  for (const std::string& arg : request.argv) argv.push_back(const_cast<char*>(arg.c_str()));
-  argv.push_back(nullptr);
+  const std::vector<char*> argv = exec_pointers(request.argv);
   sigprocmask(SIG_SETMASK, &mask, nullptr);
   execvp(argv[0], argv.data());
   give_up(errno_error(request.argv[0]), errno == ENOENT ? kNotFound : kNotExecutable);

@@ -11,6 +11,7 @@
 
 #include "common/process/proc_stat.h"
 #include "common/signal_set.h"
+#include "common/text.h"
 
 namespace drover::moslab {
 namespace {
@@ -30,9 +31,7 @@ namespace {
   }
   if (options.working_dir && chdir(options.working_dir->c_str()) != 0)
     give_up(errno_error("chdir " + *options.working_dir).message());
-  std::vector<char*> args;
-  for (const std::string& arg : argv) args.push_back(const_cast<char*>(arg.c_str()));
-  args.push_back(nullptr);
+  const std::vector<char*> args = exec_pointers(argv);
   execvp(args[0], args.data());
   give_up(errno_error(argv[0]).message());
   _exit(127);

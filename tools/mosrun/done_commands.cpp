@@ -5,14 +5,12 @@
 #include <algorithm>
 #include <cstdint>
 
+#include "common/text.h"
+
 namespace drover::mosrun {
 namespace {
 
-std::string_view bare_command(std::string_view text) {
-  constexpr std::string_view kSpace = " \t\r";
-  text = text.substr(0, text.find_last_not_of(kSpace) + 1);
-  return text.substr(std::min(text.find_first_not_of(kSpace), text.size()));
-}
+std::string_view bare_command(std::string_view text) { return trimmed(text, " \t\r"); }
 
 std::size_t hash_of_command(std::string_view text) { return std::hash<std::string_view>()(text); }
 

@@ -17,6 +17,7 @@
 #include "common/foreign_words.h"
 #include "common/local/client.h"
 #include "common/local/states.h"
+#include "common/text.h"
 #include "tools/mosrun/checkpoints.h"
 #include "tools/mosrun/cpu_switches.h"
 
@@ -250,9 +251,7 @@ int execute(std::vector<std::string> command, const CpuFeatures& masked) {
   // .NET writes its code through a second mapping of a memfd that it keeps open, and what has that
   // cannot leave. By this variable it does without (W^X in its documentation).
   ::setenv("DOTNET_EnableWriteXorExecute", "0", /*overwrite=*/0);
-  std::vector<char*> argv;
-  for (const std::string& word : command) argv.push_back(const_cast<char*>(word.c_str()));
-  argv.push_back(nullptr);
+  const std::vector<char*> argv = exec_pointers(command);
   ::execvp(argv[0], argv.data());
   const int code = errno;
   say(command[0] + ": " + std::strerror(code));

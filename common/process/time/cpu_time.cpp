@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <string>
 
+#include "common/clock.h"
 #include "common/kernel_file.h"
 #include "common/process/proc_stat.h"
 
@@ -13,10 +14,6 @@ namespace {
 
 constexpr std::uint64_t kSecond = 1'000'000'000;
 
-std::uint64_t in_ns(const timespec& t) {
-  return static_cast<std::uint64_t>(t.tv_sec) * kSecond + static_cast<std::uint64_t>(t.tv_nsec);
-}
-
 std::uint64_t difference(std::uint64_t a, std::uint64_t b) { return a > b ? a - b : 0; }
 
 Result<std::uint64_t> read_clock_of(pid_t pid, CpuClock clock) {
@@ -24,7 +21,7 @@ Result<std::uint64_t> read_clock_of(pid_t pid, CpuClock clock) {
   if (clock_gettime(process_cpu_clock(pid, clock), &t) != 0) {
     return errno_error("read the CPU clock of process " + std::to_string(pid));
   }
-  return in_ns(t);
+  return static_cast<std::uint64_t>(in_ns(t));
 }
 
 }  // namespace
@@ -67,7 +64,7 @@ std::uint64_t cpu_tick() {
   static const std::uint64_t tick = [] {
     timespec resolution{0, 4'000'000};
     clock_getres(process_cpu_clock(0, CpuClock::kProf), &resolution);
-    return in_ns(resolution);
+    return static_cast<std::uint64_t>(in_ns(resolution));
   }();
   return tick;
 }

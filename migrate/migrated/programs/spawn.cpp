@@ -21,6 +21,7 @@
 
 #include "common/daemon_priority.h"
 #include "common/kernel_file.h"
+#include "common/text.h"
 #include "migrate/debug_switch.h"
 #include "migrate/deputy/serving/serving_niceness.h"
 #include "migrate/guest/sandbox.h"
@@ -67,13 +68,6 @@ std::vector<std::string> child_environment(const SpawnSettings& settings) {
       if (std::strncmp(*entry, name, std::strlen(name)) == 0) environment.emplace_back(*entry);
   if (!settings.fault.empty()) environment.push_back("DROVER_FAULT=" + settings.fault);
   return environment;
-}
-
-std::vector<char*> pointers(const std::vector<std::string>& strings) {
-  std::vector<char*> list;
-  for (const std::string& s : strings) list.push_back(const_cast<char*>(s.c_str()));
-  list.push_back(nullptr);
-  return list;
 }
 
 /// What went wrong in the child, as it comes through the pipe.
@@ -161,8 +155,8 @@ Result<Spawned> start(const Launch& launch, SpawnWait wait = SpawnWait::kForExec
   OwnedFd writer(pipe_fds[1]);
   OwnedFd program(::open(launch.program.c_str(), O_PATH | O_CLOEXEC));
   if (!program) return errno_error(launch.program);
-  const std::vector<char*> arguments = pointers(launch.arguments);
-  const std::vector<char*> environment = pointers(launch.environment);
+  const std::vector<char*> arguments = exec_pointers(launch.arguments);
+  const std::vector<char*> environment = exec_pointers(launch.environment);
 
   const pid_t pid = ::fork();
   if (pid < 0) return errno_error("fork");

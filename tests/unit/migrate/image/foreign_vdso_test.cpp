@@ -12,6 +12,8 @@
 #include <cstring>
 #include <ctime>
 
+#include "common/clock.h"
+
 namespace drover::foreign_vdso_test {
 namespace {
 
@@ -51,8 +53,6 @@ class CopiedVdso : public testing::Test {
   ByteView own_;
   std::byte* copy_ = nullptr;
 };
-
-std::int64_t in_ns(const timespec& t) { return std::int64_t{t.tv_sec} * 1'000'000'000 + t.tv_nsec; }
 
 TEST_F(CopiedVdso, TellsTheTime) {
   auto* clock = find<int(clockid_t, timespec*)>("__vdso_clock_gettime");
