@@ -2,7 +2,6 @@
 
 #include <openssl/rand.h>
 
-#include <algorithm>
 #include <nlohmann/json.hpp>
 
 #include "common/base64.h"

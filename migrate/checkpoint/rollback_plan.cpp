@@ -3,8 +3,6 @@
 #include <fcntl.h>
 #include <unistd.h>
 
-#include <algorithm>
-
 #include "migrate/checkpoint/authorship.h"
 #include "migrate/checkpoint/closed_files.h"
 #include "migrate/checkpoint/paths.h"

@@ -1,6 +1,5 @@
 #include "migrate/guest/mapped_away.h"
 
-#include <fcntl.h>
 #include <sys/mman.h>
 #include <sys/sendfile.h>
 #include <sys/syscall.h>

@@ -5,7 +5,6 @@
 
 #include <algorithm>
 #include <cstring>
-#include <span>
 
 #include "common/process/injection/memory_calls.h"
 #include "migrate/image/foreign_vdso.h"

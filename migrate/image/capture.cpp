@@ -1,6 +1,5 @@
 #include "migrate/image/capture.h"
 
-#include <sys/mman.h>
 #include <sys/personality.h>
 #include <sys/prctl.h>
 #include <sys/syscall.h>

@@ -1,7 +1,6 @@
 // mosctl nodes: the membership list, and how its nodes are.
 #include <fmt/format.h>
 
-#include <cstdio>
 #include <map>
 
 #include "common/cluster/membership.h"

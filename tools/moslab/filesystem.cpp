@@ -1,6 +1,5 @@
 #include "tools/moslab/filesystem.h"
 
-#include <fcntl.h>
 #include <sched.h>
 #include <sys/mount.h>
 #include <sys/stat.h>

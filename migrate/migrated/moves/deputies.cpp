@@ -1,7 +1,5 @@
 #include "migrate/migrated/moves/deputies.h"
 
-#include <sys/wait.h>
-
 #include <algorithm>
 #include <csignal>
 

@@ -1,7 +1,6 @@
 #include "migrate/migrated/peers/job_id.h"
 
 #include <algorithm>
-#include <cstddef>
 
 #include "common/sha256.h"
 #include "migrate/migrated/peers/tickets.h"

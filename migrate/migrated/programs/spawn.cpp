@@ -11,13 +11,11 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include <algorithm>
 #include <array>
 #include <csignal>
 #include <cstring>
 #include <filesystem>
 #include <functional>
-#include <string_view>
 
 #include "common/daemon_priority.h"
 #include "common/kernel_file.h"

@@ -9,7 +9,6 @@
 #include <algorithm>
 #include <array>
 #include <bit>
-#include <span>
 #include <string>
 
 #include "common/log.h"

@@ -4,7 +4,6 @@
 #include <bit>
 #include <climits>
 #include <cstring>
-#include <utility>
 
 namespace drover {
 namespace {

@@ -3,7 +3,6 @@
 #include <sched.h>
 #include <sys/syscall.h>
 
-#include <algorithm>
 #include <span>
 
 namespace drover {
