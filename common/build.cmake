@@ -2,6 +2,12 @@
 # templates that every other file instantiates, too. So a folder is compiled as one file, behind a
 # precompiled header.
 
+# gcc spends a seventh of its time on collecting garbage. Without, it needs up to 2 GB.
+cmake_host_system_information(RESULT megabytes QUERY TOTAL_PHYSICAL_MEMORY)
+if(megabytes GREATER 7000)
+  add_compile_options($<$<COMPILE_LANG_AND_ID:CXX,GNU>:--param=ggc-min-heapsize=1048576>)
+endif()
+
 add_library(drover-headers OBJECT ${CMAKE_BINARY_DIR}/empty.cpp)
 file(CONFIGURE OUTPUT ${CMAKE_BINARY_DIR}/empty.cpp CONTENT "")
 set(DROVER_HEADERS <algorithm> <chrono> <deque> <filesystem> <fstream> <functional> <future> <list> <map>

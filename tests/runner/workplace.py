@@ -27,9 +27,10 @@ def prepare() -> None:
         "UBSAN_OPTIONS": "halt_on_error=1:print_stacktrace=1",
     }
     if shutil.which("ccache"):
+        # With another launcher, all that the quickstart has built would be compiled again.
+        if not (BUILD / "build.ninja").exists():
+            os.environ |= {"CMAKE_C_COMPILER_LAUNCHER": "ccache", "CMAKE_CXX_COMPILER_LAUNCHER": "ccache"}
         os.environ |= {
-            "CMAKE_C_COMPILER_LAUNCHER": "ccache",
-            "CMAKE_CXX_COMPILER_LAUNCHER": "ccache",
             # What another clone has compiled is found, too.
             "CCACHE_BASEDIR": str(ROOT),
             "CCACHE_NOHASHDIR": "1",
