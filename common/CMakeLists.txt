@@ -5,7 +5,7 @@ set(client config.cpp config_file.cpp cpu/features.cpp cpu/level.cpp foreign_wor
 set(messages local/local.proto local/restart.proto)
 drover_library(drover-client FILES ${client} ${messages} PLAIN_HEADERS)
 set_source_files_properties(${client} PROPERTIES UNITY_GROUP client)
-target_compile_options(drover-client PRIVATE ${DROVER_WITHOUT_LIBFMT})
+target_compile_options(drover-client PRIVATE ${DROVER_WITHOUT_LIBFMT} ${DROVER_LESS_OPTIMIZED})
 # Its users choose between the static and the shared libraries of Boost and protobuf.
 target_link_libraries(drover-client PRIVATE Boost::headers)
 target_include_directories(drover-client SYSTEM PUBLIC ${Protobuf_INCLUDE_DIRS})

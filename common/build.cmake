@@ -17,6 +17,9 @@ list(TRANSFORM DROVER_HEADERS REPLACE "<(.*)>" "$<$<COMPILE_LANGUAGE:CXX>:<\\1$<
 target_precompile_headers(drover-headers PRIVATE ${DROVER_HEADERS})
 target_link_libraries(drover-headers PRIVATE fmt::fmt)
 
+# For commands, whose time goes into starting and waiting: it compiles in two thirds of the time.
+set(DROVER_LESS_OPTIMIZED $<$<CONFIG:RelWithDebInfo>:-O1>)
+
 # Compiles together the sources of a target that have their first folder below `top` in common. A
 # program then links nothing of the folders that it does not use.
 function(drover_unite_folders target top)
