@@ -33,7 +33,7 @@ int main(int argc, char** argv) {
       CHECK(errno == EOPNOTSUPP && size_of(fd) == 25000, "fallocate");
     }
     MUST(fdatasync(fd));
-    if (conform.round % 8 == 0) MUST(fsync(fd));
+    if (conform.round % 4 == 0) MUST(fsync(fd));
     MUST_FAIL(EINVAL, ftruncate(fd, -1));
     printf("cut %lld\n", (long long)cut);
   }

@@ -16,6 +16,8 @@ HOME_NODE = "n1"
 ROUND_TRIP = ("n2", "home", "n2", "n3", "home", "n3", "n2", "home")
 STAY_AWAY = ("n2", "n3")
 SHORTEST_STAY_S, LONGEST_STAY_S = 0.02, 0.25
+# The first stay away lasts so many whole rounds, however slow they are: some calls are made only in every fourth.
+FIRST_STAY_ROUNDS = 4
 MOVE_TIMEOUT_S = 30
 END_TIMEOUT_S = 180
 # This share of the programs runs in pid and time namespaces of its own, as a job does after a restart.
@@ -92,6 +94,13 @@ class Job:
             time.sleep(0.02)
         return self.ended()
 
+    def await_whole_rounds(self, count: int) -> None:
+        """Or its end."""
+        seen, end = len(self.output), time.monotonic() + END_TIMEOUT_S
+        while sum(line.startswith("round ") for line in self.output[seen:]) <= count:
+            if self.ends_within(0.02) or time.monotonic() > end:
+                return
+
     def pid(self):
         """Its pid on the home node, or None; the job may print its first line before it is noted."""
         for _ in range(50):
@@ -164,7 +173,10 @@ def run_moved(lab, program, rounds, seed):
         pid = job.pid()
         moves = []
         for target in itertools.cycle(STAY_AWAY if program.stays_away else ROUND_TRIP):
-            time.sleep(dice.uniform(SHORTEST_STAY_S, LONGEST_STAY_S))
+            leaves_at = time.monotonic() + dice.uniform(SHORTEST_STAY_S, LONGEST_STAY_S)
+            if len(moves) == 1:
+                job.await_whole_rounds(FIRST_STAY_ROUNDS)
+            time.sleep(max(0.0, leaves_at - time.monotonic()))
             if job.ended() or pid is None or time.monotonic() - start > END_TIMEOUT_S:
                 break
             entry = move(lab, pid, target)
