@@ -15,7 +15,7 @@ add_compile_options(-Wall -Wextra -Werror)
 add_compile_definitions(_GNU_SOURCE DROVER_VERSION="${PROJECT_VERSION}")
 if(CMAKE_UNITY_BUILD)
   # gcc takes what is included for a header, whose types may not have parts that only one file knows.
-  add_compile_options($<$<COMPILE_LANGUAGE:CXX>:-Wno-subobject-linkage>)
+  add_compile_options($<$<COMPILE_LANG_AND_ID:CXX,GNU>:-Wno-subobject-linkage>)
 endif()
 include_directories(${CMAKE_SOURCE_DIR})
 # An object file holds a whole folder, of which a program is to carry only what it calls.
