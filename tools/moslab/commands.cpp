@@ -90,6 +90,7 @@ Status build(Lab& lab) {
     DROVER_CHECK(found_cluster(lab));
     for (int index = 1; index <= lab.spec.nodes; ++index) DROVER_CHECK(start_daemons(lab, index));
     for (int index = 1; index <= lab.spec.nodes; ++index) DROVER_CHECK(await_daemons(lab, index));
+    for (int index = 1; index <= lab.spec.nodes; ++index) DROVER_CHECK(await_joined(lab, index));
   }
   return {};
 }

@@ -129,6 +129,17 @@ Status await_daemons(const Lab& lab, int index) {
   return {};
 }
 
+Status await_joined(const Lab& lab, int index) {
+  const auto deadline = steady_clock::now() + kStartPatience;
+  while (lab.spec.loadd) {
+    const auto nodes = on_node(lab, index, {"mosmon", "--once"});
+    if (nodes) break;
+    if (steady_clock::now() > deadline) return nodes.error();
+    std::this_thread::sleep_for(milliseconds(50));
+  }
+  return {};
+}
+
 bool daemon_answers(const Lab& lab, int index, const std::string& daemon) {
   const auto init = lab.inits.find(index);
   if (init == lab.inits.end() || !open_process(init->second)) return false;

@@ -17,6 +17,10 @@ Status start_daemons(const Lab& lab, int index);
 /// Waits until these take commands. The error quotes the log.
 Status await_daemons(const Lab& lab, int index);
 
+/// Waits until a node's loadd, if the lab has it, has joined the cluster. One that has started
+/// before its migrated refuses requests until its next try.
+Status await_joined(const Lab& lab, int index);
+
 /// Whether a daemon of a node, migrated or loadd, takes commands now.
 bool daemon_answers(const Lab& lab, int index, const std::string& daemon);
 
