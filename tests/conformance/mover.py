@@ -16,8 +16,8 @@ HOME_NODE = "n1"
 ROUND_TRIP = ("n2", "home", "n2", "n3", "home", "n3", "n2", "home")
 STAY_AWAY = ("n2", "n3")
 SHORTEST_STAY_S, LONGEST_STAY_S = 0.02, 0.25
-# The first stay away lasts so many whole rounds, however slow they are: some calls are made only in every fourth.
-FIRST_STAY_ROUNDS = 4
+# The first stay away lasts so many whole rounds, however slow they are: some calls are made only in every sixth.
+FIRST_STAY_ROUNDS = 6
 MOVE_TIMEOUT_S = 30
 END_TIMEOUT_S = 180
 # This share of the programs runs in pid and time namespaces of its own, as a job does after a restart.

@@ -458,10 +458,11 @@ Result<Layout> Outbound::lay_out(std::vector<MemoryArea>& areas, std::uint64_t b
     DROVER_CHECK(leave_out_own_keys(areas, injection, scratch_));
     DROVER_CHECK(injection.end());
   }
+  // First, for to unmap a file that was open for writing looks like a change to it.
+  process_->watch->keep_only(areas);
   for (const FileNumbers& file : process_->watch->catch_up())
     process_->contents.forget_file(file.device, file.inode);
   DROVER_CHECK(send_new_contents(areas));
-  process_->watch->keep_only(areas);
   if (process_->watch->has_changed(FileHolder::Scope::kAll))
     return try_again("a file that it has mapped changed during the migration; try again");
   DROVER_TRY(Layout layout, layout_of(areas, process_->contents, scratch_));
