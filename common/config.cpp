@@ -86,6 +86,8 @@ const std::vector<OptionSpec>& key_table() {
       {"run-dir", 0, kPath, "DIR", "/run/drover", "directory for local sockets and runtime state"},
       {"cache-dir", 0, kPath, "DIR", "/var/cache/drover",
        "directory for cached files of other nodes"},
+      {"spool-dir", 0, kPath, "DIR", "/var/lib/drover/spool",
+       "directory for what protects jobs that are away; if unset, spool in state-dir"},
       {"members", 0, kPath, "PATH", "/etc/drover/members", "the signed membership list"},
       {"admin-key", 0, kPath, "PATH", "/etc/drover/admin.pub",
        "public key that verifies the membership list"},
@@ -119,6 +121,8 @@ const std::vector<OptionSpec>& key_table() {
       {"freezable-guests", 0, kYesNo, "yes|no", "no",
        "let the kernel suspend with guests at any time; if unset, yes in a Xen DomU"},
       {"cache-size-mb", 0, kNumber, "MB", "4096", "maximum size of the file cache", 1, 1U << 30},
+      {"spool-size-mb", 0, kNumber, "MB", "16384",
+       "maximum size of the spool; 0 turns protection off", 0, 1U << 30},
       {"history-moves", 0, kNumber, "N", "100000", "number of moves kept in the history", 1,
        10'000'000},
       // What is said, and faults for tests.

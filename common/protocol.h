@@ -38,6 +38,8 @@ inline constexpr std::uint32_t kFirstWithPreCopy = 4;
 inline constexpr std::uint32_t kFirstWithOrderedShortcuts = 5;
 /// A deputy sees to it that its process fits at home, and pauses one that cannot leave a full node.
 inline constexpr std::uint32_t kFirstWithEviction = 5;
+/// A process survives the loss of its node (docs/protection.md).
+inline constexpr std::uint32_t kFirstWithProtection = 5;
 
 /// The versions that a node or a program speaks, from `oldest` to `newest`.
 struct ProtocolRange {

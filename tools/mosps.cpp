@@ -91,6 +91,11 @@ Json to_json(const local::Job& job, const Arguments& arguments) {
           {"keep_memory", job.keep_memory()},
           {"kept", job.kept()},
           {"kept_why_not", job.kept_why_not()},
+          {"protected", job.is_protected()},
+          {"unprotected_why", job.unprotected_why()},
+          {"recoveries", job.recoveries()},
+          {"snapshots", job.snapshots()},
+          {"lost", job.lost()},
           {"checkpoint_dir", job.checkpoint_dir()},
           {"checkpoint_age_s", job.checkpoint_ms() == 0 ? Json() : Json(checkpoint_age_s(job))},
           {"checkpoint_error", job.checkpoint_error()},
@@ -149,8 +154,8 @@ Result<Listing> list_jobs(LocalClient& client, const Options& options, const Sel
       list.objects.push_back(to_json(job, arguments[i]));
     else
       list.rows.push_back({std::to_string(job.pid()), user_name(job.uid()), job.home(), job.where(),
-                           job.state(), std::to_string(job.moves()), seconds(job.cpu_home_ns()),
-                           seconds(job.cpu_away_ns()),
+                           job.lost() ? "lost" : job.state(), std::to_string(job.moves()),
+                           seconds(job.cpu_home_ns()), seconds(job.cpu_away_ns()),
                            fmt::format("{:.0f}", job.calls_per_second()), size(job.rss_bytes()),
                            command_line(arguments[i], job.command())});
   }
@@ -158,6 +163,10 @@ Result<Listing> list_jobs(LocalClient& client, const Options& options, const Sel
   if (std::ranges::any_of(jobs, &local::Job::checkpoint_pid))
     for (std::size_t i = 0; i < list.rows.size(); ++i)
       list.rows[i].insert(list.rows[i].end() - 1, i == 0 ? "CKPT" : checkpoint_age(jobs[i - 1]));
+  if (std::ranges::any_of(jobs, &local::Job::recoveries))
+    for (std::size_t i = 0; i < list.rows.size(); ++i)
+      list.rows[i].insert(list.rows[i].end() - 1,
+                          i == 0 ? "RECOV" : std::to_string(jobs[i - 1].recoveries()));
   return list;
 }
 
@@ -265,8 +274,12 @@ Status show_why(LocalClient& client, const Options& options) {
     say(job.going_back());
   else if (job.reasons().empty() && !verdict.empty())
     say(verdict);
+  if (job.is_protected()) say("protected: if " + job.where() + " is lost, it is recovered");
+  if (!job.unprotected_why().empty() && job.where() != job.home())
+    say("unprotected: " + job.unprotected_why());
+  if (job.recoveries() > 0) say(fmt::format("recoveries: {}", job.recoveries()));
   if (job.kept()) say("if " + job.where() + " is lost, it resumes at home from where it left");
-  if (!job.kept_why_not().empty())
+  if (!job.kept_why_not().empty() && !job.is_protected())
     say("if " + job.where() + " is lost, it is killed: " + job.kept_why_not());
   if (!job.checkpoint_error().empty()) say("cannot checkpoint: " + job.checkpoint_error());
   if (!job.last_refusal().empty()) say("last refusal: " + job.last_refusal());

@@ -13,6 +13,7 @@
 #include "common/config.h"
 #include "common/foreign_words.h"
 #include "common/local/client.h"
+#include "common/local/protection.h"
 #include "common/text.h"
 #include "migrate/migrated/peers/job_id.h"
 #include "tools/table.h"
@@ -210,7 +211,9 @@ Status show_moves(LocalClient& client, const Question& question) {
                             "FREEZE-MS", "TOOK-S", "COMMAND", "REASON"}};
   for (const local::Move& move : moves) {
     list.push_back(to_json(move));
-    const std::string why = move.error().empty() ? move.reason() : "failed: " + move.error();
+    const std::string why = move.error().empty()             ? move.reason()
+                            : move.reason() == kReasonOfLoss ? move.error()
+                                                             : "failed: " + move.error();
     rows.push_back({local_time(move.when_ms() / 1000, "%F %T"), std::to_string(move.pid()),
                     user_name(move.uid()), move.from(), move.to(), size(move.bytes()),
                     size(move.saved_bytes()), std::to_string(move.rounds()),

@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "common/foreign_words.h"
+#include "common/local/protection.h"
 
 namespace drover {
 namespace {
@@ -89,9 +90,14 @@ class Timeline {
   void add_move(const local::JobProcess& process, const local::Move& move, std::int64_t from,
                 std::int64_t to) {
     const std::string words = fmt::format("to {}: {}", move.to(), move.reason());
-    event("X", "move", words, process.pid(), from, args_of(move))["dur"] = to - from;
+    const char* const category = move.reason() == kReasonOfRecovery ? kReasonOfRecovery : "move";
+    event("X", category, words, process.pid(), from, args_of(move))["dur"] = to - from;
   }
   void add_failure(const local::JobProcess& process, const local::Move& move, std::int64_t when) {
+    if (move.reason() == kReasonOfLoss) {
+      event("I", kReasonOfLoss, move.error(), process.pid(), when, args_of(move))["s"] = "t";
+      return;
+    }
     const std::string words = fmt::format("move to {} failed: {}", move.to(), move.error());
     event("I", "failed move", words, process.pid(), when, args_of(move))["s"] = "t";
   }

@@ -32,12 +32,13 @@ enum class JobStatus : std::uint8_t {
   kHeld,      ///< its node or its deputy does not respond
   kResuming,  ///< it is about to continue at home from its kept memory
   kStopped,
-  kWaiting,  ///< for memory
-  kOther,    ///< of a later version
+  kWaiting,     ///< for memory
+  kRecovering,  ///< it is being replayed, or has been at home and is yet to come home
+  kOther,       ///< of a later version
 };
-inline constexpr std::array<std::string_view, 12> kJobStatusNames = {
-    "home",  "leaving", "away",     "hopping", "coming home", "lost",
-    "ended", "held",    "resuming", "stopped", "waiting",     "?"};
+inline constexpr std::array<std::string_view, 13> kJobStatusNames = {
+    "home", "leaving",  "away",    "hopping", "coming home", "lost", "ended",
+    "held", "resuming", "stopped", "waiting", "recovering",  "?"};
 
 constexpr std::string_view node_health_name(NodeHealth health) {
   return kNodeHealthNames.at(static_cast<std::size_t>(health));

@@ -27,6 +27,14 @@ void save_policy_if_unsaved(NodePolicy& policy) {
   if (policy.saved()) log_info("policy: saved");
 }
 
+void make_spool(DaemonSettings& settings) {
+  if (!settings.no_spool_why.empty()) return;
+  const Status made = make_deputies_directory(settings.spawn, settings.spool_dir);
+  if (made) return;
+  log_warn("spool-dir: {}; jobs will not survive the loss of a node", made.error().message());
+  settings.no_spool_why = "its home node has no spool: " + made.error().message();
+}
+
 void warn_of_missing_features(const DaemonSettings& settings) {
   if (!settings.loadd_uid)
     log_warn("loadd-user does not exist; jobs will not be moved automatically");
@@ -40,7 +48,7 @@ void warn_of_missing_features(const DaemonSettings& settings) {
 Result<std::unique_ptr<Daemon>> Daemon::open(const DaemonSettings& settings) {
   DROVER_CHECK(make_directories(settings.run_dir, 0755));
   DROVER_TRY(OwnedFd claim, claim_run_directory(settings.run_dir));
-  if (const Status made = make_cache_directory(settings.spawn, settings.cache_dir); !made)
+  if (const Status made = make_deputies_directory(settings.spawn, settings.cache_dir); !made)
     return made.error().within("cache-dir");
   DROVER_TRY(auto loop, EventLoop::create());
   const std::string directory = settings.state_dir + NodeMembership::kKeysDirectory;
@@ -83,6 +91,7 @@ Status Daemon::start(bool keys_were_missing) {
   DROVER_CHECK(open_records());
   DROVER_TRY(context_.policy, load_policy(settings_));
   warn_of_missing_features(settings_);
+  make_spool(settings_);
   descendants_.emplace(*loop_, jobs_, *descendant_records_);
   DROVER_TRY(children_, Children::create(*loop_));
   DROVER_CHECK(open_bus(keys_were_missing));
@@ -157,11 +166,12 @@ void Daemon::open_moves() {
   moves_.emplace(context_, jobs_, *remote_places_, *deputies_, *journal_, of_moves);
   returns_.emplace(context_, jobs_, *moves_);
   recalls_.emplace(context_, jobs_, *questions_, *deputies_, *moves_, *returns_);
+  recoveries_.emplace(context_, jobs_, *remote_places_, *deputies_, *moves_, *recalls_);
   const DeputyEvents::Hooks of_events{
       .deputy_gone = [this](const JobPtr& job) { ends_->end_if_over(job); },
       .end_job = [this](const Job& job) { checkpointed_->end_after_loss(job); }};
   deputy_events_.emplace(context_, jobs_, *journal_, *deputies_, *moves_, *returns_, *recalls_,
-                         of_events);
+                         *recoveries_, of_events);
 }
 
 /// Takes up what the previous migrated has left: jobs, guests, and trust in their nodes.

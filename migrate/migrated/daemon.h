@@ -94,6 +94,7 @@ class Daemon {
   std::optional<Moves> moves_;
   std::optional<Returns> returns_;
   std::optional<Recalls> recalls_;
+  std::optional<Recoveries> recoveries_;
   std::optional<DeputyEvents> deputy_events_;
   std::optional<JobStarts> starts_;
   std::optional<JobEnds> ends_;

@@ -34,6 +34,8 @@ std::vector<std::string> options_of(const JobRequest& job) {
   if (job.never_automatic) words.emplace_back("--local");
   if (job.keep_memory) words.emplace_back("--keep-memory");
   if (job.synchronous) words.emplace_back("--sync");
+  if (job.protect != ProtectMode::kOn)
+    words.insert(words.end(), {"--protect", std::string(protect_mode_name(job.protect))});
   if (!job.cpu.empty()) words.insert(words.end(), {"--cpu", job.cpu});
   if (job.memory_bytes != 0)
     words.insert(words.end(), {"--memory", std::to_string(job.memory_bytes >> 20)});

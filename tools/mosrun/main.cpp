@@ -49,6 +49,8 @@ Options declare_options() {
             "like --group, in the order of the file"})
       .add({"on-loss", 0, OptionKind::kText, "hold|kill|restart", "hold",
             "what to do when the job's node is unreachable"})
+      .add({"protect", 0, OptionKind::kText, "on|off|require", "on",
+            "survive the loss of a node; require: or else run at home"})
       .add({"checkpoint-dir", 'C', OptionKind::kText, "DIR", "", "write checkpoints to DIR"})
       .add({"checkpoint-every", 'A', OptionKind::kText, "MINUTES", "",
             "time between checkpoints (default 30; 0: only on request)"})
@@ -110,6 +112,11 @@ Result<JobRequest> request_of(const Options& options) {
   if (starts > 1) return invalid_input("-h, -r, -b and -q are mutually exclusive");
   const auto on_loss = on_loss_named(options.text("on-loss"));
   if (!on_loss) return on_loss.error().within("--on-loss");
+  const auto protect = protect_mode_named(options.text("protect"));
+  if (!protect) return protect.error().within("--protect");
+  if (*protect == ProtectMode::kRequire && *on_loss == OnLoss::kKill)
+    return invalid_input("--protect=require and --on-loss=kill are mutually exclusive");
+  request.protect = *protect;
   request.cpu = options.text("cpu");
   if (const auto level = cpu_level_named(request.cpu);
       !level && options.given("cpu") && request.cpu != kNativeCpu)

@@ -165,6 +165,7 @@ Result<CpuFeatures> register_at(LocalClient& migrated, const JobRequest& job, co
   registered.set_on_loss(job.on_loss);
   registered.set_keep_memory(job.keep_memory);
   registered.set_synchronous(job.synchronous);
+  registered.set_protect(std::string(protect_mode_name(job.protect)));
   registered.mutable_only_nodes()->Assign(job.only_nodes.begin(), job.only_nodes.end());
   registered.set_cpu(job.cpu);
   if (!job.checkpoint_dir.empty()) *registered.mutable_checkpoints() = plan_of_checkpoints(job);
@@ -173,6 +174,8 @@ Result<CpuFeatures> register_at(LocalClient& migrated, const JobRequest& job, co
     registered.set_restored_from_ms(job.restored->taken_ns() / 1'000'000);
   }
   DROVER_TRY(const local::Reply reply, migrated.ask_one(request));
+  if (job.protect == ProtectMode::kRequire && !reply.registered().knows_protect())
+    return refusal("--protect=require: the running migrated is too old to protect jobs");
   return CpuFeatures::decode(as_bytes(reply.registered().masked_features()));
 }
 

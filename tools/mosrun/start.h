@@ -9,6 +9,7 @@
 
 #include "common/cpu/features.h"
 #include "common/local/client.h"
+#include "common/local/protection.h"
 #include "common/local/restart.pb.h"
 
 namespace drover::mosrun {
@@ -31,6 +32,7 @@ struct JobRequest {
   std::string on_loss;
   bool keep_memory = false;
   bool synchronous = false;
+  ProtectMode protect = ProtectMode::kOn;
   std::string cpu;              ///< a level's name, kNativeCpu, or empty
   bool patient = false;         ///< it waits for a migrated that is being restarted
   std::string checkpoint_dir;   ///< -C or -R, as claim_directory has made it; or empty

@@ -113,8 +113,13 @@ Result<peer::Prepared> GuestPlaces::make_place(const std::string& from,
         return std::get<0>(entry.first) == from && entry.second->request.uid() == request.uid();
       }));
   const DaemonSettings& s = context_.settings;
-  const HostPolicy policy{s.guest_zones,         context_.policy.block(), s.max_guests,
-                          s.max_guests_per_user, context_.cpus.own(),     protocol};
+  HostPolicy policy{s.guest_zones,         context_.policy.block(), s.max_guests,
+                    s.max_guests_per_user, context_.cpus.own(),     protocol};
+  if (is_own_job(key)) {
+    policy.guest_zones = {home->zone};
+    policy.block = false;
+    policy.max_guests = policy.max_guests_per_user = SIZE_MAX;
+  }
   DROVER_CHECK(admit_body(request, *home, policy, state, machine_));
 
   DROVER_TRY(auto place, take_guest(key, request));

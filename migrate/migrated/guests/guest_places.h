@@ -154,6 +154,8 @@ class GuestPlaces {
   };
 
   static MoveTrace trace(const PlaceKey& key) { return {std::get<1>(key), std::get<2>(key)}; }
+  /// A job of this node that is being recovered here. It comes home by itself.
+  bool is_own_job(const PlaceKey& key) const { return std::get<0>(key) == context_.settings.node; }
   Result<peer::Prepared> make_place(const std::string& from, const peer::PrepareBody& request);
   Result<std::unique_ptr<Place>> start_guest(const PlaceKey& key, SpawnWait wait);
   Result<std::unique_ptr<Place>> take_guest(const PlaceKey& key, const peer::PrepareBody& request);

@@ -53,6 +53,7 @@ void GuestPlaces::drain() {
   if (!context_.policy.draining() || places_.empty()) return;
   std::vector<PlaceKey> unused;
   for (const auto& [key, place] : places_) {
+    if (is_own_job(key)) continue;
     if (!place->state.used())
       unused.push_back(key);
     else if (!place->state.ending())
@@ -69,6 +70,7 @@ void GuestPlaces::relieve(const std::string& why) {
   };
   auto chosen = places_.end();
   for (auto one = places_.begin(); one != places_.end(); ++one) {
+    if (is_own_job(one->first)) continue;
     const Place& place = *one->second;
     const bool stays = place.state.used() && !place.state.ending() && place.not_recalled != "";
     if (stays && (chosen == places_.end() || worth(place) > worth(*chosen->second))) chosen = one;
@@ -224,6 +226,7 @@ void GuestPlaces::recalled(const std::string& from, const peer::Recalled& answer
 Remaining GuestPlaces::remaining() const {
   Remaining remaining;
   for (const auto& [key, place] : places_) {
+    if (is_own_job(key)) continue;
     const bool leaves = place->state.ending() || !place->state.used() || place->not_recalled == "";
     remaining.moving = remaining.moving || leaves;
     std::string words = fmt::format("process {} of {}", place->request.pid(), std::get<0>(key));

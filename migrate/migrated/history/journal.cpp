@@ -41,6 +41,13 @@ std::vector<MetricSpec> migrated_metrics() {
       {"drover_checkpoint_freeze_seconds_total", kCounter,
        "Time this node's jobs were paused for checkpoints, without their moves."},
       {"drover_restarts_total", kCounter, "Jobs restarted on this node from a checkpoint."},
+      {"drover_recoveries_total", kCounter,
+       "Processes of this node that were recovered after the loss of the node they ran on."},
+      {"drover_processes_lost_total", kCounter,
+       "Processes of this node that were lost while away, and not recovered."},
+      {"drover_snapshots_total", kCounter, "Snapshots taken of this node's jobs while away."},
+      {"drover_jobs_unprotected", kGauge,
+       "This node's jobs that are on another node and not protected against its loss."},
       {"drover_jobs", kGauge, "This node's jobs, by state."},
       {"drover_jobs_held", kGauge, "This node's jobs that are on an unreachable node."},
       {"drover_guests", kGauge, "Jobs of other nodes running here."},
@@ -67,7 +74,8 @@ Journal::Journal(std::string node, std::unique_ptr<MoveHistory> history)
   for (const char* name :
        {"drover_move_bytes_total", "drover_move_saved_bytes_total", "drover_move_rounds_total",
         "drover_calls_forwarded_total", "drover_checkpoint_bytes_total",
-        "drover_checkpoint_freeze_seconds_total", "drover_restarts_total"})
+        "drover_checkpoint_freeze_seconds_total", "drover_restarts_total",
+        "drover_recoveries_total", "drover_processes_lost_total", "drover_snapshots_total"})
     metrics_.add(name, 0);
 }
 
@@ -116,6 +124,28 @@ void Journal::ended(const Job& job, const order::MoveEnded& event) {
   keep(std::move(move), job, MoveReason::from_wire(event.reason()).cause());
 }
 
+void Journal::recovered(const Job& job, const order::Recovered& event) {
+  metrics_.add("drover_recoveries_total", 1);
+  local::Move move;
+  move.set_reason(kReasonOfRecovery);
+  move.set_from(event.from());
+  move.set_to(event.to());
+  move.set_bytes(event.bytes());
+  move.set_freeze_ns(event.duration_ns());
+  move.set_duration_ns(event.duration_ns());
+  add_to_history(std::move(move), job);
+}
+
+void Journal::lost(const Job& job) {
+  metrics_.add("drover_processes_lost_total", 1);
+  local::Move move;
+  move.set_reason(kReasonOfLoss);
+  move.set_from(job.where);
+  move.set_to(node_);
+  move.set_error("lost on " + job.where);
+  add_to_history(std::move(move), job);
+}
+
 void Journal::ended(const Job& job) {
   static const auto tick_ns = 1'000'000'000 / ::sysconf(_SC_CLK_TCK);
   const auto began = static_cast<std::int64_t>(job.start_ticks) * tick_ns;
@@ -143,13 +173,17 @@ void Journal::ended(const local::Checkpointed& checkpoint) {
 
 void Journal::restarted() { metrics_.add("drover_restarts_total", 1); }
 
-void Journal::keep(local::Move move, const Job& job, MoveCause cause) {
+void Journal::add_to_history(local::Move move, const Job& job) {
   move.set_when_ms(wall_clock_ms());
   move.set_command(job.command);
   move.set_pid(job.pid);
   move.set_uid(job.uid);
   if (move.from() == "home") move.set_from(node_);
   if (move.to() == "home") move.set_to(node_);
+  history_->add(std::move(move));
+}
+
+void Journal::keep(local::Move move, const Job& job, MoveCause cause) {
   const bool made = move.error().empty();
   metrics_.add(
       "drover_moves_total", 1,
@@ -161,7 +195,7 @@ void Journal::keep(local::Move move, const Job& job, MoveCause cause) {
     metrics_.observe("drover_move_freeze_seconds", move.freeze_ns() / 1e9);
     metrics_.observe("drover_move_duration_seconds", move.duration_ns() / 1e9);
   }
-  history_->add(std::move(move));
+  add_to_history(std::move(move), job);
 }
 
 void Journal::count(const std::vector<std::shared_ptr<Job>>& jobs, std::size_t guests) {
@@ -186,6 +220,23 @@ void Journal::count(const std::vector<std::shared_ptr<Job>>& jobs, std::size_t g
   const MoveHistory::Waiting waiting = history_->waiting();
   metrics_.set("drover_history_waiting", static_cast<double>(waiting.moves));
   metrics_.set("drover_history_lost_total", static_cast<double>(waiting.lost));
+  count_protection(jobs);
+}
+
+void Journal::count_protection(const std::vector<std::shared_ptr<Job>>& jobs) {
+  std::map<std::string, std::uint64_t> snapshots;
+  double taken = 0;
+  double unprotected = 0;
+  for (const auto& job : jobs) {
+    unprotected += job->away() && job->where != node_ && !job->is_protected ? 1 : 0;
+    const std::uint64_t before = snapshots_[job->id];
+    const std::uint64_t now = std::max(before, job->before.snapshots + job->now.snapshots);
+    taken += static_cast<double>(now - before);
+    snapshots[job->id] = now;
+  }
+  snapshots_ = std::move(snapshots);
+  metrics_.add("drover_snapshots_total", taken);
+  metrics_.set("drover_jobs_unprotected", unprotected);
 }
 
 }  // namespace drover

@@ -29,6 +29,11 @@ class Journal {
   /// One that nobody waits for has: the process came home for a call, say.
   void ended(const Job& job, const order::MoveEnded& event);
 
+  /// Its process has survived the loss of its node.
+  void recovered(const Job& job, const order::Recovered& event);
+  /// Its process is lost.
+  void lost(const Job& job);
+
   /// The job itself has ended.
   void ended(const Job& job);
 
@@ -48,12 +53,15 @@ class Journal {
  private:
   Journal(std::string node, std::unique_ptr<MoveHistory> history);
   void keep(local::Move move, const Job& job, MoveCause cause);
+  void add_to_history(local::Move move, const Job& job);
+  void count_protection(const std::vector<std::shared_ptr<Job>>& jobs);
 
   std::string node_;
   std::unique_ptr<MoveHistory> history_;
   Metrics metrics_;
   std::unique_ptr<MetricsServer> server_;
-  std::map<std::string, std::uint64_t> calls_;  // by job, as last counted
+  std::map<std::string, std::uint64_t> calls_;      // by job, as last counted
+  std::map<std::string, std::uint64_t> snapshots_;  // likewise
 };
 
 }  // namespace drover

@@ -19,6 +19,8 @@ record::Counters to_record(const JobCounters& counters) {
   out.set_away_ns(counters.away_ns);
   out.set_remote_cpu_ns(counters.remote_cpu_ns);
   out.set_charged_cpu_ns(counters.charged_cpu_ns);
+  out.set_recoveries(counters.recoveries);
+  out.set_snapshots(counters.snapshots);
   return out;
 }
 
@@ -30,6 +32,8 @@ JobCounters from_record(const record::Counters& in) {
   counters.away_ns = in.away_ns();
   counters.remote_cpu_ns = in.remote_cpu_ns();
   counters.charged_cpu_ns = in.charged_cpu_ns();
+  counters.recoveries = in.recoveries();
+  counters.snapshots = in.snapshots();
   return counters;
 }
 
@@ -52,6 +56,8 @@ std::string encode_job(const Job& job) {
   out.set_memory_bytes(job.options.memory_bytes);
   out.set_keep_memory(job.options.keep_memory);
   out.set_synchronous(job.options.synchronous);
+  out.set_protect(static_cast<std::uint32_t>(job.options.protect));
+  out.set_home_for_protection(job.home_for_protection);
   out.set_cpu_level(number_of(job.options.cpu_level));
   for (const std::string& node : job.options.only_nodes) out.add_only_nodes(node);
   out.set_adopted(job.options.adopted);
@@ -106,6 +112,9 @@ Result<Job> decode_job(std::string_view text) {
                  in.best(),
                  in.synchronous(),
                  cpu_level_numbered(in.cpu_level())};
+  if (in.protect() <= static_cast<std::uint32_t>(ProtectMode::kRequire))
+    job.options.protect = static_cast<ProtectMode>(in.protect());
+  job.home_for_protection = in.home_for_protection();
   job.last_move =
       std::chrono::steady_clock::time_point(std::chrono::nanoseconds(in.last_move_ns()));
   job.start_on = in.start_on();

@@ -51,6 +51,8 @@ JobCounters& JobCounters::operator+=(const JobCounters& other) {
   away_ns += other.away_ns;
   remote_cpu_ns += other.remote_cpu_ns;
   charged_cpu_ns += other.charged_cpu_ns;
+  recoveries += other.recoveries;
+  snapshots += other.snapshots;
   return *this;
 }
 

@@ -17,6 +17,7 @@
 
 #include "common/cpu/level.h"
 #include "common/local/on_loss.h"
+#include "common/local/protection.h"
 #include "common/local/states.h"
 #include "common/result.h"
 #include "migrate/migrated/jobs/lineage.h"
@@ -50,6 +51,7 @@ struct JobOptions {
   bool synchronous = false;  ///< mosrun --sync
   /// That its libraries keep to (mosrun --cpu); nothing: that of this node.
   std::optional<CpuLevel> cpu_level{};
+  ProtectMode protect = ProtectMode::kOn;
 };
 
 struct CallCounter {
@@ -67,6 +69,8 @@ struct JobCounters {
   std::uint64_t away_ns = 0;
   std::uint64_t remote_cpu_ns = 0;
   std::uint64_t charged_cpu_ns = 0;  ///< of that, what home's kernel counts as the process's
+  std::uint64_t recoveries = 0;
+  std::uint64_t snapshots = 0;
   /// These two are the present deputy's alone.
   std::uint64_t deputy_cpu_ns = 0;
   std::uint64_t round_trip_ns = 0;
@@ -109,6 +113,13 @@ struct Job {
   std::optional<ProgramIdentity> deputy;  ///< while it has one
   std::chrono::milliseconds lease{0};     ///< that this deputy was given
 
+  bool is_protected = false;        ///< it is expected to survive the loss of its node
+  std::string unprotected_why;      ///< as its deputy last said
+  std::string home_for_protection;  ///< --protect=require: the same, once it has come home for that
+  bool recovering = false;          ///< its deputy is replaying it, or wants to
+  std::string replay_node;          ///< that was last asked for a place for that
+  bool awaits_place = false;        ///< that node has not answered yet
+
   JobCounters before;  ///< of deputies that have gone
   JobCounters now;     ///< as the present deputy last said
   double calls_per_second = 0;
@@ -119,7 +130,8 @@ struct Job {
 
   /// It has no body that runs, or that is lost: what was said of that body counts no more.
   void forget_body() {
-    silent = stopped = body_lost = kept = false;
+    silent = stopped = body_lost = kept = is_protected = recovering = false;
+    unprotected_why.clear();
     kept_why_not.clear();
     waiting.clear();
   }
@@ -127,6 +139,10 @@ struct Job {
     return deputy && deputy->speaks.has(protocol);
   }
   bool away() const { return state == JobState::kAway; }
+  /// After a replay on its `home` node it is a guest there, until it has come home.
+  bool is_in_recovery(const std::string& home) const {
+    return away() && (recovering || awaits_place || where == home);
+  }
   bool moving() const {
     return state == JobState::kLeaving || state == JobState::kHopping ||
            state == JobState::kComingHome;

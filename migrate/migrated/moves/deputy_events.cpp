@@ -47,6 +47,12 @@ void take_counters(Job& job, const order::Counters& told) {
   counters.charged_cpu_ns = told.charged_cpu_ns();
   counters.deputy_cpu_ns = told.deputy_cpu_ns();
   counters.round_trip_ns = told.round_trip_ns();
+  counters.recoveries = told.recoveries();
+  counters.snapshots = told.snapshots();
+  job.is_protected = told.is_protected();
+  if (told.is_protected() || !told.unprotected_why().empty())
+    job.unprotected_why = told.unprotected_why();
+  job.recovering = told.recovering();
   if (job.waiting.empty() && !told.waiting().empty())
     log_warn("{}: waiting for memory: {}", describe(job), told.waiting());
   job.waiting = told.waiting();
@@ -59,7 +65,7 @@ void take_counters(Job& job, const order::Counters& told) {
 
 DeputyEvents::DeputyEvents(NodeContext& context, JobRegistry& jobs, Journal& journal,
                            Deputies& deputies, Moves& moves, Returns& returns, Recalls& recalls,
-                           Hooks hooks)
+                           Recoveries& recoveries, Hooks hooks)
     : context_(context),
       jobs_(jobs),
       journal_(journal),
@@ -67,6 +73,7 @@ DeputyEvents::DeputyEvents(NodeContext& context, JobRegistry& jobs, Journal& jou
       moves_(moves),
       returns_(returns),
       recalls_(recalls),
+      recoveries_(recoveries),
       hooks_(std::move(hooks)) {
   const auto overdue = [this](const std::string& id, std::chrono::seconds silence) {
     if (const JobPtr job = jobs_.find(id)) handle_stuck_deputy(*job, deputies_, silence);
@@ -105,6 +112,7 @@ void DeputyEvents::deputy_says(const std::string& id, const order::DeputyEvent& 
     case order::DeputyEvent::kCounters:
       return take_counters(*job, event.counters());
     case order::DeputyEvent::kEnded:
+      recoveries_.forget(*job);
       job->wait_status = event.ended().wait_status();
       change_job_state(*job, JobState::kEnded);
       jobs_.changed(*job);
@@ -116,6 +124,7 @@ void DeputyEvents::deputy_says(const std::string& id, const order::DeputyEvent& 
     case order::DeputyEvent::kStanding:
       return standing(job, event.standing());
     case order::DeputyEvent::kBodyLost:
+      recoveries_.forget(*job);
       job->forget_body();
       job->body_lost = true;
       return log_warn("{}: {} is lost: {}; the process resumes at home from where it left in {} s",
@@ -132,6 +141,10 @@ void DeputyEvents::deputy_says(const std::string& id, const order::DeputyEvent& 
       progress.set_rounds(event.progress().rounds());
       return moves_.note_progress(*job, progress);
     }
+    case order::DeputyEvent::kWantsPlace:
+      return recoveries_.find_place(job, event.wants_place());
+    case order::DeputyEvent::kRecovered:
+      return recovered(job, event.recovered());
     case order::DeputyEvent::kStop:
       job->stopped = event.stop().stopped();
       return;
@@ -146,7 +159,13 @@ void DeputyEvents::moved(const JobPtr& job, const order::MoveEnded& event) {
   const bool to_home = event.to() == kHomeTarget || event.to() == context_.settings.node;
   const std::string from = event.from() == kHomeTarget ? context_.settings.node : event.from();
   job->where = to_home ? context_.settings.node : event.to();
-  job->moves += 1;
+  // The recovery that has made it a guest of this node was counted as its move home.
+  const bool ends_recovery = to_home && from == context_.settings.node;
+  if (!ends_recovery) job->moves += 1;
+  recoveries_.forget(*job);
+  if (event.for_protection())
+    job->home_for_protection =
+        job->unprotected_why.empty() ? "it was unprotected on " + from : job->unprotected_why;
   const auto stayed = EventLoop::Clock::now() - job->last_move;
   job->last_move = EventLoop::Clock::now();
   job->goes_back = false;
@@ -178,12 +197,14 @@ void DeputyEvents::moved(const JobPtr& job, const order::MoveEnded& event) {
   jobs_.changed(*job);
   deputies_.expect_exit(job->id);
   const auto ordered_to = moves_.target(*job);
-  if (ordered_to != kHomeTarget) journal_.ended(*job, event);
+  if (ordered_to != kHomeTarget && !ends_recovery) journal_.ended(*job, event);
   const MoveReason reason = MoveReason::from_wire(event.reason());
   // One that was sent away is not wanted there.
   const bool may_return = !ordered_to && !recalls_.is_recalled(*job);
   if (event.for_instruction())
     returns_.lacked_instruction(*job, from);
+  else if (event.for_protection())
+    returns_.sent_home(*job, from, "it cannot be protected: " + job->home_for_protection);
   else if (may_return && reason.cause() == MoveCause::kForced)
     returns_.forced_home(job, from, reason.words(), stayed);
   moves_.came_home(job, event.reason(), done);
@@ -210,7 +231,7 @@ void DeputyEvents::not_moved(const JobPtr& job, const order::MoveEnded& event) {
 void DeputyEvents::standing(const JobPtr& job, const order::Standing& standing) {
   if (!valid_name(standing.where()))
     return log_warn("job {}: its deputy reported an invalid node name", job->pid);
-  job->where = standing.where();
+  job->where = standing.where() == kHomeTarget ? context_.settings.node : standing.where();
   job->body_epoch = standing.epoch();
   job->moves = job->moves_before + standing.moves();
   job->silent = standing.silent();
@@ -221,7 +242,30 @@ void DeputyEvents::standing(const JobPtr& job, const order::Standing& standing) 
   if (!moves_.target(*job)) change_job_state(*job, JobState::kAway);
   jobs_.changed(*job);
   log_info("job {}: reattached, on {}, epoch {}", job->pid, job->where, job->body_epoch);
-  // A move to there may have been under way when it was dropped from the list.
+  check_trust_in_place(job);
+}
+
+void DeputyEvents::recovered(const JobPtr& job, const order::Recovered& event) {
+  if (!valid_name(event.to()))
+    return log_warn("{}: its deputy reported an invalid node name", describe(*job));
+  recoveries_.forget(*job);
+  job->where = event.to() == kHomeTarget ? context_.settings.node : event.to();
+  job->body_epoch = event.epoch();
+  job->silent = false;
+  job->held_until.reset();
+  job->moves += 1;
+  job->last_move = EventLoop::Clock::now();
+  job->last_refusal.clear();
+  jobs_.changed(*job);
+  log_info("{}: recovered from {} on {} in {:.1f} s, epoch {}", describe(*job), event.from(),
+           job->where, event.duration_ns() / 1e9, event.epoch());
+  journal_.recovered(*job, event);
+  check_trust_in_place(job);
+  recalls_.bring_home();
+}
+
+/// A move to there may have been under way when it was dropped from the list.
+void DeputyEvents::check_trust_in_place(const JobPtr& job) {
   if (context_.membership->members().empty() || context_.membership->active(job->where)) return;
   recalls_.distrust_place_of(job);
 }
@@ -231,6 +275,7 @@ void DeputyEvents::fell_silent(const JobPtr& job, const order::Silence& silence)
   job->held_until = end_of_lease(silence.lease_left_ms());
   if (job->silent) return log_warn("{}: {}", describe(*job), why_held(*job));
   log_info("{}: {} is reachable again", describe(*job), job->where);
+  recoveries_.forget(*job);
   recalls_.bring_home();
 }
 
@@ -239,6 +284,7 @@ void DeputyEvents::deputy_gone(const std::string& id, std::optional<int> wait_st
   const JobPtr job = jobs_.find(id);
   if (!job) return moves_.begin_deferred(id);
   const bool was_stuck = std::exchange(job->deputy_killed_at, std::nullopt).has_value();
+  recoveries_.forget(*job);
   job->settle_counters();
   job->deputy.reset();
   job->forget_body();
@@ -307,6 +353,7 @@ void DeputyEvents::at_home(const JobPtr& job) {
 }
 
 void DeputyEvents::note_loss(Job& job) const {
+  if (!job.loss_noted) journal_.lost(job);
   note_lost_process(jobs_, job);
   if (job.options.on_loss == OnLoss::kRestart) hooks_.end_job(job);
 }

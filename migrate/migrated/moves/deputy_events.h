@@ -9,6 +9,7 @@
 
 #include "migrate/migrated/moves/moves.h"
 #include "migrate/migrated/moves/recalls.h"
+#include "migrate/migrated/moves/recoveries.h"
 #include "migrate/migrated/moves/returns.h"
 
 namespace drover {
@@ -23,7 +24,8 @@ class DeputyEvents {
   };
 
   DeputyEvents(NodeContext& context, JobRegistry& jobs, Journal& journal, Deputies& deputies,
-               Moves& moves, Returns& returns, Recalls& recalls, Hooks hooks);
+               Moves& moves, Returns& returns, Recalls& recalls, Recoveries& recoveries,
+               Hooks hooks);
 
   /// Takes up a job of the life before: finds its deputy, which says how things stand, or what
   /// has become of its process.
@@ -33,6 +35,8 @@ class DeputyEvents {
   void deputy_says(const std::string& id, const order::DeputyEvent& event);
   void moved(const JobPtr& job, const order::MoveEnded& event);
   void not_moved(const JobPtr& job, const order::MoveEnded& event);
+  void recovered(const JobPtr& job, const order::Recovered& event);
+  void check_trust_in_place(const JobPtr& job);
   void standing(const JobPtr& job, const order::Standing& standing);
   void fell_silent(const JobPtr& job, const order::Silence& silence);
   void deputy_gone(const std::string& id, std::optional<int> wait_status, JobStderr job_stderr);
@@ -48,6 +52,7 @@ class DeputyEvents {
   Moves& moves_;
   Returns& returns_;
   Recalls& recalls_;
+  Recoveries& recoveries_;
   Hooks hooks_;
   std::map<std::string, EventLoop::Hold> inquests_;  // into deputies that died, by job
 };

@@ -17,8 +17,16 @@ std::vector<std::string> reasons_to_stay(const Job& job, const DaemonSettings& s
         fmt::format("is waiting for the remote process on {} to exit: that node is lost, and the "
                     "job will resume at home from where it left",
                     job.where)};
+  if (job.is_in_recovery(settings.node))
+    return {job.where == settings.node ? "has been recovered and is coming home"
+                                       : "is being recovered from " + job.where};
   if (job.silent) return {why_held(job)};
   if (job.away()) return {};
+  if (job.options.protect == ProtectMode::kRequire) {
+    const std::string why = job.home_for_protection.empty() ? why_without_spool(job, settings)
+                                                            : job.home_for_protection;
+    if (!why.empty()) return {"cannot be protected (mosrun --protect=require): " + why};
+  }
   const auto process = read_process(job.pid);
   if (!process || process->start_ticks != job.start_ticks) return {"has exited"};
   return objections_to_moving(*process, settings.allow_root_jobs, false);
@@ -26,11 +34,26 @@ std::vector<std::string> reasons_to_stay(const Job& job, const DaemonSettings& s
 
 std::string why_held(const Job& job) {
   std::string words = "is held: " + job.where + " is unreachable";
+  if (job.is_protected) return words + "; if this persists, the process is recovered elsewhere";
   if (!job.held_until) return words;
   const std::chrono::duration<double> left = *job.held_until - EventLoop::Clock::now();
   return words + fmt::format("; if this persists, {} in {:.0f} s",
                              job.kept ? job.where + " is considered lost" : "the process is killed",
                              std::max(left.count(), 0.0));
+}
+
+std::string why_without_spool(const Job& job, const DaemonSettings& settings) {
+  if (job.options.protect == ProtectMode::kOff) return "it was started with --protect=off";
+  if (job.options.on_loss == OnLoss::kKill) return "it was started with --on-loss=kill";
+  return settings.no_spool_why;
+}
+
+std::string why_unprotected(const Job& job, const DaemonSettings& settings) {
+  if (job.where == settings.node) return job.home_for_protection;
+  if (job.is_protected || !job.deputy) return "";
+  if (!job.unprotected_why.empty()) return job.unprotected_why;
+  if (!job.deputy_speaks(kFirstWithProtection)) return "it left under an older version of Drover";
+  return why_without_spool(job, settings);
 }
 
 Status check_move_target(const NodeContext& context, const std::string& target) {

@@ -13,6 +13,11 @@ namespace drover {
 std::vector<std::string> reasons_to_stay(const Job& job, const DaemonSettings& settings);
 /// Of one whose node is silent: what will become of it, and when.
 std::string why_held(const Job& job);
+/// Why a deputy of this job gets no spool; empty if it gets one.
+std::string why_without_spool(const Job& job, const DaemonSettings& settings);
+/// Of a process that is away, or is kept at home for that. Empty if it is protected, or if its
+/// deputy has yet to tell.
+std::string why_unprotected(const Job& job, const DaemonSettings& settings);
 /// Whether this node sends jobs to that one.
 Status check_move_target(const NodeContext& context, const std::string& target);
 

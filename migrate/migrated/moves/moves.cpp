@@ -288,6 +288,11 @@ Status Moves::order_outbound(Move& move, const RemotePlace& place) {
   outbound.set_synchronous(job.options.synchronous);
   outbound.set_ends_with_job(job.options.on_loss == OnLoss::kRestart);
   outbound.set_claims_file(deputies_.claims_file());
+  if (why_without_spool(job, context_.settings).empty()) {
+    outbound.set_spool_directory(context_.settings.spool_dir);
+    outbound.set_spool_bytes(context_.settings.spool_bytes);
+  }
+  outbound.set_needs_protection(job.options.protect == ProtectMode::kRequire);
   outbound.set_pre_copy_from(pre_copy_from(move));
   outbound.set_at_exec(move.timing.at_exec && place.takes_at_exec);
   return give_order(move, order, place);

@@ -201,7 +201,8 @@ Eviction::Candidates Recalls::eviction_candidates(const Job& job) const {
   nodes.erase(job.where);
   for (const std::string& node : returns_.unfit_nodes(job, job.command)) nodes.erase(node);
   for (const JobPtr& other : jobs_.jobs()) {
-    const auto node = nodes.find(moves_.target(*other).value_or(other->where));
+    const std::string& place = other->replay_node.empty() ? other->where : other->replay_node;
+    const auto node = nodes.find(moves_.target(*other).value_or(place));
     if (node != nodes.end()) ++node->second;
   }
   return nodes;

@@ -48,6 +48,8 @@ class Recalls {
   bool is_distrusted(const Job& job) const;
   /// It is not to run any more where it is, as with MoveTiming::at_once.
   bool must_leave(const Job& job) const;
+  /// The nodes, other than home, for a job that cannot remain where it is.
+  Eviction::Candidates eviction_candidates(const Job& job) const;
 
  private:
   /// A homecoming of these kinds that failed is tried again after this.
@@ -73,7 +75,6 @@ class Recalls {
   void unwanted(const JobPtr& job, const std::string& node, UnwantedPlace::Why why);
   void not_brought_home(const JobPtr& job, const Error& why);
   void evict(const JobPtr& job);
-  Eviction::Candidates eviction_candidates(const Job& job) const;
   void tell_recalled(const Job& job, const std::string& node, const std::string& why_not);
 
   NodeContext& context_;

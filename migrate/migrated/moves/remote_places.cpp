@@ -46,7 +46,10 @@ Status RemotePlaces::linked(const RequestPtr& request, Result<Peers::LinkName> l
   prepare.set_pid(job.pid);
   prepare.set_uid(job.uid);
   prepare.set_gid(job.gid);
-  prepare.set_memory_bytes(std::max(job.options.memory_bytes, request->place.rss_bytes));
+  const std::uint64_t bytes = std::max(request->place.rss_bytes, request->replay_bytes.value_or(0));
+  // The homecoming of this node's own guest makes a second copy here.
+  const std::uint64_t copies = request->node == context_.settings.node ? 2 : 1;
+  prepare.set_memory_bytes(std::max(job.options.memory_bytes, copies * bytes));
   *prepare.mutable_home() = machine_;
   prepare.set_link(to_field(request->link));
   prepare.set_from_guest(request->is_hop);
@@ -72,6 +75,11 @@ Status RemotePlaces::prepared(const RequestPtr& request, Result<peer::PeerMessag
   if (!request->spoken.has(told.protocol()))
     return node_refusal(fmt::format("{} chose version {} of the protocol, but this node speaks {}",
                                     node, told.protocol(), in_words(request->spoken)));
+  const bool needs_protection =
+      request->replay_bytes || request->job->options.protect == ProtectMode::kRequire;
+  if (needs_protection && told.protocol() < kFirstWithProtection)
+    return node_refusal(
+        fmt::format("{} cannot protect it in version {} of the protocol", node, told.protocol()));
   request->place.protocol = told.protocol();
   request->place.source_ticket = told.source_ticket();
   // A program's loader has yet to map its libraries, which would bring it home from an older node,
@@ -125,7 +133,8 @@ bool RemotePlaces::is_current(const RequestPtr& request) const {
 /// A new one speaks what this node does; one that has been there longer may be of another version.
 Result<ProtocolRange> RemotePlaces::spoken_by_deputy(const Request& request) const {
   const ProtocolRange own = context_.settings.speaks;
-  if (!request.is_hop || !request.job->deputy) return own;
+  const bool is_away = request.is_hop || request.replay_bytes;
+  if (!is_away || !request.job->deputy) return own;
   const ProtocolRange its = request.job->deputy->speaks;
   if (const auto both = common_protocols(own, its)) return *both;
   return refusal(fmt::format("has a deputy that speaks {}, but this node speaks {}", in_words(its),

@@ -5,6 +5,7 @@
 #include <functional>
 #include <map>
 #include <memory>
+#include <optional>
 #include <set>
 #include <string>
 
@@ -39,6 +40,8 @@ class RemotePlaces {
     std::function<void()> asked;
     /// Called once, unless the request is forgotten first.
     std::function<void(Result<RemotePlace>)> ready;
+    /// For a recovery: the memory that the replay needs at least. The node may then be this one.
+    std::optional<std::uint64_t> replay_bytes{};
   };
 
   RemotePlaces(NodeContext& context, JobRegistry& jobs, Dialler& dialler, Peers& peers,

@@ -117,6 +117,8 @@ Options daemon_options() {
                           "freezable-guests",
                           "cache-dir",
                           "cache-size-mb",
+                          "spool-dir",
+                          "spool-size-mb",
                           "log-level",
                           "fault",
                           "allow-narrower-cpus"})
@@ -171,6 +173,9 @@ Result<DaemonSettings> daemon_settings(const Options& options) {
       options.given("freezable-guests") ? options.yes("freezable-guests") : runs_in_xen_domu();
   s.cache_dir = options.text("cache-dir");
   s.cache_bytes = static_cast<std::uint64_t>(options.number("cache-size-mb")) << 20;
+  s.spool_dir = options.given("spool-dir") ? options.text("spool-dir") : s.state_dir + "/spool";
+  s.spool_bytes = static_cast<std::uint64_t>(options.number("spool-size-mb")) << 20;
+  if (s.spool_bytes == 0) s.no_spool_why = "its home node has no spool (spool-size-mb = 0)";
   s.history_moves = options.number("history-moves");
   s.metrics_port = options.port("migrated-metrics-port");
   DROVER_TRY(s.spawn.program_directory, own_program_directory());

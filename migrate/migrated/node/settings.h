@@ -50,6 +50,9 @@ struct DaemonSettings {
   bool freezable_guests = false;
   std::string cache_dir;
   std::uint64_t cache_bytes = 0;
+  std::string spool_dir;
+  std::uint64_t spool_bytes = 0;
+  std::string no_spool_why;  ///< empty if there is a spool
   std::uint64_t history_moves = 0;
   std::uint16_t metrics_port = 0;
   SpawnSettings spawn;

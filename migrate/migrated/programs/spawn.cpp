@@ -297,7 +297,7 @@ Result<Spawned> spawn_checkpointer(const SpawnSettings& settings) {
   return start(launch);
 }
 
-Status make_cache_directory(const SpawnSettings& settings, const std::string& directory) {
+Status make_deputies_directory(const SpawnSettings& settings, const std::string& directory) {
   DROVER_TRY(const Ids user, deputy_ids(settings));
   return make_directory_of(user, directory);
 }

@@ -60,8 +60,9 @@ Result<Spawned> spawn_guest(const SpawnSettings& settings, uid_t outer_uid,
 /// could stop it, with our descriptors open and us waiting.
 Result<Spawned> spawn_checkpointer(const SpawnSettings& settings);
 
-/// Makes the directory of the content cache, settings.deputy_user's own, if it is not there.
-Status make_cache_directory(const SpawnSettings& settings, const std::string& directory);
+/// Makes the directory of the content cache or the spool, settings.deputy_user's own, if it is not
+/// there.
+Status make_deputies_directory(const SpawnSettings& settings, const std::string& directory);
 
 /// Makes a file that only deputies and root can open, if it is not there.
 Status make_deputies_file(const SpawnSettings& settings, const std::string& path);

@@ -37,9 +37,11 @@ LocalServer::Replies in_packets(const std::vector<local::Job>& jobs) {
   return replies;
 }
 
-JobStatus listed_status(const Job& job, const ProcessStatus* process) {
+JobStatus listed_status(const Job& job, const ProcessStatus* process, const std::string& home) {
   if (job.deputy_killed_at && (job.away() || job.moving())) return JobStatus::kHeld;
   if (job.body_lost && job.away()) return JobStatus::kResuming;
+  if (job.is_in_recovery(home) && (job.recovering || job.waiting.empty()))
+    return JobStatus::kRecovering;
   if (job.silent && job.away()) return JobStatus::kHeld;
   if (job.stopped && job.away()) return JobStatus::kStopped;
   if (!job.waiting.empty() && job.away()) return JobStatus::kWaiting;
@@ -60,6 +62,14 @@ Job never_moved(const ProcessStatus& process, const JobOptions& options,
   job.root = std::move(root);
   job.where = home;
   return job;
+}
+
+void describe_protection(const Job& job, const DaemonSettings& settings, local::Job& out) {
+  out.set_is_protected(job.is_protected);
+  out.set_unprotected_why(why_unprotected(job, settings));
+  out.set_recoveries(job.before.recoveries + job.now.recoveries);
+  out.set_snapshots(job.before.snapshots + job.now.snapshots);
+  out.set_lost(job.loss_noted);
 }
 
 /// At least 1.
@@ -160,10 +170,11 @@ local::Job JobListing::describe(const Job& job, const ProcessStatus* process) co
   out.set_uid(job.uid);
   out.set_home(settings_.node);
   out.set_where(job.where);
-  out.set_state(std::string(job_status_name(listed_status(job, process))));
+  out.set_state(std::string(job_status_name(listed_status(job, process, settings_.node))));
   out.set_keep_memory(job.options.keep_memory);
   out.set_kept(job.kept && !job.body_lost);
   out.set_kept_why_not(job.kept_why_not);
+  describe_protection(job, settings_, out);
   out.set_moves(job.moves);
   out.set_epoch(job.body_epoch);
   out.set_calls_per_second(job.calls_per_second);

@@ -75,6 +75,7 @@ Result<LocalServer::Replies> JobRequests::register_job(const PeerCredentials& wh
   local::Reply reply;
   reply.mutable_registered()->set_job(job->id);
   reply.mutable_registered()->set_masked_features(to_field(cpu->masked.encode()));
+  reply.mutable_registered()->set_knows_protect(true);
   return LocalServer::Replies{std::move(reply)};
 }
 
@@ -85,6 +86,9 @@ Result<JobOptions> JobRequests::options_of(const local::RegisterJob& request) co
   options.memory_bytes = request.memory_bytes();
   options.keep_memory = request.keep_memory();
   options.synchronous = request.synchronous();
+  if (!request.protect().empty()) {
+    DROVER_TRY(options.protect, protect_mode_named(request.protect()));
+  }
   if (!request.on_loss().empty()) {
     DROVER_TRY(options.on_loss, on_loss_named(request.on_loss()));
   }
