@@ -35,10 +35,12 @@ Status check_faults(std::string_view text) {
     if (std::ranges::find(kFaultPoints, item.substr(0, colon)) == kFaultPoints.end())
       return invalid_input(item.substr(0, colon) + ": no such step (deputy --list-fault-points)");
     const std::string action = colon == std::string::npos ? "" : item.substr(colon + 1);
-    const bool delays = action.starts_with("delay=") && action.size() > 6 &&
-                        action.find_first_not_of("0123456789", 6) == std::string::npos;
-    if (action != "fail" && action != "kill" && !delays)
-      return invalid_input(item + ": the action must be fail, kill or delay=MS");
+    const auto has_number = [&](std::string_view name) {
+      return action.starts_with(name) && action.size() > name.size() &&
+             action.find_first_not_of("0123456789", name.size()) == std::string::npos;
+    };
+    if (action != "fail" && action != "kill" && !has_number("kill=") && !has_number("delay="))
+      return invalid_input(item + ": the action must be fail, kill, kill=N or delay=MS");
   }
   return {};
 }
@@ -48,8 +50,11 @@ Status fault_point(FaultPoint point) {
   const auto it = faults.find(point.name());
   if (it == faults.end()) return {};
   const std::string& action = it->second;
+  static std::map<std::string_view, int> passes;
+  if (action.starts_with("kill=") && ++passes[point.name()] < std::atoi(action.c_str() + 5))
+    return {};
   log_warn("fault point {}: {}", point.name(), action);
-  if (action == "kill") raise(SIGKILL);
+  if (action.starts_with("kill")) raise(SIGKILL);
   if (action.starts_with("delay=")) {
     std::this_thread::sleep_for(std::chrono::milliseconds(std::atoi(action.c_str() + 6)));
     return {};

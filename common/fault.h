@@ -2,8 +2,8 @@
 //
 // The environment variable DROVER_FAULT (set by migrated from its configuration key `fault`)
 // holds STEP:ACTION, several separated by commas. Actions: `fail` (the step reports an error),
-// `kill` (SIGKILL to the program itself), `delay=MS`. A step may be met by several programs;
-// the prefix says whose it is.
+// `kill` (SIGKILL to the program itself), `kill=N` (when it gets there for the Nth time),
+// `delay=MS`. A step may be met by several programs; the prefix says whose it is.
 #pragma once
 
 #include <array>
@@ -57,6 +57,15 @@ inline constexpr std::array kFaultPoints = {
     std::string_view("deputy.hop.ready"),
     std::string_view("deputy.hop.commit-sent"),
     std::string_view("deputy.hop.running"),
+    // Snapshots, and the recovery of a process whose node is lost.
+    std::string_view("guest.snapshot.begun"),
+    std::string_view("guest.snapshot.pages-sent"),
+    std::string_view("deputy.recovery.connected"),
+    std::string_view("deputy.recovery.image-sent"),
+    std::string_view("guest.replay.begun"),
+    std::string_view("guest.replay.ended"),
+    std::string_view("deputy.recovery.ready"),
+    std::string_view("guest.journal.frame"),
     // migrated at home, on the way to the order that its deputy gets.
     std::string_view("migrated.home.linked"),
     std::string_view("migrated.home.prepared"),

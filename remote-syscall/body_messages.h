@@ -103,6 +103,15 @@ enum class FrameType : std::uint16_t {
   kRound,      // in an image, before its layout: Round
   kSamePages,  // the same: instead of kPages
   kProgress,   // guest: TransferFigures
+
+  // Since version 5: protection (migrate/journal/messages.h).
+  kProtect = 150,  // deputy: before the image: ProtectOrder
+  kJournal,        // guest: JournalHead and entries; it ends each bundle
+  kTakeSnapshot,   // deputy: SnapshotOrder
+  kSnapshotBegin,  // guest: the frames of an image follow: SnapshotBegin
+  kSnapshotEnd,    // guest: the answer to kTakeSnapshot: SnapshotEnd, or nothing if it has failed
+  kAskStored,      // guest: during a replay: StoredAsked
+  kStored,         // deputy: the answer: the bytes, as far as it has them
 };
 
 /// As it stands in the head of a frame.
@@ -144,6 +153,9 @@ struct Commit {
 struct GuestHeartbeat {
   std::uint64_t cpu_ns = 0;
 };
+
+/// Of a kCall, before its request: the thread, the call's number, the signals seen, and the mode.
+inline constexpr std::size_t kCallHeadBytes = 4 + 8 + 4 + 1;
 
 /// How a forwarded call ended.
 enum class CallEnd : std::uint8_t {

@@ -13,11 +13,13 @@ constexpr std::size_t kFrameOverhead = 64;
 
 }  // namespace
 
-std::array<std::byte, kFrameHeaderSize> frame_header(std::uint16_t type, std::size_t size) {
+std::array<std::byte, kFrameHeaderSize> frame_header(std::uint16_t type, std::size_t size,
+                                                     std::uint16_t flags) {
   const auto length = static_cast<std::uint32_t>(size);
   std::array<std::byte, kFrameHeaderSize> header{};
   std::memcpy(header.data(), &length, sizeof length);
   std::memcpy(header.data() + sizeof length, &type, sizeof type);
+  std::memcpy(header.data() + sizeof length + sizeof type, &flags, sizeof flags);
   return header;
 }
 
@@ -45,7 +47,7 @@ Status FrameAssembler::feed(ByteView data) {
 }
 
 std::optional<Frame> FrameAssembler::next() {
-  if (complete_.empty()) return std::nullopt;
+  if (empty()) return std::nullopt;
   Frame frame = std::move(complete_.front());
   complete_.pop_front();
   queued_bytes_ -= frame.payload.size() + kFrameOverhead;
@@ -54,13 +56,14 @@ std::optional<Frame> FrameAssembler::next() {
 
 Status FrameAssembler::begin_frame() {
   std::uint32_t length = 0;
-  std::uint16_t zero = 0;
   std::memcpy(&length, header_.data(), sizeof length);
   std::memcpy(&current_.type, header_.data() + 4, sizeof current_.type);
-  std::memcpy(&zero, header_.data() + 6, sizeof zero);
-  if (zero != 0) return malformed("malformed frame header");
+  std::memcpy(&flags_, header_.data() + 6, sizeof flags_);
+  if ((flags_ & ~kBundled) != 0) return malformed("malformed frame header");
   if (length > kMaxFrame)
     return malformed("frame of " + std::to_string(length) + " bytes is larger than allowed");
+  bundled_bytes_ = flags_ == 0 ? 0 : bundled_bytes_ + length + kFrameOverhead;
+  if (bundled_bytes_ > kMaxBundle) return malformed("bundle of frames is larger than allowed");
   current_.payload.reserve(length);  // not resize: the memory is touched once, when data comes
   missing_ = length;
   return {};
@@ -69,6 +72,7 @@ Status FrameAssembler::begin_frame() {
 void FrameAssembler::end_frame() {
   queued_bytes_ += current_.payload.size() + kFrameOverhead;
   complete_.push_back(std::exchange(current_, {}));
+  bundled_ = flags_ == 0 ? 0 : bundled_ + 1;
   header_filled_ = 0;
 }
 

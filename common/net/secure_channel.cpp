@@ -154,6 +154,25 @@ SecureChannel& SecureChannel::operator=(SecureChannel&&) noexcept = default;
 SecureChannel::~SecureChannel() = default;
 
 Status SecureChannel::send(std::uint16_t type, ByteView head, ByteView body) {
+  return send_tapped(type, head, body, /*more_follows=*/false);
+}
+
+Status SecureChannel::send_soon(std::uint16_t type, ByteView head, ByteView body) {
+  return send_tapped(type, head, body, /*more_follows=*/true);
+}
+
+Status SecureChannel::send_tapped(std::uint16_t type, ByteView head, ByteView body,
+                                  bool more_follows) {
+  using Sending = FrameTap::Sending;
+  const Sending how = tap_ != nullptr ? tap_->on_send(type, head, body) : Sending::kAsUsual;
+  if (how == Sending::kDropped) return {};
+  if (state_) state_->more_follows = more_follows || how == Sending::kBundled;
+  const Status sent = send_frame(type, how == Sending::kBundled ? kBundled : 0, head, body);
+  return how == Sending::kBestEffort ? Status{} : sent;
+}
+
+Status SecureChannel::send_frame(std::uint16_t type, std::uint16_t flags, ByteView head,
+                                 ByteView body) {
   if (!state_) return no_channel();
   State& s = *state_;
   if (s.send_error) return *s.send_error;
@@ -162,7 +181,7 @@ Status SecureChannel::send(std::uint16_t type, ByteView head, ByteView body) {
     return refusal("secure channel: send: frame is larger than allowed");
 
   // Header, head and as much of the body as fits share the first record.
-  const auto header = frame_header(type, head.size() + body.size());
+  const auto header = frame_header(type, head.size() + body.size(), flags);
   std::size_t filled = 0;
   const auto gather = [&](ByteView& from) {
     const std::size_t n = std::min(from.size(), s.gathered.size() - filled);
@@ -182,14 +201,6 @@ Status SecureChannel::send(std::uint16_t type, ByteView head, ByteView body) {
   return sent;
 }
 
-Status SecureChannel::send_soon(std::uint16_t type, ByteView head, ByteView body) {
-  if (!state_) return no_channel();
-  state_->more_follows = true;
-  Status sent = send(type, head, body);
-  state_->more_follows = false;
-  return sent;
-}
-
 Result<std::optional<Frame>> SecureChannel::receive() {
   if (!state_) return no_channel();
   State& s = *state_;
@@ -197,6 +208,7 @@ Result<std::optional<Frame>> SecureChannel::receive() {
   if (s.socket.has_unsent()) static_cast<void>(s.socket.flush().ok());
   if (s.frames.empty()) s.read_frames(INT32_MAX, true);
   if (auto frame = s.frames.next()) {
+    if (tap_ != nullptr) tap_->on_receive(*frame);
     keep_alive();
     return frame;
   }

@@ -30,6 +30,22 @@ inline constexpr std::chrono::milliseconds kSendStall{10'000};
 /// many bytes; after that it only waits.
 inline constexpr std::size_t kMaxQueued = std::size_t{256} << 20;
 
+/// Sees all frames of a channel.
+class FrameTap {
+ public:
+  enum class Sending : std::uint8_t {
+    kAsUsual,
+    kBundled,     ///< with the next frame (frame.h)
+    kBestEffort,  ///< the sender does not learn of a failure
+    kDropped,
+  };
+
+  virtual ~FrameTap() = default;
+  virtual Sending on_send(std::uint16_t type, ByteView head, ByteView body) = 0;
+  /// Before the receiver gets it.
+  virtual void on_receive(Frame& /*frame*/) {}
+};
+
 class SecureChannel {
  public:
   /// Makes a channel of a connected stream socket; both ends must have the same key and different
@@ -53,6 +69,9 @@ class SecureChannel {
   /// The same for one of many: a small frame may wait for the next send() or receive(), and leaves
   /// together with others then. That saves both ends a system call and a wake-up for each.
   Status send_soon(std::uint16_t type, ByteView head, ByteView body = {});
+  /// Null for none. It stays after `abort`.
+  void set_tap(FrameTap* tap) { tap_ = tap; }
+
   /// From now on send() waits so long for progress, instead of kSendStall.
   void allow_stall(std::chrono::milliseconds stall);
   /// From now on send() waits for room only a moment, as long as no more than kMaxQueued bytes do:
@@ -102,8 +121,11 @@ class SecureChannel {
  private:
   struct State;
   explicit SecureChannel(std::unique_ptr<State> state);
+  Status send_tapped(std::uint16_t type, ByteView head, ByteView body, bool more_follows);
+  Status send_frame(std::uint16_t type, std::uint16_t flags, ByteView head, ByteView body);
 
   std::unique_ptr<State> state_;
+  FrameTap* tap_ = nullptr;
   std::uint32_t protocol_ = kNewestProtocol;
 };
 

@@ -59,7 +59,30 @@ Status Deputy::begin_to_serve(std::unique_ptr<AwayProcess> away) {
     reports_->tell_user(text);
     reports_->lost();
   });
+  if (protection_) begin_to_protect();
   return process_->begin();
+}
+
+void Deputy::begin_to_protect() {
+  protection_->note_departure();
+  process_->protect_by(*protection_);
+  settled_.on_digest([this](const Sha256Digest& digest, const OwnedFd& file, std::uint64_t size) {
+    protection_->pin(digest, size, [&](std::span<std::byte> into) {
+      return pread(file.get(), into.data(), size, 0) < 0 ? errno_error("read") : Status{};
+    });
+  });
+  recovery_.emplace(*protection_, *link_, *process_, *reports_);
+}
+
+void Deputy::count(order::Counters& counters) const {
+  counters.set_waiting(memory_wait_.reason());
+  if (process_) process_->count(counters);
+  if (!recovery_) return;
+  counters.set_unprotected_why(recovery_->why_unprotected());
+  counters.set_is_protected(counters.unprotected_why().empty());
+  counters.set_recovering(recovery_->is_under_way());
+  counters.set_recoveries(recovery_->count());
+  counters.set_snapshots(protection_->snapshots());
 }
 
 Status Deputy::beat() {
@@ -80,7 +103,10 @@ std::optional<Deputy::Order> Deputy::receive_order() {
   const order::DeputyOrder& order = (*received)->what;
   if (order.has_body_size()) room_.note_reported_size(order.body_size().bytes());
   if (order.has_pause() && order.pause().epoch() == link_->epoch()) memory_wait_.pause();
-  return order.has_body_size() || order.has_pause() ? std::nullopt : *std::move(received);
+  if (order.has_recover() && recovery_)
+    recovery_->take_place(order.recover(), std::move((*received)->fds));
+  return order.has_body_size() || order.has_pause() || order.has_recover() ? std::nullopt
+                                                                           : *std::move(received);
 }
 
 int Deputy::hold() {
@@ -103,10 +129,11 @@ int Deputy::hold() {
   room_ = HomeRoom(first_order_.claims_file(), pid());
   link_.emplace(clock_, first_order_.job(), first_order_.target(), first_order_.epoch(),
                 std::clamp(LinkClock::Millis(first_order_.lease_ms()), kLease, kLongestLease));
-  reports_.emplace(control_, *link_, pid(), home_.name, [this](order::Counters& counters) {
-    counters.set_waiting(memory_wait_.reason());
-    if (process_) process_->count(counters);
-  });
+  reports_.emplace(control_, *link_, pid(), home_.name,
+                   [this](order::Counters& counters) { count(counters); });
+  if (!first_order_.spool_directory().empty())
+    protection_.emplace(SpoolDirectory(first_order_.spool_directory(), first_order_.spool_bytes()),
+                        *link_);
   state_ = leave_home(*this, std::move((*first)->fds.front()), early_stop);
   const bool has_left = follow(state_->take_turn());
 

@@ -6,6 +6,7 @@
 #include "migrate/deputy/files/digested_files.h"
 #include "migrate/deputy/homecoming/home_room.h"
 #include "migrate/deputy/homecoming/memory_wait.h"
+#include "migrate/deputy/protection/recovery.h"
 #include "migrate/deputy/serving/served_process.h"
 #include "migrate/deputy/serving/serving_niceness.h"
 #include "migrate/deputy/states/state.h"
@@ -48,6 +49,10 @@ class Deputy {
   /// None before `begin_to_serve`.
   ServedProcess* process() { return process_ ? &*process_ : nullptr; }
   HomeServer& server() { return process_->server(); }
+  /// None unless the process is to be protected; the second, before `begin_to_serve`.
+  Protection* protection() { return protection_ ? &*protection_ : nullptr; }
+  Recovery* recovery() { return recovery_ ? &*recovery_ : nullptr; }
+  bool can_recover() const { return recovery_ && recovery_->check_possible(); }
   HomeRoom& room() { return room_; }
   MemoryWait& memory_wait() { return memory_wait_; }
   Ready& ready() { return ready_; }
@@ -68,6 +73,8 @@ class Deputy {
 
  private:
   int hold();
+  void begin_to_protect();
+  void count(order::Counters& counters) const;
   Result<std::optional<Order>> await_order(std::chrono::milliseconds patience);
   bool follow(Turn turn);
   Turn wait_for_anything(int children);
@@ -81,7 +88,9 @@ class Deputy {
   std::deque<Order> waiting_orders_;
   std::optional<SupervisorLink> link_;
   std::optional<DeputyReports> reports_;
+  std::optional<Protection> protection_;
   std::optional<ServedProcess> process_;
+  std::optional<Recovery> recovery_;
   HomeRoom room_;
   MemoryWait memory_wait_;
   ServingNiceness niceness_;

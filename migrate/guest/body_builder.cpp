@@ -435,8 +435,9 @@ Status BodyBuilder::confine_cpus(std::uint32_t possible_cpus) {
 }
 
 Status BodyBuilder::install_filter() {
-  const std::vector<sock_filter> filter = build_filter(
-      body_.home_pid, body_.scratch.in_trapping_call(), {body_.stays_home, body_.locked});
+  const std::vector<sock_filter> filter =
+      build_filter(body_.home_pid, body_.scratch.in_trapping_call(),
+                   {body_.stays_home, body_.locked, is_recordable_});
   const ForeignAddress at = body_.scratch.data();
   const ForeignAddress code_at = at + 64;
   sock_fprog program{static_cast<unsigned short>(filter.size()),

@@ -63,6 +63,8 @@ class BodyBuilder {
   void make_freezable() { body_.is_freezable = true; }
   /// Likewise: its writes can be tracked later, if the kernel can do that.
   void make_trackable() { is_trackable_ = true; }
+  /// Likewise: its supervisor sees getrandom(2).
+  void make_recordable() { is_recordable_ = true; }
   std::optional<WriteTracker> take_tracker() { return std::move(tracker_); }
   /// Everything but registers: signal actions, memory fields, per-thread registrations, and
   /// last the filter. `possible_cpus` bounds the CPU ids the body may see.
@@ -101,6 +103,7 @@ class BodyBuilder {
   MappedContents mapped_;
   Bytes foreign_vdso_;
   bool is_trackable_ = false;
+  bool is_recordable_ = false;
   std::optional<WriteTracker> tracker_;
 };
 

@@ -68,7 +68,8 @@ std::vector<MemoryArea> with_locks(const std::vector<MemoryArea>& areas,
 }
 
 Result<ThreadState> capture_body_thread(Body& body, const BodyThread& thread, ForeignRange vdso) {
-  auto captured = capture_thread(thread.thread, body.memory, vdso);
+  DROVER_TRY(const bool is_at_entry, body.clock_hook.lead_out(thread.thread, body.memory));
+  auto captured = capture_thread(thread.thread, body.memory, is_at_entry ? ForeignRange() : vdso);
   if (!captured) body.lacks_bus_handler = true;  // it may have come upon memory that stays home
   DROVER_TRY(ThreadState state, std::move(captured));
   DROVER_TRY(Injection injection, Injection::trapping(thread.thread, body.scratch));

@@ -64,6 +64,7 @@ Status Arrival::on_identity(const Identity& identity) {
   DROVER_TRY(const ClockOffsets own, ClockOffsets::own());
   spec.monotonic_offset_ns = own.monotonic_ns + hosting_.home_ahead.monotonic_ns;
   spec.boottime_offset_ns = own.boottime_ns + hosting_.home_ahead.boottime_ns;
+  if (hosting_.protection) spec.map_base = hosting_.protection->map_base;
   DROVER_CHECK(sandbox_->set_up(spec));
   // Before anything else of the image is read: what made the sandbox is needed no more.
   DROVER_CHECK(enter_guest_root(hosting_.guest_root));
@@ -71,6 +72,7 @@ Status Arrival::on_identity(const Identity& identity) {
   DROVER_TRY(auto blank, sandbox_->make_blank(identity.pid));
   DROVER_TRY(builder_, BodyBuilder::over(std::move(blank)));
   if (hosting_.freezable) builder_->make_freezable();
+  if (hosting_.protection) builder_->make_recordable();
   return {};
 }
 
@@ -104,6 +106,8 @@ Status Arrival::lay_out(const Layout& layout, Stage& stage, const PageSet& /*hel
   if (!vdso.empty()) hosted_.foreign_specials = layout.specials;
   DROVER_CHECK(builder_->lay_out(layout, contents.files, std::move(vdso), stage));
   hosted_.mapped = builder_->mapped();
+  for (const SpecialArea& special : layout.specials)
+    if (special.name == "[vdso]") hosted_.vdso = special.range;
   return {};
 }
 

@@ -9,6 +9,7 @@
 #include "migrate/guest/sandbox.h"
 #include "migrate/image/image.h"
 #include "migrate/image/image_receiver.h"
+#include "migrate/journal/messages.h"
 #include "remote-syscall/guest/body_supervisor.h"
 
 namespace drover {
@@ -19,6 +20,7 @@ struct HostedImage {
   HostedContents contents;
   MappedContents mapped;
   std::vector<SpecialArea> foreign_specials;  // home's, if memory stands in their place
+  ForeignRange vdso;
   MemoryFields memory;
   Bytes auxiliary_vector;
   std::uint64_t personality = 0;
@@ -40,6 +42,7 @@ struct Hosting {
   std::string guest_root;   ///< see enter_guest_root
   ClockReading home_ahead;  ///< what is to be added to our clocks to have home's
   HomeCpu home_cpu;
+  std::optional<ProtectOrder> protection;  ///< as home has ordered it
 };
 
 /// Puts a body together from the frames of an image, in their order.
@@ -55,6 +58,9 @@ class Arrival final : public ImageSink {
   /// The image comes from another guest: its process may stand still, and waits for no transfer of
   /// others.
   void expect_hop() { is_hop_ = true; }
+
+  /// Before the image.
+  void protect(const ProtectOrder& order) { hosting_.protection = order; }
 
   /// The finished body, once. It waits for `BodySupervisor::run`.
   Result<Body> take_body();

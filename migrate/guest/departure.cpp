@@ -31,15 +31,16 @@ Status Departure::connect() {
   return {};
 }
 
-Status Departure::complete() {
+Status Departure::complete(const std::function<void(ProcessState&)>& adjust) {
   Body& body = *parts_.body;
   if (target_) {
     target_->send_without_waiting(false);
     DROVER_CHECK(update_contents());
   }
   Status sent = [&]() -> Status {
-    DROVER_TRY(const BodyCapture image,
+    DROVER_TRY(BodyCapture image,
                capture_body(body, *parts_.hosted, parts_.supervisor->undelivered()));
+    if (adjust) adjust(image.state);
     if (target_) DROVER_CHECK(check_carries(target_->protocol(), image.layout));
     return sender_->complete({
         .pid = body.pid,

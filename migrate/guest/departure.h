@@ -34,7 +34,10 @@ class Departure {
   /// Waits for the connection to the target of a hop, if there is none yet.
   Status connect();
   /// Sends all the rest of a body that is frozen, but for the kImageEnd.
-  Status complete();
+  /// `adjust` may change the state that is sent.
+  Status complete(const std::function<void(ProcessState&)>& adjust = {});
+  /// As PreCopy::go_on; false also if there was no pre-copy.
+  bool go_on() { return sender_ && sender_->pre_copy() && sender_->pre_copy()->go_on(); }
   Status send_end();
   /// The body stays: its writes are tracked no more.
   Status end_tracking();

@@ -17,6 +17,8 @@
 #include "common/process/tracing/changed_threads.h"
 #include "common/signal_set.h"
 #include "migrate/contentd/cache_server.h"
+#include "migrate/guest/journal/hooked_clocks.h"
+#include "migrate/guest/journal/map_base.h"
 #include "migrate/guest_status.h"
 
 namespace drover {
@@ -71,6 +73,7 @@ int Guest::run() {
   });
   Status outcome = start();
   if (outcome) outcome = take_image();
+  if (outcome && hosting_.protection && hosting_.protection->replays != 0) outcome = replay();
   if (outcome) outcome = await_commit();
   const bool has_run = outcome.ok();
   if (outcome) outcome = serve();
@@ -84,6 +87,9 @@ int Guest::run() {
 void Guest::end_body() {
   alarm_.stop();  // it is killed at once, but may take its time to go
   departure_.reset();
+  snapshots_.reset();
+  replay_.reset();
+  recorder_.reset();
   supervisor_.reset();
   files_.reset();
   body_.reset();
@@ -168,6 +174,12 @@ Status Guest::take_image() {
   for (;;) {
     SecureChannel& from = source ? *source : *home_;
     DROVER_TRY(const Frame frame, from.receive_within(kPatience));
+    if (frame.type == type(FrameType::kProtect) && !source &&
+        home_->protocol() >= kFirstWithProtection) {
+      DROVER_TRY(hosting_.protection, decode_record<ProtectOrder>(frame.payload, "protection"));
+      receiver.protect(*hosting_.protection);
+      continue;
+    }
     if (frame.type == type(FrameType::kHop)) {
       // The image comes from another guest, not from home.
       DROVER_TRY(const HopOrder expected, HopOrder::decode(frame.payload));
@@ -199,7 +211,30 @@ Status Guest::take_image() {
   if (home_->protocol() >= kFirstWithMappings)
     body_->files = &files_.emplace(*body_, receiver.take_blank(), hosted_, *contents_, *home_);
   if (home_->protocol() >= kFirstWithShortcuts) body_->contents = &cached_.emplace(*contents_);
+  if (hosting_.protection) hook_clocks(*body_, hosted_.vdso);
   return filter_self();
+}
+
+void Guest::supervise() {
+  body_->cpu = BodyCpu(*body_, hosted_.cpu, hosted_.threads_cpu);
+  body_->overruns = TimerOverruns(hosted_.overruns);
+  body_->home_uid = hosted_.identity.uid;
+  body_->clock_ahead = std::chrono::nanoseconds(hosting_.home_ahead.monotonic_ns);
+  body_->boot_clock_ahead = std::chrono::nanoseconds(hosting_.home_ahead.boottime_ns);
+  supervisor_.emplace(*body_, *home_);
+  supervisor_->adopt(hosted_.undelivered);
+}
+
+// The body needs no lease for this: it can have no effect before the commit.
+Status Guest::replay() {
+  phase_.change(GuestPhase::kReplaying, trace());
+  const OwnedFd children = child_signals();
+  if (!children) return errno_error("watch the remote process");
+  replay_.emplace(*body_, *files_, *home_, *hosting_.protection);
+  supervise();
+  DROVER_CHECK(trace().step("guest.replay.begun"));
+  DROVER_CHECK(replay_->run(*supervisor_, children, [this] { return say_alive(); }));
+  return trace().step("guest.replay.ended");
 }
 
 // The lease begins here, not with the commit: that may have been on its way for long, but home
@@ -220,20 +255,49 @@ Status Guest::await_commit() {
   lease_.grant(std::chrono::milliseconds(commit.lease_ms));
   report_state();  // from now on migrated waits for us as long as home does
   DROVER_CHECK(trace().step("guest.image.committed"));
-  body_->cpu = BodyCpu(*body_, hosted_.cpu, hosted_.threads_cpu);
-  body_->overruns = TimerOverruns(hosted_.overruns);
-  body_->home_uid = hosted_.identity.uid;
-  body_->clock_ahead = std::chrono::nanoseconds(hosting_.home_ahead.monotonic_ns);
-  supervisor_.emplace(*body_, *home_);
-  supervisor_->adopt(hosted_.undelivered);
+  const bool was_replayed = replay_.has_value();
+  if (!was_replayed) supervise();
   // The commit may have waited for us: with the lease over, the process may run at home again.
   DROVER_CHECK(lease_.check());
+  if (hosting_.protection) DROVER_CHECK(begin_to_record());
   DROVER_CHECK(stopped ? supervisor_->group_stop() : run_body());
-  DROVER_CHECK(home_->send(type(FrameType::kRunning), {}));
+  if (!was_replayed) DROVER_CHECK(home_->send(type(FrameType::kRunning), {}));
   if (from_guest_) DROVER_CHECK(supervisor_->declare_anew());
   DROVER_CHECK(supervisor_->tell_cpu_used());
   beaten_ = Clock::now();
+  DROVER_CHECK(end_bundle());
   return trace().step("guest.image.running");
+}
+
+Status Guest::begin_to_record() {
+  const ProtectOrder& order = *hosting_.protection;
+  recorder_.emplace(
+      *body_, supervisor_->shortcuts(), *home_,
+      JournalHead{order.position, order.map_base != 0 ? order.map_base : own_map_base()});
+  snapshots_.emplace(Departure::Parts{&*body_, &hosted_, &*supervisor_, &*home_, &control_,
+                                      [this] { return during_snapshot(); }},
+                     *recorder_);
+  if (replay_) DROVER_CHECK(replay_->hand_over());
+  replay_.reset();
+  return {};
+}
+
+Status Guest::take_snapshot(const Frame& frame) {
+  DROVER_TRY(const auto order, decode_record<SnapshotOrder>(frame.payload, "snapshot"));
+  if (!snapshots_) return malformed("request for a snapshot of a process that is not protected");
+  return departure_ ? home_->send(type(FrameType::kSnapshotEnd), {}) : snapshots_->begin(order);
+}
+
+/// The body keeps its lease, and a move does not wait.
+Status Guest::during_snapshot() {
+  DROVER_CHECK(put_off_frames());
+  alarm_.set(lease_.end());
+  const auto is_order = [](const Frame& frame) {
+    const auto kind = static_cast<FrameType>(frame.type);
+    return kind == FrameType::kPrepare || kind == FrameType::kRecall || kind == FrameType::kHop ||
+           kind == FrameType::kRecallCredit || kind == FrameType::kDiscard;
+  };
+  return std::ranges::any_of(put_off_, is_order) ? try_again("it is being moved") : say_alive();
 }
 
 Status Guest::serve() {
@@ -247,6 +311,7 @@ Status Guest::serve() {
     DROVER_CHECK(beat());
     DROVER_TRY(const auto for_departure, tend_departure());
     DROVER_TRY(const auto for_body, tend_body());
+    DROVER_CHECK(end_bundle());
     DROVER_CHECK(wait_for_anything(children.get(), std::min(for_departure, for_body)));
   }
   return {};
@@ -254,6 +319,10 @@ Status Guest::serve() {
 
 /// Does what is due, and gives the time until more is.
 Result<std::chrono::nanoseconds> Guest::tend_body() {
+  std::optional<std::chrono::nanoseconds> for_snapshot;
+  if (snapshots_) {
+    DROVER_TRY(for_snapshot, snapshots_->tend());
+  }
   const auto now = Clock::now();
   auto next = long_calls_checked_ + kLongCall;
   if (now >= next) {
@@ -263,7 +332,7 @@ Result<std::chrono::nanoseconds> Guest::tend_body() {
   }
   DROVER_CHECK(supervisor_->run_due());
   next = std::min({next, lease_.end(), supervisor_->due().value_or(next)});
-  return std::max(next - Clock::now(), Clock::duration::zero());
+  return for_snapshot.value_or(std::max(next - Clock::now(), Clock::duration::zero()));
 }
 
 // Each call of the body costs one turn or two, so nothing is read that poll has not found ready.
@@ -324,8 +393,15 @@ Result<std::optional<Frame>> Guest::receive_from_home() {
 
 /// While a large content is stored, the body keeps its lease as long as home speaks.
 Status Guest::stay_in_touch() {
-  constexpr std::size_t kMostPutOff = 4096;
   if (!files_ || !files_->is_storing()) return {};
+  if (replay_) return say_alive();
+  DROVER_CHECK(put_off_frames());
+  if (!supervisor_->frozen()) alarm_.set(lease_.end());
+  return say_alive();
+}
+
+Status Guest::put_off_frames() {
+  constexpr std::size_t kMostPutOff = 4096;
   while (put_off_.size() < kMostPutOff) {
     DROVER_TRY(std::optional<Frame> frame, home_->receive());
     if (!frame) {
@@ -335,12 +411,12 @@ Status Guest::stay_in_touch() {
     DROVER_CHECK(hear_home());
     put_off_.push_back(*std::move(frame));
   }
-  if (!supervisor_->frozen()) alarm_.set(lease_.end());
-  return say_alive();
+  return {};
 }
 
 /// What home says while the body is being stopped, which is not to take longer than its lease.
 Result<Frame> Guest::receive_while_freezing() {
+  DROVER_CHECK(end_bundle());
   if (!put_off_.empty()) return **receive_from_home();
   const auto listens = Clock::now();
   auto frame = home_->receive_within(std::min(time_left(lease_.end()), kFreezePatience));
@@ -352,7 +428,7 @@ Result<Frame> Guest::receive_while_freezing() {
 Status Guest::freeze() {
   DROVER_CHECK(supervisor_->freeze([this] { return receive_while_freezing(); }));
   if (supervisor_->frozen()) alarm_.stop();
-  return {};
+  return end_bundle();
 }
 
 /// Whatever holds us up from now on, it runs no longer than its lease.
@@ -397,11 +473,15 @@ std::uint64_t Guest::cpu_away_ns() { return body_ ? body_->cpu.process(*body_).u
 
 Status Guest::serve_home_frames() {
   for (;;) {
+    DROVER_CHECK(end_bundle());
     if (!std::exchange(home_has_more_, false) && has_heard_all()) return {};
     DROVER_TRY(const std::optional<Frame> frame, receive_from_home());
     if (!frame) return {};
     switch (static_cast<FrameType>(frame->type)) {
       case FrameType::kHeartbeat:
+        break;
+      case FrameType::kTakeSnapshot:
+        DROVER_CHECK(take_snapshot(*frame));
         break;
       case FrameType::kHeldPages:
         DROVER_CHECK(on_held_pages(*frame));

@@ -14,6 +14,8 @@
 #include "migrate/guest/cached_contents.h"
 #include "migrate/guest/departure.h"
 #include "migrate/guest/guest_phase.h"
+#include "migrate/guest/journal/replay.h"
+#include "migrate/guest/journal/snapshots.h"
 #include "migrate/guest/mapped_away.h"
 #include "migrate/lease.h"
 #include "migrate/move_trace.h"
@@ -40,7 +42,13 @@ class Guest {
   Status start();
   Status ask_clocks();
   Status take_image();
+  void supervise();
+  Status replay();
   Status await_commit();
+  Status begin_to_record();
+  Status end_bundle() { return recorder_ ? recorder_->end_bundle() : Status{}; }
+  Status take_snapshot(const Frame& frame);
+  Status during_snapshot();
   Status serve();
   Result<std::chrono::nanoseconds> tend_body();
   Status wait_for_anything(int children, std::chrono::nanoseconds longest);
@@ -50,6 +58,7 @@ class Guest {
   Status hear_home();
   Result<std::optional<Frame>> receive_from_home();
   Status stay_in_touch();
+  Status put_off_frames();
   Result<Frame> receive_while_freezing();
   Status freeze();
   Status run_body();
@@ -88,6 +97,11 @@ class Guest {
   std::optional<CachedContents> cached_;
   std::deque<Frame> put_off_;  // of home's: heard, and not yet taken up
   std::optional<BodySupervisor> supervisor_;
+  // Of a protected body.
+  std::optional<Replay> replay_;  // until the commit
+  std::optional<JournalRecorder> recorder_;
+  std::optional<Snapshots> snapshots_;
+
   PageDigests held_;  // by home, for the next departure
   std::optional<Departure> departure_;
   bool is_prepared_ = false;  // home has been told

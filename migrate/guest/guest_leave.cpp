@@ -31,6 +31,8 @@ Status Guest::prepare(const Frame& frame) {
 }
 
 void Guest::begin_departure(PrepareOrder order) {
+  if (snapshots_)
+    static_cast<void>(snapshots_->give_up());  // a channel that has failed does so again
   const auto alive = [this, hops = order.hop.has_value()]() -> Status {
     DROVER_CHECK(tell_progress(kProgressPeriod));
     return hops ? say_alive() : Status{};

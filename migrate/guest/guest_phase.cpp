@@ -11,8 +11,10 @@ bool may_change_phase(GuestPhase::Value from, GuestPhase::Value to) {
       return false;
     case GuestPhase::kTakingImage:
       return from == GuestPhase::kStarting;
-    case GuestPhase::kAwaitingCommit:
+    case GuestPhase::kReplaying:
       return from == GuestPhase::kTakingImage;
+    case GuestPhase::kAwaitingCommit:
+      return from == GuestPhase::kTakingImage || from == GuestPhase::kReplaying;
     case GuestPhase::kServing:
       return from == GuestPhase::kAwaitingCommit || from == GuestPhase::kPreparing ||
              from == GuestPhase::kLeaving;
@@ -34,6 +36,8 @@ std::string_view phase_name(GuestPhase::Value phase) {
       return "starting";
     case GuestPhase::kTakingImage:
       return "receiving";
+    case GuestPhase::kReplaying:
+      return "replaying";
     case GuestPhase::kAwaitingCommit:
       return "awaiting commit";
     case GuestPhase::kServing:

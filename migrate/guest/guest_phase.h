@@ -12,6 +12,7 @@ class GuestPhase {
   enum Value : std::uint8_t {
     kStarting,  ///< waits for its order, and for home's hello
     kTakingImage,
+    kReplaying,
     kAwaitingCommit,
     kServing,
     kPreparing,  ///< serves, and sends what it can of the image

@@ -223,7 +223,7 @@ Result<std::int64_t> MappedAway::map(const TracedThread& thread, std::uint32_t i
 
 // The body runs meanwhile. But it cannot move a mapping of a file, and what stays where it is for
 // all the time is shown (the kernel's filesystems/proc.rst, of "smaps").
-Status MappedAway::release_unmapped() {
+std::set<std::uint32_t> MappedAway::find_unmapped() {
   std::set<std::uint32_t> unmapped = told_;
   for (std::uint32_t index = 0; index < hosted_->contents.all.size(); ++index)
     if (is_here(index)) unmapped.insert(index);
@@ -233,12 +233,25 @@ Status MappedAway::release_unmapped() {
   body_->note_file_mappings(*areas);
   for (const MemoryArea& area : *areas)
     if (const auto index = hosted_->mapped.find(area.device, area.inode)) unmapped.erase(*index);
+  return unmapped;
+}
+
+void MappedAway::release(std::uint32_t index) {
+  told_.erase(index);
+  coming_.erase(index);
+  if (is_here(index)) vacate(index);
+}
+
+bool MappedAway::release_if_unmapped(const std::vector<std::uint32_t>& indices) {
+  if (!std::ranges::includes(find_unmapped(), indices)) return false;
+  for (const std::uint32_t index : indices) release(index);
+  return true;
+}
+
+Status MappedAway::release_unmapped() {
+  const std::set<std::uint32_t> unmapped = find_unmapped();
   if (unmapped.empty()) return {};
-  for (const std::uint32_t index : unmapped) {
-    told_.erase(index);
-    coming_.erase(index);
-    if (is_here(index)) vacate(index);
-  }
+  for (const std::uint32_t index : unmapped) release(index);
   return home_->send(type(FrameType::kUnmapped),
                      ContentWant{{unmapped.begin(), unmapped.end()}}.encode());
 }

@@ -27,6 +27,8 @@ class MappedAway final : public FileSource {
   Result<std::int64_t> map(const TracedThread& thread, std::uint32_t index,
                            const MappingCall& call) override;
   Status release_unmapped() override;
+  /// In a replay: gives up just these, if the body maps none of them.
+  bool release_if_unmapped(const std::vector<std::uint32_t>& indices);
   /// A content is being looked for, verified or copied, which may take long. Nothing is being sent.
   bool is_storing() const { return storing_; }
   /// When a piece was asked for that has come lately.
@@ -53,6 +55,8 @@ class MappedAway final : public FileSource {
   std::optional<std::uint32_t> content_with(const ContentKey& key) const;
   Result<OwnedFd> file_like(std::uint32_t index);
   void vacate(std::uint32_t index);
+  std::set<std::uint32_t> find_unmapped();
+  void release(std::uint32_t index);
 
   Body* body_;
   Sandbox::Blank blank_;

@@ -99,6 +99,7 @@ void describe_for_init(const SandboxSpec& spec, sandbox_init::SetUp& message) {
   std::memset(static_cast<void*>(&message), 0, sizeof message);
   message.job_uid = spec.job_uid;
   message.job_gid = spec.job_gid;
+  message.map_base = spec.map_base;
   message.monotonic_offset_ns = spec.monotonic_offset_ns;
   message.boottime_offset_ns = spec.boottime_offset_ns;
   auto &host = message.host_name, &domain = message.domain_name;

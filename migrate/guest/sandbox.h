@@ -36,6 +36,8 @@ struct SandboxSpec {
   /// What home's clocks are ahead of this node's, CLOCK_MONOTONIC and CLOCK_BOOTTIME. They cannot
   /// be changed afterwards.
   std::int64_t monotonic_offset_ns = 0, boottime_offset_ns = 0;
+  /// Of its blanks, if the node allows (journal/map_base.h); 0: the guest's.
+  std::uint64_t map_base = 0;
 };
 
 class Sandbox {

@@ -20,6 +20,7 @@
 
 #include "common/local/socket.h"
 #include "common/process/time/clock_offsets.h"
+#include "migrate/guest/journal/map_base.h"
 #include "remote-syscall/body_messages.h"
 
 namespace drover::sandbox_init {
@@ -261,7 +262,9 @@ void run_blank(const SetUp& spec, OwnedFd socket, OwnedFd failure) {
     DROVER_CHECK(keep_only(kept));
     reset_signals();
     DROVER_CHECK(take_ids(spec.job_uid, spec.job_gid));
-    DROVER_CHECK(check(prctl(PR_SET_SECUREBITS, 0), "securebits"));
+    // An execve(2) that would give root its capabilities turns randomization on again.
+    DROVER_CHECK(
+        check(prctl(PR_SET_SECUREBITS, spec.map_base != 0 ? SECBIT_NOROOT : 0), "securebits"));
     DROVER_CHECK(keep_capabilities(bit(CAP_CHECKPOINT_RESTORE)));
     // The guest has no capability in the namespace of the program that it is a copy of: it may
     // trace only what is dumpable. Core dumps are forbidden by their limit instead.
@@ -272,6 +275,7 @@ void run_blank(const SetUp& spec, OwnedFd socket, OwnedFd failure) {
     const ssize_t n = write(kBlankFailure, &reply, sizeof reply);
     _exit(n == sizeof reply ? 1 : 2);
   }
+  if (spec.map_base != 0) pause_with_map_base(spec.map_base, kBlankFailure, CAP_CHECKPOINT_RESTORE);
   close(kBlankFailure);
   while (true) pause();
 }

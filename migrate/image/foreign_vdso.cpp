@@ -103,22 +103,28 @@ std::string vdso_build(ByteView vdso) {
 
 Bytes calls_for_vdso() { return {kVdsoCalls.begin(), kVdsoCalls.end()}; }
 
-Status lead_to_calls(std::span<std::byte> vdso, ForeignAddress calls) {
+Result<std::optional<std::uint64_t>> find_vdso_function(ByteView vdso, std::string_view name,
+                                                        std::size_t least_bytes) {
   const auto tables = find_tables(vdso);
   if (!tables) return unexpected_state("cannot parse the vDSO of its kernel");
   for (std::uint64_t at = tables->symbols; at + sizeof(Elf64_Sym) <= tables->names;
        at += sizeof(Elf64_Sym)) {
     const auto symbol = record_at<Elf64_Sym>(vdso, at);
     if (!symbol) return unexpected_state("cannot parse the vDSO of its kernel");
-    const std::string_view name = name_at(vdso, tables->names + symbol->st_name);
-    const auto* function = std::ranges::find(kFunctions, name);
-    if (function == kFunctions.end()) continue;
-    if (symbol->st_size < kJumpSize || symbol->st_value > vdso.size() - kJumpSize) {
+    if (name_at(vdso, tables->names + symbol->st_name) != name) continue;
+    if (symbol->st_size < least_bytes || symbol->st_value > vdso.size() - least_bytes)
       return refusal("the vDSO of its kernel has no room to patch " + std::string(name));
-    }
-    const std::uint64_t target =
-        (calls + static_cast<std::uint64_t>(function - kFunctions.begin()) * kCallSize).value();
-    std::byte* entry = vdso.data() + symbol->st_value;
+    return std::optional(symbol->st_value);
+  }
+  return std::optional<std::uint64_t>();
+}
+
+Status lead_to_calls(std::span<std::byte> vdso, ForeignAddress calls) {
+  for (std::size_t i = 0; i < kFunctions.size(); ++i) {
+    DROVER_TRY(const auto offset, find_vdso_function(vdso, kFunctions.at(i), kJumpSize));
+    if (!offset) continue;
+    const std::uint64_t target = (calls + i * kCallSize).value();
+    std::byte* entry = vdso.data() + *offset;
     std::memcpy(entry, kVdsoJump.data(), kVdsoJump.size());
     std::memcpy(entry + kVdsoJump.size(), &target, sizeof target);
   }

@@ -6,6 +6,7 @@
 // signal, it can go on with everywhere.
 #pragma once
 
+#include <optional>
 #include <string>
 
 #include "common/foreign_address.h"
@@ -20,6 +21,11 @@ Result<ByteView> own_vdso();
 /// What names a vDSO's build: its notes (the build id is one) and its size. Not its bytes: the
 /// kernel patches them for the CPU, without moving anything. Empty if it is no vDSO.
 std::string vdso_build(ByteView vdso);
+
+/// The offset of a function; nothing if the vDSO has none of that name. Refuses one that is shorter
+/// than `least_bytes`, and what does not look like a vDSO.
+Result<std::optional<std::uint64_t>> find_vdso_function(ByteView vdso, std::string_view name,
+                                                        std::size_t least_bytes);
 
 /// The page of system calls. It is the same everywhere.
 Bytes calls_for_vdso();

@@ -87,6 +87,12 @@ Result<PageSet> PreCopy::complete(const std::vector<MemoryArea>& areas, const La
   return PageSet(ranges_);
 }
 
+bool PreCopy::go_on() {
+  rounds_ = wasted_ = 0;
+  is_last_round_ = false;
+  return !is_withdrawn_;
+}
+
 PageSet PreCopy::written_late(const ReadPages& read) {
   return is_withdrawn_ ? PageSet() : late_.take_changed(current_, Clock::now(), read);
 }

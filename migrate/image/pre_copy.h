@@ -61,6 +61,11 @@ class PreCopy {
   /// After `complete`: pages that another process has changed unseen since they were sent.
   PageSet written_late(const ReadPages& read);
 
+  /// After `complete`, for a receiver that keeps the rounds: more of them lead to a later image.
+  /// False
+  /// if they have been withdrawn.
+  bool go_on();
+
   std::uint64_t rounds() const { return rounds_; }
   std::uint64_t bytes_left() const { return queue_.bytes(); }
   /// What was in huge pages before it was tracked, which splits them.

@@ -21,10 +21,13 @@
 #include "remote-syscall/cpu_account.h"
 #include "remote-syscall/guest/ahead/content_source.h"
 #include "remote-syscall/guest/cpu/home_cpu.h"
+#include "remote-syscall/guest/journal/clock_hook.h"
 #include "remote-syscall/guest/memory/file_source.h"
 #include "remote-syscall/guest/signals/timer_overruns.h"
 
 namespace drover {
+
+class BodyJournal;
 
 struct BodyThread {
   pid_t tid = -1;             ///< as the guest sees it
@@ -68,7 +71,10 @@ struct Body {
   TimerOverruns overruns;
   std::map<std::int32_t, UntoldMask> untold_masks;  ///< by `home_tid`
   uid_t home_uid = 0;
-  std::chrono::nanoseconds clock_ahead{};  ///< its CLOCK_MONOTONIC, of the guest's
+  std::chrono::nanoseconds clock_ahead{};       ///< its CLOCK_MONOTONIC, of the guest's
+  std::chrono::nanoseconds boot_clock_ahead{};  ///< the same of CLOCK_BOOTTIME
+  BodyJournal* journal = nullptr;               ///< none if it is not protected
+  ClockHook clock_hook;
   BodyCpu cpu;
   HomeCpu home_cpu;
 

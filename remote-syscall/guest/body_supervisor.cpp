@@ -42,10 +42,10 @@ bool is_news(const Frame& frame) {
 }  // namespace
 
 BodySupervisor::BodySupervisor(Body& body, SecureChannel& channel)
-    : body_(&body), channel_(&channel), cpu_(body, channel), shortcuts_(channel) {
+    : body_(&body), channel_(&channel), cpu_(body, channel), shortcuts_(body, channel) {
   for (BodyThread& thread : body.threads)
     threads_.emplace_back(body, thread, channel, cpu_, shortcuts_);
-  if (channel.protocol() >= kFirstWithShortcuts) add_shortcuts();
+  if (channel.protocol() >= kFirstWithShortcuts && !replays()) add_shortcuts();
 }
 
 // Collected writes leave last: others can see them, and may then look at all that came before.
@@ -72,6 +72,7 @@ Result<ThreadSupervisor*> BodySupervisor::thread(std::int32_t home_tid) {
 
 Status BodySupervisor::run() {
   if (stopped_) return {};
+  if (body_->journal != nullptr) body_->journal->note_run();
   for (ThreadSupervisor& thread : threads_) {
     if (thread.state().frozen()) DROVER_CHECK(thread.run());
     DROVER_CHECK(thread.fork().remind_home());
@@ -155,7 +156,7 @@ Status BodySupervisor::release_files_before(const seccomp_data& call) {
 
 Status BodySupervisor::release_files() {
   const auto is_mapping = [](ThreadSupervisor& thread) { return thread.mapper().is_mapping(); };
-  if (body_->files == nullptr || std::ranges::any_of(threads_, is_mapping)) return {};
+  if (body_->files == nullptr || replays() || std::ranges::any_of(threads_, is_mapping)) return {};
   mappings_since_release_ = 0;
   return body_->files->release_unmapped();
 }
@@ -173,19 +174,41 @@ bool BodySupervisor::awaits_home() const {
 }
 
 Status BodySupervisor::on_notification() {
+  DROVER_TRY(const auto notification, receive_call());
+  return notification ? dispatch(*notification) : Status{};
+}
+
+Result<std::optional<seccomp_notif>> BodySupervisor::receive_call() {
   seccomp_notif notification{};
   if (ioctl(body_->listener.get(), SECCOMP_IOCTL_NOTIF_RECV, &notification) != 0) {
-    if (errno == ENOENT || errno == EINTR || errno == EAGAIN) return {};
+    if (errno == ENOENT || errno == EINTR || errno == EAGAIN) return std::optional<seccomp_notif>();
     return errno_error("receive a system call from the remote process");
   }
   wake_ups_.note_call(body_->listener, notification);
-  for (ThreadSupervisor& thread : threads_) {
-    if (thread.runs(static_cast<pid_t>(notification.pid))) {
-      DROVER_CHECK(release_files_before(notification.data));
-      return thread.dispatch(notification);
-    }
-  }
-  return {};  // it has been killed meanwhile
+  return std::optional(notification);
+}
+
+Status BodySupervisor::dispatch(const seccomp_notif& notification) {
+  ThreadSupervisor* const caller = caller_of(notification);
+  if (caller == nullptr) return {};
+  DROVER_CHECK(release_files_before(notification.data));
+  DROVER_CHECK(caller->dispatch(notification));
+  return caller->wants_clocks_unhooked() ? unhook_clocks() : Status{};
+}
+
+ThreadSupervisor* BodySupervisor::caller_of(const seccomp_notif& notification) {
+  for (ThreadSupervisor& thread : threads_)
+    if (thread.runs(static_cast<pid_t>(notification.pid))) return &thread;
+  return nullptr;
+}
+
+// A child of vfork(2) is not stopped with the threads: then the next reading tries again.
+Status BodySupervisor::unhook_clocks() {
+  const auto runs_child = [](ThreadSupervisor& thread) { return thread.vfork().has_child(); };
+  if (!body_->clock_hook.is_set() || std::ranges::any_of(threads_, runs_child)) return {};
+  const Status removed = while_stopped([this] { return body_->clock_hook.remove(body_->memory); });
+  body_->journal->note_clocks_unhooked();
+  return ended() ? Status{} : removed;
 }
 
 Status BodySupervisor::look() {
@@ -233,6 +256,7 @@ void BodySupervisor::forget_ended() {
 }
 
 Status BodySupervisor::on_frame(const Frame& frame) {
+  if (body_->journal != nullptr) body_->journal->note_frame(frame);
   DROVER_TRY(const bool taken, shortcuts_.on_frame(frame));
   if (taken) return {};
   if (is_news(frame)) DROVER_CHECK(shortcuts_.on_news());

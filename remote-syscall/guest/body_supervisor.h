@@ -33,6 +33,9 @@ class BodySupervisor {
 
   /// Takes one notification from the listener, if there is one.
   Status on_notification();
+  /// The same in two steps.
+  Result<std::optional<seccomp_notif>> receive_call();
+  Status dispatch(const seccomp_notif& notification);
   /// Takes up what has happened to the body. To be called after each SIGCHLD.
   Status look();
   /// Has threads that wait for home for long do so in a stop. A machine that is being suspended, or
@@ -74,11 +77,20 @@ class BodySupervisor {
   Status run_due() { return shortcuts_.run_due(); }
   /// A CpuAlarm rang.
   Status on_cpu_alarm() { return frozen() || ended() ? Status{} : cpu_.on_alarm(); }
+  // For a protected body.
+  std::list<ThreadSupervisor>& threads() { return threads_; }
+  Result<ThreadSupervisor*> thread(std::int32_t home_tid);
+  /// Null if it has ended.
+  ThreadSupervisor* caller_of(const seccomp_notif& notification);
+  Shortcuts& shortcuts() { return shortcuts_; }
+  /// After a replay, which has none.
+  void add_shortcuts();
+  Status unhook_clocks();
+
   const OwnedFd& listener() const { return body_->listener; }
 
  private:
-  void add_shortcuts();
-  Result<ThreadSupervisor*> thread(std::int32_t home_tid);
+  bool replays() const { return body_->journal != nullptr && body_->journal->is_replay(); }
   Status on_signal(const SignalMessage& message);
   Status on_schedule(const ScheduleMessage& message);
   Status tell_memory(const MemoryAsked& asked) const;

@@ -225,13 +225,23 @@ Status HomeServer::notice_stop_without_body() {
 }
 
 Status HomeServer::attach(SecureChannel& channel) {
+  for (HomeThread& thread : threads_.all()) thread.begin_anew();
+  return change_channel(channel);
+}
+
+Status HomeServer::attach_replayed(SecureChannel& channel) {
+  if (process_.ahead) process_.ahead->is_in_use = false;
+  process_.timers.note_replay();
+  return change_channel(channel);
+}
+
+Status HomeServer::change_channel(SecureChannel& channel) {
   process_.channel = &channel;
   if (process_.ahead) process_.ahead->lookups.forget_all();
   process_.limits.begin_anew();
   process_.writes.begin_anew();
   process_.timers.begin_anew();
   stop_.begin_anew();
-  for (HomeThread& thread : threads_.all()) thread.begin_anew();
   return process_.timers.adopt();
 }
 

@@ -81,6 +81,11 @@ class HomeServer {
   /// Serves another body from now on, whose threads are stopped, and which has been told if a
   /// signal stops the process. The old one is no longer answered.
   Status attach(SecureChannel& channel);
+  /// The same for a body that has replayed the old one's journal: calls and signals go on where
+  /// they are. The server `has_served_all`.
+  Status attach_replayed(SecureChannel& channel);
+  /// No frame waits for output to be written, or for the end of a stop.
+  bool has_served_all() const { return !barrier_.has_waiting() && !stop_.has_postponed(); }
 
   /// The process is stopped, and its body stands still.
   bool stopped() const { return stop_.is_told(); }
@@ -91,6 +96,7 @@ class HomeServer {
 
  private:
   HollowThread& leader() const { return process_.threads->front(); }
+  Status change_channel(SecureChannel& channel);
   Status serve(const Frame& frame);
   Status on_exit(const ExitMessage& message);
   Status on_fatal(const FatalMessage& message);

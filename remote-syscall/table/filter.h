@@ -14,6 +14,8 @@ namespace drover {
 struct DifferentRanges {
   std::vector<ForeignRange> at_home;
   std::vector<ForeignRange> locked;
+  /// Any that getrandom(2) fills: its bytes are to be recorded.
+  bool random = false;
 };
 
 /// The filter of the process `pid` (as it sees itself): SECCOMP_RET_ALLOW for what the table

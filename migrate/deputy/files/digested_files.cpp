@@ -9,7 +9,10 @@ std::optional<Sha256Digest> DigestedFiles::digest(const OwnedFd& file, const str
                                                   std::uint64_t size,
                                                   std::uint64_t& bytes_read) const {
   const FilePart part = FilePart::of(status, 0, size);
-  if (const auto known = known_.find(part)) return known->key;
+  if (const auto known = known_.find(part)) {
+    on_digest_(known->key, file, size);
+    return known->key;
+  }
   if (!known_.watch(file, part)) return std::nullopt;
   Bytes content(size);
   bytes_read += size;
@@ -22,6 +25,7 @@ std::optional<Sha256Digest> DigestedFiles::digest(const OwnedFd& file, const str
   sha.update(content);
   const PartDigest made{sha.finish(), size};
   known_.remember(part, made);
+  on_digest_(made.key, file, size);
   return made.key;
 }
 

@@ -225,15 +225,22 @@ Status HeldFiles::send_piece(const Frame& frame, SecureChannel& guest) {
 }
 
 // The target of a hop may name one that its source has given up.
-Status HeldFiles::release(const Frame& frame) {
+Status HeldFiles::release(const Frame& frame, const LastUse& last_use) {
   DROVER_TRY(const ContentWant unmapped, ContentWant::decode(frame.payload));
   for (const std::uint32_t index : unmapped.indices) {
     const auto gone = held_.extract(index);
     if (!gone) continue;
+    if (last_use) last_use(gone.mapped().content.key, gone.mapped().filled());
     unmap_later(gone.mapped().place);
     unwatch_unless_held({gone.mapped().device, gone.mapped().inode});
   }
   return {};
+}
+
+std::optional<ForeignRange> HeldFiles::place_of(const Sha256Digest& digest) const {
+  for (const auto& [index, held] : held_)
+    if (held.content.key == digest) return held.filled();
+  return std::nullopt;
 }
 
 void HeldFiles::unmap_later(ForeignRange place) { tidying_.push_back(call_to_unmap(place)); }

@@ -34,8 +34,11 @@ class HeldFiles final : public FileHolder {
 
   /// kAskContent.
   Status send_piece(const Frame& frame, SecureChannel& guest);
-  /// kUnmapped.
-  Status release(const Frame& frame);
+  /// kUnmapped. `last_use` gets each content's digest, and where P still has it.
+  using LastUse = std::function<void(const Sha256Digest&, ForeignRange)>;
+  Status release(const Frame& frame, const LastUse& last_use = {});
+  /// Where P has the content with this digest.
+  std::optional<ForeignRange> place_of(const Sha256Digest& digest) const;
   /// P has mappings or pages that are of no more use.
   bool is_untidy() const { return !tidying_.empty(); }
   Status tidy(Injection& injection);
@@ -57,6 +60,8 @@ class HeldFiles final : public FileHolder {
     dev_t device = 0;
     ino_t inode = 0;
     Content content;
+
+    ForeignRange filled() const { return {place.start, place.start + content.size}; }
   };
 
   bool may_hold(const MappingCall& call, const OwnedFd& file, const struct stat& status) const;

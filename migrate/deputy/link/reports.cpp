@@ -32,6 +32,7 @@ void DeputyReports::move_ended(const MoveReport& move, const Status& outcome) {
   ended->set_duration_ns((link_.clock().now() - move.began).count());
   ended->set_reason(move.reason.words());
   ended->set_for_instruction(move.reason.is_instruction());
+  ended->set_for_protection(move.reason.words() == kLackOfProtection);
   ended->set_content_bytes(move.figures.content_bytes);
   const MoveTrace trace(link_.job(), move.epoch);
   if (outcome)
@@ -65,6 +66,9 @@ void DeputyReports::silence() {
   event.mutable_silence()->set_silent(said_silent_);
   if (said_silent_) event.mutable_silence()->set_lease_left_ms(link_.lease_left().count());
   say(event);
+  const auto left = std::chrono::round<std::chrono::seconds>(link_.lease_left()).count();
+  if (said_silent_ && !link_.is_lost() && left > 0)
+    tell_user_of_silence(fmt::format("waiting for it for up to {} s", left));
 }
 
 void DeputyReports::stop(bool stopped) {
@@ -87,6 +91,29 @@ void DeputyReports::lost() {
   say(event);
 }
 
+void DeputyReports::wants_place(const order::WantsPlace& wanted) {
+  order::DeputyEvent event;
+  *event.mutable_wants_place() = wanted;
+  control_.say_again(counters());
+  control_.say_again(event);
+}
+
+void DeputyReports::recovered(const std::string& from, std::uint64_t bytes,
+                              std::chrono::nanoseconds duration) {
+  order::DeputyEvent event;
+  order::Recovered& recovered = *event.mutable_recovered();
+  recovered.set_from(from);
+  recovered.set_to(link_.node());
+  recovered.set_epoch(link_.epoch());
+  recovered.set_bytes(bytes);
+  recovered.set_duration_ns(duration.count());
+  ++moves_;
+  said_silent_ = false;
+  say(counters());
+  say(event);
+  tell_user(from + " is lost; the process was recovered on " + link_.node());
+}
+
 void DeputyReports::ended(int wait_status, const std::string& message) {
   if (message.empty()) say(counters());
   order::DeputyEvent event;
@@ -103,6 +130,11 @@ void DeputyReports::tell_user(const std::string& text) const {
   if (poll(&takes, 1, 0) != 1) return;  // a reader that is in no hurry is not waited for
   if (write(err.get(), line.data(), line.size()) < 0)
     log_warn("cannot write to the job's standard error");
+}
+
+void DeputyReports::tell_user_of_silence(const std::string& consequence) {
+  if (std::exchange(told_silence_, link_.heard_at()) != link_.heard_at())
+    tell_user(link_.node() + " is not responding; " + consequence);
 }
 
 order::DeputyEvent DeputyReports::counters() const {

@@ -7,6 +7,9 @@
 
 namespace drover {
 
+/// Why a process of mosrun --protect=require comes home.
+inline constexpr const char* kLackOfProtection = "lack of protection";
+
 struct MoveReport {
   /// Of a move that begins now, from `source` to home.
   explicit MoveReport(const SupervisorLink& source, MoveReason why = MoveReason::asked())
@@ -50,10 +53,15 @@ class DeputyReports {
   void stop(bool stopped);
   void body_lost(const Error& why, std::chrono::milliseconds wait);
   void lost();
+  void wants_place(const order::WantsPlace& wanted);
+  /// The link leads to the new body. Its user is told, too.
+  void recovered(const std::string& from, std::uint64_t bytes, std::chrono::nanoseconds duration);
   /// Without a message it has ended by itself, and its last counters go first.
   void ended(int wait_status, const std::string& message = {});
   /// A line on the standard error of the process.
   void tell_user(const std::string& text) const;
+  /// Once for each silence of its node.
+  void tell_user_of_silence(const std::string& consequence);
 
  private:
   order::DeputyEvent counters() const;
@@ -69,6 +77,7 @@ class DeputyReports {
   std::uint64_t failed_moves_ = 0;
   bool said_silent_ = false;
   bool said_stopped_ = false;
+  LinkClock::Time told_silence_;  // when that began
 };
 
 }  // namespace drover

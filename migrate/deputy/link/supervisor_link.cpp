@@ -73,12 +73,13 @@ bool SupervisorLink::may_have_frame() const {
 // If pages are dropped the homecoming fails: the body still has them.
 Status SupervisorLink::defer_frames(Millis longest, std::uint64_t& room, std::uint64_t reserve) {
   for (const auto until = clock_->now() + longest; room > 0 && clock_->now() < until;) {
-    DROVER_TRY(std::optional<Frame> frame, channel_->receive());
+    DROVER_TRY(std::optional<Frame> frame, read_channel());
     if (!frame) break;
     note_heard();
     keep_alive();
     DROVER_CHECK(say_alive());
-    if (frame->type == type(FrameType::kHeartbeat)) continue;
+    if (frame->type == type(FrameType::kHeartbeat) || frame->type == type(FrameType::kJournal))
+      continue;
     const std::uint64_t size = sizeof(Frame) + frame->payload.size();
     if (told_to_leave_ && frame->type == type(FrameType::kPages)) {
       pages_dropped_ = pages_dropped_ || size + reserve > room;
@@ -195,11 +196,30 @@ LinkClock::Time SupervisorLink::break_off(bool listens) {
     hears = frame && !take_end(*frame);
   }
   channel_->abort();
-  return body_over_ ? clock_->now() : surely_ended(clock_->now(), lease_);
+  return body_over_ ? clock_->now() : surely_ended(lost_at_.value_or(clock_->now()), lease_);
+}
+
+// A guest that has not really ended cannot fill home's memory by this.
+std::optional<Error> SupervisorLink::mark_lost() {
+  for (std::size_t bytes = 0; bytes < kMaxQueued;) {
+    auto frame = read_channel();
+    if (!frame || !*frame) break;
+    bytes += sizeof(Frame) + deferred_.emplace_back(**std::move(frame)).payload.size();
+  }
+  channel_->abort();
+  lost_at_ = clock_->now();
+  if (body_over_ || deferred_.empty() || !take_end(deferred_.back())) return std::nullopt;
+  return failure_of(deferred_.back());
+}
+
+Result<std::optional<Frame>> SupervisorLink::read_channel() {
+  auto frame = channel_->receive();
+  is_broken_ = !frame;
+  return frame;
 }
 
 Result<std::optional<Frame>> SupervisorLink::next_frame() {
-  if (deferred_.empty()) return channel_->receive();
+  if (deferred_.empty()) return read_channel();
   std::optional<Frame> frame = std::move(deferred_.front());
   deferred_.pop_front();
   return frame;

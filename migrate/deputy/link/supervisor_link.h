@@ -65,7 +65,8 @@ class SupervisorLink {
   /// The guest counts as heard so long `ago`: since then it is we who have not listened.
   void note_heard(Millis ago = {}) { heard_ = std::max(heard_, clock_->now() - ago); }
   Status check_silence(Millis limit = kLease) const;
-  bool silent() const { return !check_silence(); }
+  bool silent() const { return is_lost() || !check_silence(); }
+  LinkClock::Time heard_at() const { return heard_; }
   Millis unacknowledged_for() const { return clock_->unacknowledged_for(channel_->poll_fd()); }
   /// Of a guest that was told to leave: it says nothing while it stops its body, but its node does.
   bool cut_off() const { return silent() && unacknowledged_for() > kLease; }
@@ -99,9 +100,17 @@ class SupervisorLink {
   /// Resets the channel, and gives the time from which nothing of the body can run. `listens`: a
   /// guest that can be heard is told to end its body first, and is believed when it says it has.
   LinkClock::Time break_off(bool listens);
+  /// Whether the link, the guest or its body is what has failed, and not something at home.
+  bool has_failed() const { return is_broken_ || body_over_ || silent(); }
+  /// Its node has killed the body.
+  void note_body_killed() { body_over_ = true; }
+  /// Resets the channel. Frames that have arrived are deferred; gives what they say of the cause.
+  std::optional<Error> mark_lost();
+  bool is_lost() const { return lost_at_.has_value(); }
 
  private:
   Result<std::optional<Frame>> next_frame();
+  Result<std::optional<Frame>> read_channel();
   Result<Frame> receive_until(LinkClock::Time deadline);
   Status start_body(const CommitOrder& order, LinkClock::Time committed_at);
   void end_body(LinkClock::Time committed_at, const std::function<void()>& meanwhile);
@@ -121,6 +130,8 @@ class SupervisorLink {
   bool told_to_leave_ = false;
   bool answer_due_ = false;
   bool body_over_ = false;
+  bool is_broken_ = false;
+  std::optional<LinkClock::Time> lost_at_;
 };
 
 }  // namespace drover

@@ -38,6 +38,7 @@ void ServedProcess::count(order::Counters& counters) const {
 
 Status ServedProcess::on_frame(const Frame& frame) {
   const auto kind = static_cast<FrameType>(frame.type);
+  if (kind == FrameType::kJournal) return {};  // StoredProcess has taken it
   if (kind == FrameType::kHeartbeat) {
     DROVER_TRY(const auto beat, decode_record<GuestHeartbeat>(frame.payload, "heartbeat"));
     note_remote_cpu(beat.cpu_ns);
@@ -49,12 +50,16 @@ Status ServedProcess::on_frame(const Frame& frame) {
   }
   if (kind == FrameType::kMemory) return away_->view ? away_->view->on_pages(frame) : Status{};
   if (kind == FrameType::kAskContent) return away_->held.send_piece(frame, link_.channel());
-  if (kind == FrameType::kUnmapped) return away_->held.release(frame);
+  if (kind == FrameType::kUnmapped) return release_held_files(frame);
   if (link_.take_end(frame)) return failure_of(frame);
-  if (kind == FrameType::kFatal && can_resume()) {
+  const bool is_stored = protection_ != nullptr && protection_->stored().image() != nullptr;
+  if (kind == FrameType::kFatal && (can_resume() || is_stored)) {
     // The program's own end by SIGKILL would be P's: its body was killed by its node.
     DROVER_TRY(const FatalMessage fatal, FatalMessage::decode(frame.payload));
-    if (fatal.info.si_signo == SIGKILL) return process_gone("it killed the remote process");
+    if (fatal.info.si_signo == SIGKILL) {
+      link_.note_body_killed();
+      return process_gone("it killed the remote process");
+    }
   }
   return server_.on_frame(frame);
 }
@@ -157,6 +162,15 @@ void ServedProcess::drop_leftovers() {
                  : leftovers.drop_all(injection, away_->memory);
   });
   if (!dropped) drop_failed_at_ = now;
+}
+
+// A replay would map them again.
+Status ServedProcess::release_held_files(const Frame& frame) {
+  return away_->held.release(frame, [this](const Sha256Digest& digest, ForeignRange place) {
+    if (protection_ == nullptr) return;
+    protection_->pin(digest, place.size(),
+                     [&](auto into) { return away_->memory.read(place.start, into); });
+  });
 }
 
 Status ServedProcess::tidy_held_files() {

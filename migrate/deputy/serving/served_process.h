@@ -4,6 +4,7 @@
 
 #include "migrate/deputy/link/reports.h"
 #include "migrate/deputy/memory/kept_process.h"
+#include "migrate/deputy/protection/protection.h"
 
 namespace drover {
 
@@ -14,6 +15,8 @@ class ServedProcess {
                 std::function<void()> look_again);
   /// Once its server has been set up.
   Status begin();
+  /// It outlives this.
+  void protect_by(Protection& protection) { protection_ = &protection; }
 
   AwayProcess& away() { return *away_; }
   HomeServer& server() { return server_; }
@@ -23,6 +26,9 @@ class ServedProcess {
   bool can_resume() const { return kept_ && kept_->whole(); }
   std::chrono::nanoseconds time_away() const { return link_.clock().now() - left_; }
   void note_remote_cpu(std::uint64_t ns) { remote_cpu_ns_ = std::max(remote_cpu_ns_, ns); }
+  std::chrono::nanoseconds remote_cpu() const {
+    return std::chrono::nanoseconds(std::min<std::uint64_t>(remote_cpu_ns_, INT64_MAX / 4));
+  }
   void count(order::Counters& counters) const;
 
   /// A frame that is of no move.
@@ -48,10 +54,12 @@ class ServedProcess {
   HollowThread* resting_thread();
   void drop_leftovers();
   Status tidy_held_files();
+  Status release_held_files(const Frame& frame);
 
   std::unique_ptr<AwayProcess> away_;
   SupervisorLink& link_;
   std::function<void()> look_again_;
+  Protection* protection_ = nullptr;
   CallCounters calls_;
   HomeServer server_;
   std::optional<KeptProcess> kept_;

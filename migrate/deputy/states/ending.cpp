@@ -142,7 +142,15 @@ class BodyLost final : public DeputyState {
 
 }  // namespace
 
+// After a failure at home, P may not be what the journal says.
 NextState lose_body(Deputy& deputy, const Error& seen) {
+  if (deputy.recovery() == nullptr || !deputy.link().has_failed() || has_ended(deputy.pid()) ||
+      deputy.protection()->stored().image() == nullptr)
+    return give_up_body(deputy, seen);
+  return recover_body(deputy, deputy.link().mark_lost().value_or(seen));
+}
+
+NextState give_up_body(Deputy& deputy, const Error& seen) {
   ServedProcess* const process = deputy.process();
   const auto keep = [&](const Frame& frame) {
     if (process) process->server().keep_unread(frame);
@@ -163,6 +171,8 @@ NextState end_as_lost(Deputy& deputy, const Error& why) {
   const bool ended = has_ended(deputy.pid());
   std::string text =
       "the process was running on " + deputy.link().node() + ", which is lost: " + why.message();
+  const Status recoverable = deputy.recovery() ? deputy.recovery()->check_possible() : Status{};
+  if (!recoverable) text += "; it cannot be recovered: " + recoverable.error().message();
   if (process && process->kept() && !process->can_resume())
     text += "; it cannot resume at home: " + process->kept()->why_not();
   if (process && !process->server().finish_writes(/*asks_guest=*/ended))

@@ -124,6 +124,7 @@ class AwaitingTarget final : public DeputyState {
     move_->report.figures.freeze = now() - move_->paused_at;
     link_.dismiss();
     link_ = std::move(target_);
+    if (deputy_.protection()) deputy_.protection()->note_hop();
     link_.note_heard();
     deputy_.memory_wait() = {};
     server.children().set_awaited(false);
@@ -188,6 +189,7 @@ class PreparingHop final : public PreCopying {
     std::memcpy(route_.ticket.data(), order_.source_ticket().data(), route_.ticket.size());
     if (getentropy(route_.key.data(), route_.key.size()) != 0)
       return errno_error("generate a channel key");
+    if (deputy_.protection()) DROVER_CHECK(Protection::order_recording(target_));
     DROVER_CHECK(target_.send(FrameType::kHop, route_.encode()));
     move_->is_due = order_.at_once() || route_.protocol_between < kFirstWithPreCopy;
     if (move_->is_due) return {};

@@ -40,6 +40,7 @@ class LeavingHome final : public DeputyState {
     link_.trace().note("ordered to move process {} to {}", order.pid(), order.target());
     if (is_frozen(order.pid())) return frozen_refusal();
     DROVER_CHECK(link_.open(std::move(socket_), order.key(), order.protocol(), order.pid()));
+    if (deputy_.protection()) DROVER_CHECK(deputy_.protection()->begin());
     Outbound outbound(order, deputy_.home().name,
                       {[this](const auto& work) { deputy_.as_tracer(work); },
                        [this](const auto& figures) { return on_progress(figures); }},

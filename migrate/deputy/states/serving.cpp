@@ -20,6 +20,7 @@ Turn Serving::take_turn() {
   DROVER_CHECK(deputy_.process()->tend(deputy_.ready().faults));
   DROVER_CHECK(deputy_.beat());
   DROVER_CHECK(tend_memory_wait());
+  if (NextState next = tend_protection()) return next;
   MemoryWait& wait = deputy_.memory_wait();
   const bool hops_instead = kind() == Kind::kPreCopyHop && deputy_.room().shortage();
   const bool is_due = wait.postponed() && !link_.silent() && deputy_.room().is_due();
@@ -30,7 +31,8 @@ DeputyState::Wait Serving::next_wait() const {
   const bool has_order = !move_ && !deputy_.waiting_orders().empty();
   const auto longest =
       has_order || deputy_.ready().work ? kNoWait : deputy_.process()->time_until_due();
-  return {.longest = longest, .serves = true, .has_order = has_order};
+  const int target = !move_ && deputy_.recovery() ? deputy_.recovery()->target_fd() : -1;
+  return {.longest = longest, .serves = true, .has_order = has_order, .target = target};
 }
 
 Turn Serving::take_order() {
@@ -100,6 +102,18 @@ Status Serving::tend_memory_wait() {
   if (wait.set_reason(std::move(why)))
     deputy_.reports().tell_user("waiting for memory: " + wait.reason());
   return {};
+}
+
+NextState Serving::tend_protection() {
+  Protection* const protection = deputy_.protection();
+  if (protection == nullptr) return stay();
+  MemoryWait& wait = deputy_.memory_wait();
+  const bool runs = !move_ && body_runs() && !wait.postponed() && !wait.is_paused() &&
+                    !deputy_.server().is_halted() && link_.check_silence(2 * kHeartbeatPeriod);
+  protection->tend(runs, deputy_.room().size(), deputy_.process()->remote_cpu());
+  if (runs && deputy_.first_order().needs_protection() && protection->is_lacking())
+    wait.postpone(MoveReason::forced(kLackOfProtection));
+  return move_ ? stay() : tend_recovery(deputy_);
 }
 
 Turn PreCopying::take_turn() {

@@ -17,6 +17,7 @@ class Serving : public DeputyState {
   Turn serve_frames();
   NextState take_event();
   Status tend_memory_wait();
+  NextState tend_protection();
 
   LinkClock::Time freeze_checked_;
 };

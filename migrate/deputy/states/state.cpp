@@ -25,12 +25,14 @@ const std::map<DeputyState::Kind, StateRule>& state_rules() {
       {kOutbound, {"outbound", {kServe, kHome}}},
       {kServe,
        {"serving",
-        {kPreCopyHome, kPreCopyHop, kTakeImage, kAwaitAnswer, kBodyLost, kHome, kOver, kLost}}},
+        {kPreCopyHome, kPreCopyHop, kTakeImage, kAwaitAnswer, kRecover, kBodyLost, kHome, kOver,
+         kLost}}},
       {kPreCopyHome, {"preparing to come home", {kServe, kTakeImage, kAwaitAnswer, kHome, kOver}}},
       {kPreCopyHop, {"preparing a hop", {kServe, kAwaitHop, kAwaitAnswer, kHome, kOver}}},
       {kTakeImage, {"receiving", {kAwaitAnswer, kHome, kOver}}},
       {kAwaitHop, {"awaiting the target", {kServe, kAwaitAnswer, kHome, kOver}}},
-      {kAwaitAnswer, {"undoing a move", {kServe, kBodyLost, kHome, kOver, kLost}}},
+      {kAwaitAnswer, {"undoing a move", {kServe, kRecover, kBodyLost, kHome, kOver, kLost}}},
+      {kRecover, {"recovering", {kServe, kBodyLost, kHome, kOver, kLost}}},
       {kBodyLost, {"remote process lost", {kHome, kOver, kLost}}},
       {kHome, {"home", {}}},
       {kOver, {"ended", {}}},
@@ -104,7 +106,7 @@ Status DeputyState::wait_while_frozen(IfLost if_lost) {
   std::uint64_t room = free_memory() / 2 + kLeastRoomBytes;
   // A call in P need not be brought to its end if P is about to be killed.
   const bool dies_with_body = kind_ >= Kind::kServe && kind_ <= Kind::kPreCopyHop && is_away &&
-                              !deputy_.process()->can_resume();
+                              !deputy_.process()->can_resume() && !deputy_.can_recover();
   const bool outwaits_loss = if_lost == IfLost::kWait && !dies_with_body;
   while (is_frozen(pid) && !has_ended(pid) && (linked || outwaits_loss)) {
     keep_alive();

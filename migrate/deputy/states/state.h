@@ -39,6 +39,7 @@ class DeputyState {
     kTakeImage,    ///< has recalled the body
     kAwaitHop,     ///< has told the source to stop the body
     kAwaitAnswer,  ///< the move has failed; the body goes on once its guest has answered
+    kRecover,      ///< the body is lost; serves P until another one has replayed the journal
     kBodyLost,     ///< P waits for the end of its body, to go on from where it left
     kHome,         ///< P runs there again
     kOver,         ///< P has ended
@@ -50,7 +51,7 @@ class DeputyState {
     bool serves = false;  ///< readers of its memory and pipes
     bool hears_guest = true;
     bool has_order = false;  ///< though none comes
-    int target = -1;         ///< of a hop
+    int target = -1;         ///< of a hop or a recovery
   };
   /// What a wait for the thaw does if the body is lost meanwhile.
   enum class IfLost : std::uint8_t { kReturn, kWait };
@@ -115,8 +116,15 @@ NextState begin_hop(Deputy& deputy, const order::Hop& order, OwnedFd socket);
 /// Reports the failure. The process stays where it is, unless nothing is left there, or P is not
 /// `hollow` again.
 NextState undo_move(Deputy& deputy, DeputyMove& move, const Error& why, const Status& hollow = {});
-/// The body is lost, or P is beyond us: one of the next two follows.
+/// The body is lost, or P is beyond us: it is recovered, or given up.
 NextState lose_body(Deputy& deputy, const Error& seen);
+/// The link is marked as lost.
+NextState recover_body(Deputy& deputy, const Error& why);
+/// Goes on with the recovery of a process whose node is silent or lost. Stays until that has a
+/// body.
+NextState tend_recovery(Deputy& deputy);
+/// One of the next two follows.
+NextState give_up_body(Deputy& deputy, const Error& seen);
 /// From where it left. `listens`: as in SupervisorLink::break_off.
 NextState resume_at_home(Deputy& deputy, const Error& why, bool listens);
 /// Kills the process, and tells its user why. One that has ended by itself is not lost.

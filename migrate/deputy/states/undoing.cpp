@@ -27,13 +27,24 @@ class Undoing final : public DeputyState {
                 [&server = deputy_.server()] { return stay_unless_failed(server.end_recall()); });
   }
 
+  Wait next_wait() const override {
+    Wait wait = DeputyState::next_wait();
+    if (hollow_ && deputy_.recovery()) wait.target = deputy_.recovery()->target_fd();
+    return wait;
+  }
+
+  NextState on_failure(const Error& why) override {
+    return hollow_ ? lose_body(deputy_, why) : give_up_body(deputy_, why);
+  }
+
  private:
   // What it has sent of the image until then is of no use now.
   Turn await_answer() {
     DROVER_CHECK(deputy_.server().look());
     if (NextState end = end_by(deputy_, deputy_.server().take_event())) return end;
     DROVER_TRY(std::optional<Frame> frame, receive_during_move());
-    if (!frame || link_.take_answer(*frame)) return stay();
+    if (!frame) return hollow_ ? tend_recovery(deputy_) : stay();
+    if (link_.take_answer(*frame)) return stay();
     if (frame->type == type(FrameType::kNeedHome) || ImageReceiver::takes(*frame)) return stay();
     return stay_unless_failed(on_frame(*std::move(frame)));
   }

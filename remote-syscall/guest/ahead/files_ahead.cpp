@@ -7,6 +7,7 @@
 #include <utility>
 
 #include "remote-syscall/body_messages.h"
+#include "remote-syscall/guest/journal/body_journal.h"
 #include "remote-syscall/guest/shortcuts/remembered_answers.h"
 
 namespace drover {
@@ -75,7 +76,7 @@ ShortAnswer FilesAhead::write_out(const LookupCall& call, const Answer& answer) 
   ByteView data = answer.data;
   if (kind == Lookup::kReadLink) data = data.first(std::min(data.size(), call.room));
   if (data.size() > call.room ||
-      (!data.empty() && !body_.memory.write_as_process(ForeignAddress(call.out), data))) {
+      (!data.empty() && !write_output(body_, ForeignAddress(call.out), data))) {
     return std::nullopt;
   }
   const bool gives_size = kind == Lookup::kReadLink || kind == Lookup::kGetCwd;

@@ -13,6 +13,8 @@
 #include <span>
 #include <utility>
 
+#include "remote-syscall/guest/journal/body_journal.h"
+
 namespace drover {
 
 void NodeFiles::learn_free_numbers(const AnswerBatch& batch) {
@@ -98,7 +100,10 @@ ShortAnswer NodeFiles::read(const File& file, const CallArguments& a, std::int64
       return std::nullopt;
     data = ByteView(buffer_).first(size);
   }
-  if (!body_.memory.write_as_process(ForeignAddress(a[1]), data)) return std::nullopt;
+  OutputOrigin origin;
+  if (answer.digest)
+    origin = {OutputOrigin::kContent, static_cast<std::uint64_t>(position), *answer.digest};
+  if (!write_output(body_, ForeignAddress(a[1]), data, origin)) return std::nullopt;
   return static_cast<std::int64_t>(size);
 }
 
@@ -120,7 +125,7 @@ ShortAnswer NodeFiles::list(File& file, const CallArguments& a) const {
     cookie = record.d_off;
   }
   if (size == 0) return rest.empty() ? ShortAnswer(0) : std::nullopt;
-  if (!body_.memory.write_as_process(ForeignAddress(a[1]), rest.first(size))) return std::nullopt;
+  if (!write_output(body_, ForeignAddress(a[1]), rest.first(size))) return std::nullopt;
   file.position += static_cast<std::int64_t>(size);
   file.cookie = cookie;
   return static_cast<std::int64_t>(size);
@@ -140,8 +145,8 @@ ShortAnswer NodeFiles::seek(File& file, const CallArguments& a) {
 }
 
 ShortAnswer NodeFiles::show_status(const File& file, std::uint64_t out) const {
-  return body_.memory.write_as_process(ForeignAddress(out), file.held->answer.data) ? ShortAnswer(0)
-                                                                                    : std::nullopt;
+  return write_output(body_, ForeignAddress(out), file.held->answer.data) ? ShortAnswer(0)
+                                                                          : std::nullopt;
 }
 
 ShortAnswer NodeFiles::control(const File& file, const CallArguments& a) {

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "remote-syscall/body_messages.h"
+#include "remote-syscall/guest/journal/body_journal.h"
 
 namespace drover {
 namespace {
@@ -58,8 +59,13 @@ std::optional<ReadStreams::Read> ReadStreams::copy_out(Stream& stream, ForeignAd
     is_whole = size == count || (piece.data.size() < piece.size && piece.asked > ends_doubted_);
   }
   if (!is_whole) return std::nullopt;
-  for (const ByteView part : parts) {
-    if (!part.empty() && !body_.memory.write_as_process(to, part)) return std::nullopt;
+  for (std::size_t i = 0; i < parts.size(); ++i) {
+    const ByteView part = parts[i];
+    const Piece& piece = stream.pieces[i];
+    const OutputOrigin origin{
+        OutputOrigin::kSentFrames,
+        piece.kept_at + static_cast<std::uint64_t>(part.data() - piece.data.data())};
+    if (!part.empty() && !write_output(body_, to, part, origin)) return std::nullopt;
     to = to + part.size();
   }
   Read made{static_cast<std::int64_t>(size), false};
@@ -150,6 +156,7 @@ Status ReadStreams::on_piece(ByteView payload, const WasWritten& was_written) {
       return malformed("read-ahead: data that was not requested");
     stream.inode = head.inode;
     piece.data.assign(data.begin(), data.end());
+    if (body_.journal != nullptr) piece.kept_at = body_.journal->position() - data.size();
     piece.taken = clock_.earliest(head.taken_ns, piece.asked, Clock::now());
     piece.is_news = head.is_news != 0;
     stream.progressed = Clock::now();

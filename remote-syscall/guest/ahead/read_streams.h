@@ -61,6 +61,7 @@ class ReadStreams {
     Clock::time_point taken = {};  // at the earliest
     Bytes data = {};               // shorter than `size` at the end of the file
     bool is_news = false;
+    std::uint64_t kept_at = 0;  // the position of its data, for the journal
   };
   struct Stream {
     std::uint64_t id = 0;

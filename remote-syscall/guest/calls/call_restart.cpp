@@ -73,6 +73,16 @@ Status CallRestart::prepare_for_move(SignalQueue& signals,
   return leave_restart_block(signals, sleep->began());
 }
 
+bool CallRestart::show_for_snapshot(Registers& r) const {
+  if (is_in_local_sleep(r)) {
+    local_sleep_->show_as_over(r);
+    return true;
+  }
+  if (r.orig_rax == SYS_futex && static_cast<std::int64_t>(r.rax) == kErestartRestartblock)
+    r.rax = static_cast<std::uint64_t>(kErestartnohand);
+  return false;
+}
+
 bool CallRestart::is_in_local_sleep(const Registers& registers) const {
   return local_sleep_ && local_sleep_->is_resumed_by(registers);
 }

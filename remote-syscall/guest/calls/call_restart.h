@@ -47,6 +47,11 @@ class CallRestart {
   /// node's kernel, or P's, remembers of it.
   Status prepare_for_move(SignalQueue& signals, std::chrono::steady_clock::time_point sent);
 
+  /// The same for a copy of its registers, in a snapshot. A local sleep shows as over: whether
+  /// there
+  /// was one.
+  bool show_for_snapshot(Registers& registers) const;
+
  private:
   bool is_in_local_sleep(const Registers& registers) const;
   Status leave_futex() const;

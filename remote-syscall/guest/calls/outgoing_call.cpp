@@ -70,6 +70,7 @@ Result<std::int64_t> OutgoingCall::apply(CallEnd end, CallReply reply) {
   if (request_.has(CallFlag::kTellsCpuTime)) {
     with_ours.assign(reply.data.begin(), reply.data.end());
     add_body_cpu(request_, reply, body_, thread_.home_tid, with_ours);
+    if (body_.journal != nullptr) DROVER_CHECK(body_.journal->settle_cpu_time(thread_, with_ours));
     reply.data = with_ours;
   }
   std::int64_t result = body_.overruns.result_of(request_, reply);

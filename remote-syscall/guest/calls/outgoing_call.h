@@ -41,6 +41,8 @@ class OutgoingCall {
   Status write_results(const CallReply& reply, const ForeignMemory& memory) const;
 
   const CallRequest& request() const { return request_; }
+  std::uint64_t count() const { return sequence_; }
+  void set_count(std::uint64_t calls) { sequence_ = calls; }
   std::chrono::steady_clock::time_point sent() const { return sent_; }
 
  private:

@@ -81,7 +81,8 @@ Status VforkRunner::look() {
 }
 
 Status VforkRunner::on_call_begins() {
-  DROVER_TRY(const Registers r, thread_.thread.registers());
+  DROVER_TRY(Registers r, thread_.thread.registers());
+  DROVER_CHECK(body_.clock_hook.make_real_call(thread_.thread, r));
   if (child_->calls.is_local(r)) return thread_.thread.resume_to_syscall();
   DROVER_CHECK(skip_call());
   if (state_.gone()) return {};
@@ -106,8 +107,11 @@ Status VforkRunner::on_reply(const ChildReply& message) {
     phase_ = Phase::kRuns;
     return child_->calls.go_on_with(result);
   }
+  DROVER_TRY(Registers r, thread_.thread.registers());
+  r.rax = static_cast<std::uint64_t>(result);
+  DROVER_CHECK(thread_.thread.set_registers(r));  // for one that is led out of a stub
   DROVER_CHECK(put_aside());
-  child_->aside.registers.rax = static_cast<std::uint64_t>(result);
+  child_->aside.registers.rax = r.rax;
   return {};
 }
 
@@ -143,6 +147,7 @@ Status VforkRunner::put_aside() {
   if (phase_ == Phase::kAside) return {};
   const TracedThread& thread = thread_.thread;
   Context& child = child_->aside;
+  DROVER_CHECK(body_.clock_hook.lead_out(thread, body_.memory));
   DROVER_TRY(child.registers, thread.registers());
   DROVER_TRY(child.extended_state, thread.extended_state());
   // What is left of a wait for a futex is known to this kernel alone: it is begun anew.

@@ -21,7 +21,10 @@ Status FileMapper::begin(const CallArguments& arguments) {
   if (body_.files == nullptr || !call.can_be_served() || replaces_ours)
     return control_.need_home(SYS_mmap);
   call_.set_plain(SYS_mmap, arguments);
-  if (needs_no_round_trip(arguments)) {
+  bool maps_again = needs_no_round_trip(arguments);
+  if (body_.journal != nullptr && is_part_of_last(call))
+    maps_again = body_.journal->maps_again(thread_, maps_again);
+  if (maps_again) {
     content_ = body_.last_mapping->content;
     return map_if_here();
   }
@@ -30,9 +33,13 @@ Status FileMapper::begin(const CallArguments& arguments) {
 }
 
 bool FileMapper::needs_no_round_trip(const CallArguments& arguments) const {
+  return is_part_of_last(MappingCall(arguments)) &&
+         std::chrono::steady_clock::now() < body_.last_mapping->expiry;
+}
+
+bool FileMapper::is_part_of_last(const MappingCall& call) const {
   const std::optional<LastMapping>& last = body_.last_mapping;
-  return last && last->covers(MappingCall(arguments)) && body_.files->is_here(last->content) &&
-         std::chrono::steady_clock::now() < last->expiry;
+  return last && last->covers(call) && body_.files->is_here(last->content);
 }
 
 Status FileMapper::on_mapped_at_home(std::int64_t result) {

@@ -38,6 +38,8 @@ class FileMapper {
   bool awaits_content() const { return content_.has_value(); }
 
  private:
+  bool is_part_of_last(const MappingCall& call) const;
+
   Body& body_;
   const BodyThread& thread_;
   const RunState& state_;

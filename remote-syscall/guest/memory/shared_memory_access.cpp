@@ -6,22 +6,9 @@
 #include <utility>
 
 #include "common/process/threads/robust_list.h"
+#include "remote-syscall/guest/memory/process_reader.h"
 
 namespace drover {
-namespace {
-
-class CodeReader final : public MemoryReader {
- public:
-  explicit CodeReader(const ForeignMemory& memory) : memory_(memory) {}
-  Result<std::size_t> read(ForeignAddress from, std::span<std::byte> into) override {
-    return memory_.read_as_process(from, into);
-  }
-
- private:
-  const ForeignMemory& memory_;
-};
-
-}  // namespace
 
 bool SharedMemoryAccess::is_cause_of(const siginfo_t& info) const {
   const ForeignAddress at(reinterpret_cast<std::uint64_t>(info.si_addr));
@@ -83,7 +70,7 @@ Status SharedMemoryAccess::finish(const MemoryAccessed& answer, bool stays_stopp
 // The rights to memory with protection keys are in the extended state, which a run goes without.
 std::optional<AccessRun> SharedMemoryAccess::run_at(const Registers& registers) const {
   if (home_.protocol() < kFirstWithShortcuts || body_.protection_keys != 0) return std::nullopt;
-  CodeReader code(body_.memory);
+  ProcessReader code(body_.memory);
   return AccessRun::at(registers, code, body_.stays_home);
 }
 

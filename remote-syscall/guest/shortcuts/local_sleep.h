@@ -30,6 +30,11 @@ class LocalSleep {
   bool is_resumed_by(const Registers& registers) const;
   /// Makes such a thread look as if a stop had interrupted the call itself just now.
   Status show_interrupted(const Body& body, const TracedThread& thread) const;
+  void show_as_over(Registers& registers) const {
+    registers.rip = call_.instruction_pointer;
+    registers.orig_rax = static_cast<std::uint64_t>(-1);
+    registers.rax = 0;
+  }
   Clock::time_point began() const { return began_; }
 
  private:

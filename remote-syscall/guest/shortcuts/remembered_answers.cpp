@@ -6,6 +6,7 @@
 
 #include "remote-syscall/cpu_answers.h"
 #include "remote-syscall/cpu_clock_id.h"
+#include "remote-syscall/guest/journal/body_journal.h"
 
 namespace drover {
 namespace {
@@ -77,7 +78,7 @@ Result<ShortAnswer> RememberedAnswers::answer(const HeldCall& call) {
   for (const std::size_t i : result_pointers(call.number, call.arguments)) {
     const std::size_t length = piece++->length;
     // Home says what becomes of the call then, and writes all of it again.
-    if (!body_.memory.write_as_process(ForeignAddress(call.arguments[i]), rest.first(length)))
+    if (!write_output(body_, ForeignAddress(call.arguments[i]), rest.first(length)))
       return ShortAnswer();
     rest = rest.subspan(length);
   }

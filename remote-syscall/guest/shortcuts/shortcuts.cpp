@@ -2,6 +2,8 @@
 
 #include <utility>
 
+#include "remote-syscall/guest/journal/body_journal.h"
+
 namespace drover {
 
 Result<ShortAnswer> Shortcuts::answer(const HeldCall& call) {
@@ -11,11 +13,14 @@ Result<ShortAnswer> Shortcuts::answer(const HeldCall& call) {
 }
 
 Result<ShortAnswer> Shortcuts::answer_again(const HeldCall& call) {
-  for (const auto& part : parts_) {
-    DROVER_TRY(const ShortAnswer result, part->answer(call));
-    if (result) return result;
-  }
-  return ShortAnswer();
+  const auto by_parts = [&]() -> Result<ShortAnswer> {
+    for (const auto& part : parts_) {
+      DROVER_TRY(const ShortAnswer result, part->answer(call));
+      if (result) return result;
+    }
+    return ShortAnswer();
+  };
+  return body_.journal != nullptr ? body_.journal->answer(call, by_parts) : by_parts();
 }
 
 Result<std::uint8_t> Shortcuts::ask_ahead(const HeldCall& call) {

@@ -14,8 +14,8 @@ namespace drover {
 
 class Shortcuts {
  public:
-  /// `channel` outlives this.
-  explicit Shortcuts(SecureChannel& channel) : channel_(channel) {}
+  /// Both outlive this.
+  Shortcuts(const Body& body, SecureChannel& channel) : body_(body), channel_(channel) {}
 
   /// Parts are asked, and flushed, in the order in which they were added.
   void add(std::unique_ptr<Shortcut> part) { parts_.push_back(std::move(part)); }
@@ -41,6 +41,7 @@ class Shortcuts {
   Status tell_counts();
 
  private:
+  const Body& body_;
   SecureChannel& channel_;
   std::vector<std::unique_ptr<Shortcut>> parts_;
   AnsweredAway answered_;

@@ -6,6 +6,7 @@
 
 #include "common/net/secure_channel.h"
 #include "remote-syscall/guest/body.h"
+#include "remote-syscall/guest/journal/body_journal.h"
 #include "remote-syscall/guest/shortcuts/shortcuts.h"
 #include "remote-syscall/memory_access.h"
 #include "remote-syscall/table/marshal.h"
@@ -27,6 +28,13 @@ class ThreadChannel {
   /// A signal for the thread has come from home.
   void count_signal() { ++signals_seen_; }
   std::uint32_t unacknowledged_signals() const { return signals_seen_ - signals_acknowledged_; }
+  ThreadCounters counters(std::uint64_t calls) const {
+    return {calls, signals_seen_, signals_acknowledged_};
+  }
+  void set_counters(const ThreadCounters& counters) {
+    signals_seen_ = counters.signals_seen;
+    signals_acknowledged_ = counters.signals_acknowledged;
+  }
 
   /// `mode`: bits of CallMode (ahead/messages.h).
   Status send_call(std::uint64_t sequence, std::uint8_t mode, const CallRequest& request);

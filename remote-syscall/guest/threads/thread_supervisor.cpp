@@ -10,6 +10,7 @@
 
 #include "common/process/injection/injection.h"
 #include "common/process/threads/queued_signal.h"
+#include "remote-syscall/guest/journal/recorded_inputs.h"
 #include "remote-syscall/guest/memory/memory_of_calls.h"
 #include "remote-syscall/guest/shortcuts/remembered_answers.h"
 
@@ -67,7 +68,8 @@ Status ThreadSupervisor::dispatch(const seccomp_notif& notification) {
 }
 
 Status ThreadSupervisor::begin_call(const seccomp_notif& notification) {
-  const int number = notification.data.nr;
+  const std::optional<int> hooked = body_.clock_hook.call_of(notification.data);
+  const int number = hooked.value_or(notification.data.nr);
   constexpr int kX32Bit = 0x40000000;
   // A signal that was sent before the call is taken before it: the call begins after that.
   DROVER_TRY(const bool signal_first, signals_.has_deliverable());
@@ -79,12 +81,14 @@ Status ThreadSupervisor::begin_call(const seccomp_notif& notification) {
   // The rest of a sleep waits in P; that of a wait for a futex in the body itself.
   if (number == SYS_restart_syscall && !restart_.sleeps_at_home())
     return notification_.let_through();
-  if (home_.protocol() >= kFirstWithShortcuts && restart_.begins_local_sleep(notification.data)) {
+  if (home_.protocol() >= kFirstWithShortcuts && restart_.begins_local_sleep(notification.data) &&
+      (body_.journal == nullptr || !body_.journal->sleeps_at_home({number, arguments, thread_}))) {
     shortcuts_.count(number);
     sleeps_.note_sleep();
     return notification_.let_through();
   }
   const CallClass call_class = classify_call(number, arguments, body_.home_pid);
+  if (hooked && call_class == CallClass::kLocal) return read_clock(number, arguments);
   if ((call_class == CallClass::kLocal || call_class == CallClass::kBoth) &&
       is_about_different_memory(body_, number, arguments)) {
     if (can_unmap_in_p(number, arguments)) return unmap_in_p(arguments);
@@ -100,7 +104,7 @@ Status ThreadSupervisor::begin_call(const seccomp_notif& notification) {
     case CallClass::kExit:
       return end(number, arguments);
     case CallClass::kLocal:
-      return notification_.let_through();
+      return execute_here(number, arguments);
     case CallClass::kServed:
       if (is_clone(number)) return clone(number, arguments);
       if (mapper_.needs_no_round_trip(arguments)) shortcuts_.count(number);
@@ -109,6 +113,69 @@ Status ThreadSupervisor::begin_call(const seccomp_notif& notification) {
       return is_exec(number) ? exec(number, arguments) : control_.need_home(number);
   }
   return control_.need_home(number);
+}
+
+// If the result cannot be written, the vDSO itself is to come upon that.
+Status ThreadSupervisor::read_clock(int number, const CallArguments& arguments) {
+  const ShortAnswer result = answer_clock(body_, {number, arguments, thread_});
+  wants_clocks_unhooked_ =
+      !result || (!body_.journal->is_replay() && !body_.clock_hook.admit_reading());
+  if (result) return answer_here(*result);
+  DROVER_CHECK(control_.stop_in_call(kErestartnointr));
+  if (state_.gone()) return {};
+  DROVER_CHECK(body_.clock_hook.lead_out(thread_.thread, body_.memory));
+  return control_.run();
+}
+
+Status ThreadSupervisor::execute_here(int number, const CallArguments& arguments) {
+  if (number != SYS_getrandom || body_.journal == nullptr) return notification_.let_through();
+  DROVER_TRY(const ShortAnswer result, answer_random(body_, {number, arguments, thread_}));
+  return result ? answer_here(*result) : notification_.let_through();
+}
+
+Status ThreadSupervisor::answer_here(std::int64_t result) {
+  restart_.note(result);
+  DROVER_CHECK(control_.hold_in_call());
+  return state_.gone() ? Status{} : notification_.answer(result);
+}
+
+bool ThreadSupervisor::is_journaled(const seccomp_data& call) const {
+  if (has_child() || state_.leaving() || state_.exiting()) return false;
+  const CallArguments arguments = notified_arguments(call);
+  if (body_.clock_hook.call_of(call) || is_recorded_random(call.nr, arguments)) return true;
+  if (call.nr == SYS_restart_syscall) return restart_.sleeps_at_home();
+  if (!restart_.is_restarted() && LocalSleep::of_call(body_, call))
+    return body_.journal->sleeps_at_home({call.nr, arguments, thread_});
+  const CallClass call_class = classify_call(call.nr, arguments, body_.home_pid);
+  if (call_class == CallClass::kLocal) return is_futex_in_p(body_, call.nr, arguments);
+  return call_class != CallClass::kBoth;
+}
+
+Status ThreadSupervisor::put_back(const seccomp_notif& notification) {
+  notification_.begin(notification);
+  DROVER_CHECK(control_.stop_in_call(restart_.if_signalled()));
+  return state_.gone() ? Status{} : control_.run();
+}
+
+bool ThreadSupervisor::is_settled() const {
+  const bool is_plain =
+      state_.is(RunState::kRunning) || state_.is(RunState::kGroupStopped) || state_.in_call();
+  // These are brief, and may have been made by a stub of the ClockHook.
+  const bool asks_time = state_.in_call() && call_.request().number == SYS_clock_gettime;
+  return is_plain && !asks_time && !state_.gone() && !has_child() && !mapper_.is_mapping() &&
+         signals_.undelivered().empty();
+}
+
+bool ThreadSupervisor::show_for_snapshot(Registers& registers) const {
+  if (!state_.in_call()) return restart_.show_for_snapshot(registers);
+  registers.rax = static_cast<std::uint64_t>(restart_.sleeps_at_home() ? kErestartRestartblock
+                                                                       : restart_.if_signalled());
+  return false;
+}
+
+void ThreadSupervisor::set_counters(const ThreadCounters& counters) {
+  call_.set_count(counters.calls);
+  home_.set_counters(counters);
 }
 
 bool ThreadSupervisor::may_get_descriptor() const {
@@ -121,8 +188,11 @@ Status ThreadSupervisor::look() {
 }
 
 Status ThreadSupervisor::wait_stopped() {
-  if (!state_.waits_in_kernel() || std::chrono::steady_clock::now() - call_.sent() < kLongCall)
-    return {};
+  return std::chrono::steady_clock::now() - call_.sent() < kLongCall ? Status{} : stop_in_call();
+}
+
+Status ThreadSupervisor::stop_in_call() {
+  if (!state_.waits_in_kernel()) return {};
   DROVER_CHECK(control_.stop_in_call(kErestartnointr));
   state_.enter(state_.gone() ? RunState::kInCall : RunState::kInCallStopped);
   return {};
@@ -136,6 +206,9 @@ Status ThreadSupervisor::on_reply(ByteView payload) {
   if (!state_.in_call() || mapper_.awaits_content() || has_child() || !call_.is_answered_by(head))
     return malformed("unexpected reply to a system call");
   sleeps_.on_return();
+  // What is left of its time depends on the moment.
+  if (body_.journal != nullptr && (head.end == CallEnd::kHeld || head.end == CallEnd::kDisturbed))
+    body_.journal->note_doubt(Doubt::kInterruptedCall);
   if (head.end == CallEnd::kAnswered) return answer_from_ahead();
   if (head.end != CallEnd::kDone || is_news(reply)) DROVER_CHECK(shortcuts_.on_news());
   return finish_call(head.end, std::move(reply));
@@ -162,6 +235,9 @@ Status ThreadSupervisor::on_mask_set() {
 }
 
 Status ThreadSupervisor::on_signal(const SignalMessage& message) {
+  // Nothing tells at which instruction it comes.
+  if (body_.journal != nullptr && state_.is(RunState::kRunning))
+    body_.journal->note_doubt(Doubt::kSignal);
   DROVER_CHECK(mirror_.tell_untold());
   return signals_.receive(message);
 }
@@ -181,11 +257,7 @@ Status ThreadSupervisor::forward(int number, const CallArguments& arguments) {
   if (sleeps_.take()) DROVER_CHECK(shortcuts_.on_news());
   if (!restart_.is_restarted()) {
     DROVER_TRY(const ShortAnswer result, shortcuts_.answer(held));
-    if (result) {
-      restart_.note(*result);
-      DROVER_CHECK(control_.hold_in_call());
-      return state_.gone() ? Status{} : notification_.answer(*result);
-    }
+    if (result) return answer_here(*result);
   }
   DROVER_TRY(const bool can_travel, call_.marshal(number, arguments, body_.memory));
   if (!can_travel) return control_.need_home(number);

@@ -85,6 +85,27 @@ class ThreadSupervisor {
   Status freeze() { return control_.freeze(call_.sent()); }
   Status group_stop() { return control_.group_stop(); }
 
+  // For a protected body.
+  /// Whether the call leaves an entry in the journal before the thread goes on, as a rule.
+  bool is_journaled(const seccomp_data& call) const;
+  /// Instead of `dispatch`: the thread makes the call again.
+  Status put_back(const seccomp_notif& notification);
+  /// Since it was last asked, it has read a clock in a way that the ClockHook is not for.
+  bool wants_clocks_unhooked() { return std::exchange(wants_clocks_unhooked_, false); }
+  /// Whether its registers, and the call that it may be in, say all about it.
+  bool is_settled() const;
+  /// Has it wait in a stop, if it is in a call.
+  Status stop_in_call();
+  /// Makes registers that were taken of it those with which it goes on in another body; there it
+  /// sends the call again that it is in. Whether they are of a moment up to a second later.
+  bool show_for_snapshot(Registers& registers) const;
+  const CallRequest& request() const { return call_.request(); }
+  /// As they were before that call.
+  ThreadCounters counters() const {
+    return home_.counters(call_.count() - (state_.in_call() ? 1 : 0));
+  }
+  void set_counters(const ThreadCounters& counters);
+
   /// Tells home the thread's mask.
   Status declare_mask_anew() { return home_.send_mask(false); }
   /// Signals that came from home and were not yet delivered: they go where the body goes.
@@ -95,6 +116,9 @@ class ThreadSupervisor {
  private:
   bool has_child() const { return vfork_.has_child() || fork_.has_child(); }
   Status begin_call(const seccomp_notif& notification);
+  Status read_clock(int number, const CallArguments& arguments);
+  Status execute_here(int number, const CallArguments& arguments);
+  Status answer_here(std::int64_t result);
   Status forward(int number, const CallArguments& arguments);
   bool is_news(const CallReply& reply) const;
   Status answer_from_ahead();
@@ -131,6 +155,7 @@ class ThreadSupervisor {
   FileMapper mapper_;
   CallArguments arguments_{};  // of the call that was last forwarded, with the body's addresses
   SleepDetector sleeps_;
+  bool wants_clocks_unhooked_ = false;
 };
 
 }  // namespace drover

@@ -29,6 +29,7 @@ class GroupStop {
   bool holds_back(const Frame& frame) const;
   Status postpone(const Frame& frame);
   Status serve_postponed();
+  bool has_postponed() const { return !postponed_.empty(); }
   std::deque<Frame> take_postponed() { return std::exchange(postponed_, {}); }
 
  private:

@@ -5,6 +5,8 @@
 namespace drover {
 
 void ReportedCpuTime::report(const CpuTime& used) {
+  repeats_ = repeats_ && used.runtime < last_.runtime;
+  if (repeats_) return;
   if (used.runtime < last_.runtime) elsewhere_ += last_;
   last_ = used;
 }
@@ -42,6 +44,11 @@ void HomeCpuClocks::told(const CpuUsedMessage& message) {
   process_.report(message.process);
   for (const ThreadCpu& thread : message.threads) threads_[thread.tid].report(thread.used);
   charge_.raise_peak(message.peak_kib);
+}
+
+void HomeCpuClocks::note_replay() {
+  process_.note_replay();
+  for (auto& [tid, thread] : threads_) thread.note_replay();
 }
 
 void HomeCpuClocks::forget_away() {

@@ -15,9 +15,12 @@ namespace drover {
 class ReportedCpuTime {
  public:
   void report(const CpuTime& used);
+  /// Less may be reported for a while: work is being done again, and does not count twice.
+  void note_replay() { repeats_ = true; }
   CpuTime total() const { return elsewhere_ + last_; }
 
  private:
+  bool repeats_ = false;
   CpuTime elsewhere_;
   CpuTime last_;
 };
@@ -49,6 +52,7 @@ class HomeCpuClocks {
 
   /// What the body has used.
   void told(const CpuUsedMessage& message);
+  void note_replay();
   /// Has that counted as P's.
   void charge_all() { charge_.bring_up_to(process_.total()); }
   CpuCharge& charge() { return charge_; }

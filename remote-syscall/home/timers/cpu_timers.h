@@ -34,6 +34,7 @@ class HomeCpuTimers {
 
   /// What the body has used.
   void told(const CpuUsedMessage& message);
+  void note_replay() { clocks_.note_replay(); }
   /// Has that counted as P's: at the end of the absence, and before it as long as nothing waits for
   /// P's clocks, which all at once show more.
   void charge(bool at_end);

@@ -35,6 +35,7 @@ bool may_overtake_writes(const Frame& frame) {
 bool writes_can_do_without(const Frame& frame) {
   switch (static_cast<FrameType>(frame.type)) {
     case FrameType::kHeartbeat:
+    case FrameType::kJournal:
     case FrameType::kCall:
     case FrameType::kAccess:
     case FrameType::kMask:

@@ -21,6 +21,7 @@ class WriteBarrier {
   Status on_frame(const Frame& frame);
   /// Serves those whose turn has come.
   Status serve_waiting();
+  bool has_waiting() const { return !waiting_.empty(); }
 
   /// Waits a little for writes that have arrived. An error if P cannot be let go: some are left, or
   /// one has failed, and the exit status of a process that is free could be 0.

@@ -1,0 +1,138 @@
+#include "migrate/deputy/protection/protection.h"
+
+#include <algorithm>
+
+namespace drover {
+namespace {
+
+std::string_view doubt_in_words(Doubt doubt) {
+  switch (doubt) {
+    case Doubt::kNone:
+      break;
+    case Doubt::kThreads:
+      return "it has made system calls with several threads since its last snapshot";
+    case Doubt::kSignal:
+      return "a signal has interrupted its computing since its last snapshot";
+    case Doubt::kClocks:
+      return "it reads the clock too often for that to be recorded";
+    case Doubt::kInterruptedCall:
+      return "one of its system calls was interrupted since its last snapshot";
+    case Doubt::kRandomBytes:
+      return "it has drawn too many random bytes since its last snapshot";
+  }
+  return "";
+}
+
+}  // namespace
+
+Status Protection::order_recording(SupervisorLink& target) {
+  if (target.channel().protocol() < kFirstWithProtection) return {};
+  return target.channel().send_soon(type(FrameType::kProtect), encode_record(ProtectOrder{}));
+}
+
+// Also for an older node: after a hop, who the process is will be needed.
+Status Protection::begin() {
+  link_.channel().set_tap(&stored_);
+  drop_unless_recorded();
+  return order_recording(link_);
+}
+
+void Protection::note_departure() {
+  stored_.begin_service();
+  image_taken_ = protected_at_ = now();
+  schedule_ = SnapshotSchedule(now());
+}
+
+void Protection::note_hop() {
+  link_.channel().set_tap(&stored_);
+  stored_.begin_anew();
+  stored_.take_ended_snapshot();
+  drop_unless_recorded();
+  schedule_.note_hop(now());
+  protected_at_ = now();
+}
+
+void Protection::note_recovery() {
+  link_.channel().set_tap(&stored_);
+  stored_.forget_snapshot();
+  stored_.take_ended_snapshot();  // its duration says nothing
+  protected_at_ = now();
+}
+
+// Without an image, a snapshot that is ordered later refers to nothing that the process has got by
+// now.
+void Protection::pin(const Sha256Digest& digest, std::uint64_t size,
+                     const PinnedContents::Read& read) {
+  if (size == 0 || (stored_.image() == nullptr && !stored_.expects_snapshot())) return;
+  if (const Status pinned = pins_.pin(digest, size, read); !pinned)
+    stored_.drop(pinned.error().message());
+}
+
+void Protection::tend(bool may_order, std::uint64_t bytes, std::chrono::nanoseconds cpu_away) {
+  reported_bytes_ = bytes;
+  cpu_away_ = cpu_away;
+  if (const auto ended = stored_.take_ended_snapshot()) note_snapshot(*ended);
+  if (is_protected() || !may_order) protected_at_ = now();
+  if (turn_ && (stored_.expects_snapshot() ? link_.silent() : now() >= turn_ends_)) turn_.reset();
+  if (!may_order || stored_.expects_snapshot() || !is_recorded()) return;
+  const std::uint64_t journal_bytes = stored_.journal().size() + stored_.sent().size();
+  if (schedule_.is_due({this->bytes(), journal_bytes, work(), is_protected()}, now()))
+    order_snapshot();
+}
+
+std::string Protection::why_not() const {
+  if (stored_.image() == nullptr) return stored_.check_whole().error().message();
+  return std::string(doubt_in_words(stored_.head().doubt));
+}
+
+bool Protection::is_lacking() const {
+  constexpr std::chrono::seconds kPatience{5};
+  return !is_protected() && !stored_.expects_snapshot() &&
+         (schedule_.are_in_vain() || now() - protected_at_ > kPatience);
+}
+
+std::uint64_t Protection::bytes() const {
+  if (reported_bytes_ > 0 || stored_.image() == nullptr) return reported_bytes_;
+  return stored_.image()->whole_bytes;
+}
+
+void Protection::drop_unless_recorded() {
+  if (!is_recorded()) stored_.drop(link_.node() + " runs an older version of Drover");
+}
+
+// The turn is kept for a while, so that all snapshots together leave most of home's link to others.
+void Protection::note_snapshot(const StoredProcess::Snapshot& snapshot) {
+  constexpr int kRestPerTransfer = 7;
+  const auto duration = now() - ordered_at_;
+  turn_ends_ = now() + kRestPerTransfer * duration;
+  schedule_.note_ended({bytes(), snapshot.pause, duration, snapshot.is_stored}, now());
+  link_.trace().note("snapshot {} after {} ms, with a pause of {} us",
+                     snapshot.is_stored ? "stored" : "failed",
+                     duration / std::chrono::milliseconds(1), snapshot.pause.count());
+  has_last_snapshot_ = snapshot.is_stored;
+  if (!snapshot.is_stored) return;
+  ++snapshots_;
+  cpu_of_image_ = cpu_away_;
+  image_taken_ = now();
+  pins_.forget_older();
+}
+
+void Protection::order_snapshot() {
+  constexpr std::chrono::milliseconds kBrief{500}, kBetweenTries{50};
+  constexpr std::uint64_t kMostGrowth = 4;
+  if (now() < next_try_) return;
+  next_try_ = now() + kBetweenTries;
+  if (!turn_) turn_ = directory_.take_turn(schedule_.expected_cost(bytes()) > kBrief);
+  if (!turn_) return;
+  const StoredImage* const last = has_last_snapshot_ ? stored_.image() : nullptr;
+  const bool may_add = last != nullptr && last->frames->size() < kMostGrowth * last->whole_bytes;
+  const bool more_follow = stored_.head().doubt != Doubt::kNone && !schedule_.are_in_vain();
+  ordered_at_ = now();
+  stored_.expect_snapshot();
+  // A link that has failed does so again.
+  static_cast<void>(
+      link_.send(FrameType::kTakeSnapshot,
+                 encode_record(SnapshotOrder{may_add ? 1U : 0U, more_follow ? 1U : 0U})));
+}
+
+}  // namespace drover

@@ -1,0 +1,78 @@
+// Keeps a process that is away recoverable (docs/protection.md): stores what passes on its link,
+// pins the files that it uses, and orders snapshots.
+#pragma once
+
+#include "migrate/deputy/link/supervisor_link.h"
+#include "migrate/deputy/protection/pinned_contents.h"
+#include "migrate/deputy/protection/snapshot_schedule.h"
+#include "migrate/deputy/protection/stored_process.h"
+
+namespace drover {
+
+class Protection {
+ public:
+  /// `link`, which a hop or a recovery replaces, outlives this.
+  Protection(SpoolDirectory directory, SupervisorLink& link)
+      : directory_(std::move(directory)), link_(link) {}
+  Protection(const Protection&) = delete;
+  Protection& operator=(const Protection&) = delete;
+
+  /// Has a supervisor record the body that it is about to get, if it can.
+  static Status order_recording(SupervisorLink& target);
+  /// The link is open, and the image is about to leave home.
+  Status begin();
+  // The link leads to a new body that runs.
+  void note_departure();
+  void note_hop();
+  void note_recovery();
+
+  /// The process may get a content that is not among home's frames.
+  void pin(const Sha256Digest& digest, std::uint64_t size, const PinnedContents::Read& read);
+
+  /// Orders a snapshot if one is due and `may_order`. `bytes`: of its memory, as its node has
+  /// reported.
+  void tend(bool may_order, std::uint64_t bytes, std::chrono::nanoseconds cpu_away);
+
+  /// Why a recovery is impossible or may well fail; empty if it is expected to succeed.
+  std::string why_not() const;
+  /// Whether that has been so for longer than it takes to get a snapshot, as a rule.
+  bool is_lacking() const;
+  std::uint64_t snapshots() const { return snapshots_; }
+
+  const StoredProcess& stored() const { return stored_; }
+  PinnedContents& pins() { return pins_; }
+  /// CPU time, and time, since the stored image.
+  std::chrono::nanoseconds work() const { return cpu_away_ - cpu_of_image_; }
+  std::chrono::nanoseconds age() const { return now() - image_taken_; }
+  /// Of its memory, at least.
+  std::uint64_t bytes() const;
+
+ private:
+  LinkClock::Time now() const { return link_.clock().now(); }
+  bool is_recorded() const { return link_.channel().protocol() >= kFirstWithProtection; }
+  bool is_protected() const {
+    return stored_.image() != nullptr && stored_.head().doubt == Doubt::kNone;
+  }
+  void drop_unless_recorded();
+  void note_snapshot(const StoredProcess::Snapshot& snapshot);
+  void order_snapshot();
+
+  SpoolDirectory directory_;
+  SupervisorLink& link_;
+  StoredProcess stored_{directory_};
+  PinnedContents pins_{directory_};
+  SnapshotSchedule schedule_{now()};
+  std::uint64_t snapshots_ = 0;
+  bool has_last_snapshot_ = false;  // that its supervisor has sent
+  std::uint64_t reported_bytes_ = 0;
+  std::chrono::nanoseconds cpu_away_{};
+  std::chrono::nanoseconds cpu_of_image_{};
+  LinkClock::Time image_taken_;
+  LinkClock::Time protected_at_;  // last
+  LinkClock::Time ordered_at_;
+  OwnedFd turn_;
+  LinkClock::Time turn_ends_;
+  LinkClock::Time next_try_;  // for a turn
+};
+
+}  // namespace drover

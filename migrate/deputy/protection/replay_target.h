@@ -1,0 +1,39 @@
+// Home's side of one replay: gives a new supervisor the stored image, and what it asks for of the
+// rest.
+#pragma once
+
+#include "migrate/deputy/departure/outbound.h"
+#include "migrate/deputy/protection/protection.h"
+
+namespace drover {
+
+class ReplayTarget {
+ public:
+  /// `link` is open. The others outlive this, and what is stored is whole whenever this is used.
+  ReplayTarget(SupervisorLink link, Protection& protection, const AwayProcess& process)
+      : link_(std::move(link)), protection_(protection), process_(process) {}
+
+  /// `meanwhile` is called often; its error ends this.
+  Status send_image(const SignOfLife& meanwhile);
+  /// Answers what has come. Whether the body has got to the end of the journal.
+  Result<bool> serve();
+
+  /// Lets the body run, unless the process is `stopped`, and sends it the frames that the lost one
+  /// had not taken. A link that fails now loses a body as at any other time.
+  Status commit(bool stopped);
+  SupervisorLink& link() { return link_; }
+  const SupervisorLink& link() const { return link_; }
+
+ private:
+  Status send_contents(const SignOfLife& meanwhile);
+  Status send_frames(const StoredImage::Extent& extent, const SignOfLife& meanwhile);
+  Result<Bytes> read_stored(const StoredAsked& asked);
+  Result<Bytes> read_content(const Sha256Digest& digest, std::uint64_t offset, std::size_t most);
+
+  SupervisorLink link_;
+  Protection& protection_;
+  const StoredProcess& stored_ = protection_.stored();
+  const AwayProcess& process_;
+};
+
+}  // namespace drover

@@ -1,0 +1,55 @@
+// When a protected process gets a snapshot. What one costs it is the pause, and a quarter of the
+// time in which it runs while its pages are sent.
+#pragma once
+
+#include <chrono>
+#include <cstdint>
+
+namespace drover {
+
+class SnapshotSchedule {
+ public:
+  using Clock = std::chrono::steady_clock;
+
+  /// The process has just left.
+  explicit SnapshotSchedule(Clock::time_point now) : last_(now), urgent_from_(now + kFirstUrgent) {}
+
+  struct Process {
+    std::uint64_t bytes = 0;          ///< of its memory
+    std::uint64_t journal_bytes = 0;  ///< with the frames that home has sent
+    std::chrono::nanoseconds work{};  ///< CPU time since its image
+    bool is_protected = false;
+  };
+  /// To be asked several times a second.
+  bool is_due(const Process& process, Clock::time_point now);
+  Clock::duration expected_cost(std::uint64_t bytes) const;
+
+  struct Outcome {
+    std::uint64_t bytes = 0;  ///< as in Process
+    Clock::duration pause{};
+    Clock::duration duration{};
+    bool is_stored = false;
+  };
+  void note_ended(const Outcome& outcome, Clock::time_point now);
+  /// It has no image, and gets one soon whatever that costs.
+  void note_hop(Clock::time_point now);
+
+  /// Snapshots fail, or protect it only for a moment.
+  bool are_in_vain() const { return in_vain_ >= kMostInVain; }
+
+ private:
+  /// Most processes of a build are over by then.
+  static constexpr std::chrono::seconds kFirstUrgent{2};
+  static constexpr int kMostInVain = 3;
+
+  Clock::time_point last_;  // one has ended, or the process has left
+  Clock::time_point urgent_from_;
+  Clock::duration cost_{};  // of the last one; 0: there was none
+  std::uint64_t bytes_ = 0;
+  bool has_hopped_ = false;
+  bool has_failed_ = false;
+  bool is_judged_ = true;  // whether the last one was in vain
+  int in_vain_ = 0;        // in a row
+};
+
+}  // namespace drover

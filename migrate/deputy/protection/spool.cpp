@@ -1,0 +1,96 @@
+#include "migrate/deputy/protection/spool.h"
+
+#include <endian.h>
+#include <openssl/evp.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <memory>
+
+#include "migrate/journal/messages.h"
+
+namespace drover {
+
+Status apply_key(const SpoolKey& key, std::uint64_t offset, std::span<std::byte> bytes) {
+  constexpr std::size_t kBlockBytes = 16;
+  const std::array<std::uint64_t, 2> counter{0, htobe64(offset / kBlockBytes)};
+  const std::unique_ptr<EVP_CIPHER_CTX, decltype(&EVP_CIPHER_CTX_free)> cipher(EVP_CIPHER_CTX_new(),
+                                                                               EVP_CIPHER_CTX_free);
+  const auto apply = [&](std::span<std::byte> part) {
+    auto* const data = reinterpret_cast<unsigned char*>(part.data());
+    int size = 0;
+    return part.empty() ||
+           EVP_EncryptUpdate(cipher.get(), data, &size, data, static_cast<int>(part.size())) == 1;
+  };
+  std::array<std::byte, kBlockBytes> skipped{};
+  const bool is_done =
+      cipher &&
+      EVP_EncryptInit_ex(cipher.get(), EVP_aes_256_ctr(), nullptr,
+                         reinterpret_cast<const unsigned char*>(key.data()),
+                         reinterpret_cast<const unsigned char*>(counter.data())) == 1 &&
+      apply(std::span(skipped).first(offset % kBlockBytes)) && apply(bytes);
+  return is_done ? Status{} : unexpected_state("cannot encrypt the spool");
+}
+
+Status Spool::add(ByteView bytes) {
+  // Most processes of a build never have more.
+  constexpr std::size_t kMostInMemory = 1 << 20;
+  while (usable_ && !bytes.empty()) {
+    const ByteView part = bytes.first(std::min(bytes.size(), kMostInMemory - unwritten_.size()));
+    unwritten_.insert(unwritten_.end(), part.begin(), part.end());
+    bytes = bytes.subspan(part.size());
+    if (unwritten_.size() == kMostInMemory) usable_ = write_out();
+  }
+  return usable_;
+}
+
+Status Spool::add_frame(std::uint16_t frame_type, ByteView head, ByteView body) {
+  DROVER_CHECK(add(frame_header(frame_type, head.size() + body.size())));
+  DROVER_CHECK(add(head));
+  return add(body);
+}
+
+Result<Bytes> Spool::read(std::uint64_t offset, std::size_t size) const {
+  if (offset < begin_ || offset > end() || size > end() - offset)
+    return malformed("reference to bytes that are not in the spool");
+  offset -= begin_;
+  Bytes bytes(size);
+  const auto of_file =
+      std::span(bytes).first(std::min(size, written_ - std::min(written_, offset)));
+  if (!of_file.empty()) {
+    if (pread(file_.get(), of_file.data(), of_file.size(), static_cast<off_t>(offset)) !=
+        std::ssize(of_file))
+      return errno_error("read the spool");
+    DROVER_CHECK(apply_key(key_, offset, of_file));
+  }
+  if (const std::size_t rest = size - of_file.size(); rest > 0)
+    std::memcpy(&bytes[of_file.size()], &unwritten_[offset + of_file.size() - written_], rest);
+  return bytes;
+}
+
+Result<Frame> Spool::read_frame(std::uint64_t& offset) const {
+  DROVER_TRY(Frame frame, read_stored_frame(offset, std::bind_front(&Spool::read, this)));
+  offset += kFrameHeaderSize + frame.payload.size();
+  return frame;
+}
+
+Status Spool::write_out() {
+  DROVER_CHECK(directory_->grow(share_, size()));
+  if (!file_) {
+    if (getentropy(key_.data(), key_.size()) != 0)
+      return errno_error("generate a key for the spool");
+    DROVER_TRY(file_, directory_->make_file());
+  }
+  DROVER_CHECK(apply_key(key_, written_, unwritten_));
+  const ssize_t wrote = write(file_.get(), unwritten_.data(), unwritten_.size());
+  if (wrote != std::ssize(unwritten_)) {
+    Error why{wrote < 0 ? errno : ENOSPC, "write to the spool"};
+    if (!apply_key(key_, written_, unwritten_)) unwritten_.clear();
+    return why;
+  }
+  written_ += unwritten_.size();
+  unwritten_.clear();
+  return {};
+}
+
+}  // namespace drover

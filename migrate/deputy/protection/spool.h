@@ -1,0 +1,51 @@
+// Bytes that a deputy keeps for a recovery. Few stay in its memory. More go to a file without a
+// name, encrypted under a key that only this object has, so that nothing of a job is left on the
+// disk.
+#pragma once
+
+#include <array>
+
+#include "common/net/frame.h"
+#include "migrate/deputy/protection/spool_directory.h"
+
+namespace drover {
+
+using SpoolKey = std::array<std::byte, 32>;
+
+/// Encrypts or decrypts bytes that stand at `offset` of a file, with AES-256 in counter mode (NIST
+/// SP 800-38A, 6.5). A key is for one content.
+Status apply_key(const SpoolKey& key, std::uint64_t offset, std::span<std::byte> bytes);
+
+class Spool {
+ public:
+  /// `directory` outlives this. `begin` is the offset of its first byte.
+  explicit Spool(const SpoolDirectory& directory, std::uint64_t begin = 0)
+      : directory_(&directory), begin_(begin) {}
+
+  std::uint64_t begin() const { return begin_; }
+  std::uint64_t end() const { return begin_ + size(); }
+  std::uint64_t size() const { return written_ + unwritten_.size(); }
+
+  /// After an error, what it had before can still be read, but nothing more be added.
+  Status add(ByteView bytes);
+  Status add_frame(std::uint16_t frame_type, ByteView head, ByteView body = {});
+
+  /// All of them, or an error.
+  Result<Bytes> read(std::uint64_t offset, std::size_t size) const;
+  /// Moves `offset` behind it.
+  Result<Frame> read_frame(std::uint64_t& offset) const;
+
+ private:
+  Status write_out();
+
+  const SpoolDirectory* directory_;
+  std::uint64_t begin_;
+  SpoolDirectory::Share share_;
+  OwnedFd file_;
+  SpoolKey key_{};
+  std::uint64_t written_ = 0;
+  Bytes unwritten_;
+  Status usable_;
+};
+
+}  // namespace drover

@@ -1,0 +1,125 @@
+#include "migrate/guest/journal/recorder.h"
+
+#include <sys/syscall.h>
+
+#include "common/fault.h"
+
+namespace drover {
+
+JournalRecorder::JournalRecorder(Body& body, Shortcuts& shortcuts, SecureChannel& home,
+                                 const JournalHead& head)
+    : body_(body), shortcuts_(shortcuts), home_(home), head_(head) {
+  body.journal = this;
+  home.set_tap(this);
+  if (!body.clock_hook.is_set()) add({Kind::kClocksUnhooked});
+}
+
+JournalRecorder::~JournalRecorder() {
+  body_.journal = nullptr;
+  home_.set_tap(nullptr);
+}
+
+Status JournalRecorder::end_bundle() {
+  constexpr std::size_t kMostUnsentBytes = 1 << 20;
+  return is_in_bundle_ || entries_.data().size() > kMostUnsentBytes ? send_all() : Status{};
+}
+
+// A call that is in the journal is not made again, so what it has left to be sent goes with it.
+Status JournalRecorder::send_all() {
+  DROVER_CHECK(shortcuts_.flush());
+  if (!is_in_bundle_ && entries_.data().empty()) return {};
+  add_cpu_accounts();
+  if (body_.threads.size() > 1) note_doubt(Doubt::kThreads);
+  if (!body_.clock_hook.is_set()) note_doubt(Doubt::kClocks);
+  is_in_bundle_ = false;
+  DROVER_CHECK(home_.send(type(FrameType::kJournal), encode_record(head_),
+                          std::exchange(entries_, {}).data()));
+  return fault_point("guest.journal.frame");
+}
+
+JournalHead JournalRecorder::begin_anew() {
+  head_.doubt = Doubt::kNone;
+  return head_;
+}
+
+Result<ShortAnswer> JournalRecorder::answer(const HeldCall& call, const Execute& execute) {
+  const std::uint64_t digest = digest_of_call(body_.memory, call, room_);
+  call_ = &call;
+  Result<ShortAnswer> result = execute();
+  call_ = nullptr;
+  Bytes outputs = std::exchange(outputs_, {}).take();
+  if (!result || !*result) return result;
+  const std::int32_t tid = call.thread.home_tid;
+  const bool is_signal = call.number == SYS_tgkill || call.number == SYS_tkill;
+  if (is_signal) note_doubt(Doubt::kSignal);
+  if (call.has(CallFlag::kTellsCpuTime)) told_cpu_time_.insert(tid);
+  add({is_signal ? Kind::kOwnSignal : Kind::kAnswer, tid, digest, **result, std::move(outputs)});
+  return result;
+}
+
+std::int64_t JournalRecorder::read_clock(const BodyThread& thread, clockid_t clock,
+                                         std::uint64_t site, std::int64_t now_ns) {
+  add({Kind::kClock, thread.home_tid, site, now_ns, {static_cast<std::byte>(clock)}});
+  return now_ns;
+}
+
+Status JournalRecorder::settle_cpu_time(const BodyThread& thread, Bytes& data) {
+  told_cpu_time_.insert(thread.home_tid);
+  add({.kind = Kind::kCpuTimeReply, .tid = thread.home_tid, .data = data});
+  return {};
+}
+
+bool JournalRecorder::maps_again(const BodyThread& thread, bool may) {
+  if (may) add({Kind::kMappedAgain, thread.home_tid});
+  return may;
+}
+
+// By the argument that leads there: under another kernel, a replay may have other addresses.
+void JournalRecorder::note_output(ForeignAddress at, ByteView data, const OutputOrigin& origin) {
+  constexpr std::size_t kWorthReference = 64;
+  CallOutput output{CallOutput::kAbsolute, at.value(), static_cast<std::uint32_t>(data.size()),
+                    data.size() < kWorthReference ? OutputOrigin() : origin, data};
+  const Syscall& row = syscall_row(call_->number);
+  for (std::uint8_t i = 0; i < row.arity; ++i) {
+    const std::uint64_t offset = at.value() - call_->arguments.at(i);
+    if (!row.arguments[i].is_pointer() || offset >= output.offset) continue;
+    output.argument = i;
+    output.offset = offset;
+  }
+  output.encode(outputs_);
+}
+
+void JournalRecorder::note_frame(const Frame& frame) {
+  if (!is_kept_by_home(frame.type)) return;
+  static_cast<void>(fault_point("guest.journal.frame"));
+  if (frame.type != type(FrameType::kRead)) add({.kind = Kind::kFrame, .key = head_.position});
+  head_.position += kFrameHeaderSize + frame.payload.size();
+}
+
+void JournalRecorder::note_doubt(Doubt doubt) {
+  if (head_.doubt == Doubt::kNone) head_.doubt = doubt;
+}
+
+FrameTap::Sending JournalRecorder::on_send(std::uint16_t frame_type, ByteView head, ByteView body) {
+  if (is_request(frame_type)) add(entry_of_request(frame_type, head, body));
+  if (frame_type == type(FrameType::kUnmapped))
+    add({.kind = Kind::kUnmapped, .data = {head.begin(), head.end()}});
+  is_in_bundle_ = is_in_bundle_ || begins_bundle(frame_type);
+  return is_in_bundle_ ? Sending::kBundled : Sending::kAsUsual;
+}
+
+// A replay may take less, and the program's CPU clocks are not to step back after it.
+void JournalRecorder::add_cpu_accounts() {
+  if (told_cpu_time_.empty()) return;
+  add({.kind = Kind::kCpuAccount, .data = encode_record(body_.cpu.process(body_))});
+  for (const BodyThread& thread : body_.threads) {
+    const std::int32_t tid = thread.home_tid;
+    if (told_cpu_time_.contains(tid))
+      add({.kind = Kind::kCpuAccount,
+           .tid = tid,
+           .data = encode_record(body_.cpu.thread(body_, tid))});
+  }
+  told_cpu_time_.clear();
+}
+
+}  // namespace drover

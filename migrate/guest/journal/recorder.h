@@ -1,0 +1,62 @@
+// Writes the journal of a protected body, and sends it home with each frame that can change P
+// (docs/protection.md, "The journal").
+#pragma once
+
+#include <set>
+
+#include "common/net/secure_channel.h"
+#include "migrate/journal/digests.h"
+#include "remote-syscall/guest/shortcuts/shortcuts.h"
+
+namespace drover {
+
+class JournalRecorder final : public BodyJournal, public FrameTap {
+ public:
+  /// Records from now on, for as long as it lives. The references outlive it.
+  JournalRecorder(Body& body, Shortcuts& shortcuts, SecureChannel& home, const JournalHead& head);
+  JournalRecorder(const JournalRecorder&) = delete;
+  JournalRecorder& operator=(const JournalRecorder&) = delete;
+  ~JournalRecorder() override;
+
+  /// Ends the bundle, if one has begun; home gets nothing of it before. To be called before the
+  /// supervisor waits, and not while it handles a call or a frame.
+  Status end_bundle();
+  /// The same, but it always sends what has been recorded: a snapshot is about to be taken.
+  Status send_all();
+  /// It has been. Gives the head of the new journal.
+  JournalHead begin_anew();
+
+  bool is_replay() const override { return false; }
+  Result<ShortAnswer> answer(const HeldCall& call, const Execute& execute) override;
+  std::int64_t read_clock(const BodyThread& thread, clockid_t clock, std::uint64_t site,
+                          std::int64_t now_ns) override;
+  Status settle_cpu_time(const BodyThread& thread, Bytes& data) override;
+  bool maps_again(const BodyThread& thread, bool may) override;
+  void note_output(ForeignAddress at, ByteView data, const OutputOrigin& origin) override;
+  void note_frame(const Frame& frame) override;
+  std::uint64_t position() const override { return head_.position; }
+  void note_run() override { add({Kind::kRun}); }
+  void note_clocks_unhooked() override { add({Kind::kClocksUnhooked}); }
+  void note_doubt(Doubt doubt) override;
+
+  Sending on_send(std::uint16_t frame_type, ByteView head, ByteView body) override;
+
+ private:
+  using Kind = JournalEntry::Kind;
+
+  void add(const JournalEntry& entry) { entry.encode(entries_); }
+  void add_cpu_accounts();
+
+  Body& body_;
+  Shortcuts& shortcuts_;
+  SecureChannel& home_;
+  JournalHead head_;
+  WireWriter entries_;  // not sent yet
+  bool is_in_bundle_ = false;
+  const HeldCall* call_ = nullptr;  // that is being executed
+  WireWriter outputs_;              // of that
+  CallRequest room_;
+  std::set<std::int32_t> told_cpu_time_;  // threads, since the last bundle
+};
+
+}  // namespace drover

@@ -1,0 +1,288 @@
+#include "migrate/guest/journal/replay.h"
+
+#include <poll.h>
+#include <sys/ioctl.h>
+#include <sys/syscall.h>
+
+#include <algorithm>
+
+#include "common/keepalive.h"
+#include "common/kernel_file.h"
+#include "common/log.h"
+#include "common/signal_set.h"
+#include "remote-syscall/guest/journal/recorded_inputs.h"
+
+namespace drover {
+namespace {
+
+/// For threads that all wait, for each other or for their turn.
+constexpr std::chrono::seconds kLongestStall{5};
+/// Before a reading in the journal is given up, others get so many that are not in it.
+constexpr int kReadingsBeforeSkip = 4;
+constexpr int kMostCallsInVain = 2000;
+/// A replay may take so many times as long as the lost body, and kReplayGrace more.
+constexpr int kReplaySlowdown = 10;
+constexpr std::chrono::seconds kReplayGrace{10};
+
+bool waits_in_futex(pid_t tid) {
+  const auto call = read_proc_file("/proc/" + std::to_string(tid) + "/syscall");
+  return call && call->starts_with(std::to_string(SYS_futex) + " ");
+}
+
+CpuAccount later_account(const CpuAccount& one, const CpuAccount& other) {
+  return {
+      later(one.used, other.used),
+      {std::max(one.shown.user, other.shown.user), std::max(one.shown.system, other.shown.system)}};
+}
+
+}  // namespace
+
+Replay::Replay(Body& body, MappedAway& files, SecureChannel& home, const ProtectOrder& order)
+    : body_(body), files_(files), home_(home), order_(order) {
+  body.journal = &answers_;
+  home.set_tap(&answers_);
+}
+
+Replay::~Replay() {
+  if (body_.journal != &answers_) return;
+  body_.journal = nullptr;
+  home_.set_tap(nullptr);
+}
+
+Status Replay::run(BodySupervisor& supervisor, const OwnedFd& children, const SignOfLife& alive) {
+  supervisor_ = &supervisor;
+  DROVER_CHECK(supervisor.run());
+  for (;;) {
+    keep_alive();
+    DROVER_CHECK(alive());
+    DROVER_CHECK(journal_.fill());
+    if (supervisor.ended()) return process_gone("it was killed during the replay");
+    if (journal_.entries().empty()) return {};
+    const Result<bool> went_on = step();
+    Status outcome = !went_on ? went_on.error() : *went_on ? Status{} : wait(children);
+    if (outcome) outcome = check_limits();
+    if (outcome) continue;
+    log_divergence();
+    return outcome;
+  }
+}
+
+Status Replay::hand_over() {
+  CpuAccounts threads = body_.cpu.threads(body_);
+  for (auto& [tid, account] : threads) account = later_account(account, cpu_[tid]);
+  body_.cpu = BodyCpu(body_, later_account(body_.cpu.process(body_), cpu_[0]), threads);
+  body_.last_mapping.reset();
+  supervisor_->add_shortcuts();
+  for (const auto& request : answers_.requests())
+    DROVER_CHECK(home_.send(request.type, request.head, request.body));
+  while (!waiting_.empty()) DROVER_CHECK(dispatch(waiting_.begin()->first));
+  return {};
+}
+
+Result<bool> Replay::step() {
+  const JournalEntry& next = journal_.entries().front();
+  switch (next.kind) {
+    case Kind::kRequest:
+    case Kind::kAnswer:
+    case Kind::kMappedAgain:
+      return step_in_thread(next);
+    case Kind::kClock:
+      return step_to_reading(next);
+    case Kind::kUnmapped: {
+      DROVER_TRY(const ContentWant unmapped, ContentWant::decode(next.data));
+      if (!files_.release_if_unmapped(unmapped.indices)) return false;
+      journal_.take();
+      return true;
+    }
+    default:
+      DROVER_CHECK(apply(journal_.take()));
+      return true;
+  }
+}
+
+Result<bool> Replay::step_in_thread(const JournalEntry& next) {
+  auto& requests = answers_.requests();
+  const auto made =
+      std::ranges::find(requests, next.tid, [](const auto& r) { return r.entry.tid; });
+  if (made == requests.end()) return dispatch(next.tid);
+  if (next.kind != Kind::kRequest || made->entry.key != next.key) return diverged();
+  requests.erase(made);
+  journal_.take();
+  return true;
+}
+
+// A reading has no effect, so the thread need not repeat it.
+Result<bool> Replay::step_to_reading(const JournalEntry& next) {
+  const auto is_its = [&](const auto& request) { return request.entry.tid == next.tid; };
+  if (std::ranges::none_of(answers_.requests(), is_its)) {
+    const auto call = waiting_.find(next.tid);
+    if (call == waiting_.end()) return false;
+    const auto site = site_of(call->second);
+    if (site && (*site == next.key || !is_reading_ahead(next.tid, *site)))
+      return dispatch(next.tid);
+  }
+  journal_.take();
+  return true;
+}
+
+// A signal takes a thread of a freezable body out of its call, which it makes again later.
+Result<bool> Replay::dispatch(std::int32_t tid) {
+  const auto call = waiting_.extract(tid);
+  if (!call || ioctl(body_.listener.get(), SECCOMP_IOCTL_NOTIF_ID_VALID, &call.mapped().id) != 0)
+    return false;
+  ++calls_in_vain_;
+  last_call_ = call.mapped().data.nr;
+  DROVER_CHECK(supervisor_->dispatch(call.mapped()));
+  return true;
+}
+
+Status Replay::apply(const JournalEntry& entry) {
+  switch (entry.kind) {
+    case Kind::kFrame:
+      return feed_frame(entry.key);
+    case Kind::kRun:
+      return supervisor_->run();
+    case Kind::kClocksUnhooked:
+      // A thread does not stop while its call waits for us.
+      for (const auto& [tid, call] : std::exchange(waiting_, {}))
+        if (ThreadSupervisor* caller = supervisor_->caller_of(call))
+          DROVER_CHECK(caller->put_back(call));
+      return supervisor_->unhook_clocks();
+    case Kind::kCpuAccount: {
+      DROVER_TRY(const auto account, decode_record<CpuAccount>(entry.data, "journal"));
+      if (!is_possible(account)) return malformed("journal: impossible CPU time");
+      if (entry.tid == 0 || supervisor_->thread(entry.tid)) cpu_[entry.tid] = account;
+      return {};
+    }
+    case Kind::kCounters: {
+      DROVER_TRY(const auto counters, decode_record<ThreadCounters>(entry.data, "journal"));
+      DROVER_TRY(ThreadSupervisor* const thread, supervisor_->thread(entry.tid));
+      thread->set_counters(counters);
+      return {};
+    }
+    case Kind::kOwnSignal:
+      return refusal("it had sent itself a signal");
+    default:
+      return diverged();
+  }
+}
+
+// By now home may know a mapped file's content by another number, or by none.
+Status Replay::feed_frame(std::uint64_t position) {
+  DROVER_TRY(const Frame frame, journal_.frame_at(position));
+  DROVER_CHECK(supervisor_->on_frame(frame));
+  auto& asks = answers_.content_asks();
+  for (; !asks.empty(); asks.pop_front()) {
+    DROVER_TRY(const ContentOffer offer, ContentOffer::decode(frame.payload));
+    DROVER_TRY(const ContentAsked asked, ContentAsked::decode(asks.front()));
+    const OutputOrigin origin{OutputOrigin::kContent, asked.offset, offer.contents.at(0).key};
+    DROVER_TRY(const Bytes bytes, journal_.read(origin, asked.size));
+    WireWriter piece;
+    piece.record(ContentPiece{asked.index, 0, asked.offset});
+    piece.raw(bytes);
+    DROVER_CHECK(supervisor_->on_frame({type(FrameType::kContent), piece.take()}));
+  }
+  return {};
+}
+
+Status Replay::wait(const OwnedFd& children) {
+  std::array<pollfd, 3> ready{{{supervisor_->frozen() ? -1 : body_.listener.get(), POLLIN, 0},
+                               {children.get(), POLLIN, 0},
+                               {home_.poll_fd(), POLLIN, 0}}};
+  const int patience_ms = waiting_.empty() ? 10 : 1;
+  if (poll(ready.data(), ready.size(), patience_ms) == 0 && is_stalled()) return end_stall();
+  stalled_since_.reset();
+  if (ready[2].revents != 0) {
+    const auto said = home_.receive();
+    if (!said || *said) return refusal("the home node has given up the replay");
+  }
+  if (ready[1].revents != 0) {
+    take_signals(children.get());
+    DROVER_CHECK(supervisor_->look());
+  }
+  return (ready[0].revents & POLLIN) != 0 ? take_call() : Status{};
+}
+
+Status Replay::take_call() {
+  DROVER_TRY(const auto call, supervisor_->receive_call());
+  const ThreadSupervisor* const caller = call ? supervisor_->caller_of(*call) : nullptr;
+  if (caller == nullptr) return {};
+  if (!caller->is_journaled(call->data)) return supervisor_->dispatch(*call);
+  waiting_[caller->thread().home_tid] = *call;
+  return {};
+}
+
+bool Replay::is_stalled() const {
+  return std::ranges::all_of(supervisor_->threads(), [this](ThreadSupervisor& thread) {
+    if (thread.vfork().has_child() || thread.fork().has_child()) return false;
+    return !thread.state().is(RunState::kRunning) || waiting_.contains(thread.thread().home_tid) ||
+           waits_in_futex(thread.thread().tid);
+  });
+}
+
+// Only readings of clocks can give way: first one that is not in the journal, then one that is not
+// made, and last one whose turn has not come.
+Status Replay::end_stall() {
+  std::optional<std::int32_t> unrecorded, early;
+  for (const auto& [tid, call] : waiting_)
+    if (const auto site = site_of(call)) (is_reading_ahead(tid, *site) ? early : unrecorded) = tid;
+  const bool can_skip = journal_.entries().front().kind == Kind::kClock;
+  if (can_skip && (!unrecorded || calls_in_vain_ >= kReadingsBeforeSkip)) {
+    journal_.take();
+  } else if (unrecorded || early) {
+    const bool is_earlys_turn =
+        early && (!unrecorded || calls_in_vain_ % kReadingsBeforeSkip == kReadingsBeforeSkip - 1);
+    DROVER_CHECK(dispatch(is_earlys_turn ? *early : *unrecorded));
+  } else {
+    if (!stalled_since_) stalled_since_ = Clock::now();
+    return Clock::now() - *stalled_since_ < kLongestStall ? Status{} : diverged();
+  }
+  stalled_since_.reset();
+  return {};
+}
+
+Status Replay::check_limits() {
+  constexpr std::size_t kMostRequestsAhead = 4096;
+  if (std::exchange(taken_, journal_.taken()) != journal_.taken()) calls_in_vain_ = 0;
+  if (calls_in_vain_ > kMostCallsInVain || answers_.requests().size() > kMostRequestsAhead)
+    return diverged();
+  const auto now = Clock::now();
+  if (now - limits_checked_ < kKeepalivePeriod) return {};
+  limits_checked_ = now;
+  const auto most = [](std::uint32_t seconds) {
+    return kReplaySlowdown * std::chrono::duration<double>(seconds) + kReplayGrace;
+  };
+  const auto used = cpu_time_of_process(body_.pid);
+  // On a crowded node the time of day says less.
+  const bool is_late =
+      (used && std::chrono::nanoseconds(used->runtime) > most(order_.cpu_seconds)) ||
+      now - began_ > kReplaySlowdown * most(std::max(order_.seconds, order_.cpu_seconds));
+  return is_late ? diverged() : Status{};
+}
+
+/// Nothing unless the call is a reading of one of the node's clocks.
+std::optional<std::uint64_t> Replay::site_of(const seccomp_notif& call) const {
+  const std::optional<int> number = body_.clock_hook.call_of(call.data);
+  const CallArguments arguments = notified_arguments(call.data);
+  if (!number || classify_call(*number, arguments, body_.home_pid) != CallClass::kLocal)
+    return std::nullopt;
+  return site_of_reading(*number, arguments);
+}
+
+/// Before the thread's next entry of another kind.
+bool Replay::is_reading_ahead(std::int32_t tid, std::uint64_t site) const {
+  for (const JournalEntry& entry : journal_.entries()) {
+    if (entry.tid != tid || entry.kind == Kind::kCpuAccount) continue;
+    if (entry.kind != Kind::kClock || entry.key == site) return entry.kind == Kind::kClock;
+  }
+  return false;
+}
+
+void Replay::log_divergence() const {
+  if (journal_.entries().empty()) return;
+  const JournalEntry& next = journal_.entries().front();
+  log_info("replay: stopped at entry {} (kind {}, thread {}); the last call was {}",
+           journal_.taken(), static_cast<int>(next.kind), next.tid, syscall_name(last_call_));
+}
+
+}  // namespace drover

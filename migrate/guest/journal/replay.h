@@ -1,0 +1,66 @@
+// Runs a new body from a stored image to the end of its journal (docs/protection.md, "Recovery").
+//
+// The supervisor handles calls and frames as ever. This gives them to it in the journal's order: a
+// thread's call waits until that thread's entry is the next.
+#pragma once
+
+#include "migrate/guest/journal/replayed_answers.h"
+#include "migrate/guest/mapped_away.h"
+#include "remote-syscall/guest/body_supervisor.h"
+
+namespace drover {
+
+class Replay {
+ public:
+  /// From now on it is the body's journal, and taps the channel. The references outlive it.
+  Replay(Body& body, MappedAway& files, SecureChannel& home, const ProtectOrder& order);
+  Replay(const Replay&) = delete;
+  Replay& operator=(const Replay&) = delete;
+  ~Replay();
+
+  /// The body runs on afterwards, up to its next calls. `children` is a signalfd(2) of SIGCHLD.
+  Status run(BodySupervisor& supervisor, const OwnedFd& children, const SignOfLife& alive);
+  /// Home has committed, and a recorder has taken over: passes on what the threads have asked for
+  /// beyond the journal.
+  Status hand_over();
+
+ private:
+  using Clock = std::chrono::steady_clock;
+  using Kind = JournalEntry::Kind;
+
+  // These say whether they have got further.
+  Result<bool> step();
+  Result<bool> step_in_thread(const JournalEntry& next);
+  Result<bool> step_to_reading(const JournalEntry& next);
+  Result<bool> dispatch(std::int32_t tid);
+
+  Status apply(const JournalEntry& entry);
+  Status feed_frame(std::uint64_t position);
+  Status wait(const OwnedFd& children);
+  Status take_call();
+  bool is_stalled() const;
+  Status end_stall();
+  Status check_limits();
+  std::optional<std::uint64_t> site_of(const seccomp_notif& call) const;
+  bool is_reading_ahead(std::int32_t tid, std::uint64_t site) const;
+  void log_divergence() const;
+
+  Body& body_;
+  MappedAway& files_;
+  SecureChannel& home_;
+  ProtectOrder order_;
+  BodySupervisor* supervisor_ = nullptr;
+  StoredJournal journal_{home_, order_.journal_bytes};
+  ReplayedAnswers answers_{body_, journal_};
+  std::map<std::int32_t, seccomp_notif> waiting_;  // calls, by thread
+  std::map<std::int32_t, CpuAccount> cpu_;         // as in the entries
+  int last_call_ = -1;
+
+  Clock::time_point began_ = Clock::now();
+  Clock::time_point limits_checked_ = began_;
+  std::optional<Clock::time_point> stalled_since_;
+  std::uint64_t taken_ = 0;  // entries, at the last step
+  int calls_in_vain_ = 0;    // since one was taken
+};
+
+}  // namespace drover

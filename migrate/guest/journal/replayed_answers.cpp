@@ -1,0 +1,95 @@
+#include "migrate/guest/journal/replayed_answers.h"
+
+#include <algorithm>
+
+namespace drover {
+
+Error diverged() { return refusal("it did not repeat what it had done"); }
+
+Result<ShortAnswer> ReplayedAnswers::answer(const HeldCall& call, const Execute& /*execute*/) {
+  if (!is_next(Kind::kAnswer, call.thread)) return ShortAnswer();
+  if (journal_.entries().front().key != digest_of_call(body_.memory, call, room_))
+    return diverged();
+  const JournalEntry entry = journal_.take();
+  for (WireReader outputs(entry.data); outputs.remaining() > 0;) {
+    DROVER_TRY(const CallOutput output, CallOutput::decode(outputs));
+    DROVER_CHECK(write(call, output));
+  }
+  return ShortAnswer(entry.value);
+}
+
+// How often a thread looks at the time while it waits for another is chance. A reading that the
+// journal lacks gets the value of the next one.
+std::int64_t ReplayedAnswers::read_clock(const BodyThread& thread, clockid_t clock,
+                                         std::uint64_t site, std::int64_t now_ns) {
+  const Bytes number{static_cast<std::byte>(clock)};
+  const auto& entries = journal_.entries();
+  const auto next = std::ranges::find_if(entries, [&](const JournalEntry& entry) {
+    return entry.kind == Kind::kClock && entry.data == number;
+  });
+  std::int64_t& last = clocks_ns_[clock];
+  last = std::max(last, next != entries.end() ? next->value : now_ns);
+  if (is_next(Kind::kClock, thread) && entries.front().key == site) journal_.take();
+  return last;
+}
+
+Status ReplayedAnswers::settle_cpu_time(const BodyThread& thread, Bytes& data) {
+  if (!is_next(Kind::kCpuTimeReply, thread) ||
+      journal_.entries().front().data.size() != data.size())
+    return diverged();
+  data = journal_.take().data;
+  return {};
+}
+
+bool ReplayedAnswers::maps_again(const BodyThread& thread, bool /*may*/) {
+  if (!is_next(Kind::kMappedAgain, thread)) return false;
+  journal_.take();
+  return true;
+}
+
+bool ReplayedAnswers::sleeps_at_home(const HeldCall& call) {
+  const auto& entries = journal_.entries();
+  const auto next = std::ranges::find(entries, call.thread.home_tid, &JournalEntry::tid);
+  return next != entries.end() && next->kind == Kind::kRequest &&
+         next->key == digest_of_call(body_.memory, call, room_);
+}
+
+FrameTap::Sending ReplayedAnswers::on_send(std::uint16_t frame_type, ByteView head, ByteView body) {
+  switch (static_cast<FrameType>(frame_type)) {
+    case FrameType::kHeartbeat:
+    case FrameType::kAskStored:
+    case FrameType::kReady:
+      return Sending::kAsUsual;
+    case FrameType::kAskContent:
+      content_asks_.emplace_back(head.begin(), head.end());
+      return Sending::kDropped;
+    default:
+      if (is_request(frame_type)) {
+        requests_.push_back({entry_of_request(frame_type, head, body),
+                             frame_type,
+                             {head.begin(), head.end()},
+                             {body.begin(), body.end()}});
+      }
+      return Sending::kDropped;
+  }
+}
+
+bool ReplayedAnswers::is_next(Kind kind, const BodyThread& thread) const {
+  const auto& entries = journal_.entries();
+  return !entries.empty() && entries.front().kind == kind && entries.front().tid == thread.home_tid;
+}
+
+Status ReplayedAnswers::write(const HeldCall& call, const CallOutput& output) {
+  Bytes stored;
+  if (output.origin.kind != OutputOrigin::kNode) {
+    DROVER_TRY(stored, journal_.read(output.origin, output.size));
+  }
+  const ForeignAddress base(
+      output.argument == CallOutput::kAbsolute ? 0 : call.arguments.at(output.argument));
+  const bool is_written =
+      output.size == 0 ||
+      body_.memory.write_as_process(base + output.offset, stored.empty() ? output.bytes : stored);
+  return is_written ? Status{} : diverged();
+}
+
+}  // namespace drover

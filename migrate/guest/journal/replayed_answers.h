@@ -1,0 +1,58 @@
+// The journal and the channel of a body that is being replayed, as its supervisor sees them: what
+// was decided on the lost node is decided the same, and nothing that a thread asks for reaches
+// home.
+#pragma once
+
+#include <map>
+
+#include "migrate/guest/journal/stored_journal.h"
+#include "migrate/journal/digests.h"
+
+namespace drover {
+
+/// Why a replay fails whose program does something else than it has done.
+Error diverged();
+
+class ReplayedAnswers final : public BodyJournal, public FrameTap {
+ public:
+  /// A frame that was not sent.
+  struct Request {
+    JournalEntry entry;
+    std::uint16_t type = 0;
+    Bytes head;
+    Bytes body;
+  };
+
+  /// Both outlive this.
+  ReplayedAnswers(const Body& body, StoredJournal& journal) : body_(body), journal_(journal) {}
+
+  /// Those that have not been compared with the journal yet, in order.
+  std::list<Request>& requests() { return requests_; }
+  /// The payloads of kAskContent that have not been answered.
+  std::deque<Bytes>& content_asks() { return content_asks_; }
+
+  bool is_replay() const override { return true; }
+  Result<ShortAnswer> answer(const HeldCall& call, const Execute& execute) override;
+  std::int64_t read_clock(const BodyThread& thread, clockid_t clock, std::uint64_t site,
+                          std::int64_t now_ns) override;
+  Status settle_cpu_time(const BodyThread& thread, Bytes& data) override;
+  bool maps_again(const BodyThread& thread, bool may) override;
+  bool sleeps_at_home(const HeldCall& call) override;
+
+  Sending on_send(std::uint16_t frame_type, ByteView head, ByteView body) override;
+
+ private:
+  using Kind = JournalEntry::Kind;
+
+  bool is_next(Kind kind, const BodyThread& thread) const;
+  Status write(const HeldCall& call, const CallOutput& output);
+
+  const Body& body_;
+  StoredJournal& journal_;
+  std::list<Request> requests_;
+  std::deque<Bytes> content_asks_;
+  std::map<clockid_t, std::int64_t> clocks_ns_;  // as they were read last
+  CallRequest room_;
+};
+
+}  // namespace drover

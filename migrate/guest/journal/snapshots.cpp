@@ -1,0 +1,132 @@
+#include "migrate/guest/journal/snapshots.h"
+
+#include <algorithm>
+
+#include "common/fault.h"
+#include "common/kernel_file.h"
+#include "common/log.h"
+#include "migrate/guest/journal/hooked_clocks.h"
+
+namespace drover {
+namespace {
+
+/// To track writes splits huge pages for good, which may cost a program more than a longer pause.
+std::uint64_t pre_copy_threshold_of(pid_t pid) {
+  constexpr std::uint64_t kWorthPreCopy = 4 << 20, kMostSplitKib = 64 << 10;
+  constexpr std::string_view kField = "AnonHugePages:";
+  const auto sums = read_proc_file("/proc/" + std::to_string(pid) + "/smaps_rollup");
+  const std::size_t at = sums ? sums->find(kField) : std::string::npos;
+  const bool has_many = at != std::string::npos &&
+                        std::strtoull(&(*sums)[at + kField.size()], nullptr, 10) > kMostSplitKib;
+  return has_many ? 0 : kWorthPreCopy;
+}
+
+}  // namespace
+
+Status Snapshots::begin(const SnapshotOrder& order) {
+  if (std::exchange(order_, order))
+    return malformed("request for a snapshot while one is under way");
+  prepared_at_.reset();
+  const bool adds = order.may_add != 0 && image_ && image_->go_on();
+  if (!adds) image_.emplace(parts_, PrepareOrder{pre_copy_threshold_of(parts_.body->pid)});
+  DROVER_CHECK(parts_.home->send(type(FrameType::kSnapshotBegin),
+                                 encode_record(SnapshotBegin{adds ? 1U : 0U})));
+  return fault_point("guest.snapshot.begun") ? Status{} : give_up();
+}
+
+Result<std::optional<std::chrono::nanoseconds>> Snapshots::tend() {
+  using Wait = std::optional<std::chrono::nanoseconds>;
+  if (!order_) return Wait();
+  const Result<Pace> pace = step();
+  if (!pace) {
+    log_debug("no snapshot: {}", pace.error().message());
+    DROVER_CHECK(give_up());
+  }
+  return pace && *pace == Pace::kWaiting ? Wait(Pacer::kPause) : Wait(0);
+}
+
+Status Snapshots::give_up() {
+  end_tracking();
+  if (!std::exchange(order_, std::nullopt)) return {};
+  return parts_.home->send(type(FrameType::kSnapshotEnd), {});
+}
+
+Result<Pace> Snapshots::step() {
+  constexpr std::chrono::milliseconds kSettlePatience{200};
+  BodySupervisor& supervisor = *parts_.supervisor;
+  if (supervisor.ended() || supervisor.exiting() || supervisor.stopped())
+    return try_again("it is not running");
+  if (!prepared_at_) {
+    DROVER_TRY(const Pace pace, image_->step());
+    if (pace != Pace::kDone) return pace;
+    prepared_at_ = Clock::now();
+  }
+  const bool more_follow = order_->more_follow != 0;
+  if (is_settled()) DROVER_CHECK(supervisor.while_stopped([this] { return take_stopped(); }));
+  if (order_ && Clock::now() - *prepared_at_ > kSettlePatience)
+    return try_again("its threads are busy");
+  if (order_) return Pace::kWaiting;
+  if (!more_follow) end_tracking();
+  return Pace::kDone;
+}
+
+bool Snapshots::is_settled() const {
+  return std::ranges::all_of(parts_.supervisor->threads(), &ThreadSupervisor::is_settled);
+}
+
+/// Ends the order, unless a thread has begun something while it was being stopped.
+Status Snapshots::take_stopped() {
+  const auto began = Clock::now();
+  for (ThreadSupervisor& thread : parts_.supervisor->threads()) DROVER_CHECK(thread.stop_in_call());
+  if (!is_settled()) return {};
+  // The new journal is to refer to nothing that was read ahead before it.
+  DROVER_CHECK(parts_.supervisor->shortcuts().on_news());
+  DROVER_CHECK(recorder_.send_all());
+  DROVER_CHECK(image_->complete([this](ProcessState& state) { show_for_snapshot(state); }));
+  DROVER_CHECK(fault_point("guest.snapshot.pages-sent"));
+  const ClockHook& hook = parts_.body->clock_hook;
+  if (!hook.is_set() && hook.has_rested()) hook_clocks(*parts_.body, parts_.hosted->vdso);
+
+  const Bytes contents = ContentOffer{0, parts_.hosted->contents.all}.encode();
+  const Bytes entries = first_entries();
+  const auto pause_us =
+      std::min<std::int64_t>((Clock::now() - began) / std::chrono::microseconds(1), UINT32_MAX);
+  const SnapshotEnd end{recorder_.begin_anew(), static_cast<std::uint32_t>(pause_us), contents,
+                        entries};
+  DROVER_CHECK(parts_.home->send(type(FrameType::kSnapshotEnd), end.encode()));
+  order_.reset();
+  return {};
+}
+
+// A new body waits until its clock has got as far as the image's.
+void Snapshots::show_for_snapshot(ProcessState& state) const {
+  bool is_later = false;
+  auto taken = state.threads.begin();
+  for (const ThreadSupervisor& thread : parts_.supervisor->threads())
+    is_later = thread.show_for_snapshot(taken++->registers) || is_later;
+  if (is_later) state.monotonic_ns += std::chrono::nanoseconds(LocalSleep::kTooLong).count();
+}
+
+Bytes Snapshots::first_entries() const {
+  using Kind = JournalEntry::Kind;
+  WireWriter entries;
+  const auto& threads = parts_.supervisor->threads();
+  for (const ThreadSupervisor& thread : threads)
+    JournalEntry{Kind::kCounters, thread.thread().home_tid, 0, 0, encode_record(thread.counters())}
+        .encode(entries);
+  if (!parts_.body->clock_hook.is_set()) JournalEntry{Kind::kClocksUnhooked}.encode(entries);
+  for (const ThreadSupervisor& thread : threads) {
+    if (thread.state().in_call())
+      JournalEntry{Kind::kRequest, thread.thread().home_tid, digest_of_request(thread.request())}
+          .encode(entries);
+  }
+  return entries.take();
+}
+
+// It fails only if the body is ending.
+void Snapshots::end_tracking() {
+  if (image_) static_cast<void>(image_->end_tracking());
+  image_.reset();
+}
+
+}  // namespace drover

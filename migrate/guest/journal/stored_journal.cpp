@@ -1,0 +1,83 @@
+#include "migrate/guest/journal/stored_journal.h"
+
+#include <algorithm>
+
+#include "migrate/lease.h"
+
+namespace drover {
+
+Status StoredJournal::fill() {
+  constexpr std::size_t kEntriesAhead = 4096, kMostDataBytes = 8 * JournalEntry::kMostBytes;
+  while (fetched_ < size_ && entries_.size() < kEntriesAhead && data_bytes_ < kMostDataBytes) {
+    DROVER_TRY(const Bytes more, fetch({StoredAsked::kJournal, StoredAsked::kMostBytes, fetched_}));
+    fetched_ += more.size();
+    incomplete_.insert(incomplete_.end(), more.begin(), more.end());
+    ByteView rest = incomplete_;
+    for (;;) {
+      DROVER_TRY(auto entry, JournalEntry::take(rest));
+      if (!entry) break;
+      data_bytes_ += entries_.emplace_back(*std::move(entry)).data.size();
+    }
+    incomplete_.erase(incomplete_.begin(), incomplete_.end() - std::ssize(rest));
+  }
+  if (fetched_ >= size_ && !incomplete_.empty())
+    return malformed("journal: it ends within an entry");
+  return {};
+}
+
+JournalEntry StoredJournal::take() {
+  JournalEntry entry = std::move(entries_.front());
+  entries_.pop_front();
+  data_bytes_ -= entry.data.size();
+  ++taken_;
+  return entry;
+}
+
+Result<Frame> StoredJournal::frame_at(std::uint64_t position) {
+  DROVER_TRY(Frame frame, read_stored_frame(position, [this](std::uint64_t at, std::size_t size) {
+               return read({OutputOrigin::kSentFrames, at}, size);
+             }));
+  if (!is_kept_by_home(frame.type)) return malformed("journal: it refers to no frame");
+  return frame;
+}
+
+Result<Bytes> StoredJournal::read(OutputOrigin origin, std::size_t size) {
+  Bytes all;
+  while (all.size() < size) {
+    DROVER_TRY(ByteView part, bytes_at(origin));
+    part = part.first(std::min(part.size(), size - all.size()));
+    all.insert(all.end(), part.begin(), part.end());
+    origin.offset += part.size();
+  }
+  return all;
+}
+
+/// One at least. They are valid until the next call.
+Result<ByteView> StoredJournal::bytes_at(const OutputOrigin& origin) {
+  constexpr std::size_t kMostWindows = 32;
+  const auto found = std::ranges::find_if(windows_, [&](const Window& w) {
+    return w.origin.kind == origin.kind && w.origin.content == origin.content &&
+           origin.offset - w.origin.offset < w.bytes.size();
+  });
+  if (found != windows_.end()) {
+    windows_.splice(windows_.begin(), windows_, found);
+  } else {
+    const auto what =
+        origin.kind == OutputOrigin::kContent ? StoredAsked::kContent : StoredAsked::kSentFrames;
+    DROVER_TRY(Bytes bytes, fetch({what, StoredAsked::kMostBytes, origin.offset, origin.content}));
+    if (windows_.size() == kMostWindows) windows_.pop_back();
+    windows_.push_front({origin, std::move(bytes)});
+  }
+  return ByteView(windows_.front().bytes).subspan(origin.offset - windows_.front().origin.offset);
+}
+
+Result<Bytes> StoredJournal::fetch(const StoredAsked& asked) {
+  DROVER_CHECK(home_.send(type(FrameType::kAskStored), encode_record(asked)));
+  DROVER_TRY(Frame answer, home_.receive_within(kHandshakePatience));
+  if (answer.type != type(FrameType::kStored) || answer.payload.size() > asked.size)
+    return malformed("unexpected message from the home node");
+  if (answer.payload.empty()) return refusal("data that it had read is no longer available");
+  return std::move(answer.payload);
+}
+
+}  // namespace drover

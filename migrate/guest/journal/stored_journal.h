@@ -1,0 +1,50 @@
+// A replay's view of what home has stored: the journal, and the frames and contents that it refers
+// to. They are fetched as they are needed, so their size costs no memory here.
+#pragma once
+
+#include <deque>
+#include <list>
+
+#include "common/net/secure_channel.h"
+#include "migrate/journal/messages.h"
+
+namespace drover {
+
+class StoredJournal {
+ public:
+  /// `home` outlives this, and says nothing unasked meanwhile.
+  StoredJournal(SecureChannel& home, std::uint64_t journal_bytes)
+      : home_(home), size_(journal_bytes) {}
+
+  /// Has `entries` reach far enough for a look ahead, or to the end.
+  Status fill();
+  /// The next ones.
+  const std::deque<JournalEntry>& entries() const { return entries_; }
+  JournalEntry take();
+  /// How many have been taken.
+  std::uint64_t taken() const { return taken_; }
+
+  Result<Frame> frame_at(std::uint64_t position);
+  /// `origin` is at home.
+  Result<Bytes> read(OutputOrigin origin, std::size_t size);
+
+ private:
+  struct Window {
+    OutputOrigin origin;
+    Bytes bytes;
+  };
+
+  Result<ByteView> bytes_at(const OutputOrigin& origin);
+  Result<Bytes> fetch(const StoredAsked& asked);
+
+  SecureChannel& home_;
+  std::uint64_t size_;
+  std::uint64_t fetched_ = 0;
+  Bytes incomplete_;  // an entry's beginning
+  std::deque<JournalEntry> entries_;
+  std::size_t data_bytes_ = 0;  // of those
+  std::uint64_t taken_ = 0;
+  std::list<Window> windows_;  // the one that was used last comes first
+};
+
+}  // namespace drover

@@ -1,0 +1,47 @@
+#include "migrate/journal/digests.h"
+
+#define XXH_INLINE_ALL
+#include <xxhash.h>
+
+#include <cstddef>
+
+#include "common/records.h"
+#include "remote-syscall/guest/memory/process_reader.h"
+
+namespace drover {
+namespace {
+
+std::uint64_t digest_of_frame(std::uint16_t frame_type, ByteView head, ByteView body) {
+  const std::uint64_t of_body = XXH3_64bits(body.data(), body.size());
+  return XXH3_64bits_withSeed(head.data(), head.size(), of_body + frame_type);
+}
+
+}  // namespace
+
+JournalEntry entry_of_request(std::uint16_t frame_type, ByteView head, ByteView body) {
+  const std::size_t tid_at =
+      frame_type == type(FrameType::kAction) ? offsetof(ActionMessage, tid) : 0;
+  const std::int32_t tid = record_at<std::int32_t>(head, tid_at).value_or(0);
+  // The counts in it follow from the order of the entries, and its mode depends on timing.
+  if (frame_type == type(FrameType::kCall)) head = head.subspan(kCallHeadBytes);
+  return {JournalEntry::Kind::kRequest, tid, digest_of_frame(frame_type, head, body)};
+}
+
+std::uint64_t digest_of_request(const CallRequest& request) {
+  WireWriter head;
+  request.encode_head(head);
+  return digest_of_frame(type(FrameType::kCall), head.data(), request.data);
+}
+
+std::uint64_t digest_of_call(const ForeignMemory& memory, const HeldCall& call, CallRequest& room) {
+  ProcessReader reader(memory);
+  if (!marshal_call(call.number, call.arguments, reader, room)) {
+    // getrandom(2), or a read(2) of more than a call can carry.
+    room.clear();
+    room.number = call.number;
+    room.arguments = {call.arguments[0], call.arguments[1], call.arguments[2]};
+  }
+  return digest_of_request(room);
+}
+
+}  // namespace drover

@@ -1,0 +1,127 @@
+// The journal of a protected process, and what is said about it (docs/protection.md). Since
+// version 5.
+#pragma once
+
+#include <optional>
+#include <vector>
+
+#include "remote-syscall/guest/journal/body_journal.h"
+
+namespace drover {
+
+/// Whether home keeps its frames of this type for a replay. Both ends count their bytes, with the
+/// headers: that is a *position*.
+bool is_kept_by_home(std::uint16_t frame_type);
+/// Whether a supervisor's frame of this type is what a thread asks for: a replay has to ask the
+/// same.
+bool is_request(std::uint16_t frame_type);
+/// Whether it can change P, and so has to arrive together with the journal up to it.
+bool begins_bundle(std::uint16_t frame_type);
+
+/// The frame that is stored at an offset, with its header.
+using ReadStored = std::function<Result<Bytes>(std::uint64_t offset, std::size_t size)>;
+Result<Frame> read_stored_frame(std::uint64_t offset, const ReadStored& read);
+
+/// kProtect.
+struct ProtectOrder {
+  std::uint64_t replays = 0;   ///< if not, the rest is 0
+  std::uint64_t map_base = 0;  ///< as in JournalHead; 0 if it is not known
+  std::uint64_t position = 0;  ///< likewise
+  std::uint64_t journal_bytes = 0;
+  /// What the lost body has taken since the image: a replay that takes far longer has gone astray.
+  std::uint32_t cpu_seconds = 0;
+  std::uint32_t seconds = 0;
+};
+
+/// kJournal; entries follow.
+struct JournalHead {
+  std::uint64_t position = 0;  ///< up to which the supervisor has taken home's frames
+  std::uint64_t map_base = 0;  ///< below which the body's kernel places new mappings
+  Doubt doubt = Doubt::kNone;  ///< the first since the last snapshot
+  std::uint32_t zero = 0;
+
+  static Result<JournalHead> decode(WireReader& reader);
+};
+
+struct JournalEntry {
+  /// Of `data`. The largest is the output of a read(2) that is answered on the node.
+  static constexpr std::size_t kMostBytes = 2 << 20;
+
+  enum class Kind : std::uint8_t {
+    kRequest,         ///< was sent home; key: its digest
+    kFrame,           ///< of home's was handled; key: its position
+    kAnswer,          ///< on the node; key: the call's digest; value: its result; data: Outputs
+    kClock,           ///< key: site_of_reading(); value: nanoseconds; data: the clock's number
+    kClocksUnhooked,  ///< readings are not recorded from here on
+    kCpuTimeReply,    ///< data: BodyJournal::settle_cpu_time()
+    kCpuAccount,      ///< data: no less than the program has been told of; tid 0: of the process
+    kMappedAgain,     ///< BodyJournal::maps_again()
+    kUnmapped,        ///< data: the payload of a kUnmapped
+    kRun,             ///< BodyJournal::note_run()
+    kCounters,        ///< after a snapshot; data: ThreadCounters
+    kOwnSignal,       ///< a thread has signaled another on the node, which cannot be replayed
+    kLast = kOwnSignal,
+  };
+
+  Kind kind = Kind::kRun;
+  std::int32_t tid = 0;
+  std::uint64_t key = 0;
+  std::int64_t value = 0;
+  Bytes data = {};
+
+  void encode(WireWriter& writer) const;
+  /// Takes the first from `bytes`; nothing if they end before it does.
+  static Result<std::optional<JournalEntry>> take(ByteView& bytes);
+};
+
+/// Bytes that a call has written into the program's memory.
+struct CallOutput {
+  /// Instead of an argument's index.
+  static constexpr std::uint8_t kAbsolute = 6;
+
+  std::uint8_t argument = kAbsolute;  ///< that `offset` is added to
+  std::uint64_t offset = 0;
+  std::uint32_t size = 0;  ///< JournalEntry::kMostBytes at most
+  OutputOrigin origin;
+  ByteView bytes;  ///< if home does not have them
+
+  void encode(WireWriter& writer) const;
+  static Result<CallOutput> decode(WireReader& reader);
+};
+
+/// kTakeSnapshot.
+struct SnapshotOrder {
+  std::uint32_t may_add = 0;      ///< home has the last one, and would add to it
+  std::uint32_t more_follow = 0;  ///< soon: the body's writes are to stay tracked
+};
+
+/// kSnapshotBegin.
+struct SnapshotBegin {
+  std::uint32_t adds = 0;  ///< its rounds go on from those of the last one
+};
+
+/// kSnapshotEnd. The views are of the frame.
+struct SnapshotEnd {
+  JournalHead head;
+  std::uint32_t pause_us = 0;
+  ByteView contents;  ///< a ContentOffer of all that the image refers to
+  ByteView entries;   ///< with which the new journal begins
+
+  Bytes encode() const;
+  static Result<SnapshotEnd> decode(ByteView data);
+};
+
+/// kAskStored.
+struct StoredAsked {
+  static constexpr std::uint32_t kMostBytes = 256 << 10;
+  enum What : std::uint32_t { kJournal, kSentFrames, kContent };
+
+  What what = kJournal;
+  std::uint32_t size = 0;
+  std::uint64_t offset = 0;
+  Sha256Digest content{};
+
+  static Result<StoredAsked> decode(ByteView data);
+};
+
+}  // namespace drover
