@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <sstream>
 
 #include "common/clock.h"
 #include "migrate/checkpoint/closed_files.h"
@@ -12,17 +13,20 @@
 namespace drover::checkpoint {
 namespace {
 
-/// Not with one that objects to this very file.
-bool ends_with_line_of_mosrun(const FileHistory& file) {
-  constexpr off_t kLongestLine = 16 << 10;
-  const off_t size = std::min(file.now.st_size, kLongestLine);
-  std::string end(size, '\0');
+/// Whether the file has messages of Drover's from `offset` on, and nothing else. One that objects
+/// to this very file does not count, or a refusal would clear the way for the next attempt.
+bool has_only_messages_from(const FileHistory& file, std::uint64_t offset) {
+  constexpr off_t kMostMessageBytes = 1 << 20;
+  const auto from = static_cast<off_t>(std::min<std::uint64_t>(offset, file.now.st_size));
+  const off_t size = file.now.st_size - from;
+  if (size == 0 || size > kMostMessageBytes) return false;
+  std::string rest(size, '\0');
   const auto opened = NamedFile::open(file.path, O_RDONLY);
-  if (!opened || ::pread(opened->fd.get(), end.data(), size, file.now.st_size - size) != size)
-    return false;
-  const std::size_t at = end.rfind("mosrun: ");
-  return at != std::string::npos && end.find('\n', at) == end.size() - 1 &&
-         end.find(file.path, at) == std::string::npos;
+  if (!opened || ::pread(opened->fd.get(), rest.data(), size, from) != size) return false;
+  std::istringstream lines(rest);
+  for (std::string line; std::getline(lines, line);)
+    if (!line.starts_with("mosrun: ") && !line.starts_with("drover: ")) return false;
+  return rest.find(file.path + " ") == std::string::npos;
 }
 
 }  // namespace
@@ -79,26 +83,38 @@ bool Authorship::is_log_broken() const {
          (!changes_.is_complete && !has_rebooted_ && changes_.host == own_host_name());
 }
 
-// Who starts a job shares its standard error, and reports its end there. If that is its standard
-// output too, a later line may be a result, unless it is mosrun's. Who restarts a job may repeat a
-// redirection that empties the file. A copy of a file has a new ctime, and a program can set any
-// mtime.
+// Who restarts a job may repeat a redirection that empties the file. Only mosrun writes to a
+// standard error that it keeps among the checkpoints. A copy of a file has a new ctime, and a
+// program can set any mtime.
 bool Authorship::is_changed_by_others(const FileHistory& file) const {
   if (file.then != nullptr && file.then->shared()) return true;
+  const bool is_kept_by_mosrun = is_checkpoint_entry(parent_path(file.path));
   std::set<int> streams;
   bool is_for_job_alone = false;
   for (const StreamUse& use : manifest_.streams()) {
     if (use.stream() == STDIN_FILENO || use.path() != file.path) continue;
     streams.insert(use.stream());
-    is_for_job_alone = (use.flags() & O_APPEND) == 0 || is_checkpoint_entry(parent_path(file.path));
+    is_for_job_alone = (use.flags() & O_APPEND) == 0 || is_kept_by_mosrun;
   }
-  if (is_for_job_alone && (!streams.contains(STDOUT_FILENO) || file.now.st_size == 0)) return false;
+  if (is_for_job_alone) {
+    if (file.now.st_size == 0 || (is_kept_by_mosrun && !streams.contains(STDOUT_FILENO)))
+      return false;
+    if (streams.contains(STDERR_FILENO) && has_gained_only_messages(file)) return false;
+  }
   if (file.logged.by_others) return true;
-  if (is_for_job_alone && streams.contains(STDERR_FILENO) && ends_with_line_of_mosrun(file))
-    return false;
   if (!file.exists || S_ISDIR(file.now.st_mode)) return false;
   return std::min(in_ns(file.now.st_mtim), in_ns(file.now.st_ctim)) > ended_ns_ ||
          ((file.then != nullptr || file.logged.by_job) && may_have_arrived(file));
+}
+
+// Since it was emptied, since the checkpoint, or since the job's end. A log that a crash has cut
+// short does not say where the job's output ends.
+bool Authorship::has_gained_only_messages(const FileHistory& file) const {
+  if (has_only_messages_from(file, 0)) return true;
+  if (file.then != nullptr && has_only_messages_from(file, file.then->size())) return true;
+  return changes_.is_complete && !file.logged.by_others &&
+         changes_.stderr_inode == file.now.st_ino &&
+         has_only_messages_from(file, changes_.stderr_size);
 }
 
 // After the job's end, with an old mtime, as by mv(1) or cp -p. The ctime says nothing if the

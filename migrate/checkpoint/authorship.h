@@ -49,6 +49,7 @@ class Authorship {
 
  private:
   bool is_changed_by_others(const FileHistory& file) const;
+  bool has_gained_only_messages(const FileHistory& file) const;
   bool may_have_arrived(const FileHistory& file) const;
   Author guess(const FileHistory& file) const;
   bool is_watched(const std::string& directory) const;

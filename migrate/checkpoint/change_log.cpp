@@ -31,6 +31,10 @@ bool add_change_log(std::string_view text, bool is_unbroken, Changes& changes) {
     if (is_first) continue;
     changes.has_lost = changes.has_lost || record.lost() || !is_unbroken;
     if (!record.host().empty()) changes.host = record.host();
+    if (record.stderr_inode() != 0) {
+      changes.stderr_inode = record.stderr_inode();
+      changes.stderr_size = record.stderr_size();
+    }
     changes.until_ns = record.until_ns();
     changes.is_complete = record.ended();
     is_continued = record.continued();

@@ -38,6 +38,8 @@ struct Changes {
   bool is_complete = false;   ///< and the job had ended by then
   bool has_lost = false;
   std::string host;
+  std::uint64_t stderr_inode = 0;  ///< as in the ChangeRecord; 0 if the log does not say
+  std::uint64_t stderr_size = 0;
 
   void add(const Change& change);
 };

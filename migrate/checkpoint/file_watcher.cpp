@@ -1,14 +1,17 @@
 #include "migrate/checkpoint/file_watcher.h"
 
+#include <fcntl.h>
 #include <linux/capability.h>
 #include <poll.h>
 #include <sys/inotify.h>
 #include <sys/resource.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include <algorithm>
 #include <list>
 #include <memory>
+#include <optional>
 #include <unordered_map>
 
 #include "common/clock.h"
@@ -33,6 +36,7 @@ struct WatchedJob {
   WatchRequest request;
   std::unique_ptr<ChangeWriter> log{};
   std::map<int, std::uint64_t> unused_pipes{};  // their inodes, by inotify's numbers
+  OwnedFd stderr_file{};
   std::size_t processes = 0;
   std::int64_t ended_ns = 0;
 };
@@ -48,6 +52,31 @@ Status send_watch_answer(LocalSocket& client, const Status& outcome) {
 bool has_exited_wholly(pid_t pid) {
   const auto pidfd = Pidfd::open(pid);
   return !pidfd || pidfd->has_ended();
+}
+
+/// Nothing unless it is a regular file. Asks no file server, which could hold up all logs.
+std::optional<struct statx> cached_file_status(const OwnedFd& file) {
+  struct statx status {};
+  if (::statx(file.get(), "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC,
+              STATX_TYPE | STATX_INO | STATX_SIZE, &status) < 0 ||
+      !S_ISREG(status.stx_mode))
+    return std::nullopt;
+  return status;
+}
+
+OwnedFd open_stderr_if_file(pid_t pid) {
+  const std::string link = "/proc/" + std::to_string(pid) + "/fd/2";
+  OwnedFd file(::open(link.c_str(), O_PATH | O_CLOEXEC));
+  return cached_file_status(file) ? std::move(file) : OwnedFd();
+}
+
+/// The time is taken last, so that a write with a later one is not within the size.
+void note_end(WatchedJob& job) {
+  if (const auto status = cached_file_status(job.stderr_file)) {
+    job.log->next().set_stderr_inode(status->stx_ino);
+    job.log->next().set_stderr_size(status->stx_size);
+  }
+  job.ended_ns = now_ns(CLOCK_REALTIME);
 }
 
 class FileWatcher {
@@ -147,6 +176,7 @@ Status FileWatcher::begin_log(const WatchRequest& request, std::vector<OwnedFd> 
   if (job == jobs_.end()) {
     job = jobs_.insert(job, {request});
     add_tree(request.pid(), &*job);
+    job->stderr_file = open_stderr_if_file(request.pid());
     for (const OwnedFd& pipe : std::span(fds).subspan(1)) watch_pipe(*job, pipe);
     files_.watch_around(request.working_directory());
   }
@@ -191,8 +221,8 @@ void FileWatcher::catch_up() {
 /// False after its last record. That comes a little after the job's end, when the times of files
 /// can tell what is later.
 bool FileWatcher::write_log(WatchedJob& job) {
-  if (job.processes == 0 && job.ended_ns == 0) job.ended_ns = until_ns_;
   const bool is_last = job.ended_ns != 0 && std::abs(until_ns_ - job.ended_ns) > kFileTimeLagNs;
+  if (job.processes == 0 && job.ended_ns == 0) note_end(job);
   job.log->next().set_ended(is_last);
   job.log->write(is_last ? job.ended_ns : until_ns_);
   if (!is_last) return true;

@@ -21,6 +21,7 @@ def pause(n):
 HINT = " (--force restarts it regardless)"
 BOTH = " was changed by another process as well as by the job"
 AWAIT_END_OF_LOG = "flock ckpt/checkpoint.changes/1 true"
+LATE_MESSAGE = "! mosrun -R mistyped 2>> log"
 # Names, kinds, modes, targets and contents.
 STATE = ("find . -name ckpt -prune -o -name '[ag][to][0-9]' -o -printf '%p %y %m %l\\n' -type f -exec cksum {} + "
          "| sort")
@@ -125,10 +126,34 @@ def test_a_later_result_in_the_jobs_output_is_not_cut_off(desk: Desk, output: st
     assert refusal(desk) == f"{desk.path}/log{BOTH}{HINT}"
 
 
-def test_a_late_message_of_mosrun_in_the_jobs_output_is_no_obstacle(desk: Desk) -> None:
-    crash(desk, "pause 1; echo a; pause 2; echo b", "exec mosrun -C ckpt sh job > log 2>&1")
-    desk.run(f"{AWAIT_END_OF_LOG}; ! mosrun -R mistyped 2>> log")
+@pytest.mark.parametrize("output", ["2> log", "> log 2>&1"])
+@pytest.mark.parametrize("when", ["meanwhile", "afterwards"])
+def test_a_message_of_mosrun_does_not_hide_a_result_before_it(desk: Desk, output: str, when: str) -> None:
+    crash(desk, "pause 1; echo a >&2; pause 2", f"exec mosrun -C ckpt sh job {output}",
+          meanwhile="echo b >> log" if when == "meanwhile" else ":")
+    desk.run(AWAIT_END_OF_LOG)
+    if when == "afterwards":
+        desk.run("echo b >> log")
+    assert refusal(desk) == f"{desk.path}/log{BOTH}{HINT}"
+    desk.run(LATE_MESSAGE)
+    assert refusal(desk) == f"{desk.path}/log{BOTH}{HINT}"
+
+
+@pytest.mark.parametrize("output", ["2> log", "> log 2>&1"])
+@pytest.mark.parametrize("first", [LATE_MESSAGE, ": > log"], ids=["twice", "emptied"])
+def test_a_late_message_of_mosrun_in_the_jobs_output_is_no_obstacle(desk: Desk, output: str, first: str) -> None:
+    crash(desk, "echo a >&2; pause 1; printf b >&2; pause 2; echo c >&2", f"exec mosrun -C ckpt sh job {output}")
+    desk.run(f"{AWAIT_END_OF_LOG}; {first}; {LATE_MESSAGE}")
     desk.run("mosrun -R ckpt")
+    assert desk.read("log") == "a\nbc\n"
+
+
+def test_a_late_message_of_mosrun_is_no_obstacle_to_a_second_restart(desk: Desk) -> None:
+    crash(desk, "pause 1; echo a >&2; pause 2; echo b >&2; pause 3", "exec mosrun -C ckpt sh job 2> log")
+    job = desk.start("exec mosrun -R ckpt")
+    desk.await_text("at3", "here")
+    desk.kill(job)
+    desk.run(f"{AWAIT_END_OF_LOG}; {LATE_MESSAGE}; touch go3; mosrun -R ckpt")
     assert desk.read("log") == "a\nb\n"
 
 
@@ -405,6 +430,19 @@ def test_a_later_row_of_others_does_not_hide_the_jobs_last_before_a_reboot(lab: 
     desk.reboot()
     desk.run("touch go1 go2; echo B >> rows")
     assert refusal(desk) == f"{desk.path}/rows{BOTH}{HINT}"
+
+
+@pytest.mark.parametrize("addition", [":", "echo b >> log"])
+def test_after_a_reboot_only_messages_are_cut_off_its_standard_error(lab: Any, addition: str) -> None:
+    desk = Desk(lab(1))
+    start(desk, "echo a >&2; pause 1; echo c >&2", "exec mosrun -C ckpt sh job 2> log")
+    desk.checkpoint()
+    desk.reboot()
+    desk.run(f"touch go1; {addition}; {LATE_MESSAGE}")
+    if addition == ":":
+        assert desk.out("mosrun -R ckpt && cat log").split() == ["a", "c"]
+    else:
+        assert refusal(desk) == f"{desk.path}/log{BOTH}{HINT}"
 
 
 def test_a_write_through_a_mapping_is_undone_after_a_reboot(lab: Any) -> None:
