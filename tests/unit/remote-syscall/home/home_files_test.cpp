@@ -133,12 +133,17 @@ TEST_F(HomeFilesTest, LeavesToPWhatIsNotSuchAFile) {
 // What only a part of is in memory is P's as a whole: half of it would have moved the offset.
 TEST_F(HomeFilesTest, LeavesToPWhatIsNotInMemory) {
   constexpr std::size_t kSize = 100'000;
+  constexpr int kMostEvictions = 100;
   ASSERT_EQ(ftruncate(fd_, 0), 0);
   ASSERT_EQ(pwrite(fd_, buffer_, kSize, 0), static_cast<ssize_t>(kSize));
   ASSERT_EQ(fsync(fd_), 0);
-  ASSERT_EQ(posix_fadvise(fd_, 64 << 10, 0, POSIX_FADV_DONTNEED), 0);
-  // Once only: the kernel may fetch what it was asked for and did not have.
-  const auto read = read_some(kSize);
+  // The kernel may keep a busy page, and the readahead that RWF_NOWAIT starts may finish in time.
+  std::optional<std::int64_t> read = kSize;
+  for (int evictions = 0; read == kSize && evictions < kMostEvictions; ++evictions) {
+    ASSERT_EQ(lseek(fd_, 0, SEEK_SET), 0);
+    ASSERT_EQ(posix_fadvise(fd_, 64 << 10, 0, POSIX_FADV_DONTNEED), 0);
+    read = read_some(kSize);
+  }
   if (read == kSize) GTEST_SKIP() << "the file system keeps it in memory";
   EXPECT_EQ(read, std::nullopt);
   EXPECT_EQ(lseek(fd_, 0, SEEK_CUR), 0);
