@@ -1,9 +1,10 @@
-"""moslab itself, without the daemons."""
+"""moslab itself, mostly without the daemons."""
 
 import os
 import pty
 import re
 import select
+import shutil
 import signal
 import subprocess
 import time
@@ -469,3 +470,15 @@ def test_a_lab_that_is_up_is_not_made_again(three):
     done = run_moslab("up", 1, "--no-daemons", "--name", three.name)
     assert done.returncode == 1 and ": already up" in done.stderr
     assert three.out("n3", ["hostname"]) == "n3"
+
+
+def test_up_waits_for_a_loadd_that_has_started_before_its_migrated(lab, tmp_path):
+    programs = shutil.copytree(BIN, tmp_path / "bin", ignore=shutil.ignore_patterns("*_test", "*_bench"))
+    migrated = programs / "migrated"
+    migrated.rename(programs / "late-migrated")
+    migrated.write_text("""#!/bin/sh
+until grep -qs 'not in the cluster yet' /var/log/drover/loadd.log; do sleep 0.02; done
+exec late-migrated
+""")
+    migrated.chmod(0o755)
+    assert "n1" in lab(1, bin=programs, loadd=True).out("n1", ["mosmon", "--once"])
