@@ -18,7 +18,7 @@ endforeach()
 # What an installation needs, without the tests.
 add_custom_target(programs DEPENDS ${programs})
 install(TARGETS ${programs} RUNTIME DESTINATION ${programs_dir})
-install(PROGRAMS drain-node checkpoint-jobs DESTINATION ${programs_dir})
+install(PROGRAMS drain-node checkpoint-jobs sleep-watch DESTINATION ${programs_dir})
 
 set(links ${CMAKE_CURRENT_BINARY_DIR}/links)
 foreach(program ${programs})
@@ -73,6 +73,12 @@ endforeach()
 foreach(sessions session-.scope user@.service)
   install(FILES systemd/before-checkpoint.conf DESTINATION lib/systemd/system/${sessions}.d RENAME drover.conf)
 endforeach()
+# NetworkManager does not look below /usr/local: docs/operations.md.
+install(CODE "
+  set(programs \"\${CMAKE_INSTALL_PREFIX}/${programs_dir}\")
+  configure_file(\"${CMAKE_CURRENT_SOURCE_DIR}/network-pre-down.in\" \"${CMAKE_CURRENT_BINARY_DIR}/network-pre-down\" @ONLY)")
+install(PROGRAMS ${CMAKE_CURRENT_BINARY_DIR}/network-pre-down
+        DESTINATION lib/NetworkManager/dispatcher.d/pre-down.d RENAME drover)
 install(FILES sysusers.conf DESTINATION lib/sysusers.d RENAME drover.conf)
 
 # bash-completion finds the file by the command's name.

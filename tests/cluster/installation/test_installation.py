@@ -51,6 +51,9 @@ def test_everything_is_in_its_place(tmp_path):
     assert {path.name for path in module.iterdir()} >= {"Kbuild", "LICENSE", "Makefile", "main.c", "mos_acct.h"}
     assert "#data-port = 7471\n" in (usr / "share/doc/drover/drover.conf").read_text()
     assert "ExecStart=/usr/libexec/drover/migrated\n" in unit(usr, "migrated.service")
+    hook = usr / "lib/NetworkManager/dispatcher.d/pre-down.d/drover"
+    assert '"/usr/libexec/drover/sleep-watch"' in hook.read_text()
+    assert os.access(hook, os.X_OK) and os.access(usr / "libexec/drover/sleep-watch", os.X_OK)
     assert [path.name for path in tmp_path.iterdir()] == ["usr"]
 
 
@@ -75,7 +78,7 @@ def test_installed_programs_run(prefix):
 def test_systemd_understands_the_units(prefix):
     units = sorted((prefix / "lib/systemd/system").glob("*.service"))
     assert {path.stem for path in units} >= {"migrated", "loadd", "drover-drain", "drover-guests", "drover-deputies",
-                                             "drover-checkpoint"}
+                                             "drover-checkpoint", "drover-sleep"}
     there = [path for path in units
              if all(os.path.exists(program) for program in re.findall(r"^ExecStart=(\S+)", path.read_text(), re.M))]
     done = subprocess.run(["systemd-analyze", "verify", "--man=no", *there], capture_output=True, text=True,
