@@ -3,7 +3,9 @@
 //
 //   burn MS            computes until its thread has used so much more
 //   until MS           computes until the clock of ITIMER_PROF and RLIMIT_CPU, by ticks, shows so
-//   much clocks             what it has used, in us: of the process, of the thread, user, system
+//                      much
+//   tick MS            the same, until it shows so much more
+//   clocks             what it has used, in us: of the process, of the thread, user, system
 //   itimer MS PERIOD   arms ITIMER_PROF; 0: disarms
 //   timer MS PERIOD    arms a timer by the CPU time of the process, with a signal of its own
 //   left               what is left of the two, in us
@@ -74,9 +76,10 @@ static void burn(long ms) {
   } while (us(CLOCK_THREAD_CPUTIME_ID) < end);
 }
 
+static long long ticked_us(void) { return us((clockid_t)(~(unsigned)getpid() << 3)); }
+
 static void burn_until(long ms) {
-  const clockid_t ticks = (clockid_t)(~(unsigned)getpid() << 3);
-  while (us(ticks) < ms * 1000) burn(1);
+  while (ticked_us() < ms * 1000) burn(1);
 }
 
 static void clocks(void) {
@@ -162,6 +165,8 @@ static int plain(const char* verb, const char* a, const char* b, int* answer) {
     burn(atol(a)), *answer = 0;
   else if (strcmp(verb, "until") == 0)
     burn_until(atol(a)), *answer = 0;
+  else if (strcmp(verb, "tick") == 0)
+    burn_until(ticked_us() / 1000 + atol(a)), *answer = 0;
   else if (strcmp(verb, "itimer") == 0)
     *answer = arm_itimer(atol(a), atol(b));
   else if (strcmp(verb, "timer") == 0)
