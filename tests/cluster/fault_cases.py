@@ -159,12 +159,12 @@ class Observation:
 
 
 class FaultLab:
-    """A lab whose daemons are given faults."""
+    """A lab whose daemons are given faults. Unless it is `protected`, no recovery hides what they do."""
 
-    def __init__(self, nodes=3, lease=8, cpus=None, program="numbers"):
+    def __init__(self, nodes=3, lease=8, cpus=None, program="numbers", protected=False):
         self.lab = Lab(nodes, cpus=cpus)
         self.program = program  # of the jobs
-        self.conf = BASE.replace("= 8", f"= {lease}")
+        self.conf = BASE.replace("= 8", f"= {lease}") + ("" if protected else "spool-size-mb = 0\n")
         self.faults = dict.fromkeys(self.lab.nodes)  # nothing is configured yet
         self.inits = {node: status["init"] for node, status in self.lab.status().items()}
 

@@ -50,6 +50,7 @@ class Recovering final : public DeputyState {
     if (!link_.has_deferred()) return {};
     deputy_.ready().work = true;
     DROVER_TRY(const std::optional<Frame> frame, link_.receive());
+    if (!frame) return {};
     const auto kind = static_cast<FrameType>(frame->type);
     const bool counts = begins_bundle(frame->type) || kind == FrameType::kReturnCredit;
     return counts ? deputy_.process()->on_frame(*frame) : Status{};

@@ -1,0 +1,60 @@
+"""A job that waits for its input, so that a test decides what it has done when its node is lost."""
+
+import json
+import subprocess
+from collections.abc import Sequence
+from typing import Any
+
+from lab import Lab, wait_until
+from numbered_job import ASK_AGAIN
+
+USER = 1000
+
+
+def python(code: str) -> list[str]:
+    return ["python3", "-uc", f"import os, sys, time\nprint(os.getpid())\n{code}"]
+
+
+def shell(command: str) -> list[str]:
+    return ["sh", "-c", f"echo $$; exec {command}"]
+
+
+class FedJob:
+    """The first line that `argv` prints is the pid of a process, which is moved to n2 once it waits."""
+
+    def __init__(self, lab: Lab, argv: Sequence[str], *options: str) -> None:
+        self.lab = lab
+        self.process = lab.popen("n1", ["mosrun", "-l", *options, *argv], user=USER, stdin=subprocess.PIPE)
+        self.pid = int(self.line())
+        wait_until(lambda: lab.read("n1", f"/proc/{self.pid}/syscall").startswith("0 "), what="it reads")
+        self.migrate("n2")
+
+    def migrate(self, node: str) -> None:
+        def moved() -> bool:
+            done = self.lab.exec("n1", ["mosmigrate", self.pid, node], check=False)
+            assert done.returncode == 0 or ASK_AGAIN.search(done.stderr), done.stderr
+            return bool(done.returncode == 0)
+        wait_until(moved)
+
+    def line(self) -> str:
+        return str(self.process.stdout.readline()).strip()
+
+    def feed(self, text: str = "\n") -> None:
+        self.process.stdin.write(text)
+        self.process.stdin.flush()
+
+    def ask(self, text: str = "") -> str:
+        self.feed(text + "\n")
+        return self.line()
+
+    def listed(self, *options: str) -> dict[str, Any]:
+        jobs = json.loads(self.lab.out("n1", ["mosps", "--json", *options], user=USER))
+        return next((job for job in jobs if job["pid"] == self.pid), {})
+
+    def await_listed(self, **fields: object) -> None:
+        wait_until(lambda: fields.items() <= self.listed().items(), timeout=40, every=0.1, what=f"mosps says {fields}")
+
+    def finish(self, text: str = "") -> tuple[int, str, str]:
+        """Its exit status, the rest of its output, and its standard error."""
+        output, error = self.process.communicate(text, timeout=60)
+        return self.process.returncode, output, error
