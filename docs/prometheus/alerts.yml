@@ -40,6 +40,23 @@ groups:
           summary: "{{ $value }} jobs of {{ $labels.instance }} are held"
           description: "The nodes that they run on are unreachable."
 
+      - alert: DroverProcessesLost
+        expr: increase(drover_processes_lost_total[15m]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "Processes of {{ $labels.instance }} were lost while away"
+          description: "mosps --ended lists them; their standard error has the reason."
+
+      - alert: DroverJobsUnprotected
+        expr: drover_jobs_unprotected > 0
+        for: 1h
+        labels:
+          severity: info
+        annotations:
+          summary: "{{ $value }} jobs of {{ $labels.instance }} may not survive the loss of a node"
+          description: "mosps --why shows the reason for each job. If the spool is full, raise spool-size-mb."
+
       - alert: DroverCheckpointsFail
         expr: increase(drover_checkpoints_total{outcome="failed"}[2h]) > 2
         labels:
