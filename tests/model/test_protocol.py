@@ -1,6 +1,6 @@
-"""The protocol of moves, checked in all of its runs within bounds by spin; see docs/protocol.md.
+"""Moves and recoveries, checked in all of their runs within bounds by spin; see docs/protocol.md.
 
-The model has to pass as it is, and every mutation of it, each a mistake that a program could make,
+Each model has to pass as it is, and every mutation of it, each a mistake that a program could make,
 has to be found. Its states and steps are compared with those of the code. With DROVER_MODEL_ALL
 in the environment more is explored than a run of all tests has the time for.
 """
@@ -16,6 +16,7 @@ import pytest
 
 ROOT = Path(__file__).resolve().parents[2]
 MODEL = Path(__file__).with_name("protocol.pml")
+RECOVERY_MODEL = MODEL.with_name("recovery.pml")
 BIN = Path(os.environ.get("DROVER_BIN", ROOT / "build" / "bin"))
 MEMORY_MB = 3500
 
@@ -85,6 +86,20 @@ PROPERTIES = {
     "settled": r"effects\[0\]==1\)|\(said|said\)",
 }
 
+RECOVERY = dict(CALLS=2, FAULTS=2, SNAPSHOTS=1, SIGNALS=1)
+# What differs from those bounds, and what spin says of the mutation.
+RECOVERY_MUTATIONS: dict[str, tuple[dict[str, int], str]] = {
+    "NO_BUNDLES": ({}, "effects"),
+    "REPLAY_UNCHECKED": ({}, "effects"),
+    "REPLAY_NOT_ABANDONED": (dict(SNAPSHOTS=0), "effects|replies"),
+    "SNAPSHOT_FORGETS_CALL": ({}, "effects|replies"),
+    "IMAGE_REPLACED_EARLY": ({}, "replies"),
+    "ALL_RESENT": ({}, "replies"),
+    "POSITION_BEGINS_ANEW": ({}, "replies"),
+    "NOTHING_RESENT": (dict(SIGNALS=0), "invalidendstate"),
+    "COMMIT_WITHOUT_RESET": ({}, "connected"),
+}
+
 # The leases: by how many ticks home waits longer than a guest, and how late a guest may be.
 LEASES = {
     "home-longer": (dict(LEASE=3, HOME_WAIT=4, DRIFT=0), True),
@@ -107,11 +122,12 @@ DEPUTY_STATES = {
     **dict.fromkeys(("dAwaitHop", "dCommitHop", "dHopEndBody"), "awaiting the target"),
     "dServe": "serving", "dPreCopyHome": "preparing to come home", "dAwaitAnswer": "undoing a move",
     "dBodyLost": "remote process lost", "dNone": "home", "dOver": "ended", "dLost": "lost",
+    "dRecover": "recovering",
 }
 TRANSITIONS_NOT_MODELLED = {
     # P executes another program.
     "serving -> home", "preparing to come home -> home", "preparing a hop -> home",
-    "awaiting the target -> home", "undoing a move -> home",
+    "awaiting the target -> home", "undoing a move -> home", "recovering -> home",
     # P cannot be stopped, or not be restored from its kept memory.
     "remote process lost -> lost",
 }
@@ -120,7 +136,8 @@ TRANSITIONS_NOT_MODELLED = {
 class Exploration:
     """What spin is to walk through: the model within bounds, as it is or with a mutation."""
 
-    def __init__(self, bounds, mutation=None, optimize="-O0", cycles=False):
+    def __init__(self, bounds, mutation=None, optimize="-O0", cycles=False, model=MODEL):
+        self.model = model
         self.macros = [f"-D{name}={value}" for name, value in bounds.items()]
         self.macros += [f"-D{mutation}"] if mutation else []
         self.optimize = optimize
@@ -128,7 +145,7 @@ class Exploration:
 
     def run(self, directory):
         """Until something is violated or all states have been seen."""
-        text = subprocess.run(["spin", *self.macros, "-a", MODEL], cwd=directory, text=True,
+        text = subprocess.run(["spin", *self.macros, "-a", self.model], cwd=directory, text=True,
                               capture_output=True, timeout=60)
         assert text.returncode == 0 and "rror" not in text.stdout, text.stdout
         kind = "-DNP" if self.cycles else "-DSAFETY"
@@ -167,6 +184,11 @@ EXPLORATIONS = {
         PLAIN | dict(TRANSITIONS=1, PREPARES=1, MOVES=2, FAULTS=1)),
     ("ends", "all"): Exploration(PLAIN | dict(MOVES=2, FAULTS=1), cycles=True),
     ("ends", "kept"): Exploration(PLAIN | dict(KEEP=1, MOVES=2, FAULTS=1), cycles=True),
+    ("clean", "recovery"): Exploration(RECOVERY, model=RECOVERY_MODEL),
+    ("ends", "recovery"): Exploration(RECOVERY, cycles=True, model=RECOVERY_MODEL),
+    ("reached", "second-recovery"): Exploration(RECOVERY | dict(REACH=1), model=RECOVERY_MODEL),
+    **{("recovery-mutation", name): Exploration(RECOVERY | bounds, name, model=RECOVERY_MODEL)
+       for name, (bounds, _) in RECOVERY_MUTATIONS.items()},
 }
 
 
@@ -219,6 +241,14 @@ def test_a_mutation_is_found(explored, which):
     assert re.search(PROPERTIES[MUTATIONS[which[1]][1]], seen.words), seen.words
 
 
+@all_of("recovery-mutation")
+def test_a_mutation_of_recovery_is_found(
+        explored: Callable[[tuple[str, str]], Outcome], which: tuple[str, str]) -> None:
+    seen = explored(which)
+    assert seen.errors == 1
+    assert re.search(RECOVERY_MUTATIONS[which[1]][1], seen.words), seen.words
+
+
 @all_of("lease")
 def test_home_waits_for_longer_than_any_guest_runs(explored, which):
     seen = explored(which)
@@ -235,8 +265,8 @@ def test_the_model_comes_to(explored, which):
     assert seen.errors == 1 and "!=" in seen.words, seen.words
 
 
-def model_list(name: str) -> list[str]:
-    declared = re.findall(rf"mtype:{name} = {{(.*?)}}", MODEL.read_text(), re.S)[0]
+def model_list(name: str, model: Path = MODEL) -> list[str]:
+    declared = re.findall(rf"mtype:{name} = {{(.*?)}}", model.read_text(), re.S)[0]
     return re.findall(r"\w+", declared)
 
 
@@ -248,28 +278,36 @@ def listed_by_deputy(what: str) -> list[str]:
     return subprocess.check_output([BIN / "deputy", f"--list-{what}"], text=True).splitlines()
 
 
-@all_of("transitions")
-def test_states_and_transitions_are_those_of_the_code(
-        explored: Callable[[tuple[str, str]], Outcome], which: tuple[str, str]) -> None:
-    seen = explored(which)
-    assert seen.errors == 0
-    assert set(DEPUTY_STATES) | {"dDead"} == model_set("deputy")
-    numbered = dict(enumerate(reversed(model_list("deputy")), 1))  # as spin does
+def transitions_of(model: Path, seen: Outcome) -> set[str]:
+    assert seen.complete and seen.errors == 0
+    numbered = dict(enumerate(reversed(model_list("deputy", model)), 1))  # as spin does
     changes = {(DEPUTY_STATES[numbered[int(old)]], DEPUTY_STATES[numbered[int(new)]])
                for old, new in re.findall(r"^transition (\d+) (\d+)$", seen.output, re.M)}
     # The next move from home has another deputy.
-    of_model = {f"{old} -> {new}" for old, new in changes if old not in (new, "home")}
+    return {f"{old} -> {new}" for old, new in changes if old not in (new, "home")}
+
+
+def deputy_states() -> set[str]:
+    return {*model_list("deputy"), *model_list("deputy", RECOVERY_MODEL)}
+
+
+@all_of("transitions")
+def test_states_and_transitions_are_those_of_the_code(
+        explored: Callable[[tuple[str, str]], Outcome], which: tuple[str, str], tmp_path: Path) -> None:
+    assert set(DEPUTY_STATES) | {"dDead"} == deputy_states()
+    recovery = Exploration(RECOVERY | dict(SNAPSHOTS=0), model=RECOVERY_MODEL).run(tmp_path)
+    of_model = transitions_of(MODEL, explored(which)) | transitions_of(RECOVERY_MODEL, recovery)
     assert of_model | TRANSITIONS_NOT_MODELLED == set(listed_by_deputy("transitions"))
     assert not of_model & TRANSITIONS_NOT_MODELLED
 
 
 def test_steps_are_those_of_the_code():
     known = set(listed_by_deputy("fault-points"))
-    steps = re.findall(r"step ((?:[a-z]+\.[a-z.-]+(?:, )?)+)", MODEL.read_text())
+    steps = re.findall(r"step ((?:[a-z]+\.[a-z.-]+(?:, )?)+)", MODEL.read_text() + RECOVERY_MODEL.read_text())
     assert {name for line in steps for name in line.split(", ")} == known
 
 
 def test_every_state_is_documented():
     rows = re.findall(r"^\| `(\w+)` \| [^|]* \| [^|]* \|$", (ROOT / "docs/protocol.md").read_text(), re.M)
-    states = model_set("home") | model_set("deputy") | model_set("guest") | model_set("body")
+    states = model_set("home") | deputy_states() | model_set("guest") | model_set("body")
     assert set(rows) == states
