@@ -40,6 +40,7 @@ void Deputy::as_tracer(const std::function<void()>& work) {
       if (!state_) return;
       reports_->alive();
       if (process_) process_->stay_in_touch();
+      if (protection_) protection_->end_turn_if_over();
       state_->on_keepalive();
       home_.debug.refresh();
     });
@@ -133,7 +134,7 @@ int Deputy::hold() {
                    [this](order::Counters& counters) { count(counters); });
   if (!first_order_.spool_directory().empty())
     protection_.emplace(SpoolDirectory(first_order_.spool_directory(), first_order_.spool_bytes()),
-                        *link_);
+                        *link_, first_order_.needs_protection());
   state_ = leave_home(*this, std::move((*first)->fds.front()), early_stop);
   const bool has_left = follow(state_->take_turn());
 

@@ -28,6 +28,7 @@ using Clock = std::chrono::steady_clock;
 constexpr std::chrono::seconds kPatience{20};
 /// For home's answer to a call, once it has told us to leave.
 constexpr std::chrono::milliseconds kFreezePatience{10'000};
+constexpr std::size_t kMostPutOff = 4096;
 
 template <std::size_t N>
 Result<std::array<std::byte, N>> exact_bytes(const std::string& text, const char* what) {
@@ -292,6 +293,7 @@ Status Guest::take_snapshot(const Frame& frame) {
 Status Guest::during_snapshot() {
   DROVER_CHECK(put_off_frames());
   alarm_.set(lease_.end());
+  if (put_off_.size() >= kMostPutOff) return try_again("too many messages are waiting");
   const auto is_order = [](const Frame& frame) {
     const auto kind = static_cast<FrameType>(frame.type);
     return kind == FrameType::kPrepare || kind == FrameType::kRecall || kind == FrameType::kHop ||
@@ -401,7 +403,6 @@ Status Guest::stay_in_touch() {
 }
 
 Status Guest::put_off_frames() {
-  constexpr std::size_t kMostPutOff = 4096;
   while (put_off_.size() < kMostPutOff) {
     DROVER_TRY(std::optional<Frame> frame, home_->receive());
     if (!frame) {

@@ -67,7 +67,7 @@ Status load_vdso(Injection& injection, const ForeignMemory& memory, const Layout
 // The kernel leaves the registers of what it has interrupted on the stack of the handler
 // (struct sigcontext: rip, eflags, cs and three more selectors).
 Status check_returns_elsewhere(const ForeignMemory& memory, ForeignAddress stack_pointer,
-                               ForeignRange vdso) {
+                               ForeignRange vdso, std::span<const ForeignAddress> but) {
   constexpr std::size_t kDeepest = 256 << 10;  // a handler that calls deeper has a stack of its own
   constexpr std::uint64_t kUserCode = 0x33;
   const ForeignAddress start(stack_pointer.value() & ~std::uint64_t{7});
@@ -76,7 +76,8 @@ Status check_returns_elsewhere(const ForeignMemory& memory, ForeignAddress stack
   std::vector<std::uint64_t> words(size / sizeof(std::uint64_t));
   std::memcpy(words.data(), stack.data(), words.size() * sizeof(std::uint64_t));
   for (std::size_t i = 0; i + 2 < words.size(); ++i) {
-    if (vdso.contains(ForeignAddress(words[i])) && (words[i + 2] & 0xffff) == kUserCode) {
+    if (vdso.contains(ForeignAddress(words[i])) && (words[i + 2] & 0xffff) == kUserCode &&
+        std::ranges::count(but, ForeignAddress(words[i])) == 0) {
       return try_again("it was interrupted by a signal while reading a clock; try again");
     }
   }

@@ -18,8 +18,9 @@ Status load_vdso(Injection& injection, const ForeignMemory& memory, const Layout
                  Bytes vdso);
 
 /// Refuses if a signal handler that runs in a thread, whose stack pointer this is, will return to
-/// the vDSO: what stands in for it has other code there, and other data.
+/// the vDSO: what stands in for it has other code there, and other data. It may return to the
+/// places in `but`.
 Status check_returns_elsewhere(const ForeignMemory& memory, ForeignAddress stack_pointer,
-                               ForeignRange vdso);
+                               ForeignRange vdso, std::span<const ForeignAddress> but = {});
 
 }  // namespace drover

@@ -73,6 +73,9 @@ class HomeContents {
   Status read(const ForeignMemory& memory, std::uint32_t index, std::uint64_t offset,
               std::span<std::byte> into) const;
 
+  /// The same of a hollow process, in which neighbors may have got one protection and been joined.
+  Status read_hollow(const ForeignMemory& memory, std::uint32_t index, std::uint64_t offset,
+                     std::span<std::byte> into) const;
   /// The content is not what its digest says: `take_up` takes its mapping up anew.
   void forget(std::uint32_t index);
   /// The same for all of a file.

@@ -302,6 +302,18 @@ Status HomeContents::read(const ForeignMemory& memory, std::uint32_t index, std:
   return sources_[index].read(memory, offset, into);
 }
 
+Status HomeContents::read_hollow(const ForeignMemory& memory, std::uint32_t index,
+                                 std::uint64_t offset, std::span<std::byte> into) const {
+  Status got = read(memory, index, offset, into);
+  if (got || !sources_[index].from_file) return got;
+  Source joined = sources_[index];
+  DROVER_TRY(const auto areas, read_mappings(memory.pid()));
+  for (const MemoryArea& area : areas)
+    if (area.range.contains(joined.mapping.start) && area.inode == contents_[index].inode)
+      joined.mapping = area.range;
+  return joined.read(memory, offset, into);
+}
+
 void HomeContents::forget(std::uint32_t index) {
   std::erase_if(by_file_, [&](const auto& entry) { return entry.second == index; });
   if (known_ != nullptr && sources_[index].part) known_->forget(*sources_[index].part);

@@ -31,6 +31,15 @@ struct ProtectOrder {
   /// What the lost body has taken since the image: a replay that takes far longer has gone astray.
   std::uint32_t cpu_seconds = 0;
   std::uint32_t seconds = 0;
+
+  std::chrono::seconds most_cpu_time() const {
+    return 10 * (std::chrono::seconds(cpu_seconds) + std::chrono::seconds(1));
+  }
+  /// Its node may be crowded.
+  std::chrono::seconds longest_replay() const {
+    return std::min<std::chrono::seconds>(10 * (most_cpu_time() + std::chrono::seconds(seconds)),
+                                          std::chrono::weeks(1));
+  }
 };
 
 /// kJournal; entries follow.
@@ -48,10 +57,11 @@ struct JournalEntry {
   static constexpr std::size_t kMostBytes = 2 << 20;
 
   enum class Kind : std::uint8_t {
-    kRequest,         ///< was sent home; key: its digest
-    kFrame,           ///< of home's was handled; key: its position
-    kAnswer,          ///< on the node; key: the call's digest; value: its result; data: Outputs
-    kClock,           ///< key: site_of_reading(); value: nanoseconds; data: the clock's number
+    kRequest,  ///< was sent home; key: its digest
+    kFrame,    ///< of home's was handled; key: its position; value: nanoseconds since the thread's
+               ///< last entry
+    kAnswer,   ///< on the node; key: the call's digest; value: its result; data: Outputs
+    kClock,    ///< key: site_of_reading(); value: nanoseconds; data: the clock's number
     kClocksUnhooked,  ///< readings are not recorded from here on
     kCpuTimeReply,    ///< data: BodyJournal::settle_cpu_time()
     kCpuAccount,      ///< data: no less than the program has been told of; tid 0: of the process

@@ -1,5 +1,6 @@
 """What the drivers of the scripts in cases/ share: a lab that is an office network, and its nodes' CPU time."""
 
+import argparse
 import collections
 import contextlib
 import json
@@ -77,6 +78,12 @@ def fetch_gawk(sources):
     subprocess.run(["./configure"], cwd=sources / "configured", env={"PATH": PATH}, check=True, capture_output=True)
 
 
+def add_office_options(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--cpus", type=float, default=0.4, help="of each node")
+    parser.add_argument("--rtt", type=float, default=0.3, help="milliseconds")
+    parser.add_argument("--rate", type=float, default=1000, help="megabits a second")
+
+
 class Office(Lab):
     """A lab on whose n1 the workloads run."""
 
@@ -85,14 +92,20 @@ class Office(Lab):
                          trees=False, bin=programs)
         self.sources = sources
 
-    def run(self, name, *launcher, path=PATH):
-        """Runs a workload in an empty directory. Returns its figures, and what it printed."""
+    def make_work_directory(self) -> None:
         self.exec("n1", ["sh", "-c", f"rm -rf /var/tmp/work && install -d -o {USER} /var/tmp/work"])
         wait_for_idle(self)
+
+    def command_of(self, name: str, *launcher: str, path: str = PATH) -> list[str]:
+        return ["env", "-i", "-C", "/var/tmp/work", f"PATH={path}", f"SOURCES={self.sources}", *launcher,
+                str(self.sources / "cases" / name)]
+
+    def run(self, name, *launcher, path=PATH):
+        """Runs a workload in an empty directory. Returns its figures, and what it printed."""
+        self.make_work_directory()
         known = {move["id"] for move in self.moves()}
         used, began = cpu_seconds(self, "n1"), time.monotonic()
-        printed = self.out("n1", ["env", "-i", "-C", "/var/tmp/work", f"PATH={path}", f"SOURCES={self.sources}",
-                                  *launcher, self.sources / "cases" / name], user=USER, timeout=900)
+        printed = self.out("n1", self.command_of(name, *launcher, path=path), user=USER, timeout=900)
         figures = {"seconds": time.monotonic() - began, "home_cpu_s": cpu_seconds(self, "n1") - used}
         if "mosrun" in launcher:
             figures.update(sum_up([move for move in self.moves() if move["id"] not in known]))

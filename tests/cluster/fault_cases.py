@@ -12,7 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 
-from lab import BIN, Lab, ROOT, wait_until
+from lab import BIN, Lab, ROOT, UNPROTECTED, wait_until
 from numbered_job import NumberedJob
 
 MATRIX = ROOT / "docs" / "fault-matrix.md"
@@ -23,8 +23,9 @@ BASE = "node-name = {}\nallow-root-jobs = yes\nlease-seconds = 8\npre-copy-from-
 
 
 def fault_points():
-    return subprocess.run([BIN / "deputy", "--list-fault-points"], capture_output=True, text=True,
-                          check=True).stdout.split()
+    """Those of moves. faults/test_recovery.py has the others."""
+    listed = subprocess.check_output([BIN / "deputy", "--list-fault-points"], text=True).split()
+    return [point for point in listed if point.split(".")[1] not in ("journal", "snapshot", "replay", "recovery")]
 
 
 @dataclass(frozen=True)
@@ -164,7 +165,7 @@ class FaultLab:
     def __init__(self, nodes=3, lease=8, cpus=None, program="numbers", protected=False):
         self.lab = Lab(nodes, cpus=cpus)
         self.program = program  # of the jobs
-        self.conf = BASE.replace("= 8", f"= {lease}") + ("" if protected else "spool-size-mb = 0\n")
+        self.conf = BASE.replace("= 8", f"= {lease}") + ("" if protected else UNPROTECTED + "\n")
         self.faults = dict.fromkeys(self.lab.nodes)  # nothing is configured yet
         self.inits = {node: status["init"] for node, status in self.lab.status().items()}
 
@@ -402,4 +403,9 @@ class Bench:
 
 def names_node(text, pid):
     """Whether a line of the job's stderr says that it was lost, and of which node."""
-    return re.search(rf"^drover: {pid}: .*\bn[123]\b", text, re.M)
+    return re.search(rf"^drover: {pid}: (?!n. is not responding).*\bn[123]\b", text, re.M)
+
+
+def without_silences(text: str) -> str:
+    """A job's stderr, less the lines that say that its node is being waited for."""
+    return re.sub(r"^drover: \d+: n. is not responding; waiting for it for up to \d+ s\n", "", text, flags=re.M)

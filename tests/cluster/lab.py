@@ -28,6 +28,9 @@ PATIENCE = float(os.environ.get("DROVER_TEST_PATIENCE", "1"))
 # What MoveTrace::transition (migrate/move_trace.h) logs about a change that its state machine forbids.
 ILLEGAL_CHANGE = "unexpected change of"
 
+# For `conf`: the loss of a node loses its guests, and the spool, which in a lab is in memory, takes none.
+UNPROTECTED = "spool-size-mb = 0"
+
 _numbers = itertools.count(1)
 
 

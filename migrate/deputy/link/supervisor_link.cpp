@@ -167,14 +167,16 @@ bool SupervisorLink::take_answer(const Frame& frame) {
 
 // A guest that fails right after its body has begun to run says kFailed.
 bool SupervisorLink::take_end(const Frame& frame) {
-  body_over_ = frame.type == type(FrameType::kEnded) || frame.type == type(FrameType::kFailed);
-  return body_over_;
+  const bool is_end =
+      frame.type == type(FrameType::kEnded) || frame.type == type(FrameType::kFailed);
+  body_over_ = body_over_ || is_end;
+  return is_end;
 }
 
 std::optional<Error> SupervisorLink::unread_failure(
     const std::function<void(const Frame&)>& on_other) {
   constexpr int kMostUnread = 10'000;
-  for (int i = 0; i < kMostUnread && !body_over_; ++i) {
+  for (int i = 0; i < kMostUnread && (has_deferred() || !body_over_); ++i) {
     const auto frame = next_frame();
     if (!frame || !*frame) break;
     if (take_end(**frame)) return failure_of(**frame);

@@ -104,6 +104,7 @@ class SupervisorLink {
   bool has_failed() const { return is_broken_ || body_over_ || silent(); }
   /// Its node has killed the body.
   void note_body_killed() { body_over_ = true; }
+  bool is_body_over() const { return body_over_; }
   /// Resets the channel. Frames that have arrived are deferred; gives what they say of the cause.
   std::optional<Error> mark_lost();
   bool is_lost() const { return lost_at_.has_value(); }

@@ -23,13 +23,12 @@ std::uint64_t room_of_copy(std::uint64_t size) { return size + kPageSize; }
 }  // namespace
 
 Status PinnedContents::pin(const Sha256Digest& digest, std::uint64_t size, const Read& read) {
-  constexpr std::time_t kTouchedEverySeconds = 60;
   if (has(digest) && pins_.at(digest).is_recent) return {};
   const std::string path = path_of(digest);
   struct stat status {};
   if (stat(path.c_str(), &status) != 0 || static_cast<std::uint64_t>(status.st_size) != size)
     DROVER_CHECK(copy(digest, size, read));
-  else if (std::time(nullptr) - status.st_mtime > kTouchedEverySeconds)
+  else if (std::time(nullptr) - status.st_mtime > kRenewalPeriod.count())
     utimensat(AT_FDCWD, path.c_str(), nullptr, 0);
   pins_[digest] = {size, true};
   return {};
@@ -37,13 +36,13 @@ Status PinnedContents::pin(const Sha256Digest& digest, std::uint64_t size, const
 
 // Copies are not synced, so one may have been damaged by a crash.
 Result<ByteView> PinnedContents::read(const Sha256Digest& digest) {
-  if (last_read_.first == digest) return ByteView(last_read_.second);
   const auto pin = pins_.find(digest);
   if (pin == pins_.end()) return refusal("no such content");
+  if (last_read_.first == digest) return ByteView(last_read_.second);
   const std::string path = path_of(digest);
   const OwnedFd file(open(path.c_str(), O_RDONLY | O_CLOEXEC));
   Bytes content(pin->second.size);
-  if (::read(file.get(), content.data(), content.size()) < 0) return errno_error(path);
+  if (!file || ::read(file.get(), content.data(), content.size()) < 0) return errno_error(path);
   DROVER_CHECK(apply_key(digest, 0, content));
   if (sha256(content) != digest) {
     unlink(path.c_str());
@@ -56,8 +55,15 @@ Result<ByteView> PinnedContents::read(const Sha256Digest& digest) {
 void PinnedContents::forget_older() {
   std::erase_if(pins_, [](const auto& entry) { return !entry.second.is_recent; });
   for (auto& [digest, pin] : pins_) pin.is_recent = false;
-  copied_bytes_ = 0;
   last_read_ = {};
+}
+
+Status PinnedContents::renew() {
+  const auto is_gone = [this](const auto& pin) {
+    return utimensat(AT_FDCWD, path_of(pin.first).c_str(), nullptr, 0) != 0;
+  };
+  return std::erase_if(pins_, is_gone) == 0 ? Status{}
+                                            : refusal("the spool is full (spool-size-mb)");
 }
 
 Status PinnedContents::copy(const Sha256Digest& digest, std::uint64_t size, const Read& read) {

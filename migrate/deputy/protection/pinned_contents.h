@@ -6,6 +6,7 @@
 // their room, those go that have not been pinned for longest.
 #pragma once
 
+#include <chrono>
 #include <functional>
 #include <map>
 
@@ -17,8 +18,10 @@ namespace drover {
 class PinnedContents {
  public:
   static constexpr std::uint64_t kMostBytes = 16 << 20;
-  /// Of new copies, until `forget_older`: a snapshot is cheaper than more.
+  /// Of new copies, until `allow_more_copies`: a snapshot is cheaper than more.
   static constexpr std::uint64_t kMostCopiedBytes = 128 << 20;
+
+  static constexpr std::chrono::seconds kRenewalPeriod{60};
 
   /// `directory` outlives this.
   explicit PinnedContents(const SpoolDirectory& directory) : directory_(directory) {}
@@ -32,6 +35,9 @@ class PinnedContents {
 
   /// Forgets those that were not pinned since the last time.
   void forget_older();
+  void allow_more_copies() { copied_bytes_ = 0; }
+  /// Makes them the last that a sweep removes. Fails if it has removed one, which is forgotten.
+  Status renew();
 
  private:
   struct Pin {

@@ -5,6 +5,9 @@
 namespace drover {
 namespace {
 
+constexpr int kRestPerTransfer = 7;
+constexpr std::chrono::milliseconds kBetweenTriesForTurn{100};
+
 std::string_view doubt_in_words(Doubt doubt) {
   switch (doubt) {
     case Doubt::kNone:
@@ -73,11 +76,19 @@ void Protection::tend(bool may_order, std::uint64_t bytes, std::chrono::nanoseco
   cpu_away_ = cpu_away;
   if (const auto ended = stored_.take_ended_snapshot()) note_snapshot(*ended);
   if (is_protected() || !may_order) protected_at_ = now();
-  if (turn_ && (stored_.expects_snapshot() ? link_.silent() : now() >= turn_ends_)) turn_.reset();
+  end_turn_if_over();
+  renew_pins();
   if (!may_order || stored_.expects_snapshot() || !is_recorded()) return;
   const std::uint64_t journal_bytes = stored_.journal().size() + stored_.sent().size();
-  if (schedule_.is_due({this->bytes(), journal_bytes, work(), is_protected()}, now()))
+  if (schedule_.is_due({this->bytes(), journal_bytes, work(), is_protected(), is_required_}, now()))
     order_snapshot();
+}
+
+// Others get a chance before it is taken again.
+void Protection::end_turn_if_over() {
+  if (!turn_ || now() < turn_ends_) return;
+  turn_.reset();
+  next_try_ = now() + kBetweenTriesForTurn;
 }
 
 std::string Protection::why_not() const {
@@ -87,7 +98,7 @@ std::string Protection::why_not() const {
 
 bool Protection::is_lacking() const {
   constexpr std::chrono::seconds kPatience{5};
-  return !is_protected() && !stored_.expects_snapshot() &&
+  return is_required_ && !is_protected() && !stored_.expects_snapshot() &&
          (schedule_.are_in_vain() || now() - protected_at_ > kPatience);
 }
 
@@ -102,7 +113,6 @@ void Protection::drop_unless_recorded() {
 
 // The turn is kept for a while, so that all snapshots together leave most of home's link to others.
 void Protection::note_snapshot(const StoredProcess::Snapshot& snapshot) {
-  constexpr int kRestPerTransfer = 7;
   const auto duration = now() - ordered_at_;
   turn_ends_ = now() + kRestPerTransfer * duration;
   schedule_.note_ended({bytes(), snapshot.pause, duration, snapshot.is_stored}, now());
@@ -117,13 +127,22 @@ void Protection::note_snapshot(const StoredProcess::Snapshot& snapshot) {
   pins_.forget_older();
 }
 
+void Protection::renew_pins() {
+  if (now() - pins_renewed_ < PinnedContents::kRenewalPeriod) return;
+  pins_renewed_ = now();
+  if (const Status renewed = pins_.renew(); !renewed) stored_.drop(renewed.error().message());
+}
+
 void Protection::order_snapshot() {
-  constexpr std::chrono::milliseconds kBrief{500}, kBetweenTries{50};
+  constexpr std::chrono::milliseconds kBrief{500};
   constexpr std::uint64_t kMostGrowth = 4;
-  if (now() < next_try_) return;
-  next_try_ = now() + kBetweenTries;
-  if (!turn_) turn_ = directory_.take_turn(schedule_.expected_cost(bytes()) > kBrief);
+  if (turn_ || now() < next_try_) return;
+  next_try_ = now() + kBetweenTriesForTurn;
+  const auto cost = schedule_.expected_cost(bytes());
+  turn_ = directory_.take_turn(cost > kBrief);
   if (!turn_) return;
+  turn_ends_ = now() + kLease + kRestPerTransfer * cost;  // should it never end
+  pins_.allow_more_copies();
   const StoredImage* const last = has_last_snapshot_ ? stored_.image() : nullptr;
   const bool may_add = last != nullptr && last->frames->size() < kMostGrowth * last->whole_bytes;
   const bool more_follow = stored_.head().doubt != Doubt::kNone && !schedule_.are_in_vain();

@@ -12,8 +12,8 @@ namespace drover {
 class Protection {
  public:
   /// `link`, which a hop or a recovery replaces, outlives this.
-  Protection(SpoolDirectory directory, SupervisorLink& link)
-      : directory_(std::move(directory)), link_(link) {}
+  Protection(SpoolDirectory directory, SupervisorLink& link, bool is_required)
+      : directory_(std::move(directory)), link_(link), is_required_(is_required) {}
   Protection(const Protection&) = delete;
   Protection& operator=(const Protection&) = delete;
 
@@ -33,9 +33,12 @@ class Protection {
   /// reported.
   void tend(bool may_order, std::uint64_t bytes, std::chrono::nanoseconds cpu_away);
 
+  /// To be called now and then, whatever the deputy is waiting for: others may want a snapshot.
+  void end_turn_if_over();
+
   /// Why a recovery is impossible or may well fail; empty if it is expected to succeed.
   std::string why_not() const;
-  /// Whether that has been so for longer than it takes to get a snapshot, as a rule.
+  /// Whether it is required, and has been missing for longer than it takes to get a snapshot.
   bool is_lacking() const;
   std::uint64_t snapshots() const { return snapshots_; }
 
@@ -56,9 +59,11 @@ class Protection {
   void drop_unless_recorded();
   void note_snapshot(const StoredProcess::Snapshot& snapshot);
   void order_snapshot();
+  void renew_pins();
 
   SpoolDirectory directory_;
   SupervisorLink& link_;
+  bool is_required_;
   StoredProcess stored_{directory_};
   PinnedContents pins_{directory_};
   SnapshotSchedule schedule_{now()};
@@ -70,6 +75,7 @@ class Protection {
   LinkClock::Time image_taken_;
   LinkClock::Time protected_at_;  // last
   LinkClock::Time ordered_at_;
+  LinkClock::Time pins_renewed_ = now();
   OwnedFd turn_;
   LinkClock::Time turn_ends_;
   LinkClock::Time next_try_;  // for a turn

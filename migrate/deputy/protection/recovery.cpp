@@ -87,6 +87,13 @@ Status Recovery::finish() {
   return server.end_recall();
 }
 
+bool Recovery::take_turn_to_come_home() {
+  constexpr std::chrono::seconds kBetweenTries{10};
+  if (now() < comes_home_at_) return false;
+  comes_home_at_ = now() + kBetweenTries;
+  return true;
+}
+
 // A recovery throws away the work since the last effect, so a node gets as long as that may take.
 bool Recovery::is_due() const {
   if (link_.is_lost()) return true;
@@ -136,15 +143,21 @@ Status Recovery::use_place(const order::Recover& place) {
   return attempt_->target->send_image([&]() -> Status {
     if (!link_.is_heartbeat_due()) return {};
     static_cast<void>(link_.say_alive());
+    if (is_old_link_readable()) return try_again("its node may be back");
     return has_ended(pid) ? process_gone("the process has exited") : Status{};
   });
+}
+
+bool Recovery::is_old_link_readable() const {
+  pollfd old{link_.to_poll().fd, POLLIN, 0};
+  return poll(&old, 1, 0) > 0;
 }
 
 void Recovery::note_failure(const Error& why) {
   log_warn("job {}: replay failed: {}", link_.job(), why.message());
   attempt_->target.reset();
   attempt_->ask_at = now();
-  if (++attempt_->failures < kMostReplays) return;
+  if (is_old_link_readable() || ++attempt_->failures < kMostReplays) return;
   const std::string doubt = protection_.why_not();
   attempt_->may_go_on = refusal(why.message() + (doubt.empty() ? "" : " (" + doubt + ")"));
 }

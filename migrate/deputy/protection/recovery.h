@@ -35,6 +35,8 @@ class Recovery {
 
   /// Resets the old link, puts the new one in its place, and has P served through that.
   Status finish();
+  /// For a new body on the home node: true at once, and now and then if its homecoming fails.
+  bool take_turn_to_come_home();
 
  private:
   /// Of one silence.
@@ -58,6 +60,7 @@ class Recovery {
   void ask_for_place();
   void note_refusal(const std::string& why);
   Status use_place(const order::Recover& place);
+  bool is_old_link_readable() const;
   void note_failure(const Error& why);
 
   Protection& protection_;
@@ -67,6 +70,7 @@ class Recovery {
   std::optional<Attempt> attempt_;
   std::uint64_t request_ = 0;  // the number of the one that is open
   std::uint64_t count_ = 0;
+  LinkClock::Time comes_home_at_;
   std::deque<LinkClock::Time> recent_;
 };
 

@@ -35,6 +35,7 @@ Status ReplayTarget::send_image(const SignOfLife& meanwhile) {
   DROVER_CHECK(send_frames(*stored_.image()->rest, meanwhile));
   DROVER_CHECK(link_.send(FrameType::kImageEnd));
   link_.note_heard();
+  deadline_ = link_.clock().now() + order.longest_replay() + kHandshakePatience;
   return link_.trace().step("deputy.recovery.image-sent");
 }
 
@@ -56,6 +57,7 @@ Result<bool> ReplayTarget::serve() {
     DROVER_CHECK(link_.send(FrameType::kStored, bytes ? ByteView(*bytes) : ByteView()));
   }
   DROVER_CHECK(link_.check_silence(kHandshakePatience));
+  if (link_.clock().now() > deadline_) return unreachable("timed out waiting for the replay");
   return false;
 }
 
@@ -77,6 +79,8 @@ Status ReplayTarget::commit(bool stopped) {
                   std::byte{0});
     say(static_cast<FrameType>(frame.type), frame.payload);
   }
+  // Some may hold their threads for a move that the loss has ended.
+  say(FrameType::kImageRefused);
   return {};
 }
 
@@ -130,7 +134,8 @@ Result<Bytes> ReplayTarget::read_content(const Sha256Digest& digest, std::uint64
       found != left_with.end()) {
     bytes.resize(size_within(found->size, offset, most));
     const auto index = static_cast<std::uint32_t>(found - left_with.begin());
-    if (!bytes.empty()) DROVER_CHECK(process_.contents.read(process_.memory, index, offset, bytes));
+    if (!bytes.empty())
+      DROVER_CHECK(process_.contents.read_hollow(process_.memory, index, offset, bytes));
   } else if (const auto place = process_.held.place_of(digest)) {
     bytes.resize(size_within(place->size(), offset, most));
     DROVER_CHECK(process_.memory.read(place->start + offset, bytes));

@@ -34,6 +34,7 @@ class ReplayTarget {
   Protection& protection_;
   const StoredProcess& stored_ = protection_.stored();
   const AwayProcess& process_;
+  LinkClock::Time deadline_;
 };
 
 }  // namespace drover

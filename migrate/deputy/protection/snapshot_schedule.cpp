@@ -26,7 +26,9 @@ bool SnapshotSchedule::is_due(const Process& process, Clock::time_point now) {
   const auto cost = expected_cost(process.bytes);
   if (!process.is_protected && now >= urgent_from_) {
     if (has_hopped_) return true;
-    if (!are_in_vain()) return !is_first || age >= kUrgentShare * cost;
+    // Most of the first one is hoped to be sent while it runs.
+    if (!are_in_vain())
+      return !is_first || process.needs_protection || age >= kUrgentShare * cost / 4;
     // The program may have become calmer.
     return age >= std::max<Clock::duration>(kFirstRoutine, kRoutineShare * cost);
   }

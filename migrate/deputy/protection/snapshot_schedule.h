@@ -19,6 +19,7 @@ class SnapshotSchedule {
     std::uint64_t journal_bytes = 0;  ///< with the frames that home has sent
     std::chrono::nanoseconds work{};  ///< CPU time since its image
     bool is_protected = false;
+    bool needs_protection = false;  ///< it would come home without
   };
   /// To be asked several times a second.
   bool is_due(const Process& process, Clock::time_point now);

@@ -142,10 +142,11 @@ class BodyLost final : public DeputyState {
 
 }  // namespace
 
-// After a failure at home, P may not be what the journal says.
+// After a failure at home, P may not be what the journal says. One that can resume needs no other
+// node, and a signal that it took meanwhile would end that.
 NextState lose_body(Deputy& deputy, const Error& seen) {
   if (deputy.recovery() == nullptr || !deputy.link().has_failed() || has_ended(deputy.pid()) ||
-      deputy.protection()->stored().image() == nullptr)
+      deputy.protection()->stored().image() == nullptr || deputy.process()->can_resume())
     return give_up_body(deputy, seen);
   return recover_body(deputy, deputy.link().mark_lost().value_or(seen));
 }

@@ -11,6 +11,9 @@ class Recovering final : public DeputyState {
   Recovering(Deputy& deputy, Error why)
       : DeputyState(deputy, Kind::kRecover), why_(std::move(why)) {}
 
+  // After a move that has failed, P is to take signals again.
+  Turn enter() override { return stay_unless_failed(deputy_.server().end_recall()); }
+
   Turn take_turn() override {
     deputy_.ready().work = false;
     DROVER_CHECK(wait_while_frozen(IfLost::kReturn));
@@ -69,10 +72,7 @@ NextState recover_body(Deputy& deputy, const Error& why) {
 NextState tend_recovery(Deputy& deputy) {
   if (deputy.recovery() == nullptr || !deputy.recovery()->tend()) return stay();
   return DeputyState::then(serve_body(deputy), [&deputy]() -> Turn {
-    DROVER_CHECK(deputy.recovery()->finish());
-    if (deputy.link().node() == deputy.home().name)
-      deputy.memory_wait().postpone(MoveReason::forced("recovery"));
-    return stay();
+    return stay_unless_failed(deputy.recovery()->finish());
   });
 }
 

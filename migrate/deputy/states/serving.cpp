@@ -108,11 +108,13 @@ NextState Serving::tend_protection() {
   Protection* const protection = deputy_.protection();
   if (protection == nullptr) return stay();
   MemoryWait& wait = deputy_.memory_wait();
+  if (!move_ && link_.node() == deputy_.home().name && deputy_.recovery()->take_turn_to_come_home())
+    wait.postpone(MoveReason::forced("recovery"));
   const bool runs = !move_ && body_runs() && !wait.postponed() && !wait.is_paused() &&
                     !deputy_.server().is_halted() && link_.check_silence(2 * kHeartbeatPeriod);
-  protection->tend(runs, deputy_.room().size(), deputy_.process()->remote_cpu());
-  if (runs && deputy_.first_order().needs_protection() && protection->is_lacking())
-    wait.postpone(MoveReason::forced(kLackOfProtection));
+  protection->tend(runs && link_.node() != deputy_.home().name, deputy_.room().size(),
+                   deputy_.process()->remote_cpu());
+  if (runs && protection->is_lacking()) wait.postpone(MoveReason::forced(kLackOfProtection));
   return move_ ? stay() : tend_recovery(deputy_);
 }
 

@@ -19,6 +19,8 @@ class Undoing final : public DeputyState {
   }
 
   Turn take_turn() override {
+    if (link_.is_body_over() && deputy_.can_recover())
+      return process_gone("it killed the remote process");
     if (link_.answer_due()) return await_answer();
     DROVER_CHECK(hollow_);
     DROVER_CHECK(deputy_.process()->resume_view());

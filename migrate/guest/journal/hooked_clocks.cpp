@@ -9,10 +9,6 @@ namespace drover {
 namespace {
 
 Status try_to_hook_clocks(Body& body, ForeignRange vdso) {
-  for (const BodyThread& thread : body.threads) {
-    DROVER_TRY(const Registers registers, thread.thread.registers());
-    DROVER_CHECK(check_returns_elsewhere(body.memory, ForeignAddress(registers.rsp), vdso));
-  }
   Bytes image(vdso.size());
   DROVER_CHECK(body.memory.read(vdso.start, image));
   constexpr std::size_t kAllStubs = ClockHook::kFunctions.size() * ClockHook::kStubBytes;
@@ -25,6 +21,11 @@ Status try_to_hook_clocks(Body& body, ForeignRange vdso) {
                find_vdso_function(image, ClockHook::kFunctions.at(i), ClockHook::kJumpBytes));
     if (!offset) return refusal("the vDSO lacks a function");
     places.functions.at(i) = vdso.start + *offset;
+  }
+  for (const BodyThread& thread : body.threads) {
+    DROVER_TRY(const Registers registers, thread.thread.registers());
+    DROVER_CHECK(check_returns_elsewhere(body.memory, ForeignAddress(registers.rsp), vdso,
+                                         places.functions));
   }
   return body.clock_hook.set(body.memory, places);
 }

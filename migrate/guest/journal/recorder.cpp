@@ -17,6 +17,8 @@ JournalRecorder::JournalRecorder(Body& body, Shortcuts& shortcuts, SecureChannel
 JournalRecorder::~JournalRecorder() {
   body_.journal = nullptr;
   home_.set_tap(nullptr);
+  // The next frame would end the bundle without its journal.
+  if (is_in_bundle_) home_.abort();
 }
 
 Status JournalRecorder::end_bundle() {
@@ -38,6 +40,7 @@ Status JournalRecorder::send_all() {
 }
 
 JournalHead JournalRecorder::begin_anew() {
+  times_ = {};
   head_.doubt = Doubt::kNone;
   return head_;
 }
@@ -92,7 +95,12 @@ void JournalRecorder::note_output(ForeignAddress at, ByteView data, const Output
 void JournalRecorder::note_frame(const Frame& frame) {
   if (!is_kept_by_home(frame.type)) return;
   static_cast<void>(fault_point("guest.journal.frame"));
-  if (frame.type != type(FrameType::kRead)) add({.kind = Kind::kFrame, .key = head_.position});
+  const auto kind = static_cast<FrameType>(frame.type);
+  const bool names_thread = kind == FrameType::kReply || kind == FrameType::kMaskSet ||
+                            kind == FrameType::kAccessed || kind == FrameType::kSignal;
+  const auto tid = names_thread ? WireReader(frame.payload).number<std::int32_t>() : 0;
+  if (kind != FrameType::kRead)
+    add({Kind::kFrame, tid, head_.position, times_.since_last(tid).count()});
   head_.position += kFrameHeaderSize + frame.payload.size();
 }
 
@@ -106,6 +114,11 @@ FrameTap::Sending JournalRecorder::on_send(std::uint16_t frame_type, ByteView he
     add({.kind = Kind::kUnmapped, .data = {head.begin(), head.end()}});
   is_in_bundle_ = is_in_bundle_ || begins_bundle(frame_type);
   return is_in_bundle_ ? Sending::kBundled : Sending::kAsUsual;
+}
+
+void JournalRecorder::add(const JournalEntry& entry) {
+  entry.encode(entries_);
+  if (entry.kind != Kind::kCpuAccount) times_.note(entry.tid);
 }
 
 // A replay may take less, and the program's CPU clocks are not to step back after it.

@@ -5,6 +5,7 @@
 #include <set>
 
 #include "common/net/secure_channel.h"
+#include "migrate/guest/journal/entry_times.h"
 #include "migrate/journal/digests.h"
 #include "remote-syscall/guest/shortcuts/shortcuts.h"
 
@@ -44,7 +45,7 @@ class JournalRecorder final : public BodyJournal, public FrameTap {
  private:
   using Kind = JournalEntry::Kind;
 
-  void add(const JournalEntry& entry) { entry.encode(entries_); }
+  void add(const JournalEntry& entry);
   void add_cpu_accounts();
 
   Body& body_;
@@ -52,6 +53,7 @@ class JournalRecorder final : public BodyJournal, public FrameTap {
   SecureChannel& home_;
   JournalHead head_;
   WireWriter entries_;  // not sent yet
+  EntryTimes times_;
   bool is_in_bundle_ = false;
   const HeldCall* call_ = nullptr;  // that is being executed
   WireWriter outputs_;              // of that

@@ -20,9 +20,6 @@ constexpr std::chrono::seconds kLongestStall{5};
 /// Before a reading in the journal is given up, others get so many that are not in it.
 constexpr int kReadingsBeforeSkip = 4;
 constexpr int kMostCallsInVain = 2000;
-/// A replay may take so many times as long as the lost body, and kReplayGrace more.
-constexpr int kReplaySlowdown = 10;
-constexpr std::chrono::seconds kReplayGrace{10};
 
 bool waits_in_futex(pid_t tid) {
   const auto call = read_proc_file("/proc/" + std::to_string(tid) + "/syscall");
@@ -88,6 +85,10 @@ Result<bool> Replay::step() {
       return step_in_thread(next);
     case Kind::kClock:
       return step_to_reading(next);
+    case Kind::kFrame:
+      if (is_too_early(next)) return false;
+      DROVER_CHECK(feed_frame(journal_.take().key));
+      return true;
     case Kind::kUnmapped: {
       DROVER_TRY(const ContentWant unmapped, ContentWant::decode(next.data));
       if (!files_.release_if_unmapped(unmapped.indices)) return false;
@@ -138,8 +139,6 @@ Result<bool> Replay::dispatch(std::int32_t tid) {
 
 Status Replay::apply(const JournalEntry& entry) {
   switch (entry.kind) {
-    case Kind::kFrame:
-      return feed_frame(entry.key);
     case Kind::kRun:
       return supervisor_->run();
     case Kind::kClocksUnhooked:
@@ -165,6 +164,16 @@ Status Replay::apply(const JournalEntry& entry) {
     default:
       return diverged();
   }
+}
+
+// A signal that has met a running thread comes after as long as it did. Or a program that computes
+// until its alarm rings would repeat its requests, and go on without having computed.
+bool Replay::is_too_early(const JournalEntry& frame) const {
+  const auto thread = std::ranges::find(supervisor_->threads(), frame.tid,
+                                        [](const auto& t) { return t.thread().home_tid; });
+  return thread != supervisor_->threads().end() && thread->state().is(RunState::kRunning) &&
+         !waiting_.contains(frame.tid) &&
+         journal_.times().since_last(frame.tid).count() < frame.value;
 }
 
 // By now home may know a mapped file's content by another number, or by none.
@@ -213,6 +222,7 @@ Status Replay::take_call() {
 }
 
 bool Replay::is_stalled() const {
+  if (journal_.entries().front().kind == Kind::kFrame) return false;
   return std::ranges::all_of(supervisor_->threads(), [this](ThreadSupervisor& thread) {
     if (thread.vfork().has_child() || thread.fork().has_child()) return false;
     return !thread.state().is(RunState::kRunning) || waiting_.contains(thread.thread().home_tid) ||
@@ -249,14 +259,10 @@ Status Replay::check_limits() {
   const auto now = Clock::now();
   if (now - limits_checked_ < kKeepalivePeriod) return {};
   limits_checked_ = now;
-  const auto most = [](std::uint32_t seconds) {
-    return kReplaySlowdown * std::chrono::duration<double>(seconds) + kReplayGrace;
-  };
   const auto used = cpu_time_of_process(body_.pid);
-  // On a crowded node the time of day says less.
   const bool is_late =
-      (used && std::chrono::nanoseconds(used->runtime) > most(order_.cpu_seconds)) ||
-      now - began_ > kReplaySlowdown * most(std::max(order_.seconds, order_.cpu_seconds));
+      (used && std::chrono::seconds(used->runtime / std::nano::den) > order_.most_cpu_time()) ||
+      now - began_ > order_.longest_replay();
   return is_late ? diverged() : Status{};
 }
 

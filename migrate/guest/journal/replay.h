@@ -35,6 +35,7 @@ class Replay {
   Result<bool> dispatch(std::int32_t tid);
 
   Status apply(const JournalEntry& entry);
+  bool is_too_early(const JournalEntry& frame) const;
   Status feed_frame(std::uint64_t position);
   Status wait(const OwnedFd& children);
   Status take_call();

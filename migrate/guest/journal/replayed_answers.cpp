@@ -49,7 +49,9 @@ bool ReplayedAnswers::maps_again(const BodyThread& thread, bool /*may*/) {
 
 bool ReplayedAnswers::sleeps_at_home(const HeldCall& call) {
   const auto& entries = journal_.entries();
-  const auto next = std::ranges::find(entries, call.thread.home_tid, &JournalEntry::tid);
+  const auto next = std::ranges::find_if(entries, [&](const JournalEntry& entry) {
+    return entry.tid == call.thread.home_tid && entry.kind != Kind::kCpuAccount;
+  });
   return next != entries.end() && next->kind == Kind::kRequest &&
          next->key == digest_of_call(body_.memory, call, room_);
 }

@@ -30,6 +30,7 @@ JournalEntry StoredJournal::take() {
   entries_.pop_front();
   data_bytes_ -= entry.data.size();
   ++taken_;
+  if (entry.kind != JournalEntry::Kind::kCpuAccount) times_.note(entry.tid);
   return entry;
 }
 

@@ -6,6 +6,7 @@
 #include <list>
 
 #include "common/net/secure_channel.h"
+#include "migrate/guest/journal/entry_times.h"
 #include "migrate/journal/messages.h"
 
 namespace drover {
@@ -23,6 +24,7 @@ class StoredJournal {
   JournalEntry take();
   /// How many have been taken.
   std::uint64_t taken() const { return taken_; }
+  const EntryTimes& times() const { return times_; }
 
   Result<Frame> frame_at(std::uint64_t position);
   /// `origin` is at home.
@@ -44,6 +46,7 @@ class StoredJournal {
   std::deque<JournalEntry> entries_;
   std::size_t data_bytes_ = 0;  // of those
   std::uint64_t taken_ = 0;
+  EntryTimes times_;
   std::list<Window> windows_;  // the one that was used last comes first
 };
 

@@ -236,7 +236,7 @@ Status ThreadSupervisor::on_mask_set() {
 
 Status ThreadSupervisor::on_signal(const SignalMessage& message) {
   // Nothing tells at which instruction it comes.
-  if (body_.journal != nullptr && state_.is(RunState::kRunning))
+  if (body_.journal != nullptr && !state_.depends_on_home())
     body_.journal->note_doubt(Doubt::kSignal);
   DROVER_CHECK(mirror_.tell_untold());
   return signals_.receive(message);

@@ -2,14 +2,20 @@
 
 import json
 import subprocess
+from collections.abc import Callable
 
 import pytest
 
 from kept_commands import COUNTED, Desk
-from lab import wait_until
+from lab import UNPROTECTED, Lab, wait_until
 
 RUN = "mosrun -l -S 1 --joblog log"
 PIPELINE = "python3 count.py | cat > out"
+
+
+@pytest.fixture(scope="module")
+def nodes(module_lab: Callable[..., Lab]) -> Lab:
+    return module_lab(2, conf=[UNPROTECTED])
 
 
 @pytest.fixture

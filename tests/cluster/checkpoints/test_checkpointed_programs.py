@@ -6,7 +6,7 @@ import shutil
 import pytest
 
 from kept_commands import Desk
-from lab import wait_until
+from lab import UNPROTECTED, wait_until
 from spreading import Cluster
 
 pytestmark = [pytest.mark.slow, pytest.mark.alone]
@@ -79,7 +79,7 @@ def unbroken(lab, program):
 def test_the_result_is_that_of_an_unbroken_run(lab, program, killed):
     if not shutil.which(program):
         pytest.skip(f"{program} is not installed")
-    nodes = Cluster(lab(2, loadd=True, conf=["lease-seconds = 10"])).lab
+    nodes = Cluster(lab(2, loadd=True, conf=["lease-seconds = 10", UNPROTECTED])).lab
     expected = unbroken(nodes, program)
     desk = prepared(nodes, program)
     job = desk.start(f"exec mosrun -l -r n2 -C ckpt --on-loss=restart {PROGRAMS[program][2]}")

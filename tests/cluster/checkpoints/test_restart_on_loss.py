@@ -4,15 +4,16 @@ import subprocess
 
 import pytest
 
+from fault_cases import without_silences
 from kept_commands import COUNTED, Desk
-from lab import wait_until
+from lab import UNPROTECTED, wait_until
 
 RESTARTS = "--on-loss=restart"
 
 
 @pytest.fixture
 def desk(lab):
-    return Desk(lab(2, conf=["lease-seconds = 10"]))
+    return Desk(lab(2, conf=["lease-seconds = 10", UNPROTECTED]))
 
 
 def lose_python(desk):
@@ -52,7 +53,7 @@ def test_there_is_one_copy_when_a_partition_heals(desk):
     wait_until(lambda: not desk.lab.processes("n2", ["python3"]), what="its body has ended")
     desk.run("touch go")
     assert job.wait(timeout=20) == 0
-    assert job.stderr.read().startswith("mosrun: n2 is lost; restarting python3 from its checkpoint")
+    assert without_silences(job.stderr.read()).startswith("mosrun: n2 is lost; restarting python3 from its checkpoint")
     assert desk.read("out") == COUNTED
 
 
@@ -123,7 +124,7 @@ def test_without_a_checkpoint_or_without_the_option_the_job_ends(desk):
 
 
 def test_the_commands_of_a_file_are_restarted_each_by_itself(lab):
-    desk = Desk(lab(2, loadd=True, conf=["lease-seconds = 10"]))
+    desk = Desk(lab(2, loadd=True, conf=["lease-seconds = 10", UNPROTECTED]))
     desk.write("commands", "echo first\npython3 count.py\n")
     options = f"-C ckpt {RESTARTS} -q -l -k -S 2 --joblog log"
     job = desk.start(f"exec mosrun {options} commands")

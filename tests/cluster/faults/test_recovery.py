@@ -173,12 +173,31 @@ def test_it_is_lost_and_says_why_when_all_replays_fail(faults: FaultLab, point: 
 @pytest.mark.parametrize("point", ["guest.leave.asked", "guest.leave.frozen"])
 @pytest.mark.parametrize("target", ["home", "n3"])
 def test_it_survives_a_loss_during_a_move(faults: FaultLab, point: str, target: str) -> None:
-    faults.prepare({"n2": f"{point}:kill"})
+    """Not at home, where a homecoming would follow and release the call that was held."""
+    faults.prepare({"n1": "guest.replay.begun:fail", "n2": f"{point}:kill"})
     job = FedJob(faults.lab, RECALLING)
     said = [job.ask("time.time()")]
     faults.lab.exec("n1", ["mosmigrate", job.pid, target], check=False)
-    said.append(job.ask("time.time()"))
-    check_recalls(job, said, recovered_line(job))
+    check_recalls(job, said, recovered_line(job, "n3"))
+
+
+def test_a_program_that_has_computed_until_its_alarm_does_so_again(faults: FaultLab) -> None:
+    faults.prepare({"n2": "guest.snapshot.begun:fail"})
+    job = FedJob(faults.lab, python("""
+import signal
+rung, steps = [], 0
+signal.signal(signal.SIGALRM, lambda *_: rung.append(1))
+input()
+signal.alarm(2)
+while not rung:
+    steps += 1
+print("rung")
+sys.stdin.read()
+print(steps)"""))
+    assert job.ask() == "rung"
+    faults.kill("n2", "guest")
+    status, steps, _ = job.finish()
+    assert status == 0 and int(steps) > 100_000
 
 
 def test_a_stopped_process_is_recovered_stopped(faults: FaultLab) -> None:
@@ -216,6 +235,21 @@ def test_a_header_may_be_edited_between_departure_and_loss(lab: Callable[..., La
     said.append(job.ask(f"open('{header}').read()"))
     assert said[-1] == "edited"
     assert job.finish()[:2] == (0, "\n".join(said) + "\n")
+
+
+def test_a_file_that_is_mapped_in_several_parts_reaches_the_new_node(faults: FaultLab) -> None:
+    job = FedJob(faults.lab, python("""
+import ctypes, mmap
+with open("/tmp/parts", "wb") as file:
+    file.write(os.urandom(8192))
+file = open("/tmp/parts")
+mapped = mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_COPY)
+mapped[:] = mapped[:]
+ctypes.CDLL(None).mprotect(ctypes.byref(ctypes.c_char.from_buffer(mapped)), 4096, mmap.PROT_READ)
+sys.stdin.read()
+print(mapped[:] == file.buffer.read())"""))
+    faults.kill("n2", "guest")
+    check_recalls(job, ["True"], recovered_line(job))
 
 
 def test_a_file_that_was_read_ahead_may_be_gone(faults: FaultLab) -> None:

@@ -2,20 +2,14 @@
 
 import itertools
 import random
-import subprocess
 
 import pytest
 
-from lab import BIN
+from fault_cases import fault_points
 from numbered_job import NumberedJob, check_shared_file
 
 MOVES = 200
 TOUR = ["n2", "home", "n2", "n3", "home"]
-
-
-def fault_points():
-    return subprocess.run([BIN / "deputy", "--list-fault-points"], capture_output=True, text=True,
-                          check=True).stdout.split()
 
 
 def delays():

@@ -8,8 +8,8 @@ import time
 import pytest
 
 from core_limit import needs_cores
-from fault_cases import FaultLab, deafen, names_node
-from lab import PATIENCE, wait_until
+from fault_cases import FaultLab, deafen, names_node, without_silences
+from lab import PATIENCE, UNPROTECTED, wait_until
 from numbered_job import NumberedJob
 
 NOTICED = 8.0  # seconds: kLease of migrate/lease.h
@@ -19,7 +19,7 @@ LEASE = 14  # lease-seconds in the tests that wait for its end
 
 @pytest.fixture(scope="module")
 def default_lab(module_lab):
-    return module_lab(3)
+    return module_lab(3, conf=[UNPROTECTED])
 
 
 @pytest.fixture
@@ -115,7 +115,7 @@ def test_a_job_on_a_node_that_is_heard_again_goes_on(default_lab):
         job.migrate("home")
         job.progress(10)
         job.finish()
-        assert job.error == ""
+        assert job.error.count("\n") == 1 and without_silences(job.error) == ""
     writer.check()
 
 
@@ -151,7 +151,7 @@ def test_one_direction_is_enough_to_be_held_for(default_lab, deaf, other):
     wait_for_state(lab, job.pid, "away", 20)
     job.progress(10, timeout=20)
     job.finish()
-    assert job.error == ""
+    assert job.error.count("\n") == 1 and without_silences(job.error) == ""
 
 
 COMPUTES = "import os\nprint(os.getpid(), flush=True)\nwhile True: pass"
@@ -194,7 +194,7 @@ def test_both_ends_keep_to_the_same_lease(short_lab):
 
 @needs_cores
 def test_what_takes_a_held_process_home_does_so_when_its_node_is_heard_again(lab):
-    lab = lab(2)  # a short lease does not outlast TCP's backoff after such a cut
+    lab = lab(2, conf=[UNPROTECTED])  # a short lease does not outlast TCP's backoff after such a cut
     job = NumberedJob(lab)
     job.migrate("n2")
     job.progress(10)
@@ -209,7 +209,7 @@ def test_what_takes_a_held_process_home_does_so_when_its_node_is_heard_again(lab
     assert job.process.wait(timeout=20) == 128 + signal.SIGQUIT
     job.join()
     assert "moved from n2 to n1, frozen" in lab.daemon_logs()
-    assert job.error == ""
+    assert job.error.count("\n") == 1 and without_silences(job.error) == ""
 
 
 def test_an_unknown_choice_is_a_usage_error(default_lab):
