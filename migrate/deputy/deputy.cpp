@@ -132,6 +132,7 @@ int Deputy::hold() {
                 std::clamp(LinkClock::Millis(first_order_.lease_ms()), kLease, kLongestLease));
   reports_.emplace(control_, *link_, pid(), home_.name,
                    [this](order::Counters& counters) { count(counters); });
+  if (first_order_.ends_with_job()) reports_->spare_pipes();
   if (!first_order_.spool_directory().empty())
     protection_.emplace(SpoolDirectory(first_order_.spool_directory(), first_order_.spool_bytes()),
                         *link_, first_order_.needs_protection());

@@ -54,6 +54,13 @@ class FedJob:
     def await_listed(self, **fields: object) -> None:
         wait_until(lambda: fields.items() <= self.listed().items(), timeout=40, every=0.1, what=f"mosps says {fields}")
 
+    def await_snapshot(self) -> None:
+        """For one of all that it has done, if it needs one. Its deputy reports every second."""
+        for _ in range(2):
+            before = self.listed()["away_s"]
+            wait_until(lambda: self.listed()["away_s"] > before, every=0.1, what="a new report")
+        self.await_listed(protected=True)
+
     def finish(self, text: str = "") -> tuple[int, str, str]:
         """Its exit status, the rest of its output, and its standard error."""
         output, error = self.process.communicate(text, timeout=60)

@@ -1,5 +1,6 @@
 #include "migrate/deputy/link/reports.h"
 
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "common/clock.h"
@@ -111,7 +112,7 @@ void DeputyReports::recovered(const std::string& from, std::uint64_t bytes,
   said_silent_ = false;
   say(counters());
   say(event);
-  tell_user(from + " is lost; the process was recovered on " + link_.node());
+  inform_user(from + " is lost; the process was recovered on " + link_.node());
 }
 
 void DeputyReports::ended(int wait_status, const std::string& message) {
@@ -132,9 +133,15 @@ void DeputyReports::tell_user(const std::string& text) const {
     log_warn("cannot write to the job's standard error");
 }
 
+void DeputyReports::inform_user(const std::string& text) const {
+  struct stat err {};
+  if (spares_pipes_) fstat(duplicate_descriptor(pid_, STDERR_FILENO).get(), &err);
+  if (!S_ISFIFO(err.st_mode) && !S_ISSOCK(err.st_mode)) tell_user(text);
+}
+
 void DeputyReports::tell_user_of_silence(const std::string& consequence) {
   if (std::exchange(told_silence_, link_.heard_at()) != link_.heard_at())
-    tell_user(link_.node() + " is not responding; " + consequence);
+    inform_user(link_.node() + " is not responding; " + consequence);
 }
 
 order::DeputyEvent DeputyReports::counters() const {

@@ -60,6 +60,11 @@ class DeputyReports {
   void ended(int wait_status, const std::string& message = {});
   /// A line on the standard error of the process.
   void tell_user(const std::string& text) const;
+  /// The same for what the process survives. After `spare_pipes` none goes into a pipe or a socket:
+  /// a
+  /// job that has used one since its checkpoint is not restarted.
+  void inform_user(const std::string& text) const;
+  void spare_pipes() { spares_pipes_ = true; }
   /// Once for each silence of its node.
   void tell_user_of_silence(const std::string& consequence);
 
@@ -77,6 +82,7 @@ class DeputyReports {
   std::uint64_t failed_moves_ = 0;
   bool said_silent_ = false;
   bool said_stopped_ = false;
+  bool spares_pipes_ = false;
   LinkClock::Time told_silence_;  // when that began
 };
 

@@ -130,7 +130,7 @@ void Recovery::ask_for_place() {
 
 void Recovery::note_refusal(const std::string& why) {
   if (std::exchange(attempt_->refusal, why).empty())
-    reports_.tell_user("waiting for a node to recover it on: " + why);
+    reports_.inform_user("waiting for a node to recover it on: " + why);
   attempt_->ask_at = now() + kPauseAfterRefusal;
 }
 

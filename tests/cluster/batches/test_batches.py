@@ -148,7 +148,7 @@ def lose_guest(lab, node):
 
 def test_a_line_whose_node_was_lost_is_told_from_one_that_failed(three):
     lines = ["echo 1 >> ran; kill -KILL $$", "echo 2 >> ran; test -e first || { touch first; sleep 1000; }; exit $?"]
-    options = ["-S", "1", "--joblog", "log", "-l"]
+    options = ["-S", "1", "--joblog", "log", "-l", "--protect=off"]
 
     def run_and_lose(*more):
         three.exec("n1", ["rm", "-f", "/tmp/w/first", "/tmp/w/ran"])

@@ -84,7 +84,7 @@ def test_a_job_whose_shell_reports_a_kill_is_restarted_where_another_has_finishe
 
 def test_a_job_that_has_lost_a_process_keeps_its_last_whole_checkpoint(desk: Desk) -> None:
     desk.write("script", "python3 count.py || { echo lost; until test -e go; do sleep 0.1; done; }")
-    job = desk.start("exec mosrun -C ckpt sh script > out")
+    job = desk.start("exec mosrun -C ckpt --protect=off sh script > out")
     desk.await_text("out", "50\n")
     desk.checkpoint()
     lose_python(desk)
@@ -98,7 +98,7 @@ def test_a_job_that_has_lost_a_process_keeps_its_last_whole_checkpoint(desk: Des
 
 def test_the_note_of_a_restart_stays_out_of_the_files_of_the_job(desk: Desk) -> None:
     """As a line of a file, which has not failed if its job was restarted."""
-    desk.write("lines", "mosrun -C ckpt --on-loss=restart python3 count.py > out 2>&1")
+    desk.write("lines", "mosrun -C ckpt --protect=off --on-loss=restart python3 count.py > out 2>&1")
     job = desk.start("exec mosrun -S 1 lines")
     desk.await_text("out", "50\n")
     desk.checkpoint()

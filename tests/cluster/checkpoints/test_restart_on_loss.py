@@ -4,7 +4,6 @@ import subprocess
 
 import pytest
 
-from fault_cases import without_silences
 from kept_commands import COUNTED, Desk
 from lab import UNPROTECTED, wait_until
 
@@ -53,7 +52,7 @@ def test_there_is_one_copy_when_a_partition_heals(desk):
     wait_until(lambda: not desk.lab.processes("n2", ["python3"]), what="its body has ended")
     desk.run("touch go")
     assert job.wait(timeout=20) == 0
-    assert without_silences(job.stderr.read()).startswith("mosrun: n2 is lost; restarting python3 from its checkpoint")
+    assert job.stderr.read().startswith("mosrun: n2 is lost; restarting python3 from its checkpoint")
     assert desk.read("out") == COUNTED
 
 
@@ -144,3 +143,14 @@ def test_the_commands_of_a_file_are_restarted_each_by_itself(lab):
     assert done.stdout == COUNTED
     assert desk.out("cd ckpt; ls -d * */*").split() == \
         ["checkpoint.lock", "line-2", "line-2/checkpoint.undone-1", "line-2/checkpoint.undone-2"]
+
+
+def test_a_restart_follows_a_recovery_that_has_failed(lab):
+    desk = Desk(lab(2, conf=["fault = guest.replay.begun:fail"]))
+    job = desk.start_counting(RESTARTS)
+    first = desk.first()
+    desk.checkpoint()
+    lose_python(desk)
+    desk.first(other_than=first)
+    desk.run("touch more go")
+    assert (job.wait(timeout=20), desk.read("out")) == (0, COUNTED)

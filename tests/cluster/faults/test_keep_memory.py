@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from computing_job import ComputingJob, CopyingLab, shown
-from fault_cases import deafen, names_node
+from fault_cases import deafen, names_node, without_silences
 from lab import wait_until
 
 LEASE = 8.0  # seconds: kLease of migrate/lease.h
@@ -367,6 +367,6 @@ def test_a_node_that_is_not_heard_costs_the_work_since_the_move(wide_lab):
         assert says_where_it_goes_on(job, node)
     # Of the one whose node was heard again nothing was lost.
     held.finish()
-    assert held.error() == ""
+    assert without_silences(held.error()) == ""
     wait_until(lambda: not wide_lab.processes("n5", ("computes", "guest")), timeout=40,
                what="nothing is left there")

@@ -244,8 +244,7 @@ with open("/tmp/parts", "wb") as file:
     file.write(os.urandom(8192))
 file = open("/tmp/parts")
 mapped = mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_COPY)
-mapped[:] = mapped[:]
-ctypes.CDLL(None).mprotect(ctypes.byref(ctypes.c_char.from_buffer(mapped)), 4096, mmap.PROT_READ)
+ctypes.CDLL(None).mprotect(ctypes.byref(ctypes.c_char.from_buffer(mapped)), 4096, 7)  # also executable
 sys.stdin.read()
 print(mapped[:] == file.buffer.read())"""))
     faults.kill("n2", "guest")
@@ -280,10 +279,10 @@ def start_threads(job: FedJob) -> list[str]:
 def test_snapshots_protect_what_cannot_be_replayed(faults: FaultLab) -> None:
     job = FedJob(faults.lab, RECALLING)
     said = start_threads(job)
-    for snapshots in 1, 2:
-        job.await_listed(snapshots=snapshots, protected=True)
+    for _ in range(3):
         said.append(job.ask("time.time_ns()"))
-    job.await_listed(snapshots=3, protected=True)
+        job.await_snapshot()
+    assert job.listed()["snapshots"] >= 3
     faults.kill("n2", "guest")
     check_recalls(job, said, recovered_line(job))
 

@@ -190,7 +190,7 @@ def test_a_deputy_that_dies_after_a_restart_is_missed(shared):
 
 @pytest.mark.parametrize("node,program", [("n1", "deputy"), ("n2", "guest")])
 def test_a_program_that_dies_while_there_is_no_migrated_leaves_nothing(shared, node, program):
-    job = NumberedJob(shared)
+    job = NumberedJob(shared, options=["--protect=off"])
     job.migrate("n2")
     stop(shared, ["n1", "n2"])
     shared.exec(node, ["pkill", "-KILL", "-x", program])
@@ -220,7 +220,7 @@ def test_a_hop_from_a_node_without_a_migrated_is_no_move(shared):
 def test_who_was_revoked_while_there_was_no_migrated_is_not_trusted(lab, who, other):
     """A job that is on a revoked node comes home; the guest of a revoked home is ended."""
     made = lab(2, trees=False)
-    job = NumberedJob(made)
+    job = NumberedJob(made, options=["--protect=off"])
     job.migrate("n2")
     stop(made, [who])
     made.out("n1", ["mosctl", "revoke", other])
