@@ -231,6 +231,8 @@ Status Guest::replay() {
   phase_.change(GuestPhase::kReplaying, trace());
   const OwnedFd children = child_signals();
   if (!children) return errno_error("watch the remote process");
+  constexpr int kSequenceBits = 40;
+  body_->first_sequence = epoch_ << kSequenceBits;
   replay_.emplace(*body_, *files_, *home_, *hosting_.protection);
   supervise();
   DROVER_CHECK(trace().step("guest.replay.begun"));

@@ -7,6 +7,7 @@
 
 #include "common/records.h"
 #include "remote-syscall/guest/memory/process_reader.h"
+#include "remote-syscall/guest/shortcuts/remembered_answers.h"
 
 namespace drover {
 namespace {
@@ -22,9 +23,11 @@ JournalEntry entry_of_request(std::uint16_t frame_type, ByteView head, ByteView 
   const std::size_t tid_at =
       frame_type == type(FrameType::kAction) ? offsetof(ActionMessage, tid) : 0;
   const std::int32_t tid = record_at<std::int32_t>(head, tid_at).value_or(0);
-  // The counts in it follow from the order of the entries, and its mode depends on timing.
-  if (frame_type == type(FrameType::kCall)) head = head.subspan(kCallHeadBytes);
-  return {JournalEntry::Kind::kRequest, tid, digest_of_frame(frame_type, head, body)};
+  // A call's number and mode depend on timing.
+  const bool is_call = frame_type == type(FrameType::kCall);
+  return {JournalEntry::Kind::kRequest, tid,
+          digest_of_frame(frame_type, head.subspan(is_call ? kCallHeadBytes : 0), body),
+          is_call ? record_at<std::int64_t>(head, sizeof tid).value_or(0) : 0};
 }
 
 std::uint64_t digest_of_request(const CallRequest& request) {
@@ -42,6 +45,12 @@ std::uint64_t digest_of_call(const ForeignMemory& memory, const HeldCall& call, 
     room.arguments = {call.arguments[0], call.arguments[1], call.arguments[2]};
   }
   return digest_of_request(room);
+}
+
+std::optional<std::uint64_t> key_of_reading(const Body& body, const HeldCall& call,
+                                            std::uint64_t digest) {
+  const auto subject = subject_of_reading(call, body.home_pid);
+  return subject ? std::optional(digest + static_cast<std::uint64_t>(*subject)) : std::nullopt;
 }
 
 }  // namespace drover

@@ -18,4 +18,8 @@ std::uint64_t digest_of_request(const CallRequest& request);
 /// of its request, if it is sent. `room` saves allocations.
 std::uint64_t digest_of_call(const ForeignMemory& memory, const HeldCall& call, CallRequest& room);
 
+/// Nothing unless the call, which has that digest, is a reading (subject_of_reading()).
+std::optional<std::uint64_t> key_of_reading(const Body& body, const HeldCall& call,
+                                            std::uint64_t digest);
+
 }  // namespace drover

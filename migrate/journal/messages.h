@@ -57,11 +57,12 @@ struct JournalEntry {
   static constexpr std::size_t kMostBytes = 2 << 20;
 
   enum class Kind : std::uint8_t {
-    kRequest,  ///< was sent home; key: its digest
-    kFrame,    ///< of home's was handled; key: its position; value: nanoseconds since the thread's
-               ///< last entry
-    kAnswer,   ///< on the node; key: the call's digest; value: its result; data: Outputs
-    kClock,    ///< key: site_of_reading(); value: nanoseconds; data: the clock's number
+    kRequest,  ///< was sent home; key: its digest; value: the number of a kCall
+    kFrame,    ///< of home's was handled; key: its position; value: of a signal, nanoseconds since
+             ///< the thread's last entry
+    kAnswer,          ///< on the node; key: the call's digest; value: its result; data: Outputs
+    kClock,           ///< key: site_of_reading(); value: nanoseconds; data: the clock's number
+    kReading,         ///< as kAnswer, wherever it was answered; key: key_of_reading()
     kClocksUnhooked,  ///< readings are not recorded from here on
     kCpuTimeReply,    ///< data: BodyJournal::settle_cpu_time()
     kCpuAccount,      ///< data: no less than the program has been told of; tid 0: of the process
@@ -78,6 +79,15 @@ struct JournalEntry {
   std::uint64_t key = 0;
   std::int64_t value = 0;
   Bytes data = {};
+
+  /// It has had no effect, and is made when a runtime likes: a replay may make fewer or more of
+  /// these.
+  bool is_reading() const { return kind == Kind::kClock || kind == Kind::kReading; }
+  /// Its thread has to do that again.
+  bool is_step() const {
+    return kind == Kind::kRequest || kind == Kind::kAnswer || kind == Kind::kMappedAgain ||
+           kind == Kind::kUnmapped || kind == Kind::kOwnSignal;
+  }
 
   void encode(WireWriter& writer) const;
   /// Takes the first from `bytes`; nothing if they end before it does.

@@ -75,6 +75,8 @@ struct Body {
   std::chrono::nanoseconds boot_clock_ahead{};  ///< the same of CLOCK_BOOTTIME
   BodyJournal* journal = nullptr;               ///< none if it is not protected
   ClockHook clock_hook;
+  /// Its calls are numbered from here on. Lower numbers are those of a body that it replays.
+  std::uint64_t first_sequence = 0;
   BodyCpu cpu;
   HomeCpu home_cpu;
 

@@ -31,8 +31,8 @@ Status JournalRecorder::send_all() {
   DROVER_CHECK(shortcuts_.flush());
   if (!is_in_bundle_ && entries_.data().empty()) return {};
   add_cpu_accounts();
-  if (body_.threads.size() > 1) note_doubt(Doubt::kThreads);
-  if (!body_.clock_hook.is_set()) note_doubt(Doubt::kClocks);
+  if (has_steps_ && body_.threads.size() > 1) note_doubt(Doubt::kThreads);
+  if (has_steps_ && !body_.clock_hook.is_set()) note_doubt(Doubt::kClocks);
   is_in_bundle_ = false;
   DROVER_CHECK(home_.send(type(FrameType::kJournal), encode_record(head_),
                           std::exchange(entries_, {}).data()));
@@ -41,6 +41,7 @@ Status JournalRecorder::send_all() {
 
 JournalHead JournalRecorder::begin_anew() {
   times_ = {};
+  has_steps_ = false;
   head_.doubt = Doubt::kNone;
   return head_;
 }
@@ -51,12 +52,15 @@ Result<ShortAnswer> JournalRecorder::answer(const HeldCall& call, const Execute&
   Result<ShortAnswer> result = execute();
   call_ = nullptr;
   Bytes outputs = std::exchange(outputs_, {}).take();
+  const auto reading = key_of_reading(body_, call, digest);
+  if (reading && result && !*result) reading_ = digest;
   if (!result || !*result) return result;
   const std::int32_t tid = call.thread.home_tid;
   const bool is_signal = call.number == SYS_tgkill || call.number == SYS_tkill;
   if (is_signal) note_doubt(Doubt::kSignal);
   if (call.has(CallFlag::kTellsCpuTime)) told_cpu_time_.insert(tid);
-  add({is_signal ? Kind::kOwnSignal : Kind::kAnswer, tid, digest, **result, std::move(outputs)});
+  const Kind kind = reading ? Kind::kReading : is_signal ? Kind::kOwnSignal : Kind::kAnswer;
+  add({kind, tid, reading.value_or(digest), **result, std::move(outputs)});
   return result;
 }
 
@@ -68,7 +72,7 @@ std::int64_t JournalRecorder::read_clock(const BodyThread& thread, clockid_t clo
 
 Status JournalRecorder::settle_cpu_time(const BodyThread& thread, Bytes& data) {
   told_cpu_time_.insert(thread.home_tid);
-  add({.kind = Kind::kCpuTimeReply, .tid = thread.home_tid, .data = data});
+  if (call_ == nullptr) add({.kind = Kind::kCpuTimeReply, .tid = thread.home_tid, .data = data});
   return {};
 }
 
@@ -80,6 +84,7 @@ bool JournalRecorder::maps_again(const BodyThread& thread, bool may) {
 // By the argument that leads there: under another kernel, a replay may have other addresses.
 void JournalRecorder::note_output(ForeignAddress at, ByteView data, const OutputOrigin& origin) {
   constexpr std::size_t kWorthReference = 64;
+  if (call_ == nullptr) return;
   CallOutput output{CallOutput::kAbsolute, at.value(), static_cast<std::uint32_t>(data.size()),
                     data.size() < kWorthReference ? OutputOrigin() : origin, data};
   const Syscall& row = syscall_row(call_->number);
@@ -100,7 +105,8 @@ void JournalRecorder::note_frame(const Frame& frame) {
                             kind == FrameType::kAccessed || kind == FrameType::kSignal;
   const auto tid = names_thread ? WireReader(frame.payload).number<std::int32_t>() : 0;
   if (kind != FrameType::kRead)
-    add({Kind::kFrame, tid, head_.position, times_.since_last(tid).count()});
+    add({Kind::kFrame, tid, head_.position,
+         kind == FrameType::kSignal ? times_.since_last(tid).count() : 0});
   head_.position += kFrameHeaderSize + frame.payload.size();
 }
 
@@ -109,7 +115,11 @@ void JournalRecorder::note_doubt(Doubt doubt) {
 }
 
 FrameTap::Sending JournalRecorder::on_send(std::uint16_t frame_type, ByteView head, ByteView body) {
-  if (is_request(frame_type)) add(entry_of_request(frame_type, head, body));
+  if (is_request(frame_type)) {
+    const JournalEntry entry = entry_of_request(frame_type, head, body);
+    if (entry.key != reading_) add(entry);
+    if (frame_type == type(FrameType::kCall)) reading_.reset();
+  }
   if (frame_type == type(FrameType::kUnmapped))
     add({.kind = Kind::kUnmapped, .data = {head.begin(), head.end()}});
   is_in_bundle_ = is_in_bundle_ || begins_bundle(frame_type);
@@ -118,6 +128,7 @@ FrameTap::Sending JournalRecorder::on_send(std::uint16_t frame_type, ByteView he
 
 void JournalRecorder::add(const JournalEntry& entry) {
   entry.encode(entries_);
+  has_steps_ = has_steps_ || entry.is_step();
   if (entry.kind != Kind::kCpuAccount) times_.note(entry.tid);
 }
 

@@ -55,8 +55,10 @@ class JournalRecorder final : public BodyJournal, public FrameTap {
   WireWriter entries_;  // not sent yet
   EntryTimes times_;
   bool is_in_bundle_ = false;
-  const HeldCall* call_ = nullptr;  // that is being executed
-  WireWriter outputs_;              // of that
+  bool has_steps_ = false;                // since the last snapshot
+  std::optional<std::uint64_t> reading_;  // the digest of the last one that had to go home
+  const HeldCall* call_ = nullptr;        // that is being executed
+  WireWriter outputs_;                    // of that
   CallRequest room_;
   std::set<std::int32_t> told_cpu_time_;  // threads, since the last bundle
 };

@@ -11,15 +11,17 @@
 #include "common/log.h"
 #include "common/signal_set.h"
 #include "remote-syscall/guest/journal/recorded_inputs.h"
+#include "remote-syscall/guest/shortcuts/remembered_answers.h"
 
 namespace drover {
 namespace {
 
-/// For threads that all wait, for each other or for their turn.
-constexpr std::chrono::seconds kLongestStall{5};
-/// Before a reading in the journal is given up, others get so many that are not in it.
-constexpr int kReadingsBeforeSkip = 4;
-constexpr int kMostCallsInVain = 2000;
+/// While calls wait for their turn, the threads are looked at so often; and otherwise.
+constexpr timespec kBriefLook{0, 200'000}, kLongLook{0, 2'000'000};
+/// Looks at one entry that have found all threads waiting: some seconds' worth.
+constexpr int kMostStalls = 10'000;
+/// So many of those, before more gives way than the readings that are not in the journal.
+constexpr int kStallsBeforeSkip = 4;
 
 bool waits_in_futex(pid_t tid) {
   const auto call = read_proc_file("/proc/" + std::to_string(tid) + "/syscall");
@@ -84,6 +86,7 @@ Result<bool> Replay::step() {
     case Kind::kMappedAgain:
       return step_in_thread(next);
     case Kind::kClock:
+    case Kind::kReading:
       return step_to_reading(next);
     case Kind::kFrame:
       if (is_too_early(next)) return false;
@@ -107,19 +110,25 @@ Result<bool> Replay::step_in_thread(const JournalEntry& next) {
       std::ranges::find(requests, next.tid, [](const auto& r) { return r.entry.tid; });
   if (made == requests.end()) return dispatch(next.tid);
   if (next.kind != Kind::kRequest || made->entry.key != next.key) return diverged();
+  if (made->type == type(FrameType::kCall)) {
+    DROVER_TRY(ThreadSupervisor* const caller, supervisor_->thread(next.tid));
+    caller->call().set_sequence(static_cast<std::uint64_t>(next.value));
+  }
   requests.erase(made);
   journal_.take();
   return true;
 }
 
-// A reading has no effect, so the thread need not repeat it.
+// A single thread repeats also those behind the last step, which the next replay will find there.
 Result<bool> Replay::step_to_reading(const JournalEntry& next) {
   const auto is_its = [&](const auto& request) { return request.entry.tid == next.tid; };
-  if (std::ranges::none_of(answers_.requests(), is_its)) {
+  const bool matters = journal_.has_steps() || body_.threads.size() == 1;
+  if (matters && std::ranges::none_of(answers_.requests(), is_its)) {
     const auto call = waiting_.find(next.tid);
     if (call == waiting_.end()) return false;
-    const auto site = site_of(call->second);
-    if (site && (*site == next.key || !is_reading_ahead(next.tid, *site)))
+    const auto& key = call->second.reading;
+    if (key == next.key ||
+        (can_answer_out_of_turn(call->second) && !is_reading_ahead(next.tid, *key)))
       return dispatch(next.tid);
   }
   journal_.take();
@@ -129,11 +138,11 @@ Result<bool> Replay::step_to_reading(const JournalEntry& next) {
 // A signal takes a thread of a freezable body out of its call, which it makes again later.
 Result<bool> Replay::dispatch(std::int32_t tid) {
   const auto call = waiting_.extract(tid);
-  if (!call || ioctl(body_.listener.get(), SECCOMP_IOCTL_NOTIF_ID_VALID, &call.mapped().id) != 0)
+  if (!call || ioctl(body_.listener.get(), SECCOMP_IOCTL_NOTIF_ID_VALID,
+                     &call.mapped().notification.id) != 0)
     return false;
-  ++calls_in_vain_;
-  last_call_ = call.mapped().data.nr;
-  DROVER_CHECK(supervisor_->dispatch(call.mapped()));
+  if (!call.mapped().reading) last_call_ = call.mapped().notification.data.nr;
+  DROVER_CHECK(supervisor_->dispatch(call.mapped().notification));
   return true;
 }
 
@@ -144,8 +153,8 @@ Status Replay::apply(const JournalEntry& entry) {
     case Kind::kClocksUnhooked:
       // A thread does not stop while its call waits for us.
       for (const auto& [tid, call] : std::exchange(waiting_, {}))
-        if (ThreadSupervisor* caller = supervisor_->caller_of(call))
-          DROVER_CHECK(caller->put_back(call));
+        if (ThreadSupervisor* caller = supervisor_->caller_of(call.notification))
+          DROVER_CHECK(caller->put_back(call.notification));
       return supervisor_->unhook_clocks();
     case Kind::kCpuAccount: {
       DROVER_TRY(const auto account, decode_record<CpuAccount>(entry.data, "journal"));
@@ -156,7 +165,7 @@ Status Replay::apply(const JournalEntry& entry) {
     case Kind::kCounters: {
       DROVER_TRY(const auto counters, decode_record<ThreadCounters>(entry.data, "journal"));
       DROVER_TRY(ThreadSupervisor* const thread, supervisor_->thread(entry.tid));
-      thread->set_counters(counters);
+      thread->channel().set_counters(counters);
       return {};
     }
     case Kind::kOwnSignal:
@@ -198,9 +207,8 @@ Status Replay::wait(const OwnedFd& children) {
   std::array<pollfd, 3> ready{{{supervisor_->frozen() ? -1 : body_.listener.get(), POLLIN, 0},
                                {children.get(), POLLIN, 0},
                                {home_.poll_fd(), POLLIN, 0}}};
-  const int patience_ms = waiting_.empty() ? 10 : 1;
-  if (poll(ready.data(), ready.size(), patience_ms) == 0 && is_stalled()) return end_stall();
-  stalled_since_.reset();
+  if (ppoll(ready.data(), ready.size(), waiting_.empty() ? &kLongLook : &kBriefLook, nullptr) == 0)
+    return give_way();
   if (ready[2].revents != 0) {
     const auto said = home_.receive();
     if (!said || *said) return refusal("the home node has given up the replay");
@@ -217,7 +225,7 @@ Status Replay::take_call() {
   const ThreadSupervisor* const caller = call ? supervisor_->caller_of(*call) : nullptr;
   if (caller == nullptr) return {};
   if (!caller->is_journaled(call->data)) return supervisor_->dispatch(*call);
-  waiting_[caller->thread().home_tid] = *call;
+  waiting_[caller->thread().home_tid] = describe(*call, caller->thread());
   return {};
 }
 
@@ -230,32 +238,32 @@ bool Replay::is_stalled() const {
   });
 }
 
-// Only readings of clocks can give way: first one that is not in the journal, then one that is not
-// made, and last one whose turn has not come.
-Status Replay::end_stall() {
-  std::optional<std::int32_t> unrecorded, early;
+// Nothing has happened for a moment. Readings that are not in the journal are answered only now, or
+// a timer whose time has long come would spin. If all threads wait, a reading that is not made is
+// given up, or one is answered before its turn.
+Status Replay::give_way() {
+  std::vector<std::int32_t> unrecorded, early;
   for (const auto& [tid, call] : waiting_)
-    if (const auto site = site_of(call)) (is_reading_ahead(tid, *site) ? early : unrecorded) = tid;
-  const bool can_skip = journal_.entries().front().kind == Kind::kClock;
-  if (can_skip && (!unrecorded || calls_in_vain_ >= kReadingsBeforeSkip)) {
-    journal_.take();
-  } else if (unrecorded || early) {
-    const bool is_earlys_turn =
-        early && (!unrecorded || calls_in_vain_ % kReadingsBeforeSkip == kReadingsBeforeSkip - 1);
-    DROVER_CHECK(dispatch(is_earlys_turn ? *early : *unrecorded));
-  } else {
-    if (!stalled_since_) stalled_since_ = Clock::now();
-    return Clock::now() - *stalled_since_ < kLongestStall ? Status{} : diverged();
+    if (can_answer_out_of_turn(call))
+      (is_reading_ahead(tid, *call.reading) ? early : unrecorded).push_back(tid);
+  if (is_stalled() && (++stalls_ % kStallsBeforeSkip == 0 || unrecorded.empty())) {
+    if (journal_.entries().front().is_reading())
+      journal_.take();
+    else
+      unrecorded.insert(unrecorded.end(), early.begin(), early.end());
   }
-  stalled_since_.reset();
+  for (const std::int32_t tid : unrecorded) DROVER_CHECK(dispatch(tid));
   return {};
+}
+
+bool Replay::can_answer_out_of_turn(const WaitingCall& call) const {
+  return call.reading && (call.is_of_clock || journal_.nearest_reading(*call.reading) != nullptr);
 }
 
 Status Replay::check_limits() {
   constexpr std::size_t kMostRequestsAhead = 4096;
-  if (std::exchange(taken_, journal_.taken()) != journal_.taken()) calls_in_vain_ = 0;
-  if (calls_in_vain_ > kMostCallsInVain || answers_.requests().size() > kMostRequestsAhead)
-    return diverged();
+  if (std::exchange(taken_, journal_.taken()) != journal_.taken()) stalls_ = 0;
+  if (stalls_ > kMostStalls || answers_.requests().size() > kMostRequestsAhead) return diverged();
   const auto now = Clock::now();
   if (now - limits_checked_ < kKeepalivePeriod) return {};
   limits_checked_ = now;
@@ -266,22 +274,23 @@ Status Replay::check_limits() {
   return is_late ? diverged() : Status{};
 }
 
-/// Nothing unless the call is a reading of one of the node's clocks.
-std::optional<std::uint64_t> Replay::site_of(const seccomp_notif& call) const {
-  const std::optional<int> number = body_.clock_hook.call_of(call.data);
+Replay::WaitingCall Replay::describe(const seccomp_notif& call, const BodyThread& caller) const {
+  const std::optional<int> hooked = body_.clock_hook.call_of(call.data);
   const CallArguments arguments = notified_arguments(call.data);
-  if (!number || classify_call(*number, arguments, body_.home_pid) != CallClass::kLocal)
-    return std::nullopt;
-  return site_of_reading(*number, arguments);
+  const HeldCall held{hooked.value_or(call.data.nr), arguments, caller};
+  if (hooked && classify_call(held.number, arguments, body_.home_pid) == CallClass::kLocal)
+    return {call, site_of_reading(held.number, arguments), true};
+  if (!subject_of_reading(held, body_.home_pid)) return {call};
+  CallRequest room;
+  return {call, key_of_reading(body_, held, digest_of_call(body_.memory, held, room))};
 }
 
-/// Before the thread's next entry of another kind.
-bool Replay::is_reading_ahead(std::int32_t tid, std::uint64_t site) const {
-  for (const JournalEntry& entry : journal_.entries()) {
-    if (entry.tid != tid || entry.kind == Kind::kCpuAccount) continue;
-    if (entry.kind != Kind::kClock || entry.key == site) return entry.kind == Kind::kClock;
-  }
-  return false;
+/// Before the thread's next step.
+bool Replay::is_reading_ahead(std::int32_t tid, std::uint64_t key) const {
+  const auto found = std::ranges::find_if(journal_.entries(), [&](const JournalEntry& entry) {
+    return entry.tid == tid && (entry.is_step() || (entry.is_reading() && entry.key == key));
+  });
+  return found != journal_.entries().end() && found->is_reading();
 }
 
 void Replay::log_divergence() const {
@@ -289,6 +298,8 @@ void Replay::log_divergence() const {
   const JournalEntry& next = journal_.entries().front();
   log_info("replay: stopped at entry {} (kind {}, thread {}); the last call was {}",
            journal_.taken(), static_cast<int>(next.kind), next.tid, syscall_name(last_call_));
+  for (const auto& [tid, call] : waiting_)
+    log_debug("replay: thread {} waits in {}", tid, syscall_name(call.notification.data.nr));
 }
 
 }  // namespace drover

@@ -28,6 +28,12 @@ class Replay {
   using Clock = std::chrono::steady_clock;
   using Kind = JournalEntry::Kind;
 
+  struct WaitingCall {
+    seccomp_notif notification;
+    std::optional<std::uint64_t> reading = {};  // the key, if it is one
+    bool is_of_clock = false;
+  };
+
   // These say whether they have got further.
   Result<bool> step();
   Result<bool> step_in_thread(const JournalEntry& next);
@@ -40,10 +46,11 @@ class Replay {
   Status wait(const OwnedFd& children);
   Status take_call();
   bool is_stalled() const;
-  Status end_stall();
+  Status give_way();
+  bool can_answer_out_of_turn(const WaitingCall& call) const;
   Status check_limits();
-  std::optional<std::uint64_t> site_of(const seccomp_notif& call) const;
-  bool is_reading_ahead(std::int32_t tid, std::uint64_t site) const;
+  WaitingCall describe(const seccomp_notif& call, const BodyThread& caller) const;
+  bool is_reading_ahead(std::int32_t tid, std::uint64_t key) const;
   void log_divergence() const;
 
   Body& body_;
@@ -53,15 +60,15 @@ class Replay {
   BodySupervisor* supervisor_ = nullptr;
   StoredJournal journal_{home_, order_.journal_bytes};
   ReplayedAnswers answers_{body_, journal_};
-  std::map<std::int32_t, seccomp_notif> waiting_;  // calls, by thread
-  std::map<std::int32_t, CpuAccount> cpu_;         // as in the entries
+  std::map<std::int32_t, WaitingCall> waiting_;  // calls, by thread
+  std::map<std::int32_t, CpuAccount> cpu_;       // as in the entries
   int last_call_ = -1;
 
   Clock::time_point began_ = Clock::now();
   Clock::time_point limits_checked_ = began_;
-  std::optional<Clock::time_point> stalled_since_;
+
   std::uint64_t taken_ = 0;  // entries, at the last step
-  int calls_in_vain_ = 0;    // since one was taken
+  int stalls_ = 0;           // since one was taken
 };
 
 }  // namespace drover

@@ -7,10 +7,18 @@ namespace drover {
 Error diverged() { return refusal("it did not repeat what it had done"); }
 
 Result<ShortAnswer> ReplayedAnswers::answer(const HeldCall& call, const Execute& /*execute*/) {
-  if (!is_next(Kind::kAnswer, call.thread)) return ShortAnswer();
-  if (journal_.entries().front().key != digest_of_call(body_.memory, call, room_))
-    return diverged();
-  const JournalEntry entry = journal_.take();
+  const std::uint64_t digest = digest_of_call(body_.memory, call, room_);
+  const auto reading = key_of_reading(body_, call, digest);
+  if (is_next(reading ? Kind::kReading : Kind::kAnswer, call.thread) &&
+      journal_.entries().front().key == reading.value_or(digest))
+    return answer_by(journal_.take(), call);
+  if (const JournalEntry* other = reading ? journal_.nearest_reading(*reading) : nullptr)
+    return answer_by(*other, call);
+  if (reading || is_next(Kind::kAnswer, call.thread)) return diverged();
+  return ShortAnswer();
+}
+
+Result<ShortAnswer> ReplayedAnswers::answer_by(const JournalEntry& entry, const HeldCall& call) {
   for (WireReader outputs(entry.data); outputs.remaining() > 0;) {
     DROVER_TRY(const CallOutput output, CallOutput::decode(outputs));
     DROVER_CHECK(write(call, output));
@@ -50,7 +58,7 @@ bool ReplayedAnswers::maps_again(const BodyThread& thread, bool /*may*/) {
 bool ReplayedAnswers::sleeps_at_home(const HeldCall& call) {
   const auto& entries = journal_.entries();
   const auto next = std::ranges::find_if(entries, [&](const JournalEntry& entry) {
-    return entry.tid == call.thread.home_tid && entry.kind != Kind::kCpuAccount;
+    return entry.tid == call.thread.home_tid && (entry.is_step() || entry.is_reading());
   });
   return next != entries.end() && next->kind == Kind::kRequest &&
          next->key == digest_of_call(body_.memory, call, room_);

@@ -45,6 +45,7 @@ class ReplayedAnswers final : public BodyJournal, public FrameTap {
   using Kind = JournalEntry::Kind;
 
   bool is_next(Kind kind, const BodyThread& thread) const;
+  Result<ShortAnswer> answer_by(const JournalEntry& entry, const HeldCall& call);
   Status write(const HeldCall& call, const CallOutput& output);
 
   const Body& body_;

@@ -110,14 +110,17 @@ void Snapshots::show_for_snapshot(ProcessState& state) const {
 Bytes Snapshots::first_entries() const {
   using Kind = JournalEntry::Kind;
   WireWriter entries;
-  const auto& threads = parts_.supervisor->threads();
-  for (const ThreadSupervisor& thread : threads)
-    JournalEntry{Kind::kCounters, thread.thread().home_tid, 0, 0, encode_record(thread.counters())}
+  auto& threads = parts_.supervisor->threads();
+  for (ThreadSupervisor& thread : threads)
+    JournalEntry{Kind::kCounters, thread.thread().home_tid, 0, 0,
+                 encode_record(thread.channel().counters())}
         .encode(entries);
   if (!parts_.body->clock_hook.is_set()) JournalEntry{Kind::kClocksUnhooked}.encode(entries);
-  for (const ThreadSupervisor& thread : threads) {
+  for (ThreadSupervisor& thread : threads) {
     if (thread.state().in_call())
-      JournalEntry{Kind::kRequest, thread.thread().home_tid, digest_of_request(thread.request())}
+      JournalEntry{Kind::kRequest, thread.thread().home_tid,
+                   digest_of_request(thread.call().request()),
+                   static_cast<std::int64_t>(thread.call().sequence())}
           .encode(entries);
   }
   return entries.take();

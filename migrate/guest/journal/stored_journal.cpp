@@ -16,6 +16,7 @@ Status StoredJournal::fill() {
     for (;;) {
       DROVER_TRY(auto entry, JournalEntry::take(rest));
       if (!entry) break;
+      steps_ += entry->is_step() ? 1 : 0;
       data_bytes_ += entries_.emplace_back(*std::move(entry)).data.size();
     }
     incomplete_.erase(incomplete_.begin(), incomplete_.end() - std::ssize(rest));
@@ -30,8 +31,20 @@ JournalEntry StoredJournal::take() {
   entries_.pop_front();
   data_bytes_ -= entry.data.size();
   ++taken_;
+  steps_ -= entry.is_step() ? 1 : 0;
+  constexpr std::size_t kMostReadings = 4096, kMostReadingBytes = 4096;
+  if (readings_.size() == kMostReadings) readings_.clear();
+  if (entry.kind == JournalEntry::Kind::kReading && entry.data.size() <= kMostReadingBytes)
+    readings_[entry.key] = entry;
   if (entry.kind != JournalEntry::Kind::kCpuAccount) times_.note(entry.tid);
   return entry;
+}
+
+const JournalEntry* StoredJournal::nearest_reading(std::uint64_t key) const {
+  for (const JournalEntry& entry : entries_)
+    if (entry.kind == JournalEntry::Kind::kReading && entry.key == key) return &entry;
+  const auto last = readings_.find(key);
+  return last != readings_.end() ? &last->second : nullptr;
 }
 
 Result<Frame> StoredJournal::frame_at(std::uint64_t position) {

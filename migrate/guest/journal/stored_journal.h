@@ -22,6 +22,10 @@ class StoredJournal {
   /// The next ones.
   const std::deque<JournalEntry>& entries() const { return entries_; }
   JournalEntry take();
+  /// Whether one that is_step() may be left.
+  bool has_steps() const { return steps_ > 0 || fetched_ < size_; }
+  /// The next kReading with this key, or else the last that was taken; null if there is none.
+  const JournalEntry* nearest_reading(std::uint64_t key) const;
   /// How many have been taken.
   std::uint64_t taken() const { return taken_; }
   const EntryTimes& times() const { return times_; }
@@ -47,7 +51,9 @@ class StoredJournal {
   std::size_t data_bytes_ = 0;  // of those
   std::uint64_t taken_ = 0;
   EntryTimes times_;
-  std::list<Window> windows_;  // the one that was used last comes first
+  std::size_t steps_ = 0;                           // among the entries
+  std::map<std::uint64_t, JournalEntry> readings_;  // that were taken last, by key
+  std::list<Window> windows_;                       // the one that was used last comes first
 };
 
 }  // namespace drover

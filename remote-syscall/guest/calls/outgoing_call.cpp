@@ -27,14 +27,17 @@ class BodyReader final : public MemoryReader {
 
 class BodyWriter final : public MemoryWriter {
  public:
-  explicit BodyWriter(const ForeignMemory& memory) : memory_(memory) {}
+  BodyWriter(const ForeignMemory& memory, BodyJournal* journal)
+      : memory_(memory), journal_(journal) {}
   Status write(ForeignAddress to, ByteView data) override {
-    if (memory_.write_as_process(to, data)) return {};
-    return Error{EFAULT, "write into the caller's memory"};
+    if (!memory_.write_as_process(to, data)) return Error{EFAULT, "write into the caller's memory"};
+    if (journal_ != nullptr) journal_->note_output(to, data, {});
+    return {};
   }
 
  private:
   const ForeignMemory& memory_;
+  BodyJournal* journal_;
 };
 
 }  // namespace
@@ -60,7 +63,7 @@ Status OutgoingCall::send(std::uint8_t mode) {
   DROVER_CHECK(cpu_.before_call(request_, thread_.home_tid));
   if (!state_.in_call()) state_.enter(RunState::kInCall);  // one that is sent again may be stopped
   sent_ = std::chrono::steady_clock::now();
-  ++sequence_;
+  sequence_ = body_.first_sequence + ++count_;
   return home_.send_call(sequence_, restart_.is_restarted() ? std::uint8_t{kRestartedCall} : mode,
                          request_);
 }
@@ -85,7 +88,7 @@ Result<std::int64_t> OutgoingCall::apply(CallEnd end, CallReply reply) {
 }
 
 Status OutgoingCall::write_results(const CallReply& reply, const ForeignMemory& memory) const {
-  BodyWriter writer(memory);
+  BodyWriter writer(memory, body_.journal);
   return apply_reply(request_, reply, writer);
 }
 

@@ -41,8 +41,9 @@ class OutgoingCall {
   Status write_results(const CallReply& reply, const ForeignMemory& memory) const;
 
   const CallRequest& request() const { return request_; }
-  std::uint64_t count() const { return sequence_; }
-  void set_count(std::uint64_t calls) { sequence_ = calls; }
+  std::uint64_t sequence() const { return sequence_; }
+  /// In a replay: home knows the last request by this number.
+  void set_sequence(std::uint64_t sequence) { sequence_ = sequence; }
   std::chrono::steady_clock::time_point sent() const { return sent_; }
 
  private:
@@ -55,6 +56,7 @@ class OutgoingCall {
   CpuWatch& cpu_;
   const CallRestart& restart_;
   CallRequest request_;
+  std::uint64_t count_ = 0;
   std::uint64_t sequence_ = 0;
   std::chrono::steady_clock::time_point sent_;
 };

@@ -33,7 +33,6 @@ struct OutputOrigin {
 
 /// What both ends of a channel count of a thread.
 struct ThreadCounters {
-  std::uint64_t calls = 0;
   std::uint32_t signals_seen = 0;
   std::uint32_t signals_acknowledged = 0;
 };
@@ -58,7 +57,7 @@ class BodyJournal {
   virtual bool sleeps_at_home(const HeldCall& /*call*/) { return false; }
 
   // Only a recorder has use for these.
-  /// During `execute`.
+  /// It counts only during `execute`.
   virtual void note_output(ForeignAddress /*at*/, ByteView /*data*/,
                            const OutputOrigin& /*origin*/) {}
   /// Before a frame of home's is handled.

@@ -63,6 +63,12 @@ bool asks_about_itself(const HeldCall& call, std::int32_t pid) {
   return subject_of_question(call, pid).has_value();
 }
 
+std::optional<std::int32_t> subject_of_reading(const HeldCall& call, std::int32_t pid) {
+  const bool varies = call.has(CallFlag::kTellsCpuTime) || call.number == SYS_sysinfo ||
+                      call.number == SYS_sched_getaffinity;
+  return varies ? subject_of_question(call, pid) : std::nullopt;
+}
+
 Result<ShortAnswer> RememberedAnswers::answer(const HeldCall& call) {
   const auto question = question_of(call);
   const auto found = question ? answers_.find(*question) : answers_.end();

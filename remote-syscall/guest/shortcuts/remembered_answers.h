@@ -22,6 +22,10 @@ namespace drover {
 /// have done, and is no news.
 bool asks_about_itself(const HeldCall& call, std::int32_t pid);
 
+/// Of those, the ones that runtimes ask whenever they like, as they read a clock: CPU time, free
+/// memory and CPUs. Gives the thread that it is about, or 0 for the process.
+std::optional<std::int32_t> subject_of_reading(const HeldCall& call, std::int32_t pid);
+
 class RememberedAnswers final : public Shortcut {
  public:
   static constexpr std::chrono::milliseconds kLifetime{100};

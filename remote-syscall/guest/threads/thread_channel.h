@@ -28,9 +28,7 @@ class ThreadChannel {
   /// A signal for the thread has come from home.
   void count_signal() { ++signals_seen_; }
   std::uint32_t unacknowledged_signals() const { return signals_seen_ - signals_acknowledged_; }
-  ThreadCounters counters(std::uint64_t calls) const {
-    return {calls, signals_seen_, signals_acknowledged_};
-  }
+  ThreadCounters counters() const { return {signals_seen_, signals_acknowledged_}; }
   void set_counters(const ThreadCounters& counters) {
     signals_seen_ = counters.signals_seen;
     signals_acknowledged_ = counters.signals_acknowledged;

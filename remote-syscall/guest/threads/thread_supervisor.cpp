@@ -160,10 +160,10 @@ Status ThreadSupervisor::put_back(const seccomp_notif& notification) {
 bool ThreadSupervisor::is_settled() const {
   const bool is_plain =
       state_.is(RunState::kRunning) || state_.is(RunState::kGroupStopped) || state_.in_call();
-  // These are brief, and may have been made by a stub of the ClockHook.
+  // A stub of the ClockHook may have made that.
   const bool asks_time = state_.in_call() && call_.request().number == SYS_clock_gettime;
-  return is_plain && !asks_time && !state_.gone() && !has_child() && !mapper_.is_mapping() &&
-         signals_.undelivered().empty();
+  return is_plain && !asks_time && !is_in_reading() && !state_.gone() && !has_child() &&
+         !mapper_.is_mapping() && signals_.undelivered().empty();
 }
 
 bool ThreadSupervisor::show_for_snapshot(Registers& registers) const {
@@ -173,9 +173,9 @@ bool ThreadSupervisor::show_for_snapshot(Registers& registers) const {
   return false;
 }
 
-void ThreadSupervisor::set_counters(const ThreadCounters& counters) {
-  call_.set_count(counters.calls);
-  home_.set_counters(counters);
+bool ThreadSupervisor::is_in_reading() const {
+  return state_.in_call() &&
+         subject_of_reading({call_.request().number, arguments_, thread_}, body_.home_pid);
 }
 
 bool ThreadSupervisor::may_get_descriptor() const {
@@ -203,6 +203,8 @@ Status ThreadSupervisor::on_reply(ByteView payload) {
   DROVER_TRY(const OutcomeHead head, OutcomeHead::decode(r));
   CallReply reply;
   DROVER_CHECK(reply.decode(r));
+  // To a reading of the lost body's.
+  if (head.sequence < body_.first_sequence && !call_.is_answered_by(head)) return {};
   if (!state_.in_call() || mapper_.awaits_content() || has_child() || !call_.is_answered_by(head))
     return malformed("unexpected reply to a system call");
   sleeps_.on_return();
@@ -278,10 +280,24 @@ Status ThreadSupervisor::answer_from_ahead() {
   return call_.send();
 }
 
+// A reading is in the journal as if it had been answered here.
+Result<std::int64_t> ThreadSupervisor::apply_reply(CallEnd end, CallReply reply) {
+  if (body_.journal == nullptr || body_.journal->is_replay() || end != CallEnd::kDone ||
+      !is_in_reading())
+    return call_.apply(end, std::move(reply));
+  const auto apply = [&]() -> Result<ShortAnswer> {
+    DROVER_TRY(const std::int64_t result, call_.apply(end, reply));
+    return ShortAnswer(result);
+  };
+  DROVER_TRY(const ShortAnswer result,
+             body_.journal->answer({call_.request().number, arguments_, thread_}, apply));
+  return *result;
+}
+
 // For kDone this needs the request and a reply to it, but not that the request has been sent.
 Status ThreadSupervisor::finish_call(CallEnd end, CallReply reply) {
   const int number = call_.request().number;
-  DROVER_TRY(const std::int64_t result, call_.apply(end, std::move(reply)));
+  DROVER_TRY(const std::int64_t result, apply_reply(end, std::move(reply)));
   if (end == CallEnd::kGoHome) return control_.need_home(number);
   restart_.note(result);
   switch (end) {

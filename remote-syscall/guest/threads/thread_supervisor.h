@@ -99,12 +99,8 @@ class ThreadSupervisor {
   /// Makes registers that were taken of it those with which it goes on in another body; there it
   /// sends the call again that it is in. Whether they are of a moment up to a second later.
   bool show_for_snapshot(Registers& registers) const;
-  const CallRequest& request() const { return call_.request(); }
-  /// As they were before that call.
-  ThreadCounters counters() const {
-    return home_.counters(call_.count() - (state_.in_call() ? 1 : 0));
-  }
-  void set_counters(const ThreadCounters& counters);
+  OutgoingCall& call() { return call_; }
+  ThreadChannel& channel() { return home_; }
 
   /// Tells home the thread's mask.
   Status declare_mask_anew() { return home_.send_mask(false); }
@@ -122,6 +118,8 @@ class ThreadSupervisor {
   Status forward(int number, const CallArguments& arguments);
   bool is_news(const CallReply& reply) const;
   Status answer_from_ahead();
+  Result<std::int64_t> apply_reply(CallEnd end, CallReply reply);
+  bool is_in_reading() const;
   Status finish_call(CallEnd end, CallReply reply);
   Status return_from_call(std::int64_t result);
   bool can_start_programs() const;
