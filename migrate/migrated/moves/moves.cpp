@@ -8,6 +8,7 @@
 #include "migrate/lease.h"
 #include "migrate/migrated/jobs/job_state.h"
 #include "migrate/migrated/moves/move_rules.h"
+#include "migrate/migrated/moves/spool_limit.h"
 
 namespace drover {
 namespace {
@@ -290,7 +291,7 @@ Status Moves::order_outbound(Move& move, const RemotePlace& place) {
   outbound.set_claims_file(deputies_.claims_file());
   if (why_without_spool(job, context_.settings).empty()) {
     outbound.set_spool_directory(context_.settings.spool_dir);
-    outbound.set_spool_bytes(context_.settings.spool_bytes);
+    outbound.set_spool_bytes(spool_limit(context_.settings));
   }
   outbound.set_needs_protection(job.options.protect == ProtectMode::kRequire);
   outbound.set_pre_copy_from(pre_copy_from(move));

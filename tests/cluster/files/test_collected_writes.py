@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 
-from lab import Lab, wait_until
+from lab import UNPROTECTED, Lab, wait_until
 
 # Executes each line, and answers on stdout with the value of what stands behind its last semicolon.
 PROGRAM = """
@@ -219,7 +219,7 @@ AS_LINE = ("sh", "-c", """exec 8<&0; echo '"$PYTHON" -c "$CODE" <&8; true' | PYT
 
 
 def test_a_line_whose_process_is_killed_by_its_node_is_no_success(lab) -> None:
-    two = lab(2)
+    two = lab(2, conf=[UNPROTECTED])
     job = WritingJob(two, *AS_LINE)
     two.exec("n2", ["pkill", "-KILL", "-x", "python3"])
     job.process.wait(timeout=30)

@@ -66,8 +66,8 @@ def small(lab):
     return make_small(lab(2))
 
 
-def guest(lab, megabytes=0, home="n1"):
-    job = Grower(lab, home, "choom", "-n", "100", "--", "mosrun")
+def guest(lab, megabytes=0, home="n1", protect="on"):
+    job = Grower(lab, home, "choom", "-n", "100", "--", "mosrun", f"--protect={protect}")
     job.grow(megabytes)
     lab.exec(home, ["mosmigrate", job.pid, "n2"])
     return job
@@ -125,7 +125,7 @@ def test_a_guest_makes_room_when_the_nodes_own_work_grows(small):
 @pytest.mark.unsanitized
 def test_a_guest_that_nobody_takes_back_is_killed_at_its_limit(small):
     own = owner(small, 550)
-    job = guest(small)
+    job = guest(small, protect="off")
     assert int(small.guests_limit.read_text()) < (NODE_MB - 550 - 32) * MB
     small.stop_daemon("n1")
     assert job.grow(600) == []
@@ -134,7 +134,7 @@ def test_a_guest_that_nobody_takes_back_is_killed_at_its_limit(small):
 
 
 def test_a_guest_is_killed_for_the_nodes_own_work_although_it_is_smaller(small):
-    job = guest(small, 300)
+    job = guest(small, 300, protect="off")
     small.stop_daemon("n2")
     assert Grower(small, "n2").grow(850)[0] == 850
     assert job.process.wait(timeout=20) == 128 + signal.SIGKILL
@@ -204,7 +204,7 @@ def test_another_guest_leaves_if_the_home_of_the_largest_does_not_answer(lab):
 def test_a_growing_guest_that_nobody_takes_back_is_killed_and_not_a_larger_one(small):
     if len(Path("/proc/swaps").read_text().splitlines()) > 1:
         pytest.skip("this machine has swap space")
-    larger, growing = guest(small, 600), guest(small)
+    larger, growing = guest(small, 600), guest(small, protect="off")
     small.stop_daemon("n1")
     assert growing.grow(500) == []
     assert growing.process.wait(timeout=20) == 128 + signal.SIGKILL

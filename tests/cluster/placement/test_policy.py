@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from lab import wait_until
+from lab import UNPROTECTED, wait_until
 from local_requests import LOADD, Refused, ask, encode
 from numbered_job import NumberedJob
 
@@ -17,7 +17,7 @@ TRACING_IS_FREE = not YAMA.exists() or YAMA.read_text().strip() == "0"
 
 @pytest.fixture(scope="module")
 def three(module_lab):
-    return module_lab(3, conf=["adopt = command=sleep cpu=0"], trees=False)
+    return module_lab(3, conf=["adopt = command=sleep cpu=0", UNPROTECTED], trees=False)
 
 
 def move(lab, pid, target, user=LOADD, node="n1"):

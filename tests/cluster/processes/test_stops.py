@@ -301,7 +301,7 @@ def test_one_that_is_stopped_can_be_killed(made):
 
 @pytest.mark.parametrize("what", ["guest", "deputy", "body"])
 def test_who_loses_a_part_of_itself_while_stopped_has_ended(made, what):
-    job = alone(made)
+    job = KeptJob(made, user=1000, options=["--protect=off"])
     job.migrate("n2")
     job.stop()
     assert_stopped(job)
