@@ -58,8 +58,9 @@ struct JournalEntry {
 
   enum class Kind : std::uint8_t {
     kRequest,  ///< was sent home; key: its digest; value: the number of a kCall
-    kFrame,    ///< of home's was handled; key: its position; value: of a signal, nanoseconds since
-             ///< the thread's last entry
+    /// One of home's was handled; key: its position; value: of a signal, nanoseconds since the
+    /// thread's last entry.
+    kFrame,
     kAnswer,          ///< on the node; key: the call's digest; value: its result; data: Outputs
     kClock,           ///< key: site_of_reading(); value: nanoseconds; data: the clock's number
     kReading,         ///< as kAnswer, wherever it was answered; key: key_of_reading()
