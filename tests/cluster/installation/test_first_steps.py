@@ -136,7 +136,7 @@ def test_a_node_that_does_not_exist_or_is_dead_is_named_at_once(three):
     for options in (["-r", "n9"], ["-b", "-j", "n9"], ["-q", "-j", "n9"], ["-j", "n9"]):
         assert run(three, "mosrun", *options, "true") == (
             1, "mosrun: n9 is not a node of the cluster\n"), options
-    pid, process = start(three, "-r", "n3")
+    pid, process = start(three, "--protect=off", "-r", "n3")
     wait_until(lambda: "away" in three.out("n1", ["mosps"]), what="it is on n3")
     three.kill("n3")
     wait_until(lambda: states(three)["n3"] == "dead", timeout=40, what="n3 is dead")

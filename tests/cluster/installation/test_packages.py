@@ -93,7 +93,7 @@ def test_three_machines_join_and_eight_jobs_spread(machines):
         join(first, other)
         other.run("systemctl", "enable", "--now", *UNITS)
     for _ in range(8):
-        first.popen("mosrun", *SPIN, user=USER)
+        first.popen("mosrun", "--protect=off", *SPIN, user=USER)  # the last test loses some
     wait_until(lambda: spread(first) == [2, 3, 3], timeout=60, every=0.5, what="eight jobs on three machines")
 
 
