@@ -22,6 +22,9 @@ constexpr timespec kBriefLook{0, 200'000}, kLongLook{0, 2'000'000};
 constexpr int kMostStalls = 10'000;
 /// So many of those, before more gives way than the readings that are not in the journal.
 constexpr int kStallsBeforeSkip = 4;
+/// Before a recorded one. The clock stands still until that is taken, and a thread may be polling
+/// it.
+constexpr int kMostExtraReadings = 8;
 
 bool waits_in_futex(pid_t tid) {
   const auto call = read_proc_file("/proc/" + std::to_string(tid) + "/syscall");
@@ -127,8 +130,9 @@ Result<bool> Replay::step_to_reading(const JournalEntry& next) {
     const auto call = waiting_.find(next.tid);
     if (call == waiting_.end()) return false;
     const auto& key = call->second.reading;
-    if (key == next.key ||
-        (can_answer_out_of_turn(call->second) && !is_reading_ahead(next.tid, *key)))
+    if (key == next.key) return dispatch(next.tid);
+    if (can_answer_out_of_turn(call->second) && !is_reading_ahead(next.tid, *key) &&
+        ++extra_readings_ <= kMostExtraReadings)
       return dispatch(next.tid);
   }
   journal_.take();
@@ -262,7 +266,7 @@ bool Replay::can_answer_out_of_turn(const WaitingCall& call) const {
 
 Status Replay::check_limits() {
   constexpr std::size_t kMostRequestsAhead = 4096;
-  if (std::exchange(taken_, journal_.taken()) != journal_.taken()) stalls_ = 0;
+  if (std::exchange(taken_, journal_.taken()) != journal_.taken()) stalls_ = extra_readings_ = 0;
   if (stalls_ > kMostStalls || answers_.requests().size() > kMostRequestsAhead) return diverged();
   const auto now = Clock::now();
   if (now - limits_checked_ < kKeepalivePeriod) return {};

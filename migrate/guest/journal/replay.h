@@ -69,6 +69,7 @@ class Replay {
 
   std::uint64_t taken_ = 0;  // entries, at the last step
   int stalls_ = 0;           // since one was taken
+  int extra_readings_ = 0;   ///< answered before the next entry
 };
 
 }  // namespace drover
