@@ -9,7 +9,7 @@
 #include "common/keepalive.h"
 #include "common/kernel_file.h"
 #include "common/log.h"
-#include "common/signal_set.h"
+#include "common/process/tracing/changed_threads.h"
 #include "remote-syscall/guest/journal/recorded_inputs.h"
 #include "remote-syscall/guest/shortcuts/remembered_answers.h"
 
