@@ -18,6 +18,7 @@
 #include "common/signal_set.h"
 #include "migrate/contentd/cache_server.h"
 #include "migrate/guest/journal/hooked_clocks.h"
+#include "migrate/guest/journal/image_relay.h"
 #include "migrate/guest/journal/map_base.h"
 #include "migrate/guest_status.h"
 
@@ -172,6 +173,7 @@ Status Guest::take_image() {
   if (!sandbox_) return sandbox_.error();
   Arrival receiver(hosting_, *sandbox_, *contents_);
   std::optional<SecureChannel> source;
+  ImageRelay relay(*home_);
   for (;;) {
     SecureChannel& from = source ? *source : *home_;
     DROVER_TRY(const Frame frame, from.receive_within(kPatience));
@@ -179,6 +181,10 @@ Status Guest::take_image() {
         home_->protocol() >= kFirstWithProtection) {
       DROVER_TRY(hosting_.protection, decode_record<ProtectOrder>(frame.payload, "protection"));
       receiver.protect(*hosting_.protection);
+      continue;
+    }
+    if (frame.type == type(FrameType::kTakeSnapshot) && !source && hosting_.protection) {
+      DROVER_CHECK(relay.begin());
       continue;
     }
     if (frame.type == type(FrameType::kHop)) {
@@ -191,6 +197,7 @@ Status Guest::take_image() {
     }
     if (source) DROVER_CHECK(say_alive());
     const auto complete = [&]() -> Result<bool> {
+      DROVER_CHECK(relay.pass_on(frame));
       DROVER_TRY(const bool is_last, receiver.on_frame(frame, from));
       DROVER_CHECK(step_after(frame, trace()));
       return is_last;
@@ -209,6 +216,7 @@ Status Guest::take_image() {
   DROVER_CHECK(trace().step("guest.image.loaded"));
   DROVER_TRY(body_, receiver.take_body());
   hosted_ = std::move(receiver.hosted());
+  DROVER_CHECK(relay.end(hosted_));
   if (home_->protocol() >= kFirstWithMappings)
     body_->files = &files_.emplace(*body_, receiver.take_blank(), hosted_, *contents_, *home_);
   if (home_->protocol() >= kFirstWithShortcuts) body_->contents = &cached_.emplace(*contents_);

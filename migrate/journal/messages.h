@@ -72,7 +72,8 @@ struct JournalEntry {
     kRun,             ///< BodyJournal::note_run()
     kCounters,        ///< after a snapshot; data: ThreadCounters
     kOwnSignal,       ///< a thread has signaled another on the node, which cannot be replayed
-    kLast = kOwnSignal,
+    kDeclaredAnew,    ///< after a hop: BodySupervisor::declare_anew()
+    kLast = kDeclaredAnew,
   };
 
   Kind kind = Kind::kRun;

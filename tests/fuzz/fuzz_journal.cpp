@@ -53,7 +53,7 @@ void check_replayable(const StoredProcess& stored) {
 
 /// The input is a series of steps: what happens, a size, and a payload.
 void store(ByteView input, const SpoolDirectory& directory) {
-  enum Step : std::uint8_t { kReply, kOrder, kLoss, kHop, kReceive };
+  enum Step : std::uint8_t { kReply, kOrder, kLoss, kBeginHop, kEndHop, kReceive };
   constexpr std::array kReceived{FrameType::kJournal,     FrameType::kSnapshotBegin,
                                  FrameType::kSnapshotEnd, FrameType::kPages,
                                  FrameType::kLayout,      FrameType::kCall,
@@ -62,16 +62,19 @@ void store(ByteView input, const SpoolDirectory& directory) {
   stored.on_send(type(FrameType::kLayout), {}, {});
   stored.on_send(type(FrameType::kImageEnd), {}, {});
   stored.begin_service();
+  std::optional<StoredProcess> relayed;
   for (WireReader reader(input); reader.remaining() > 0 && !reader.failed();) {
     const std::size_t step = reader.number<std::uint8_t>() % (kReceive + kReceived.size());
     const ByteView payload = reader.raw(reader.number<std::uint8_t>());
     if (step == kReply) stored.on_send(type(FrameType::kReply), payload, {});
     if (step == kOrder && !stored.expects_snapshot()) stored.expect_snapshot();
     if (step == kLoss) stored.forget_snapshot();
-    if (step == kHop) stored.begin_anew();
+    if (step == kBeginHop) relayed.emplace(directory).expect_snapshot();
+    if (step == kEndHop && relayed) stored.begin_anew(*relayed);
+    if (step == kEndHop) relayed.reset();
     if (step >= kReceive) {
       Frame frame{type(kReceived.at(step - kReceive)), {payload.begin(), payload.end()}};
-      stored.on_receive(frame);
+      (relayed ? *relayed : stored).on_receive(frame);
     }
   }
   if (stored.check_whole()) check_replayable(stored);

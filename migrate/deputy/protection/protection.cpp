@@ -26,12 +26,13 @@ std::string_view doubt_in_words(Doubt doubt) {
   return "";
 }
 
-}  // namespace
-
-Status Protection::order_recording(SupervisorLink& target) {
+/// Has a supervisor record the body that it is about to get, if it can.
+Status order_recording(SupervisorLink& target) {
   if (target.channel().protocol() < kFirstWithProtection) return {};
   return target.channel().send_soon(type(FrameType::kProtect), encode_record(ProtectOrder{}));
 }
+
+}  // namespace
 
 // Also for an older node: after a hop, who the process is will be needed.
 Status Protection::begin() {
@@ -40,19 +41,35 @@ Status Protection::begin() {
   return order_recording(link_);
 }
 
+// Where home has no image now, the source is too old or the spool has no room.
+Result<std::unique_ptr<StoredProcess>> Protection::begin_hop(SupervisorLink& target) {
+  DROVER_CHECK(order_recording(target));
+  auto relayed = std::make_unique<StoredProcess>(directory_);
+  if (stored_.image() == nullptr || target.channel().protocol() < kFirstWithProtection)
+    return relayed;
+  DROVER_CHECK(
+      target.channel().send_soon(type(FrameType::kTakeSnapshot), encode_record(SnapshotOrder{})));
+  relayed->expect_snapshot();
+  target.channel().set_tap(relayed.get());
+  return relayed;
+}
+
 void Protection::note_departure() {
   stored_.begin_service();
   image_taken_ = protected_at_ = now();
   schedule_ = SnapshotSchedule(now());
 }
 
-void Protection::note_hop() {
+void Protection::note_hop(StoredProcess& relayed) {
   link_.channel().set_tap(&stored_);
-  stored_.begin_anew();
+  stored_.begin_anew(relayed);
   stored_.take_ended_snapshot();
   drop_unless_recorded();
-  schedule_.note_hop(now());
   protected_at_ = now();
+  has_last_snapshot_ = false;
+  if (stored_.image() == nullptr) return schedule_.note_hop(now());
+  schedule_ = SnapshotSchedule(now());
+  note_new_image();
 }
 
 void Protection::note_recovery() {
@@ -122,6 +139,10 @@ void Protection::note_snapshot(const StoredProcess::Snapshot& snapshot) {
   has_last_snapshot_ = snapshot.is_stored;
   if (!snapshot.is_stored) return;
   ++snapshots_;
+  note_new_image();
+}
+
+void Protection::note_new_image() {
   cpu_of_image_ = cpu_away_;
   image_taken_ = now();
   pins_.forget_older();

@@ -17,13 +17,13 @@ class Protection {
   Protection(const Protection&) = delete;
   Protection& operator=(const Protection&) = delete;
 
-  /// Has a supervisor record the body that it is about to get, if it can.
-  static Status order_recording(SupervisorLink& target);
   /// The link is open, and the image is about to leave home.
   Status begin();
+  /// Before the target is told of the hop. Gives the tap of its channel, which takes the image.
+  Result<std::unique_ptr<StoredProcess>> begin_hop(SupervisorLink& target);
   // The link leads to a new body that runs.
   void note_departure();
-  void note_hop();
+  void note_hop(StoredProcess& relayed);
   void note_recovery();
 
   /// The process may get a content that is not among home's frames.
@@ -57,6 +57,7 @@ class Protection {
     return stored_.image() != nullptr && stored_.head().doubt == Doubt::kNone;
   }
   void drop_unless_recorded();
+  void note_new_image();
   void note_snapshot(const StoredProcess::Snapshot& snapshot);
   void order_snapshot();
   void renew_pins();

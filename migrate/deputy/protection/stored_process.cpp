@@ -39,11 +39,14 @@ void StoredProcess::drop(const std::string& why) {
   sent_ = Spool(directory_);
 }
 
-void StoredProcess::begin_anew() {
+void StoredProcess::begin_anew(StoredProcess& relayed) {
   drop("it has had no snapshot since it moved");
   forget_snapshot();
   position_ = 0;
   is_in_bundle_ = false;
+  image_ = std::exchange(relayed.image_, {});
+  std::swap(journal_, relayed.journal_);
+  head_ = {};
 }
 
 void StoredProcess::expect_snapshot() {

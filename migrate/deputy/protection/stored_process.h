@@ -44,8 +44,9 @@ class StoredProcess final : public FrameTap {
   void begin_service() { is_served_ = true; }
   /// Nothing of it is of use any more.
   void drop(const std::string& why);
-  /// The channel leads to the target of a hop now.
-  void begin_anew();
+  /// The channel leads to the target of a hop now. Takes the image out of `relayed`, which has
+  /// tapped that channel so far.
+  void begin_anew(StoredProcess& relayed);
 
   /// Before kTakeSnapshot is sent.
   void expect_snapshot();

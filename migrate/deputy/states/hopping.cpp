@@ -30,7 +30,13 @@ NextState fail_hop(Deputy& deputy, DeputyMove& move, SupervisorLink& target, con
 
 /// The kind of the target's next frame, if one is there. An error: it will not have the process.
 Result<std::optional<FrameType>> receive_from_target(SupervisorLink& target, bool may_get_ready) {
-  DROVER_TRY(const std::optional<Frame> frame, target.receive());
+  constexpr std::chrono::milliseconds kLongestTurn{1};
+  const auto until = target.clock().now() + kLongestTurn;
+  DROVER_TRY(std::optional<Frame> frame, target.receive());
+  // What the tap leaves of the frames of a relayed image.
+  while (frame && frame->type == type(FrameType::kJournal) && target.clock().now() < until) {
+    DROVER_TRY(frame, target.receive());
+  }
   if (!frame) return std::optional<FrameType>();
   if (frame->type == type(FrameType::kFailed)) return failure_of(*frame);
   if (frame->type == type(FrameType::kReady) && !may_get_ready)
@@ -40,8 +46,11 @@ Result<std::optional<FrameType>> receive_from_target(SupervisorLink& target, boo
 
 class AwaitingTarget final : public DeputyState {
  public:
-  AwaitingTarget(Deputy& deputy, DeputyMove move, SupervisorLink target)
-      : DeputyState(deputy, Kind::kAwaitHop, std::move(move)), target_(std::move(target)) {}
+  AwaitingTarget(Deputy& deputy, DeputyMove move, SupervisorLink target,
+                 std::unique_ptr<StoredProcess> relayed)
+      : DeputyState(deputy, Kind::kAwaitHop, std::move(move)),
+        relayed_(std::move(relayed)),
+        target_(std::move(target)) {}
 
   Turn enter() override { return stay_unless_failed(target_.trace().step("deputy.hop.ordered")); }
 
@@ -124,7 +133,7 @@ class AwaitingTarget final : public DeputyState {
     move_->report.figures.freeze = now() - move_->paused_at;
     link_.dismiss();
     link_ = std::move(target_);
-    if (deputy_.protection()) deputy_.protection()->note_hop();
+    if (relayed_) deputy_.protection()->note_hop(*relayed_);
     link_.note_heard();
     deputy_.memory_wait() = {};
     server.children().set_awaited(false);
@@ -138,6 +147,7 @@ class AwaitingTarget final : public DeputyState {
     });
   }
 
+  std::unique_ptr<StoredProcess> relayed_;  // of a protected process
   SupervisorLink target_;
   const LinkClock::Time last_deadline_ = now() + kHopPatience;
   LinkClock::Time deadline_ = last_deadline_;
@@ -189,7 +199,9 @@ class PreparingHop final : public PreCopying {
     std::memcpy(route_.ticket.data(), order_.source_ticket().data(), route_.ticket.size());
     if (getentropy(route_.key.data(), route_.key.size()) != 0)
       return errno_error("generate a channel key");
-    if (deputy_.protection()) DROVER_CHECK(Protection::order_recording(target_));
+    if (deputy_.protection()) {
+      DROVER_TRY(relayed_, deputy_.protection()->begin_hop(target_));
+    }
     DROVER_CHECK(target_.send(FrameType::kHop, route_.encode()));
     move_->is_due = order_.at_once() || route_.protocol_between < kFirstWithPreCopy;
     if (move_->is_due) return {};
@@ -214,7 +226,8 @@ class PreparingHop final : public PreCopying {
     DROVER_CHECK(target_.trace().step("deputy.hop.prepared"));
     DROVER_TRY(NextState end, pause_for_move(deputy_, *move_, FrameType::kHop, route_.encode()));
     if (end) return end;
-    return {std::make_unique<AwaitingTarget>(deputy_, *std::move(move_), std::move(target_))};
+    return {std::make_unique<AwaitingTarget>(deputy_, *std::move(move_), std::move(target_),
+                                             std::move(relayed_))};
   }
 
   NextState give_up(const Error& why) override { return fail_hop(deputy_, *move_, target_, why); }
@@ -231,6 +244,7 @@ class PreparingHop final : public PreCopying {
 
   order::Hop order_;
   OwnedFd socket_;
+  std::unique_ptr<StoredProcess> relayed_;
   SupervisorLink target_;
   HopOrder route_;  // what source and target are told
   std::optional<LinkClock::Time> children_awaited_until_;

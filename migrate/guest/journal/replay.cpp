@@ -172,6 +172,8 @@ Status Replay::apply(const JournalEntry& entry) {
       thread->channel().set_counters(counters);
       return {};
     }
+    case Kind::kDeclaredAnew:
+      return supervisor_->declare_anew();
     case Kind::kOwnSignal:
       return refusal("it had sent itself a signal");
     default:

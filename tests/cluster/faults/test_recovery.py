@@ -298,12 +298,25 @@ def test_a_loss_during_a_snapshot_leaves_the_image_before(faults: FaultLab, poin
     assert job.error == recovered_line(job)
 
 
-def test_a_hop_is_followed_by_a_snapshot(faults: FaultLab) -> None:
+@pytest.mark.gate
+@pytest.mark.parametrize("megabytes", [0, 100], ids=["small", "pre-copied"])
+def test_it_is_protected_after_a_hop_without_a_snapshot(faults: FaultLab, megabytes: int) -> None:
+    faults.prepare({"n3": "guest.snapshot.begun:fail"})
     job = FedJob(faults.lab, RECALLING)
+    checksum = "__import__('zlib').crc32(data), __import__('sqlite3').complete_statement(';')"
+    said = [job.ask(f"len(data := random.randbytes({megabytes} << 20))"), job.ask(checksum)]
     job.migrate("n3")
-    job.await_listed(snapshots=1, protected=True)
-    said = [job.ask("time.time(), id(bytes(1 << 22))")]
+    said.append(job.ask("time.time(), id(bytes(1 << 22))"))
     faults.kill("n3", "guest")
+    assert job.ask(checksum) == said[1]
+    check_recalls(job, [*said, said[1]], recovered_line(job, lost="n3"))
+
+
+def test_it_survives_a_loss_just_after_the_commit_of_a_hop(faults: FaultLab) -> None:
+    faults.prepare({"n3": "guest.image.running:kill"})
+    job = FedJob(faults.lab, RECALLING)
+    said = start_threads(job)
+    faults.lab.exec("n1", ["mosmigrate", job.pid, "n3"], check=False)
     check_recalls(job, said, recovered_line(job, lost="n3"))
 
 
