@@ -77,6 +77,7 @@ const std::vector<OptionSpec>& key_table() {
       {"data-port", 0, kNumber, "PORT", "7471", "TCP port of the data plane", 1, 65535},
       {"control-port", 0, kNumber, "PORT", "7472", "TCP port of the control bus", 1, 65535},
       {"physical-host", 0, kText, "NAME", "", "name of the physical host of this VM"},
+      {"cpus", 0, kNumber, "N", "0", "number of CPUs to report; 0 to count them", 0, 4096},
       {"speed", 0, kNumber, "PERCENT", "0",
        "CPU speed in percent of the reference CPU; 0 to measure it", 0, 100000},
       {"invite-port", 0, kNumber, "PORT", "7476", "port that mosctl invite listens on", 1, 65535},

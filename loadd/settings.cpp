@@ -9,8 +9,8 @@ Options loadd_options() {
   Options options("loadd", "[options]",
                   "Measure this node's load, share it with other nodes, and balance the jobs.");
   for (const char* key : {"node-name", "zone", "bind-address", "control-port", "state-dir",
-                          "run-dir", "members", "admin-key", "send-zones", "loadd-user", "speed",
-                          "physical-host", "loadd-metrics-port", "log-level"})
+                          "run-dir", "members", "admin-key", "send-zones", "loadd-user", "cpus",
+                          "speed", "physical-host", "loadd-metrics-port", "log-level"})
     options.use(key);
   options
       .add({"sensors", 0, OptionKind::kSwitch, "", "",
@@ -38,6 +38,7 @@ Result<LoaddSettings> loadd_settings(const Options& options) {
   s.admin_key_path = options.text("admin-key");
   s.user = options.text("loadd-user");
   s.send_zones = options.names("send-zones");
+  s.cpus = static_cast<double>(options.number("cpus"));
   s.speed = static_cast<double>(options.number("speed")) / 100;
   s.physical_host = options.text("physical-host");
   return s;
@@ -46,6 +47,7 @@ Result<LoaddSettings> loadd_settings(const Options& options) {
 SensorSettings sensor_settings(const LoaddSettings& settings) {
   SensorSettings sensors;
   sensors.cache_path = settings.state_dir + "/speed";
+  sensors.cpus = settings.cpus;
   sensors.speed = settings.speed;
   sensors.physical_host = settings.physical_host;
   return sensors;

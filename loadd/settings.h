@@ -21,6 +21,7 @@ struct LoaddSettings {
   std::string admin_key_path;
   std::string user;                     ///< that it becomes if it is started by root
   std::vector<std::string> send_zones;  ///< that own jobs may go to
+  double cpus = 0;                      ///< 0: they are counted
   double speed = 0;                     ///< of this node's CPUs; 0: measured
   std::string physical_host;            ///< name of the machine that this virtual one runs on
 };

@@ -58,7 +58,8 @@ struct Sensors::Parts {
         machine(find_machine(files, settings)),
         cgroups(files),
         processors(files),
-        threads(files, cgroups) {}
+        threads(files, cgroups),
+        stated_cpus(settings.cpus) {}
 
   void find_cores(const std::vector<int>& allowed);
   Status measure_cpus(std::chrono::nanoseconds passed, Load& load);
@@ -71,6 +72,7 @@ struct Sensors::Parts {
   NodeCgroups cgroups;
   Processors processors;
   RunnableThreads threads;
+  double stated_cpus;
   XenRunStates xen{files.real() ? machine.virtualization : Virtualization::kNone};
   CoreKinds cores;
   double counted_cpus = 0;  // when the cores were found; 0: they have not been
@@ -138,6 +140,10 @@ Status Sensors::Parts::measure_cpus(std::chrono::nanoseconds passed, Load& load)
   load.steal = use.stolen / use.online;
   xen.correct(load);
   if (cores.fast.count > 0) load.slow_cpus = std::max(0.0, load.cpus - cores.fast.count);
+  if (stated_cpus > 0) {
+    load.cpus = stated_cpus;
+    load.slow_cpus = 0;
+  }
   load.slow_worth = slow_worth;
   const auto waited = pressure("cpu", passed, cpu_stalled);
   load.pressure_cpu = waited.value_or(0);

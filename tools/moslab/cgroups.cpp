@@ -4,6 +4,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <chrono>
 #include <cmath>
 #include <csignal>
@@ -32,7 +33,9 @@ constexpr char kQuotaV2[] = "cpu.max";
 constexpr char kSystemGroup[] = "system";
 constexpr char kUserGroup[] = "user";
 constexpr char kControlGroup[] = "ctl";
-constexpr int kPeriodMicroseconds = 100000;  // the kernel's own default
+/// With the kernel's default of 100 ms a small node would stand still for most of that. It takes no
+/// quota below 1 ms (its scheduler/sched-bwc.rst).
+constexpr double kPeriodMicroseconds = 10'000, kLeastQuotaMicroseconds = 1000;
 constexpr milliseconds kKillPatience{10000};
 constexpr milliseconds kRemovePatience{5000};
 
@@ -194,8 +197,9 @@ Status LabCgroups::create_node(const std::string& node, double cpus) const {
 }
 
 Status LabCgroups::limit_cpus(const std::string& node, double cpus) const {
-  const std::string quota = std::to_string(std::lround(cpus * kPeriodMicroseconds));
-  const std::string period = std::to_string(kPeriodMicroseconds);
+  const double length = std::max(kPeriodMicroseconds, kLeastQuotaMicroseconds / cpus);
+  const std::string quota = std::to_string(std::lround(cpus * length));
+  const std::string period = std::to_string(std::lround(length));
   for (const Hierarchy& hierarchy : hierarchies_) {
     const std::string dir = node_dir(hierarchy, node) + "/";
     if (fs::exists(dir + kQuotaV2)) return write_kernel_file(dir + kQuotaV2, quota + " " + period);
@@ -204,6 +208,17 @@ Status LabCgroups::limit_cpus(const std::string& node, double cpus) const {
     return write_kernel_file(dir + kQuotaV1, quota);
   }
   return refusal("limit CPUs: this machine has no cpu cgroup controller");
+}
+
+Status LabCgroups::limit_memory(const std::string& node, double megabytes) const {
+  for (const Hierarchy& hierarchy : hierarchies_) {
+    for (const char* name : {"/memory.max", "/memory.limit_in_bytes"}) {
+      const std::string file = node_dir(hierarchy, node) + name;
+      if (fs::exists(file))
+        return write_kernel_file(file, std::to_string(std::lround(megabytes)) + "M");
+    }
+  }
+  return refusal("limit memory: this machine has no memory cgroup controller");
 }
 
 Status LabCgroups::join_control() const {

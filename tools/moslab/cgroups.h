@@ -47,6 +47,7 @@ class LabCgroups {
   Status create() const;
   /// Makes a node's groups and limits it to `cpus` CPUs (0: no limit).
   Status create_node(const std::string& node, double cpus) const;
+  Status limit_memory(const std::string& node, double megabytes) const;
   /// Moves the calling process among moslab's own workers of this lab.
   Status join_control() const;
   /// Moves the calling process to a node's groups and makes them the root of a new cgroup

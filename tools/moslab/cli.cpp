@@ -30,6 +30,8 @@ po::options_description options_of(const std::string& verb) {
   add("name", po::value<std::string>());
   if (verb == "up") {
     add("cpus", po::value<std::string>());
+    add("report-cpus", po::value<std::string>());
+    add("memory", po::value<std::string>());
     add("rtt", po::value<double>());
     add("rate", po::value<double>());
     add("mask", po::value<std::vector<std::string>>());
@@ -62,6 +64,37 @@ Result<double> positive(const po::variables_map& values, const char* name) {
   if (!(value > 0 && value < 1e6))
     return invalid_input(std::string(name) + ": must be a number above 0");
   return value;
+}
+
+/// An option with one number for all nodes, or one for each.
+struct NodeOption {
+  const char* name;
+  double least;
+  double most;
+  const char* wanted;
+};
+constexpr NodeOption kCpusOption{"cpus", 0.01, 4096, "numbers of CPUs such as 0.5,1,2"};
+constexpr NodeOption kReportedOption{"report-cpus", 1, 4096, "numbers of CPUs from 1 to 4096"};
+constexpr NodeOption kMemoryOption{"memory", 64, 1 << 24, "numbers of MB from 64 to 16777216"};
+
+Result<std::vector<double>> per_node(const po::variables_map& values, const NodeOption& option,
+                                     int nodes) {
+  std::vector<double> numbers;
+  if (!given(values, option.name)) return numbers;
+  const auto& text = values[option.name].as<std::string>();
+  const std::string must = option.name + (": " + text) + ": must be ";
+  std::istringstream stream(text);
+  for (std::string part; std::getline(stream, part, ',');) {
+    std::istringstream number(part);
+    double& value = numbers.emplace_back();
+    if (!(number >> value) || !number.eof() || value < option.least || value > option.most)
+      return invalid_input(must + option.wanted);
+  }
+  if (numbers.size() == 1) numbers.resize(static_cast<std::size_t>(nodes), numbers.front());
+  if (std::ssize(numbers) != nodes)
+    return invalid_input(must + "one number, or one for each of the " + std::to_string(nodes) +
+                         " nodes");
+  return numbers;
 }
 
 /// Where this program is, its libraries and its fellows are.
@@ -106,9 +139,9 @@ Result<LabSpec> lab_spec(const po::variables_map& values, const std::string& cou
   if (!(number >> spec.nodes) || !number.eof() || spec.nodes < 1 || spec.nodes > kMostNodes)
     return invalid_input("up: " + count + ": must be a number of nodes from 1 to " +
                          std::to_string(kMostNodes));
-  if (given(values, "cpus")) {
-    DROVER_TRY(spec.cpus, parse_cpus(values["cpus"].as<std::string>(), spec.nodes));
-  }
+  DROVER_TRY(spec.cpus, per_node(values, kCpusOption, spec.nodes));
+  DROVER_TRY(spec.reported_cpus, per_node(values, kReportedOption, spec.nodes));
+  DROVER_TRY(spec.memory_mb, per_node(values, kMemoryOption, spec.nodes));
   DROVER_TRY(spec.rtt_ms, positive(values, "rtt"));
   DROVER_TRY(spec.rate_mbit, positive(values, "rate"));
   if (given(values, "mask")) {
@@ -205,7 +238,7 @@ std::string usage() {
 
   moslab up N [--cpus A,B,..] [--rtt MS] [--rate MBIT] [--mask DIR]... [--bin DIR]
               [--bin-of NODE=DIR]... [--conf 'KEY = VALUE']... [--no-daemons]
-              [--no-loadd]
+              [--no-loadd] [--report-cpus A,B,..] [--memory A,B,..]
   moslab exec NODE [--user UID] [--system] -- COMMAND [ARG...]
   moslab cut NODE NODE        drop all traffic between two nodes
   moslab heal [NODE NODE]     undo one cut, or all
@@ -217,6 +250,8 @@ std::string usage() {
   --name LAB   which lab; needed only when several are up
   --system     run in the daemons' cgroup, which has its own CPU share
   --cpus       CPU time that each node may use, in CPUs (one number: all nodes)
+  --report-cpus  CPUs that each node claims to have, whatever it may use
+  --memory     memory that each node may use, in MB
   --rtt        milliseconds added to every round trip
   --rate       bandwidth of every node's link in Mbit/s, in each direction
   --mask       a directory that is empty on every node but n1

@@ -56,6 +56,8 @@ std::string configuration(const Lab& lab, int index) {
   std::string text = "node-name = " + node_name(index) + "\n";
   const auto on_root = [](const std::string& line) { return line.starts_with("allow-root-jobs"); };
   if (std::ranges::none_of(lab.spec.config, on_root)) text += "allow-root-jobs = yes\n";
+  if (const double cpus = value_of_node(lab.spec.reported_cpus, index); cpus > 0)
+    text += "cpus = " + std::to_string(static_cast<int>(cpus)) + "\n";
   for (const std::string& line : lab.spec.config) text += line + "\n";
   return text;
 }

@@ -22,8 +22,6 @@ constexpr char kLabs[] = "/run/moslab";
 constexpr char kStateFile[] = "/lab.json";
 constexpr char kLockFile[] = "/lock";
 constexpr char kNetworkPrefix[] = "10.77.0.";
-constexpr double kLeastCpus = 0.01;  // the kernel takes no quota below 1 ms in its period
-constexpr double kMostCpus = 4096;
 
 json to_json(const ProcessName& process) {
   return {{"pid", process.pid}, {"start", process.start_ticks}};
@@ -43,6 +41,8 @@ json to_json(const Lab& lab) {
   return {{"name", spec.name},
           {"nodes", spec.nodes},
           {"cpus", spec.cpus},
+          {"reported_cpus", spec.reported_cpus},
+          {"memory_mb", spec.memory_mb},
           {"rtt_ms", spec.rtt_ms},
           {"masks", spec.masks},
           {"rate_mbit", spec.rate_mbit},
@@ -72,7 +72,9 @@ Lab lab_from(const json& from) {
               bins,
               from.at("config"),
               from.at("daemons"),
-              from.value("loadd", false)};
+              from.value("loadd", false),
+              from.value("reported_cpus", std::vector<double>()),
+              from.value("memory_mb", std::vector<double>())};
   for (const json& h : from.at("hierarchies"))
     lab.hierarchies.push_back({h.at("mount"), h.at("controllers"), h.at("base")});
   lab.switch_process = process_from(from.at("switch"));
@@ -99,28 +101,6 @@ std::string lab_dir(const std::string& name) { return std::string(kLabs) + "/" +
 
 std::string disk_dir(const std::string& lab, int index) {
   return lab_dir(lab) + "/disk/" + node_name(index);
-}
-
-Result<std::vector<double>> parse_cpus(const std::string& text, int nodes) {
-  std::vector<double> cpus;
-  std::istringstream stream(text);
-  for (std::string part; std::getline(stream, part, ',');) {
-    std::size_t used = 0;
-    double value = 0;
-    try {
-      value = std::stod(part, &used);
-    } catch (const std::exception&) {
-      used = 0;
-    }
-    if (used == 0 || used != part.size() || value < kLeastCpus || value > kMostCpus)
-      return invalid_input("cpus: " + text + ": must be numbers of CPUs such as 0.5,1,2");
-    cpus.push_back(value);
-  }
-  if (cpus.size() == 1) cpus.resize(static_cast<std::size_t>(nodes), cpus.front());
-  if (cpus.size() != static_cast<std::size_t>(nodes))
-    return invalid_input("cpus: " + text + ": must be one number, or one for each of the " +
-                         std::to_string(nodes) + " nodes");
-  return cpus;
 }
 
 Status check_lab_name(const std::string& name) {

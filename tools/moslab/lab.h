@@ -28,12 +28,19 @@ struct LabSpec {
   bool daemons = true;
   bool loadd =
       true;  ///< of the daemons, whether there is loadd: without it nothing moves by itself
+  std::vector<double> reported_cpus = {};  ///< per node; empty: what each has
+  std::vector<double> memory_mb = {};      ///< per node; empty: no limit
 
   const std::string& bin_of(int index) const {
     const auto own = bins.find(index);
     return own == bins.end() ? bin : own->second;
   }
 };
+
+/// A node's entry in one of those lists; 0 if that is empty.
+inline double value_of_node(const std::vector<double>& values, int index) {
+  return values.empty() ? 0 : values.at(static_cast<std::size_t>(index - 1));
+}
 
 /// Two nodes that do not reach each other, the lower one first.
 using Cut = std::pair<int, int>;
@@ -59,8 +66,6 @@ std::string lab_dir(const std::string& name);
 /// Where the node's disk is, in the switch process' mount namespace only.
 std::string disk_dir(const std::string& lab, int index);
 
-/// "0.5,1" as CPU figures for `nodes` nodes: one for all, or one each.
-Result<std::vector<double>> parse_cpus(const std::string& text, int nodes);
 /// A lab's name is used in file and cgroup names: letters, digits, `-` and `_`, at most 32.
 Status check_lab_name(const std::string& name);
 

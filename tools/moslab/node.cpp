@@ -148,9 +148,9 @@ Status enter_disks(const Lab& lab) {
 
 Status boot_node(Lab& lab, int index) {
   const std::string name = node_name(index);
-  const double cpus =
-      lab.spec.cpus.empty() ? 0 : lab.spec.cpus[static_cast<std::size_t>(index - 1)];
-  DROVER_CHECK(lab.cgroups().create_node(name, cpus));
+  DROVER_CHECK(lab.cgroups().create_node(name, value_of_node(lab.spec.cpus, index)));
+  if (const double megabytes = value_of_node(lab.spec.memory_mb, index); megabytes > 0)
+    DROVER_CHECK(lab.cgroups().limit_memory(name, megabytes));
   DROVER_TRY(OwnedFd self, open_self());
   DROVER_TRY(const Pipe for_pid, make_pipe());
   auto between = supervise([&](const Verdict& v) {
