@@ -59,19 +59,19 @@ std::vector<MoveOrder> Balancer::decide(TimePoint now, const std::vector<KnownNo
                                         const std::vector<JobFigures>& jobs) {
   state_->view.update(now, nodes, jobs);
   state_->unfit_nodes.clear();
-  return state_->decide(now, nodes, jobs, [](const JobFigures&) { return true; });
+  return state_->decide(now, nodes, jobs, /*is_between_rounds=*/false);
 }
 
 std::vector<MoveOrder> Balancer::decide_for_started(TimePoint now,
                                                     const std::vector<KnownNode>& nodes,
                                                     const std::vector<JobFigures>& jobs) {
   state_->view.glance(now, nodes, jobs);
-  return state_->decide(now, nodes, jobs, is_judged_between_rounds);
+  return state_->decide(now, nodes, jobs, /*is_between_rounds=*/true);
 }
 
-std::vector<MoveOrder> Balancer::State::decide(
-    TimePoint now, const std::vector<KnownNode>& nodes, const std::vector<JobFigures>& jobs,
-    const std::function<bool(const JobFigures&)>& may_move) {
+std::vector<MoveOrder> Balancer::State::decide(TimePoint now, const std::vector<KnownNode>& nodes,
+                                               const std::vector<JobFigures>& jobs,
+                                               bool is_between_rounds) {
   std::unordered_set<pid_t> alive;
   alive.reserve(jobs.size());
   for (const JobFigures& job : jobs) {
@@ -79,6 +79,7 @@ std::vector<MoveOrder> Balancer::State::decide(
     for (const std::string& node : job.unfit_nodes) unfit_nodes[job.uid].insert(node);
   }
   refusals.keep(alive);
+  budget.update(nodes, alive);
   std::erase_if(orders, [&](const auto& order) { return !alive.contains(order.first); });
 
   Chooser chooser = this->chooser(nodes);
@@ -91,16 +92,18 @@ std::vector<MoveOrder> Balancer::State::decide(
   };
   std::vector<MovableJob> departures;
   for (const JobFigures& job : jobs)
-    if (job.settled && !job.never_automatic && !orders.contains(job.pid) && may_move(job))
+    if (job.settled && !job.never_automatic && !orders.contains(job.pid) &&
+        (!is_between_rounds || is_judged_between_rounds(job)))
       if (Place* place = chooser.find(view.place_of(job)))
-        departures.push_back({&job, place, view.demand(job), needs(now, job), was_placed(job)});
+        departures.push_back({&job, place, demand_of(job), needs(now, job), was_placed(job)});
+  if (!is_between_rounds) note_misplaced(departures, chooser);
 
   std::vector<MoveOrder> planned;
-  for (const PlannedMove& move : plan_moves(settings, chooser, mean_age(nodes), departures,
-                                            {view.under_way(), view.bytes_under_way()}, random)) {
+  for (const PlannedMove& move :
+       plan_moves(settings, chooser, mean_age(nodes), departures, budget, random)) {
     const std::string& target = move.target->name;
     view.ordered(now, *move.job, target);
-    orders[move.job->pid] = {move.job->uid, target};
+    note_order(now, *move.job, target);
     planned.push_back(
         {move.job->pid, move.target->home ? "home" : target, move.reason, move.at_once});
   }
@@ -126,14 +129,40 @@ std::optional<MoveOrder> Balancer::place_at_exec(TimePoint now, const std::vecto
   const Place* const target = s.better_than_home(now, chooser, rest, job);
   if (target == nullptr) return std::nullopt;
   s.view.ordered(now, job, target->name);
-  s.orders[job.pid] = {job.uid, target->name};
+  s.note_order(now, job, target->name);
   return MoveOrder{job.pid, target->name,
                    fmt::format("at exec: its program usually takes {:.1f} s of CPU time",
                                job.promised - job.lived)};
 }
 
 bool Balancer::State::may_order(pid_t pid) const {
-  return !orders.contains(pid) && static_cast<double>(orders.size()) < settings.moves_at_once;
+  return !orders.contains(pid) && !budget.is_full();
+}
+
+void Balancer::State::note_order(TimePoint now, const JobFigures& job, const std::string& target) {
+  orders[job.pid] = {job.uid, target};
+  budget.begin(now, job.pid, job.where, job.carried());
+}
+
+// Reports are noisy, so one period without a cheaper node takes only a part away.
+void Balancer::State::note_misplaced(const std::vector<MovableJob>& jobs, Chooser& chooser) {
+  constexpr double kLeastBytes = 256 * kMegabyte, kKeptPart = 0.9;
+  misplaced.clear();
+  for (const MovableJob& job : jobs) {
+    if (settings.horizon_is_set || job.job->carried() < kLeastBytes) continue;
+    const auto best = chooser.best(job.demand, job.needs, job.place, nullptr);
+    const double here = chooser.costs().to_keep(*job.place, job.demand);
+    const double before = job.demand.misplaced_seconds;
+    const bool lasts = best && best->cost <= here * (1 - settings.hysteresis);
+    misplaced[job.job->pid] = lasts ? before + settings.balance_period : kKeptPart * before;
+  }
+}
+
+Demand Balancer::State::demand_of(const JobFigures& job) const {
+  Demand demand = view.demand(job);
+  if (const auto found = misplaced.find(job.pid); found != misplaced.end())
+    demand.misplaced_seconds = found->second;
+  return demand;
 }
 
 const Place* Balancer::State::better_than_home(TimePoint now, Chooser& chooser,
@@ -171,7 +200,7 @@ std::optional<std::string> Balancer::place_started(TimePoint now,
     target = better->name;
     s.view.ordered(now, job, target);
   }
-  s.orders[job.pid] = {job.uid, target};
+  s.note_order(now, job, target);
   return target;
 }
 
@@ -185,6 +214,7 @@ void Balancer::move_ended(TimePoint now, pid_t pid, const Status& outcome) {
   else
     s.refusals.refused(now, pid, uid, target, outcome.error(), s.settings.refusal_rest);
   s.view.ended(now, pid, outcome.ok());
+  s.budget.end(now, pid, outcome.ok());
   s.orders.erase(order);
 }
 

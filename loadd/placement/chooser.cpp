@@ -113,8 +113,9 @@ double Chooser::gain(const JobFigures& job, const Demand& demand, const Step& st
   const double left = comes_back(job, step) ? job.stay.value_or(0) : cpu_time_left(job);
   // Until its memory has been sent, it runs where it is.
   const double before = running_time(job, step) * demand.threads / std::max(1.0, step.here);
-  const double work =
-      std::clamp(left * step.from->speed - before, 0.0, settings_.horizon * demand.threads);
+  // An imbalance, too, is expected to last as long again.
+  const double horizon = std::max(settings_.horizon, demand.misplaced_seconds);
+  const double work = std::clamp(left * step.from->speed - before, 0.0, horizon * demand.threads);
   return work * (step.here - step.to.cost);
 }
 

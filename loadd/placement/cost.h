@@ -72,6 +72,7 @@ struct Demand {
       0;  ///< calls a second that home executes for it now: work that it would take along
   double file_calls = 0;  ///< for each CPU second; round trips, too, on a node without shortcuts
   double file_bytes = 0;  ///< that these read and write
+  double misplaced_seconds = 0;  ///< for which another node has been cheaper for it
 };
 
 /// The node with and without the process.

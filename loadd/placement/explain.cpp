@@ -32,7 +32,7 @@ local::Explanation Balancer::explain(TimePoint now, const std::vector<KnownNode>
     return out;
   }
   Chooser chooser = s.chooser(nodes);
-  const Demand demand = s.view.demand(*job);
+  const Demand demand = s.demand_of(*job);
   const Needs needs = s.needs(now, *job);
   const std::string where = s.view.place_of(*job);
   const Place* here = chooser.find(where);
@@ -99,12 +99,14 @@ std::string Balancer::State::verdict(TimePoint now, const JobFigures& job, const
                          job.stay.value_or(0));
     // It is expected to run on for as long as it has, up to the horizon.
     const double from = chooser.wanted_gain(job, step) / (cost - best->cost);
-    if (settings.payback * Chooser::cost_of_move(job, step) / (cost - best->cost) >
-        settings.horizon * demand.threads)
-      return stays + fmt::format(
-                         "a move would never pay off: copying its {:.0f} MB takes longer than the "
-                         "move saves",
-                         job.carried() / 1e6);
+    const double needed =
+        settings.payback * Chooser::cost_of_move(job, step) / (cost - best->cost) / demand.threads;
+    if (needed > std::max(settings.horizon, demand.misplaced_seconds))
+      return stays +
+             fmt::format(
+                 "copying its {:.0f} MB pays off only if the imbalance lasts {:.0f} s{}",
+                 job.carried() / 1e6, needed,
+                 settings.horizon_is_set ? ", which is beyond the horizon (mosctl tune)" : "");
     return stays + fmt::format("it has used {:.1f} s of CPU time; a move pays off after {:.1f} s",
                                job.lived, job.promised + from / here->speed);
   }

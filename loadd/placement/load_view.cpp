@@ -437,7 +437,7 @@ void LoadView::ordered(TimePoint now, const JobFigures& job, const std::string& 
   const auto known = jobs_.find(job.pid);
   if (known == jobs_.end() || std::exchange(known->second.counted, true))
     nodes_[place_of(job)].own -= wanted.threads;
-  orders_[job.pid] = {job.where, target, wanted, job.carried()};
+  orders_[job.pid] = {job.where, target, wanted};
   nodes_[target].own += wanted.threads;
   changed(now, job.where, 0);
   changed(now, target, 0);
@@ -517,12 +517,6 @@ bool LoadView::placed_by_user(TimePoint now, const JobFigures& job, double secon
   const auto known = jobs_.find(job.pid);
   return known != jobs_.end() && known->second.by_user &&
          now - known->second.arrived < std::chrono::duration<double>(seconds);
-}
-
-double LoadView::bytes_under_way() const {
-  double bytes = 0;
-  for (const auto& [pid, order] : orders_) bytes += order.carried;
-  return bytes;
 }
 
 std::vector<Place> LoadView::places(const std::vector<KnownNode>& nodes) const {

@@ -56,8 +56,6 @@ class LoadView {
 
   /// Where the job is or, if it is on its way by our order, will be.
   const std::string& place_of(const JobFigures& job) const;
-  std::size_t under_way() const { return orders_.size(); }
-  double bytes_under_way() const;
 
   /// Whether somebody else than us has moved the job to the node where it is, within `seconds`.
   bool placed_by_user(TimePoint now, const JobFigures& job, double seconds) const;
@@ -129,7 +127,6 @@ class LoadView {
     std::string from;
     std::string target;
     Demand demand;
-    double carried;  ///< bytes
   };
 
   void take_share(TimePoint now, const KnownNode& known);

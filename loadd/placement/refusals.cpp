@@ -16,7 +16,9 @@ constexpr std::size_t kInARow = 2;
 
 }  // namespace
 
+// A refusal during a rest is of a move that was ordered before it, and is no news.
 void Refusals::prolong(Rest& rest, TimePoint now, const std::string& why, double rest_seconds) {
+  if (now < rest.until) return;
   const std::chrono::duration<double> wanted(rest_seconds * std::exp2(std::min(rest.times, 20)));
   rest.until = now + std::chrono::duration_cast<std::chrono::milliseconds>(
                          std::min<std::chrono::duration<double>>(wanted, kLongestRest));

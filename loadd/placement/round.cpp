@@ -14,8 +14,6 @@ namespace {
 
 /// Of the memory that a node is to keep free; it is short below a half.
 constexpr double kMostLead = 0.4;
-/// A link is not given more at once than it carries in so many seconds.
-constexpr double kLinkSeconds = 2;
 
 /// All nodes are compared for so many jobs in one round at most.
 constexpr std::size_t kMostCompared = 200;
@@ -34,11 +32,11 @@ constexpr Demand kAnyJob{1, 0, 0};
 class Round {
  public:
   Round(const PlacementSettings& settings, Chooser& chooser, const std::vector<MovableJob>& jobs,
-        UnderWay under_way, std::mt19937_64& random)
+        MoveBudget budget, std::mt19937_64& random)
       : settings_(settings),
         chooser_(chooser),
         jobs_(jobs),
-        under_way_(under_way),
+        budget_(std::move(budget)),
         random_(random) {}
 
   void leave_draining();
@@ -59,13 +57,13 @@ class Round {
   Chooser::Choice cheapest(const Place* but) const;
   void consider(const MovableJob& job, int& allowed);
   const MovableJob* best_to_leave(const Place& place, double missing) const;
-  bool full() const;
+  bool has_budget(const MovableJob& job) const;
   void move(const MovableJob& job, Place& target, std::string reason);
 
   const PlacementSettings& settings_;
   Chooser& chooser_;
   const std::vector<MovableJob>& jobs_;
-  UnderWay under_way_;
+  MoveBudget budget_;  // with the moves that are planned
   std::mt19937_64& random_;
   std::unordered_set<const MovableJob*> gone_;
 };
@@ -106,7 +104,7 @@ std::string reason_to_leave(const MovableJob& job, const Chooser::Step& step,
 void Round::leave_draining() {
   for (const MovableJob& job : jobs_) {
     if (!job.place->draining || job.place->home) continue;
-    if (full()) return;
+    if (!has_budget(job)) continue;
     const auto best = chooser_.best(job.demand, job.needs, job.place, &random_);
     // Home takes its own back whatever it has to do, unless it has just failed to.
     Place* target = best ? best->place : nullptr;
@@ -127,9 +125,9 @@ void Round::relieve_memory() {
       if (job.place == &place && !place.home) lead = std::max(lead, job.demand.memory / 4);
     const double free = place.free_bytes - std::min(lead, kMostLead * wanted);
     if (!is_short_of_memory(free, place.total_bytes, settings_)) continue;
-    while (place.free_bytes < wanted && !full()) {
+    while (place.free_bytes < wanted) {
       const MovableJob* job = best_to_leave(place, wanted - place.free_bytes);
-      if (job == nullptr) break;
+      if (job == nullptr || !has_budget(*job)) break;
       const auto best = chooser_.best(job->demand, job->needs, &place, &random_);
       move(*job, *best->place, place.name + " is short of memory");
     }
@@ -158,7 +156,8 @@ void Round::balance(std::chrono::duration<double> vectors_age) {
   auto allowed = fair_shares(vectors_age);
   std::size_t compared = 0;
   for (const Hope& hope : hoping) {
-    if (full() || compared >= kMostCompared) return;
+    if (budget_.is_full() || compared >= kMostCompared) return;
+    if (!has_budget(*hope.job)) continue;
     int& left = allowed[hope.job->place];
     // Nobody else sends jobs home, and one that calls home gains by that however little load it is.
     if (left <= 0 && !calls_home_a_lot(*hope.job->place, hope.job->demand)) continue;
@@ -268,9 +267,8 @@ void Round::consider(const MovableJob& job, int& allowed) {
   --allowed;
 }
 
-bool Round::full() const {
-  return static_cast<double>(under_way_.moves) >= settings_.moves_at_once ||
-         under_way_.bytes > kLinkSeconds * settings_.bandwidth * kMegabyte;
+bool Round::has_budget(const MovableJob& job) const {
+  return !budget_.is_full() && budget_.admits(job.place->name, job.job->carried());
 }
 
 void Round::move(const MovableJob& job, Place& target, std::string reason) {
@@ -282,17 +280,16 @@ void Round::move(const MovableJob& job, Place& target, std::string reason) {
   gone_.insert(&job);
   take_away(*job.place, job.demand);
   add(target, job.demand);
-  ++under_way_.moves;
-  under_way_.bytes += job.job->carried();
+  budget_.begin({}, job.job->pid, from.name, job.job->carried());
 }
 
 }  // namespace
 
 std::vector<PlannedMove> plan_moves(const PlacementSettings& settings, Chooser& chooser,
                                     std::chrono::duration<double> vectors_age,
-                                    const std::vector<MovableJob>& jobs, UnderWay under_way,
+                                    const std::vector<MovableJob>& jobs, const MoveBudget& budget,
                                     std::mt19937_64& random) {
-  Round round(settings, chooser, jobs, under_way, random);
+  Round round(settings, chooser, jobs, budget, random);
   round.leave_draining();
   round.relieve_memory();
   round.balance(vectors_age);

@@ -8,6 +8,7 @@
 
 #include "loadd/node_vector.h"
 #include "loadd/placement/chooser.h"
+#include "loadd/placement/move_budget.h"
 
 namespace drover {
 
@@ -27,16 +28,11 @@ struct PlannedMove {
   bool at_once = false;  ///< its node needs it gone
 };
 
-struct UnderWay {
-  std::size_t moves = 0;
-  double bytes = 0;
-};
-
 /// Plans in this order: jobs leave nodes that send their guests away; then those whose memory is
 /// about to run out lose their best candidate; then those go that gain by it, the most first.
 std::vector<PlannedMove> plan_moves(const PlacementSettings& settings, Chooser& chooser,
                                     std::chrono::duration<double> vectors_age,
-                                    const std::vector<MovableJob>& jobs, UnderWay under_way,
+                                    const std::vector<MovableJob>& jobs, const MoveBudget& budget,
                                     std::mt19937_64& random);
 
 /// Of the vectors that are believed.

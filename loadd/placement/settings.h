@@ -29,6 +29,8 @@ struct PlacementSettings {
   double refusal_rest = 10;
   double queue_load = 0.3;
   /// By an administrator: then it holds whatever is measured.
+  bool horizon_is_set = false;
+  bool moves_at_once_is_set = false;
   bool bandwidth_is_set = false;
   bool freeze_is_set = false;
   bool call_cost_is_set = false;

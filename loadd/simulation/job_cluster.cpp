@@ -177,6 +177,10 @@ void JobCluster::send(std::size_t number_of_job, std::size_t target, std::string
   job.target = target;
   job.to_carry = job.memory_now();
   job.reason = std::move(reason);
+  job.sent_at = now();
+  job.figures.set_to(name(target));
+  job.figures.set_bytes(static_cast<std::uint64_t>(job.to_carry));
+  job.figures.set_rounds(1);
 }
 
 /// A node's link is shared by the moves that leave it.
@@ -191,6 +195,7 @@ void JobCluster::carry() {
     if (job.to_carry > 0) {
       job.to_carry = std::max(0.0, job.to_carry - rate * kStep);
       if (job.to_carry == 0) job.frozen = world_.freeze + kWritten * job.memory_now() / rate;
+      job.figures.set_freeze_ns(static_cast<std::uint64_t>(job.frozen * 1e9));
       continue;
     }
     job.frozen -= kStep;
@@ -198,9 +203,13 @@ void JobCluster::carry() {
     job.frozen = 0;
     job.to_carry = -1;
     moves_.push_back({now() + kStep, i, job.where, job.target, job.reason});
-    job.where = job.target;
+    Balancer& balancer = homes_[job.home]->balancer;
     job.last_move = now() + kStep;
-    homes_[job.home]->balancer.move_ended(clock(), pid(i), {});
+    job.figures.set_duration_ns(static_cast<std::uint64_t>((job.last_move - job.sent_at) * 1e9));
+    if (job.where == job.home)
+      balancer.costs().left_home(clock(), job.figures, balancer.settings());
+    job.where = job.target;
+    balancer.move_ended(clock(), pid(i), {});
   }
 }
 
@@ -270,7 +279,7 @@ local::JobList JobCluster::list(const Home& home) const {
 }
 
 double JobCluster::Job::memory_now() const {
-  // It grows with its first second of CPU time.
+  if (!grows) return memory;
   return kAtStart + std::min(1.0, cpu_home + cpu_away) * std::max(0.0, memory - kAtStart);
 }
 

@@ -37,6 +37,7 @@ struct SimulatedJob {
   double calls = 0;      ///< calls home for a CPU second
   double start = 0;      ///< seconds
   bool placed = false;   ///< mosrun -b: it starts on the best node
+  bool grows = true;     ///< to its memory, in its first second of CPU time
 };
 
 /// What the simulated world is like.
@@ -61,12 +62,14 @@ class JobCluster {
     double done = 0;      ///< CPU seconds of the reference machine
     double cpu_home = 0;  ///< CPU seconds
     double cpu_away = 0;
-    double ended = -1;       ///< seconds; negative: not yet
-    double last_move = -1;   ///< seconds; negative: none
-    std::size_t target = 0;  ///< while it is moved
-    double to_carry = -1;    ///< bytes; negative: it is not moved
-    double frozen = 0;       ///< seconds to go
-    std::string reason;      ///< of its move
+    double ended = -1;        ///< seconds; negative: not yet
+    double last_move = -1;    ///< seconds; negative: none
+    std::size_t target = 0;   ///< while it is moved
+    double to_carry = -1;     ///< bytes; negative: it is not moved
+    double frozen = 0;        ///< seconds to go
+    std::string reason;       ///< of its move
+    double sent_at = 0;       ///< seconds
+    local::Migrated figures;  ///< of that, as migrated would tell them
     bool started = false;
 
     bool runs() const { return started && ended < 0; }

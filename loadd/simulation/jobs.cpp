@@ -226,6 +226,31 @@ json disturbed_burst(std::uint64_t seed) {
       figure("with the cluster partitioned for 30 s", burst.in({.partition = 30}).makespan)};
 }
 
+/// Equal jobs that have their memory from the start, on a home of 16 CPUs beside ten nodes of 32.
+/// At best they leave one by one at the link's full rate, until those that are left have a CPU
+/// each.
+double time_on_large_nodes(std::size_t jobs, double bytes, double work, std::uint64_t seed) {
+  constexpr std::size_t kHomeCpus = 16;
+  const World world{.link = 1250, .seed = seed};
+  std::vector<SimulatedNode> nodes(11, {.cpus = 32, .memory = 2e12});
+  nodes.front().cpus = kHomeCpus;
+  JobCluster cluster(world, {}, nodes);
+  for (std::size_t i = 0; i < jobs; ++i)
+    cluster.add({.work = work, .memory = bytes, .start = kStart, .grows = false});
+  cluster.run(kLongEnough);
+  double best = work;
+  for (std::size_t left = jobs; left > kHomeCpus; --left)
+    best += bytes / (world.link * kMegabyte) * (1 - kHomeCpus / static_cast<double>(left));
+  return (cluster.makespan() - kStart) / best;
+}
+
+json large_nodes(std::uint64_t seed) {
+  return {at_most("300 one-minute jobs of 250 MB, relative to the best that the link allows",
+                  time_on_large_nodes(300, 250e6, 60, seed), 1.15),
+          at_most("32 one-hour jobs of 32 GB, likewise", time_on_large_nodes(32, 32e9, 3600, seed),
+                  1.15)};
+}
+
 struct Scenario {
   const char* name;
   const char* what;
@@ -240,6 +265,7 @@ constexpr Scenario kScenarios[] = {
     {"owner", "a node with guests is needed by its owner", owner_returns},
     {"memory", "the memory of a node with guests fills up", memory_pressure},
     {"calls", "jobs with many forwarded system calls are moved, and turn out slower", calls_home},
+    {"large", "jobs start on a home of 16 CPUs, beside ten nodes of 32, at 10 Gbit/s", large_nodes},
     {"burst", "10,000 jobs of 0 to 120 s start on one of 1,000 nodes", large_burst},
     {"disturbed", "2,000 jobs of 0 to 120 s start on one of 200 nodes", disturbed_burst},
 };

@@ -17,7 +17,8 @@ TEST_P(JobScenario, HoldsItsBars) {
 }
 
 INSTANTIATE_TEST_SUITE_P(Small, JobScenario,
-                         testing::Values("eight", "speeds", "balanced", "owner", "memory", "calls"),
+                         testing::Values("eight", "speeds", "balanced", "owner", "memory", "calls",
+                                         "large"),
                          [](const auto& scenario) { return std::string(scenario.param); });
 
 TEST(JobSimulationTest, AnUnknownScenarioIsRefused) { EXPECT_FALSE(simulate_jobs("no", 1)); }
