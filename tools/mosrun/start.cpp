@@ -35,6 +35,7 @@ constexpr int kExitNotFound = 127;
 constexpr milliseconds kLeastPause{250};
 constexpr milliseconds kLongestPause{5000};
 constexpr milliseconds kQuietOutage{3000};
+constexpr std::chrono::minutes kPatienceInBurst{2};
 /// What could be found out from them is found out later, too.
 constexpr milliseconds kPatienceForNodes{1000};
 
@@ -68,11 +69,14 @@ Result<Place> best_node(const JobRequest& job) {
 /// rarely they try, and not all at the same moment.
 class Outage {
  public:
+  milliseconds lasted() const {
+    return std::chrono::duration_cast<milliseconds>(Clock::now() - since_);
+  }
+
   void pause(const std::string& what, const Error& why) {
-    const auto lasted = std::chrono::duration_cast<milliseconds>(Clock::now() - since_);
-    if (lasted >= kQuietOutage && !std::exchange(said_, true))
+    if (lasted() >= kQuietOutage && !std::exchange(said_, true))
       say("waiting for " + what + ": " + why.message());
-    const milliseconds pause = std::clamp(lasted / 2, kLeastPause, kLongestPause);
+    const milliseconds pause = std::clamp(lasted() / 2, kLeastPause, kLongestPause);
     std::this_thread::sleep_for(pause + pause * (::getpid() % 16) / 16);
   }
 
@@ -221,7 +225,10 @@ Result<Admission> register_job(const JobRequest& job, Place place) {
       return Admission{std::move(place.loadd), *std::move(client),
                        place.why_home.empty() ? "" : place.why_home + "; starting at home", *done};
     }
-    if (!job.patient || (client && !client->lost()))
+    // migrated hangs up on a user who has too many connections.
+    const bool is_turned_away =
+        client && done.error().code != ETIMEDOUT && outage.lasted() < kPatienceInBurst;
+    if (!(job.patient || is_turned_away) || (client && !client->lost()))
       return Error{0, done.error().message() + hint_at_make(job), done.error().kind};
     outage.pause(kMigrated, done.error());
   }

@@ -229,6 +229,7 @@ Remaining GuestPlaces::remaining() const {
     if (is_own_job(key)) continue;
     const bool leaves = place->state.ending() || !place->state.used() || place->not_recalled == "";
     remaining.moving = remaining.moving || leaves;
+    remaining.bytes += place->last.rss_bytes;
     std::string words = fmt::format("process {} of {}", place->request.pid(), std::get<0>(key));
     if (leaves)
       words += " is leaving";

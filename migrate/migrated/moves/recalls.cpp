@@ -76,6 +76,7 @@ Remaining Recalls::away() const {
         place != unwanted_places_.end() && place->second.next_try != EventLoop::Clock::time_point{};
     const bool moves = job->moving() && (!lacked_room || moves_.progress(*job));
     remaining.moving = remaining.moving || moves;
+    remaining.bytes += job->away_rss_bytes;
     std::string words = fmt::format("process {} on {}", job->pid, job->where);
     if (moves)
       words += " is being moved";

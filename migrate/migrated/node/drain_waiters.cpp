@@ -24,7 +24,8 @@ Error still_there(const std::vector<std::string>& words) {
 void DrainWaiters::await(LocalServer::Answer answer) {
   const auto now = EventLoop::Clock::now();
   if (waiting_.empty()) changed_ = now;
-  waiting_.push_back({std::move(answer), now});
+  const Remaining all = remaining_();
+  waiting_.push_back({std::move(answer), now + patience_for(all.bytes, all.words.size())});
   look();
 }
 
@@ -43,7 +44,7 @@ void DrainWaiters::look() {
   if (remaining.moving || remaining.words.size() != seen_) changed_ = now;
   seen_ = remaining.words.size();
   const bool stands_still = now - changed_ > kStandstill;
-  answer_if([&](const Waiting& one) { return stands_still || now - one.since > kPatience; },
+  answer_if([&](const Waiting& one) { return stands_still || now > one.deadline; },
             still_there(remaining.words));
 }
 

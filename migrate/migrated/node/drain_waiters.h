@@ -14,6 +14,7 @@ namespace drover {
 struct Remaining {
   std::vector<std::string> words;  ///< what is still there, and why, a few words each
   bool moving = false;             ///< some of it is on its way
+  std::uint64_t bytes = 0;         ///< of its memory
 };
 
 /// Answers those who have asked for such a departure: when all have left or, with what is still
@@ -28,13 +29,16 @@ class DrainWaiters {
   void call_off(const std::string& why);
 
   /// So long it is waited at most, and so long if nothing leaves.
-  static constexpr std::chrono::seconds kPatience{60};
+  static constexpr std::chrono::seconds patience_for(std::uint64_t bytes, std::size_t processes) {
+    constexpr std::uint64_t kLeastSeconds = 60, kSlowLinkBytesPerSecond = 10'000'000;
+    return std::chrono::seconds(kLeastSeconds + processes + bytes / kSlowLinkBytesPerSecond);
+  }
   static constexpr std::chrono::seconds kStandstill{10};
 
  private:
   struct Waiting {
     LocalServer::Answer answer;
-    EventLoop::Clock::time_point since;
+    EventLoop::Clock::time_point deadline;
   };
   void look();
   void answer_if(const std::function<bool(const Waiting&)>& due,
