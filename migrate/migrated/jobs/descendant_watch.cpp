@@ -159,6 +159,12 @@ void DescendantWatch::scan() {
   std::vector<pid_t> pids;
   for (const Lineage::Member* member : lineage.present()) pids.push_back(member->pid);
   lineage.scan(glance_at_trees(std::move(pids)));
+  periods_unscanned_ = 0;
+  examine_new();
+}
+
+void DescendantWatch::examine_new() {
+  Lineage& lineage = jobs_.lineage();
   for (const Lineage::Member* member : lineage.present())
     if (!member->examined)
       if (const auto process = read_process(member->pid)) lineage.examine(*process);
@@ -173,7 +179,12 @@ void DescendantWatch::tend() {
   take_events();
   if (events_) events_->follow_cpus();
   sweep();
-  scan();
+  // Beside the events a scan is only a safeguard, which is not to cost more for more processes.
+  constexpr std::size_t kScannedPerPeriod = 16;
+  if (!events_ || ++periods_unscanned_ * kScannedPerPeriod >= jobs_.lineage().present().size())
+    scan();
+  else
+    examine_new();
   write_down();
   if (!jobs_.lineage().empty()) return;
   if (events_) events_->record(false);

@@ -60,6 +60,7 @@ class DescendantWatch {
   void pause();
   void pause_for(std::chrono::milliseconds length);
   void end_pause(std::chrono::milliseconds length);
+  void examine_new();
   void sweep();
   void tend();
   void tell_starts();
@@ -74,6 +75,7 @@ class DescendantWatch {
   EventLoop::Hold timer_;
   std::map<std::string, std::string> written_;  // the records, by job
   std::deque<std::function<void(std::uint64_t)>> waiting_;
+  std::size_t periods_unscanned_ = 0;
   std::uint64_t awaited_ = 0;  // the count that they know
 };
 

@@ -160,12 +160,12 @@ Result<std::shared_ptr<const Job>> JobRegistry::discipline_of(pid_t pid) const {
 }
 
 std::vector<JobRegistry::Descendant> JobRegistry::descendants(
-    const std::function<bool(const Job&)>& wanted) const {
+    const std::function<bool(const Job&)>& wanted, const ReadProcess& read) const {
   std::vector<Descendant> found;
   for (const Lineage::Member* member : lineage_.present()) {
     const auto& job = lineage_.job_of(*member);
     if (member->has_record() || !wanted(*job)) continue;
-    auto process = read_(member->pid);
+    auto process = (read ? read : read_)(member->pid);
     if (!process || process->start_ticks > member->start_ticks || find_process(*process)) continue;
     const bool ended = process->state == 'X' || (process->state == 'Z' && process->threads <= 1);
     if (!ended && process->uids[0] == job->uid) found.push_back({*std::move(process), job});

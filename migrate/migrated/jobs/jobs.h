@@ -193,7 +193,9 @@ class JobRegistry {
     ProcessStatus process;
     std::shared_ptr<const Job> ancestor;
   };
-  std::vector<Descendant> descendants(const std::function<bool(const Job&)>& wanted) const;
+  /// `read`: instead of the registry's own.
+  std::vector<Descendant> descendants(const std::function<bool(const Job&)>& wanted,
+                                      const ReadProcess& read = {}) const;
   Lineage& lineage() { return lineage_; }
   const Lineage& lineage() const { return lineage_; }
   /// The record that a process has, or null.

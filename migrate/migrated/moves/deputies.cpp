@@ -90,7 +90,11 @@ std::list<Deputies::Spare>::iterator Deputies::free_spare(const DeputySurroundin
 Result<Program> Deputies::take_spare_or_spawn(pid_t pid, const DeputySurroundings& surroundings) {
   auto spare = std::ranges::find(spares_, pid, &Spare::stops);
   if (spare == spares_.end()) spare = free_spare(surroundings);
-  if (spare == spares_.end()) return spawn(surroundings, SpawnWait::kForExec);
+  if (spare == spares_.end()) {
+    auto program = spawn(surroundings, can_execute_ ? SpawnWait::kNone : SpawnWait::kForExec);
+    can_execute_ = program.ok();
+    return program;
+  }
   Program program = std::move(spare->program);
   spares_.erase(spare);
   return program;
@@ -222,6 +226,7 @@ bool Deputies::take_packet(const std::string& job, Deputy& deputy) {
 void Deputies::exited(const std::string& job, std::optional<int> wait_status) {
   const auto found = deputies_.find(job);
   if (found == deputies_.end()) return;
+  if (wait_status != 0) can_execute_ = false;
   // What it said last is still in the socket.
   while (found->second->watch.active() && take_packet(job, *found->second)) {
   }

@@ -109,6 +109,8 @@ class Deputies {
   OwnedFd digests_;  ///< the table of KnownDigests, made for the first deputy
   OwnedFd orders_;   ///< that of OrderTable, likewise
   std::map<std::string, std::unique_ptr<Deputy>> deputies_;
+  /// Only a start that is waited for tells why it has failed, and all others wait meanwhile.
+  bool can_execute_ = false;
   std::list<Spare> spares_;  // the oldest first; they end by themselves when we do
 };
 

@@ -157,7 +157,7 @@ std::optional<local::Job> JobListing::describe_member(pid_t pid) const {
 }
 
 local::Job JobListing::describe(const Job& job) const {
-  const auto found = read_process(job.pid);
+  const auto found = sleepers_.read(job.pid);
   const bool is_there = found && found->start_ticks == job.start_ticks;
   return describe(job, is_there ? &*found : nullptr);
 }
@@ -218,7 +218,7 @@ local::Job JobListing::describe(const Job& job, const ProcessStatus* process) co
     out.set_rss_file_bytes(process->rss_file_bytes);
     // Of a set-user-ID program the kernel would not tell the job's user (proc(5)).
     if (process->cpu_ns > 0 && process->dumpable) {
-      const Transfers transfers = transfers_of(job.pid);
+      const Transfers transfers = sleepers_.transfers(job.pid);
       out.set_reads_and_writes(transfers.calls);
       out.set_transferred_bytes(transfers.bytes);
     }
@@ -248,7 +248,8 @@ local::Job JobListing::describe(const Job& job, const ProcessStatus* process) co
 std::vector<local::Job> JobListing::without_record(const PeerCredentials& who, bool adopting) {
   std::vector<local::Job> found;
   const auto visible = [&](const Job& job) { return permissions_.may_see_job(who, job.uid); };
-  for (const auto& [process, ancestor] : jobs_.descendants(visible))
+  const auto read = [this](pid_t pid) { return sleepers_.read(pid); };
+  for (const auto& [process, ancestor] : jobs_.descendants(visible, read))
     found.push_back(describe(
         never_moved(process, ancestor->options, ancestor->root, settings_.node), &process));
   if (!adopting || permissions_.caller(who) != Caller::kLoadd) return found;

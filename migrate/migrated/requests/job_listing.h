@@ -18,6 +18,7 @@
 #include "migrate/migrated/node/settings.h"
 #include "migrate/migrated/requests/adopt_candidates.h"
 #include "migrate/migrated/requests/permissions.h"
+#include "migrate/migrated/requests/sleeping_processes.h"
 #include "migrate/process_status.h"
 
 namespace drover {
@@ -64,6 +65,7 @@ class JobListing {
   const JobResolver& resolver_;
   const CheckpointedJobs& checkpointed_;
   AdoptCandidates candidates_;
+  mutable SleepingProcesses sleepers_;
 };
 
 }  // namespace drover
