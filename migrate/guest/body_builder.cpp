@@ -12,7 +12,6 @@
 #include <sys/syscall.h>
 
 #include <algorithm>
-#include <bit>
 #include <cstddef>
 #include <cstring>
 
@@ -20,12 +19,14 @@
 #include "common/process/injection/new_thread.h"
 #include "common/process/injection/taken_descriptor.h"
 #include "common/process/memory/memory_map.h"
+#include "migrate/guest/body_cpus.h"
 #include "migrate/guest/saved_states.h"
 #include "migrate/guest/vdso_stand_in.h"
 #include "migrate/image/area_mapping.h"
 #include "migrate/image/guard_regions.h"
 #include "migrate/image/protection_keys.h"
 #include "migrate/image/registrations.h"
+#include "remote-syscall/guest/cpu/cpu_numbers.h"
 #include "remote-syscall/guest/memory/body_limits.h"
 #include "remote-syscall/table/filter.h"
 
@@ -317,7 +318,8 @@ Status BodyBuilder::adapt_to_cpu(const ProcessState& state, const HomeCpu& home)
   return injection.end();
 }
 
-Status BodyBuilder::load(const ProcessState& state, const Identity& identity) {
+Status BodyBuilder::load(const ProcessState& state, const Identity& identity, const Layout& layout,
+                         const std::vector<OwnedFd>& contents) {
   for (const ThreadState& thread : state.threads) DROVER_CHECK(check_kernel_reaches(body_, thread));
   {
     DROVER_TRY(Injection injection, Injection::trapping(leader(), body_.scratch));
@@ -333,7 +335,7 @@ Status BodyBuilder::load(const ProcessState& state, const Identity& identity) {
     DROVER_CHECK(injection.call("close_range", SYS_close_range, {kKept + 1, ~0U, 0}));
     DROVER_CHECK(injection.end());
   }
-  DROVER_CHECK(confine_cpus(identity.possible_cpus));
+  DROVER_CHECK(choose_cpus(body_, identity, layout, state, contents));
   DROVER_CHECK(make_threads(state));
   DROVER_CHECK(install_filter());
   body_.actions = state.actions;
@@ -347,6 +349,7 @@ Status BodyBuilder::make_threads(const ProcessState& state) {
   auto thread = body_.threads.begin();
   for (const ThreadState& t : state.threads) {
     DROVER_CHECK(load_thread(*thread, t));
+    if (body_.emulated_cpus > 0) thread->rseq = t.rseq;
     thread->clear_child_tid = t.clear_child_tid;
     thread->declared_mask = t.mask_at_home;
     thread->blocked_by_handlers = t.blocked_by_handlers;
@@ -413,31 +416,18 @@ Status BodyBuilder::load_thread(const BodyThread& thread, const ThreadState& sta
   const ForeignAddress name_at = at + offsetof(decltype(data), name);
   // The stack also if there is none: the blank may have one from the program that made it.
   std::vector<InjectedCall> calls = registrations(state);
+  if (body_.emulated_cpus > 0)
+    std::erase_if(calls, [](const InjectedCall& call) { return call.number == SYS_rseq; });
   calls.push_back({"sigaltstack", SYS_sigaltstack, {at.value(), 0}});
   calls.push_back({"prctl(PR_SET_NAME)", SYS_prctl, {PR_SET_NAME, name_at.value()}});
   DROVER_CHECK(injection.call_all(body_.memory, calls));
   return injection.end();
 }
 
-Status BodyBuilder::confine_cpus(std::uint32_t possible_cpus) {
-  cpu_set_t set;
-  if (sched_getaffinity(body_.pid, sizeof set, &set) != 0) {
-    return errno_error("get the CPU affinity of the remote process");
-  }
-  for (std::uint32_t cpu = possible_cpus; cpu < CPU_SETSIZE; ++cpu) CPU_CLR(cpu, &set);
-  if (CPU_COUNT(&set) == 0)
-    return refusal("this node and the home node have no CPU number in common");
-  if (sched_setaffinity(body_.pid, sizeof set, &set) != 0) {
-    return errno_error("restrict the remote process to the home node's CPU numbers");
-  }
-  body_.cpus = std::bit_cast<CpuSet>(set);
-  return {};
-}
-
 Status BodyBuilder::install_filter() {
   const std::vector<sock_filter> filter =
       build_filter(body_.home_pid, body_.scratch.in_trapping_call(),
-                   {body_.stays_home, body_.locked, is_recordable_});
+                   {body_.stays_home, body_.locked, is_recordable_, body_.emulated_cpus > 0});
   const ForeignAddress at = body_.scratch.data();
   const ForeignAddress code_at = at + 64;
   sock_fprog program{static_cast<unsigned short>(filter.size()),
@@ -469,7 +459,7 @@ Result<Body> BodyBuilder::finish(const ProcessState& state) {
     DROVER_CHECK(thread->thread.set_signal_mask(t.mask));
     DROVER_CHECK(thread->thread.set_registers(t.registers));
     thread->schedule = t.schedule;
-    if (t.schedule) follow_schedule(thread->tid, *t.schedule, body_.cpus);
+    apply_schedule(body_, *thread);
     ++thread;
   }
   DROVER_CHECK(limit_body(body_, state.limits));

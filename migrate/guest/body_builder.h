@@ -67,8 +67,9 @@ class BodyBuilder {
   void make_recordable() { is_recordable_ = true; }
   std::optional<WriteTracker> take_tracker() { return std::move(tracker_); }
   /// Everything but registers: signal actions, memory fields, per-thread registrations, and
-  /// last the filter. `possible_cpus` bounds the CPU ids the body may see.
-  Status load(const ProcessState& state, const Identity& identity);
+  /// last the filter. `layout` and `contents` are those of `lay_out`.
+  Status load(const ProcessState& state, const Identity& identity, const Layout& layout,
+              const std::vector<OwnedFd>& contents);
   /// The body, stopped, ready to run from where the process was stopped.
   Result<Body> finish(const ProcessState& state);
 
@@ -93,7 +94,6 @@ class BodyBuilder {
   Status make_thread(std::int32_t home_tid);
   Status load_thread(const BodyThread& thread, const ThreadState& state);
   const TracedThread& leader() const { return body_.leader().thread; }
-  Status confine_cpus(std::uint32_t possible_cpus);
   Status install_filter();
 
   std::vector<Area> areas_;  // as they were laid out

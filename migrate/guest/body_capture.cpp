@@ -68,7 +68,7 @@ std::vector<MemoryArea> with_locks(const std::vector<MemoryArea>& areas,
 }
 
 Result<ThreadState> capture_body_thread(Body& body, const BodyThread& thread, ForeignRange vdso) {
-  DROVER_TRY(const bool is_at_entry, body.clock_hook.lead_out(thread.thread, body.memory));
+  DROVER_TRY(const bool is_at_entry, body.vdso_hooks.lead_out(thread.thread, body.memory));
   auto captured = capture_thread(thread.thread, body.memory, is_at_entry ? ForeignRange() : vdso);
   if (!captured) body.lacks_bus_handler = true;  // it may have come upon memory that stays home
   DROVER_TRY(ThreadState state, std::move(captured));
@@ -82,6 +82,7 @@ Result<ThreadState> capture_body_thread(Body& body, const BodyThread& thread, Fo
   state.clear_child_tid = thread.clear_child_tid;
   state.cpu = body.cpu.thread(body, thread.home_tid);
   state.schedule = thread.schedule;
+  if (body.emulated_cpus > 0) state.rseq = thread.rseq;
   return state;
 }
 

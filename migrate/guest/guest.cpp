@@ -17,7 +17,7 @@
 #include "common/process/tracing/changed_threads.h"
 #include "common/signal_set.h"
 #include "migrate/contentd/cache_server.h"
-#include "migrate/guest/journal/hooked_clocks.h"
+#include "migrate/guest/hooked_vdso.h"
 #include "migrate/guest/journal/image_relay.h"
 #include "migrate/guest/journal/map_base.h"
 #include "migrate/guest_status.h"

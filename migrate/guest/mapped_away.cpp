@@ -12,6 +12,7 @@
 #include "common/log.h"
 #include "common/process/injection/taken_descriptor.h"
 #include "common/process/memory/memory_map.h"
+#include "migrate/guest/rseq_sections.h"
 
 namespace drover {
 namespace {
@@ -198,6 +199,10 @@ Result<std::int64_t> MappedAway::map(const TracedThread& thread, std::uint32_t i
                                      const MappingCall& call) {
   if (!is_here(index)) return try_again("its content has not arrived");
   const OwnedFd& file = hosted_->contents.files[index];
+  const std::uint64_t offset = call.offset - hosted_->contents.all[index].file_offset;
+  if (body_->emulated_cpus > 0 && (call.protection & PROT_EXEC) != 0 &&
+      may_have_rseq_sections(file, offset, call.length))
+    return refusal("it may use restartable sequences, which need the real CPU numbers");
   if (!hosted_->mapped.has(index)) {
     DROVER_TRY(const MemoryArea shown, as_mapped(file));
     hosted_->mapped.add(shown.device, shown.inode, index);
@@ -213,9 +218,9 @@ Result<std::int64_t> MappedAway::map(const TracedThread& thread, std::uint32_t i
   // To fill it would hold us up.
   const std::uint64_t flags = call.flags & ~std::uint64_t{MAP_POPULATE};
   const auto number = static_cast<std::uint64_t>(*fd);
-  DROVER_TRY(const std::int64_t result,
-             injection.raw(SYS_mmap, {call.address, call.length, call.protection, flags, number,
-                                      call.offset - hosted_->contents.all[index].file_offset}));
+  DROVER_TRY(
+      const std::int64_t result,
+      injection.raw(SYS_mmap, {call.address, call.length, call.protection, flags, number, offset}));
   DROVER_CHECK(injection.raw(SYS_close, {number}));
   DROVER_CHECK(injection.end());
   return result;

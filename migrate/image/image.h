@@ -30,7 +30,7 @@ struct Identity {
   std::int32_t pid = 0;
   std::uint32_t uid = 0;
   std::uint32_t gid = 0;
-  std::uint32_t possible_cpus = 0;  // of home: the body is confined to these ids
+  std::uint32_t possible_cpus = 0;  // of home: the body sees only ids below it
   std::array<std::byte, 32> vdso_digest{};
 
   Bytes encode() const;

@@ -21,9 +21,9 @@
 #include "remote-syscall/cpu_account.h"
 #include "remote-syscall/guest/ahead/content_source.h"
 #include "remote-syscall/guest/cpu/home_cpu.h"
-#include "remote-syscall/guest/journal/clock_hook.h"
 #include "remote-syscall/guest/memory/file_source.h"
 #include "remote-syscall/guest/signals/timer_overruns.h"
+#include "remote-syscall/guest/vdso_hooks.h"
 
 namespace drover {
 
@@ -37,6 +37,7 @@ struct BodyThread {
   SignalMask declared_mask = 0;           ///< what P was last told
   SignalMask blocked_by_handlers = 0;     ///< of that: not by the program itself
   std::optional<Schedule> schedule = {};  ///< at home, as far as we have heard
+  RseqRegistration rseq = {};             ///< if its CPU numbers are emulated
 };
 
 /// A thread has a mask that P has not been told yet (SignalMirror).
@@ -63,6 +64,8 @@ struct Body {
   std::vector<ForeignRange> locked;      ///< in P, not here; in order
   bool lacks_bus_handler = false;        ///< its kernel has forgotten it
   CpuSet cpus{};                         ///< that it may have here
+  /// It is told CPU numbers below this (cpu/cpu_numbers.h); 0: it sees the real ones.
+  std::uint32_t emulated_cpus = 0;
   /// Its mappings of files and of shared memory lie in these; it may have fewer by now.
   std::vector<ForeignRange> file_mappings;
   FileSource* files = nullptr;              ///< none if its home cannot serve mmap(2)
@@ -74,7 +77,7 @@ struct Body {
   std::chrono::nanoseconds clock_ahead{};       ///< its CLOCK_MONOTONIC, of the guest's
   std::chrono::nanoseconds boot_clock_ahead{};  ///< the same of CLOCK_BOOTTIME
   BodyJournal* journal = nullptr;               ///< none if it is not protected
-  ClockHook clock_hook;
+  VdsoHooks vdso_hooks;
   /// Its calls are numbered from here on. Lower numbers are those of a body that it replays.
   std::uint64_t first_sequence = 0;
   BodyCpu cpu;

@@ -9,6 +9,7 @@
 #include "common/process/threads/queued_signal.h"
 #include "common/process/tracing/changed_threads.h"
 #include "remote-syscall/guest/ahead/files_ahead.h"
+#include "remote-syscall/guest/cpu/cpu_numbers.h"
 #include "remote-syscall/guest/memory/body_limits.h"
 #include "remote-syscall/guest/shortcuts/remembered_answers.h"
 #include "remote-syscall/guest/shortcuts/write_collector.h"
@@ -205,8 +206,9 @@ ThreadSupervisor* BodySupervisor::caller_of(const seccomp_notif& notification) {
 // A child of vfork(2) is not stopped with the threads: then the next reading tries again.
 Status BodySupervisor::unhook_clocks() {
   const auto runs_child = [](ThreadSupervisor& thread) { return thread.vfork().has_child(); };
-  if (!body_->clock_hook.is_set() || std::ranges::any_of(threads_, runs_child)) return {};
-  const Status removed = while_stopped([this] { return body_->clock_hook.remove(body_->memory); });
+  if (!body_->vdso_hooks.has_clocks() || std::ranges::any_of(threads_, runs_child)) return {};
+  const Status removed =
+      while_stopped([this] { return body_->vdso_hooks.remove_clocks(body_->memory); });
   body_->journal->note_clocks_unhooked();
   return ended() ? Status{} : removed;
 }
@@ -341,7 +343,7 @@ Status BodySupervisor::on_schedule(const ScheduleMessage& message) {
   const auto found = std::ranges::find(body_->threads, message.tid, &BodyThread::home_tid);
   if (found == body_->threads.end()) return {};
   found->schedule = message.schedule;
-  follow_schedule(found->tid, message.schedule, body_->cpus);
+  apply_schedule(*body_, *found);
   return {};
 }
 

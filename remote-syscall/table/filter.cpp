@@ -260,7 +260,8 @@ Program mapping_of_files_there(const Syscall& mmap, std::int32_t pid, ForeignAdd
 Program decide(int number, std::int32_t pid, ForeignAddress ours,
                const DifferentRanges& different) {
   const Syscall& row = syscall_row(number);
-  if (is_made_by_the_guest(number) || (number == SYS_getrandom && different.random))
+  if (is_made_by_the_guest(number) || (number == SYS_getrandom && different.random) ||
+      ((number == SYS_getcpu || number == SYS_rseq) && different.cpu_numbers))
     return only_there(ours);
   const bool changes_mask = number == SYS_rt_sigprocmask || number == SYS_rt_sigreturn;
   Program program = changes_mask ? if_there(ours, answer(true)) : Program{};

@@ -16,6 +16,8 @@ struct DifferentRanges {
   std::vector<ForeignRange> locked;
   /// Any that getrandom(2) fills: its bytes are to be recorded.
   bool random = false;
+  /// Any that getcpu(2) and rseq(2) fill: the numbers are emulated.
+  bool cpu_numbers = false;
 };
 
 /// The filter of the process `pid` (as it sees itself): SECCOMP_RET_ALLOW for what the table

@@ -11,7 +11,7 @@ JournalRecorder::JournalRecorder(Body& body, Shortcuts& shortcuts, SecureChannel
     : body_(body), shortcuts_(shortcuts), home_(home), head_(head) {
   body.journal = this;
   home.set_tap(this);
-  if (!body.clock_hook.is_set()) add({Kind::kClocksUnhooked});
+  if (!body.vdso_hooks.has_clocks()) add({Kind::kClocksUnhooked});
 }
 
 JournalRecorder::~JournalRecorder() {
@@ -32,7 +32,7 @@ Status JournalRecorder::send_all() {
   if (!is_in_bundle_ && entries_.data().empty()) return {};
   add_cpu_accounts();
   if (has_steps_ && body_.threads.size() > 1) note_doubt(Doubt::kThreads);
-  if (has_steps_ && !body_.clock_hook.is_set()) note_doubt(Doubt::kClocks);
+  if (has_steps_ && !body_.vdso_hooks.has_clocks()) note_doubt(Doubt::kClocks);
   is_in_bundle_ = false;
   DROVER_CHECK(home_.send(type(FrameType::kJournal), encode_record(head_),
                           std::exchange(entries_, {}).data()));

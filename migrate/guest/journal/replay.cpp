@@ -281,7 +281,7 @@ Status Replay::check_limits() {
 }
 
 Replay::WaitingCall Replay::describe(const seccomp_notif& call, const BodyThread& caller) const {
-  const std::optional<int> hooked = body_.clock_hook.call_of(call.data);
+  const std::optional<int> hooked = body_.vdso_hooks.call_of(call.data);
   const CallArguments arguments = notified_arguments(call.data);
   const HeldCall held{hooked.value_or(call.data.nr), arguments, caller};
   if (hooked && classify_call(held.number, arguments, body_.home_pid) == CallClass::kLocal)

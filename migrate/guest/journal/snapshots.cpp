@@ -5,7 +5,7 @@
 #include "common/fault.h"
 #include "common/kernel_file.h"
 #include "common/log.h"
-#include "migrate/guest/journal/hooked_clocks.h"
+#include "migrate/guest/hooked_vdso.h"
 
 namespace drover {
 namespace {
@@ -84,8 +84,8 @@ Status Snapshots::take_stopped() {
   DROVER_CHECK(recorder_.send_all());
   DROVER_CHECK(image_->complete([this](ProcessState& state) { show_for_snapshot(state); }));
   DROVER_CHECK(fault_point("guest.snapshot.pages-sent"));
-  const ClockHook& hook = parts_.body->clock_hook;
-  if (!hook.is_set() && hook.has_rested()) hook_clocks(*parts_.body, parts_.hosted->vdso);
+  const VdsoHooks& hook = parts_.body->vdso_hooks;
+  if (!hook.has_clocks() && hook.has_rested()) hook_clocks(*parts_.body, parts_.hosted->vdso);
 
   const Bytes contents = ContentOffer{0, parts_.hosted->contents.all}.encode();
   const Bytes entries = first_entries();
@@ -115,7 +115,7 @@ Bytes Snapshots::first_entries() const {
     JournalEntry{Kind::kCounters, thread.thread().home_tid, 0, 0,
                  encode_record(thread.channel().counters())}
         .encode(entries);
-  if (!parts_.body->clock_hook.is_set()) JournalEntry{Kind::kClocksUnhooked}.encode(entries);
+  if (!parts_.body->vdso_hooks.has_clocks()) JournalEntry{Kind::kClocksUnhooked}.encode(entries);
   for (ThreadSupervisor& thread : threads) {
     if (thread.state().in_call())
       JournalEntry{Kind::kRequest, thread.thread().home_tid,

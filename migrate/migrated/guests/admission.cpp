@@ -1,7 +1,6 @@
 #include "migrate/migrated/guests/admission.h"
 
 #include <fmt/format.h>
-#include <sched.h>
 #include <sys/utsname.h>
 #include <unistd.h>
 
@@ -113,11 +112,6 @@ Result<HostState> read_host_state() {
   const NodeMemory memory = read_node_memory(top_memory_cgroup());
   state.available_memory = memory.available;
   state.memory_reserve = memory.reserve();
-  cpu_set_t allowed;
-  CPU_ZERO(&allowed);
-  if (::sched_getaffinity(0, sizeof allowed, &allowed) < 0) return errno_error("affinity");
-  while (state.lowest_cpu + 1 < CPU_SETSIZE && !CPU_ISSET(state.lowest_cpu, &allowed))
-    ++state.lowest_cpu;
   state.time_namespaces = has_time_namespaces();
   return state;
 }
@@ -157,10 +151,6 @@ Status admit_body(const peer::PrepareBody& body, const Member& from, const HostP
         "has too little memory: {} MB available, {} MB needed",
         (state.available_memory - std::min(state.available_memory, state.memory_reserve)) >> 20,
         body.memory_bytes() >> 20));
-  if (state.lowest_cpu >= body.home().possible_cpus())
-    return refusal(
-        fmt::format("runs guests only on CPU {} and above, but the home node has at most {} CPUs",
-                    state.lowest_cpu, body.home().possible_cpus()));
   DROVER_CHECK(check_cpu(body, own, policy));
   return check_machine(body.home(), own);
 }

@@ -34,8 +34,7 @@ struct HostState {
   std::uint64_t available_memory = 0;       ///< bytes
   std::uint64_t memory_reserve = 64 << 20;  ///< of these, what has to be left (guest_memory.h)
   std::int64_t pid_max = 0;
-  std::uint32_t lowest_cpu = 0;  ///< the lowest CPU id that guests may run on
-  bool time_namespaces = true;   ///< see has_time_namespaces
+  bool time_namespaces = true;  ///< see has_time_namespaces
 };
 /// Reads the facts below /proc; the numbers of guests are the caller's to fill in.
 Result<HostState> read_host_state();

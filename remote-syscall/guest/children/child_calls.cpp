@@ -6,6 +6,7 @@
 #include <span>
 
 #include "common/process/threads/queued_signal.h"
+#include "remote-syscall/guest/cpu/cpu_numbers.h"
 #include "remote-syscall/guest/memory/memory_of_calls.h"
 
 namespace drover {
@@ -15,7 +16,8 @@ bool ChildCalls::is_local(const Registers& call) const {
   const CallArguments arguments = arguments_in(call);
   return call_has(number, arguments, CallFlag::kLocalInChild) && is_by_syscall_instruction(call) &&
          classify_call(number, arguments, body_.home_pid) == CallClass::kLocal &&
-         !is_about_different_memory(body_, number, arguments);
+         !is_about_different_memory(body_, number, arguments) &&
+         !is_about_cpu_numbers(body_, number);
 }
 
 Result<std::optional<Stop>> ChildCalls::skip() const {

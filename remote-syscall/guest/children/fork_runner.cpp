@@ -125,7 +125,7 @@ Status ForkRunner::on_signal() {
 
 Status ForkRunner::on_call_begins() {
   DROVER_TRY(Registers r, copy_->thread.registers());
-  DROVER_CHECK(body_.clock_hook.make_real_call(copy_->thread, r));
+  DROVER_CHECK(body_.vdso_hooks.make_real_call(copy_->thread, r));
   const auto number = static_cast<int>(r.orig_rax);
   // The C library does that in every child. The list is of no use without threads.
   const bool is_void = number == SYS_set_robust_list;

@@ -82,7 +82,7 @@ Status VforkRunner::look() {
 
 Status VforkRunner::on_call_begins() {
   DROVER_TRY(Registers r, thread_.thread.registers());
-  DROVER_CHECK(body_.clock_hook.make_real_call(thread_.thread, r));
+  DROVER_CHECK(body_.vdso_hooks.make_real_call(thread_.thread, r));
   if (child_->calls.is_local(r)) return thread_.thread.resume_to_syscall();
   DROVER_CHECK(skip_call());
   if (state_.gone()) return {};
@@ -147,7 +147,7 @@ Status VforkRunner::put_aside() {
   if (phase_ == Phase::kAside) return {};
   const TracedThread& thread = thread_.thread;
   Context& child = child_->aside;
-  DROVER_CHECK(body_.clock_hook.lead_out(thread, body_.memory));
+  DROVER_CHECK(body_.vdso_hooks.lead_out(thread, body_.memory));
   DROVER_TRY(child.registers, thread.registers());
   DROVER_TRY(child.extended_state, thread.extended_state());
   // What is left of a wait for a futex is known to this kernel alone: it is begun anew.

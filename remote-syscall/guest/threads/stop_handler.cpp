@@ -79,7 +79,7 @@ Status StopHandler::on_signal_stop(int signal) {
   }
   if (from_home) body_.overruns.delivered(*from_home);
   DROVER_CHECK(restart_.restart_unseen_call());
-  DROVER_CHECK(body_.clock_hook.lead_out(thread, body_.memory));
+  DROVER_CHECK(body_.vdso_hooks.lead_out(thread, body_.memory));
   restart_.note(0);  // what is interrupted next is another call, of the handler's
   DROVER_CHECK(mirror_.enter_handler(signal, is_own));
   return thread.resume(signal);

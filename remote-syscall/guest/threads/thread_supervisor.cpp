@@ -10,6 +10,7 @@
 
 #include "common/process/injection/injection.h"
 #include "common/process/threads/queued_signal.h"
+#include "remote-syscall/guest/cpu/cpu_numbers.h"
 #include "remote-syscall/guest/journal/recorded_inputs.h"
 #include "remote-syscall/guest/memory/memory_of_calls.h"
 #include "remote-syscall/guest/shortcuts/remembered_answers.h"
@@ -68,7 +69,7 @@ Status ThreadSupervisor::dispatch(const seccomp_notif& notification) {
 }
 
 Status ThreadSupervisor::begin_call(const seccomp_notif& notification) {
-  const std::optional<int> hooked = body_.clock_hook.call_of(notification.data);
+  const std::optional<int> hooked = body_.vdso_hooks.call_of(notification.data);
   const int number = hooked.value_or(notification.data.nr);
   constexpr int kX32Bit = 0x40000000;
   // A signal that was sent before the call is taken before it: the call begins after that.
@@ -86,6 +87,10 @@ Status ThreadSupervisor::begin_call(const seccomp_notif& notification) {
     shortcuts_.count(number);
     sleeps_.note_sleep();
     return notification_.let_through();
+  }
+  if (is_about_cpu_numbers(body_, number)) {
+    const ShortAnswer result = answer_cpu_numbers(body_, thread_, number, arguments);
+    return result ? answer_here(*result) : control_.need_home(number);
   }
   const CallClass call_class = classify_call(number, arguments, body_.home_pid);
   if (hooked && call_class == CallClass::kLocal) return read_clock(number, arguments);
@@ -119,11 +124,11 @@ Status ThreadSupervisor::begin_call(const seccomp_notif& notification) {
 Status ThreadSupervisor::read_clock(int number, const CallArguments& arguments) {
   const ShortAnswer result = answer_clock(body_, {number, arguments, thread_});
   wants_clocks_unhooked_ =
-      !result || (!body_.journal->is_replay() && !body_.clock_hook.admit_reading());
+      !result || (!body_.journal->is_replay() && !body_.vdso_hooks.admit_reading());
   if (result) return answer_here(*result);
   DROVER_CHECK(control_.stop_in_call(kErestartnointr));
   if (state_.gone()) return {};
-  DROVER_CHECK(body_.clock_hook.lead_out(thread_.thread, body_.memory));
+  DROVER_CHECK(body_.vdso_hooks.lead_out(thread_.thread, body_.memory));
   return control_.run();
 }
 
@@ -142,7 +147,8 @@ Status ThreadSupervisor::answer_here(std::int64_t result) {
 bool ThreadSupervisor::is_journaled(const seccomp_data& call) const {
   if (has_child() || state_.leaving() || state_.exiting()) return false;
   const CallArguments arguments = notified_arguments(call);
-  if (body_.clock_hook.call_of(call) || is_recorded_random(call.nr, arguments)) return true;
+  if (const auto hooked = body_.vdso_hooks.call_of(call)) return hooked != SYS_getcpu;
+  if (is_recorded_random(call.nr, arguments)) return true;
   if (call.nr == SYS_restart_syscall) return restart_.sleeps_at_home();
   if (!restart_.is_restarted() && LocalSleep::of_call(body_, call))
     return body_.journal->sleeps_at_home({call.nr, arguments, thread_});
@@ -160,7 +166,7 @@ Status ThreadSupervisor::put_back(const seccomp_notif& notification) {
 bool ThreadSupervisor::is_settled() const {
   const bool is_plain =
       state_.is(RunState::kRunning) || state_.is(RunState::kGroupStopped) || state_.in_call();
-  // A stub of the ClockHook may have made that.
+  // A stub of the VdsoHooks may have made that.
   const bool asks_time = state_.in_call() && call_.request().number == SYS_clock_gettime;
   return is_plain && !asks_time && !is_in_reading() && !state_.gone() && !has_child() &&
          !mapper_.is_mapping() && signals_.undelivered().empty();

@@ -90,7 +90,7 @@ class ThreadSupervisor {
   bool is_journaled(const seccomp_data& call) const;
   /// Instead of `dispatch`: the thread makes the call again.
   Status put_back(const seccomp_notif& notification);
-  /// Since it was last asked, it has read a clock in a way that the ClockHook is not for.
+  /// Since it was last asked, it has read a clock in a way that the VdsoHooks is not for.
   bool wants_clocks_unhooked() { return std::exchange(wants_clocks_unhooked_, false); }
   /// Whether its registers, and the call that it may be in, say all about it.
   bool is_settled() const;

@@ -218,9 +218,6 @@ TEST_F(AdmissionTest, PidMemoryAndCpusMustFit) {
   EXPECT_NE(refusal_words().find("has too little memory"), std::string::npos);
   body_.set_memory_bytes((1UL << 30) - 1);
   EXPECT_NE(refusal_words().find("has too little memory"), std::string::npos);
-  body_.set_memory_bytes(1 << 20);
-  state_.lowest_cpu = body_.home().possible_cpus();
-  EXPECT_NE(refusal_words().find("runs guests only on CPU"), std::string::npos);
 }
 
 TEST_F(AdmissionTest, WhatTheMachineLacksIsNamed) {

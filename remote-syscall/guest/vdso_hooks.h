@@ -1,5 +1,5 @@
-// Makes a body's readings of clocks, which the vDSO answers without the kernel, calls that its
-// supervisor sees.
+// Makes a body's readings of clocks and of its CPU's number, which the vDSO answers without the
+// kernel, calls that its supervisor sees.
 //
 // The first instruction of each such function becomes a jump to a stub in the unused end of the
 // vDSO (returning_call.h). The stub makes a call with a number that no kernel has, which the filter
@@ -18,10 +18,11 @@
 
 namespace drover {
 
-class ClockHook {
+class VdsoHooks {
  public:
-  static constexpr std::array<std::string_view, 3> kFunctions{"__vdso_clock_gettime",
-                                                              "__vdso_gettimeofday", "__vdso_time"};
+  static constexpr std::array<std::string_view, 4> kFunctions{
+      "__vdso_clock_gettime", "__vdso_gettimeofday", "__vdso_time", "__vdso_getcpu"};
+  static constexpr std::size_t kClocks = 3;  ///< the first of those
   static constexpr std::size_t kJumpBytes = 5;
   static constexpr std::size_t kStubBytes = 8;
   /// A reading takes some microseconds instead of 20 ns: of a CPU's time, about 1 % at this rate.
@@ -34,14 +35,18 @@ class ClockHook {
   };
 
   /// No thread runs, nor is one within the first bytes of a function.
-  Status set(const ForeignMemory& memory, const Places& places);
+  Status set_clocks(const ForeignMemory& memory, const Places& places);
+  /// Likewise, and for good.
+  Status set_getcpu(const ForeignMemory& memory, const Places& places) {
+    return set(memory, places, kClocks);
+  }
   /// No thread runs. The stubs stay.
-  Status remove(const ForeignMemory& memory);
-  bool is_set() const { return is_set_; }
+  Status remove_clocks(const ForeignMemory& memory);
+  bool has_clocks() const { return has_clocks_; }
 
   /// Counts a reading: false if they come too fast.
   bool admit_reading();
-  /// So few were made lately that it is worth setting it again.
+  /// So few were made lately that it is worth setting them again.
   bool has_rested() const { return Clock::now() >= paid_until_; }
 
   /// The number of the call that a stub stands for; nothing if this is no stub's.
@@ -57,11 +62,12 @@ class ClockHook {
  private:
   using Clock = std::chrono::steady_clock;
 
+  Status set(const ForeignMemory& memory, const Places& places, std::size_t index);
   std::optional<std::size_t> stub_at(std::uint64_t address) const;
 
   std::optional<Places> places_;
   std::array<std::array<std::byte, kJumpBytes>, kFunctions.size()> replaced_{};
-  bool is_set_ = false;
+  bool has_clocks_ = false;
   Clock::time_point paid_until_;  // the readings so far, at the highest rate
 };
 

@@ -1,4 +1,4 @@
-#include "remote-syscall/guest/journal/clock_hook.h"
+#include "remote-syscall/guest/vdso_hooks.h"
 
 #include <sys/syscall.h>
 
@@ -7,7 +7,7 @@
 namespace drover {
 namespace {
 
-constexpr std::array<int, 3> kHookedCalls{SYS_clock_gettime, SYS_gettimeofday, SYS_time};
+constexpr std::array kHookedCalls{SYS_clock_gettime, SYS_gettimeofday, SYS_time, SYS_getcpu};
 /// Below the bit of x32.
 constexpr std::int32_t kStubCall = 0x3d00'0000;
 
@@ -17,52 +17,51 @@ constexpr std::uint16_t kOpSyscall = 0x050f;
 
 }  // namespace
 
-Status ClockHook::set(const ForeignMemory& memory, const Places& places) {
-  WireWriter stubs;
-  for (std::size_t i = 0; i < kFunctions.size(); ++i) {
-    stubs.number(kOpMoveToEax);
-    stubs.number(kStubCall);
-    stubs.number(kOpSyscall);
-    stubs.number(kOpReturn);
-    DROVER_CHECK(memory.read(places.functions.at(i), replaced_.at(i)));
-  }
-  DROVER_CHECK(memory.write(places.stubs, stubs.data()));
-  places_ = places;
-  is_set_ = true;
-  for (std::size_t i = 0; i < kFunctions.size(); ++i) {
-    const ForeignAddress function = places.functions.at(i);
-    WireWriter jump;
-    jump.number(kOpJump);
-    jump.number(
-        static_cast<std::int32_t>((places.stubs + i * kStubBytes) - (function + kJumpBytes)));
-    DROVER_CHECK(memory.write(function, jump.data()));
-  }
+Status VdsoHooks::set_clocks(const ForeignMemory& memory, const Places& places) {
+  for (std::size_t i = 0; i < kClocks; ++i) DROVER_CHECK(set(memory, places, i));
+  has_clocks_ = true;
   return {};
 }
 
-Status ClockHook::remove(const ForeignMemory& memory) {
-  if (!std::exchange(is_set_, false)) return {};
+Status VdsoHooks::set(const ForeignMemory& memory, const Places& places, std::size_t index) {
+  const ForeignAddress function = places.functions.at(index);
+  const ForeignAddress stub_place = places.stubs + index * kStubBytes;
+  WireWriter stub, jump;
+  stub.number(kOpMoveToEax);
+  stub.number(kStubCall);
+  stub.number(kOpSyscall);
+  stub.number(kOpReturn);
+  jump.number(kOpJump);
+  jump.number(static_cast<std::int32_t>(stub_place - (function + kJumpBytes)));
+  DROVER_CHECK(memory.read(function, replaced_.at(index)));
+  DROVER_CHECK(memory.write(stub_place, stub.data()));
+  places_ = places;
+  return memory.write(function, jump.data());
+}
+
+Status VdsoHooks::remove_clocks(const ForeignMemory& memory) {
+  if (!std::exchange(has_clocks_, false)) return {};
   // A program that has read them so fast is likely to do so again.
   constexpr std::chrono::seconds kRest{10};
   paid_until_ = Clock::now() + kRest;
-  for (std::size_t i = 0; i < kFunctions.size(); ++i)
+  for (std::size_t i = 0; i < kClocks; ++i)
     DROVER_CHECK(memory.write(places_->functions.at(i), replaced_.at(i)));
   return {};
 }
 
-bool ClockHook::admit_reading() {
+bool VdsoHooks::admit_reading() {
   constexpr auto kEach = std::chrono::microseconds(std::micro::den / kMostReadingsPerSecond);
   const auto now = Clock::now();
   paid_until_ = std::max(paid_until_, now) + kEach;
   return paid_until_ - now <= kMostReadingsAtOnce * kEach;
 }
 
-std::optional<int> ClockHook::call_of(const seccomp_data& call) const {
+std::optional<int> VdsoHooks::call_of(const seccomp_data& call) const {
   const auto stub = call.nr == kStubCall ? stub_at(call.instruction_pointer) : std::nullopt;
   return stub ? std::optional(kHookedCalls.at(*stub)) : std::nullopt;
 }
 
-Status ClockHook::make_real_call(const TracedThread& thread, Registers& registers) const {
+Status VdsoHooks::make_real_call(const TracedThread& thread, Registers& registers) const {
   const auto stub = stub_at(registers.rip);
   if (!stub) return {};
   registers.orig_rax = static_cast<std::uint64_t>(kHookedCalls.at(*stub));
@@ -70,7 +69,7 @@ Status ClockHook::make_real_call(const TracedThread& thread, Registers& register
 }
 
 // A stub changes no register that holds an argument of these functions.
-Result<bool> ClockHook::lead_out(const TracedThread& thread, const ForeignMemory& memory) const {
+Result<bool> VdsoHooks::lead_out(const TracedThread& thread, const ForeignMemory& memory) const {
   if (!places_) return false;
   DROVER_TRY(Registers r, thread.registers());
   const auto stub = stub_at(r.rip);
@@ -89,7 +88,7 @@ Result<bool> ClockHook::lead_out(const TracedThread& thread, const ForeignMemory
   return !has_result;
 }
 
-std::optional<std::size_t> ClockHook::stub_at(std::uint64_t address) const {
+std::optional<std::size_t> VdsoHooks::stub_at(std::uint64_t address) const {
   if (!places_) return std::nullopt;
   const std::uint64_t index = (address - places_->stubs.value()) / kStubBytes;
   return index < kFunctions.size() ? std::optional(index) : std::nullopt;
