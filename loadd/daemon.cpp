@@ -65,6 +65,9 @@ Status LoadDaemon::start() {
                  [this](const PeerCredentials& who, const local::Request& request,
                         LocalServer::Answer answer) { asked(who, request, std::move(answer)); },
                  [this](const PeerCredentials& who) { queue_.caller_gone(who.pid); }));
+  program_store_.open(settings_.state_dir + "/programs", programs_);
+  program_timer_ =
+      loop_->every(std::chrono::minutes(1), [this] { program_store_.save(programs_); });
   DROVER_CHECK(become_user(settings_.user));
   sensors_->choose_source();
   // The keys of this node's gossip will be in this memory.
@@ -77,7 +80,9 @@ Status LoadDaemon::start() {
 
 Status LoadDaemon::run() {
   log_info("node {} measures load with {}", settings_.node, sensors_->source());
-  return loop_->run();
+  Status ran = loop_->run();
+  program_store_.save(programs_);
+  return ran;
 }
 
 void LoadDaemon::reread_membership() {

@@ -20,6 +20,7 @@
 #include "loadd/placement/guest_eviction.h"
 #include "loadd/placement/job_watch.h"
 #include "loadd/placement/program_history.h"
+#include "loadd/program_store.h"
 #include "loadd/queue_server.h"
 #include "loadd/sensors/sensors.h"
 #include "loadd/settings.h"
@@ -110,6 +111,8 @@ class LoadDaemon {
   JobWatch watch_;
   JobExits exits_;
   ProgramHistory programs_;
+  ProgramStore program_store_;
+  EventLoop::Hold program_timer_;
   std::vector<JobFigures> jobs_;
   Balancer balancer_;
   GuestEviction eviction_;

@@ -1,6 +1,7 @@
 #include "loadd/placement/program_history.h"
 
 #include <algorithm>
+#include <bit>
 #include <cmath>
 #include <limits>
 #include <set>
@@ -28,6 +29,10 @@ constexpr int kRunsAfterFutileStay = 20;
 constexpr int kLearningRuns = 24;
 /// With each run that stays at home: round trips that keep all there are not measured again.
 constexpr double kRoundTripsFade = 0.9;
+
+/// CPU seconds. Beyond that a run's own time tells enough.
+constexpr double kMostBySiblings = 3;
+constexpr std::uint32_t kStoredFormat = 1;
 
 /// Is no program of anybody's: it asks where the one is to start that it then becomes.
 constexpr char kLauncher[] = "mosrun";
@@ -62,6 +67,10 @@ bool ProgramHistory::update(const local::JobList& list,
   for (const pid_t pid : parents)
     if (const auto parent = processes_.find(pid); parent != processes_.end())
       parent->second.run.started_child();
+  outlasting_.clear();
+  for (const auto& [pid, process] : processes_)
+    if (const double time = outlasting_time(process); time > 0)
+      outlasting_[process.program] += time;
   first_ = false;
   return !parents.empty();
 }
@@ -160,12 +169,30 @@ void ProgramHistory::complete(JobFigures& job) const {
   if (past != nullptr && job.at_home && job.promised > job.lived)
     job.room = std::max(job.room, past->memory);
   complete_calls(job, process, past);
+  complete_by_siblings(job, process);
   if (process.has_left || (past != nullptr && past->has_left) || away_.contains(process.program))
     job.lacking = 0;
   job.may_spawn_away = process.run.may_spawn_away() && !process.synchronous;
   job.working = process.run.working();
   job.stay = process.run.expected_stay();
   job.was_forced_home = process.run.was_forced_home();
+}
+
+double ProgramHistory::outlasting_time(const Process& process) const {
+  const Past* const past = past_of(process.program);
+  const bool outlasts = past == nullptr || process.run.used() > 2 * past->mean;
+  return outlasts && (process.run.working() || process.is_away) ? process.run.used() : 0;
+}
+
+// Where runs have computed for some time between them and none has ended, each is expected to last
+// that long, as a single one is. They also share the cost of sending their files.
+void ProgramHistory::complete_by_siblings(JobFigures& job, const Process& process) const {
+  const auto all = outlasting_.find(process.program);
+  if (all == outlasting_.end() || !job.at_home || !process.run.calls()) return;
+  const double left = std::min(all->second, kMostBySiblings);
+  if (left < 2 * job.lived) return;
+  job.promised = std::max(job.promised, job.lived + left);
+  job.lacking /= 2;
 }
 
 void ProgramHistory::complete_calls(JobFigures& job, const Process& process, const Past* past) {
@@ -232,6 +259,43 @@ void ProgramHistory::Past::take_needs(const Process& process) {
     for (double& rate : round_trips) rate *= kRoundTripsFade;
     if (run.used() >= kLeastPlacedAtExec) in_kernel = run.mostly_in_kernel();
   }
+}
+
+void ProgramHistory::Past::visit_fields(auto& past, const auto& visit) {
+  const auto each = [&](auto&... fields) { (visit(fields), ...); };
+  each(past.mean, past.last, past.has_left, past.busy, past.in_kernel, past.runs_to_wait,
+       past.memory, past.runs_away);
+  std::ranges::for_each(past.round_trips, visit);
+  std::ranges::for_each(past.stays, visit);
+}
+
+Bytes ProgramHistory::encode() const {
+  WireWriter writer;
+  writer.number(kStoredFormat);
+  for (const auto& [program, past] : past_) {
+    writer.number(program.first);
+    writer.text(program.second);
+    Past::visit_fields(past, [&](auto field) {
+      writer.number(std::bit_cast<std::uint64_t>(static_cast<double>(field)));
+    });
+  }
+  return writer.take();
+}
+
+Status ProgramHistory::restore(ByteView encoded) {
+  WireReader reader(encoded);
+  if (reader.number<std::uint32_t>() != kStoredFormat) return malformed("unknown format");
+  std::map<Program, Past> all;
+  while (reader.remaining() > 0 && !reader.failed() && all.size() < kMostPrograms) {
+    const auto uid = reader.number<uid_t>();
+    Past& past = all[{uid, std::string(reader.text(encoded.size()))}];
+    Past::visit_fields(past,
+                       [&]<class T>(T& field) { field = static_cast<T>(reader.record<double>()); });
+    ends_ = std::max(ends_, past.last);
+  }
+  DROVER_CHECK(reader.finish("history of programs"));
+  past_ = std::move(all);
+  return {};
 }
 
 void ProgramHistory::placed(pid_t pid) {

@@ -16,6 +16,7 @@
 #include <vector>
 
 #include "common/local/local.pb.h"
+#include "common/wire.h"
 #include "kmod/client/kernel_accounting.h"
 #include "loadd/placement/job_watch.h"
 #include "loadd/placement/run_watch.h"
@@ -51,6 +52,10 @@ class ProgramHistory {
   /// Its start is done with: it has been moved, or stays for now.
   void placed(pid_t pid);
 
+  /// What it knows of runs that have ended, for `restore` after a restart.
+  Bytes encode() const;
+  Status restore(ByteView encoded);
+
   /// Of so many programs at most something is remembered.
   static constexpr std::size_t kMostPrograms = 1000;
 
@@ -83,6 +88,8 @@ class ProgramHistory {
     /// The longest counts: an attempt costs less than idle nodes do.
     std::array<double, 3> stays{};
 
+    /// Those that are stored, in order. Each is a double there.
+    static void visit_fields(auto& past, const auto& visit);
     std::optional<double> stay() const;
     bool is_placed_at_exec() const;
     void take_needs(const Process& process);
@@ -94,6 +101,8 @@ class ProgramHistory {
   void take_exit(const KernelAccounting::Exit& exit);
   void note_homecoming(Process& process);
   static void complete_calls(JobFigures& job, const Process& process, const Past* past);
+  double outlasting_time(const Process& process) const;
+  void complete_by_siblings(JobFigures& job, const Process& process) const;
   const Past* past_of(const Program& program) const;
   Process begun(const local::Job& job, bool is_new, bool placed) const;
   void ended(const Process& process);
@@ -101,6 +110,8 @@ class ProgramHistory {
   std::unordered_map<pid_t, Process> processes_;
   std::map<Program, Past> past_;
   std::set<Program> away_;  ///< of which a run is, so that a node has their files
+  /// CPU seconds of the runs that are at work, and have outlasted what their program's past tells.
+  std::map<Program, double> outlasting_;
   std::uint64_t ends_ = 0;
   bool first_ = true;
 };

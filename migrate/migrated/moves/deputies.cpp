@@ -74,7 +74,7 @@ Result<Program> Deputies::spawn(const DeputySurroundings& surroundings, SpawnWai
     DROVER_TRY(digests_, KnownDigests::make_table());
   }
   if (!orders_) {
-    DROVER_TRY(orders_, OrderTable::make());
+    DROVER_TRY(orders_, OrderTable::make(context_.settings.state_dir + "/lookups"));
   }
   DROVER_TRY(Spawned spawned,
              spawn_deputy(context_.settings.spawn, surroundings, digests_, orders_, wait));

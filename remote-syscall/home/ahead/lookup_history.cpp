@@ -111,12 +111,13 @@ Result<LookupOrder> LookupOrder::decode(ByteView data) {
   return order;
 }
 
-Result<OwnedFd> OrderTable::make() {
-  OwnedFd table(memfd_create("drover-lookups", MFD_CLOEXEC | MFD_ALLOW_SEALING));
-  if (!table || ftruncate(table.get(), kOrderTableSize) != 0 ||
-      fcntl(table.get(), F_ADD_SEALS, F_SEAL_GROW | F_SEAL_SHRINK | F_SEAL_SEAL) != 0) {
+// It is never synced: an order that a crash has damaged fails its check.
+Result<OwnedFd> OrderTable::make(const std::string& path) {
+  OwnedFd table(open(path.c_str(), O_RDWR | O_CREAT | O_NOFOLLOW | O_NOATIME | O_CLOEXEC, 0600));
+  if (table && ftruncate(table.get(), kOrderTableSize) == 0) return table;
+  table.reset(memfd_create("drover-lookups", MFD_CLOEXEC));
+  if (!table || ftruncate(table.get(), kOrderTableSize) != 0)
     return errno_error("create the lookup table");
-  }
   return table;
 }
 
@@ -152,7 +153,7 @@ void OrderTable::save(std::uint64_t program, const LookupOrder& order) {
     own_slot_ = its.size() < kOrdersOfProgram ? all.back() : its.back();
   }
   const Bytes saved = order.encode(kOrderBytes);
-  const OrderSlot slot{program, now_ns(CLOCK_MONOTONIC), saved.size(),
+  const OrderSlot slot{program, now_ns(CLOCK_REALTIME), saved.size(),
                        check_of_order(program, saved)};
   if (pwrite(table_.get(), saved.data(), saved.size(), offset_of_order(*own_slot_)) < 0) return;
   [[maybe_unused]] const ssize_t written =

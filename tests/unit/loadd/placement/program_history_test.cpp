@@ -1,6 +1,9 @@
 #include "loadd/placement/program_history.h"
 
 #include <gtest/gtest.h>
+#include <unistd.h>
+
+#include "loadd/program_store.h"
 
 namespace drover::program_history_test {
 namespace {
@@ -318,6 +321,42 @@ TEST_F(ProgramHistoryTest, OnlySoManyProgramsAreRemembered) {
   update({{1, "0", 0}, {2, std::to_string(last), 0}});
   EXPECT_EQ(expected(1), 0);
   EXPECT_DOUBLE_EQ(expected(2), 2);
+}
+
+TEST_F(ProgramHistoryTest, SiblingsThatComputeAreEvidenceForEachOtherUntilOneEnds) {
+  std::vector<Process> all;
+  for (int pid = 1; pid <= 8; ++pid)
+    all.push_back({.pid = pid, .command = "cc1", .cpu_seconds = 0.05, .runnable = pid > 2});
+  const auto promised = [&] {
+    update(all);
+    JobFigures job = figures(3);
+    job.promised = 0;
+    job.lived = 0.05;
+    history_.complete(job);
+    return job.promised;
+  };
+  EXPECT_NEAR(promised(), 0.05 + 6 * 0.05, 1e-6);
+  all.pop_back();
+  EXPECT_NEAR(promised(), 0.05, 1e-6);
+}
+
+TEST_F(ProgramHistoryTest, ItOutlastsARestartUnlessItsFileIsDamaged) {
+  const std::string path = testing::TempDir() + "programs." + std::to_string(getpid());
+  const auto restarted = [&] {
+    ProgramHistory next;
+    ProgramStore().open(path, next);
+    return next;
+  };
+  ProgramStore store;
+  store.open(path, history_);
+  run_at_home("cc1\n\xff", 2);
+  store.save(history_);
+  EXPECT_EQ(restarted().placed_at_exec(),
+            (std::vector<ProgramHistory::Program>{{1000, "cc1\n\xff"}}));
+  EXPECT_EQ(restarted().encode(), history_.encode());
+  ASSERT_EQ(truncate(path.c_str(), 70), 0);
+  EXPECT_TRUE(restarted().placed_at_exec().empty());
+  unlink(path.c_str());
 }
 
 }  // namespace
