@@ -8,7 +8,7 @@ namespace drover {
 namespace {
 
 /// A move is not begun if the others on its link would delay it by more.
-constexpr double kLinkSeconds = 2;
+constexpr double kLinkSeconds = 4;
 /// Each move has a connection to migrated, which allows one user twice as many.
 constexpr double kCpusPerMove = 2, kMostMovesAtOnce = 128;
 
@@ -28,15 +28,19 @@ bool MoveBudget::is_full() const {
   return static_cast<double>(moves_.size()) >= std::max(settings_.moves_at_once, by_size);
 }
 
-// One other does not count, or the link would be idle from a move's end to the next decision.
+// One other does not count, or the link would be idle from a move's end to the next decision. For
+// the same reason one decision gets only a part: moves that begin together end together.
 bool MoveBudget::admits(const std::string& from, double bytes) const {
-  double sum = 0, largest = 0;
+  constexpr double kPartOfDecision = 0.4;
+  double sum = 0, planned = 0, largest = 0;
   for (const auto& [pid, move] : moves_) {
     const double meanwhile = move.from == from ? std::min(move.bytes, bytes) : 0;
     sum += meanwhile;
+    if (move.began == TimePoint()) planned += meanwhile;
     largest = std::max(largest, meanwhile);
   }
-  return sum - largest <= kLinkSeconds * bytes_per_second(from);
+  const double most = kLinkSeconds * bytes_per_second(from);
+  return sum - largest <= most && planned - largest <= kPartOfDecision * most;
 }
 
 void MoveBudget::begin(TimePoint now, pid_t pid, const std::string& from, double bytes) {

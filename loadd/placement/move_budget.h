@@ -29,6 +29,8 @@ class MoveBudget {
   /// Whether the link of `from` has room. A small move need not wait for large ones.
   bool admits(const std::string& from, double bytes) const;
 
+  /// In the copy that a decision has.
+  void plan(pid_t pid, const std::string& from, double bytes) { begin({}, pid, from, bytes); }
   void begin(TimePoint now, pid_t pid, const std::string& from, double bytes);
   void end(TimePoint now, pid_t pid, bool has_moved);
 

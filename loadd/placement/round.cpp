@@ -280,7 +280,7 @@ void Round::move(const MovableJob& job, Place& target, std::string reason) {
   gone_.insert(&job);
   take_away(*job.place, job.demand);
   add(target, job.demand);
-  budget_.begin({}, job.job->pid, from.name, job.job->carried());
+  budget_.plan(job.job->pid, from.name, job.job->carried());
 }
 
 }  // namespace

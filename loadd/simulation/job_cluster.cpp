@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <cmath>
 
+#include "loadd/placement/program_history.h"
 #include "loadd/simulation/gossip_cluster.h"
 
 namespace drover {
@@ -58,6 +59,7 @@ struct JobCluster::Home {
 
   Balancer balancer;
   JobWatch watch;
+  ProgramHistory programs;
   std::vector<std::size_t> jobs;
 };
 
@@ -239,7 +241,12 @@ NodeVector JobCluster::measure(std::size_t node) {
 void JobCluster::decide(std::size_t node) {
   Home& home = *homes_[node];
   std::erase_if(home.jobs, [&](std::size_t job) { return jobs_[job].ended >= 0; });
-  const auto figures = home.watch.update(clock(), list(home));
+  const local::JobList listed = list(home);
+  auto figures = home.watch.update(clock(), listed);
+  if (world_.one_program) {
+    home.programs.update(listed);
+    for (JobFigures& job : figures) home.programs.complete(job);
+  }
   if (figures.empty()) return;
   const auto known = gossips_->known_to(node);
   for (const MoveOrder& order : home.balancer.decide(clock(), known, figures)) {
@@ -262,6 +269,7 @@ local::JobList JobCluster::list(const Home& home) const {
     const bool away = job.where != job.home;
     out.set_pid(pid(i));
     out.set_uid(1000);
+    out.set_runnable(!away);
     out.set_home(name(job.home));
     out.set_where(name(job.where));
     out.set_state(job.moving() ? "leaving" : away ? "away" : "home");

@@ -50,6 +50,7 @@ struct World {
   double pauses = 0;           ///< share of the nodes that stand still for 5 s, every 20 s
   double partition = 0;        ///< seconds for which half of the nodes do not reach the others
   std::uint64_t seed = 1;
+  bool one_program = false;  ///< all jobs are its runs; otherwise none tells anything of another
 };
 
 /// Goes in steps of a tenth of a second. CPUs are shared fairly among a node's own threads, and

@@ -231,7 +231,7 @@ json disturbed_burst(std::uint64_t seed) {
 /// each.
 double time_on_large_nodes(std::size_t jobs, double bytes, double work, std::uint64_t seed) {
   constexpr std::size_t kHomeCpus = 16;
-  const World world{.link = 1250, .seed = seed};
+  const World world{.link = 1250, .seed = seed, .one_program = true};
   std::vector<SimulatedNode> nodes(11, {.cpus = 32, .memory = 2e12});
   nodes.front().cpus = kHomeCpus;
   JobCluster cluster(world, {}, nodes);
