@@ -18,9 +18,9 @@ namespace drover {
 struct SensorSettings {
   std::string root = "/";     ///< where proc and sys are; tests give a folder
   std::string cache_path;     ///< file that keeps the calibrated speed; empty: none
-  double cpus = 0;            ///< as the administrator says; 0: counted
   double speed = 0;           ///< as the administrator says; 0: calibrated
   std::string physical_host;  ///< the administrator's name for it; empty: not known
+  double cpus = 0;            ///< as the administrator says; 0: counted
 };
 
 /// The sensors of this node. Used by one thread.

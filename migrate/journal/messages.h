@@ -73,7 +73,9 @@ struct JournalEntry {
     kCounters,        ///< after a snapshot; data: ThreadCounters
     kOwnSignal,       ///< a thread has signaled another on the node, which cannot be replayed
     kDeclaredAnew,    ///< after a hop: BodySupervisor::declare_anew()
-    kLast = kDeclaredAnew,
+    kProbeBegin,      ///< key: the digest of its first call
+    kProbeEnd,        ///< the thread's steps since its last kProbeBegin were a probe
+    kLast = kProbeEnd,
   };
 
   Kind kind = Kind::kRun;

@@ -31,8 +31,9 @@ Status JournalRecorder::send_all() {
   DROVER_CHECK(shortcuts_.flush());
   if (!is_in_bundle_ && entries_.data().empty()) return {};
   add_cpu_accounts();
-  if (has_steps_ && body_.threads.size() > 1) note_doubt(Doubt::kThreads);
-  if (has_steps_ && !body_.vdso_hooks.has_clocks()) note_doubt(Doubt::kClocks);
+  const bool has_steps = probes_.has_other_steps();
+  if (has_steps && body_.threads.size() > 1) note_doubt(Doubt::kThreads);
+  if (has_steps && !body_.vdso_hooks.has_clocks()) note_doubt(Doubt::kClocks);
   is_in_bundle_ = false;
   DROVER_CHECK(home_.send(type(FrameType::kJournal), encode_record(head_),
                           std::exchange(entries_, {}).data()));
@@ -41,13 +42,19 @@ Status JournalRecorder::send_all() {
 
 JournalHead JournalRecorder::begin_anew() {
   times_ = {};
-  has_steps_ = false;
+  probes_ = {};
   head_.doubt = Doubt::kNone;
   return head_;
 }
 
 Result<ShortAnswer> JournalRecorder::answer(const HeldCall& call, const Execute& execute) {
   const std::uint64_t digest = digest_of_call(body_.memory, call, room_);
+  const std::int32_t tid = call.thread.home_tid;
+  // A single thread repeats its probes, and gets exactly what it got.
+  if (body_.threads.size() == 1)
+    probes_.cancel(tid);
+  else if (probes_.note_call(tid, room_, digest))
+    add({Kind::kProbeBegin, tid, digest});
   call_ = &call;
   Result<ShortAnswer> result = execute();
   call_ = nullptr;
@@ -55,12 +62,12 @@ Result<ShortAnswer> JournalRecorder::answer(const HeldCall& call, const Execute&
   const auto reading = key_of_reading(body_, call, digest);
   if (reading && result && !*result) reading_ = digest;
   if (!result || !*result) return result;
-  const std::int32_t tid = call.thread.home_tid;
   const bool is_signal = call.number == SYS_tgkill || call.number == SYS_tkill;
   if (is_signal) note_doubt(Doubt::kSignal);
   if (call.has(CallFlag::kTellsCpuTime)) told_cpu_time_.insert(tid);
   const Kind kind = reading ? Kind::kReading : is_signal ? Kind::kOwnSignal : Kind::kAnswer;
   add({kind, tid, reading.value_or(digest), **result, std::move(outputs)});
+  if (probes_.note_result(tid, **result)) add({Kind::kProbeEnd, tid});
   return result;
 }
 
@@ -107,6 +114,7 @@ void JournalRecorder::note_frame(const Frame& frame) {
   if (kind != FrameType::kRead)
     add({Kind::kFrame, tid, head_.position,
          kind == FrameType::kSignal ? times_.since_last(tid).count() : 0});
+  if (probes_.note_frame(tid, frame)) add({Kind::kProbeEnd, tid});
   head_.position += kFrameHeaderSize + frame.payload.size();
 }
 
@@ -128,7 +136,7 @@ FrameTap::Sending JournalRecorder::on_send(std::uint16_t frame_type, ByteView he
 
 void JournalRecorder::add(const JournalEntry& entry) {
   entry.encode(entries_);
-  has_steps_ = has_steps_ || entry.is_step();
+  if (entry.is_step()) probes_.note_step(entry);
   if (entry.kind != Kind::kCpuAccount) times_.note(entry.tid);
 }
 

@@ -6,6 +6,7 @@
 
 #include "common/net/secure_channel.h"
 #include "migrate/guest/journal/entry_times.h"
+#include "migrate/guest/journal/probe_watch.h"
 #include "migrate/journal/digests.h"
 #include "remote-syscall/guest/shortcuts/shortcuts.h"
 
@@ -55,7 +56,7 @@ class JournalRecorder final : public BodyJournal, public FrameTap {
   WireWriter entries_;  // not sent yet
   EntryTimes times_;
   bool is_in_bundle_ = false;
-  bool has_steps_ = false;                // since the last snapshot
+  ProbeWatch probes_;                     // since the last snapshot
   std::optional<std::uint64_t> reading_;  // the digest of the last one that had to go home
   const HeldCall* call_ = nullptr;        // that is being executed
   WireWriter outputs_;                    // of that

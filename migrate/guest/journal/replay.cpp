@@ -5,6 +5,7 @@
 #include <sys/syscall.h>
 
 #include <algorithm>
+#include <cstring>
 
 #include "common/keepalive.h"
 #include "common/kernel_file.h"
@@ -18,10 +19,15 @@ namespace {
 
 /// While calls wait for their turn, the threads are looked at so often; and otherwise.
 constexpr timespec kBriefLook{0, 200'000}, kLongLook{0, 2'000'000};
+/// A thread that polls the clock leaves no quiet moment, and may be waiting for one that is held.
+constexpr std::chrono::milliseconds kLongestPolling{1};
 /// Looks at one entry that have found all threads waiting: some seconds' worth.
 constexpr int kMostStalls = 10'000;
 /// So many of those, before more gives way than the readings that are not in the journal.
 constexpr int kStallsBeforeSkip = 4;
+/// And so many in a row, before a thread that waits for the clock sees it pass the next recorded
+/// time.
+constexpr int kStallsBeforeTimePasses = 500;
 /// Before a recorded one. The clock stands still until that is taken, and a thread may be polling
 /// it.
 constexpr int kMostExtraReadings = 8;
@@ -81,7 +87,18 @@ Status Replay::hand_over() {
   return {};
 }
 
+// Unless it is the call that the journal has next.
+void Replay::insert_probes() {
+  for (auto& [tid, call] : waiting_) {
+    const JournalEntry& next = journal_.entries().front();
+    if (call.opening && ((next.tid == tid && next.key == call.opening) ||
+                         journal_.insert_probe(tid, *call.opening)))
+      call.opening.reset();
+  }
+}
+
 Result<bool> Replay::step() {
+  insert_probes();
   const JournalEntry& next = journal_.entries().front();
   switch (next.kind) {
     case Kind::kRequest:
@@ -93,7 +110,7 @@ Result<bool> Replay::step() {
       return step_to_reading(next);
     case Kind::kFrame:
       if (is_too_early(next)) return false;
-      DROVER_CHECK(feed_frame(journal_.take().key));
+      DROVER_CHECK(feed_frame(journal_.take()));
       return true;
     case Kind::kUnmapped: {
       DROVER_TRY(const ContentWant unmapped, ContentWant::decode(next.data));
@@ -108,6 +125,12 @@ Result<bool> Replay::step() {
 }
 
 Result<bool> Replay::step_in_thread(const JournalEntry& next) {
+  // A handler's mask is told before its first call.
+  if (next.kind == Kind::kRequest && waiting_.contains(next.tid) &&
+      !waiting_.at(next.tid).reading) {
+    DROVER_TRY(ThreadSupervisor* const caller, supervisor_->thread(next.tid));
+    DROVER_CHECK(caller->tell_untold_mask());
+  }
   auto& requests = answers_.requests();
   const auto made =
       std::ranges::find(requests, next.tid, [](const auto& r) { return r.entry.tid; });
@@ -172,6 +195,8 @@ Status Replay::apply(const JournalEntry& entry) {
       thread->channel().set_counters(counters);
       return {};
     }
+    case Kind::kProbeBegin:
+      return {};
     case Kind::kDeclaredAnew:
       return supervisor_->declare_anew();
     case Kind::kOwnSignal:
@@ -192,8 +217,11 @@ bool Replay::is_too_early(const JournalEntry& frame) const {
 }
 
 // By now home may know a mapped file's content by another number, or by none.
-Status Replay::feed_frame(std::uint64_t position) {
-  DROVER_TRY(const Frame frame, journal_.frame_at(position));
+Status Replay::feed_frame(const JournalEntry& entry) {
+  DROVER_TRY(Frame frame, journal_.frame_at(entry.key));
+  // A probe may have been another thread's.
+  if (frame.type == type(FrameType::kReply) && frame.payload.size() >= sizeof entry.tid)
+    std::memcpy(frame.payload.data(), &entry.tid, sizeof entry.tid);
   DROVER_CHECK(supervisor_->on_frame(frame));
   auto& asks = answers_.content_asks();
   for (; !asks.empty(); asks.pop_front()) {
@@ -223,7 +251,17 @@ Status Replay::wait(const OwnedFd& children) {
     take_signals(children.get());
     DROVER_CHECK(supervisor_->look());
   }
-  return (ready[0].revents & POLLIN) != 0 ? take_call() : Status{};
+  if ((ready[0].revents & POLLIN) != 0) DROVER_CHECK(take_call());
+  const bool is_polled = Clock::now() - std::max(taken_at_, gave_way_at_) > kLongestPolling;
+  return is_polled && !has_next_call() ? give_way() : Status{};
+}
+
+/// Whether the next entry may be just about to be taken.
+bool Replay::has_next_call() const {
+  if (journal_.entries().empty()) return true;
+  const JournalEntry& next = journal_.entries().front();
+  const auto call = waiting_.find(next.tid);
+  return call != waiting_.end() && (next.is_reading() || !call->second.reading);
 }
 
 Status Replay::take_call() {
@@ -251,15 +289,37 @@ Status Replay::give_way() {
   std::vector<std::int32_t> unrecorded, early;
   for (const auto& [tid, call] : waiting_)
     if (can_answer_out_of_turn(call))
-      (is_reading_ahead(tid, *call.reading) ? early : unrecorded).push_back(tid);
-  if (is_stalled() && (++stalls_ % kStallsBeforeSkip == 0 || unrecorded.empty())) {
+      (awaits_turn(tid, *call.reading) ? early : unrecorded).push_back(tid);
+  stalls_in_row_ = is_stalled() ? stalls_in_row_ + 1 : 0;
+  if (stalls_in_row_ > kStallsBeforeTimePasses) answers_.advance_clocks(kLongestPolling);
+  if (stalls_in_row_ > 0 && (++stalls_ % kStallsBeforeSkip == 0 || unrecorded.empty())) {
     if (journal_.entries().front().is_reading())
-      journal_.take();
+      skip_readings();
     else
       unrecorded.insert(unrecorded.end(), early.begin(), early.end());
   }
   for (const std::int32_t tid : unrecorded) DROVER_CHECK(dispatch(tid));
+  gave_way_at_ = Clock::now();
   return {};
+}
+
+// A thread that makes no more calls is not held for long. It may be a runtime's compiler, without
+// which the others take fifty times as long.
+bool Replay::awaits_turn(std::int32_t tid, std::uint64_t reading) const {
+  constexpr std::chrono::milliseconds kLongestTurn{50};
+  const auto is_its_step = [&](const JournalEntry& entry) {
+    return entry.tid == tid && entry.is_step();
+  };
+  return is_reading_ahead(tid, reading) && (Clock::now() - taken_at_ < kLongestTurn ||
+                                            std::ranges::any_of(journal_.entries(), is_its_step));
+}
+
+// To give one up wakes no thread, so the next ones of sleeping threads would not be made either.
+void Replay::skip_readings() {
+  const auto& entries = journal_.entries();
+  do journal_.take();
+  while (!entries.empty() && entries.front().is_reading() &&
+         !waiting_.contains(entries.front().tid));
 }
 
 bool Replay::can_answer_out_of_turn(const WaitingCall& call) const {
@@ -268,9 +328,12 @@ bool Replay::can_answer_out_of_turn(const WaitingCall& call) const {
 
 Status Replay::check_limits() {
   constexpr std::size_t kMostRequestsAhead = 4096;
-  if (std::exchange(taken_, journal_.taken()) != journal_.taken()) stalls_ = extra_readings_ = 0;
-  if (stalls_ > kMostStalls || answers_.requests().size() > kMostRequestsAhead) return diverged();
   const auto now = Clock::now();
+  if (std::exchange(taken_, journal_.taken()) != journal_.taken()) {
+    stalls_ = stalls_in_row_ = extra_readings_ = 0;
+    taken_at_ = now;
+  }
+  if (stalls_ > kMostStalls || answers_.requests().size() > kMostRequestsAhead) return diverged();
   if (now - limits_checked_ < kKeepalivePeriod) return {};
   limits_checked_ = now;
   const auto used = cpu_time_of_process(body_.pid);
@@ -286,8 +349,10 @@ Replay::WaitingCall Replay::describe(const seccomp_notif& call, const BodyThread
   const HeldCall held{hooked.value_or(call.data.nr), arguments, caller};
   if (hooked && classify_call(held.number, arguments, body_.home_pid) == CallClass::kLocal)
     return {call, site_of_reading(held.number, arguments), true};
-  if (!subject_of_reading(held, body_.home_pid)) return {call};
   CallRequest room;
+  if (held.number == SYS_openat)
+    return {.notification = call, .opening = digest_of_call(body_.memory, held, room)};
+  if (!subject_of_reading(held, body_.home_pid)) return {call};
   return {call, key_of_reading(body_, held, digest_of_call(body_.memory, held, room))};
 }
 

@@ -32,6 +32,7 @@ class Replay {
     seccomp_notif notification;
     std::optional<std::uint64_t> reading = {};  // the key, if it is one
     bool is_of_clock = false;
+    std::optional<std::uint64_t> opening = {};  // the digest, if it may begin a probe
   };
 
   // These say whether they have got further.
@@ -42,11 +43,15 @@ class Replay {
 
   Status apply(const JournalEntry& entry);
   bool is_too_early(const JournalEntry& frame) const;
-  Status feed_frame(std::uint64_t position);
+  Status feed_frame(const JournalEntry& entry);
+  void insert_probes();
   Status wait(const OwnedFd& children);
+  bool has_next_call() const;
   Status take_call();
   bool is_stalled() const;
   Status give_way();
+  bool awaits_turn(std::int32_t tid, std::uint64_t reading) const;
+  void skip_readings();
   bool can_answer_out_of_turn(const WaitingCall& call) const;
   Status check_limits();
   WaitingCall describe(const seccomp_notif& call, const BodyThread& caller) const;
@@ -68,8 +73,11 @@ class Replay {
   Clock::time_point limits_checked_ = began_;
 
   std::uint64_t taken_ = 0;  // entries, at the last step
-  int stalls_ = 0;           // since one was taken
-  int extra_readings_ = 0;   ///< answered before the next entry
+  Clock::time_point taken_at_ = began_;
+  Clock::time_point gave_way_at_ = began_;
+  int stalls_ = 0;  // since one was taken
+  int stalls_in_row_ = 0;
+  int extra_readings_ = 0;  ///< answered before the next entry
 };
 
 }  // namespace drover

@@ -30,6 +30,9 @@ class ReplayedAnswers final : public BodyJournal, public FrameTap {
   std::list<Request>& requests() { return requests_; }
   /// The payloads of kAskContent that have not been answered.
   std::deque<Bytes>& content_asks() { return content_asks_; }
+  void advance_clocks(std::chrono::nanoseconds by) {
+    for (auto& [clock, ns] : clocks_ns_) ns = std::min(ns, INT64_MAX - by.count()) + by.count();
+  }
 
   bool is_replay() const override { return true; }
   Result<ShortAnswer> answer(const HeldCall& call, const Execute& execute) override;

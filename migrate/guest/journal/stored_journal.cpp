@@ -16,8 +16,10 @@ Status StoredJournal::fill() {
     for (;;) {
       DROVER_TRY(auto entry, JournalEntry::take(rest));
       if (!entry) break;
-      steps_ += entry->is_step() ? 1 : 0;
-      data_bytes_ += entries_.emplace_back(*std::move(entry)).data.size();
+      if (entry->kind == JournalEntry::Kind::kProbeEnd)
+        set_probe_aside(entry->tid);
+      else
+        count(entries_.emplace_back(*std::move(entry)));
     }
     incomplete_.erase(incomplete_.begin(), incomplete_.end() - std::ssize(rest));
   }
@@ -29,9 +31,8 @@ Status StoredJournal::fill() {
 JournalEntry StoredJournal::take() {
   JournalEntry entry = std::move(entries_.front());
   entries_.pop_front();
-  data_bytes_ -= entry.data.size();
+  discount(entry);
   ++taken_;
-  steps_ -= entry.is_step() ? 1 : 0;
   constexpr std::size_t kMostReadings = 4096, kMostReadingBytes = 4096;
   if (readings_.size() == kMostReadings) readings_.clear();
   if (entry.kind == JournalEntry::Kind::kReading && entry.data.size() <= kMostReadingBytes)
@@ -45,6 +46,49 @@ const JournalEntry* StoredJournal::nearest_reading(std::uint64_t key) const {
     if (entry.kind == JournalEntry::Kind::kReading && entry.key == key) return &entry;
   const auto last = readings_.find(key);
   return last != readings_.end() ? &last->second : nullptr;
+}
+
+bool StoredJournal::insert_probe(std::int32_t tid, std::uint64_t key) {
+  const auto probe = probes_.find(key);
+  if (probe == probes_.end()) return false;
+  for (JournalEntry& entry : probe->second) {
+    entry.tid = tid;
+    count(entry);
+  }
+  entries_.insert(entries_.begin(), probe->second.begin(), probe->second.end());
+  return true;
+}
+
+void StoredJournal::count(const JournalEntry& entry) {
+  steps_ += entry.is_step() ? 1 : 0;
+  data_bytes_ += entry.data.size();
+}
+
+void StoredJournal::discount(const JournalEntry& entry) {
+  steps_ -= entry.is_step() ? 1 : 0;
+  data_bytes_ -= entry.data.size();
+}
+
+// One that has been begun, or is beyond the limits, stays: its steps have to be repeated.
+void StoredJournal::set_probe_aside(std::int32_t tid) {
+  constexpr std::size_t kMostProbes = 256, kMostEntries = 64, kMostBytes = 4096;
+  constexpr std::ptrdiff_t kFarthest = 1024;
+  const auto limit = entries_.rbegin() + std::min(kFarthest, std::ssize(entries_));
+  const auto mark = std::find_if(entries_.rbegin(), limit, [&](const JournalEntry& entry) {
+    return entry.kind == JournalEntry::Kind::kProbeBegin && entry.tid == tid;
+  });
+  if (mark == limit || probes_.size() == kMostProbes) return;
+  const auto is_part = [&](const JournalEntry& entry) {
+    return entry.tid == tid && (entry.is_step() || entry.kind == JournalEntry::Kind::kFrame);
+  };
+  std::vector<JournalEntry> probe;
+  std::copy_if(mark.base(), entries_.end(), std::back_inserter(probe), is_part);
+  if (probe.empty() || probe.size() > kMostEntries ||
+      std::ranges::any_of(probe, [](const auto& entry) { return entry.data.size() > kMostBytes; }))
+    return;
+  for (const JournalEntry& entry : probe) discount(entry);
+  probes_[mark->key] = std::move(probe);
+  entries_.erase(std::remove_if(mark.base(), entries_.end(), is_part), entries_.end());
 }
 
 Result<Frame> StoredJournal::frame_at(std::uint64_t position) {

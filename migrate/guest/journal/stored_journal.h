@@ -26,6 +26,9 @@ class StoredJournal {
   bool has_steps() const { return steps_ > 0 || fetched_ < size_; }
   /// The next kReading with this key, or else the last that was taken; null if there is none.
   const JournalEntry* nearest_reading(std::uint64_t key) const;
+  /// Probes are not among the entries. This makes the latest one that begins with such a call the
+  /// next entries, as that thread's; false if there is none.
+  bool insert_probe(std::int32_t tid, std::uint64_t key);
   /// How many have been taken.
   std::uint64_t taken() const { return taken_; }
   const EntryTimes& times() const { return times_; }
@@ -40,6 +43,9 @@ class StoredJournal {
     Bytes bytes;
   };
 
+  void count(const JournalEntry& entry);
+  void discount(const JournalEntry& entry);
+  void set_probe_aside(std::int32_t tid);
   Result<ByteView> bytes_at(const OutputOrigin& origin);
   Result<Bytes> fetch(const StoredAsked& asked);
 
@@ -53,7 +59,8 @@ class StoredJournal {
   EntryTimes times_;
   std::size_t steps_ = 0;                           // among the entries
   std::map<std::uint64_t, JournalEntry> readings_;  // that were taken last, by key
-  std::list<Window> windows_;                       // the one that was used last comes first
+  std::map<std::uint64_t, std::vector<JournalEntry>> probes_;
+  std::list<Window> windows_;  // the one that was used last comes first
 };
 
 }  // namespace drover

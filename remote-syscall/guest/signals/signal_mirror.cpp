@@ -57,7 +57,9 @@ Status SignalMirror::enter_handler(int signal, bool is_own) {
   const SignalMask own = (action.flags & SA_NODEFER) != 0 ? 0 : signal_bit(signal);
   const SignalMask kept = action.mask | own;
   if (is_own && (action.flags & SA_RESETHAND) == 0) {
-    const UntoldMask untold{thread_.declared_mask, std::chrono::steady_clock::now()};
+    // That a fault's mask is told makes a replay fail, so it is not for a mere wait for a CPU.
+    const std::chrono::seconds grace(signal == SIGSEGV ? 1 : 0);
+    const UntoldMask untold{thread_.declared_mask, std::chrono::steady_clock::now() + grace};
     thread_.declared_mask |= kept & ~kUnblockable;
     if (thread_.declared_mask != untold.in_p) body_.untold_masks.emplace(thread_.home_tid, untold);
     return {};
@@ -83,8 +85,8 @@ Status SignalMirror::declare_mask(SignalMask mask, SignalMask kept) {
   mask &= ~kUnblockable;
   // P has never blocked more than this, so nothing is pending there that it lets through.
   const auto untold = body_.untold_masks.find(thread_.home_tid);
-  if (untold != body_.untold_masks.end() && mask == untold->second.in_p && kept == 0) {
-    body_.untold_masks.erase(untold);
+  if (untold != body_.untold_masks.end() && (untold->second.in_p & ~mask) == 0 && kept == 0) {
+    if (mask == untold->second.in_p) body_.untold_masks.erase(untold);
     thread_.declared_mask = mask;
     return {};
   }

@@ -30,8 +30,8 @@ class SignalMirror {
   Result<bool> on_sigreturn();
   Status on_sigaction(const CallArguments& arguments);
   /// The thread is about to run the handler of this signal. `is_own`: the program has sent it here
-  /// (own_signals.h), and none of home's waits for the thread. Then home is not told of the
-  /// handler's mask before `tell_untold`, and of nothing if the handler returns first.
+  /// (own_signals.h) or caused it, and none of home's waits for the thread. Then home is not told
+  /// of the handler's mask before `tell_untold`, and of nothing if the handler returns first.
   Status enter_handler(int signal, bool is_own);
   /// To be called before a signal of home's is counted, which is void if that mask blocks it.
   Status tell_untold();

@@ -81,7 +81,10 @@ Status StopHandler::on_signal_stop(int signal) {
   DROVER_CHECK(restart_.restart_unseen_call());
   DROVER_CHECK(body_.vdso_hooks.lead_out(thread, body_.memory));
   restart_.note(0);  // what is interrupted next is another call, of the handler's
-  DROVER_CHECK(mirror_.enter_handler(signal, is_own));
+  // Java stops its threads by faults, which no replay has in the same ones.
+  const bool is_by_chance = signal == SIGSEGV && info.si_code > 0 && body_.journal != nullptr &&
+                            body_.threads.size() > 1 && signals_.undelivered().empty();
+  DROVER_CHECK(mirror_.enter_handler(signal, is_own || is_by_chance));
   return thread.resume(signal);
 }
 

@@ -269,6 +269,15 @@ def test_a_program_whose_output_follows_rdrand_is_ended_and_never_wrong(faults: 
     assert status != 0 and output == "" and "it cannot be recovered: it did not repeat what it had done" in error
 
 
+@pytest.mark.parametrize("chore", ["probe", "fault", "poll"])
+def test_a_runtimes_threads_need_not_repeat_their_chores(faults: FaultLab, chore: str) -> None:
+    faults.prepare({"n2": "guest.snapshot.begun:fail"})
+    job = FedJob(faults.lab, shell(f"{PROGRAMS}/chores"))
+    assert [job.ask(chore) for _ in range(5)] == [chore] * 5
+    faults.kill("n2", "guest")
+    assert job.finish(f"{chore}\n") == (0, f"{chore}\n", recovered_line(job))
+
+
 def start_threads(job: FedJob) -> list[str]:
     """Has a RECALLING job say what no replay would come to again."""
     return [job.ask("threading.Thread(target=lambda: os.read(os.pipe()[0], 1), daemon=True).start()"),
