@@ -219,7 +219,7 @@ bool Replay::is_too_early(const JournalEntry& frame) const {
 // By now home may know a mapped file's content by another number, or by none.
 Status Replay::feed_frame(const JournalEntry& entry) {
   DROVER_TRY(Frame frame, journal_.frame_at(entry.key));
-  // A probe may have been another thread's.
+  // The call may have been another thread's.
   if (frame.type == type(FrameType::kReply) && frame.payload.size() >= sizeof entry.tid)
     std::memcpy(frame.payload.data(), &entry.tid, sizeof entry.tid);
   DROVER_CHECK(supervisor_->on_frame(frame));
@@ -291,6 +291,8 @@ Status Replay::give_way() {
     if (can_answer_out_of_turn(call))
       (awaits_turn(tid, *call.reading) ? early : unrecorded).push_back(tid);
   stalls_in_row_ = is_stalled() ? stalls_in_row_ + 1 : 0;
+  DROVER_TRY(const bool is_reassigned, stalls_in_row_ > 0 ? let_other_thread_step() : false);
+  if (is_reassigned) return {};
   if (stalls_in_row_ > kStallsBeforeTimePasses) answers_.advance_clocks(kLongestPolling);
   if (stalls_in_row_ > 0 && (++stalls_ % kStallsBeforeSkip == 0 || unrecorded.empty())) {
     if (journal_.entries().front().is_reading())
@@ -301,6 +303,15 @@ Status Replay::give_way() {
   for (const std::int32_t tid : unrecorded) DROVER_CHECK(dispatch(tid));
   gave_way_at_ = Clock::now();
   return {};
+}
+
+// Which thread of a pool loads a class or prints a result is chance, and the same to P.
+Result<bool> Replay::let_other_thread_step() {
+  const JournalEntry& next = journal_.entries().front();
+  for (const auto& [tid, call] : waiting_)
+    if (next.is_step() && tid != next.tid && call.transfer == next.key)
+      return journal_.reassign_call(tid);
+  return false;
 }
 
 // A thread that makes no more calls is not held for long. It may be a runtime's compiler, without
@@ -352,6 +363,8 @@ Replay::WaitingCall Replay::describe(const seccomp_notif& call, const BodyThread
   CallRequest room;
   if (held.number == SYS_openat)
     return {.notification = call, .opening = digest_of_call(body_.memory, held, room)};
+  if (body_.threads.size() > 1 && (held.number == SYS_pread64 || held.number == SYS_write))
+    return {.notification = call, .transfer = digest_of_call(body_.memory, held, room)};
   if (!subject_of_reading(held, body_.home_pid)) return {call};
   return {call, key_of_reading(body_, held, digest_of_call(body_.memory, held, room))};
 }

@@ -32,7 +32,8 @@ class Replay {
     seccomp_notif notification;
     std::optional<std::uint64_t> reading = {};  // the key, if it is one
     bool is_of_clock = false;
-    std::optional<std::uint64_t> opening = {};  // the digest, if it may begin a probe
+    std::optional<std::uint64_t> opening = {};   // the digest, if it may begin a probe
+    std::optional<std::uint64_t> transfer = {};  // the digest, if any thread may make it
   };
 
   // These say whether they have got further.
@@ -50,6 +51,7 @@ class Replay {
   Status take_call();
   bool is_stalled() const;
   Status give_way();
+  Result<bool> let_other_thread_step();
   bool awaits_turn(std::int32_t tid, std::uint64_t reading) const;
   void skip_readings();
   bool can_answer_out_of_turn(const WaitingCall& call) const;

@@ -59,6 +59,30 @@ bool StoredJournal::insert_probe(std::int32_t tid, std::uint64_t key) {
   return true;
 }
 
+// After kAnswered the call is answered on the node, or sent again.
+Result<bool> StoredJournal::reassign_call(std::int32_t tid) {
+  std::vector<JournalEntry*> parts;
+  for (JournalEntry& entry : entries_) {
+    if (entry.tid != entries_.front().tid) continue;
+    parts.push_back(&entry);
+    bool has_ended = entry.kind == JournalEntry::Kind::kAnswer;
+    if (entry.kind == JournalEntry::Kind::kFrame) {
+      DROVER_TRY(const Frame frame, frame_at(entry.key));
+      if (frame.type != type(FrameType::kReply)) return false;
+      WireReader reader(frame.payload);
+      DROVER_TRY(const OutcomeHead head, OutcomeHead::decode(reader));
+      has_ended = head.end == CallEnd::kDone;
+      if (!has_ended && head.end != CallEnd::kAnswered) return false;
+    } else if (!entry.is_step() || entry.key != entries_.front().key) {
+      return false;
+    }
+    if (!has_ended) continue;
+    for (JournalEntry* part : parts) part->tid = tid;
+    return true;
+  }
+  return false;
+}
+
 void StoredJournal::count(const JournalEntry& entry) {
   steps_ += entry.is_step() ? 1 : 0;
   data_bytes_ += entry.data.size();

@@ -29,6 +29,8 @@ class StoredJournal {
   /// Probes are not among the entries. This makes the latest one that begins with such a call the
   /// next entries, as that thread's; false if there is none.
   bool insert_probe(std::int32_t tid, std::uint64_t key);
+  /// Makes the next call another thread's. False if it was interrupted, or has not ended.
+  Result<bool> reassign_call(std::int32_t tid);
   /// How many have been taken.
   std::uint64_t taken() const { return taken_; }
   const EntryTimes& times() const { return times_; }

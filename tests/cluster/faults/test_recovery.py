@@ -269,7 +269,7 @@ def test_a_program_whose_output_follows_rdrand_is_ended_and_never_wrong(faults: 
     assert status != 0 and output == "" and "it cannot be recovered: it did not repeat what it had done" in error
 
 
-@pytest.mark.parametrize("chore", ["probe", "fault", "poll"])
+@pytest.mark.parametrize("chore", ["probe", "fault", "poll", "print"])
 def test_a_runtimes_threads_need_not_repeat_their_chores(faults: FaultLab, chore: str) -> None:
     faults.prepare({"n2": "guest.snapshot.begun:fail"})
     job = FedJob(faults.lab, shell(f"{PROGRAMS}/chores"))

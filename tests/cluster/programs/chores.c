@@ -1,5 +1,6 @@
 // Repeats each line that it reads, after a second thread has done one of a runtime's chores a
-// number of times that no two runs share. A line names the chore: probe, fault or poll.
+// number of times that no two runs share. A line names the chore: probe, fault or poll. For
+// "print", either thread may be the one that repeats it.
 #include <fcntl.h>
 #include <pthread.h>
 #include <signal.h>
@@ -13,6 +14,7 @@ enum { kPage = 4096 };
 static _Alignas(kPage) char guard[kPage];
 static char line[32];
 static pthread_barrier_t turn;
+static int is_delegated;
 
 static void open_guard(int signal) {
   sigset_t own;
@@ -36,7 +38,7 @@ static void do_chore(void) {
   } else if (strcmp(line, "fault\n") == 0) {
     mprotect(guard, kPage, PROT_NONE);
     *(volatile char*)guard = 1;
-  } else {
+  } else if (strcmp(line, "poll\n") == 0) {
     for (const long end = now_us() + 100; now_us() < end;) continue;
   }
 }
@@ -45,6 +47,7 @@ static void* do_chores(void* unused) {
   for (;;) {
     pthread_barrier_wait(&turn);
     for (unsigned long left = 1 + __builtin_ia32_rdtsc() % 7; left > 0; --left) do_chore();
+    if (is_delegated) fflush(stdout);
     pthread_barrier_wait(&turn);
   }
   return unused;
@@ -58,9 +61,10 @@ int main(void) {
   pthread_t thread;
   pthread_create(&thread, NULL, do_chores, NULL);
   while (fgets(line, sizeof line, stdin) != NULL) {
-    pthread_barrier_wait(&turn);
-    pthread_barrier_wait(&turn);
     fputs(line, stdout);
+    is_delegated = strcmp(line, "print\n") == 0 && __builtin_ia32_rdtsc() % 7 < 3;
+    pthread_barrier_wait(&turn);
+    pthread_barrier_wait(&turn);
     fflush(stdout);
   }
   return 0;
