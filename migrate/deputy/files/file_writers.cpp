@@ -1,31 +1,39 @@
 #include "migrate/deputy/files/file_writers.h"
 
+#include <dirent.h>
 #include <fcntl.h>
 #include <fmt/format.h>
+#include <sys/ioctl.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
 #include <sys/sysmacros.h>
 #include <unistd.h>
 
 #include <algorithm>
+#include <array>
+#include <cctype>
+#include <memory>
 #include <optional>
 #include <string_view>
 
 #include "common/keepalive.h"
+#include "common/owned_fd.h"
 
 namespace drover {
 namespace {
 
-std::optional<FileNumbers> file_behind(const std::string& link) {
+std::optional<FileNumbers> file_behind(const std::string& link, int directory = AT_FDCWD) {
   struct statx file {};
-  if (statx(AT_FDCWD, link.c_str(), AT_STATX_DONT_SYNC, STATX_INO, &file) != 0) return std::nullopt;
+  if (statx(directory, link.c_str(), AT_STATX_DONT_SYNC, STATX_INO, &file) != 0)
+    return std::nullopt;
   return FileNumbers{makedev(file.stx_dev_major, file.stx_dev_minor), file.stx_ino};
 }
 
 /// The mode of a link in fd or map_files says how the file was opened (proc_pid_fd(5)).
-bool is_open_to_write(const std::string& link) {
+bool is_open_to_write(const std::string& link, int directory = AT_FDCWD) {
   struct stat status {};
-  return lstat(link.c_str(), &status) == 0 && (status.st_mode & S_IWUSR) != 0;
+  return fstatat(directory, link.c_str(), &status, AT_SYMLINK_NOFOLLOW) == 0 &&
+         (status.st_mode & S_IWUSR) != 0;
 }
 
 /// Of lines like "7f0-7f8 r--s ..." (proc_pid_maps(5)). Most are of private mappings.
@@ -41,6 +49,27 @@ std::string lines_of_shared(const std::string& maps) {
   return shared;
 }
 
+/// Without the text of all mappings: PROCMAP_QUERY of linux/fs.h, since Linux 6.11. Nothing if that
+/// fails, as it also does for a task without memory.
+std::optional<std::vector<MemoryArea>> query_shared(const std::string& task) {
+  constexpr std::uint64_t kWritable = 0x02, kShared = 0x08, kCoveringOrNext = 0x10;
+  struct Query {
+    std::uint64_t size = sizeof(Query), flags = kShared | kCoveringOrNext, address = 0;
+    std::uint64_t start = 0, end = 0, area_flags = 0, page_size = 0, offset = 0, inode = 0;
+    std::array<std::uint32_t, 8> device_and_names{};
+  };
+  const OwnedFd maps(open((task + "/maps").c_str(), O_RDONLY | O_CLOEXEC));
+  std::vector<MemoryArea> shared;
+  for (Query query; ioctl(maps.get(), _IOWR('f', 17, Query), &query) == 0;
+       query = {.address = query.end}) {
+    MemoryArea& area = shared.emplace_back();
+    area.range = {ForeignAddress(query.start), ForeignAddress(query.end)};
+    area.protection = (query.area_flags & kWritable) != 0 ? PROT_WRITE : PROT_NONE;
+    area.inode = query.inode;
+  }
+  return errno == ENOENT ? std::optional(std::move(shared)) : std::nullopt;
+}
+
 }  // namespace
 
 bool link_leads_to(const std::string& link, FileNumbers file) { return file_behind(link) == file; }
@@ -49,24 +78,26 @@ WrittenFiles WrittenFiles::find(pid_t own) {
   WrittenFiles found;
   // Deputies have many descriptors, but to write only duplicates of those of their processes.
   const auto deputy = file_behind("/proc/self/exe");
-  found.for_each_entry("/proc", [&](const std::filesystem::path& entry) {
-    const std::string name = entry.filename();
-    if (name.find_first_not_of("0123456789") != std::string::npos) return;
-    if (!deputy || file_behind(entry / "exe") != deputy)
-      found.look_at_process(entry, name == std::to_string(own) ? found.own_ : found.files_);
+  found.for_each_entry("/proc", [&](int directory, const std::string& name) {
+    if (!deputy || file_behind(name + "/exe", directory) != deputy)
+      found.look_at_process("/proc/" + name,
+                            name == std::to_string(own) ? found.own_ : found.files_);
   });
   return found;
 }
 
-void WrittenFiles::for_each_entry(const std::string& directory,
-                                  const std::function<void(const std::filesystem::path&)>& look) {
-  std::error_code error;
-  for (std::filesystem::directory_iterator at(directory, error), end; !error && at != end;
-       at.increment(error)) {
+/// Those whose names are numbers.
+void WrittenFiles::for_each_entry(const std::string& path, const Look& look) {
+  const std::unique_ptr<DIR, int (*)(DIR*)> directory(opendir(path.c_str()), closedir);
+  while (directory) {
     keep_alive();
-    look(at->path());
+    errno = 0;
+    const dirent* const entry = readdir(directory.get());
+    if (entry == nullptr) break;
+    if (std::isdigit(static_cast<unsigned char>(entry->d_name[0])) != 0)
+      look(dirfd(directory.get()), entry->d_name);
   }
-  note_failure(error.value());
+  note_failure(errno);
 }
 
 /// What cannot be read of a process may hide a writer, unless the process has ended.
@@ -77,18 +108,23 @@ void WrittenFiles::note_failure(int error) {
 // A leading thread that has ended shows nothing of what the others have.
 void WrittenFiles::look_at_process(const std::string& process, std::set<FileNumbers>& open) {
   if (look_at_task(process, open)) return;
-  for_each_entry(process + "/task", [&](const std::filesystem::path& thread) {
-    const std::string task = "/proc" / thread.filename();  // only there it has map_files
+  for_each_entry(process + "/task", [&](int /*directory*/, const std::string& thread) {
+    const std::string task = "/proc/" + thread;  // only there it has map_files
     if (task != process) look_at_task(task, open);
   });
 }
 
 /// False if it has no memory. Descriptors first: a writer may map the file and close it meanwhile.
 bool WrittenFiles::look_at_task(const std::string& task, std::set<FileNumbers>& open) {
-  for_each_entry(task + "/fd", [&](const std::string& link) {
-    if (const auto file = is_open_to_write(link) ? file_behind(link) : std::nullopt)
+  for_each_entry(task + "/fd", [&](int directory, const std::string& link) {
+    if (const auto file =
+            is_open_to_write(link, directory) ? file_behind(link, directory) : std::nullopt)
       open.insert(*file);
   });
+  if (const auto queried = query_shared(task)) {
+    for (const MemoryArea& area : *queried) look_at_mapping(task, area);
+    return true;
+  }
   const auto maps = read_proc_file(task + "/maps");
   if (!maps) {
     note_failure(maps.error().code);

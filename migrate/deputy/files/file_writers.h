@@ -8,7 +8,6 @@
 
 #include <sys/types.h>
 
-#include <filesystem>
 #include <functional>
 #include <set>
 #include <string>
@@ -47,8 +46,9 @@ class WrittenFiles {
   bool is_open_in_own(FileNumbers file) const { return own_.contains(file); }
 
  private:
-  void for_each_entry(const std::string& directory,
-                      const std::function<void(const std::filesystem::path&)>& look);
+  using Look = std::function<void(int directory, const std::string& name)>;
+
+  void for_each_entry(const std::string& path, const Look& look);
   void note_failure(int error);
   void look_at_process(const std::string& process, std::set<FileNumbers>& open);
   bool look_at_task(const std::string& task, std::set<FileNumbers>& open);
