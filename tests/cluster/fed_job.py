@@ -20,14 +20,14 @@ def shell(command: str) -> list[str]:
 
 
 class FedJob:
-    """The first line that `argv` prints is the pid of a process, which is moved to n2 once it waits."""
+    """The first line that `argv` prints is the pid of a process, which is moved to `node` once it waits."""
 
-    def __init__(self, lab: Lab, argv: Sequence[str], *options: str) -> None:
+    def __init__(self, lab: Lab, argv: Sequence[str], *options: str, node: str = "n2") -> None:
         self.lab = lab
         self.process = lab.popen("n1", ["mosrun", "-l", *options, *argv], user=USER, stdin=subprocess.PIPE)
         self.pid = int(self.line())
         wait_until(lambda: lab.read("n1", f"/proc/{self.pid}/syscall").startswith("0 "), what="it reads")
-        self.migrate("n2")
+        self.migrate(node)
 
     def migrate(self, node: str) -> None:
         def moved() -> bool:
