@@ -25,9 +25,12 @@ JournalEntry entry_of_request(std::uint16_t frame_type, ByteView head, ByteView 
   const std::int32_t tid = record_at<std::int32_t>(head, tid_at).value_or(0);
   // A call's number and mode depend on timing.
   const bool is_call = frame_type == type(FrameType::kCall);
+  const auto mask =
+      frame_type == type(FrameType::kMask) ? record_at<MaskMessage>(head) : std::nullopt;
   return {JournalEntry::Kind::kRequest, tid,
           digest_of_frame(frame_type, head.subspan(is_call ? kCallHeadBytes : 0), body),
-          is_call ? record_at<std::int64_t>(head, sizeof tid).value_or(0) : 0};
+          is_call ? record_at<std::int64_t>(head, sizeof tid).value_or(0) : 0,
+          mask ? encode_record(mask->mask) : Bytes()};
 }
 
 std::uint64_t digest_of_request(const CallRequest& request) {

@@ -57,7 +57,8 @@ struct JournalEntry {
   static constexpr std::size_t kMostBytes = 2 << 20;
 
   enum class Kind : std::uint8_t {
-    kRequest,  ///< was sent home; key: its digest; value: the number of a kCall
+    kRequest,  ///< was sent home; key: its digest; value: the number of a kCall; data: the mask of
+               ///< a kMask
     /// One of home's was handled; key: its position; value: of a signal, nanoseconds since the
     /// thread's last entry.
     kFrame,

@@ -87,14 +87,10 @@ Status Replay::hand_over() {
   return {};
 }
 
-// Unless it is the call that the journal has next.
 void Replay::insert_probes() {
-  for (auto& [tid, call] : waiting_) {
-    const JournalEntry& next = journal_.entries().front();
-    if (call.opening && ((next.tid == tid && next.key == call.opening) ||
-                         journal_.insert_probe(tid, *call.opening)))
+  for (auto& [tid, call] : waiting_)
+    if (call.opening && answers_.requests_of(tid) == 0 && journal_.insert_probe(tid, *call.opening))
       call.opening.reset();
-  }
 }
 
 Result<bool> Replay::step() {
@@ -147,9 +143,8 @@ Result<bool> Replay::step_in_thread(const JournalEntry& next) {
 
 // A single thread repeats also those behind the last step, which the next replay will find there.
 Result<bool> Replay::step_to_reading(const JournalEntry& next) {
-  const auto is_its = [&](const auto& request) { return request.entry.tid == next.tid; };
   const bool matters = journal_.has_steps() || body_.threads.size() == 1;
-  if (matters && std::ranges::none_of(answers_.requests(), is_its)) {
+  if (matters && answers_.requests_of(next.tid) == 0) {
     const auto call = waiting_.find(next.tid);
     if (call == waiting_.end()) return false;
     const auto& key = call->second.reading;
@@ -293,7 +288,7 @@ Status Replay::give_way() {
   stalls_in_row_ = is_stalled() ? stalls_in_row_ + 1 : 0;
   DROVER_TRY(const bool is_reassigned, stalls_in_row_ > 0 ? let_other_thread_step() : false);
   if (is_reassigned) return {};
-  if (stalls_in_row_ > kStallsBeforeTimePasses) answers_.advance_clocks(kLongestPolling);
+  if (stalls_in_row_ > kStallsBeforeTimePasses) answers_.let_time_pass();
   if (stalls_in_row_ > 0 && (++stalls_ % kStallsBeforeSkip == 0 || unrecorded.empty())) {
     if (journal_.entries().front().is_reading())
       skip_readings();
@@ -308,9 +303,11 @@ Status Replay::give_way() {
 // Which thread of a pool loads a class or prints a result is chance, and the same to P.
 Result<bool> Replay::let_other_thread_step() {
   const JournalEntry& next = journal_.entries().front();
-  for (const auto& [tid, call] : waiting_)
-    if (next.is_step() && tid != next.tid && call.transfer == next.key)
-      return journal_.reassign_call(tid);
+  for (const auto& [tid, call] : waiting_) {
+    if (!next.is_step() || call.transfer != next.key || answers_.requests_of(tid) > 0) continue;
+    const JournalEntry* const own = journal_.next_step(tid);
+    if (own == nullptr || own->key != next.key) return journal_.reassign_call(tid);
+  }
   return false;
 }
 
@@ -318,11 +315,8 @@ Result<bool> Replay::let_other_thread_step() {
 // which the others take fifty times as long.
 bool Replay::awaits_turn(std::int32_t tid, std::uint64_t reading) const {
   constexpr std::chrono::milliseconds kLongestTurn{50};
-  const auto is_its_step = [&](const JournalEntry& entry) {
-    return entry.tid == tid && entry.is_step();
-  };
-  return is_reading_ahead(tid, reading) && (Clock::now() - taken_at_ < kLongestTurn ||
-                                            std::ranges::any_of(journal_.entries(), is_its_step));
+  return is_reading_ahead(tid, reading) &&
+         (Clock::now() - taken_at_ < kLongestTurn || journal_.next_step(tid) != nullptr);
 }
 
 // To give one up wakes no thread, so the next ones of sleeping threads would not be made either.

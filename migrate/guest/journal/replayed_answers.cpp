@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "common/records.h"
+
 namespace drover {
 
 Error diverged() { return refusal("it did not repeat what it had done"); }
@@ -37,6 +39,9 @@ std::int64_t ReplayedAnswers::read_clock(const BodyThread& thread, clockid_t clo
   });
   std::int64_t& last = clocks_ns_[clock];
   last = std::max(last, next != entries.end() ? next->value : now_ns);
+  constexpr std::int64_t kStepNs = 1'000'000;
+  if (std::exchange(time_passes_at_, {}) == journal_.taken() && last < now_ns - kStepNs)
+    last += kStepNs;
   if (is_next(Kind::kClock, thread) && entries.front().key == site) journal_.take();
   return last;
 }
@@ -62,6 +67,22 @@ bool ReplayedAnswers::sleeps_at_home(const HeldCall& call) {
   });
   return next != entries.end() && next->kind == Kind::kRequest &&
          next->key == digest_of_call(body_.memory, call, room_);
+}
+
+bool ReplayedAnswers::tells_brief_mask(const BodyThread& thread) {
+  const std::size_t made = requests_of(thread.home_tid);
+  const auto mask_of_step = [&](std::size_t skipped) {
+    const JournalEntry* const step = journal_.next_step(thread.home_tid, made + skipped);
+    return step != nullptr && step->kind == Kind::kRequest ? record_at<SignalMask>(step->data)
+                                                           : std::nullopt;
+  };
+  return mask_of_step(0) == thread.declared_mask &&
+         (mask_of_step(1) || journal_.next_step(thread.home_tid, made + 1) == nullptr);
+}
+
+std::size_t ReplayedAnswers::requests_of(std::int32_t tid) const {
+  return static_cast<std::size_t>(
+      std::ranges::count(requests_, tid, [](const Request& request) { return request.entry.tid; }));
 }
 
 FrameTap::Sending ReplayedAnswers::on_send(std::uint16_t frame_type, ByteView head, ByteView body) {

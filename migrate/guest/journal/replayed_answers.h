@@ -30,9 +30,9 @@ class ReplayedAnswers final : public BodyJournal, public FrameTap {
   std::list<Request>& requests() { return requests_; }
   /// The payloads of kAskContent that have not been answered.
   std::deque<Bytes>& content_asks() { return content_asks_; }
-  void advance_clocks(std::chrono::nanoseconds by) {
-    for (auto& [clock, ns] : clocks_ns_) ns = std::min(ns, INT64_MAX - by.count()) + by.count();
-  }
+  std::size_t requests_of(std::int32_t tid) const;
+  /// If a clock is read before the next entry is taken, it is a millisecond later for once.
+  void let_time_pass() { time_passes_at_ = journal_.taken(); }
 
   bool is_replay() const override { return true; }
   Result<ShortAnswer> answer(const HeldCall& call, const Execute& execute) override;
@@ -41,6 +41,7 @@ class ReplayedAnswers final : public BodyJournal, public FrameTap {
   Status settle_cpu_time(const BodyThread& thread, Bytes& data) override;
   bool maps_again(const BodyThread& thread, bool may) override;
   bool sleeps_at_home(const HeldCall& call) override;
+  bool tells_brief_mask(const BodyThread& thread) override;
 
   Sending on_send(std::uint16_t frame_type, ByteView head, ByteView body) override;
 
@@ -56,6 +57,7 @@ class ReplayedAnswers final : public BodyJournal, public FrameTap {
   std::list<Request> requests_;
   std::deque<Bytes> content_asks_;
   std::map<clockid_t, std::int64_t> clocks_ns_;  // as they were read last
+  std::optional<std::uint64_t> time_passes_at_;
   CallRequest room_;
 };
 

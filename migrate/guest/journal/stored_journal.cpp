@@ -48,14 +48,27 @@ const JournalEntry* StoredJournal::nearest_reading(std::uint64_t key) const {
   return last != readings_.end() ? &last->second : nullptr;
 }
 
+const JournalEntry* StoredJournal::next_step(std::int32_t tid, std::size_t skipped) const {
+  for (const JournalEntry& entry : entries_)
+    if (entry.tid == tid && entry.is_step() && skipped-- == 0) return &entry;
+  return nullptr;
+}
+
 bool StoredJournal::insert_probe(std::int32_t tid, std::uint64_t key) {
-  const auto probe = probes_.find(key);
-  if (probe == probes_.end()) return false;
-  for (JournalEntry& entry : probe->second) {
+  const auto found = probes_.find(key);
+  if (found == probes_.end()) return false;
+  std::vector<JournalEntry>& probe = found->second.last;
+  if (auto& own = found->second.unused[tid]; !own.empty()) {
+    probe = std::move(own.front());
+    own.pop_front();
+  } else if (const JournalEntry* step = next_step(tid); step != nullptr && step->key == key) {
+    return false;
+  }
+  for (JournalEntry& entry : probe) {
     entry.tid = tid;
     count(entry);
   }
-  entries_.insert(entries_.begin(), probe->second.begin(), probe->second.end());
+  entries_.insert(entries_.begin(), probe.begin(), probe.end());
   return true;
 }
 
@@ -95,23 +108,27 @@ void StoredJournal::discount(const JournalEntry& entry) {
 
 // One that has been begun, or is beyond the limits, stays: its steps have to be repeated.
 void StoredJournal::set_probe_aside(std::int32_t tid) {
-  constexpr std::size_t kMostProbes = 256, kMostEntries = 64, kMostBytes = 4096;
+  constexpr std::size_t kMostBytes = 32 << 20;
   constexpr std::ptrdiff_t kFarthest = 1024;
   const auto limit = entries_.rbegin() + std::min(kFarthest, std::ssize(entries_));
   const auto mark = std::find_if(entries_.rbegin(), limit, [&](const JournalEntry& entry) {
     return entry.kind == JournalEntry::Kind::kProbeBegin && entry.tid == tid;
   });
-  if (mark == limit || probes_.size() == kMostProbes) return;
+  if (mark == limit || probe_bytes_ > kMostBytes) return;
   const auto is_part = [&](const JournalEntry& entry) {
     return entry.tid == tid && (entry.is_step() || entry.kind == JournalEntry::Kind::kFrame);
   };
   std::vector<JournalEntry> probe;
   std::copy_if(mark.base(), entries_.end(), std::back_inserter(probe), is_part);
-  if (probe.empty() || probe.size() > kMostEntries ||
-      std::ranges::any_of(probe, [](const auto& entry) { return entry.data.size() > kMostBytes; }))
-    return;
-  for (const JournalEntry& entry : probe) discount(entry);
-  probes_[mark->key] = std::move(probe);
+  if (probe.empty()) return;
+  for (const JournalEntry& entry : probe) {
+    discount(entry);
+    probe_bytes_ += sizeof entry + entry.data.size();
+  }
+  Probes& all = probes_[mark->key];
+  if (all.last.empty()) all.last = probe;
+  all.unused[tid].push_back(std::move(probe));
+  mark->tid = 0;  // it is no other probe's beginning
   entries_.erase(std::remove_if(mark.base(), entries_.end(), is_part), entries_.end());
 }
 

@@ -26,8 +26,11 @@ class StoredJournal {
   bool has_steps() const { return steps_ > 0 || fetched_ < size_; }
   /// The next kReading with this key, or else the last that was taken; null if there is none.
   const JournalEntry* nearest_reading(std::uint64_t key) const;
-  /// Probes are not among the entries. This makes the latest one that begins with such a call the
-  /// next entries, as that thread's; false if there is none.
+  /// The next step of a thread, but `skipped`; null if there is none among the entries.
+  const JournalEntry* next_step(std::int32_t tid, std::size_t skipped = 0) const;
+  /// Probes are not among the entries. This makes one that begins with such a call the next
+  /// entries: the thread's own next, or else any. False if there is none, or the call is its next
+  /// step.
   bool insert_probe(std::int32_t tid, std::uint64_t key);
   /// Makes the next call another thread's. False if it was interrupted, or has not ended.
   Result<bool> reassign_call(std::int32_t tid);
@@ -40,6 +43,10 @@ class StoredJournal {
   Result<Bytes> read(OutputOrigin origin, std::size_t size);
 
  private:
+  struct Probes {
+    std::map<std::int32_t, std::list<std::vector<JournalEntry>>> unused;  // by thread
+    std::vector<JournalEntry> last;                                       // that was used
+  };
   struct Window {
     OutputOrigin origin;
     Bytes bytes;
@@ -61,7 +68,8 @@ class StoredJournal {
   EntryTimes times_;
   std::size_t steps_ = 0;                           // among the entries
   std::map<std::uint64_t, JournalEntry> readings_;  // that were taken last, by key
-  std::map<std::uint64_t, std::vector<JournalEntry>> probes_;
+  std::map<std::uint64_t, Probes> probes_;          // by the key of their first call
+  std::size_t probe_bytes_ = 0;
   std::list<Window> windows_;  // the one that was used last comes first
 };
 

@@ -55,6 +55,8 @@ class BodyJournal {
   virtual bool maps_again(const BodyThread& thread, bool may) = 0;
   /// Whether a sleep goes home however short it is by now.
   virtual bool sleeps_at_home(const HeldCall& /*call*/) { return false; }
+  /// Whether home was told this untold mask of a handler, although that made no call.
+  virtual bool tells_brief_mask(const BodyThread& /*thread*/) { return false; }
 
   // Only a recorder has use for these.
   /// It counts only during `execute`.

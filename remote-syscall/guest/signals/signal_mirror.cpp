@@ -5,6 +5,7 @@
 
 #include "common/process/interrupted/sleeping_call.h"
 #include "remote-syscall/guest/cpu/cpu_faults.h"
+#include "remote-syscall/guest/journal/body_journal.h"
 
 namespace drover {
 namespace {
@@ -48,6 +49,7 @@ Status SignalMirror::on_sigaction(const CallArguments& a) {
   const auto action = body_.memory.read_record<KernelSigaction>(ForeignAddress(a[1]));
   if (!action) return {};
   body_.actions[static_cast<std::size_t>(signal - 1)] = *action;
+  DROVER_CHECK(tell_untold());
   return home_.send_action(signal, *action);
 }
 
@@ -62,7 +64,7 @@ Status SignalMirror::enter_handler(int signal, bool is_own) {
     const UntoldMask untold{thread_.declared_mask, std::chrono::steady_clock::now() + grace};
     thread_.declared_mask |= kept & ~kUnblockable;
     if (thread_.declared_mask != untold.in_p) body_.untold_masks.emplace(thread_.home_tid, untold);
-    return {};
+    return tell_as_recorded();
   }
   DROVER_CHECK(declare_mask(thread_.declared_mask | kept, kept));
   if ((action.flags & SA_RESETHAND) == 0) return {};
@@ -72,6 +74,11 @@ Status SignalMirror::enter_handler(int signal, bool is_own) {
 
 Status SignalMirror::tell_untold() {
   return body_.untold_masks.erase(thread_.home_tid) > 0 ? home_.send_mask(false) : Status{};
+}
+
+Status SignalMirror::tell_as_recorded() {
+  return body_.journal != nullptr && body_.journal->tells_brief_mask(thread_) ? tell_untold()
+                                                                              : Status{};
 }
 
 bool SignalMirror::is_void(const SignalMessage& message) const {
@@ -88,7 +95,7 @@ Status SignalMirror::declare_mask(SignalMask mask, SignalMask kept) {
   if (untold != body_.untold_masks.end() && (untold->second.in_p & ~mask) == 0 && kept == 0) {
     if (mask == untold->second.in_p) body_.untold_masks.erase(untold);
     thread_.declared_mask = mask;
-    return {};
+    return tell_as_recorded();
   }
   DROVER_CHECK(tell_untold());
   if (mask == thread_.declared_mask) return {};

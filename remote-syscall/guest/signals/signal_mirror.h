@@ -43,6 +43,7 @@ class SignalMirror {
   bool is_void(const SignalMessage& message) const;
 
  private:
+  Status tell_as_recorded();
   Status declare_mask(SignalMask mask, SignalMask kept = 0);
 
   Body& body_;

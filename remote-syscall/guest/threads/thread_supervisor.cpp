@@ -431,6 +431,7 @@ Status ThreadSupervisor::end(int number, const CallArguments& arguments) {
   };
   if (std::ranges::any_of(body_.threads, needs_home)) return control_.need_home(number);
   state_.enter(whole_process ? RunState::kExitingGroup : RunState::kExiting);
+  if (!whole_process) thread_.rseq = {};  // its stack may be reused before we see it gone
   if (whole_process) {
     DROVER_CHECK(shortcuts_.on_news());  // home holds no file for it when it has ended
     DROVER_CHECK(cpu_.tell());

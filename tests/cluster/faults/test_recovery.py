@@ -278,6 +278,20 @@ def test_a_runtimes_threads_need_not_repeat_their_chores(faults: FaultLab, chore
     assert job.finish(f"{chore}\n") == (0, f"{chore}\n", recovered_line(job))
 
 
+def test_each_probe_gets_what_it_has_read(faults: FaultLab) -> None:
+    faults.prepare({"n2": "guest.snapshot.begun:fail"})
+    job = FedJob(faults.lab, python("""
+import glob, threading
+threading.Thread(target=threading.Event().wait, daemon=True).start()
+path = (glob.glob("/sys/fs/cgroup/*/cpuacct.usage") or ["/sys/fs/cgroup/cpu.stat"])[0]
+for line in sys.stdin:
+    fd = os.open(path, os.O_RDONLY)
+    print((os.read(fd, 30), os.close(fd)))"""))
+    assert len({job.ask() for _ in range(20)}) > 1
+    faults.kill("n2", "guest")
+    check_recalls(job, [], recovered_line(job))
+
+
 def start_threads(job: FedJob) -> list[str]:
     """Has a RECALLING job say what no replay would come to again."""
     return [job.ask("threading.Thread(target=lambda: os.read(os.pipe()[0], 1), daemon=True).start()"),
