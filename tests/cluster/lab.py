@@ -9,6 +9,7 @@ that runs side by side do not meet.
 """
 
 import contextlib
+import ctypes
 import itertools
 import json
 import os
@@ -152,6 +153,19 @@ class Lab:
 
     def read(self, node, path):
         return self.exec(node, ["cat", path]).stdout
+
+    def attach(self, node: str, directory: str, path: str) -> None:
+        """Shows a directory of this machine at a path of a node, by open_tree(2) and move_mount(2)."""
+        open_tree, move_mount, at_cwd, clone, empty_path = 428, 429, -100, 1, 4
+        mount = ctypes.CDLL(None, use_errno=True).syscall(open_tree, at_cwd, directory.encode(), clone)
+        assert mount >= 0, os.strerror(ctypes.get_errno())
+        call = (move_mount, 3, b"", at_cwd, path.encode(), empty_path)
+        code = f"import ctypes; exit(ctypes.CDLL(None).syscall{call})"
+        try:
+            self.exec(node, ["sh", "-c", 'exec /usr/bin/python3 -c "$0" 3<&0 </dev/null', code], stdin=mount)
+        finally:
+            os.close(mount)
+        self.exec(node, ["mount", "--make-private", path])
 
     def cut(self, one, other):
         self.moslab("cut", one, other)

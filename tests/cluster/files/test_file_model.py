@@ -5,7 +5,6 @@ DROVER_FILE_SEEDS=FIRST-LAST runs other seeds. DROVER_FILE_AGE=61 waits until th
 digests to be remembered, so that contents come from the node's cache.
 """
 
-import ctypes
 import json
 import os
 import random
@@ -28,24 +27,10 @@ PROGRAM = BIN.parent / "cluster" / "file_turns"
 USER = 1000
 SHORTCUTS = {"lookups": ["stat", "newfstatat", "statx", "access", "readlinkat"], "opens": ["openat"],
              "reads": ["read", "pread64"], "writes": ["write", "pwrite64"]}
-# open_tree(2) and move_mount(2) take a mount from one namespace to another.
-SYS_OPEN_TREE, OPEN_TREE_CLONE, AT_FDCWD = 428, 1, -100
-ATTACH = "import ctypes; exit(ctypes.CDLL(None).syscall(429, 3, b'', -100, b'/tmp/ext4', 4))"
 
 
 def is_ext4(directory):
     return subprocess.check_output(["findmnt", "-no", "FSTYPE", "-T", directory], text=True).split()[-1] == "ext4"
-
-
-def attach(lab, directory):
-    """Shows a directory of this machine on n1. Digests of files on a loop device are never remembered."""
-    mount = ctypes.CDLL(None, use_errno=True).syscall(SYS_OPEN_TREE, AT_FDCWD, directory.encode(), OPEN_TREE_CLONE)
-    assert mount >= 0, os.strerror(ctypes.get_errno())
-    try:
-        lab.exec("n1", ["sh", "-c", 'exec /usr/bin/python3 -c "$0" 3<&0 </dev/null', ATTACH], stdin=mount)
-    finally:
-        os.close(mount)
-    lab.exec("n1", ["mount", "--make-private", "/tmp/ext4"])
 
 
 def trees_of(test):
@@ -62,7 +47,8 @@ def three(request):
         lab.exec("n1", ["mkdir", "/tmp/ext4", "/tmp/tmpfs", "/tmp/overlay"])
         lab.exec("n1", ["mount", "-t", "tmpfs", "tmpfs", "/tmp/tmpfs"])
         if is_ext4(disk):
-            attach(lab, disk)
+            # Digests of files on a loop device are never remembered.
+            lab.attach("n1", disk, "/tmp/ext4")
         lab.exec("n1", ["sh", "-ec", "cd /tmp/ext4; mkdir lower upper work; chmod 1777 . lower upper;"
                                      "mount --bind lower /tmp/overlay"])
         for test in tests:
