@@ -25,9 +25,8 @@ constexpr std::chrono::milliseconds kLongestPolling{1};
 constexpr int kMostStalls = 10'000;
 /// So many of those, before more gives way than the readings that are not in the journal.
 constexpr int kStallsBeforeSkip = 4;
-/// And so many in a row, before a thread that waits for the clock sees it pass the next recorded
-/// time.
-constexpr int kStallsBeforeTimePasses = 500;
+/// And so many in a row, before what may spoil a replay that was only waiting for a timeout.
+constexpr int kLongStall = 500;
 /// Before a recorded one. The clock stands still until that is taken, and a thread may be polling
 /// it.
 constexpr int kMostExtraReadings = 8;
@@ -288,7 +287,7 @@ Status Replay::give_way() {
   stalls_in_row_ = is_stalled() ? stalls_in_row_ + 1 : 0;
   DROVER_TRY(const bool is_reassigned, stalls_in_row_ > 0 ? let_other_thread_step() : false);
   if (is_reassigned) return {};
-  if (stalls_in_row_ > kStallsBeforeTimePasses) answers_.let_time_pass();
+  if (stalls_in_row_ > kLongStall) answers_.let_time_pass();
   if (stalls_in_row_ > 0 && (++stalls_ % kStallsBeforeSkip == 0 || unrecorded.empty())) {
     if (journal_.entries().front().is_reading())
       skip_readings();
@@ -306,7 +305,8 @@ Result<bool> Replay::let_other_thread_step() {
   for (const auto& [tid, call] : waiting_) {
     if (!next.is_step() || call.transfer != next.key || answers_.requests_of(tid) > 0) continue;
     const JournalEntry* const own = journal_.next_step(tid);
-    if (own == nullptr || own->key != next.key) return journal_.reassign_call(tid);
+    if (own == nullptr || own->key != next.key || stalls_in_row_ > kLongStall)
+      return journal_.reassign_call(tid);
   }
   return false;
 }

@@ -7,7 +7,7 @@ import pytest
 
 from lab import Lab, wait_until
 from mapping_job import MappingJob
-from files.test_file_model import attach, is_ext4
+from files.test_file_model import is_ext4
 
 ON_DISK = pytest.mark.skipif(not is_ext4("/var/tmp"), reason="/var/tmp is not on ext4")
 # A store into a page of tmpfs that has been read leaves no trace in the times of the file.
@@ -24,7 +24,7 @@ CHANGES = {
 def three():
     with tempfile.TemporaryDirectory(prefix="drover-files-", dir="/var/tmp") as disk, Lab(3) as lab:
         lab.exec("n1", ["mkdir", "/tmp/ext4"])
-        attach(lab, disk)
+        lab.attach("n1", disk, "/tmp/ext4")
         yield lab
 
 
