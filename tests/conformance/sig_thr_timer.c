@@ -68,9 +68,11 @@ int main(int argc, char** argv) {
       CHECK(atomic_load(&rung[i]) == before[i] + (i == to), "thread %d", i);
   }
   // The last: each one's, until it has seen that it is over.
+  timer_t last[kThreads];  // now, for a thread that has seen it takes none
+  for (int i = 0; i < kThreads; ++i) last[i] = make(i, 0);
   atomic_store(&over, 1);
   for (int i = 0; i < kThreads; ++i) {
-    timer_t timer = make(i, 0);
+    timer_t timer = last[i];
     struct itimerspec often = {.it_value = spec_of(kMs), .it_interval = spec_of(20 * kMs)};
     MUST(timer_settime(timer, 0, &often, NULL));
     WORKS(pthread_join(threads[i], NULL));
