@@ -3,6 +3,7 @@
 #include <thread>
 #include <utility>
 
+#include "common/keepalive.h"
 #include "migrate/process_status.h"
 
 namespace drover {
@@ -23,10 +24,12 @@ EarlyStop::~EarlyStop() {
   }
 }
 
+// On a crowded home the process takes long to come to the stop from which it is let go.
 void EarlyStop::await_end(pid_t pid) {
-  const auto deadline = std::chrono::steady_clock::now() + kLongest;
+  const auto deadline = std::chrono::steady_clock::now() + kLongest + kStopPatience;
   for (auto process = read_process(pid); process && process->tracer != 0;
        process = read_process(pid)) {
+    keep_alive();
     if (std::chrono::steady_clock::now() > deadline) return;
     std::this_thread::sleep_for(std::chrono::milliseconds(1));
   }

@@ -25,7 +25,7 @@ class EarlyStop {
   /// The thread of this process, if it has been seized: it is the caller's now, who has `memory`.
   std::optional<LeavingThread> take(pid_t pid, const ForeignMemory& memory);
 
-  /// Waits a little for another deputy that has stopped the process, and is letting it go on.
+  /// Waits for another deputy that has stopped the process, and is letting it go on.
   static void await_end(pid_t pid);
 
  private:

@@ -5,13 +5,21 @@
 #include <algorithm>
 
 #include "common/local/messages.h"
+#include "common/local/socket.h"
 
 namespace drover {
 
 void RemotePlaces::request(Wanted wanted) {
   const auto request = std::make_shared<Request>(Request{std::move(wanted)});
   requests_[request->job->id] = request;
-  connect(request);
+  if (has_turn(*request)) return connect(request);
+  jobs_.changed(*request->job);
+  waiting_.push_back(request);
+}
+
+void RemotePlaces::forget(const Job& job) {
+  requests_.erase(job.id);
+  pass_turn();
 }
 
 void RemotePlaces::release(const Job& job) {
@@ -23,7 +31,33 @@ void RemotePlaces::release(const Job& job) {
   questions_.tell(found->second->node, std::move(message));
 }
 
+bool RemotePlaces::has_turn(const Request& request) const {
+  constexpr std::ptrdiff_t kMostToOneNode = 8;
+  return kMostToOneNode > std::ranges::count_if(requests_, [&](const auto& other) {
+           return other.second->is_under_way && other.second->node == request.node;
+         });
+}
+
+// From the loop: a request may fail at once, and its owner is not to be called from within itself.
+void RemotePlaces::pass_turn() {
+  if (!waiting_.empty()) next_turn_ = context_.loop.after(kNoWait, [this] { begin_waiting(); });
+}
+
+void RemotePlaces::begin_waiting() {
+  std::set<std::string> busy;
+  for (const RequestPtr& request : std::exchange(waiting_, {})) {
+    if (!is_current(request)) continue;
+    if (!busy.contains(request->node) && has_turn(*request)) {
+      connect(request);
+    } else {
+      busy.insert(request->node);
+      waiting_.push_back(request);
+    }
+  }
+}
+
 void RemotePlaces::connect(const RequestPtr& request) {
+  request->is_under_way = true;
   ++request->job->epoch;
   jobs_.changed(*request->job);
   request->trace().note("process {}: connecting to {} ({})", request->job->pid, request->node,
@@ -111,6 +145,8 @@ Status RemotePlaces::dialled(const RequestPtr& request, Result<OwnedFd> socket) 
                                    request->job->epoch, request->ticket);
   if (!key) return unreachable("this node " + key.error().message());
   request->place.key = to_field(*key);
+  request->is_under_way = false;
+  pass_turn();
   request->ready(std::move(request->place));
   return {};
 }

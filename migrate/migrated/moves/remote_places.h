@@ -8,6 +8,7 @@
 #include <optional>
 #include <set>
 #include <string>
+#include <vector>
 
 #include "migrate/migrated/guests/admission.h"
 #include "migrate/migrated/jobs/jobs.h"
@@ -48,18 +49,20 @@ class RemotePlaces {
                Questions& questions)
       : context_(context), jobs_(jobs), dialler_(dialler), peers_(peers), questions_(questions) {}
 
-  /// Gives the job a new epoch, and takes the place of its earlier request.
+  /// Gives the job a new epoch, and takes the place of its earlier request. In a burst, requests to
+  /// one node wait for each other, or all would time out together.
   void request(Wanted wanted);
   /// Tells the node, if it was asked for a place, that nobody will come; one with a body in it
   /// pays no heed. Said even if no answer has come: that may be on its way.
   void release(const Job& job);
-  void forget(const Job& job) { requests_.erase(job.id); }
+  void forget(const Job& job);
   /// RemotePlace::takes_at_exec of the node's last place.
   bool took_at_exec(const std::string& node) const { return take_at_exec_.contains(node); }
 
  private:
   struct Request : Wanted {
     Ticket link{};
+    bool is_under_way = false;
     bool linked_anew = false;
     ProtocolRange spoken{};  // by home's end of the channel
     std::chrono::nanoseconds asked_at{};
@@ -72,6 +75,9 @@ class RemotePlaces {
   template <class T>
   using Step = Status (RemotePlaces::*)(const RequestPtr&, Result<T>);
 
+  bool has_turn(const Request& request) const;
+  void pass_turn();
+  void begin_waiting();
   // The steps, in order.
   void connect(const RequestPtr& request);
   Status linked(const RequestPtr& request, Result<Peers::LinkName> link);
@@ -91,6 +97,8 @@ class RemotePlaces {
   peer::Machine machine_ = own_machine();
   std::set<std::string> take_at_exec_;
   std::map<std::string, RequestPtr> requests_;  // by job
+  std::vector<RequestPtr> waiting_;
+  EventLoop::Hold next_turn_;
 };
 
 }  // namespace drover
