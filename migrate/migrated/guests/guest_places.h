@@ -144,8 +144,9 @@ class GuestPlaces {
     PlaceState state;
     std::string dialling;  // the ticket with which it is being connected
     Report last;
-    bool is_starting = false;                 // it has its order, and has not reported yet
-    std::optional<std::string> not_recalled;  // why, as its home says; empty: it is on its way
+    bool is_starting = false;                  // it has its order, and has not reported yet
+    std::optional<std::string> not_recalled;   // why, as its home says; empty: it is on its way
+    EventLoop::Clock::time_point answered_at;  // with that
     std::optional<Shortage> shortage;
   };
   struct TicketOwner {

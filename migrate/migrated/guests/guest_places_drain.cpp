@@ -220,15 +220,19 @@ void GuestPlaces::recalled(const std::string& from, const peer::Recalled& answer
   if (found == places_.end()) return;
   Place& place = *found->second;
   place.not_recalled = plain_words(answer.why_not());
+  place.answered_at = EventLoop::Clock::now();
   if (place.shortage) place.shortage->unanswered_since = EventLoop::Clock::now();
 }
 
 Remaining GuestPlaces::remaining() const {
+  constexpr std::chrono::seconds kAnswerLasts{50};  // a home that is up repeats it
   Remaining remaining;
   for (const auto& [key, place] : places_) {
     if (is_own_job(key)) continue;
     const bool leaves = place->state.ending() || !place->state.used() || place->not_recalled == "";
-    remaining.moving = remaining.moving || leaves;
+    const bool is_stale =
+        place->not_recalled && EventLoop::Clock::now() - place->answered_at > kAnswerLasts;
+    remaining.moving = remaining.moving || (leaves && !is_stale);
     remaining.bytes += place->last.rss_bytes;
     std::string words = fmt::format("process {} of {}", place->request.pid(), std::get<0>(key));
     if (leaves)
