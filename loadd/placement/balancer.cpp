@@ -146,10 +146,10 @@ void Balancer::State::note_order(TimePoint now, const JobFigures& job, const std
 
 // Reports are noisy, so one period without a cheaper node takes only a part away.
 void Balancer::State::note_misplaced(const std::vector<MovableJob>& jobs, Chooser& chooser) {
-  constexpr double kLeastBytes = 256 * kMegabyte, kKeptPart = 0.9;
+  constexpr double kKeptPart = 0.9;
   misplaced.clear();
   for (const MovableJob& job : jobs) {
-    if (settings.horizon_is_set || job.job->carried() < kLeastBytes) continue;
+    if (settings.horizon_is_set || job.job->carried() < Demand::kLeastMisplacedBytes) continue;
     const auto best = chooser.best(job.demand, job.needs, job.place, nullptr);
     const double here = chooser.costs().to_keep(*job.place, job.demand);
     const double before = job.demand.misplaced_seconds;

@@ -73,6 +73,7 @@ struct Demand {
   double file_calls = 0;  ///< for each CPU second; round trips, too, on a node without shortcuts
   double file_bytes = 0;  ///< that these read and write
   double misplaced_seconds = 0;  ///< for which another node has been cheaper for it
+  static constexpr double kLeastMisplacedBytes = 256e6;  ///< of a process for which that is counted
 };
 
 /// The node with and without the process.

@@ -103,10 +103,11 @@ std::string Balancer::State::verdict(TimePoint now, const JobFigures& job, const
         settings.payback * Chooser::cost_of_move(job, step) / (cost - best->cost) / demand.threads;
     if (needed > std::max(settings.horizon, demand.misplaced_seconds))
       return stays +
-             fmt::format(
-                 "copying its {:.0f} MB pays off only if the imbalance lasts {:.0f} s{}",
-                 job.carried() / 1e6, needed,
-                 settings.horizon_is_set ? ", which is beyond the horizon (mosctl tune)" : "");
+             fmt::format("copying its {:.0f} MB pays off only if the imbalance lasts {:.0f} s{}",
+                         job.carried() / 1e6, needed,
+                         settings.horizon_is_set || job.carried() < Demand::kLeastMisplacedBytes
+                             ? ", which is beyond the horizon (mosctl tune)"
+                             : "");
     return stays + fmt::format("it has used {:.1f} s of CPU time; a move pays off after {:.1f} s",
                                job.lived, job.promised + from / here->speed);
   }

@@ -47,8 +47,10 @@ void MoveBudget::begin(TimePoint now, pid_t pid, const std::string& from, double
   moves_[pid] = {now, from, bytes};
 }
 
-// A brief move may have left the link idle, so it can only raise the estimate.
+// A brief move may have left the link idle, so it can only raise the estimate. Its pages may have
+// been zeros, so not by much.
 void MoveBudget::end(TimePoint now, pid_t pid, bool has_moved) {
+  constexpr double kMostGrowth = 2;
   const auto ended = moves_.extract(pid);
   if (!ended || !has_moved) return;
   const Move& move = ended.mapped();
@@ -58,7 +60,7 @@ void MoveBudget::end(TimePoint now, pid_t pid, bool has_moved) {
   if (seconds <= 0) return;
   const double before = bytes_per_second(move.from), rate = (move.bytes + move.beside) / seconds;
   if (rate > before)
-    rates_[move.from] = rate;
+    rates_[move.from] = std::min(rate, kMostGrowth * before);
   else if (seconds > kLinkSeconds)
     rates_[move.from] = (before + rate) / 2;
 }

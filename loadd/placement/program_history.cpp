@@ -188,7 +188,9 @@ double ProgramHistory::outlasting_time(const Process& process) const {
 // that long, as a single one is. They also share the cost of sending their files.
 void ProgramHistory::complete_by_siblings(JobFigures& job, const Process& process) const {
   const auto all = outlasting_.find(process.program);
-  if (all == outlasting_.end() || !job.at_home || !process.run.calls()) return;
+  if (all == outlasting_.end() || !job.at_home || !process.run.calls() ||
+      outlasting_time(process) == 0)
+    return;
   const double left = std::min(all->second, kMostBySiblings);
   if (left < 2 * job.lived) return;
   job.promised = std::max(job.promised, job.lived + left);

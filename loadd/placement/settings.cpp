@@ -24,7 +24,7 @@ constexpr std::array kSpecs{
     Spec{"hysteresis", &PlacementSettings::hysteresis, 0, 1,
          "fraction by which another node must be cheaper before a job moves"},
     Spec{"horizon", &PlacementSettings::horizon, 1, 3600,
-         "seconds in which a move must pay off; grows while an imbalance lasts, unless set",
+         "seconds in which a move must pay off; grows for large jobs unless set",
          &PlacementSettings::horizon_is_set},
     Spec{"least-cpu", &PlacementSettings::least_cpu, 0.05, 1,
          "fraction of its available CPU time that a job at home must use to be moved"},

@@ -337,6 +337,7 @@ TEST_F(ProgramHistoryTest, SiblingsThatComputeAreEvidenceForEachOtherUntilOneEnd
   };
   EXPECT_NEAR(promised(), 0.05 + 6 * 0.05, 1e-6);
   all.pop_back();
+  all.back().cpu_seconds = 3600;
   EXPECT_NEAR(promised(), 0.05, 1e-6);
 }
 
