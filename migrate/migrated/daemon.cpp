@@ -68,6 +68,7 @@ Status Daemon::run() {
   places_->abandon();
   write_down_jobs();
   save_policy_if_unsaved(context_.policy);
+  deputies_->save_orders();
   return ran;
 }
 

@@ -1,5 +1,7 @@
 #include "migrate/migrated/moves/deputies.h"
 
+#include <fcntl.h>
+
 #include <algorithm>
 #include <csignal>
 
@@ -74,11 +76,22 @@ Result<Program> Deputies::spawn(const DeputySurroundings& surroundings, SpawnWai
     DROVER_TRY(digests_, KnownDigests::make_table());
   }
   if (!orders_) {
-    DROVER_TRY(orders_, OrderTable::make(context_.settings.state_dir + "/lookups"));
+    DROVER_TRY(orders_, OrderTable::make());
+    // If there is none, or it cannot be read, the orders are learned again.
+    static_cast<void>(
+        OrderTable::copy(OwnedFd(::open(orders_file().c_str(), O_RDONLY | O_CLOEXEC)), orders_));
   }
   DROVER_TRY(Spawned spawned,
              spawn_deputy(context_.settings.spawn, surroundings, digests_, orders_, wait));
   return Program::started(std::move(spawned));
+}
+
+void Deputies::save_orders() const {
+  if (!orders_) return;
+  const OwnedFd file(
+      ::open(orders_file().c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0600));
+  if (const Status saved = file ? OrderTable::copy(orders_, file) : errno_error("open"); !saved)
+    log_warn("{}: {}", orders_file(), saved.error().message());
 }
 
 std::list<Deputies::Spare>::iterator Deputies::free_spare(const DeputySurroundings& surroundings) {

@@ -73,6 +73,8 @@ class Deputies {
   static constexpr std::chrono::seconds kExitPatience{10};
   /// One that was found is asked for our socket so long: it may not have read its first order.
   static constexpr std::chrono::seconds kReclaimPatience{10};
+  /// What they have learned of programs' lookups, for the next migrated.
+  void save_orders() const;
 
  private:
   struct Deputy {
@@ -93,6 +95,7 @@ class Deputies {
     std::optional<pid_t> stops = {};
   };
 
+  std::string orders_file() const { return context_.settings.state_dir + "/lookups"; }
   Result<Program> spawn(const DeputySurroundings& surroundings, SpawnWait wait);
   std::list<Spare>::iterator free_spare(const DeputySurroundings& surroundings);
   Result<Program> take_spare_or_spawn(pid_t pid, const DeputySurroundings& surroundings);

@@ -111,14 +111,28 @@ Result<LookupOrder> LookupOrder::decode(ByteView data) {
   return order;
 }
 
-// It is never synced: an order that a crash has damaged fails its check.
-Result<OwnedFd> OrderTable::make(const std::string& path) {
-  OwnedFd table(open(path.c_str(), O_RDWR | O_CREAT | O_NOFOLLOW | O_NOATIME | O_CLOEXEC, 0600));
-  if (table && ftruncate(table.get(), kOrderTableSize) == 0) return table;
-  table.reset(memfd_create("drover-lookups", MFD_CLOEXEC));
-  if (!table || ftruncate(table.get(), kOrderTableSize) != 0)
+Result<OwnedFd> OrderTable::make() {
+  OwnedFd table(memfd_create("drover-lookups", MFD_CLOEXEC | MFD_ALLOW_SEALING));
+  if (!table || ftruncate(table.get(), kOrderTableSize) != 0 ||
+      fcntl(table.get(), F_ADD_SEALS, F_SEAL_GROW | F_SEAL_SHRINK | F_SEAL_SEAL) != 0) {
     return errno_error("create the lookup table");
+  }
   return table;
+}
+
+// An order that is copied in part, or while it is written, fails its check.
+Status OrderTable::copy(const OwnedFd& from, const OwnedFd& to) {
+  OrderSlots slots{};
+  for (const std::size_t i : slots_by_age(from, slots)) {
+    Bytes order(std::min(slots[i].size, kOrderBytes));
+    if (pread(from.get(), order.data(), order.size(), offset_of_order(i)) < 0 ||
+        pwrite(to.get(), order.data(), order.size(), offset_of_order(i)) < 0)
+      return errno_error("copy the lookup table");
+    // Or a damaged slot, or one from before the clock was set back, would never be reused.
+    slots[i].saved_ns = std::min(slots[i].saved_ns, now_ns(CLOCK_REALTIME));
+  }
+  if (pwrite(to.get(), &slots, sizeof slots, 0) < 0) return errno_error("copy the lookup table");
+  return {};
 }
 
 OrderTable::OrderTable(OwnedFd table) {

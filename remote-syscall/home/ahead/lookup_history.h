@@ -42,15 +42,16 @@ class LookupOrder {
   std::vector<std::uint16_t> sequence_;
 };
 
-/// The orders of recent runs, in a file that all deputies of a node have and use without a
+/// The orders of recent runs, in a memory file that all deputies of a node have and use without a
 /// lock. Its size is fixed: a new order takes the place of the oldest.
 class OrderTable {
  public:
   /// The descriptor as which a deputy inherits the table.
   static constexpr int kDescriptor = 6;
 
-  /// In the file at `path`, with the orders that it has. If that fails, in memory.
-  static Result<OwnedFd> make(const std::string& path = "");
+  static Result<OwnedFd> make();
+  /// Between a table and a file. Deputies never use that: its disk could hold them up.
+  static Status copy(const OwnedFd& from, const OwnedFd& to);
 
   /// Knows nothing, and remembers nothing.
   OrderTable() = default;

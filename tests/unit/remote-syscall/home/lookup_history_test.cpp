@@ -3,6 +3,7 @@
 #include <fcntl.h>
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
+#include <sys/mman.h>
 #include <unistd.h>
 
 #include <string>
@@ -48,6 +49,15 @@ TEST_F(LookupHistories, ARunExpectsWhatEarlierOnesOfItsProgramAsked) {
   EXPECT_THAT(after(1, "/a/3"), ElementsAre("/a/4", "/a/5"));
   EXPECT_THAT(after(1, "/b/18"), ElementsAre("/b/19"));
   EXPECT_THAT(after(2, "/a/3"), ElementsAre());
+}
+
+TEST_F(LookupHistories, TheyOutlastTheirTableInAFile) {
+  run(1, "/a/");
+  const OwnedFd file(memfd_create("empty", MFD_CLOEXEC));
+  ASSERT_TRUE(OrderTable::copy(table_, file));
+  table_ = *OrderTable::make();
+  ASSERT_TRUE(OrderTable::copy(file, table_));
+  EXPECT_THAT(after(1, "/a/18"), ElementsAre("/a/19"));
 }
 
 TEST_F(LookupHistories, RunsThatWereForeseenDisplaceNone) {
