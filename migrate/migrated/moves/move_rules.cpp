@@ -8,7 +8,8 @@
 
 namespace drover {
 
-std::vector<std::string> reasons_to_stay(const Job& job, const DaemonSettings& settings) {
+std::vector<std::string> reasons_to_stay(const Job& job, const DaemonSettings& settings,
+                                         bool tracer_is_ours) {
   if (job.state == JobState::kLost || job.state == JobState::kEnded) return {"has exited"};
   if (job.deputy_killed_at) return {why_held_for_deputy(job)};
   if (job.moving()) return {"is already being moved"};
@@ -29,7 +30,7 @@ std::vector<std::string> reasons_to_stay(const Job& job, const DaemonSettings& s
   }
   const auto process = read_process(job.pid);
   if (!process || process->start_ticks != job.start_ticks) return {"has exited"};
-  return objections_to_moving(*process, settings.allow_root_jobs, false);
+  return objections_to_moving(*process, settings.allow_root_jobs, tracer_is_ours);
 }
 
 std::string why_held(const Job& job) {

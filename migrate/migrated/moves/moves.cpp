@@ -27,6 +27,16 @@ local::Migrated nowhere(const Job& job) {
   return move;
 }
 
+/// The deputy of a parent that is away traces its child until just after the exec. The child's own
+/// waits for that (EarlyStop::await_end).
+bool is_held_for_parent(const ProcessStatus& child, const JobRegistry& jobs,
+                        const Deputies& deputies) {
+  if (child.tracer == 0) return false;
+  const auto parent = read_process(child.parent);
+  const JobPtr job = parent ? jobs.find_process(*parent) : nullptr;
+  return job && deputies.present(job->id);
+}
+
 /// A deputy that has just ended takes no order, but what it said last is on its way.
 Status unless_deputy_ended(const Status& ordered) {
   return !ordered && ordered.error().code == EPIPE ? Status{} : ordered;
@@ -38,7 +48,8 @@ void Moves::migrate(const JobPtr& job, const std::string& target, const MoveReas
                     Done done, MoveTiming timing) {
   const bool homeward = target == kHomeTarget || target == context_.settings.node;
   // mosrun has become another program since it registered.
-  if (const auto process = read_process(job->pid)) job->command = process->command;
+  const auto process = read_process(job->pid);
+  if (process) job->command = process->command;
   const auto refuse = [&](const Error& why) {
     job->last_refusal = fmt::format("cannot move to {}: {}", target, why.message());
     job->last_move = EventLoop::Clock::now();
@@ -60,7 +71,9 @@ void Moves::migrate(const JobPtr& job, const std::string& target, const MoveReas
       return;
     }
     if (const Status good = check_move_target(context_, target); !good) return refuse(good.error());
-    const auto against = reasons_to_stay(*job, context_.settings);
+    const bool is_being_let_go =
+        timing.at_exec && process && is_held_for_parent(*process, jobs_, deputies_);
+    const auto against = reasons_to_stay(*job, context_.settings, is_being_let_go);
     if (!against.empty()) return refuse(unmovable("declined: " + against.front()));
     return begin({job, JobState::kLeaving, target, reason, std::move(done), timing});
   }

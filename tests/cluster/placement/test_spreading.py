@@ -59,7 +59,8 @@ def four(module_lab):
 
 
 @pytest.fixture
-def cluster(four):
+def cluster(four, request):
+    request.node.labs = [four.lab]
     yield four
     four.clear()
     four.wait_until_idle()
@@ -127,6 +128,13 @@ def test_what_is_said_for_a_job_holds_for_what_it_starts(cluster):
         cluster.start("-l")  # n1 is busy
     # The balancer may have been quicker with others of them.
     assert "n1" not in started_by(cluster, 1, "-b")
+
+
+def test_a_child_is_not_refused_because_its_parents_deputy_still_holds_it(cluster: Cluster) -> None:
+    script = f"for i in $(seq 80); do {BURN} 150; done"
+    cluster.lab.exec("n1", ["mosrun", "-r", "n3", "sh", "-c", script], timeout=200)
+    log = cluster.lab.read("n1", "/var/log/drover/loadd.log")
+    assert log.count("(mosrun -r)") > 60 and "is traced" not in log
 
 
 def test_what_a_job_starts_goes_to_its_node_when_that_takes_guests_again(cluster):
