@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <thread>
+#include <utility>
 
 #include "common/net/silence.h"
 
@@ -9,14 +10,17 @@ namespace drover {
 namespace {
 
 constexpr std::uint64_t kLeastWindow = 128 << 10;
-/// What the sender may be late by without leaving the link idle; others wait about as long.
-constexpr std::chrono::milliseconds kLateness{2};
+/// What the sender may be late by without leaving the link idle; others wait about as long. It is
+/// twice what the sender has lately been kept from its CPU, as by a quota or a hypervisor.
+constexpr std::chrono::milliseconds kLeastLateness{2}, kMostLateness{40};
 constexpr std::chrono::milliseconds kLeastMeasurement{10};
 constexpr std::chrono::milliseconds kLongestWait{20};
 
 }  // namespace
 
 bool Pacer::has_room() {
+  const auto now = Clock::now();
+  longest_gap_ = std::max(longest_gap_, now - std::exchange(asked_, now));
   const std::uint64_t on_its_way = unacknowledged_bytes(channel_->poll_fd());
   measure(channel_->bytes_sent() - std::min(channel_->bytes_sent(), on_its_way));
   // What is gathered for the next send leaves only with it.
@@ -28,7 +32,9 @@ void Pacer::await_room() {
     std::this_thread::sleep_for(kPause);
 }
 
-bool Pacer::is_behind() const { return unacknowledged_bytes(channel_->poll_fd()) >= kLeastWindow; }
+bool Pacer::is_behind() const {
+  return unacknowledged_bytes(channel_->poll_fd()) >= std::max(kLeastWindow, window_ / 2);
+}
 
 bool Pacer::is_drained() const {
   return unacknowledged_bytes(channel_->poll_fd()) + channel_->unsent() < kLeastWindow / 2;
@@ -41,9 +47,14 @@ void Pacer::measure(std::uint64_t acknowledged) {
   if (now - measured_ < kLeastMeasurement) return;
   const auto round_trip = least_round_trip(channel_->poll_fd());
   if (now - measured_ < 2 * round_trip) return;
+  // A single gap may be the sender's other work.
+  const auto gap = std::min(longest_gap_, gap_before_);
+  gap_before_ = std::exchange(longest_gap_, {});
+  const auto lateness = std::clamp<Clock::duration>(2 * gap, kLeastLateness, kMostLateness);
   if (measured_ != Clock::time_point()) {
-    const double share = Seconds(2 * round_trip + kLateness) / Seconds(now - measured_);
+    const double share = Seconds(2 * round_trip + lateness) / Seconds(now - measured_);
     const auto arrived = static_cast<double>(acknowledged - std::min(acknowledged, acknowledged_));
+    bytes_per_second_ = (bytes_per_second_ + arrived / Seconds(now - measured_).count()) / 2;
     window_ = std::max(window_ / 2, kLeastWindow + static_cast<std::uint64_t>(arrived * share));
   }
   acknowledged_ = acknowledged;

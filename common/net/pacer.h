@@ -25,6 +25,8 @@ class Pacer {
   bool is_behind() const;
   /// Whether next to nothing is on its way: the last segment may be acknowledged late.
   bool is_drained() const;
+  /// What has arrived lately, as of the last `has_room`.
+  double bytes_per_second() const { return bytes_per_second_; }
 
  private:
   using Clock = std::chrono::steady_clock;
@@ -33,7 +35,10 @@ class Pacer {
   const SecureChannel* channel_;
   std::uint64_t window_ = 384 << 10;
   std::uint64_t acknowledged_ = 0;
+  double bytes_per_second_ = 0;
   Clock::time_point measured_;
+  Clock::time_point asked_ = Clock::now();
+  Clock::duration longest_gap_{}, gap_before_{};  // between two calls, in the last measurements
 };
 
 }  // namespace drover
