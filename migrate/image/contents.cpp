@@ -102,6 +102,27 @@ PartDigest digest_pages(std::uint64_t length,
   return digest;
 }
 
+std::optional<PartDigest> learn_digest(const KnownDigests& known, pid_t pid, ForeignRange mapping,
+                                       const FilePart& part) {
+  // From the file: the process may write to its own pages while they are read.
+  const auto file = MappedFile::open(pid, mapping);
+  if (!file || !known.watch(file->descriptor(), part)) return std::nullopt;
+  bool whole = true;
+  const PartDigest digest =
+      digest_pages(part.length, [&](std::uint64_t offset, std::span<std::byte> into) {
+        Status got = file->read(part.offset + offset, into);
+        whole = whole && (got || got.error().code == EFAULT);
+        return got;
+      });
+  struct stat after {};
+  if (!whole || fstat(file->descriptor().get(), &after) != 0 ||
+      FilePart::of(after, part.offset, part.length) != part) {
+    return std::nullopt;
+  }
+  known.remember(part, digest);
+  return digest;
+}
+
 }  // namespace
 
 bool may_be_read_by_all(const struct stat& file) {
@@ -171,25 +192,8 @@ std::optional<PartDigest> HomeContents::known_digest(pid_t pid, ForeignRange map
                                                      const FilePart& part,
                                                      const std::function<bool()>& may_open) const {
   if (known_ == nullptr) return std::nullopt;
-  if (const auto found = known_->find(part)) return found;
-  if (!may_open()) return std::nullopt;
-  // From the file: the process may write to its own pages while they are read.
-  const auto file = MappedFile::open(pid, mapping);
-  if (!file || !known_->watch(file->descriptor(), part)) return std::nullopt;
-  bool whole = true;
-  const PartDigest digest =
-      digest_pages(part.length, [&](std::uint64_t offset, std::span<std::byte> into) {
-        Status got = file->read(part.offset + offset, into);
-        whole = whole && (got || got.error().code == EFAULT);
-        return got;
-      });
-  struct stat after {};
-  if (!whole || fstat(file->descriptor().get(), &after) != 0 ||
-      FilePart::of(after, part.offset, part.length) != part) {
-    return std::nullopt;
-  }
-  known_->remember(part, digest);
-  return digest;
+  return known_->find_or(
+      part, [&] { return may_open() ? learn_digest(*known_, pid, mapping, part) : std::nullopt; });
 }
 
 PartDigest HomeContents::digest_of_unwritten(const MemoryArea& area,

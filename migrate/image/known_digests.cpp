@@ -11,6 +11,7 @@
 #include <algorithm>
 #include <array>
 #include <string_view>
+#include <thread>
 #include <utility>
 
 #include "common/clock.h"
@@ -117,6 +118,31 @@ std::optional<PartDigest> KnownDigests::find(const FilePart& part) const {
   for (const DigestEntry& entry : read_bucket(table_, part))
     if (entry.part == part && entry.is_whole()) return entry.digest;
   return std::nullopt;
+}
+
+// The lock is the process's, since all share one open file description (fcntl(2)). Its holder may
+// be stuck on a disk, so it is not waited for without end.
+std::optional<PartDigest> KnownDigests::find_or(const FilePart& part,
+                                                const Compute& compute) const {
+  constexpr std::uint64_t kWorthWaitingBytes = 1 << 20;
+  constexpr std::chrono::milliseconds kPause{5}, kPatience{3000};
+  if (const auto found = find(part)) return found;
+  if (part.length < kWorthWaitingBytes) return compute();
+  const auto set_lock = [&](short kind) {
+    struct flock lock {
+      kind, SEEK_SET, bucket_offset(part), 1, 0
+    };
+    return fcntl(table_.get(), F_SETLK, &lock) == 0 || errno != EAGAIN;
+  };
+  const auto deadline = std::chrono::steady_clock::now() + kPatience;
+  while (!set_lock(F_WRLCK) && std::chrono::steady_clock::now() < deadline) {
+    keep_alive();
+    std::this_thread::sleep_for(kPause);
+  }
+  auto digest = find(part);
+  if (!digest) digest = compute();
+  set_lock(F_UNLCK);
+  return digest;
 }
 
 bool KnownDigests::watch(const OwnedFd& file, const FilePart& part) const {

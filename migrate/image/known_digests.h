@@ -20,6 +20,7 @@
 
 #include <chrono>
 #include <cstdint>
+#include <functional>
 #include <optional>
 
 #include "common/owned_fd.h"
@@ -66,6 +67,10 @@ class KnownDigests {
   explicit KnownDigests(OwnedFd table, std::chrono::nanoseconds least_age = kLeastAge);
 
   std::optional<PartDigest> find(const FilePart& part) const;
+  /// The remembered one, or else what `compute` gives. Deputies that want a large part at the same
+  /// time take turns, so that only the first has to read it.
+  using Compute = std::function<std::optional<PartDigest>()>;
+  std::optional<PartDigest> find_or(const FilePart& part, const Compute& compute) const;
   /// To be called before the part is read for `remember`, with the file open. Whether every change
   /// from now on will show in its FilePart.
   bool watch(const OwnedFd& file, const FilePart& part) const;
