@@ -1,6 +1,7 @@
 #include "common/cgroup.h"
 
 #include <algorithm>
+#include <chrono>
 
 #include "common/kernel_file.h"
 #include "common/text.h"
@@ -45,6 +46,21 @@ bool is_told_to_freeze(const CgroupDirectory& group) {
   return false;
 }
 
+/// Every deputy asks twice a second, and a host of containers has thousands of mounts. Those of
+/// control groups are made at boot.
+const std::string& recent_cgroup_mounts() {
+  constexpr std::chrono::minutes kLife{1};
+  thread_local std::string lines;
+  thread_local std::chrono::steady_clock::time_point read_at;
+  if (const auto now = std::chrono::steady_clock::now(); lines.empty() || now > read_at + kLife) {
+    read_at = now;
+    lines.clear();
+    for (const std::string& line : split_fields(read_kernel_text("/proc/self/mountinfo"), "\n"))
+      if (line.find(" - cgroup") != std::string::npos) lines += line + '\n';
+  }
+  return lines;
+}
+
 }  // namespace
 
 bool CgroupDirectory::has(std::string_view controller) const {
@@ -59,8 +75,8 @@ Result<std::vector<CgroupDirectory>> cgroups_of(pid_t pid) {
 }
 
 bool is_frozen(pid_t pid) {
-  const auto groups = cgroups_of(pid);
-  return groups && std::ranges::any_of(*groups, is_told_to_freeze);
+  const std::string text = read_kernel_text("/proc/" + std::to_string(pid) + "/cgroup");
+  return std::ranges::any_of(parse_cgroups(text, recent_cgroup_mounts()), is_told_to_freeze);
 }
 
 std::vector<CgroupDirectory> parse_cgroups(std::string_view cgroup, std::string_view mountinfo) {

@@ -292,10 +292,14 @@ bool MappedWatch::search() {
 }
 
 bool MappedWatch::has_changed(FileHolder::Scope scope) {
-  const auto differs = [scope](auto& entry) {
+  constexpr std::chrono::seconds kCodePeriod{1};
+  const bool with_code =
+      scope == FileHolder::Scope::kAll ||
+      (scope == FileHolder::Scope::kRoutine && Clock::now() >= code_checked_ + kCodePeriod);
+  if (with_code) code_checked_ = Clock::now();
+  const auto differs = [with_code](auto& entry) {
     File& file = entry.second;
-    const bool counts = file.is_data || scope != FileHolder::Scope::kData;
-    return counts && !is_unchanged(file.handle, file.seen);
+    return (file.is_data || with_code) && !is_unchanged(file.handle, file.seen);
   };
   changed_ = changed_ || has_new_writer(scope == FileHolder::Scope::kRoutine) ||
              std::ranges::any_of(files_, differs);

@@ -105,6 +105,7 @@ class MappedWatch {
   Clock::time_point began_ = Clock::now();
   Clock::duration searched_{};
   Clock::time_point searched_at_;
+  Clock::time_point code_checked_;
   std::int64_t searches_ = 0;
   bool searching_ = false;
   bool changed_ = false;

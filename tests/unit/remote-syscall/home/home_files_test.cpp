@@ -9,6 +9,7 @@
 #include <fstream>
 #include <string>
 
+#include "remote-syscall/home/files/descriptors.h"
 #include "remote-syscall/home/files/files.h"
 #include "tests/unit/traced_child.h"
 
@@ -174,6 +175,23 @@ TEST_F(HomeFilesTest, GivesUpWhatPCloses) {
 }
 
 }  // namespace
+
+TEST(HomeFiles, ANewProgramSharesItsDescriptorsWithAChildOnlyByCloneFiles) {
+  for (const int flags : {0, CLONE_FILES}) {
+    const std::string command =
+        "exec python3 -Suc 'import _thread, ctypes, os, signal; os.setsid(); "
+        "ctypes.CDLL(None).syscall(56, " +
+        std::to_string(flags) +
+        ", 0) or signal.pause(); "
+        "_thread.start_new_thread(signal.pause, ()); print(os.getpid()); signal.pause()'";
+    FILE* const output = popen(command.c_str(), "r");
+    pid_t pid = 0;
+    ASSERT_EQ(fscanf(output, "%d", &pid), 1);
+    EXPECT_EQ(shares_descriptor_table(pid), flags != 0);
+    kill(-pid, SIGKILL);
+    pclose(output);
+  }
+}
 
 // Another process may share P's descriptors, as a child of clone(CLONE_FILES) does.
 TEST(HomeFiles, NoticesThatAnotherHasReplacedADescriptor) {
