@@ -351,7 +351,8 @@ void LoadDaemon::order(const MoveOrder& move, bool at_exec) {
           metrics_.decided(PlacementDecision::kMoveFailed);
         } else if (const local::Migrated& made = moved->front().migrated();
                    made.from() == settings_.node && made.to() != settings_.node) {
-          balancer_.costs().left_home(Clock::now(), made, balancer_.settings(), at_exec);
+          balancer_.costs().left_home(Clock::now(), made, balancer_.settings(),
+                                      at_exec || move.at_once);
         }
         if (moved) programs_.placed(move.pid);
         balancer_.move_ended(Clock::now(), move.pid, moved ? Status() : Status(moved.error()));

@@ -25,7 +25,7 @@ struct Tariff {
   MoveTime transfer;
   /// Of the time that its bytes take: the job stands still for so much. 1 without pre-copy.
   double paused_share = 0.25;
-  MoveTime move_cpu{0.03, 1e-9};  ///< of home
+  MoveTime move_cpu{0.03, 3e-9};  ///< of home
   double call = 0;                ///< seconds that a job waits for one
   double call_cpu = 0.1e-3;       ///< seconds of home's CPU for one
 };

@@ -13,7 +13,7 @@ constexpr double kNewMeasurement = 0.3;
 /// move, too, and the deputy has yet to end.
 constexpr double kHomePerDeputy = 1.5;
 /// Than expected: a pause that may have been for files is believed only if it comes again.
-constexpr double kMostLongerAtExec = 1.5;
+constexpr double kMostLongerAtOnce = 1.5;
 /// The next job may write its memory faster than those before.
 constexpr double kLeastPausedShare = 0.05;
 /// So many calls at least outweigh what a deputy does besides.
@@ -41,12 +41,12 @@ MoveTime followed(MoveTime time, double bytes, double seconds) {
 }  // namespace
 
 void MeasuredCosts::left_home(TimePoint now, const local::Migrated& move,
-                              const PlacementSettings& settings, bool at_exec) {
+                              const PlacementSettings& settings, bool at_once) {
   const Tariff before = of(move.to(), settings);
   const auto pages =
       static_cast<double>(move.bytes() - std::min(move.bytes(), move.content_bytes()));
   double pause = seconds_of(move.freeze_ns());
-  if (at_exec) pause = std::min(pause, kMostLongerAtExec * before.transfer.of(pages));
+  if (at_once) pause = std::min(pause, kMostLongerAtOnce * before.transfer.of(pages));
   Link link{before.transfer, before.paused_share};
   const bool is_large = pages * link.transfer.per_byte > link.transfer.fixed;
   if (move.rounds() == 0) {
@@ -58,7 +58,7 @@ void MeasuredCosts::left_home(TimePoint now, const local::Migrated& move,
                    seconds_of(move.duration_ns()) / static_cast<double>(move.bytes()));
     if (pause < link.transfer.fixed) link.transfer.fixed = followed(link.transfer.fixed, pause);
   }
-  if (is_large && !at_exec) {
+  if (is_large && !at_once) {
     const double share = (pause - link.transfer.fixed) / (pages * link.transfer.per_byte);
     link.paused_share = followed(link.paused_share, std::clamp(share, kLeastPausedShare, 1.0));
   }

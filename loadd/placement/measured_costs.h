@@ -22,10 +22,10 @@ class MeasuredCosts {
   /// A measurement that has kept everything at home is not renewed: so it is forgotten.
   static constexpr std::chrono::minutes kRemembered{5};
 
-  /// A job has gone from home to another node. `at_exec`: it has stood still from the start,
-  /// and so perhaps for the files that another move was bringing there.
+  /// A job has gone from home to another node. `at_once`: it was to stand still from the start,
+  /// and has perhaps done so for a crowded home, or for the files that another move was bringing.
   void left_home(TimePoint now, const local::Migrated& move, const PlacementSettings& settings,
-                 bool at_exec = false);
+                 bool at_once = false);
   /// Takes what those of migrated's list that are away tell of their calls.
   void take_calls(TimePoint now, const local::JobList& list);
 

@@ -32,6 +32,9 @@ constexpr double kRoundTripsFade = 0.9;
 
 /// CPU seconds. Beyond that a run's own time tells enough.
 constexpr double kMostBySiblings = 3;
+/// To move more costs home about as much as a short task takes. So siblings have to have run for
+/// twenty times that cost.
+constexpr double kSmallBytes = 64e6, kSiblingSecondsPerByte = 60e-9;
 constexpr std::uint32_t kStoredFormat = 1;
 
 /// Is no program of anybody's: it asks where the one is to start that it then becomes.
@@ -191,6 +194,8 @@ void ProgramHistory::complete_by_siblings(JobFigures& job, const Process& proces
   if (all == outlasting_.end() || !job.at_home || !process.run.calls() ||
       outlasting_time(process) == 0)
     return;
+  const auto bytes = static_cast<double>(job.memory - job.of_files);
+  if (bytes > kSmallBytes && all->second < bytes * kSiblingSecondsPerByte) return;
   const double left = std::min(all->second, kMostBySiblings);
   if (left < 2 * job.lived) return;
   job.promised = std::max(job.promised, job.lived + left);
@@ -206,6 +211,7 @@ void ProgramHistory::complete_calls(JobFigures& job, const Process& process, con
     // Those of earlier runs may all have been at their start, which this one has behind it.
     double remembered = past != nullptr ? std::ranges::min(past->round_trips) : 0;
     if (own) remembered = std::min(remembered, own->on_files);
+    if (own && process.run.was_forced_home_starting()) job.calls = 0;
     job.calls = std::max({job.calls, rates.round_trips, remembered});
   } else {
     rates = process.run.calls_away().value_or(CallRates());

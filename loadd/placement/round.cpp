@@ -27,6 +27,9 @@ constexpr double kLeastRelief = 16 * kMegabyte;
 /// A smaller gain, in parts of a CPU, is not what a process has moved for.
 constexpr double kLeastPace = 0.01;
 
+/// Seconds, for a job that computes.
+constexpr double kHarmlessPause = 2;
+
 constexpr Demand kAnyJob{1, 0, 0};
 
 class Round {
@@ -273,9 +276,12 @@ bool Round::has_budget(const MovableJob& job) const {
 
 void Round::move(const MovableJob& job, Place& target, std::string reason) {
   const Place& from = *job.place;
+  // On a crowded home others use the CPU during a pause, and rounds would take it from them.
   const bool at_once =
-      !from.home && (from.draining || owner_is_back(from) ||
-                     is_short_of_memory(from.free_bytes, from.total_bytes, settings_));
+      from.home ? from.owner >= from.cpus + 1 &&
+                      target.tariff.transfer.per_byte * job.job->carried() <= kHarmlessPause
+                : from.draining || owner_is_back(from) ||
+                      is_short_of_memory(from.free_bytes, from.total_bytes, settings_);
   moves.push_back({job.job, &target, std::move(reason), at_once});
   gone_.insert(&job);
   take_away(*job.place, job.demand);

@@ -25,7 +25,7 @@ struct PlannedMove {
   const JobFigures* job;
   const Place* target;
   std::string reason;
-  bool at_once = false;  ///< its node needs it gone
+  bool at_once = false;  ///< as in MoveOrder
 };
 
 /// Plans in this order: jobs leave nodes that send their guests away; then those whose memory is

@@ -174,6 +174,11 @@ std::optional<double> RunWatch::usual_stay() const {
   return std::max(*mean_stay_, latest_.away - forced_.away);
 }
 
+bool RunWatch::was_forced_home_starting() const {
+  return was_forced_home_ && forced_.forced == began_.forced + 1 &&
+         forced_.cpu - began_.cpu < kStartingFor;
+}
+
 bool RunWatch::may_spawn_away() const {
   return !mean_stay_ && expected_stay().value_or(0) >= kLeastBetweenChildren;
 }
@@ -182,7 +187,7 @@ bool RunWatch::may_spawn_away() const {
 // brought it there is not seen: that counts half as much after each futile stay.
 std::optional<double> RunWatch::expected_stay() const {
   std::optional<double> stay;
-  if (mean_stay_)
+  if (mean_stay_ && (stays_are_futile() || !was_forced_home_starting()))
     stay = std::max(*mean_stay_, std::ldexp(latest_.cpu - forced_.cpu, -futile_stays_));
   if (!last_child_) return stay;
   const double until_next_child = std::max(between_children_, latest_.cpu - *last_child_);

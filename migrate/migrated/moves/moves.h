@@ -24,7 +24,7 @@ struct MoveTiming {
   bool at_exec = false;
   /// As in a build: both nodes keep spare programs for the next moves.
   bool more_follow = false;
-  /// From another node: it is not to run there any more, at the cost of that node's owner.
+  /// It is not to run while its memory is sent: others need its node.
   bool at_once = false;
 };
 

@@ -205,6 +205,16 @@ TEST_F(ProgramHistoryTest, WhoNeededHomeToStartLeavesAgainAndItsNextRunsLeaveLat
   EXPECT_EQ(figures(1).stay, 0);
 }
 
+TEST_F(ProgramHistoryTest, OneHomecomingInItsFirstSecondIsNotExpectedAgain) {
+  Process worker{1, "python3", 0};
+  update({worker});
+  for (worker.forced = 1; worker.forced <= 2; ++worker.forced) {
+    worker.cpu_seconds = worker.away_seconds += 0.4;
+    update({worker});
+    EXPECT_EQ(figures(1).stay.has_value(), worker.forced == 2);
+  }
+}
+
 TEST_F(ProgramHistoryTest, AHomecomingCountsThatIsSeenOnlyWhenTheRunHasEnded) {
   run_at_home("rustc", 1);
   Process process{1, "rustc", 0};
