@@ -40,6 +40,8 @@ inline constexpr std::uint32_t kFirstWithOrderedShortcuts = 5;
 inline constexpr std::uint32_t kFirstWithEviction = 5;
 /// A process survives the loss of its node (docs/protection.md).
 inline constexpr std::uint32_t kFirstWithProtection = 5;
+/// Nodes lend each other contents, and keep the pages that forked processes have in common.
+inline constexpr std::uint32_t kFirstWithSharing = 5;
 
 /// The versions that a node or a program speaks, from `oldest` to `newest`.
 struct ProtocolRange {

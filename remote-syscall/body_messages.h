@@ -112,6 +112,13 @@ enum class FrameType : std::uint16_t {
   kSnapshotEnd,    // guest: the answer to kTakeSnapshot: SnapshotEnd, or nothing if it has failed
   kAskStored,      // guest: during a replay: StoredAsked
   kStored,         // deputy: the answer: the bytes, as far as it has them
+
+  // Since version 5: what home sends only once.
+  kOfferPages = 160,  // deputy: in an image: PagesOffer (migrate/image/pre_copy_messages.h)
+  kWantPages,         // guest: the answer if it lacks them; kPages follow
+  kHasPages,          // guest: the answer if it has taken them from its node's cache
+  kLender,            // deputy: before the image: where to borrow contents: HopOrder
+  kBorrow,            // guest to lender: WantedContent (migrate/contentd/lending.h)
 };
 
 /// As it stands in the head of a frame.

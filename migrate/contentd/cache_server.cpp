@@ -8,12 +8,13 @@
 #include <algorithm>
 
 #include "common/log.h"
+#include "migrate/memory_limits.h"
 
 namespace drover {
 
 namespace {
 
-enum Operation : std::uint8_t { kFind = 1, kAdopt = 2, kClaim = 3 };
+enum Operation : std::uint8_t { kFind = 1, kAdopt = 2, kClaim = 3, kPeek = 4 };
 enum Outcome : std::uint8_t { kNothing = 0, kHere = 1, kFailed = 2, kClaimed = 3 };
 
 /// How long a guest waits, with its home waiting for it: contents can travel instead.
@@ -59,6 +60,17 @@ Status copy_into(ContentCache::CacheFilling& filling, const OwnedFd& file, std::
   return {};
 }
 
+/// Of the machine, or of the container that the node is.
+std::uint64_t available_memory() {
+  static const auto groups = cgroups_of(getpid());
+  const MachineMemory machine = read_machine_memory();
+  std::uint64_t least = machine.available;
+  if (!groups) return least;
+  for (const MemoryDomain& domain : read_memory_domains(*groups, machine, 0))
+    least = std::min(least, domain.available);
+  return least;
+}
+
 Bytes encode_answer(const Result<std::optional<OwnedFd>>& result) {
   WireWriter out;
   if (!result) {
@@ -86,7 +98,15 @@ Status CacheServer::serve(std::chrono::milliseconds timeout) {
 
 Status CacheServer::run(LocalSocket control) {
   bool control_open = true;
-  while (control_open) DROVER_CHECK(serve_ready(kForever, &control, control_open));
+  constexpr std::chrono::milliseconds kExpiryPeriod{100};
+  for (TransientContents::Clock::time_point due; control_open;) {
+    DROVER_CHECK(
+        serve_ready(transient_.empty() ? kForever : kExpiryPeriod, &control, control_open));
+    const auto now = TransientContents::Clock::now();
+    if (transient_.empty() || now < due) continue;
+    transient_.expire(now, available_memory());
+    due = now + kExpiryPeriod;
+  }
   return {};
 }
 
@@ -134,8 +154,8 @@ struct CacheServer::Request {
     request.key = in.record<ContentKey>();
     DROVER_CHECK(in.finish("request"));
     const bool adopt = request.operation == kAdopt;
-    if (request.operation < kFind || request.operation > kClaim ||
-        request.sharing > Sharing::kPublic || packet.fds.size() != (adopt ? 1 : 0)) {
+    if (request.operation < kFind || request.operation > kPeek ||
+        request.sharing > Sharing::kTransient || packet.fds.size() != (adopt ? 1 : 0)) {
       return malformed("malformed request");
     }
     if (adopt) request.contents = std::move(packet.fds[0]);
@@ -159,13 +179,20 @@ Status CacheServer::answer_next(Client& client) {
     for (Client& one : clients_)
       if (&one == &client || fd >= 0) one.claims.erase(name);
   }
-  if (request->operation == kClaim && fd < 0 && !claim(client, request->name_for(client)))
-    return client.socket.send(Bytes{std::byte{kClaimed}}, {}, kClientPatience);
+  if ((request->operation == kClaim || request->operation == kPeek) && fd < 0) {
+    const std::string name = request->name_for(client);
+    if (is_claimed_by_other(client, name))
+      return client.socket.send(Bytes{std::byte{kClaimed}}, {}, kClientPatience);
+    if (request->operation == kClaim && client.claims.size() < kMostClaims)
+      client.claims.insert(name);
+  }
   return client.socket.send(encode_answer(result), std::span(&fd, fd >= 0 ? 1 : 0),
                             kClientPatience);
 }
 
 Result<std::optional<OwnedFd>> CacheServer::answer(Client& client, const Request& request) {
+  if (request.sharing == Sharing::kTransient)
+    return answer_transient(request.name_for(client), request);
   const std::string scope = request.scope_for(client);
   if (request.operation != kAdopt) return cache_.find(scope, request.key);
   DROVER_TRY(OwnedFd file, adopt(client, scope, request));
@@ -187,12 +214,24 @@ Result<OwnedFd> CacheServer::adopt(Client& client, const std::string& scope,
   return filling->finish();
 }
 
-/// False if another client has.
-bool CacheServer::claim(Client& client, const std::string& name) {
-  for (const Client& other : clients_)
-    if (&other != &client && !other.dropped && other.claims.contains(name)) return false;
-  if (client.claims.size() < kMostClaims) client.claims.insert(name);
-  return true;
+Result<std::optional<OwnedFd>> CacheServer::answer_transient(const std::string& name,
+                                                             const Request& request) {
+  constexpr std::uint64_t kLargest = 16 << 20;
+  const auto now = TransientContents::Clock::now();
+  if (request.operation == kAdopt) {
+    DROVER_TRY(const std::uint64_t size, sealed_size(request.contents));
+    if (size <= kLargest && transient_.has_room(size, available_memory())) {
+      DROVER_CHECK(verify_file(request.contents, size, request.key));
+      transient_.keep(name, request.contents, size, now);
+    }
+  }
+  return transient_.find(name, now);
+}
+
+bool CacheServer::is_claimed_by_other(const Client& client, const std::string& name) const {
+  return std::ranges::any_of(clients_, [&](const Client& other) {
+    return &other != &client && !other.dropped && other.claims.contains(name);
+  });
 }
 
 /// What turns out to be false is charged as well: it has cost as much.
@@ -223,6 +262,7 @@ class CacheClient::OfferedFilling : public Filling {
   Result<OwnedFd> finish() override {
     DROVER_TRY(OwnedFd file, seal_memory_file(memory_.take()));
     if (auto cached = client_.ask(kAdopt, sharing_, key_, &file).file) return *std::move(cached);
+    if (sharing_ == Sharing::kTransient) return refusal("the cache has not taken it");
     DROVER_CHECK(verify_file(file, memory_.size(), key_));
     client_.memory_.keep(key_, file);
     return file;
@@ -245,6 +285,10 @@ Claim CacheClient::claim(Sharing sharing, const ContentKey& key) {
   const Answer answer = ask(kClaim, sharing, key, nullptr);
   if (answer.file) return Claim::kNobodys;
   return answer.is_claimed ? Claim::kAnothers : Claim::kOurs;
+}
+
+bool CacheClient::is_claimed(Sharing sharing, const ContentKey& key) {
+  return ask(kPeek, sharing, key, nullptr).is_claimed;
 }
 
 Result<std::unique_ptr<Filling>> CacheClient::fill(Sharing sharing, const ContentKey& key,

@@ -13,6 +13,7 @@
 #include "common/result.h"
 #include "migrate/contentd/content_cache.h"
 #include "migrate/contentd/content_store.h"
+#include "migrate/contentd/transient_contents.h"
 
 namespace drover {
 
@@ -51,11 +52,13 @@ class CacheServer {
   Status answer_next(Client& client);
   Result<std::optional<OwnedFd>> answer(Client& client, const Request& request);
   Result<OwnedFd> adopt(Client& client, const std::string& scope, const Request& request);
-  bool claim(Client& client, const std::string& name);
+  Result<std::optional<OwnedFd>> answer_transient(const std::string& name, const Request& request);
+  bool is_claimed_by_other(const Client& client, const std::string& name) const;
   Status charge(Client& client, std::uint64_t size) const;
   Status serve_ready(std::chrono::milliseconds timeout, LocalSocket* control, bool& control_open);
 
   ContentCache cache_;
+  TransientContents transient_;
   std::vector<Client> clients_;
 };
 
@@ -74,6 +77,7 @@ class CacheClient : public ContentStore {
                                         std::uint64_t size) override;
   /// Lasts until the content has been offered to the cache, or this is gone.
   Claim claim(Sharing sharing, const ContentKey& key) override;
+  bool is_claimed(Sharing sharing, const ContentKey& key) override;
 
   /// The last thing that kept the cache from being used, or nothing.
   const std::optional<Error>& trouble() const { return trouble_; }

@@ -20,8 +20,9 @@ using ContentKey = Sha256Digest;
 
 /// Who may be given a content that is already here. That it is here says that somebody has it.
 enum class Sharing : std::uint8_t {
-  kPrivate,  ///< bodies of the same user of the same home
-  kPublic,   ///< everybody: the file is root's and world-readable at home
+  kPrivate,    ///< bodies of the same user of the same home
+  kPublic,     ///< everybody: the file is root's and world-readable at home
+  kTransient,  ///< as kPrivate, but it is a process's memory: kept briefly, and never on disk
 };
 
 /// A content on its way in. Dropping it unfinished leaves nothing behind.
@@ -53,6 +54,8 @@ class ContentStore {
                                                 std::uint64_t size) = 0;
   /// Tells others that use the store that the caller is about to fill the content.
   virtual Claim claim(Sharing /*sharing*/, const ContentKey& /*key*/) { return Claim::kOurs; }
+  /// Whether another one has done so. Takes no claim.
+  virtual bool is_claimed(Sharing /*sharing*/, const ContentKey& /*key*/) { return false; }
 };
 
 /// Keeps contents in sealed memory files (memfd_create(2)), for as long as this program runs.

@@ -1,15 +1,67 @@
-// deputy: holds one process that is away. Started by migrated with its socket as descriptor 3,
-// the node's known digests as descriptor 4, its debug switch as descriptor 5, its lookup orders as
-// descriptor 6 and the home node's name as its argument; not by people.
+// deputy: holds one process at a time while that is away. Started by migrated with its socket as
+// descriptor 3, the node's known digests as descriptor 4, its debug switch as descriptor 5, its
+// lookup orders as descriptor 6 and the home node's name as its argument; not by people.
+#include <fcntl.h>
 #include <sys/prctl.h>
 
 #include <iostream>
 
 #include "common/fault.h"
+#include "common/kernel_file.h"
 #include "common/log.h"
 #include "common/version.h"
 #include "migrate/deputy/deputy.h"
 #include "migrate/warm_up.h"
+
+namespace drover {
+namespace {
+
+constexpr int kControl = 3;
+/// So an upgrade takes effect, and its addresses change.
+constexpr int kMostProcesses = 100;
+
+OwnedFd duplicate_of(int inherited) {
+  return OwnedFd(fcntl(inherited, F_DUPFD_CLOEXEC, OrderTable::kDescriptor + 1));
+}
+
+std::size_t descriptors_and_threads() {
+  const auto descriptors = numbered_entries("/proc/self/fd");
+  const auto threads = numbered_entries("/proc/self/task");
+  return descriptors && threads ? descriptors->size() + threads->size() : SIZE_MAX;
+}
+
+int serve_in_turn(const std::string& home) {
+  // First: an older migrated gives none of these, and the numbers would soon be other files'.
+  const auto inherit = [](int fd) { return fcntl(fd, F_GETFD) < 0 ? -1 : fd; };
+  const int digests = inherit(KnownDigests::kDescriptor), orders = inherit(OrderTable::kDescriptor),
+            debug = inherit(DebugFollower::kDescriptor);
+  HomeLookAhead::make_room_for_files();
+  log_init("deputy", LogLevel::kInfo);
+  prctl(PR_SET_DUMPABLE, 0);
+  reuse_freed_memory();
+  warm_up_tls(kControl, ChannelRole::kDialler);
+  ControlLine control{LocalSocket(OwnedFd(kControl))};
+  const std::size_t when_free = descriptors_and_threads();
+  for (int served = 1;; ++served) {
+    {
+      LinkClock clock;
+      Deputy deputy(LocalSocket(duplicate_of(kControl)),
+                    {home, KnownDigests(duplicate_of(digests)), OrderTable(duplicate_of(orders)),
+                     DebugFollower(duplicate_of(debug))},
+                    clock);
+      const int status = deputy.run();
+      if (status != 0 || !deputy.may_serve_next()) return status;
+    }
+    // A thread may be stuck in a write for that process, and keep its file open.
+    if (served == kMostProcesses || descriptors_and_threads() > when_free) return 0;
+    order::DeputyEvent event;
+    event.mutable_free();
+    if (!control.say(event)) return 0;
+  }
+}
+
+}  // namespace
+}  // namespace drover
 
 int main(int argc, char** argv) {
   if (drover::answer_version("deputy", argc, argv)) return 0;
@@ -21,19 +73,5 @@ int main(int argc, char** argv) {
     std::cout << drover::DeputyState::transitions();
     return 0;
   }
-  // First: an older migrated gives none, and the number would soon be another file's.
-  drover::Deputy::Node home{
-      argc > 1 ? argv[1] : "home",
-      drover::KnownDigests{drover::OwnedFd{drover::KnownDigests::kDescriptor}},
-      drover::OrderTable{drover::OwnedFd{drover::OrderTable::kDescriptor}},
-      drover::DebugFollower::inherited()};
-  drover::HomeLookAhead::make_room_for_files();
-  drover::log_init("deputy", drover::LogLevel::kInfo);
-  prctl(PR_SET_DUMPABLE, 0);
-  constexpr int kControl = 3;
-  drover::reuse_freed_memory();
-  drover::warm_up_tls(kControl, drover::ChannelRole::kDialler);
-  drover::LinkClock clock;
-  drover::Deputy deputy(drover::LocalSocket(drover::OwnedFd(kControl)), std::move(home), clock);
-  return deputy.run();
+  return drover::serve_in_turn(argc > 1 ? argv[1] : "home");
 }

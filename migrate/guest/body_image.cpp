@@ -4,12 +4,15 @@
 #include <ctime>
 
 #include "common/clock.h"
+#include "common/log.h"
 #include "common/process/time/clock_offsets.h"
 #include "migrate/image/capture.h"
 #include "migrate/image/foreign_vdso.h"
+#include "migrate/lease.h"
 
 namespace drover {
 Result<bool> Arrival::on_frame(const Frame& frame, SecureChannel& channel) {
+  if (frame.type != type(FrameType::kPages)) inherited_.end_offer();
   switch (static_cast<FrameType>(frame.type)) {
     case FrameType::kIdentity: {
       DROVER_TRY(const Identity identity, Identity::decode(frame.payload));
@@ -18,17 +21,12 @@ Result<bool> Arrival::on_frame(const Frame& frame, SecureChannel& channel) {
       if (channel.protocol() >= kFirstWithPreCopy) builder_->make_trackable();
       return false;
     }
-    case FrameType::kOfferContent: {
-      DROVER_TRY(const ContentOffer offer, ContentOffer::decode(frame.payload));
-      // During home's first offer the process still runs. Home waits 20 s for the answer.
-      constexpr std::chrono::seconds kPatienceWithOthers{12};
-      if (offer.first_index == 0 && !is_hop_) contents_.await_others(offer, kPatienceWithOthers);
-      // The source of a hop has mapped other files since its first offer.
-      if (is_hop_ && receiver_ && !receiver_->layout()) contents_.withdraw(offer.first_index);
-      DROVER_TRY(const ContentWant want, contents_.on_offer(offer));
-      DROVER_CHECK(channel.send(type(FrameType::kWantContent), want.encode()));
+    case FrameType::kOfferContent:
+      DROVER_CHECK(on_content_offer(frame.payload, channel));
       return false;
-    }
+    case FrameType::kOfferPages:
+      DROVER_CHECK(on_pages_offer(frame.payload, channel));
+      return false;
     case FrameType::kContent:
       DROVER_CHECK(contents_.on_piece(frame.payload));
       return false;
@@ -43,6 +41,43 @@ Result<bool> Arrival::on_frame(const Frame& frame, SecureChannel& channel) {
   DROVER_CHECK(receiver_->take(frame));
   if (frame.type == type(FrameType::kState)) DROVER_CHECK(load(*receiver_->state()));
   return false;
+}
+
+Status Arrival::on_content_offer(ByteView payload, SecureChannel& channel) {
+  DROVER_TRY(const ContentOffer offer, ContentOffer::decode(payload));
+  if (offer.first_index == 0 && !is_hop_) spare_home(offer, channel);
+  // The source of a hop has mapped other files since its first offer.
+  if (is_hop_ && receiver_ && !receiver_->layout()) contents_.withdraw(offer.first_index);
+  DROVER_TRY(const ContentWant want, contents_.on_offer(offer));
+  return channel.send(type(FrameType::kWantContent), want.encode());
+}
+
+/// Gets what it can of the contents from others. Home waits 20 s for the answer; since version 5,
+/// a second more for each heartbeat.
+void Arrival::spare_home(const ContentOffer& offer, SecureChannel& home) {
+  constexpr std::chrono::seconds kWithoutHeartbeats{12};
+  const bool may_beat = home.protocol() >= kFirstWithSharing;
+  const auto patience = may_beat ? kLongestLoan : kWithoutHeartbeats;
+  auto beaten = std::chrono::steady_clock::now();
+  const auto may_wait = [&, deadline = beaten + patience]() -> Status {
+    const auto now = std::chrono::steady_clock::now();
+    if (now >= deadline) return Error{ETIMEDOUT, "wait for file contents"};
+    for (; may_beat && beaten + kHeartbeatPeriod <= now; beaten += kHeartbeatPeriod)
+      DROVER_CHECK(home.send(type(FrameType::kHeartbeat), {}));
+    return {};
+  };
+  contents_.await_others(offer, may_wait);
+  if (const Status got = dial_lender_ ? contents_.borrow(offer, dial_lender_, may_wait) : Status{};
+      !got)
+    log_info("cannot take file contents from another node: {}", got.error().message());
+}
+
+Status Arrival::on_pages_offer(ByteView payload, SecureChannel& channel) {
+  if (!receiver_ || receiver_->state() || is_hop_) return malformed("unexpected offer of pages");
+  DROVER_TRY(const PagesOffer offer, PagesOffer::decode(payload));
+  const std::optional<Frame> pages = inherited_.on_offer(offer);
+  DROVER_CHECK(channel.send(type(pages ? FrameType::kHasPages : FrameType::kWantPages), {}));
+  return pages ? receiver_->take(*pages) : Status{};
 }
 
 Status Arrival::on_identity(const Identity& identity) {

@@ -6,6 +6,7 @@
 #include "common/net/secure_channel.h"
 #include "migrate/guest/body_builder.h"
 #include "migrate/guest/hosted_contents.h"
+#include "migrate/guest/inherited_pages.h"
 #include "migrate/guest/sandbox.h"
 #include "migrate/image/image.h"
 #include "migrate/image/image_receiver.h"
@@ -50,7 +51,7 @@ class Arrival final : public ImageSink {
  public:
   /// `sandbox`, which has yet to be set up, and `store` outlive this.
   Arrival(const Hosting& hosting, Sandbox& sandbox, ContentStore& store)
-      : hosting_(hosting), sandbox_(&sandbox), contents_(store) {}
+      : hosting_(hosting), sandbox_(&sandbox), contents_(store), inherited_(store) {}
 
   /// Takes a frame; answers to it go out on `channel`. True when the image is complete.
   Result<bool> on_frame(const Frame& frame, SecureChannel& channel);
@@ -61,6 +62,7 @@ class Arrival final : public ImageSink {
 
   /// Before the image.
   void protect(const ProtectOrder& order) { hosting_.protection = order; }
+  void borrow_by(ContentReceiver::DialLender dial) { dial_lender_ = std::move(dial); }
 
   /// The finished body, once. It waits for `BodySupervisor::run`.
   Result<Body> take_body();
@@ -69,6 +71,9 @@ class Arrival final : public ImageSink {
 
  private:
   Status on_identity(const Identity& identity);
+  Status on_content_offer(ByteView payload, SecureChannel& channel);
+  void spare_home(const ContentOffer& offer, SecureChannel& home);
+  Status on_pages_offer(ByteView payload, SecureChannel& channel);
   /// Home's vDSO, if it is another one than ours.
   Result<Bytes> foreign_vdso();
   Status borrow(const std::function<Status(Injection&)>& use) override {
@@ -79,6 +84,7 @@ class Arrival final : public ImageSink {
   Status write(ForeignAddress at, ByteView pages) override {
     return builder_->memory().write(at, pages);
   }
+  void note_pages(ForeignAddress at, ByteView pages) override { inherited_.note(at, pages); }
   Status load(const ProcessState& state);
   /// How far the process's clock is ahead of what it would be here, in nanoseconds.
   std::int64_t ahead_of_clock(const ProcessState& state) const;
@@ -89,6 +95,8 @@ class Arrival final : public ImageSink {
   std::string own_vdso_build_;
   bool same_vdso_ = false;
   ContentReceiver contents_;
+  ContentReceiver::DialLender dial_lender_;
+  InheritedPages inherited_;
   HostedImage hosted_;
   std::optional<BodyBuilder> builder_;
   std::optional<ImageReceiver> receiver_;

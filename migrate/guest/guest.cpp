@@ -187,6 +187,11 @@ Status Guest::take_image() {
       DROVER_CHECK(relay.begin());
       continue;
     }
+    if (frame.type == type(FrameType::kLender) && !source) {
+      DROVER_TRY(const HopOrder lender, HopOrder::decode(frame.payload));
+      receiver.borrow_by([this, lender] { return dial_lender(control_, lender); });
+      continue;
+    }
     if (frame.type == type(FrameType::kHop)) {
       // The image comes from another guest, not from home.
       DROVER_TRY(const HopOrder expected, HopOrder::decode(frame.payload));

@@ -76,6 +76,14 @@ Result<std::optional<SecureChannel>> HopDialler::poll(std::chrono::milliseconds 
   return channel;
 }
 
+Result<SecureChannel> dial_lender(ControlLine& control, const HopOrder& lender) {
+  constexpr std::chrono::milliseconds kPatienceWithLender{500};
+  DROVER_TRY(HopDialler dialler, HopDialler::begin(control, lender));
+  DROVER_TRY(std::optional<SecureChannel> channel, dialler.poll(kPatienceWithLender));
+  if (!channel) return Error{ETIMEDOUT, "connect"};
+  return *std::move(channel);
+}
+
 Result<SecureChannel> accept_source(ControlLine& control, const HopOrder& hop,
                                     const SignOfLife& meanwhile) {
   DROVER_CHECK(check_spoken(hop.protocol_between, "its guest supervisor"));

@@ -34,6 +34,9 @@ class HopDialler {
   std::chrono::steady_clock::time_point asked_at_ = std::chrono::steady_clock::now();
 };
 
+/// In the same way, to a node that lends contents.
+Result<SecureChannel> dial_lender(ControlLine& control, const HopOrder& lender);
+
 /// The target's end. `meanwhile` is called every second.
 Result<SecureChannel> accept_source(ControlLine& control, const HopOrder& hop,
                                     const SignOfLife& meanwhile);

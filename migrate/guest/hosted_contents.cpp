@@ -15,6 +15,8 @@
 namespace drover {
 namespace {
 
+constexpr std::uint64_t kWorthWaiting = 256 << 10;
+
 Sharing sharing_of(const Content& content) {
   return content.is_public != 0 ? Sharing::kPublic : Sharing::kPrivate;
 }
@@ -81,23 +83,42 @@ Result<ContentWant> ContentReceiver::on_offer(const ContentOffer& offer) {
 
 // Who has a claim never waits, so no two wait for each other; and as all begin with the largest
 // content, the first to claim that has all.
-void ContentReceiver::await_others(const ContentOffer& offer, std::chrono::milliseconds patience) {
-  constexpr std::uint64_t kWorthWaiting = 256 << 10;
+void ContentReceiver::await_others(const ContentOffer& offer, const MayWait& may_wait) {
   constexpr std::chrono::milliseconds kPause{20};
   std::vector<const Content*> large;
   for (const Content& content : offer.contents)
     if (content.size >= kWorthWaiting) large.push_back(&content);
   std::ranges::stable_sort(large, std::greater{}, &Content::size);
-  auto deadline = std::chrono::steady_clock::now() + patience;
+  bool has_claim = false;
   for (auto next = large.begin(); next != large.end();) {
     keep_alive();
     const Claim claim = store_->claim(sharing_of(**next), (*next)->key);
-    if (claim == Claim::kOurs) deadline = {};
-    if (claim == Claim::kAnothers && std::chrono::steady_clock::now() < deadline)
+    if (claim == Claim::kOurs) has_claim = true;
+    if (claim == Claim::kAnothers && !has_claim && may_wait())
       std::this_thread::sleep_for(kPause);
     else
       ++next;
   }
+}
+
+Status ContentReceiver::borrow(const ContentOffer& offer, const DialLender& dial,
+                               const MayWait& may_wait) {
+  constexpr std::uint64_t kWorthDialling = 16 << 20;
+  std::vector<const Content*> lacking;
+  std::uint64_t bytes = 0;
+  for (const Content& content : offer.contents) {
+    if (content.size < kWorthWaiting) continue;
+    DROVER_TRY(const auto found, store_->find(sharing_of(content), content.key));
+    if (found) continue;
+    lacking.push_back(&content);
+    bytes += content.size;
+  }
+  if (bytes < kWorthDialling || !may_wait()) return {};
+  DROVER_TRY(SecureChannel lender, dial());
+  for (const Content* content : lacking)
+    DROVER_CHECK(borrow_content(lender, {content->key, content->is_public}, content->size, *store_,
+                                may_wait));
+  return lender.close();
 }
 
 // What a body maps is known again by its file, so two contents of an image never share one, even

@@ -2,13 +2,14 @@
 // and else from whoever sends the image.
 #pragma once
 
-#include <chrono>
+#include <functional>
 #include <map>
 #include <memory>
 #include <set>
 #include <vector>
 
 #include "migrate/contentd/content_store.h"
+#include "migrate/contentd/lending.h"
 #include "migrate/image/image.h"
 
 namespace drover {
@@ -33,8 +34,12 @@ class ContentReceiver {
   /// Forgets those from `first` on, which are about to be offered anew.
   void withdraw(std::uint32_t first);
   /// To be called before `on_offer`, so that bodies that arrive together share one transfer: waits
-  /// for those of the contents that are on their way for another one, for `patience` at most.
-  void await_others(const ContentOffer& offer, std::chrono::milliseconds patience);
+  /// for those of the contents that are on their way for another one.
+  void await_others(const ContentOffer& offer, const MayWait& may_wait);
+  /// Between the two: takes the large ones that the store lacks from another node, as far as that
+  /// has them. After an error, too, the rest is wanted from the sender.
+  using DialLender = std::function<Result<SecureChannel>()>;
+  Status borrow(const ContentOffer& offer, const DialLender& dial, const MayWait& may_wait);
   /// A piece of what is wanted.
   Status on_piece(ByteView payload);
   /// Whether the content is here, whole and verified. One that changed while it was being sent

@@ -3,12 +3,16 @@
 #include <algorithm>
 #include <utility>
 
+#include "migrate/lease.h"
+
 namespace drover {
 namespace {
 
 /// Small, so that there is a sign of life in time on a slow link.
 constexpr std::uint64_t kTransferPiece = 128 << 10;
 constexpr std::chrono::seconds kAnswerTimeout{20};
+/// Of a receiver that gets the contents from others meanwhile.
+constexpr int kMostHeartbeats = 100;
 
 }  // namespace
 
@@ -62,6 +66,10 @@ Status ContentSender::take_answer() {
     return Error{ETIMEDOUT, "wait for the reply to a content offer"};
   }
   if (answer->type == type(FrameType::kFailed)) return failure_of(*answer);
+  if (answer->type == type(FrameType::kHeartbeat) && ++heartbeats_ <= kMostHeartbeats) {
+    *answer_due_ += kHeartbeatPeriod;
+    return {};
+  }
   if (answer->type != type(FrameType::kWantContent))
     return malformed("unexpected reply to a content offer");
   DROVER_TRY(const ContentWant want, ContentWant::decode(answer->payload));

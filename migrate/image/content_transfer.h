@@ -45,6 +45,7 @@ class ContentSender {
   std::uint32_t first_index_ = 0;
   std::vector<std::uint64_t> sizes_;
   std::optional<std::chrono::steady_clock::time_point> answer_due_;
+  int heartbeats_ = 0;
   std::deque<std::uint32_t> wanted_;
   std::uint64_t offset_ = 0;  // in the first of them
   Bytes piece_;

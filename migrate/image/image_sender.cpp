@@ -3,6 +3,7 @@
 #include <sys/mman.h>
 
 #include <algorithm>
+#include <thread>
 #include <utility>
 
 #include "common/keepalive.h"
@@ -36,6 +37,12 @@ Status ImageSender::offer_contents(std::uint32_t first, const std::vector<Conten
                                    ContentReader read) {
   DROVER_TRY(contents_, ContentSender::offer(*channel_, first, contents, std::move(read)));
   return {};
+}
+
+// More could not keep the one that encrypts any busier.
+void ImageSender::use_threads() {
+  constexpr unsigned kMostThreads = 6;
+  pages_.use_threads(std::min(std::thread::hardware_concurrency(), kMostThreads));
 }
 
 void ImageSender::pre_copy(RunningProcess process, PageDigests held) {
@@ -136,15 +143,23 @@ Status ImageSender::send_own_pages(const StoppedProcess& process, const PageSet&
 }
 
 Status ImageSender::send_range(const StoppedProcess& process, ForeignRange range, ZeroPages zeros) {
-  piece_.resize(kPagesAtOnce);
   for (ForeignAddress at = range.start; at < range.end;) {
-    const auto piece = std::span(piece_).first(std::min(kPagesAtOnce, range.end - at));
-    DROVER_CHECK(process.read(at, piece));
-    pages_.pacer().await_room();
-    DROVER_CHECK(pages_.send(at, piece, zeros));
-    left_in_pause_ -= piece.size();
+    std::uint64_t sent = 0;
+    if (pages_.is_worth_threads(range.end - at) && !process.inherited.overlaps(range)) {
+      DROVER_TRY(sent, pages_.send_by_threads({at, range.end}, process.read, zeros));
+    }
+    if (sent == 0) {
+      sent = pages_.next_piece({at, range.end}, process.inherited);
+      if (piece_.size() < sent) piece_.resize(sent);
+      const auto piece = std::span(piece_).first(sent);
+      DROVER_CHECK(process.read(at, piece));
+      pages_.pacer().await_room();
+      DROVER_CHECK(sent == PagesOffer::kBytes ? pages_.offer(at, piece, zeros)
+                                              : pages_.send(at, piece, zeros));
+    }
+    left_in_pause_ -= sent;
     if (alive_) DROVER_CHECK(alive_());
-    at = at + piece.size();
+    at = at + sent;
   }
   return {};
 }

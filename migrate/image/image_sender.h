@@ -24,6 +24,7 @@ struct StoppedProcess {
   /// Of private memory without a file. Home keeps some pages, and has to be told of their zeros.
   ZeroPages zeros = ZeroPages::kCompressed;
   std::vector<ForeignRange> also = {};  ///< to be sent although they are not its own
+  PageSet inherited = {};               ///< as in RunningProcess
   /// Called before the first page is read, and after the last is sent.
   std::function<Status()> before_pages = {};
   std::function<Status()> after_pages = {};
@@ -45,6 +46,8 @@ class ImageSender {
   /// Those numbered from `first` on. `iterate` or `send_contents` sends what is wanted.
   Status offer_contents(std::uint32_t first, const std::vector<Content>& contents,
                         ContentReader read);
+  /// Large areas are read by several threads from now on. A supervisor's filter allows none.
+  void use_threads();
   /// `iterate` is to pre-copy its memory, after the contents.
   void pre_copy(RunningProcess process, PageDigests held = {});
 

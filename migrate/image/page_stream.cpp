@@ -3,21 +3,20 @@
 #include <zstd.h>
 
 #include <algorithm>
-#include <array>
-#include <cstring>
+#include <deque>
+#include <future>
 #include <memory>
 
 namespace drover {
 namespace {
 
-constexpr int kLevel = 1;
 /// After so many bytes without a frame, pages are sent as they are.
 constexpr std::uint64_t kMostUnsaid = std::uint64_t{256} << 20;
 
-bool is_zero(ByteView page) {
-  static constexpr std::array<std::byte, kPageSize> kZeros{};
-  return std::memcmp(page.data(), kZeros.data(), kPageSize) == 0;
-}
+/// A thread takes so much at a time, and all of them so much before the caller has a turn.
+constexpr std::uint64_t kBytesOfThread = 1 << 20, kBytesOfThreads = 32 << 20;
+/// One thread keeps a slower link busy.
+constexpr double kFastBytesPerSecond = 50e6;
 
 /// Valid until the next call; empty if they are not what they claim.
 ByteView decompressed(ByteView data) {
@@ -46,24 +45,85 @@ bool covered(const std::vector<Area>& areas, ForeignRange range) {
 
 }  // namespace
 
-// In runs of pages that are all zero, or all not.
 Status PageSender::send(ForeignAddress at, ByteView pages, ZeroPages zeros) {
-  if (owes_sign_of_life()) return send_run(at, pages, /*compress=*/false);
-  const bool link_is_limit = pacer_.is_behind();
-  while (!pages.empty()) {
-    const bool are_zero = is_zero(pages);
-    std::size_t size = kPageSize;
-    while (size < pages.size() && is_zero(pages.subspan(size)) == are_zero) size += kPageSize;
-    if (are_zero && zeros == ZeroPages::kLeftOut) {
-      count_as_saved(size);
-      count_as_unchanged(size);
-    } else {
-      DROVER_CHECK(send_run(at, pages.first(size), are_zero || link_is_limit));
-    }
-    at = at + size;
-    pages = pages.subspan(size);
-  }
+  if (owes_sign_of_life()) return send_run({{at, at + pages.size()}, pages});
+  for (const PagePacker::Run& run : packer_.pack(at, pages, zeros, compression()))
+    DROVER_CHECK(send_run(run));
   return {};
+}
+
+Status PageSender::offer(ForeignAddress at, ByteView pages, ZeroPages zeros) {
+  const auto runs = packer_.pack(at, pages, zeros, PagePacker::Compress::kNothing);
+  const bool are_left_out = std::ranges::all_of(runs, &ByteView::empty, &PagePacker::Run::data);
+  DROVER_TRY(const bool has_them, are_left_out ? Result<bool>(false) : ask({at, sha256(pages)}));
+  if (!has_them) {
+    for (std::uint64_t done = 0; done < pages.size(); done += kPagesAtOnce) {
+      pacer_.await_room();
+      DROVER_CHECK(send(at + done, pages.subspan(done, kPagesAtOnce), zeros));
+    }
+    return {};
+  }
+  // The stored image must not depend on that node's cache.
+  for (const auto& [range, data] : runs)
+    if (!data.empty())
+      channel_->show_to_tap(type(FrameType::kPages), encode_record(PagesHead{range.start.value()}),
+                            data);
+  count_as_saved(pages.size());
+  return {};
+}
+
+/// Whether the receiver has them.
+Result<bool> PageSender::ask(const PagesOffer& offer) {
+  constexpr std::chrono::seconds kPatience{20};
+  DROVER_CHECK(channel_->send(type(FrameType::kOfferPages), encode_record(offer)));
+  DROVER_TRY(const Frame answer, channel_->receive_within(kPatience));
+  if (answer.type == type(FrameType::kFailed)) return failure_of(answer);
+  if (answer.type != type(FrameType::kWantPages) && answer.type != type(FrameType::kHasPages))
+    return malformed("unexpected reply to an offer of pages");
+  return answer.type == type(FrameType::kHasPages);
+}
+
+std::uint64_t PageSender::next_piece(ForeignRange range, const PageSet& inherited) const {
+  const std::uint64_t to_boundary =
+      std::min(range.size(), PagesOffer::kBytes - range.start.value() % PagesOffer::kBytes);
+  const bool is_offered = to_boundary == PagesOffer::kBytes &&
+                          channel_->protocol() >= kFirstWithSharing &&
+                          inherited.contains({range.start, range.start + to_boundary});
+  return is_offered ? to_boundary : std::min(to_boundary, kPagesAtOnce);
+}
+
+bool PageSender::is_worth_threads(std::uint64_t bytes) const {
+  return slots_.size() > 1 && bytes >= slots_.size() * kBytesOfThread && !owes_sign_of_life() &&
+         pacer_.bytes_per_second() >= kFastBytesPerSecond;
+}
+
+// The future of std::async waits for its thread when it is dropped. If there is no thread to be
+// had, the work is done in get().
+Result<std::uint64_t> PageSender::send_by_threads(ForeignRange range, const ReadPages& read,
+                                                  ZeroPages zeros) {
+  using Runs = const std::vector<PagePacker::Run>*;
+  const auto prepare = [&](std::uint64_t piece, PagePacker::Compress compress) -> Runs {
+    Slot& slot = slots_[piece % slots_.size()];
+    const ForeignAddress at = range.start + piece * kBytesOfThread;
+    slot.pages.resize(kBytesOfThread);
+    return read(at, slot.pages) ? &slot.packer.pack(at, slot.pages, zeros, compress) : nullptr;
+  };
+  const std::uint64_t pieces = std::min(range.size(), kBytesOfThreads) / kBytesOfThread;
+  std::deque<std::future<Runs>> begun;
+  std::uint64_t sent = 0;
+  for (; sent < pieces && (sent == 0 || pacer_.bytes_per_second() >= kFastBytesPerSecond / 10);
+       ++sent) {
+    while (begun.size() < std::min(slots_.size(), pieces - sent))
+      begun.push_back(std::async(prepare, sent + begun.size(), compression()));
+    const Runs runs = begun.front().get();
+    begun.pop_front();
+    if (runs == nullptr) break;
+    for (const PagePacker::Run& run : *runs) {
+      pacer_.await_room();
+      DROVER_CHECK(send_run(run));
+    }
+  }
+  return sent * kBytesOfThread;
 }
 
 void PageSender::count_as_saved(std::uint64_t bytes) {
@@ -73,29 +133,20 @@ void PageSender::count_as_saved(std::uint64_t bytes) {
 
 bool PageSender::owes_sign_of_life() const { return unsaid_ >= kMostUnsaid; }
 
-Status PageSender::send_run(ForeignAddress at, ByteView pages, bool compress) {
-  const ByteView smaller =
-      compress && channel_->protocol() >= kFirstWithCompression ? compressed(pages) : ByteView();
-  const PagesHead head{at.value() + (smaller.empty() ? 0 : kCompressedPages)};
-  const ByteView data = smaller.empty() ? pages : smaller;
-  bytes_ += pages.size();
-  saved_ += pages.size() - data.size();
-  unsaid_ = 0;
-  return channel_->send_soon(type(FrameType::kPages), std::as_bytes(std::span(&head, 1)), data);
+PagePacker::Compress PageSender::compression() const {
+  if (channel_->protocol() < kFirstWithCompression) return PagePacker::Compress::kNothing;
+  return pacer_.is_behind() ? PagePacker::Compress::kAll : PagePacker::Compress::kZeros;
 }
 
-/// Empty if they get no smaller, or there is no memory to try.
-ByteView PageSender::compressed(ByteView pages) {
-  if (!context_) context_.reset(ZSTD_createCCtx());
-  if (!context_) return {};
-  compressed_.resize(ZSTD_compressBound(kPagesAtOnce));
-  const std::size_t size = ZSTD_compressCCtx(context_.get(), compressed_.data(), compressed_.size(),
-                                             pages.data(), pages.size(), kLevel);
-  if (ZSTD_isError(size) != 0 || size >= pages.size()) return {};
-  return std::span(compressed_).first(size);
+Status PageSender::send_run(const PagePacker::Run& run) {
+  const std::uint64_t saved = run.range.size() - run.data.size();
+  bytes_ += run.range.size();
+  saved_ += saved;
+  unsaid_ = run.data.empty() ? unsaid_ + saved : 0;
+  if (run.data.empty()) return {};
+  const PagesHead head{run.range.start.value() + (saved > 0 ? kCompressedPages : 0)};
+  return channel_->send_soon(type(FrameType::kPages), std::as_bytes(std::span(&head, 1)), run.data);
 }
-
-void PageSender::FreeContext::operator()(ZSTD_CCtx* context) const { ZSTD_freeCCtx(context); }
 
 std::uint64_t size_of_pages(ByteView frame) {
   WireReader r(frame);

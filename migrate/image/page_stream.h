@@ -11,9 +11,10 @@
 #include "common/net/pacer.h"
 #include "common/net/secure_channel.h"
 #include "common/process/memory/foreign_memory.h"
+#include "common/process/memory/page_set.h"
 #include "migrate/image/image.h"
-
-struct ZSTD_CCtx_s;
+#include "migrate/image/page_packer.h"
+#include "migrate/image/pre_copy_messages.h"
 
 namespace drover {
 
@@ -23,13 +24,6 @@ using ReadPages = std::function<Status(ForeignAddress, std::span<std::byte>)>;
 using WritePages = std::function<Status(ForeignAddress, ByteView)>;
 
 inline constexpr std::uint64_t kCompressedPages = 1;
-/// Bytes in a frame. Few, so that there is a sign of life in time on a slow link.
-inline constexpr std::uint64_t kPagesAtOnce = 128 << 10;
-
-enum class ZeroPages : bool {
-  kCompressed,
-  kLeftOut,  ///< the receiver has zeros there anyway
-};
 
 class PageSender {
  public:
@@ -38,6 +32,20 @@ class PageSender {
 
   /// At most kPagesAtOnce.
   Status send(ForeignAddress at, ByteView pages, ZeroPages zeros);
+  /// The same for PagesOffer::kBytes, unless the receiver says that it has them. Waits for that.
+  Status offer(ForeignAddress at, ByteView pages, ZeroPages zeros);
+  /// How much of the beginning of `range` is for one call: of `offer` if it is PagesOffer::kBytes,
+  /// else of `send`. Only `inherited` pages are offered.
+  std::uint64_t next_piece(ForeignRange range, const PageSet& inherited) const;
+
+  /// So many may read and compress while the caller's thread encrypts and sends.
+  void use_threads(std::size_t count) { slots_.resize(count); }
+  /// Whether that pays for so many bytes, at the link's present rate.
+  bool is_worth_threads(std::uint64_t bytes) const;
+  /// Sends the beginning of `range` so, and gives its size. It ends before what `read`, which is
+  /// called by several threads at once, fails for.
+  Result<std::uint64_t> send_by_threads(ForeignRange range, const ReadPages& read, ZeroPages zeros);
+
   /// The receiver gets so many bytes in another way.
   void count_as_saved(std::uint64_t bytes);
   /// It has been told nothing of so many bytes that it has to be sent some as they are.
@@ -50,16 +58,19 @@ class PageSender {
   std::uint64_t saved() const { return saved_; }
 
  private:
-  struct FreeContext {
-    void operator()(ZSTD_CCtx_s* context) const;
+  /// What a thread works on.
+  struct Slot {
+    Bytes pages;
+    PagePacker packer;
   };
-  Status send_run(ForeignAddress at, ByteView pages, bool compress);
-  ByteView compressed(ByteView pages);
+  Result<bool> ask(const PagesOffer& offer);
+  PagePacker::Compress compression() const;
+  Status send_run(const PagePacker::Run& run);
 
   SecureChannel* channel_;
   Pacer pacer_;
-  Bytes compressed_;
-  std::unique_ptr<ZSTD_CCtx_s, FreeContext> context_;
+  PagePacker packer_;
+  std::vector<Slot> slots_;
   std::uint64_t bytes_ = 0;
   std::uint64_t saved_ = 0;
   std::uint64_t unsaid_ = 0;  // since the last frame

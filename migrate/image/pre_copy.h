@@ -36,6 +36,8 @@ struct RunningProcess {
   /// Calls its argument while no thread of the process runs.
   std::function<Status(const std::function<Status()>&)> while_stopped;
   bool others_may_write = false;
+  /// Memory that it has in common with relatives is offered before it is sent (PagesOffer).
+  PageSet inherited = {};
 };
 
 class PreCopy {
@@ -83,6 +85,9 @@ class PreCopy {
   void look_for_rewritten();
   Status read_running(ForeignAddress at, std::span<std::byte> into) const;
   Status send_some(const ReadPages* read);
+  Result<std::uint64_t> send_much(const ReadPages* read);
+  bool is_offer_next() const;
+  ZeroPages zeros_for(ForeignRange range) const;
   Status send_changed(ForeignAddress at, ByteView pages);
   Status send_pages(ForeignAddress at, ByteView pages);
   bool is_wasteful() const;

@@ -6,6 +6,7 @@
 #include <optional>
 #include <vector>
 
+#include "common/sha256.h"
 #include "migrate/image/image.h"
 
 namespace drover {
@@ -48,10 +49,21 @@ struct HeldPages {
 Bytes encode_same_pages(ForeignRange pages);
 Result<ForeignRange> decode_same_pages(ByteView data);
 
+/// kOfferPages: memory that the process's relatives may have brought to the node. Since version 5.
+struct PagesOffer {
+  static constexpr std::uint64_t kBytes = 2 << 20;
+
+  ForeignAddress start;  ///< a multiple of kBytes
+  Sha256Digest key{};
+
+  ForeignRange range() const { return {start, start + kBytes}; }
+  static Result<PagesOffer> decode(ByteView data);
+};
+
 /// kProgress, and what a sender counts.
 struct TransferFigures {
   std::uint64_t bytes = 0;   ///< of memory and files so far, each as often as it was sent
-  std::uint64_t saved = 0;   ///< of these, not on the wire: zeros, held at home, or compressed away
+  std::uint64_t saved = 0;   ///< of these, not on the wire: zeros, at the receiver, or compressed
   std::uint64_t left = 0;    ///< of this round
   std::uint64_t rounds = 0;  ///< begun while the process ran
 };

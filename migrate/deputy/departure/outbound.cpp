@@ -23,6 +23,7 @@
 #include "common/process/threads/rseq.h"
 #include "common/process/threads/thread_list.h"
 #include "common/sha256.h"
+#include "migrate/deputy/departure/loader_wait.h"
 #include "migrate/image/guard_regions.h"
 #include "migrate/image/protection_keys.h"
 #include "migrate/image/stage.h"
@@ -97,6 +98,7 @@ Outbound::Outbound(const order::Outbound& order, std::string home_node, Hooks ho
       others_(pid_),
       sender_(link.channel(), ImageSender::Channel::kOfTheImage,
               [this] { return hooks_.meanwhile(sender_.transfer()); }) {
+  sender_.use_threads();
   process_->contents.use(digests);
   process_->held.watch_by(process_->watch.emplace(pid_, digests));
 }
@@ -131,6 +133,7 @@ Status Outbound::freeze_after_contents() {
 // (ptrace(2), PTRACE_INTERRUPT), and is whatever program it is then. The guest makes its sandbox
 // while the rest is captured; the contents go with the image.
 Status Outbound::freeze_at_exec() {
+  if (threads_.empty() && order_.more_follow()) await_loader(pid_);
   frozen_at_ = Clock::now();
   if (threads_.empty()) EarlyStop::await_end(pid_);
   if (const auto vdso = vdso_of(pid_)) vdso_ = *vdso;
@@ -179,7 +182,8 @@ Status Outbound::pre_copy(const std::vector<MemoryArea>& areas) {
                     .areas = areas,
                     .left_out = {argument_pages(fields)},
                     .while_stopped = [this](const auto& work) { return while_stopped(work); },
-                    .others_may_write = !order_.keep_memory()});
+                    .others_may_write = !order_.keep_memory(),
+                    .inherited = PageSet(shared_with_kin(areas))});
   for (;;) {
     const auto pace = sender_.iterate();
     if (!pace) return sender_.explain(pace.error());
@@ -418,6 +422,7 @@ Status Outbound::send_image() {
       .borrow = [this] { return borrow(leader()); },
       .zeros = ZeroPages::kLeftOut,
       .also = process_->contents.holes_now_clean(areas, *process_->pages),
+      .inherited = sender_.pre_copy() ? PageSet() : kin,
       .before_pages = [this] { return order_.keep_memory() ? Status{} : begin_view(); },
       .after_pages = [this] { return trace_.step("deputy.outbound.pages-sent"); },
   }));

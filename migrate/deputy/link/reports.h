@@ -1,6 +1,7 @@
 // What a deputy tells its migrated (order.proto), and the user of its process.
 #pragma once
 
+#include "common/clock.h"
 #include "migrate/control_line.h"
 #include "migrate/deputy/departure/outbound.h"
 #include "migrate/move_reason.h"
@@ -78,6 +79,7 @@ class DeputyReports {
   pid_t pid_;
   std::string home_node_;
   std::function<void(order::Counters&)> count_;
+  std::int64_t cpu_before_ns_ = now_ns(CLOCK_PROCESS_CPUTIME_ID);
   std::uint64_t moves_ = 0;
   std::uint64_t failed_moves_ = 0;
   bool said_silent_ = false;

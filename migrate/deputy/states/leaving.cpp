@@ -41,6 +41,8 @@ class LeavingHome final : public DeputyState {
     if (is_frozen(order.pid())) return frozen_refusal();
     DROVER_CHECK(link_.open(std::move(socket_), order.key(), order.protocol(), order.pid()));
     if (deputy_.protection()) DROVER_CHECK(deputy_.protection()->begin());
+    if (!order.lender().empty())
+      DROVER_CHECK(link_.channel().send_soon(type(FrameType::kLender), as_bytes(order.lender())));
     Outbound outbound(order, deputy_.home().name,
                       {[this](const auto& work) { deputy_.as_tracer(work); },
                        [this](const auto& figures) { return on_progress(figures); }},

@@ -15,6 +15,7 @@
 #include "migrate/guest_status.h"
 #include "migrate/migrated/guests/admission.h"
 #include "migrate/migrated/guests/content_cache_program.h"
+#include "migrate/migrated/guests/content_loans.h"
 #include "migrate/migrated/guests/place_state.h"
 #include "migrate/migrated/node/drain_waiters.h"
 #include "migrate/migrated/node/records.h"
@@ -64,6 +65,7 @@ class GuestPlaces {
         records_(records),
         machine_(own_machine()),
         contents_(context, children),
+        loans_(context, children, contents_),
         uids_(context.settings.guest_uid_base, context.settings.guest_uid_count) {}
 
   /// Answers with Prepared or Refused. Asked again for the same job and epoch, it answers the
@@ -108,6 +110,7 @@ class GuestPlaces {
   static constexpr std::chrono::seconds kSpareGuestLife{5};
   /// Of contentd, if it runs.
   std::optional<pid_t> keeper_pid() const { return contents_.pid(); }
+  ContentLoans& loans() { return loans_; }
 
  private:
   using PlaceKey = std::tuple<std::string, std::string, std::uint64_t>;  // home, job, epoch
@@ -203,6 +206,7 @@ class GuestPlaces {
   const RecordStore& records_;
   peer::Machine machine_;
   ContentKeeper contents_;
+  ContentLoans loans_;
   GuestUids uids_;
   std::map<PlaceKey, std::unique_ptr<Place>> places_;
   std::list<std::unique_ptr<Place>> spares_;  // the oldest first

@@ -13,10 +13,9 @@
 namespace drover {
 namespace {
 
-/// So many deputies wait so long for the moves that follow. One for a single move waits as long
+/// So many deputies wait for the moves that follow. One for a single move waits as long
 /// as its node should take to answer.
 constexpr std::size_t kSpareDeputies = 2;
-constexpr std::chrono::seconds kSpareDeputyLife{5};
 constexpr std::chrono::milliseconds kAheadOfMove{500};
 
 /// The move of one that is where it was to go.
@@ -154,7 +153,7 @@ void Moves::finish(const Job& job, Result<local::Migrated> outcome) {
   const bool more_follow = outcome && move.timing.more_follow;
   move.done(std::move(outcome));
   if (more_follow && move.surroundings)
-    deputies_.keep_spares(*move.surroundings, kSpareDeputies, kSpareDeputyLife);
+    deputies_.keep_spares(*move.surroundings, kSpareDeputies, Deputies::kSpareLife);
   if (move.kind != JobState::kComingHome) hooks_.ended_outward();
 }
 
@@ -270,6 +269,9 @@ void Moves::request_place(Move& move) {
 void Moves::start_deputy_ahead(Move& move) {
   if (!move.timing.at_exec) return;
   move.surroundings = DeputySurroundings::of(move.job->pid);
+  if (move.timing.more_follow &&
+      deputies_.has_used_spare(*move.job, move.target, *move.surroundings))
+    return;
   const auto waiting = std::ranges::count_if(moves_, [&](const auto& other) {
     return !other.second.ordered && other.second.surroundings == move.surroundings;
   });
@@ -283,7 +285,7 @@ void Moves::start_deputy_ahead(Move& move) {
 Status Moves::order_outbound(Move& move, const RemotePlace& place) {
   Job& job = *move.job;
   if (!move.surroundings) move.surroundings = DeputySurroundings::of(job.pid);
-  DROVER_TRY(job.deputy, deputies_.start(job, *move.surroundings));
+  DROVER_TRY(job.deputy, deputies_.start(job, move.target, *move.surroundings));
   // The shortest makes a deputy end its process as soon as it notices the silence.
   job.lease = job.options.on_loss == OnLoss::kKill ? kLease : context_.settings.lease;
   job.moves_before = job.moves;
@@ -309,6 +311,8 @@ Status Moves::order_outbound(Move& move, const RemotePlace& place) {
   outbound.set_needs_protection(job.options.protect == ProtectMode::kRequire);
   outbound.set_pre_copy_from(pre_copy_from(move));
   outbound.set_at_exec(move.timing.at_exec && place.takes_at_exec);
+  outbound.set_more_follow(move.timing.more_follow);
+  outbound.set_lender(place.lender);
   return give_order(move, order, place);
 }
 

@@ -6,6 +6,8 @@
 
 #include "common/local/messages.h"
 #include "common/local/socket.h"
+#include "migrate/image/image.h"
+#include "migrate/migrated/moves/move_rules.h"
 
 namespace drover {
 
@@ -133,6 +135,7 @@ Status RemotePlaces::prepared(const RequestPtr& request, Result<peer::PeerMessag
   const Member* member = context_.membership->active(node);
   if (!ticket || member == nullptr) return node_refusal(node + " is no longer a member");
   request->ticket = *ticket;
+  request->place.lender = arrange_loan(*request);
   dialler_.dial(member->addresses, {Preamble::Kind::kBodyChannel, *ticket},
                 then(request, &RemotePlaces::dialled));
   return {};
@@ -145,8 +148,12 @@ Status RemotePlaces::dialled(const RequestPtr& request, Result<OwnedFd> socket) 
                                    request->job->epoch, request->ticket);
   if (!key) return unreachable("this node " + key.error().message());
   request->place.key = to_field(*key);
-  request->is_under_way = false;
-  pass_turn();
+  // Deputies have precedence while they move: hundreds would leave their own processes no CPU.
+  constexpr std::chrono::seconds kForSmallMove{3};
+  request->end_of_turn = context_.loop.after(kForSmallMove, [this, own = request.get()] {
+    own->is_under_way = false;
+    pass_turn();
+  });
   request->ready(std::move(request->place));
   return {};
 }
@@ -158,6 +165,29 @@ std::function<void(Result<T>)> RemotePlaces::then(const RequestPtr& request, Ste
     const Status taken = (this->*step)(request, std::move(result));
     if (!taken) request->ready(taken.error());
   };
+}
+
+/// Gives RemotePlace::lender. The lender is not waited for: it may be gone.
+std::string RemotePlaces::arrange_loan(const Request& request) {
+  const Job& job = *request.job;
+  if (request.is_hop || request.replay_bytes || request.place.protocol < kFirstWithSharing)
+    return {};
+  const auto node =
+      lenders_.lender_for(job.uid, job.command, request.node, EventLoop::Clock::now());
+  const Member* const member = node ? context_.membership->active(*node) : nullptr;
+  if (member == nullptr || !check_move_target(context_, *node)) return {};
+  HopOrder lender{format_data_address(member->addresses.front()),
+                  random_ticket(),
+                  {},
+                  job.epoch,
+                  request.place.protocol};
+  if (getentropy(lender.key.data(), lender.key.size()) != 0) return {};
+  peer::PeerMessage message;
+  message.mutable_lend()->set_uid(job.uid);
+  message.mutable_lend()->set_ticket(to_field(lender.ticket));
+  message.mutable_lend()->set_key(to_field(lender.key));
+  questions_.tell(*node, std::move(message));
+  return to_field(lender.encode());
 }
 
 /// False if it has been given up while one of its steps was under way.

@@ -12,6 +12,7 @@
 
 #include "migrate/migrated/guests/admission.h"
 #include "migrate/migrated/jobs/jobs.h"
+#include "migrate/migrated/moves/lender_tree.h"
 #include "migrate/migrated/peers/data_port.h"
 #include "migrate/migrated/peers/peers.h"
 #include "migrate/migrated/peers/questions.h"
@@ -25,6 +26,7 @@ struct RemotePlace {
   std::string key;  ///< of the channel on that socket
   std::uint32_t protocol = 0;
   std::string source_ticket;    ///< for the node that a hop starts from
+  std::string lender;           ///< as in order::Outbound
   bool takes_at_exec = false;   ///< a program can load its libraries there
   std::uint64_t rss_bytes = 0;  ///< of the process, when the node was asked
 };
@@ -50,7 +52,7 @@ class RemotePlaces {
       : context_(context), jobs_(jobs), dialler_(dialler), peers_(peers), questions_(questions) {}
 
   /// Gives the job a new epoch, and takes the place of its earlier request. In a burst, requests to
-  /// one node wait for each other, or all would time out together.
+  /// one node wait for each other, and briefly for their moves, or all would time out together.
   void request(Wanted wanted);
   /// Tells the node, if it was asked for a place, that nobody will come; one with a body in it
   /// pays no heed. Said even if no answer has come: that may be on its way.
@@ -63,6 +65,7 @@ class RemotePlaces {
   struct Request : Wanted {
     Ticket link{};
     bool is_under_way = false;
+    EventLoop::Hold end_of_turn{};
     bool linked_anew = false;
     ProtocolRange spoken{};  // by home's end of the channel
     std::chrono::nanoseconds asked_at{};
@@ -86,6 +89,7 @@ class RemotePlaces {
 
   template <class T>
   std::function<void(Result<T>)> then(const RequestPtr& request, Step<T> step);
+  std::string arrange_loan(const Request& request);
   bool is_current(const RequestPtr& request) const;
   Result<ProtocolRange> spoken_by_deputy(const Request& request) const;
 
@@ -95,6 +99,7 @@ class RemotePlaces {
   Peers& peers_;
   Questions& questions_;
   peer::Machine machine_ = own_machine();
+  LenderTree lenders_;
   std::set<std::string> take_at_exec_;
   std::map<std::string, RequestPtr> requests_;  // by job
   std::vector<RequestPtr> waiting_;

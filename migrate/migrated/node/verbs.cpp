@@ -37,6 +37,7 @@ constexpr Rule kRules[] = {
   {Verb::kReleaseBody,       false, false, false, true,  false, "release a remote process"},
   {Verb::kBodyState,         false, false, false, true,  false, "report on a remote process"},
   {Verb::kSendBack,          false, false, false, true,  false, "send a remote process back"},
+  {Verb::kLend,              false, false, false, true,  false, "have file contents lent"},
   {Verb::kOpenChannel,       false, false, false, true,  false, "open a data channel"},
 };
 // clang-format on

@@ -34,6 +34,7 @@ enum class Verb {
   kReleaseBody,        ///< give such a place up
   kBodyState,          ///< say how a body fares: its home listens only to the node it was sent to
   kSendBack,           ///< have a home take its body back, or say why it stays
+  kLend,               ///< let another node read the contents of the calling node's jobs
   kOpenChannel,        ///< present a ticket on the data port
 };
 inline constexpr Verb kAllVerbs[] = {
@@ -42,6 +43,7 @@ inline constexpr Verb kAllVerbs[] = {
     Verb::kCertifyLoadd, Verb::kOfferMembership,   Verb::kRelieveNode, Verb::kSeeMoves,
     Verb::kPrepareBody,  Verb::kReleaseBody,       Verb::kBodyState,   Verb::kSendBack,
     Verb::kOpenChannel,  Verb::kAwaitStart,        Verb::kTellCpus,    Verb::kCheckpointJob,
+    Verb::kLend,
 };
 
 enum class Caller {

@@ -4,6 +4,7 @@
 #include "common/foreign_words.h"
 #include "common/local/messages.h"
 #include "common/log.h"
+#include "common/net/secure_channel.h"
 #include "migrate/migrated/peers/job_id.h"
 #include "migrate/migrated/peers/tickets.h"
 
@@ -85,6 +86,11 @@ Result<peer::PeerMessage> parse_peer_message(ByteView data, ProtocolRange speaks
       good = check_job(message.recalled().job());
       if (message.recalled().why_not().size() > kMostWordsOfAnswer)
         good = malformed("text too long");
+      break;
+    case Case::kLend:
+      if (message.lend().ticket().size() != kTicketBytes ||
+          message.lend().key().size() != sizeof(ChannelKey))
+        good = malformed("malformed ticket or key");
       break;
     case Case::MESSAGE_NOT_SET:
       good = malformed("unknown message type");

@@ -309,6 +309,14 @@ Status make_deputies_file(const SpawnSettings& settings, const std::string& path
   return {};
 }
 
+Result<Spawned> spawn_content_lender(const SpawnSettings& settings) {
+  DROVER_TRY(const Ids user, deputy_ids(settings));
+  Launch launch = launch_of(settings, "contentd");
+  launch.arguments.emplace_back("--lend");
+  launch.take_identity = [user] { return become(user); };
+  return start(launch, SpawnWait::kNone);
+}
+
 Result<Spawned> spawn_content_keeper(const SpawnSettings& settings, const std::string& directory,
                                      std::uint64_t limit_bytes) {
   DROVER_TRY(const Ids user, deputy_ids(settings));

@@ -23,6 +23,7 @@ std::optional<peer::PeerMessage> PeerRequests::dispatch(const std::string& from,
         deputies_.tell_size(job->id, state.anonymous_bytes());
     }
   }
+  if (message.has_lend() && allowed(Verb::kLend)) places_.loans().grant(from, message.lend());
   if (message.has_take_back() && allowed(Verb::kSendBack)) take_back(from, message.take_back());
   if (message.has_recalled() && allowed(Verb::kSendBack))
     places_.recalled(from, message.recalled());
@@ -32,7 +33,8 @@ std::optional<peer::PeerMessage> PeerRequests::dispatch(const std::string& from,
 void PeerRequests::accept(OwnedFd socket, const Preamble& preamble) {
   if (preamble.kind == Preamble::Kind::kPeerLink)
     peers_.accept(std::move(socket), preamble.ticket);
-  else if (may_use(Caller::kRemoteNode, Verb::kOpenChannel))
+  else if (may_use(Caller::kRemoteNode, Verb::kOpenChannel) &&
+           !places_.loans().redeem(preamble.ticket, socket))
     places_.channel(std::move(socket), preamble.ticket);
 }
 

@@ -35,7 +35,7 @@ def test_listing_sleepers_again_reads_nothing_of_them(lab: Callable[..., Lab]) -
 @pytest.mark.slow
 @pytest.mark.alone
 def test_300_jobs_that_start_at_once_all_run_away_and_come_back(lab: Callable[..., Lab]) -> None:
-    three = lab(3, loadd=True)
+    three = lab(3, cpus=1, loadd=True)
     burst = "for i in $(seq 300); do mosrun -l -r n$((2 + i % 2)) sleep 600 & done 2>/tmp/errors; wait"
     three.popen("n1", ["sh", "-c", burst], user=USER)
 

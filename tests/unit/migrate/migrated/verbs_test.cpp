@@ -31,6 +31,7 @@ const std::map<Verb, std::set<Caller>> kPromised = {
     {Verb::kReleaseBody, {Caller::kRemoteNode}},
     {Verb::kBodyState, {Caller::kRemoteNode}},
     {Verb::kSendBack, {Caller::kRemoteNode}},
+    {Verb::kLend, {Caller::kRemoteNode}},
     {Verb::kOpenChannel, {Caller::kRemoteNode}},
 };
 
