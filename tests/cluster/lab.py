@@ -32,6 +32,9 @@ ILLEGAL_CHANGE = "unexpected change of"
 # For `conf`: the loss of a node loses its guests, and the spool, which in a lab is in memory, takes none.
 UNPROTECTED = "spool-size-mb = 0"
 
+# In these a node sees nothing of this machine's.
+NODES_OWN = ["/home", "/root", "/var", "/run", "/tmp"]
+
 _numbers = itertools.count(1)
 
 
@@ -70,6 +73,7 @@ class Lab:
 
     With `trees`, the source tree and the build are on n1 wherever they are, be it in somebody's
     home directory, and on no other node: what runs there has nothing but what n1 gives it.
+    Without, and without `mask`, they are on all nodes.
     """
 
     def __init__(self, nodes, *, mask=(), cpus=None, rate=None, rtt=None, conf=(), daemons=True,
@@ -94,6 +98,16 @@ class Lab:
         elif not loadd:
             args.append("--no-loadd")  # nothing moves but by the test's order
         self.moslab(*args)
+        self._unmasked = [] if trees or mask else _own_trees()
+        for node in self.nodes:
+            self._show_trees(node)
+
+    def _show_trees(self, node: str) -> None:
+        for tree in self._unmasked:
+            if any(map(tree.is_relative_to, NODES_OWN)):
+                self.exec(node, ["mkdir", "-p", tree])
+                self.attach(node, str(tree), str(tree))
+                self.exec(node, ["mount", "-o", "remount,bind,ro", tree])
 
     def moslab(self, verb, *args):
         """Runs a moslab command on this lab and returns its output; raises when it fails."""
@@ -178,6 +192,7 @@ class Lab:
 
     def start(self, node):
         self.moslab("start", node)
+        self._show_trees(node)
 
     def daemon(self, node):
         """The pid of a node's migrated. What it starts has its name, too, at first."""
