@@ -103,6 +103,8 @@ const std::vector<OptionSpec>& key_table() {
       {"guest-zones", 0, kNames, "ZONES", "@zone", "zones that this node accepts guests from"},
       {"send-zones", 0, kNames, "ZONES", "@zone", "zones that this node's jobs may move to"},
       {"allow-root-jobs", 0, kYesNo, "yes|no", "no", "allow jobs of root to leave this node"},
+      {"allow-profiles", 0, kText, "PATTERNS", "",
+       "AppArmor profiles or SELinux contexts under which jobs may leave this node"},
       {"lease-seconds", 0, kNumber, "S", "60",
        "how long jobs are held while their node is unreachable", 8, 3600},
       {"pre-copy-from-kb", 0, kNumber, "KB", "4096",

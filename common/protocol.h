@@ -42,6 +42,8 @@ inline constexpr std::uint32_t kFirstWithEviction = 5;
 inline constexpr std::uint32_t kFirstWithProtection = 5;
 /// Nodes lend each other contents, and keep the pages that forked processes have in common.
 inline constexpr std::uint32_t kFirstWithSharing = 5;
+/// A process moves with its seccomp filters, or as pid 1, and makes guard regions while away.
+inline constexpr std::uint32_t kFirstWithContainers = 5;
 
 /// The versions that a node or a program speaks, from `oldest` to `newest`.
 struct ProtocolRange {

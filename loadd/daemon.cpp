@@ -251,6 +251,16 @@ void LoadDaemon::relieve_node() {
       kSoon);
 }
 
+/// In every round while there are any: migrated does not store them.
+void LoadDaemon::tell_addresses() {
+  const FoundAddresses found = port_->found_addresses();
+  if (!std::exchange(may_know_addresses_, !found.empty()) && found.empty()) return;
+  local::Request request;
+  request.mutable_tell_addresses()->mutable_found()->insert(found.begin(), found.end());
+  calls_.ask(
+      request, [](const auto&) {}, kSoon);  // an older migrated refuses it
+}
+
 /// All are told again now and then: migrated may have been restarted without having saved them.
 void LoadDaemon::tell_cpus(const std::vector<KnownNode>& nodes) {
   constexpr std::uint64_t kBeatsBetweenRepeats = 60;
@@ -300,7 +310,14 @@ void LoadDaemon::place_jobs() {
   const std::vector<KnownNode> nodes = nodes_to_choose();
   metrics_.others(nodes);
   tell_cpus(nodes);
+  tell_addresses();
   for (const MoveOrder& move : balancer_.decide(now, nodes, jobs_)) order(move);
+  if (!jobs_.empty()) {
+    local::Request request;
+    *request.mutable_tell_placement() = balancer_.placement(now, nodes, jobs_);
+    calls_.ask(
+        request, [](const auto&) {}, kSoon);  // an older migrated refuses it
+  }
   metrics_.queue(queue_.queue().size(), queue_.queue().longest_wait(now));
   queue_.start_soon();
 }

@@ -68,6 +68,7 @@ class LoadDaemon {
   void heard_jobs(const MigratedCalls::Replies& replies);
   void place_jobs();
   void relieve_node();
+  void tell_addresses();
   void tell_cpus(const std::vector<KnownNode>& nodes);
   local::Request list_request() const;
   std::vector<KnownNode> nodes_to_choose() const;
@@ -122,6 +123,7 @@ class LoadDaemon {
   std::uint64_t beats_ = 0;                  ///< measurements
   std::optional<local::NodeStatus> status_;  // as migrated last said; nothing while it is silent
   CpuProfile cpu_;                           // as it last said
+  bool may_know_addresses_ = true;           // migrated, of nodes that were found elsewhere
   std::map<std::string, CpuProfile> told_cpus_;  // that it has been told of, by the node
   bool looking_ = false;                         // the same, for what jobs have started
   bool awaiting_ = false;                        // and for the next start

@@ -1,7 +1,9 @@
 #include "migrate/process_status.h"
 
 #include <fmt/format.h>
+#include <fnmatch.h>
 #include <linux/capability.h>
+#include <linux/seccomp.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -12,6 +14,7 @@
 #include "common/kernel_file.h"
 #include "common/process/proc_stat.h"
 #include "common/process/proc_status.h"
+#include "common/process/user_namespace.h"
 #include "common/text.h"
 
 namespace drover {
@@ -84,6 +87,8 @@ Result<ProcessStatus> read_process(pid_t pid, const std::string& root) {
   DROVER_CHECK(parse_process_status(*status, process));
   process.dumpable = looks_dumpable(directory, process.uids[1]);
   process.confinement = read_confinement(directory);
+  if (const auto owner = user_namespace_owner(pid, root); owner != 0U && process.uids[0] != 0)
+    process.container_owner = owner;
   return process;
 }
 
@@ -114,7 +119,8 @@ Status parse_process_status(std::string_view text, ProcessStatus& process) {
   if (!status.line("Uid")) return unexpected_state("/proc/PID/status: no Uid line");
   bool good = take_number(status, "Threads", process.threads) &&
               take_number(status, "TracerPid", process.tracer) &&
-              take_number(status, "Seccomp", process.seccomp);
+              take_number(status, "Seccomp", process.seccomp) &&
+              take_number(status, "Seccomp_filters", process.seccomp_filters);
   for (std::size_t i = 0; i < process.uids.size(); ++i)
     good = good && take_number(status, "Uid", process.uids[i], i) &&
            take_number(status, "Gid", process.gids[i], i);
@@ -139,11 +145,13 @@ Status parse_process_stat(std::string_view text, ProcessStatus& process) {
   process.start_ticks = stat[ProcStat::kStartTicks];
   process.kernel_thread = stat[ProcStat::kFlags] & kKernelThreadFlag;
   process.system_ns = stat.nanoseconds(ProcStat::kSystemTicks);
+  process.children_ns = stat.nanoseconds(ProcStat::kChildrenUserTicks) +
+                        stat.nanoseconds(ProcStat::kChildrenSystemTicks);
   process.cpu_ns = stat.nanoseconds(ProcStat::kUserTicks) + process.system_ns;
   return {};
 }
 
-std::vector<std::string> objections_to_moving(const ProcessStatus& process, bool root_allowed,
+std::vector<std::string> objections_to_moving(const ProcessStatus& process, const MayLeave& allowed,
                                               bool tracer_is_ours) {
   std::vector<std::string> reasons;
   if (process.state == 'Z' && process.threads > 1) return {"has a main thread that has exited"};
@@ -156,18 +164,27 @@ std::vector<std::string> objections_to_moving(const ProcessStatus& process, bool
   };
   if (differs(process.uids) || differs(process.gids))
     reasons.push_back("runs with setuid or setgid privileges");
-  if (uid == 0 && !root_allowed)
+  if (uid == 0 && !allowed.root)
     reasons.push_back("runs as root, which this node does not allow (allow-root-jobs)");
   if (const auto capabilities = process.permitted_capabilities & ~kHarmlessCapabilities;
-      uid != 0 && capabilities != 0)
+      uid != 0 && capabilities != 0 && !process.container_owner)
     reasons.push_back(fmt::format("has capabilities ({:#x})", capabilities));
   if (!process.dumpable) reasons.push_back("is not dumpable: it protects its memory");
-  if (!process.confinement.empty())
+  const auto fits = [&](std::string_view pattern) {
+    return fnmatch(std::string(pattern).c_str(), process.confinement.c_str(), 0) == 0;
+  };
+  if (!process.confinement.empty() && std::ranges::none_of(split_words(allowed.profiles), fits))
     reasons.push_back("is confined by security profile " + process.confinement);
   if (process.tracer != 0 && !tracer_is_ours)
     reasons.push_back(fmt::format("is traced by process {}", process.tracer));
-  if (process.seccomp != 0) reasons.push_back("has its own seccomp filter");
-  // The kernel treats its signals specially, and in a sandbox pid 1 is taken.
+  if (process.seccomp == SECCOMP_MODE_STRICT) reasons.push_back("is in strict seccomp mode");
+  return reasons;
+}
+
+std::vector<std::string> objections_to_checkpoints(ProcessStatus process) {
+  process.container_owner.reset();
+  auto reasons = objections_to_moving(process, {.root = true}, /*tracer_is_ours=*/true);
+  if (process.seccomp == SECCOMP_MODE_FILTER) reasons.push_back("has its own seccomp filter");
   if (process.nested_init) reasons.push_back("is the init process of a pid namespace");
   return reasons;
 }

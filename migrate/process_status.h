@@ -26,17 +26,24 @@ struct ProcessStatus {
   unsigned threads = 1;
   pid_t tracer = 0;
   unsigned seccomp = 0;  ///< 0 none, 1 strict, 2 filter
+  unsigned seccomp_filters = 0;
   std::uint64_t permitted_capabilities = 0;
   bool nested = false;       ///< it has another pid in a namespace of its own
   bool nested_init = false;  ///< and that is 1
   bool kernel_thread = false;
   std::uint64_t cpu_ns = 0;  ///< user and system time
   std::uint64_t system_ns = 0;
+  std::uint64_t children_ns = 0;  ///< of those that it has waited for
   std::uint64_t rss_bytes = 0;
   std::uint64_t rss_file_bytes = 0;  ///< of these, pages of mapped files
   std::uint64_t swap_bytes = 0;
   bool dumpable = true;     ///< false also for what nobody but root may read
   std::string confinement;  ///< profile of an LSM, empty if there is none
+  /// The user other than root who has made its user namespace, as for a rootless container.
+  std::optional<uid_t> container_owner;
+
+  /// Whose process it is: in a container it may run under a subordinate ID of that user's.
+  uid_t owner() const { return container_owner.value_or(uids[0]); }
 };
 
 /// Reads /proc/PID/status, stat and attr below `root`. ESRCH if there is no such process.
@@ -64,9 +71,17 @@ Result<std::vector<ProcessGlance>> glance_at_processes(const std::string& root =
 Status parse_process_status(std::string_view text, ProcessStatus& process);
 Status parse_process_stat(std::string_view text, ProcessStatus& process);
 
+/// What the administrator lets leave the node.
+struct MayLeave {
+  bool root = false;
+  std::string profiles{};  ///< of LSMs: patterns as for fnmatch(3), separated by blanks
+};
+
 /// What speaks against moving the process, one reason in words each; none if it may go.
 /// `tracer_is_ours`: it is held by its deputy, which is no objection.
-std::vector<std::string> objections_to_moving(const ProcessStatus& process, bool root_allowed,
+std::vector<std::string> objections_to_moving(const ProcessStatus& process, const MayLeave& allowed,
                                               bool tracer_is_ours);
+/// The same for a checkpoint, from which no confinement could be restored.
+std::vector<std::string> objections_to_checkpoints(ProcessStatus process);
 
 }  // namespace drover

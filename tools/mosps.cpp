@@ -245,21 +245,48 @@ void add_objections_of_memory(local::Job& job) {
   if (!can && can.error().code != EACCES) job.add_reasons(can.error().message());
 }
 
+/// False if the process is not in the queue.
+bool show_why_queued(const Options& options, pid_t pid) {
+  auto loadd = LocalClient::connect(options.text("run-dir"), kLoadd);
+  local::Request request;
+  request.mutable_list_queue();
+  const auto reply = loadd ? loadd->ask_one(request) : loadd.error();
+  if (!reply) return false;
+  for (const local::Queued& entry : reply->queue().entries()) {
+    if (entry.pid() != pid) continue;
+    const std::string verdict = fmt::format(
+        "waits in the queue (mosrun -q) at position {}, until a node has room", entry.position());
+    if (options.yes("json"))
+      print_json({{"pid", pid},
+                  {"state", "queued"},
+                  {"position", entry.position()},
+                  {"reasons", Json::array()},
+                  {"can_move", false},
+                  {"verdict", verdict}});
+    else
+      std::printf("%d: %s\n", pid, verdict.c_str());
+    return true;
+  }
+  return false;
+}
+
 Status show_why(LocalClient& client, const Options& options) {
   local::Request request;
   const int pid = static_cast<int>(options.number("why"));
+  if (show_why_queued(options, pid)) return {};
   request.mutable_job_details()->set_pid(pid);
   auto found = ask_jobs(client, request);
   if (!found) return found.error().within(std::to_string(pid));
   local::Job& job = found->at(0);
   add_objections_of_memory(job);
+  const bool can_move = job.reasons().empty() && job.last_refusal().empty();
   // Without loadd nothing moves by itself, and mosctl status says that.
   const auto place = explain_job(options.text("run-dir"), pid);
   const std::string verdict = place ? place->verdict() : "";
   if (options.yes("json")) {
     Json json = to_json(job, arguments_of({&job, 1}).front());
     json["reasons"] = std::vector<std::string>(job.reasons().begin(), job.reasons().end());
-    json["can_move"] = job.reasons().empty();
+    json["can_move"] = can_move;
     json["verdict"] = verdict;
     print_json(json);
     return {};
@@ -268,12 +295,13 @@ Status show_why(LocalClient& client, const Options& options) {
     std::printf("%d: %s\n", pid, printable(words).c_str());
   };
   say(fmt::format("{} on {}, {}", whole_characters(job.command()), job.where(), job.state()));
-  if (job.reasons().empty()) say("can move");
+  if (job.reasons().empty()) say(can_move ? "can move" : "its last move failed");
   for (const std::string& reason : job.reasons()) say("cannot move: " + reason);
   if (!job.going_back().empty())
     say(job.going_back());
   else if (job.reasons().empty() && !verdict.empty())
     say(verdict);
+  if (!job.slow_file().empty()) say("away, each call on " + job.slow_file() + " would go home");
   if (job.is_protected()) say("protected: if " + job.where() + " is lost, it is recovered");
   if (!job.unprotected_why().empty() && job.where() != job.home())
     say("unprotected: " + job.unprotected_why());

@@ -16,6 +16,7 @@
 #include "common/local/protection.h"
 #include "common/text.h"
 #include "migrate/migrated/peers/job_id.h"
+#include "tools/job_report.h"
 #include "tools/table.h"
 #include "tools/timeline.h"
 
@@ -34,7 +35,7 @@ struct Question {
   bool jobs = false;               ///< sums of jobs that have ended, not of moves
   bool checkpoints = false;        ///< likewise
   Form form = Form::kTable;
-  std::optional<local::ListProcesses> trace;  ///< the timeline of this job, and nothing else
+  std::optional<local::ListProcesses> trace;  ///< this job's timeline or report, and nothing else
 };
 
 /// A number of minutes, hours, days or weeks: 90m, 24h, 7d, 2w; without a letter, seconds.
@@ -239,6 +240,19 @@ Result<local::ProcessList> ask_processes(LocalClient& client, const local::ListP
   }
 }
 
+Status show_report(LocalClient& client, const Question& question) {
+  local::Request request;
+  *request.mutable_list_processes() = *question.trace;
+  DROVER_TRY(const local::Reply reply, client.ask_one(request));
+  if (!reply.processes().has_report())
+    return refusal("migrated is too old for reports; restart it");
+  if (question.form == Form::kJson)
+    print_json(report_as_json(reply.processes()));
+  else
+    std::fputs(report_as_text(reply.processes()).c_str(), stdout);
+  return {};
+}
+
 Status show_trace(LocalClient& client, const local::ListProcesses& which) {
   DROVER_TRY(const local::ProcessList job, ask_processes(client, which));
   std::int64_t since_ms = wall_clock_ms();
@@ -258,10 +272,15 @@ Status show_trace(LocalClient& client, const local::ListProcesses& which) {
 // ---------------------------------------------------------------------------- the command line
 
 Result<local::ListProcesses> job_to_trace(const Options& options) {
+  const bool reports = options.yes("report");
+  if (reports && options.yes("trace"))
+    return invalid_input("--report and --trace are mutually exclusive");
   for (const char* other : {"by", "jobs", "checkpoints", "last", "moves", "csv"})
     if (options.given(other))
-      return invalid_input(fmt::format("--trace and --{} are mutually exclusive", other));
+      return invalid_input(
+          fmt::format("--{} and --{} are mutually exclusive", reports ? "report" : "trace", other));
   local::ListProcesses which;
+  which.set_report(reports);
   if (options.operands().empty()) return which;
   const std::string& word = options.operands().front();
   const std::int64_t pid = as_number(word);
@@ -276,7 +295,8 @@ Result<local::ListProcesses> job_to_trace(const Options& options) {
 
 Result<Question> question_of(const Options& options) {
   Question question;
-  if (options.yes("trace")) {
+  if (options.yes("trace") || options.yes("report")) {
+    if (options.yes("json")) question.form = Form::kJson;
     DROVER_TRY(question.trace, job_to_trace(options));
     return question;
   }
@@ -315,7 +335,8 @@ Result<Question> question_of(const Options& options) {
 int run(int argc, char** argv) {
   Options options(
       "mosstat",
-      "[options]\n       mosstat --moves [N] [options]\n       mosstat --trace [PID|JOB] > FILE",
+      "[options]\n       mosstat --moves [N] [options]\n       mosstat --trace [PID|JOB] > FILE\n"
+      "       mosstat --last | --report [PID|JOB]",
       "Summarize or list the moves of this node's jobs, or summarize their CPU time.");
   options
       .add(
@@ -330,10 +351,17 @@ int run(int argc, char** argv) {
             "list the last N moves (default 20), newest first"})
       .add({"trace", 0, OptionKind::kSwitch, "", "",
             "print a job's timeline for Perfetto (default: your latest job)"})
+      .add({"report", 0, OptionKind::kSwitch, "", "",
+            "show what a job has used and gained (also: --last without TIME)"})
       .add({"json", 0, OptionKind::kSwitch, "", "", "print JSON"})
       .add({"csv", 0, OptionKind::kSwitch, "", "", "print CSV"})
       .use("run-dir")
       .operands(0, 1);
+  std::string report = "--report";
+  for (int i = 1; i < argc; ++i) {
+    const bool has_value = i + 1 < argc && !std::string_view(argv[i + 1]).starts_with("--");
+    if (argv[i] == std::string_view("--last") && !has_value) argv[i] = report.data();
+  }
   options.parse_or_exit(argc, argv);
   const auto question = question_of(options);
   if (!question) {
@@ -341,11 +369,12 @@ int run(int argc, char** argv) {
     return 2;
   }
   auto client = LocalClient::connect(options.text("run-dir"));
-  Status shown = !client               ? Status(client.error())
-                 : question->trace     ? show_trace(*client, *question->trace)
-                 : question->moves > 0 ? show_moves(*client, *question)
-                 : question->jobs      ? show_jobs(*client, *question)
-                                       : show_sums(*client, *question);
+  Status shown = !client                 ? Status(client.error())
+                 : options.yes("report") ? show_report(*client, *question)
+                 : question->trace       ? show_trace(*client, *question->trace)
+                 : question->moves > 0   ? show_moves(*client, *question)
+                 : question->jobs        ? show_jobs(*client, *question)
+                                         : show_sums(*client, *question);
   if (shown) shown = flush_output();
   if (shown) return 0;
   print_error("mosstat", shown.error());

@@ -53,6 +53,7 @@ struct BusEndpoint {
   std::string ip;
   std::uint16_t port = 0;
   bool first_of_host = true;
+  bool is_listed = true;
 
   // Never the name: ZeroMQ would look it up in the one thread that serves all connections, and use
   // only its IPv6 address if it has one.
@@ -107,6 +108,7 @@ struct Dialled {
   CurvePublicKey key{};  // by which it was made
   BusEndpoint endpoint;
   std::size_t next_address = 0;
+  std::string found_at;  // when that was last looked at
   milliseconds patience = kFirstRedial;
   Clock::time_point stuck_since{};  // when the queue last began to wait; zero if it does not
   Clock::time_point last_used{};
@@ -129,10 +131,18 @@ struct Shared {
   // With each the revision in which it ended: it may end again, by other keys.
   std::map<std::string, std::uint64_t> distrusted;
   std::uint64_t revision = 0;
+  FoundAddresses found;
   bool stop = false;
 };
 
 }  // namespace
+
+std::vector<NodeAddress> addresses_of(const Member& member, const FoundAddresses& found) {
+  std::vector<NodeAddress> addresses = member.addresses;
+  if (const auto ip = found.find(member.name); ip != found.end())
+    addresses.insert(addresses.begin(), member.addresses.front())->host = ip->second;
+  return addresses;
+}
 
 /// In what the buses differ.
 struct ControlBus::Plane {
@@ -171,6 +181,14 @@ class ControlBus::Core {
   Status send(const std::string& node, ByteView payload);
   std::optional<BusMessage> receive();
   void set_membership(std::shared_ptr<const Membership> members);
+  FoundAddresses found() {
+    const std::lock_guard lock(shared_.mutex);
+    return shared_.found;
+  }
+  void set_found(FoundAddresses found) {
+    const std::lock_guard lock(shared_.mutex);
+    shared_.found = std::move(found);
+  }
   int poll_fd() const { return ready_.fd(); }
   std::uint16_t port() const { return port_of(listener_); }
 
@@ -203,6 +221,7 @@ class ControlBus::Core {
   zmq::socket_t zap_;
   zmq::socket_t router_;
   std::map<std::string, Dialled> dialled_;
+  std::map<std::string, std::string> heard_from_;  // IP addresses, by node
   HostNames names_;
   std::thread thread_;
 };
@@ -260,6 +279,8 @@ Status ControlBus::send(const std::string& node, ByteView payload) {
   return core_->send(node, payload);
 }
 std::optional<BusMessage> ControlBus::receive() { return core_->receive(); }
+FoundAddresses ControlBus::found() const { return core_->found(); }
+void ControlBus::set_found(FoundAddresses found) { core_->set_found(std::move(found)); }
 int ControlBus::poll_fd() const { return core_->poll_fd(); }
 std::uint16_t ControlBus::port() const { return core_->port(); }
 void ControlBus::set_membership(std::shared_ptr<const Membership> members) {
@@ -498,6 +519,11 @@ void ControlBus::Core::take_one(zmq::message_t& message) {
   BusMessage taken{from, Bytes(data, data + message.size())};
   const std::lock_guard lock(shared_.mutex);
   if (!shared_.members->active(taken.from) || shared_.distrusted.count(taken.from)) return;
+  if (const char* ip = zmq_msg_gets(message.handle(), "Peer-Address")) {
+    constexpr std::string_view kMappedIpv4 = "::ffff:";
+    heard_from_[taken.from] =
+        ip + (std::string_view(ip).starts_with(kMappedIpv4) ? kMappedIpv4.size() : 0);
+  }
   Waiting& waiting = shared_.waiting[taken.from];
   if (!plane_.has_room(waiting.messages, waiting.bytes, taken.payload.size())) {
     if (!waiting.said)
@@ -566,10 +592,17 @@ void ControlBus::Core::close_idle(Clock::time_point now) {
 void ControlBus::Core::tend(Dialled& peer, const Member& member, Clock::time_point now) {
   if (peer.stuck_since == Clock::time_point{}) peer.stuck_since = now;
   peer.last_used = now;
-  const bool current = peer.socket && peer.key == member.keys.*plane_.key;
+  const std::string found_at = found()[member.name];
+  const bool has_moved = std::exchange(peer.found_at, found_at) != found_at && !found_at.empty() &&
+                         found_at != peer.endpoint.ip;
+  if (has_moved) peer.next_address = 0;
+  const bool current = peer.socket && peer.key == member.keys.*plane_.key && !has_moved;
   const auto stuck = now - peer.stuck_since;
   // A name's other addresses are a guess, at which a node that has been down must not be awaited.
-  if (current && stuck < (peer.endpoint.first_of_host ? peer.patience : kFirstRedial)) return;
+  const auto heard = heard_from_.find(member.name);
+  const bool may_be_elsewhere = heard != heard_from_.end() && heard->second != peer.endpoint.ip;
+  const bool is_guess = !peer.endpoint.first_of_host || may_be_elsewhere;
+  if (current && stuck < (is_guess ? kFirstRedial : peer.patience)) return;
   if (!current) peer.socket.close();
   const auto endpoints = endpoints_of(member, /*keeps_order=*/stuck < kFirstRedial);
   if (endpoints.empty()) return;
@@ -585,12 +618,21 @@ std::vector<BusEndpoint> ControlBus::Core::endpoints_of(const Member& member, bo
   std::vector<BusEndpoint> endpoints;
   for (const NodeAddress& address : member.addresses) {
     const auto ips = names_.find(address.host);
-    if (!ips && keeps_order) break;
+    if (!ips && keeps_order) return endpoints;
     if (!ips || !*ips) continue;
     for (const std::string& ip : **ips)
       endpoints.push_back(
           {address.host, ip, plane_.port(address.control_port), ip == (*ips)->front()});
   }
+  const auto add_unlisted = [&](const std::map<std::string, std::string>& ips, bool is_first) {
+    const auto ip = ips.find(member.name);
+    if (ip == ips.end() || std::ranges::count(endpoints, ip->second, &BusEndpoint::ip) > 0) return;
+    endpoints.insert(is_first ? endpoints.begin() : endpoints.end(),
+                     {ip->second, ip->second, plane_.port(member.addresses.front().control_port),
+                      is_first, false});
+  };
+  add_unlisted(found(), true);
+  add_unlisted(heard_from_, false);
   return endpoints;
 }
 
@@ -621,7 +663,11 @@ void ControlBus::Core::flush(const std::string& node, Dialled& peer) {
   Queue& queue = found->second;
   for (; !queue.items.empty(); queue.pop()) {
     if (!peer.socket.send(zmq_view(queue.items.front().payload), zmq::send_flags::dontwait)) break;
-    if (!std::exchange(peer.endpoint.first_of_host, true))
+    if (peer.endpoint.is_listed)
+      shared_.found.erase(node);
+    else
+      shared_.found[node] = peer.endpoint.ip;
+    if (!std::exchange(peer.endpoint.first_of_host, true) && peer.endpoint.is_listed)
       names_.prefer(peer.endpoint.host, peer.endpoint.ip);
     peer.patience = kFirstRedial;
     peer.stuck_since = Clock::now();

@@ -10,6 +10,7 @@
 
 #include <chrono>
 #include <cstdint>
+#include <map>
 #include <memory>
 #include <optional>
 #include <string>
@@ -37,6 +38,13 @@ inline constexpr std::chrono::seconds kGossipIdle{15};
 constexpr std::uint16_t gossip_port(std::uint16_t control_port) {
   return control_port == 65535 ? 1024 : static_cast<std::uint16_t>(control_port + 1);
 }
+
+/// IP addresses at which nodes have proved their keys, although the membership list has others; by
+/// their names. That is so after DHCP has given one a new address.
+using FoundAddresses = std::map<std::string, std::string>;
+
+/// Those at which the node is to be tried, in order.
+std::vector<NodeAddress> addresses_of(const Member& member, const FoundAddresses& found);
 
 struct BusMessage {
   std::string from;  ///< the authenticated name of the sender
@@ -76,6 +84,11 @@ class ControlBus {
   /// got other keys, is received, even if it was sent before; its connections close. (So do all
   /// incoming connections if there is such a node; the others' come back within a second.)
   void set_membership(std::shared_ptr<const Membership> members);
+
+  /// A node that does not answer at its addresses is tried where its last message came from.
+  FoundAddresses found() const;
+  /// Takes what another bus of this node has found.
+  void set_found(FoundAddresses found);
 
   std::uint16_t port() const;
 

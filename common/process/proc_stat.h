@@ -13,6 +13,8 @@ class ProcStat {
     kFlags = 9,
     kUserTicks = 14,
     kSystemTicks,
+    kChildrenUserTicks,
+    kChildrenSystemTicks,
     kStartTicks = 22,
     kStartCode = 26,
     kEndCode,

@@ -44,6 +44,7 @@ class GossipPort final : private GossipOutside {
   /// Puts the list of another text into force, if it is not already. Errors: it is not the
   /// administrator's, of another cluster, or no newer than the one in force.
   Status set_membership(const std::string& file);
+  FoundAddresses found_addresses() const { return bus_.found(); }
 
   std::vector<KnownNode> nodes() const { return gossip_.nodes(now()); }
   const Gossip& gossip() const { return gossip_; }

@@ -101,6 +101,11 @@ class Balancer {
   local::Explanation explain(TimePoint now, const std::vector<KnownNode>& nodes,
                              const std::vector<JobFigures>& jobs, pid_t pid) const;
 
+  /// For the reports of jobs: the CPUs, and why those stay that compute at home while it is
+  /// crowded.
+  local::TellPlacement placement(TimePoint now, const std::vector<KnownNode>& nodes,
+                                 const std::vector<JobFigures>& jobs) const;
+
   /// Why jobs of this node at the default level do not go to each of `nodes`, whatever their other
   /// needs; empty where they may.
   std::vector<std::string> why_not(const std::vector<KnownNode>& nodes) const;

@@ -59,6 +59,31 @@ local::Explanation Balancer::explain(TimePoint now, const std::vector<KnownNode>
   return out;
 }
 
+local::TellPlacement Balancer::placement(TimePoint now, const std::vector<KnownNode>& nodes,
+                                         const std::vector<JobFigures>& jobs) const {
+  constexpr std::size_t kMostStays = 256, kMostBytesOfWhy = 500;
+  constexpr double kCrowdedBeyond = 0.5;  // threads
+  const State& s = *state_;
+  local::TellPlacement out;
+  Chooser chooser = s.chooser(nodes);
+  const auto home = std::ranges::find_if(chooser.places(), &Place::home);
+  if (home == chooser.places().end()) return out;
+  out.set_cpus(home->cpus);
+  for (const Place& place : chooser.places())
+    if (place.speed > 0) (*out.mutable_speeds())[place.name] = place.speed / home->speed;
+  if (home->owner < std::max(home->cpus, 1.0) + kCrowdedBeyond) return out;
+  for (const JobFigures& job : jobs) {
+    if (job.where != home->name || out.stays().size() == kMostStays) continue;
+    const Demand demand = s.demand_of(job);
+    if (demand.threads < s.settings.least_cpu) continue;
+    const std::string verdict = s.verdict(now, job, demand, s.needs(now, job), chooser, &*home);
+    (*out.mutable_stays())[job.pid] = verdict.starts_with("stays")
+                                          ? verdict.substr(verdict.find(": ") + 2, kMostBytesOfWhy)
+                                          : "it is waiting for its move";
+  }
+  return out;
+}
+
 std::string Balancer::State::verdict(TimePoint now, const JobFigures& job, const Demand& demand,
                                      const Needs& needs, Chooser& chooser,
                                      const Place* here) const {

@@ -137,7 +137,7 @@ bool ProgramHistory::take(const local::Job& job) {
       job.where() != job.home() || job_status_named(job.state()) == JobStatus::kLeaving;
   process.has_left = process.has_left || job.where() != job.home();
   note_homecoming(process);
-  process.synchronous = job.synchronous();
+  process.synchronous = job.synchronous() || !job.slow_file().empty();
   process.most_memory = std::max(process.most_memory, job.rss_bytes());
   if (process.is_away) away_.insert(process.program);
   return is_new;

@@ -130,7 +130,7 @@ class Surveyor {
 Status Surveyor::add_process(const ProcessStatus& process) {
   if (process.state == 'Z' && process.threads <= 1) return {};
   if (process.uids[0] != ::getuid()) return unmovable("runs as another user");
-  const auto objections = objections_to_moving(process, /*root_allowed=*/true, true);
+  const auto objections = objections_to_checkpoints(process);
   if (!objections.empty()) return unmovable(objections.front());
   pid_ = process.pid;
   survey_.processes.push_back(pid_);

@@ -8,7 +8,10 @@
 #include "common/process/tracing/changed_threads.h"
 #include "common/process/tracing/thaw.h"
 #include "common/process/tracing/tracer.h"
+#include "common/process/user_thread.h"
 #include "common/signal_set.h"
+#include "migrate/deputy/seccomp/read_filters.h"
+#include "remote-syscall/seccomp/filtered_calls.h"
 
 namespace drover {
 namespace {
@@ -56,10 +59,20 @@ void Deputy::as_tracer(const std::function<void()>& work) {
   });
 }
 
+Result<SeccompFilters> Deputy::await_filters() {
+  if (!seccomp_reader_) return SeccompFilters();
+  return receive_filters(LocalSocket(std::move(seccomp_reader_)));
+}
+
 Status Deputy::begin_to_serve(std::unique_ptr<AwayProcess> away) {
   process_.emplace(std::move(away), *link_, [this] { ready_.work = true; });
-  if (!first_order_.synchronous()) server().allow_shortcuts();
-  if (!first_order_.synchronous()) server().answer_ahead(settled_, std::move(home_.lookup_orders));
+  user_thread::allow_long_waits(true);
+  if (!allows_shortcuts(process_->away().filters)) {
+    server().leave_files_to_process();
+  } else if (!first_order_.synchronous()) {
+    server().allow_shortcuts();
+    server().answer_ahead(settled_, std::move(home_.lookup_orders));
+  }
   // The server speaks only when it kills the process or has lost its output.
   server().tell_user_by([this](const std::string& text) {
     reports_->tell_user(text);
@@ -127,12 +140,15 @@ int Deputy::hold() {
     first = await_order(EarlyStop::kLongest);
   }
   if (first && !*first) return 0;  // a spare that is not needed
-  if (!first || !(*first)->what.has_outbound() || (*first)->fds.size() != 2) {
+  if (!first || !(*first)->what.has_outbound() || (*first)->fds.size() < 2) {
     log_error("the first command from migrated is not Outbound");
     return 1;
   }
   control_.keep(std::move((*first)->fds[1]));
+  if ((*first)->fds.size() > 2) seccomp_reader_ = std::move((*first)->fds[2]);
   first_order_ = (*first)->what.outbound();
+  user_thread::allow_long_waits(false);
+  home_.digests.use_for(pid());
   room_ = HomeRoom(first_order_.claims_file(), pid());
   link_.emplace(clock_, first_order_.job(), first_order_.target(), first_order_.epoch(),
                 std::clamp(LinkClock::Millis(first_order_.lease_ms()), kLease, kLongestLease));

@@ -10,6 +10,7 @@
 #include "migrate/deputy/serving/served_process.h"
 #include "migrate/deputy/serving/serving_niceness.h"
 #include "migrate/deputy/states/state.h"
+#include "remote-syscall/seccomp/filters.h"
 
 namespace drover {
 
@@ -46,6 +47,8 @@ class Deputy {
   const Node& home() const { return home_; }
   const order::Outbound& first_order() const { return first_order_; }
   pid_t pid() const { return first_order_.pid(); }
+  /// Waits for the process's seccomp filters, if it has any.
+  Result<SeccompFilters> await_filters();
   SupervisorLink& link() { return *link_; }
   DeputyReports& reports() { return *reports_; }
   /// None before `begin_to_serve`.
@@ -88,6 +91,7 @@ class Deputy {
   LinkClock& clock_;
   DigestedFiles settled_{home_.digests};
   order::Outbound first_order_;
+  OwnedFd seccomp_reader_;
   bool knows_other_nodes_ = false;
   std::deque<Order> waiting_orders_;
   std::optional<SupervisorLink> link_;

@@ -1,6 +1,7 @@
 // deputy: holds one process at a time while that is away. Started by migrated with its socket as
 // descriptor 3, the node's known digests as descriptor 4, its debug switch as descriptor 5, its
-// lookup orders as descriptor 6 and the home node's name as its argument; not by people.
+// lookup orders as descriptor 6 and as its arguments the home node's name and the IDs for its user
+// thread; not by people.
 #include <fcntl.h>
 #include <sys/prctl.h>
 
@@ -9,6 +10,8 @@
 #include "common/fault.h"
 #include "common/kernel_file.h"
 #include "common/log.h"
+#include "common/process/user_thread.h"
+#include "common/text.h"
 #include "common/version.h"
 #include "migrate/deputy/deputy.h"
 #include "migrate/warm_up.h"
@@ -30,15 +33,19 @@ std::size_t descriptors_and_threads() {
   return descriptors && threads ? descriptors->size() + threads->size() : SIZE_MAX;
 }
 
-int serve_in_turn(const std::string& home) {
+int serve_in_turn(const std::string& home, const std::vector<id_t>& ids) {
   // First: an older migrated gives none of these, and the numbers would soon be other files'.
   const auto inherit = [](int fd) { return fcntl(fd, F_GETFD) < 0 ? -1 : fd; };
   const int digests = inherit(KnownDigests::kDescriptor), orders = inherit(OrderTable::kDescriptor),
             debug = inherit(DebugFollower::kDescriptor);
   HomeLookAhead::make_room_for_files();
   log_init("deputy", LogLevel::kInfo);
-  prctl(PR_SET_DUMPABLE, 0);
   reuse_freed_memory();
+  if (const Status started = user_thread::start(ids); !started) {
+    log_error("{}", started.error().message());
+    return 1;
+  }
+  prctl(PR_SET_DUMPABLE, 0);
   warm_up_tls(kControl, ChannelRole::kDialler);
   ControlLine control{LocalSocket(OwnedFd(kControl))};
   const std::size_t when_free = descriptors_and_threads();
@@ -73,5 +80,7 @@ int main(int argc, char** argv) {
     std::cout << drover::DeputyState::transitions();
     return 0;
   }
-  return drover::serve_in_turn(argc > 1 ? argv[1] : "home");
+  std::vector<id_t> ids;
+  for (int i = 2; i < argc; ++i) ids.push_back(drover::parse_number<id_t>(argv[i]).value_or(~0U));
+  return drover::serve_in_turn(argc > 1 ? argv[1] : "home", ids);
 }

@@ -337,6 +337,9 @@ Status BodyBuilder::load(const ProcessState& state, const Identity& identity, co
   }
   DROVER_CHECK(choose_cpus(body_, identity, layout, state, contents));
   DROVER_CHECK(make_threads(state));
+  body_.own_filters = identity.filters;
+  if (state.home_takes_guards && body_.pages->knows_guards())
+    body_.guard_pages_left = kMaxGuards - std::min(kMaxGuards, layout.guards.size());
   DROVER_CHECK(install_filter());
   body_.actions = state.actions;
   return {};
@@ -427,21 +430,28 @@ Status BodyBuilder::load_thread(const BodyThread& thread, const ThreadState& sta
 Status BodyBuilder::install_filter() {
   const std::vector<sock_filter> filter =
       build_filter(body_.home_pid, body_.scratch.in_trapping_call(),
-                   {body_.stays_home, body_.locked, is_recordable_, body_.emulated_cpus > 0});
+                   {body_.stays_home, body_.locked, is_recordable_, body_.emulated_cpus > 0,
+                    [this](int number) { return !body_.own_filters.allows(number); }});
   const ForeignAddress at = body_.scratch.data();
   const ForeignAddress code_at = at + 64;
   sock_fprog program{static_cast<unsigned short>(filter.size()),
                      reinterpret_cast<sock_filter*>(code_at.value())};
   DROVER_CHECK(body_.memory.write_record(at, program));
   DROVER_CHECK(body_.memory.write(code_at, std::as_bytes(std::span(filter))));
-  const std::uint64_t flags = SECCOMP_FILTER_FLAG_NEW_LISTENER | SECCOMP_FILTER_FLAG_TSYNC |
-                              SECCOMP_FILTER_FLAG_TSYNC_ESRCH |
-                              (body_.is_freezable ? 0 : SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV);
   std::uint64_t fd = 0;
   {
     DROVER_TRY(Injection injection, Injection::trapping(leader(), body_.scratch));
-    DROVER_TRY(
-        fd, injection.call("seccomp", SYS_seccomp, {SECCOMP_SET_MODE_FILTER, flags, at.value()}));
+    const auto install = [&] {
+      const std::uint64_t flags = SECCOMP_FILTER_FLAG_NEW_LISTENER | SECCOMP_FILTER_FLAG_TSYNC |
+                                  SECCOMP_FILTER_FLAG_TSYNC_ESRCH |
+                                  (body_.is_freezable ? 0 : SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV);
+      return injection.call("seccomp", SYS_seccomp, {SECCOMP_SET_MODE_FILTER, flags, at.value()});
+    };
+    auto installed = install();
+    // Kernels before 5.19, as RHEL 9's, lack the last flag (seccomp(2)).
+    if (!installed && installed.error().code == EINVAL && !std::exchange(body_.is_freezable, true))
+      installed = install();
+    DROVER_TRY(fd, std::move(installed));
     DROVER_CHECK(injection.end());
   }
   body_.listener = body_.pidfd.duplicate(static_cast<int>(fd));

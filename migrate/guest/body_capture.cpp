@@ -153,6 +153,7 @@ Result<BodyCapture> capture_body(Body& body, const HostedImage& hosted,
   state.cpu = body.cpu.process(body);
   state.overruns = body.overruns.known();
   state.limits = body.limits;
+  state.home_takes_guards = body.guard_pages_left > 0;
   return BodyCapture{std::move(all), std::move(layout), std::move(state)};
 }
 

@@ -232,7 +232,7 @@ Status Guest::take_image() {
 void Guest::supervise() {
   body_->cpu = BodyCpu(*body_, hosted_.cpu, hosted_.threads_cpu);
   body_->overruns = TimerOverruns(hosted_.overruns);
-  body_->home_uid = hosted_.identity.uid;
+  body_->home_uid = hosted_.identity.inner_uid.value_or(hosted_.identity.uid);
   body_->clock_ahead = std::chrono::nanoseconds(hosting_.home_ahead.monotonic_ns);
   body_->boot_clock_ahead = std::chrono::nanoseconds(hosting_.home_ahead.boottime_ns);
   supervisor_.emplace(*body_, *home_);

@@ -204,15 +204,17 @@ Status open_files(const OwnedFd& proc, pid_t pid, Answer& answer) {
   return check(answer.mem.get(), "open mem");
 }
 
-Status make_blank(const SetUp& spec, const OwnedFd& proc, pid_t pid, OwnedFd& socket,
+/// Pid 1 is ours, so a blank with that pid gets a namespace of its own. `pid` becomes the one that
+/// we see.
+Status make_blank(const SetUp& spec, const OwnedFd& proc, pid_t& pid, OwnedFd& socket,
                   Answer& answer) {
   if (!socket) return malformed("no socket for the new process");
   int ends[2];
   DROVER_CHECK(check(pipe2(ends, O_CLOEXEC), "pipe"));
   OwnedFd failure(ends[0]), failure_of_blank(ends[1]);
   const pid_t set_tid[] = {pid};
-  DROVER_TRY(const pid_t child, clone_process(0, SIGCHLD, answer.pidfd, set_tid));
-  if (child == 0) run_blank(spec, std::move(socket), std::move(failure_of_blank));
+  DROVER_TRY(pid, clone_process(pid == 1 ? CLONE_NEWPID : 0, SIGCHLD, answer.pidfd, set_tid));
+  if (pid == 0) run_blank(spec, std::move(socket), std::move(failure_of_blank));
   failure_of_blank.reset();
   Reply failed;
   const ssize_t n = read(failure.get(), &failed, sizeof failed);
@@ -241,7 +243,7 @@ void run(OwnedFd control) {
   send_reply(proc ? Status{} : Status{proc.error()}, {}, 0);
   if (!proc) _exit(1);
   while (true) {
-    const auto request = next_request(passed);
+    auto request = next_request(passed);
     if (!request) _exit(0);
     Answer answer;
     Status status = malformed("unknown request");

@@ -5,12 +5,14 @@
 #include <sys/syscall.h>
 
 #include <algorithm>
+#include <cstdlib>
 #include <cstring>
 #include <ctime>
 
 #include "common/process/proc_stat.h"
 #include "common/process/threads/rseq.h"
 #include "migrate/image/foreign_vdso.h"
+#include "migrate/image/io_rings.h"
 #include "migrate/image/registrations.h"
 #include "migrate/image/shared_memory.h"
 
@@ -30,6 +32,7 @@ std::string area_name(const MemoryArea& area) {
 /// The words for memory that cannot travel, or nothing.
 const char* why_unmovable(const MemoryArea& area) {
   const AreaFlags& f = area.flags;
+  if (is_io_ring(area)) return nullptr;  // see check_rings_are_idle
   if (f.hugetlb) return "hugetlbfs pages";
   if (f.pfn_map || f.io || f.mixed_map) return "device memory";
   if (f.shadow_stack) return "a shadow stack";
@@ -276,7 +279,9 @@ Result<ProcessState> capture_process(pid_t pid, Injection& leader, const Foreign
   DROVER_TRY(const std::string auxv, read_proc_file(proc_path(pid, "auxv")));
   const ByteView auxv_bytes = as_bytes(auxv);
   s.auxiliary_vector.assign(auxv_bytes.begin(), auxv_bytes.end());
-  DROVER_TRY(s.personality, leader.call("personality", SYS_personality, {0xffffffff}));
+  // Flatpak's seccomp filter denies the call that asks for it.
+  DROVER_TRY(const std::string personality, read_proc_file(proc_path(pid, "personality")));
+  s.personality = std::strtoull(personality.c_str(), nullptr, 16);
   constexpr int kArchGetXcompPerm = 0x1022;
   const ForeignAddress at = scratch.data();
   DROVER_TRY(const std::int64_t known, leader.raw(SYS_arch_prctl, {kArchGetXcompPerm, at.value()}));

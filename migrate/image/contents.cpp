@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "common/keepalive.h"
+#include "common/process/user_thread.h"
 #include "common/sha256.h"
 #include "migrate/image/capture.h"
 #include "migrate/image/mapped_file.h"
@@ -157,7 +158,8 @@ Status HomeContents::Source::read(const ForeignMemory& memory, std::uint64_t off
   ForeignAddress at = range.start;
   const auto clean_up_to = [&](ForeignAddress end) -> Status {
     if (at < end) {
-      DROVER_CHECK(memory.read(at, into.subspan(at - range.start, end - at)));
+      return user_thread::call(
+          true, [&] { return memory.read(at, into.subspan(at - range.start, end - at)); });
     }
     return {};
   };
@@ -192,8 +194,11 @@ std::optional<PartDigest> HomeContents::known_digest(pid_t pid, ForeignRange map
                                                      const FilePart& part,
                                                      const std::function<bool()>& may_open) const {
   if (known_ == nullptr) return std::nullopt;
-  return known_->find_or(
-      part, [&] { return may_open() ? learn_digest(*known_, pid, mapping, part) : std::nullopt; });
+  return known_->find_or(part, [&] {
+    return user_thread::call(true, [&] {
+      return may_open() ? learn_digest(*known_, pid, mapping, part) : std::nullopt;
+    });
+  });
 }
 
 PartDigest HomeContents::digest_of_unwritten(const MemoryArea& area,

@@ -9,9 +9,6 @@
 namespace drover {
 namespace {
 
-constexpr std::uint64_t kMadvGuardInstall = 102;
-constexpr std::uint64_t kMadvGuardRemove = 103;
-
 Status advise_each(Injection& injection, const std::vector<ForeignRange>& ranges,
                    std::uint64_t advice) {
   for (const ForeignRange& range : ranges) {

@@ -56,7 +56,7 @@ bool is_scratch_size(std::uint64_t size) {
   return threads >= 1 && threads <= kMaxThreads + kSpareThreads;
 }
 
-bool is_pid(std::int32_t number) { return number > 1 && number <= kMaxPid; }
+bool is_pid(std::int32_t number) { return number > 0 && number <= kMaxPid; }
 
 bool is_clock(std::int64_t ns) { return ns >= 0 && ns <= kMaxClock; }
 
@@ -188,6 +188,9 @@ Bytes Identity::encode() const {
   w.number(gid);
   w.number(possible_cpus);
   w.record(vdso_digest);
+  if (!inner_uid && filters.empty()) return w.take();
+  w.number(inner_uid.value_or(uid));
+  w.bytes(filters.encode());
   return w.take();
 }
 
@@ -203,6 +206,10 @@ Result<Identity> Identity::decode(ByteView data) {
   i.gid = r.number<std::uint32_t>();
   i.possible_cpus = r.number<std::uint32_t>();
   i.vdso_digest = r.record<std::array<std::byte, 32>>();
+  if (r.remaining() > 0) {
+    i.inner_uid = r.number<std::uint32_t>();
+    DROVER_TRY(i.filters, SeccompFilters::decode(r.bytes()));
+  }
   DROVER_CHECK(r.finish("identity"));
   if (!is_pid(i.pid)) return malformed("identity: invalid pid");
   return i;
@@ -366,6 +373,7 @@ Bytes ProcessState::encode(std::uint32_t protocol) const {
     w.number(timer);
     w.number(count);
   }
+  if (protocol >= kFirstWithContainers) w.number(static_cast<std::uint8_t>(home_takes_guards));
   return w.take();
 }
 
@@ -399,6 +407,9 @@ Result<ProcessState> ProcessState::decode(ByteView data, std::uint32_t protocol)
       return malformed("process state: duplicate timer");
     }
   }
+  const std::uint8_t takes_guards = protocol >= kFirstWithContainers ? r.number<std::uint8_t>() : 0;
+  if (takes_guards > 1) return malformed("process state: invalid flag");
+  s.home_takes_guards = takes_guards != 0;
   DROVER_CHECK(r.finish("process state"));
   DROVER_CHECK(check_threads(s.threads));
   if (!is_clock(s.coarse_ns) || s.coarse_ns > s.monotonic_ns || !is_clock(s.monotonic_ns) ||

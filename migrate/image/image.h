@@ -15,6 +15,7 @@
 #include "remote-syscall/body_messages.h"
 #include "remote-syscall/cpu_account.h"
 #include "remote-syscall/guest/signals/timer_overruns.h"
+#include "remote-syscall/seccomp/filters.h"
 
 namespace drover {
 
@@ -32,6 +33,9 @@ struct Identity {
   std::uint32_t gid = 0;
   std::uint32_t possible_cpus = 0;  // of home: the body sees only ids below it
   std::array<std::byte, 32> vdso_digest{};
+  // Since version 5 of the protocol; written only for a process in a container.
+  std::optional<std::uint32_t> inner_uid{};  // as the program sees it, if that is not `uid`
+  SeccompFilters filters{};
 
   Bytes encode() const;
   static Result<Identity> decode(ByteView data);
@@ -191,6 +195,7 @@ struct ProcessState {
   MemoryLimits limits;
   CpuAccount cpu;     // of this absence
   Overruns overruns;  // of the timers' signals that it got away; none before protocol 3
+  bool home_takes_guards = false;  // those that it makes while away; not before protocol 5
 
   /// As a peer of this version of the protocol reads it.
   Bytes encode(std::uint32_t protocol = kNewestProtocol) const;

@@ -30,6 +30,10 @@ bool has_pages_to_send(const Area& area) {
 }  // namespace
 
 Status ImageSender::send_identity(const Identity& identity) {
+  if (channel_->protocol() < kFirstWithContainers &&
+      (identity.inner_uid || !identity.filters.empty() || identity.pid == 1))
+    return node_refusal(
+        "it is in a container or sandbox, which requires version 5 of the protocol");
   return channel_->send(type(FrameType::kIdentity), identity.encode());
 }
 

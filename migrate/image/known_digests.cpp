@@ -1,6 +1,7 @@
 #include "migrate/image/known_digests.h"
 
 #include <fcntl.h>
+#include <fmt/format.h>
 #include <linux/magic.h>
 #include <linux/major.h>
 #include <sys/mman.h>
@@ -16,6 +17,7 @@
 
 #include "common/clock.h"
 #include "common/keepalive.h"
+#include "common/kernel_file.h"
 #include "migrate/process_status.h"
 
 namespace drover {
@@ -32,9 +34,10 @@ std::uint64_t hash_of_bytes(const T& value) {
 struct DigestEntry {
   FilePart part;
   PartDigest digest;
+  std::uint64_t scope = 0;  ///< KnownDigests::scope_of
   std::uint64_t check = 0;  ///< tells an entry that two have written at once, or none has
 
-  std::uint64_t due_check() const { return hash_of_bytes(part) ^ hash_of_bytes(digest); }
+  std::uint64_t due_check() const { return hash_of_bytes(part) ^ hash_of_bytes(digest) ^ scope; }
   bool is_whole() const { return part.length != 0 && check == due_check(); }
 };
 
@@ -53,27 +56,32 @@ DigestBucket read_bucket(const OwnedFd& table, const FilePart& part) {
   return bucket;
 }
 
-/// By the wall clock; 0 if it is not known.
-std::int64_t first_process_started_ns() {
-  const auto first = read_process(1);
-  if (!first) return 0;
+/// By the wall clock.
+std::int64_t started_ns(const ProcessStatus& process) {
   const std::int64_t tick_ns = kNanosecondsInSecond / sysconf(_SC_CLK_TCK);
   return now_ns(CLOCK_REALTIME) - now_ns(CLOCK_BOOTTIME) +
-         static_cast<std::int64_t>(first->start_ticks) * tick_ns;
+         static_cast<std::int64_t>(process.start_ticks) * tick_ns;
 }
 
-bool is_settled_on_overlay(const OwnedFd& file, const FilePart& part) {
-  static const std::int64_t started_ns = first_process_started_ns();
+bool is_old_and_only_roots(const OwnedFd& file, const FilePart& part) {
+  static const std::int64_t first_ns = [] {
+    const auto first = read_process(1);
+    return first ? started_ns(*first) : 0;
+  }();
   struct stat status {};
   return fstat(file.get(), &status) == 0 && status.st_uid == 0 &&
-         (status.st_mode & (S_IWGRP | S_IWOTH)) == 0 && part.changed_ns < started_ns;
+         (status.st_mode & (S_IWGRP | S_IWOTH)) == 0 && part.changed_ns < first_ns;
+}
+
+/// 0 if it is not known.
+std::uint64_t mount_at(int base, const std::string& path) {
+  struct statx seen {};
+  statx(base, path.c_str(), AT_EMPTY_PATH | AT_STATX_DONT_SYNC, STATX_MNT_ID, &seen);
+  return seen.stx_mnt_id;
 }
 
 bool is_on_root_mount(const OwnedFd& file) {
-  struct statx its {};
-  struct statx root {};
-  return statx(file.get(), "", AT_EMPTY_PATH, STATX_MNT_ID, &its) == 0 &&
-         statx(AT_FDCWD, "/", 0, STATX_MNT_ID, &root) == 0 && its.stx_mnt_id == root.stx_mnt_id;
+  return mount_at(file.get(), "") == mount_at(AT_FDCWD, "/");
 }
 
 // Without all three flags the kernel may leave pages out (sync_file_range() in fs/sync.c).
@@ -114,9 +122,44 @@ KnownDigests::KnownDigests(OwnedFd table, std::chrono::nanoseconds least_age)
     table_ = std::move(table);
 }
 
+void KnownDigests::use_for(pid_t pid) {
+  const std::uint64_t root = mount_at(AT_FDCWD, fmt::format("/proc/{}/root", pid));
+  if (root == mount_at(AT_FDCWD, "/")) return;
+  auto process = read_process(pid);
+  if (!process) return;
+  sandbox_.emplace(Sandbox{process->owner(), 0, root, MountTable(pid), MountTable(getpid())});
+  for (; process && process->nested; process = read_process(process->parent))
+    if (process->nested_init) sandbox_->started_ns = started_ns(*process);
+}
+
+/// Who may use an entry: 0 is everybody.
+std::uint64_t KnownDigests::scope_of(const FilePart& part) const {
+  if (major(part.device) == LOOP_MAJOR)
+    return read_kernel_number(
+               fmt::format("/sys/dev/block/{}:{}/diskseq", LOOP_MAJOR, minor(part.device)))
+        .value_or(0);
+  const bool may_be_containers =
+      major(part.device) == 0 && sandbox_ && part.changed_ns < sandbox_->started_ns;
+  return may_be_containers ? std::uint64_t{sandbox_->owner} + 1 : 0;
+}
+
+bool KnownDigests::is_settled_on_overlay(const OwnedFd& file, const FilePart& part) const {
+  if (is_on_root_mount(file)) return is_old_and_only_roots(file, part);
+  if (!sandbox_) return false;
+  sandbox_->mounts.refresh();
+  sandbox_->own_mounts.refresh();
+  const std::uint64_t mount = mount_at(file.get(), "");
+  if (sandbox_->mounts.is_same_file_system(mount, sandbox_->own_mounts, mount_at(AT_FDCWD, "/")))
+    return is_old_and_only_roots(file, part);
+  return mount == sandbox_->root_mount && scope_of(part) != 0 &&
+         part.changed_ns % kNanosecondsInSecond != 0;
+}
+
 std::optional<PartDigest> KnownDigests::find(const FilePart& part) const {
   for (const DigestEntry& entry : read_bucket(table_, part))
-    if (entry.part == part && entry.is_whole()) return entry.digest;
+    if (entry.part == part && entry.is_whole() &&
+        (entry.scope == 0 || entry.scope == scope_of(part)))
+      return entry.digest;
   return std::nullopt;
 }
 
@@ -157,7 +200,10 @@ bool KnownDigests::watch(const OwnedFd& file, const FilePart& part) const {
     case BTRFS_SUPER_MAGIC:
       return (major(part.device) != LOOP_MAJOR || is_on_root_mount(file)) && write_back(file, part);
     case OVERLAYFS_SUPER_MAGIC:
-      return is_on_root_mount(file) && is_settled_on_overlay(file, part);
+      return is_settled_on_overlay(file, part);
+    case SQUASHFS_MAGIC:
+    case EROFS_SUPER_MAGIC_V1:
+      return major(part.device) == LOOP_MAJOR && scope_of(part) != 0;
     default:
       return false;
   }
@@ -168,7 +214,7 @@ void KnownDigests::remember(const FilePart& part, const PartDigest& digest) cons
   const auto* const unused = std::ranges::find_if_not(bucket, &DigestEntry::is_whole);
   const auto slot = static_cast<std::size_t>(
       unused != bucket.end() ? unused - bucket.begin() : now_ns(CLOCK_MONOTONIC) / 1000);
-  DigestEntry entry{part, digest};
+  DigestEntry entry{part, digest, scope_of(part)};
   entry.check = entry.due_check();
   const off_t at = bucket_offset(part) + static_cast<off_t>(slot % bucket.size() * sizeof entry);
   // If that fails, the file is read again next time.

@@ -11,9 +11,12 @@
 //     has to have been left alone for a while.
 //   - An overlay does not say what it is made of, and a mapping keeps showing the lower file after
 //     a change (overlayfs.rst, "Non-standard behavior"). There only root's files count that nobody
-//     else may write, and that are older than every process.
+//     else may write, and that are older than every process; and in a container's own root file
+//     system, those that are older than the container.
 //   - The number of a loop device or an overlay is given to the next one, and a rebuilt image may
-//     have the same inodes and times. Of these only the root file system counts, which stays.
+//     have the same inodes and times. So a loop device is known by its diskseq (the kernel's
+//     ABI/stable/sysfs-block). A container's files count if their ctime has nanoseconds, and, as a
+//     user can forge one, only for that user.
 #pragma once
 
 #include <sys/stat.h>
@@ -26,6 +29,7 @@
 #include "common/owned_fd.h"
 #include "common/result.h"
 #include "common/sha256.h"
+#include "remote-syscall/home/files/mount_table.h"
 
 namespace drover {
 
@@ -66,6 +70,9 @@ class KnownDigests {
   /// Likewise if `table` is not one.
   explicit KnownDigests(OwnedFd table, std::chrono::nanoseconds least_age = kLeastAge);
 
+  /// The files from now on are those that this process sees.
+  void use_for(pid_t pid);
+
   std::optional<PartDigest> find(const FilePart& part) const;
   /// The remembered one, or else what `compute` gives. Deputies that want a large part at the same
   /// time take turns, so that only the first has to read it.
@@ -78,6 +85,19 @@ class KnownDigests {
   void forget(const FilePart& part) const;
 
  private:
+  /// The process's view of files, where it differs from ours.
+  struct Sandbox {
+    uid_t owner = 0;
+    std::int64_t started_ns = 0;  // by the wall clock; 0 without a pid namespace
+    std::uint64_t root_mount = 0;
+    mutable MountTable mounts;
+    mutable MountTable own_mounts;
+  };
+
+  std::uint64_t scope_of(const FilePart& part) const;
+  bool is_settled_on_overlay(const OwnedFd& file, const FilePart& part) const;
+
+  std::optional<Sandbox> sandbox_;
   OwnedFd table_;
   std::chrono::nanoseconds least_age_ = kLeastAge;
 };

@@ -211,11 +211,13 @@ Status Daemon::open_local_socket() {
                         *resolver_, *checkpoint_requests_);
   job_listing_.emplace(settings_, permissions_, jobs_, *descendants_, *moves_, *returns_,
                        *resolver_, *checkpointed_);
-  process_listing_.emplace(settings_, permissions_, jobs_, *descendants_, *moves_, *ends_);
+  job_reports_.emplace(*loop_, settings_, jobs_);
+  process_listing_.emplace(settings_, permissions_, jobs_, *descendants_, *moves_, *ends_,
+                           *job_reports_);
   policy_requests_.emplace(*loop_, permissions_, context_.policy, debug_, *places_, *recalls_);
   status_requests_.emplace(context_, debug_, permissions_, *membership_, *questions_, jobs_,
                            journal_->history(), *places_, *recalls_);
-  loadd_requests_.emplace(context_, permissions_, *membership_);
+  loadd_requests_.emplace(context_, permissions_, *membership_, *job_reports_);
   const LocalHandlers handlers{permissions_,          *descendants_,     *job_requests_,
                                *checkpoint_requests_, *job_listing_,     *process_listing_,
                                *policy_requests_,     *status_requests_, *loadd_requests_,

@@ -109,6 +109,7 @@ class Daemon {
   std::optional<CheckpointRequests> checkpoint_requests_;
   std::optional<JobRequests> job_requests_;
   std::optional<JobListing> job_listing_;
+  std::optional<JobReports> job_reports_;
   std::optional<ProcessListing> process_listing_;
   std::optional<PolicyRequests> policy_requests_;
   std::optional<StatusRequests> status_requests_;

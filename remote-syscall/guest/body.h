@@ -24,6 +24,7 @@
 #include "remote-syscall/guest/memory/file_source.h"
 #include "remote-syscall/guest/signals/timer_overruns.h"
 #include "remote-syscall/guest/vdso_hooks.h"
+#include "remote-syscall/seccomp/filters.h"
 
 namespace drover {
 
@@ -73,10 +74,12 @@ struct Body {
   std::optional<LastMapping> last_mapping;  ///< until there is news
   TimerOverruns overruns;
   std::map<std::int32_t, UntoldMask> untold_masks;  ///< by `home_tid`
-  uid_t home_uid = 0;
-  std::chrono::nanoseconds clock_ahead{};       ///< its CLOCK_MONOTONIC, of the guest's
-  std::chrono::nanoseconds boot_clock_ahead{};  ///< the same of CLOCK_BOOTTIME
-  BodyJournal* journal = nullptr;               ///< none if it is not protected
+  uid_t home_uid = 0;                               ///< as it sees itself
+  SeccompFilters own_filters;                       ///< P's, which the supervisor applies
+  std::uint64_t guard_pages_left = 0;               ///< that it may still make or remove here
+  std::chrono::nanoseconds clock_ahead{};           ///< its CLOCK_MONOTONIC, of the guest's
+  std::chrono::nanoseconds boot_clock_ahead{};      ///< the same of CLOCK_BOOTTIME
+  BodyJournal* journal = nullptr;                   ///< none if it is not protected
   VdsoHooks vdso_hooks;
   /// Its calls are numbered from here on. Lower numbers are those of a body that it replays.
   std::uint64_t first_sequence = 0;

@@ -16,6 +16,7 @@
 #include "common/local/socket.h"
 #include "common/process/injection/taken_descriptor.h"
 #include "common/process/memory/userfaultfd.h"
+#include "common/process/user_namespace.h"
 #include "common/protocol.h"
 #include "remote-syscall/body_messages.h"
 #include "remote-syscall/home/files/descriptors.h"
@@ -72,6 +73,8 @@ Result<OwnedFd> make_for_all(Injection& injection, const ForeignMemory& memory,
                              const Scratch& scratch) {
   const OwnedFd device(open("/dev/userfaultfd", O_RDWR | O_CLOEXEC));
   if (!device) return errno_error("open /dev/userfaultfd");
+  // The owner of its namespace could take the device from it, dumpable or not.
+  if (user_namespace_owner(memory.pid())) return refusal("it is in another user namespace");
   if (shares_descriptor_table(memory.pid()))  // that one runs
     return refusal("another process shares its descriptor table");
   DROVER_TRY(const auto undumpable, Undumpable::make(injection));

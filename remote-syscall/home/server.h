@@ -21,6 +21,8 @@ class HomeServer {
   void hold_files(FileHolder& holder) { process_.holder = &holder; }
   /// Its calls on files may be answered on the node.
   void allow_shortcuts() { process_.allows_shortcuts = true; }
+  /// Not even a read is made in its place.
+  void leave_files_to_process() { process_.files.give_up_duplicates(); }
   /// Lookups are made, and files read, ahead. `settled` outlives this.
   void answer_ahead(const SettledFiles& settled, OrderTable orders);
   void tell_user_by(CollectedWrites::TellUser tell) {

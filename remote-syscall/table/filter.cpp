@@ -269,6 +269,10 @@ Program decide(int number, std::int32_t pid, ForeignAddress ours,
     program.push_back(answer(false));
     return program;
   }
+  if (different.may_be_denied && different.may_be_denied(number)) {
+    append(program, if_there(ours, skip(1)));
+    program.push_back(answer(false));
+  }
   append(program, check_addresses(number, pid, ours, different));
   append(program, number == SYS_mmap ? mapping_of_files_there(row, pid, ours) : decide(row, pid));
   return program;

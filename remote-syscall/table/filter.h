@@ -4,6 +4,7 @@
 #include <linux/filter.h>
 
 #include <cstdint>
+#include <functional>
 #include <vector>
 
 #include "common/foreign_address.h"
@@ -18,6 +19,8 @@ struct DifferentRanges {
   bool random = false;
   /// Any that getcpu(2) and rseq(2) fill: the numbers are emulated.
   bool cpu_numbers = false;
+  /// Whether a call is held in any case, because the process's own filters may deny it.
+  std::function<bool(int number)> may_be_denied{};
 };
 
 /// The filter of the process `pid` (as it sees itself): SECCOMP_RET_ALLOW for what the table

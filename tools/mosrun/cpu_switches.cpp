@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 #include <fmt/ranges.h>
+#include <glob.h>
 
 #include <algorithm>
 #include <cstdint>
@@ -41,7 +42,23 @@ constexpr Switch kGlibcSwitches[] = {
     {"sse4_1", "-SSE4_1"},
     {"ssse3", "-SSSE3"}};
 
-// Nothing of x86-64-v2: a NumPy that is built for that refuses to start without it.
+/// Here the features are those that a name needs besides those of all names before it. NumPy
+/// refuses to start if told to enable what it finds missing, or to disable what it was built for
+/// (npy__cpu_check_env() in its npy_cpu_features.c). So it is told what to enable.
+constexpr Switch kNumpyLevels[] = {
+    {"", "SSE2"},
+    {"pni ssse3 sse4_1 sse4_2 popcnt", "SSE3 SSSE3 SSE41 POPCNT SSE42"},
+    {"avx avx_state", "AVX"},
+    {"avx2 fma f16c bmi1 bmi2 abm movbe", "F16C FMA3 AVX2 X86_V3"},
+    {"avx512f avx512cd avx512vl avx512bw avx512dq avx512_state",
+     "AVX512F AVX512CD AVX512_SKX X86_V4"},
+    {"avx512_vnni", "AVX512_CLX"},
+    {"avx512ifma avx512vbmi avx512_vbmi2 avx512_bitalg avx512_vpopcntdq gfni vaes vpclmulqdq",
+     "AVX512_CNL AVX512_ICL"},
+    {"avx512_fp16 avx512_bf16", "AVX512_SPR"}};
+
+// Before 1.25 it can only be told what to disable. Nothing of x86-64-v2: a NumPy that is built for
+// that refuses to start without it.
 constexpr Switch kNumpySwitches[] = {
     {"avx512f", "X86_V4 AVX512F AVX512CD AVX512_SKX"},
     {"avx512f avx512_vnni", "AVX512_CLX"},
@@ -126,12 +143,25 @@ class Masking {
       set("OPENBLAS_CORETYPE", first_usable(kOpenblasCores));
   }
 
-  // No list of names suits all versions, and those before 1.25 warn of the others by default.
-  void numpy() {
-    const std::string names = joined(kNumpySwitches, " ");
-    if (names.empty() || environment_("NPY_ENABLE_CPU_FEATURES")) return;
-    if (set("NPY_DISABLE_CPU_FEATURES", names))
-      add_to("PYTHONWARNINGS", ",", "ignore:During parsing environment variable", "");
+  // No list of names suits all versions, and each warns of those that it does not know.
+  void numpy(NumpyAge age) {
+    if (environment_("NPY_ENABLE_CPU_FEATURES") || environment_("NPY_DISABLE_CPU_FEATURES")) return;
+    const bool is_old = age == NumpyAge::kOld;
+    const std::string names = is_old ? joined(kNumpySwitches, " ") : usable_for_numpy();
+    if (names.empty()) return;
+    set(is_old ? "NPY_DISABLE_CPU_FEATURES" : "NPY_ENABLE_CPU_FEATURES", names);
+    add_to("PYTHONWARNINGS", ",", "ignore:During parsing environment variable", "");
+  }
+
+  /// Empty if nothing has to be left out.
+  std::string usable_for_numpy() const {
+    std::vector<std::string> names;
+    const auto* level = std::begin(kNumpyLevels);
+    for (; level != std::end(kNumpyLevels) && usable_.contains(CpuFeatures(level->features));
+         ++level)
+      names.emplace_back(level->name);
+    if (level == std::end(kNumpyLevels) || !masked_.has_any(level->features)) return "";
+    return fmt::format("{}", fmt::join(names, " "));
   }
 
   // Features that only newer versions know can be switched off only together with all others.
@@ -216,13 +246,25 @@ class Masking {
 
 }  // namespace
 
+NumpyAge age_of_numpy(const std::string& program) {
+  const std::string python =
+      find_program(program.find("python") != std::string::npos ? program : "python3");
+  if (!python.starts_with("/usr/bin/")) return NumpyAge::kCurrent;
+  glob_t found{};
+  const bool is_old =
+      glob("/usr/lib*/python3*/*-packages/numpy-1.2[0-4].*", 0, nullptr, &found) == 0;
+  globfree(&found);
+  return is_old ? NumpyAge::kOld : NumpyAge::kCurrent;
+}
+
 MaskedCommand mask_cpu_features(const CpuFeatures& masked, const CpuFeatures& own,
-                                std::vector<std::string> command, const Environment& environment) {
+                                std::vector<std::string> command, const Environment& environment,
+                                NumpyAge numpy) {
   Masking masking(masked, own, environment);
   masking.glibc();
   masking.openssl();
   masking.openblas();
-  masking.numpy();
+  masking.numpy(numpy);
   masking.go(command.front());
   masking.dotnet();
   if (command.front() == "java" || command.front().ends_with("/java")) {

@@ -16,6 +16,11 @@
 
 namespace drover::mosrun {
 
+enum class NumpyAge : bool { kCurrent, kOld };
+/// Old if the job's Python is the distribution's, and has a NumPy before 1.25. That one is built
+/// for any CPU.
+NumpyAge age_of_numpy(const std::string& program);
+
 /// The value of a variable of the environment, if it is set.
 using Environment = std::function<std::optional<std::string>(const char* name)>;
 
@@ -27,6 +32,7 @@ struct MaskedCommand {
 /// How `command` is started on a CPU with the features `own` so that it does without `masked`.
 /// Java's and some of Go's switches reach only the command itself, not programs that it starts.
 MaskedCommand mask_cpu_features(const CpuFeatures& masked, const CpuFeatures& own,
-                                std::vector<std::string> command, const Environment& environment);
+                                std::vector<std::string> command, const Environment& environment,
+                                NumpyAge numpy = NumpyAge::kCurrent);
 
 }  // namespace drover::mosrun

@@ -13,6 +13,7 @@
 #include "tools/mosrun/files.h"
 #include "tools/mosrun/keeper.h"
 #include "tools/mosrun/lock_holder.h"
+#include "tools/mosrun/report.h"
 #include "tools/mosrun/start.h"
 
 namespace drover::mosrun {
@@ -64,6 +65,8 @@ Options declare_options() {
             "execute every call on a file at home: no look-ahead, no buffered writes"})
       .add({"cpu", 0, OptionKind::kText, "LEVEL", "",
             "CPU features to use: native, x86-64, x86-64-v2, x86-64-v3 or x86-64-v4"})
+      .add({"report", 0, OptionKind::kSwitch, "", "",
+            "at the end, show what the job has used and gained"})
       .use("run-dir")
       .use("allow-root-jobs")
       .operands(0, SIZE_MAX, true);
@@ -116,6 +119,9 @@ Result<JobRequest> request_of(const Options& options) {
   if (!protect) return protect.error().within("--protect");
   if (*protect == ProtectMode::kRequire && *on_loss == OnLoss::kKill)
     return invalid_input("--protect=require and --on-loss=kill are mutually exclusive");
+  if (options.yes("report") &&
+      (options.given("script") || options.given("restart") || *on_loss == OnLoss::kRestart))
+    return invalid_input("--report cannot be combined with -S, -R or --on-loss=restart");
   request.protect = *protect;
   request.cpu = options.text("cpu");
   if (const auto level = cpu_level_named(request.cpu);
@@ -193,8 +199,11 @@ int run(int argc, char** argv) {
     request->never_automatic = options.given("script");
   }
   if (options.given("script")) return run_command_file(*request, *batch, own_program());
-  if (request->checkpoint_dir.empty()) return become_job(*request, options.operands());
-  return run_with_checkpoints(*std::move(request), options.operands());
+  const auto start = [&] {
+    if (request->checkpoint_dir.empty()) return become_job(*request, options.operands());
+    return run_with_checkpoints(*request, options.operands());
+  };
+  return options.yes("report") ? run_and_report(request->run_dir, start) : start();
 }
 
 }  // namespace

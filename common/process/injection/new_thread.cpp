@@ -3,6 +3,8 @@
 #include <sys/ptrace.h>
 #include <sys/syscall.h>
 
+#include <cstring>
+
 namespace drover {
 namespace {
 
@@ -32,7 +34,12 @@ Result<NewThread> make_thread(const TracedThread& maker, const ForeignMemory& me
   DROVER_CHECK(memory.write_record(id_at, id));
   NewThread made;
   DROVER_TRY(Injection injection, Injection::trapping(maker, scratch));
-  DROVER_TRY(made.result, injection.raw(SYS_clone3, {at.value(), sizeof wanted}));
+  // Docker's seccomp filter denies clone3(2).
+  clone_args only_flags{};
+  only_flags.flags = wanted.flags;
+  DROVER_TRY(made.result, std::memcmp(&wanted, &only_flags, sizeof wanted) == 0
+                              ? injection.raw(SYS_clone, {wanted.flags})
+                              : injection.raw(SYS_clone3, {at.value(), sizeof wanted}));
   if (made.result >= 0) {
     // In another pid namespace its id is another one for us than for the process.
     if (!injection.born()) return unexpected_state("a new thread is not being traced");

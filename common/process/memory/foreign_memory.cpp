@@ -5,6 +5,8 @@
 
 #include <algorithm>
 
+#include "common/process/user_thread.h"
+
 namespace drover {
 namespace {
 
@@ -18,6 +20,13 @@ std::string describe(const char* verb, ForeignAddress a, std::size_t n) {
 ssize_t bad_address() {
   errno = EFAULT;
   return -1;
+}
+
+/// A page may have to come from a file server that knows only the process's user.
+template <class Transfer>
+ssize_t as_anybody_or_user(const Transfer& transfer) {
+  const ssize_t n = transfer();
+  return n < 0 && errno == EIO ? user_thread::call(true, transfer) : n;
 }
 
 }  // namespace
@@ -38,8 +47,10 @@ Result<std::size_t> ForeignMemory::read_some(ForeignAddress from, std::span<std:
       return errno_error(describe("read", from, into.size()));
     }
     if (n <= 0 && mem_) {
-      n = pread(mem_.get(), into.data() + done, size_through_file(at, into.size() - done),
-                static_cast<off_t>(at.value()));
+      n = as_anybody_or_user([&] {
+        return pread(mem_.get(), into.data() + done, size_through_file(at, into.size() - done),
+                     static_cast<off_t>(at.value()));
+      });
     }
     if (n <= 0) break;
     done += static_cast<std::size_t>(n);
@@ -55,7 +66,9 @@ Status ForeignMemory::read(ForeignAddress from, std::span<std::byte> into) const
 
 Status ForeignMemory::read_unpinned(ForeignAddress from, std::span<std::byte> into) const {
   while (!into.empty()) {
-    const ssize_t n = pread(mem_.get(), into.data(), into.size(), static_cast<off_t>(from.value()));
+    const ssize_t n = as_anybody_or_user([&] {
+      return pread(mem_.get(), into.data(), into.size(), static_cast<off_t>(from.value()));
+    });
     if (n <= 0) return errno_error(describe("read", from, into.size()));
     from = from + static_cast<std::uint64_t>(n);
     into = into.subspan(static_cast<std::size_t>(n));
@@ -78,8 +91,10 @@ Status ForeignMemory::write(ForeignAddress to, ByteView data) const {
     const ForeignAddress at = to + done;
     ssize_t n = write_directly(at, data.subspan(done));
     if (n <= 0 && mem_) {
-      n = pwrite(mem_.get(), data.data() + done, size_through_file(at, data.size() - done),
-                 static_cast<off_t>(at.value()));
+      n = as_anybody_or_user([&] {
+        return pwrite(mem_.get(), data.data() + done, size_through_file(at, data.size() - done),
+                      static_cast<off_t>(at.value()));
+      });
     }
     if (n <= 0) return errno_error(describe("write", to, data.size()));
     done += static_cast<std::size_t>(n);

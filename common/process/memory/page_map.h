@@ -15,6 +15,10 @@
 
 namespace drover {
 
+/// Of madvise(2). Older headers lack them.
+inline constexpr std::uint64_t kMadvGuardInstall = 102;
+inline constexpr std::uint64_t kMadvGuardRemove = 103;
+
 /// The kernel's interface of PAGEMAP_SCAN (Linux 6.7), which older headers do not have.
 namespace uapi {
 

@@ -36,6 +36,26 @@ Result<bool> LeavingThread::seize() {
   return true;
 }
 
+Status LeavingThread::inspect_stopped(const std::function<Status()>& inspect) {
+  stops_ = false;
+  DROVER_TRY(const Stop stop, thread_.wait_for_stop());
+  if (stop.gone()) return {};
+  Status inspected = inspect();
+  if (inspected) {
+    // A call that could not go on elsewhere goes on here.
+    if (const auto there = freeze(stop); there && !*there) stops_ = false;
+    return {};
+  }
+  DROVER_TRY(Registers r, thread_.registers());
+  if (static_cast<std::int64_t>(r.rax) == -EINTR &&
+      is_made_again_after_eintr(static_cast<int>(r.orig_rax))) {
+    r.rax = static_cast<std::uint64_t>(kErestartnohand);
+    DROVER_CHECK(thread_.set_registers(r));
+  }
+  DROVER_CHECK(thread_.detach_at(stop));
+  return inspected;
+}
+
 Result<bool> LeavingThread::freeze_outside(ForeignRange vdso) {
   constexpr int kMostTries = 100;
   constexpr timespec kPause{0, 20'000};

@@ -2,6 +2,7 @@
 // from which it can go on elsewhere.
 #pragma once
 
+#include <functional>
 #include <map>
 
 #include "common/process/memory/foreign_memory.h"
@@ -26,6 +27,9 @@ class LeavingThread {
 
   /// Begins to trace it, and asks it to stop. False: it has ended.
   Result<bool> seize();
+  /// Instead of `freeze_outside`: waits for its stop, and calls `inspect` before anything is done
+  /// to it. If that fails, it is to make no call of ours, and goes on as after a debugger's visit.
+  Status inspect_stopped(const std::function<Status()>& inspect);
   /// Waits until it is stopped where its state can be taken. Signals that were on their way are
   /// taken before. False: it has ended.
   /// One that is met in the `vdso` is let run on, some times: to lead it out step by step

@@ -1,7 +1,6 @@
 #include "migrate/deputy/departure/outbound.h"
 
 #include <fcntl.h>
-#include <linux/kcmp.h>
 #include <sys/mman.h>
 #include <sys/ptrace.h>
 #include <sys/syscall.h>
@@ -18,13 +17,13 @@
 #include "common/log.h"
 #include "common/process/injection/memory_calls.h"
 #include "common/process/limits.h"
-#include "common/process/proc_status.h"
-#include "common/process/threads/robust_list.h"
 #include "common/process/threads/rseq.h"
 #include "common/process/threads/thread_list.h"
+#include "common/process/user_namespace.h"
 #include "common/sha256.h"
 #include "migrate/deputy/departure/loader_wait.h"
 #include "migrate/image/guard_regions.h"
+#include "migrate/image/io_rings.h"
 #include "migrate/image/protection_keys.h"
 #include "migrate/image/stage.h"
 #include "migrate/process_status.h"
@@ -39,13 +38,16 @@ constexpr std::chrono::seconds kBuildPatience{60};
 constexpr std::chrono::milliseconds kGlance{500};
 
 Result<Identity> identity_of(pid_t pid, const std::string& job, const std::string& home) {
-  DROVER_TRY(const ProcStatus status, ProcStatus::read(pid));
+  DROVER_TRY(const ProcessStatus status, read_process(pid));
   Identity identity;
   identity.job = job;
   identity.home_node = home;
   identity.pid = InnerIds::of(pid).pid;
-  identity.uid = static_cast<std::uint32_t>(status.decimal("Uid").value_or(~0U));
-  identity.gid = static_cast<std::uint32_t>(status.decimal("Gid").value_or(~0U));
+  identity.uid = status.owner();
+  identity.gid = status.gids[0];
+  if (const auto owners = InnerOwners::of(pid);
+      owners && owners->uid(status.uids[0]) != identity.uid)
+    identity.inner_uid = owners->uid(status.uids[0]);
   utsname names{};
   uname(&names);
   identity.host_name = names.nodename;
@@ -58,18 +60,10 @@ Result<Identity> identity_of(pid_t pid, const std::string& job, const std::strin
 /// and RLIMIT_DATA.
 std::size_t spare_threads(pid_t pid) { return has_memory_limits(pid) ? 0 : kSpareThreads; }
 
-/// If the process were killed while away, those who wait for such a one would wait for ever.
-Status check_no_shared_robust_futex(const std::list<LeavingThread>& threads,
-                                    const std::vector<MemoryArea>& areas,
-                                    const ForeignMemory& memory) {
-  std::vector<ForeignRange> shared;
-  for (const MemoryArea& area : areas)
-    if (area.stays_home) shared.push_back(area.range);
-  for (const LeavingThread& thread : threads) {
-    if (holds_robust_futex_in(shared, thread.tid(), memory))
-      return unmovable("it holds a robust mutex in shared memory");
-  }
-  return {};
+/// The kernel makes no guard region in locked memory, which after mlockall(2) any may be at
+/// homecoming. Our scratch counts: it is locked if all new memory is to be.
+bool has_locked_memory(const std::vector<MemoryArea>& areas) {
+  return std::ranges::any_of(areas, [](const MemoryArea& a) { return a.flags.locked; });
 }
 
 Error another_program() { return try_again("it called exec during the migration; try again"); }
@@ -199,6 +193,7 @@ Status Outbound::make_tracker() {
   DROVER_TRY(const RseqRegistration rseq, leader().rseq());
   DROVER_CHECK(abort_rseq_section(leader(), process_->memory, rseq));
   DROVER_TRY(Injection injection, borrow(leader()));
+  DROVER_CHECK(check_dumpable_in_container(injection, pid_));
   auto tracker = WriteTracker::over(injection, pid_, WriteTracker::Remaps::kAreFollowed);
   if (tracker)
     tracker_ = *std::move(tracker);
@@ -234,6 +229,7 @@ Status Outbound::send_identity() {
   DROVER_TRY(Identity identity, identity_of(pid_, std::string(trace_.job()), home_node_));
   DROVER_TRY(const Bytes vdso, read_vdso(process_->memory, vdso_));
   identity.vdso_digest = sha256(vdso);
+  identity.filters = process_->filters;
   return sender_.send_identity(identity);
 }
 
@@ -310,6 +306,7 @@ Status Outbound::freeze_threads() {
     if (tids.size() > kMaxThreads) return unmovable("it has too many threads");
     for (const pid_t tid : tids) {
       if (std::ranges::find(threads_, tid, &LeavingThread::tid) != threads_.end()) continue;
+      if (tid != pid_) DROVER_CHECK(check_no_ring_worker(pid_, tid));
       DROVER_TRY(const bool there,
                  threads_.emplace_back(pid_, tid, process_->memory, &sleeps_).seize());
       if (!there) threads_.pop_back();
@@ -329,29 +326,13 @@ Status Outbound::freeze_threads() {
   return {};
 }
 
-// migrated has seen no objection, but the process has been running since.
-Status Outbound::check_may_move() const {
-  for (const LeavingThread& thread : threads_) {
-    DROVER_TRY(const ProcessStatus status, read_process(thread.tid()));
-    const auto objections =
-        objections_to_moving(status, order_.root_allowed(), /*tracer_is_ours=*/true);
-    if (!objections.empty()) return unmovable("declined: " + objections.front());
-    if (thread.tid() == pid_) continue;
-    for (const int shared : {KCMP_FILES, KCMP_FS}) {
-      const long differs = syscall(SYS_kcmp, pid_, thread.tid(), shared, 0, 0);
-      if (differs < 0) return errno_error("kcmp: check whether its threads share their files");
-      if (differs != 0) return unmovable("declined: its threads do not share their files");
-    }
-  }
-  return {};
-}
-
 Result<Injection> Outbound::borrow(const TracedThread& thread) const {
   return Injection::returning(thread, process_->memory, vdso_);
 }
 
 Status Outbound::make_scratch() {
   DROVER_TRY(Injection injection, borrow(leader()));
+  DROVER_CHECK(check_dumpable_in_container(injection, pid_));
   // Left to itself the kernel may choose what the program has just unmapped, and will map again.
   constexpr std::uint64_t kBelowVdso = std::uint64_t{256} << 30;
   const std::uint64_t hint = vdso_.start.value() - std::min(vdso_.start.value(), kBelowVdso);
@@ -400,6 +381,8 @@ Status Outbound::send_image() {
   DROVER_CHECK(check_areas_can_move(areas_));
   DROVER_CHECK(others_.mark(areas_));
   DROVER_CHECK(check_no_shared_robust_futex(threads_, areas_, process_->memory));
+  DROVER_CHECK(check_rings_are_idle(areas_, process_->memory));
+  state.home_takes_guards = process_->pages->knows_guards() && !has_locked_memory(areas_);
   auto areas = without(areas_, scratch_.range());
   DROVER_TRY(const Layout layout, lay_out(areas, state.memory.brk));
   DROVER_CHECK(trace_.step("deputy.outbound.captured"));
@@ -473,10 +456,7 @@ Result<Layout> Outbound::lay_out(std::vector<MemoryArea>& areas, std::uint64_t b
   DROVER_TRY(Layout layout, layout_of(areas, process_->contents, scratch_));
   layout.brk = brk;
   DROVER_CHECK(note_guards(*process_->pages, areas, layout));
-  // The kernel makes none in locked memory, which after mlockall(2) any may be at homecoming. Our
-  // scratch counts: it is locked if all new memory is to be.
-  if (!layout.guards.empty() &&
-      std::ranges::any_of(areas_, [](const MemoryArea& a) { return a.flags.locked; }))
+  if (!layout.guards.empty() && has_locked_memory(areas_))
     return unmovable("it has both guard regions and locked memory");
   DROVER_CHECK(check_carries(link_.channel().protocol(), layout));
   return layout;

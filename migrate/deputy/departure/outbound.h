@@ -8,6 +8,7 @@
 
 #include "common/process/memory/page_map.h"
 #include "migrate/deputy/departure/early_stop.h"
+#include "migrate/deputy/departure/last_checks.h"
 #include "migrate/deputy/departure/leaving_thread.h"
 #include "migrate/deputy/link/supervisor_link.h"
 #include "migrate/deputy/memory/barred_memory.h"
@@ -39,6 +40,7 @@ struct AwayProcess {
   HeldFiles held{memory, contents};
   BarredMemory barred;
   Leftovers leftovers;
+  SeccompFilters filters;
   bool stopped = false;  ///< by a signal, and its body has been told
 
   /// Its leading thread is stopped.
@@ -68,6 +70,8 @@ class Outbound {
   /// Before the commit: the process goes on at home as if nothing had been.
   ~Outbound();
 
+  /// Before `make`, which fails if the process has more by then.
+  void expect_filters(SeccompFilters filters) { process_->filters = std::move(filters); }
   /// Before `make`, which then stops the process at once, as `at_exec`.
   void take_over(EarlyStop& stop);
   /// Makes the move. On success the process is away and its hollow rest is held; on failure it
@@ -96,7 +100,7 @@ class Outbound {
   Status freeze();
   Status capture_frozen();
   Status freeze_threads();
-  Status check_may_move() const;
+  Status check_may_move() const { return check_may_leave(threads_, order_, process_->filters); }
   Status make_scratch();
   Result<ProcessState> capture();
   Status send_image();

@@ -67,13 +67,17 @@ Result<std::optional<std::int64_t>> HeldFiles::map(const HollowThread& thread,
                                                    const MappingCall& call, HomeFiles& files,
                                                    SecureChannel& guest) {
   using Outcome = std::optional<std::int64_t>;
-  const OwnedFd file = files.duplicate_of_regular(call.fd);
+  const HomeFile duplicate = files.duplicate_of_readable(call.fd);
+  const OwnedFd& file = duplicate.fd();
   struct stat status {};
-  if (!file || fstat(file.get(), &status) != 0 || !may_hold(call, file, status)) return Outcome();
+  if (!file || !duplicate.read_status(status) || !may_hold(call, file, status)) return Outcome();
   DROVER_TRY(Injection injection, Injection::trapping(thread.thread(), thread.scratch()));
   DROVER_CHECK(tidy(injection));
   bool may_execute = false;
+  if (duplicate.is_on_nfs()) injection.wait_without_limit();
+  reading_ = true;
   DROVER_TRY(const std::int64_t mapped, map_aside(injection, call, may_execute));
+  reading_ = false;
   std::optional<std::uint32_t> index;
   if (mapped >= 0) {
     const ForeignAddress start(static_cast<std::uint64_t>(mapped));
@@ -216,7 +220,8 @@ Status HeldFiles::send_piece(const Frame& frame, SecureChannel& guest) {
   const Held& held = found->second;
   // Of a file that has been cut short it is zeros, and the guest finds that it has changed.
   Bytes piece(asked.size);
-  DROVER_CHECK(memory_->read_some(held.place.start + asked.offset, piece));
+  DROVER_CHECK(user_thread::call(
+      true, [&] { return memory_->read_some(held.place.start + asked.offset, piece); }));
   if (memory_->replaced()) return {};  // it may be of a program that is not its user's to read
   if (asked.offset + asked.size == held.content.size) drop_pages_later(held.place);
   const ContentPiece head{asked.index, 0, asked.offset};

@@ -46,7 +46,7 @@ class MappedWatch {
   /// Forgets those that it does not leave with after all.
   void keep_only(const std::vector<MemoryArea>& areas);
 
-  /// The same for an open file of a local file system that it maps while away.
+  /// The same for an open file that it maps while away.
   Status add(const OwnedFd& file, const struct stat& status, const MappingCall& call);
   /// It has no such mapping of the file any more.
   void drop(FileNumbers file);

@@ -1,5 +1,7 @@
 #include "migrate/deputy/serving/served_process.h"
 
+#include "common/process/user_thread.h"
+
 namespace drover {
 
 ServedProcess::ServedProcess(std::unique_ptr<AwayProcess> away, SupervisorLink& link,
@@ -88,7 +90,8 @@ std::chrono::milliseconds ServedProcess::time_until_due() const {
 }
 
 void ServedProcess::stay_in_touch() {
-  if (!away_->held.is_reading() && !server_.is_looking_ahead()) return;
+  if (!away_->held.is_reading() && !server_.is_looking_ahead() && !user_thread::is_awaited())
+    return;
   link_.note_heard();
   static_cast<void>(link_.say_alive());
 }
@@ -168,8 +171,9 @@ void ServedProcess::drop_leftovers() {
 Status ServedProcess::release_held_files(const Frame& frame) {
   return away_->held.release(frame, [this](const Sha256Digest& digest, ForeignRange place) {
     if (protection_ == nullptr) return;
-    protection_->pin(digest, place.size(),
-                     [&](auto into) { return away_->memory.read(place.start, into); });
+    protection_->pin(digest, place.size(), [&](auto into) {
+      return user_thread::call(true, [&] { return away_->memory.read(place.start, into); });
+    });
   });
 }
 

@@ -125,7 +125,8 @@ class BodyLost final : public DeputyState {
   bool ends_by_signal() {
     HollowThread& leader = deputy_.process()->away().threads.front();
     const int fatal = leader.state() == HollowThread::State::kStopped ? kept_.fatal_signal() : 0;
-    if (fatal == 0 || !server_.notice_stop_without_body() || server_.threads().stop_begun())
+    if (fatal == 0 || leader.inner().pid == 1 || !server_.notice_stop_without_body() ||
+        server_.threads().stop_begun())
       return false;
     return leader.begin_to_die(fatal) &&
            happens_within(kStopPatience, [this] { return notices_end(); });

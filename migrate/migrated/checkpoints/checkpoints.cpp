@@ -170,7 +170,7 @@ Status Checkpoints::start_checkpointer(const RoundPtr& round) {
   const CheckpointedJob& job = *round->job;
   DROVER_TRY(const ProcessStatus first, read_process(job.pid));
   // A checkpointer would write where the job's confinement does not let it.
-  const auto objections = objections_to_moving(first, /*root_allowed=*/true, true);
+  const auto objections = objections_to_checkpoints(first);
   if (!objections.empty()) return unmovable("the job " + objections.front());
   checkpoint::Order order = checkpointer_order(job, context_);
   DROVER_TRY(*order.mutable_criu(), criu_.find());

@@ -34,7 +34,7 @@ Status WatchStarts::begin(const CheckpointedJob& job, pid_t asker,
   if (starts_.contains(job.id)) return try_again("it has registered twice");
   // A checkpointer would write where the job's confinement does not let it.
   DROVER_TRY(const ProcessStatus mosrun, read_process(asker));
-  const auto objections = objections_to_moving(mosrun, /*root_allowed=*/true, true);
+  const auto objections = objections_to_checkpoints(mosrun);
   if (!objections.empty()) return unmovable("the job " + objections.front());
   checkpoint::Order order = checkpointer_order(job, context_);
   order.set_watch_only(true);

@@ -356,7 +356,8 @@ void GuestPlaces::dial_for(const PlaceKey& key, const order::Dial& dial) {
     for (const NodeAddress& address : member.addresses)
       if (format_data_address(address) == dial.address()) {
         place.dialling = dial.ticket();
-        return dialler_.dial({address}, {Preamble::Kind::kBodyChannel, *ticket},
+        return dialler_.dial(addresses_of(member, context_.found),
+                             {Preamble::Kind::kBodyChannel, *ticket},
                              [this, key, ticket = dial.ticket()](Result<OwnedFd> socket) {
                                give_socket(key, true, ticket, std::move(socket));
                              });

@@ -73,6 +73,14 @@ JobCounters Job::counters() const {
 }
 
 void Job::count(JobCounters latest, std::chrono::steady_clock::time_point when) {
+  if (away()) last_away_on = where;
+  const auto more = [&](std::uint64_t JobCounters::*count) {
+    return latest.*count - std::min(latest.*count, now.*count);
+  };
+  for (const auto& whole : {root, root ? root->outermost : nullptr})
+    if (whole && whole->uid == uid && !last_away_on.empty())
+      whole->usage.add_away(last_away_on, more(&JobCounters::remote_cpu_ns),
+                            more(&JobCounters::charged_cpu_ns));
   now = std::move(latest);
   const std::chrono::duration<double> passed = when - counted_at;
   // What waited for us to be started again comes all at once.
@@ -115,6 +123,7 @@ Result<std::shared_ptr<Job>> JobRegistry::add(pid_t pid, const JobOptions& optio
   job->options = options;
   if (!options.adopted && (!job->root || job->root->id != job->id)) {
     job->root = std::make_shared<JobRoot>(JobRoot{job->id, pid, job->uid, process.command});
+    job->root->usage.begin(process);
     if (outer) {
       std::vector<std::string>& ids = job->root->outer_ids = outer->outer_ids;
       ids.insert(ids.begin(), outer->id);
@@ -142,7 +151,7 @@ Result<std::shared_ptr<Job>> JobRegistry::member(pid_t pid) {
 // Parents are followed, too: the lineage may not have heard of the process yet.
 Result<std::shared_ptr<const Job>> JobRegistry::discipline_of(pid_t pid) const {
   DROVER_TRY(ProcessStatus process, read_(pid));
-  const uid_t uid = process.uids[0];
+  const uid_t uid = process.owner();
   for (int i = 0; i < kMostAncestors; ++i) {
     std::shared_ptr<const Job> job = find_process(process);
     if (job && i > 0 && job->options.adopted) job = nullptr;
@@ -168,7 +177,7 @@ std::vector<JobRegistry::Descendant> JobRegistry::descendants(
     auto process = (read ? read : read_)(member->pid);
     if (!process || process->start_ticks > member->start_ticks || find_process(*process)) continue;
     const bool ended = process->state == 'X' || (process->state == 'Z' && process->threads <= 1);
-    if (!ended && process->uids[0] == job->uid) found.push_back({*std::move(process), job});
+    if (!ended && process->owner() == job->uid) found.push_back({*std::move(process), job});
   }
   return found;
 }
@@ -238,7 +247,7 @@ std::shared_ptr<Job> JobRegistry::make(const ProcessStatus& process, const JobOp
   job->id = new_job_id();
   job->pid = process.pid;
   job->start_ticks = process.start_ticks;
-  job->uid = process.uids[0];
+  job->uid = process.owner();
   job->gid = process.gids[0];
   job->command = process.command;
   job->options = options;

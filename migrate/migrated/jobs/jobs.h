@@ -90,6 +90,7 @@ struct Job {
   std::shared_ptr<JobRoot> root;  ///< null for one that was adopted
   JobState state = JobState::kHome;
   std::string where;             ///< node
+  std::string last_away_on;      ///< or is leaving for
   std::uint64_t epoch = 0;       ///< the last that was given out: a move that failed had one, too
   std::uint64_t body_epoch = 0;  ///< of the body that runs, or ran last
   bool silent = false;           ///< nothing has been heard of its node for a while

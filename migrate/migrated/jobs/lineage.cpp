@@ -92,7 +92,7 @@ void Lineage::examine(const ProcessStatus& process) {
   Member& member = *by_pid(process.pid);
   rename_member(member, process.command);
   member.start_ticks = process.start_ticks;
-  member.foreign = process.uids[0] != member.root->uid;
+  member.foreign = process.owner() != member.root->uid;
   member.examined = true;
 }
 

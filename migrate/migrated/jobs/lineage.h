@@ -16,6 +16,7 @@
 #include <string>
 #include <vector>
 
+#include "migrate/migrated/jobs/job_usage.h"
 #include "migrate/process_events.h"
 #include "migrate/process_status.h"
 
@@ -39,6 +40,8 @@ struct JobRoot {
   /// Of mosrun under mosrun: the ids of the jobs around it, nearest first, up to kMostOuter.
   std::vector<std::string> outer_ids{};
   std::optional<int> wait_status{};  ///< see ExitStatuses
+  JobUsage usage{};                  ///< with that of the jobs within it, if it is the outermost
+  bool has_said_it_stays = false;
 
   static constexpr std::size_t kMostOuter = 64;
 

@@ -30,7 +30,7 @@ Result<JobAttributes> JobResolver::attributes_of(pid_t pid) const {
   const auto known = jobs_.discipline_of(pid);
   if (known) return JobAttributes{(*known)->uid, (*known)->options, (*known)->root};
   if (const auto process = adoptable(pid))
-    return JobAttributes{process->uids[0], {.adopted = true}};
+    return JobAttributes{process->owner(), {.adopted = true}};
   return known.error();
 }
 
@@ -40,7 +40,8 @@ std::optional<ProcessStatus> JobResolver::adoptable(pid_t pid) const {
   const auto cgroups = read_small_file(fmt::format("/proc/{}/cgroup", pid), kLongestCgroups);
   if (!process || !cgroups || !adopts(settings_.adopt, *process, *cgroups)) return std::nullopt;
   if (is_guest_user(process->uids[0])) return std::nullopt;
-  if (!objections_to_moving(*process, false, false).empty()) return std::nullopt;
+  if (!objections_to_moving(*process, {.profiles = settings_.allow_profiles}, false).empty())
+    return std::nullopt;
   return *process;
 }
 
@@ -55,7 +56,7 @@ Result<JobPtr> JobResolver::adopt_by_hand(const PeerCredentials& who, pid_t pid)
   if (is_guest_user(process.uids[0]))
     return refusal("is a job of another node; move it from its home node");
   if (jobs_.find_process(process)) return attributes_of(pid).error();  // it has changed its user
-  const auto against = objections_to_moving(process, settings_.allow_root_jobs, false);
+  const auto against = objections_to_moving(process, settings_.may_leave(), false);
   if (!against.empty()) return unmovable("declined: " + against.front());
   if (who.uid != 0) {
     const bool same_rights =

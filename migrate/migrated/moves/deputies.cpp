@@ -184,7 +184,7 @@ Status Deputies::listen(const std::string& job, Deputy& deputy) {
 }
 
 Status Deputies::give_order(const std::string& job, const order::DeputyOrder& order,
-                            const OwnedFd* fd) {
+                            const OwnedFd* fd, const OwnedFd& seccomp_reader) {
   const auto found = deputies_.find(job);
   if (found == deputies_.end()) return unreachable("its deputy has exited");
   LocalSocket* const socket = found->second->program.socket();
@@ -193,6 +193,7 @@ Status Deputies::give_order(const std::string& job, const order::DeputyOrder& or
   if (fd != nullptr) fds.push_back(fd->get());
   // Kept by the deputy for whoever comes after us.
   if (order.has_outbound()) fds.push_back(socket->fd());
+  if (seccomp_reader) fds.push_back(seccomp_reader.get());
   const Status sent = socket->send(encode_message(order), fds, kNoWait);
   if (!sent) return sent.error().within("its deputy is not accepting commands");
   return {};

@@ -61,9 +61,10 @@ class Deputies {
   /// Tells it how large its body is, if that has changed by much.
   void tell_size(const std::string& job, std::uint64_t bytes);
   bool present(const std::string& job) const { return deputies_.count(job) > 0; }
-  /// Gives an order and, with it, a copy of `fd`. Never waits.
+  /// Gives an order and, with it, a copy of `fd` and of the socket to a seccomp-reader. Never
+  /// waits.
   Status give_order(const std::string& job, const order::DeputyOrder& order,
-                    const OwnedFd* fd = nullptr);
+                    const OwnedFd* fd = nullptr, const OwnedFd& seccomp_reader = {});
   /// It has nothing to do any more and should exit by itself, soon.
   void expect_exit(const std::string& job);
 

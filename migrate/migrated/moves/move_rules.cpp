@@ -30,7 +30,7 @@ std::vector<std::string> reasons_to_stay(const Job& job, const DaemonSettings& s
   }
   const auto process = read_process(job.pid);
   if (!process || process->start_ticks != job.start_ticks) return {"has exited"};
-  return objections_to_moving(*process, settings.allow_root_jobs, tracer_is_ours);
+  return objections_to_moving(*process, settings.may_leave(), tracer_is_ours);
 }
 
 std::string why_held(const Job& job) {

@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "common/log.h"
+#include "common/process/proc_status.h"
 #include "migrate/lease.h"
 #include "migrate/migrated/jobs/job_state.h"
 #include "migrate/migrated/moves/move_rules.h"
@@ -255,6 +256,8 @@ Status Moves::recall(Move& move) {
 // Neither function is called after the move has gone: finish() has the request forgotten.
 void Moves::request_place(Move& move) {
   const bool is_hop = move.kind == JobState::kHopping;
+  if (const Status started = is_hop ? Status{} : start_seccomp_reader(move); !started)
+    return fail(*move.job, started.error());
   const auto asked = [this, &move] { start_deputy_ahead(move); };
   const auto ready = [this, &move, is_hop](Result<RemotePlace> place) {
     if (!place) return fail(*move.job, place.error());
@@ -263,6 +266,14 @@ void Moves::request_place(Move& move) {
   };
   places_.request(
       {move.job, move.target, move.reason, is_hop, move.timing.more_follow, asked, ready});
+}
+
+Status Moves::start_seccomp_reader(Move& move) const {
+  const auto status = ProcStatus::read(move.job->pid);
+  if (!status || status->decimal("Seccomp").value_or(0) == 0) return {};
+  DROVER_TRY(Spawned reader, spawn_seccomp_reader(context_.settings.spawn, move.job->pid));
+  move.seccomp_reader = reader.socket.release();
+  return {};
 }
 
 /// While the target starts its guest supervisor.
@@ -278,7 +289,7 @@ void Moves::start_deputy_ahead(Move& move) {
   deputies_.keep_spares(*move.surroundings, static_cast<std::size_t>(waiting), kAheadOfMove);
   // With spares on both nodes the preparation is short, and the program spends it on its libraries,
   // which cost home less to load than to serve.
-  if (!move.timing.more_follow && places_.took_at_exec(move.target))
+  if (!move.timing.more_follow && !move.seccomp_reader && places_.took_at_exec(move.target))
     deputies_.stop_early(move.job->pid, *move.surroundings, kAheadOfMove);
 }
 
@@ -289,6 +300,7 @@ Status Moves::order_outbound(Move& move, const RemotePlace& place) {
   // The shortest makes a deputy end its process as soon as it notices the silence.
   job.lease = job.options.on_loss == OnLoss::kKill ? kLease : context_.settings.lease;
   job.moves_before = job.moves;
+  job.last_away_on = move.target;
   jobs_.changed(job);
   order::DeputyOrder order;
   order::Outbound& outbound = *order.mutable_outbound();
@@ -298,6 +310,7 @@ Status Moves::order_outbound(Move& move, const RemotePlace& place) {
   outbound.set_target(move.target);
   outbound.set_key(place.key);
   outbound.set_root_allowed(context_.settings.allow_root_jobs);
+  outbound.set_allowed_profiles(context_.settings.allow_profiles);
   outbound.set_protocol(place.protocol);
   outbound.set_lease_ms(static_cast<std::uint32_t>(job.lease.count()));
   outbound.set_keep_memory(job.options.keep_memory);
@@ -334,7 +347,8 @@ Status Moves::order_hop(Move& move, const RemotePlace& place) {
 
 Status Moves::give_order(Move& move, const order::DeputyOrder& order, const RemotePlace& place) {
   move.rss_bytes = place.rss_bytes;
-  const Status given = deputies_.give_order(move.job->id, order, &place.socket);
+  const Status given = deputies_.give_order(move.job->id, order, &place.socket,
+                                            std::exchange(move.seccomp_reader, {}));
   if (!given) return unless_deputy_ended(given);
   move.trace().note("order sent to the deputy");
   move.ordered = true;

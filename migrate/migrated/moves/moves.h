@@ -93,6 +93,7 @@ class Moves {
     Done done;
     MoveTiming timing;
     std::optional<DeputySurroundings> surroundings{};  // once they have been looked up
+    OwnedFd seccomp_reader{};                          // until the deputy has its order
     bool without_pre_copy = false;
     bool is_to_be_repeated = false;  // so, once its deputy has gone
     std::optional<local::MoveProgress> progress{};
@@ -111,6 +112,7 @@ class Moves {
   void begin(Move wanted);
   Status recall(Move& move);
   void request_place(Move& move);
+  Status start_seccomp_reader(Move& move) const;
   void start_deputy_ahead(Move& move);
   Status order_outbound(Move& move, const RemotePlace& place);
   Status order_hop(Move& move, const RemotePlace& place);

@@ -136,7 +136,7 @@ Status RemotePlaces::prepared(const RequestPtr& request, Result<peer::PeerMessag
   if (!ticket || member == nullptr) return node_refusal(node + " is no longer a member");
   request->ticket = *ticket;
   request->place.lender = arrange_loan(*request);
-  dialler_.dial(member->addresses, {Preamble::Kind::kBodyChannel, *ticket},
+  dialler_.dial(addresses_of(*member, context_.found), {Preamble::Kind::kBodyChannel, *ticket},
                 then(request, &RemotePlaces::dialled));
   return {};
 }

@@ -115,7 +115,7 @@ std::vector<std::string> adopt_rule_mistakes(std::string_view text) {
 
 bool adopts(const std::vector<AdoptRule>& rules, const ProcessStatus& process,
             std::string_view cgroups) {
-  const uid_t uid = process.uids[0];
+  const uid_t uid = process.owner();
   if (uid == 0) return false;
   return std::ranges::any_of(rules, [&](const AdoptRule& rule) {
     return (rule.user ? uid == *rule.user : is_ordinary(uid)) &&

@@ -6,6 +6,7 @@
 
 #include "common/durable_file.h"
 #include "common/log.h"
+#include "common/net/tcp_socket.h"
 
 namespace drover {
 namespace {
@@ -112,6 +113,21 @@ void NodeMembership::compare_keys() {
     log_error("{} {}: {}", context_.settings.node, context_.estranged, remedy_for_keys());
   else if (self != nullptr && !before.empty())
     log_info("the keys of {} match the membership list again", context_.settings.node);
+}
+
+Status NodeMembership::note_found(const FoundAddresses& found) {
+  FoundAddresses valid;
+  for (const auto& [node, ip] : found) {
+    if (!valid_host(ip) || !tcp_address(ip, 0)) return malformed("invalid address");
+    if (context_.membership->active(node) == nullptr) continue;
+    valid[node] = ip;
+    if (!context_.found.contains(node) || context_.found.at(node) != ip)
+      log_warn_about(node, "{} was found at {}, which the membership list lacks (mosctl add)", node,
+                     ip);
+  }
+  context_.found = valid;
+  bus_.set_found(std::move(valid));
+  return {};
 }
 
 }  // namespace drover

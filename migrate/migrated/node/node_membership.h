@@ -27,6 +27,9 @@ class NodeMembership {
   /// The context and the bus outlive this.
   NodeMembership(NodeContext& context, ControlBus& bus, bool keys_were_missing, Distrust distrust);
 
+  /// loadd has reached these nodes at other addresses than the list has.
+  Status note_found(const FoundAddresses& found);
+
   /// Takes a new list into force, if its file or the administrator's key has changed. One that
   /// cannot be used is logged once, and the last one stays.
   void refresh();

@@ -114,6 +114,7 @@ Options daemon_options() {
                           "max-guests-per-user",
                           "guest-weight",
                           "adopt",
+                          "allow-profiles",
                           "freezable-guests",
                           "cache-dir",
                           "cache-size-mb",
@@ -160,6 +161,7 @@ Result<DaemonSettings> daemon_settings(const Options& options) {
   s.guest_zones = options.names("guest-zones");
   s.send_zones = options.names("send-zones");
   s.allow_root_jobs = options.yes("allow-root-jobs");
+  s.allow_profiles = options.text("allow-profiles");
   s.lease = std::chrono::seconds(options.number("lease-seconds"));
   s.pre_copy_from_bytes = static_cast<std::uint64_t>(options.number("pre-copy-from-kb")) << 10;
   s.speaks = spoken_up_to(static_cast<std::uint32_t>(options.number("newest-protocol")));

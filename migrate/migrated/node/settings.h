@@ -14,11 +14,13 @@
 #include "common/cluster/membership.h"
 #include "common/config.h"
 #include "common/event_loop.h"
+#include "common/net/control_bus.h"
 #include "common/protocol.h"
 #include "migrate/migrated/node/adopt_rule.h"
 #include "migrate/migrated/node/cluster_cpus.h"
 #include "migrate/migrated/node/node_policy.h"
 #include "migrate/migrated/programs/spawn.h"
+#include "migrate/process_status.h"
 
 namespace drover {
 
@@ -38,6 +40,8 @@ struct DaemonSettings {
   std::vector<std::string> guest_zones;
   std::vector<std::string> send_zones;
   bool allow_root_jobs = false;
+  std::string allow_profiles;
+  MayLeave may_leave() const { return {allow_root_jobs, allow_profiles}; }
   std::chrono::seconds lease{0};  ///< for which a job is held whose node has fallen silent
   ProtocolRange speaks{};         ///< versions of the protocol, with other nodes
   std::uint64_t pre_copy_from_bytes = 0;
@@ -74,6 +78,7 @@ struct NodeContext {
   std::string estranged{};  ///< why no other node talks to this one, by its keys; empty if they may
   NodePolicy policy{};
   ClusterCpus cpus{CpuProfile::own(settings.allow_narrower_cpus), settings.state_dir + kCpusFile};
+  FoundAddresses found{};  ///< by loadd
 };
 
 }  // namespace drover

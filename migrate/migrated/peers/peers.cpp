@@ -51,7 +51,7 @@ void Peers::connect(const std::string& node, Connected connected) {
     over(link, Error{ETIMEDOUT, "the link to " + link->node});
   });
   dialled_.emplace(node, link);
-  dialler_.dial(member->addresses, {Preamble::Kind::kPeerLink, link->name},
+  dialler_.dial(addresses_of(*member, context_.found), {Preamble::Kind::kPeerLink, link->name},
                 [this, link](Result<OwnedFd> socket) { dialled(link, std::move(socket)); });
 }
 

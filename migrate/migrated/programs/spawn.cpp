@@ -19,6 +19,7 @@
 
 #include "common/daemon_priority.h"
 #include "common/kernel_file.h"
+#include "common/process/proc_status.h"
 #include "common/text.h"
 #include "migrate/debug_switch.h"
 #include "migrate/deputy/serving/serving_niceness.h"
@@ -36,9 +37,12 @@ constexpr int kSocketFd = 3;
 /// What a deputy may do beyond its own user, all of it for the process that it holds: trace it,
 /// open its files in /proc (mem, pagemap and fd are closed to other users whatever ptrace would
 /// allow), end it, have it run before others while it stands still for a move, and open the files
-/// that it has mapped.
-constexpr int kDeputyCapabilities[] = {CAP_SYS_PTRACE, CAP_DAC_OVERRIDE, CAP_KILL, CAP_SYS_NICE,
-                                       CAP_CHECKPOINT_RESTORE};
+/// that it has mapped. It drops the first two as soon as it has started its user thread.
+constexpr int kDeputyCapabilities[] = {
+    CAP_SETUID, CAP_SETGID,   CAP_SYS_PTRACE,        CAP_DAC_OVERRIDE,
+    CAP_KILL,   CAP_SYS_NICE, CAP_CHECKPOINT_RESTORE};
+constexpr int kReaderCapabilities[] = {CAP_SYS_PTRACE, CAP_DAC_OVERRIDE, CAP_KILL, CAP_SYS_NICE,
+                                       CAP_SYS_ADMIN};
 
 /// Passed on: how to log, and how the sanitizers are set up.
 constexpr const char* kInherited[] = {
@@ -187,14 +191,13 @@ Status become(Ids user) {
   return {};
 }
 
-/// Becomes the deputies' user, keeping the capabilities above through exec (capabilities(7),
+/// Becomes the deputies' user, keeping these capabilities through exec (capabilities(7),
 /// "Ambient capability set").
-Status become_deputy(uid_t uid, gid_t gid) {
+Status become_deputy(Ids user, std::span<const int> capabilities) {
   if (::prctl(PR_SET_KEEPCAPS, 1, 0, 0, 0) < 0) return errno_error("PR_SET_KEEPCAPS");
-  DROVER_CHECK(become({uid, gid}));
+  DROVER_CHECK(become(user));
   __user_cap_header_struct header{_LINUX_CAPABILITY_VERSION_3, 0};
   __user_cap_data_struct data[2] = {};
-  std::span<const int> capabilities = kDeputyCapabilities;
   // A unit of the administrator's own may not grant the last one: a deputy can do without.
   if (::prctl(PR_CAPBSET_READ, capabilities.back(), 0, 0, 0) != 1)
     capabilities = capabilities.first(capabilities.size() - 1);
@@ -244,6 +247,18 @@ Status make_directory_of(Ids user, const std::string& directory) {
   return {};
 }
 
+std::vector<id_t> file_system_ids(pid_t pid) {
+  constexpr std::size_t kOfFileSystem = 3;  // proc_pid_status(5)
+  const auto status = ProcStatus::read(pid);
+  if (!status) return {};
+  std::vector<id_t> ids;
+  for (const char* name : {"Uid", "Gid"})
+    ids.push_back(static_cast<id_t>(status->decimal(name, kOfFileSystem).value_or(~0U)));
+  for (std::size_t i = 0; const auto group = status->decimal("Groups", i); ++i)
+    ids.push_back(static_cast<id_t>(*group));
+  return ids;
+}
+
 }  // namespace
 
 Result<std::string> own_program_directory() {
@@ -256,7 +271,8 @@ Result<std::string> own_program_directory() {
 
 DeputySurroundings DeputySurroundings::of(pid_t job) {
   return {deputy_join_files(job),
-          ServingNiceness::due(::getpriority(PRIO_PROCESS, static_cast<id_t>(job)), 0)};
+          ServingNiceness::due(::getpriority(PRIO_PROCESS, static_cast<id_t>(job)), 0),
+          file_system_ids(job)};
 }
 
 Result<Spawned> spawn_deputy(const SpawnSettings& settings, const DeputySurroundings& surroundings,
@@ -264,6 +280,7 @@ Result<Spawned> spawn_deputy(const SpawnSettings& settings, const DeputySurround
   DROVER_TRY(const Ids user, deputy_ids(settings));
   Launch launch = launch_of(settings, "deputy");
   launch.arguments.push_back(settings.node);
+  for (const id_t id : surroundings.ids) launch.arguments.push_back(std::to_string(id));
   launch.digests = digests.get();
   launch.orders = orders.get();
   launch.debug_switch = open_debug_switch(settings);
@@ -271,9 +288,21 @@ Result<Spawned> spawn_deputy(const SpawnSettings& settings, const DeputySurround
   launch.blocks_signals = true;
   launch.take_identity = [user, nice = surroundings.nice] {
     ::setpriority(PRIO_PROCESS, 0, nice);
-    return become_deputy(user.uid, user.gid);
+    return become_deputy(user, kDeputyCapabilities);
   };
   return start(launch, wait);
+}
+
+Result<Spawned> spawn_seccomp_reader(const SpawnSettings& settings, pid_t process) {
+  DROVER_TRY(const Ids user, deputy_ids(settings));
+  Launch launch = launch_of(settings, "seccomp-reader");
+  launch.arguments.push_back(std::to_string(process));
+  launch.blocks_signals = true;
+  launch.take_identity = [user] {
+    ::setpriority(PRIO_PROCESS, 0, PRIO_MIN);  // the process is stopped meanwhile
+    return become_deputy(user, kReaderCapabilities);
+  };
+  return start(launch, SpawnWait::kNone);
 }
 
 Result<Spawned> spawn_guest(const SpawnSettings& settings, uid_t outer_uid,

@@ -37,6 +37,7 @@ enum class SpawnWait : bool { kNone, kForExec };
 struct DeputySurroundings {
   std::vector<std::string> join;  ///< deputy_join_files
   int nice = 0;                   ///< 20 less than the job's
+  std::vector<id_t> ids{};        ///< for user_thread::start
 
   static DeputySurroundings of(pid_t job);
   bool operator==(const DeputySurroundings&) const = default;
@@ -50,6 +51,9 @@ Result<std::string> own_program_directory();
 /// `digests`, `orders`: the tables of KnownDigests and OrderTable, or none.
 Result<Spawned> spawn_deputy(const SpawnSettings& settings, const DeputySurroundings& surroundings,
                              const OwnedFd& digests, const OwnedFd& orders, SpawnWait wait);
+
+/// Starts `seccomp-reader PID` like a deputy, but with CAP_SYS_ADMIN.
+Result<Spawned> spawn_seccomp_reader(const SpawnSettings& settings, pid_t process);
 
 /// Starts `guest` under the throwaway identity `outer_uid` (migrate/guest/sandbox.h), in the groups
 /// whose cgroup.procs files are `join`, as the first choice of the OOM killer (guest_memory.h).

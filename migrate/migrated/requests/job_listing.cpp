@@ -56,7 +56,7 @@ Job never_moved(const ProcessStatus& process, const JobOptions& options,
   Job job;
   job.pid = process.pid;
   job.start_ticks = process.start_ticks;
-  job.uid = process.uids[0];
+  job.uid = process.owner();
   job.command = process.command;
   job.options = options;
   job.root = std::move(root);
@@ -151,7 +151,7 @@ std::optional<local::Job> JobListing::describe_member(pid_t pid) const {
   const auto* member = process ? jobs_.lineage().find(pid, process->start_ticks) : nullptr;
   if (member == nullptr || process->state == 'Z') return std::nullopt;
   const Job& job = *jobs_.lineage().job_of(*member);
-  if (process->uids[0] != job.uid) return std::nullopt;
+  if (process->owner() != job.uid) return std::nullopt;
   if (member->has_record()) return describe(job, &*process);
   return describe(never_moved(*process, job.options, job.root, settings_.node), &*process);
 }
@@ -221,6 +221,7 @@ local::Job JobListing::describe(const Job& job, const ProcessStatus* process) co
       const Transfers transfers = sleepers_.transfers(job.pid);
       out.set_reads_and_writes(transfers.calls);
       out.set_transferred_bytes(transfers.bytes);
+      out.set_slow_file(sleepers_.slow_file(job.pid, transfers));
     }
   }
   out.set_cpu_level(number_of(job.options.cpu_level));

@@ -63,4 +63,18 @@ Result<LocalServer::Replies> LoaddRequests::tell_cpus(const PeerCredentials& who
   return done_reply();
 }
 
+Result<LocalServer::Replies> LoaddRequests::tell_placement(const PeerCredentials& who,
+                                                           const local::TellPlacement& request) {
+  DROVER_CHECK(permissions_.check(who, Verb::kTellCpus));
+  DROVER_CHECK(reports_.take(request));
+  return done_reply();
+}
+
+Result<LocalServer::Replies> LoaddRequests::tell_addresses(const PeerCredentials& who,
+                                                           const local::TellAddresses& request) {
+  DROVER_CHECK(permissions_.check(who, Verb::kOfferMembership));
+  DROVER_CHECK(membership_.note_found({request.found().begin(), request.found().end()}));
+  return done_reply();
+}
+
 }  // namespace drover

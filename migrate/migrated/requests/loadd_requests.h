@@ -7,15 +7,17 @@
 #include "common/result.h"
 #include "migrate/migrated/node/node_membership.h"
 #include "migrate/migrated/node/settings.h"
+#include "migrate/migrated/requests/job_reports.h"
 #include "migrate/migrated/requests/permissions.h"
 
 namespace drover {
 
 class LoaddRequests {
  public:
-  /// All three outlive this.
-  LoaddRequests(NodeContext& context, const Permissions& permissions, NodeMembership& membership)
-      : context_(context), permissions_(permissions), membership_(membership) {}
+  /// All outlive this.
+  LoaddRequests(NodeContext& context, const Permissions& permissions, NodeMembership& membership,
+                JobReports& reports)
+      : context_(context), permissions_(permissions), membership_(membership), reports_(reports) {}
 
   /// Signs loadd's key for a new incarnation, and gives it the secret of the gossip.
   Result<LocalServer::Replies> certify_loadd(const PeerCredentials& who,
@@ -27,11 +29,16 @@ class LoaddRequests {
                                                 const local::OfferMembership& request);
   Result<LocalServer::Replies> tell_cpus(const PeerCredentials& who,
                                          const local::TellCpus& request);
+  Result<LocalServer::Replies> tell_addresses(const PeerCredentials& who,
+                                              const local::TellAddresses& request);
+  Result<LocalServer::Replies> tell_placement(const PeerCredentials& who,
+                                              const local::TellPlacement& request);
 
  private:
   NodeContext& context_;
   const Permissions& permissions_;
   NodeMembership& membership_;
+  JobReports& reports_;
 };
 
 }  // namespace drover

@@ -49,6 +49,10 @@ void dispatch_request(const LocalHandlers& handlers, const PeerCredentials& who,
       return answer(handlers.loadd.offer_membership(who, request.offer_membership()));
     case local::Request::kTellCpus:
       return answer(handlers.loadd.tell_cpus(who, request.tell_cpus()));
+    case local::Request::kTellPlacement:
+      return answer(handlers.loadd.tell_placement(who, request.tell_placement()));
+    case local::Request::kTellAddresses:
+      return answer(handlers.loadd.tell_addresses(who, request.tell_addresses()));
     case local::Request::kRelieveNode:
       return answer(handlers.policy.relieve_node(who, request.relieve_node()));
     case local::Request::kClearFence:

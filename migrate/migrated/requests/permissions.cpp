@@ -17,7 +17,7 @@ Status Permissions::check_process(const PeerCredentials& who, Verb verb, pid_t p
   if (!job_owner) {
     const auto process = read_process(pid);
     if (!process) return process_gone("no such process");
-    job_owner = process->uids[0];
+    job_owner = process->owner();
   }
   return check_verb(caller(who, job_owner), verb);
 }

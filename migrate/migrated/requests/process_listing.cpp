@@ -61,6 +61,10 @@ Result<LocalServer::Replies> ProcessListing::list_now(const PeerCredentials& who
   if (root->wait_status) list.set_wait_status(*root->wait_status);
   list.set_restart_obstacle(root->restart_obstacle);
   list.set_stopped_at_checkpoint(root->stopped_at_checkpoint);
+  if (request.report()) {
+    *list.mutable_report() = reports_.report(*root);
+    return replies;
+  }
   const auto& members = jobs_.lineage().all();
   for (auto next = members.upper_bound(request.after());
        next != members.end() && list.processes_size() < kProcessesInOneReply; ++next) {

@@ -11,6 +11,7 @@
 #include "migrate/migrated/lifecycle/job_ends.h"
 #include "migrate/migrated/moves/moves.h"
 #include "migrate/migrated/node/settings.h"
+#include "migrate/migrated/requests/job_reports.h"
 #include "migrate/migrated/requests/permissions.h"
 
 namespace drover {
@@ -19,13 +20,15 @@ class ProcessListing {
  public:
   /// All outlive this.
   ProcessListing(const DaemonSettings& settings, const Permissions& permissions, JobRegistry& jobs,
-                 DescendantWatch& descendants, const Moves& moves, JobEnds& ends)
+                 DescendantWatch& descendants, const Moves& moves, JobEnds& ends,
+                 JobReports& reports)
       : settings_(settings),
         permissions_(permissions),
         jobs_(jobs),
         descendants_(descendants),
         moves_(moves),
-        ends_(ends) {}
+        ends_(ends),
+        reports_(reports) {}
   ProcessListing(const ProcessListing&) = delete;
   ProcessListing& operator=(const ProcessListing&) = delete;
 
@@ -48,6 +51,7 @@ class ProcessListing {
   DescendantWatch& descendants_;
   const Moves& moves_;
   JobEnds& ends_;
+  JobReports& reports_;
 };
 
 }  // namespace drover

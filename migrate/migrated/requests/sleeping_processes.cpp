@@ -2,6 +2,7 @@
 
 #include "common/clock.h"
 #include "common/process/time/cpu_time.h"
+#include "migrate/migrated/requests/slow_files.h"
 
 namespace drover {
 
@@ -27,6 +28,14 @@ Transfers SleepingProcesses::transfers(pid_t pid) {
   if (known == sleepers_.end()) return transfers_of(pid);
   std::optional<Transfers>& kept = known->second.transfers;
   if (!kept) kept = transfers_of(pid);
+  return *kept;
+}
+
+std::string SleepingProcesses::slow_file(pid_t pid, const Transfers& transfers) {
+  const auto known = sleepers_.find(pid);
+  if (known == sleepers_.end()) return find_slow_file(pid, transfers);
+  std::optional<std::string>& kept = known->second.slow_file;
+  if (!kept) kept = find_slow_file(pid, transfers);
   return *kept;
 }
 

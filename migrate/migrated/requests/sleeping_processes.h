@@ -18,12 +18,15 @@ class SleepingProcesses {
   Result<ProcessStatus> read(pid_t pid);
   /// As transfers_of, for one that has just been read.
   Transfers transfers(pid_t pid);
+  /// Likewise find_slow_file.
+  std::string slow_file(pid_t pid, const Transfers& transfers);
 
  private:
   struct Sleeper {
     std::int64_t runtime_ns = 0;
     ProcessStatus process;
     std::optional<Transfers> transfers = {};
+    std::optional<std::string> slow_file = {};
   };
 
   std::unordered_map<pid_t, Sleeper> sleepers_;

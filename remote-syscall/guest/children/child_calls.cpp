@@ -8,6 +8,7 @@
 #include "common/process/threads/queued_signal.h"
 #include "remote-syscall/guest/cpu/cpu_numbers.h"
 #include "remote-syscall/guest/memory/memory_of_calls.h"
+#include "remote-syscall/seccomp/filtered_calls.h"
 
 namespace drover {
 
@@ -17,7 +18,7 @@ bool ChildCalls::is_local(const Registers& call) const {
   return call_has(number, arguments, CallFlag::kLocalInChild) && is_by_syscall_instruction(call) &&
          classify_call(number, arguments, body_.home_pid) == CallClass::kLocal &&
          !is_about_different_memory(body_, number, arguments) &&
-         !is_about_cpu_numbers(body_, number);
+         !is_about_cpu_numbers(body_, number) && passes(body_.own_filters, number, arguments);
 }
 
 Result<std::optional<Stop>> ChildCalls::skip() const {
@@ -39,6 +40,10 @@ Result<ChildCalls::Served> ChildCalls::serve(const Registers& call) {
   const CallArguments arguments = arguments_in(call);
   if (number < 0) return answer(-ENOSYS);
   if (!is_by_syscall_instruction(call)) return Served::kNeedsHome;
+  if (!passes(body_.own_filters, number, arguments)) {
+    const auto result = result_of_denied(body_.own_filters, number, arguments);
+    return result ? answer(*result) : Served::kNeedsHome;
+  }
   if (number == SYS_rt_sigaction) {
     const auto result = change_action(arguments);
     return result ? answer(*result) : Served::kNeedsHome;

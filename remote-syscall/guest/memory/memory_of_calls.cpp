@@ -1,6 +1,7 @@
 #include "remote-syscall/guest/memory/memory_of_calls.h"
 
 #include <linux/futex.h>
+#include <sys/syscall.h>
 
 #include <algorithm>
 #include <csignal>
@@ -72,6 +73,20 @@ bool is_about_different_memory(Body& body, int number, const CallArguments& argu
     return (use.differs_in & kMemoryAtHome) != 0 && !body.stays_home.empty() &&
            (body.has_at_home(range) || contents_name_memory_at_home(body, use.contents, range));
   });
+}
+
+bool is_about_guards(int number, const CallArguments& arguments) {
+  const auto advice = static_cast<std::uint32_t>(arguments[2]);
+  return number == SYS_madvise && (advice == kMadvGuardInstall || advice == kMadvGuardRemove);
+}
+
+bool admit_guards(Body& body, const CallArguments& arguments) {
+  const ForeignRange range = bytes_at(arguments[0], arguments[1]);
+  const std::uint64_t pages = (range.size() - 1) / kPageSize + 1;
+  if (pages > body.guard_pages_left || body.has_at_home(range) || has_file_in(body, range))
+    return false;
+  body.guard_pages_left -= pages;
+  return true;
 }
 
 bool ends_in_memory_at_home(const Body& body, const BodyThread& thread) {

@@ -11,6 +11,11 @@ namespace drover {
 /// `file_mappings` up to date.
 bool is_about_different_memory(Body& body, int number, const CallArguments& arguments);
 
+/// Whether it makes or removes a guard region (madvise(2), MADV_GUARD_INSTALL).
+bool is_about_guards(int number, const CallArguments& arguments);
+/// Whether such a call may be executed here: an image has to carry the result. Counts it if so.
+bool admit_guards(Body& body, const CallArguments& arguments);
+
 /// Whether the kernel is to write memory that stays home when the thread ends: it clears its id
 /// (set_tid_address(2)) and frees its robust futexes (get_robust_list(2)).
 bool ends_in_memory_at_home(const Body& body, const BodyThread& thread);

@@ -14,6 +14,7 @@
 #include "remote-syscall/guest/journal/recorded_inputs.h"
 #include "remote-syscall/guest/memory/memory_of_calls.h"
 #include "remote-syscall/guest/shortcuts/remembered_answers.h"
+#include "remote-syscall/seccomp/filtered_calls.h"
 
 namespace drover {
 namespace {
@@ -79,6 +80,13 @@ Status ThreadSupervisor::begin_call(const seccomp_notif& notification) {
     return control_.need_home(number);
   }
   const CallArguments arguments = notified_arguments(notification.data);
+  if (!passes(body_.own_filters, number, arguments)) {
+    const ShortAnswer result = result_of_denied(body_.own_filters, number, arguments);
+    return result ? answer_here(*result) : control_.need_home(number);
+  }
+  if (is_about_guards(number, arguments))
+    return admit_guards(body_, arguments) ? notification_.let_through()
+                                          : control_.need_home(number);
   // The rest of a sleep waits in P; that of a wait for a futex in the body itself.
   if (number == SYS_restart_syscall && !restart_.sleeps_at_home())
     return notification_.let_through();
@@ -148,6 +156,8 @@ bool ThreadSupervisor::is_journaled(const seccomp_data& call) const {
   if (has_child() || state_.leaving() || state_.exiting()) return false;
   const CallArguments arguments = notified_arguments(call);
   if (const auto hooked = body_.vdso_hooks.call_of(call)) return hooked != SYS_getcpu;
+  if (!passes(body_.own_filters, call.nr, arguments) || is_about_guards(call.nr, arguments))
+    return false;
   if (is_recorded_random(call.nr, arguments)) return true;
   if (call.nr == SYS_restart_syscall) return restart_.sleeps_at_home();
   if (!restart_.is_restarted() && LocalSleep::of_call(body_, call))
@@ -347,7 +357,9 @@ bool ThreadSupervisor::can_start_programs() const {
 Status ThreadSupervisor::clone(int number, const CallArguments& arguments) {
   const auto child = WantedChild::of_call(number, arguments, body_);
   if (!child) return creator_.begin(number, arguments);
-  if (!can_start_programs()) return control_.need_home(number);
+  // The copy for a fork is the body's sibling, which pid 1 cannot have (clone(2), CLONE_PARENT).
+  if (!can_start_programs() || (child->is_by_fork() && body_.home_pid == 1))
+    return control_.need_home(number);
   DROVER_CHECK(shortcuts_.before_forwarding({number, arguments, thread_}));
   return child->is_by_fork() ? fork_.ask(number, *child) : vfork_.ask(number, *child);
 }

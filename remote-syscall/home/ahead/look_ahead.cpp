@@ -79,6 +79,8 @@ Result<std::optional<Bytes>> HomeLookAhead::answer(const HollowThread& thread,
   if (!lookup || sent_.size() > kMostAnswersSent || !begin(thread)) return Outcome();
   const std::uint64_t mounts = files_.mounts().refresh();
   PathWalk walk(memory_.pid(), user_, files_.mounts());
+  walk.pin(mount_of_program_);
+  for (const std::uint64_t mount : mounts_opened_on_) walk.pin(mount);
   AnswerBatch message;
   message.taken_ns = now_ns(CLOCK_MONOTONIC);
   LookupBatch batch(memory_, files_, settled_, walk, [&] {
@@ -92,6 +94,8 @@ Result<std::optional<Bytes>> HomeLookAhead::answer(const HollowThread& thread,
   waiting_ = false;
   if (!made) return made.error();
   if (!judge(batch, walk, mounts, message)) return Outcome();
+  if (const LookupBatch::Entry& asked = batch.entries().front(); asked.file)
+    mounts_opened_on_.insert(asked.end.node->status.stx_mnt_id);
   message.tid = thread.inner_tid();
   message.fd_steps_seen = fd_steps_;
   keep(batch, places, message);
@@ -108,12 +112,13 @@ bool HomeLookAhead::begin(const HollowThread& thread) {
   struct statx program {};
   const std::string link = "/proc/" + std::to_string(memory_.pid()) + "/exe";
   if (!files_.can_duplicate() || !status ||
-      statx(AT_FDCWD, link.c_str(), AT_STATX_DONT_SYNC, STATX_INO, &program) != 0) {
+      statx(AT_FDCWD, link.c_str(), AT_STATX_DONT_SYNC, STATX_INO | STATX_MNT_ID, &program) != 0) {
     return false;
   }
   const auto uid = status->decimal("Uid", kOfFileSystem);
   const auto gid = status->decimal("Gid", kOfFileSystem);
   if (!uid || !gid) return false;
+  mount_of_program_ = program.stx_mnt_id;
   user_ = {static_cast<uid_t>(*uid), {static_cast<gid_t>(*gid)}};
   for (std::size_t i = 0; const auto group = status->decimal("Groups", i); ++i)
     user_.groups.push_back(static_cast<gid_t>(*group));
@@ -251,13 +256,16 @@ Status HomeLookAhead::make(const FileStep& step, Injection& injection, const Scr
   ++fd_steps_;
   files_.forget(step.fd);
   if (step.kind == FileStep::kClose) {
-    DROVER_CHECK(injection.raw(SYS_close, {static_cast<std::uint64_t>(step.fd)}));
-    return {};
+    injection.wait_without_limit();  // for a file server
+    waiting_ = true;
+    const auto closed = injection.raw(SYS_close, {static_cast<std::uint64_t>(step.fd)});
+    waiting_ = false;
+    return closed ? Status{} : closed.error();
   }
   const auto sent = sent_.find(step.answer);
   if (sent == sent_.end() || !sent->second.file)
     return malformed("catch-up: a file that was not offered");
-  const OwnedFd file = std::move(sent->second.file);
+  const HomeFile file = std::move(sent->second.file);
   --held_files_;
   in_use_.erase(sent->second.lookup);
   if (fcntl(file.get(), F_SETFL, sent->second.status_flags) != 0 ||
@@ -265,7 +273,7 @@ Status HomeLookAhead::make(const FileStep& step, Injection& injection, const Scr
     return errno_error("hand a file over to the process at home");
   }
   DROVER_CHECK(
-      give_file(injection, memory_, scratch, files_, file, step.fd, step.close_on_exec != 0));
+      give_file(injection, memory_, scratch, files_, file.fd(), step.fd, step.close_on_exec != 0));
   files_.note_opened(step.fd);
   return {};
 }
@@ -287,11 +295,13 @@ void HomeLookAhead::note(const CatchUp& message) {
   if (!first_in_use_ || message.dropped_below <= *first_in_use_) return;
   first_in_use_.reset();
   in_use_.clear();
+  mounts_opened_on_.clear();
   history_->save_if_grown();
 }
 
 void HomeLookAhead::forget_all() {
   sent_.clear();
+  mounts_opened_on_.clear();
   held_files_ = fd_steps_ = 0;
   first_in_use_.reset();
   in_use_.clear();

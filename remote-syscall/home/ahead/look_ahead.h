@@ -48,7 +48,7 @@ class HomeLookAhead {
   struct Sent {
     Lookup lookup;
     std::optional<LookupHistory::Place> place;  // none: no earlier lookup has foretold it
-    OwnedFd file;
+    HomeFile file;
     std::uint32_t status_flags = 0;
     bool was_used = false;
   };
@@ -71,6 +71,7 @@ class HomeLookAhead {
   std::optional<LookupHistory> history_;
   LookupGuess guess_;
   WalkingUser user_;
+  std::uint64_t mount_of_program_ = 0;
   std::optional<bool> rights_differ_;  // among its threads, perhaps
   std::optional<bool> opens_files_;
 
@@ -88,6 +89,7 @@ class HomeLookAhead {
   std::optional<std::uint64_t> first_in_use_;
   std::unordered_map<Lookup, std::uint64_t, Lookup::Hash> in_use_;
   PathWalk::BusyDirectories busy_;
+  std::set<std::uint64_t> mounts_opened_on_;  // by the program itself
   std::uint64_t mounts_ = 0;
   std::int64_t began_ns_ = 0;  // by the wall clock
 };

@@ -77,9 +77,9 @@ bool repeats_first_look(const LookupBatch::Entry& entry) {
          seen.st_ctim.tv_nsec == first.stx_ctime.tv_nsec;
 }
 
-std::optional<Bytes> read_beginning(const OwnedFd& file, std::size_t size) {
+std::optional<Bytes> read_beginning(const HomeFile& file, std::size_t size) {
   Bytes content(size);
-  if (pread(file.get(), content.data(), size, 0) != static_cast<ssize_t>(size)) return std::nullopt;
+  if (file.read_at(0, content) != static_cast<ssize_t>(size)) return std::nullopt;
   return content;
 }
 
@@ -121,8 +121,10 @@ PathWalk::End LookupBatch::walk_to(const Lookup& lookup) {
   return is_it ? end : PathWalk::End{};
 }
 
-// A file that is held for an answer would keep another mount from being unmounted.
+// A file that is held for an answer would keep another mount from being unmounted. But the
+// first lookup is no guess: the program is about to do so itself.
 bool LookupBatch::may_open(const PathWalk::Node& node) {
+  if (entries_.empty()) walk_.pin(node.status.stx_mnt_id);
   if (S_ISLNK(node.status.stx_mode) || !walk_.is_pinned(node.status.stx_mnt_id)) return false;
   if (!opening_) opening_ = ask_opening_();
   return opening_->most > 0 && !opening_->inodes_open.contains(node.status.stx_ino);
@@ -227,16 +229,17 @@ void LookupBatch::take_result(Entry& entry, std::int64_t result, ByteView out) {
 
 // The number is from P's memory, which its user can write: it may be any descriptor of P's.
 bool LookupBatch::take_file(Entry& entry, int fd) {
-  entry.file = files_.duplicate(fd);
+  entry.file = HomeFile(files_.duplicate(fd), entry.end.node->is_on_nfs);
   const int flags = fcntl(entry.file.get(), F_GETFL);
   const struct statx& walked = entry.end.node->status;
   struct stat status {};
-  if (flags < 0 || (flags & (O_ACCMODE | O_PATH)) != O_RDONLY ||
-      fstat(entry.file.get(), &status) != 0 || status.st_ino != walked.stx_ino ||
+  if (flags < 0 || (flags & (O_ACCMODE | O_PATH)) != O_RDONLY || !entry.file.read_status(status) ||
+      status.st_ino != walked.stx_ino ||
       status.st_dev != makedev(walked.stx_dev_major, walked.stx_dev_minor)) {
     return false;
   }
   Answer& answer = entry.answer;
+  files_.show_as_to_process(status);
   const ByteView shown = std::as_bytes(std::span(&status, 1));
   answer.data.assign(shown.begin(), shown.end());
   answer.status_flags =
@@ -256,7 +259,8 @@ bool LookupBatch::take_content(Entry& entry, const struct stat& status) {
     return true;
   }
   if (bytes_hashed_ > kMostBytesHashed) return false;
-  answer.digest = settled_.digest(entry.file, status, answer.content_size, bytes_hashed_);
+  if (!entry.file.is_on_nfs())
+    answer.digest = settled_.digest(entry.file.fd(), status, answer.content_size, bytes_hashed_);
   entry.is_recent = !answer.digest;
   const bool has_room = bytes_of_contents_ + answer.content_size <= kMostBytesOfContents;
   if (answer.digest && !(entry.sends_content && has_room)) return true;
@@ -272,7 +276,9 @@ bool LookupBatch::take_listing(Entry& entry) {
   Bytes listing(kMostListingBytes);
   std::size_t size = 0;
   for (ssize_t got = 1; got > 0; size += static_cast<std::size_t>(got)) {
-    got = getdents64(entry.file.get(), listing.data() + size, listing.size() - size);
+    got = user_thread::call(entry.file.is_on_nfs(), [&] {
+      return getdents64(entry.file.get(), listing.data() + size, listing.size() - size);
+    });
     if (got < 0) return true;
   }
   listing.resize(size);

@@ -22,7 +22,7 @@ class LookupBatch {
  public:
   struct Entry {
     Answer answer;
-    OwnedFd file;  ///< that P has opened for it
+    HomeFile file;  ///< that P has opened for it
     PathWalk::End end;
     bool sends_content = false;  ///< even if the node's cache may have it
     bool is_answered = true;

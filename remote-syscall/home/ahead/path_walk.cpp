@@ -10,6 +10,8 @@
 #include <tuple>
 #include <utility>
 
+#include "common/process/user_thread.h"
+
 namespace drover {
 namespace {
 
@@ -119,12 +121,15 @@ PathWalk::Node* PathWalk::node_at(std::string path, Node* parent) {
   if (known != nodes_.end()) return &known->second;
   Node node;
   node.parent = parent;
-  if (const auto status = look_at(path)) {
+  node.is_on_nfs = parent != nullptr && parent->is_on_nfs;
+  if (const auto status = look_at(path, node.is_on_nfs)) {
+    const MountTable::Kind kind = mounts_.kind_of(status->stx_mnt_id);
+    node.is_on_nfs = node.is_on_nfs || kind == MountTable::Kind::kNfs;
     node.exists = true;
     node.status = *status;
     const auto mode = status->stx_mode;
     if ((status->stx_mask & STATX_MNT_ID) == 0 ||
-        mounts_.kind_of(status->stx_mnt_id) != MountTable::Kind::kLocal ||
+        (kind != MountTable::Kind::kLocal && kind != MountTable::Kind::kNfs) ||
         (status->stx_attributes & STATX_ATTR_AUTOMOUNT) != 0 ||
         !(S_ISREG(mode) || S_ISDIR(mode) || S_ISLNK(mode))) {
       return nullptr;
@@ -134,7 +139,9 @@ PathWalk::Node* PathWalk::node_at(std::string path, Node* parent) {
   }
   if (node.exists && S_ISLNK(node.status.stx_mode)) {
     char link[PATH_MAX];
-    const ssize_t size = readlinkat(base_of(path), relative_part(path), link, sizeof link);
+    const ssize_t size = user_thread::call(node.is_on_nfs, [&] {
+      return readlinkat(base_of(path), relative_part(path), link, sizeof link);
+    });
     if (size <= 0) return nullptr;
     node.link.assign(link, static_cast<std::size_t>(size));
   }
@@ -142,15 +149,17 @@ PathWalk::Node* PathWalk::node_at(std::string path, Node* parent) {
   return &nodes_.emplace(std::move(path), std::move(node)).first->second;
 }
 
-// Asks no server, if it is where another file system is mounted.
-std::optional<struct statx> PathWalk::look_at(const std::string& path) {
-  constexpr int kFlags = AT_EMPTY_PATH | AT_SYMLINK_NOFOLLOW | AT_NO_AUTOMOUNT | AT_STATX_DONT_SYNC;
+// Asks no server, if it is where another file system is mounted. NFS has to be allowed to, or its
+// times would not show what this machine has written (nfs_getattr() in fs/nfs/inode.c).
+std::optional<struct statx> PathWalk::look_at(const std::string& path, bool is_on_nfs) {
+  const int flags =
+      AT_EMPTY_PATH | AT_SYMLINK_NOFOLLOW | AT_NO_AUTOMOUNT | (is_on_nfs ? 0 : AT_STATX_DONT_SYNC);
   struct statx status {};
-  if (statx(base_of(path), relative_part(path), kFlags,
-            STATX_BASIC_STATS | STATX_BTIME | STATX_MNT_ID, &status) != 0) {
-    return std::nullopt;
-  }
-  return status;
+  const int failed = user_thread::call(is_on_nfs, [&] {
+    return statx(base_of(path), relative_part(path), flags,
+                 STATX_BASIC_STATS | STATX_BTIME | STATX_MNT_ID, &status);
+  });
+  return failed == 0 ? std::optional(status) : std::nullopt;
 }
 
 int PathWalk::base_of(const std::string& path) {
@@ -164,10 +173,10 @@ int PathWalk::base_of(const std::string& path) {
 }
 
 bool PathWalk::is_pinned(std::uint64_t mount) {
-  return std::ranges::any_of(std::string_view("/."), [&](char which) {
-    const Node* const node = start(which);
-    return node != nullptr && node->status.stx_mnt_id == mount;
-  });
+  return pinned_.contains(mount) || std::ranges::any_of(std::string_view("/."), [&](char which) {
+           const Node* const node = start(which);
+           return node != nullptr && node->status.stx_mnt_id == mount;
+         });
 }
 
 bool PathWalk::is_working_directory(const Node& node) {
@@ -176,12 +185,13 @@ bool PathWalk::is_working_directory(const Node& node) {
 }
 
 const std::optional<struct statx>& PathWalk::look_again(Node& node) {
-  if (!std::exchange(node.was_seen_again, true)) node.again = look_at(node.path);
+  if (!std::exchange(node.was_seen_again, true)) node.again = look_at(node.path, node.is_on_nfs);
   return node.again;
 }
 
 bool PathWalk::is_recent(const struct statx& status) const {
-  return status.stx_ctime.tv_sec >= began_s_ - kRecent.count();
+  return status.stx_ctime.tv_sec >= began_s_ - kRecent.count() ||
+         mounts_.kind_of(status.stx_mnt_id) == MountTable::Kind::kNfs;
 }
 
 PathWalk::Age PathWalk::age_of(Node& node) {

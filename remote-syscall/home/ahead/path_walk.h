@@ -1,10 +1,11 @@
 // Follows paths as P's kernel would (path_resolution(7)), name by name, before P looks them up
 // ahead, and looks at every name again afterwards. So it is known that a lookup stays on local file
-// systems, that all answers of a batch were true at one moment, and whether one may tell of a
-// recent change. It gives no answer itself, and enters only directories whose mode lets P do so.
+// systems and NFS, that all answers of a batch were true at one moment, and whether one may tell of
+// a recent change. It gives no answer itself, and enters only directories whose mode lets P do so.
 //
 // Every change of a file or of a directory's entries sets its ctime (inode(7)); so does a rename,
 // on these file systems, that of what is renamed. Of stores through mappings nothing is said here.
+// The times of NFS are by its server's clock, so there anything may be a recent change.
 #pragma once
 
 #include <sys/stat.h>
@@ -13,6 +14,7 @@
 #include <cstdint>
 #include <map>
 #include <optional>
+#include <set>
 #include <string>
 #include <string_view>
 #include <unordered_map>
@@ -42,6 +44,7 @@ class PathWalk {
     std::string path;  ///< without links; begins with '/' for the root and '.' otherwise
     Node* parent = nullptr;
     bool exists = false;
+    bool is_on_nfs = false;  ///< or behind it
     struct statx status {};
     std::string link;        ///< what a symbolic link says
     bool is_on_way = false;  ///< what it is matters to a lookup, though not what is in it
@@ -66,8 +69,9 @@ class PathWalk {
   PathWalk(pid_t pid, const WalkingUser& user, const MountTable& mounts);
 
   End follow(std::string_view path, bool follows_link);
-  /// Whether P keeps a mount busy in any case, by its root or working directory.
+  /// Whether P keeps a mount busy in any case, by its root or working directory, or by `pin`.
   bool is_pinned(std::uint64_t mount);
+  void pin(std::uint64_t mount) { pinned_.insert(mount); }
   /// Whether it is P's working directory.
   bool is_working_directory(const Node& node);
 
@@ -87,7 +91,7 @@ class PathWalk {
   Node* start(char which);
   Node* entry(Node& directory, std::string_view name);
   Node* node_at(std::string path, Node* parent);
-  std::optional<struct statx> look_at(const std::string& path);
+  std::optional<struct statx> look_at(const std::string& path, bool is_on_nfs);
   const std::optional<struct statx>& look_again(Node& node);
   int base_of(const std::string& path);
   bool is_recent(const struct statx& status) const;
@@ -96,6 +100,7 @@ class PathWalk {
   const WalkingUser& user_;
   const MountTable& mounts_;
   std::int64_t began_s_;
+  std::set<std::uint64_t> pinned_;
   OwnedFd root_;
   OwnedFd working_directory_;
   std::unordered_map<std::string, Node> nodes_;

@@ -26,7 +26,7 @@ constexpr std::int64_t kBytesWorthSearch = 256 << 10;
 constexpr std::size_t kMostFdsOfReader = 1024;
 
 /// Then no collected write depends on the offset, which cannot be put right once P has been killed.
-bool is_only_read(const OwnedFd& file) {
+bool is_only_read(const HomeFile& file) {
   return (fcntl(file.get(), F_GETFL) & O_ACCMODE) == O_RDONLY;
 }
 
@@ -82,9 +82,9 @@ Status HomeReadAhead::refuse(const ReadAsked& asked, SecureChannel& guest) {
 }
 
 bool HomeReadAhead::read(const ReadAsked& asked, ReadHead& head) {
-  const OwnedFd* const file = files_.regular(asked.fd);
+  const HomeFile* const file = files_.readable(asked.fd);
   struct stat before {};
-  if (file == nullptr || fstat(file->get(), &before) != 0 ||
+  if (file == nullptr || !file->read_status(before) ||
       is_changing(before.st_ctim.tv_sec, before.st_ctim.tv_nsec)) {
     return false;
   }
@@ -102,12 +102,13 @@ bool HomeReadAhead::read(const ReadAsked& asked, ReadHead& head) {
               is_shared ? files_.duplicate(asked.fd) : OwnedFd()};
   }
   const bool is_settled =
-      settled_.is_settled(*file, before, static_cast<std::uint64_t>(head.offset), asked.size);
+      !file->is_on_nfs() &&
+      settled_.is_settled(file->fd(), before, static_cast<std::uint64_t>(head.offset), asked.size);
   buffer_.resize(std::max<std::size_t>(buffer_.size(), asked.size));
-  const ssize_t got = pread(file->get(), buffer_.data(), asked.size, head.offset);
+  const ssize_t got = file->read_at(head.offset, std::span(buffer_).first(asked.size));
   struct stat after {};
   // One read(2) may take bytes of several pieces, so all are of one state of the file.
-  if (got < 0 || fstat(file->get(), &after) != 0 || stream.id != asked.stream ||
+  if (got < 0 || !file->read_status(after) || stream.id != asked.stream ||
       after.st_ctim.tv_sec != stream.changed.tv_sec ||
       after.st_ctim.tv_nsec != stream.changed.tv_nsec) {
     return false;
@@ -125,7 +126,7 @@ bool HomeReadAhead::seek(int fd, std::int64_t position) {
     const int shared = stream->second.shared.get();
     if (lseek(shared, 0, SEEK_CUR) != std::exchange(stream->second.offset, position)) return false;
     lseek(shared, position, SEEK_SET);
-  } else if (const OwnedFd* const file = files_.regular(fd)) {
+  } else if (const HomeFile* const file = files_.readable(fd)) {
     lseek(file->get(), position, SEEK_SET);
   }
   return true;

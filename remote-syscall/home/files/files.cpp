@@ -19,7 +19,7 @@ constexpr std::size_t kMostFiles = 64;
 constexpr long kXfs = 0x58465342;         // XFS_SUPER_MAGIC
 constexpr std::uint64_t kStatSize = 144;  // of the kernel's struct stat
 
-/// File systems whose files look the same to whoever has them open, on disks of this machine.
+/// For files on no mount that P sees, as a memfd.
 bool is_local(long type) {
   return type == EXT4_SUPER_MAGIC || type == kXfs || type == BTRFS_SUPER_MAGIC ||
          type == F2FS_SUPER_MAGIC || type == TMPFS_MAGIC || type == OVERLAYFS_SUPER_MAGIC;
@@ -31,19 +31,19 @@ bool ends_at(int fd, off_t position) {
   return fstat(fd, &st) == 0 && position >= st.st_size;
 }
 
-/// Ids of a file's owner are told as the asker's user namespace has them.
-bool shares_user_namespace(pid_t pid) {
-  struct stat own {};
-  struct stat other {};
-  const std::string path = "/proc/" + std::to_string(pid) + "/ns/user";
-  return stat("/proc/self/ns/user", &own) == 0 && stat(path.c_str(), &other) == 0 &&
-         own.st_dev == other.st_dev && own.st_ino == other.st_ino;
+/// By the mode of its link (proc_pid_fd(5)): on NFS, to close a duplicate would write the file
+/// back.
+bool is_open_for_writing(const std::string& link) {
+  struct stat shown {};
+  return lstat(link.c_str(), &shown) != 0 || (shown.st_mode & S_IWUSR) != 0;
 }
 
 }  // namespace
 
 HomeFiles::HomeFiles(pid_t pid) : pid_(pid), mounts_(pid) {
-  if (!shares_user_namespace(pid)) return;  // P executes all
+  auto owners = InnerOwners::of(pid);
+  if (!owners) return;  // P executes all
+  owners_ = *std::move(owners);
   if (auto opened = Pidfd::open(pid)) pidfd_ = *std::move(opened);
 }
 
@@ -55,7 +55,7 @@ bool HomeFiles::executes(HomeHandler handler) {
 std::optional<std::int64_t> HomeFiles::execute(const CallRequest& request, Bytes& out) {
   const HomeHandler handler = syscall_row(request.number).handler;
   if (!executes(handler)) return std::nullopt;
-  File* file = this->file(static_cast<int>(request.arguments[0]));
+  File* file = local_file(static_cast<int>(request.arguments[0]));
   if (!file) return std::nullopt;
   switch (handler) {
     case HomeHandler::kReadFile:
@@ -80,10 +80,14 @@ std::optional<std::int64_t> HomeFiles::seek(const File& file, const CallRequest&
 }
 
 std::optional<std::int64_t> HomeFiles::stat(const File& file, const CallRequest& request,
-                                            Bytes& out) {
+                                            Bytes& out) const {
   if (request.outs.size() != 1 || request.outs[0].capacity != kStatSize) return std::nullopt;
-  out.resize(kStatSize);
-  if (syscall(SYS_fstat, file.fd.get(), out.data()) != 0) return std::nullopt;
+  struct stat status {};
+  static_assert(sizeof status == kStatSize);
+  if (!file.fd.read_status(status)) return std::nullopt;
+  show_as_to_process(status);
+  const ByteView shown = std::as_bytes(std::span(&status, 1));
+  out.assign(shown.begin(), shown.end());
   return 0;
 }
 
@@ -109,21 +113,31 @@ std::optional<std::int64_t> HomeFiles::read(const File& file, const CallRequest&
   return got;
 }
 
-const OwnedFd* HomeFiles::regular(int fd) {
+const HomeFile* HomeFiles::readable(int fd) {
   const File* const found = file(fd);
   return found != nullptr ? &found->fd : nullptr;
+}
+
+HomeFile HomeFiles::duplicate_of_readable(int fd) {
+  auto inspected = inspect(fd);
+  return inspected ? std::move(inspected->fd) : HomeFile();
 }
 
 OwnedFd HomeFiles::duplicate(int fd) const { return pidfd_.duplicate(fd); }
 
 OwnedFd HomeFiles::duplicate_of_regular(int fd) {
-  auto inspected = inspect(fd);
-  return inspected ? std::move(inspected->fd) : OwnedFd();
+  const HomeFile found = duplicate_of_readable(fd);
+  return found && !found.is_on_nfs() ? OwnedFd(fcntl(found.get(), F_DUPFD_CLOEXEC, 0)) : OwnedFd();
+}
+
+HomeFiles::File* HomeFiles::local_file(int fd) {
+  File* const found = file(fd);
+  return found != nullptr && !found->fd.is_on_nfs() ? found : nullptr;
 }
 
 HomeFiles::File* HomeFiles::file(int fd) {
   auto known = files_.find(fd);
-  if (known != files_.end() && known->second.fd && !is_still(fd, known->second.fd)) {
+  if (known != files_.end() && known->second.fd && !is_still(fd, known->second.fd.fd())) {
     files_.erase(known);
     known = files_.end();
   }
@@ -142,24 +156,25 @@ HomeFiles::File* HomeFiles::file(int fd) {
 std::optional<HomeFiles::File> HomeFiles::inspect(int fd) {
   const std::string link = "/proc/" + std::to_string(pid_) + "/fd/" + std::to_string(fd);
   struct statx seen {};
-  if (statx(AT_FDCWD, link.c_str(), AT_STATX_DONT_SYNC, STATX_TYPE | STATX_MNT_ID, &seen) != 0)
+  if (statx(AT_FDCWD, link.c_str(), AT_STATX_DONT_SYNC, STATX_TYPE | STATX_INO | STATX_MNT_ID,
+            &seen) != 0)
     return std::nullopt;
-  if (!S_ISREG(seen.stx_mode) || is_on_other_file_system(seen.stx_mnt_id)) return File{};
-  OwnedFd duplicate = this->duplicate(fd);
+  if (!S_ISREG(seen.stx_mode)) return File{};
+  mounts_.refresh();
+  const MountTable::Kind kind = mounts_.kind_of(seen.stx_mnt_id);
+  const bool is_on_nfs = kind == MountTable::Kind::kNfs;
+  if (kind == MountTable::Kind::kOther || (is_on_nfs && is_open_for_writing(link))) return File{};
+  HomeFile duplicate(this->duplicate(fd), is_on_nfs);
   if (!duplicate) return std::nullopt;
   struct stat st {};
   struct statfs fs {};
   const int flags = fcntl(duplicate.get(), F_GETFL);
-  const bool fits = flags >= 0 && (flags & (O_DIRECT | O_PATH)) == 0 &&
-                    fstat(duplicate.get(), &st) == 0 && S_ISREG(st.st_mode) &&
-                    fstatfs(duplicate.get(), &fs) == 0 && is_local(fs.f_type);
-  if (!fits || !is_still(fd, duplicate)) return File{};
-  return File{std::move(duplicate), fs.f_type == TMPFS_MAGIC};
-}
-
-bool HomeFiles::is_on_other_file_system(std::uint64_t mount) {
-  mounts_.refresh();
-  return mounts_.kind_of(mount) == MountTable::Kind::kOther;
+  const bool fits = flags >= 0 && (flags & (O_DIRECT | O_PATH)) == 0 && duplicate.read_status(st) &&
+                    S_ISREG(st.st_mode) && st.st_ino == seen.stx_ino &&
+                    (is_on_nfs || fstatfs(duplicate.get(), &fs) == 0) &&
+                    (kind != MountTable::Kind::kUnknown || is_local(fs.f_type));
+  if (!fits || !is_still(fd, duplicate.fd())) return File{};
+  return File{std::move(duplicate), fs.f_type == TMPFS_MAGIC || fs.f_type == RAMFS_MAGIC};
 }
 
 // Another process may share P's table of descriptors, and change it.

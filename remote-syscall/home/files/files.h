@@ -10,6 +10,8 @@
 
 #include "common/owned_fd.h"
 #include "common/process/pidfd.h"
+#include "common/process/user_namespace.h"
+#include "remote-syscall/home/files/home_file.h"
 #include "remote-syscall/home/files/mount_table.h"
 #include "remote-syscall/table/marshal.h"
 #include "remote-syscall/table/syscall_table.h"
@@ -37,15 +39,21 @@ class HomeFiles {
   /// Whether it is the handler of one of those four.
   static bool executes(HomeHandler handler);
   /// Whether a descriptor of P's is a regular file's, of a local file system.
-  bool is_regular(int fd) { return file(fd) != nullptr; }
-  /// Our duplicate of it, if it is; valid until the next call of this object.
-  const OwnedFd* regular(int fd);
+  bool is_regular(int fd) { return local_file(fd) != nullptr; }
   /// A duplicate of it that is the caller's, if it is.
   OwnedFd duplicate_of_regular(int fd);
-  /// The same of one that is known to be of no file server's.
+  /// Our duplicate of it, also if it is on NFS and open only for reading; valid until the next call
+  /// of this object.
+  const HomeFile* readable(int fd);
+  /// The same as the caller's own.
+  HomeFile duplicate_of_readable(int fd);
+  /// The same of any.
   OwnedFd duplicate(int fd) const;
-  /// Not if P is in another user namespace.
   bool can_duplicate() const { return pidfd_.valid(); }
+  /// From now on P executes all calls.
+  void give_up_duplicates() { pidfd_.reset(); }
+  /// Makes a status that we have got into the one that P would get.
+  void show_as_to_process(struct stat& status) const { owners_.translate(status); }
   /// Whether P's descriptor is still of the same open file description.
   bool is_still(int fd, const OwnedFd& duplicate) const;
 
@@ -66,20 +74,21 @@ class HomeFiles {
 
  private:
   struct File {
-    OwnedFd fd;              // none: P is to execute its calls
+    HomeFile fd;             // none: P is to execute its calls
     bool in_memory = false;  // all of the file system
   };
 
   File* file(int fd);
+  File* local_file(int fd);
   std::optional<File> inspect(int fd);
-  bool is_on_other_file_system(std::uint64_t mount);
   static std::optional<std::int64_t> seek(const File& file, const CallRequest& request);
-  static std::optional<std::int64_t> stat(const File& file, const CallRequest& request, Bytes& out);
+  std::optional<std::int64_t> stat(const File& file, const CallRequest& request, Bytes& out) const;
   static std::optional<std::int64_t> read(const File& file, const CallRequest& request,
                                           bool positioned, Bytes& out);
 
   pid_t pid_;
   Pidfd pidfd_;
+  InnerOwners owners_;
   std::map<int, File> files_;
   std::map<int, std::optional<Holders>> holders_;
   MountTable mounts_;

@@ -16,10 +16,14 @@ namespace drover {
 namespace {
 
 constexpr std::string_view kOnDisks[] = {"ext2", "ext3", "ext4", "xfs", "btrfs", "f2fs"};
-constexpr std::string_view kLocalWithoutDisk[] = {"tmpfs", "overlay"};
-constexpr std::string_view kOthersWithoutServer[] = {
-    "zfs",   "bcachefs", "jfs",     "reiserfs", "nilfs2", "squashfs", "erofs",    "vfat",
-    "exfat", "ntfs3",    "iso9660", "udf",      "ramfs",  "rootfs",   "devtmpfs", "hugetlbfs"};
+// A store through a mapping need not show in their times, or they cannot be written.
+constexpr std::string_view kOtherLocal[] = {"tmpfs",    "ramfs",    "overlay", "zfs",
+                                            "ecryptfs", "squashfs", "erofs"};
+constexpr std::string_view kOthersWithoutServer[] = {"bcachefs", "jfs",    "reiserfs", "nilfs2",
+                                                     "vfat",     "exfat",  "ntfs3",    "iso9660",
+                                                     "udf",      "rootfs", "devtmpfs", "hugetlbfs"};
+constexpr std::string_view kStrictNfsOptions[] = {",noac,", ",acregmin=0,", ",acdirmin=0,",
+                                                  ",lookupcache="};
 
 bool is_among(std::span<const std::string_view> types, std::string_view type) {
   return std::ranges::find(types, type) != types.end();
@@ -43,8 +47,13 @@ std::uint64_t MountTable::refresh() {
     const std::string_view type = rest.substr(0, rest.find(' '));
     Mount& mount = mounts_[std::strtoull(line.c_str(), nullptr, 10)];
     mount.writes_back = is_among(kOnDisks, type);
-    const bool is_local = mount.writes_back || is_among(kLocalWithoutDisk, type);
+    const bool is_local = mount.writes_back || is_among(kOtherLocal, type);
     mount.kind = is_local ? Kind::kLocal : Kind::kOther;
+    const auto is_set = [&](std::string_view option) { return rest.find(option) != rest.npos; };
+    if ((type == "nfs" || type == "nfs4") && std::ranges::none_of(kStrictNfsOptions, is_set))
+      mount.kind = Kind::kNfs;
+    const std::size_t device = line.find(' ', line.find(' ') + 1) + 1;
+    mount.device = line.substr(device, line.find(' ', device) - device);
     mount.has_server = !is_local && !is_among(kOthersWithoutServer, type);
     // Blanks in paths are escaped, and the options begin with "ro" or "rw".
     mount.is_read_only = std::min(line.find(" ro,"), line.find(" ro ")) < dash;

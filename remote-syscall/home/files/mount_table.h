@@ -7,6 +7,7 @@
 
 #include <cstdint>
 #include <map>
+#include <string>
 
 #include "common/owned_fd.h"
 
@@ -17,6 +18,10 @@ class MountTable {
   enum class Kind : std::uint8_t {
     kUnknown,  ///< the process sees no such mount, as of a memfd
     kLocal,
+    /// It shows what other clients write only from the next open(2) on, and caches names and
+    /// attributes for seconds (nfs(5), "Data and metadata coherence"). Not if mounted to be
+    /// stricter.
+    kNfs,
     kOther,
   };
 
@@ -31,6 +36,11 @@ class MountTable {
   /// It is local, and keeps its files on a disk of its own.
   bool writes_back(std::uint64_t mount) const { return find(mount).writes_back; }
   bool is_read_only(std::uint64_t mount) const { return find(mount).is_read_only; }
+  /// Whether both show parts of one file system.
+  bool is_same_file_system(std::uint64_t mount, const MountTable& other,
+                           std::uint64_t others) const {
+    return kind_of(mount) != Kind::kUnknown && find(mount).device == other.find(others).device;
+  }
 
  private:
   struct Mount {
@@ -38,6 +48,7 @@ class MountTable {
     bool has_server = false;
     bool writes_back = false;
     bool is_read_only = false;
+    std::string device{};
   };
 
   Mount find(std::uint64_t mount) const;

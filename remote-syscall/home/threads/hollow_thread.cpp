@@ -466,7 +466,8 @@ Result<std::int64_t> HollowThread::make_another(const Scratch& scratch, std::uin
 }
 
 Status HollowThread::begin_to_die(int signal) {
-  if (signal == SIGKILL) {
+  // No other signal ends the init of a pid namespace.
+  if (signal == SIGKILL || inner().pid == 1) {
     kill(memory_->pid(), SIGKILL);
     return {};
   }

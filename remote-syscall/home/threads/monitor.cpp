@@ -53,7 +53,9 @@ Status HollowMonitor::handle_signal(const TakenSignal& signal) {
   }
   signals_->note_taken(signal.info);
   const KernelSigaction& action = process_->action(number);
-  const DefaultAction by_default = default_action(number);
+  // The init of a pid namespace takes only signals that it handles (pid_namespaces(7)).
+  const bool is_immune = thread_->inner().pid == 1 && number != SIGSTOP;
+  const DefaultAction by_default = is_immune ? DefaultAction::kIgnore : default_action(number);
   const bool is_default = action.handler == kSigDfl || number == SIGSTOP;
   const bool ignored =
       action.handler == kSigIgn || (is_default && by_default == DefaultAction::kIgnore);

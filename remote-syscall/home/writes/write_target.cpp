@@ -95,7 +95,8 @@ bool WriteTarget::may_fail() const {
   struct statfs fs {};
   return kind == WriteTargetKind::kRegular &&
          (fstatfs(duplicate.get(), &fs) != 0 ||
-          fs.f_bavail * static_cast<std::uint64_t>(fs.f_bsize) < kLeastFreeBytes);
+          (fs.f_type != RAMFS_MAGIC &&  // it has no size
+           fs.f_bavail * static_cast<std::uint64_t>(fs.f_bsize) < kLeastFreeBytes));
 }
 
 // What it is, is asked without a word to a file server, which may be down or be the program.
@@ -148,7 +149,8 @@ bool WriteTargets::open_regular(WriteTarget& target, HomeFiles& files) {
   return (st.st_mode & (S_ISUID | S_ISGID)) == 0 && (fs.f_flags & ST_SYNCHRONOUS) == 0 &&
          std::max(st.st_size, position_of(fd)) <= kMostCollectedOffset &&
          !enforces_quotas(target.duplicate) && !limits_file_size(getpid()) &&
-         !is_limited_by(fs.f_type == TMPFS_MAGIC ? "memory.max" : "io.max");
+         !is_limited_by(fs.f_type == TMPFS_MAGIC || fs.f_type == RAMFS_MAGIC ? "memory.max"
+                                                                             : "io.max");
 }
 
 // The deputy may open anything: so by its own duplicate, which nobody can replace, and only if

@@ -319,7 +319,7 @@ TEST(ProcessStatusFile, IsRead) {
   EXPECT_EQ(p.rss_bytes, 2048u << 10);
   EXPECT_EQ(p.swap_bytes, 4u << 10);
   EXPECT_FALSE(p.nested);
-  EXPECT_TRUE(objections_to_moving(p, false, false).empty());
+  EXPECT_TRUE(objections_to_moving(p, {}, false).empty());
 }
 
 TEST(ProcessStatusFile, MalformedIsAnError) {
@@ -352,7 +352,8 @@ TEST(Objections, EachIsSaidInWords) {
     p.state = 'S';
     p.uids = p.gids = {1000, 1000, 1000, 1000};
     change(p);
-    const auto reasons = objections_to_moving(p, root_allowed, false);
+    const auto reasons =
+        objections_to_moving(p, {root_allowed, "docker-default containers-*"}, false);
     return reasons.size() == 1 ? reasons[0] : "not one: " + std::to_string(reasons.size());
   };
   const auto root = [](ProcessStatus& p) {
@@ -378,9 +379,9 @@ TEST(Objections, EachIsSaidInWords) {
   EXPECT_EQ(only([](ProcessStatus& p) { p.confinement = "lsm-profile"; }),
             "is confined by security profile lsm-profile");
   EXPECT_EQ(only([](ProcessStatus& p) { p.tracer = 77; }), "is traced by process 77");
-  EXPECT_EQ(only([](ProcessStatus& p) { p.seccomp = 2; }), "has its own seccomp filter");
-  EXPECT_EQ(only([](ProcessStatus& p) { p.nested_init = true; }),
-            "is the init process of a pid namespace");
+  EXPECT_EQ(only([](ProcessStatus& p) { p.seccomp = 1; }), "is in strict seccomp mode");
+  EXPECT_EQ(only([](ProcessStatus& p) { p.confinement = "containers-default-0.50"; }),
+            "not one: 0");
 }
 
 TEST(ReadProcess, TellsTheTruthAboutThisOne) {

@@ -27,7 +27,7 @@ TEST(CpuSwitches, KeepEveryRuntimeOffAvx512) {
             "glibc.cpu.hwcaps=-AVX512F,-AVX512CD,-AVX512BW,-AVX512DQ,-AVX512VL");
   EXPECT_EQ(set.at("OPENSSL_ia32cap"), "~0x0:~0x5942d0230000");
   EXPECT_EQ(set.at("OPENBLAS_CORETYPE"), "Haswell");
-  EXPECT_THAT(set.at("NPY_DISABLE_CPU_FEATURES"), ::testing::EndsWith("AVX512_ICL AVX512_SPR"));
+  EXPECT_THAT(set.at("NPY_ENABLE_CPU_FEATURES"), ::testing::EndsWith("AVX2 X86_V3"));
   EXPECT_EQ(set.at("DOTNET_EnableAVX512F"), "0");
   EXPECT_FALSE(set.contains("GODEBUG")) << "not every Go program knows of AVX-512";
   EXPECT_THAT(command.words, ElementsAre("/opt/jdk/bin/java", "-XX:UseAVX=2", "-jar", "a.jar"));

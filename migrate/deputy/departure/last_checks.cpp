@@ -1,0 +1,55 @@
+#include "migrate/deputy/departure/last_checks.h"
+
+#include <linux/kcmp.h>
+#include <sys/prctl.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+#include "common/process/threads/robust_list.h"
+#include "common/process/user_namespace.h"
+#include "migrate/process_status.h"
+
+namespace drover {
+
+Status check_may_leave(const std::list<LeavingThread>& threads, const order::Outbound& order,
+                       const SeccompFilters& filters) {
+  for (const LeavingThread& thread : threads) {
+    DROVER_TRY(const ProcessStatus status, read_process(thread.tid()));
+    const auto objections = objections_to_moving(
+        status, {order.root_allowed(), order.allowed_profiles()}, /*tracer_is_ours=*/true);
+    if (!objections.empty()) return unmovable("declined: " + objections.front());
+    // Filters can only be added.
+    if (status.seccomp_filters != filters.size())
+      return thread.tid() == order.pid()
+                 ? try_again("it installed a seccomp filter during the migration; try again")
+                 : unmovable("its threads have different seccomp filters");
+    if (thread.tid() == order.pid()) continue;
+    for (const int shared : {KCMP_FILES, KCMP_FS}) {
+      const long differs = syscall(SYS_kcmp, order.pid(), thread.tid(), shared, 0, 0);
+      if (differs < 0) return errno_error("kcmp: check whether its threads share their files");
+      if (differs != 0) return unmovable("declined: its threads do not share their files");
+    }
+  }
+  return {};
+}
+
+Status check_dumpable_in_container(Injection& injection, pid_t pid) {
+  if (!user_namespace_owner(pid)) return {};
+  DROVER_TRY(const std::uint64_t dumpable, injection.call("prctl", SYS_prctl, {PR_GET_DUMPABLE}));
+  return dumpable == 1 ? Status{} : unmovable("declined: is not dumpable: it protects its memory");
+}
+
+Status check_no_shared_robust_futex(const std::list<LeavingThread>& threads,
+                                    const std::vector<MemoryArea>& areas,
+                                    const ForeignMemory& memory) {
+  std::vector<ForeignRange> shared;
+  for (const MemoryArea& area : areas)
+    if (area.stays_home) shared.push_back(area.range);
+  for (const LeavingThread& thread : threads) {
+    if (holds_robust_futex_in(shared, thread.tid(), memory))
+      return unmovable("it holds a robust mutex in shared memory");
+  }
+  return {};
+}
+
+}  // namespace drover

@@ -1,0 +1,88 @@
+#include "migrate/deputy/seccomp/read_filters.h"
+
+#include <sys/ptrace.h>
+
+#include "common/keepalive.h"
+#include "common/local/messages.h"
+#include "common/process/threads/thread_list.h"
+#include "common/process/tracing/tracer.h"
+#include "migrate/deputy/departure/early_stop.h"
+#include "migrate/order.pb.h"
+#include "remote-syscall/seccomp/filtered_calls.h"
+
+namespace drover {
+namespace {
+
+// The oldest has the index 0 (get_nth_filter() in the kernel's kernel/seccomp.c).
+Result<SeccompFilters> filters_of_stopped(pid_t tid) {
+  for (SeccompFilters filters;;) {
+    std::vector<sock_filter> program(BPF_MAXINSNS);
+    const long length = ptrace(PTRACE_SECCOMP_GET_FILTER, tid, filters.size(), program.data());
+    if (length < 0 && (errno == ENOENT || errno == EINVAL)) return filters;
+    if (length < 0 && errno == EACCES)
+      return unmovable("its seccomp filter cannot be read: migrated is confined itself");
+    if (length < 0) return errno_error("read its seccomp filter");
+    DROVER_CHECK(filters.add({program.begin(), program.begin() + length}));
+  }
+}
+
+/// `common`: those of the threads before, encoded.
+Status read_thread_filters(pid_t pid, pid_t tid, std::optional<Bytes>& common) {
+  ForeignMemory memory(pid, {});
+  LeavingThread thread(pid, tid, memory);
+  DROVER_TRY(const bool is_there, thread.seize());
+  if (!is_there) return {};
+  DROVER_CHECK(thread.inspect_stopped([&]() -> Status {
+    DROVER_TRY(memory, ForeignMemory::of(pid));  // only now: it may have been in an execve
+    DROVER_TRY(const SeccompFilters filters, filters_of_stopped(tid));
+    const Bytes own = filters.encode();
+    if (common == own) return {};
+    if (common) return unmovable("its threads have different seccomp filters");
+    common = own;
+    return check_allows_moves(filters);
+  }));
+  DROVER_CHECK(thread.let_go());
+  return {};
+}
+
+Result<Bytes> read_process_filters(pid_t pid) {
+  EarlyStop::await_end(pid);
+  DROVER_TRY(const auto tids, threads_of(pid));
+  std::optional<Bytes> common;
+  for (const pid_t tid : tids) {
+    Status read;
+    run_as_tracer([&] { read = read_thread_filters(pid, tid, common); });
+    DROVER_CHECK(read);
+  }
+  if (!common) return process_gone("the process has exited");
+  return *std::move(common);
+}
+
+}  // namespace
+
+Status send_filters_of(pid_t pid, LocalSocket deputy) {
+  order::ReadFilters message;
+  if (const auto filters = read_process_filters(pid)) {
+    message.set_filters(to_field(*filters));
+  } else {
+    message.set_error(filters.error().message());
+    message.set_error_kind(static_cast<std::uint32_t>(filters.error().kind));
+  }
+  return deputy.send(encode_message(message));
+}
+
+Result<SeccompFilters> receive_filters(LocalSocket reader) {
+  constexpr int kMostPeriods = 30;
+  for (int period = 0; period < kMostPeriods; ++period) {
+    keep_alive();
+    const auto packet = reader.receive(kKeepalivePeriod, 0);
+    if (!packet && packet.error().code == ETIMEDOUT) continue;
+    if (!packet || !*packet) break;
+    DROVER_TRY(const auto message, decode_message<order::ReadFilters>((*packet)->data, "filters"));
+    if (message.error().empty()) return SeccompFilters::decode(field_bytes(message.filters()));
+    return Error{0, message.error(), static_cast<ErrorKind>(message.error_kind())};
+  }
+  return unreachable("its seccomp filter cannot be read: no reply from seccomp-reader");
+}
+
+}  // namespace drover
