@@ -91,6 +91,9 @@ class Office(Lab):
         super().__init__(nodes, cpus=cpus, rtt=options.rtt, rate=options.rate, loadd=True, mask=[sources],
                          trees=False, bin=programs)
         self.sources = sources
+        # For Podman.
+        self.exec("n1", ["sh", "-c", f"""getent passwd {USER} || useradd -u {USER} anna
+            echo $(id -nu {USER}):3000000:65536 | tee /etc/subuid /etc/subgid"""])
 
     def make_work_directory(self) -> None:
         self.exec("n1", ["sh", "-c", f"rm -rf /var/tmp/work && install -d -o {USER} /var/tmp/work"])

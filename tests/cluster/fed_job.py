@@ -26,7 +26,8 @@ class FedJob:
         self.lab = lab
         self.process = lab.popen("n1", ["mosrun", "-l", *options, *argv], user=USER, stdin=subprocess.PIPE)
         self.pid = int(self.line())
-        wait_until(lambda: lab.read("n1", f"/proc/{self.pid}/syscall").startswith("0 "), what="it reads")
+        reads = ["sh", "-c", f"grep -qs '^0 ' /proc/{self.pid}/task/*/syscall"]
+        wait_until(lambda: lab.exec("n1", reads, check=False).returncode == 0, what="it reads")
         self.migrate(node)
 
     def migrate(self, node: str) -> None:

@@ -151,6 +151,15 @@ def releases_section(run: Run, _whole: bool) -> None:
             DROVER_OTHER_RELEASED_BIN=str(releases.programs_of(other))))
 
 
+def runtimes_section(run: Run, _whole: bool) -> None:
+    """The newest that conda-forge has. micromamba has to be in PATH."""
+    prefix = str(BUILD / "runtimes")
+    if run.check("runtimes-setup", command(1800, "micromamba", "create", "-qy", "-p", prefix, "-c", "conda-forge",
+                                           "python", "numpy", "nodejs", "openjdk", "r-base", "go-nocgo")):
+        run.section("runtimes", lambda: python_tests(
+            "runtimes", 1200, ["tests/cluster/moves/test_current_runtimes.py"], DROVER_RUNTIMES=prefix))
+
+
 def model_section(run: Run, _whole: bool) -> None:
     run.section("model", lambda: python_tests("model", 3600, ["tests/model"]))
 
@@ -198,6 +207,7 @@ SECTIONS: dict[str, Callable[[Run, bool], None]] = {
     "cluster": cluster_section,
     "conformance": conformance_section,
     "releases": releases_section,
+    "runtimes": runtimes_section,
     "model": model_section,
     "asan": asan_section,
     "tsan": tsan_section,

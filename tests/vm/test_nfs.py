@@ -65,6 +65,7 @@ def home(network):
     # Two versions make two clients. A client's own changes would not recall its delegations.
     for place, version in ("/home", "4.2"), ("/second", "4.1"):
         home.run(f"mkdir -p {place}; mount -t nfs4 -o vers={version},{options} 127.0.0.1:/ {place}")
+    home.run("mkdir /cached; mount -t nfs4 -o vers=4.0,addr=127.0.0.1,clientaddr=127.0.0.1 127.0.0.1:/ /cached")
     found_cluster([home, other], with_loadd=False)
     return home
 
@@ -95,3 +96,25 @@ def test_a_job_that_is_away_sees_each_change(home, through):
     assert ended["moves"] == 1
     for call in ("openat", "read", "newfstatat", "write"):
         assert ended["calls"][call]["served"] >= TURNS and ended["calls"][call]["answered_away"] == 0, call
+
+
+def test_with_the_usual_options_files_are_read_ahead_from_close_to_open(home):
+    """Each turn reads 30 files, of which another client has changed one."""
+    home.run("set -e; mkdir /export/anna/usual; cd /export/anna/usual; for n in $(seq 30); do echo 10 >$n.h; done;"
+             "rm -f /tmp/pid /tmp/go /tmp/done; mkfifo /tmp/go /tmp/done", user="anna")
+    script = """BEGIN { while ((getline < "/tmp/go") > 0 && $0) { close("/tmp/go"); sum = 0
+        for (n = 1; n <= 30; n++) { getline < (n ".h"); close(n ".h"); sum += $0 }
+        print sum > "/tmp/done"; close("/tmp/done") } }"""
+    job = home.start(f"cd /cached/anna/usual; echo $$ >/tmp/pid; exec mosrun busybox awk '{script}'", user="anna")
+    pid = int(wait_for(lambda: home.out("cat /tmp/pid", check=False), "the job has started"))
+    home.run(f"mosmigrate {pid} other", user="anna")
+    for turn in range(1, TURNS):
+        change = f"echo 11 >/{'second' if turn % 2 else 'cached'}/anna/usual/{turn * 3}.h"
+        assert home.out(f"{change}; sleep 0.3; echo 1 >/tmp/go; cat /tmp/done", user="anna") == str(300 + turn)
+    home.run("echo 0 >/tmp/go", user="anna")
+    assert job.wait(60).returncode == 0
+    ended, = wait_for(lambda: [job for job in json.loads(home.out("mosps --json --ended")) if job["pid"] == pid],
+                      "it is listed as ended")
+    print(ended["calls"])
+    assert ended["moves"] == 1
+    assert ended["calls"]["openat"]["answered_away"] > ended["calls"]["openat"]["served"]

@@ -85,6 +85,40 @@ def test_a_name_with_both_kinds_of_address_is_reached_on_all_ports(lab, listens_
     assert check(two, "n1") == check(two, "n2") == (0, [])
 
 
+def test_a_hop_finds_a_node_at_its_second_address_by_ipv6(lab):
+    three = lab(3, loadd=True)
+    for i, node in enumerate(three.nodes, 1):
+        three.exec(node, ["sh", "-ec", f"""echo 0 >/proc/sys/net/ipv6/conf/eth0/disable_ipv6
+            ip address add 2001:db8::{i}/64 dev eth0 nodad
+            sed -i /^bind-address/d {CONF}; echo 'bind-address = ::' >>{CONF}"""])
+        change_address(three, node, f"10.77.0.{i},2001:db8::{i}")
+    for node in three.nodes:
+        wait_until(lambda: "2001:db8::3" in three.read(node, "/etc/drover/members"), timeout=20, what="the new list")
+    for node in three.nodes:
+        three.exec(node, ["ip", "-4", "address", "flush", "dev", "eth0"])
+    restart_daemons(three, *three.nodes)
+    wait_until(lambda: hears(three, "n1", "n2") and hears(three, "n1", "n3"), timeout=30, what="they gossip")
+    job = NumberedJob(three)
+    for node in "n2", "n3":
+        wait_until(lambda: job.migrate(node, check=False).returncode == 0, timeout=25, what=f"it is on {node}")
+    job.finish()
+
+
+def test_a_node_with_a_new_address_is_found_by_its_key(lab):
+    three = lab(3, loadd=True)
+    three.exec("n3", ["sed", "-i", "/^bind-address/d", CONF])
+    restart_daemons(three, "n3")
+    go_there_and_back(three, "n3")
+    three.exec("n3", ["sh", "-c", "ip -4 address flush dev eth0; ip address add 10.77.0.99/24 dev eth0"])
+    for node in "n1", "n2":
+        wait_until(lambda: "n3 was found at 10.77.0.99" in three.read(node, "/var/log/drover/migrated.log"),
+                   timeout=40, every=0.3, what=f"{node} finds it")
+    job = NumberedJob(three, options=["-l"])
+    for node in "n3", "n2", "n3":
+        job.migrate(node)
+    job.finish()
+
+
 def test_a_name_that_is_never_resolved_holds_up_no_other_node(lab):
     three = lab(3, loadd=True)
     server = serve_names(three, "n1", "10.77.0.3", 3600)

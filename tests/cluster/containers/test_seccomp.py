@@ -1,0 +1,77 @@
+"""A process takes its seccomp filter with it."""
+
+import re
+import signal
+import subprocess
+from collections.abc import Iterable
+
+import pytest
+
+from fed_job import USER, FedJob
+from lab import ROOT, Lab
+from numbered_job import PROGRAMS
+
+pytestmark = pytest.mark.gate
+
+DENIED = 3999
+KILL, ERRNO, TRACE = 0x80000000, 0x50000 | DENIED, 0x7ff00000
+TABLE = (ROOT / "remote-syscall/table/syscall_table.def").read_text()
+# The kernel lets no filter see these two.
+CALLS = {name: int(number) for number, name in re.findall(r'^\w+\((\d+), "(\w+)"', TABLE, re.M)
+         if name not in ("uretprobe", "uprobe")}
+
+
+def filtered(action: int, names: Iterable[str]) -> list[str]:
+    return [str(word) for word in (PROGRAMS / "filtered", action, *(CALLS[name] for name in names))]
+
+
+def refusal(lab: Lab, argv: list[str]) -> str:
+    """Empty if it moves. Either way it has to go on."""
+    job = lab.popen("n1", ["mosrun", "-l", *argv], user=USER, stdin=subprocess.PIPE)
+    moved = lab.exec("n1", ["mosmigrate", int(job.stdout.readline()), "n2"], check=False)
+    job.communicate("")
+    assert job.returncode == 0
+    return str(moved.stderr)
+
+
+@pytest.fixture(scope="module")
+def deniable(nodes: Lab) -> set[str]:
+    """The calls that Drover does not ask for."""
+    names = set(CALLS) - {"read", "write", "exit_group"}
+    while why := refusal(nodes, filtered(KILL, names)):
+        needed = re.search(r"its seccomp filter restricts (\w+), which a move requires", why)
+        assert needed, why
+        names.remove(needed[1])
+    assert len(names) > 300
+    return names
+
+
+def test_each_call_that_is_denied_at_home_is_denied_away(nodes: Lab, deniable: set[str]) -> None:
+    job = FedJob(nodes, filtered(ERRNO, deniable - {"vfork"}))
+    for name in sorted(deniable - {"vfork"}):
+        assert job.ask(str(CALLS[name])) == str(DENIED), name
+    for name in "sched_yield", "setsid":
+        assert job.ask(f"vfork {CALLS[name]}") == str(DENIED), name
+    assert job.listed()["where"] == "n2"
+    assert job.finish()[0] == 0
+
+
+def test_drover_makes_no_call_that_it_has_not_asked_for(nodes: Lab, deniable: set[str]) -> None:
+    job = FedJob(nodes, filtered(KILL, deniable - {"clone3", "futex", "tgkill", "rt_sigreturn", "vfork"}))
+    for node in "n2", "home", "n2":
+        job.migrate(node)
+        assert (job.ask("work"), job.ask(f"vfork {CALLS['getpid']}")) == ("0", "0")
+    assert job.finish(f"{CALLS['sched_yield']}\n")[0] in (-signal.SIGSYS, 128 + signal.SIGSYS)
+
+
+def test_a_filter_that_needs_another_process_stays(nodes: Lab) -> None:
+    assert "passes calls to another process" in refusal(nodes, filtered(TRACE, ["mkdir"]))
+
+
+def test_the_filter_holds_after_a_hop_and_a_recovery(lab: type[Lab]) -> None:
+    three = lab(3)
+    job = FedJob(three, filtered(ERRNO, ["sched_yield", "getuid"]))
+    for step in lambda: job.migrate("n3"), lambda: (job.await_snapshot(), three.kill("n3")):
+        step()
+        assert [job.ask(str(CALLS[name])) for name in ("sched_yield", "getuid")] == [str(DENIED)] * 2
+    assert job.finish()[0] == 0

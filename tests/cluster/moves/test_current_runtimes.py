@@ -1,0 +1,73 @@
+"""What new C libraries and runtimes do. Those of conda-forge are tested if DROVER_RUNTIMES names their prefix."""
+
+import os
+
+import pytest
+
+from fed_job import USER, FedJob, python
+from lab import Lab
+
+RUNTIMES = os.environ.get("DROVER_RUNTIMES", "")
+GUARDS = """import ctypes, mmap
+memory = mmap.mmap(-1, 8192, mmap.MAP_PRIVATE)
+pipe = os.pipe()[1]
+def attempt(call, *arguments):
+    try:
+        call(*arguments)
+    except OSError as error:
+        return error.errno
+for line in sys.stdin:
+    print(attempt(memory.madvise, 102, 0, 4096) if line.strip() else attempt(os.write, pipe, memory))
+"""
+# Each prints its pid, and then the sum of the numbers on its input so far.
+SUMS = {
+    "python": ("sum.py", "python -u sum.py", """import numpy, os, sys
+print(os.getpid()); seen = []
+for line in sys.stdin: seen.append(int(line)); print(numpy.sum(seen))"""),
+    "node": ("sum.js", "node sum.js", """const fs = require('fs'), line = Buffer.alloc(99); let sum = 0;
+setTimeout(() => { console.log(`${process.pid}`);
+  for (let n; n = fs.readSync(0, line);) console.log(`${sum += +line.toString('ascii', 0, n)}`);
+  require('child_process').exec('exit 0', error => process.exit(error ? 1 : 0)); process.exitCode = 2 }, 1)"""),
+    "java": ("Sum.java", "java Sum.java", """class Sum { public static void main(String[] none) {
+  System.out.println(ProcessHandle.current().pid()); var in = new java.util.Scanner(System.in);
+  for (long sum = 0; in.hasNextLong();) System.out.println(sum += in.nextLong()); } }"""),
+    "R": ("sum.R", "Rscript sum.R", """input <- file('stdin', 'r'); sum <- 0; cat(Sys.getpid(), '\\n')
+while (length(line <- readLines(input, 1))) cat(sum <- sum + as.integer(line), '\\n')"""),
+    "go": ("sum.go", "CGO_ENABLED=0 go run sum.go", """package main; import ("fmt"; "os")
+func main() { fmt.Println(os.Getpid()); var sum, n int
+  for { if _, e := fmt.Scan(&n); e != nil { return }; sum += n; fmt.Println(sum) } }""")}
+RING = """import ctypes, mmap
+ring = ctypes.CDLL(None).syscall(425, 256, ctypes.create_string_buffer(120))
+entries = mmap.mmap(ring, 256 * 64, offset=0x10000000)
+os.system(f"mosmigrate {os.getpid()} n2")
+"""
+
+
+@pytest.mark.gate
+def test_a_guard_region_is_made_away_and_comes_home(nodes: Lab) -> None:
+    job = FedJob(nodes, python(GUARDS))
+    if tuple(map(int, os.uname().release.split(".")[:2])) < (6, 16):
+        pytest.skip("the kernel does not tell of guard regions")
+    assert (job.ask(), job.ask("install")) == ("None", "None")
+    assert job.listed()["where"] == "n2"
+    job.migrate("home")
+    assert job.finish("\n")[:2] == (0, "14\n")
+
+
+def test_a_ring_that_is_not_libuvs_keeps_a_process_at_home(nodes: Lab) -> None:
+    assert "it uses io_uring" in nodes.exec("n1", ["mosrun", "-l", *python(RING)], user=USER).stderr
+
+
+@pytest.mark.skipif(not RUNTIMES, reason="tests/run --only runtimes installs them")
+@pytest.mark.parametrize("runtime", SUMS)
+def test_the_newest_runtime_moves(lab: type[Lab], runtime: str) -> None:
+    name, command, source = SUMS[runtime]
+    three = lab(3, mask=[RUNTIMES])
+    three.write("n1", f"/tmp/{name}", source + "\n")
+    script = f"export PATH={RUNTIMES}/bin:$PATH HOME=$(mktemp -d); cd /tmp; {command}"
+    job = FedJob(three, ["sh", "-c", script], "--cpu=x86-64-v2")
+    for turn, node in enumerate(["n2", "n3", "n1", "n2"], 1):
+        job.migrate(node)
+        assert job.ask("7") == str(7 * turn)
+        assert job.listed()["where"] == node
+    assert job.finish() == (0, "", "")
