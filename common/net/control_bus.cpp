@@ -521,8 +521,9 @@ void ControlBus::Core::take_one(zmq::message_t& message) {
   if (!shared_.members->active(taken.from) || shared_.distrusted.count(taken.from)) return;
   if (const char* ip = zmq_msg_gets(message.handle(), "Peer-Address")) {
     constexpr std::string_view kMappedIpv4 = "::ffff:";
-    heard_from_[taken.from] =
-        ip + (std::string_view(ip).starts_with(kMappedIpv4) ? kMappedIpv4.size() : 0);
+    if (std::string_view(ip).starts_with(kMappedIpv4)) ip += kMappedIpv4.size();
+    if (std::exchange(heard_from_[taken.from], ip) != ip && dialled_.contains(taken.from))
+      dialled_.at(taken.from).patience = kFirstRedial;
   }
   Waiting& waiting = shared_.waiting[taken.from];
   if (!plane_.has_room(waiting.messages, waiting.bytes, taken.payload.size())) {
@@ -599,10 +600,7 @@ void ControlBus::Core::tend(Dialled& peer, const Member& member, Clock::time_poi
   const bool current = peer.socket && peer.key == member.keys.*plane_.key && !has_moved;
   const auto stuck = now - peer.stuck_since;
   // A name's other addresses are a guess, at which a node that has been down must not be awaited.
-  const auto heard = heard_from_.find(member.name);
-  const bool may_be_elsewhere = heard != heard_from_.end() && heard->second != peer.endpoint.ip;
-  const bool is_guess = !peer.endpoint.first_of_host || may_be_elsewhere;
-  if (current && stuck < (is_guess ? kFirstRedial : peer.patience)) return;
+  if (current && stuck < (peer.endpoint.first_of_host ? peer.patience : kFirstRedial)) return;
   if (!current) peer.socket.close();
   const auto endpoints = endpoints_of(member, /*keeps_order=*/stuck < kFirstRedial);
   if (endpoints.empty()) return;

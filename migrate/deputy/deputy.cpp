@@ -10,7 +10,6 @@
 #include "common/process/tracing/tracer.h"
 #include "common/process/user_thread.h"
 #include "common/signal_set.h"
-#include "migrate/deputy/seccomp/read_filters.h"
 #include "remote-syscall/seccomp/filtered_calls.h"
 
 namespace drover {
@@ -59,8 +58,8 @@ void Deputy::as_tracer(const std::function<void()>& work) {
   });
 }
 
-Result<SeccompFilters> Deputy::await_filters() {
-  if (!seccomp_reader_) return SeccompFilters();
+Result<ReadFilters> Deputy::await_filters() {
+  if (!seccomp_reader_) return ReadFilters();
   return receive_filters(LocalSocket(std::move(seccomp_reader_)));
 }
 

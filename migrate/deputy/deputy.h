@@ -7,10 +7,10 @@
 #include "migrate/deputy/homecoming/home_room.h"
 #include "migrate/deputy/homecoming/memory_wait.h"
 #include "migrate/deputy/protection/recovery.h"
+#include "migrate/deputy/seccomp/read_filters.h"
 #include "migrate/deputy/serving/served_process.h"
 #include "migrate/deputy/serving/serving_niceness.h"
 #include "migrate/deputy/states/state.h"
-#include "remote-syscall/seccomp/filters.h"
 
 namespace drover {
 
@@ -48,7 +48,7 @@ class Deputy {
   const order::Outbound& first_order() const { return first_order_; }
   pid_t pid() const { return first_order_.pid(); }
   /// Waits for the process's seccomp filters, if it has any.
-  Result<SeccompFilters> await_filters();
+  Result<ReadFilters> await_filters();
   SupervisorLink& link() { return *link_; }
   DeputyReports& reports() { return *reports_; }
   /// None before `begin_to_serve`.

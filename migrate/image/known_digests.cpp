@@ -151,7 +151,9 @@ bool KnownDigests::is_settled_on_overlay(const OwnedFd& file, const FilePart& pa
   const std::uint64_t mount = mount_at(file.get(), "");
   if (sandbox_->mounts.is_same_file_system(mount, sandbox_->own_mounts, mount_at(AT_FDCWD, "/")))
     return is_old_and_only_roots(file, part);
-  return mount == sandbox_->root_mount && scope_of(part) != 0 &&
+  struct stat status {};
+  return fstat(file.get(), &status) == 0 && status.st_mtim.tv_nsec == 0 &&
+         mount == sandbox_->root_mount && scope_of(part) != 0 &&
          part.changed_ns % kNanosecondsInSecond != 0;
 }
 

@@ -111,10 +111,17 @@ def test_with_the_usual_options_files_are_read_ahead_from_close_to_open(home):
     for turn in range(1, TURNS):
         change = f"echo 11 >/{'second' if turn % 2 else 'cached'}/anna/usual/{turn * 3}.h"
         assert home.out(f"{change}; sleep 0.3; echo 1 >/tmp/go; cat /tmp/done", user="anna") == str(300 + turn)
+    # The server is out of reach for longer than a deputy may be silent.
+    home.run("echo 11 >/second/anna/usual/1.h", user="anna")
+    home.run("ip link set lo down")
+    home.run("echo 1 >/tmp/go; sleep 12", user="anna")
+    listed = json.loads(home.out("mosps --json"))
+    home.run("ip link set lo up")
+    assert [(one["where"], one["state"]) for one in listed] == [("other", "away")]
+    assert home.out("cat /tmp/done", user="anna") == str(300 + TURNS)
     home.run("echo 0 >/tmp/go", user="anna")
     assert job.wait(60).returncode == 0
     ended, = wait_for(lambda: [job for job in json.loads(home.out("mosps --json --ended")) if job["pid"] == pid],
                       "it is listed as ended")
-    print(ended["calls"])
     assert ended["moves"] == 1
     assert ended["calls"]["openat"]["answered_away"] > ended["calls"]["openat"]["served"]

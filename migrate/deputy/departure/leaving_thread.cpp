@@ -47,8 +47,10 @@ Status LeavingThread::inspect_stopped(const std::function<Status()>& inspect) {
     return {};
   }
   DROVER_TRY(Registers r, thread_.registers());
-  if (static_cast<std::int64_t>(r.rax) == -EINTR &&
-      is_made_again_after_eintr(static_cast<int>(r.orig_rax))) {
+  const auto result = static_cast<std::int64_t>(r.rax);
+  // Not even restart_syscall(2) may be allowed.
+  if ((result == kErestartRestartblock && is_in_call(r)) ||
+      (result == -EINTR && is_made_again_after_eintr(static_cast<int>(r.orig_rax)))) {
     r.rax = static_cast<std::uint64_t>(kErestartnohand);
     DROVER_CHECK(thread_.set_registers(r));
   }

@@ -14,6 +14,7 @@
 #include "migrate/deputy/memory/barred_memory.h"
 #include "migrate/deputy/memory/hollow_process.h"
 #include "migrate/deputy/memory/leftovers.h"
+#include "migrate/deputy/seccomp/read_filters.h"
 #include "migrate/image/capture.h"
 #include "migrate/image/image_sender.h"
 #include "migrate/image/shared_memory.h"
@@ -71,7 +72,10 @@ class Outbound {
   ~Outbound();
 
   /// Before `make`, which fails if the process has more by then.
-  void expect_filters(SeccompFilters filters) { process_->filters = std::move(filters); }
+  void expect_filters(ReadFilters read) {
+    process_->filters = std::move(read.filters);
+    sleeps_ = std::move(read.sleeps);
+  }
   /// Before `make`, which then stops the process at once, as `at_exec`.
   void take_over(EarlyStop& stop);
   /// Makes the move. On success the process is away and its hollow rest is held; on failure it

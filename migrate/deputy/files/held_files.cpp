@@ -69,6 +69,9 @@ Result<std::optional<std::int64_t>> HeldFiles::map(const HollowThread& thread,
   using Outcome = std::optional<std::int64_t>;
   const HomeFile duplicate = files.duplicate_of_readable(call.fd);
   const OwnedFd& file = duplicate.fd();
+  // P's mapping outlasts the program's, and NFS cannot remove the name of a file that is in use. So
+  // only libraries, which are seldom unmapped.
+  if (duplicate.is_on_nfs() && (call.flags & MAP_DENYWRITE) == 0) return Outcome();
   struct stat status {};
   if (!file || !duplicate.read_status(status) || !may_hold(call, file, status)) return Outcome();
   DROVER_TRY(Injection injection, Injection::trapping(thread.thread(), thread.scratch()));

@@ -10,6 +10,7 @@
 #include <thread>
 
 #include "common/keepalive.h"
+#include "common/process/inner_ids.h"
 #include "common/process/proc_status.h"
 #include "common/process/threads/default_action.h"
 
@@ -23,6 +24,7 @@ bool has_fatal_signal(pid_t tid) {
   const auto set = [&](const char* name) { return status->hexadecimal(name).value_or(0); };
   const SignalMask due =
       (set("SigPnd") | set("ShdPnd")) & ~(set("SigBlk") | set("SigIgn") | set("SigCgt"));
+  if (InnerIds::of(tid).pid == 1) return (due & signal_bit(SIGKILL)) != 0;
   for (int signal = 1; signal <= kSignalCount; ++signal) {
     if ((due & signal_bit(signal)) != 0 && default_action(signal) == DefaultAction::kTerminate)
       return true;

@@ -27,9 +27,10 @@ Result<SeccompFilters> filters_of_stopped(pid_t tid) {
 }
 
 /// `common`: those of the threads before, encoded.
-Status read_thread_filters(pid_t pid, pid_t tid, std::optional<Bytes>& common) {
+Status read_thread_filters(pid_t pid, pid_t tid, std::optional<Bytes>& common,
+                           EarlierSleeps& sleeps) {
   ForeignMemory memory(pid, {});
-  LeavingThread thread(pid, tid, memory);
+  LeavingThread thread(pid, tid, memory, &sleeps);
   DROVER_TRY(const bool is_there, thread.seize());
   if (!is_there) return {};
   DROVER_CHECK(thread.inspect_stopped([&]() -> Status {
@@ -45,24 +46,41 @@ Status read_thread_filters(pid_t pid, pid_t tid, std::optional<Bytes>& common) {
   return {};
 }
 
-Result<Bytes> read_process_filters(pid_t pid) {
+Result<Bytes> read_process_filters(pid_t pid, EarlierSleeps& sleeps) {
   EarlyStop::await_end(pid);
   DROVER_TRY(const auto tids, threads_of(pid));
   std::optional<Bytes> common;
   for (const pid_t tid : tids) {
     Status read;
-    run_as_tracer([&] { read = read_thread_filters(pid, tid, common); });
+    run_as_tracer([&] { read = read_thread_filters(pid, tid, common, sleeps); });
     DROVER_CHECK(read);
   }
   if (!common) return process_gone("the process has exited");
   return *std::move(common);
 }
 
+Result<ReadFilters> decode_read_filters(const order::ReadFilters& message) {
+  ReadFilters read;
+  DROVER_TRY(read.filters, SeccompFilters::decode(field_bytes(message.filters())));
+  for (WireReader r(field_bytes(message.sleeps())); r.remaining() > 0 && !r.failed();) {
+    const auto tid = r.number<pid_t>();
+    read.sleeps[tid] = r.record<Registers>();
+  }
+  return read;
+}
+
 }  // namespace
 
 Status send_filters_of(pid_t pid, LocalSocket deputy) {
   order::ReadFilters message;
-  if (const auto filters = read_process_filters(pid)) {
+  EarlierSleeps sleeps;
+  if (const auto filters = read_process_filters(pid, sleeps)) {
+    WireWriter w;
+    for (const auto& [tid, registers] : sleeps) {
+      w.number(tid);
+      w.record(registers);
+    }
+    message.set_sleeps(to_field(w.data()));
     message.set_filters(to_field(*filters));
   } else {
     message.set_error(filters.error().message());
@@ -71,7 +89,7 @@ Status send_filters_of(pid_t pid, LocalSocket deputy) {
   return deputy.send(encode_message(message));
 }
 
-Result<SeccompFilters> receive_filters(LocalSocket reader) {
+Result<ReadFilters> receive_filters(LocalSocket reader) {
   constexpr int kMostPeriods = 30;
   for (int period = 0; period < kMostPeriods; ++period) {
     keep_alive();
@@ -79,7 +97,7 @@ Result<SeccompFilters> receive_filters(LocalSocket reader) {
     if (!packet && packet.error().code == ETIMEDOUT) continue;
     if (!packet || !*packet) break;
     DROVER_TRY(const auto message, decode_message<order::ReadFilters>((*packet)->data, "filters"));
-    if (message.error().empty()) return SeccompFilters::decode(field_bytes(message.filters()));
+    if (message.error().empty()) return decode_read_filters(message);
     return Error{0, message.error(), static_cast<ErrorKind>(message.error_kind())};
   }
   return unreachable("its seccomp filter cannot be read: no reply from seccomp-reader");

@@ -6,15 +6,21 @@
 #include <sys/types.h>
 
 #include "common/local/socket.h"
+#include "migrate/deputy/departure/leaving_thread.h"
 #include "remote-syscall/seccomp/filters.h"
 
 namespace drover {
+
+struct ReadFilters {
+  SeccompFilters filters;
+  EarlierSleeps sleeps;  ///< that the reading has interrupted
+};
 
 /// seccomp-reader's part: stops each thread for a moment. Sends the filters, or why they keep the
 /// process at home, once it is no longer traced.
 Status send_filters_of(pid_t pid, LocalSocket deputy);
 
 /// The deputy's part.
-Result<SeccompFilters> receive_filters(LocalSocket reader);
+Result<ReadFilters> receive_filters(LocalSocket reader);
 
 }  // namespace drover

@@ -43,7 +43,7 @@ class LeavingHome final : public DeputyState {
     if (deputy_.protection()) DROVER_CHECK(deputy_.protection()->begin());
     if (!order.lender().empty())
       DROVER_CHECK(link_.channel().send_soon(type(FrameType::kLender), as_bytes(order.lender())));
-    DROVER_TRY(SeccompFilters filters, deputy_.await_filters());
+    DROVER_TRY(ReadFilters filters, deputy_.await_filters());
     Outbound outbound(order, deputy_.home().name,
                       {[this](const auto& work) { deputy_.as_tracer(work); },
                        [this](const auto& figures) { return on_progress(figures); }},

@@ -1,6 +1,8 @@
 """A process takes its seccomp filter with it."""
 
+import errno
 import re
+import select
 import signal
 import subprocess
 from collections.abc import Iterable
@@ -8,7 +10,7 @@ from collections.abc import Iterable
 import pytest
 
 from fed_job import USER, FedJob
-from lab import ROOT, Lab
+from lab import ROOT, Lab, wait_until
 from numbered_job import PROGRAMS
 
 pytestmark = pytest.mark.gate
@@ -75,3 +77,16 @@ def test_the_filter_holds_after_a_hop_and_a_recovery(lab: type[Lab]) -> None:
         step()
         assert [job.ask(str(CALLS[name])) for name in ("sched_yield", "getuid")] == [str(DENIED)] * 2
     assert job.finish()[0] == 0
+
+
+def test_one_that_sleeps_while_its_filter_is_read_moves_or_sleeps_on(nodes: Lab) -> None:
+    for denied, moves in ("mkdir", True), ("restart_syscall", False):
+        job = nodes.popen("n1", ["mosrun", "-l", *filtered(KILL, [denied])], user=USER, stdin=subprocess.PIPE)
+        pid = int(job.stdout.readline())
+        print("sleep", file=job.stdin, flush=True)
+        sleeps = f"{CALLS['clock_nanosleep']} "
+        wait_until(lambda: nodes.read("n1", f"/proc/{pid}/syscall").startswith(sleeps))
+        moved = nodes.exec("n1", ["mosmigrate", pid, "n2"], check=False)
+        assert (moved.returncode == 0) == moves, moved.stderr
+        wait_until(lambda: nodes.exec("n1", ["kill", "-USR1", pid]) and select.select([job.stdout], [], [], 0.2)[0])
+        assert job.communicate("")[0] == f"{errno.EINTR}\n"

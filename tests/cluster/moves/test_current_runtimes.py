@@ -5,7 +5,7 @@ import os
 import pytest
 
 from fed_job import USER, FedJob, python
-from lab import Lab
+from lab import Lab, wait_until
 
 RUNTIMES = os.environ.get("DROVER_RUNTIMES", "")
 GUARDS = """import ctypes, mmap
@@ -36,6 +36,15 @@ while (length(line <- readLines(input, 1))) cat(sum <- sum + as.integer(line), '
     "go": ("sum.go", "CGO_ENABLED=0 go run sum.go", """package main; import ("fmt"; "os")
 func main() { fmt.Println(os.Getpid()); var sum, n int
   for { if _, e := fmt.Scan(&n); e != nil { return }; sum += n; fmt.Println(sum) } }""")}
+# Starts migrated under a filter that makes seccomp(2) refuse SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV with EINVAL.
+AS_ON_5_14 = """import ctypes, struct, subprocess
+load, equals, has_bit, give = 0x20, 0x15, 0x45, 0x06
+code = [(load, 0, 0, 0), (equals, 0, 3, 317), (load, 0, 0, 24), (has_bit, 0, 1, 32), (give, 0, 0, 0x50016),
+        (give, 0, 0, 0x7fff0000)]
+packed = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *one) for one in code))
+assert ctypes.CDLL(None).prctl(22, 2, struct.pack("HP", len(code), ctypes.addressof(packed))) == 0
+subprocess.run("migrated </dev/null >>/var/log/drover/migrated.log 2>&1 &", shell=True)
+"""
 RING = """import ctypes, mmap
 ring = ctypes.CDLL(None).syscall(425, 256, ctypes.create_string_buffer(120))
 entries = mmap.mmap(ring, 256 * 64, offset=0x10000000)
@@ -52,6 +61,14 @@ def test_a_guard_region_is_made_away_and_comes_home(nodes: Lab) -> None:
     assert job.listed()["where"] == "n2"
     job.migrate("home")
     assert job.finish("\n")[:2] == (0, "14\n")
+
+
+def test_a_node_without_the_newest_seccomp_flag_takes_guests(lab: type[Lab]) -> None:
+    two = lab(2)
+    two.stop_daemon("n2")
+    two.exec("n2", ["/usr/bin/python3", "-c", AS_ON_5_14])
+    wait_until(lambda: two.status()["n2"]["daemon"])
+    assert FedJob(two, python("print(input())")).finish("away\n") == (0, "away\n", "")
 
 
 def test_a_ring_that_is_not_libuvs_keeps_a_process_at_home(nodes: Lab) -> None:

@@ -2,6 +2,7 @@
 // SECCOMP_RET_ value. Then prints its pid, and for each line of its input:
 //   a number  makes that call, and prints its errno
 //   vfork N   the same in a child of vfork(2)
+//   sleep     sleeps until SIGUSR1, and prints the errno
 //   work      makes a thread and handles a signal, and prints 0
 #include <errno.h>
 #include <linux/filter.h>
@@ -49,6 +50,8 @@ int main(int argc, char** argv) {
     outcome = SIGUSR1;
     if (line[0] == 'w') {
       if (pthread_create(&thread, NULL, signal_self, NULL) == 0) pthread_join(thread, NULL);
+    } else if (line[0] == 's') {
+      outcome = usleep(1000000000) < 0 ? errno : 0;
     } else if (line[0] != 'v') {
       make_call(line);
     } else if (vfork() == 0) {

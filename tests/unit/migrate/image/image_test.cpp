@@ -195,7 +195,7 @@ TYPED_TEST(ImageMessage, WithAnyByteChangedIsReadOrRefused) {
 }
 
 TEST(IdentityMessage, NamesAPidThatCanBe) {
-  for (const std::int32_t pid : {-1, 0, 1, 4'194'305, INT32_MAX}) {
+  for (const std::int32_t pid : {-1, 0, 4'194'305, INT32_MAX}) {
     Identity identity = some_identity();
     identity.pid = pid;
     EXPECT_EQ(words(identity), "identity: invalid pid") << pid;
@@ -371,7 +371,7 @@ TEST(ProcessStateMessage, HasAThread) {
 TEST(ProcessStateMessage, HasEachThreadOnce) {
   EXPECT_EQ(words_of([](ProcessState& s) { s.threads[1].tid = s.threads[0].tid; }),
             "process state: duplicate thread");
-  for (const int tid : {-1, 0, 1, 5'000'000}) {
+  for (const int tid : {-1, 0, 5'000'000}) {
     EXPECT_EQ(words_of([&](ProcessState& s) { s.threads[1].tid = tid; }),
               "process state: invalid thread ID");
   }
