@@ -53,7 +53,7 @@ Result<Bytes> read_process_filters(pid_t pid, EarlierSleeps& sleeps) {
   for (const pid_t tid : tids) {
     Status read;
     run_as_tracer([&] { read = read_thread_filters(pid, tid, common, sleeps); });
-    DROVER_CHECK(read);
+    if (!read) return read.error();
   }
   if (!common) return process_gone("the process has exited");
   return *std::move(common);
