@@ -117,10 +117,11 @@ Status Checkpoints::begin(Round& round) {
   return {};
 }
 
-/// True when all are at home, and no deputy holds one.
+/// True when all are at home, and neither a deputy nor CRIU holds one.
 Result<bool> Checkpoints::call_home(const RoundPtr& round) {
   bool are_home = true;
   for (const JobPtr& process : records_of(*round->job)) {
+    if (process->is_being_restored) return false;
     if (process->silent)
       return unreachable(
           fmt::format("process {} is on {}, which is unreachable", process->pid, process->where));

@@ -29,7 +29,11 @@ void JobStarts::start_on(Job& job, const std::string& target) {
 }
 
 void JobStarts::program_started(pid_t pid) {
-  if (const auto restored = restored_.extract(pid)) return start_where_asked(restored.mapped(), {});
+  if (const auto restored = restored_.extract(pid)) {
+    for (const JobPtr& job : jobs_.jobs())
+      if (job->pid == restored.mapped()) job->is_being_restored = false;
+    return start_where_asked(restored.mapped(), {});
+  }
   const auto process = read_process(pid);
   if (const JobPtr job = process ? jobs_.find_process(*process) : nullptr) {
     job->command = process->command;  // it was mosrun until now

@@ -65,6 +65,7 @@ Result<LocalServer::Replies> JobRequests::register_job(const PeerCredentials& wh
   descendants_.start();
   descendants_.catch_up();  // for the job around this one
   DROVER_TRY(const JobPtr job, ends_.watched(jobs_.add(process.pid, options)));
+  job->is_being_restored = is_restored;
   if (request.has_checkpoints()) checkpoints_.add(*job, who.pid, request, *cpu);
   if (!request.start_on().empty()) starts_.start_on(*job, request.start_on());
   if (is_restored) {
