@@ -57,19 +57,22 @@ void Moves::migrate(const JobPtr& job, const std::string& target, const MoveReas
     log_info("{}: {}", describe(*job), job->last_refusal);
     done(why);
   };
-  if (moves_.count(job->id) || job->moving()) return refuse(try_again("is already being moved"));
+  const auto defer_or_refuse = [&](const char* why) {
+    const Move* const other = find(*job);
+    if (reason.cause() != MoveCause::kAsked || deferred_.contains(job->id) ||
+        (other != nullptr && other->reason.cause() == MoveCause::kAsked))
+      return refuse(try_again(why));
+    deferred_[job->id] = {job, target, done, timing};
+  };
+  if (moves_.contains(job->id)) return defer_or_refuse("is already being moved");
+  if (job->moving()) return refuse(try_again("is already being moved"));
   if (!homeward && hooks_.is_wanted_home(*job)) return refuse(try_again("is being checkpointed"));
   if (job->state == JobState::kHome) {
     if (homeward) {
       jobs_.stop_going_back(*job);
       return done(nowhere(*job));
     }
-    if (deputies_.present(job->id)) {
-      if (reason.cause() != MoveCause::kAsked || deferred_.contains(job->id))
-        return refuse(try_again("is still arriving at home"));
-      deferred_[job->id] = [=, this] { migrate(job, target, reason, done, timing); };
-      return;
-    }
+    if (deputies_.present(job->id)) return defer_or_refuse("is still arriving at home");
     if (const Status good = check_move_target(context_, target); !good) return refuse(good.error());
     const bool is_being_let_go =
         timing.at_exec && process && is_held_for_parent(*process, jobs_, deputies_);
@@ -101,6 +104,8 @@ std::optional<local::MoveProgress> Moves::progress(const Job& job) const {
 }
 
 void Moves::cancel(const Job& job) {
+  if (const auto deferred = deferred_.extract(job.id))
+    return deferred.mapped().done(refusal("the move was cancelled"));
   Move* const move = find(job);
   if (!move) return;
   if (!move->ordered) return fail(job, refusal("the move was cancelled"));
@@ -151,6 +156,9 @@ void Moves::finish(const Job& job, Result<local::Migrated> outcome) {
   }
   jobs_.changed(job);
   journal_.ended(job, move.target, move.reason, outcome);
+  // Not at once: the caller may have yet to change the job's state.
+  if (const auto next = deferred_.find(job.id); next != deferred_.end())
+    next->second.start = context_.loop.after({}, [this, id = job.id] { begin_deferred(id); });
   const bool more_follow = outcome && move.timing.more_follow;
   move.done(std::move(outcome));
   if (more_follow && move.surroundings)
@@ -221,7 +229,10 @@ bool Moves::deputy_exited(const Job& job) {
 }
 
 void Moves::begin_deferred(const std::string& job) {
-  if (const auto deferred = deferred_.extract(job)) deferred.mapped()();
+  const auto deferred = deferred_.extract(job);
+  if (!deferred) return;
+  const Deferred& move = deferred.mapped();
+  migrate(move.job, move.target, MoveReason::asked(), move.done, move.timing);
 }
 
 Moves::Move* Moves::find(const Job& job) {

@@ -81,10 +81,18 @@ class Moves {
   bool not_moved(Job& job, const order::MoveEnded& event, const Error& why);
   /// Ends or repeats the move that has waited for this.
   bool deputy_exited(const Job& job);
-  /// Begins the move that a user has asked for while the deputy of a homecoming had yet to exit.
+  /// Begins the move that a user has asked for during an automatic one, or while the deputy of a
+  /// homecoming had yet to exit.
   void begin_deferred(const std::string& job);
 
  private:
+  struct Deferred {
+    JobPtr job;
+    std::string target;
+    Done done;
+    MoveTiming timing;
+    EventLoop::Hold start{};
+  };
   struct Move {
     JobPtr job;
     JobState kind;  // kLeaving, kHopping or kComingHome
@@ -127,8 +135,8 @@ class Moves {
   Deputies& deputies_;
   Journal& journal_;
   Hooks hooks_;
-  std::map<std::string, Move> moves_;                      // by job
-  std::map<std::string, std::function<void()>> deferred_;  // by job
+  std::map<std::string, Move> moves_;         // by job
+  std::map<std::string, Deferred> deferred_;  // by job
 };
 
 }  // namespace drover

@@ -134,3 +134,18 @@ def test_an_order_right_after_a_forced_homecoming_is_carried_out(fault_lab):
     job("open('/proc/self/maps').close()")
     job.move("n3")
     assert job.where() == "n3"
+
+
+def test_a_users_move_follows_an_automatic_one_that_is_in_progress(fault_lab) -> None:
+    step = "guest.leave.asked"
+    fault_lab.prepare({"n2": f"{step}:delay=2000"})
+    lab = fault_lab.lab
+    job = NumberedJob(lab)
+    job.migrate("n2")
+    expel = lab.popen("n2", ["mosctl", "expel"])
+    wait_until(lambda: f"fault point {step}: " in fault_lab.log("n2").read_text(), what="the step")
+    moved = lab.exec("n1", ["mosmigrate", "-v", job.pid, "n3"], check=False)
+    assert expel.wait(timeout=20) == 0
+    lab.exec("n2", ["mosctl", "noblock"])
+    job.finish()
+    assert "n3" in moved.stdout, moved.stderr
