@@ -10,10 +10,12 @@
 #include <algorithm>
 #include <array>
 #include <cstddef>
+#include <sstream>
 #include <string>
 
 #include "common/owned_fd.h"
 #include "common/process/interrupted/continued_call.h"
+#include "common/process/memory/memory_map.h"
 #include "common/process/pidfd.h"
 
 namespace drover {
@@ -158,6 +160,15 @@ bool transfers_wait(pid_t pid, int fd) {
   const OwnedFd file = duplicate_descriptor(pid, fd);
   if (file && (fcntl(file.get(), F_GETFL) & O_NONBLOCK) != 0) return false;
   return !S_ISSOCK(st.st_mode) || is_stream(file);
+}
+
+bool is_blocked_in_transfer(pid_t pid, pid_t tid) {
+  const auto text = read_proc_file("/proc/" + std::to_string(tid) + "/syscall");
+  std::istringstream fields(text ? *text : "");
+  int number = 0;
+  std::uint64_t fd = 0, buffer = 0, third = 0, fourth = 0;
+  return fields >> number >> std::hex >> fd >> buffer >> third >> fourth &&
+         may_be_cut_short(number, third, fourth) && transfers_wait(pid, static_cast<int>(fd));
 }
 
 Result<bool> is_cut_short(const Registers& r, const ForeignMemory& memory) {

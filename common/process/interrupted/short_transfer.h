@@ -18,6 +18,9 @@ bool may_be_cut_short(int number, std::uint64_t third_argument, std::uint64_t fo
 /// Whether a descriptor of the process is of a kind that waits, and blocking.
 bool transfers_wait(pid_t pid, int fd);
 
+/// Whether to stop the thread now could cut a call short, by proc_pid_syscall(5).
+bool is_blocked_in_transfer(pid_t pid, pid_t tid);
+
 /// Whether a thread with these registers has just returned from such a call that transferred
 /// some, but not all, of what it was given.
 Result<bool> is_cut_short(const Registers& registers, const ForeignMemory& memory);

@@ -2,8 +2,11 @@
 
 #include <sys/ptrace.h>
 
+#include <thread>
+
 #include "common/keepalive.h"
 #include "common/local/messages.h"
+#include "common/process/interrupted/short_transfer.h"
 #include "common/process/threads/thread_list.h"
 #include "common/process/tracing/tracer.h"
 #include "migrate/deputy/departure/early_stop.h"
@@ -26,11 +29,24 @@ Result<SeccompFilters> filters_of_stopped(pid_t tid) {
   }
 }
 
+/// The calls with which a transfer is continued after a stop may be denied.
+Status await_end_of_transfer(pid_t pid, pid_t tid) {
+  constexpr std::chrono::milliseconds kPause{2};
+  constexpr int kMostPauses = 250;
+  for (int pauses = 0; is_blocked_in_transfer(pid, tid); ++pauses) {
+    if (pauses == kMostPauses)
+      return try_again("its seccomp filter cannot be read while it is blocked in I/O; try again");
+    std::this_thread::sleep_for(kPause);
+  }
+  return {};
+}
+
 /// `common`: those of the threads before, encoded.
 Status read_thread_filters(pid_t pid, pid_t tid, std::optional<Bytes>& common,
                            EarlierSleeps& sleeps) {
   ForeignMemory memory(pid, {});
   LeavingThread thread(pid, tid, memory, &sleeps);
+  DROVER_CHECK(await_end_of_transfer(pid, tid));
   DROVER_TRY(const bool is_there, thread.seize());
   if (!is_there) return {};
   DROVER_CHECK(thread.inspect_stopped([&]() -> Status {

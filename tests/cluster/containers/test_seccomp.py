@@ -90,3 +90,12 @@ def test_one_that_sleeps_while_its_filter_is_read_moves_or_sleeps_on(nodes: Lab)
         assert (moved.returncode == 0) == moves, moved.stderr
         wait_until(lambda: nodes.exec("n1", ["kill", "-USR1", pid]) and select.select([job.stdout], [], [], 0.2)[0])
         assert job.communicate("")[0] == f"{errno.EINTR}\n"
+
+
+def test_a_refused_move_does_not_cut_a_blocked_write_short(nodes: Lab) -> None:
+    job = nodes.popen("n1", ["mosrun", "-l", *filtered(KILL, ["mprotect"])], user=USER, stdin=subprocess.PIPE)
+    pid = int(job.stdout.readline())
+    print("fill", file=job.stdin, flush=True)
+    wait_until(lambda: nodes.read("n1", f"/proc/{pid}/syscall").startswith(f"{CALLS['write']} "))
+    assert "its seccomp filter" in nodes.exec("n1", ["mosmigrate", pid, "n2"], check=False).stderr
+    assert job.communicate("")[0] == f"{1 << 20}\n"

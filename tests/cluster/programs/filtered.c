@@ -3,6 +3,7 @@
 //   a number  makes that call, and prints its errno
 //   vfork N   the same in a child of vfork(2)
 //   sleep     sleeps until SIGUSR1, and prints the errno
+//   fill      writes 1 MiB to standard error in one call, and prints the result
 //   work      makes a thread and handles a signal, and prints 0
 #include <errno.h>
 #include <linux/filter.h>
@@ -50,6 +51,9 @@ int main(int argc, char** argv) {
     outcome = SIGUSR1;
     if (line[0] == 'w') {
       if (pthread_create(&thread, NULL, signal_self, NULL) == 0) pthread_join(thread, NULL);
+    } else if (line[0] == 'f') {
+      static char zeros[1 << 20];
+      outcome = (int)write(STDERR_FILENO, zeros, sizeof zeros);
     } else if (line[0] == 's') {
       outcome = usleep(1000000000) < 0 ? errno : 0;
     } else if (line[0] != 'v') {
