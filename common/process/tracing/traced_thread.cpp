@@ -12,6 +12,7 @@
 #include <string_view>
 
 #include "common/keepalive.h"
+#include "common/process/inner_ids.h"
 #include "common/process/memory/memory_map.h"
 #include "common/process/proc_status.h"
 #include "common/process/threads/extended_state.h"
@@ -280,7 +281,15 @@ Status TracedThread::set_options(unsigned long options) const {
   return request(PTRACE_SETOPTIONS, "set ptrace options of", 0, options);
 }
 
+// A sender in an outer namespace has the pid 0 (pid_namespaces(7)).
+bool TracedThread::is_void_stop(int signal) const {
+  if (signal != SIGSTOP || InnerIds::of(tid()).pid != 1) return false;
+  const auto info = signal_info();
+  return info && info->si_code <= 0 && info->si_pid != 0;
+}
+
 Status TracedThread::resume(int signal) const {
+  if (is_void_stop(signal)) signal = 0;
   return request(PTRACE_CONT, "resume", 0, static_cast<std::uintptr_t>(signal));
 }
 

@@ -114,13 +114,16 @@ class TracedThread {
   /// Those that wait for the process.
   Result<std::vector<siginfo_t>> shared_pending_signals() const;
   Result<siginfo_t> signal_info() const;
+  /// At the delivery of `signal`: whether it is a SIGSTOP to pid 1 from its own namespace. That
+  /// arrives only because the thread is traced (sig_ignored() in the kernel's kernel/signal.c).
+  bool is_void_stop(int signal) const;
   /// What goes with a stop by a PTRACE_EVENT_: the new thread's id, of one that clones.
   Result<unsigned long> event_message() const;
   Status set_signal_info(const siginfo_t& info) const;
   Result<RseqRegistration> rseq() const;
   Status set_options(unsigned long options) const;
 
-  /// Lets it run, delivering `signal` if not 0.
+  /// Lets it run, delivering `signal` unless that is 0 or a void stop.
   Status resume(int signal = 0) const;
   /// Lets it run to the next syscall stop, delivering `signal` if not 0.
   Status resume_to_syscall(int signal = 0) const;

@@ -352,7 +352,7 @@ Status HollowThread::handle(const Stop& stop, Asked asked) {
   if (runs && asked == Asked::kNo && stop.by_event()) return go_on_from_event(was_in_group_stop);
   // Straight away: the kernel remembers only until the next stop that no SIGCONT has come since.
   if (stop.kind == Stop::Kind::kSignal && stops_by_default(tid(), stop.signal) &&
-      (inner().pid != 1 || stop.signal == SIGSTOP)) {
+      (inner().pid != 1 || stop.signal == SIGSTOP) && !thread_.is_void_stop(stop.signal)) {
     if (asked == Asked::kYes) DROVER_CHECK(thread_.interrupt());
     stop_signal_ = stop.signal;
     return thread_.resume(stop.signal);

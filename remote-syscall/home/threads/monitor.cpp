@@ -53,8 +53,9 @@ Status HollowMonitor::handle_signal(const TakenSignal& signal) {
   }
   signals_->note_taken(signal.info);
   const KernelSigaction& action = process_->action(number);
-  // The init of a pid namespace takes only signals that it handles (pid_namespaces(7)).
-  const bool is_immune = thread_->inner().pid == 1 && number != SIGSTOP;
+  // The init of a pid namespace takes only signals that it handles (pid_namespaces(7)). A SIGSTOP
+  // that counts has been delivered by HollowThread.
+  const bool is_immune = thread_->inner().pid == 1;
   const DefaultAction by_default = is_immune ? DefaultAction::kIgnore : default_action(number);
   const bool is_default = action.handler == kSigDfl || number == SIGSTOP;
   const bool ignored =

@@ -69,6 +69,10 @@ def test_pid_1_takes_only_signals_that_it_handles_but_dies_of_a_fault(nodes: Lab
     job.migrate("n2")
     nodes.exec("n1", ["kill", "-TERM", job.pid])
     assert job.ask("os.getpid(), os.kill(1, signal.SIGHUP), os.kill(1, signal.SIGTSTP)") == "(1, None, None)"
+    assert job.ask("os.kill(1, signal.SIGSTOP), subprocess.call(['kill', '-STOP', '1'])") == "(None, 0)"
+    nodes.exec("n1", ["kill", "-STOP", job.pid])
+    wait_until(lambda: nodes.out("n2", ["ps", "-C", "boxed", "-o", "s="]) in ("t", "T"))
+    nodes.exec("n1", ["kill", "-CONT", job.pid])
     job.ask("signal.signal(signal.SIGTERM, lambda *_: print('handled'))")
     assert job.ask("os.kill(1, signal.SIGTERM)") == "handled"
     assert job.listed()["where"] == "n2"
