@@ -5,8 +5,11 @@
 #include <glob.h>
 
 #include <algorithm>
+#include <array>
 #include <cstdint>
+#include <fstream>
 #include <span>
+#include <sstream>
 #include <string_view>
 #include <utility>
 
@@ -244,12 +247,23 @@ class Masking {
   std::map<std::string, std::string> variables_;
 };
 
+/// The program itself, unless it is a script (execve(2), "Interpreter scripts").
+std::string interpreter_of(const std::string& program) {
+  std::string path = find_program(program);
+  std::array<char, 256> line{};
+  std::ifstream(path).get(line.data(), line.size());
+  if (!std::string_view(line.data()).starts_with("#!")) return path;
+  std::istringstream words(line.data() + 2);
+  words >> path;
+  if (path.ends_with("/env")) words >> path;
+  return find_program(path);
+}
+
 }  // namespace
 
+// Any other program may switch to a NumPy that would refuse to start with the old one's variable.
 NumpyAge age_of_numpy(const std::string& program) {
-  const std::string python =
-      find_program(program.find("python") != std::string::npos ? program : "python3");
-  if (!python.starts_with("/usr/bin/")) return NumpyAge::kCurrent;
+  if (!interpreter_of(program).starts_with("/usr/bin/python")) return NumpyAge::kCurrent;
   glob_t found{};
   const bool is_old =
       glob("/usr/lib*/python3*/*-packages/numpy-1.2[0-4].*", 0, nullptr, &found) == 0;

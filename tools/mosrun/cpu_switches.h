@@ -17,8 +17,8 @@
 namespace drover::mosrun {
 
 enum class NumpyAge : bool { kCurrent, kOld };
-/// Old if the job's Python is the distribution's, and has a NumPy before 1.25. That one is built
-/// for any CPU.
+/// Old if the program is run by the distribution's Python, which has a NumPy before 1.25. That one
+/// is built for any CPU.
 NumpyAge age_of_numpy(const std::string& program);
 
 /// The value of a variable of the environment, if it is set.

@@ -38,6 +38,21 @@ def test_a_report_is_of_the_whole_job(two: Lab) -> None:
     assert "no such job" in two.exec("n1", ["mosstat", "--last"], user=USER + 1, check=False).stderr
 
 
+def test_a_reported_job_gets_each_signal_once(two: Lab) -> None:
+    count = """import os, signal
+waited = {signal.SIGUSR1, signal.SIGTERM}
+signal.pthread_sigmask(signal.SIG_BLOCK, waited)
+print(os.getppid())
+while signal.sigwait(waited) == signal.SIGUSR1: print("got")"""
+    job = two.popen("n1", ["setsid", "-fw", "mosrun", "-l", "--report", "/usr/bin/python3", "-uc", count], user=USER)
+    parent = int(job.stdout.readline())
+    # Stopped, it cannot pass the signal on while that is still pending.
+    two.exec("n1", ["sh", "-c", f"kill -STOP {parent}; kill -USR1 -{parent}"])
+    assert job.stdout.readline() == "got\n"
+    two.exec("n1", ["sh", "-c", f"kill -CONT {parent}; kill -TERM {parent}"])
+    assert job.communicate()[0] == ""
+
+
 def test_a_job_that_cannot_move_says_why_on_its_terminal(two: Lab) -> None:
     ours, theirs = pty.openpty()
     job = two.popen("n1", ["mosrun", "/usr/bin/python3", "-c", SHARING], user=USER, stdin=subprocess.PIPE,

@@ -82,3 +82,10 @@ def test_a_levelled_job_leaves_the_registers_of_avx512_unused(two):
                            stderr=subprocess.STDOUT)) & AVX512_REGISTERS
     assert in_use("native") != 0
     assert in_use("x86-64-v3") == 0
+
+
+def test_a_shell_script_may_start_a_numpy_that_is_built_for_this_cpu(two) -> None:
+    """That refuses to start if told to disable any feature."""
+    variables = two.out("n1", ["env", "PATH=/usr/lib/drover:/usr/bin",
+                               "mosrun", "--cpu", "x86-64-v2", "sh", "-c", "env"])
+    assert "NPY_ENABLE_CPU_FEATURES" in variables and "NPY_DISABLE_CPU_FEATURES" not in variables
