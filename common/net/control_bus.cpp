@@ -7,7 +7,6 @@
 
 #include <algorithm>
 #include <csignal>
-#include <deque>
 #include <map>
 #include <mutex>
 #include <thread>
@@ -15,7 +14,7 @@
 #include <zmq.hpp>
 
 #include "common/log.h"
-#include "common/net/host_names.h"
+#include "common/net/bus_sender.h"
 #include "common/net/tcp_socket.h"
 #include "common/owned_fd.h"
 
@@ -38,32 +37,7 @@ using std::chrono::milliseconds;
 constexpr char kZapDomain[] = "drover";
 constexpr char kZapEndpoint[] = "inproc://zeromq.zap.01";  // fixed by RFC 27
 constexpr std::size_t kMostTakenAtOnce = 1024;
-// What CURVE adds to a message: name, nonce, tag and flags (zmq_curve(7), RFC 26).
-constexpr int kCurveOverheadBytes = 64;
-constexpr int kHighWaterMark = 64;
-constexpr int kDeadPeerMs = 4000;
-constexpr int kHandshakeMs = 5000;
-constexpr int kLingerMs = 200;
-constexpr milliseconds kFirstRedial{1500};  // a handshake is four round trips
 constexpr milliseconds kQueueTick{200};
-
-/// One of the places at which a node may listen.
-struct BusEndpoint {
-  std::string host;  // as the membership list has it
-  std::string ip;
-  std::uint16_t port = 0;
-  bool first_of_host = true;
-  bool is_listed = true;
-
-  // Never the name: ZeroMQ would look it up in the one thread that serves all connections, and use
-  // only its IPv6 address if it has one.
-  std::string text() const {
-    const bool bracket = ip.find(':') != std::string::npos;
-    return "tcp://" + (bracket ? "[" + ip + "]" : ip) + ":" + std::to_string(port);
-  }
-};
-
-zmq::const_buffer zmq_view(ByteView bytes) { return {bytes.data(), bytes.size()}; }
 
 /// An event that stays up until it is taken down (eventfd(2)).
 class Event {
@@ -88,53 +62,6 @@ class Event {
   OwnedFd fd_;
 };
 
-struct Queue {
-  struct Item {
-    Bytes payload;
-    Clock::time_point since;
-  };
-  std::deque<Item> items;
-  std::size_t bytes = 0;
-
-  void pop() {
-    bytes -= items.front().payload.size();
-    items.pop_front();
-  }
-};
-
-/// The connection to one node, to send.
-struct Dialled {
-  zmq::socket_t socket;
-  CurvePublicKey key{};  // by which it was made
-  BusEndpoint endpoint;
-  std::size_t next_address = 0;
-  std::string found_at;  // when that was last looked at
-  milliseconds patience = kFirstRedial;
-  Clock::time_point stuck_since{};  // when the queue last began to wait; zero if it does not
-  Clock::time_point last_used{};
-};
-
-struct Waiting {
-  std::size_t messages = 0;
-  std::size_t bytes = 0;
-  bool said = false;  // that some were dropped
-};
-
-/// The lists of interface and thread meet under one mutex, held for moments.
-struct Shared {
-  std::mutex mutex;
-  std::shared_ptr<const Membership> members;
-  std::map<std::string, Queue> outgoing;
-  std::deque<BusMessage> incoming;
-  std::map<std::string, Waiting> waiting;  // what of each node is in `incoming`
-  // Nodes whose trust ended while the ROUTER may still hold connections of theirs.
-  // With each the revision in which it ended: it may end again, by other keys.
-  std::map<std::string, std::uint64_t> distrusted;
-  std::uint64_t revision = 0;
-  FoundAddresses found;
-  bool stop = false;
-};
-
 }  // namespace
 
 std::vector<NodeAddress> addresses_of(const Member& member, const FoundAddresses& found) {
@@ -143,24 +70,6 @@ std::vector<NodeAddress> addresses_of(const Member& member, const FoundAddresses
     addresses.insert(addresses.begin(), member.addresses.front())->host = ip->second;
   return addresses;
 }
-
-/// In what the buses differ.
-struct ControlBus::Plane {
-  const char* name;
-  CurvePublicKey NodePublicKeys::*key;
-  const Member* (Membership::*by_key)(const CurvePublicKey&) const;
-  std::uint16_t (*port)(std::uint16_t control_port);
-  std::size_t max_message_bytes;
-  std::size_t max_queued_messages;  // to one node, and from one
-  std::size_t max_queued_bytes;
-  std::chrono::seconds message_life;
-  std::chrono::seconds idle;  // after which a connection closes; 0: never
-  bool says_losses;
-
-  bool has_room(std::size_t messages, std::size_t bytes, std::size_t size) const {
-    return messages < max_queued_messages && bytes + size <= max_queued_bytes;
-  }
-};
 
 class ControlBus::Core {
  public:
@@ -201,28 +110,18 @@ class ControlBus::Core {
   void answer_zap();
   void take_incoming();
   void take_one(zmq::message_t& message);
-  bool send_queued();
-  void drop_expired(Clock::time_point now);
-  void close_idle(Clock::time_point now);
-  void tend(Dialled& peer, const Member& member, Clock::time_point now);
-  std::vector<BusEndpoint> endpoints_of(const Member& member, bool keeps_order);
-  void dial(Dialled& peer, const Member& member, const BusEndpoint& endpoint);
-  void flush(const std::string& node, Dialled& peer);
-  void set_common(zmq::socket_t& socket) const;
 
   const Plane& plane_;
   const CurveKeys keys_;
   const OwnedFd listener_;
   const Event wake_;   // the interface has something for the thread
   const Event ready_;  // `incoming` is not empty
-  Shared shared_;
+  bus::Shared shared_;
 
   zmq::context_t context_;
   zmq::socket_t zap_;
   zmq::socket_t router_;
-  std::map<std::string, Dialled> dialled_;
-  std::map<std::string, std::string> heard_from_;  // IP addresses, by node
-  HostNames names_;
+  bus::Sender sender_{plane_, keys_, shared_, context_};
   std::thread thread_;
 };
 
@@ -292,7 +191,7 @@ Status ControlBus::Core::send(const std::string& node, ByteView payload) {
   const std::lock_guard lock(shared_.mutex);
   if (!shared_.members->active(node))
     return denied(node + (shared_.members->find(node) ? ": revoked" : ": not a member"));
-  Queue& queue = shared_.outgoing[node];
+  bus::Queue& queue = shared_.outgoing[node];
   if (!plane_.has_room(queue.items.size(), queue.bytes, payload.size()))
     return Error{ENOBUFS, node};
   queue.items.push_back({Bytes(payload.begin(), payload.end()), Clock::now()});
@@ -364,7 +263,7 @@ void ControlBus::Core::run() {
       std::this_thread::sleep_for(kQueueTick);
     }
   }
-  dialled_.clear();
+  sender_.close_all();
   router_.close();
   zap_.close();
 }
@@ -372,7 +271,7 @@ void ControlBus::Core::run() {
 /// Waits for something to do and does it; false when the bus is to stop.
 bool ControlBus::Core::step() {
   apply_distrust();
-  const bool waiting = send_queued();
+  const bool waiting = sender_.send_queued();
   {
     const std::lock_guard lock(shared_.mutex);
     if (shared_.stop) return false;
@@ -381,55 +280,25 @@ bool ControlBus::Core::step() {
       {nullptr, wake_.fd(), ZMQ_POLLIN, 0},
       {zap_.handle(), 0, ZMQ_POLLIN, 0},
       {router_.handle(), 0, ZMQ_POLLIN, 0},
-      {nullptr, names_.poll_fd(), ZMQ_POLLIN, 0},
   };
-  // Idle connections are polled too: a socket that nobody looks at does not reconnect.
-  for (auto& [node, peer] : dialled_) {
-    if (!peer.socket) continue;
-    const short sending = peer.stuck_since == Clock::time_point{} ? 0 : ZMQ_POLLOUT;
-    items.push_back({peer.socket.handle(), 0, static_cast<short>(ZMQ_POLLIN | sending), 0});
-  }
+  const std::size_t own = items.size();
+  sender_.add_poll_items(items);
   zmq::poll(items, waiting ? kQueueTick : milliseconds(-1));
 
   if (items[0].revents) wake_.clear();
   if (items[1].revents) answer_zap();
   if (items[2].revents) take_incoming();
-  if (items[3].revents) names_.clear_poll_fd();
-  auto item = items.begin() + 4;
-  for (auto& [node, peer] : dialled_) {
-    if (!peer.socket) continue;
-    // Nobody has anything to say on this connection: who does loses it.
-    if (item->revents & ZMQ_POLLIN) peer.socket.close();
-    ++item;
-  }
+  sender_.on_polled(std::span(items).subspan(own));
   return true;
-}
-
-void ControlBus::Core::set_common(zmq::socket_t& socket) const {
-  socket.set(zmq::sockopt::ipv6, true);
-  socket.set(zmq::sockopt::sndhwm, kHighWaterMark);
-  // ZeroMQ 4.3.4 aborts the program ("!_io_error", stream_engine_base.cpp) if a heartbeat of
-  // either side is due on a connection that broke while a full queue held its input up. So its
-  // input is never held up: we read always, and bound what is kept per node ourselves. And a
-  // dead peer is TCP's to notice.
-  socket.set(zmq::sockopt::rcvhwm, 0);
-  socket.set(zmq::sockopt::tcp_maxrt, kDeadPeerMs);
-  socket.set(zmq::sockopt::tcp_keepalive, 1);
-  socket.set(zmq::sockopt::tcp_keepalive_idle, 1);
-  socket.set(zmq::sockopt::tcp_keepalive_intvl, 1);
-  socket.set(zmq::sockopt::tcp_keepalive_cnt, kDeadPeerMs / 1000);
-  socket.set(zmq::sockopt::maxmsgsize,
-             static_cast<std::int64_t>(plane_.max_message_bytes) + kCurveOverheadBytes);
-  socket.set(zmq::sockopt::handshake_ivl, kHandshakeMs);
 }
 
 void ControlBus::Core::open_router() {
   router_ = zmq::socket_t();  // closes the one before and all its connections
   zmq::socket_t router(context_, zmq::socket_type::router);
-  set_common(router);
+  plane_.set_common(router);
   router.set(zmq::sockopt::linger, 0);
   router.set(zmq::sockopt::curve_server, true);
-  router.set(zmq::sockopt::curve_secretkey, zmq_view(keys_.secret()));
+  router.set(zmq::sockopt::curve_secretkey, bus::zmq_view(keys_.secret()));
   router.set(zmq::sockopt::zap_domain, kZapDomain);
   OwnedFd copy(::fcntl(listener_.get(), F_DUPFD_CLOEXEC, 0));
   if (!copy) throw zmq::error_t();
@@ -448,12 +317,7 @@ void ControlBus::Core::apply_distrust() {
     distrusted = shared_.distrusted;
   }
   if (distrusted.empty()) return;
-  for (const auto& [node, revision] : distrusted) {
-    const auto peer = dialled_.find(node);
-    if (peer == dialled_.end()) continue;
-    if (peer->second.socket) peer->second.socket.set(zmq::sockopt::linger, 0);
-    dialled_.erase(peer);
-  }
+  for (const auto& [node, revision] : distrusted) sender_.disconnect(node);
   if (router_) take_incoming();  // what the others have sent is not lost
   open_router();                 // ZeroMQ cannot close one incoming connection: all are made anew
   const std::lock_guard lock(shared_.mutex);
@@ -519,13 +383,9 @@ void ControlBus::Core::take_one(zmq::message_t& message) {
   BusMessage taken{from, Bytes(data, data + message.size())};
   const std::lock_guard lock(shared_.mutex);
   if (!shared_.members->active(taken.from) || shared_.distrusted.count(taken.from)) return;
-  if (const char* ip = zmq_msg_gets(message.handle(), "Peer-Address")) {
-    constexpr std::string_view kMappedIpv4 = "::ffff:";
-    if (std::string_view(ip).starts_with(kMappedIpv4)) ip += kMappedIpv4.size();
-    if (std::exchange(heard_from_[taken.from], ip) != ip && dialled_.contains(taken.from))
-      dialled_.at(taken.from).patience = kFirstRedial;
-  }
-  Waiting& waiting = shared_.waiting[taken.from];
+  if (const char* ip = zmq_msg_gets(message.handle(), "Peer-Address"))
+    sender_.heard_from(taken.from, ip);
+  bus::Waiting& waiting = shared_.waiting[taken.from];
   if (!plane_.has_room(waiting.messages, waiting.bytes, taken.payload.size())) {
     if (!waiting.said)
       log_warn_about(taken.from, "{}: {}: too many messages, dropping some", plane_.name,
@@ -537,142 +397,6 @@ void ControlBus::Core::take_one(zmq::message_t& message) {
   waiting.bytes += taken.payload.size();
   shared_.incoming.push_back(std::move(taken));
   if (shared_.incoming.size() == 1) ready_.raise();
-}
-
-/// Sends what can be sent now, connecting where needed; true if something must wait.
-bool ControlBus::Core::send_queued() {
-  const auto now = Clock::now();
-  drop_expired(now);
-  close_idle(now);
-  std::vector<std::string> waiting;
-  std::shared_ptr<const Membership> members;
-  {
-    const std::lock_guard lock(shared_.mutex);
-    members = shared_.members;
-    for (const auto& [node, queue] : shared_.outgoing) waiting.push_back(node);
-  }
-  for (auto& [node, peer] : dialled_)  // a queue may have expired
-    if (!std::binary_search(waiting.begin(), waiting.end(), node)) peer.stuck_since = {};
-  bool stuck = false;
-  for (const std::string& node : waiting) {
-    const Member* member = members->active(node);
-    if (member == nullptr) continue;
-    Dialled& peer = dialled_[node];
-    tend(peer, *member, now);
-    flush(node, peer);
-    stuck |= peer.stuck_since != Clock::time_point{};
-  }
-  return stuck;
-}
-
-void ControlBus::Core::drop_expired(Clock::time_point now) {
-  std::map<std::string, std::size_t> dropped;
-  {
-    const std::lock_guard lock(shared_.mutex);
-    for (auto entry = shared_.outgoing.begin(); entry != shared_.outgoing.end();) {
-      Queue& queue = entry->second;
-      for (; !queue.items.empty() && now - queue.items.front().since > plane_.message_life;
-           queue.pop())
-        dropped[entry->first] += 1;
-      entry = queue.items.empty() ? shared_.outgoing.erase(entry) : std::next(entry);
-    }
-  }
-  if (!plane_.says_losses) return;
-  for (const auto& [node, count] : dropped)
-    log_warn("{}: {}: unreachable, dropped {} message(s)", plane_.name, node, count);
-}
-
-void ControlBus::Core::close_idle(Clock::time_point now) {
-  if (plane_.idle == plane_.idle.zero()) return;
-  std::erase_if(dialled_,
-                [&](const auto& entry) { return now - entry.second.last_used > plane_.idle; });
-}
-
-/// Connects if need be, and connects anew, to the node's next address, if the queue has been
-/// stuck: a connection refused by CURVE is never retried by ZeroMQ itself.
-void ControlBus::Core::tend(Dialled& peer, const Member& member, Clock::time_point now) {
-  if (peer.stuck_since == Clock::time_point{}) peer.stuck_since = now;
-  peer.last_used = now;
-  const std::string found_at = found()[member.name];
-  const bool has_moved = std::exchange(peer.found_at, found_at) != found_at && !found_at.empty() &&
-                         found_at != peer.endpoint.ip;
-  if (has_moved) peer.next_address = 0;
-  const bool current = peer.socket && peer.key == member.keys.*plane_.key && !has_moved;
-  const auto stuck = now - peer.stuck_since;
-  // A name's other addresses are a guess, at which a node that has been down must not be awaited.
-  if (current && stuck < (peer.endpoint.first_of_host ? peer.patience : kFirstRedial)) return;
-  if (!current) peer.socket.close();
-  const auto endpoints = endpoints_of(member, /*keeps_order=*/stuck < kFirstRedial);
-  if (endpoints.empty()) return;
-  if (current && peer.endpoint.first_of_host)
-    peer.patience = std::min(2 * peer.patience, milliseconds(plane_.message_life));
-  // One address at a time: two connections would not keep the order of messages.
-  dial(peer, member, endpoints[peer.next_address++ % endpoints.size()]);
-  peer.stuck_since = now;
-}
-
-/// Those that are known by now. `keeps_order`: none that come after a name still being looked up.
-std::vector<BusEndpoint> ControlBus::Core::endpoints_of(const Member& member, bool keeps_order) {
-  std::vector<BusEndpoint> endpoints;
-  for (const NodeAddress& address : member.addresses) {
-    const auto ips = names_.find(address.host);
-    if (!ips && keeps_order) return endpoints;
-    if (!ips || !*ips) continue;
-    for (const std::string& ip : **ips)
-      endpoints.push_back(
-          {address.host, ip, plane_.port(address.control_port), ip == (*ips)->front()});
-  }
-  const auto add_unlisted = [&](const std::map<std::string, std::string>& ips, bool is_first) {
-    const auto ip = ips.find(member.name);
-    if (ip == ips.end() || std::ranges::count(endpoints, ip->second, &BusEndpoint::ip) > 0) return;
-    endpoints.insert(is_first ? endpoints.begin() : endpoints.end(),
-                     {ip->second, ip->second, plane_.port(member.addresses.front().control_port),
-                      is_first, false});
-  };
-  add_unlisted(found(), true);
-  add_unlisted(heard_from_, false);
-  return endpoints;
-}
-
-void ControlBus::Core::dial(Dialled& peer, const Member& member, const BusEndpoint& endpoint) {
-  zmq::socket_t socket(context_, zmq::socket_type::dealer);
-  set_common(socket);
-  socket.set(zmq::sockopt::linger, kLingerMs);
-  // Messages wait in our own queue until the handshake is done, and so can expire there.
-  socket.set(zmq::sockopt::immediate, true);
-  socket.set(zmq::sockopt::connect_timeout, 3000);
-  socket.set(zmq::sockopt::reconnect_ivl, 100);
-  socket.set(zmq::sockopt::reconnect_ivl_max, 1000);
-  socket.set(zmq::sockopt::curve_serverkey, zmq_view(member.keys.*plane_.key));
-  socket.set(zmq::sockopt::curve_publickey, zmq_view(keys_.public_key()));
-  socket.set(zmq::sockopt::curve_secretkey, zmq_view(keys_.secret()));
-  socket.connect(endpoint.text());
-  peer.endpoint = endpoint;
-  peer.key = member.keys.*plane_.key;
-  peer.socket = std::move(socket);
-}
-
-void ControlBus::Core::flush(const std::string& node, Dialled& peer) {
-  if (!peer.socket) return;
-  const std::lock_guard lock(shared_.mutex);
-  if (shared_.distrusted.count(node)) return;
-  const auto found = shared_.outgoing.find(node);
-  if (found == shared_.outgoing.end()) return;
-  Queue& queue = found->second;
-  for (; !queue.items.empty(); queue.pop()) {
-    if (!peer.socket.send(zmq_view(queue.items.front().payload), zmq::send_flags::dontwait)) break;
-    if (peer.endpoint.is_listed)
-      shared_.found.erase(node);
-    else
-      shared_.found[node] = peer.endpoint.ip;
-    if (!std::exchange(peer.endpoint.first_of_host, true) && peer.endpoint.is_listed)
-      names_.prefer(peer.endpoint.host, peer.endpoint.ip);
-    peer.patience = kFirstRedial;
-    peer.stuck_since = Clock::now();
-  }
-  if (!queue.items.empty()) return;
-  peer.stuck_since = {};
-  shared_.outgoing.erase(found);
 }
 
 }  // namespace drover

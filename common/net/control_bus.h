@@ -22,6 +22,10 @@
 
 namespace drover {
 
+namespace bus {
+struct Plane;
+}
+
 inline constexpr std::size_t kMaxBusMessageBytes = 256 * 1024;
 /// A message that could not be handed to its node's connection for so long is dropped, and
 /// the log says so: an order is not to take effect long after it was given.
@@ -93,7 +97,7 @@ class ControlBus {
   std::uint16_t port() const;
 
  private:
-  struct Plane;
+  using Plane = bus::Plane;
   class Core;
   static Result<ControlBus> open(const Plane& plane, const CurveKeys& keys,
                                  std::shared_ptr<const Membership> members,

@@ -18,7 +18,6 @@
 #include "common/process/injection/memory_calls.h"
 #include "common/process/limits.h"
 #include "common/process/threads/rseq.h"
-#include "common/process/threads/thread_list.h"
 #include "common/process/user_namespace.h"
 #include "common/sha256.h"
 #include "migrate/deputy/departure/loader_wait.h"
@@ -70,17 +69,6 @@ Error another_program() { return try_again("it called exec during the migration;
 Error other_writer() { return try_again("another process is writing to its memory"); }
 
 }  // namespace
-
-Status AwayProcess::drop_leftovers() {
-  if (leftovers.empty()) return {};
-  return inject(threads.front(), [this](Injection& in) { return leftovers.drop_all(in, memory); });
-}
-
-Status AwayProcess::bar_what_is_not_shown(const std::vector<MemoryArea>& areas) {
-  std::vector<ForeignRange> but = kin.places();
-  but.push_back(kept_pages);
-  return barred.bar(threads.front(), memory, areas, but);
-}
 
 Outbound::Outbound(const order::Outbound& order, std::string home_node, Hooks hooks,
                    SupervisorLink& link, const KnownDigests& digests)
@@ -210,7 +198,7 @@ Status Outbound::while_stopped(const std::function<Status()>& work) {
     outcome = freeze_threads();
     if (outcome) outcome = check_same_program();
     if (outcome) outcome = work();
-    if (const Status let_go = let_go_threads(); outcome) outcome = let_go;
+    if (const Status let_go = let_go_all(threads_); outcome) outcome = let_go;
   });
   return outcome;
 }
@@ -293,37 +281,6 @@ Status Outbound::capture_frozen() {
   }
   DROVER_CHECK(trace_.step("deputy.outbound.frozen"));
   return make_scratch();
-}
-
-// Only now: a traced process would wait for us with every signal that it gets. Until all are held
-// they may make others.
-Status Outbound::freeze_threads() {
-  const auto deadline = Clock::now() + kStopPatience;
-  std::size_t held = 0;  // one that was taken over has only been told to stop
-  for (bool all_held = false; !all_held; held = threads_.size()) {
-    if (Clock::now() > deadline) return try_again("it is creating threads too quickly; try again");
-    DROVER_TRY(const auto tids, threads_of(pid_));
-    if (tids.size() > kMaxThreads) return unmovable("it has too many threads");
-    for (const pid_t tid : tids) {
-      if (std::ranges::find(threads_, tid, &LeavingThread::tid) != threads_.end()) continue;
-      if (tid != pid_) DROVER_CHECK(check_no_ring_worker(pid_, tid));
-      DROVER_TRY(const bool there,
-                 threads_.emplace_back(pid_, tid, process_->memory, &sleeps_).seize());
-      if (!there) threads_.pop_back();
-    }
-    // All have been told to stop: one does while another one is seen to.
-    for (auto thread = std::next(threads_.begin(), held); thread != threads_.end();) {
-      DROVER_TRY(const bool there, thread->freeze_outside(vdso_));
-      thread = there ? std::next(thread) : threads_.erase(thread);
-    }
-    if (threads_.empty() || threads_.front().tid() != pid_)
-      return process_gone("the process has exited");
-    // Not because the list shows no other: it ends at a thread that ends while it is read, and one
-    // that has ended since may have made another one before.
-    DROVER_TRY(const ProcessStatus status, read_process(pid_));
-    all_held = static_cast<std::size_t>(status.threads) == threads_.size();
-  }
-  return {};
 }
 
 Result<Injection> Outbound::borrow(const TracedThread& thread) const {
@@ -676,28 +633,9 @@ void Outbound::undo() {
     if (outcome) outcome = leader().set_registers(state.registers);
     if (outcome) outcome = leader().set_signal_mask(state.mask);
   }
-  if (const Status let_go = let_go_threads(); !let_go) outcome = let_go;
+  if (const Status let_go = let_go_all(threads_); !let_go) outcome = let_go;
   if (!outcome)
     log_error("job {}: cannot roll back the move: {}", trace_.job(), outcome.error().message());
-}
-
-// Each as soon as it has stopped: none waits for another one, nor does a signal that it gets.
-Status Outbound::let_go_threads() {
-  constexpr timespec kPause{0, 10'000'000};
-  Status outcome;
-  for (const auto deadline = Clock::now() + kStopPatience;;) {
-    bool all = true;
-    for (LeavingThread& thread : threads_) {
-      const auto let_go = thread.let_go();
-      if (!let_go) outcome = let_go.error();
-      all = all && (!let_go || *let_go);
-    }
-    if (all || Clock::now() >= deadline) break;
-    keep_alive();
-    nanosleep(&kPause, nullptr);
-  }
-  threads_.clear();
-  return outcome;
 }
 
 }  // namespace drover

@@ -7,13 +7,11 @@
 #include <optional>
 
 #include "common/process/memory/page_map.h"
+#include "migrate/deputy/departure/all_threads.h"
+#include "migrate/deputy/departure/away_process.h"
 #include "migrate/deputy/departure/early_stop.h"
 #include "migrate/deputy/departure/last_checks.h"
-#include "migrate/deputy/departure/leaving_thread.h"
 #include "migrate/deputy/link/supervisor_link.h"
-#include "migrate/deputy/memory/barred_memory.h"
-#include "migrate/deputy/memory/hollow_process.h"
-#include "migrate/deputy/memory/leftovers.h"
 #include "migrate/deputy/seccomp/read_filters.h"
 #include "migrate/image/capture.h"
 #include "migrate/image/image_sender.h"
@@ -21,34 +19,6 @@
 #include "migrate/order.pb.h"
 
 namespace drover {
-
-/// A process that is away, seen from home.
-struct AwayProcess {
-  pid_t pid = -1;
-  ForeignMemory memory;
-  std::optional<PageMap> pages;
-  HomeContents contents;
-  std::array<KernelSigaction, kSignalCount> actions{};
-  ForeignRange kept_pages;          ///< of memory that is not dropped
-  std::list<HollowThread> threads;  ///< the leading one first
-  std::vector<pid_t> in_calls;      ///< those that were when they left
-  /// If its memory has not been dropped: what else it was when it left.
-  std::optional<ProcessState> kept_state;
-  std::unique_ptr<MemoryView>
-      view;  ///< none if its memory has not been dropped, or cannot be shown
-  ForkedMemory kin;
-  std::optional<MappedWatch> watch;  ///< from the start of its move
-  HeldFiles held{memory, contents};
-  BarredMemory barred;
-  Leftovers leftovers;
-  SeccompFilters filters;
-  bool stopped = false;  ///< by a signal, and its body has been told
-
-  /// Its leading thread is stopped.
-  Status drop_leftovers();
-  /// Its leading thread is stopped.
-  Status bar_what_is_not_shown(const std::vector<MemoryArea>& areas);
-};
 
 struct MoveFigures {
   std::chrono::nanoseconds freeze{0};
@@ -103,7 +73,7 @@ class Outbound {
   Status freeze_at_exec();
   Status freeze();
   Status capture_frozen();
-  Status freeze_threads();
+  Status freeze_threads() { return freeze_all(threads_, pid_, process_->memory, vdso_, sleeps_); }
   Status check_may_move() const { return check_may_leave(threads_, order_, process_->filters); }
   Status make_scratch();
   Result<ProcessState> capture();
@@ -121,7 +91,6 @@ class Outbound {
   Result<Injection> borrow(const TracedThread& thread) const;
   Status send_new_contents(const std::vector<MemoryArea>& areas);
   void undo();
-  Status let_go_threads();
   Status set_options(unsigned long options) const;
   const TracedThread& leader() const { return threads_.front().thread(); }
   Status pre_copy(const std::vector<MemoryArea>& areas);

@@ -1,0 +1,16 @@
+#include "migrate/deputy/departure/away_process.h"
+
+namespace drover {
+
+Status AwayProcess::drop_leftovers() {
+  if (leftovers.empty()) return {};
+  return inject(threads.front(), [this](Injection& in) { return leftovers.drop_all(in, memory); });
+}
+
+Status AwayProcess::bar_what_is_not_shown(const std::vector<MemoryArea>& areas) {
+  std::vector<ForeignRange> but = kin.places();
+  but.push_back(kept_pages);
+  return barred.bar(threads.front(), memory, areas, but);
+}
+
+}  // namespace drover
