@@ -36,6 +36,13 @@ bool is_of_changing_file(const LookupBatch::Entry& entry) {
   return S_ISREG(status.stx_mode) && is_changing(status.stx_ctime.tv_sec, status.stx_ctime.tv_nsec);
 }
 
+/// While it is open, its directory could not be removed (nfs_sillyrename() in fs/nfs/unlink.c).
+bool may_be_temporary_on_nfs(const PathWalk::Node& node) {
+  constexpr std::chrono::seconds kLeastAge{60};
+  return node.is_on_nfs && S_ISREG(node.status.stx_mode) &&
+         node.status.stx_mtime.tv_sec > time(nullptr) - kLeastAge.count();
+}
+
 std::size_t room_for_result(const LookupBatch::Entry& entry) {
   switch (entry.answer.lookup.kind) {
     case Lookup::kStat:
@@ -107,6 +114,7 @@ bool LookupBatch::add(const Lookup& lookup, bool sends_content) {
   const bool asks_what_it_is = lookup.kind == Lookup::kAccess || lookup.kind == Lookup::kReadLink;
   if (asks_what_it_is && S_ISDIR(entry.end.node->status.stx_mode)) entry.end.node->is_on_way = true;
   entries_.push_back(std::move(entry));
+  walk_.begin_guesses();
   return true;
 }
 
@@ -126,6 +134,7 @@ PathWalk::End LookupBatch::walk_to(const Lookup& lookup) {
 bool LookupBatch::may_open(const PathWalk::Node& node) {
   if (entries_.empty()) walk_.pin(node.status.stx_mnt_id);
   if (S_ISLNK(node.status.stx_mode) || !walk_.is_pinned(node.status.stx_mnt_id)) return false;
+  if (!entries_.empty() && may_be_temporary_on_nfs(node)) return false;
   if (!opening_) opening_ = ask_opening_();
   return opening_->most > 0 && !opening_->inodes_open.contains(node.status.stx_ino);
 }

@@ -1,6 +1,8 @@
 #include "remote-syscall/home/ahead/path_walk.h"
 
 #include <fcntl.h>
+#include <linux/openat2.h>
+#include <sys/syscall.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -122,6 +124,7 @@ PathWalk::Node* PathWalk::node_at(std::string path, Node* parent) {
   Node node;
   node.parent = parent;
   node.is_on_nfs = parent != nullptr && parent->is_on_nfs;
+  if (node.is_on_nfs && guesses_ && !is_cached(path)) return nullptr;
   if (const auto status = look_at(path, node.is_on_nfs)) {
     const MountTable::Kind kind = mounts_.kind_of(status->stx_mnt_id);
     node.is_on_nfs = node.is_on_nfs || kind == MountTable::Kind::kNfs;
@@ -160,6 +163,17 @@ std::optional<struct statx> PathWalk::look_at(const std::string& path, bool is_o
                  STATX_BASIC_STATS | STATX_BTIME | STATX_MNT_ID, &status);
   });
   return failed == 0 ? std::optional(status) : std::nullopt;
+}
+
+// openat2(2), RESOLVE_CACHED: fails with EAGAIN where it would have to ask the server.
+bool PathWalk::is_cached(const std::string& path) {
+  const open_how how{
+      .flags = O_PATH | O_NOFOLLOW | O_CLOEXEC, .mode = 0, .resolve = RESOLVE_CACHED};
+  return user_thread::call(true, [&] {
+    const OwnedFd found(static_cast<int>(
+        syscall(SYS_openat2, base_of(path), relative_part(path), &how, sizeof how)));
+    return found || errno == ENOENT;
+  });
 }
 
 int PathWalk::base_of(const std::string& path) {

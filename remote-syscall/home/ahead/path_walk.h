@@ -69,6 +69,10 @@ class PathWalk {
   PathWalk(pid_t pid, const WalkingUser& user, const MountTable& mounts);
 
   End follow(std::string_view path, bool follows_link);
+  /// The paths that follow are guesses, and on NFS lead only through names that the client has
+  /// cached. It would remember a missing one, and deny it even after another client has made the
+  /// file (nfs(5), "Directory entry caching").
+  void begin_guesses() { guesses_ = true; }
   /// Whether P keeps a mount busy in any case, by its root or working directory, or by `pin`.
   bool is_pinned(std::uint64_t mount);
   void pin(std::uint64_t mount) { pinned_.insert(mount); }
@@ -93,6 +97,7 @@ class PathWalk {
   Node* node_at(std::string path, Node* parent);
   std::optional<struct statx> look_at(const std::string& path, bool is_on_nfs);
   const std::optional<struct statx>& look_again(Node& node);
+  bool is_cached(const std::string& path);
   int base_of(const std::string& path);
   bool is_recent(const struct statx& status) const;
 
@@ -100,6 +105,7 @@ class PathWalk {
   const WalkingUser& user_;
   const MountTable& mounts_;
   std::int64_t began_s_;
+  bool guesses_ = false;
   std::set<std::uint64_t> pinned_;
   OwnedFd root_;
   OwnedFd working_directory_;

@@ -18,10 +18,10 @@ namespace {
 constexpr std::string_view kOnDisks[] = {"ext2", "ext3", "ext4", "xfs", "btrfs", "f2fs"};
 // A store through a mapping need not show in their times, or they cannot be written.
 constexpr std::string_view kOtherLocal[] = {"tmpfs",    "ramfs",    "overlay", "zfs",
-                                            "ecryptfs", "squashfs", "erofs"};
-constexpr std::string_view kOthersWithoutServer[] = {"bcachefs", "jfs",    "reiserfs", "nilfs2",
-                                                     "vfat",     "exfat",  "ntfs3",    "iso9660",
-                                                     "udf",      "rootfs", "devtmpfs", "hugetlbfs"};
+                                            "ecryptfs", "squashfs", "erofs",   "rootfs"};
+constexpr std::string_view kOthersWithoutServer[] = {"bcachefs", "jfs",      "reiserfs", "nilfs2",
+                                                     "vfat",     "exfat",    "ntfs3",    "iso9660",
+                                                     "udf",      "devtmpfs", "hugetlbfs"};
 constexpr std::string_view kStrictNfsOptions[] = {",noac,", ",acregmin=0,", ",acdirmin=0,",
                                                   ",lookupcache="};
 
