@@ -196,7 +196,7 @@ def fuzz_section(run: Run, _whole: bool) -> None:
 
 def vm_section(run: Run, _whole: bool) -> None:
     if run.check("vm-setup", command(1200, "tools/setup", "--with-vms")) and \
-            run.check("vm-images", command(2400, "tests/vm/images")):
+            run.check("vm-images", command(3600, "tests/vm/images")):
         run.section("vm", lambda: python_tests("vm", 14400, ["tests/vm"]))
 
 

@@ -358,10 +358,10 @@ class Network:
         self._numbers = itertools.count(1)
 
     def machine(self, name, *, kernel, memory=768, cpus=1, cpu=CPU, options="",
-                emulation=EMULATION, devices=()):
-        """Starts a virtual machine; wait_until_up() before using it."""
+                emulation=EMULATION, devices=(), archives=()):
+        """Starts a virtual machine; wait_until_up() before using it. `archives`: more that tests/vm/images makes."""
         number = next(self._numbers)
-        disk = initrd(name, kernel)
+        disk = initrd(name, kernel, [VM / f"{archive}.cpio" for archive in archives])
         made = QemuMachine(name, number, kernel, memory, cpus, [
             "-cpu", cpu, "-kernel", str(VM / "kernels" / kernel / "vmlinuz"), "-initrd", str(disk),
             "-append", f"console=ttyS0 loglevel=4 panic=-1 NAME={name} ADDRESS=10.78.0.{number} {options}",

@@ -5,6 +5,7 @@ import json
 import pytest
 
 from nodes import found_cluster, wait_for
+from warm_compile import share_of_calls_at_home
 
 pytestmark = pytest.mark.slow
 
@@ -57,7 +58,7 @@ done
 @pytest.fixture(scope="module")
 def home(network):
     """It is its own file server; the other node has nothing of that."""
-    home, other = (network.machine(name, kernel="6.1-nfs") for name in ("office", "other"))
+    home, other = (network.machine(name, kernel="6.1-nfs", archives=["compiler"]) for name in ("office", "other"))
     network.up(home, other)
     home.run(SERVER)
     # Without a cache of attributes and names, a client at home sees every change at once.
@@ -101,7 +102,7 @@ def test_a_job_that_is_away_sees_each_change(home, through):
 def test_with_the_usual_options_files_are_read_ahead_from_close_to_open(home):
     """Each turn reads 30 files, of which another client has changed one."""
     home.run("set -e; mkdir /export/anna/usual; cd /export/anna/usual; for n in $(seq 30); do echo 10 >$n.h; done;"
-             "rm -f /tmp/pid /tmp/go /tmp/done; mkfifo /tmp/go /tmp/done", user="anna")
+             "touch -d 2020-01-01 *.h; rm -f /tmp/pid /tmp/go /tmp/done; mkfifo /tmp/go /tmp/done", user="anna")
     script = """BEGIN { while ((getline < "/tmp/go") > 0 && $0) { close("/tmp/go"); sum = 0
         for (n = 1; n <= 30; n++) { getline < (n ".h"); close(n ".h"); sum += $0 }
         print sum > "/tmp/done"; close("/tmp/done") } }"""
@@ -110,7 +111,7 @@ def test_with_the_usual_options_files_are_read_ahead_from_close_to_open(home):
     home.run(f"mosmigrate {pid} other", user="anna")
     for turn in range(1, TURNS):
         change = f"echo 11 >/{'second' if turn % 2 else 'cached'}/anna/usual/{turn * 3}.h"
-        assert home.out(f"{change}; sleep 0.3; echo 1 >/tmp/go; cat /tmp/done", user="anna") == str(300 + turn)
+        assert home.out(f"{change}; echo 1 >/tmp/go; cat /tmp/done", user="anna") == str(300 + turn)
     # The server is out of reach for longer than a deputy may be silent.
     home.run("echo 11 >/second/anna/usual/1.h", user="anna")
     home.run("ip link set lo down")
@@ -125,3 +126,40 @@ def test_with_the_usual_options_files_are_read_ahead_from_close_to_open(home):
                       "it is listed as ended")
     assert ended["moves"] == 1
     assert ended["calls"]["openat"]["answered_away"] > ended["calls"]["openat"]["served"]
+
+
+def test_a_warm_compile_makes_few_calls_at_home(home) -> None:
+    home.run("cp -a /sources /cached/anna/", user="anna")
+    assert share_of_calls_at_home(home, "/cached/anna/sources") <= 0.1
+
+
+def test_a_guess_does_not_hide_a_file_that_another_client_makes_afterwards(home) -> None:
+    """The second run is expected to open the same names as the first, in another directory."""
+    script = """BEGIN { getline < "/tmp/go"; getline < "first"; print > "/tmp/done"; close("/tmp/done")
+        getline < "/tmp/made"; for (n = 1; n <= 20; n++) found += (getline < ("result" n)) > 0; print found }"""
+    home.run("mkdir /tmp/own; cp /bin/busybox /tmp/own/awk; rm -f /tmp/go /tmp/done; cd /tmp; mkfifo go done made",
+             user="anna")
+    for work in "anna/run1", "anna/run2":
+        home.run(f"mkdir /cached/{work}; echo >/cached/{work}/first", user="anna")
+        job = home.start(f"cd /cached/{work}; exec mosrun /tmp/own/awk '{script}'", user="anna")
+        pid = wait_for(lambda: home.out("pidof awk", check=False), "it runs")
+        home.run(f"mosmigrate {pid} other", user="anna")
+        home.run(f"echo >/tmp/go; cat /tmp/done; for n in $(seq 20); do echo >/second/{work}/result$n; done;"
+                 "echo >/tmp/made", user="anna")
+        assert job.wait(60).stdout == "20\n"
+
+
+def test_a_library_is_mapped_away(home) -> None:
+    home.run("mkdir /cached/anna/lib; cp -p /usr/lib/x86_64-linux-gnu/libm.so.6 /cached/anna/lib", user="anna")
+    home.run("mkfifo /tmp/held", user="anna")
+    # The loader waits in the open of the first, which is no library, until the process has moved.
+    job = home.start("exec mosrun -l -r other /lib64/ld-linux-x86-64.so.2 "
+                     "--preload '/tmp/held /cached/anna/lib/libm.so.6' /usr/local/bin/numbers >/tmp/numbers",
+                     user="anna")
+    away, = wait_for(lambda: [one for one in json.loads(home.out("mosps --json")) if one["state"] == "away"], "it left")
+    home.run(": >/tmp/held", user="anna")
+    wait_for(lambda: home.out("head -n 1 /tmp/numbers"), "it prints")
+    assert "/cached/anna/lib/libm.so.6" in home.out(f"cat /proc/{away['pid']}/maps")
+    assert [(one["where"], one["moves"]) for one in json.loads(home.out("mosps --json"))] == [("other", 1)]
+    home.run(f"kill {away['pid']}")
+    job.wait(60)

@@ -5,10 +5,12 @@
 #include <linux/magic.h>
 #include <sys/mman.h>
 #include <sys/vfs.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
 #include <thread>
 
+#include "common/process/proc_stat.h"
 #include "migrate/image/capture.h"
 
 namespace drover::known_digests_test {
@@ -121,6 +123,24 @@ TEST_F(KnownDigestsOfAFile, AFileThatIsWrittenBeforeTheProcessStandsStillIsTaken
   ASSERT_EQ(again.size(), 1U);
   EXPECT_NE(again.front().key, before.key);
   EXPECT_TRUE(take_up(contents).empty());
+}
+
+TEST(KnownDigests, ALargePartThatAnotherDeputyIsReadingIsAwaited) {
+  const KnownDigests known(*KnownDigests::make_table());
+  const FilePart part{1, 1, 0, 0, 0, 8 << 20};
+  const PartDigest digest{{std::byte{7}}, part.length};
+  pid_t other = -1;
+  known.find_or(part, [&] {
+    other = fork();
+    if (other == 0) _exit(known.find_or(part, [] { return std::nullopt; }) == digest ? 0 : 1);
+    const auto has_asked = [](char state) { return state == 'S' || state == 'Z'; };
+    while (!has_asked(ProcStat::read(other)->state())) std::this_thread::yield();
+    known.remember(part, digest);
+    return digest;
+  });
+  int status = -1;
+  waitpid(other, &status, 0);
+  EXPECT_EQ(status, 0);
 }
 
 TEST(KnownDigests, AFullTableForgetsButNeverErrs) {
