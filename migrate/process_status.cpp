@@ -133,6 +133,7 @@ Status parse_process_status(std::string_view text, ProcessStatus& process) {
     process.nested_init = *pid == 1;
   process.rss_bytes = status.decimal("VmRSS").value_or(0) << 10;
   process.rss_file_bytes = status.decimal("RssFile").value_or(0) << 10;
+  process.library_bytes = status.decimal("VmLib").value_or(0) << 10;
   process.swap_bytes = status.decimal("VmSwap").value_or(0) << 10;
   return {};
 }

@@ -36,6 +36,7 @@ struct ProcessStatus {
   std::uint64_t children_ns = 0;  ///< of those that it has waited for
   std::uint64_t rss_bytes = 0;
   std::uint64_t rss_file_bytes = 0;  ///< of these, pages of mapped files
+  std::uint64_t library_bytes = 0;   ///< code of shared libraries
   std::uint64_t swap_bytes = 0;
   bool dumpable = true;     ///< false also for what nobody but root may read
   std::string confinement;  ///< profile of an LSM, empty if there is none

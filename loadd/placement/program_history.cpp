@@ -30,6 +30,12 @@ constexpr int kLearningRuns = 24;
 /// With each run that stays at home: round trips that keep all there are not measured again.
 constexpr double kRoundTripsFade = 0.9;
 
+/// To serve imports costs home about as much as to run them: between the lookups libraries are
+/// mapped, which ends each batch of answers. A program that imports for so many CPU seconds does
+/// that at home.
+constexpr double kLongImports = 0.15;
+constexpr double kCallsWhenImporting = 20'000;
+
 /// CPU seconds. Beyond that a run's own time tells enough.
 constexpr double kMostBySiblings = 3;
 /// To move more costs home about as much as a short task takes. So siblings have to have run for
@@ -53,6 +59,7 @@ bool ProgramHistory::update(const local::JobList& list,
                             std::span<const KernelAccounting::Exit> exits) {
   for (auto& [pid, process] : processes_) process.seen = false;
   away_.clear();
+  importing_.clear();
   std::set<pid_t> parents;
   for (const local::Job& job : list.jobs()) {
     if (job_status_named(job.state()) == JobStatus::kEnded)
@@ -140,6 +147,7 @@ bool ProgramHistory::take(const local::Job& job) {
   process.synchronous = job.synchronous() || !job.slow_file().empty();
   process.most_memory = std::max(process.most_memory, job.rss_bytes());
   if (process.is_away) away_.insert(process.program);
+  if (process.run.imported_until() > kLongImports) importing_.insert(process.program);
   return is_new;
 }
 
@@ -202,12 +210,15 @@ void ProgramHistory::complete_by_siblings(JobFigures& job, const Process& proces
   job.lacking /= 2;
 }
 
-void ProgramHistory::complete_calls(JobFigures& job, const Process& process, const Past* past) {
+void ProgramHistory::complete_calls(JobFigures& job, const Process& process,
+                                    const Past* past) const {
   CallRates rates;
   if (job.at_home) {
     const auto own = process.run.calls();
     const bool in_kernel = past != nullptr && past->in_kernel;
     rates = own.value_or(in_kernel ? CallRates::kInKernel : CallRates::kStarting);
+    if (process.run.is_importing(importing_.contains(process.program)))
+      rates.round_trips = std::max(rates.round_trips, kCallsWhenImporting);
     // Those of earlier runs may all have been at their start, which this one has behind it.
     double remembered = past != nullptr ? std::ranges::min(past->round_trips) : 0;
     if (own) remembered = std::min(remembered, own->on_files);
@@ -255,7 +266,8 @@ void ProgramHistory::Past::take_needs(const Process& process) {
   const RunWatch& run = process.run;
   if (const auto share = run.busy()) busy = busy > 0 ? busy + kLastRun * (*share - busy) : *share;
   if (process.most_memory > 0) memory = process.most_memory;
-  const bool futile = process.was_forced_home && run.stays_are_futile();
+  const bool futile =
+      (process.was_forced_home && run.stays_are_futile()) || run.imported_until() > kLongImports;
   runs_to_wait = futile ? kRunsAfterFutileStay : std::max(runs_to_wait - 1, 0);
   if (const auto away = run.calls_away()) {
     std::shift_right(round_trips.begin(), round_trips.end(), 1);

@@ -79,7 +79,7 @@ class ProgramHistory {
     bool has_left = false;     ///< nodes have its files
     double busy = 0;           ///< mean of RunWatch::busy
     bool in_kernel = false;    ///< mostly, the last run that stayed at home
-    int runs_to_wait = 0;      ///< after one that was forced home at once
+    int runs_to_wait = 0;      ///< after one that was forced home at once, or imported for long
     std::uint64_t memory = 0;  ///< the most that the last run had
     int runs_away = 0;         ///< as long as that matters
     /// For a CPU second, of the last runs that were away. The least counts.
@@ -100,7 +100,7 @@ class ProgramHistory {
   void take_end(const local::Job& job);
   void take_exit(const KernelAccounting::Exit& exit);
   void note_homecoming(Process& process);
-  static void complete_calls(JobFigures& job, const Process& process, const Past* past);
+  void complete_calls(JobFigures& job, const Process& process, const Past* past) const;
   double outlasting_time(const Process& process) const;
   void complete_by_siblings(JobFigures& job, const Process& process) const;
   const Past* past_of(const Program& program) const;
@@ -109,7 +109,8 @@ class ProgramHistory {
 
   std::unordered_map<pid_t, Process> processes_;
   std::map<Program, Past> past_;
-  std::set<Program> away_;  ///< of which a run is, so that a node has their files
+  std::set<Program> away_;       ///< of which a run is, so that a node has their files
+  std::set<Program> importing_;  ///< of which a present run has imported modules for long
   /// CPU seconds of the runs that are at work, and have outlasted what their program's past tells.
   std::map<Program, double> outlasting_;
   std::uint64_t ends_ = 0;

@@ -30,6 +30,15 @@ constexpr double kMostlySystem = 0.55;
 constexpr double kCallsIfMostlySystem = 50'000;
 constexpr double kTriedAfter = 10;
 
+/// Python reads about 1,500 times for each CPU second of its imports.
+constexpr double kTransfersWhenImporting = 200;
+/// The loader's own work is done by then.
+constexpr double kLoadedAfter = 0.02;
+/// The next library is expected for as long again as the imports have taken, within these limits.
+constexpr double kLeastImportGap = 0.3, kMostImportGap = 2;
+/// What a program loads later, as a JIT compiler does its own output, keeps it at home no longer.
+constexpr double kLongestImports = 10;
+
 /// A stay that was shorter has cost more than it was worth.
 constexpr double kFutileStay = 0.25;
 constexpr int kMostFutileStays = 8;
@@ -68,6 +77,7 @@ RunWatch::Counters RunWatch::Counters::of(const local::Job& job) {
     counters.answered_away += call.answered_away();
   }
   counters.bytes = job.transferred_bytes();
+  counters.library_bytes = job.library_bytes();
   counters.moves = job.moves();
   return counters;
 }
@@ -118,7 +128,16 @@ void RunWatch::measure_calls() {
   bytes_ = static_cast<double>(latest_.bytes - std::min(mark_.bytes, latest_.bytes)) / span;
   const double weight = std::min(1.0, span / std::min(used(), kSystemShareSpan));
   system_share_ += weight * ((latest_.system - mark_.system) / span - system_share_);
+  if (latest_.library_bytes > mark_.library_bytes && mark_.library_bytes > 0 &&
+      mark_.cpu - began_.cpu >= kLoadedAfter && used() < kLongestImports &&
+      transfers_ > kTransfersWhenImporting)
+    imported_until_ = used();
   mark_ = latest_;
+}
+
+bool RunWatch::is_importing(bool others_import) const {
+  return (others_import || imported_until_ > 0) && transfers_ > kTransfersWhenImporting &&
+         used() < imported_until_ + std::clamp(imported_until_, kLeastImportGap, kMostImportGap);
 }
 
 void RunWatch::forced_home() {

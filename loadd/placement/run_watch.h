@@ -47,6 +47,11 @@ class RunWatch {
   std::optional<CallRates> calls_away() const;
   /// learning_share, as last seen.
   double learning() const { return learning_; }
+  /// When it was last seen to load a library while it read many files, as an interpreter does that
+  /// imports modules; 0: never.
+  double imported_until() const { return imported_until_; }
+  /// It is probably still doing so. `others_import`: runs of its program are known to.
+  bool is_importing(bool others_import) const;
   /// Over all its time at home.
   bool mostly_in_kernel() const;
   /// The share of the looks at home at which it wanted a CPU; nothing without one.
@@ -80,6 +85,7 @@ class RunWatch {
     std::uint64_t bytes = 0;  ///< of the transfers
     std::uint64_t served = 0;
     std::uint64_t answered_away = 0;
+    std::uint64_t library_bytes = 0;
 
     static Counters of(const local::Job& job);
   };
@@ -101,6 +107,7 @@ class RunWatch {
   double bytes_ = 0;                 ///< likewise
   double system_share_ = 0;
   double learning_ = 0;
+  double imported_until_ = 0;
   std::optional<double> mean_stay_;
   int futile_stays_ = 0;  ///< in a row
   std::optional<double> last_child_;

@@ -25,6 +25,7 @@ class ProgramHistoryTest : public ::testing::Test {
     std::string state = "home";
     bool runnable = false;
     unsigned served = 0;
+    unsigned libraries = 0;
   };
   ProgramHistoryTest() { update({}); }
 
@@ -42,6 +43,7 @@ class ProgramHistoryTest : public ::testing::Test {
       job.add_calls()->set_forced_home(process.forced);
       job.add_calls()->set_served(process.served);
       job.set_state(process.state);
+      job.set_library_bytes(process.libraries);
       job.set_runnable(process.runnable);
       job.set_where(process.where);
       job.set_started_by(process.started_by);
@@ -95,6 +97,32 @@ TEST_F(ProgramHistoryTest, ARunIsExpectedToTakeAsLongAsThoseBefore) {
   update({{2, "cc1plus", 0}, {3, "as", 0}});
   EXPECT_DOUBLE_EQ(expected(2), 3);
   EXPECT_EQ(expected(3), 0);
+}
+
+TEST_F(ProgramHistoryTest, ImportsAreMadeAtHomeButHeadersAreReadAway) {
+  std::vector<Process> runs = {{1, "python3", 0}, {2, "cc1plus", 0}};
+  const auto go_on = [&](unsigned reads) {
+    for (Process& run : runs) {
+      run.runnable = true;
+      run.cpu_seconds += 0.1;
+      run.reads += reads;
+    }
+    update(runs);
+  };
+  runs[1].libraries = 1;
+  for (unsigned libraries = 1; libraries < 4; ++libraries) {
+    runs[0].libraries = libraries;
+    go_on(150);
+  }
+  runs.push_back({3, "python3", 0});
+  go_on(150);
+  EXPECT_GT(figures(1).calls, 10'000);
+  EXPECT_EQ(figures(2).calls, 0);
+  EXPECT_GT(figures(3).calls, 10'000);
+  go_on(0);
+  EXPECT_EQ(figures(1).calls, 0);
+  update({});
+  EXPECT_EQ(placed_at_exec(), std::vector<std::string>{"cc1plus"});
 }
 
 TEST_F(ProgramHistoryTest, TheLastFiguresOfAShortRunGetItsProgramPlacedAtExec) {
