@@ -89,7 +89,7 @@ class Office(Lab):
 
     def __init__(self, nodes, cpus, sources, options, programs=None):
         super().__init__(nodes, cpus=cpus, rtt=options.rtt, rate=options.rate, loadd=True, mask=[sources],
-                         trees=False, bin=programs)
+                         trees=False, bin=programs, pin=cpus is not None and cpus < 1)
         self.sources = sources
         # For Podman.
         self.exec("n1", ["sh", "-c", f"""getent passwd {USER} || useradd -u {USER} anna

@@ -77,12 +77,12 @@ class Lab:
     """
 
     def __init__(self, nodes, *, mask=(), cpus=None, rate=None, rtt=None, conf=(), daemons=True,
-                 bin=None, bin_of=None, name=None, trees=True, loadd=False, report_cpus=None, memory=None):
+                 bin=None, bin_of=None, name=None, trees=True, loadd=False, report_cpus=None, memory=None, pin=False):
         self.name = name or new_name()
         self.nodes = [f"n{i}" for i in range(1, nodes + 1)]
         self._popens = []
         self._illegal_changes = []
-        args = ["up", nodes, "--bin", bin or BIN]
+        args = ["up", nodes, "--bin", bin or BIN, *(["--pin"] if pin else [])]
         for option, value in (("--cpus", cpus), ("--rate", rate), ("--rtt", rtt), ("--report-cpus", report_cpus),
                               ("--memory", memory)):
             if value is not None:

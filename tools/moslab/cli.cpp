@@ -6,6 +6,8 @@
 #include <map>
 #include <sstream>
 
+#include "tools/moslab/pinning.h"
+
 namespace drover::moslab {
 namespace {
 
@@ -39,6 +41,7 @@ po::options_description options_of(const std::string& verb) {
     add("bin-of", po::value<std::vector<std::string>>());
     add("conf", po::value<std::vector<std::string>>());
     add("no-daemons", po::bool_switch());
+    add("pin", po::bool_switch());
     add("no-loadd", po::bool_switch());
   }
   if (verb == "exec") {
@@ -156,6 +159,9 @@ Result<LabSpec> lab_spec(const po::variables_map& values, const std::string& cou
   }
   if (given(values, "conf")) spec.config = values["conf"].as<std::vector<std::string>>();
   spec.daemons = !switched(values, "no-daemons");
+  if (switched(values, "pin")) {
+    DROVER_TRY(spec.pinned_to, cpus_in_turn(spec.nodes));
+  }
   spec.loadd = !switched(values, "no-loadd");
   return spec;
 }
@@ -238,7 +244,7 @@ std::string usage() {
 
   moslab up N [--cpus A,B,..] [--rtt MS] [--rate MBIT] [--mask DIR]... [--bin DIR]
               [--bin-of NODE=DIR]... [--conf 'KEY = VALUE']... [--no-daemons]
-              [--no-loadd] [--report-cpus A,B,..] [--memory A,B,..]
+              [--no-loadd] [--report-cpus A,B,..] [--memory A,B,..] [--pin]
   moslab exec NODE [--user UID] [--system] -- COMMAND [ARG...]
   moslab cut NODE NODE        drop all traffic between two nodes
   moslab heal [NODE NODE]     undo one cut, or all
@@ -250,6 +256,7 @@ std::string usage() {
   --name LAB   which lab; needed only when several are up
   --system     run in the daemons' cgroup, which has its own CPU share
   --cpus       CPU time that each node may use, in CPUs (one number: all nodes)
+  --pin        run each node on one CPU, so that a quota slows it evenly
   --report-cpus  CPUs that each node claims to have, whatever it may use
   --memory     memory that each node may use, in MB
   --rtt        milliseconds added to every round trip

@@ -16,6 +16,7 @@
 #include "common/signal_set.h"
 #include "common/text.h"
 #include "tools/moslab/filesystem.h"
+#include "tools/moslab/pinning.h"
 
 namespace drover::moslab {
 namespace {
@@ -87,6 +88,10 @@ void found_session() {
   const std::string cwd = std::filesystem::current_path(ignored);
   if (Status joined = lab.cgroups().join_node(node_name(request.node), request.part); !joined)
     give_up(joined.error(), kExecFailed);
+  if (const std::vector<int>& cpus = lab.spec.pinned_to; !cpus.empty()) {
+    if (Status pinned = pin_to(cpus.at(static_cast<std::size_t>(request.node - 1))); !pinned)
+      give_up(pinned.error(), kExecFailed);
+  }
   if (setns(init, kAllNamespaces & ~CLONE_NEWPID) != 0)
     give_up(errno_error("enter " + node_name(request.node)), kExecFailed);
   if (terminal == Terminal::kOwnSession) found_session();

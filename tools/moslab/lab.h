@@ -30,6 +30,7 @@ struct LabSpec {
       true;  ///< of the daemons, whether there is loadd: without it nothing moves by itself
   std::vector<double> reported_cpus = {};  ///< per node; empty: what each has
   std::vector<double> memory_mb = {};      ///< per node; empty: no limit
+  std::vector<int> pinned_to = {};         ///< per node, a CPU of the machine; empty: all use any
 
   const std::string& bin_of(int index) const {
     const auto own = bins.find(index);

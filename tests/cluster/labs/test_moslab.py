@@ -127,6 +127,13 @@ def test_programs_are_there_even_where_their_directory_is_masked(lab):
     assert masked.exec("n2", ["touch", "/usr/lib/drover/x"], check=False).returncode == 1
 
 
+def test_pinned_nodes_take_the_cpus_in_turn(lab) -> None:
+    pinned = lab(3, pin=True)
+    for node, cpu in zip(pinned.nodes, sorted(os.sched_getaffinity(0)) * 3):
+        for process in "self", pinned.out(node, ["pgrep", "-ox", "migrated"]):
+            assert f"Cpus_allowed_list:\t{cpu}\n" in pinned.read(node, f"/proc/{process}/status")
+
+
 def test_cpu_quotas_are_obeyed(three):
     for node, quota in (("n1", 0.3), ("n2", 1.0)):
         share = float(python(three, node, BURN))
