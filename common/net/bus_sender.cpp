@@ -32,10 +32,11 @@ bool Sender::send_queued() {
   return stuck;
 }
 
-void Sender::heard_from(const std::string& node, std::string_view ip) {
+void Sender::heard_from(const std::string& node, std::string_view ip, std::string_view connection) {
   constexpr std::string_view kMappedIpv4 = "::ffff:";
   if (ip.starts_with(kMappedIpv4)) ip.remove_prefix(kMappedIpv4.size());
-  if (std::exchange(heard_from_[node], ip) != ip && dialled_.contains(node))
+  heard_from_[node] = ip;
+  if (std::exchange(heard_by_[node], connection) != connection && dialled_.contains(node))
     dialled_.at(node).patience = kFirstRedial;
 }
 

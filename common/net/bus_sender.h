@@ -34,8 +34,9 @@ class Sender {
 
   /// Sends what can be sent now, connecting where needed; true if something must wait.
   bool send_queued();
-  /// A message of the node has come from this address, which is then tried, too.
-  void heard_from(const std::string& node, std::string_view ip);
+  /// A message of the node has come from this address, which is then tried, too. A new `connection`
+  /// shows that the node is back, and ends a long wait between attempts.
+  void heard_from(const std::string& node, std::string_view ip, std::string_view connection);
   /// Drops what the connection has not sent yet.
   void disconnect(const std::string& node);
   void close_all() { dialled_.clear(); }
@@ -75,6 +76,7 @@ class Sender {
   zmq::context_t& context_;
   std::map<std::string, Dialled> dialled_;
   std::map<std::string, std::string> heard_from_;  // IP addresses, by node
+  std::map<std::string, std::string> heard_by_;    // routing ids, by node
   HostNames names_;
 };
 

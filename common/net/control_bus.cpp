@@ -109,7 +109,7 @@ class ControlBus::Core {
   void apply_distrust();
   void answer_zap();
   void take_incoming();
-  void take_one(zmq::message_t& message);
+  void take_one(std::string_view connection, zmq::message_t& message);
 
   const Plane& plane_;
   const CurveKeys keys_;
@@ -372,11 +372,11 @@ void ControlBus::Core::take_incoming() {
     const bool well_formed = !payload.more();
     for (bool more = payload.more(); more; more = surplus.more())
       if (!router_.recv(surplus, zmq::recv_flags::dontwait)) break;
-    if (well_formed) take_one(payload);
+    if (well_formed) take_one(first.to_string_view(), payload);
   }
 }
 
-void ControlBus::Core::take_one(zmq::message_t& message) {
+void ControlBus::Core::take_one(std::string_view connection, zmq::message_t& message) {
   const char* from = zmq_msg_gets(message.handle(), "User-Id");  // by our ZAP answer only
   if (from == nullptr || message.size() > plane_.max_message_bytes) return;
   const auto* data = static_cast<const std::byte*>(message.data());
@@ -384,7 +384,7 @@ void ControlBus::Core::take_one(zmq::message_t& message) {
   const std::lock_guard lock(shared_.mutex);
   if (!shared_.members->active(taken.from) || shared_.distrusted.count(taken.from)) return;
   if (const char* ip = zmq_msg_gets(message.handle(), "Peer-Address"))
-    sender_.heard_from(taken.from, ip);
+    sender_.heard_from(taken.from, ip, connection);
   bus::Waiting& waiting = shared_.waiting[taken.from];
   if (!plane_.has_room(waiting.messages, waiting.bytes, taken.payload.size())) {
     if (!waiting.said)

@@ -597,5 +597,20 @@ TEST_F(ControlBusTest, ThreadsMaySendAndReceiveAtOnce) {
   EXPECT_EQ(received, 4 * kEach);
 }
 
+// The third attempt is after 4.5 s. The fourth would be after the message has expired.
+TEST_F(ControlBusTest, ANodeThatIsHeardAgainIsSoonDialledAgain) {
+  open_all();
+  expect_alive();
+  n2_.bus.reset();
+  Membership without_n1 = list_;
+  ASSERT_TRUE(without_n1.revoke("n1"));
+  n2_.open(std::make_shared<const Membership>(without_n1));
+  ASSERT_TRUE(n1_.bus->send("n2", as_bytes("waiting")));
+  n2_.expect_nothing(5200ms);
+  n2_.bus->set_membership(members());
+  expect_alive();
+  n2_.expect("n1", "waiting");
+}
+
 }  // namespace
 }  // namespace drover::control_bus_test
