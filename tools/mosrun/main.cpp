@@ -119,9 +119,8 @@ Result<JobRequest> request_of(const Options& options) {
   if (!protect) return protect.error().within("--protect");
   if (*protect == ProtectMode::kRequire && *on_loss == OnLoss::kKill)
     return invalid_input("--protect=require and --on-loss=kill are mutually exclusive");
-  if (options.yes("report") &&
-      (options.given("script") || options.given("restart") || *on_loss == OnLoss::kRestart))
-    return invalid_input("--report cannot be combined with -S, -R or --on-loss=restart");
+  if (options.yes("report") && (options.given("restart") || *on_loss == OnLoss::kRestart))
+    return invalid_input("--report cannot be combined with -R or --on-loss=restart");
   request.protect = *protect;
   request.cpu = options.text("cpu");
   if (const auto level = cpu_level_named(request.cpu);
@@ -198,8 +197,8 @@ int run(int argc, char** argv) {
         stderr);
     request->never_automatic = options.given("script");
   }
-  if (options.given("script")) return run_command_file(*request, *batch, own_program());
   const auto start = [&] {
+    if (options.given("script")) return run_command_file(*request, *batch, own_program());
     if (request->checkpoint_dir.empty()) return become_job(*request, options.operands());
     return run_with_checkpoints(*request, options.operands());
   };

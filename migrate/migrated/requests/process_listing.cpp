@@ -95,6 +95,8 @@ std::shared_ptr<const JobRoot> ProcessListing::root_meant(const PeerCredentials&
     if (member.foreign || !permissions_.may_see_job(who, root.uid)) return false;
     if (!id.empty()) return root.id == id;
     if (request.pid() != 0) return member.pid == request.pid();
+    // After mosrun -S the whole is of interest, and under mosrun bash the last command.
+    if (request.report() && root.outermost && !jobs_.find(root.outermost->id)) return false;
     return member.pid == root.pid && (root.uid == who.uid || who.uid == 0);
   };
   const auto& members = jobs_.lineage().all();

@@ -4,6 +4,7 @@ import json
 import os
 import pty
 import re
+import shlex
 import subprocess
 
 import pytest
@@ -36,6 +37,14 @@ def test_a_report_is_of_the_whole_job(two: Lab) -> None:
     assert report["cpu_s"]["n2"] > 0 and report["peak_bytes"] > 40 << 20
     assert report["alone_s"] >= report["elapsed_s"]
     assert "no such job" in two.exec("n1", ["mosstat", "--last"], user=USER + 1, check=False).stderr
+
+
+def test_the_commands_of_a_file_are_reported_together(two: Lab) -> None:
+    lines = (shlex.join(["/usr/bin/python3", "-c", f"exec({COMPUTE!r})"]) + "\n") * 2
+    done = two.exec("n1", ["mosrun", "--report", "-S", 2, "-"], input=lines, user=USER)
+    report = json.loads(two.out("n1", ["mosstat", "--last", "--json"], user=USER))
+    assert re.search(rf"^job +{report['pid']} \(mosrun\)", done.stderr, re.M), done.stderr
+    assert sum(report["cpu_s"].values()) == pytest.approx(3, rel=0.15)
 
 
 def test_a_reported_job_gets_each_signal_once(two: Lab) -> None:
