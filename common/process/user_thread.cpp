@@ -3,7 +3,6 @@
 #include <linux/capability.h>
 #include <semaphore.h>
 #include <sys/fsuid.h>
-#include <sys/resource.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
@@ -22,12 +21,10 @@ sem_t work_given, work_done;
 const std::function<void()>* next_work = nullptr;
 int errno_of_work = 0;
 std::thread::id worker;
-std::atomic<id_t> worker_tid = 0;
 std::atomic<bool> has_progressed = false, may_wait_long = false;
 thread_local bool waits = false;
 
 [[noreturn]] void serve() {
-  worker_tid = static_cast<id_t>(gettid());
   const Keepalive progress([] { has_progressed = true; });
   for (;;) {
     if (sem_wait(&work_given) != 0) continue;
@@ -68,8 +65,6 @@ Status start(const std::vector<id_t>& ids) {
 void run(const std::function<void()>& work) {
   if (worker == std::thread::id() || worker == std::this_thread::get_id() || waits) return work();
   const std::lock_guard lock(turn);
-  // Or the caller, which has precedence, would wait behind all that compute.
-  setpriority(PRIO_PROCESS, worker_tid, getpriority(PRIO_PROCESS, 0));
   next_work = &work;
   sem_post(&work_given);
   waits = true;
