@@ -599,17 +599,24 @@ TEST_F(ControlBusTest, ThreadsMaySendAndReceiveAtOnce) {
 
 // The third attempt is after 4.5 s. The fourth would be after the message has expired.
 TEST_F(ControlBusTest, ANodeThatIsHeardAgainIsSoonDialledAgain) {
-  open_all();
-  expect_alive();
-  n2_.bus.reset();
+  // At the address that its messages come from, so that no second one is tried.
+  Node n4{"n4"};
+  n4.bus.emplace(*ControlBus::open(n4.keys, members(), "127.0.0.1", 0));
+  ASSERT_TRUE(list_.add({"n4", n4.keys.public_keys(), "lab", {{"127.0.0.1", 1, n4.bus->port()}}}));
+  n1_.open(members());
+  const auto greet = [&] {
+    n4.bus->set_membership(members());
+    ASSERT_TRUE(n4.bus->send("n1", as_bytes("hello")));
+    n1_.expect("n4", "hello");
+  };
+  greet();
   Membership without_n1 = list_;
   ASSERT_TRUE(without_n1.revoke("n1"));
-  n2_.open(std::make_shared<const Membership>(without_n1));
-  ASSERT_TRUE(n1_.bus->send("n2", as_bytes("waiting")));
-  n2_.expect_nothing(5200ms);
-  n2_.bus->set_membership(members());
-  expect_alive();
-  n2_.expect("n1", "waiting");
+  n4.bus->set_membership(std::make_shared<const Membership>(without_n1));
+  ASSERT_TRUE(n1_.bus->send("n4", as_bytes("waiting")));
+  n4.expect_nothing(5200ms);
+  greet();
+  n4.expect("n1", "waiting");
 }
 
 }  // namespace
