@@ -30,7 +30,7 @@ constexpr double kMostlySystem = 0.55;
 constexpr double kCallsIfMostlySystem = 50'000;
 constexpr double kTriedAfter = 10;
 
-/// Python reads about 1,500 times for each CPU second of its imports.
+/// For a CPU second. An estimate: each module takes a few reads.
 constexpr double kTransfersWhenImporting = 200;
 /// The loader's own work is done by then.
 constexpr double kLoadedAfter = 0.02;
