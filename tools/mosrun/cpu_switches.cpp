@@ -13,6 +13,7 @@
 #include <string_view>
 #include <utility>
 
+#include "common/text.h"
 #include "tools/mosrun/files.h"
 #include "tools/mosrun/go_program.h"
 
@@ -259,15 +260,32 @@ std::string interpreter_of(const std::string& program) {
   return find_program(path);
 }
 
+bool matches_any_file(const std::string& pattern) {
+  glob_t found{};
+  const bool matches = glob(pattern.c_str(), 0, nullptr, &found) == 0;
+  globfree(&found);
+  return matches;
+}
+
+/// Environment modules and Spack are what usually provides one that is built for this CPU.
+bool may_have_other_numpy(const Environment& environment) {
+  std::vector<std::string> folders = split_words(environment("PYTHONPATH").value_or(""), ":");
+  const std::string own =
+      environment("PYTHONUSERBASE").value_or(environment("HOME").value_or("") + "/.local");
+  for (const std::string& prefix : {own, std::string("/usr/local")})
+    folders.push_back(prefix + "/lib*/python3*/*-packages");
+  return environment("MODULEPATH") || environment("SPACK_ROOT") ||
+         std::ranges::any_of(folders,
+                             [](const auto& in) { return matches_any_file(in + "/numpy"); });
+}
+
 }  // namespace
 
 // Any other program may switch to a NumPy that would refuse to start with the old one's variable.
-NumpyAge age_of_numpy(const std::string& program) {
-  if (!interpreter_of(program).starts_with("/usr/bin/python")) return NumpyAge::kCurrent;
-  glob_t found{};
-  const bool is_old =
-      glob("/usr/lib*/python3*/*-packages/numpy-1.2[0-4].*", 0, nullptr, &found) == 0;
-  globfree(&found);
+NumpyAge age_of_numpy(const std::string& program, const Environment& environment) {
+  const bool is_old = interpreter_of(program).starts_with("/usr/bin/python") &&
+                      matches_any_file("/usr/lib*/python3*/*-packages/numpy-1.2[0-4].*") &&
+                      !may_have_other_numpy(environment);
   return is_old ? NumpyAge::kOld : NumpyAge::kCurrent;
 }
 

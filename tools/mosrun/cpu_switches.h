@@ -16,13 +16,13 @@
 
 namespace drover::mosrun {
 
-enum class NumpyAge : bool { kCurrent, kOld };
-/// Old if the program is run by the distribution's Python, which has a NumPy before 1.25. That one
-/// is built for any CPU.
-NumpyAge age_of_numpy(const std::string& program);
-
 /// The value of a variable of the environment, if it is set.
 using Environment = std::function<std::optional<std::string>(const char* name)>;
+
+enum class NumpyAge : bool { kCurrent, kOld };
+/// Old if the program is run by the distribution's Python, which has a NumPy before 1.25, and there
+/// is no sign of another. That one is built for any CPU.
+NumpyAge age_of_numpy(const std::string& program, const Environment& environment);
 
 struct MaskedCommand {
   std::map<std::string, std::string> variables;  ///< to be set

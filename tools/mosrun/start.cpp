@@ -253,8 +253,9 @@ int become_job(const JobRequest& request, const std::vector<std::string>& comman
 
 int execute(std::vector<std::string> command, const CpuFeatures& masked) {
   if (!masked.empty()) {
-    MaskedCommand changed = mask_cpu_features(masked, CpuFeatures::of(own_cpu_features()), command,
-                                              own_variable, age_of_numpy(command.front()));
+    MaskedCommand changed =
+        mask_cpu_features(masked, CpuFeatures::of(own_cpu_features()), command, own_variable,
+                          age_of_numpy(command.front(), own_variable));
     for (const auto& [name, value] : changed.variables) ::setenv(name.c_str(), value.c_str(), 1);
     command = std::move(changed.words);
   }

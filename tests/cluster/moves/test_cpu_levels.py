@@ -89,3 +89,11 @@ def test_a_shell_script_may_start_a_numpy_that_is_built_for_this_cpu(two) -> Non
     variables = two.out("n1", ["env", "PATH=/usr/lib/drover:/usr/bin",
                                "mosrun", "--cpu", "x86-64-v2", "sh", "-c", "env"])
     assert "NPY_ENABLE_CPU_FEATURES" in variables and "NPY_DISABLE_CPU_FEATURES" not in variables
+
+
+def test_so_may_the_distributions_python_if_the_user_has_another_numpy(two) -> None:
+    two.exec("n1", ["mkdir", "-p", "/tmp/own/numpy", "/tmp/own/.local/lib/python3.11/site-packages/numpy"])
+    for sign in "HOME=/tmp/own", "PYTHONPATH=/none:/tmp/own", "MODULEPATH=/opt/modules":
+        names = two.out("n1", ["env", sign, "mosrun", "--cpu", "x86-64-v2", "/usr/bin/python3", "-c",
+                               "import os; print(*os.environ)"])
+        assert "NPY_ENABLE_CPU_FEATURES" in names and "NPY_DISABLE_CPU_FEATURES" not in names, sign
