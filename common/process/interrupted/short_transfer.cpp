@@ -10,7 +10,6 @@
 #include <algorithm>
 #include <array>
 #include <cstddef>
-#include <sstream>
 #include <string>
 
 #include "common/owned_fd.h"
@@ -107,13 +106,6 @@ Status describe_rest(const Registers& r, const ContinuationPage& page, const For
   return memory.write_record(ForeignAddress(record.second_of_rest), message);
 }
 
-/// Not a socket of datagrams, which come and go as a whole.
-bool is_stream(const OwnedFd& socket) {
-  int type = 0;
-  socklen_t size = sizeof type;
-  return getsockopt(socket.get(), SOL_SOCKET, SO_TYPE, &type, &size) == 0 && type == SOCK_STREAM;
-}
-
 /// Waits, as the code begins, until the call can go on; or does not, for a descriptor that is too
 /// high.
 Result<Registers> begin_to_wait(const Registers& r, const ContinuationPage& page,
@@ -152,6 +144,12 @@ bool may_be_cut_short(int number, std::uint64_t third_argument, std::uint64_t fo
   return number == SYS_sendto || number == SYS_sendmsg;
 }
 
+bool is_stream(const OwnedFd& socket) {
+  int type = 0;
+  socklen_t size = sizeof type;
+  return getsockopt(socket.get(), SOL_SOCKET, SO_TYPE, &type, &size) == 0 && type == SOCK_STREAM;
+}
+
 bool transfers_wait(pid_t pid, int fd) {
   struct stat st {};
   const std::string link = "/proc/" + std::to_string(pid) + "/fd/" + std::to_string(fd);
@@ -160,15 +158,6 @@ bool transfers_wait(pid_t pid, int fd) {
   const OwnedFd file = duplicate_descriptor(pid, fd);
   if (file && (fcntl(file.get(), F_GETFL) & O_NONBLOCK) != 0) return false;
   return !S_ISSOCK(st.st_mode) || is_stream(file);
-}
-
-bool is_blocked_in_transfer(pid_t pid, pid_t tid) {
-  const auto text = read_proc_file("/proc/" + std::to_string(tid) + "/syscall");
-  std::istringstream fields(text ? *text : "");
-  int number = 0;
-  std::uint64_t fd = 0, buffer = 0, third = 0, fourth = 0;
-  return fields >> number >> std::hex >> fd >> buffer >> third >> fourth &&
-         may_be_cut_short(number, third, fourth) && transfers_wait(pid, static_cast<int>(fd));
 }
 
 Result<bool> is_cut_short(const Registers& r, const ForeignMemory& memory) {
@@ -183,6 +172,16 @@ Result<bool> is_cut_short(const Registers& r, const ForeignMemory& memory) {
   }
   DROVER_TRY(const std::uint64_t asked, asked_for(r, memory));
   return static_cast<std::uint64_t>(result) < asked;
+}
+
+Result<ForeignRange> next_buffer(const Registers& r, const ForeignMemory& memory) {
+  if (r.orig_rax != SYS_writev && !has_message(r))
+    return ForeignRange{ForeignAddress(r.rsi + r.rax), ForeignAddress(r.rsi + r.rdx)};
+  DROVER_TRY(const auto vectors, vectors_of(r, memory));
+  const auto left = rest_of(vectors, r.rax);
+  if (left.empty()) return ForeignRange{};
+  const ForeignAddress start(reinterpret_cast<std::uint64_t>(left.front().iov_base));
+  return ForeignRange{start, start + left.front().iov_len};
 }
 
 Result<Registers> continue_short_transfer(pid_t tid, const Registers& r,

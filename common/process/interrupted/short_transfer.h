@@ -15,15 +15,18 @@ namespace drover {
 /// a kind that waits.
 bool may_be_cut_short(int number, std::uint64_t third_argument, std::uint64_t fourth_argument);
 
+/// Whether it is a socket, and not one of datagrams, which come and go as a whole.
+bool is_stream(const OwnedFd& socket);
+
 /// Whether a descriptor of the process is of a kind that waits, and blocking.
 bool transfers_wait(pid_t pid, int fd);
-
-/// Whether to stop the thread now could cut a call short, by proc_pid_syscall(5).
-bool is_blocked_in_transfer(pid_t pid, pid_t tid);
 
 /// Whether a thread with these registers has just returned from such a call that transferred
 /// some, but not all, of what it was given.
 Result<bool> is_cut_short(const Registers& registers, const ForeignMemory& memory);
+
+/// Of such a call: what is left of the buffer that it has come to. Empty if all is transferred.
+Result<ForeignRange> next_buffer(const Registers& registers, const ForeignMemory& memory);
 
 /// The registers with which the thread transfers the rest and then returns from the call as if it
 /// had not been interrupted. `tid` is the thread's id at home. Makes or uses a mapping in the

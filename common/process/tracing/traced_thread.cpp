@@ -353,6 +353,16 @@ Result<SignalMask> blocked_signals(pid_t pid) { return signals_in_status(pid, {"
 
 Result<SignalMask> caught_signals(pid_t pid) { return signals_in_status(pid, {"SigCgt"}); }
 
+Result<bool> has_interrupting_signal(pid_t tid) {
+  constexpr SignalMask kIgnoredByDefault =
+      signal_bit(SIGCHLD) | signal_bit(SIGCONT) | signal_bit(SIGURG) | signal_bit(SIGWINCH);
+  DROVER_TRY(const SignalMask pending, pending_signals(tid));
+  if (pending == 0) return false;
+  DROVER_TRY(const SignalMask unheard, signals_in_status(tid, {"SigBlk", "SigIgn"}));
+  DROVER_TRY(const SignalMask caught, caught_signals(tid));
+  return (pending & ~unheard & (caught | ~kIgnoredByDefault)) != 0;
+}
+
 Result<bool> step_would_show(pid_t tid) {
   DROVER_TRY(const SignalMask signals, signals_in_status(tid, {"SigPnd", "ShdPnd", "SigIgn"}));
   return (signals & signal_bit(SIGTRAP)) != 0;

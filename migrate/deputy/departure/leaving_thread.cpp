@@ -40,22 +40,13 @@ Status LeavingThread::inspect_stopped(const std::function<Status()>& inspect) {
   stops_ = false;
   DROVER_TRY(const Stop stop, thread_.wait_for_stop());
   if (stop.gone()) return {};
-  Status inspected = inspect();
-  if (inspected) {
-    // A call that could not go on elsewhere goes on here.
-    if (const auto there = freeze(stop); there && !*there) stops_ = false;
-    return {};
+  if (Status inspected = inspect(); !inspected) {
+    DROVER_CHECK(thread_.detach_at(stop));
+    return inspected;
   }
-  DROVER_TRY(Registers r, thread_.registers());
-  const auto result = static_cast<std::int64_t>(r.rax);
-  // Not even restart_syscall(2) may be allowed.
-  if ((result == kErestartRestartblock && is_in_call(r)) ||
-      (result == -EINTR && is_made_again_after_eintr(static_cast<int>(r.orig_rax)))) {
-    r.rax = static_cast<std::uint64_t>(kErestartnohand);
-    DROVER_CHECK(thread_.set_registers(r));
-  }
-  DROVER_CHECK(thread_.detach_at(stop));
-  return inspected;
+  // A call that could not go on elsewhere goes on here.
+  if (const auto there = freeze(stop); there && !*there) stops_ = false;
+  return {};
 }
 
 Result<bool> LeavingThread::freeze_outside(ForeignRange vdso) {

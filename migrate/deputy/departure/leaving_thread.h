@@ -28,7 +28,7 @@ class LeavingThread {
   /// Begins to trace it, and asks it to stop. False: it has ended.
   Result<bool> seize();
   /// Instead of `freeze_outside`: waits for its stop, and calls `inspect` before anything is done
-  /// to it. If that fails, it is to make no call of ours, and goes on as after a debugger's visit.
+  /// to it. If that fails, it is detached without having made a call of ours.
   Status inspect_stopped(const std::function<Status()>& inspect);
   /// Waits until it is stopped where its state can be taken. Signals that were on their way are
   /// taken before. False: it has ended.

@@ -1,12 +1,13 @@
 #include "migrate/deputy/seccomp/read_filters.h"
 
 #include <sys/ptrace.h>
+#include <sys/syscall.h>
 
-#include <thread>
+#include <utility>
 
 #include "common/keepalive.h"
 #include "common/local/messages.h"
-#include "common/process/interrupted/short_transfer.h"
+#include "common/process/interrupted/tracer_transfer.h"
 #include "common/process/threads/thread_list.h"
 #include "common/process/tracing/tracer.h"
 #include "migrate/deputy/departure/early_stop.h"
@@ -29,51 +30,92 @@ Result<SeccompFilters> filters_of_stopped(pid_t tid) {
   }
 }
 
-/// The calls with which a transfer is continued after a stop may be denied.
-Status await_end_of_transfer(pid_t pid, pid_t tid) {
-  constexpr std::chrono::milliseconds kPause{2};
-  constexpr int kMostPauses = 250;
-  for (int pauses = 0; is_blocked_in_transfer(pid, tid); ++pauses) {
-    if (pauses == kMostPauses)
-      return try_again("its seccomp filter cannot be read while it is blocked in I/O; try again");
-    std::this_thread::sleep_for(kPause);
-  }
-  return {};
+/// Has a wait that our stop has interrupted go on, by no call that the filters may forbid.
+Status restart_wait(const TracedThread& thread, bool may_resume) {
+  DROVER_TRY(Registers r, thread.registers());
+  const auto result = static_cast<std::int64_t>(r.rax);
+  const bool begins_anew =
+      (result == kErestartRestartblock && is_in_call(r) && !may_resume) ||
+      (result == -EINTR && is_made_again_after_eintr(static_cast<int>(r.orig_rax)));
+  r.rax = static_cast<std::uint64_t>(kErestartnohand);
+  return begins_anew ? thread.set_registers(r) : Status{};
 }
 
-/// `common`: those of the threads before, encoded.
-Status read_thread_filters(pid_t pid, pid_t tid, std::optional<Bytes>& common,
-                           EarlierSleeps& sleeps) {
-  ForeignMemory memory(pid, {});
-  LeavingThread thread(pid, tid, memory, &sleeps);
-  DROVER_CHECK(await_end_of_transfer(pid, tid));
-  DROVER_TRY(const bool is_there, thread.seize());
-  if (!is_there) return {};
-  DROVER_CHECK(thread.inspect_stopped([&]() -> Status {
-    DROVER_TRY(memory, ForeignMemory::of(pid));  // only now: it may have been in an execve
-    DROVER_TRY(const SeccompFilters filters, filters_of_stopped(tid));
+class FilterReader {
+ public:
+  FilterReader(pid_t pid, LocalSocket deputy) : pid_(pid), deputy_(std::move(deputy)) {}
+
+  Status read_all() {
+    EarlyStop::await_end(pid_);
+    DROVER_TRY(const auto tids, threads_of(pid_));
+    for (const pid_t tid : tids) {
+      Status read;
+      run_as_tracer([&] { read = read_thread(tid); });
+      DROVER_CHECK(read);
+    }
+    return common_ ? Status{} : process_gone("the process has exited");
+  }
+
+  /// Only the first one is sent.
+  Status reply(const Status& outcome) {
+    if (std::exchange(has_replied_, true)) return {};
+    order::ReadFilters message;
+    if (outcome) {
+      WireWriter w;
+      for (const auto& [tid, registers] : sleeps_) {
+        w.number(tid);
+        w.record(registers);
+      }
+      message.set_sleeps(to_field(w.data()));
+      message.set_filters(to_field(*common_));
+    } else {
+      message.set_error(outcome.error().message());
+      message.set_error_kind(static_cast<std::uint32_t>(outcome.error().kind));
+    }
+    return deputy_.send(encode_message(message));
+  }
+
+ private:
+  Status read_thread(pid_t tid) {
+    ForeignMemory memory(pid_, {});
+    LeavingThread thread(pid_, tid, memory, &sleeps_);
+    DROVER_TRY(const bool is_there, thread.seize());
+    if (!is_there) return {};
+    DROVER_CHECK(thread.inspect_stopped([&] { return inspect(thread.thread(), memory); }));
+    DROVER_CHECK(thread.let_go());
+    return {};
+  }
+
+  Status inspect(const TracedThread& thread, ForeignMemory& memory) {
+    const Result<SeccompFilters> filters = filters_of_stopped(thread.tid());
+    Status accepted = [&]() -> Status {
+      DROVER_TRY(memory, ForeignMemory::of(pid_));  // only now: it may have been in an execve
+      return filters ? accept(*filters) : filters.error();
+    }();
+    if (accepted) return accepted;
+    DROVER_CHECK(restart_wait(thread, filters && filters->allows(SYS_restart_syscall)));
+    if (auto rest = TracerTransfer::of(thread, memory)) {
+      const Status replied = reply(accepted);  // the rest may take any time
+      DROVER_CHECK(rest->finish());
+      DROVER_CHECK(replied);
+    }
+    return accepted;
+  }
+
+  Status accept(const SeccompFilters& filters) {
     const Bytes own = filters.encode();
-    if (common == own) return {};
-    if (common) return unmovable("its threads have different seccomp filters");
-    common = own;
+    if (common_ == own) return {};
+    if (common_) return unmovable("its threads have different seccomp filters");
+    common_ = own;
     return check_allows_moves(filters);
-  }));
-  DROVER_CHECK(thread.let_go());
-  return {};
-}
-
-Result<Bytes> read_process_filters(pid_t pid, EarlierSleeps& sleeps) {
-  EarlyStop::await_end(pid);
-  DROVER_TRY(const auto tids, threads_of(pid));
-  std::optional<Bytes> common;
-  for (const pid_t tid : tids) {
-    Status read;
-    run_as_tracer([&] { read = read_thread_filters(pid, tid, common, sleeps); });
-    if (!read) return read.error();
   }
-  if (!common) return process_gone("the process has exited");
-  return *std::move(common);
-}
+
+  pid_t pid_;
+  LocalSocket deputy_;
+  std::optional<Bytes> common_;  // the filters of the threads so far, encoded
+  EarlierSleeps sleeps_;
+  bool has_replied_ = false;
+};
 
 Result<ReadFilters> decode_read_filters(const order::ReadFilters& message) {
   ReadFilters read;
@@ -88,21 +130,8 @@ Result<ReadFilters> decode_read_filters(const order::ReadFilters& message) {
 }  // namespace
 
 Status send_filters_of(pid_t pid, LocalSocket deputy) {
-  order::ReadFilters message;
-  EarlierSleeps sleeps;
-  if (const auto filters = read_process_filters(pid, sleeps)) {
-    WireWriter w;
-    for (const auto& [tid, registers] : sleeps) {
-      w.number(tid);
-      w.record(registers);
-    }
-    message.set_sleeps(to_field(w.data()));
-    message.set_filters(to_field(*filters));
-  } else {
-    message.set_error(filters.error().message());
-    message.set_error_kind(static_cast<std::uint32_t>(filters.error().kind));
-  }
-  return deputy.send(encode_message(message));
+  FilterReader reader(pid, std::move(deputy));
+  return reader.reply(reader.read_all());
 }
 
 Result<ReadFilters> receive_filters(LocalSocket reader) {

@@ -17,7 +17,8 @@ struct ReadFilters {
 };
 
 /// seccomp-reader's part: stops each thread for a moment. Sends the filters, or why they keep the
-/// process at home, once it is no longer traced.
+/// process at home, once it is no longer traced; or before it finishes a transfer for a thread
+/// that stays.
 Status send_filters_of(pid_t pid, LocalSocket deputy);
 
 /// The deputy's part.

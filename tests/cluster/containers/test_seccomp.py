@@ -79,23 +79,34 @@ def test_the_filter_holds_after_a_hop_and_a_recovery(lab: type[Lab]) -> None:
     assert job.finish()[0] == 0
 
 
+def blocked_in(lab: Lab, call: str, command: str, denied: str) -> tuple[subprocess.Popen, int]:
+    job = lab.popen("n1", ["mosrun", "-l", *filtered(KILL, [denied])], user=USER, stdin=subprocess.PIPE)
+    pid = int(job.stdout.readline())
+    print(command, file=job.stdin, flush=True)
+    wait_until(lambda: lab.read("n1", f"/proc/{pid}/syscall").startswith(f"{CALLS[call]} "))
+    return job, pid
+
+
 def test_one_that_sleeps_while_its_filter_is_read_moves_or_sleeps_on(nodes: Lab) -> None:
     for denied, moves in ("mkdir", True), ("restart_syscall", False):
-        job = nodes.popen("n1", ["mosrun", "-l", *filtered(KILL, [denied])], user=USER, stdin=subprocess.PIPE)
-        pid = int(job.stdout.readline())
-        print("sleep", file=job.stdin, flush=True)
-        sleeps = f"{CALLS['clock_nanosleep']} "
-        wait_until(lambda: nodes.read("n1", f"/proc/{pid}/syscall").startswith(sleeps))
+        job, pid = blocked_in(nodes, "clock_nanosleep", "sleep", denied)
         moved = nodes.exec("n1", ["mosmigrate", pid, "n2"], check=False)
         assert (moved.returncode == 0) == moves, moved.stderr
         wait_until(lambda: nodes.exec("n1", ["kill", "-USR1", pid]) and select.select([job.stdout], [], [], 0.2)[0])
         assert job.communicate("")[0] == f"{errno.EINTR}\n"
 
 
-def test_a_refused_move_does_not_cut_a_blocked_write_short(nodes: Lab) -> None:
-    job = nodes.popen("n1", ["mosrun", "-l", *filtered(KILL, ["mprotect"])], user=USER, stdin=subprocess.PIPE)
-    pid = int(job.stdout.readline())
-    print("fill", file=job.stdin, flush=True)
-    wait_until(lambda: nodes.read("n1", f"/proc/{pid}/syscall").startswith(f"{CALLS['write']} "))
-    assert "its seccomp filter" in nodes.exec("n1", ["mosmigrate", pid, "n2"], check=False).stderr
-    assert job.communicate("")[0] == f"{1 << 20}\n"
+def test_a_refused_move_does_not_restart_a_sleep(nodes: Lab) -> None:
+    job, pid = blocked_in(nodes, "clock_nanosleep", "sleep", "mprotect")
+    assert "restricts mprotect" in nodes.exec("n1", ["mosmigrate", pid, "n2"], check=False).stderr
+    wait_until(lambda: nodes.read("n1", f"/proc/{pid}/syscall").startswith(f"{CALLS['restart_syscall']} "))
+    nodes.exec("n1", ["kill", "-USR1", pid])
+    assert job.communicate("")[0] == f"{errno.EINTR}\n"
+
+
+def test_a_blocked_write_is_completed_whether_its_process_moves_or_not(nodes: Lab) -> None:
+    for denied, moves in ("mkdir", True), ("mprotect", False):
+        job, pid = blocked_in(nodes, "write", "fill", denied)
+        moved = nodes.exec("n1", ["mosmigrate", pid, "n2"], check=False)
+        assert moved.returncode == 0 if moves else "restricts mprotect" in moved.stderr, moved.stderr
+        assert job.communicate("") == (f"{1 << 20}\n", "\0" * (1 << 20))
