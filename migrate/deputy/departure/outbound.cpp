@@ -15,7 +15,6 @@
 
 #include "common/keepalive.h"
 #include "common/log.h"
-#include "common/process/injection/memory_calls.h"
 #include "common/process/limits.h"
 #include "common/process/threads/rseq.h"
 #include "common/process/user_namespace.h"
@@ -24,7 +23,6 @@
 #include "migrate/image/guard_regions.h"
 #include "migrate/image/io_rings.h"
 #include "migrate/image/protection_keys.h"
-#include "migrate/image/stage.h"
 #include "migrate/process_status.h"
 #include "remote-syscall/guest/calls/disturbed_call.h"
 
@@ -156,11 +154,11 @@ Status Outbound::pre_copy(const std::vector<MemoryArea>& areas) {
       PreCopy::bytes_of(areas) < order_.pre_copy_from() || has_memory_limits(pid_))
     return {};
   DROVER_CHECK(while_stopped([this] { return make_tracker(); }));
-  if (!tracker_) return {};
+  if (tracked_.tracker() == nullptr) return {};
   DROVER_TRY(const MemoryFields fields, read_memory_fields(pid_));
   sender_.pre_copy({.memory = &process_->memory,
                     .pages = &*process_->pages,
-                    .tracker = &*tracker_,
+                    .tracker = tracked_.tracker(),
                     .areas = areas,
                     .left_out = {argument_pages(fields)},
                     .while_stopped = [this](const auto& work) { return while_stopped(work); },
@@ -182,11 +180,8 @@ Status Outbound::make_tracker() {
   DROVER_CHECK(abort_rseq_section(leader(), process_->memory, rseq));
   DROVER_TRY(Injection injection, borrow(leader()));
   DROVER_CHECK(check_dumpable_in_container(injection, pid_));
-  auto tracker = WriteTracker::over(injection, pid_, WriteTracker::Remaps::kAreFollowed);
-  if (tracker)
-    tracker_ = *std::move(tracker);
-  else
-    log_info("job {}: moving without pre-copy: {}", trace_.job(), tracker.error().message());
+  if (const Status begun = tracked_.begin(injection); !begun)
+    log_info("job {}: moving without pre-copy: {}", trace_.job(), begun.error().message());
   return injection.end();
 }
 
@@ -204,7 +199,7 @@ Status Outbound::while_stopped(const std::function<Status()>& work) {
 }
 
 PageSet Outbound::give_up_pre_copy() {
-  tracker_.reset();
+  tracked_.end();
   return sender_.pre_copy() ? sender_.pre_copy()->huge_pages() : PageSet();
 }
 
@@ -334,7 +329,7 @@ Status Outbound::send_image() {
   process_->actions = state.actions;
   process_->kept_pages = argument_pages(state.memory);
   DROVER_TRY(areas_, read_memory_areas(pid_));
-  DROVER_CHECK(sort_out_tracked(areas_));
+  DROVER_CHECK(tracked_.sort_out(areas_));
   DROVER_CHECK(check_areas_can_move(areas_));
   DROVER_CHECK(others_.mark(areas_));
   DROVER_CHECK(check_no_shared_robust_futex(threads_, areas_, process_->memory));
@@ -344,7 +339,7 @@ Status Outbound::send_image() {
   DROVER_TRY(const Layout layout, lay_out(areas, state.memory.brk));
   DROVER_CHECK(trace_.step("deputy.outbound.captured"));
 
-  const PageSet tracked(tracked_);
+  const PageSet tracked(tracked_.ranges());
   for (MemoryArea& area : areas) area.flags.userfault = tracked.contains(area.range);
   const PageSet kin(shared_with_kin(areas));
   const auto read = [&](ForeignAddress at, std::span<std::byte> into) {
@@ -370,23 +365,6 @@ Status Outbound::send_image() {
   if (order_.keep_memory()) process_->kept_state = std::move(state);
   DROVER_CHECK(trace_.step("deputy.outbound.image-sent"));
   return check_no_late_write(read);  // while the guest builds the body
-}
-
-/// Notes which of the frozen process's areas stay tracked. All others become as if they had never
-/// been, and no area shows that it is.
-Status Outbound::sort_out_tracked(std::vector<MemoryArea>& areas) {
-  PageSet taken;
-  for (const MemoryArea& area : areas) taken.add(area.range);
-  for (MemoryArea& area : areas) {
-    if (!tracker_ || !tracker_->has_registered(area)) continue;
-    area.flags.userfault = false;
-    if (PreCopy::can_take(area) && !taken.overlaps(Stage::place_of(area.range)) &&
-        !area.range.overlaps(process_->kept_pages))
-      tracked_.push_back(area.range);
-    else
-      DROVER_CHECK(tracker_->release(area.range));
-  }
-  return {};
 }
 
 Status Outbound::check_no_late_write(const ReadPages& read) {
@@ -488,87 +466,29 @@ Status Outbound::commit() {
   return committed;
 }
 
-// Nothing holds up others who write to tracked memory, and to change that would take 35 ms for a
-// gigabyte. So it is moved aside, with the marks of its pages, once the body runs; and if somebody
-// has written to it since it was read, the move is undone. Who comes upon the emptied areas before
-// the view covers them gets an error.
 Status Outbound::set_tracked_aside() {
-  if (tracked_.empty() || order_.keep_memory()) return {};
+  if (tracked_.ranges().empty() || order_.keep_memory()) return {};
   const auto began = link_.clock().now();
   DROVER_CHECK(clear_all_registrations());
-  std::vector<InjectedCall> calls;
-  for (const ForeignRange& range : tracked_)
-    calls.push_back(call_to_move(range, Stage::place_of(range).start, MREMAP_DONTUNMAP));
-  std::size_t moved = 0;
-  Status outcome = [&]() -> Status {
-    for (const ForeignRange& range : tracked_) DROVER_CHECK(tracker_->refuse_missing(range));
-    DROVER_TRY(Injection injection, Injection::trapping(leader(), scratch_));
-    for (const InjectedCall& call : calls) {
-      DROVER_CHECK(injection.call(call));
-      ++moved;
-    }
-    DROVER_CHECK(injection.end());
-    DROVER_CHECK(check_aside_unwritten());
-    // As by a freeze of its control group: the body has heard nothing of us meanwhile.
-    if (link_.clock().now() - began > kLease / 4)
-      return try_again("it was held up at the end of the move; try again");
-    return {};
-  }();
-  if (outcome) return {};
+  const auto written = tracked_.set_aside(leader(), scratch_, written_by_kernel());
+  // As by a freeze of its control group: the body has heard nothing of us meanwhile.
+  const bool is_late = link_.clock().now() - began > kLease / 4;
+  if (written && written->empty() && !is_late) return {};
   again_without_pre_copy_ = true;
   // P without its memory must never run.
-  if (!put_tracked_back(moved)) committed_ = true;
-  return outcome;
+  if (!tracked_.put_back(leader(), scratch_) || !restore_all_registrations()) committed_ = true;
+  if (!written) return written.error();
+  if (!written->empty()) return other_writer();
+  return try_again("it was held up at the end of the move; try again");
 }
 
-Status Outbound::check_aside_unwritten() {
-  PageStates states;
-  for (const ForeignRange& range : tracked_)
-    DROVER_CHECK(process_->pages->add_states_and_protect(Stage::place_of(range), states));
-  for (const ForeignRange& range : written_by_kernel().ranges())
-    states.written.remove(Stage::place_of(range));
-  if (!states.written.empty()) return other_writer();
-  filled_aside_ = std::move(states.own);
-  return {};
-}
-
-Status Outbound::put_tracked_back(std::size_t count) {
-  std::vector<InjectedCall> calls;
-  for (const ForeignRange& range : std::span(tracked_).first(count))
-    calls.push_back(call_to_move(Stage::place_of(range), range.start));
-  DROVER_TRY(Injection by_leader, Injection::trapping(leader(), scratch_));
-  DROVER_CHECK(by_leader.call_all(process_->memory, calls));
-  DROVER_CHECK(by_leader.end());
-  tracker_.reset();
+Status Outbound::restore_all_registrations() {
   auto state = states_.begin();
   for (const LeavingThread& thread : threads_) {
     DROVER_TRY(Injection injection, Injection::trapping(thread.thread(), scratch_));
     DROVER_CHECK(injection.call_all(process_->memory, registrations(*state++)));
     DROVER_CHECK(injection.end());
   }
-  return {};
-}
-
-/// Hands the emptied areas from the tracker to the view, and what is aside to the leftovers.
-Status Outbound::cover_tracked(Injection& injection) {
-  if (tracked_.empty()) return {};
-  const auto allow_all = [&](std::uint64_t protection) {
-    std::vector<InjectedCall> calls;
-    for (const ForeignRange& range : tracked_) calls.push_back(call_to_allow(range, protection));
-    return injection.call_all(process_->memory, calls);
-  };
-  DROVER_CHECK(allow_all(PROT_NONE));
-  for (const ForeignRange& range : tracked_) DROVER_CHECK(tracker_->release(range));
-  if (process_->view) process_->view->cover(areas_, {});
-  DROVER_CHECK(allow_all(PROT_READ | PROT_WRITE));
-  note_covered();
-  const PageSet kin(shared_with_kin(areas_));
-  PageSet places;
-  for (const ForeignRange& range : tracked_) {
-    places.add(Stage::place_of(range));
-    if (kin.overlaps(range)) DROVER_CHECK(tracker_->release(Stage::place_of(range)));
-  }
-  process_->leftovers.add(places, filled_aside_);
   return {};
 }
 
@@ -580,8 +500,9 @@ Status Outbound::set_options(unsigned long options) const {
 Status Outbound::hollow_out() {
   DROVER_CHECK(clear_all_registrations());
   if (!order_.keep_memory()) DROVER_CHECK(drop_memory());
-  if (tracker_ && !process_->leftovers.empty()) process_->leftovers.add(*std::move(tracker_));
-  tracker_.reset();
+  if (tracked_.tracker() != nullptr && !process_->leftovers.empty())
+    process_->leftovers.add(std::move(*tracked_.tracker()));
+  tracked_.end();
   DROVER_CHECK(trace_.step("deputy.outbound.memory-dropped"));
   std::size_t number = 0;
   for (const LeavingThread& thread : threads_) {
@@ -609,8 +530,12 @@ Status Outbound::clear_all_registrations() {
 // What is set aside leaves its area as it was, but empty.
 Status Outbound::drop_memory() {
   DROVER_TRY(Injection injection, Injection::trapping(leader(), scratch_));
-  DROVER_CHECK(cover_tracked(injection));
-  const PageSet tracked(tracked_);
+  const PageSet tracked(tracked_.ranges());
+  if (!tracked.empty()) {
+    DROVER_CHECK(tracked_.cover(injection, areas_));
+    note_covered();
+    DROVER_CHECK(tracked_.leave_over(PageSet(shared_with_kin(areas_))));
+  }
   DROVER_TRY(process_->kin,
              ForkedMemory::set_aside(injection, process_->memory, *process_->pages, areas_,
                                      scratch_.range(), process_->kept_pages, tracked));

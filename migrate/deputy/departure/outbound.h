@@ -11,6 +11,7 @@
 #include "migrate/deputy/departure/away_process.h"
 #include "migrate/deputy/departure/early_stop.h"
 #include "migrate/deputy/departure/last_checks.h"
+#include "migrate/deputy/departure/tracked_memory.h"
 #include "migrate/deputy/link/supervisor_link.h"
 #include "migrate/deputy/seccomp/read_filters.h"
 #include "migrate/image/capture.h"
@@ -87,6 +88,7 @@ class Outbound {
   Status commit();
   Status hollow_out();
   Status clear_all_registrations();
+  Status restore_all_registrations();
   Status drop_memory();
   Result<Injection> borrow(const TracedThread& thread) const;
   Status send_new_contents(const std::vector<MemoryArea>& areas);
@@ -96,12 +98,8 @@ class Outbound {
   Status pre_copy(const std::vector<MemoryArea>& areas);
   Status make_tracker();
   Status while_stopped(const std::function<Status()>& work);
-  Status sort_out_tracked(std::vector<MemoryArea>& areas);
   Status check_no_late_write(const ReadPages& read);
   Status set_tracked_aside();
-  Status check_aside_unwritten();
-  Status put_tracked_back(std::size_t count);
-  Status cover_tracked(Injection& injection);
 
   const order::Outbound& order_;
   pid_t pid_ = order_.pid();
@@ -117,9 +115,7 @@ class Outbound {
   std::vector<MemoryArea> areas_;  // while it stands still, the scratch among them
   OthersWithMemory others_;
   EarlierSleeps sleeps_;
-  std::optional<WriteTracker> tracker_;
-  std::vector<ForeignRange> tracked_;  // the areas that are, when it stands still for good
-  PageSet filled_aside_;
+  TrackedMemory tracked_{*process_};
   ImageSender sender_;
   std::chrono::nanoseconds freeze_{0};
   bool has_registrations_ = true;

@@ -1,0 +1,83 @@
+#include "migrate/deputy/departure/tracked_memory.h"
+
+#include <sys/mman.h>
+
+#include "common/process/injection/memory_calls.h"
+#include "migrate/image/pre_copy.h"
+#include "migrate/image/stage.h"
+
+namespace drover {
+
+Status TrackedMemory::begin(Injection& injection) {
+  DROVER_TRY(tracker_,
+             WriteTracker::over(injection, process_.pid, WriteTracker::Remaps::kAreFollowed));
+  return {};
+}
+
+Status TrackedMemory::sort_out(std::vector<MemoryArea>& areas) {
+  PageSet taken;
+  for (const MemoryArea& area : areas) taken.add(area.range);
+  for (MemoryArea& area : areas) {
+    if (!tracker_ || !tracker_->has_registered(area)) continue;
+    area.flags.userfault = false;
+    if (PreCopy::can_take(area) && !taken.overlaps(Stage::place_of(area.range)) &&
+        !area.range.overlaps(process_.kept_pages))
+      ranges_.push_back(area.range);
+    else
+      DROVER_CHECK(tracker_->release(area.range));
+  }
+  return {};
+}
+
+Result<PageSet> TrackedMemory::set_aside(const TracedThread& leader, const Scratch& scratch,
+                                         const PageSet& expected) {
+  for (const ForeignRange& range : ranges_) DROVER_CHECK(tracker_->refuse_missing(range));
+  DROVER_TRY(Injection injection, Injection::trapping(leader, scratch));
+  for (const ForeignRange& range : ranges_) {
+    DROVER_CHECK(
+        injection.call(call_to_move(range, Stage::place_of(range).start, MREMAP_DONTUNMAP)));
+    ++ranges_aside_;
+  }
+  DROVER_CHECK(injection.end());
+  PageStates states;
+  for (const ForeignRange& range : ranges_)
+    DROVER_CHECK(process_.pages->add_states_and_protect(Stage::place_of(range), states));
+  for (const ForeignRange& range : expected.ranges()) states.written.remove(Stage::place_of(range));
+  filled_aside_ = std::move(states.own);
+  return std::move(states.written);
+}
+
+Status TrackedMemory::put_back(const TracedThread& leader, const Scratch& scratch) {
+  std::vector<InjectedCall> calls;
+  for (const ForeignRange& range : std::span(ranges_).first(ranges_aside_))
+    calls.push_back(call_to_move(Stage::place_of(range), range.start));
+  DROVER_TRY(Injection injection, Injection::trapping(leader, scratch));
+  DROVER_CHECK(injection.call_all(process_.memory, calls));
+  DROVER_CHECK(injection.end());
+  end();
+  return {};
+}
+
+Status TrackedMemory::cover(Injection& injection, const std::vector<MemoryArea>& areas) {
+  const auto allow_all = [&](std::uint64_t protection) {
+    std::vector<InjectedCall> calls;
+    for (const ForeignRange& range : ranges_) calls.push_back(call_to_allow(range, protection));
+    return injection.call_all(process_.memory, calls);
+  };
+  DROVER_CHECK(allow_all(PROT_NONE));
+  for (const ForeignRange& range : ranges_) DROVER_CHECK(tracker_->release(range));
+  if (process_.view) process_.view->cover(areas, {});
+  return allow_all(PROT_READ | PROT_WRITE);
+}
+
+Status TrackedMemory::leave_over(const PageSet& shared_with_kin) {
+  PageSet places;
+  for (const ForeignRange& range : ranges_) {
+    places.add(Stage::place_of(range));
+    if (shared_with_kin.overlaps(range)) DROVER_CHECK(tracker_->release(Stage::place_of(range)));
+  }
+  process_.leftovers.add(places, filled_aside_);
+  return {};
+}
+
+}  // namespace drover
