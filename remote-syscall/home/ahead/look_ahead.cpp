@@ -154,8 +154,9 @@ LookupBatch::Opening HomeLookAhead::allow_opening(const HollowThread& thread,
   for (const int fd : *open) {
     const std::string link = "/proc/" + std::to_string(pid) + "/fd/" + std::to_string(fd);
     struct statx file {};
-    if (statx(AT_FDCWD, link.c_str(), AT_STATX_DONT_SYNC, STATX_INO, &file) != 0) return {};
-    inodes.insert(file.stx_ino);
+    if (statx(AT_FDCWD, link.c_str(), AT_STATX_DONT_SYNC, STATX_INO | STATX_TYPE, &file) != 0)
+      return {};
+    if (S_ISREG(file.stx_mode) || S_ISDIR(file.stx_mode)) inodes.insert(file.stx_ino);
   }
   const std::size_t room = room_for_held_files();
   free_fds = std::move(free);
@@ -187,8 +188,11 @@ HomeLookAhead::Places HomeLookAhead::choose(LookupBatch& batch, const Lookup& lo
     return std::chrono::steady_clock::now() < deadline;
   };
   if (!history_->predict(lookup, take)) {
+    // Also those that the guest has: there are few, and it drops them if this batch is news.
     for (const Lookup& guess : most > 1 ? guess_.after(lookup) : std::vector<Lookup>())
-      if (may_lack(guess) && batch.add(guess, /*sends_content=*/true)) places.emplace_back();
+      if ((guess.kind != Lookup::kOpen || may_lack(guess)) &&
+          batch.add(guess, /*sends_content=*/true))
+        places.emplace_back();
   } else if (!lacks_content) {
     batches_in_vain_ = used_since_batch_ == 0 ? batches_in_vain_ + 1 : 0;
     used_since_batch_ = 0;
@@ -247,8 +251,9 @@ void HomeLookAhead::keep(LookupBatch& batch, const Places& places, AnswerBatch& 
     const Answer& answer = message.answers.emplace_back(std::move(entry.answer));
     if (entry.file) ++held_files_;
     in_use_[answer.lookup] = next_id_;
-    sent_.emplace_hint(sent_.end(), next_id_++,
-                       Sent{answer.lookup, places[i], std::move(entry.file), answer.status_flags});
+    sent_.emplace_hint(
+        sent_.end(), next_id_++,
+        Sent{answer.lookup, places[i], std::move(entry.file), answer.status_flags, i == 0});
   }
 }
 
@@ -285,8 +290,9 @@ void HomeLookAhead::note(const CatchUp& message) {
     Sent& sent = found->second;
     const bool is_first = !std::exchange(sent.was_used, true);
     if (is_first && sent.place) ++used_since_batch_;
+    if (!sent.was_asked) batches_in_vain_ = 0;
     history_->note(sent.lookup, is_first ? sent.place : std::nullopt);
-    if (is_first) guess_.note(sent.lookup);
+    guess_.note(sent.lookup);
   }
   while (!sent_.empty() && sent_.begin()->first < message.dropped_below) {
     if (sent_.begin()->second.file) --held_files_;

@@ -50,6 +50,7 @@ class HomeLookAhead {
     std::optional<LookupHistory::Place> place;  // none: no earlier lookup has foretold it
     HomeFile file;
     std::uint32_t status_flags = 0;
+    bool was_asked = false;
     bool was_used = false;
   };
   using Places = std::vector<std::optional<LookupHistory::Place>>;

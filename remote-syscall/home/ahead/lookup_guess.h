@@ -1,9 +1,8 @@
-// What may follow a lookup that no run has made before, by two habits that this run has shown: to
-// ask two things about one path, and to look for one name in one directory after another.
+// What may follow a lookup that no run has made before: what followed similar ones in this run,
+// with the new name in place of theirs. So it learns search paths, and which files belong together.
 #pragma once
 
-#include <map>
-#include <string>
+#include <deque>
 #include <vector>
 
 #include "remote-syscall/ahead/lookup.h"
@@ -17,10 +16,10 @@ class LookupGuess {
   std::vector<Lookup> after(const Lookup& lookup) const;
 
  private:
-  Lookup last_;
-  std::string last_sought_;                    // the path of the last open or stat
-  std::map<Lookup::Kind, Lookup> companions_;  // what was asked next about the same path
-  std::map<std::string, std::string, std::less<>> next_directories_;
+  std::vector<std::size_t> most_similar(const Lookup& lookup) const;
+  void imitate(std::size_t model, const Lookup& lookup, std::vector<Lookup>& guesses) const;
+
+  std::deque<Lookup> recent_;
 };
 
 }  // namespace drover

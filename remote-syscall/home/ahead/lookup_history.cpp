@@ -48,6 +48,17 @@ std::vector<std::size_t> slots_by_age(const OwnedFd& table, OrderSlots& slots) {
   return all;
 }
 
+std::optional<LookupOrder> read_order(const OwnedFd& table, const OrderSlots& slots,
+                                      std::size_t i) {
+  Bytes saved(std::min(slots[i].size, kOrderBytes));
+  if (pread(table.get(), saved.data(), saved.size(), offset_of_order(i)) <= 0 ||
+      check_of_order(slots[i].program, saved) != slots[i].check) {
+    return std::nullopt;
+  }
+  auto order = LookupOrder::decode(saved);
+  return order ? std::optional(*std::move(order)) : std::nullopt;
+}
+
 }  // namespace
 
 void LookupOrder::append(const Lookup& lookup) {
@@ -56,6 +67,24 @@ void LookupOrder::append(const Lookup& lookup) {
       numbers_.try_emplace(lookup, static_cast<std::uint16_t>(lookups_.size()));
   if (is_new) lookups_.push_back(&known->first);
   sequence_.push_back(known->second);
+}
+
+void LookupOrder::append_missing(const LookupOrder& other) {
+  constexpr std::size_t kLongestGap = 64;  // a compiler's search for one header
+  std::vector<bool> is_missing;
+  is_missing.reserve(other.lookups_.size());
+  for (const Lookup* lookup : other.lookups_) is_missing.push_back(!numbers_.contains(*lookup));
+  for (std::size_t position = 0, next = 0; position < other.size(); ++position) {
+    if (!is_missing[other.sequence_[position]]) continue;
+    if (position - next > kLongestGap) next = position;
+    while (next <= position) append(other.at(next++));
+  }
+}
+
+bool LookupOrder::resembles(const LookupOrder& other) const {
+  const auto shared = static_cast<std::size_t>(std::ranges::count_if(
+      lookups_, [&](const Lookup* lookup) { return other.numbers_.contains(*lookup); }));
+  return 2 * shared >= std::min(lookups_.size(), other.lookups_.size());
 }
 
 std::optional<std::size_t> LookupOrder::find(const Lookup& lookup, std::size_t from) const {
@@ -145,13 +174,8 @@ std::vector<LookupOrder> OrderTable::load(std::uint64_t program) const {
   std::vector<LookupOrder> orders;
   OrderSlots slots{};
   for (const std::size_t i : slots_by_age(table_, slots)) {
-    if (slots[i].program != program || slots[i].size > kOrderBytes) continue;
-    Bytes saved(slots[i].size);
-    if (pread(table_.get(), saved.data(), saved.size(), offset_of_order(i)) <= 0 ||
-        check_of_order(program, saved) != slots[i].check) {
-      continue;
-    }
-    if (auto order = LookupOrder::decode(saved)) orders.push_back(*std::move(order));
+    if (slots[i].program != program) continue;
+    if (auto order = read_order(table_, slots, i)) orders.push_back(*std::move(order));
   }
   return orders;
 }
@@ -161,17 +185,24 @@ void OrderTable::save(std::uint64_t program, const LookupOrder& order) {
   OrderSlots slots{};
   const std::vector<std::size_t> all = slots_by_age(table_, slots);
   if (all.empty()) return;
-  if (!own_slot_ || slots[*own_slot_].program != program) {
-    std::vector<std::size_t> its = all;
-    std::erase_if(its, [&](std::size_t i) { return slots[i].program != program; });
-    own_slot_ = its.size() < kOrdersOfProgram ? all.back() : its.back();
+  std::vector<std::size_t> its = all;
+  std::erase_if(its, [&](std::size_t i) { return slots[i].program != program; });
+  std::size_t chosen = its.size() < kOrdersOfProgram ? all.back() : its.back();
+  LookupOrder merged;
+  merged.append_missing(order);
+  for (const std::size_t i : its) {
+    const auto earlier = read_order(table_, slots, i);
+    if (!earlier || !order.resembles(*earlier)) continue;
+    merged.append_missing(*earlier);
+    chosen = i;
+    break;
   }
-  const Bytes saved = order.encode(kOrderBytes);
+  const Bytes saved = merged.encode(kOrderBytes);
   const OrderSlot slot{program, now_ns(CLOCK_REALTIME), saved.size(),
                        check_of_order(program, saved)};
-  if (pwrite(table_.get(), saved.data(), saved.size(), offset_of_order(*own_slot_)) < 0) return;
+  if (pwrite(table_.get(), saved.data(), saved.size(), offset_of_order(chosen)) < 0) return;
   [[maybe_unused]] const ssize_t written =
-      pwrite(table_.get(), &slot, sizeof slot, static_cast<off_t>(*own_slot_ * sizeof slot));
+      pwrite(table_.get(), &slot, sizeof slot, static_cast<off_t>(chosen * sizeof slot));
 }
 
 LookupHistory::LookupHistory(OrderTable table, std::uint64_t program)
@@ -189,6 +220,8 @@ bool LookupHistory::predict(const Lookup& lookup, const Taker& take) {
     ++unforeseen_;
     return false;
   }
+  // Many jumps cost as much as new lookups, and the next run is spared them as well.
+  if (found->order != followed_.order || found->position < followed_.position) ++unforeseen_;
   followed_ = *found;
   const LookupOrder& order = orders_[found->order];
   for (std::size_t next = found->position + 1; next < order.size(); ++next)
@@ -217,7 +250,11 @@ void LookupHistory::note(const Lookup& lookup, std::optional<Place> predicted) {
 void LookupHistory::save_if_grown() {
   if (unforeseen_ < kLeastUnforeseen + unforeseen_saved_ + unforeseen_saved_ / 4) return;
   unforeseen_saved_ = unforeseen_;
-  table_.save(program_, orders_.back());
+  LookupOrder own = std::move(orders_.back());
+  orders_ = table_.load(program_);
+  table_.save(program_, own);
+  orders_.push_back(std::move(own));
+  followed_ = {};
 }
 
 }  // namespace drover

@@ -27,6 +27,10 @@ class LookupOrder {
   LookupOrder& operator=(LookupOrder&&) = default;
 
   void append(const Lookup& lookup);
+  /// Appends the stretches of `other` that have lookups which this lacks.
+  void append_missing(const LookupOrder& other);
+  /// Whether one has at least half of the other's lookups.
+  bool resembles(const LookupOrder& other) const;
   std::size_t size() const { return sequence_.size(); }
   const Lookup& at(std::size_t position) const { return *lookups_[sequence_[position]]; }
   /// Where it comes next from a position on, or else first.
@@ -43,7 +47,8 @@ class LookupOrder {
 };
 
 /// The orders of recent runs, in a memory file that all deputies of a node have and use without a
-/// lock. Its size is fixed: a new order takes the place of the oldest.
+/// lock. Its size is fixed: a new order is merged with one that it resembles, or else takes the
+/// place of the oldest. So the compilers of one directory do not displace those of all others.
 class OrderTable {
  public:
   /// The descriptor as which a deputy inherits the table.
@@ -60,12 +65,10 @@ class OrderTable {
 
   /// Those of a program, the newest first.
   std::vector<LookupOrder> load(std::uint64_t program) const;
-  /// Replaces what this object has saved before.
   void save(std::uint64_t program, const LookupOrder& order);
 
  private:
   OwnedFd table_;
-  std::optional<std::size_t> own_slot_;
 };
 
 class LookupHistory {
@@ -89,7 +92,7 @@ class LookupHistory {
   bool predict(const Lookup& lookup, const Taker& take);
   /// It has made a lookup; `predicted`: where that was found, if it was.
   void note(const Lookup& lookup, std::optional<Place> predicted = {});
-  /// Saves this run's order if much of it is new, for runs that begin before this one ends.
+  /// Saves this run's order if much of it is new, and takes up what runs beside it have saved.
   void save_if_grown();
 
  private:

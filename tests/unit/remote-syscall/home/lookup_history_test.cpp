@@ -20,9 +20,13 @@ class LookupHistories : public testing::Test {
  protected:
   OrderTable table() const { return OrderTable(OwnedFd(dup(table_.get()))); }
 
-  /// A run that looks up PREFIX0 to PREFIX19.
   void run(std::uint64_t program, const std::string& prefix) const {
     LookupHistory history(table(), program);
+    look_up(history, prefix);
+  }
+
+  /// PREFIX0 to PREFIX19.
+  static void look_up(LookupHistory& history, const std::string& prefix) {
     for (int i = 0; i < 20; ++i) {
       const Lookup lookup = named(prefix + std::to_string(i));
       history.predict(lookup, [](const Lookup&, auto) { return false; });
@@ -64,6 +68,26 @@ TEST_F(LookupHistories, RunsThatWereForeseenDisplaceNone) {
   run(1, "/rare/");
   for (int i = 0; i < 100; ++i) run(1, "/usual/");
   EXPECT_THAT(after(1, "/rare/18"), ElementsAre("/rare/19"));
+}
+
+TEST_F(LookupHistories, SimilarRunsDisplaceNeitherOthersNorEachOther) {
+  run(1, "/rare/");
+  for (int i = 0; i < 20; ++i) {
+    LookupHistory history(table(), 1);
+    look_up(history, "/usual/");
+    look_up(history, "/" + std::to_string(i) + "/");
+  }
+  EXPECT_THAT(after(1, "/rare/18"), ElementsAre("/rare/19"));
+  EXPECT_THAT(after(1, "/0/3"), ElementsAre("/0/4", "/0/5"));
+  EXPECT_THAT(after(1, "/usual/19"), ElementsAre("/19/0", "/19/1"));
+}
+
+TEST_F(LookupHistories, ARunLearnsFromOneThatHasOvertakenIt) {
+  LookupHistory slow(table(), 1);
+  run(1, "/later/");
+  look_up(slow, "/first/");
+  slow.save_if_grown();
+  EXPECT_TRUE(slow.predict(named("/later/0"), [](const Lookup&, auto) { return false; }));
 }
 
 TEST_F(LookupHistories, OneProgramDoesNotFillTheTable) {
