@@ -27,6 +27,8 @@ constexpr double kMostLookups = 20'000;
 /// Who spends more of its time in the kernel is taken to make calls without end, as find does. It
 /// may be page faults instead: after a while it is tried, and its calls are counted.
 constexpr double kMostlySystem = 0.55;
+/// find's share is about 0.6, and 50 ticks tell it only to within 0.15.
+constexpr double kNoLongerMostlySystem = 0.35;
 constexpr double kCallsIfMostlySystem = 50'000;
 constexpr double kTriedAfter = 10;
 
@@ -128,6 +130,7 @@ void RunWatch::measure_calls() {
   bytes_ = static_cast<double>(latest_.bytes - std::min(mark_.bytes, latest_.bytes)) / span;
   const double weight = std::min(1.0, span / std::min(used(), kSystemShareSpan));
   system_share_ += weight * ((latest_.system - mark_.system) / span - system_share_);
+  is_in_kernel_ = system_share_ > (is_in_kernel_ ? kNoLongerMostlySystem : kMostlySystem);
   if (latest_.library_bytes > mark_.library_bytes && mark_.library_bytes > 0 &&
       mark_.cpu - began_.cpu >= kLoadedAfter && used() < kLongestImports &&
       transfers_ > kTransfersWhenImporting)
@@ -165,8 +168,7 @@ std::optional<CallRates> RunWatch::calls() const {
   CallRates rates{0, *transfers_, bytes_};
   if (used() < kStartingFor)
     rates.on_files += std::min(*transfers_ * (kCallsPerTransferWhenStarting - 1), kMostLookups);
-  if (system_share_ > kMostlySystem && used() < kTriedAfter)
-    rates.round_trips = kCallsIfMostlySystem;
+  if (is_in_kernel_ && used() < kTriedAfter) rates.round_trips = kCallsIfMostlySystem;
   return rates;
 }
 

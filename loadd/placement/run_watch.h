@@ -106,6 +106,7 @@ class RunWatch {
   std::optional<double> transfers_;  ///< for a CPU second
   double bytes_ = 0;                 ///< likewise
   double system_share_ = 0;
+  bool is_in_kernel_ = false;
   double learning_ = 0;
   double imported_until_ = 0;
   std::optional<double> mean_stay_;

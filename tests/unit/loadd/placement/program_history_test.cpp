@@ -302,6 +302,16 @@ TEST_F(ProgramHistoryTest, WhoIsMostlyInTheKernelIsTakenToCallHomeALot) {
   EXPECT_GT(figures(1).calls, 10000);
 }
 
+TEST_F(ProgramHistoryTest, OnlyAClearDropOfItsSystemTimeEndsThat) {
+  Process find{1, "find", 0};
+  for (const double share : {0.62, 0.5, 0.45, 0.1}) {
+    find.cpu_seconds += 0.25;
+    find.system_seconds += 0.25 * share;
+    update({find});
+    EXPECT_EQ(figures(1).calls > 10000, share > 0.1) << share;
+  }
+}
+
 TEST_F(ProgramHistoryTest, WhoCameHomeForItsFirstChildIsNoCoordinatorYet) {
   Process worker{1, "pytest", 0};
   update({worker});
