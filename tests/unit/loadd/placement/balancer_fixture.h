@@ -97,11 +97,11 @@ class BalancerTest : public ::testing::Test {
   }
 
   /// A program starts at home whose runs have taken `promised` seconds. Where it is sent at once.
-  std::string start(double promised) {
+  std::string start(double promised, std::uint64_t memory = kMb) {
     JobFigures& started = job("n1");
     started.lived = 0.05;
     started.promised = promised;
-    started.memory = kMb;
+    started.memory = memory;
     std::vector<JobFigures> glanced = jobs_;
     for (JobFigures& job : glanced) {
       job.span = 0;
