@@ -51,7 +51,7 @@ class FilterReader {
     for (const pid_t tid : tids) {
       Status read;
       run_as_tracer([&] { read = read_thread(tid); });
-      DROVER_CHECK(read);
+      if (!read) return read.error();
     }
     return common_ ? Status{} : process_gone("the process has exited");
   }
@@ -97,7 +97,7 @@ class FilterReader {
     if (auto rest = TracerTransfer::of(thread, memory)) {
       const Status replied = reply(accepted);  // the rest may take any time
       DROVER_CHECK(rest->finish());
-      DROVER_CHECK(replied);
+      if (!replied) return replied.error();
     }
     return accepted;
   }
