@@ -15,8 +15,13 @@
 
 namespace drover {
 
-std::optional<TracerTransfer> TracerTransfer::of(const TracedThread& thread,
+std::optional<TracerTransfer> TracerTransfer::of(const TracedThread& thread, const Stop& stop,
                                                  const ForeignMemory& memory) {
+  if (stop.kind == Stop::Kind::kGroupStop) return std::nullopt;
+  if (stop.kind == Stop::Kind::kSignal) {
+    const auto ending = interrupting_signals(thread.tid(), signal_bit(stop.signal));
+    if (!ending || *ending != 0) return std::nullopt;
+  }
   const auto registers = thread.registers();
   if (!registers) return std::nullopt;
   const int fd = static_cast<int>(registers->rdi);
@@ -62,8 +67,9 @@ Result<bool> TracerTransfer::await_file() const {
     pollfd file{file_.get(), static_cast<short>(receives() ? POLLIN : POLLOUT), 0};
     const bool is_ready = poll(&file, 1, kSignalCheckMs) > 0;
     DROVER_CHECK(thread_->registers());  // fails once it has been killed
-    DROVER_TRY(const bool is_interrupted, has_interrupting_signal(thread_->tid()));
-    if (is_interrupted) return false;
+    DROVER_TRY(const SignalMask pending, pending_signals(thread_->tid()));
+    DROVER_TRY(const SignalMask ending, interrupting_signals(thread_->tid(), pending));
+    if (ending != 0) return false;
     if (is_ready) return (file.revents & POLLERR) == 0;
   } while (timeout.count() == 0 || std::chrono::steady_clock::now() < deadline);
   return false;

@@ -11,8 +11,10 @@ namespace drover {
 class TracerTransfer {
  public:
   /// Nothing unless the stopped thread has such a transfer on a pipe, stream socket or terminal:
-  /// another device might grant the tracer more than the thread. Both arguments outlive this.
-  static std::optional<TracerTransfer> of(const TracedThread& thread, const ForeignMemory& memory);
+  /// another device might grant the tracer more than the thread. Nor if the program's own stop or
+  /// signal has ended it. `thread` and `memory` outlive this.
+  static std::optional<TracerTransfer> of(const TracedThread& thread, const Stop& stop,
+                                          const ForeignMemory& memory);
 
   /// Returns when the call would have: all is transferred, or there is an error, a timeout or a
   /// signal. The thread stays stopped. Its result grows with each piece, in case the tracer dies.

@@ -15,6 +15,7 @@
 #include "common/process/inner_ids.h"
 #include "common/process/memory/memory_map.h"
 #include "common/process/proc_status.h"
+#include "common/process/threads/default_action.h"
 #include "common/process/threads/extended_state.h"
 #include "common/process/tracing/thaw.h"
 
@@ -353,14 +354,13 @@ Result<SignalMask> blocked_signals(pid_t pid) { return signals_in_status(pid, {"
 
 Result<SignalMask> caught_signals(pid_t pid) { return signals_in_status(pid, {"SigCgt"}); }
 
-Result<bool> has_interrupting_signal(pid_t tid) {
-  constexpr SignalMask kIgnoredByDefault =
-      signal_bit(SIGCHLD) | signal_bit(SIGCONT) | signal_bit(SIGURG) | signal_bit(SIGWINCH);
-  DROVER_TRY(const SignalMask pending, pending_signals(tid));
-  if (pending == 0) return false;
+Result<SignalMask> interrupting_signals(pid_t tid, SignalMask signals) {
+  if (signals == 0) return signals;
   DROVER_TRY(const SignalMask unheard, signals_in_status(tid, {"SigBlk", "SigIgn"}));
-  DROVER_TRY(const SignalMask caught, caught_signals(tid));
-  return (pending & ~unheard & (caught | ~kIgnoredByDefault)) != 0;
+  DROVER_TRY(SignalMask effective, caught_signals(tid));
+  for (int signal = 1; signal < NSIG; ++signal)
+    if (default_action(signal) != DefaultAction::kIgnore) effective |= signal_bit(signal);
+  return signals & effective & ~unheard;
 }
 
 Result<bool> step_would_show(pid_t tid) {

@@ -168,9 +168,9 @@ Result<SignalMask> blocked_signals(pid_t pid);
 /// Those that the process has a handler for.
 Result<SignalMask> caught_signals(pid_t pid);
 
-/// Whether a signal waits that would end a blocking call. For a traced thread, those that it
-/// ignores are queued as well (sig_ignored() in the kernel's kernel/signal.c).
-Result<bool> has_interrupting_signal(pid_t tid);
+/// Those of `signals` that would end a blocking call. A traced thread is also sent those that it
+/// ignores (sig_ignored() in the kernel's kernel/signal.c).
+Result<SignalMask> interrupting_signals(pid_t tid, SignalMask signals);
 
 /// Whether a step would cost the program something: it ends by a SIGTRAP, which takes the place of
 /// one that waits, and ends the ignoring of it (force_sig_info_to_task, kernel/signal.c).

@@ -36,11 +36,11 @@ Result<bool> LeavingThread::seize() {
   return true;
 }
 
-Status LeavingThread::inspect_stopped(const std::function<Status()>& inspect) {
+Status LeavingThread::inspect_stopped(const std::function<Status(const Stop&)>& inspect) {
   stops_ = false;
   DROVER_TRY(const Stop stop, thread_.wait_for_stop());
   if (stop.gone()) return {};
-  if (Status inspected = inspect(); !inspected) {
+  if (Status inspected = inspect(stop); !inspected) {
     DROVER_CHECK(thread_.detach_at(stop));
     return inspected;
   }

@@ -29,7 +29,7 @@ class LeavingThread {
   Result<bool> seize();
   /// Instead of `freeze_outside`: waits for its stop, and calls `inspect` before anything is done
   /// to it. If that fails, it is detached without having made a call of ours.
-  Status inspect_stopped(const std::function<Status()>& inspect);
+  Status inspect_stopped(const std::function<Status(const Stop&)>& inspect);
   /// Waits until it is stopped where its state can be taken. Signals that were on their way are
   /// taken before. False: it has ended.
   /// One that is met in the `vdso` is let run on, some times: to lead it out step by step

@@ -81,12 +81,13 @@ class FilterReader {
     LeavingThread thread(pid_, tid, memory, &sleeps_);
     DROVER_TRY(const bool is_there, thread.seize());
     if (!is_there) return {};
-    DROVER_CHECK(thread.inspect_stopped([&] { return inspect(thread.thread(), memory); }));
+    DROVER_CHECK(thread.inspect_stopped(
+        [&](const Stop& stop) { return inspect(thread.thread(), stop, memory); }));
     DROVER_CHECK(thread.let_go());
     return {};
   }
 
-  Status inspect(const TracedThread& thread, ForeignMemory& memory) {
+  Status inspect(const TracedThread& thread, const Stop& stop, ForeignMemory& memory) {
     const Result<SeccompFilters> filters = filters_of_stopped(thread.tid());
     Status accepted = [&]() -> Status {
       DROVER_TRY(memory, ForeignMemory::of(pid_));  // only now: it may have been in an execve
@@ -94,7 +95,7 @@ class FilterReader {
     }();
     if (accepted) return accepted;
     DROVER_CHECK(restart_wait(thread, filters && filters->allows(SYS_restart_syscall)));
-    if (auto rest = TracerTransfer::of(thread, memory)) {
+    if (auto rest = TracerTransfer::of(thread, stop, memory)) {
       const Status replied = reply(accepted);  // the rest may take any time
       DROVER_CHECK(rest->finish());
       if (!replied) return replied.error();

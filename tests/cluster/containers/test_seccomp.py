@@ -110,3 +110,14 @@ def test_a_blocked_write_is_completed_whether_its_process_moves_or_not(nodes: La
         moved = nodes.exec("n1", ["mosmigrate", pid, "n2"], check=False)
         assert moved.returncode == 0 if moves else "restricts mprotect" in moved.stderr, moved.stderr
         assert job.communicate("") == (f"{1 << 20}\n", "\0" * (1 << 20))
+
+
+def test_a_refused_move_does_not_go_on_with_the_write_of_a_stopped_process(nodes: Lab) -> None:
+    job, pid = blocked_in(nodes, "write", "fill", "mprotect")
+    nodes.exec("n1", ["kill", "-STOP", pid])
+    wait_until(lambda: "State:\tT" in nodes.read("n1", f"/proc/{pid}/status"))
+    assert "restricts mprotect" in nodes.exec("n1", ["mosmigrate", pid, "n2"], check=False).stderr
+    assert "TracerPid:\t0\n" in nodes.read("n1", f"/proc/{pid}/status")
+    nodes.exec("n1", ["kill", "-CONT", pid])
+    result, written = job.communicate("")
+    assert int(result) == len(written) < 1 << 20

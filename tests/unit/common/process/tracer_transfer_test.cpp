@@ -42,7 +42,7 @@ class TracerTransferTest : public ::testing::Test {
     child.await_sleep();
     child.seize();
     child.interrupt();
-    auto rest = TracerTransfer::of(child.thread(), child.memory());
+    auto rest = TracerTransfer::of(child.thread(), Stop{}, child.memory());
     if (!rest) return kWrong;
     const std::jthread other(peer);
     if (rest->finish()) std::ignore = child.thread().detach();  // it may have been killed
@@ -75,6 +75,20 @@ TEST_F(TracerTransferTest, EndsWithAHandledSignal) {
     return write_all();
   });
   EXPECT_EQ(finish_beside(child, [&] { kill(child.pid(), SIGWINCH); }), kShort);
+}
+
+TEST_F(TracerTransferTest, DoesNotBeginAtTheDeliveryOfASignalUnlessThatIsIgnored) {
+  for (const int number : {SIGWINCH, SIGTERM}) {
+    ASSERT_EQ(write(ours_.get(), sent_.data(), 4), 4);
+    TracedChild child([&] { return receive_all(childs_); });
+    child.await_sleep();
+    child.seize();
+    kill(child.pid(), number);
+    const auto stop = child.thread().wait();
+    ASSERT_TRUE(stop);
+    EXPECT_EQ(TracerTransfer::of(child.thread(), *stop, child.memory()).has_value(),
+              number == SIGWINCH);
+  }
 }
 
 TEST_F(TracerTransferTest, EndsWithTheSocketsTimeout) {
