@@ -8,12 +8,25 @@
 
 #include <algorithm>
 #include <climits>
+#include <sstream>
 
 #include "common/process/interrupted/continued_call.h"
 #include "common/process/interrupted/short_transfer.h"
+#include "common/process/memory/memory_map.h"
 #include "common/process/pidfd.h"
 
 namespace drover {
+
+bool is_blocked_in_device_write(pid_t pid, pid_t tid) {
+  const auto text = read_proc_file("/proc/" + std::to_string(tid) + "/syscall");
+  std::istringstream fields(text ? *text : "");
+  int number = -1, fd = -1;
+  fields >> number >> std::hex >> fd;
+  if ((number != SYS_write && number != SYS_writev) || !transfers_wait(pid, fd)) return false;
+  const OwnedFd file = duplicate_descriptor(pid, fd);
+  struct stat status {};
+  return fstat(file.get(), &status) == 0 && S_ISCHR(status.st_mode) && isatty(file.get()) == 0;
+}
 
 std::optional<TracerTransfer> TracerTransfer::of(const TracedThread& thread, const Stop& stop,
                                                  const ForeignMemory& memory) {

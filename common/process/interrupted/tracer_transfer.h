@@ -8,6 +8,10 @@
 
 namespace drover {
 
+/// Whether a stop could now cut a write short that its tracer may not finish, by
+/// proc_pid_syscall(5).
+bool is_blocked_in_device_write(pid_t pid, pid_t tid);
+
 class TracerTransfer {
  public:
   /// Nothing unless the stopped thread has such a transfer on a pipe, stream socket or terminal:

@@ -77,6 +77,8 @@ class FilterReader {
 
  private:
   Status read_thread(pid_t tid) {
+    if (is_blocked_in_device_write(pid_, tid))
+      return try_again("its seccomp filter cannot be read while it writes to a device; try again");
     ForeignMemory memory(pid_, {});
     LeavingThread thread(pid_, tid, memory, &sleeps_);
     DROVER_TRY(const bool is_there, thread.seize());
