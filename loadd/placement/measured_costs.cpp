@@ -55,7 +55,7 @@ void MeasuredCosts::left_home(TimePoint now, const local::Migrated& move,
     if (is_large)
       link.transfer.per_byte =
           followed(link.transfer.per_byte,
-                   seconds_of(move.duration_ns()) / static_cast<double>(move.bytes()));
+                   (seconds_of(move.duration_ns()) - seconds_of(move.content_ns())) / pages);
     if (pause < link.transfer.fixed) link.transfer.fixed = followed(link.transfer.fixed, pause);
   }
   if (is_large && !at_once) {
@@ -63,8 +63,7 @@ void MeasuredCosts::left_home(TimePoint now, const local::Migrated& move,
     link.paused_share = followed(link.paused_share, std::clamp(share, kLeastPausedShare, 1.0));
   }
   links_[move.to()] = {link, now};
-  // Contents are read and sent once: that says nothing of the next move.
-  if (move.home_cpu_ns() > 0 && move.content_bytes() < move.bytes() / 10)
+  if (move.home_cpu_ns() > 0)
     move_cpu_ = {followed(before.move_cpu, pages, kHomePerDeputy * seconds_of(move.home_cpu_ns())),
                  now};
 }

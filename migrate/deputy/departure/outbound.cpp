@@ -13,6 +13,7 @@
 #include <map>
 #include <thread>
 
+#include "common/clock.h"
 #include "common/keepalive.h"
 #include "common/log.h"
 #include "common/process/limits.h"
@@ -237,6 +238,7 @@ bool Outbound::is_another_program() const {
 Status Outbound::send_new_contents(const std::vector<MemoryArea>& areas) {
   const auto first = static_cast<std::uint32_t>(process_->contents.all().size());
   DROVER_CHECK(process_->watch->add(areas));
+  const ContentTime began{now_ns(CLOCK_MONOTONIC), now_ns(CLOCK_PROCESS_CPUTIME_ID)};
   DROVER_TRY(const auto fresh,
              process_->contents.take_up(areas, process_->memory, *process_->pages));
   // The process may run, and change what it has mapped: whatever is sent is checked here as it
@@ -254,6 +256,8 @@ Status Outbound::send_new_contents(const std::vector<MemoryArea>& areas) {
   for (auto& [index, digest] : digests) {
     if (digest.finish() != fresh[index - first].key) process_->contents.forget(index);
   }
+  content_time_.elapsed_ns += now_ns(CLOCK_MONOTONIC) - began.elapsed_ns;
+  content_time_.cpu_ns += now_ns(CLOCK_PROCESS_CPUTIME_ID) - began.cpu_ns;
   return {};
 }
 

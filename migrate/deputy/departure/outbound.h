@@ -21,10 +21,17 @@
 
 namespace drover {
 
+/// For hashing mapped files and getting them to the node. Only a program's first moves need much.
+struct ContentTime {
+  std::int64_t elapsed_ns = 0;
+  std::int64_t cpu_ns = 0;
+};
+
 struct MoveFigures {
   std::chrono::nanoseconds freeze{0};
   TransferFigures transfer;
   std::uint64_t content_bytes = 0;  ///< what the node's cache lacked; of an outbound move
+  ContentTime content_time = {};
 };
 
 class Outbound {
@@ -53,7 +60,9 @@ class Outbound {
   /// runs where it was. `at_exec`: it is stopped before its files are sent, for it would only
   /// take home's CPU meanwhile, and fill memory that has to be sent, too.
   Result<std::unique_ptr<AwayProcess>> make();
-  MoveFigures figures() const { return {freeze_, sender_.transfer(), sender_.content_bytes()}; }
+  MoveFigures figures() const {
+    return {freeze_, sender_.transfer(), sender_.content_bytes(), content_time_};
+  }
   /// After a failure: it would not have been one without pre-copy.
   bool again_without_pre_copy() const { return again_without_pre_copy_; }
   /// After a failure: ends the tracking of its writes, and gives the pages that were huge before.
@@ -118,6 +127,7 @@ class Outbound {
   TrackedMemory tracked_{*process_};
   ImageSender sender_;
   std::chrono::nanoseconds freeze_{0};
+  ContentTime content_time_;
   bool has_registrations_ = true;
   bool again_without_pre_copy_ = false;
   std::chrono::steady_clock::time_point frozen_at_;

@@ -34,6 +34,8 @@ void DeputyReports::move_ended(const MoveReport& move, const Status& outcome) {
   ended->set_for_instruction(move.reason.is_instruction());
   ended->set_for_protection(move.reason.words() == kLackOfProtection);
   ended->set_content_bytes(move.figures.content_bytes);
+  ended->set_content_ns(static_cast<std::uint64_t>(move.figures.content_time.elapsed_ns));
+  ended->set_content_cpu_ns(static_cast<std::uint64_t>(move.figures.content_time.cpu_ns));
   const MoveTrace trace(link_.job(), move.epoch);
   if (outcome)
     trace.note("moved from {} to {}", move.from, move.to);

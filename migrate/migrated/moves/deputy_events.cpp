@@ -185,7 +185,9 @@ void DeputyEvents::moved(const JobPtr& job, const order::MoveEnded& event) {
   done.set_saved_bytes(event.saved_bytes());
   if (event.from() == kHomeTarget) {
     done.set_content_bytes(event.content_bytes());
-    done.set_home_cpu_ns(job->now.deputy_cpu_ns);
+    done.set_content_ns(event.content_ns());
+    const std::uint64_t used = job->now.deputy_cpu_ns;
+    done.set_home_cpu_ns(used - std::min(used, event.content_cpu_ns()));
   }
   if (!to_home) {
     change_job_state(*job, JobState::kAway);

@@ -58,6 +58,17 @@ TEST_F(MeasuredCostsTest, PreCopiedMovesTellThePauseAndTheTransferApart) {
   EXPECT_GT(of("n2").paused_share, 0.9);
 }
 
+TEST_F(MeasuredCostsTest, TheWaitForBorrowedFilesTellsNothingOfTheLink) {
+  local::Migrated move;
+  move.set_to("n2");
+  move.set_bytes(100'000'000);
+  move.set_rounds(2);
+  move.set_duration_ns(13'000'000'000);
+  move.set_content_ns(12'000'000'000);
+  costs_.left_home(now_, move, settings_);
+  EXPECT_NEAR(of("n2").transfer.of(1e9), 10, 0.2);
+}
+
 TEST_F(MeasuredCostsTest, SmallAndLargeMovesTellWhatAnyTakesUntilThatIsForgotten) {
   const Tariff assumed = of("n2");
   for (int i = 0; i < 60; ++i) {
