@@ -41,7 +41,7 @@ constexpr double kMostBySiblings = 3;
 /// To move more costs home about as much as a short task takes. So siblings have to have run for
 /// twenty times that cost.
 constexpr double kSmallBytes = 64e6, kSiblingSecondsPerByte = 60e-9;
-constexpr std::uint32_t kStoredFormat = 1;
+constexpr std::uint32_t kStoredFormat = 2;
 
 /// Is no program of anybody's: it asks where the one is to start that it then becomes.
 constexpr char kLauncher[] = "mosrun";
@@ -176,7 +176,7 @@ void ProgramHistory::complete(JobFigures& job) const {
   const Past* const past = past_of(process.program);
   // Only a program that is known to compute leaves before its run has shown its own calls.
   if (past != nullptr && (process.run.calls() || past->is_placed_at_exec()))
-    job.promised = past->mean + process.cpu - process.run.used();
+    job.promised = past->expected(process.run.used()) + process.cpu - process.run.used();
   if (past != nullptr && job.at_home && job.promised > job.lived)
     job.room = std::max(job.room, past->memory);
   complete_calls(job, process, past);
@@ -191,7 +191,8 @@ void ProgramHistory::complete(JobFigures& job) const {
 
 double ProgramHistory::outlasting_time(const Process& process) const {
   const Past* const past = past_of(process.program);
-  const bool outlasts = past == nullptr || process.run.used() > 2 * past->mean;
+  const bool outlasts =
+      past == nullptr || process.run.used() > 2 * past->expected(process.run.used());
   return outlasts && (process.run.working() || process.is_away) ? process.run.used() : 0;
 }
 
@@ -253,6 +254,10 @@ bool ProgramHistory::is_placed_at_exec(pid_t pid) const {
   return past != nullptr && past->is_placed_at_exec();
 }
 
+double ProgramHistory::Past::expected(double used) const {
+  return used < kLeastPlacedAtExec ? mean : std::max(mean, mean_of_long);
+}
+
 std::optional<double> ProgramHistory::Past::stay() const {
   const double longest = std::ranges::max(stays);
   return has_left && std::isfinite(longest) ? std::optional(longest) : std::nullopt;
@@ -260,6 +265,17 @@ std::optional<double> ProgramHistory::Past::stay() const {
 
 bool ProgramHistory::Past::is_placed_at_exec() const {
   return mean >= kLeastPlacedAtExec && busy >= kMostlyBusy && !in_kernel && runs_to_wait == 0;
+}
+
+void ProgramHistory::Past::take_time(const Process& process, bool is_first) {
+  const double took = process.run.used();
+  const auto follow = [&](double& value, bool is_unknown) {
+    // A guest tells once a second what its process has used: one that ended there took longer.
+    if (!process.is_away || process.is_final || took > value)
+      value += (is_unknown ? 1 : kLastRun) * (took - value);
+  };
+  follow(mean, is_first);
+  if (took >= kLeastPlacedAtExec) follow(mean_of_long, mean_of_long == 0);
 }
 
 void ProgramHistory::Past::take_needs(const Process& process) {
@@ -283,8 +299,8 @@ void ProgramHistory::Past::take_needs(const Process& process) {
 
 void ProgramHistory::Past::visit_fields(auto& past, const auto& visit) {
   const auto each = [&](auto&... fields) { (visit(fields), ...); };
-  each(past.mean, past.last, past.has_left, past.busy, past.in_kernel, past.runs_to_wait,
-       past.memory, past.runs_away);
+  each(past.mean, past.mean_of_long, past.last, past.has_left, past.busy, past.in_kernel,
+       past.runs_to_wait, past.memory, past.runs_away);
   std::ranges::for_each(past.round_trips, visit);
   std::ranges::for_each(past.stays, visit);
 }
@@ -324,12 +340,9 @@ void ProgramHistory::placed(pid_t pid) {
 }
 
 void ProgramHistory::ended(const Process& process) {
-  const double took = process.run.used();
-  const auto [entry, is_first] = past_.try_emplace(process.program, Past{took});
+  const auto [entry, is_first] = past_.try_emplace(process.program);
   Past& past = entry->second;
-  // A guest tells once a second what its process has used: one that ended there took longer.
-  if (!is_first && (!process.is_away || process.is_final || took > past.mean))
-    past.mean += kLastRun * (took - past.mean);
+  past.take_time(process, is_first);
   past.take_needs(process);
   past.last = ++ends_;
   if (process.has_left || process.was_forced_home) {

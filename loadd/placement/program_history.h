@@ -75,6 +75,8 @@ class ProgramHistory {
   };
   struct Past {
     double mean = 0;
+    /// Without the brief runs, such as those by which a build asks a compiler for its version.
+    double mean_of_long = 0;
     std::uint64_t last = 0;    ///< when it last ended, counted in ends
     bool has_left = false;     ///< nodes have its files
     double busy = 0;           ///< mean of RunWatch::busy
@@ -90,8 +92,11 @@ class ProgramHistory {
 
     /// Those that are stored, in order. Each is a double there.
     static void visit_fields(auto& past, const auto& visit);
+    /// CPU seconds in all, of a run that has taken `used` so far.
+    double expected(double used) const;
     std::optional<double> stay() const;
     bool is_placed_at_exec() const;
+    void take_time(const Process& process, bool is_first);
     void take_needs(const Process& process);
   };
 

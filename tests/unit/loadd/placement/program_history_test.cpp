@@ -99,6 +99,13 @@ TEST_F(ProgramHistoryTest, ARunIsExpectedToTakeAsLongAsThoseBefore) {
   EXPECT_EQ(expected(3), 0);
 }
 
+TEST_F(ProgramHistoryTest, BriefRunsTellNothingOfOneThatHasOutlastedThem) {
+  for (const double seconds : {3.0, 0.02, 0.02, 0.02, 0.02}) run_at_home("rustc", seconds);
+  update({{2, "rustc", 0.05}, {3, "rustc", 0.2}});
+  EXPECT_LT(figures(2).promised, 1);
+  EXPECT_NEAR(figures(3).promised, 3, 0.01);
+}
+
 TEST_F(ProgramHistoryTest, ImportsAreMadeAtHomeButHeadersAreReadAway) {
   std::vector<Process> runs = {{1, "python3", 0}, {2, "cc1plus", 0}};
   const auto go_on = [&](unsigned reads) {
