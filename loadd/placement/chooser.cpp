@@ -30,6 +30,13 @@ const Place& far_end(const Chooser::Step& step) {
   return step.to.place->home ? *step.from : *step.to.place;
 }
 
+/// It mostly waits for its calls while home has a CPU free: to bring it back cannot be a mistake.
+bool waits_for_idle_home(const Chooser::Step& step) {
+  constexpr double kServing = 0.5;  // threads
+  const Place& to = *step.to.place;
+  return to.home && step.for_calls > step.here / 2 && to.owner + kServing < std::max(1.0, to.cpus);
+}
+
 /// Seconds of a move for which the job still runs. Only nodes with shortcuts can pre-copy.
 double running_time(const JobFigures& job, const Chooser::Step& step) {
   const Place& node = far_end(step);
@@ -123,6 +130,7 @@ double Chooser::gain(const JobFigures& job, const Demand& demand, const Step& st
 }
 
 double Chooser::wanted_gain(const JobFigures& job, const Step& step) const {
+  if (waits_for_idle_home(step)) return cost_of_move(job, step);
   double times = settings_.payback;
   if ((job.promised > job.lived || job.was_forced_home) && job.carried() <= kMostBytesIfKnown)
     times = 1 + (times - 1) * kDoubtIfKnown;

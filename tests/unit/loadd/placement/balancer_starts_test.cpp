@@ -57,6 +57,18 @@ TEST_F(BalancerTest, WhatHasLeftAtItsStartIsNotMovedOnBeforeItsNodeHasToldOfIt) 
   EXPECT_GT(settle(5), 0);
 }
 
+TEST_F(BalancerTest, WhatWaitsForAnIdleHomeReturnsWithoutSettling) {
+  JobFigures& linker = job("n2");
+  linker.lived = 0.2;
+  linker.calls = 30'000;
+  linker.since_move = 3;
+  owner_["n1"] = 1;
+  EXPECT_EQ(settle(15), 0);
+  owner_["n1"] = 0;
+  settle(3);
+  EXPECT_EQ(linker.where, "n1");
+}
+
 TEST_F(BalancerTest, WhatAScriptExecutesAfterManyShortCommandsHasHomeToItself) {
   owner_["n1"] = 1;
   settle(3);
