@@ -146,6 +146,7 @@ Status parse_process_stat(std::string_view text, ProcessStatus& process) {
   process.start_ticks = stat[ProcStat::kStartTicks];
   process.kernel_thread = stat[ProcStat::kFlags] & kKernelThreadFlag;
   process.system_ns = stat.nanoseconds(ProcStat::kSystemTicks);
+  process.minor_faults = stat[ProcStat::kMinorFaults];
   process.children_ns = stat.nanoseconds(ProcStat::kChildrenUserTicks) +
                         stat.nanoseconds(ProcStat::kChildrenSystemTicks);
   process.cpu_ns = stat.nanoseconds(ProcStat::kUserTicks) + process.system_ns;

@@ -33,6 +33,7 @@ struct ProcessStatus {
   bool kernel_thread = false;
   std::uint64_t cpu_ns = 0;  ///< user and system time
   std::uint64_t system_ns = 0;
+  std::uint64_t minor_faults = 0;
   std::uint64_t children_ns = 0;  ///< of those that it has waited for
   std::uint64_t rss_bytes = 0;
   std::uint64_t rss_file_bytes = 0;  ///< of these, pages of mapped files

@@ -11,6 +11,7 @@ class ProcStat {
   enum Field {
     kParent = 4,
     kFlags = 9,
+    kMinorFaults,
     kUserTicks = 14,
     kSystemTicks,
     kChildrenUserTicks,

@@ -27,8 +27,10 @@ constexpr double kMostLookups = 20'000;
 /// Who spends more of its time in the kernel is taken to make calls without end, as find does. It
 /// may be page faults instead: after a while it is tried, and its calls are counted.
 constexpr double kMostlySystem = 0.55;
-/// find's share is about 0.6, and 50 ticks tell it only to within 0.15.
-constexpr double kNoLongerMostlySystem = 0.35;
+/// Without page faults to explain it, less will do: find's share is about 0.6, and 50 ticks tell it
+/// only to within 0.15.
+constexpr double kMostlyCalls = 0.4, kNoLongerMostlyCalls = 0.25;
+constexpr double kFewFaults = 10'000;  // for a CPU second
 constexpr double kCallsIfMostlySystem = 50'000;
 constexpr double kTriedAfter = 10;
 
@@ -72,7 +74,8 @@ double learning_share(const local::Job& job) {
 RunWatch::Counters RunWatch::Counters::of(const local::Job& job) {
   const auto seconds = [](std::uint64_t ns) { return static_cast<double>(ns) / 1e9; };
   Counters counters{seconds(job.cpu_home_ns() + job.cpu_away_ns()), seconds(job.cpu_away_ns()),
-                    seconds(job.cpu_system_ns()), job.reads_and_writes()};
+                    seconds(job.cpu_system_ns()), static_cast<double>(job.minor_faults()),
+                    job.reads_and_writes()};
   for (const local::CallCount& call : job.calls()) {
     counters.forced += call.forced_home();
     counters.served += call.served();
@@ -130,12 +133,18 @@ void RunWatch::measure_calls() {
   bytes_ = static_cast<double>(latest_.bytes - std::min(mark_.bytes, latest_.bytes)) / span;
   const double weight = std::min(1.0, span / std::min(used(), kSystemShareSpan));
   system_share_ += weight * ((latest_.system - mark_.system) / span - system_share_);
-  is_in_kernel_ = system_share_ > (is_in_kernel_ ? kNoLongerMostlySystem : kMostlySystem);
+  fault_rate_ += weight * ((latest_.faults - mark_.faults) / span - fault_rate_);
+  is_in_kernel_ = system_share_ > least_share_in_kernel();
   if (latest_.library_bytes > mark_.library_bytes && mark_.library_bytes > 0 &&
       mark_.cpu - began_.cpu >= kLoadedAfter && used() < kLongestImports &&
       transfers_ > kTransfersWhenImporting)
     imported_until_ = used();
   mark_ = latest_;
+}
+
+double RunWatch::least_share_in_kernel() const {
+  if (fault_rate_ > kFewFaults) return kMostlySystem;
+  return is_in_kernel_ ? kNoLongerMostlyCalls : kMostlyCalls;
 }
 
 bool RunWatch::is_importing(bool others_import) const {
@@ -183,7 +192,7 @@ std::optional<CallRates> RunWatch::calls_away() const {
 }
 
 bool RunWatch::mostly_in_kernel() const {
-  return latest_.system - began_.system > kMostlySystem * used();
+  return latest_.system - began_.system > least_share_in_kernel() * used();
 }
 
 std::optional<double> RunWatch::busy() const {

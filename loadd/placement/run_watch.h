@@ -79,6 +79,7 @@ class RunWatch {
     double cpu = 0;
     double away = 0;
     double system = 0;
+    double faults = 0;
     std::uint64_t transfers = 0;  ///< reads and writes
     std::uint64_t forced = 0;     ///< homecomings by calls
     std::uint64_t moves = 0;
@@ -91,6 +92,7 @@ class RunWatch {
   };
 
   void measure_calls();
+  double least_share_in_kernel() const;
   void forced_home();
 
   Counters latest_;
@@ -106,6 +108,7 @@ class RunWatch {
   std::optional<double> transfers_;  ///< for a CPU second
   double bytes_ = 0;                 ///< likewise
   double system_share_ = 0;
+  double fault_rate_ = 0;  ///< for a CPU second, over the same time
   bool is_in_kernel_ = false;
   double learning_ = 0;
   double imported_until_ = 0;

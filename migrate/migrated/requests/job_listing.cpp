@@ -215,6 +215,7 @@ local::Job JobListing::describe(const Job& job, const ProcessStatus* process) co
   if (process != nullptr && job.state == JobState::kHome) {
     out.set_runnable(process->state == 'R');
     out.set_cpu_system_ns(process->system_ns);
+    out.set_minor_faults(process->minor_faults);
     out.set_rss_file_bytes(process->rss_file_bytes);
     out.set_library_bytes(process->library_bytes);
     // Of a set-user-ID program the kernel would not tell the job's user (proc(5)).

@@ -26,6 +26,7 @@ class ProgramHistoryTest : public ::testing::Test {
     bool runnable = false;
     unsigned served = 0;
     unsigned libraries = 0;
+    unsigned faults = 0;
   };
   ProgramHistoryTest() { update({}); }
 
@@ -44,6 +45,7 @@ class ProgramHistoryTest : public ::testing::Test {
       job.add_calls()->set_served(process.served);
       job.set_state(process.state);
       job.set_library_bytes(process.libraries);
+      job.set_minor_faults(process.faults);
       job.set_runnable(process.runnable);
       job.set_where(process.where);
       job.set_started_by(process.started_by);
@@ -311,12 +313,23 @@ TEST_F(ProgramHistoryTest, WhoIsMostlyInTheKernelIsTakenToCallHomeALot) {
 
 TEST_F(ProgramHistoryTest, OnlyAClearDropOfItsSystemTimeEndsThat) {
   Process find{1, "find", 0};
-  for (const double share : {0.62, 0.5, 0.45, 0.1}) {
+  for (const double share : {0.45, 0.62, 0.3, 0.1}) {
     find.cpu_seconds += 0.25;
     find.system_seconds += 0.25 * share;
     update({find});
     EXPECT_EQ(figures(1).calls > 10000, share > 0.1) << share;
   }
+}
+
+TEST_F(ProgramHistoryTest, PageFaultsExplainSomeSystemTime) {
+  Process growing{1, "R", 0};
+  for (const double share : {0.62, 0.45}) {
+    growing.cpu_seconds += 0.25;
+    growing.system_seconds += 0.25 * share;
+    growing.faults += 20'000;
+    update({growing});
+  }
+  EXPECT_EQ(figures(1).calls, 0);
 }
 
 TEST_F(ProgramHistoryTest, WhoCameHomeForItsFirstChildIsNoCoordinatorYet) {
