@@ -195,7 +195,7 @@ def test_a_thread_that_holds_the_position_of_a_file_holds_only_who_asks_for_it(s
     assert threads.said[-1] == "tick" and "at 6" not in threads.said
     stuck.exec("n1", ["fsfreeze", "-u", "/stuck"])
     threads.await_line("at 6")
-    assert "written" in threads.said
+    threads.await_line("written")  # by another thread, in any order
     threads.end()
 
 
