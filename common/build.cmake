@@ -18,7 +18,10 @@ target_precompile_headers(drover-headers PRIVATE ${DROVER_HEADERS})
 target_link_libraries(drover-headers PRIVATE fmt::fmt)
 
 # For commands, whose time goes into starting and waiting: it compiles in two thirds of the time.
-set(DROVER_LESS_OPTIMIZED $<$<CONFIG:RelWithDebInfo>:-O1>)
+# From version 13 on, gcc refuses a header that was precompiled with -O2 (-munroll-only-small-loops).
+if(CMAKE_CXX_COMPILER_VERSION VERSION_LESS 13)
+  set(DROVER_LESS_OPTIMIZED $<$<CONFIG:RelWithDebInfo>:-O1>)
+endif()
 
 # Compiles together the sources of a target that have their first folder below `top` in common. A
 # program then links nothing of the folders that it does not use.
