@@ -1,6 +1,7 @@
 """Drover in virtual machines: a cluster of them, and jobs in it whose output is checked."""
 
 import json
+import re
 import time
 
 from lab import wait_until
@@ -106,8 +107,9 @@ class Job:
         assert mine, f"it has ended: {self.machine.out(f'tail -n 3 {self.file} {self.file}.error')}"
         return mine[0]
 
-    def finish(self):
-        """Lets it end, and checks that its output is that of a program that never moved."""
+    def finish(self, told=""):
+        """Lets it end, and checks that its output is that of a program that never moved. `told` is a
+        pattern for all of its standard error."""
         self.machine.run(f"kill -USR1 {self.pid}")
         done = self._running.wait(PATIENCE)
         error = self.machine.out(f"cat {self.file}.error")
@@ -117,7 +119,7 @@ class Job:
         for line in lines:
             sequence.take(line)
         assert last == f"end {sequence.count}\n"
-        assert error == ""
+        assert re.fullmatch(told, error), error
 
 
 def go_there_and_back(home, other):

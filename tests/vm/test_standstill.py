@@ -5,11 +5,13 @@ import time
 
 import pytest
 
+from machines import QemuMachine
 from nodes import Job, found_cluster, known_nodes, set_clock, wait_for
 
 pytestmark = pytest.mark.slow
 
 SECONDS = 5
+WAITS = "--protect=off"  # else it is recovered from a silent node
 
 
 @pytest.fixture(scope="module")
@@ -34,7 +36,7 @@ def come_home(job, late):
 
 @pytest.mark.parametrize("paused", ["desk", "away"])
 def test_a_job_outlives_a_pause(nodes, paused):
-    job = Job(nodes["desk"])
+    job = Job(nodes["desk"], WAITS if paused == "away" else "")
     job.move("away")
     nodes[paused].pause()
     time.sleep(SECONDS)
@@ -45,12 +47,24 @@ def test_a_job_outlives_a_pause(nodes, paused):
 
 
 def test_a_job_outlives_that_its_node_is_saved_and_restored(nodes):
-    job = Job(nodes["desk"])
+    job = Job(nodes["desk"], WAITS)
     job.move("away")
     nodes["away"].save()
     time.sleep(SECONDS)
     nodes["away"].restore()
     come_home(job, nodes["away"])
+
+
+def test_the_restored_copy_of_a_recovered_job_has_no_effect(nodes: dict[str, QemuMachine]) -> None:
+    job = Job(nodes["desk"])
+    job.move("away")
+    nodes["away"].save()
+    wait_for(lambda: job.shown()["state"] == "home", "it is recovered")
+    nodes["away"].restore()
+    wait_for(lambda: not nodes["away"].out("pidof numbers", check=False), "the copy has ended")
+    set_clock(nodes["away"])
+    job.progress()
+    job.finish(told=r".*away is not responding; recovering the process\n.*was recovered on desk\n")
 
 
 def test_a_node_that_is_set_back_is_fenced_until_its_administrator_has_looked(nodes):

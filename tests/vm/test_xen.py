@@ -81,7 +81,9 @@ def test_a_job_outlives_that_a_domu_stands_still(xen, stop, go_on, home):
     """Be it the node that the job is on, or its home. It calls home very often. A node that has
     so much to do afterwards that it sends its guests home may do so."""
     dom0, domu = xen
-    job = Job(dom0 if home == "dom0" else domu, every_ms=20, program="numbers /dev/null")
+    # A protected one would be recovered from the silent node.
+    machine, options = (dom0, "--protect=off") if home == "dom0" else (domu, "")
+    job = Job(machine, options, every_ms=20, program="numbers /dev/null")
     job.move("u1" if home == "dom0" else "dom0")
     dom0.run(stop)
     time.sleep(5)
