@@ -23,11 +23,11 @@ def network():
         yield network
 
 
-def exchange_jobs(stays, moved):
+def exchange_jobs(stays, moved, options=""):
     """A cluster in which each has a job on the other. It has no loadd yet: a move keeps an emulated
     node so busy that it would send its guests home."""
     found_cluster([stays, moved], with_loadd=False)
-    jobs = [Job(home, every_ms=200, program="numbers /dev/null") for home in (stays, moved)]
+    jobs = [Job(home, options, every_ms=200, program="numbers /dev/null") for home in (stays, moved)]
     for job, target in zip(jobs, (moved, stays)):
         wait_for(lambda: job.migrate(target.name).returncode == 0, f"it is on {target.name}")
     return jobs
@@ -92,7 +92,8 @@ def test_a_pvh_domu(network):
     domu = dom0.create("u1", memory=288, kind="pvh")
     network.join(domu)
     domu.wait_until_up()
-    jobs = exchange_jobs(dom0, domu)
+    # Emulated twice, the DomU is silent for so long that a protected job would be recovered.
+    jobs = exchange_jobs(dom0, domu, "--protect=off")
 
     dom0.migrate_domu("u1")
 
