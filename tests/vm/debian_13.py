@@ -60,6 +60,8 @@ def build(repository: str) -> None:
     node = PLACE / "node"
     shutil.rmtree(node, ignore_errors=True)
     _run("cp", "-a", _system("bare", repository, SYSTEM), node)
+    # Emulated, each boot would spend 40 s on the profiles of programs that are not installed.
+    _run("find", node / "etc/apparmor.d", "-maxdepth", 1, "-type", "f", "-delete")
     _run("cp", *_packages(repository), node / "root")
     _run("cp", ROOT / "build/cluster/numbers", node / "usr/local/bin")
     # By Debian's shell: busybox's would take its own programs for the system's.
