@@ -53,6 +53,8 @@ def known_nodes(machine):
 class Job:
     """programs/numbers as a job of an ordinary user, which only the test moves."""
 
+    # What its user is told whenever its node stands still for long.
+    WAITED = r"(drover: \d+: \S+ is not responding; waiting for it .*\n)*"
     _number = 0
 
     def __init__(self, machine, options="", every_ms=20, program="numbers"):

@@ -31,7 +31,7 @@ def come_home(job, late):
     set_clock(late)
     for target in ("home", "away", "home"):
         job.move(target)
-    job.finish()
+    job.finish(told=Job.WAITED)
 
 
 @pytest.mark.parametrize("paused", ["desk", "away"])
