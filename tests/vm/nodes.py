@@ -114,7 +114,7 @@ class Job:
         pattern for all of its standard error."""
         self.machine.run(f"kill -USR1 {self.pid}")
         done = self._running.wait(PATIENCE)
-        error = self.machine.out(f"cat {self.file}.error")
+        error = self.machine.run(f"cat {self.file}.error").stdout
         assert done.returncode == 0, f"exit status {done.returncode}: {error}"
         *lines, last = self.machine.run(f"cat {self.file}").stdout.splitlines(keepends=True)
         sequence = Sequence()
