@@ -13,7 +13,7 @@ FUZZ_BUILD = BUILD / "fuzz"
 def build(log: Path) -> int:
     return (run_logged(log, 300, [
         "cmake", "-G", "Ninja", "-S", ".", "-B", str(FUZZ_BUILD), "-DCMAKE_BUILD_TYPE=RelWithDebInfo",
-        "-DDROVER_FUZZ=ON", f"-DCMAKE_CXX_COMPILER={newest('clang++')}",
+        "-DCMAKE_UNITY_BUILD=ON", "-DDROVER_FUZZ=ON", f"-DCMAKE_CXX_COMPILER={newest('clang++')}",
         f"-DCMAKE_C_COMPILER={newest('clang')}"]) or
             run_logged(log, 2400, ["cmake", "--build", str(FUZZ_BUILD), "-j", str(JOBS),
                                    "--target", *stems("tests/fuzz/*.cpp")]))
