@@ -1,5 +1,6 @@
 #include "migrate/guest/guest.h"
 
+#include <fmt/format.h>
 #include <poll.h>
 #include <sys/signalfd.h>
 
@@ -34,7 +35,7 @@ constexpr std::size_t kMostPutOff = 4096;
 template <std::size_t N>
 Result<std::array<std::byte, N>> exact_bytes(const std::string& text, const char* what) {
   std::array<std::byte, N> out;
-  if (text.size() != N) return malformed(std::string(what) + " has an invalid length");
+  if (text.size() != N) return malformed(fmt::format("{} has an invalid length", what));
   std::memcpy(out.data(), text.data(), N);
   return out;
 }
