@@ -167,6 +167,7 @@ def test_memory_that_is_promised_to_one_job_is_not_promised_to_another(fault_lab
     assert (first.grow(0)[0], second.grow(0)[0]) == (450, 450)
 
 
+@pytest.mark.unsanitized
 def test_a_move_fails_if_memory_runs_short_before_its_commit(fault_lab):
     fault_lab.prepare({"n2": "guest.image.pages-taken:delay=10000"})
     small = make_small(fault_lab.lab)

@@ -221,6 +221,7 @@ def test_the_body_follows_niceness_and_cpus(meter):
     meter.end()
 
 
+@pytest.mark.unsanitized
 def test_the_program_sees_its_peak_memory_on_every_node(lab: Lab) -> None:
     program = ("import os, sys; from resource import *; print(os.getpid(), flush=True)\n"
                "for line in sys.stdin: print(eval(line), flush=True)")
