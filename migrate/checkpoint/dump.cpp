@@ -120,6 +120,7 @@ class Dump {
   Survey survey_;
   FileRecords files_;
   bool frozen_ = false;
+  bool committed_ = false;
   DumpClock::time_point began_to_freeze_;
   Report report_;
   std::future<Status> files_taken_;  // last: it is waited for before the others go
@@ -127,7 +128,10 @@ class Dump {
 
 Result<Report> Dump::run() {
   DROVER_CHECK(prepare());
-  DROVER_CHECK(run_criu_dump());
+  // CRIU runs in the PID namespace of a restarted job, and may be killed with that as soon as it
+  // has killed the job (pid_namespaces(7), "The namespace init process").
+  if (const Status dumped = run_criu_dump(); !dumped && !(committed_ && is_dying(order_.pid())))
+    return dumped.error();
   report_.set_freeze_ns(static_cast<std::uint64_t>((DumpClock::now() - began_to_freeze_).count()));
   if (order_.stop()) return report_;
   // If migrated has gone by now, the checkpoint is finished all the same.
@@ -265,6 +269,7 @@ Status Dump::commit() {
   note_awaited_input(order_.pid(), manifest_);
   note_warnings();
   DROVER_TRY(const std::uint64_t bytes, store_.commit_draft(manifest_));
+  committed_ = true;
   report_.set_bytes(bytes);
   logs_.remove_before(earlier_.change_log());
   return {};

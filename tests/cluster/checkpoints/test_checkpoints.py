@@ -49,8 +49,26 @@ def test_checkpoints_come_by_themselves_and_the_last_two_are_kept(desk):
     desk.run("touch more; echo 7 > go.new; mv go.new go")
     assert again.wait(timeout=20) == 7
     assert desk.read("out") == COUNTED
-    sums = json.loads(desk.out("mosstat --checkpoints --by program --json"))
-    assert next(one for one in sums if one["program"] == "python3")["checkpoints"] > last
+    # A checkpoint is in its directory before migrated hears of it.
+    wait_until(lambda: any(one["program"] == "python3" and one["checkpoints"] > last
+                           for one in json.loads(desk.out("mosstat --checkpoints --by program --json"))),
+               what="the history has them all")
+
+
+def test_a_restarted_job_is_stopped_although_criu_dies_with_its_pid_namespace(lab) -> None:
+    desk = Desk(lab(1))
+    job = desk.start_counting()
+    desk.checkpoint("--stop")
+    job.wait(timeout=20)
+    again = desk.start("exec mosrun -R ckpt")
+    desk.checkpoint()
+    # CRIU is held up after it has reaped the job, so that the namespace's init ends before it replies.
+    desk.lab.popen("n1", ["sh", "-c", "echo; until p=$(pgrep -ox criu); do :; done; exec strace -o /dev/null "
+                          "-e trace=wait4 -e inject=wait4:delay_exit=20ms -p $p"]).stdout.readline()
+    assert desk.checkpoint("--stop")["bytes"] > 0
+    again.wait(timeout=20)
+    desk.run("touch more go; mosrun -R ckpt")
+    assert desk.read("out") == COUNTED
 
 
 def test_after_a_reboot_its_pids_are_taken_and_its_clocks_go_on(lab):
