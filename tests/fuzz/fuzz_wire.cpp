@@ -75,14 +75,18 @@ void assemble_frames(ByteView data) {
   std::size_t used = 0;
   for (std::size_t at = 0; at < data.size(); at += piece) {
     if (!frames.feed(data.subspan(at, std::min(piece, data.size() - at)))) return;
+    bool is_in_bundle = false;
     while (auto frame = frames.next()) {
-      const auto header = frame_header(frame->type, frame->payload.size());
+      is_in_bundle = data[used + kFrameHeaderSize - 1] != std::byte{};
+      const auto header =
+          frame_header(frame->type, frame->payload.size(), is_in_bundle ? kBundled : 0);
       require(std::ranges::equal(header, data.subspan(used, header.size())));
       used += header.size();
       require(std::ranges::equal(frame->payload, data.subspan(used, frame->payload.size())));
       used += frame->payload.size();
     }
-    require(frames.queued_bytes() == 0);
+    require(!is_in_bundle);
+    require(frames.queued_bytes() == 0 || frames.inside_frame());
   }
   require(frames.inside_frame() == (used != data.size()));
 }
