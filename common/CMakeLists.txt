@@ -15,8 +15,8 @@ drover_library(drover-common EXCEPT ${client} ${messages})
 set_source_files_properties(process/interrupted/interrupted_sleep.cpp process/injection/returning_call.cpp
   process/interrupted/short_transfer.cpp process/interrupted/timed_wait.cpp PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 # Only programs that use these load ZeroMQ, Prometheus and libnl.
-set_source_files_properties(cluster/identity.cpp generic_netlink.cpp metrics.cpp net/control_bus.cpp
-  PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
+set_source_files_properties(cluster/identity.cpp generic_netlink.cpp metrics.cpp PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
+set_source_files_properties(net/bus_sender.cpp net/bus_state.cpp net/control_bus.cpp PROPERTIES UNITY_GROUP bus)
 target_link_libraries(drover-common PUBLIC drover-client OpenSSL::SSL OpenSSL::Crypto PkgConfig::ZMQ spdlog::spdlog
                       Boost::program_options protobuf::libprotobuf-lite nlohmann_json::nlohmann_json
                       prometheus-cpp::pull Threads::Threads PRIVATE PkgConfig::NL)

@@ -175,3 +175,11 @@ def test_commands_and_options_are_completed(prefix):
     assert {"init", "add", "revoke", "nodes"} <= set(complete("mosctl", ""))
     assert complete("mosrun", "--keep-m") == ["--keep-memory"]
     assert complete("mosmon", "--sort", "m") == ["memory"]
+
+
+@pytest.mark.parametrize("name", ["deputy", "guest"])
+def test_programs_that_start_with_each_move_do_not_load_the_libraries_of_the_daemons(name):
+    """ZeroMQ alone brings a dozen others."""
+    libraries = subprocess.check_output(["ldd", BIN / name], text=True)
+    assert "libssl" in libraries
+    assert not re.findall("libzmq|libprometheus|libsqlite", libraries)
