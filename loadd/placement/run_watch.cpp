@@ -36,6 +36,8 @@ constexpr double kTriedAfter = 10;
 
 /// For a CPU second. An estimate: each module takes a few reads.
 constexpr double kTransfersWhenImporting = 200;
+/// Of code. Less is a plug-in, such as an encoder loads for its output format.
+constexpr std::uint64_t kLeastImportedBytes = 1 << 20;
 /// The loader's own work is done by then.
 constexpr double kLoadedAfter = 0.02;
 /// The next library is expected for as long again as the imports have taken, within these limits.
@@ -137,8 +139,10 @@ void RunWatch::measure_calls() {
   is_in_kernel_ = system_share_ > least_share_in_kernel();
   if (latest_.library_bytes > mark_.library_bytes && mark_.library_bytes > 0 &&
       mark_.cpu - began_.cpu >= kLoadedAfter && used() < kLongestImports &&
-      transfers_ > kTransfersWhenImporting)
-    imported_until_ = used();
+      transfers_ > kTransfersWhenImporting) {
+    imported_bytes_ += latest_.library_bytes - mark_.library_bytes;
+    if (imported_bytes_ >= kLeastImportedBytes) imported_until_ = used();
+  }
   mark_ = latest_;
 }
 

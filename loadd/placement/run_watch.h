@@ -112,6 +112,7 @@ class RunWatch {
   bool is_in_kernel_ = false;
   double learning_ = 0;
   double imported_until_ = 0;
+  std::uint64_t imported_bytes_ = 0;
   std::optional<double> mean_stay_;
   int futile_stays_ = 0;  ///< in a row
   std::optional<double> last_child_;

@@ -25,7 +25,7 @@ class ProgramHistoryTest : public ::testing::Test {
     std::string state = "home";
     bool runnable = false;
     unsigned served = 0;
-    unsigned libraries = 0;
+    std::uint64_t libraries = 0;  // bytes
     unsigned faults = 0;
   };
   ProgramHistoryTest() { update({}); }
@@ -120,7 +120,7 @@ TEST_F(ProgramHistoryTest, ImportsAreMadeAtHomeButHeadersAreReadAway) {
   };
   runs[1].libraries = 1;
   for (unsigned libraries = 1; libraries < 4; ++libraries) {
-    runs[0].libraries = libraries;
+    runs[0].libraries = libraries << 20;
     go_on(150);
   }
   runs.push_back({3, "python3", 0});
@@ -132,6 +132,19 @@ TEST_F(ProgramHistoryTest, ImportsAreMadeAtHomeButHeadersAreReadAway) {
   EXPECT_EQ(figures(1).calls, 0);
   update({});
   EXPECT_EQ(placed_at_exec(), std::vector<std::string>{"cc1plus"});
+}
+
+TEST_F(ProgramHistoryTest, APluginThatIsLoadedForTheOutputIsNoImport) {
+  Process run{1, "convert", 0};
+  run.runnable = true;
+  for (const unsigned kilobytes : {9000, 9000, 9000, 9300}) {
+    run.cpu_seconds += 0.1;
+    run.reads += 150;
+    run.libraries = kilobytes << 10;
+    update({run});
+  }
+  update({});
+  EXPECT_EQ(placed_at_exec(), std::vector<std::string>{"convert"});
 }
 
 TEST_F(ProgramHistoryTest, TheLastFiguresOfAShortRunGetItsProgramPlacedAtExec) {
