@@ -120,7 +120,10 @@ double Chooser::cost_of_move(const JobFigures& job, const Step& step) {
 }
 
 double Chooser::gain(const JobFigures& job, const Demand& demand, const Step& step) const {
-  const double left = comes_back(job, step) ? job.stay.value_or(0) : cpu_time_left(job);
+  double left = comes_back(job, step) ? job.stay.value_or(0) : cpu_time_left(job);
+  // Forwarded calls add to its CPU time, so that of earlier runs does not tell that it is nearly
+  // done.
+  if (waits_for_idle_home(step)) left = std::max(left, job.lived);
   // Until its memory has been sent, it runs where it is.
   const double before = running_time(job, step) * demand.threads / std::max(1.0, step.here);
   // An imbalance, too, is expected to last as long again.
@@ -130,7 +133,8 @@ double Chooser::gain(const JobFigures& job, const Demand& demand, const Step& st
 }
 
 double Chooser::wanted_gain(const JobFigures& job, const Step& step) const {
-  if (waits_for_idle_home(step)) return cost_of_move(job, step);
+  // Nobody else wants the CPU time that this move takes.
+  if (waits_for_idle_home(step)) return far_end(step).tariff.transfer.of(job.carried());
   double times = settings_.payback;
   if ((job.promised > job.lived || job.was_forced_home) && job.carried() <= kMostBytesIfKnown)
     times = 1 + (times - 1) * kDoubtIfKnown;

@@ -215,7 +215,20 @@ void LoadView::take_threads(TimePoint made, const NodeVector& vector, Node& node
     node.sure = made;
     node.least_rest = std::numeric_limits<double>::infinity();
   }
+  // At the end of a build jobs come and go, and its linker is not to leave for load that is over.
+  if (home) beside = std::min(beside, rest + unseen_at_home(made));
   node.rest = rest;
+}
+
+/// Threads of our jobs that count as present, but have not run for all the time of a vector.
+double LoadView::unseen_at_home(TimePoint made) const {
+  double threads = 0;
+  for (const auto& [pid, job] : jobs_) {
+    if (job.where != home_) continue;
+    const double there = std::chrono::duration<double>(made - job.arrived) / kShareSpan;
+    threads += job.demand.threads * (orders_.contains(pid) ? 1 : 1 - std::clamp(there, 0.0, 1.0));
+  }
+  return threads;
 }
 
 /// The threads that jobs which have ended since contribute to a vector.

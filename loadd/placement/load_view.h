@@ -21,7 +21,7 @@ namespace drover {
 /// Keeps the loads of all nodes in two parts: that of this node's own jobs, of which it knows where
 /// they are at any moment, and that of everything else, which the nodes' vectors tell. A vector
 /// that was made while own jobs came or went says nothing sure about the rest: the last sure one
-/// stands.
+/// stands, unless home's leaves no room for it.
 class LoadView {
  public:
   using TimePoint = std::chrono::steady_clock::time_point;
@@ -135,6 +135,7 @@ class LoadView {
   double& beside_ours(const std::string& name, Node& node) const;
   void take_vector(TimePoint now, const KnownNode& known, Node& node) const;
   void take_threads(TimePoint made, const NodeVector& vector, Node& node) const;
+  double unseen_at_home(TimePoint made) const;
   static double past_load(TimePoint made, Node& node);
   static void take_memory(TimePoint made, const Load& load, Node& node);
   void take_jobs(TimePoint now, const std::vector<JobFigures>& jobs);

@@ -25,6 +25,8 @@ constexpr double kLastRun = 0.3;
 constexpr double kLeastPlacedAtExec = 0.1;
 constexpr double kMostlyBusy = 0.5;
 constexpr int kRunsAfterFutileStay = 20;
+/// For a CPU second: even on a fast link the run has taken several times as long as at home.
+constexpr double kFutileRoundTrips = 15'000;
 /// A program whose lookups still need round trips after so many runs asks for new names each time.
 constexpr int kLearningRuns = 24;
 /// With each run that stays at home: round trips that keep all there are not measured again.
@@ -39,8 +41,8 @@ constexpr double kCallsWhenImporting = 20'000;
 /// CPU seconds. Beyond that a run's own time tells enough.
 constexpr double kMostBySiblings = 3;
 /// To move more costs home about as much as a short task takes. So siblings have to have run for
-/// twenty times that cost.
-constexpr double kSmallBytes = 64e6, kSiblingSecondsPerByte = 60e-9;
+/// ten times that cost.
+constexpr double kSmallBytes = 64e6, kSiblingSecondsPerByte = 30e-9;
 constexpr std::uint32_t kStoredFormat = 2;
 
 /// Is no program of anybody's: it asks where the one is to start that it then becomes.
@@ -290,6 +292,7 @@ void ProgramHistory::Past::take_needs(const Process& process) {
     const bool may_learn = runs_away < kLearningRuns;
     runs_away += may_learn ? 1 : 0;
     round_trips.front() = away->round_trips * (may_learn ? 1 - run.learning() : 1);
+    if (round_trips.front() > kFutileRoundTrips) runs_to_wait = kRunsAfterFutileStay;
     in_kernel = false;
   } else if (!process.has_left) {
     for (double& rate : round_trips) rate *= kRoundTripsFade;

@@ -1,5 +1,6 @@
 // Where programs go when they start.
 #include "common/protocol.h"
+#include "loadd/placement/load_view.h"
 #include "tests/unit/loadd/placement/balancer_fixture.h"
 
 namespace drover::balancer_starts_test {
@@ -67,6 +68,37 @@ TEST_F(BalancerTest, WhatWaitsForAnIdleHomeReturnsWithoutSettling) {
   owner_["n1"] = 0;
   settle(3);
   EXPECT_EQ(linker.where, "n1");
+}
+
+TEST_F(BalancerTest, ALinkerThatWaitsForAnIdleHomeReturnsAlthoughItsUsualTimeIsUp) {
+  JobFigures& linker = job("n2");
+  linker.lived = linker.promised = 0.25;
+  linker.calls = 30'000;
+  linker.memory = 60 * kMb;
+  wants_[linker.pid] = 0.05;
+  EXPECT_EQ(settle(2), 1);
+}
+
+TEST_F(BalancerTest, LoadThatHasEndedAtHomeIsForgottenWhileJobsComeAndGo) {
+  owner_["n1"] = 4;
+  settle(3);
+  owner_["n1"] = 0;
+  for (int second = 0; second < 2; ++second) {
+    wants_[job("n1").pid] = 0.01;
+    settle(1);
+  }
+  EXPECT_EQ(execute(1), "");
+}
+
+TEST_F(BalancerTest, AJobThatHasJustStartedDoesNotHideTheLoadOfOthers) {
+  owner_["n1"] = 2;
+  settle(3);
+  LoadView view("n1");
+  view.update(now_, nodes_, {});
+  measure();
+  view.started(now_, job("n1"));
+  view.update(now_, nodes_);
+  EXPECT_EQ(view.others_at_home(), 2);
 }
 
 TEST_F(BalancerTest, WhatAScriptExecutesAfterManyShortCommandsHasHomeToItself) {

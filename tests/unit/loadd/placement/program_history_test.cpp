@@ -317,6 +317,13 @@ TEST_F(ProgramHistoryTest, RoundTripsThatAllOfItsLastRunsHaveMadeAreExpectedOfTh
   EXPECT_LT(of_next(), 500);
 }
 
+TEST_F(ProgramHistoryTest, OneRunThatHasOnlyWaitedForItsCallsEndsPlacementAtExec) {
+  for (const char* name : {"cc1", "ld"}) run_at_home(name, 0.3);
+  run_away("cc1", 0.3, 300);
+  run_away("ld", 0.3, 9000);
+  EXPECT_EQ(placed_at_exec(), std::vector<std::string>{"cc1"});
+}
+
 TEST_F(ProgramHistoryTest, WhoIsMostlyInTheKernelIsTakenToCallHomeALot) {
   Process find{1, "find", 0.5};
   find.system_seconds = 0.4;
