@@ -7,6 +7,11 @@
 
 namespace drover {
 
+// A loader is known by a flag that means nothing else any more.
+bool MappingCall::is_of_code() const {
+  return !is_shared() && ((protection & PROT_EXEC) != 0 || (flags & MAP_DENYWRITE) != 0);
+}
+
 bool MappingCall::is_shared() const { return (flags & MAP_TYPE) != MAP_PRIVATE; }
 
 bool MappingCall::can_be_served() const {

@@ -23,6 +23,8 @@ struct MappingCall {
         offset(a[5]) {}
 
   bool is_shared() const;
+  /// Of a program or a library.
+  bool is_of_code() const;
   /// Whether it is of a file, and asks for nothing that a copy cannot do.
   bool can_be_served() const;
 

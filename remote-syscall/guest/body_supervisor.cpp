@@ -145,20 +145,28 @@ Status BodySupervisor::beat() {
 
 Status BodySupervisor::release_files_before(const seccomp_data& call) {
   constexpr int kMappingsBetweenReleases = 32;
+  // Input is often mapped only to be parsed, and home watches it for writers until it is released.
+  constexpr std::chrono::milliseconds kAfterData{50};
   const CallArguments a = notified_arguments(call);
-  const bool is_due = call.nr == SYS_mmap && ++mappings_since_release_ >= kMappingsBetweenReleases;
+  const auto now = std::chrono::steady_clock::now();
+  const bool is_due =
+      (call.nr == SYS_mmap && ++mappings_since_release_ >= kMappingsBetweenReleases) ||
+      (release_due_ && now >= *release_due_);
   // The guest does not see munmap(2), so P may hold a file for longer than the program does. These
   // calls could tell; the guest looks at the body's mappings before it forwards one.
   const bool could_tell =
       call_has(call.nr, a, CallFlag::kLocksDescription | CallFlag::kOpensToWrite) ||
       limits_mappings(call.nr, a);
-  return is_due || could_tell ? release_files() : Status{};
+  if (is_due || could_tell) DROVER_CHECK(release_files());
+  if (call.nr == SYS_mmap && !MappingCall(a).is_of_code()) release_due_ = now + kAfterData;
+  return {};
 }
 
 Status BodySupervisor::release_files() {
   const auto is_mapping = [](ThreadSupervisor& thread) { return thread.mapper().is_mapping(); };
   if (body_->files == nullptr || replays() || std::ranges::any_of(threads_, is_mapping)) return {};
   mappings_since_release_ = 0;
+  release_due_.reset();
   return body_->files->release_unmapped();
 }
 

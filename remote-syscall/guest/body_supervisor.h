@@ -3,6 +3,7 @@
 // it, and stops them all when the body is to move.
 #pragma once
 
+#include <chrono>
 #include <functional>
 #include <list>
 #include <map>
@@ -109,6 +110,7 @@ class BodySupervisor {
   std::list<ThreadSupervisor> threads_;
   bool stopped_ = false;
   int mappings_since_release_ = 0;
+  std::optional<std::chrono::steady_clock::time_point> release_due_;
   SynchronousWakeUps wake_ups_;
 };
 

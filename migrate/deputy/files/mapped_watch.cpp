@@ -166,14 +166,11 @@ void MappedWatch::keep_only(const std::vector<MemoryArea>& areas) {
   });
 }
 
-// A loader is known by a flag that means nothing else any more.
 Status MappedWatch::add(const OwnedFd& file, const struct stat& status, const MappingCall& call) {
   const auto known = files_.find({status.st_dev, status.st_ino});
   DROVER_TRY(File* const watched,
              known != files_.end() ? &known->second : take_up(own_link_to(file), "a file"));
-  const bool is_code = !call.is_shared() &&
-                       ((call.protection & PROT_EXEC) != 0 || (call.flags & MAP_DENYWRITE) != 0);
-  if (watched == nullptr || is_code) return {};
+  if (watched == nullptr || call.is_of_code()) return {};
   const std::uint64_t length = (call.length + kPageSize - 1) / kPageSize * kPageSize;
   DROVER_CHECK(watch_data(*watched, {call.offset, length, call.is_shared(), [] { return true; }}));
   return check_no_writers();
@@ -292,10 +289,9 @@ bool MappedWatch::search() {
 }
 
 bool MappedWatch::has_changed(FileHolder::Scope scope) {
-  constexpr std::chrono::seconds kCodePeriod{1};
+  const std::chrono::milliseconds code_period(scope == FileHolder::Scope::kNews ? 100 : 1000);
   const bool with_code =
-      scope == FileHolder::Scope::kAll ||
-      (scope == FileHolder::Scope::kRoutine && Clock::now() >= code_checked_ + kCodePeriod);
+      scope == FileHolder::Scope::kAll || Clock::now() >= code_checked_ + code_period;
   if (with_code) code_checked_ = Clock::now();
   const auto differs = [with_code](auto& entry) {
     File& file = entry.second;

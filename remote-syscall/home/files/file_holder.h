@@ -14,8 +14,8 @@ namespace drover {
 class FileHolder {
  public:
   /// A program may have hundreds of libraries, which take too long to look at for each call.
-  /// kRoutine: all, but no news waits for the answer.
-  enum class Scope : std::uint8_t { kData, kAll, kRoutine };
+  /// Only kAll always includes them. With kRoutine no news waits for the answer.
+  enum class Scope : std::uint8_t { kNews, kAll, kRoutine };
 
   virtual ~FileHolder() = default;
 

@@ -1,5 +1,6 @@
 #include "remote-syscall/home/files/news.h"
 
+#include <algorithm>
 #include <utility>
 
 #include "common/net/tls_socket.h"
@@ -22,12 +23,12 @@ Result<bool> halt_if_stale(HomeProcess& process, FileHolder::Scope scope) {
 Result<bool> HomeProcess::before_news() {
   if (view != nullptr) DROVER_CHECK(view->tell_writes());
   DROVER_CHECK(writes.check_credit(*channel));
-  return halt_if_stale(*this, FileHolder::Scope::kData);
+  return halt_if_stale(*this, FileHolder::Scope::kNews);
 }
 
 Status FileWatch::look() {
   const auto now = std::chrono::steady_clock::now();
-  if (now < looked_ + kAnswerLifetime || process_.ending) return {};
+  if (now < looked_ + period() || process_.ending) return {};
   // A homecoming that has failed is tried again from here.
   constexpr std::chrono::seconds kPauseWhenHalted{1};
   looked_ = process_.is_halted ? now + kPauseWhenHalted : now;
@@ -39,7 +40,16 @@ Status FileWatch::look() {
 Result<bool> FileWatch::may_run() { return halt_if_stale(process_, FileHolder::Scope::kAll); }
 
 std::chrono::milliseconds FileWatch::time_until_look() const {
-  return time_left(looked_ + kAnswerLifetime);
+  return time_left(looked_ + period());
+}
+
+// Who waits in a call learns nothing before its reply, and a home may have hundreds of those.
+std::chrono::milliseconds FileWatch::period() const {
+  constexpr std::chrono::milliseconds kWhileAllWait{500};
+  const bool all_wait = std::ranges::all_of(*process_.threads, [](const HollowThread& thread) {
+    return thread.state() == HollowThread::State::kCalling;
+  });
+  return all_wait ? kWhileAllWait : kAnswerLifetime;
 }
 
 }  // namespace drover

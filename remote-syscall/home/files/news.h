@@ -21,6 +21,8 @@ class FileWatch {
   int lost_readers() const { return process_.writes.lost_readers(); }
 
  private:
+  std::chrono::milliseconds period() const;
+
   HomeProcess& process_;
   std::chrono::steady_clock::time_point looked_ = std::chrono::steady_clock::now();
 };

@@ -71,6 +71,16 @@ def test_who_is_told_of_a_change_sees_it(three, make, directory, change, flags, 
     assert reader("text(a)") == "new"
 
 
+def test_who_is_told_a_moment_later_sees_that_code_was_rewritten(three, make):
+    path = make("/var/tmp")
+    reader, writer = MappingJob(three, place="home"), at_home(three, path)
+    reader(f"a = mapped(os.open('{path}', os.O_RDONLY), MAP_PRIVATE, PROT_READ | PROT_EXEC); 0")
+    reader.move("n2")
+    writer(CHANGES["write"])
+    time.sleep(0.11)
+    assert reader("text(a)") == "new"
+
+
 # The other process makes the change and tells of it at once: no periodic look comes between.
 @pytest.mark.parametrize("prepare, wait, tell", [
     pytest.param("r = os.open(path + '.fifo', os.O_RDWR)", "os.read(r, 1)",
