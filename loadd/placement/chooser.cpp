@@ -133,8 +133,12 @@ double Chooser::gain(const JobFigures& job, const Demand& demand, const Step& st
 }
 
 double Chooser::wanted_gain(const JobFigures& job, const Step& step) const {
-  // Nobody else wants the CPU time that this move takes.
-  if (waits_for_idle_home(step)) return far_end(step).tariff.transfer.of(job.carried());
+  // Nobody else wants the CPU time that this move takes, unlike that of the moves that were
+  // measured.
+  if (waits_for_idle_home(step)) {
+    return std::min(far_end(step).tariff.transfer.of(job.carried()),
+                    settings_.freeze + job.carried() / (settings_.bandwidth * 1e6));
+  }
   double times = settings_.payback;
   if ((job.promised > job.lived || job.was_forced_home) && job.carried() <= kMostBytesIfKnown)
     times = 1 + (times - 1) * kDoubtIfKnown;

@@ -296,7 +296,7 @@ void ProgramHistory::Past::take_needs(const Process& process) {
     in_kernel = false;
   } else if (!process.has_left) {
     for (double& rate : round_trips) rate *= kRoundTripsFade;
-    if (run.used() >= kLeastPlacedAtExec) in_kernel = run.mostly_in_kernel();
+    if (run.used() >= kLeastPlacedAtExec) in_kernel = run.mostly_makes_calls();
   }
 }
 

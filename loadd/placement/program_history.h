@@ -80,7 +80,7 @@ class ProgramHistory {
     std::uint64_t last = 0;    ///< when it last ended, counted in ends
     bool has_left = false;     ///< nodes have its files
     double busy = 0;           ///< mean of RunWatch::busy
-    bool in_kernel = false;    ///< mostly, the last run that stayed at home
+    bool in_kernel = false;    ///< the last run that stayed at home mostly made calls
     int runs_to_wait = 0;      ///< after one that was forced home at once, or imported for long
     std::uint64_t memory = 0;  ///< the most that the last run had
     int runs_away = 0;         ///< as long as that matters

@@ -32,6 +32,9 @@ constexpr double kMostlySystem = 0.55;
 constexpr double kMostlyCalls = 0.4, kNoLongerMostlyCalls = 0.25;
 constexpr double kFewFaults = 10'000;  // for a CPU second
 constexpr double kCallsIfMostlySystem = 50'000;
+/// The same holds for so many reads and writes in a CPU second. ld(1) makes 40,000 and more, with a
+/// seek before most, so that they cannot be collected.
+constexpr double kEndlessTransfers = 25'000;
 constexpr double kTriedAfter = 10;
 
 /// For a CPU second. An estimate: each module takes a few reads.
@@ -181,7 +184,8 @@ std::optional<CallRates> RunWatch::calls() const {
   CallRates rates{0, *transfers_, bytes_};
   if (used() < kStartingFor)
     rates.on_files += std::min(*transfers_ * (kCallsPerTransferWhenStarting - 1), kMostLookups);
-  if (is_in_kernel_ && used() < kTriedAfter) rates.round_trips = kCallsIfMostlySystem;
+  if ((is_in_kernel_ || *transfers_ > kEndlessTransfers) && used() < kTriedAfter)
+    rates.round_trips = kCallsIfMostlySystem;
   return rates;
 }
 
@@ -195,8 +199,10 @@ std::optional<CallRates> RunWatch::calls_away() const {
                    rate(latest_.answered_away, began_.answered_away), 0};
 }
 
-bool RunWatch::mostly_in_kernel() const {
-  return latest_.system - began_.system > least_share_in_kernel() * used();
+bool RunWatch::mostly_makes_calls() const {
+  const std::uint64_t transfers = latest_.transfers - std::min(began_.transfers, latest_.transfers);
+  return latest_.system - began_.system > least_share_in_kernel() * used() ||
+         static_cast<double>(transfers) > kEndlessTransfers * used();
 }
 
 std::optional<double> RunWatch::busy() const {

@@ -53,7 +53,7 @@ class RunWatch {
   /// It is probably still doing so. `others_import`: runs of its program are known to.
   bool is_importing(bool others_import) const;
   /// Over all its time at home.
-  bool mostly_in_kernel() const;
+  bool mostly_makes_calls() const;
   /// The share of the looks at home at which it wanted a CPU; nothing without one.
   std::optional<double> busy() const;
   /// How long it could be away before it needs home again; nothing if it has never needed it.

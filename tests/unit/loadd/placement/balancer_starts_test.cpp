@@ -71,6 +71,11 @@ TEST_F(BalancerTest, WhatWaitsForAnIdleHomeReturnsWithoutSettling) {
 }
 
 TEST_F(BalancerTest, ALinkerThatWaitsForAnIdleHomeReturnsAlthoughItsUsualTimeIsUp) {
+  local::Migrated from_crowded_home;
+  from_crowded_home.set_to("n2");
+  from_crowded_home.set_bytes(30 * kMb);
+  from_crowded_home.set_freeze_ns(4'000'000'000);
+  balancer_.costs().left_home(now_, from_crowded_home, balancer_.settings(), /*at_once=*/false);
   JobFigures& linker = job("n2");
   linker.lived = linker.promised = 0.25;
   linker.calls = 30'000;

@@ -324,6 +324,16 @@ TEST_F(ProgramHistoryTest, OneRunThatHasOnlyWaitedForItsCallsEndsPlacementAtExec
   EXPECT_EQ(placed_at_exec(), std::vector<std::string>{"cc1"});
 }
 
+TEST_F(ProgramHistoryTest, ALinkersManySmallTransfersAreTakenForRoundTrips) {
+  Process linker{1, "ld", 0.2};
+  linker.runnable = true;
+  linker.reads = 12'000;
+  update({linker});
+  EXPECT_GT(figures(1).calls, 10'000);
+  update({});
+  EXPECT_TRUE(placed_at_exec().empty());
+}
+
 TEST_F(ProgramHistoryTest, WhoIsMostlyInTheKernelIsTakenToCallHomeALot) {
   Process find{1, "find", 0.5};
   find.system_seconds = 0.4;
