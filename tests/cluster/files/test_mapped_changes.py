@@ -77,7 +77,7 @@ def test_who_is_told_a_moment_later_sees_that_code_was_rewritten(three, make):
     reader(f"a = mapped(os.open('{path}', os.O_RDONLY), MAP_PRIVATE, PROT_READ | PROT_EXEC); 0")
     reader.move("n2")
     writer(CHANGES["write"])
-    time.sleep(0.11)
+    time.sleep(0.11)  # code is checked at most every 100 ms; polling would also pass with a longer period
     assert reader("text(a)") == "new"
 
 
