@@ -137,9 +137,14 @@ Error bad_map_line(const char* file, std::string_view line) {
                           std::string(line.substr(0, 80)) + "'");
 }
 
-Status check_order(const char* file, const std::vector<MemoryArea>& areas, const MemoryArea& next) {
-  if (areas.empty() || areas.back().range.end <= next.range.start) return {};
-  return unexpected_state(std::string(file) + ": mappings overlap or are out of order");
+Status make_way_for(ForeignRange next, const char* file, Overlaps overlaps,
+                    std::vector<MemoryArea>& areas) {
+  if (areas.empty() || areas.back().range.end <= next.start) return {};
+  if (overlaps == Overlaps::kRefused || next.end < areas.back().range.end)
+    return unexpected_state(std::string(file) + ": mappings overlap or are out of order");
+  while (!areas.empty() && areas.back().range.start >= next.start) areas.pop_back();
+  if (!areas.empty()) areas.back().range.end = std::min(areas.back().range.end, next.start);
+  return {};
 }
 
 }  // namespace
@@ -149,19 +154,19 @@ bool MemoryArea::special() const {
                             name == "[uprobes]");
 }
 
-Result<std::vector<MemoryArea>> parse_maps(std::string_view text) {
+Result<std::vector<MemoryArea>> parse_maps(std::string_view text, Overlaps overlaps) {
   std::vector<MemoryArea> areas;
   while (!text.empty()) {
     const std::string_view line = next_line(text);
     std::optional<MemoryArea> area = parse_header(line);
     if (!area) return bad_map_line("maps", line);
-    DROVER_CHECK(check_order("maps", areas, *area));
+    DROVER_CHECK(make_way_for(area->range, "maps", overlaps, areas));
     areas.push_back(std::move(*area));
   }
   return areas;
 }
 
-Result<std::vector<MemoryArea>> parse_smaps(std::string_view text) {
+Result<std::vector<MemoryArea>> parse_smaps(std::string_view text, Overlaps overlaps) {
   constexpr std::string_view kVmFlags = "VmFlags:";
   std::vector<MemoryArea> areas;
   bool flags_seen = true;
@@ -169,7 +174,7 @@ Result<std::vector<MemoryArea>> parse_smaps(std::string_view text) {
     const std::string_view line = next_line(text);
     if (std::optional<MemoryArea> area = parse_header(line)) {
       if (!flags_seen) return unexpected_state("smaps: mapping without VmFlags");
-      DROVER_CHECK(check_order("smaps", areas, *area));
+      DROVER_CHECK(make_way_for(area->range, "smaps", overlaps, areas));
       areas.push_back(std::move(*area));
       flags_seen = false;
     } else if (areas.empty() || line.find(':') == std::string_view::npos) {
@@ -212,12 +217,12 @@ Result<ForeignRange> vdso_of(pid_t pid) {
 
 Result<std::vector<MemoryArea>> read_memory_areas(pid_t pid) {
   DROVER_TRY(const std::string smaps, read_proc_file("/proc/" + std::to_string(pid) + "/smaps"));
-  return parse_smaps(smaps);
+  return parse_smaps(smaps, Overlaps::kLaterWins);
 }
 
 Result<std::vector<MemoryArea>> read_mappings(pid_t pid) {
   DROVER_TRY(const std::string maps, read_proc_file("/proc/" + std::to_string(pid) + "/maps"));
-  return parse_maps(maps);
+  return parse_maps(maps, Overlaps::kLaterWins);
 }
 
 std::vector<MemoryArea> with_flags_of(std::vector<MemoryArea> mappings,

@@ -89,12 +89,18 @@ struct MemoryArea {
   bool operator==(const MemoryArea&) const = default;
 };
 
+/// The kernel writes these files piece by piece (its filesystems/proc.rst), so a mapping of a
+/// running process may have merged with those that have been shown, and overlap them.
+enum class Overlaps : std::uint8_t { kRefused, kLaterWins };
+
 /// The areas of /proc/PID/smaps, flags included, in address order. Fails on a text that is not
 /// smaps, or is smaps without VmFlags.
-Result<std::vector<MemoryArea>> parse_smaps(std::string_view text);
+Result<std::vector<MemoryArea>> parse_smaps(std::string_view text,
+                                            Overlaps overlaps = Overlaps::kRefused);
 
 /// The areas of /proc/PID/maps, without flags, in address order.
-Result<std::vector<MemoryArea>> parse_maps(std::string_view text);
+Result<std::vector<MemoryArea>> parse_maps(std::string_view text,
+                                           Overlaps overlaps = Overlaps::kRefused);
 
 /// The vDSO among the areas.
 Result<ForeignRange> find_vdso(const std::vector<MemoryArea>& areas);

@@ -6,7 +6,9 @@
 #include <sys/stat.h>
 #include <sys/sysmacros.h>
 
+#include <algorithm>
 #include <cstdlib>
+#include <thread>
 
 namespace drover::memory_map_test {
 namespace {
@@ -182,6 +184,31 @@ TEST(MemoryMap, names_the_file_that_it_cannot_read) {
   auto text = read_proc_file("/proc/self/no-such-file");
   ASSERT_FALSE(text);
   EXPECT_EQ(text.error().message(), "open /proc/self/no-such-file: No such file or directory");
+}
+
+TEST(MemoryMap, is_read_while_mappings_merge) {
+  constexpr std::size_t kSize = 200 * kPageSize;
+  auto* const at =
+      static_cast<char*>(mmap(nullptr, kSize, PROT_READ, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0));
+  ASSERT_NE(at, MAP_FAILED);
+  {
+    const std::jthread changer([at](const std::stop_token& stop) {
+      while (!stop.stop_requested()) {
+        for (std::size_t offset = 0; offset < kSize; offset += 2 * kPageSize)
+          mprotect(at + offset, kPageSize, PROT_NONE);
+        mprotect(at, kSize, PROT_READ);
+      }
+    });
+    const auto overlap = [](const MemoryArea& a, const MemoryArea& b) {
+      return b.range.start < a.range.end;
+    };
+    for (int i = 0; i < 300; ++i) {
+      const auto areas = i % 2 == 0 ? read_memory_areas(getpid()) : read_mappings(getpid());
+      ASSERT_TRUE(areas) << areas.error().message();
+      ASSERT_EQ(std::ranges::adjacent_find(*areas, overlap), areas->end());
+    }
+  }
+  munmap(at, kSize);
 }
 
 }  // namespace
