@@ -356,7 +356,9 @@ Result<std::chrono::nanoseconds> Guest::tend_body() {
 // Each call of the body costs one turn or two, so nothing is read that poll has not found ready.
 // Not epoll: only through poll does a wake-up keep to the waker's CPU (call_notification.h).
 Status Guest::wait_for_anything(int children, std::chrono::nanoseconds longest) {
-  pollfd ready[] = {{supervisor_->frozen() ? -1 : supervisor_->listener().get(), POLLIN, 0},
+  // To send a large call may block, and the heartbeat that extends the lease would stay unread.
+  const bool takes_calls = !supervisor_->frozen() && lease_.length() == lease_.granted();
+  pollfd ready[] = {{takes_calls ? supervisor_->listener().get() : -1, POLLIN, 0},
                     {home_->poll_fd(), home_->poll_events(), 0},
                     {children, POLLIN, 0}};
   const timespec pause{longest.count() / 1'000'000'000, longest.count() % 1'000'000'000};

@@ -119,6 +119,19 @@ def test_a_job_on_a_node_that_is_heard_again_goes_on(default_lab):
     writer.check()
 
 
+def test_a_large_first_call_does_not_keep_a_job_from_getting_its_lease(lab):
+    """Home grants the lease after the call is made, and reads nothing before the cut."""
+    two = lab(2, conf=[UNPROTECTED,
+                       "fault = deputy.outbound.running:delay=300,deputy.outbound.memory-dropped:delay=2000"])
+    writer = Writer(two, "/root/written", 5 * PATIENCE)
+    two.popen("n1", ["mosmigrate", writer.pid, "n2"])
+    wait_until(lambda: re.search("memory-dropped(?!:delay)", two.read("n1", "/var/log/drover/migrated.log")))
+    two.cut("n1", "n2")
+    wait_for_state(two, writer.pid, "held", NOTICED + 2 * SLACK)
+    two.heal()
+    writer.check()
+
+
 READER = """
 import os
 print(os.getpid(), flush=True)
