@@ -6,6 +6,8 @@
 
 #include <algorithm>
 #include <memory>
+#include <system_error>
+#include <thread>
 
 #include "migrate/journal/messages.h"
 
@@ -30,6 +32,17 @@ Status apply_key(const SpoolKey& key, std::uint64_t offset, std::span<std::byte>
                          reinterpret_cast<const unsigned char*>(counter.data())) == 1 &&
       apply(std::span(skipped).first(offset % kBlockBytes)) && apply(bytes);
   return is_done ? Status{} : unexpected_state("cannot encrypt the spool");
+}
+
+void Spool::Closer::operator()(OwnedFd* file) const {
+  constexpr off_t kMostClosedAtOnce = 32 << 20;
+  std::unique_ptr<OwnedFd> owned(file);
+  if (lseek(owned->get(), 0, SEEK_END) <= kMostClosedAtOnce) return;
+  try {
+    std::thread([closed = std::move(owned)] { closed->reset(); }).detach();
+  } catch (const std::system_error&) {
+    // Without a thread it has been closed here.
+  }
 }
 
 Status Spool::add(ByteView bytes) {
@@ -58,7 +71,7 @@ Result<Bytes> Spool::read(std::uint64_t offset, std::size_t size) const {
   const auto of_file =
       std::span(bytes).first(std::min(size, written_ - std::min(written_, offset)));
   if (!of_file.empty()) {
-    if (pread(file_.get(), of_file.data(), of_file.size(), static_cast<off_t>(offset)) !=
+    if (pread(file_->get(), of_file.data(), of_file.size(), static_cast<off_t>(offset)) !=
         std::ssize(of_file))
       return errno_error("read the spool");
     DROVER_CHECK(apply_key(key_, offset, of_file));
@@ -79,10 +92,11 @@ Status Spool::write_out() {
   if (!file_) {
     if (getentropy(key_.data(), key_.size()) != 0)
       return errno_error("generate a key for the spool");
-    DROVER_TRY(file_, directory_->make_file());
+    DROVER_TRY(OwnedFd file, directory_->make_file());
+    file_.reset(new OwnedFd(std::move(file)));
   }
   DROVER_CHECK(apply_key(key_, written_, unwritten_));
-  const ssize_t wrote = write(file_.get(), unwritten_.data(), unwritten_.size());
+  const ssize_t wrote = write(file_->get(), unwritten_.data(), unwritten_.size());
   if (wrote != std::ssize(unwritten_)) {
     Error why{wrote < 0 ? errno : ENOSPC, "write to the spool"};
     if (!apply_key(key_, written_, unwritten_)) unwritten_.clear();

@@ -4,6 +4,7 @@
 #pragma once
 
 #include <array>
+#include <memory>
 
 #include "common/net/frame.h"
 #include "migrate/deputy/protection/spool_directory.h"
@@ -36,12 +37,19 @@ class Spool {
   Result<Frame> read_frame(std::uint64_t& offset) const;
 
  private:
+  /// The last close(2) frees a file's cache and blocks, which can take half a second for each
+  /// gigabyte: long enough to stall the process, or to let its lease expire. So a large file is
+  /// closed by a thread of its own.
+  struct Closer {
+    void operator()(OwnedFd* file) const;
+  };
+
   Status write_out();
 
   const SpoolDirectory* directory_;
   std::uint64_t begin_;
   SpoolDirectory::Share share_;
-  OwnedFd file_;
+  std::unique_ptr<OwnedFd, Closer> file_;
   SpoolKey key_{};
   std::uint64_t written_ = 0;
   Bytes unwritten_;

@@ -343,6 +343,24 @@ def test_it_survives_a_loss_just_after_the_commit_of_a_hop(faults: FaultLab) -> 
     check_recalls(job, said, recovered_line(job, lost="n3"))
 
 
+def test_it_does_not_wait_until_the_disk_has_freed_its_old_image(faults: FaultLab) -> None:
+    job = FedJob(faults.lab, RECALLING)
+    said = [job.ask("len(data := random.randbytes(100 << 20))")]
+    job.migrate("n3")
+    tracer = faults.lab.read("n1", f"/proc/{job.pid}/status").split("TracerPid:")[1].split()[0]
+    image = faults.lab.out("n1", ["sh", "-c", f"readlink $(find -L /proc/{tracer}/fd -maxdepth 1 -size +99M)"])
+    slow_disk = faults.lab.popen("n1", ["strace", "-f", "-p", tracer, "-P", image.split()[0], "-e", "signal=none",
+                                        "-e", "trace=close", "-e", "inject=close:delay_exit=600s"])
+    try:
+        assert "attached" in slow_disk.stderr.readline()
+        job.migrate("n2")
+        assert any("DELAYED" in line for line in slow_disk.stderr)
+        said.append(job.ask("len(data)"))
+    finally:
+        slow_disk.terminate()
+    check_recalls(job, said, "")
+
+
 def test_with_a_full_spool_it_runs_on_unprotected(lab: Callable[..., Lab]) -> None:
     job = FedJob(lab(2, conf=["spool-size-mb = 1"]), RECALLING)
     job.await_listed(protected=False, unprotected_why="the spool is full (spool-size-mb)")
