@@ -191,10 +191,16 @@ class FaultLab:
                 return False
 
     def kill(self, node, name):
-        """Ends all processes of that name on a node."""
-        for pid, _ in self.processes(node, (name,)):
-            with contextlib.suppress(ProcessLookupError):  # it went with another of them
-                os.kill(pid, signal.SIGKILL)
+        """Ends all processes of that name on a node. By the node's own /proc: a search of the machine's can take
+        longer than a step is delayed."""
+        for directory in (self.root(node) / "proc").iterdir():
+            with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # it went with another of them
+                if directory.name.isdigit() and (directory / "comm").read_text(errors="replace") == f"{name}\n":
+                    process = os.open(directory, os.O_RDONLY)
+                    try:
+                        signal.pidfd_send_signal(process, signal.SIGKILL)
+                    finally:
+                        os.close(process)
 
     def stop_daemon(self, node):
         self.kill(node, "migrated")
