@@ -9,6 +9,7 @@
 namespace drover {
 
 Status ImageBounds::take(const Frame& frame, Clock::time_point now) {
+  if (frame.type == type(FrameType::kWrites) && now < began_ + kLongestBacklog) begin_anew(now);
   if (!ImageReceiver::takes(frame)) return {};
   std::uint64_t size = frame.payload.size();
   if (frame.type == type(FrameType::kPages)) size = std::max(size, size_of_pages(frame.payload));

@@ -50,6 +50,12 @@ TEST(ImageBounds, WhatIsNotOfTheImageGainsNoTime) {
   EXPECT_LE(listened(bounds, frame_of(FrameType::kNeedHome, 1 << 20), 10ms), 20s);
 }
 
+TEST(ImageBounds, ABusyHomeHasMinutesForTheWritesBeforeTheImage) {
+  const auto time = listened(ImageBounds(kStart, kMuch), frame_of(FrameType::kWrites, 40), 100ms);
+  EXPECT_GE(time, 10min);
+  EXPECT_LE(time, 11min);
+}
+
 TEST(ImageBounds, AFastStartGainsNoSilenceLater) {
   ImageBounds bounds(kStart, kMuch);
   Time now = kStart;
