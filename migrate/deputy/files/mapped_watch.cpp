@@ -29,6 +29,7 @@ constexpr std::chrono::milliseconds kSecondSearchAfter{100};
 /// After so many searches in vain, one that no news waits for is made only now and then.
 constexpr int kPromptSearches = 4;
 constexpr std::chrono::seconds kRoutineSearchPeriod{1};
+constexpr std::chrono::seconds kRoutineCodePeriod{1};
 
 std::optional<struct statx> look_at_handle(const OwnedFd& handle, unsigned what) {
   struct statx seen {};
@@ -289,9 +290,8 @@ bool MappedWatch::search() {
 }
 
 bool MappedWatch::has_changed(FileHolder::Scope scope) {
-  const std::chrono::milliseconds code_period(scope == FileHolder::Scope::kNews ? 100 : 1000);
   const bool with_code =
-      scope == FileHolder::Scope::kAll || Clock::now() >= code_checked_ + code_period;
+      scope == FileHolder::Scope::kAll || Clock::now() >= code_checked_ + kRoutineCodePeriod;
   if (with_code) code_checked_ = Clock::now();
   const auto differs = [with_code](auto& entry) {
     File& file = entry.second;

@@ -13,9 +13,9 @@ namespace drover {
 
 class FileHolder {
  public:
-  /// A program may have hundreds of libraries, which take too long to look at for each call.
-  /// Only kAll always includes them. With kRoutine no news waits for the answer.
-  enum class Scope : std::uint8_t { kNews, kAll, kRoutine };
+  /// With kRoutine no news waits for the answer, so libraries, of which a program may have
+  /// hundreds, are checked less often.
+  enum class Scope : std::uint8_t { kAll, kRoutine };
 
   virtual ~FileHolder() = default;
 

@@ -23,7 +23,7 @@ Result<bool> halt_if_stale(HomeProcess& process, FileHolder::Scope scope) {
 Result<bool> HomeProcess::before_news() {
   if (view != nullptr) DROVER_CHECK(view->tell_writes());
   DROVER_CHECK(writes.check_credit(*channel));
-  return halt_if_stale(*this, FileHolder::Scope::kNews);
+  return halt_if_stale(*this, FileHolder::Scope::kAll);
 }
 
 Status FileWatch::look() {

@@ -71,13 +71,13 @@ def test_who_is_told_of_a_change_sees_it(three, make, directory, change, flags, 
     assert reader("text(a)") == "new"
 
 
-def test_who_is_told_a_moment_later_sees_that_code_was_rewritten(three, make):
+def test_who_is_told_sees_that_code_was_rewritten(three, make):
     path = make("/var/tmp")
     reader, writer = MappingJob(three, place="home"), at_home(three, path)
     reader(f"a = mapped(os.open('{path}', os.O_RDONLY), MAP_PRIVATE, PROT_READ | PROT_EXEC); 0")
     reader.move("n2")
+    assert reader("text(a)") == "old"
     writer(CHANGES["write"])
-    time.sleep(0.11)  # code is checked at most every 100 ms; polling would also pass with a longer period
     assert reader("text(a)") == "new"
 
 
