@@ -76,7 +76,8 @@ def runtimes(home, machines):
 @pytest.mark.usefixtures("runtimes")
 def test_programs_that_have_looked_at_the_real_cpu_work_on_the_other(home, name, node):
     command, worker = RUNTIMES[name]
-    start = ["mosrun", "-l", *command]
+    # QEMU 7.2 miscomputes a write that faults, as many do during a snapshot (docs/virtual-machines.md).
+    start = ["mosrun", "-l", "--protect=off", *command]
     expected = home.lab.exec("n1", start, user=USER, input=INPUT.encode(), text=False).stdout
     job = home.lab.popen("n1", start, user=USER, stdin=subprocess.PIPE, text=False, bufsize=0)
     greeting = job.stdout.readline() if expected.startswith(b"ready") else b""
