@@ -3,13 +3,14 @@
 import pytest
 
 from conforming import ConformingJob, conforms
-from machines import Machine, Network
+from machines import IN_TURN, Machine, Network
 from nodes import found_cluster
 
 
 @pytest.fixture(scope="module")
 def nodes(network: Network) -> list[Machine]:
-    machines = [network.machine(name, kernel="6.1", cpus=cpus) for name, cpus in (("laptop", 2), ("server", 8))]
+    machines = [network.machine(name, kernel="6.1", cpus=cpus, emulation=IN_TURN)
+                for name, cpus in (("laptop", 2), ("server", 8))]
     network.up(*machines)
     found_cluster(machines, with_loadd=False)
     return machines
