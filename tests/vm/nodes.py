@@ -17,9 +17,15 @@ def wait_for(condition, what):
 
 
 def set_clock(machine):
-    """Gives a machine the time of this one. Its own clock chip tells whole seconds only."""
-    time.sleep(1 - time.time() % 1)
-    machine.run(f"date -s @{round(time.time())}")
+    """Gives a machine the time of this one. Its own clock chip tells whole seconds only.
+
+    The clock is late by up to the time that the command takes: seconds, just after a boot."""
+    for _ in range(5):
+        time.sleep(1 - time.time() % 1)
+        now = round(time.time())
+        machine.run(f"date -s @{now}")
+        if time.time() - now < 0.8:  # mosctl check allows a second
+            return
 
 
 def found_cluster(machines, conf=(), with_loadd=True):

@@ -245,11 +245,9 @@ def test_a_job_in_a_session_is_checkpointed_at_shutdown_and_restarted_under_yama
     send_away(one, pid, other.name)
     boot = one.out("cat /proc/sys/kernel/random/boot_id")
     one.start("systemctl reboot")
-
-    def has_rebooted():
-        one.wait_until_up()
-        return one.out("cat /proc/sys/kernel/random/boot_id") != boot
-    wait_for(lambda: without_connection_errors(has_rebooted), "it has rebooted")
+    wait_for(lambda: b"reboot: Restarting system" in one.console.read_bytes(), "it has shut down")
+    one.wait_until_up()
+    assert one.out("cat /proc/sys/kernel/random/boot_id") != boot
     one.run("systemctl is-system-running --wait", check=False)
     set_clock(one)
     assert one.run("ls -d /home/anna/ckpt/checkpoint-*", check=False).returncode == 0, \
@@ -264,13 +262,6 @@ def test_a_job_in_a_session_is_checkpointed_at_shutdown_and_restarted_under_yama
     assert wait_for(lambda: one.out("cat /home/anna/status", check=False), "it has ended") == "0"
     first, *counted, last = one.out("cat /home/anna/out").split()
     assert (first, counted, last) == (pid, [str(n) for n in range(len(counted))], pid)
-
-
-def without_connection_errors(question):
-    try:
-        return question()
-    except OSError:
-        return False
 
 
 def test_a_node_that_is_shut_down_sends_its_guest_home_first(nodes):
