@@ -87,6 +87,8 @@ class Wave:
         self.ending = {start("writes", "ballast=64"): "write",
                        start("threaded", "ballast=64"): "clone3",
                        start("told", "ballast=64"): f"signal {int(signal.SIGUSR1)}"}
+        self.hops.migrate("n3")
+        self.plain.migrate("n2")  # the first move to a node is the slowest
         self.began = time.monotonic()
         # Moved while they sleep for the first time.
         self.long = start("long", f"sleep={1000 * LONG_SLEEP},1")
@@ -94,8 +96,7 @@ class Wave:
         self.going_on = [self.plain, self.threads, self.signalled, self.declares, self.hops,
                          self.leaves, self.stopped, self.long, self.short]
         self.masks = self.declares.masks()
-        self.hops.migrate("n3")
-        for job in [self.short, self.long, *self.going_on[:-2], self.killed, *self.ending,
+        for job in [self.short, self.long, *self.going_on[1:-2], self.killed, *self.ending,
                     self.unkept]:
             job.migrate("n2")
         self.have_effects()
@@ -214,7 +215,7 @@ def test_a_node_that_ends_its_body_itself_is_not_waited_for(shared_lab):
     """Its guest says that nothing of it is left: here because the body has been killed there."""
     job = ComputingJob(shared_lab, "killed-there")
     job.migrate("n2")
-    body = next(copy for copy in shared_lab.copies() if copy.node == "n2")
+    body = next(copy for copy in shared_lab.copies() if copy.node == "n2" and copy.pid == job.pid)
     began = time.monotonic()
     os.kill(body.host_pid, signal.SIGKILL)
     job.wait_for("home", timeout=SLACK)

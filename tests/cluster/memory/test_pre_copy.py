@@ -91,11 +91,10 @@ def warmed(cluster, held, *options):
 def check_itself(cluster, count, *arguments):
     job = cluster.popen("n1", ["mosrun", BIN.parent / "cluster" / "self_check", *arguments], stdin=subprocess.PIPE)
     pid = job.stdout.readline().strip()
-    script = ('p=$1; shift; for t; do mosmigrate $p $t || kill -0 $p || exit 1; done')
-    done = cluster.exec("n1", ["sh", "-c", script, "-", pid, *(["n2", "n3", "home"] * (count // 3))], timeout=count,
-                        check=False)
+    refusals = "".join(cluster.exec("n1", ["mosmigrate", pid, target], check=False).stderr
+                       for target in ["n2", "n3", "home"] * (count // 3) if job.poll() is None)
     assert job.communicate(timeout=30) == ("0 wrong\n", "")
-    assert all(ASK_AGAIN.search(line) for line in done.stderr.splitlines()), done.stderr
+    assert all(ASK_AGAIN.search(line) for line in refusals.splitlines()), refusals
     return [move for move in moves(cluster, count) if move["rounds"] > 0]
 
 
