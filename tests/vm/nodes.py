@@ -19,12 +19,13 @@ def wait_for(condition, what):
 def set_clock(machine):
     """Gives a machine the time of this one. Its own clock chip tells whole seconds only.
 
-    The clock is late by up to the time that the command takes: seconds, just after a boot."""
+    The clock is late by up to the time that the command takes: seconds, just after a boot. A machine that stays
+    slow keeps the last setting."""
     for _ in range(5):
-        time.sleep(1 - time.time() % 1)
+        time.sleep(1 - time.time() % 1)  # the command sets whole seconds
         now = round(time.time())
         machine.run(f"date -s @{now}")
-        if time.time() - now < 0.8:  # mosctl check allows a second
+        if time.time() - now < 0.5:  # kMostClockSkew of migrate/migrated/guests/admission.h
             return
 
 
