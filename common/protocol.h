@@ -12,7 +12,7 @@
 namespace drover {
 
 /// A node speaks all of these, so that a cluster can be upgraded node by node.
-inline constexpr std::uint32_t kNewestProtocol = 5;
+inline constexpr std::uint32_t kNewestProtocol = 6;
 inline constexpr std::uint32_t kOldestProtocol = 2;
 
 /// A home can be asked to take its body back.
@@ -44,6 +44,10 @@ inline constexpr std::uint32_t kFirstWithProtection = 5;
 inline constexpr std::uint32_t kFirstWithSharing = 5;
 /// A process moves with its seccomp filters, or as pid 1, and makes guard regions while away.
 inline constexpr std::uint32_t kFirstWithContainers = 5;
+/// A body whose lease has ended is stopped, and waits for its home.
+inline constexpr std::uint32_t kFirstWithStoppedBodies = 6;
+/// A journal has all that a body learns about time (docs/protection.md).
+inline constexpr std::uint32_t kFirstWithRecordedTime = 6;
 
 /// The versions that a node or a program speaks, from `oldest` to `newest`.
 struct ProtocolRange {
