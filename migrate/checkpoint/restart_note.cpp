@@ -25,11 +25,13 @@ bool stderr_is_job_file(const Manifest& manifest) {
 
 }  // namespace
 
-void write_restart_note(const std::string& directory, const Manifest& manifest,
+void write_restart_note(const restart::Order& order, const Manifest& manifest,
                         const std::string& words) {
   constexpr std::size_t kLongestNote = 8192;
-  const OwnedFd to(stderr_is_job_file(manifest)
-                       ? ::open((directory + "/checkpoint.restarts").c_str(),
+  const bool may_be_data =
+      order.lost_on().empty() ? stderr_is_job_file(manifest) : ::isatty(STDERR_FILENO) == 0;
+  const OwnedFd to(may_be_data
+                       ? ::open((order.directory() + "/checkpoint.restarts").c_str(),
                                 O_WRONLY | O_CREAT | O_APPEND | O_NOFOLLOW | O_CLOEXEC, 0600)
                        : ::fcntl(STDERR_FILENO, F_DUPFD_CLOEXEC, 0));
   if (to) ::dprintf(to.get(), "mosrun: %s\n", plain_words(words, kLongestNote).c_str());

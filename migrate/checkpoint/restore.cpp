@@ -26,18 +26,15 @@
 namespace drover::checkpoint {
 namespace {
 
-void tell_user(const std::string& words) {
-  constexpr std::size_t kLongestLine = 8192;
-  std::fputs(("mosrun: " + plain_words(words, kLongestLine) + "\n").c_str(), stderr);
-}
-
 /// One of a later version is not passed over: the job would lose more than its user expects.
-Result<Checkpoint> newest_whole(const Store& store) {
+Result<Checkpoint> newest_whole(const restart::Order& order, const Store& store) {
   std::optional<Error> damage;
   for (const std::uint64_t number : checkpoint_numbers(store.directory())) {
     auto checkpoint = store.verify(number);
     if (!checkpoint && checkpoint.error().kind == ErrorKind::kRefused) return checkpoint;
-    if (checkpoint && damage) tell_user(damage->message() + "; using the checkpoint before it");
+    if (checkpoint && damage)
+      write_restart_note(order, checkpoint->manifest,
+                         damage->message() + "; using the checkpoint before it");
     if (checkpoint) return checkpoint;
     if (!damage) damage = checkpoint.error();
   }
@@ -86,13 +83,13 @@ Status roll_back(const restart::Order& order, const Checkpoint& checkpoint,
   const std::string kept = unused_name(order.directory() + "/" + kUndonePrefix);
   const std::time_t taken = checkpoint.manifest.taken_ns() / 1'000'000'000;
   write_restart_note(
-      order.directory(), checkpoint.manifest,
+      order, checkpoint.manifest,
       fmt::format("{}restarting {} from its checkpoint of {:%F %T}{}",
                   order.lost_on().empty() ? "" : order.lost_on() + " is lost; ",
                   checkpoint.manifest.command(), fmt::localtime(taken),
                   keeps_something(checked.files) ? "; what it wrote since is in " + kept : ""));
   for (const std::string& note : checked.notes)
-    write_restart_note(order.directory(), checkpoint.manifest, note);
+    write_restart_note(order, checkpoint.manifest, note);
   // Only from here on is a job that had finished unfinished again.
   const std::string lock = order.directory() + kCheckpointLock;
   if (order.force() && ::truncate(lock.c_str(), 0) < 0) return errno_error(lock);
@@ -106,7 +103,7 @@ Status roll_back(const restart::Order& order, const Checkpoint& checkpoint,
 
 /// The job is not to take /dev/null for the end of its input.
 Status make_input_fail(const restart::Order& order, const Manifest& manifest) {
-  write_restart_note(order.directory(), manifest,
+  write_restart_note(order, manifest,
                      "the job's standard input was a pipe, and can no longer be read");
   DROVER_TRY(const NamedFile null, NamedFile::open("/dev/null", O_WRONLY));
   return ::dup2(null.fd.get(), STDIN_FILENO) < 0 ? errno_error("dup2") : Status{};
@@ -116,7 +113,7 @@ Status make_input_fail(const restart::Order& order, const Manifest& manifest) {
 
 Status restore_job(const restart::Order& order, LocalSocket& mosrun) {
   DROVER_TRY(Store store, Store::open(order.directory()));
-  DROVER_TRY(const Checkpoint checkpoint, newest_whole(store));
+  DROVER_TRY(const Checkpoint checkpoint, newest_whole(order, store));
   const Manifest& manifest = checkpoint.manifest;
   DROVER_CHECK(check_cpu(manifest, CpuProfile::decode(field_bytes(order.cpu()))));
   DROVER_CHECK(check_streams_unused(order, manifest));

@@ -74,6 +74,7 @@ Status Deputy::begin_to_serve(std::unique_ptr<AwayProcess> away) {
   }
   // The server speaks only when it kills the process or has lost its output.
   server().tell_user_by([this](const std::string& text) {
+    log_error("job {}: {}", link_->job(), text);
     reports_->tell_user(text);
     reports_->lost();
   });
@@ -151,9 +152,9 @@ int Deputy::hold() {
   room_ = HomeRoom(first_order_.claims_file(), pid());
   link_.emplace(clock_, first_order_.job(), first_order_.target(), first_order_.epoch(),
                 std::clamp(LinkClock::Millis(first_order_.lease_ms()), kLease, kLongestLease));
-  reports_.emplace(control_, *link_, pid(), home_.name,
-                   [this](order::Counters& counters) { count(counters); });
-  if (first_order_.ends_with_job()) reports_->spare_pipes();
+  const StandardError original{first_order_.stderr_file(), first_order_.stderr_is_output_too()};
+  reports_.emplace(control_, *link_, NoticeTarget{pid(), first_order_.first_pid(), original},
+                   home_.name, [this](order::Counters& counters) { count(counters); });
   if (!first_order_.spool_directory().empty())
     protection_.emplace(SpoolDirectory(first_order_.spool_directory(), first_order_.spool_bytes()),
                         *link_, first_order_.needs_protection());

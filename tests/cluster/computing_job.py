@@ -5,6 +5,7 @@ import os
 import re
 import threading
 import time
+import tty
 from pathlib import Path
 
 from fault_cases import FaultLab
@@ -25,10 +26,15 @@ class ComputingJob:
         self.fault_lab, self.lab = fault_lab, fault_lab.lab
         self.directory = f"/root/{name}"
         self.lab.exec("n1", ["mkdir", "-p", self.directory])
-        script = 'echo $$; exec "$@" 2>>"$2/stderr"'
+        script = 'echo $$; exec "$@"'
+        # Both ends stay open: what is said after the job's end comes too.
+        self._screen, self._terminal = (open(fd, "r+b", buffering=0) for fd in os.openpty())
+        tty.setraw(self._terminal)
+        os.set_blocking(self._screen.fileno(), False)
+        self._error = b""
         self.process = self.lab.popen("n1", ["mosrun", *options, "sh", "-c", script, "sh",
                                              PROGRAMS / "computes", self.directory,
-                                             *program_args])
+                                             *program_args], stderr=self._terminal)
         self.pid = int(self.process.stdout.readline())
         # The pid is told by the shell, which is not the program yet.
         wait_until(lambda: self.exists("effects"), what=f"{name} has begun")
@@ -79,7 +85,8 @@ class ComputingJob:
 
     def error(self):
         """What was said on its stderr."""
-        return self.lab.read("n1", f"{self.directory}/stderr")
+        self._error += self._screen.readall() or b""
+        return self._error.decode()
 
 
 class Copy:

@@ -5,7 +5,7 @@ import subprocess
 from collections.abc import Sequence
 from typing import Any
 
-from lab import Lab, wait_until
+from lab import TERMINAL, Lab, wait_until
 from numbered_job import ASK_AGAIN
 
 USER = 1000
@@ -24,7 +24,8 @@ class FedJob:
 
     def __init__(self, lab: Lab, argv: Sequence[str], *options: str, node: str = "n2") -> None:
         self.lab = lab
-        self.process = lab.popen("n1", ["mosrun", "-l", *options, *argv], user=USER, stdin=subprocess.PIPE)
+        self.process = lab.popen("n1", ["mosrun", "-l", *options, *argv], user=USER, stdin=subprocess.PIPE,
+                                 stderr=TERMINAL)
         self.pid = int(self.line())
         reads = ["sh", "-c", f"grep -qs '^0 ' /proc/{self.pid}/task/*/syscall"]
         wait_until(lambda: lab.exec("n1", reads, check=False).returncode == 0, what="it reads")

@@ -90,9 +90,9 @@ class Desk:
             return done.returncode == 0
         wait_until(has_moved, what=f"{pid} moves to {node}")
 
-    def start_counting(self, options="", redirections="> out"):
+    def start_counting(self, options="", redirections="> out", **kw):
         """The job that counts, when it has come to 50."""
-        job = self.start(f"exec mosrun -C ckpt {options} python3 count.py {redirections}")
+        job = self.start(f"exec mosrun -C ckpt {options} python3 count.py {redirections}", **kw)
         if "out" in redirections:
             self.await_text("out", "50\n")
         return job

@@ -14,7 +14,9 @@ import itertools
 import json
 import os
 import subprocess
+import threading
 import time
+import tty
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -32,10 +34,29 @@ ILLEGAL_CHANGE = "unexpected change of"
 # For `conf`: the loss of a node loses its guests, and the spool, which in a lab is in memory, takes none.
 UNPROTECTED = "spool-size-mb = 0"
 
+# For `stderr` of Lab.popen: read like subprocess.PIPE, but a terminal for the command.
+TERMINAL = "terminal"
+
 # In these a node sees nothing of this machine's.
 NODES_OWN = ["/home", "/root", "/var", "/run", "/tmp"]
 
 _numbers = itertools.count(1)
+
+
+def terminal_pipe() -> tuple[int, int]:
+    """Like os.pipe, but the end for writing is a terminal: only that is told what a job survives."""
+    master, terminal = os.openpty()
+    tty.setraw(terminal)
+    reader, writer = os.pipe()
+
+    def copy() -> None:
+        with contextlib.suppress(OSError):  # a terminal ends with EIO
+            while data := os.read(master, 4096):
+                os.write(writer, data)
+        os.close(master)
+        os.close(writer)
+    threading.Thread(target=copy, daemon=True).start()
+    return reader, terminal
 
 
 def wait_until(condition, timeout=10.0, what="the condition", every=0.02):
@@ -138,6 +159,12 @@ class Lab:
 
     def popen(self, node, argv, *, user=None, **kw):
         """Starts argv on a node; ended with the lab at the latest."""
+        if kw.get("stderr") == TERMINAL:
+            reader, kw["stderr"] = terminal_pipe()
+            process = self.popen(node, argv, user=user, **kw)
+            os.close(kw["stderr"])
+            process.stderr = os.fdopen(reader)
+            return process
         kw.setdefault("stdin", subprocess.DEVNULL)
         kw.setdefault("stdout", subprocess.PIPE)
         kw.setdefault("stderr", subprocess.PIPE)

@@ -6,7 +6,7 @@ import re
 import threading
 import time
 
-from lab import BIN, wait_until
+from lab import BIN, terminal_pipe, wait_until
 
 PROGRAMS = BIN.parent / "cluster"
 
@@ -59,8 +59,8 @@ class NumberedJob:
         self.problem = None
         self.ended = None  # the number in the line "end", when it has come
         script = 'echo $$; exec "$@"'
-        # Held open here, as a terminal would be: what is said after the job's end comes too.
-        reader, self._error_writer = os.pipe()
+        # Held open here: what is said after the job's end comes too.
+        reader, self._error_writer = terminal_pipe()
         self.process = lab.popen(node, ["env", f"EVERY_MS={every_ms}",
                                         f"BALLAST_MB={ballast_mb}", "mosrun", *options, "sh", "-c",
                                         script, "sh", PROGRAMS / program, *args], user=user,

@@ -1,7 +1,6 @@
 """Drover in virtual machines: a cluster of them, and jobs in it whose output is checked."""
 
 import json
-import re
 import time
 
 from lab import wait_until
@@ -60,8 +59,6 @@ def known_nodes(machine):
 class Job:
     """programs/numbers as a job of an ordinary user, which only the test moves."""
 
-    # What its user is told whenever its node stands still for long.
-    WAITED = r"(drover: \d+: \S+ is not responding; waiting for it .*\n)*"
     _number = 0
 
     def __init__(self, machine, options="", every_ms=20, program="numbers"):
@@ -116,9 +113,8 @@ class Job:
         assert mine, f"it has ended: {self.machine.out(f'tail -n 3 {self.file} {self.file}.error')}"
         return mine[0]
 
-    def finish(self, told=""):
-        """Lets it end, and checks that its output is that of a program that never moved. `told` is a
-        pattern for all of its standard error."""
+    def finish(self):
+        """Lets it end, and checks that its output is that of a program that never moved."""
         self.machine.run(f"kill -USR1 {self.pid}")
         done = self._running.wait(PATIENCE)
         error = self.machine.run(f"cat {self.file}.error").stdout
@@ -128,7 +124,7 @@ class Job:
         for line in lines:
             sequence.take(line)
         assert last == f"end {sequence.count}\n"
-        assert re.fullmatch(told, error), error
+        assert error == ""
 
 
 def go_there_and_back(home, other):

@@ -56,7 +56,7 @@ def finish_at_home(jobs):
     for job in jobs:
         job.progress()
         wait_for(lambda: job.shown()["state"] == "home" or job.migrate("home").returncode == 0, "it is home")
-        job.finish(told=Job.WAITED)
+        job.finish()
 
 
 def test_from_qemu_to_qemu(network):

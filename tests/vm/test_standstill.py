@@ -31,7 +31,7 @@ def come_home(job, late):
     set_clock(late)
     for target in ("home", "away", "home"):
         job.move(target)
-    job.finish(told=Job.WAITED)
+    job.finish()
 
 
 @pytest.mark.parametrize("paused", ["desk", "away"])
@@ -64,7 +64,8 @@ def test_the_restored_copy_of_a_recovered_job_has_no_effect(nodes: dict[str, Qem
     wait_for(lambda: not nodes["away"].out("pidof numbers", check=False), "the copy has ended")
     set_clock(nodes["away"])
     job.progress()
-    job.finish(told=r".*away is not responding; recovering the process\n.*was recovered on desk\n")
+    assert job.shown()["recoveries"] == 1
+    job.finish()
 
 
 def test_a_node_that_is_set_back_is_fenced_until_its_administrator_has_looked(nodes):

@@ -92,7 +92,7 @@ def test_a_job_outlives_that_a_domu_stands_still(xen, stop, go_on, home):
     job.progress()
     if job.shown()["state"] != "home":
         job.move("home")
-    job.finish(told=Job.WAITED)
+    job.finish()
 
 
 @pytest.mark.parametrize("kind", ["pv"], indirect=True)

@@ -1,9 +1,7 @@
 #include "migrate/deputy/link/reports.h"
 
-#include <sys/stat.h>
+#include <poll.h>
 #include <unistd.h>
-
-#include "common/process/pidfd.h"
 
 namespace drover {
 
@@ -124,20 +122,14 @@ void DeputyReports::ended(int wait_status, const std::string& message) {
   say(event);
 }
 
-void DeputyReports::tell_user(const std::string& text) const {
-  const OwnedFd err = duplicate_descriptor(pid_, STDERR_FILENO);
+void DeputyReports::write_notice(Notice notice, const std::string& text) const {
+  const OwnedFd err = process_.open(notice);
   if (!err) return;
-  const std::string line = "drover: " + std::to_string(pid_) + ": " + text + "\n";
+  const std::string line = "drover: " + std::to_string(process_.pid) + ": " + text + "\n";
   pollfd takes{err.get(), POLLOUT, 0};
   if (poll(&takes, 1, 0) != 1) return;  // a reader that is in no hurry is not waited for
   if (write(err.get(), line.data(), line.size()) < 0)
     log_warn("cannot write to the job's standard error");
-}
-
-void DeputyReports::inform_user(const std::string& text) const {
-  struct stat err {};
-  if (spares_pipes_) fstat(duplicate_descriptor(pid_, STDERR_FILENO).get(), &err);
-  if (!S_ISFIFO(err.st_mode) && !S_ISSOCK(err.st_mode)) tell_user(text);
 }
 
 void DeputyReports::tell_user_of_silence(const std::string& consequence) {
@@ -158,7 +150,7 @@ order::DeputyEvent DeputyReports::counters() const {
 
 /// What went wrong because the process has been killed is of no interest.
 std::string DeputyReports::reason_of(const Error& why) const {
-  return why.code == ESRCH || has_ended(pid_) ? "the process has exited" : why.message();
+  return why.code == ESRCH || has_ended(process_.pid) ? "the process has exited" : why.message();
 }
 
 }  // namespace drover

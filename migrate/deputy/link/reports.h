@@ -5,6 +5,7 @@
 #include "migrate/control_line.h"
 #include "migrate/deputy/departure/outbound.h"
 #include "migrate/move_reason.h"
+#include "migrate/notices.h"
 
 namespace drover {
 
@@ -36,11 +37,11 @@ struct MoveReport {
 class DeputyReports {
  public:
   /// `count` fills in the counters that others keep. `control` and `link` outlive this.
-  DeputyReports(ControlLine& control, const SupervisorLink& link, pid_t pid, std::string home_node,
-                std::function<void(order::Counters&)> count)
+  DeputyReports(ControlLine& control, const SupervisorLink& link, NoticeTarget process,
+                std::string home_node, std::function<void(order::Counters&)> count)
       : control_(control),
         link_(link),
-        pid_(pid),
+        process_(std::move(process)),
         home_node_(std::move(home_node)),
         count_(std::move(count)) {}
 
@@ -59,24 +60,22 @@ class DeputyReports {
   void recovered(const std::string& from, std::uint64_t bytes, std::chrono::nanoseconds duration);
   /// Without a message it has ended by itself, and its last counters go first.
   void ended(int wait_status, const std::string& message = {});
-  /// A line on the standard error of the process.
-  void tell_user(const std::string& text) const;
-  /// The same for what the process survives. After `spare_pipes` none goes into a pipe or a socket:
-  /// a
-  /// job that has used one since its checkpoint is not restarted.
-  void inform_user(const std::string& text) const;
-  void spare_pipes() { spares_pipes_ = true; }
+  /// Why the process is killed or fails: a line on the job's standard error (migrate/notices.h).
+  void tell_user(const std::string& text) const { write_notice(Notice::kFatal, text); }
+  /// What the process survives: only a terminal gets the line.
+  void inform_user(const std::string& text) const { write_notice(Notice::kGoesOn, text); }
   /// Once for each silence of its node.
   void tell_user_of_silence(const std::string& consequence);
 
  private:
+  void write_notice(Notice notice, const std::string& text) const;
   order::DeputyEvent counters() const;
   std::string reason_of(const Error& why) const;
   void say(const order::DeputyEvent& event) { static_cast<void>(control_.say(event)); }
 
   ControlLine& control_;
   const SupervisorLink& link_;
-  pid_t pid_;
+  NoticeTarget process_;
   std::string home_node_;
   std::function<void(order::Counters&)> count_;
   std::int64_t cpu_before_ns_ = now_ns(CLOCK_PROCESS_CPUTIME_ID);
@@ -84,7 +83,6 @@ class DeputyReports {
   std::uint64_t failed_moves_ = 0;
   bool said_silent_ = false;
   bool said_stopped_ = false;
-  bool spares_pipes_ = false;
   LinkClock::Time told_silence_;  // when that began
 };
 

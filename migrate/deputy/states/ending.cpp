@@ -69,7 +69,7 @@ class BodyLost final : public DeputyState {
     if (wait.count() > 0)
       text += "; waiting " + in_seconds(wait) + " until it can no longer be running there";
     log_error("job {}: {}", link_.job(), text);
-    deputy_.reports().tell_user(text);
+    deputy_.reports().inform_user(text);
     deputy_.reports().body_lost(why_, wait);
     static_cast<void>(server_.take_event());  // why it was to come home
     return stay();

@@ -100,7 +100,7 @@ Status Serving::tend_memory_wait() {
   else if (wait.is_paused())
     why = link_.node() + " is short of memory, and no other node has taken the process";
   if (wait.set_reason(std::move(why)))
-    deputy_.reports().tell_user("waiting for memory: " + wait.reason());
+    deputy_.reports().inform_user("waiting for memory: " + wait.reason());
   return {};
 }
 

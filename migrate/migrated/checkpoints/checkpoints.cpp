@@ -21,15 +21,12 @@ constexpr std::chrono::milliseconds kLookWhileComing{10};
 constexpr std::chrono::milliseconds kLookOtherwise{1000};
 constexpr std::size_t kLongestCheckpointError = 1000;
 
-/// A line through a pipe would keep a job from being restarted when its node is lost.
 void warn_of_checkpoint(const Job& first, const checkpoint::Report& report) {
   if (!report.is_warning_new()) return;
   const std::string words = fmt::format("{}: checkpoint taken, but {}", first.pid,
                                         plain_words(report.warning(), kLongestCheckpointError));
   log_info("job {}", words);
-  if (first.options.on_loss == OnLoss::kRestart && report.is_stderr_piped()) return;
-  if (const auto voice = JobStderr::of(first.pid, first.uid, first.gid))
-    voice->say("mosrun: " + words);
+  if (const auto voice = JobStderr::of(first, Notice::kGoesOn)) voice->say("mosrun: " + words);
 }
 
 }  // namespace
@@ -254,8 +251,8 @@ void Checkpoints::finish(const RoundPtr& round, const Result<checkpoint::Report>
                       : refusal(outcome.error()));
 }
 
-/// The first of the failures in a row is reported on the job's standard error, unless it was asked
-/// for. A silent node is not: the line would keep the job from being restarted when that is lost.
+/// The first of the failures in a row is reported on the job's terminal, unless it was asked
+/// for. A silent node is not: the deputy says so.
 void Checkpoints::note_outcome(const Round& round, const local::Checkpointed& outcome,
                                std::optional<ErrorKind> failure) {
   constexpr int kMostDoublings = 20;
@@ -277,7 +274,7 @@ void Checkpoints::note_outcome(const Round& round, const local::Checkpointed& ou
     pause = std::min<std::chrono::milliseconds>(
         pause, kFirstRetry * (1 << std::min(earlier, kMostDoublings)));
     const JobPtr first = jobs_.find(job.id);
-    if (const auto voice = JobStderr::of(job.pid, first->uid, first->gid);
+    if (const auto voice = JobStderr::of(*first, Notice::kGoesOn);
         voice && earlier == 0 && failure != ErrorKind::kUnreachable)
       voice->say(fmt::format("mosrun: {}: cannot checkpoint: {}", job.pid, job.error));
   }

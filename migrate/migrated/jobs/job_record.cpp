@@ -57,6 +57,8 @@ std::string encode_job(const Job& job) {
   out.set_keep_memory(job.options.keep_memory);
   out.set_synchronous(job.options.synchronous);
   out.set_protect(static_cast<std::uint32_t>(job.options.protect));
+  out.set_stderr_file(job.options.standard_error.file);
+  out.set_stderr_is_output_too(job.options.standard_error.is_output_too);
   out.set_home_for_protection(job.home_for_protection);
   out.set_cpu_level(number_of(job.options.cpu_level));
   for (const std::string& node : job.options.only_nodes) out.add_only_nodes(node);
@@ -114,6 +116,7 @@ Result<Job> decode_job(std::string_view text) {
                  cpu_level_numbered(in.cpu_level())};
   if (in.protect() <= static_cast<std::uint32_t>(ProtectMode::kRequire))
     job.options.protect = static_cast<ProtectMode>(in.protect());
+  job.options.standard_error = {in.stderr_file(), in.stderr_is_output_too()};
   job.home_for_protection = in.home_for_protection();
   job.last_move =
       std::chrono::steady_clock::time_point(std::chrono::nanoseconds(in.last_move_ns()));

@@ -22,6 +22,7 @@
 #include "common/result.h"
 #include "migrate/migrated/jobs/lineage.h"
 #include "migrate/migrated/programs/programs.h"
+#include "migrate/notices.h"
 #include "migrate/process_status.h"
 
 namespace drover {
@@ -52,6 +53,7 @@ struct JobOptions {
   /// That its libraries keep to (mosrun --cpu); nothing: that of this node.
   std::optional<CpuLevel> cpu_level{};
   ProtectMode protect = ProtectMode::kOn;
+  StandardError standard_error{};
 };
 
 struct CallCounter {
@@ -148,6 +150,9 @@ struct Job {
   bool moving() const {
     return state == JobState::kLeaving || state == JobState::kHopping ||
            state == JobState::kComingHome;
+  }
+  NoticeTarget notice_target() const {
+    return {pid, root ? root->pid : pid, options.standard_error};
   }
   JobCounters counters() const;
   /// What the process has used at home, where the kernel counts `cpu_ns`.

@@ -89,7 +89,7 @@ void JobStarts::start_where_asked(pid_t pid, MoveTiming timing) {
   job->start_on.clear();
   if (job->options.best && job->epoch > 0) return;  // somebody else has seen to its place
   // A short program has ended before it is known that it cannot go there.
-  auto taken = JobStderr::of(job->pid, job->uid, job->gid);
+  auto taken = JobStderr::of(*job, Notice::kGoesOn);
   const auto voice = std::make_shared<JobStderr>(taken ? *std::move(taken) : JobStderr());
   const auto say_why_not = [job, target, voice](const Result<local::Migrated>& moved) {
     if (moved) return;

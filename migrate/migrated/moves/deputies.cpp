@@ -28,7 +28,7 @@ Deputies::Deputies(NodeContext& context, Children& children)
 Result<ProgramIdentity> Deputies::start(const Job& job, const std::string& node,
                                         const DeputySurroundings& surroundings) {
   const std::string id = job.id;
-  auto job_stderr = JobStderr::of(job.pid, job.uid, job.gid);
+  auto job_stderr = JobStderr::of(job, Notice::kFatal);
   const Use use{job.uid, node, surroundings};
   DROVER_TRY(Program program, take_spare_or_spawn(job.pid, use));
   auto deputy = std::make_unique<Deputy>(std::move(program));
@@ -143,7 +143,7 @@ Status Deputies::find_again(const Job& job) {
   if (!job.deputy) return Error{ESRCH, "its deputy"};
   DROVER_TRY(Program program, Program::find(*job.deputy));
   auto deputy = std::make_unique<Deputy>(std::move(program));
-  if (auto job_stderr = JobStderr::of(job.pid, job.uid, job.gid))
+  if (auto job_stderr = JobStderr::of(job, Notice::kFatal))
     deputy->job_stderr = *std::move(job_stderr);
   DROVER_TRY(deputy->end_watch,
              context_.loop.watch(deputy->program.pidfd(), EPOLLIN,

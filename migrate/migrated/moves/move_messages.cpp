@@ -39,9 +39,11 @@ std::array<char, 32> own_link(int fd) {
 }
 
 /// Puts what the process has for a stderr into the socket's queue.
-[[noreturn]] void keep_stderr(const Pidfd& process, int socket) {
+[[noreturn]] void keep_stderr(const Pidfd& process, const NoticeTarget& target, Notice notice,
+                              int socket) {
   ::alarm(kPatienceSeconds);
-  int fd = process.duplicate(STDERR_FILENO).release();
+  int fd = target.open(notice).release();
+  if (process.has_ended()) ::_exit(1);  // its pid may be another's
   // What the process has open for writing, and nothing else, will be written to.
   const int mode = fd < 0 ? O_RDONLY : ::fcntl(fd, F_GETFL) & O_ACCMODE;
   struct stat status {};
@@ -73,12 +75,12 @@ std::array<char, 32> own_link(int fd) {
 
 }  // namespace
 
-Result<JobStderr> JobStderr::of(pid_t pid, uid_t uid, gid_t gid) {
-  DROVER_TRY(const Pidfd process, Pidfd::open(pid));
+Result<JobStderr> JobStderr::of(const Job& job, Notice notice) {
+  DROVER_TRY(const Pidfd process, Pidfd::open(job.pid));
   DROVER_TRY(auto ends, LocalSocket::pair());
-  if (::fork() == 0) keep_stderr(process, ends.second.fd());
+  if (::fork() == 0) keep_stderr(process, job.notice_target(), notice, ends.second.fd());
   // Reaped by Children, as is the one below.
-  return JobStderr(ends.first.release(), uid, gid);
+  return JobStderr(ends.first.release(), job.uid, job.gid);
 }
 
 void JobStderr::say(const std::string& line) const {

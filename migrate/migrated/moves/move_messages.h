@@ -7,6 +7,7 @@
 
 #include "common/owned_fd.h"
 #include "common/result.h"
+#include "migrate/migrated/jobs/jobs.h"
 
 namespace drover {
 
@@ -17,10 +18,9 @@ namespace drover {
 class JobStderr {
  public:
   JobStderr() = default;
-  /// Of a process that is alive. `uid` and `gid` are the job's: with their rights it will be
-  /// written to. If descriptor 2 is not open for writing, or is of a kind that is left alone,
-  /// nothing will.
-  static Result<JobStderr> of(pid_t pid, uid_t uid, gid_t gid);
+  /// Of a process that is alive; it will be written to with the rights of the job's user. If it is
+  /// not for such a notice, not open for writing, or of a kind that is left alone, nothing will.
+  static Result<JobStderr> of(const Job& job, Notice notice);
 
   /// Writes "LINE\n". Never waits: what cannot be written at once is lost.
   void say(const std::string& line) const;

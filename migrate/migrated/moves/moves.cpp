@@ -327,6 +327,9 @@ Status Moves::order_outbound(Move& move, const RemotePlace& place) {
   outbound.set_keep_memory(job.options.keep_memory);
   outbound.set_synchronous(job.options.synchronous);
   outbound.set_ends_with_job(job.options.on_loss == OnLoss::kRestart);
+  outbound.set_first_pid(job.notice_target().first_pid);
+  outbound.set_stderr_file(job.options.standard_error.file);
+  outbound.set_stderr_is_output_too(job.options.standard_error.is_output_too);
   outbound.set_claims_file(deputies_.claims_file());
   if (why_without_spool(job, context_.settings).empty()) {
     outbound.set_spool_directory(context_.settings.spool_dir);

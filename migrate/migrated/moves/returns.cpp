@@ -101,7 +101,7 @@ void Returns::go_back(const JobPtr& job) {
 void Returns::say_why_home(const Job& job, const std::string& words) {
   if (std::exchange(returns_[job.id].said, true)) return;
   log_info("job {}: {}", job.pid, words);
-  if (const auto voice = JobStderr::of(job.pid, job.uid, job.gid))
+  if (const auto voice = JobStderr::of(job, Notice::kGoesOn))
     voice->say(fmt::format("mosrun: {}: {}", job.pid, words));
 }
 

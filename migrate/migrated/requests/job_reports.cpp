@@ -4,22 +4,12 @@
 #include <unistd.h>
 
 #include <algorithm>
-#include <filesystem>
 
 #include "common/clock.h"
 #include "common/foreign_words.h"
 #include "migrate/migrated/moves/move_messages.h"
 
 namespace drover {
-namespace {
-
-bool has_terminal_as_stderr(pid_t pid) {
-  std::error_code error;
-  const std::string name = std::filesystem::read_symlink(fmt::format("/proc/{}/fd/2", pid), error);
-  return name.starts_with("/dev/pts/") || name.starts_with("/dev/tty");
-}
-
-}  // namespace
 
 JobReports::JobReports(EventLoop& loop, const DaemonSettings& settings, JobRegistry& jobs)
     : settings_(settings), jobs_(jobs), timer_(loop.every(kPeriod, [this] { sample(); })) {
@@ -87,10 +77,10 @@ std::string JobReports::why_it_stays(const ProcessStatus& process, const Job* ow
 void JobReports::give_notice(JobRoot& root) const {
   if (root.outermost || std::exchange(root.has_said_it_stays, true)) return;
   const JobPtr job = jobs_.find(root.id);
-  if (!job || job->options.never_automatic || !has_terminal_as_stderr(job->pid)) return;
+  if (!job || job->options.never_automatic) return;
   local::JobReport report;
   root.usage.describe(settings_.node, placement_, report);
-  const auto terminal = JobStderr::of(job->pid, job->uid, job->gid);
+  const auto terminal = JobStderr::of(*job, Notice::kGoesOn);
   if (report.stays().empty() || !terminal) return;
   terminal->say(fmt::format("drover: {}: {} stays on {}: {} (mosstat --report {})", root.pid,
                             plain_words(report.stays(0).command()), settings_.node,

@@ -47,6 +47,7 @@ Result<LocalServer::Replies> JobRequests::register_job(const PeerCredentials& wh
       context_.cpus.for_job(request.cpu(), *context_.membership, context_.settings.send_zones);
   if (!cpu) return cpu.error().within("--cpu");
   options.cpu_level = cpu->level;
+  options.standard_error = StandardError::of(who.pid);
   // The socket tells who connected. It may have been handed on, and the pid be another's by now.
   const bool is_restored = request.restored_pid() != 0;
   DROVER_TRY(const ProcessStatus process,

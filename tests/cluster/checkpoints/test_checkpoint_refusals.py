@@ -8,7 +8,7 @@ import struct
 import pytest
 
 from kept_commands import COUNTED, Desk
-from lab import wait_until
+from lab import TERMINAL, wait_until
 
 
 def finishes_well(desk, job):
@@ -62,7 +62,7 @@ def test_a_file_is_not_cut_back_under_a_writer_that_has_come_since(desk):
 ], ids=["tcp", "inotify", "orphan", "terminal", "unix"])
 def test_what_cannot_be_dumped_is_said_once(desk, before, why):
     desk.write("count.py", before + desk.read("count.py"))
-    job = desk.start_counting("-A 0.01")
+    job = desk.start_counting("-A 0.01", stderr=TERMINAL)
     pid = desk.first()
     assert re.fullmatch(f"mosrun: {pid}: cannot checkpoint: {why}\n", job.stderr.readline())
     assert re.fullmatch(f"mosctl: {pid}: cannot checkpoint: {why}", desk.refused(f"mosctl checkpoint {pid}"))

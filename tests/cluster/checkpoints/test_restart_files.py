@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from kept_commands import Desk
-from lab import Lab, ROOT, wait_until
+from lab import Lab, ROOT, TERMINAL, wait_until
 
 # A job's "pause N" says where it is, and waits for the file goN, which the test makes in the job's directory.
 PAUSE = 'pause() { echo here > at$1; until [ -e go$1 ]; do sleep 0.02; done; }\n'
@@ -42,10 +42,10 @@ def any_desk(desk: Desk, request: pytest.FixtureRequest) -> Desk:
     return desk
 
 
-def start(desk: Desk, script: str, command: str = "exec mosrun -C ckpt sh job") -> subprocess.Popen[str]:
+def start(desk: Desk, script: str, command: str = "exec mosrun -C ckpt sh job", **kw: Any) -> subprocess.Popen[str]:
     """The job at its first pause."""
     desk.write("job", (PYTHON_PAUSE if "python3" in command else PAUSE) + script)
-    job = desk.start(command)
+    job = desk.start(command, **kw)
     desk.await_text("at1", "here")
     return job
 
@@ -281,7 +281,8 @@ print(*db.execute("select n, count(*) from t group by n"), *db.execute("pragma i
 
 def test_a_database_without_room_for_its_copy_is_named_at_the_checkpoint(desk: Desk) -> None:
     desk.run("truncate -s 5G db")
-    job = start(desk, "exec 3<> db; pause 1; echo x >&3; pause 2", "exec mosrun -C ckpt -A 0.02 sh job")
+    job = start(desk, "exec 3<> db; pause 1; echo x >&3; pause 2", "exec mosrun -C ckpt -A 0.02 sh job",
+                stderr=TERMINAL)
     warning = f"it has no room for a copy of {desk.path}/db, which a restart needs unchanged"
     assert job.stderr and job.stderr.readline() == f"mosrun: {desk.first()}: checkpoint taken, but {warning}\n"
     assert desk.checkpoint("--stop")["warning"] == warning

@@ -52,7 +52,9 @@ def test_there_is_one_copy_when_a_partition_heals(desk):
     wait_until(lambda: not desk.lab.processes("n2", ["python3"]), what="its body has ended")
     desk.run("touch go")
     assert job.wait(timeout=20) == 0
-    assert job.stderr.read().startswith("mosrun: n2 is lost; restarting python3 from its checkpoint")
+    assert job.stderr.read() == ""
+    noted = desk.read("ckpt/checkpoint.restarts")
+    assert noted.startswith("mosrun: n2 is lost; restarting python3 from its checkpoint")
     assert desk.read("out") == COUNTED
 
 

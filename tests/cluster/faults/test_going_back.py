@@ -5,7 +5,7 @@ import subprocess
 
 import pytest
 
-from lab import wait_until
+from lab import TERMINAL, wait_until
 
 OWNER = 1000
 # perf_event_open(2) is made at home. A line with a number: again and again, while it computes.
@@ -28,7 +28,7 @@ class Job:
     def __init__(self, lab, *options):
         self.lab = lab
         self.process = lab.popen("n1", ["mosrun", *options, "-r", "n2", "perl", "-e", PROGRAM], user=OWNER,
-                                 stdin=subprocess.PIPE)
+                                 stdin=subprocess.PIPE, stderr=TERMINAL)
         self.pid = int(self.process.stdout.readline())
         self.wait_for("n2", moves=1)
 

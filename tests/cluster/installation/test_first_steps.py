@@ -1,7 +1,6 @@
 """What somebody sees who tries the tools for the first time, mistakes included."""
 
 import json
-import re
 import subprocess
 import time
 from pathlib import Path
@@ -116,18 +115,16 @@ def test_an_ended_job_has_the_name_of_its_program(three):
     wait_until(lambda: "sleep" in names(), what="it is listed among the ended")
 
 
-def test_what_is_said_in_a_file_of_errors_stays_there(three):
-    """As with `mosrun PROGRAM 2>errors`: program and Drover write through one offset."""
+def test_a_job_that_cannot_start_on_its_node_keeps_its_file_of_errors_to_itself(three):
     three.exec("n2", ["mosctl", "block"])
     script = """cd /tmp; exec 2>errors; echo one >&2
-      mosrun -r n2 sh -c 'until grep -q "cannot start" errors; do sleep 0.05; done; echo two >&2'
+      mosrun -r n2 sh -c 'until mosps --why $$ | grep -q "to n2: .* blocked"; do sleep 0.05; done; echo two >&2'
       echo three >&2"""
     try:
         three.exec("n1", ["sh", "-c", script], user=USER)
     finally:
         three.exec("n2", ["mosctl", "noblock"])
-    said = three.read("n1", "/tmp/errors")
-    assert re.fullmatch(r"one\nmosrun: \d+: cannot start on n2: .* blocked.*\ntwo\nthree\n", said), said
+    assert three.read("n1", "/tmp/errors") == "one\ntwo\nthree\n"
 
 
 @pytest.mark.gate

@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from lab import wait_until
+from lab import TERMINAL, wait_until
 from numbered_job import NumberedJob
 
 OWNER = 1000
@@ -27,8 +27,9 @@ def test_a_node_without_its_keys_says_so_and_can_join_again(lab):
     assert f"this node {LOST}: restore the old keys" in made.out("n2", ["mosctl", "status"], check=False)
 
     # Whoever wants to move a job, there or from elsewhere, gets words and not TLS's.
-    there = made.exec("n2", ["mosrun", "-r", "n1", "sleep", "1"], user=OWNER)
-    assert f"cannot start on n1: this node {LOST} (mosctl status); running at home" in there.stderr
+    there = made.popen("n2", ["mosrun", "-r", "n1", "sleep", "1"], user=OWNER, stderr=TERMINAL)
+    assert f"cannot start on n1: this node {LOST} (mosctl status); running at home" in there.stderr.read()
+    assert there.wait() == 0
     job = NumberedJob(made, user=OWNER)
     refused = made.exec("n1", ["mosmigrate", job.pid, "n2"], user=OWNER, check=False)
     assert "the peer's key does not match that of n2" in refused.stderr

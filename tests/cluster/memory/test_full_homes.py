@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from lab import Lab, wait_until
+from lab import TERMINAL, Lab, wait_until
 from memory.test_guest_memory import memory_group, owner
 from installation.test_released import exchange, OLD, OURS
 
@@ -51,7 +51,7 @@ class Holder:
     def __init__(self, lab: Lab, megabytes: int, options: Sequence[str] = (), at_home: str = "0") -> None:
         self.lab = lab
         self.process = lab.popen("n1", ["mosrun", *options, "/usr/bin/python3", "-S", "-c", HOLDS],
-                                 stdin=subprocess.PIPE, bufsize=1, user=1000)
+                                 stdin=subprocess.PIPE, stderr=TERMINAL, bufsize=1, user=1000)
         self.pid = int(self.answer())
         self(at_home)
         lab.exec("n1", ["mosmigrate", self.pid, "n2"])

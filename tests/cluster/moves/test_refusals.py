@@ -7,7 +7,7 @@ import subprocess
 import pytest
 
 from fault_cases import BASE
-from lab import wait_until
+from lab import TERMINAL, wait_until
 from numbered_job import PROGRAMS, NumberedJob
 
 BECOMES_TWO = """
@@ -149,6 +149,7 @@ def test_a_node_that_may_write_no_cores_takes_guests(fault_lab):
 
 def test_of_a_program_that_ends_before_it_has_moved_that_is_said(fault_lab):
     fault_lab.prepare({"n2": "migrated.target.asked:delay=1000"})
-    fault_lab.lab.exec("n1", ["sh", "-c", "mosrun -r n2 sleep 0.3 2>/tmp/errors; true"])
-    said = wait_until(lambda: fault_lab.lab.read("n1", "/tmp/errors"), what="something is said")
+    shell = fault_lab.lab.popen("n1", ["sh", "-c", "mosrun -r n2 sleep 0.3; exec sleep 20"], stderr=TERMINAL)
+    said = shell.stderr.readline()
+    shell.terminate()
     assert re.fullmatch(r"mosrun: \d+: exited at home before it could move to n2\n", said)

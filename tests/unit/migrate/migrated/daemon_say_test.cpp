@@ -44,7 +44,11 @@ class JobStderrTest : public ::testing::Test {
     return pid;
   }
   static JobStderr stderr_of(pid_t job) {
-    auto found = JobStderr::of(job, ::getuid(), ::getgid());
+    Job record;
+    record.pid = job;
+    record.uid = ::getuid();
+    record.gid = ::getgid();
+    auto found = JobStderr::of(record, Notice::kFatal);
     EXPECT_TRUE(found);
     await_children_but(job);
     return found ? *std::move(found) : JobStderr();
