@@ -9,7 +9,7 @@ constexpr std::pair<GuestStatus, std::string_view> kGuestStatusWords[] = {
     {GuestStatus::kPrepared, "prepared"}, {GuestStatus::kBuilding, "building"},
     {GuestStatus::kRunning, "running"},   {GuestStatus::kFrozen, "frozen"},
     {GuestStatus::kStopped, "stopped"},   {GuestStatus::kStuck, "stuck"},
-    {GuestStatus::kEnding, "ending"}};
+    {GuestStatus::kEnding, "ending"},     {GuestStatus::kHeld, "held"}};
 
 }  // namespace
 

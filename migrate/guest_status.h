@@ -13,6 +13,7 @@ enum class GuestStatus : std::uint8_t {
   kFrozen,   ///< for a move
   kStopped,  ///< by a signal
   kStuck,    ///< it does not respond
+  kHeld,     ///< its lease has ended, and it waits for its home
   kEnding,
   kUnknown,  ///< it has said none of these
 };

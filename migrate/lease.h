@@ -22,6 +22,8 @@ inline constexpr std::chrono::seconds kRunPatience{5};
 inline constexpr std::chrono::seconds kHandshakePatience{30};
 /// No guest grants more.
 inline constexpr std::chrono::milliseconds kLongestLease = std::chrono::hours(1);
+/// For so long a guest keeps a stopped body for its home, and no home waits longer for a node.
+inline constexpr std::chrono::milliseconds kLongestHold = std::chrono::weeks(1);
 
 /// When a body with this lease has surely ended, to which home has not said a word since `silent`,
 /// and of which nothing that was said before is still to leave this machine.

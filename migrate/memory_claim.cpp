@@ -76,6 +76,12 @@ Result<std::uint64_t> MemoryClaim::decide(std::uint64_t size, Record& own) const
   const std::uint64_t lacking = std::max(size - std::min(size, held), kLeastStepBytes);
   std::uint64_t spare = UINT64_MAX;
   for (const MemoryDomain& domain : domains) {
+    if (is_from_guest_ && domain.group.empty()) {
+      if (domain.available < kLeastMarginBytes / 2)
+        return too_little_in(domain, domain.available, kLeastMarginBytes / 2);
+      spare = std::min(spare, domain.available);
+      continue;
+    }
     std::uint64_t taken =
         std::clamp(domain.total / kTotalPerMargin, kLeastMarginBytes, kMostMarginBytes);
     if (granted_size_ == size) taken /= 2;  // a move is not given up for a trifle

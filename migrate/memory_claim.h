@@ -29,6 +29,8 @@ class MemoryClaim {
   /// is how many bytes it may take before it has to ask again, even beyond `size`. kNodeRefused if
   /// they do not fit; nothing is claimed then.
   Result<std::uint64_t> renew(std::uint64_t size);
+  /// What the process takes, a guest of this node frees: only its own control groups need room.
+  void take_from_guest() { is_from_guest_ = true; }
 
  private:
   struct Record {
@@ -42,6 +44,7 @@ class MemoryClaim {
 
   OwnedFd file_;
   pid_t pid_;
+  bool is_from_guest_ = false;
   std::vector<CgroupDirectory> groups_;
   std::optional<off_t> offset_;
   std::optional<std::uint64_t> granted_size_;

@@ -52,7 +52,7 @@ struct SecureChannel::State {
   Status handshake(std::chrono::milliseconds timeout);
   void read_frames(int most_records, bool stop_at_frame);
   Status write(ByteView data);
-  Status flush(std::chrono::milliseconds patience, std::size_t most_left = 0);
+  Status flush(std::chrono::milliseconds patience, const std::size_t& most_left = 0);
   Status wait_to_send(std::chrono::milliseconds timeout);
   // A peer that said farewell may still be reading; after any other end nobody is.
   bool connection_broken() const { return receive_error && !peer_closed; }
@@ -388,7 +388,9 @@ Status SecureChannel::State::write(ByteView data) {
 }
 
 /// Gives the kernel all that is kept but `most_left` bytes, reading while that has to wait.
-Status SecureChannel::State::flush(std::chrono::milliseconds patience, std::size_t most_left) {
+/// That number may be raised meanwhile, from keep_alive().
+Status SecureChannel::State::flush(std::chrono::milliseconds patience,
+                                   const std::size_t& most_left) {
   auto deadline = std::chrono::steady_clock::time_point{};  // only asked for when it blocks
   std::uint64_t sent_before = socket.bytes_sent();
   while (true) {

@@ -104,11 +104,17 @@ void Deputy::count(order::Counters& counters) const {
   counters.set_snapshots(protection_->snapshots());
 }
 
+// One that can resume at home gains little by waiting.
+Status Deputy::check_hold() {
+  const bool can_resume = process_ && process_->can_resume();
+  return link_->check_hold(LinkClock::Millis(can_resume ? 0 : first_order_.hold_ms()));
+}
+
 Status Deputy::beat() {
-  DROVER_CHECK(link_->check_silence(link_->lease()));
+  DROVER_CHECK(check_hold());
   reports_->silence();
   reports_->stop(server().stopped());
-  link_->channel().allow_stall(link_->lease_left());
+  link_->channel().allow_stall(link_->hold_left());
   keep_alive();
   if (!link_->is_heartbeat_due()) return {};
   niceness_.follow(pid());

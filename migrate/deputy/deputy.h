@@ -65,8 +65,10 @@ class Deputy {
   /// As run_as_tracer, with signs of life and the wait for a thaw.
   void as_tracer(const std::function<void()>& work);
   Status begin_to_serve(std::unique_ptr<AwayProcess> away);
-  /// Keeps the body's lease, and fails when ours is over.
+  /// Keeps the body's lease, and fails as `check_hold`.
   Status beat();
+  /// Fails when a silent node is not to be waited for any longer.
+  Status check_hold();
   /// What is done when P has been let go and is free: migrated may have it moved again at once.
   void once_free(std::function<void()> work) { once_free_ = std::move(work); }
 

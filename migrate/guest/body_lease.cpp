@@ -41,6 +41,7 @@ Status BodyLease::check(Clock::time_point now) const {
 }
 
 void LeaseAlarm::set(BodyLease::Clock::time_point lease_end) {
+  if (is_disabled_) return;
   if (lease_end_ && lease_end >= *lease_end_ && lease_end - *lease_end_ < kSlack) return;
   lease_end_ = lease_end;
   const auto left =
@@ -49,6 +50,11 @@ void LeaseAlarm::set(BodyLease::Clock::time_point lease_end) {
                                           std::chrono::microseconds(1));
   const itimerval once{{0, 0}, {left.count() / 1'000'000, left.count() % 1'000'000}};
   if (setitimer(ITIMER_REAL, &once, nullptr) != 0) log_error("cannot set the lease timer");
+}
+
+void LeaseAlarm::disable() {
+  stop();
+  is_disabled_ = true;
 }
 
 void LeaseAlarm::stop() {

@@ -1,4 +1,4 @@
-// The lease of a body, as its guest keeps it: without a word of home's for so long, the body ends,
+// The lease of a body, as its guest keeps it: without a word of home's for so long, the body stops,
 // for then it may go on elsewhere (docs/protocol.md).
 #pragma once
 
@@ -55,9 +55,12 @@ class LeaseAlarm {
   void set(BodyLease::Clock::time_point lease_end);
   /// Not any more: nothing of the body runs.
   void stop();
+  /// Never again. It could not tell a pause of the whole node from a guest that hangs.
+  void disable();
 
  private:
   std::optional<BodyLease::Clock::time_point> lease_end_;
+  bool is_disabled_ = false;
 };
 
 }  // namespace drover

@@ -5,6 +5,7 @@
 
 #include "common/keepalive.h"
 #include "migrate/guest/body_capture.h"
+#include "migrate/guest/sent_memory.h"
 #include "migrate/image/capture.h"
 #include "migrate/lease.h"
 
@@ -42,13 +43,18 @@ Status Departure::complete(const std::function<void(ProcessState&)>& adjust) {
                capture_body(body, *parts_.hosted, parts_.supervisor->undelivered()));
     if (adjust) adjust(image.state);
     if (target_) DROVER_CHECK(check_carries(target_->protocol(), image.layout));
+    SentMemory memory(body, image.layout);
+    const auto read = [&](ForeignAddress at, std::span<std::byte> into) -> Status {
+      if (frees_memory_) DROVER_CHECK(memory.free_below(at, into.size()));
+      return body.memory.read(at, into);
+    };
     return sender_->complete({
         .pid = body.pid,
         .pages = &*body.pages,
         .areas = &image.areas,
         .layout = &image.layout,
         .state = &image.state,
-        .read = [&](ForeignAddress at, auto into) { return body.memory.read(at, into); },
+        .read = read,
         .borrow = [&] { return Injection::trapping(body.leader().thread, body.scratch); },
         .zeros = target_ ? ZeroPages::kLeftOut : ZeroPages::kCompressed,
     });

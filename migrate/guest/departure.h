@@ -36,6 +36,9 @@ class Departure {
   /// Sends all the rest of a body that is frozen, but for the kImageEnd.
   /// `adjust` may change the state that is sent.
   Status complete(const std::function<void(ProcessState&)>& adjust = {});
+  /// Has `complete` do so (sent_memory.h). Not after a pre-copy.
+  void free_what_is_sent() { frees_memory_ = true; }
+  bool frees_memory() const { return frees_memory_; }
   /// As PreCopy::go_on; false also if there was no pre-copy.
   bool go_on() { return sender_ && sender_->pre_copy() && sender_->pre_copy()->go_on(); }
   Status send_end();
@@ -63,6 +66,7 @@ class Departure {
   std::optional<SecureChannel> target_;
   std::optional<ImageSender> sender_;
   std::vector<Content> offered_;
+  bool frees_memory_ = false;
   std::size_t intact_ = 0;  // so many of those were not changed while they were sent
 };
 

@@ -72,6 +72,9 @@ int Guest::run() {
   const Keepalive keepalive([this] {
     report_state();
     static_cast<void>(stay_in_touch());  // a channel that has failed does so again
+    // A send that blocks must not keep the body from being stopped.
+    if (home_wait_ && !lease_.check() && !phase_.is(GuestPhase::kLeaving))
+      home_->send_without_waiting();
     debug_.refresh();
   });
   Status outcome = start();
@@ -276,6 +279,11 @@ Status Guest::await_commit() {
   if (!was_replayed) supervise();
   // The commit may have waited for us: with the lease over, the process may run at home again.
   DROVER_CHECK(lease_.check());
+  if (home_->protocol() >= kFirstWithStoppedBodies) {
+    home_wait_.emplace(*home_, lease_, put_off_, body_->clock_ahead);
+    home_->allow_stall(kLongestHold);
+    DROVER_CHECK(notice_silence(home_->poll_fd(), kLongestHold));
+  }
   if (hosting_.protection) DROVER_CHECK(begin_to_record());
   DROVER_CHECK(stopped ? supervisor_->group_stop() : run_body());
   if (!was_replayed) DROVER_CHECK(home_->send(type(FrameType::kRunning), {}));
@@ -309,6 +317,7 @@ Status Guest::take_snapshot(const Frame& frame) {
 Status Guest::during_snapshot() {
   DROVER_CHECK(put_off_frames());
   alarm_.set(lease_.end());
+  DROVER_CHECK(lease_.check());
   if (put_off_.size() >= kMostPutOff) return try_again("too many messages are waiting");
   const auto is_order = [](const Frame& frame) {
     const auto kind = static_cast<FrameType>(frame.type);
@@ -327,6 +336,7 @@ Status Guest::serve() {
     if (std::exchange(body_changed_, false)) DROVER_CHECK(supervisor_->look());
     if (phase_.is(GuestPhase::kDiscarded)) break;
     DROVER_CHECK(beat());
+    if (!put_off_.empty()) continue;
     DROVER_TRY(const auto for_departure, tend_departure());
     DROVER_TRY(const auto for_body, tend_body());
     DROVER_CHECK(end_bundle());
@@ -394,7 +404,9 @@ Status Guest::say_alive() {
 
 Status Guest::hear_home() {
   if (files_) lease_.answered(files_->answered());
-  return lease_.hear() ? notice_silence(home_->poll_fd(), lease_.length()) : Status{};
+  if (home_wait_) alarm_.disable();  // the commit has succeeded
+  return lease_.hear() && !home_wait_ ? notice_silence(home_->poll_fd(), lease_.length())
+                                      : Status{};
 }
 
 /// Its next word, if there is one.
@@ -450,16 +462,47 @@ Status Guest::freeze() {
   return end_bundle();
 }
 
-/// Whatever holds us up from now on, it runs no longer than its lease.
 Status Guest::run_body() {
   alarm_.set(lease_.end());
   return supervisor_->run();
 }
 
+/// If the lease has ended, the body stands still until there is a new one.
+Status Guest::keep_lease() {
+  if (!home_wait_) return lease_.check();
+  home_->send_without_waiting(!lease_.check());
+  if (lease_.check()) return {};
+  Status waited;
+  const Status stopped = supervisor_->while_stopped([&] { return waited = await_home(); });
+  DROVER_CHECK(waited);
+  return !stopped && supervisor_->ended() ? await_home() : stopped;
+}
+
+Status Guest::await_home() {
+  alarm_.disable();
+  DROVER_CHECK(end_bundle());
+  log_warn("job {}: its lease has ended; it is stopped until its home node responds", job_);
+  DROVER_CHECK(home_wait_->run());
+  home_->send_without_waiting(false);
+  home_has_more_ = true;
+  const bool is_discarded = !put_off_.empty() && put_off_.back().type == type(FrameType::kDiscard);
+  if (is_discarded) return unreachable("its home node has given it up");
+  log_info("job {}: its home node is responding again", job_);
+  return must_move() ? supervisor_->group_stop() : Status{};
+}
+
+/// One whose image is on its way waits in a send.
+bool Guest::is_held() const {
+  return home_wait_ && (home_wait_->is_in_vain() ||
+                        (phase_.is(GuestPhase::kLeaving) &&
+                         since_acknowledged(home_->poll_fd()) > lease_.length() + kRunPatience));
+}
+
 Status Guest::beat() {
-  DROVER_CHECK(lease_.check());
+  DROVER_CHECK(keep_lease());
+  if (must_move() && phase_.is(GuestPhase::kServing)) DROVER_CHECK(home_wait_->remind_home());
   supervisor_->frozen() ? alarm_.stop() : alarm_.set(lease_.end());
-  home_->allow_stall(time_left(lease_.end()));
+  if (!home_wait_) home_->allow_stall(time_left(lease_.end()));
   keep_alive();
   const auto now = Clock::now();
   if (now - beaten_ < kHeartbeatPeriod) return {};
@@ -473,6 +516,7 @@ void Guest::report_state() {
   order::GuestEvent event;
   order::GuestState& state = *event.mutable_state();
   const GuestStatus status = !supervisor_             ? GuestStatus::kBuilding
+                             : is_held()              ? GuestStatus::kHeld
                              : supervisor_->stopped() ? GuestStatus::kStopped
                              : supervisor_->frozen()  ? GuestStatus::kFrozen
                                                       : GuestStatus::kRunning;
@@ -494,8 +538,9 @@ Status Guest::serve_home_frames() {
   for (;;) {
     DROVER_CHECK(end_bundle());
     if (!std::exchange(home_has_more_, false) && has_heard_all()) return {};
-    DROVER_TRY(const std::optional<Frame> frame, receive_from_home());
+    DROVER_TRY(std::optional<Frame> frame, receive_from_home());
     if (!frame) return {};
+    if (must_move() && frame->type == type(FrameType::kReply)) HomeWait::hold_thread(*frame);
     switch (static_cast<FrameType>(frame->type)) {
       case FrameType::kHeartbeat:
         break;
@@ -512,7 +557,7 @@ Status Guest::serve_home_frames() {
         DROVER_CHECK(unprepare());
         break;
       case FrameType::kRecall:
-        DROVER_CHECK(leave(std::nullopt));
+        DROVER_CHECK(leave(std::nullopt, /*frees_memory=*/!frame->payload.empty()));
         break;
       case FrameType::kHop: {
         DROVER_TRY(HopOrder order, HopOrder::decode(frame->payload));
@@ -520,13 +565,16 @@ Status Guest::serve_home_frames() {
         break;
       }
       case FrameType::kImageRefused:
+        if (departure_ && departure_->frees_memory())
+          return process_gone("its memory was freed for a move that has failed");
         if (phase_.is(GuestPhase::kLeaving)) end_departure();
         // It may have waited for us, as the commit may.
-        DROVER_CHECK(lease_.check());
+        DROVER_CHECK(keep_lease());
         DROVER_CHECK(run_body());
         break;
       case FrameType::kContinue:
-        DROVER_CHECK(lease_.check());  // the same
+        DROVER_CHECK(keep_lease());  // the same
+        if (must_move()) break;
         alarm_.set(lease_.end());
         DROVER_CHECK(supervisor_->on_frame(*frame));
         break;

@@ -14,6 +14,7 @@
 #include "migrate/guest/cached_contents.h"
 #include "migrate/guest/departure.h"
 #include "migrate/guest/guest_phase.h"
+#include "migrate/guest/home_wait.h"
 #include "migrate/guest/journal/replay.h"
 #include "migrate/guest/journal/snapshots.h"
 #include "migrate/guest/mapped_away.h"
@@ -62,6 +63,10 @@ class Guest {
   Result<Frame> receive_while_freezing();
   Status freeze();
   Status run_body();
+  Status keep_lease();
+  Status await_home();
+  bool must_move() const { return home_wait_ && home_wait_->must_move(); }
+  bool is_held() const;
   Status beat();
   Status say_alive();
   void report_state();
@@ -78,7 +83,7 @@ class Guest {
   Result<std::chrono::nanoseconds> tend_departure();
   Status unprepare();
   void end_departure();
-  Status leave(std::optional<HopOrder> hop);
+  Status leave(std::optional<HopOrder> hop, bool frees_memory = false);
   Status send_image(const MoveTrace& move);
   Status tell_progress(std::chrono::milliseconds period);
 
@@ -108,6 +113,7 @@ class Guest {
   std::chrono::steady_clock::time_point progress_told_;
   BodyLease lease_;
   LeaseAlarm alarm_;
+  std::optional<HomeWait> home_wait_;             // from the commit on, unless home is too old
   std::chrono::steady_clock::time_point beaten_;  // to home
   std::chrono::steady_clock::time_point long_calls_checked_;
   bool home_has_more_ = true;  // than has been received, as far as we know

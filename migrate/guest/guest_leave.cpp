@@ -82,7 +82,7 @@ void Guest::end_departure() {
 
 // Whoever was told to leave answers once, kImageEnd, kImageSent or kFailed, and stays frozen
 // until it hears what became of its image.
-Status Guest::leave(std::optional<HopOrder> hop) {
+Status Guest::leave(std::optional<HopOrder> hop, bool frees_memory) {
   debug_.refresh();
   const MoveTrace move(job_, hop ? hop->epoch : epoch_);
   const bool hops = hop.has_value();
@@ -90,6 +90,7 @@ Status Guest::leave(std::optional<HopOrder> hop) {
     return malformed("request for another move than the one under way");
   phase_.change(GuestPhase::kLeaving, move);
   if (!departure_) begin_departure({0, std::move(hop)});
+  if (frees_memory) departure_->free_what_is_sent();
   const Status left = send_image(move);
   if (supervisor_->frozen()) lease_.stands_still();
   if (body_is_over()) return {};
@@ -115,7 +116,9 @@ Status Guest::send_image(const MoveTrace& move) {
   DROVER_CHECK(move.step("guest.leave.frozen"));
   DROVER_CHECK(departure_->connect());
   if (departure_->hop()) DROVER_CHECK(move.step("guest.leave.connected"));
-  DROVER_CHECK(departure_->complete());
+  DROVER_CHECK(departure_->complete([this](ProcessState& state) {
+    if (home_wait_) home_wait_->set_back(state);
+  }));
   DROVER_CHECK(tell_progress({}));
   return departure_->send_end();
 }

@@ -100,7 +100,7 @@ Status BodySupervisor::while_stopped(const std::function<Status()>& work) {
   }
   if (outcome) outcome = ended() ? process_gone("the process has exited") : work();
   for (ThreadSupervisor* thread : held) {
-    if (ended() || thread->state().gone() || !thread->state().frozen()) continue;
+    if (stopped_ || ended() || thread->state().gone() || !thread->state().frozen()) continue;
     if (const Status runs = thread->run(); !runs) outcome = runs;
   }
   forget_ended();

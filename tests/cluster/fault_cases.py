@@ -165,7 +165,9 @@ class FaultLab:
     def __init__(self, nodes=3, lease=8, cpus=None, program="numbers", protected=False):
         self.lab = Lab(nodes, cpus=cpus)
         self.program = program  # of the jobs
-        self.conf = BASE.replace("= 8", f"= {lease}") + ("" if protected else UNPROTECTED + "\n")
+        self.conf = BASE.replace("= 8", f"= {lease}")
+        if not protected:
+            self.conf += f"{UNPROTECTED}\nhold-seconds = {lease}\n"
         self.faults = dict.fromkeys(self.lab.nodes)  # nothing is configured yet
         self.inits = {node: status["init"] for node, status in self.lab.status().items()}
 

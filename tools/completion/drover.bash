@@ -18,7 +18,7 @@ _drover() {
     -r | --run-on | -j | --only | revoke) words=$(_drover_nodes) ;;
     --why | --trace | lock | unlock | explain | checkpoint) words=$(_drover_jobs) ;;
     -u | --user) words=$(compgen -u) ;;
-    --on-loss) words='hold kill restart' ;;
+    --on-loss) words='hold wait kill restart' ;;
     --protect) words='on off require' ;;
     --sort) words='name load memory guests speed' ;;
     mosctl) words='status check stay nostay spare nospare block noblock expel bring lock unlock explain speed tune unfence

@@ -29,7 +29,7 @@ constexpr char kCanGoOn = 'C';
 std::vector<std::string> options_of(const JobRequest& job) {
   std::vector<std::string> words = {"--run-dir", job.run_dir, "--run-on", job.node};
   // A job keeps --on-loss=restart, like its checkpoints.
-  if (job.on_loss == on_loss_name(OnLoss::kKill))
+  if (job.on_loss == on_loss_name(OnLoss::kKill) || job.on_loss == on_loss_name(OnLoss::kWait))
     words.insert(words.end(), {"--on-loss", job.on_loss});
   if (job.never_automatic) words.emplace_back("--local");
   if (job.keep_memory) words.emplace_back("--keep-memory");

@@ -48,7 +48,7 @@ Options declare_options() {
             "with -S: print a command's output when it finishes"})
       .add({"keep-order", 'k', OptionKind::kSwitch, "", "",
             "like --group, in the order of the file"})
-      .add({"on-loss", 0, OptionKind::kText, "hold|kill|restart", "hold",
+      .add({"on-loss", 0, OptionKind::kText, "hold|wait|kill|restart", "hold",
             "what to do when the job's node is unreachable"})
       .add({"protect", 0, OptionKind::kText, "on|off|require", "on",
             "survive the loss of a node; require: or else run at home"})

@@ -22,12 +22,18 @@ void HomeRoom::note_reported_size(std::uint64_t bytes) {
   reported_ = std::min(bytes, kLargestProcessBytes);
 }
 
-Status HomeRoom::begin() {
+Status HomeRoom::begin(bool may_free_body) {
   began_ = Clock::now();
   if (began_ - seen_at_ > kLeastSizeLife + std::chrono::seconds(seen_ / kBytesPerSecondOfLife))
     seen_ = 0;
   allowed_ = arrived_ = 0;
-  return size() > 0 || shortage_ ? renew() : Status{};
+  // A shortage that showed only as the pages came would do so again.
+  const bool has_failed = shortage_.has_value();
+  Status fits = size() > 0 || has_failed ? renew() : Status{};
+  frees_body_ = may_free_body && (!fits || has_failed);
+  if (!frees_body_) return fits;
+  claim_->take_from_guest();
+  return renew();
 }
 
 Status HomeRoom::claim() { return claim_ ? Status{} : renew(); }

@@ -27,7 +27,10 @@ class HomeRoom {
 
   // The steps of a homecoming. Each fails if there is no room.
   /// Checks only a process that is known to be large.
-  Status begin();
+  /// `may_free_body`: that is on this node, and can be recovered should the move fail.
+  Status begin(bool may_free_body = false);
+  /// Whether there is room only if the body's memory is freed as it is sent.
+  bool frees_body() const { return frees_body_; }
   /// Checks any other, while its guest is stopping it: that adds nothing to the pause.
   Status claim();
   /// The image has at least so many bytes.
@@ -50,6 +53,7 @@ class HomeRoom {
 
   std::string claims_file_;
   pid_t pid_ = -1;
+  bool frees_body_ = false;
   std::optional<MemoryClaim> claim_;
   std::uint64_t reported_ = 0;
   std::uint64_t seen_ = 0;  // of an image

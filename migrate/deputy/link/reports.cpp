@@ -50,7 +50,7 @@ void DeputyReports::standing(bool body_lost) {
   event.mutable_standing()->set_epoch(link_.epoch());
   event.mutable_standing()->set_moves(moves_);
   event.mutable_standing()->set_silent(said_silent_);
-  if (said_silent_) event.mutable_standing()->set_lease_left_ms(link_.lease_left().count());
+  if (said_silent_) event.mutable_standing()->set_lease_left_ms(link_.hold_left().count());
   event.mutable_standing()->set_body_lost(body_lost);
   event.mutable_standing()->set_stopped(said_stopped_);
   event.mutable_standing()->set_oldest_protocol(kOldestProtocol);
@@ -64,9 +64,9 @@ void DeputyReports::silence() {
   said_silent_ = !said_silent_;
   order::DeputyEvent event;
   event.mutable_silence()->set_silent(said_silent_);
-  if (said_silent_) event.mutable_silence()->set_lease_left_ms(link_.lease_left().count());
+  if (said_silent_) event.mutable_silence()->set_lease_left_ms(link_.hold_left().count());
   say(event);
-  const auto left = std::chrono::round<std::chrono::seconds>(link_.lease_left()).count();
+  const auto left = std::chrono::round<std::chrono::seconds>(link_.hold_left()).count();
   if (said_silent_ && !link_.is_lost() && left > 0)
     tell_user_of_silence(fmt::format("waiting for it for up to {} s", left));
 }

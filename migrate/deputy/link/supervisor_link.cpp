@@ -10,8 +10,14 @@ namespace {
 
 static_assert(kLease / 2 < kRunPatience && kRunPatience < kLease, "as in tests/model");
 
+Status send_clocks(SecureChannel& channel, const ClockOffsets& clocks) {
+  const ClockReading reading{clocks.now(CLOCK_MONOTONIC).count(),
+                             clocks.now(CLOCK_BOOTTIME).count()};
+  return channel.send(type(FrameType::kClockTell), encode_record(reading));
+}
+
 /// Answers the guest's questions for the process's clocks until it knows enough.
-Status tell_clocks(SecureChannel& channel, pid_t pid, LinkClock::Time deadline) {
+Status synchronize_clocks(SecureChannel& channel, pid_t pid, LinkClock::Time deadline) {
   constexpr int kMostQuestions = 100;
   DROVER_TRY(const ClockOffsets clocks, ClockOffsets::of(pid));
   for (int i = 0; i < kMostQuestions; ++i) {
@@ -20,9 +26,7 @@ Status tell_clocks(SecureChannel& channel, pid_t pid, LinkClock::Time deadline) 
     if (frame.type == type(FrameType::kFailed)) return failure_of(frame);
     if (frame.type != type(FrameType::kClockAsk))
       return malformed("unexpected request from the guest supervisor");
-    const ClockReading reading{clocks.now(CLOCK_MONOTONIC).count(),
-                               clocks.now(CLOCK_BOOTTIME).count()};
-    DROVER_CHECK(channel.send(type(FrameType::kClockTell), encode_record(reading)));
+    DROVER_CHECK(send_clocks(channel, clocks));
   }
   return malformed("too many clock requests from the guest supervisor");
 }
@@ -48,7 +52,7 @@ Status SupervisorLink::open(OwnedFd socket, const std::string& key, std::uint32_
     return malformed("expected a hello message from the guest supervisor");
   DROVER_TRY(const Hello answer, Hello::decode(frame.payload));
   DROVER_CHECK(check_hello(answer, hello, "the guest supervisor"));
-  DROVER_CHECK(tell_clocks(channel, pid, deadline));
+  DROVER_CHECK(synchronize_clocks(channel, pid, deadline));
   channel_ = std::move(channel);
   return {};
 }
@@ -108,7 +112,22 @@ Status SupervisorLink::commit(const CommitOrder& order) {
 Status SupervisorLink::begin_service() {
   heard_ = beaten_ = clock_->now();
   channel_->send_without_waiting();
-  return notice_silence(channel_->poll_fd(), lease_);
+  // Unlike check_hold, the kernel would count the time in which only this program stands still.
+  return notice_silence(channel_->poll_fd(), keeps_stopped_body() ? kLongestHold : lease_);
+}
+
+Status SupervisorLink::check_hold(Millis hold) {
+  hold_ = keeps_stopped_body() ? std::clamp(hold, lease_, kLongestHold) : lease_;
+  if (std::exchange(waited_since_, heard_) != heard_) waited_ = {};
+  const auto now = clock_->now();
+  const auto gap = now - std::max(heard_, std::exchange(hold_checked_, now));
+  if (gap < kLease / 2) waited_ += gap;
+  return waited_ > hold_ ? check_silence(hold_) : Status{};
+}
+
+Status SupervisorLink::tell_clocks(pid_t pid) {
+  DROVER_TRY(const ClockOffsets clocks, ClockOffsets::of(pid));
+  return send_clocks(*channel_, clocks);
 }
 
 Status SupervisorLink::check_silence(Millis limit) const {
@@ -121,6 +140,7 @@ Status SupervisorLink::check_silence(Millis limit) const {
 Status SupervisorLink::say_alive() {
   if (!is_heartbeat_due()) return {};
   beaten_ = clock_->now();
+  if (silent() && channel_->unsent() > 0) return {};  // they would pile up for days
   return send(FrameType::kHeartbeat);
 }
 
@@ -186,6 +206,7 @@ std::optional<Error> SupervisorLink::unread_failure(
 }
 
 void SupervisorLink::dismiss() {
+  static_cast<void>(notice_silence(channel_->poll_fd(), lease_));  // the socket outlives us
   static_cast<void>(send(FrameType::kDiscard));
   static_cast<void>(channel_->close());
 }

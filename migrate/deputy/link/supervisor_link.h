@@ -18,7 +18,7 @@ class SupervisorLink {
  public:
   using Millis = LinkClock::Millis;
 
-  /// `lease`: of the body, and what we wait for it ourselves. `clock` and `job` outlive this.
+  /// `lease`: of the body. `clock` and `job` outlive this.
   SupervisorLink(LinkClock& clock, std::string_view job, std::string node, std::uint64_t epoch,
                  Millis lease)
       : clock_(&clock), job_(job), node_(std::move(node)), epoch_(epoch), lease_(lease) {}
@@ -61,7 +61,17 @@ class SupervisorLink {
   Status begin_service();
 
   Millis lease() const { return lease_; }
-  Millis lease_left() const { return clock_->until(heard_ + lease_); }
+  /// Fails once the guest has been waited for longer than `hold`; one that is too old to keep its
+  /// body gets the lease. To be called every second: a gap is taken for a sleep of this node.
+  Status check_hold(Millis hold);
+  Millis hold() const { return hold_; }
+  Millis hold_left() const { return std::max(hold_ - waited(), {}); }
+  /// Of its silence, the part in which we were awake.
+  Millis waited() const {
+    return waited_since_ == heard_ ? std::chrono::floor<Millis>(waited_) : Millis();
+  }
+  /// Answers a kClockAsk with the clocks of process `pid`.
+  Status tell_clocks(pid_t pid);
   /// The guest counts as heard so long `ago`: since then it is we who have not listened.
   void note_heard(Millis ago = {}) { heard_ = std::max(heard_, clock_->now() - ago); }
   Status check_silence(Millis limit = kLease) const;
@@ -71,7 +81,7 @@ class SupervisorLink {
   /// Of a guest that was told to leave: it says nothing while it stops its body, but its node does.
   bool cut_off() const { return silent() && unacknowledged_for() > kLease; }
   bool is_heartbeat_due() const { return clock_->now() - beaten_ >= kHeartbeatPeriod; }
-  /// The guest keeps its body for as long as it hears of us.
+  /// The guest lets its body run for as long as it hears of us.
   Status say_alive();
 
   /// Before the first word of a pre-copy: the guest has to forget it, should the move fail.
@@ -110,6 +120,7 @@ class SupervisorLink {
   bool is_lost() const { return lost_at_.has_value(); }
 
  private:
+  bool keeps_stopped_body() const { return channel_->protocol() >= kFirstWithStoppedBodies; }
   Result<std::optional<Frame>> next_frame();
   Result<std::optional<Frame>> read_channel();
   Result<Frame> receive_until(LinkClock::Time deadline);
@@ -121,9 +132,13 @@ class SupervisorLink {
   std::string node_;
   std::uint64_t epoch_;
   Millis lease_;
+  Millis hold_ = lease_;
   std::optional<SecureChannel> channel_;
   LinkClock::Time heard_;
   LinkClock::Time beaten_;
+  LinkClock::Time hold_checked_;
+  LinkClock::Time waited_since_;
+  std::chrono::nanoseconds waited_{};
   std::deque<Frame> deferred_;
   bool pages_dropped_ = false;  // since it was told to leave
   bool pre_copies_ = false;

@@ -12,6 +12,7 @@
 #include <ctime>
 #include <utility>
 
+#include "common/keepalive.h"
 #include "common/log.h"
 #include "common/process/injection/memory_calls.h"
 #include "common/process/threads/queued_signal.h"
@@ -487,8 +488,8 @@ Status HomeRebuild::wait_for_clocks(const ProcessState& state) const {
       DROVER_TRY(const std::int64_t now,
                  read_clock(injection, *memory_, thread_->scratch(), clock));
       if (now >= reached) break;
-      const std::int64_t ahead = reached - now;
-      const timespec pause{ahead / 1'000'000'000, ahead % 1'000'000'000};
+      keep_alive();
+      const timespec pause{0, std::min<std::int64_t>(reached - now, 500'000'000)};
       nanosleep(&pause, nullptr);
     }
   }

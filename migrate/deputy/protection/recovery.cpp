@@ -10,6 +10,7 @@ namespace {
 
 constexpr std::chrono::seconds kShortestSilence{3};
 constexpr std::uint32_t kMostReplays = 3;
+constexpr std::uint32_t kMostLostPlaces = 6;
 /// Or a process that is killed for its memory would tour the cluster.
 constexpr std::size_t kMostRecoveries = 5;
 constexpr std::chrono::hours kRecoveriesCountFor{1};
@@ -36,7 +37,11 @@ Status Recovery::check_limits() const {
 }
 
 void Recovery::take_place(order::Recover place, std::vector<OwnedFd> fds) {
-  if (!is_under_way() || place.request() != request_) return;
+  if (!is_under_way()) return;
+  if (attempt_->target && place.epoch() == attempt_->target->link().epoch() &&
+      place.target() == attempt_->target->link().node() && !place.error().empty())
+    return note_lost_place(node_refusal(place.error()));
+  if (place.request() != request_) return;
   ++request_;
   if (fds.size() != 1) return note_refusal(place.error());
   attempt_->place = std::move(place);
@@ -44,6 +49,9 @@ void Recovery::take_place(order::Recover place, std::vector<OwnedFd> fds) {
 }
 
 bool Recovery::tend() {
+  // A sleep of this node counts against no limit.
+  const auto before = std::exchange(tended_at_, now());
+  const auto passed = std::min<std::chrono::nanoseconds>(tended_at_ - before, 2 * kHeartbeatPeriod);
   if (attempt_ && attempt_->heard_at != link_.heard_at()) attempt_.reset();
   if (!attempt_ && is_due() && check_possible()) begin();
   if (!is_under_way()) return false;
@@ -53,16 +61,14 @@ bool Recovery::tend() {
     return false;
   }
   if (const auto place = std::exchange(attempt_->place, {})) {
-    if (const Status used = use_place(*place); !used) note_failure(used.error());
+    if (const Status used = use_place(*place); !used) note_lost_place(used.error());
     return false;  // the old body is listened to first
   }
   if (!attempt_->target) {
-    ask_for_place();
+    ask_for_place(passed);
     return false;
   }
-  const Result<bool> is_ready = attempt_->target->serve();
-  if (!is_ready) note_failure(is_ready.error());
-  return is_ready && *is_ready;
+  return serve_replay(passed);
 }
 
 int Recovery::target_fd() const {
@@ -97,10 +103,10 @@ bool Recovery::take_turn_to_come_home() {
 // A recovery throws away the work since the last effect, so a node gets as long as that may take.
 bool Recovery::is_due() const {
   if (link_.is_lost()) return true;
-  const auto patience = std::max<LinkClock::Millis>(
-      kShortestSilence, std::chrono::ceil<LinkClock::Millis>(protection_.work()));
+  const auto patience = std::clamp<LinkClock::Millis>(
+      std::chrono::ceil<LinkClock::Millis>(protection_.work()), kShortestSilence, link_.lease());
   // A supervisor that is only busy has a kernel that answers.
-  return !link_.check_silence(patience) &&
+  return link_.waited() > patience &&
          (link_.silent() || link_.unacknowledged_for() > kShortestSilence - kHeartbeatPeriod);
 }
 
@@ -112,9 +118,10 @@ void Recovery::begin() {
 }
 
 // Frames that wait need the old supervisor's credit and answers, which end with its link.
-void Recovery::ask_for_place() {
-  if (now() < attempt_->ask_at || link_.has_deferred() || !process_.server().has_served_all())
-    return;
+void Recovery::ask_for_place(std::chrono::nanoseconds passed) {
+  if (link_.has_deferred() || !process_.server().has_served_all()) return;
+  attempt_->waited_for_place += passed;
+  if (now() < attempt_->ask_at) return;
   attempt_->ask_at = now() + kHeartbeatPeriod;
   order::WantsPlace wanted;
   wanted.set_request(request_);
@@ -122,8 +129,7 @@ void Recovery::ask_for_place() {
   wanted.set_work_ms(static_cast<std::uint64_t>(protection_.work() / std::chrono::milliseconds(1)));
   wanted.set_bytes(protection_.bytes());
   reports_.wants_place(wanted);
-  if (!attempt_->asked_since) attempt_->asked_since = now();
-  if (now() - *attempt_->asked_since > kPlacePatience)
+  if (attempt_->waited_for_place > std::max<LinkClock::Millis>(kPlacePatience, link_.hold()))
     attempt_->may_go_on =
         refusal(attempt_->refusal.empty() ? "migrated is not responding" : attempt_->refusal);
 }
@@ -136,16 +142,32 @@ void Recovery::note_refusal(const std::string& why) {
 
 Status Recovery::use_place(const order::Recover& place) {
   const pid_t pid = process_.away().pid;
-  attempt_->asked_since.reset();
+  attempt_->replayed_for = {};
   SupervisorLink link(link_.clock(), link_.job(), place.target(), place.epoch(), link_.lease());
   DROVER_CHECK(link.open(std::move(attempt_->socket), place.key(), place.protocol(), pid));
   attempt_->target = std::make_unique<ReplayTarget>(std::move(link), protection_, process_.away());
-  return attempt_->target->send_image([&]() -> Status {
+  return attempt_->target->send_image(now() - link_.heard_at(), [&]() -> Status {
     if (!link_.is_heartbeat_due()) return {};
     static_cast<void>(link_.say_alive());
     if (is_old_link_readable()) return try_again("its node may be back");
     return has_ended(pid) ? process_gone("the process has exited") : Status{};
   });
+}
+
+// All replays together get the time of one. Its supervisor knows better why it has failed, and so
+// has a little longer to say so.
+bool Recovery::serve_replay(std::chrono::nanoseconds passed) {
+  ReplayTarget& target = *attempt_->target;
+  attempt_->replayed_for += passed;
+  const Result<bool> is_ready = target.serve();
+  if (is_ready && *is_ready) return true;
+  if (!is_ready && target.link().has_failed())
+    note_lost_place(is_ready.error());
+  else if (!is_ready)
+    note_failure(is_ready.error());
+  else if (attempt_->spent + attempt_->replayed_for > target.time_limit() + kLease)
+    note_failure(unreachable("timed out waiting for the replay"));
+  return false;
 }
 
 bool Recovery::is_old_link_readable() const {
@@ -155,11 +177,21 @@ bool Recovery::is_old_link_readable() const {
 
 void Recovery::note_failure(const Error& why) {
   log_warn("job {}: replay failed: {}", link_.job(), why.message());
+  attempt_->spent += attempt_->replayed_for;
+  const bool has_time = attempt_->spent < attempt_->target->time_limit();
   attempt_->target.reset();
   attempt_->ask_at = now();
-  if (is_old_link_readable() || ++attempt_->failures < kMostReplays) return;
+  if (++attempt_->failures < kMostReplays && has_time) return;
   const std::string doubt = protection_.why_not();
   attempt_->may_go_on = refusal(why.message() + (doubt.empty() ? "" : " (" + doubt + ")"));
+}
+
+void Recovery::note_lost_place(const Error& why) {
+  log_warn("job {}: replay interrupted: {}", link_.job(), why.message());
+  attempt_->target.reset();
+  attempt_->ask_at = now();
+  if (!is_old_link_readable() && ++attempt_->lost_places >= kMostLostPlaces)
+    attempt_->may_go_on = refusal(why.message());
 }
 
 }  // namespace drover

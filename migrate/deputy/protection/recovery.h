@@ -25,7 +25,7 @@ class Recovery {
   bool is_under_way() const { return attempt_ && attempt_->may_go_on; }
   std::uint64_t count() const { return count_; }
 
-  /// migrated's answer. It is used in `tend`.
+  /// migrated's answer, which is used in `tend`; or its word that a place has to be left.
   void take_place(order::Recover place, std::vector<OwnedFd> fds);
   /// Begins one that is due, goes on with it, or ends it because the node is heard again. True: the
   /// new body is ready for `finish`.
@@ -45,8 +45,11 @@ class Recovery {
     LinkClock::Time began;
     LinkClock::Time ask_at;
     Status may_go_on = {};
-    std::uint32_t failures = 0;
-    std::optional<LinkClock::Time> asked_since = {};
+    std::uint32_t failures = 0;                  // of replays
+    std::uint32_t lost_places = 0;               // which says nothing about the process
+    std::chrono::nanoseconds spent = {};         // by the replays that have failed
+    std::chrono::nanoseconds replayed_for = {};  // by this one
+    std::chrono::nanoseconds waited_for_place = {};
     std::string refusal = {};  // the last
     std::optional<order::Recover> place = {};
     OwnedFd socket = {};
@@ -57,11 +60,13 @@ class Recovery {
   Status check_limits() const;
   bool is_due() const;
   void begin();
-  void ask_for_place();
+  void ask_for_place(std::chrono::nanoseconds passed);
+  bool serve_replay(std::chrono::nanoseconds passed);
   void note_refusal(const std::string& why);
   Status use_place(const order::Recover& place);
   bool is_old_link_readable() const;
   void note_failure(const Error& why);
+  void note_lost_place(const Error& why);
 
   Protection& protection_;
   SupervisorLink& link_;
@@ -71,6 +76,7 @@ class Recovery {
   std::uint64_t request_ = 0;  // the number of the one that is open
   std::uint64_t count_ = 0;
   LinkClock::Time comes_home_at_;
+  LinkClock::Time tended_at_;
   std::deque<LinkClock::Time> recent_;
 };
 

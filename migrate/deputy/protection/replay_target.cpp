@@ -17,16 +17,17 @@ std::size_t size_within(std::uint64_t end, std::uint64_t offset, std::size_t mos
 
 }  // namespace
 
-Status ReplayTarget::send_image(const SignOfLife& meanwhile) {
+Status ReplayTarget::send_image(std::chrono::nanoseconds silence, const SignOfLife& meanwhile) {
   DROVER_CHECK(link_.trace().step("deputy.recovery.connected"));
   // Heartbeats tell the CPU time, so that of the last second is missing, on each of its CPUs.
   const auto unknown = std::chrono::seconds(process_.threads.size());
-  const ProtectOrder order{1,
-                           stored_.head().map_base,
-                           stored_.head().position,
-                           stored_.journal().size(),
-                           whole_seconds(protection_.work() + unknown),
-                           whole_seconds(protection_.age())};
+  const ProtectOrder order{
+      1,
+      stored_.head().map_base,
+      stored_.head().position,
+      stored_.journal().size(),
+      whole_seconds(protection_.work() + unknown),
+      whole_seconds(std::max(protection_.age() - silence, {}) + kHeartbeatPeriod)};
   DROVER_CHECK(link_.send(FrameType::kProtect, encode_record(order)));
   DROVER_CHECK(link_.send(FrameType::kIdentity, stored_.identity()));
   DROVER_CHECK(send_contents(meanwhile));
@@ -35,7 +36,7 @@ Status ReplayTarget::send_image(const SignOfLife& meanwhile) {
   DROVER_CHECK(send_frames(*stored_.image()->rest, meanwhile));
   DROVER_CHECK(link_.send(FrameType::kImageEnd));
   link_.note_heard();
-  deadline_ = link_.clock().now() + order.longest_replay() + kHandshakePatience;
+  time_limit_ = order.longest_replay();
   return link_.trace().step("deputy.recovery.image-sent");
 }
 
@@ -57,7 +58,6 @@ Result<bool> ReplayTarget::serve() {
     DROVER_CHECK(link_.send(FrameType::kStored, bytes ? ByteView(*bytes) : ByteView()));
   }
   DROVER_CHECK(link_.check_silence(kHandshakePatience));
-  if (link_.clock().now() > deadline_) return unreachable("timed out waiting for the replay");
   return false;
 }
 

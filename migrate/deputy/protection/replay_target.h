@@ -13,14 +13,17 @@ class ReplayTarget {
   ReplayTarget(SupervisorLink link, Protection& protection, const AwayProcess& process)
       : link_(std::move(link)), protection_(protection), process_(process) {}
 
-  /// `meanwhile` is called often; its error ends this.
-  Status send_image(const SignOfLife& meanwhile);
+  /// `silence`: since the lost body was last heard. `meanwhile` is called often; its error ends
+  /// this.
+  Status send_image(std::chrono::nanoseconds silence, const SignOfLife& meanwhile);
   /// Answers what has come. Whether the body has got to the end of the journal.
   Result<bool> serve();
 
   /// Lets the body run, unless the process is `stopped`, and sends it the frames that the lost one
   /// had not taken. A link that fails now loses a body as at any other time.
   Status commit(bool stopped);
+  /// What the replay may take; 0 until the image has been sent.
+  std::chrono::seconds time_limit() const { return time_limit_; }
   SupervisorLink& link() { return link_; }
   const SupervisorLink& link() const { return link_; }
 
@@ -34,7 +37,7 @@ class ReplayTarget {
   Protection& protection_;
   const StoredProcess& stored_ = protection_.stored();
   const AwayProcess& process_;
-  LinkClock::Time deadline_;
+  std::chrono::seconds time_limit_{};
 };
 
 }  // namespace drover

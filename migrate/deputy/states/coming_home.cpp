@@ -85,7 +85,8 @@ class TakingImage final : public DeputyState {
 };
 
 NextState recall_body(Deputy& deputy, DeputyMove& move, std::unique_ptr<Homecoming> image) {
-  Turn paused = pause_for_move(deputy, move, FrameType::kRecall);
+  const Bytes frees_body(deputy.room().frees_body() ? 1 : 0);
+  Turn paused = pause_for_move(deputy, move, FrameType::kRecall, frees_body);
   if (!paused) return fail_homecoming(deputy, move, std::move(image), paused.error());
   if (*paused) return *std::move(paused);
   return std::make_unique<TakingImage>(deputy, std::move(move), std::move(image));
@@ -167,7 +168,10 @@ NextState come_home(Deputy& deputy, const MoveReason& reason, std::uint64_t pre_
   SupervisorLink& link = deputy.link();
   const bool forced = reason.cause() == MoveCause::kForced;
   if (forced && deputy.server().writes().kill_if_output_lost()) return stay();
-  if (forced && (!deputy.room().is_due() || !deputy.room().begin())) {
+  const bool may_free_body = link.node() == deputy.home().name && deputy.can_recover() &&
+                             pre_copy_from == 0 &&
+                             link.channel().protocol() >= kFirstWithStoppedBodies;
+  if (forced && (!deputy.room().is_due() || !deputy.room().begin(may_free_body))) {
     deputy.room().end();
     deputy.memory_wait().postpone(reason);
     return stay();

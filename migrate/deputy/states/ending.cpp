@@ -187,6 +187,7 @@ NextState end_as_lost(Deputy& deputy, const Error& why) {
   kill(deputy.pid(), SIGKILL);
   const std::optional<int> status = await_wait_status(deputy);
   if (ended && status) return end_with_status(deputy, *status);
+  deputy.link().channel().abort();  // or the kernel would go on sending heartbeats
   deputy.reports().ended(status.value_or(SIGKILL), text);
   return std::make_unique<DeputyState>(deputy, DeputyState::Kind::kLost);
 }

@@ -144,6 +144,12 @@ bool DeputyState::is_of_pre_copy(const Frame& frame) const {
 }
 
 Status DeputyState::on_frame(Frame frame) {
+  // Of a guest whose lease has ended (migrate/guest/home_wait.h).
+  if (frame.type == type(FrameType::kClockAsk)) return link_.tell_clocks(deputy_.pid());
+  if (frame.type == type(FrameType::kClockDone)) {
+    deputy_.memory_wait().postpone(MoveReason::forced("a sleep of its home"));
+    return {};
+  }
   if (!is_of_pre_copy(frame)) return deputy_.process()->on_frame(frame);
   if (link_.drop_if_stale(frame)) return {};
   if (frame.type != type(FrameType::kProgress)) {
@@ -157,11 +163,16 @@ Status DeputyState::on_frame(Frame frame) {
 /// A frame of a guest that was told to leave, if one is there. The guest has to get on with it.
 Result<std::optional<Frame>> DeputyState::receive_during_move() {
   static_cast<void>(link_.say_alive());  // what has come can be taken all the same
+  const Status held = deputy_.check_hold();
+  // The move has failed already: what is waited for now is the node.
+  if (held && kind_ == Kind::kAwaitAnswer && link_.silent() &&
+      move_->bounds->patience(now()) < kLease)
+    move_->bounds->begin_anew(now());
   DROVER_TRY(std::optional<Frame> frame, link_.receive());
   deputy_.ready().work = frame.has_value();
   const bool cut = link_.cut_off();
   if (cut || !link_.silent()) deputy_.reports().silence();
-  if (cut) DROVER_CHECK(link_.check_silence(link_.lease()));
+  if (cut) DROVER_CHECK(held);
   if (frame) DROVER_CHECK(move_->bounds->take(*frame, now()));
   if (move_->bounds->patience(now()).count() == 0)
     return Error{ETIMEDOUT, "receive the process image"};
@@ -184,8 +195,8 @@ void DeputyState::refuse_order(const Error& why) {
 
 Status DeputyState::keep_frozen_body(std::uint64_t& room) {
   DROVER_CHECK(link_.defer_frames(kThawCheckPeriod, room, kLeastRoomBytes));
+  DROVER_CHECK(deputy_.check_hold());
   deputy_.reports().silence();
-  DROVER_CHECK(link_.check_silence(link_.lease()));
   return link_.say_alive();
 }
 

@@ -118,6 +118,7 @@ Result<peer::Prepared> GuestPlaces::make_place(const std::string& from,
   if (is_own_job(key)) {
     policy.guest_zones = {home->zone};
     policy.block = false;
+    state.memory_reserve /= 2;  // that is kept for the node's own work, which this is
     policy.max_guests = policy.max_guests_per_user = SIZE_MAX;
   }
   DROVER_CHECK(admit_body(request, *home, policy, state, machine_));
@@ -319,6 +320,7 @@ void GuestPlaces::handle_event(const PlaceKey& key, Place& place, const order::G
                     said.lease_ms()};
       if (place.last.status != before.status || place.last.lease_ms != before.lease_ms)
         write_down(key, place);
+      if (place.last.status == GuestStatus::kHeld) return;  // its home does not hear
       peer::PeerMessage message;
       peer::BodyState& state = *message.mutable_body_state();
       state.set_job(std::get<1>(key));

@@ -186,6 +186,7 @@ class GuestPlaces {
   void relieve_memory(const NodeMemory& memory);
   std::uint64_t promised_memory() const;
   void fail_arrivals();
+  bool discard_held_guest();
   static GuestMemory measure(Place& place, EventLoop::Clock::time_point now);
   void kill_grower(const NodeMemory& memory, const std::vector<PlaceKey>& keys,
                    const std::vector<GuestMemory>& guests);

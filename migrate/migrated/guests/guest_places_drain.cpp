@@ -54,7 +54,7 @@ void GuestPlaces::drain() {
   std::vector<PlaceKey> unused;
   for (const auto& [key, place] : places_) {
     if (is_own_job(key)) continue;
-    if (!place->state.used())
+    if (!place->state.used() || place->last.status == GuestStatus::kHeld)
       unused.push_back(key);
     else if (!place->state.ending())
       ask_to_take_back(key, *place);
@@ -70,7 +70,7 @@ void GuestPlaces::relieve(const std::string& why) {
   };
   auto chosen = places_.end();
   for (auto one = places_.begin(); one != places_.end(); ++one) {
-    if (is_own_job(one->first)) continue;
+    if (is_own_job(one->first) || one->second->last.status == GuestStatus::kHeld) continue;
     const Place& place = *one->second;
     const bool stays = place.state.used() && !place.state.ending() && place.not_recalled != "";
     if (stays && (chosen == places_.end() || worth(place) > worth(*chosen->second))) chosen = one;
@@ -109,7 +109,7 @@ void GuestPlaces::relieve_memory(const NodeMemory& memory) {
     keys.push_back(key);
     guests.push_back(measure(*place, now));
   }
-  if (!frees_memory) kill_grower(memory, keys, guests);
+  if (!frees_memory && !discard_held_guest()) kill_grower(memory, keys, guests);
   for (const std::size_t i : guests_to_send_home(memory, guests)) {
     Place& place = *places_.at(keys[i]);
     if (!place.shortage || place.state.ending()) continue;
@@ -146,6 +146,7 @@ std::uint64_t GuestPlaces::promised_memory() const {
 void GuestPlaces::fail_arrivals() {
   const std::string why = "this node is short of memory";
   for (const auto& [key, place] : places_) {
+    if (is_own_job(key)) continue;
     if (!place->state.used()) end_guest(key, why);
     if (place->state.ending() || place->last.status != GuestStatus::kBuilding) continue;
     const Program& supervisor = *place->program;
@@ -157,6 +158,19 @@ void GuestPlaces::fail_arrivals() {
     else
       kill_guest(key, why);
   }
+}
+
+/// The largest of those that wait for their homes, and so cannot be sent away. False if there is
+/// none.
+bool GuestPlaces::discard_held_guest() {
+  const auto rank = [this](const auto& entry) {
+    const Report& last = entry.second->last;
+    return std::pair(last.status == GuestStatus::kHeld && !is_own_job(entry.first), last.rss_bytes);
+  };
+  const auto largest = std::ranges::max_element(places_, {}, rank);
+  if (largest == places_.end() || !rank(*largest).first) return false;
+  kill_guest(largest->first, "its home node is not responding, and this node is short of memory");
+  return true;
 }
 
 /// Once in each check of a node that is short.

@@ -103,7 +103,7 @@ Result<Job> decode_job(std::string_view text) {
   job.uid = in.uid();
   job.gid = in.gid();
   job.command = in.command();
-  const bool is_known = in.on_loss() <= static_cast<std::uint32_t>(OnLoss::kRestart);
+  const bool is_known = in.on_loss() <= static_cast<std::uint32_t>(OnLoss::kWait);
   job.options = {in.never_automatic(),
                  in.memory_bytes(),
                  is_known ? static_cast<OnLoss>(in.on_loss()) : OnLoss::kHold,

@@ -37,6 +37,12 @@ bool is_held_for_parent(const ProcessStatus& child, const JobRegistry& jobs,
   return job && deputies.present(job->id);
 }
 
+/// One that is to be killed or restarted gets no more than its lease.
+std::chrono::milliseconds hold_of(const Job& job, const DaemonSettings& settings) {
+  if (job.options.on_loss == OnLoss::kWait) return kLongestHold;
+  return job.options.on_loss == OnLoss::kHold ? settings.hold : job.lease;
+}
+
 /// A deputy that has just ended takes no order, but what it said last is on its way.
 Status unless_deputy_ended(const Status& ordered) {
   return !ordered && ordered.error().code == EPIPE ? Status{} : ordered;
@@ -324,6 +330,7 @@ Status Moves::order_outbound(Move& move, const RemotePlace& place) {
   outbound.set_allowed_profiles(context_.settings.allow_profiles);
   outbound.set_protocol(place.protocol);
   outbound.set_lease_ms(static_cast<std::uint32_t>(job.lease.count()));
+  outbound.set_hold_ms(static_cast<std::uint32_t>(hold_of(job, context_.settings).count()));
   outbound.set_keep_memory(job.options.keep_memory);
   outbound.set_synchronous(job.options.synchronous);
   outbound.set_ends_with_job(job.options.on_loss == OnLoss::kRestart);

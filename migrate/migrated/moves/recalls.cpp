@@ -46,6 +46,15 @@ void Recalls::take_back(const JobPtr& job, const std::string& node, bool pause) 
   }
 }
 
+void Recalls::take_back_replay(const Job& job, const std::string& node) {
+  if (node == context_.settings.node) return;
+  order::DeputyOrder order;
+  order.mutable_recover()->set_epoch(job.epoch);
+  order.mutable_recover()->set_target(node);
+  order.mutable_recover()->set_error(node + " is sending its guests away");
+  if (deputies_.give_order(job.id, order)) tell_recalled(job, node, "");  // else it asks again
+}
+
 void Recalls::call_home() {
   for (const JobPtr& job : jobs_.jobs()) {
     jobs_.stop_going_back(*job);
@@ -75,7 +84,9 @@ Remaining Recalls::away() const {
     const bool lacked_room =
         place != unwanted_places_.end() && place->second.next_try != EventLoop::Clock::time_point{};
     const bool moves = job->moving() && (!lacked_room || moves_.progress(*job));
-    remaining.moving = remaining.moving || moves;
+    const bool recovers = job->waiting.empty() && (job->is_in_recovery(context_.settings.node) ||
+                                                   (job->silent && job->is_protected));
+    remaining.moving = remaining.moving || moves || recovers;
     remaining.bytes += job->away_rss_bytes;
     std::string words = fmt::format("process {} on {}", job->pid, job->where);
     if (moves)
@@ -102,6 +113,11 @@ void Recalls::unwanted(const JobPtr& job, const std::string& node, UnwantedPlace
 bool Recalls::is_distrusted(const Job& job) const {
   const auto found = unwanted_places_.find(job.id);
   return found != unwanted_places_.end() && found->second.why == UnwantedPlace::Why::kDistrusted;
+}
+
+bool Recalls::is_called_home(const Job& job) const {
+  const auto found = unwanted_places_.find(job.id);
+  return found != unwanted_places_.end() && found->second.is_called_home;
 }
 
 bool Recalls::must_leave(const Job& job) const {
@@ -212,7 +228,7 @@ Eviction::Candidates Recalls::eviction_candidates(const Job& job) const {
 void Recalls::tell_recalled(const Job& job, const std::string& node, const std::string& why_not) {
   peer::PeerMessage message;
   message.mutable_recalled()->set_job(job.id);
-  message.mutable_recalled()->set_epoch(job.body_epoch);
+  message.mutable_recalled()->set_epoch(node == job.replay_node ? job.epoch : job.body_epoch);
   message.mutable_recalled()->set_why_not(why_not);
   questions_.tell(node, std::move(message));
 }

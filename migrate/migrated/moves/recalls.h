@@ -32,6 +32,8 @@ class Recalls {
   /// another node if it does not fit here. The node is told so, or why not. `pause`: as in
   /// TakeBack.
   void take_back(const JobPtr& job, const std::string& node, bool pause);
+  /// The same for the place in which it is being replayed: that begins again elsewhere.
+  void take_back_replay(const Job& job, const std::string& node);
   /// All jobs that are away, or on their way, come home.
   void call_home();
   /// Those that have not come need not any more.
@@ -43,6 +45,7 @@ class Recalls {
   void bring_home();
   void forget(const Job& job) { unwanted_places_.erase(job.id); }
 
+  bool is_called_home(const Job& job) const;
   bool is_recalled(const Job& job) const { return unwanted_places_.contains(job.id); }
   /// It is recalled from a node that is no longer trusted.
   bool is_distrusted(const Job& job) const;

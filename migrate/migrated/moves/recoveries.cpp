@@ -5,6 +5,7 @@
 
 #include "common/local/protection.h"
 #include "common/log.h"
+#include "migrate/migrated/moves/move_rules.h"
 
 namespace drover {
 namespace {
@@ -41,8 +42,11 @@ void Recoveries::find_place(const JobPtr& job, const order::WantsPlace& wanted) 
   Search& search = searches_[job->id];
   search.wanted = wanted;
   search.first_refusal.clear();
-  search.nodes = nodes_for_recovery(reachable_nodes(*job), context_.settings.node,
-                                    std::chrono::milliseconds(wanted.work_ms()), search.attempts);
+  // A home that wants its jobs back is asked first, as for a short replay.
+  const std::chrono::milliseconds work(recalls_.is_called_home(*job) ? 0 : wanted.work_ms());
+  search.nodes =
+      nodes_for_recovery(reachable_nodes(*job), context_.settings.node, work, search.attempts);
+  if (const auto node = lost_node_to_ask(*job, search.attempts)) search.nodes.push_back(*node);
   ask_next_node(job);
 }
 
@@ -58,6 +62,20 @@ Eviction::Candidates Recoveries::reachable_nodes(const Job& job) const {
   for (const JobPtr& other : jobs_.jobs())
     if (other->silent) nodes.erase(other->where);
   return nodes;
+}
+
+/// Its own, or that of another job: it may be back. One in each round, for it may take long to
+/// fail.
+std::optional<std::string> Recoveries::lost_node_to_ask(const Job& job,
+                                                        RecoveryAttempts attempts) const {
+  const Eviction::Candidates allowed = recalls_.eviction_candidates(job);
+  std::vector<std::string> nodes;
+  if (job.where != context_.settings.node && check_move_target(context_, job.where))
+    nodes.push_back(job.where);
+  for (const JobPtr& other : jobs_.jobs())
+    if (other->silent && allowed.contains(other->where)) nodes.push_back(other->where);
+  if (nodes.empty()) return std::nullopt;
+  return std::ranges::min(nodes, {}, [&](const std::string& node) { return attempts[node]; });
 }
 
 void Recoveries::ask_next_node(const JobPtr& job) {

@@ -49,6 +49,7 @@ class Recoveries {
   };
 
   Eviction::Candidates reachable_nodes(const Job& job) const;
+  std::optional<std::string> lost_node_to_ask(const Job& job, RecoveryAttempts attempts) const;
   void ask_next_node(const JobPtr& job);
   void node_answered(const JobPtr& job, const std::string& node, const Result<RemotePlace>& place);
   void answer(Job& job, order::Recover recover, const OwnedFd* socket);

@@ -83,9 +83,7 @@ Status RemotePlaces::linked(const RequestPtr& request, Result<Peers::LinkName> l
   prepare.set_uid(job.uid);
   prepare.set_gid(job.gid);
   const std::uint64_t bytes = std::max(request->place.rss_bytes, request->replay_bytes.value_or(0));
-  // The homecoming of this node's own guest makes a second copy here.
-  const std::uint64_t copies = request->node == context_.settings.node ? 2 : 1;
-  prepare.set_memory_bytes(std::max(job.options.memory_bytes, copies * bytes));
+  prepare.set_memory_bytes(std::max(job.options.memory_bytes, bytes));
   *prepare.mutable_home() = machine_;
   prepare.set_link(to_field(request->link));
   prepare.set_from_guest(request->is_hop);

@@ -108,6 +108,7 @@ Options daemon_options() {
                           "allow-root-jobs",
                           "block",
                           "lease-seconds",
+                          "hold-seconds",
                           "pre-copy-from-kb",
                           "newest-protocol",
                           "max-guests",
@@ -163,6 +164,10 @@ Result<DaemonSettings> daemon_settings(const Options& options) {
   s.allow_root_jobs = options.yes("allow-root-jobs");
   s.allow_profiles = options.text("allow-profiles");
   s.lease = std::chrono::seconds(options.number("lease-seconds"));
+  // By default, more than the two minutes for which TCP may wait after the end of an outage.
+  constexpr int kLeasesPerHold = 5;
+  s.hold = std::chrono::seconds(options.number("hold-seconds"));
+  if (s.hold.count() == 0) s.hold = kLeasesPerHold * s.lease;
   s.pre_copy_from_bytes = static_cast<std::uint64_t>(options.number("pre-copy-from-kb")) << 10;
   s.speaks = spoken_up_to(static_cast<std::uint32_t>(options.number("newest-protocol")));
   s.block = options.yes("block");

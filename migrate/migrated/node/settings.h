@@ -42,7 +42,8 @@ struct DaemonSettings {
   bool allow_root_jobs = false;
   std::string allow_profiles;
   MayLeave may_leave() const { return {allow_root_jobs, allow_profiles}; }
-  std::chrono::seconds lease{0};  ///< for which a job is held whose node has fallen silent
+  std::chrono::seconds lease{0};  ///< for which a body runs without a word from here
+  std::chrono::seconds hold{0};   ///< for which a job is held whose node has fallen silent
   ProtocolRange speaks{};         ///< versions of the protocol, with other nodes
   std::uint64_t pre_copy_from_bytes = 0;
   bool block = false;

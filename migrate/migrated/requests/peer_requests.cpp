@@ -43,6 +43,8 @@ void PeerRequests::take_back(const std::string& from, const peer::TakeBack& mess
   const JobPtr job = jobs_.find(message.job());
   if (job && job->where == from && job->body_epoch == message.epoch())
     recalls_.take_back(job, from, message.pause());
+  else if (job && job->recovering && job->epoch == message.epoch())
+    recalls_.take_back_replay(*job, from);  // the deputy knows where that is
 }
 
 }  // namespace drover

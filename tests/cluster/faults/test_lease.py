@@ -1,4 +1,4 @@
-"""A body that hears nothing of its home ends by itself, before home counts it as ended."""
+"""A body that hears nothing of its home stops by itself, before home counts on that."""
 
 import json
 import os
@@ -8,7 +8,6 @@ import time
 
 import pytest
 
-from fault_cases import names_node
 from lab import wait_until
 from numbered_job import NumberedJob
 
@@ -17,15 +16,19 @@ MARGIN = 1.0  # what home waits longer: kMargin of migrate/lease.h
 HEARTBEAT = 1.0
 
 
-def end_of_body(fault_lab, name):
-    """The seconds until the body ends, from when its home falls silent."""
+def stop_of_body(fault_lab, name):
+    """The seconds until the body stops, from when its home falls silent."""
     (deputy, _), = fault_lab.processes("n1", ("deputy",))
-    os.kill(deputy, signal.SIGSTOP)
+    (body, _), = fault_lab.processes("n2", (name,))
+    (daemon, _), = fault_lab.processes("n1", ("migrated",))
+    for pid in (deputy, daemon):
+        os.kill(pid, signal.SIGSTOP)
     silent = time.monotonic()
-    wait_until(lambda: not fault_lab.processes("n2", (name,)), timeout=LEASE + 5 * MARGIN,
-               what="the body has ended")
+    wait_until(lambda: "its lease has ended" in fault_lab.log("n2").read_text(), timeout=LEASE + 5 * MARGIN)
     took = time.monotonic() - silent
-    os.kill(deputy, signal.SIGCONT)
+    assert fault_lab.state(body)[0] == "t"
+    for pid in (deputy, daemon):
+        os.kill(pid, signal.SIGCONT)
     return took
 
 
@@ -33,14 +36,13 @@ def check(took):
     assert LEASE - 2 * HEARTBEAT < took < LEASE + MARGIN
 
 
-def test_a_body_that_waits_for_a_call_ends_with_its_lease(fault_lab):
+def test_a_body_that_waits_for_a_call_stops_with_its_lease(fault_lab):
     job = NumberedJob(fault_lab.lab)
     job.migrate("n2")
     job.progress(10)
-    check(end_of_body(fault_lab, "numbers"))
-    assert job.process.wait(timeout=10) == 128 + signal.SIGKILL
-    job.join()
-    assert names_node(job.error, job.pid)
+    check(stop_of_body(fault_lab, "numbers"))
+    job.progress(10)
+    job.finish()
 
 
 def cpu_away(lab, pid):
@@ -50,17 +52,18 @@ def cpu_away(lab, pid):
 
 
 @pytest.mark.gate
-def test_a_body_that_computes_ends_with_its_lease(fault_lab):
+def test_a_body_that_computes_stops_with_its_lease(fault_lab):
     lab = fault_lab.lab
     job = lab.popen("n1", ["mosrun", "sh", "-c", "echo $$; while :; do :; done"])
     pid = job.stdout.readline().strip()
     lab.exec("n1", ["mosmigrate", pid, "n2"])
     wait_until(lambda: cpu_away(lab, int(pid)) > 0, what="home hears that it computes")
     body = next(name for _, name in fault_lab.processes("n2", ("sh", "dash", "bash")))
-    check(end_of_body(fault_lab, body))
-    _, error = job.communicate(timeout=10)
-    assert job.returncode == 128 + signal.SIGKILL
-    assert names_node(error, pid)
+    check(stop_of_body(fault_lab, body))
+    (running, _), = fault_lab.processes("n2", (body,))
+    wait_until(lambda: fault_lab.state(running)[0] == "R", what="it computes again")
+    lab.exec("n1", ["kill", pid])
+    assert job.wait(timeout=10) == 128 + signal.SIGTERM
 
 
 def test_a_process_whose_guest_does_not_send_its_image_can_be_killed(fault_lab):

@@ -414,8 +414,7 @@ def test_a_home_that_has_slept_past_the_lease_finds_its_job_going_on(lab: Callab
     two.cut("n1", "n2")
     for pid in sleepers:
         os.kill(pid, signal.SIGSTOP)
-    wait_until(lambda: not two.processes("n2", ["python3"]), timeout=30)
-    time.sleep(1)
+    wait_until(lambda: "its lease has ended" in two.read("n2", "/var/log/drover/migrated.log"), timeout=30, every=0.5)
     for pid in reversed(sleepers):
         os.kill(pid, signal.SIGCONT)
     assert job.finish()[:2] == (0, said[0] + "\n")

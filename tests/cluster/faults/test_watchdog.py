@@ -157,7 +157,7 @@ def test_a_pause_of_migrated_is_not_held_against_its_programs(fault_lab):
 
 
 def test_a_deputy_in_a_frozen_control_group_is_not_taken_for_stuck(fault_lab):
-    """As one of an earlier release is with its job. The body is lost, but what is kept at home is not."""
+    """As one of an earlier release is with its job. Its body waits for it."""
     lab = fault_lab.lab
     job = lab.popen("n1", ["mosrun", "--keep-memory", "sh", "-c", "echo $$; while :; do :; done"])
     pid = int(job.stdout.readline())
@@ -171,7 +171,8 @@ def test_a_deputy_in_a_frozen_control_group_is_not_taken_for_stuck(fault_lab):
     (group / "cgroup.freeze").write_text("1")
     time.sleep(NOTICED + 2)
     (group / "cgroup.freeze").write_text("0")
-    wait_until(lambda: state(lab, pid) == "home", timeout=20, what="it goes on at home")
+    wait_until(lambda: "responding again" in fault_lab.log("n2").read_text(), what="it goes on")
+    lab.exec("n1", ["mosmigrate", pid, "home"])
     assert job.poll() is None
 
 

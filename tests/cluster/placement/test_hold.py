@@ -1,4 +1,4 @@
-"""A job whose node falls silent is held until its lease ends, or ends at once, as its owner chose."""
+"""A job whose node falls silent is held for hold-seconds, or ends at once, as its owner chose."""
 
 import json
 import re
@@ -94,9 +94,9 @@ def test_a_job_on_a_node_that_is_heard_again_goes_on(default_lab):
     wait_for_state(lab, called.pid, "held", SLACK)
     wait_for_state(lab, held.pid, "held", SLACK)
     why = lab.out("n1", ["mosps", "--why", held.pid])
-    # The lease of 60 seconds began when it was heard last.
+    # The 300 seconds began when it was heard last.
     assert re.search("cannot move: is held: n2 is unreachable; if this persists, the process is killed "
-                     r"in (4\d|5[0-2]) s\n", why + "\n"), why
+                     r"in (28\d|29[0-2]) s\n", why + "\n"), why
     for target in ("home", "n3"):
         refused = held.migrate(target, check=False)
         assert refused.returncode == 1
@@ -195,14 +195,14 @@ def test_both_ends_keep_to_the_same_lease(short_lab):
     time.sleep(2)
     lab.cut("n1", "n2")
     began = time.monotonic()
-    wait_until(lambda: not short_lab.processes("n2", ("numbers",)), timeout=LEASE + SLACK,
-               what="the body has ended")
+    wait_until(lambda: "its lease has ended" in short_lab.log("n2").read_text(), timeout=LEASE + SLACK)
     assert time.monotonic() - began > LEASE - 2
     assert job.process.wait(timeout=SLACK) == 128 + signal.SIGKILL
     assert LEASE - 2 < time.monotonic() - began < LEASE + SLACK
     job.join()
     assert names_node(job.error, job.pid)
     lab.heal()
+    wait_until(lambda: not short_lab.processes("n2", ("numbers",)), timeout=2 * LEASE, what="the body has ended")
 
 
 @needs_cores
@@ -228,4 +228,4 @@ def test_what_takes_a_held_process_home_does_so_when_its_node_is_heard_again(lab
 def test_an_unknown_choice_is_a_usage_error(default_lab):
     wrong = default_lab.exec("n1", ["mosrun", "--on-loss=pray", "true"], check=False)
     assert wrong.returncode == 2
-    assert wrong.stderr == "mosrun: --on-loss: must be hold, kill or restart, not pray\n"
+    assert wrong.stderr == "mosrun: --on-loss: must be hold, wait, kill or restart, not pray\n"
