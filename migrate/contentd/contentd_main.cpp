@@ -1,6 +1,8 @@
 // contentd: keeps this node's cache of the contents of mapped files. Started by migrated with its
 // control socket as descriptor 3; not by people. See migrate/contentd/cache_server.h.
 // With --lend it is a client of that one instead, for one borrower (migrate/contentd/lending.h).
+#include <openssl/rand.h>
+#include <openssl/ssl.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
 
@@ -12,6 +14,7 @@
 #include "common/log.h"
 #include "common/version.h"
 #include "migrate/contentd/cache_server.h"
+#include "migrate/contentd/lender_filter.h"
 #include "migrate/contentd/lending.h"
 #include "remote-syscall/body_messages.h"
 
@@ -24,6 +27,11 @@ constexpr int kControl = 3;
 Status lend() {
   alarm(kLongestLoan.count());
   prctl(PR_SET_NAME, "contentd-lend");
+  // OpenSSL reads its configuration, and may load providers and open devices, on first use.
+  if (OPENSSL_init_ssl(OPENSSL_INIT_LOAD_CONFIG, nullptr) != 1 || RAND_status() != 1)
+    return unexpected_state("cannot initialize OpenSSL");
+  close_range(0, STDERR_FILENO, 0);  // they lead to the node's log
+  DROVER_CHECK(confine_lender());
   DROVER_TRY(auto order, LocalSocket(OwnedFd(kControl)).receive(kLenderPatience));
   if (!order || order->fds.size() != 2) return malformed("malformed command from migrated");
   DROVER_TRY(const auto key, decode_record<ChannelKey>(order->data, "channel key"));
@@ -50,7 +58,8 @@ int main(int argc, char** argv) {
   log_init("contentd", LogLevel::kInfo);
   prctl(PR_SET_DUMPABLE, 0);
   if (argc == 2 && std::string_view(argv[1]) == "--lend") {
-    return lend() ? 0 : 1;  // the borrower logs a failure
+    // The borrower logs a failure. A sanitizer's exit handler would need what the filter denies.
+    _exit(lend() ? 0 : 1);
   }
   std::uint64_t limit = 0;
   const std::string_view size = argc == 3 ? argv[2] : "";

@@ -72,6 +72,16 @@ def test_a_lender_is_waited_for_while_it_gets_the_contents_itself(lab: Callable[
     assert sent_by(three, "n2") > MEGABYTES and jobs[0].ask() == jobs[1].ask()
 
 
+def test_a_lender_is_confined(lab: Callable[..., Lab]) -> None:
+    three = lab(3, rate=100)
+    first, second = mappers(three, 2)
+    first.migrate("n2")
+    has_filter = ["sh", "-c", "until grep -qs '^Seccomp:.2' /proc/$(pgrep -x contentd-lend)/status; do sleep 0.1; done"]
+    watch = three.popen("n2", has_filter)
+    second.migrate("n3")
+    assert watch.wait(timeout=5) == 0
+
+
 @pytest.mark.parametrize("trouble", ["off", "stopped", "blocked", "emptied"])
 def test_home_sends_what_the_lender_does_not(lab: Callable[..., Lab], trouble: str) -> None:
     three = lab(3)

@@ -1,0 +1,43 @@
+#include "migrate/contentd/lender_filter.h"
+
+#include <fcntl.h>
+#include <gtest/gtest.h>
+#include <sys/mman.h>
+#include <sys/socket.h>
+#include <sys/syscall.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include <cerrno>
+
+namespace drover::lender_filter_test {
+
+/// Of a call in a confined child; 0 if it succeeds.
+template <class... Arguments>
+int errno_of(long call, Arguments... arguments) {
+  const pid_t child = fork();
+  if (child == 0) {
+    if (!confine_lender()) _exit(ENOTSUP);
+    syscall(SYS_exit_group, syscall(call, arguments...) < 0 ? errno : 0);
+  }
+  int status = 0;
+  return waitpid(child, &status, 0) == child && WIFEXITED(status) ? WEXITSTATUS(status) : -1;
+}
+
+TEST(LenderFilter, LeavesNoWayToFilesProcessesOrTheNetwork) {
+  EXPECT_EQ(errno_of(SYS_openat, AT_FDCWD, "/dev/null", O_RDONLY), EPERM);
+  EXPECT_EQ(errno_of(SYS_unlink, ""), EPERM);
+  EXPECT_EQ(errno_of(SYS_execve, "", nullptr, nullptr), EPERM);
+  EXPECT_EQ(errno_of(SYS_kill, getpid(), 0), EPERM);
+  EXPECT_EQ(errno_of(SYS_fcntl, -1, F_SETOWN, 0), EPERM);
+  EXPECT_EQ(errno_of(SYS_socket, AF_UNIX, SOCK_STREAM, 0), EPERM);
+  EXPECT_EQ(errno_of(SYS_sendmsg, -1, nullptr, MSG_FASTOPEN), EPERM);
+  EXPECT_EQ(errno_of(SYS_mmap, nullptr, 1L, PROT_EXEC, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0L), EPERM);
+}
+
+TEST(LenderFilter, LetsCallsOnDescriptorsReachTheKernel) {
+  EXPECT_EQ(errno_of(SYS_fcntl, -1, F_SETFL, 0), EBADF);
+  EXPECT_EQ(errno_of(SYS_sendmsg, -1, nullptr, MSG_NOSIGNAL), EBADF);
+}
+
+}  // namespace drover::lender_filter_test
