@@ -96,13 +96,16 @@ class HomeContents {
     bool from_file = false;
     std::vector<ForeignRange> holes = {};  // in order
     std::optional<FilePart> part = {};     // as the file was before it was read
+    bool is_bypassed = false;              // mapping_bypass.h
 
     static Result<Source> of(const MemoryArea& area, const ForeignMemory& memory,
                              const PageMap& pages, const std::function<bool()>& may_open);
     Status read(const ForeignMemory& memory, std::uint64_t offset, std::span<std::byte> into) const;
+    void bypass_if_possible(pid_t pid, const KnownDigests* known,
+                            const std::function<bool()>& may_open);
     bool ends_at(const ForeignMemory& memory, std::uint64_t offset) const;
   };
-  PartDigest digest_of_area(const ForeignMemory& memory, const Source& source,
+  PartDigest digest_of_area(const ForeignMemory& memory, Source& source,
                             const std::function<bool()>& may_open) const;
   std::optional<PartDigest> known_digest(pid_t pid, ForeignRange mapping, const FilePart& part,
                                          const std::function<bool()>& may_open) const;

@@ -10,6 +10,7 @@
 #include "common/sha256.h"
 #include "migrate/image/capture.h"
 #include "migrate/image/mapped_file.h"
+#include "migrate/image/mapping_bypass.h"
 
 namespace drover {
 namespace {
@@ -153,6 +154,9 @@ Status HomeContents::Source::read(const ForeignMemory& memory, std::uint64_t off
     DROVER_TRY(const MappedFile file, MappedFile::open(memory.pid(), mapping));
     return file.read(file_offset + offset, into);
   }
+  if (is_bypassed && part &&
+      read_bypassing(memory.pid(), mapping, part->inode, file_offset + offset, into))
+    return {};
   const ForeignRange range{mapping.start + offset, mapping.start + offset + into.size()};
   std::fill(into.begin(), into.end(), std::byte{0});
   ForeignAddress at = range.start;
@@ -171,18 +175,30 @@ Status HomeContents::Source::read(const ForeignMemory& memory, std::uint64_t off
   return clean_up_to(range.end);
 }
 
+void HomeContents::Source::bypass_if_possible(pid_t pid, const KnownDigests* known,
+                                              const std::function<bool()>& may_open) {
+  if (from_file || !holes.empty() || !part || mapping.size() < kLeastBypassedBytes || !may_open())
+    return;
+  // A known digest was taken from the file.
+  is_bypassed = (known != nullptr && known->find(*part)) || user_thread::call(true, [&] {
+                  const auto file = MappedFile::open(pid, mapping);
+                  return file && reads_like_its_mappings(file->descriptor());
+                });
+}
+
 bool HomeContents::Source::ends_at(const ForeignMemory& memory, std::uint64_t offset) const {
   std::array<std::byte, kPageSize> page;
   const Status behind = read(memory, offset, page);
   return !behind && behind.error().code == EFAULT;
 }
 
-PartDigest HomeContents::digest_of_area(const ForeignMemory& memory, const Source& source,
+PartDigest HomeContents::digest_of_area(const ForeignMemory& memory, Source& source,
                                         const std::function<bool()>& may_open) const {
-  if (source.holes.empty() && source.part) {
-    if (const auto known = known_digest(memory.pid(), source.mapping, *source.part, may_open))
-      return *known;
-  }
+  std::optional<PartDigest> known;
+  if (source.holes.empty() && source.part)
+    known = known_digest(memory.pid(), source.mapping, *source.part, may_open);
+  source.bypass_if_possible(memory.pid(), known_, may_open);
+  if (known) return *known;
   return digest_pages(source.mapping.size(), [&](std::uint64_t offset, std::span<std::byte> into) {
     return source.read(memory, offset, into);
   });

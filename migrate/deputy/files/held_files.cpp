@@ -13,6 +13,7 @@
 #include "common/process/limits.h"
 #include "migrate/deputy/files/file_writers.h"
 #include "migrate/image/area_mapping.h"
+#include "migrate/image/mapping_bypass.h"
 #include "remote-syscall/vfork_messages.h"
 
 namespace drover {
@@ -87,7 +88,9 @@ Result<std::optional<std::int64_t>> HeldFiles::map(const HollowThread& thread,
     const ForeignRange place{start, start + in_whole_pages(call.length)};
     if (files.is_still(call.fd, file) && watch_->add(file, status, call)) {
       index = keep({place, held_flags(call), status.st_dev, status.st_ino,
-                    content_of_file(file, status, call)},
+                    content_of_file(file, status, call),
+                    place.size() >= kLeastBypassedBytes && !duplicate.is_on_nfs() &&
+                        reads_like_its_mappings(file)},
                    status);
     }
     if (!index || held_.at(*index).place != place) unmap_later(place);
@@ -223,8 +226,11 @@ Status HeldFiles::send_piece(const Frame& frame, SecureChannel& guest) {
   const Held& held = found->second;
   // Of a file that has been cut short it is zeros, and the guest finds that it has changed.
   Bytes piece(asked.size);
-  DROVER_CHECK(user_thread::call(
-      true, [&] { return memory_->read_some(held.place.start + asked.offset, piece); }));
+  if (!held.is_bypassed || !read_bypassing(memory_->pid(), held.place, held.inode,
+                                           held.content.file_offset + asked.offset, piece)) {
+    DROVER_CHECK(user_thread::call(
+        true, [&] { return memory_->read_some(held.place.start + asked.offset, piece); }));
+  }
   if (memory_->replaced()) return {};  // it may be of a program that is not its user's to read
   if (asked.offset + asked.size == held.content.size) drop_pages_later(held.place);
   const ContentPiece head{asked.index, 0, asked.offset};

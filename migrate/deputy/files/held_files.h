@@ -60,6 +60,7 @@ class HeldFiles final : public FileHolder {
     dev_t device = 0;
     ino_t inode = 0;
     Content content;
+    bool is_bypassed = false;  // mapping_bypass.h
 
     ForeignRange filled() const { return {place.start, place.start + content.size}; }
   };
