@@ -5,8 +5,8 @@
 #include <thread>
 
 #include "common/daemon_priority.h"
+#include "common/inherited_signals.h"
 #include "common/log.h"
-#include "common/signal_set.h"
 #include "loadd/daemon.h"
 #include "loadd/simulation/gossip_simulation.h"
 #include "loadd/simulation/jobs.h"
@@ -69,7 +69,7 @@ int run(int argc, char** argv) {
 
   take_daemon_priority();
   // Before any thread is started: all threads are to leave these to the loop.
-  change_signal_mask(SIG_BLOCK, signal_set({SIGTERM, SIGINT, SIGHUP}));
+  reset_inherited_signals(signal_set({SIGTERM, SIGINT, SIGHUP}));
   ::signal(SIGPIPE, SIG_IGN);
 
   auto daemon = LoadDaemon::open(*settings);

@@ -7,8 +7,8 @@
 #include <cstdlib>
 
 #include "common/daemon_priority.h"
+#include "common/inherited_signals.h"
 #include "common/log.h"
-#include "common/signal_set.h"
 #include "migrate/migrated/daemon.h"
 
 namespace drover {
@@ -36,7 +36,7 @@ int run(int argc, char** argv) {
 
   take_daemon_priority();
   // Before any thread is started: all threads are to leave these to the loop.
-  change_signal_mask(SIG_BLOCK, signal_set({SIGTERM, SIGINT, SIGHUP, SIGCHLD}));
+  reset_inherited_signals(signal_set({SIGTERM, SIGINT, SIGHUP, SIGCHLD}));
   ::signal(SIGPIPE, SIG_IGN);
   // The node's keys are in this memory.
   ::prctl(PR_SET_DUMPABLE, 0, 0, 0, 0);

@@ -26,7 +26,6 @@ class Interruptions {
   Interruptions() {
     waited_ = signal_set({SIGCHLD, SIGINT, SIGTERM, SIGHUP, SIGQUIT});
     sigprocmask(SIG_BLOCK, &waited_, &before_);
-    std::signal(SIGCHLD, SIG_DFL);  // a caller may have it ignored, and then there is no status
   }
   ~Interruptions() { restore(); }
   Interruptions(const Interruptions&) = delete;

@@ -2,6 +2,7 @@
 
 #include <unistd.h>
 
+#include <csignal>
 #include <cstdio>
 #include <string>
 #include <vector>
@@ -55,6 +56,7 @@ int main(const std::vector<std::string>& args) {
   if (command->verb == "version") return std::puts("moslab " DROVER_VERSION) < 0;
   if (geteuid() != 0) return fail(denied(command->verb + ": must be run as root"), 1);
 
+  std::signal(SIGCHLD, SIG_DFL);  // a caller may have it ignored, and then there is no status
   Status done;
   if (command->verb == "up") {
     done = bring_up(command->spec);

@@ -9,6 +9,7 @@
 
 #include "common/config.h"
 #include "common/local/client_warnings.h"
+#include "common/signal_set.h"
 #include "tools/mosmon/json.h"
 #include "tools/mosmon/screen.h"
 #include "tools/terminal_text.h"
@@ -61,6 +62,9 @@ Status watch(const Options& options, const Choice& choice) {
     once = !able;
   }
   if (once) return print_once(report, choice, options.yes("json"));
+  // The screen has to follow the terminal, whatever our parent has ignored or blocked.
+  ::signal(SIGWINCH, SIG_DFL);
+  change_signal_mask(SIG_SETMASK, signal_set({}));
   Cluster cluster;
   cluster.take(report);
   DROVER_TRY(const auto watcher,

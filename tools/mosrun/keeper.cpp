@@ -111,6 +111,7 @@ class Keeper {
   const KeeperHooks& hooks_;
   std::string restorer_;  // now: after an upgrade this program has no path
   bool restarts_on_loss_;
+  sighandler_t inherited_on_child_ = SIG_DFL;
   std::optional<WatchableOutputs> outputs_;
   std::optional<StreamWatch> streams_;
   std::optional<std::uint64_t> told_to_end_after_;  // this checkpoint
@@ -119,7 +120,7 @@ class Keeper {
 };
 
 JobEnd Keeper::run() {
-  ::signal(SIGCHLD, SIG_DFL);
+  inherited_on_child_ = ::signal(SIGCHLD, SIG_DFL);
   if (restarts_on_loss_ && !hooks_.has_own_streams) {
     outputs_.emplace();
     if (StreamWatch(request_.checkpoint_dir, 0).is_blind_to_input())
@@ -155,6 +156,7 @@ Result<JobEnd> Keeper::start() {
   if (child < 0) return errno_error("fork");
   if (child == 0) {
     signals.release();
+    ::signal(SIGCHLD, inherited_on_child_);
     ::prctl(PR_SET_PDEATHSIG, SIGKILL, 0, 0, 0);
     ::_exit(::getppid() == keeper ? hooks_.become_job() : 1);
   }
