@@ -16,6 +16,8 @@
 #include "tools/mosctl/own_line.h"
 #include "tools/mosctl/probe.h"
 #include "tools/mosctl/processors.h"
+#include "tools/mosctl/trial_moves.h"
+#include "tools/terminal_text.h"
 
 namespace drover::mosctl {
 namespace {
@@ -34,7 +36,9 @@ class Faults {
   void add(const std::string& node, const std::string& fault) {
     std::printf("%s: %s\n", node.c_str(), fault.c_str());
     ++number_;
+    nodes_.insert(node);
   }
+  bool has(const std::string& node) const { return nodes_.contains(node); }
   Status verdict() const {
     if (number_ == 0) return {};
     return refusal(number_ == 1 ? "one problem found" : fmt::format("{} problems found", number_));
@@ -42,6 +46,7 @@ class Faults {
 
  private:
   int number_ = 0;
+  std::set<std::string> nodes_;
 };
 
 bool runs(const Options& options, const char* daemon, const std::string& self, Faults& faults) {
@@ -193,6 +198,46 @@ void check_heard(const Options& options, const std::string& self, std::vector<st
                  "it is reachable from here, but cannot reach this node: run mosctl check there");
 }
 
+/// Whether it has a known reason to refuse guests. The news of a block may still be on its way.
+bool may_refuse(const Options& options, const std::string& node,
+                std::chrono::steady_clock::time_point heard_by) {
+  for (;;) {
+    auto heard = heard_nodes(options);
+    const local::Node &there = heard[node], &here = heard[options.text("node-name")];
+    if (there.block() || there.draining() || there.guests() > 0 || there.zone() != here.zone() ||
+        cpu_objection(CpuProfile::decode(as_bytes(here.cpu())),
+                      CpuProfile::decode(as_bytes(there.cpu())),
+                      std::min(here.newest_protocol(), there.newest_protocol())))
+      return true;
+    if (std::chrono::steady_clock::now() > heard_by) return false;
+    std::this_thread::sleep_for(kListenAgain);
+  }
+}
+
+/// Returns how many of the nodes could not be tested.
+std::size_t check_moves(const Options& options, const std::vector<std::string>& nodes,
+                        Faults& faults) {
+  const std::vector<TrialMove> trials = try_moves(options, nodes);
+  const auto heard_by = std::chrono::steady_clock::now() + kHeardBy;
+  std::size_t untested = 0;
+  for (std::size_t i = 0; i < nodes.size(); ++i) {
+    const auto& [outcome, unprotected_why] = trials[i];
+    if (!unprotected_why.empty())
+      std::printf("note: a test process was not protected on %s: %s\n", nodes[i].c_str(),
+                  printable(unprotected_why).c_str());
+    if (outcome) continue;
+    const std::string why = printable(outcome.error().message());
+    if (outcome.error().kind == ErrorKind::kNodeRefused &&
+        may_refuse(options, nodes[i], heard_by)) {
+      std::printf("note: %s: %s\n", nodes[i].c_str(), why.c_str());
+      ++untested;
+    } else {
+      faults.add(nodes[i], why + "; see journalctl -u migrated on both nodes");
+    }
+  }
+  return untested;
+}
+
 /// These are no faults: some CPUs never fit each other.
 void print_processors(const Options& options) {
   std::vector<NodeCpu> nodes;
@@ -224,7 +269,7 @@ Status check(const Options& options) {
   if (!loaded_keys) return loaded_keys.error();
   const Membership& list = *loaded_list;
   const NodeKeys& keys = *loaded_keys;
-  runs(options, kMigrated, name, faults);
+  const bool can_move = runs(options, kMigrated, name, faults);
   const bool listens = runs(options, kLoadd, name, faults);
   const Member* self = find_self(list, name, keys.public_keys(), faults);
   // Nobody would talk to it.
@@ -247,10 +292,19 @@ Status check(const Options& options) {
   }
   check_clocks(name, others, probed, faults);
   if (listens) check_heard(options, name, reached, faults);
+  // A move would fail for what has been named already.
+  std::vector<std::string> sound;
+  for (std::size_t i = 0; i < others.size(); ++i) {
+    const auto skew = std::chrono::abs(probed[i].clock_ahead.value_or(milliseconds(0)));
+    if (can_move && listens && !faults.has(others[i]->name) && skew <= kMostClockSkew)
+      sound.push_back(others[i]->name);
+  }
+  const std::size_t untested = check_moves(options, sound, faults);
   if (listens) print_processors(options);
   Status verdict = faults.verdict();
   if (verdict)
-    std::printf("no problems found on %s and %zu other nodes\n", name.c_str(), others.size());
+    std::printf("no problems found on %s and %zu other nodes%s\n", name.c_str(), others.size(),
+                untested > 0 ? fmt::format(", but {} took no test process", untested).c_str() : "");
   return verdict;
 }
 

@@ -7,14 +7,19 @@
 #include <sys/statvfs.h>
 #include <unistd.h>
 
+#include <array>
 #include <cerrno>
 #include <cstdint>
+#include <cstdio>
 #include <map>
 #include <set>
 #include <utility>
 
+#include "common/kernel_features.h"
 #include "common/local/client_warnings.h"
 #include "common/net/control_bus.h"
+#include "migrate/deputy/protection/spool_directory.h"
+#include "migrate/migrated/guests/admission.h"
 #include "migrate/migrated/node/adopt_rule.h"
 #include "migrate/migrated/node/node_policy.h"
 #include "migrate/migrated/node/settings.h"
@@ -160,6 +165,13 @@ bool is_full(const struct statvfs& disk) {
          (disk.f_files > 0 && disk.f_favail == 0);
 }
 
+std::string nearest_existing(std::string path) {
+  struct stat ignored {};
+  while (::lstat(path.c_str(), &ignored) < 0 && errno == ENOENT && path != parent_of(path))
+    path = parent_of(path);
+  return path;
+}
+
 /// Each full disk is named once. For a directory that is not there yet the one above it counts.
 void check_disks(const Options& own, const Options& config, FaultLines& faults) {
   const std::pair<const char*, std::string> directories[] = {
@@ -169,10 +181,7 @@ void check_disks(const Options& own, const Options& config, FaultLines& faults) 
       {"cache-dir", config.text("cache-dir")}};
   std::set<dev_t> full;
   for (const auto& [key, wanted] : directories) {
-    std::string path = wanted;
-    while (::access(path.c_str(), F_OK) < 0 && errno == ENOENT && path != parent_of(path))
-      path = parent_of(path);
-    path += "/.";  // which only a directory has
+    const std::string path = nearest_existing(wanted) + "/.";  // which only a directory has
     struct stat status {};
     struct statvfs disk {};
     if (::stat(path.c_str(), &status) < 0 || ::access(path.c_str(), W_OK) < 0 ||
@@ -184,6 +193,59 @@ void check_disks(const Options& own, const Options& config, FaultLines& faults) 
           fmt::format("the file system of {} ({}) is full: free some space", wanted, key));
     }
   }
+}
+
+void check_spool(const Options& own, const Options& config, FaultLines& faults) {
+  constexpr std::uint64_t kForSmallProcessBytes = 8 << 20;
+  const auto bytes = static_cast<std::uint64_t>(config.number("spool-size-mb")) << 20;
+  if (bytes == 0) return;
+  if (bytes < kForSmallProcessBytes)
+    faults.push_back(config.source("spool-size-mb") + ": is too small to protect jobs");
+  const std::string path =
+      config.given("spool-dir") ? config.text("spool-dir") : own.text("state-dir") + "/spool";
+  const SpoolDirectory spool(nearest_existing(path), bytes);
+  const auto file = spool.make_file();
+  const Status usable = file ? spool.check_free(kForSmallProcessBytes) : Status(file.error());
+  if (!usable)
+    faults.push_back(fmt::format("{} (spool-dir) is unusable, so no job is protected: {}", path,
+                                 usable.error().message()));
+}
+
+void check_kernel(FaultLines& faults) {
+  if (!has_checkpoint_restore())
+    faults.emplace_back("no process can move: use a kernel with CONFIG_CHECKPOINT_RESTORE");
+  if (!has_time_namespaces())
+    faults.emplace_back("it can take no guests: use a kernel with CONFIG_TIME_NS");
+}
+
+/// Empty if systemd does not know the unit.
+std::string unit_property(const char* unit, const char* property) {
+  const std::string command =
+      fmt::format("systemctl show --value -p {} {}.service 2>/dev/null", property, unit);
+  FILE* const output = ::popen(command.c_str(), "re");
+  if (output == nullptr) return "";
+  std::array<char, 64> line{};
+  const std::string value =
+      std::fgets(line.data(), line.size(), output) != nullptr ? line.data() : "";
+  ::pclose(output);
+  return value.substr(0, value.find('\n'));
+}
+
+void check_units(FaultLines& faults) {
+  if (::access("/run/systemd/system", F_OK) < 0) return;  // sd_booted(3)
+  for (const char* unit : {"migrated", "loadd", "drover-drain"}) {
+    const std::string state = unit_property(unit, "UnitFileState");
+    if (state.starts_with("masked"))
+      faults.push_back(fmt::format("{0}.service is masked: systemctl unmask {0}", unit));
+    else if (state == "disabled" || state == "enabled-runtime" || state.starts_with("linked"))
+      faults.push_back(
+          fmt::format("{0}.service is not enabled at boot: systemctl enable --now {0}", unit));
+  }
+  if (unit_property("drover-drain", "UnitFileState") == "enabled" &&
+      unit_property("drover-drain", "ActiveState") != "active")
+    faults.emplace_back(
+        "drover-drain.service is not active, so this node is out of service, or will not be "
+        "drained at shutdown: systemctl start drover-drain");
 }
 
 }  // namespace
@@ -199,7 +261,10 @@ std::vector<std::string> node_faults(const Options& options, const Membership* l
   check_adopt(*config, faults);
   if (list != nullptr) check_zones(*config, *list, faults);
   check_disks(options, *config, faults);
+  check_spool(options, *config, faults);
   check_state(options, faults);
+  check_kernel(faults);
+  if (list != nullptr) check_units(faults);
   return faults;
 }
 

@@ -52,7 +52,7 @@ def test_a_node_with_a_full_disk_is_drained_and_saves_that_later(two):
 
     two.exec("n2", ["rm", f"{STATE}/fill"])
     wait_until(lambda: not status(two)["warnings"], what="the policy is saved")
-    assert faults(two) == []
+    assert [fault.split(",")[0] for fault in faults(two)] == [f"n2: {STATE}/spool (spool-dir) is unusable"]  # too small
     two.stop_daemon("n2")
     two.start_daemon("n2")
     assert status(two)["stay"] and status(two)["draining"]

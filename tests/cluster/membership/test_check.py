@@ -4,7 +4,7 @@ import time
 
 import pytest
 
-from lab import BIN, wait_until
+from lab import BIN, Lab, wait_until
 
 CONF = "/etc/drover/drover.conf"
 CLOCK_AHEAD = BIN.parent / "cluster" / "clock_ahead.so"
@@ -134,3 +134,33 @@ def test_two_hundred_nodes_are_looked_at_side_by_side(three):
     assert time.monotonic() - began < 10
     assert status == 1
     assert [fault.split(":")[0] for fault in faults] == [f"far{i}" for i in range(1, 201)]
+
+
+@pytest.mark.parametrize("step, says", [("guest.image.place-made", "move there"),
+                                        ("migrated.target.placed", "move there"),
+                                        ("guest.leave.asked", "come home from there")])
+def test_a_node_on_which_moves_fail(three: Lab, step: str, says: str) -> None:
+    three.exec("n2", ["sh", "-c", f"echo fault = {step}:fail >>{CONF}"])
+    three.stop_daemon("n2", "TERM")
+    three.start_daemon("n2")
+    wait_until(lambda: three.out("n1", ["mosctl", "check"], check=False).startswith(
+        f"n2: a test process could not {says}: "), timeout=30, what="n2 is known to take guests again")
+    status, faults = check(three)
+    assert status == 1 and len(faults) == 1 and step in faults[0]
+    wait_until(lambda: three.out("n1", ["mosps", "--json"]) == "[]", what="no test process is left")
+
+
+def test_a_blocked_node_is_no_problem_but_is_not_called_tested(three: Lab) -> None:
+    three.exec("n2", ["mosctl", "block"])
+    three.exec("n1", ["mosctl", "bring"])
+    note, verdict = three.out("n1", ["mosctl", "check"]).splitlines()
+    assert note.startswith("note: n2: ") and "is blocked" in note
+    assert verdict == "no problems found on n1 and 2 other nodes, but 1 took no test process"
+
+
+@pytest.mark.parametrize("spoil", ["touch $0", "ln -s gone $0", "mkdir $0; mount -t tmpfs -o ro none $0",
+                                   "mkdir $0; mount -t tmpfs -o size=1m none $0"])
+def test_an_unusable_spool(lab: type[Lab], spoil: str) -> None:
+    one = lab(1)
+    one.exec("n1", ["sh", "-ec", f"{spoil}; echo spool-dir = $0/spool >>{CONF}", "/tmp/disk"])
+    assert check(one)[1][0].startswith("n1: /tmp/disk/spool (spool-dir) is unusable, so no job is protected: ")
