@@ -5,6 +5,7 @@
 
 #include <algorithm>
 #include <cstdio>
+#include <filesystem>
 #include <set>
 #include <thread>
 
@@ -214,9 +215,19 @@ bool may_refuse(const Options& options, const std::string& node,
   }
 }
 
+/// migrated goes by the old addresses until it has looked at the file again.
+void await_list_in_use(const Options& options) {
+  constexpr std::chrono::seconds kReadWithin{3};
+  std::error_code error;
+  const auto written = std::filesystem::last_write_time(options.text("members"), error);
+  if (!error && written <= std::chrono::file_clock::now())
+    std::this_thread::sleep_until(written + kReadWithin);
+}
+
 /// Returns how many of the nodes could not be tested.
 std::size_t check_moves(const Options& options, const std::vector<std::string>& nodes,
                         Faults& faults) {
+  if (!nodes.empty()) await_list_in_use(options);
   const std::vector<TrialMove> trials = try_moves(options, nodes);
   const auto heard_by = std::chrono::steady_clock::now() + kHeardBy;
   std::size_t untested = 0;
