@@ -10,6 +10,8 @@ namespace {
 
 constexpr std::chrono::seconds kShortestSilence{3};
 constexpr std::uint32_t kMostReplays = 3;
+/// With threads, a replay may fail by chance.
+constexpr std::uint32_t kMostDoubtfulReplays = 8;
 constexpr std::uint32_t kMostLostPlaces = 6;
 /// Or a process that is killed for its memory would tour the cluster.
 constexpr std::size_t kMostRecoveries = 5;
@@ -181,7 +183,10 @@ void Recovery::note_failure(const Error& why) {
   const bool has_time = attempt_->spent < attempt_->target->time_limit();
   attempt_->target.reset();
   attempt_->ask_at = now();
-  if (++attempt_->failures < kMostReplays && has_time) return;
+  const bool is_doubtful =
+      process_.away().threads.size() > 1 || protection_.stored().head().doubt == Doubt::kThreads;
+  if (++attempt_->failures < (is_doubtful ? kMostDoubtfulReplays : kMostReplays) && has_time)
+    return;
   const std::string doubt = protection_.why_not();
   attempt_->may_go_on = refusal(why.message() + (doubt.empty() ? "" : " (" + doubt + ")"));
 }

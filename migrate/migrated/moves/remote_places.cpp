@@ -114,6 +114,10 @@ Status RemotePlaces::prepared(const RequestPtr& request, Result<peer::PeerMessag
   if (needs_protection && told.protocol() < kFirstWithProtection)
     return node_refusal(
         fmt::format("{} cannot protect it in version {} of the protocol", node, told.protocol()));
+  if (request->replay_bytes &&
+      told.protocol() < std::min(kFirstWithRecordedTime, request->spoken.newest))
+    return node_refusal(
+        fmt::format("{} cannot replay it in version {} of the protocol", node, told.protocol()));
   request->place.protocol = told.protocol();
   request->place.source_ticket = told.source_ticket();
   // A program's loader has yet to map its libraries, which would bring it home from an older node,
