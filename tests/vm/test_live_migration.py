@@ -23,10 +23,10 @@ def network():
         yield network
 
 
-def exchange_jobs(stays, moved, options="", conf=()):
+def exchange_jobs(stays, moved, options=""):
     """A cluster in which each has a job on the other. It has no loadd yet: a move keeps an emulated
     node so busy that it would send its guests home."""
-    found_cluster([stays, moved], conf, with_loadd=False)
+    found_cluster([stays, moved], with_loadd=False)
     jobs = [Job(home, options, every_ms=200, program="numbers /dev/null") for home in (stays, moved)]
     for job, target in zip(jobs, (moved, stays)):
         wait_for(lambda: job.migrate(target.name).returncode == 0, f"it is on {target.name}")
@@ -34,9 +34,11 @@ def exchange_jobs(stays, moved, options="", conf=()):
 
 
 def start_loadd(stays, moved):
+    """Only the node that stays is watched: in a new emulator everything is slow at first."""
     for machine in (moved, stays):
         machine.run("loadd </dev/null >/var/log/drover/loadd.log 2>&1 &")
     time.sleep(AFTERMATH_SECONDS)
+    stays.run(COUNT_THE_DEAD)
 
 
 def places(*machines):
@@ -72,7 +74,6 @@ def test_from_qemu_to_qemu(network):
         machine.run(f"echo speed = {speed} >>{CONF}")
     before = places(stays, moved)
     start_loadd(stays, moved)
-    stays.run(COUNT_THE_DEAD)  # only there: in a new emulator everything is slow at first
 
     moved.migrate()
     time.sleep(AFTERMATH_SECONDS)
@@ -91,9 +92,8 @@ def test_a_pvh_domu(network):
     domu = dom0.create("u1", memory=288, kind="pvh")
     network.join(domu)
     domu.wait_until_up()
-    # Emulated twice, the DomU is silent for so long that a protected job would be recovered. Its guest
-    # supervisor stands still for 20 to 40 s several times in a row, which the default lease does not cover.
-    jobs = exchange_jobs(dom0, domu, "--protect=off", ["lease-seconds = 180"])
+    # Emulated twice, the DomU is silent for so long that a protected job would be recovered.
+    jobs = exchange_jobs(dom0, domu, "--protect=off")
 
     dom0.migrate_domu("u1")
 
@@ -106,7 +106,5 @@ def test_a_pvh_domu(network):
     time.sleep(AFTERMATH_SECONDS)
 
     assert all(job.shown()["moves"] <= 2 for job in jobs)
-    # The DomU can be off the network for longer than gossip waits, and is then rightly considered dead.
-    wait_for(lambda: known_nodes(dom0)[domu.name]["state"] == "alive", "the DomU is alive")
-    wait_for(lambda: known_nodes(domu)[dom0.name]["state"] == "alive", "the Dom0 is alive")
+    check_nobody_died(dom0, domu)
     finish_at_home(jobs)
