@@ -12,6 +12,8 @@ namespace drover {
 
 /// The version of the protocol from which CpuUsedMessage may have `peak_kib`.
 inline constexpr std::uint32_t kFirstWithPeakMemory = 5;
+/// Likewise `supervisor_us`.
+inline constexpr std::uint32_t kFirstWithSupervisorCpu = 6;
 
 struct ThreadCpu {
   std::int32_t tid = 0;
@@ -24,8 +26,9 @@ struct CpuUsedMessage {
   CpuTime process;
   std::int32_t user = 0;  ///< the thread whose turn it is to be told that the process has used it
   std::uint8_t rang = 0;  ///< what home watches for has come: the watch is over
-  std::vector<ThreadCpu> threads;  ///< the caller and those that home watches
-  std::uint64_t peak_kib = 0;      ///< of its resident memory on this node; 0 is not sent
+  std::vector<ThreadCpu> threads;   ///< the caller and those that home watches
+  std::uint64_t peak_kib = 0;       ///< of its resident memory on this node; 0 is not sent
+  std::uint32_t supervisor_us = 0;  ///< that the sender has used since it last said; 0 is not sent
 
   static constexpr std::uint64_t kMostKib = INT64_MAX / 1024;
 

@@ -26,11 +26,26 @@ constexpr std::pair<std::string_view, std::string_view> kAdvice[] = {
     {"is traced", "run it without the debugger"},
     {"--protect=require", "start it without --protect=require"},
     {"mosrun -l", "start it without -l, or use mosctl unlock"},
+    {"home had a CPU", "nothing; other nodes help only when more processes compute at once"},
+    {"loadd was not", "see mosctl check"},
     {"many system calls", "use larger tasks or buffers, and keep its files on a local disk"},
     {"would return home", "let each process compute for longer between its forks and execs"},
+    {"forced home", "see mosstat --moves for the call, and drover(7)"},
+    {"had come home", "see mosstat --moves for the reason"},
+    {"copying its",
+     "let each process run for longer or use less memory, or start it with mosrun -b"},
     {"pays off", "give each process more work, or start the job with mosrun -b"},
-    {"no other node is", "the other nodes are as busy; add nodes, or run fewer processes at once"},
+    {"too briefly", "give each process more work"},
+    {"move together", "split the work into processes, which can go to different nodes"},
+    {"no other node is", "nothing, this was home's share; more or faster nodes would reduce it"},
+    {"mosctl stay", "ask the administrator for mosctl nostay"},
+    {"too little memory", "let each process use less memory, or reserve less with mosrun -m"},
+    {"allowed nodes", "allow more nodes with mosrun -j"},
+    {"mosrun --cpu", "start it with a lower mosrun --cpu"},
     {"no other node can", "see mosctl nodes and mosctl check"},
+    {"not responding", "see mosctl nodes and mosctl check"},
+    {"accept guests", "see mosctl nodes"},
+    {"manually", "nothing; it may move again after that time"},
     {"waiting for its move", "give each process more work"}};
 
 std::string_view advice_for(std::string_view why) {
@@ -47,8 +62,13 @@ std::string time_in_words(std::uint64_t ns) {
                  : fmt::format("{}:{:02}:{:02}", s / 3600, s / 60 % 60, s % 60);
 }
 
-std::map<std::string, std::uint64_t> cpu_by_node(const local::JobReport& report) {
-  return {report.cpu_ns().begin(), report.cpu_ns().end()};
+std::map<std::string, std::uint64_t> in_order(
+    const google::protobuf::Map<std::string, std::uint64_t>& by_node) {
+  return {by_node.begin(), by_node.end()};
+}
+
+bool has_estimate(const local::JobReport& report) {
+  return !report.partial() && report.alone_ns() > 0;
 }
 
 }  // namespace
@@ -65,18 +85,32 @@ std::string report_as_text(const local::ProcessList& job) {
   line("elapsed", time_in_words(report.elapsed_ns()));
   if (report.partial())
     line("incomplete", "migrated was restarted while the job ran");
-  else if (report.elapsed_ns() > 0)
+  else if (!report.no_estimate_why().empty())
+    line("at home alone", "unknown: " + report.no_estimate_why());
+  else if (has_estimate(report) && report.elapsed_ns() > 0)
     line("at home alone",
          fmt::format("about {} (gain {:.1f}x)", time_in_words(report.alone_ns()),
                      seconds_of(report.alone_ns()) / seconds_of(report.elapsed_ns())));
-  std::string_view label = "CPU time";
-  for (const auto& [node, ns] : cpu_by_node(report))
-    line(std::exchange(label, ""),
-         time_in_words(ns) + " on " + node + (node == job.home() ? " (home)" : ""));
+  const auto times = [&](std::string_view label, const auto& by_node) {
+    for (const auto& [node, ns] : in_order(by_node))
+      line(std::exchange(label, ""),
+           time_in_words(ns) + " on " + node + (node == job.home() ? " (home)" : ""));
+  };
+  times("CPU time", report.cpu_ns());
+  times("Drover's own", report.drover_cpu_ns());
   if (report.peak_bytes() > 0) line("peak memory", size(report.peak_bytes()));
+  if (report.moves() > 0) line("moves", std::to_string(report.moves()));
+  const auto incidents = [&](std::string_view label, const local::JobReport::Incidents& all) {
+    if (all.count() > 0)
+      line(label, fmt::format("{}; last: {}", all.count(), whole_characters(all.last())));
+  };
+  incidents("failed moves", report.failed_moves());
+  incidents("recoveries", report.recoveries());
+  incidents("lost processes", report.losses());
   for (const auto& stay : report.stays()) {
-    line("stayed at home", fmt::format("{} of {}: {}", time_in_words(stay.cpu_ns()),
-                                       whole_characters(stay.command()), stay.why()));
+    const std::string of =
+        stay.command().empty() ? "" : " of " + std::string(whole_characters(stay.command()));
+    line("stayed at home", fmt::format("{}{}: {}", time_in_words(stay.cpu_ns()), of, stay.why()));
     line("  what to do", std::string(advice_for(stay.why())));
   }
   return text;
@@ -92,10 +126,17 @@ Json report_as_json(const local::ProcessList& job) {
                {"incomplete", report.partial()},
                {"processes", report.processes()},
                {"elapsed_s", seconds_of(report.elapsed_ns())},
-               {"alone_s", report.partial() ? Json() : Json(seconds_of(report.alone_ns()))},
+               {"alone_s", has_estimate(report) ? Json(seconds_of(report.alone_ns())) : Json()},
                {"peak_bytes", report.peak_bytes()},
+               {"moves", report.moves()},
+               {"failed_moves", report.failed_moves().count()},
+               {"recoveries", report.recoveries().count()},
+               {"losses", report.losses().count()},
+               {"drover_cpu_s", Json::object()},
                {"stayed", Json::array()}};
-  for (const auto& [node, ns] : cpu_by_node(report)) json["cpu_s"][node] = seconds_of(ns);
+  for (const auto& [node, ns] : in_order(report.cpu_ns())) json["cpu_s"][node] = seconds_of(ns);
+  for (const auto& [node, ns] : in_order(report.drover_cpu_ns()))
+    json["drover_cpu_s"][node] = seconds_of(ns);
   for (const auto& stay : report.stays())
     json["stayed"].push_back({{"command", whole_characters(stay.command())},
                               {"cpu_s", seconds_of(stay.cpu_ns())},

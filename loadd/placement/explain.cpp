@@ -68,10 +68,15 @@ local::TellPlacement Balancer::placement(TimePoint now, const std::vector<KnownN
   Chooser chooser = s.chooser(nodes);
   const auto home = std::ranges::find_if(chooser.places(), &Place::home);
   if (home == chooser.places().end()) return out;
-  out.set_cpus(home->cpus);
-  for (const Place& place : chooser.places())
-    if (place.speed > 0) (*out.mutable_speeds())[place.name] = place.speed / home->speed;
+  out.set_cpus(home->whole_cpus(home->cpus));
+  for (const Place& place : chooser.places()) {
+    if (place.speed <= 0 || place.cpus <= 0) continue;
+    const double busy = std::min(place.cpus, std::max(place.owner + place.guests, 1.0));
+    (*out.mutable_speeds())[place.name] = place.speed / home->speed * place.whole_cpus(busy) / busy;
+    (*out.mutable_cpus_by_node())[place.name] = place.cpus;
+  }
   if (home->owner < std::max(home->cpus, 1.0) + kCrowdedBeyond) return out;
+  out.set_crowded(true);
   for (const JobFigures& job : jobs) {
     if (job.where != home->name || out.stays().size() == kMostStays) continue;
     const Demand demand = s.demand_of(job);
@@ -109,6 +114,9 @@ std::string Balancer::State::verdict(TimePoint now, const JobFigures& job, const
   if (best->cost > cost * (1 - settings.hysteresis)) {
     if (chooser.costs().of_calls(*best->place, demand) > best->cost / 2)
       return stays + "it makes many system calls, which would be forwarded home: " + compared;
+    if (here->home && demand.threads > std::max(here->cpus, 1.0) &&
+        demand.threads > here->owner - 1 && best->place->cpus <= here->cpus)
+      return stays + "no other node is better, and its threads can only move together: " + compared;
     return stays +
            (best->cost >= cost ? "no other node is better: "
                                : "no other node is sufficiently better: ") +

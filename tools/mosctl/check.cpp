@@ -217,7 +217,7 @@ bool may_refuse(const Options& options, const std::string& node,
 
 /// migrated goes by the old addresses until it has looked at the file again.
 void await_list_in_use(const Options& options) {
-  constexpr std::chrono::seconds kReadWithin{3};
+  constexpr std::chrono::seconds kReadWithin{2};
   std::error_code error;
   const auto written = std::filesystem::last_write_time(options.text("members"), error);
   if (!error && written <= std::chrono::file_clock::now())

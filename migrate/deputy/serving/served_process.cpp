@@ -33,6 +33,7 @@ void ServedProcess::count(order::Counters& counters) const {
   }
   counters.set_away_ns(time_away().count());
   counters.set_remote_cpu_ns(remote_cpu_ns_);
+  counters.set_supervisor_cpu_ns(supervisor_cpu_ns_);
   counters.set_charged_cpu_ns(server_.timers().charged_ns());
   counters.set_kept(can_resume());
   if (kept_) counters.set_why_not(kept_->why_not());
@@ -49,6 +50,7 @@ Status ServedProcess::on_frame(const Frame& frame) {
   if (kind == FrameType::kCpuUsed) {
     DROVER_TRY(const auto used, CpuUsedMessage::decode(frame.payload));
     note_remote_cpu(used.process.runtime);
+    supervisor_cpu_ns_ += std::uint64_t{used.supervisor_us} * 1000;
   }
   if (kind == FrameType::kMemory) return away_->view ? away_->view->on_pages(frame) : Status{};
   if (kind == FrameType::kAskContent) return away_->held.send_piece(frame, link_.channel());

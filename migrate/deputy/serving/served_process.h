@@ -64,6 +64,7 @@ class ServedProcess {
   HomeServer server_;
   std::optional<KeptProcess> kept_;
   std::uint64_t remote_cpu_ns_ = 0;  // of the body, as its guests have said
+  std::uint64_t supervisor_cpu_ns_ = 0;
   LinkClock::Time left_ = link_.clock().now();
   LinkClock::Time drop_failed_at_;  // of P's leftovers
 };

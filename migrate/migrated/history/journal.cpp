@@ -180,6 +180,7 @@ void Journal::add_to_history(local::Move move, const Job& job) {
   move.set_uid(job.uid);
   if (move.from() == "home") move.set_from(node_);
   if (move.to() == "home") move.set_to(node_);
+  for (JobUsage* usage : job.usages()) usage->add_move(move);
   history_->add(std::move(move));
 }
 

@@ -1,109 +1,162 @@
 #include "migrate/migrated/jobs/job_usage.h"
 
+#include <fmt/format.h>
+
 #include <algorithm>
-#include <cctype>
+#include <cmath>
+
+#include "common/local/protection.h"
+#include "common/machine_memory.h"
 
 namespace drover {
 namespace {
 
-/// At home alone, each such stretch would have lasted as long as its work takes home's CPUs, and at
-/// least as long as it did. Deputies report once a second.
-constexpr std::chrono::seconds kEstimateWindow{5};
-constexpr std::size_t kMostKindsOfStay = 64, kStaysReported = 3;
+std::uint64_t excess(std::uint64_t value, std::uint64_t over) {
+  return value - std::min(value, over);
+}
 
-double in_seconds(JobUsage::Clock::duration time) {
-  return std::chrono::duration<double>(time).count();
+double in_seconds(std::uint64_t ns) { return static_cast<double>(ns) / 1e9; }
+
+AloneEstimate::Work work_on(const std::string& node, const local::TellPlacement& cluster,
+                            std::uint64_t cpu_ns, double threads) {
+  const auto of_node = [&](const auto& figures) {
+    return figures.contains(node) ? figures.at(node) : 1;
+  };
+  return {in_seconds(cpu_ns), std::max(threads, 1.0), of_node(cluster.speeds()),
+          of_node(cluster.cpus_by_node())};
 }
 
 }  // namespace
 
 void JobUsage::begin(const ProcessStatus& first) {
   is_whole_ = true;
-  not_at_home_ns_ = first.cpu_ns + first.children_ns;
+  not_at_home_ns_ = kernel_ns_ = sampled_ns_ = first.cpu_ns + first.children_ns;
+  seen_[first.pid] = {first.cpu_ns, first.children_ns};
 }
 
-void JobUsage::add_away(const std::string& node, std::uint64_t cpu_ns, std::uint64_t charged_ns) {
-  not_at_home_ns_ += charged_ns;
-  if (cpu_ns == 0) return;
-  away_ns_[node] += cpu_ns;
+void JobUsage::add_away(const Away& away) {
+  not_at_home_ns_ += away.charged_ns;
+  deputies_ns_ += away.deputy_ns;
+  if (away.supervisor_ns > 0) (*totals_.mutable_drover_cpu_ns())[away.node] += away.supervisor_ns;
+  Away& sum = unsampled_[{away.node, away.pid}];
+  sum.cpu_ns += away.cpu_ns;
+  sum.calls += away.calls;
+  if (away.cpu_ns == 0) return;
+  (*totals_.mutable_cpu_ns())[away.node] += away.cpu_ns;
   last_free_ = sampled_;
 }
 
-void JobUsage::sample(Clock::time_point now, const std::vector<Process>& processes,
+void JobUsage::add_move(const local::Move& move) {
+  const auto note = [&](local::JobReport::Incidents* incidents, const std::string& words) {
+    incidents->set_count(incidents->count() + 1);
+    incidents->set_last(fmt::format("{} ({}) {}", move.pid(), move.command(), words));
+  };
+  if (move.reason() == kReasonOfLoss)
+    note(totals_.mutable_losses(), "on " + move.from());
+  else if (move.reason() == kReasonOfRecovery && move.error().empty())
+    note(totals_.mutable_recoveries(), "on " + move.to() + ", after the loss of " + move.from());
+  else if (!move.error().empty())
+    note(totals_.mutable_failed_moves(), "to " + move.to() + ": " + move.error());
+  else
+    totals_.set_moves(totals_.moves() + 1);
+}
+
+void JobUsage::sample(const Sample& sample, const std::string& home,
                       const local::TellPlacement& cluster) {
+  add_unsampled_to(estimate_, cluster);
+  unsampled_.clear();
   std::map<pid_t, Seen> seen;
-  std::uint64_t living_ns = 0, bytes = 0;
-  for (const Process& process : processes) {
+  std::uint64_t living_ns = 0;
+  for (const Process& process : sample.processes) {
     const ProcessStatus& status = process.status;
     const auto before = seen_.extract(status.pid);
-    const std::uint64_t used_ns =
-        status.cpu_ns - std::min(status.cpu_ns, before ? before.mapped().own_ns : 0);
-    seen[status.pid] = {status.cpu_ns, status.children_ns, seen.contains(status.parent)};
+    const std::uint64_t used_ns = excess(status.cpu_ns, before ? before.mapped().own_ns : 0);
+    seen[status.pid] = {status.cpu_ns, status.children_ns, seen.contains(status.parent), used_ns,
+                        process};
     sampled_ns_ += used_ns;
     living_ns += status.cpu_ns + status.children_ns;
-    bytes += process.bytes;
-    if (!process.stays.empty()) note_stay(process, used_ns);
+    if (process.is_absent) estimate_.note_absence();
+    if (!process.is_charged) count_at_home(process, used_ns, home, cluster);
   }
   for (const auto& [pid, gone] : seen_)
     if (!gone.has_parent) orphans_ns_ += gone.own_ns + gone.children_ns;
-  seen_ = std::move(seen);
   kernel_ns_ = std::max({kernel_ns_, living_ns + orphans_ns_, sampled_ns_});
-  peak_bytes_ = std::max(peak_bytes_, bytes);
-  sampled_ = now;
-  if (std::ranges::all_of(processes, [](const Process& one) { return one.stays.empty(); }))
-    last_free_ = now;
-  if (now - window_began_ < kEstimateWindow) return;
-  saved_s_ += saved_in_window(cluster, in_seconds(now - window_began_));
-  before_window_s_ = seconds_on_home_cpus(cluster);
-  window_began_ = now;
+
+  // The rest was used by those that have ended: each at most at its last rate, if it was ever seen.
+  const auto rest_ns = [&] {
+    return std::min(excess(kernel_ns_, sampled_ns_ + unseen_ns_),
+                    excess(kernel_ns_, not_at_home_ns_ + counted_ns_));
+  };
+  const auto count_rest = [&](const Process& process, std::uint64_t cpu_ns) {
+    unseen_ns_ += cpu_ns;
+    count_at_home(process, cpu_ns, home, cluster);
+  };
+  for (const auto& [pid, gone] : seen_)
+    if (!gone.process.is_charged) count_rest(gone.process, std::min(gone.used_ns, rest_ns()));
+  Process unseen{{}, sample.unseen_stay};
+  unseen.status.threads = static_cast<unsigned>(std::ceil(cluster.cpus()));
+  count_rest(unseen, rest_ns());
+
+  seen_ = std::move(seen);
+  sampled_ = sample.when;
+  if (std::ranges::none_of(sample.processes, &Process::is_stuck)) last_free_ = sampled_;
+  estimate_.advance(sampled_, sample.allowed_cpus > 0
+                                  ? std::min(sample.allowed_cpus, cluster.cpus())
+                                  : cluster.cpus());
 }
 
 void JobUsage::describe(const std::string& home, const local::TellPlacement& cluster,
-                        local::JobReport& report) const {
-  const double rest_s =
-      static_cast<double>(report.elapsed_ns()) / 1e9 - in_seconds(window_began_ - began_);
-  const double saved_s = saved_s_ + saved_in_window(cluster, std::max(rest_s, 0.0));
-  report.set_alone_ns(report.elapsed_ns() +
-                      (away_ns_.empty() ? 0 : static_cast<std::uint64_t>(saved_s * 1e9)));
+                        Clock::time_point end, local::JobReport& report) const {
+  const std::uint64_t home_ns = excess(kernel_ns_, not_at_home_ns_);
+  report.MergeFrom(totals_);
   report.set_partial(!is_whole_);
-  report.mutable_cpu_ns()->insert(away_ns_.begin(), away_ns_.end());
-  (*report.mutable_cpu_ns())[home] += home_ns();
   report.set_peak_bytes(peak_bytes_);
-  std::vector<local::JobReport::Stay> stays;
-  constexpr std::uint64_t kNegligibleOneIn = 20;
-  for (const auto& [kind, stay] : stays_)
-    if (stay.cpu_ns() > home_ns() / kNegligibleOneIn) stays.push_back(stay);
-  std::ranges::sort(stays, std::greater(), &local::JobReport::Stay::cpu_ns);
-  stays.resize(std::min(stays.size(), kStaysReported));
-  for (auto& stay : stays) *report.add_stays() = std::move(stay);
+  (*report.mutable_cpu_ns())[home] += home_ns;
+  if (deputies_ns_ > 0) (*report.mutable_drover_cpu_ns())[home] += deputies_ns_;
+  for (auto& stay : stays_.largest(home_ns)) *report.add_stays() = std::move(stay);
+  if (const auto alone_s = seconds_alone(cluster, in_seconds(report.elapsed_ns()), end))
+    report.set_alone_ns(static_cast<std::uint64_t>(std::llround(*alone_s * 1e9)));
+  else
+    report.set_no_estimate_why(alone_s.error().message());
 }
 
-// Reasons that differ only in their figures, or in the details at their end, are one.
-void JobUsage::note_stay(const Process& process, std::uint64_t cpu_ns) {
-  std::string kind = process.stays.substr(0, process.stays.find_first_of(":("));
-  std::erase_if(kind, [](unsigned char c) { return std::isdigit(c) != 0; });
-  kind += process.status.command;
-  if (stays_.size() == kMostKindsOfStay && !stays_.contains(kind)) return;
-  local::JobReport::Stay& stay = stays_[kind];
-  stay.set_command(process.status.command);
-  stay.set_why(process.stays);
-  stay.set_cpu_ns(stay.cpu_ns() + cpu_ns);
+void JobUsage::count_at_home(const Process& process, std::uint64_t cpu_ns, const std::string& home,
+                             const local::TellPlacement& cluster) {
+  if (cpu_ns == 0) return;
+  counted_ns_ += cpu_ns;
+  stays_.add(process.stays, process.status.command, cpu_ns);
+  AloneEstimate::Work work = work_on(home, cluster, cpu_ns, process.status.threads);
+  if (process.is_hollow) work.overhead_s = work.cpu_s;
+  estimate_.add(home, process.status.pid, work);
 }
 
-std::uint64_t JobUsage::home_ns() const {
-  return kernel_ns_ - std::min(kernel_ns_, not_at_home_ns_);
+void JobUsage::add_unsampled_to(AloneEstimate& estimate,
+                                const local::TellPlacement& cluster) const {
+  // A call that its supervisor sees costs a thread two context switches, and cold caches.
+  constexpr double kMostCpuForCallS = 30e-6;
+  for (const auto& [where, away] : unsampled_) {
+    const auto& [node, pid] = where;
+    const auto seen = seen_.find(pid);
+    AloneEstimate::Work work = work_on(
+        node, cluster, away.cpu_ns, seen != seen_.end() ? seen->second.process.status.threads : 1);
+    work.overhead_s = kMostCpuForCallS * static_cast<double>(away.calls);
+    estimate.add(node, pid, work);
+    estimate.note_absence();
+  }
 }
 
-double JobUsage::seconds_on_home_cpus(const local::TellPlacement& cluster) const {
-  auto work_ns = static_cast<double>(home_ns());
-  for (const auto& [node, cpu_ns] : away_ns_)
-    work_ns += static_cast<double>(cpu_ns) *
-               (cluster.speeds().contains(node) ? cluster.speeds().at(node) : 1);
-  return work_ns / 1e9 / cluster.cpus();
-}
-
-double JobUsage::saved_in_window(const local::TellPlacement& cluster, double seconds) const {
-  return std::max(seconds_on_home_cpus(cluster) - before_window_s_ - seconds, 0.0);
+Result<double> JobUsage::seconds_alone(const local::TellPlacement& cluster, double elapsed_s,
+                                       Clock::time_point end) const {
+  if (!is_whole_) return refusal("migrated was restarted while the job ran");
+  if (totals_.has_losses()) return refusal("the job has lost a process");
+  AloneEstimate estimate = estimate_;
+  add_unsampled_to(estimate, cluster);
+  if (!estimate.has_been_away()) return elapsed_s;
+  if (cluster.cpus_by_node().empty()) return refusal("loadd has not told the nodes' speeds");
+  if (peak_bytes_ > read_machine_memory().total)
+    return refusal("it may not have fitted into memory");
+  if (const auto seconds = estimate.seconds(elapsed_s, end)) return *seconds;
+  return refusal("processes waited while away, and may have been faster at home");
 }
 
 }  // namespace drover

@@ -1,4 +1,4 @@
-// What all processes of a job have used together, and why work has stayed at home.
+// What all processes of a job have used together, and what has happened to them.
 #pragma once
 
 #include <chrono>
@@ -8,6 +8,8 @@
 #include <vector>
 
 #include "common/local/local.pb.h"
+#include "migrate/migrated/jobs/alone_estimate.h"
+#include "migrate/migrated/jobs/home_stays.h"
 #include "migrate/process_status.h"
 
 namespace drover {
@@ -17,35 +19,58 @@ class JobUsage {
   using Clock = std::chrono::steady_clock;
   struct Process {
     ProcessStatus status;
-    std::uint64_t bytes = 0;  ///< of memory, wherever it is
-    std::string stays{};      ///< why, if it computes on a crowded home
+    std::string stays{};      ///< why it uses CPU time at home
+    bool is_stuck = false;    ///< it computes on a crowded home
+    bool is_absent = false;   ///< away, moving, or held for a checkpoint
+    bool is_hollow = false;   ///< since the last sample, it has only executed forwarded calls
+    bool is_charged = false;  ///< home's kernel counts what it is using away
+  };
+  struct Sample {
+    Clock::time_point when;
+    std::vector<Process> processes{};  ///< all, each read before its children
+    std::string unseen_stay{};         ///< why those stay that begin and end between two samples
+    double allowed_cpus = 0;           ///< by their affinity; 0: not known
+  };
+  /// What a deputy has counted since its last report.
+  struct Away {
+    pid_t pid = 0;
+    std::string node;
+    std::uint64_t cpu_ns = 0;
+    std::uint64_t charged_ns = 0;  ///< of that, what home's kernel counts as well
+    std::uint64_t deputy_ns = 0;
+    std::uint64_t supervisor_ns = 0;
+    std::uint64_t calls = 0;  ///< forwarded, or answered on the node
   };
 
   /// Counts from the job's start. Without this, a report is partial.
   void begin(const ProcessStatus& first);
-  /// `charged_ns`: of that, what home's kernel counts as well.
-  void add_away(const std::string& node, std::uint64_t cpu_ns, std::uint64_t charged_ns);
-  /// Takes all its processes, each read before its children.
-  void sample(Clock::time_point now, const std::vector<Process>& processes,
-              const local::TellPlacement& cluster);
+  void add_away(const Away& away);
+  /// A move, a failed one, a recovery or a loss, as the history has it.
+  void add_move(const local::Move& move);
+  void raise_peak(std::uint64_t bytes) { peak_bytes_ = std::max(peak_bytes_, bytes); }
+  void sample(const Sample& sample, const std::string& home, const local::TellPlacement& cluster);
 
+  std::uint64_t peak_bytes() const { return peak_bytes_; }
   /// For how long it has crowded home with nothing computing elsewhere, as of the last sample.
   Clock::duration stuck_for() const { return sampled_ - last_free_; }
-  /// Completes a report that has its elapsed time.
-  void describe(const std::string& home, const local::TellPlacement& cluster,
+  /// Completes a report that has the time elapsed until `end`.
+  void describe(const std::string& home, const local::TellPlacement& cluster, Clock::time_point end,
                 local::JobReport& report) const;
 
  private:
   struct Seen {
     std::uint64_t own_ns = 0;
     std::uint64_t children_ns = 0;
-    bool has_parent = false;  // in the job: that will count it among its children
+    bool has_parent = false;    // in the job: that will count it among its children
+    std::uint64_t used_ns = 0;  // since the sample before
+    Process process{};
   };
 
-  void note_stay(const Process& process, std::uint64_t cpu_ns);
-  std::uint64_t home_ns() const;
-  double seconds_on_home_cpus(const local::TellPlacement& cluster) const;
-  double saved_in_window(const local::TellPlacement& cluster, double seconds) const;
+  void count_at_home(const Process& process, std::uint64_t cpu_ns, const std::string& home,
+                     const local::TellPlacement& cluster);
+  void add_unsampled_to(AloneEstimate& estimate, const local::TellPlacement& cluster) const;
+  Result<double> seconds_alone(const local::TellPlacement& cluster, double elapsed_s,
+                               Clock::time_point end) const;
 
   bool is_whole_ = false;
   std::map<pid_t, Seen> seen_;
@@ -53,13 +78,15 @@ class JobUsage {
   std::uint64_t sampled_ns_ = 0;  // lacks short processes, but needs no parent that waits
   std::uint64_t kernel_ns_ = 0;
   std::uint64_t not_at_home_ns_ = 0;  // of that: used away, or before it was a job
-  std::map<std::string, std::uint64_t> away_ns_;
+  std::uint64_t counted_ns_ = 0;      // by count_at_home
+  std::uint64_t unseen_ns_ = 0;       // of that: beyond sampled_ns_
+  std::uint64_t deputies_ns_ = 0;
+  std::map<std::pair<std::string, pid_t>, Away> unsampled_;  // since the last sample
+  local::JobReport totals_;  // what other nodes have used; moves and incidents
   std::uint64_t peak_bytes_ = 0;
-  std::map<std::string, local::JobReport::Stay> stays_;
-  Clock::time_point began_ = Clock::now();
-  Clock::time_point sampled_ = began_, last_free_ = began_, window_began_ = began_;
-  double before_window_s_ = 0;  // seconds_on_home_cpus
-  double saved_s_ = 0;          // until then
+  HomeStays stays_;
+  Clock::time_point sampled_ = Clock::now(), last_free_ = sampled_;
+  AloneEstimate estimate_{sampled_};
 };
 
 }  // namespace drover

@@ -72,15 +72,29 @@ JobCounters Job::counters() const {
   return sum;
 }
 
+std::vector<JobUsage*> Job::usages() const {
+  std::vector<JobUsage*> found;
+  for (const auto& whole : {root, root ? root->outermost : nullptr})
+    if (whole && whole->uid == uid) found.push_back(&whole->usage);
+  return found;
+}
+
 void Job::count(JobCounters latest, std::chrono::steady_clock::time_point when) {
   if (away()) last_away_on = where;
   const auto more = [&](std::uint64_t JobCounters::*count) {
     return latest.*count - std::min(latest.*count, now.*count);
   };
-  for (const auto& whole : {root, root ? root->outermost : nullptr})
-    if (whole && whole->uid == uid && !last_away_on.empty())
-      whole->usage.add_away(last_away_on, more(&JobCounters::remote_cpu_ns),
-                            more(&JobCounters::charged_cpu_ns));
+  const auto calls_of = [](const JobCounters& counters) {
+    std::uint64_t sum = 0;
+    for (const auto& [number, call] : counters.calls) sum += call.served + call.answered_away;
+    return sum;
+  };
+  if (!last_away_on.empty())
+    for (JobUsage* usage : usages())
+      usage->add_away({pid, last_away_on, more(&JobCounters::remote_cpu_ns),
+                       more(&JobCounters::charged_cpu_ns), more(&JobCounters::deputy_cpu_ns),
+                       more(&JobCounters::supervisor_cpu_ns),
+                       calls_of(latest) - std::min(calls_of(latest), calls_of(now))});
   now = std::move(latest);
   const std::chrono::duration<double> passed = when - counted_at;
   // What waited for us to be started again comes all at once.

@@ -73,7 +73,8 @@ struct JobCounters {
   std::uint64_t charged_cpu_ns = 0;  ///< of that, what home's kernel counts as the process's
   std::uint64_t recoveries = 0;
   std::uint64_t snapshots = 0;
-  /// These two are the present deputy's alone.
+  /// These are the present deputy's alone.
+  std::uint64_t supervisor_cpu_ns = 0;
   std::uint64_t deputy_cpu_ns = 0;
   std::uint64_t round_trip_ns = 0;
 
@@ -130,6 +131,7 @@ struct Job {
   std::chrono::steady_clock::time_point counted_at{};  ///< for calls_per_second, like the next
   std::uint64_t served_then = 0;
   std::uint64_t away_rss_bytes = 0;
+  std::uint64_t away_file_bytes = 0;   ///< of that, pages of files, as its node last said
   std::uint64_t last_cpu_home_ns = 0;  ///< as last seen: nothing tells it of one that has gone
 
   /// It has no body that runs, or that is lost: what was said of that body counts no more.
@@ -155,6 +157,8 @@ struct Job {
     return {pid, root ? root->pid : pid, options.standard_error};
   }
   JobCounters counters() const;
+  /// Of the jobs whose reports include this process.
+  std::vector<JobUsage*> usages() const;
   /// What the process has used at home, where the kernel counts `cpu_ns`.
   std::uint64_t used_at_home_ns(std::uint64_t cpu_ns) const;
   /// Takes what the deputy says now, and how fast calls are being forwarded.

@@ -46,6 +46,7 @@ void take_counters(Job& job, const order::Counters& told) {
   counters.remote_cpu_ns = told.remote_cpu_ns();
   counters.charged_cpu_ns = told.charged_cpu_ns();
   counters.deputy_cpu_ns = told.deputy_cpu_ns();
+  counters.supervisor_cpu_ns = told.supervisor_cpu_ns();
   counters.round_trip_ns = told.round_trip_ns();
   counters.recoveries = told.recoveries();
   counters.snapshots = told.snapshots();

@@ -1,6 +1,7 @@
 #include "migrate/migrated/requests/job_reports.h"
 
 #include <fmt/format.h>
+#include <sched.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -10,6 +11,26 @@
 #include "migrate/migrated/moves/move_messages.h"
 
 namespace drover {
+
+namespace {
+
+constexpr std::chrono::seconds kLoaddTellsWithin{5};
+constexpr char kTooBrief[] = "it had computed too briefly to be considered for a move";
+
+struct SampledJob {
+  JobUsage::Sample sample;
+  std::vector<PeakMemory::Process> memory;
+  cpu_set_t cpus{};
+};
+
+PeakMemory::Process memory_of_member(const ProcessStatus& status, const Lineage::Member& member) {
+  if (!member.has_record() || !member.job->away())
+    return {status.pid, status.parent, status.rss_bytes};
+  const Job& own = *member.job;
+  return {status.pid, status.parent, own.away_rss_bytes, own.where, own.away_file_bytes};
+}
+
+}  // namespace
 
 JobReports::JobReports(EventLoop& loop, const DaemonSettings& settings, JobRegistry& jobs)
     : settings_(settings), jobs_(jobs), timer_(loop.every(kPeriod, [this] { sample(); })) {
@@ -21,7 +42,10 @@ Status JobReports::take(const local::TellPlacement& placement) {
   if (!is_possible(placement.cpus())) return malformed("invalid number of CPUs");
   for (const auto& [node, speed] : placement.speeds())
     if (!is_possible(speed)) return malformed("invalid speed");
+  for (const auto& [node, cpus] : placement.cpus_by_node())
+    if (!is_possible(cpus)) return malformed("invalid number of CPUs");
   placement_ = placement;
+  told_at_ = EventLoop::Clock::now();
   return {};
 }
 
@@ -40,51 +64,104 @@ local::JobReport JobReports::report(const JobRoot& root) {
   }
   if (report.runs()) ended_ns = now_ns(CLOCK_REALTIME);
   report.set_elapsed_ns(static_cast<std::uint64_t>(std::max(ended_ns, began_ns) - began_ns));
-  root.usage.describe(settings_.node, placement_, report);
+  const std::chrono::nanoseconds since_end(now_ns(CLOCK_REALTIME) - std::max(ended_ns, began_ns));
+  root.usage.describe(settings_.node, placement_, EventLoop::Clock::now() - since_end, report);
   return report;
 }
 
 void JobReports::sample() {
   auto members = jobs_.lineage().present();
   std::ranges::sort(members, {}, &Lineage::Member::number);
-  std::map<JobRoot*, std::vector<JobUsage::Process>> by_job;
+  if (members.empty() && !placement_.speeds().empty()) {
+    told_at_ = EventLoop::Clock::now();
+    placement_.clear_stays();
+    placement_.clear_crowded();
+  }
+  std::map<std::shared_ptr<JobRoot>, SampledJob> by_job;
   for (const Lineage::Member* member : members) {
     const auto status = sleepers_.read(member->pid);
     if (!status || status->start_ticks > member->start_ticks) continue;
-    const Job* const own = member->has_record() ? member->job.get() : nullptr;
-    const JobUsage::Process process{
-        *status, own != nullptr && own->away() ? own->away_rss_bytes : status->rss_bytes,
-        why_it_stays(*status, own)};
-    for (JobRoot* root : {member->root.get(), member->root->outermost.get()})
-      if (root != nullptr && root->uid == status->owner()) by_job[root].push_back(process);
+    const JobUsage::Process process = examine(*status, *member);
+    cpu_set_t cpus{};
+    sched_getaffinity(member->pid, sizeof cpus, &cpus);
+    for (const auto& root : {member->root, member->root->outermost}) {
+      if (!root || root->uid != status->owner()) continue;
+      SampledJob& job = by_job[root];
+      job.sample.unseen_stay = why_all_stay(jobs_.lineage().job_of(*member)->options);
+      job.sample.processes.push_back(process);
+      job.memory.push_back(memory_of_member(*status, *member));
+      CPU_OR(&job.cpus, &job.cpus, &cpus);
+    }
   }
-  for (const auto& [root, processes] : by_job) {
-    root->usage.sample(EventLoop::Clock::now(), processes, placement_);
-    if (root->usage.stuck_for() >= kStuckBeforeNotice) give_notice(*root);
+  for (auto& [root, job] : by_job) {
+    job.sample.when = EventLoop::Clock::now();
+    job.sample.allowed_cpus = CPU_COUNT(&job.cpus);
+    if (job.sample.unseen_stay.empty()) job.sample.unseen_stay = kTooBrief;
+    root->usage.sample(job.sample, settings_.node, placement_);
+    peaks_.add(root, job.memory);
+    const auto stuck = std::ranges::find_if(job.sample.processes, &JobUsage::Process::is_stuck);
+    if (stuck != job.sample.processes.end() && root->usage.stuck_for() >= kStuckBeforeNotice)
+      give_notice(*root, *stuck);
   }
+  peaks_.measure();
+}
+
+JobUsage::Process JobReports::examine(const ProcessStatus& status,
+                                      const Lineage::Member& member) const {
+  const Job* const own = member.has_record() ? member.job.get() : nullptr;
+  const bool is_away = own != nullptr && own->where != settings_.node;
+  JobUsage::Process process{status};
+  process.is_absent = status.tracer != 0 || (own != nullptr && own->moving());
+  process.is_hollow = is_away && EventLoop::Clock::now() - own->last_move > kPeriod;
+  process.is_charged = is_away && own->now.charged_cpu_ns > 0;
+  process.is_stuck = !is_away && status.state != 'Z' && placement_.stays().contains(status.pid);
+  if (process.is_hollow)
+    process.stays = "it was away, and made many system calls that ran at home";
+  else if (is_away || (own != nullptr && own->moving()))
+    process.stays = "it is waiting for its move";
+  else
+    process.stays = why_it_stays(status, member);
+  return process;
+}
+
+/// Empty if that depends on the process.
+std::string JobReports::why_all_stay(const JobOptions& options) const {
+  if (options.never_automatic)
+    return options.run_on.empty() ? "it is not moved automatically (mosrun -l, mosctl lock)" : "";
+  if (EventLoop::Clock::now() - told_at_ > kLoaddTellsWithin) return "loadd was not placing jobs";
+  return placement_.crowded() ? "" : "home had a CPU for it";
 }
 
 // loadd knows only that a move was refused.
-std::string JobReports::why_it_stays(const ProcessStatus& process, const Job* own) const {
-  if (!placement_.stays().contains(process.pid) || (own != nullptr && own->away())) return "";
-  const auto objections = objections_to_moving(process, settings_.may_leave(), true);
-  if (!objections.empty()) return process.state == 'Z' ? "" : objections.front();
-  if (own == nullptr || own->last_refusal.empty()) return placement_.stays().at(process.pid);
-  const std::size_t colon = own->last_refusal.find(": ");
-  return own->last_refusal.substr(colon == std::string::npos ? 0 : colon + 2);
+std::string JobReports::why_it_stays(const ProcessStatus& process,
+                                     const Lineage::Member& member) const {
+  const Job& job = *jobs_.lineage().job_of(member);
+  if (std::string why = why_all_stay(job.options); !why.empty()) return why;
+  const auto objections =
+      objections_to_moving(process, settings_.may_leave(), member.has_record() && job.deputy);
+  if (!objections.empty() && process.state != 'Z') return objections.front();
+  if (member.has_record() && !job.last_refusal.empty()) {
+    constexpr std::string_view kDeclined = "declined: ";
+    const std::size_t colon = job.last_refusal.find(": ");
+    const std::string why = job.last_refusal.substr(colon == std::string::npos ? 0 : colon + 2);
+    return why.starts_with(kDeclined) ? why.substr(kDeclined.size()) : why;
+  }
+  if (member.has_record() && job.goes_back)
+    return "it was forced home by a call that only works there";
+  const auto told = placement_.stays().find(process.pid);
+  if (told != placement_.stays().end()) return told->second;
+  return member.has_record() && job.moves > 0 ? "it had come home from another node" : kTooBrief;
 }
 
-void JobReports::give_notice(JobRoot& root) const {
+void JobReports::give_notice(JobRoot& root, const JobUsage::Process& stuck) const {
   if (root.outermost || std::exchange(root.has_said_it_stays, true)) return;
   const JobPtr job = jobs_.find(root.id);
   if (!job || job->options.never_automatic) return;
-  local::JobReport report;
-  root.usage.describe(settings_.node, placement_, report);
   const auto terminal = JobStderr::of(*job, Notice::kGoesOn);
-  if (report.stays().empty() || !terminal) return;
+  if (!terminal) return;
   terminal->say(fmt::format("drover: {}: {} stays on {}: {} (mosstat --report {})", root.pid,
-                            plain_words(report.stays(0).command()), settings_.node,
-                            plain_words(report.stays(0).why()), root.pid));
+                            plain_words(stuck.status.command), settings_.node,
+                            plain_words(stuck.stays), root.pid));
 }
 
 }  // namespace drover

@@ -5,6 +5,7 @@
 #include "common/event_loop.h"
 #include "migrate/migrated/jobs/jobs.h"
 #include "migrate/migrated/node/settings.h"
+#include "migrate/migrated/requests/peak_memory.h"
 #include "migrate/migrated/requests/sleeping_processes.h"
 
 namespace drover {
@@ -17,18 +18,23 @@ class JobReports {
   /// All three outlive this.
   JobReports(EventLoop& loop, const DaemonSettings& settings, JobRegistry& jobs);
 
-  /// What loadd has told. Without it, all CPUs count as equal, and no reasons are known.
+  /// What loadd has told. Without it, a job that has been away gets no estimate.
   Status take(const local::TellPlacement& placement);
   local::JobReport report(const JobRoot& root);
 
  private:
   void sample();
-  std::string why_it_stays(const ProcessStatus& process, const Job* own) const;
-  void give_notice(JobRoot& root) const;
+  JobUsage::Process examine(const ProcessStatus& status, const Lineage::Member& member) const;
+  std::string why_all_stay(const JobOptions& options) const;
+  std::string why_it_stays(const ProcessStatus& process, const Lineage::Member& member) const;
+  void give_notice(JobRoot& root, const JobUsage::Process& stuck) const;
 
   const DaemonSettings& settings_;
   JobRegistry& jobs_;
   local::TellPlacement placement_;
+  EventLoop::Clock::time_point
+      told_at_{};  // or when there last were no jobs, and so nothing to tell
+  PeakMemory peaks_;
   SleepingProcesses sleepers_;
   EventLoop::Hold timer_;
 };

@@ -19,6 +19,9 @@ std::optional<peer::PeerMessage> PeerRequests::dispatch(const std::string& from,
     // Only the node that the body was sent to is listened to, and only about that body.
     if (job && job->where == from && job->body_epoch == state.epoch()) {
       job->away_rss_bytes = state.rss_bytes();
+      if (state.anonymous_bytes() > 0)
+        job->away_file_bytes =
+            state.rss_bytes() - std::min(state.rss_bytes(), state.anonymous_bytes());
       if (job->deputy_speaks(kFirstWithEviction))
         deputies_.tell_size(job->id, state.anonymous_bytes());
     }

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "common/clock.h"
 #include "remote-syscall/body_messages.h"
 #include "remote-syscall/cpu_answers.h"
 
@@ -37,6 +38,12 @@ Status CpuWatch::tell(std::optional<std::int32_t> caller, bool rang) {
   // Not before calls and for timers, which can be many: it takes a read of /proc.
   if (!caller && !rang && channel_->protocol() >= kFirstWithPeakMemory)
     message.peak_kib = peak_kib_of(*body_);
+  if (!caller && !rang && channel_->protocol() >= kFirstWithSupervisorCpu) {
+    const std::int64_t untold_us = now_ns(CLOCK_PROCESS_CPUTIME_ID) / 1000 - own_told_us_;
+    message.supervisor_us =
+        static_cast<std::uint32_t>(std::clamp<std::int64_t>(untold_us, 0, UINT32_MAX));
+    own_told_us_ += message.supervisor_us;
+  }
   if (watch_) message.user = next_user(rang);
   std::vector<std::int32_t> tids;
   if (caller) tids.push_back(*caller);

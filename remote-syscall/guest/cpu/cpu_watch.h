@@ -51,6 +51,7 @@ class CpuWatch {
   std::optional<CpuWatchMessage> watch_;
   bool home_counts_ = true;  // as far as we know
   CpuTime told_;
+  std::int64_t own_told_us_ = 0;
   std::map<std::int32_t, Share> shares_;
 };
 

@@ -6,10 +6,11 @@ import pty
 import re
 import shlex
 import subprocess
+from typing import Any
 
 import pytest
 
-from fed_job import USER
+from fed_job import USER, FedJob, shell
 from lab import Lab, wait_until
 
 COMPUTE = "import time\nballast = b'x' * (40 << 20)\nwhile time.process_time() < 1.5: sum(range(100000))"
@@ -35,8 +36,63 @@ def test_a_report_is_of_the_whole_job(two: Lab) -> None:
     report = json.loads(two.out("n1", ["mosstat", "--report", pid[1], "--json"], user=USER))
     assert sum(report["cpu_s"].values()) == pytest.approx(3, rel=0.15)
     assert report["cpu_s"]["n2"] > 0 and report["peak_bytes"] > 40 << 20
-    assert report["alone_s"] >= report["elapsed_s"]
+    assert report["moves"] >= 1 and report["drover_cpu_s"]["n1"] > 0 and report["drover_cpu_s"]["n2"] > 0
     assert "no such job" in two.exec("n1", ["mosstat", "--last"], user=USER + 1, check=False).stderr
+
+
+def last_report(lab: Lab) -> Any:
+    return json.loads(lab.out("n1", ["mosstat", "--last", "--json"], user=USER))
+
+
+@pytest.mark.alone
+def test_the_estimate_is_near_the_time_that_homes_cpus_need(lab: type[Lab]) -> None:
+    equal = lab(2, cpus=0.25, loadd=True, conf=["speed = 1000"])
+    script = '/usr/bin/python3 -c "$0" & mosrun -l -r n2 /usr/bin/python3 -c "$0"; wait'
+    equal.exec("n1", ["mosrun", "-l", "sh", "-c", script, COMPUTE.replace("1.5", "4")], user=USER)
+    assert last_report(equal)["alone_s"] == pytest.approx(2 * 4 / 0.25, rel=0.25)
+
+
+def test_time_lost_by_forwarded_calls_is_not_taken_for_the_jobs_own(two: Lab) -> None:
+    talk = 'sleep 2; socketpair A, B, 1, 1, 0; for (1 .. 10000) { syswrite A, "x"; sysread B, $x, 1 }'
+    two.exec("n1", ["mosrun", "-l", "-r", "n2", "perl", "-e", talk], user=USER)
+    assert last_report(two)["alone_s"] is None
+    assert "at home alone  unknown: processes waited" in two.out("n1", ["mosstat", "--last"], user=USER)
+
+
+def test_shared_pages_count_once_and_private_ones_each(two: Lab) -> None:
+    pool = """import os
+shared = b"x" * (100 << 20)
+os.fork(), os.fork()
+own = b"x" * (20 << 20)
+os.write(1, b"."), os.read(0, 1)"""
+    job = two.popen("n1", ["mosrun", "-l", "/usr/bin/python3", "-c", pool], user=USER, stdin=subprocess.PIPE)
+    assert job.stdout.read(4) == "...."
+    wait_until(lambda: last_report(two)["peak_bytes"] > 180 << 20, every=0.2)
+    job.communicate("")
+    assert last_report(two)["peak_bytes"] < 220 << 20
+
+
+@pytest.mark.parametrize("at_once, advice", [(1, "nothing; other nodes help"), (6, "give each process more work")])
+def test_the_time_of_short_processes_is_explained(lab: type[Lab], at_once: int, advice: str) -> None:
+    idle = lab(2, cpus=0.5, loadd=True)
+    script = f"seq 400 | xargs -P {at_once} -n 1 perl -e '1 while (times)[0] < 0.01'"
+    idle.exec("n1", ["mosrun", "sh", "-c", script], user=USER, timeout=120)
+    report = last_report(idle)
+    fitting = sum(stay["cpu_s"] for stay in report["stayed"] if stay["advice"].startswith(advice))
+    assert fitting > report["cpu_s"]["n1"] / 2, report
+
+
+@pytest.mark.parametrize("option, counts", [("--protect=on", (1, 0)), ("--on-loss=kill", (0, 1))])
+def test_failed_moves_recoveries_and_losses(lab: type[Lab], option: str, counts: tuple[int, int]) -> None:
+    three = lab(3)
+    job = FedJob(three, shell("cat"), option)
+    three.exec("n3", ["mosctl", "block"])
+    assert three.exec("n1", ["mosmigrate", job.pid, "n3"], check=False).returncode == 1
+    three.kill("n2")
+    job.finish()
+    wait_until(lambda: (last_report(three)["recoveries"], last_report(three)["losses"]) == counts)
+    assert re.search(r"failed moves +1; last: .*n3 is blocked.*\n(recoveries|lost processes) +1; last: .* n2",
+                     three.out("n1", ["mosstat", "--last"], user=USER))
 
 
 def test_the_commands_of_a_file_are_reported_together(two: Lab) -> None:

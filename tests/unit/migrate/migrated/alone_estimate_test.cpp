@@ -1,0 +1,68 @@
+#include "migrate/migrated/jobs/alone_estimate.h"
+
+#include <gtest/gtest.h>
+
+namespace drover::alone_estimate_test {
+
+class AloneEstimates : public testing::Test {
+ protected:
+  /// In each second, one process on each of so many other nodes does that work.
+  void pass(int seconds, int nodes, const AloneEstimate::Work& work, double home_cpus = 1) {
+    for (int i = 0; i < seconds; ++i) {
+      for (int node = 1; node <= nodes; ++node) {
+        estimate_.add(std::to_string(node), node, work);
+        estimate_.note_absence();
+      }
+      elapsed_s_ += 1;
+      estimate_.advance(now_ += std::chrono::seconds(1), home_cpus);
+    }
+  }
+  /// 0 if there is none.
+  double alone_s() const { return estimate_.seconds(elapsed_s_, now_).value_or(0); }
+
+ private:
+  AloneEstimate::Clock::time_point now_;
+  double elapsed_s_ = 0;
+  AloneEstimate estimate_{now_};
+};
+
+TEST_F(AloneEstimates, TimeAtHomeCountsAsItIsAndSpreadWorkByHomesCpus) {
+  pass(7, 0, {});
+  pass(10, 8, {.cpu_s = 1}, 2);
+  EXPECT_NEAR(alone_s(), 47, 0.01);
+}
+
+TEST_F(AloneEstimates, OneProcessCannotUseMoreCpusOfHome) {
+  pass(10, 1, {.cpu_s = 1}, 16);
+  EXPECT_NEAR(alone_s(), 10, 0.01);
+}
+
+TEST_F(AloneEstimates, ASlowNodeShowsAsALoss) {
+  pass(20, 1, {.cpu_s = 1, .speed = 0.5});
+  EXPECT_NEAR(alone_s(), 10, 0.01);
+}
+
+TEST_F(AloneEstimates, ThereIsNoneIfItWaitedForHalfOfTheTime) {
+  pass(21, 1, {.cpu_s = 10.0 / 21});
+  EXPECT_EQ(alone_s(), 0);
+}
+
+TEST_F(AloneEstimates, ThereIsNoneIfItsCpuTimeMayBeThatOfForwardedCalls) {
+  pass(20, 1, {.cpu_s = 1, .overhead_s = 0.5});
+  EXPECT_EQ(alone_s(), 0);
+}
+
+TEST_F(AloneEstimates, ThereIsNoneIfItMayHaveComputedInBursts) {
+  pass(20, 4, {.cpu_s = 0.25});
+  EXPECT_EQ(alone_s(), 0);
+}
+
+TEST_F(AloneEstimates, LateReportsAreNoGain) {
+  for (int i = 0; i < 5; ++i) {
+    pass(2, 1, {.cpu_s = 0.5});
+    pass(2, 1, {.cpu_s = 1.5});
+  }
+  EXPECT_NEAR(alone_s(), 20, 0.01);
+}
+
+}  // namespace drover::alone_estimate_test
