@@ -8,6 +8,7 @@
 #include "common/clock.h"
 #include "common/kernel_file.h"
 #include "common/process/proc_stat.h"
+#include "common/signal_set.h"
 
 namespace drover {
 namespace {
@@ -102,6 +103,7 @@ Status CpuAlarm::set(CpuClock clock, std::optional<std::uint64_t> at_ns) {
   auto& set = set_.at(index);
   if (!at_ns && !set) return {};
   if (!timer) {
+    change_signal_mask(SIG_BLOCK, signal_set({signal()}));  // by default it would kill us
     sigevent event{};
     event.sigev_notify = SIGEV_SIGNAL;
     event.sigev_signo = signal();

@@ -146,6 +146,14 @@ TEST_F(CpuAlarms, RingWhenAnotherProcessHasUsedSoMuch) {
   }
 }
 
+TEST_F(CpuAlarms, DoNotKillWhoHasNotBlockedTheirSignal) {
+  const Burner other;
+  pthread_sigmask(SIG_UNBLOCK, &set_, nullptr);
+  CpuAlarm alarm(other.pid());
+  ASSERT_TRUE(alarm.set(CpuClock::kRuntime, 1));
+  EXPECT_TRUE(await(30));
+}
+
 TEST_F(CpuAlarms, ThatAreTakenBackDoNotRing) {
   const Burner other;
   CpuAlarm alarm(other.pid());
