@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from fed_job import FedJob, python
 from kept_commands import COUNTED, Desk
 from lab import BIN, Lab, wait_until
 from mapping_job import MappingJob, meet_an_older_node
@@ -196,3 +197,14 @@ def test_a_checkpoint_of_the_release_is_restarted_and_followed_by_ours(lab):
     again.wait(timeout=20)
     desk.run("touch go; mosrun -R ckpt")
     assert desk.read("out") == COUNTED
+
+
+@pytest.mark.skipif(not (OLD / "seccomp-reader").exists(), reason="the release is older than protection")
+@pytest.mark.parametrize("old", ["n1", "n2"])
+def test_the_journal_of_one_release_is_replayed_by_the_other(lab: type[Lab], old: str) -> None:
+    two = lab(2, trees=False, bin_of={old: OLD})
+    job = FedJob(two, python("input(); seen = time.time(), os.urandom(8); print(seen); input(); print(seen)"))
+    seen = job.ask()
+    job.await_listed(where="n2", protected=True)
+    two.kill("n2")
+    assert job.finish("\n")[:2] == (0, f"{seen}\n")

@@ -166,7 +166,7 @@ def test_bring_takes_what_fits_and_the_rest_later(lab: MakeLab) -> None:
     assert second("intact()") == "100"
 
 
-@pytest.mark.parametrize("protocol", [5, 3])
+@pytest.mark.parametrize("protocol", [6, 3])
 def test_the_limit_of_the_jobs_own_group_counts(lab: MakeLab, protocol: int) -> None:
     nodes = limit(lab(2, conf=[f"newest-protocol = {protocol}"]), "n1", 100, below="user")
     job = Holder(nodes, 0)

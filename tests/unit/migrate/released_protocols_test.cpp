@@ -11,8 +11,10 @@
 #include <set>
 #include <sstream>
 
+#include "migrate/contentd/lending.h"
 #include "migrate/image/image.h"
 #include "migrate/image/pre_copy_messages.h"
+#include "migrate/journal/messages.h"
 #include "remote-syscall/ahead/messages.h"
 #include "remote-syscall/cpu_messages.h"
 #include "remote-syscall/file_mapping.h"
@@ -176,6 +178,31 @@ Result<Bytes> as_same_pages(ByteView payload) {
   return encode_same_pages(pages);
 }
 
+Result<Bytes> as_outputs(ByteView data) {
+  WireWriter w;
+  for (WireReader r(data); r.remaining() > 0;) {
+    DROVER_TRY(const CallOutput output, CallOutput::decode(r));
+    output.encode(w);
+  }
+  return w.take();
+}
+
+Result<Bytes> as_journal(ByteView payload) {
+  WireReader r(payload);
+  DROVER_TRY(const JournalHead head, JournalHead::decode(r));
+  WireWriter w;
+  w.record(head);
+  for (ByteView rest = r.raw(r.remaining()); !rest.empty();) {
+    DROVER_TRY(auto entry, JournalEntry::take(rest));
+    if (!entry) return refusal("too short");
+    if (entry->kind == JournalEntry::Kind::kAnswer) {
+      DROVER_TRY(entry->data, as_outputs(entry->data));
+    }
+    entry->encode(w);
+  }
+  return w.take();
+}
+
 using Readers = std::map<FrameType, Again>;
 
 const Readers kReadersOfAll = {
@@ -241,11 +268,24 @@ const Readers kReadersSince4 = {
     {FrameType::kProgress, as_record<TransferFigures>},
 };
 
+const Readers kReadersSince5 = {
+    {FrameType::kProtect, as_record<ProtectOrder>},
+    {FrameType::kJournal, as_journal},
+    {FrameType::kTakeSnapshot, as_record<SnapshotOrder>},
+    {FrameType::kSnapshotBegin, as_record<SnapshotBegin>},
+    {FrameType::kSnapshotEnd, as_message<SnapshotEnd>},
+    {FrameType::kAskStored, as_message<StoredAsked>},
+    {FrameType::kOfferPages, as_message<PagesOffer>},
+    {FrameType::kLender, as_message<HopOrder>},
+    {FrameType::kBorrow, as_record<WantedContent>},
+};
+
 Readers readers_of(std::uint32_t version) {
   Readers readers = kReadersOfAll;
   readers.emplace(FrameType::kState, as_state_of(version));
   if (version >= 3) readers.insert(kReadersSince3.begin(), kReadersSince3.end());
   if (version >= 4) readers.insert(kReadersSince4.begin(), kReadersSince4.end());
+  if (version >= 5) readers.insert(kReadersSince5.begin(), kReadersSince5.end());
   return readers;
 }
 
@@ -270,14 +310,13 @@ TEST_P(ReleasedProtocol, MessagesAreReadAndWrittenAsTheyWere) {
   EXPECT_EQ(seen.size(), readers.size());
 }
 
-TEST(ReleasedProtocols, MessagesWithoutAPayloadHaveTheirNumbers) {
+TEST(ReleasedProtocols, MessagesWithoutFieldsHaveTheirNumbers) {
   const std::pair<FrameType, std::uint16_t> all[] = {
-      {FrameType::kClockAsk, 2},       {FrameType::kClockDone, 4},
-      {FrameType::kImageEnd, 17},      {FrameType::kReady, 30},
-      {FrameType::kRunning, 33},       {FrameType::kRecall, 34},
-      {FrameType::kImageRefused, 36},  {FrameType::kDiscard, 38},
-      {FrameType::kStop, 85},          {FrameType::kContinue, 86},
-      {FrameType::kRecallCredit, 124}, {FrameType::kUnprepare, 142}};
+      {FrameType::kClockAsk, 2},      {FrameType::kClockDone, 4},      {FrameType::kImageEnd, 17},
+      {FrameType::kReady, 30},        {FrameType::kRunning, 33},       {FrameType::kRecall, 34},
+      {FrameType::kImageRefused, 36}, {FrameType::kDiscard, 38},       {FrameType::kStop, 85},
+      {FrameType::kContinue, 86},     {FrameType::kRecallCredit, 124}, {FrameType::kUnprepare, 142},
+      {FrameType::kStored, 156},      {FrameType::kWantPages, 161},    {FrameType::kHasPages, 162}};
   for (const auto& [now, then] : all) EXPECT_EQ(type(now), then);
 }
 
