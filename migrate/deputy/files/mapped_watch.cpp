@@ -198,7 +198,7 @@ Result<MappedWatch::File*> MappedWatch::take_up(const std::string& link, const s
     // FUSE tells other users nothing but where a file is (fuse_getattr() in fs/fuse/dir.c).
     const auto place = look_at_handle(handle, 0);
     mounts_.refresh();
-    if (place && mounts_.is_read_only(place->stx_mnt_id)) return static_cast<File*>(nullptr);
+    if (place && mounts_.is_image(place->stx_mnt_id)) return static_cast<File*>(nullptr);
     return cannot_watch(name, "and cannot be told when that changes");
   }
   const auto [entry, is_new] = files_.try_emplace(numbers_in(*seen));
@@ -217,7 +217,7 @@ Status MappedWatch::watch_data(File& file, const DataMapping& mapping) {
   mounts_.refresh();
   const std::uint64_t mount = file.seen.stx_mnt_id;
   const bool has_server = mounts_.has_server(mount);
-  if (has_server && mounts_.is_read_only(mount)) return {};
+  if (mounts_.is_image(mount)) return {};
   if (has_server && mapping.is_shared)
     return cannot_watch(file.name, "which is on a network or FUSE file system, with MAP_SHARED");
   if (std::exchange(file.was_searched, true)) return {};

@@ -22,6 +22,8 @@ constexpr std::string_view kOtherLocal[] = {"tmpfs",    "ramfs",    "overlay", "
 constexpr std::string_view kOthersWithoutServer[] = {"bcachefs", "jfs",      "reiserfs", "nilfs2",
                                                      "vfat",     "exfat",    "ntfs3",    "iso9660",
                                                      "udf",      "devtmpfs", "hugetlbfs"};
+constexpr std::string_view kImagesByFuse[] = {"fuse.squashfuse", "fuse.squashfuse_ll",
+                                              "fuse.erofsfuse"};
 constexpr std::string_view kStrictNfsOptions[] = {",noac,", ",acregmin=0,", ",acdirmin=0,",
                                                   ",lookupcache="};
 
@@ -55,8 +57,7 @@ std::uint64_t MountTable::refresh() {
     const std::size_t device = line.find(' ', line.find(' ') + 1) + 1;
     mount.device = line.substr(device, line.find(' ', device) - device);
     mount.has_server = !is_local && !is_among(kOthersWithoutServer, type);
-    // Blanks in paths are escaped, and the options begin with "ro" or "rw".
-    mount.is_read_only = std::min(line.find(" ro,"), line.find(" ro ")) < dash;
+    mount.is_image = is_among(kImagesByFuse, type);
   }
   return ++generation_;
 }

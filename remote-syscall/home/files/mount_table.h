@@ -35,7 +35,9 @@ class MountTable {
   bool has_server(std::uint64_t mount) const { return find(mount).has_server; }
   /// It is local, and keeps its files on a disk of its own.
   bool writes_back(std::uint64_t mount) const { return find(mount).writes_back; }
-  bool is_read_only(std::uint64_t mount) const { return find(mount).is_read_only; }
+  /// Its format cannot be written. That a mount is read-only says nothing: its files may change
+  /// through another mount, or on its server.
+  bool is_image(std::uint64_t mount) const { return find(mount).is_image; }
   /// Whether both show parts of one file system.
   bool is_same_file_system(std::uint64_t mount, const MountTable& other,
                            std::uint64_t others) const {
@@ -47,7 +49,7 @@ class MountTable {
     Kind kind = Kind::kUnknown;
     bool has_server = false;
     bool writes_back = false;
-    bool is_read_only = false;
+    bool is_image = false;
     std::string device{};
   };
 

@@ -65,3 +65,31 @@ def test_a_containers_image_is_cached_but_not_taken_for_a_changed_file(nodes: La
     nodes.exec("n1", ["sh", "-c", f"echo new >{file}; touch -d 2020-01-01 {file}"], user=USER)
     await_age(nodes, file, 0.1)
     assert job.communicate("read\n\n")[0] == "new\n"
+
+
+def move_with_mapping(lab: Lab, mount: str, flags: str) -> str:
+    """Why a process stays that has mapped "file" of a FUSE mount, which `mount` makes of "store" on "seen"."""
+    directory = lab.out("n1", ["mktemp", "-d"], user=USER)
+    lab.exec("n1", ["chmod", "666", "/dev/fuse"])
+    lab.exec("n1", ["sh", "-ec", f"cd {directory}; mkdir store seen; echo 1 >store/file; {mount}"],
+             user=None if "allow_other" in mount else USER)
+    job = FedJob(lab, ["bwrap", "--dev-bind", "/", "/", "--ro-bind", f"{directory}/seen", "/mnt", *python(f"""
+import mmap
+mapped = mmap.mmap(os.open("/mnt/file", os.O_RDONLY), 0, mmap.{flags}, mmap.PROT_READ)
+print()
+input()
+print(mapped[:1])""")], node="home")
+    job.line()
+    refusal = lab.exec("n1", ["mosmigrate", job.pid, "n2"], check=False).stderr
+    assert job.finish("\n") == (0, "b'1'\n", "")
+    return str(refusal)
+
+
+@pytest.mark.parametrize("options, flags", [
+    ("--no-allow-other", "MAP_SHARED"), ("--no-allow-other -r", "MAP_PRIVATE"), ("-o allow_other,ro", "MAP_SHARED")])
+def test_a_file_on_a_read_only_mount_may_change(nodes: Lab, options: str, flags: str) -> None:
+    assert "it has mapped /mnt/file" in move_with_mapping(nodes, f"bindfs {options} store seen", flags)
+
+
+def test_a_file_in_an_image_does_not(nodes: Lab) -> None:
+    assert move_with_mapping(nodes, "mksquashfs store image; squashfuse image seen", "MAP_SHARED") == ""
