@@ -1,10 +1,12 @@
 #include "migrate/deputy/departure/leaving_thread.h"
 
+#include <fcntl.h>
 #include <sys/ptrace.h>
 #include <sys/syscall.h>
 
 #include <chrono>
 #include <ctime>
+#include <utility>
 
 #include "common/process/inner_ids.h"
 #include "common/process/interrupted/continued_call.h"
@@ -26,6 +28,13 @@ bool is_ending(pid_t tid) {
 }
 
 }  // namespace
+
+Result<ForeignMemory> memory_through_thread(pid_t pid, pid_t tid) {
+  const std::string path = "/proc/" + std::to_string(pid) + "/task/" + std::to_string(tid) + "/mem";
+  OwnedFd mem(open(path.c_str(), O_RDWR | O_CLOEXEC));
+  if (!mem) return errno_error("open " + path);
+  return ForeignMemory(pid, std::move(mem));
+}
 
 Result<bool> LeavingThread::seize() {
   auto thread = TracedThread::seize(tid_, PTRACE_O_TRACESYSGOOD);
@@ -131,15 +140,24 @@ Result<bool> LeavingThread::let_go() {
     if (!stop) return false;
   }
   let_go_ = true;
+  const auto own = memory_through_thread(pid_, tid_);  // the leader may be free already
+  const ForeignMemory* const common = std::exchange(memory_, own ? &*own : memory_);
+  const Status released = release(stop);
+  memory_ = common;
+  DROVER_CHECK(released);
+  return true;
+}
+
+Status LeavingThread::release(const std::optional<Stop>& stop) {
   if (stop) {
     // The stop that it was asked for may come upon a call that shows it.
     const Result<bool> there = freeze(stop);
-    if (there && !*there) return true;
+    if (there && !*there) return {};
   }
   DROVER_TRY(const bool held, hold());
   seized_ = false;
   if (held) DROVER_CHECK(in_group_stop_ ? thread_.detach() : set_free(thread_, *memory_));
-  return true;
+  return {};
 }
 
 // There is nothing to be heard of one that is free already.

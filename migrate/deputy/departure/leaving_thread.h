@@ -14,6 +14,11 @@ namespace drover {
 /// with that as restart_syscall(2), which does not tell which call it is.
 using EarlierSleeps = std::map<pid_t, Registers>;
 
+/// For the tracer of a thread whose leader it does not trace. With CONFIG_PROC_MEM_FORCE_PTRACE,
+/// code can be written only through the mem file of the very task that is traced
+/// (proc_mem_foll_force() in the kernel's fs/proc/base.c).
+Result<ForeignMemory> memory_through_thread(pid_t pid, pid_t tid);
+
 class LeavingThread {
  public:
   /// `memory` and `earlier` outlive this.
@@ -49,6 +54,7 @@ class LeavingThread {
  private:
   Result<bool> freeze(std::optional<Stop> met);
   Result<std::optional<Stop>> await_signal();
+  Status release(const std::optional<Stop>& stop);
   Status detach_at_signal();
   Result<bool> settle_interrupted_call();
   Status recognize_sleep(Registers& registers);
