@@ -68,6 +68,7 @@ class PreCopy {
   /// if they have been withdrawn.
   bool go_on();
 
+  bool is_withdrawn() const { return is_withdrawn_; }
   std::uint64_t rounds() const { return rounds_; }
   std::uint64_t bytes_left() const { return queue_.bytes(); }
   /// What was in huge pages before it was tracked, which splits them.

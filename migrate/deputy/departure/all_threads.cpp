@@ -6,6 +6,7 @@
 
 #include "common/keepalive.h"
 #include "common/process/threads/thread_list.h"
+#include "migrate/deputy/departure/clones.h"
 #include "migrate/image/image.h"
 #include "migrate/image/io_rings.h"
 #include "migrate/process_status.h"
@@ -22,6 +23,7 @@ Status freeze_all(std::list<LeavingThread>& threads, pid_t pid, const ForeignMem
       return try_again("it is creating threads too quickly; try again");
     DROVER_TRY(const auto tids, threads_of(pid));
     if (tids.size() > kMaxThreads) return unmovable("it has too many threads");
+    if (threads.empty()) DROVER_CHECK(check_shares_nothing(pid, CloneSearch::kFamily));
     for (const pid_t tid : tids) {
       if (std::ranges::find(threads, tid, &LeavingThread::tid) != threads.end()) continue;
       if (tid != pid) DROVER_CHECK(check_no_ring_worker(pid, tid));

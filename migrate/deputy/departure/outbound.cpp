@@ -20,6 +20,7 @@
 #include "common/process/threads/rseq.h"
 #include "common/process/user_namespace.h"
 #include "common/sha256.h"
+#include "migrate/deputy/departure/clones.h"
 #include "migrate/deputy/departure/loader_wait.h"
 #include "migrate/image/guard_regions.h"
 #include "migrate/image/io_rings.h"
@@ -65,7 +66,6 @@ bool has_locked_memory(const std::vector<MemoryArea>& areas) {
 }
 
 Error another_program() { return try_again("it called exec during the migration; try again"); }
-Error other_writer() { return try_again("another process is writing to its memory"); }
 
 }  // namespace
 
@@ -98,6 +98,9 @@ Result<std::unique_ptr<AwayProcess>> Outbound::make() {
   DROVER_CHECK(order_.at_exec() || !threads_.empty() ? freeze_at_exec() : freeze_after_contents());
   if (const Status sent = send_image(); !sent) return sender_.explain(sent.error());
   DROVER_CHECK(agree());
+  if (writes_) writes_->let_family_run();
+  if (writes_) DROVER_CHECK(writes_->check_none());
+  if (view_can_wait()) DROVER_CHECK(begin_view());
   DROVER_CHECK(commit());
   freeze_ = Clock::now() - frozen_at_;
   DROVER_CHECK(hollow_out());
@@ -105,6 +108,7 @@ Result<std::unique_ptr<AwayProcess>> Outbound::make() {
 }
 
 Status Outbound::freeze_after_contents() {
+  DROVER_CHECK(check_shares_nothing(pid_, CloneSearch::kThreads));
   DROVER_CHECK(unless_replaced(send_in_advance()));
   DROVER_CHECK(trace_.step("deputy.outbound.pre-copied"));
   return unless_replaced(freeze());
@@ -271,6 +275,7 @@ Status Outbound::freeze() {
 }
 
 Status Outbound::capture_frozen() {
+  DROVER_CHECK(check_shares_nothing(pid_, CloneSearch::kProcesses));
   process_->stopped = std::ranges::any_of(threads_, &LeavingThread::in_group_stop);
   for (const LeavingThread& thread : threads_) {
     DROVER_TRY(ThreadState state, capture_thread(thread.thread(), process_->memory, vdso_));
@@ -345,6 +350,7 @@ Status Outbound::send_image() {
 
   const PageSet tracked(tracked_.ranges());
   for (MemoryArea& area : areas) area.flags.userfault = tracked.contains(area.range);
+  if (!order_.at_exec()) writes_.emplace(*process_, areas, tracked, states_);
   const PageSet kin(shared_with_kin(areas));
   const auto read = [&](ForeignAddress at, std::span<std::byte> into) {
     if (process_->view) return process_->view->read_leaving(at, into, *process_->pages);
@@ -362,10 +368,12 @@ Status Outbound::send_image() {
       .zeros = ZeroPages::kLeftOut,
       .also = process_->contents.holes_now_clean(areas, *process_->pages),
       .inherited = sender_.pre_copy() ? PageSet() : kin,
-      .before_pages = [this] { return order_.keep_memory() ? Status{} : begin_view(); },
+      .before_pages = [this] { return view_can_wait() ? Status{} : begin_view(); },
       .after_pages = [this] { return trace_.step("deputy.outbound.pages-sent"); },
   }));
   DROVER_CHECK(link_.send(FrameType::kImageEnd));
+  if (writes_ && sender_.pre_copy() && !sender_.pre_copy()->is_withdrawn())
+    writes_->watch_marks(tracked - written_by_kernel());
   if (order_.keep_memory()) process_->kept_state = std::move(state);
   DROVER_CHECK(trace_.step("deputy.outbound.image-sent"));
   return check_no_late_write(read);  // while the guest builds the body
@@ -374,6 +382,7 @@ Status Outbound::send_image() {
 Status Outbound::check_no_late_write(const ReadPages& read) {
   if (!sender_.pre_copy() || (sender_.pre_copy()->written_late(read) - written_by_kernel()).empty())
     return {};
+  if (writes_) DROVER_CHECK(writes_->check_none());
   again_without_pre_copy_ = true;
   return other_writer();
 }
@@ -403,6 +412,7 @@ Result<Layout> Outbound::lay_out(std::vector<MemoryArea>& areas, std::uint64_t b
 
 /// From here on others write nothing into its memory that would be lost.
 Status Outbound::begin_view() {
+  if (order_.keep_memory()) return {};
   DROVER_TRY(Injection injection, borrow(leader()));
   auto view = MemoryView::over(injection, process_->memory, scratch_, link_.channel(), areas_);
   DROVER_CHECK(injection.end());
@@ -464,26 +474,53 @@ Status Outbound::agree() {
 Status Outbound::commit() {
   DROVER_CHECK(set_options(PTRACE_O_TRACESYSGOOD | PTRACE_O_EXITKILL));
   Status committed = link_.commit(
-      {.stopped = process_->stopped, .confirm = [this] { return set_tracked_aside(); }});
+      {.stopped = process_->stopped, .confirm = [this] { return shut_out_writers(); }});
   committed_ = committed_ || committed.ok();
   if (!committed_) DROVER_CHECK(set_options(PTRACE_O_TRACESYSGOOD));
   return committed;
 }
 
-Status Outbound::set_tracked_aside() {
-  if (tracked_.ranges().empty() || order_.keep_memory()) return {};
+// From here on another process's write waits for the view, or fails. One that came before undoes
+// the move.
+Status Outbound::shut_out_writers() {
+  if (!writes_) return {};
   const auto began = link_.clock().now();
   DROVER_CHECK(clear_all_registrations());
-  const auto written = tracked_.set_aside(leader(), scratch_, written_by_kernel());
+  BarredMemory barred;
+  Status outcome = bar_and_check(barred);
+  if (outcome) outcome = set_tracked_aside();
   // As by a freeze of its control group: the body has heard nothing of us meanwhile.
-  const bool is_late = link_.clock().now() - began > kLease / 4;
-  if (written && written->empty() && !is_late) return {};
-  again_without_pre_copy_ = true;
+  if (outcome && link_.clock().now() - began > kLease / 4) {
+    again_without_pre_copy_ = true;
+    outcome = try_again("it was held up at the end of the move; try again");
+  }
+  if (outcome) return {};
   // P without its memory must never run.
-  if (!tracked_.put_back(leader(), scratch_) || !restore_all_registrations()) committed_ = true;
-  if (!written) return written.error();
-  if (!written->empty()) return other_writer();
-  return try_again("it was held up at the end of the move; try again");
+  if (!tracked_.put_back(leader(), scratch_) ||
+      !barred.open(leader(), scratch_, process_->memory) || !restore_all_registrations())
+    committed_ = true;
+  return outcome;
+}
+
+Status Outbound::bar_and_check(BarredMemory& barred) {
+  std::vector<ForeignRange> but;
+  if (!order_.keep_memory()) {
+    but = tracked_.ranges();
+    writes_->watch_marks({});  // these are checked once they are aside
+  }
+  but.push_back(process_->kept_pages);
+  std::vector<MemoryArea> areas = areas_;
+  std::erase_if(areas, [](const MemoryArea& area) { return area.shared; });
+  DROVER_CHECK(barred.bar(leader(), scratch_, process_->memory, std::move(areas), but));
+  return writes_->check_none();
+}
+
+Status Outbound::set_tracked_aside() {
+  if (tracked_.ranges().empty() || order_.keep_memory()) return {};
+  const auto written = tracked_.set_aside(leader(), scratch_, written_by_kernel());
+  if (written && written->empty()) return {};
+  again_without_pre_copy_ = true;
+  return written ? other_writer() : written.error();
 }
 
 Status Outbound::restore_all_registrations() {

@@ -10,6 +10,7 @@
 #include "migrate/deputy/departure/all_threads.h"
 #include "migrate/deputy/departure/away_process.h"
 #include "migrate/deputy/departure/early_stop.h"
+#include "migrate/deputy/departure/foreign_writes.h"
 #include "migrate/deputy/departure/last_checks.h"
 #include "migrate/deputy/departure/tracked_memory.h"
 #include "migrate/deputy/link/supervisor_link.h"
@@ -90,6 +91,7 @@ class Outbound {
   Status send_image();
   Result<Layout> lay_out(std::vector<MemoryArea>& areas, std::uint64_t brk);
   Status begin_view();
+  bool view_can_wait() const { return writes_ && writes_->sees_all_memory(); }
   void note_covered();
   PageSet written_by_kernel() const;
   Result<Frame> await_answer();
@@ -108,6 +110,8 @@ class Outbound {
   Status make_tracker();
   Status while_stopped(const std::function<Status()>& work);
   Status check_no_late_write(const ReadPages& read);
+  Status shut_out_writers();
+  Status bar_and_check(BarredMemory& barred);
   Status set_tracked_aside();
 
   const order::Outbound& order_;
@@ -125,6 +129,7 @@ class Outbound {
   OthersWithMemory others_;
   EarlierSleeps sleeps_;
   TrackedMemory tracked_{*process_};
+  std::optional<ForeignWrites> writes_;  // not of a program that has only just begun
   ImageSender sender_;
   std::chrono::nanoseconds freeze_{0};
   ContentTime content_time_;

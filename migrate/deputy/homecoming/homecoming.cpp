@@ -96,6 +96,9 @@ Status Homecoming::load() {
   DROVER_CHECK(served_.server().writes().settle());
   DROVER_CHECK(put_in_place(huge_, {}));
   DROVER_CHECK(rebuild_->put_kin_back());
+  DROVER_CHECK(inject(process_->threads.front(), [this](Injection& injection) {
+    return injection.call_all(process_->memory, once_filled_);
+  }));
   served_.server().show_memory(nullptr);
   process_->view.reset();
   DROVER_CHECK(link_.trace().step("deputy.home.pages-taken"));
@@ -143,13 +146,16 @@ Status Homecoming::lay_out(const Layout& layout, Stage& stage, const PageSet& he
   if (served_.kept() != nullptr)
     served_.kept()->give_up("the memory kept at home was already released for its return");
   DROVER_CHECK(process_->drop_leftovers());
-  DROVER_CHECK(process_->barred.open(leader, process_->memory));
+  Layout to_fill = layout;
+  // Limits are lifted for what the layout has writable.
+  if (!has_memory_limits(process_->pid)) once_filled_ = process_->barred.hold_until_filled(to_fill);
+  DROVER_CHECK(process_->barred.open(leader.thread(), leader.scratch(), process_->memory));
   // To stay shared with relatives, what has changed has to be copied in the pause.
   const auto stays_with_kin = [&](const Area& area) {
     return 2 * PageSet(held.within(area.range)).bytes() >=
            PageSet(stage.filled().within(area.range)).bytes();
   };
-  DROVER_CHECK(rebuild_->lay_out(layout, {stage.places(), areas_of_p_, stays_with_kin}));
+  DROVER_CHECK(rebuild_->lay_out(to_fill, {stage.places(), areas_of_p_, stays_with_kin}));
   DROVER_CHECK(stage_huge_areas(layout, stage));
   DROVER_CHECK(put_in_place(stage, held));
   return link_.trace().step("deputy.home.laid-out");

@@ -62,6 +62,7 @@ class Homecoming final : public ImageSink {
   std::optional<HomeRebuild> rebuild_;
   std::optional<WaitingImage> waiting_;
   Stage huge_{process_->pid};
+  std::vector<InjectedCall> once_filled_;  // BarredMemory::hold_until_filled
   PageSet of_huge_;
 };
 

@@ -21,11 +21,11 @@ Result<bool> is_over_data_limit(pid_t pid) {
 }
 
 /// Leaves out those that the kernel refuses: one may be sealed (mseal(2)).
-Status protect_each(const HollowThread& leader, const ForeignMemory& memory,
+Status protect_each(const TracedThread& leader, const Scratch& scratch, const ForeignMemory& memory,
                     std::span<const ForeignRange> ranges, std::uint64_t protection) {
   constexpr std::size_t kInARow = 64;
   if (ranges.empty()) return {};
-  DROVER_TRY(Injection injection, Injection::trapping(leader.thread(), leader.scratch()));
+  DROVER_TRY(Injection injection, Injection::trapping(leader, scratch));
   while (!ranges.empty()) {
     std::vector<InjectedCall> calls;
     for (const ForeignRange& range : ranges.first(std::min(ranges.size(), kInARow)))
@@ -38,26 +38,41 @@ Status protect_each(const HollowThread& leader, const ForeignMemory& memory,
 
 }  // namespace
 
-Status BarredMemory::bar(const HollowThread& leader, const ForeignMemory& memory,
-                         std::vector<MemoryArea> areas, const std::vector<ForeignRange>& but) {
+Status BarredMemory::bar(const TracedThread& leader, const Scratch& scratch,
+                         const ForeignMemory& memory, std::vector<MemoryArea> areas,
+                         const std::vector<ForeignRange>& but) {
   DROVER_TRY(const bool is_over, is_over_data_limit(memory.pid()));
   if (is_over) return {};
   std::erase_if(areas, [](const MemoryArea& area) {
-    return !is_dropped(area) || area.flags.userfault || (area.protection & PROT_WRITE) == 0;
+    return !is_dropped(area) || area.flags.userfault || area.flags.sealed ||
+           (area.protection & PROT_WRITE) == 0;
   });
   for (const ForeignRange& range : but) areas = without(std::move(areas), range);
   std::vector<ForeignRange> ranges;
-  for (const MemoryArea& area : without(std::move(areas), leader.scratch().range())) {
+  for (const MemoryArea& area : without(std::move(areas), scratch.range())) {
     ranges.push_back(area.range);
     barred_[area.protection].push_back(area.range);
   }
-  return protect_each(leader, memory, ranges, PROT_NONE);
+  return protect_each(leader, scratch, memory, ranges, PROT_NONE);
 }
 
-Status BarredMemory::open(const HollowThread& leader, const ForeignMemory& memory) {
+Status BarredMemory::open(const TracedThread& leader, const Scratch& scratch,
+                          const ForeignMemory& memory) {
   for (const auto& [protection, ranges] : std::exchange(barred_, {}))
-    DROVER_CHECK(protect_each(leader, memory, ranges, static_cast<std::uint64_t>(protection)));
+    DROVER_CHECK(
+        protect_each(leader, scratch, memory, ranges, static_cast<std::uint64_t>(protection)));
   return {};
+}
+
+std::vector<InjectedCall> BarredMemory::hold_until_filled(Layout& layout) {
+  std::vector<InjectedCall> calls;
+  for (Area& area : layout.areas) {
+    if (area.kind != AreaKind::kContent || (area.flags & Area::kWasShared) != 0 ||
+        std::erase(barred_[static_cast<int>(area.protection)], area.range) == 0)
+      continue;
+    calls.push_back(call_to_allow(area.range, std::exchange(area.protection, PROT_NONE)));
+  }
+  return calls;
 }
 
 int BarredMemory::protection_of(const MemoryArea& area) const {

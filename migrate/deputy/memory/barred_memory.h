@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "common/process/memory/memory_map.h"
+#include "migrate/image/image.h"
 #include "remote-syscall/home/threads/hollow_thread.h"
 
 namespace drover {
@@ -18,10 +19,14 @@ class BarredMemory {
   /// Bars what the program could write of its `areas`, but for these ranges. `leader` is stopped.
   /// Bars nothing of a process that is over its limit of data, which would not get it back
   /// (getrlimit(2), RLIMIT_DATA).
-  Status bar(const HollowThread& leader, const ForeignMemory& memory, std::vector<MemoryArea> areas,
-             const std::vector<ForeignRange>& but);
+  Status bar(const TracedThread& leader, const Scratch& scratch, const ForeignMemory& memory,
+             std::vector<MemoryArea> areas, const std::vector<ForeignRange>& but);
   /// Before P is laid out anew, which sees to whatever the kernel refuses here.
-  Status open(const HollowThread& leader, const ForeignMemory& memory);
+  Status open(const TracedThread& leader, const Scratch& scratch, const ForeignMemory& memory);
+  /// Before `open`. Private mappings of files that come home as they left stay barred until their
+  /// pages have come, which would replace what others write. Takes their access out of `layout`,
+  /// and returns the calls that give it back.
+  std::vector<InjectedCall> hold_until_filled(Layout& layout);
   /// What an area of P has once it is open again.
   int protection_of(const MemoryArea& area) const;
 

@@ -69,6 +69,10 @@ Result<ForkedMemory> ForkedMemory::set_aside(Injection& injection, const Foreign
     DROVER_TRY(const std::int64_t moved,
                injection.raw(SYS_mremap, call_to_move(from, place, MREMAP_DONTUNMAP).arguments));
     if (moved < 0) continue;  // it is dropped like all else
+    const bool may_be_barred = !area.flags.userfault && (area.protection & PROT_WRITE) != 0;
+    if (may_be_barred)
+      DROVER_CHECK(injection.call(
+          call_to_allow({place, place + size}, static_cast<std::uint64_t>(area.protection))));
     kin.parts_.push_back({area, area.range, place, {}, {}, std::move(written)});
     place = place + size + kPageSize;  // apart, or two would be one
   }

@@ -96,7 +96,8 @@ Status KeptProcess::put_back() {
   }
   DROVER_CHECK(server_->notice_stop_without_body());
   DROVER_CHECK(process_->drop_leftovers());
-  DROVER_CHECK(process_->barred.open(process_->threads.front(), process_->memory));
+  DROVER_CHECK(process_->barred.open(process_->threads.front().thread(),
+                                     process_->threads.front().scratch(), process_->memory));
   add_unforwarded(state, *server_);
   HomeRebuild rebuild(process_->threads, process_->memory, *process_->pages, process_->contents,
                       process_->kept_pages);

@@ -10,6 +10,7 @@
 #include "common/process/interrupted/tracer_transfer.h"
 #include "common/process/threads/thread_list.h"
 #include "common/process/tracing/tracer.h"
+#include "migrate/deputy/departure/clones.h"
 #include "migrate/deputy/departure/early_stop.h"
 #include "migrate/order.pb.h"
 #include "remote-syscall/seccomp/filtered_calls.h"
@@ -48,6 +49,7 @@ class FilterReader {
   Status read_all() {
     EarlyStop::await_end(pid_);
     DROVER_TRY(const auto tids, threads_of(pid_));
+    DROVER_CHECK(check_shares_nothing(pid_, CloneSearch::kFamily));
     for (const pid_t tid : tids) {
       Status read;
       run_as_tracer([&] { read = read_thread(tid); });
@@ -92,7 +94,8 @@ class FilterReader {
   Status inspect(const TracedThread& thread, const Stop& stop, ForeignMemory& memory) {
     const Result<SeccompFilters> filters = filters_of_stopped(thread.tid());
     Status accepted = [&]() -> Status {
-      DROVER_TRY(memory, ForeignMemory::of(pid_));  // only now: it may have been in an execve
+      // Only now: it may have been in an execve.
+      DROVER_TRY(memory, memory_through_thread(pid_, thread.tid()));
       return filters ? accept(*filters) : filters.error();
     }();
     if (accepted) return accepted;

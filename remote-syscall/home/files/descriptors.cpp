@@ -73,6 +73,11 @@ bool is_same_description(pid_t pid, int fd, pid_t other_pid, int other_fd) {
   return syscall(SYS_kcmp, pid, other_pid, KCMP_FILE, fd, other_fd) == 0;
 }
 
+std::vector<pid_t> possible_clones(pid_t pid) {
+  auto younger = younger_than_new_program(pid);
+  return younger ? *std::move(younger) : processes_besides(pid);
+}
+
 bool shares_descriptor_table(pid_t pid) {
   const auto shares = [pid](pid_t other) {
     return syscall(SYS_kcmp, pid, other, KCMP_FILES, 0, 0) == 0 && tgkill(pid, other, 0) != 0;

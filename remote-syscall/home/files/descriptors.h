@@ -15,6 +15,10 @@ std::optional<std::vector<int>> open_descriptors(pid_t pid, std::size_t most);
 /// Whether two descriptors are of one open file description.
 bool is_same_description(pid_t pid, int fd, pid_t other_pid, int other_fd);
 
+/// The other processes with which `pid` may have its memory or its descriptor table in common: all,
+/// unless it is a new program. Then threads may be among them, also its own.
+std::vector<pid_t> possible_clones(pid_t pid);
+
 /// Whether another process has the same table of descriptors (clone(2), CLONE_FILES), or may.
 bool shares_descriptor_table(pid_t pid);
 

@@ -91,8 +91,16 @@ def warmed(cluster, held, *options):
 def check_itself(cluster, count, *arguments):
     job = cluster.popen("n1", ["mosrun", BIN.parent / "cluster" / "self_check", *arguments], stdin=subprocess.PIPE)
     pid = job.stdout.readline().strip()
-    refusals = "".join(cluster.exec("n1", ["mosmigrate", pid, target], check=False).stderr
-                       for target in ["n2", "n3", "home"] * (count // 3) if job.poll() is None)
+
+    def move(target: str) -> str:
+        refusal = cluster.exec("n1", ["mosmigrate", pid, target], check=False).stderr
+        if "other" not in arguments or "another process is writing" not in refusal:
+            return refusal
+        # It leaves while the writer rests, so that hops and homecomings meet that, too.
+        writer = cluster.read("n1", f"/proc/{pid}/task/{pid}/children").split()[0]
+        script = f"kill -STOP {writer}; mosmigrate {pid} {target}; kill -CONT {writer}"
+        return cluster.exec("n1", ["sh", "-c", script]).stderr
+    refusals = "".join(move(target) for target in ["n2", "n3", "home"] * (count // 3) if job.poll() is None)
     assert job.communicate(timeout=30) == ("0 wrong\n", "")
     assert all(ASK_AGAIN.search(line) for line in refusals.splitlines()), refusals
     return [move for move in moves(cluster, count) if move["rounds"] > 0]

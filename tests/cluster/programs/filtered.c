@@ -4,6 +4,7 @@
 //   vfork N   the same in a child of vfork(2)
 //   sleep     sleeps until SIGUSR1, and prints the errno
 //   fill      writes 1 MiB to standard error in one call, and prints the result
+//   thread    the same in a second thread
 //   work      makes a thread and handles a signal, and prints 0
 #include <errno.h>
 #include <linux/filter.h>
@@ -22,6 +23,12 @@ static void on_signal(int number) { outcome -= number; }
 
 static void* signal_self(void* unused) {
   raise(SIGUSR1);
+  return unused;
+}
+
+static void* fill(void* unused) {
+  static char zeros[1 << 20];
+  outcome = (int)write(STDERR_FILENO, zeros, sizeof zeros);
   return unused;
 }
 
@@ -52,8 +59,9 @@ int main(int argc, char** argv) {
     if (line[0] == 'w') {
       if (pthread_create(&thread, NULL, signal_self, NULL) == 0) pthread_join(thread, NULL);
     } else if (line[0] == 'f') {
-      static char zeros[1 << 20];
-      outcome = (int)write(STDERR_FILENO, zeros, sizeof zeros);
+      fill(NULL);
+    } else if (line[0] == 't') {
+      if (pthread_create(&thread, NULL, fill, NULL) == 0) pthread_join(thread, NULL);
     } else if (line[0] == 's') {
       outcome = usleep(1000000000) < 0 ? errno : 0;
     } else if (line[0] != 'v') {

@@ -1,0 +1,118 @@
+#include "migrate/deputy/departure/foreign_writes.h"
+
+#include <sys/mman.h>
+
+#include <algorithm>
+#include <cstring>
+#include <string_view>
+#include <thread>
+
+#include "common/process/proc_stat.h"
+#include "common/process/time/cpu_time.h"
+#include "migrate/process_tree.h"
+
+namespace drover {
+namespace {
+
+/// It is read three times in the pause.
+constexpr std::uint64_t kMostComparedBytes = 16 << 20;
+/// Without PAGEMAP_SCAN, to look at so many empty pages costs as much as to read one.
+constexpr std::uint64_t kEmptyPagesPerRead = 256;
+constexpr std::size_t kMostAwaitedChildren = 8;
+constexpr std::chrono::milliseconds kLongestWaitForCpu{50};
+
+/// Nothing unless it runs, or is ready to.
+std::optional<std::uint64_t> cpu_ns_if_runnable(pid_t pid) {
+  const auto stat = ProcStat::read(pid);
+  if (!stat || stat->state() != 'R') return std::nullopt;
+  const auto used = cpu_time_of_process(pid);
+  return used ? std::optional(used->runtime) : std::nullopt;
+}
+
+}  // namespace
+
+ForeignWrites::ForeignWrites(const AwayProcess& process, const std::vector<MemoryArea>& areas,
+                             const PageSet& tracked, const std::vector<ThreadState>& threads)
+    : process_(&process) {
+  PageSet of_files;
+  std::uint64_t bytes = 0;
+  std::uint64_t file_bytes = 0;
+  const bool scans = process.pages->backend() == PageMap::Backend::kScan;
+  for (const MemoryArea& area : areas) {
+    if (area.shared || (area.protection & PROT_WRITE) == 0 || tracked.contains(area.range))
+      continue;
+    const std::uint64_t cost = area.resident + (scans ? 0 : area.range.size() / kEmptyPagesPerRead);
+    compared_.add(area.range);
+    bytes += cost;
+    if (!area.file_backed() || file_bytes + cost > kMostComparedBytes) continue;
+    of_files.add(area.range);
+    file_bytes += cost;
+  }
+  sees_all_memory_ = bytes <= kMostComparedBytes;
+  if (!sees_all_memory_) compared_ = std::move(of_files);
+  for (const ThreadState& thread : threads) {
+    if (thread.rseq.size == 0) continue;
+    const ForeignAddress start(thread.rseq.pointer);
+    const ForeignAddress page(start.value() / kPageSize * kPageSize);
+    rseq_areas_.push_back({start, start + thread.rseq.size});
+    compared_.add({page, page + kPageSize});
+  }
+  digest_ = digest();
+}
+
+void ForeignWrites::let_family_run() const {
+  std::vector<pid_t> family = children_of(process_->pid);
+  family.resize(std::min(family.size(), kMostAwaitedChildren));
+  if (const auto stat = ProcStat::read(process_->pid))
+    family.push_back(static_cast<pid_t>((*stat)[ProcStat::kParent]));
+  std::map<pid_t, std::uint64_t> runnable;
+  for (const pid_t pid : family)
+    if (const auto used = cpu_ns_if_runnable(pid)) runnable[pid] = *used;
+  const auto deadline = std::chrono::steady_clock::now() + kLongestWaitForCpu;
+  while (!runnable.empty() && std::chrono::steady_clock::now() < deadline) {
+    std::this_thread::sleep_for(std::chrono::milliseconds(1));
+    std::erase_if(runnable,
+                  [](const auto& one) { return cpu_ns_if_runnable(one.first) != one.second; });
+  }
+}
+
+Status ForeignWrites::check_none() const {
+  PageSet written;
+  for (const ForeignRange& range : marked_.ranges())
+    DROVER_CHECK(process_->pages->add_written(range, written));
+  return written.empty() && digest() == digest_ ? Status{} : other_writer();
+}
+
+// What cannot be read fails the image, too.
+std::size_t ForeignWrites::digest() const {
+  std::size_t sum = 0;
+  Bytes piece(kPagesAtOnce);
+  for (const ForeignRange& range : compared_.ranges()) {
+    const auto own = process_->pages->pages_with_own_content(range);
+    if (!own) continue;
+    for (const ForeignRange& run : *own) {
+      for (ForeignAddress at = run.start; at < run.end; at = at + kPagesAtOnce) {
+        const auto pages = std::span(piece).first(std::min(kPagesAtOnce, run.end - at));
+        if (!process_->memory.read_unpinned(at, pages)) continue;
+        for (std::uint64_t offset = 0; offset < pages.size(); offset += kPageSize)
+          sum += digest_of(at + offset, pages.subspan(offset, kPageSize));
+      }
+    }
+  }
+  return sum;
+}
+
+// Zeros count as no page: a reader or khugepaged may have put them there.
+std::size_t ForeignWrites::digest_of(ForeignAddress at, std::span<std::byte> page) const {
+  static constexpr std::array<std::byte, kPageSize> kZeros{};
+  for (const ForeignRange& rseq : rseq_areas_) {
+    const ForeignRange part{std::max(rseq.start, at), std::min(rseq.end, at + kPageSize)};
+    if (part.start < part.end)
+      std::ranges::fill(page.subspan(part.start - at, part.size()), std::byte{0});
+  }
+  if (std::memcmp(page.data(), kZeros.data(), kPageSize) == 0) return 0;
+  const std::string_view text(reinterpret_cast<const char*>(page.data()), page.size());
+  return std::hash<std::string_view>()(text) * (at.value() + 1);
+}
+
+}  // namespace drover

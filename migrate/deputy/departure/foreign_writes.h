@@ -1,0 +1,46 @@
+// Notices what others write to a process that is stopped in order to leave (process_vm_writev(2)).
+//
+// Such a process stays: the write may be missing from its image, and the next one could fail, for
+// the process is not dumpable while its view is made (remote-syscall/home/memory_view.h). To watch
+// disturbs no writer. Memory that pre-copy does not track is compared by a digest.
+#pragma once
+
+#include <vector>
+
+#include "migrate/deputy/departure/away_process.h"
+
+namespace drover {
+
+class ForeignWrites {
+ public:
+  /// Before the last pages are read. `process` outlives this; `areas` are without the scratch.
+  ForeignWrites(const AwayProcess& process, const std::vector<MemoryArea>& areas,
+                const PageSet& tracked, const std::vector<ThreadState>& threads);
+
+  /// Otherwise there is too much to compare in a pause, and only mappings of files are.
+  bool sees_all_memory() const { return sees_all_memory_; }
+  /// These tracked pages have been write-protected for the last time.
+  void watch_marks(PageSet pages) { marked_ = std::move(pages); }
+  /// On a crowded home a writer may get no CPU during the whole pause. Waits briefly for the
+  /// likeliest ones, its parent and children, if they are ready to run.
+  void let_family_run() const;
+  /// Fails if something has been written.
+  Status check_none() const;
+
+ private:
+  std::size_t digest() const;
+  std::size_t digest_of(ForeignAddress at, std::span<std::byte> page) const;
+
+  const AwayProcess* process_;
+  PageSet compared_;
+  PageSet marked_;
+  std::vector<ForeignRange> rseq_areas_;  // which the kernel itself writes
+  bool sees_all_memory_ = false;
+  std::size_t digest_ = 0;
+};
+
+inline Error other_writer() {
+  return try_again("another process is writing to its memory; try again");
+}
+
+}  // namespace drover

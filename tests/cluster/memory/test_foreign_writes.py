@@ -1,0 +1,46 @@
+"""Another process writes to one that is being moved (migrate/deputy/departure/foreign_writes.h)."""
+
+import pytest
+
+from fault_cases import FaultLab
+from fed_job import FedJob
+from lab import wait_until
+from numbered_job import PROGRAMS
+
+UNHARMED = (0, "0 lost\n0 failed\n", "")
+
+
+def write_during(faults: FaultLab, fault: str, job: FedJob, target: str) -> str:
+    """Writes once while the move waits at that step. Gives what mosmigrate says."""
+    mover = faults.lab.popen("n1", ["mosmigrate", job.pid, target])
+    wait_until(lambda: fault in faults.lab.daemon_logs())
+    job.ask("1")
+    return str(mover.communicate()[1])
+
+
+@pytest.mark.parametrize("memory", ["data", "stack", "small", "large"])
+def test_a_process_stays_while_it_is_written_to(fault_lab: FaultLab, memory: str) -> None:
+    fault_lab.prepare({"n1": "deputy.outbound.ready:delay=200"})  # the writer gets a CPU in the pause
+    job = FedJob(fault_lab.lab, [str(PROGRAMS / "written"), memory], node="home")
+    job.ask("9")
+    assert "another process is writing" in fault_lab.lab.exec("n1", ["mosmigrate", job.pid, "n2"], check=False).stderr
+    job.ask("1")
+    job.migrate("n2")
+    job.migrate("home")
+    assert job.finish() == UNHARMED
+
+
+@pytest.mark.parametrize("memory, options", [("data", []), ("small", ["--keep-memory"]), ("large", ["--keep-memory"])])
+def test_a_write_that_no_view_holds_up_undoes_the_commit(fault_lab: FaultLab, memory: str, options: list[str]) -> None:
+    fault_lab.prepare({"n1": "deputy.outbound.running:delay=1500"})
+    job = FedJob(fault_lab.lab, [str(PROGRAMS / "written"), memory], *options, node="home")
+    assert "another process is writing" in write_during(fault_lab, "deputy.outbound.running", job, "n2")
+    assert job.finish() == UNHARMED
+
+
+@pytest.mark.parametrize("memory, failed", [("small", 0), ("data", 1)])
+def test_a_write_during_a_homecoming_is_not_lost(fault_lab: FaultLab, memory: str, failed: int) -> None:
+    fault_lab.prepare({"n1": "deputy.home.laid-out:delay=1500"})
+    job = FedJob(fault_lab.lab, [str(PROGRAMS / "written"), memory])
+    assert write_during(fault_lab, "deputy.home.laid-out", job, "home") == ""
+    assert job.finish() == (0, f"0 lost\n{failed} failed\n", "")

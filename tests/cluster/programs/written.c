@@ -1,0 +1,55 @@
+// written data|stack|small|large: prints the pid of a child, into whose memory of that kind it
+// writes by process_vm_writev(2): after a line "1" of its input once, after a line "9" again and
+// again. It answers each line. At the end of its input, it prints how many writes were lost and how
+// many failed.
+#include <poll.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/uio.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+enum { kSlots = 1 << 18, kLarge = 32 << 20 };
+static char data[kSlots] = {1};
+
+static int count_lost(const volatile char* slots, int told) {
+  int count = 0;
+  int lost = 0;
+  printf("%d\n", getpid());
+  if (read(told, &count, sizeof count) != sizeof count) return 1;
+  for (int i = 0; i < count; ++i) lost += slots[i] != 'w';
+  printf("%d lost\n", lost);
+  return 0;
+}
+
+int main(int argc, char** argv) {
+  char stack[kSlots];
+  int tell[2];
+  if (argc < 2 || pipe(tell) != 0) return 2;
+  setbuf(stdout, NULL);
+  const size_t size = strcmp(argv[1], "large") == 0 ? kLarge : kSlots;
+  static char* heap;
+  char* slots = heap = malloc(size);
+  if (strcmp(argv[1], "data") == 0) slots = data;
+  if (strcmp(argv[1], "stack") == 0) slots = stack;
+  memset(slots, 1, size);
+  const pid_t child = fork();
+  if (child == 0) return count_lost(slots, tell[0]);
+
+  int count = 0;
+  int failed = 0;
+  struct pollfd input = {STDIN_FILENO, POLLIN, 0};
+  for (char line[9] = ""; count < kSlots; usleep(200)) {
+    const int is_asked = poll(&input, 1, line[0] == '9' ? 0 : -1);
+    if (is_asked && !fgets(line, sizeof line, stdin)) break;
+    const struct iovec from = {"w", 1};
+    const struct iovec to = {slots + count, 1};
+    ++*(process_vm_writev(child, &from, 1, &to, 1, 0) == 1 ? &count : &failed);
+    if (is_asked) puts("");
+  }
+  if (write(tell[1], &count, sizeof count) != sizeof count) return 1;
+  wait(NULL);
+  printf("%d failed\n", failed);
+  return 0;
+}
