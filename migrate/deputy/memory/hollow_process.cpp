@@ -1,6 +1,7 @@
 #include "migrate/deputy/memory/hollow_process.h"
 
 #include <fcntl.h>
+#include <sched.h>
 #include <sys/mman.h>
 #include <sys/ptrace.h>
 #include <sys/stat.h>
@@ -15,6 +16,7 @@
 #include "common/keepalive.h"
 #include "common/log.h"
 #include "common/process/injection/memory_calls.h"
+#include "common/process/injection/returning_call.h"
 #include "common/process/threads/queued_signal.h"
 #include "common/process/tracing/tracer.h"
 #include "migrate/deputy/homecoming/signal_actions.h"
@@ -59,6 +61,11 @@ std::vector<MemoryArea> as_without_view(std::vector<MemoryArea> areas) {
     joined.push_back(std::move(area));
   }
   return joined;
+}
+
+bool is_about_to_clone_process(const Registers& registers) {
+  return restarted(registers).rax == SYS_clone &&
+         (registers.rdi & (CLONE_VM | CLONE_THREAD)) == CLONE_VM;
 }
 
 template <class T>
@@ -401,6 +408,10 @@ void HomeRebuild::let_go_threads(const ProcessState& state) const {
   for (const ThreadState& t : state.threads) {
     const HollowThread* hollow = living(t.tid);
     if (kept_stopped_.contains(hollow->tid())) continue;
+    // Its child may at once trace the other threads, as the leak check of sanitizers does. So it
+    // stays stopped until the end of our thread frees them all (common/process/tracing/tracer.h).
+    if (state.threads.size() > 1 && kept_stopped_.empty() && is_about_to_clone_process(t.registers))
+      continue;
     TracedThread& thread = threads.emplace_back(hollow->thread());
     prepared.push_back(hollow->in_group_stop() ? ThreadToFree(thread)
                                                : ThreadToFree::prepare(thread, *memory_));
