@@ -46,7 +46,9 @@ WORDS = re.compile(r"mosmigrate: (\d+: cannot move to \S+: )?\S.*\n")
 # What a move that was not begun is answered with; whatever else goes wrong is a failed move.
 REFUSED = re.compile(r"is held|is already being moved|still arriving at home|has exited|"
                      r"is lost|declined|try again|no deputy|is not the process of a job|connect to|"
-                     r"no job")
+                     r"no job|recovered")
+# The message of a loss ends with why the process was unprotected, if it was. mosps is up to a second behind.
+WAS_UNPROTECTED = re.compile(r"cannot be recovered: .*(\((it|a signal|one of its) .*\)|times within an hour|snapshot)")
 
 
 @dataclass
@@ -259,6 +261,9 @@ class Soak:
         return row is not None and row["state"] in SETTLED
 
     def check_place(self, slot, fault):
+        # A body that has been replaced runs on, without effect, until its node hears of that.
+        wait_quietly(lambda: len(self.world.guest_programs(slot.identity)) <=
+                     (self.world.jobs().get(slot.job.pid, {}).get("state") == "away"), SETTLE_LIMIT_S)
         row = self.world.jobs().get(slot.job.pid)
         if row is None:
             return  # it has just ended
@@ -286,6 +291,9 @@ class Soak:
             self.problem(f"{fault}: slot {slot.number} ({job.kind}, {job.pid}) was lost, and no "
                          f"node is named: {job.process.returncode}, {job.error!r}")
         job.join()
+        if fault.kind != "deputy" and not WAS_UNPROTECTED.search(job.error):
+            self.problem(f"{fault}: slot {slot.number} ({job.kind}, {job.pid}) was protected, and lost: {job.error!r}")
+        self.say(f"lost: slot {slot.number} ({job.kind}): {job.error.strip().splitlines()[-1:]}")
 
     def drop(self, slot):
         """Makes room for the rest: the problem has been noted."""

@@ -40,7 +40,7 @@ class Seen:
 
 
 class World(FaultLab):
-    """The lab, with leases as long as they are by default, and disks that can be filled."""
+    """The lab, with the default settings, and disks that can be filled."""
 
     def __init__(self, cpus=None):
         super().__init__(cpus=cpus)
