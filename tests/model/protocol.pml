@@ -83,7 +83,7 @@ mtype:deputy = {
 }
 /* A guest, by what it is at. */
 mtype:guest = {
-  gNone, gTakeImage, gAwaitCommit, gCommitted, gServe, gFreeze, gSendHome, gSendHop, gSentHop, gEnd,
+  gNone, gTakeImage, gAwaitCommit, gCommitted, gServe, gHeld, gFreeze, gSendHome, gSendHop, gSentHop, gEnd,
   gKilled
 }
 /* Its body. In a call it runs, too: the answer makes it go on. */
@@ -124,6 +124,7 @@ bool b_noted[2];
 byte sequence[2];
 byte clock[2] = OFF;     /* since kReady; OFF: home has been heard of since */
 byte late[2];
+bool held[2];            /* the body is stopped for its lease */
 bool has_run[2];
 bool from_guest[2];      /* the image comes from the other guest */
 bool leaves_home[2];
@@ -145,7 +146,7 @@ hidden mtype:frame m;
 hidden mtype:call_end e;
 hidden byte n, k, was;
 
-#define RUNS(i) (b[i] == bRuns || b[i] == bInCall)
+#define RUNS(i) ((b[i] == bRuns || b[i] == bInCall) && !held[i])
 #define LINKED(i) (!cut_down[i] && !cut_up[i])
 #ifdef ANSWER_NOT_IN_IMAGE
 #define IMAGE_OF(i) ((b_calls[i] - (sequence[i] > 0 && b_calls[i] > 0)) | (b_noted[i] << 4))
@@ -251,6 +252,7 @@ inline open_place(i) {
   late[i] = 0;
   sequence[i] = 0;
   has_run[i] = false;
+  held[i] = false;
   blamed[i] = false
 }
 
@@ -1099,7 +1101,26 @@ end:
        preparing[i] = false;
        tell_home(i, kPrepared, 0, 0) /* step guest.leave.prepared */
      }
-  :: atomic { /* Guest::beat, or LeaseAlarm */
+  :: atomic { /* Guest::keep_lease */
+       g[i] == gServe && clock[i] != OFF && clock[i] >= LEASE ->
+       blamed[i] = true;
+       held[i] = true;
+       g[i] = gHeld
+     }
+  :: atomic { /* HomeWait: only a deputy that serves this body answers kClockAsk */
+#ifdef WAKES_UNANSWERED
+       g[i] == gHeld ->
+#else
+       g[i] == gHeld && !LOST_HOME(i) && cur == i &&
+         (SERVES || d == dTakeImage || d == dAwaitAnswer || d == dAwaitHop) ->
+#endif
+       hear_home(i);
+       held[i] = false;
+       g[i] = gServe;
+       one_copy()
+     }
+  :: atomic { g[i] == gHeld -> g[i] = gEnd } /* kDiscard, or its node needs the room */
+  :: atomic { /* before version 6; or it hangs, and LeaseAlarm or the watchdog kills it */
        (g[i] == gServe || g[i] == gFreeze) && clock[i] != OFF && clock[i] >= LEASE ->
        blamed[i] = true; /* home was silent for a lease */
        g[i] = gEnd

@@ -54,6 +54,7 @@ MUTATIONS = {
     "CLOSED_IS_ENDED": (dict(MOVES=1, FAULTS=1), "one copy"),
     "HEARTBEAT_IN_DOUBT": (dict(MOVES=1, FAULTS=1), "one copy"),
     "LEASE_FROM_COMMIT": (dict(MOVES=1, FAULTS=1), "one copy"),
+    "WAKES_UNANSWERED": (dict(MOVES=1, FAULTS=1), "one copy"),
     "RUNS_WITHOUT_LEASE": (dict(MOVES=1, FAULTS=1), "one copy"),
     "NO_EXITKILL": (dict(MOVES=1, FAULTS=1), "one copy"),
     "HOP_WITHOUT_FREEZE": (dict(MOVES=2, FAULTS=0), "one copy"),
