@@ -29,8 +29,8 @@ bool SnapshotSchedule::is_due(const Process& process, Clock::time_point now) {
     // Most of the first one is hoped to be sent while it runs.
     if (!are_in_vain())
       return !is_first || process.needs_protection || age >= kUrgentShare * cost / 4;
-    // The program may have become calmer.
-    return age >= std::max<Clock::duration>(kFirstRoutine, kRoutineShare * cost);
+    // The shorter a journal with a doubt is, the likelier its replay succeeds.
+    return age >= kRoutineShare * cost && (!has_failed_ || age >= kFirstRoutine);
   }
   const bool is_long =
       process.journal_bytes > std::max(kLeastLongJournal, kJournalPerImage * process.bytes);
@@ -40,6 +40,10 @@ bool SnapshotSchedule::is_due(const Process& process, Clock::time_point now) {
       process.work < std::chrono::seconds(1) && process.journal_bytes < kOfIdleProcess;
   const auto period = is_first || has_failed_ ? kFirstRoutine : kRoutinePeriod;
   return !is_idle && age >= std::max<Clock::duration>(period, kRoutineShare * cost);
+}
+
+bool SnapshotSchedule::are_frequent() const {
+  return !are_in_vain() || (!has_failed_ && kRoutineShare * cost_ < kFirstRoutine);
 }
 
 // What has not been sent before is taken to go at a gigabit per second.

@@ -37,6 +37,8 @@ class SnapshotSchedule {
 
   /// Snapshots fail, or protect it only for a moment.
   bool are_in_vain() const { return in_vain_ >= kMostInVain; }
+  /// Whether a process with a doubt gets them so often that its writes are worth tracking.
+  bool are_frequent() const;
 
  private:
   /// Most processes of a build are over by then.

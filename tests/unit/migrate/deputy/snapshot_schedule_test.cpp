@@ -52,10 +52,11 @@ TEST(SnapshotBudget, ThoseForADoubtOrALongJournalTakeATwentyFifth) {
   expect_one_part_in(25, snapshots_of({kSmall, 65 << 20, 5s}, 200ms).size(), 200ms);
 }
 
-TEST(SnapshotBudget, TheyBecomeRareAfterThreeInVain) {
-  auto seconds = snapshots_of({kSmall, 0, 5s}, 10ms, 0s);
+TEST(SnapshotBudget, TheyTakeASixtiethAfterThreeInVain) {
+  auto seconds = snapshots_of({kSmall, 0, 5s}, 100ms, 0s);
+  expect_one_part_in(60, seconds.size(), 100ms);
   seconds.resize(5);
-  EXPECT_EQ(seconds, (std::vector<std::int64_t>{2, 2, 2, 12, 22}));
+  EXPECT_EQ(seconds, (std::vector<std::int64_t>{2, 4, 7, 13, 19}));
 }
 
 TEST(SnapshotBudget, AHopIsFollowedByOneWhateverItCosts) {
