@@ -286,6 +286,8 @@ struct NeedHome {
   static constexpr std::int32_t kSignals = -2;
   static constexpr std::int32_t kSharedMemory = -3;
   static constexpr std::int32_t kInstruction = -4;
+  /// Somebody on the node has signaled the body. A home before version 6 takes it for a fault.
+  static constexpr std::int32_t kSignalOnNode = -5;
 
   std::int32_t tid = 0;
   std::int32_t call = kFault;

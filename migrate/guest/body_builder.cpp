@@ -122,6 +122,8 @@ Status BodyBuilder::lay_out(const Layout& layout, const std::vector<OwnedFd>& co
                             Bytes foreign_vdso, Stage& stage) {
   foreign_vdso_ = std::move(foreign_vdso);
   areas_ = layout.areas;
+  for (const SpecialArea& special : layout.specials)
+    if (special.name == "[vdso]") vdso_calls_ = special.range;
   DROVER_CHECK(empty_out(layout, PageSet(stage.places())));
   DROVER_CHECK(map_areas(layout, contents, stage));
   return note_mappings(layout);
@@ -293,7 +295,9 @@ Status BodyBuilder::load_foreign_vdso(const Layout& layout, const ProcessState& 
     }
   }
   DROVER_TRY(Injection injection, Injection::trapping(leader(), body_.scratch));
-  DROVER_CHECK(load_vdso(injection, body_.memory, layout, std::move(foreign_vdso_)));
+  DROVER_TRY(const ForeignAddress calls,
+             load_vdso(injection, body_.memory, layout, std::move(foreign_vdso_)));
+  vdso_calls_ = {calls, calls + kPageSize};
   return injection.end();
 }
 
@@ -342,6 +346,7 @@ Status BodyBuilder::load(const ProcessState& state, const Identity& identity, co
     body_.guard_pages_left = kMaxGuards - std::min(kMaxGuards, layout.guards.size());
   DROVER_CHECK(install_filter());
   body_.actions = state.actions;
+  body_.image_time_ns = state.monotonic_ns;
   return {};
 }
 
@@ -428,10 +433,14 @@ Status BodyBuilder::load_thread(const BodyThread& thread, const ThreadState& sta
 }
 
 Status BodyBuilder::install_filter() {
+  const ForeignAddress ours = body_.scratch.range().start;
+  std::vector<ForeignRange> code_with_clocks;
+  if (is_recordable_) code_with_clocks = {vdso_calls_, {ours, ours + kPageSize}};
   const std::vector<sock_filter> filter =
       build_filter(body_.home_pid, body_.scratch.in_trapping_call(),
                    {body_.stays_home, body_.locked, is_recordable_, body_.emulated_cpus > 0,
-                    [this](int number) { return !body_.own_filters.allows(number); }});
+                    [this](int number) { return !body_.own_filters.allows(number); },
+                    code_with_clocks, replays_});
   const ForeignAddress at = body_.scratch.data();
   const ForeignAddress code_at = at + 64;
   sock_fprog program{static_cast<unsigned short>(filter.size()),

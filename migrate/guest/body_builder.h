@@ -64,7 +64,10 @@ class BodyBuilder {
   /// Likewise: its writes can be tracked later, if the kernel can do that.
   void make_trackable() { is_trackable_ = true; }
   /// Likewise: its supervisor sees getrandom(2).
-  void make_recordable() { is_recordable_ = true; }
+  void make_recordable(bool replays) {
+    is_recordable_ = true;
+    replays_ = replays;
+  }
   std::optional<WriteTracker> take_tracker() { return std::move(tracker_); }
   /// Everything but registers: signal actions, memory fields, per-thread registrations, and
   /// last the filter. `layout` and `contents` are those of `lay_out`.
@@ -104,6 +107,8 @@ class BodyBuilder {
   Bytes foreign_vdso_;
   bool is_trackable_ = false;
   bool is_recordable_ = false;
+  bool replays_ = false;
+  ForeignRange vdso_calls_;  // the code in which the vDSO makes its system calls
   std::optional<WriteTracker> tracker_;
 };
 

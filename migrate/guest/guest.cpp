@@ -229,7 +229,7 @@ Status Guest::take_image() {
   if (home_->protocol() >= kFirstWithMappings)
     body_->files = &files_.emplace(*body_, receiver.take_blank(), hosted_, *contents_, *home_);
   if (home_->protocol() >= kFirstWithShortcuts) body_->contents = &cached_.emplace(*contents_);
-  if (hosting_.protection) hook_clocks(*body_, hosted_.vdso);
+  if (hosting_.protection) hook_inputs(*body_, hosted_, home_->protocol());
   return filter_self();
 }
 

@@ -12,6 +12,7 @@
 #include "common/log.h"
 #include "common/process/injection/taken_descriptor.h"
 #include "common/process/memory/memory_map.h"
+#include "migrate/guest/journal/random_sites.h"
 #include "migrate/guest/rseq_sections.h"
 
 namespace drover {
@@ -223,6 +224,11 @@ Result<std::int64_t> MappedAway::map(const TracedThread& thread, std::uint32_t i
       injection.raw(SYS_mmap, {call.address, call.length, call.protection, flags, number, offset}));
   DROVER_CHECK(injection.raw(SYS_close, {number}));
   DROVER_CHECK(injection.end());
+  if (result >= 0 && (call.protection & PROT_EXEC) != 0 && body_->instruction_traps.are_set()) {
+    const ForeignAddress start(static_cast<std::uint64_t>(result));
+    body_->instruction_traps.add(*body_,
+                                 find_random_sites(file, offset, {start, start + call.length}));
+  }
   return result;
 }
 

@@ -50,8 +50,8 @@ Status reserve_vdso(Injection& injection, const std::vector<SpecialArea>& specia
   return {};
 }
 
-Status load_vdso(Injection& injection, const ForeignMemory& memory, const Layout& layout,
-                 Bytes vdso) {
+Result<ForeignAddress> load_vdso(Injection& injection, const ForeignMemory& memory,
+                                 const Layout& layout, Bytes vdso) {
   const auto place = std::ranges::find(layout.specials, "[vdso]", &SpecialArea::name);
   if (place == layout.specials.end() || place->range.size() != vdso.size()) {
     return malformed("layout: invalid vDSO");
@@ -61,7 +61,7 @@ Status load_vdso(Injection& injection, const ForeignMemory& memory, const Layout
   DROVER_CHECK(injection.call(call_to_allow(place->range, PROT_READ | PROT_WRITE)));
   DROVER_CHECK(memory.write(place->range.start, vdso));
   DROVER_CHECK(injection.call(call_to_allow(place->range, kExecutable)));
-  return {};
+  return calls;
 }
 
 // The kernel leaves the registers of what it has interrupted on the stack of the handler

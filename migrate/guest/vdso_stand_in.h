@@ -14,8 +14,9 @@ Status reserve_vdso(Injection& injection, const std::vector<SpecialArea>& specia
 
 /// Fills the place with home's vDSO, its functions led to system calls (foreign_vdso.h). The
 /// process's memory has to be there already: it may have the page of system calls from before.
-Status load_vdso(Injection& injection, const ForeignMemory& memory, const Layout& layout,
-                 Bytes vdso);
+/// Gives that page.
+Result<ForeignAddress> load_vdso(Injection& injection, const ForeignMemory& memory,
+                                 const Layout& layout, Bytes vdso);
 
 /// Refuses if a signal handler that runs in a thread, whose stack pointer this is, will return to
 /// the vDSO: what stands in for it has other code there, and other data. It may return to the

@@ -1,6 +1,23 @@
 #include "migrate/journal/messages.h"
 
 namespace drover {
+namespace {
+
+/// Whether its times are within a century, so that sums of them do not overflow.
+bool has_valid_times(const JournalEntry& entry) {
+  using Kind = JournalEntry::Kind;
+  constexpr std::int64_t kMostNs = INT64_MAX / 3;
+  const auto is_valid = [](std::int64_t ns) { return -kMostNs < ns && ns < kMostNs; };
+  if (entry.kind == Kind::kClock)
+    return is_valid(entry.value) && entry.data.size() == 1 &&
+           static_cast<clockid_t>(entry.data[0]) <= CLOCK_TAI;
+  if (entry.kind != Kind::kTime && entry.kind != Kind::kSleepEnd) return true;
+  return is_valid(entry.value) && entry.key < kMostNs &&
+         std::ranges::all_of(record_at<ClockDistances>(entry.data).value_or(ClockDistances{}),
+                             is_valid);
+}
+
+}  // namespace
 
 bool is_kept_by_home(std::uint16_t frame_type) {
   switch (static_cast<FrameType>(frame_type)) {
@@ -73,6 +90,7 @@ Result<std::optional<JournalEntry>> JournalEntry::take(ByteView& bytes) {
   const ByteView data = reader.raw(size);
   if (reader.failed()) return std::optional<JournalEntry>();
   entry.data.assign(data.begin(), data.end());
+  if (!has_valid_times(entry)) return malformed("journal: impossible time");
   bytes = bytes.last(reader.remaining());
   return std::optional(std::move(entry));
 }

@@ -5,6 +5,7 @@
 #include <optional>
 #include <vector>
 
+#include "common/records.h"
 #include "remote-syscall/guest/journal/body_journal.h"
 
 namespace drover {
@@ -57,8 +58,9 @@ struct JournalEntry {
   static constexpr std::size_t kMostBytes = 2 << 20;
 
   enum class Kind : std::uint8_t {
-    kRequest,  ///< was sent home; key: its digest; value: the number of a kCall; data: the mask of
-               ///< a kMask
+    /// Was sent home; key: its digest; value: the number of a kCall; data: the mask of a kMask, a
+    /// PollCall or a SleepCall.
+    kRequest,
     /// One of home's was handled; key: its position; value: of a signal, nanoseconds since the
     /// thread's last entry.
     kFrame,
@@ -72,12 +74,22 @@ struct JournalEntry {
     kUnmapped,        ///< data: the payload of a kUnmapped
     kRun,             ///< BodyJournal::note_run()
     kCounters,        ///< after a snapshot; data: ThreadCounters
-    kOwnSignal,       ///< a thread has signaled another on the node, which cannot be replayed
+    kOwnSignal,       ///< a thread has signaled another on the node; a replay does so when it likes
     kDeclaredAnew,    ///< after a hop: BodySupervisor::declare_anew()
     kProbeBegin,      ///< key: the digest of its first call
     kProbeEnd,        ///< the thread's steps since its last kProbeBegin were a probe
-    kLast = kProbeEnd,
+    // Since version 6.
+    /// A *mark*; value: CLOCK_MONOTONIC; key: CPU time since the last one; data: ClockDistances, if
+    /// they have changed. All in nanoseconds.
+    kTime,
+    kSleepEnd,     ///< after a snapshot: the thread's first call is a sleep until `value`
+    kInstruction,  ///< BodyJournal::settle_instruction(); key: the site
+    kPoll,  ///< as kAnswer, in place of the thread's last request and reply; key: PollCall::key()
+    kBriefMask,  ///< BodyJournal::note_brief_mask(); key: the mask in P
+    kLast = kBriefMask,
   };
+  /// What happens so long after a mark gets a new one.
+  static constexpr std::int64_t kMarkPeriodNs = 1'000'000;
 
   Kind kind = Kind::kRun;
   std::int32_t tid = 0;
@@ -87,11 +99,18 @@ struct JournalEntry {
 
   /// It has had no effect, and is made when a runtime likes: a replay may make fewer or more of
   /// these.
-  bool is_reading() const { return kind == Kind::kClock || kind == Kind::kReading; }
+  bool is_reading() const {
+    return kind == Kind::kClock || kind == Kind::kReading || (kind == Kind::kPoll && value == 0);
+  }
   /// Its thread has to do that again.
   bool is_step() const {
     return kind == Kind::kRequest || kind == Kind::kAnswer || kind == Kind::kMappedAgain ||
-           kind == Kind::kUnmapped || kind == Kind::kOwnSignal;
+           kind == Kind::kUnmapped || (kind == Kind::kPoll && value != 0);
+  }
+  /// What a kRequest has in its data, if that is a T.
+  template <class T>
+  std::optional<T> requested() const {
+    return kind == Kind::kRequest && data.size() == sizeof(T) ? record_at<T>(data) : std::nullopt;
   }
 
   void encode(WireWriter& writer) const;

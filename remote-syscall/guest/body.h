@@ -21,6 +21,7 @@
 #include "remote-syscall/cpu_account.h"
 #include "remote-syscall/guest/ahead/content_source.h"
 #include "remote-syscall/guest/cpu/home_cpu.h"
+#include "remote-syscall/guest/journal/instruction_traps.h"
 #include "remote-syscall/guest/memory/file_source.h"
 #include "remote-syscall/guest/signals/timer_overruns.h"
 #include "remote-syscall/guest/vdso_hooks.h"
@@ -81,6 +82,8 @@ struct Body {
   std::chrono::nanoseconds boot_clock_ahead{};      ///< the same of CLOCK_BOOTTIME
   BodyJournal* journal = nullptr;                   ///< none if it is not protected
   VdsoHooks vdso_hooks;
+  InstructionTraps instruction_traps;
+  std::int64_t image_time_ns = 0;  ///< its CLOCK_MONOTONIC when its image was taken
   /// Its calls are numbered from here on. Lower numbers are those of a body that it replays.
   std::uint64_t first_sequence = 0;
   BodyCpu cpu;

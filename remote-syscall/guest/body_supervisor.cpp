@@ -6,6 +6,7 @@
 #include <algorithm>
 #include <memory>
 
+#include "common/process/proc_status.h"
 #include "common/process/threads/queued_signal.h"
 #include "common/process/tracing/changed_threads.h"
 #include "remote-syscall/guest/ahead/files_ahead.h"
@@ -83,6 +84,7 @@ Status BodySupervisor::run() {
 
 Status BodySupervisor::group_stop() {
   stopped_ = true;
+  DROVER_CHECK(put_back_delayed());
   for (ThreadSupervisor& thread : threads_) {
     if (!ended()) DROVER_CHECK(thread.group_stop());
   }
@@ -92,7 +94,7 @@ Status BodySupervisor::group_stop() {
 
 Status BodySupervisor::while_stopped(const std::function<Status()>& work) {
   std::vector<ThreadSupervisor*> held;
-  Status outcome;
+  Status outcome = put_back_delayed();
   for (ThreadSupervisor& thread : threads_) {
     if (!outcome || ended() || !thread.state().is(RunState::kRunning)) continue;
     outcome = thread.group_stop();
@@ -115,6 +117,7 @@ Status BodySupervisor::group_continue() {
 }
 
 Status BodySupervisor::freeze(const std::function<Result<Frame>()>& next_word) {
+  DROVER_CHECK(put_back_delayed());
   for (ThreadSupervisor& thread : threads_) DROVER_CHECK(thread.interrupt_mask_change());
   while (awaits_home() && !ended()) {
     DROVER_TRY(const Frame frame, next_word());
@@ -140,7 +143,48 @@ Status BodySupervisor::beat() {
   if (frozen() || ended()) return {};
   DROVER_CHECK(release_files());
   DROVER_CHECK(shortcuts_.tell_counts());
+  DROVER_CHECK(notice_signal_from_node());
+  if (body_->journal != nullptr) DROVER_CHECK(body_->journal->beat());
   return cpu_.beat();
+}
+
+// One that is blocked, or finds all threads waiting for home, causes no stop. Ours go to threads.
+Status BodySupervisor::notice_signal_from_node() {
+  const auto status = ProcStatus::read(body_->pid);
+  if (!status || exiting() || !asks_to_leave(status->hexadecimal("ShdPnd").value_or(0))) return {};
+  return threads_.front().channel().send_need_home(NeedHome::kSignalOnNode);
+}
+
+std::optional<Shortcut::Clock::time_point> BodySupervisor::due() const {
+  const auto due = shortcuts_.due();
+  return delayed_ ? std::min(delayed_->until, due.value_or(delayed_->until)) : due;
+}
+
+Status BodySupervisor::run_due() {
+  if (delayed_ && (Shortcut::Clock::now() >= delayed_->until || !is_worth_delay(delayed_->call))) {
+    const seccomp_notif call = std::exchange(delayed_, std::nullopt)->call;
+    if (still_waits(*body_, call)) DROVER_CHECK(dispatch(call));
+  }
+  return shortcuts_.run_due();
+}
+
+bool BodySupervisor::is_worth_delay(const seccomp_notif& notification) {
+  if (notification.data.nr != SYS_tgkill || body_->journal == nullptr) return false;
+  const ThreadSupervisor* const caller = caller_of(notification);
+  return caller != nullptr &&
+         OwnSignals(*body_, threads_)
+             .can_answer_soon(
+                 {SYS_tgkill, notified_arguments(notification.data), caller->thread()});
+}
+
+Status BodySupervisor::put_back_delayed() {
+  return delayed_ ? put_back(std::exchange(delayed_, std::nullopt)->call) : Status{};
+}
+
+Status BodySupervisor::put_back(const seccomp_notif& notification) {
+  ThreadSupervisor* const caller = caller_of(notification);
+  return caller != nullptr && still_waits(*body_, notification) ? caller->put_back(notification)
+                                                                : Status{};
 }
 
 Status BodySupervisor::release_files_before(const seccomp_data& call) {
@@ -184,7 +228,10 @@ bool BodySupervisor::awaits_home() const {
 
 Status BodySupervisor::on_notification() {
   DROVER_TRY(const auto notification, receive_call());
-  return notification ? dispatch(*notification) : Status{};
+  if (!notification) return {};
+  if (delayed_ || !is_worth_delay(*notification)) return dispatch(*notification);
+  delayed_ = {*notification, Shortcut::Clock::now() + OwnSignals::kBriefCall};
+  return {};
 }
 
 Result<std::optional<seccomp_notif>> BodySupervisor::receive_call() {
@@ -214,9 +261,12 @@ ThreadSupervisor* BodySupervisor::caller_of(const seccomp_notif& notification) {
 // A child of vfork(2) is not stopped with the threads: then the next reading tries again.
 Status BodySupervisor::unhook_clocks() {
   const auto runs_child = [](ThreadSupervisor& thread) { return thread.vfork().has_child(); };
-  if (!body_->vdso_hooks.has_clocks() || std::ranges::any_of(threads_, runs_child)) return {};
-  const Status removed =
-      while_stopped([this] { return body_->vdso_hooks.remove_clocks(body_->memory); });
+  if (!body_->vdso_hooks.has_removable() || std::ranges::any_of(threads_, runs_child)) return {};
+  const Status removed = while_stopped([this]() -> Status {
+    // Or they go at the vDSO's first RDTSC.
+    if (frozen()) DROVER_CHECK(body_->instruction_traps.remove(*body_));
+    return body_->vdso_hooks.remove_clocks(body_->memory);
+  });
   body_->journal->note_clocks_unhooked();
   return ended() ? Status{} : removed;
 }

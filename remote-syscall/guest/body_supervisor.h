@@ -74,8 +74,8 @@ class BodySupervisor {
   /// To be called about once a second.
   Status beat();
   /// When `run_due` has something to do.
-  std::optional<Shortcut::Clock::time_point> due() const { return shortcuts_.due(); }
-  Status run_due() { return shortcuts_.run_due(); }
+  std::optional<Shortcut::Clock::time_point> due() const;
+  Status run_due();
   /// A CpuAlarm rang.
   Status on_cpu_alarm() { return frozen() || ended() ? Status{} : cpu_.on_alarm(); }
   // For a protected body.
@@ -87,10 +87,22 @@ class BodySupervisor {
   /// After a replay, which has none.
   void add_shortcuts();
   Status unhook_clocks();
+  /// Instead of `dispatch`: its thread, which cannot stop before, makes the call again.
+  Status put_back(const seccomp_notif& notification);
 
   const OwnedFd& listener() const { return body_->listener; }
 
  private:
+  /// A tgkill(2) that waits until its target can take the signal on the node. By way of home, it
+  /// would have to meet the same call in a replay.
+  struct DelayedSignal {
+    seccomp_notif call;
+    Shortcut::Clock::time_point until;
+  };
+
+  bool is_worth_delay(const seccomp_notif& notification);
+  Status put_back_delayed();
+  Status notice_signal_from_node();
   bool replays() const { return body_->journal != nullptr && body_->journal->is_replay(); }
   Status on_signal(const SignalMessage& message);
   Status on_schedule(const ScheduleMessage& message);
@@ -112,6 +124,7 @@ class BodySupervisor {
   int mappings_since_release_ = 0;
   std::optional<std::chrono::steady_clock::time_point> release_due_;
   SynchronousWakeUps wake_ups_;
+  std::optional<DelayedSignal> delayed_;
 };
 
 }  // namespace drover

@@ -98,6 +98,7 @@ Status HomeServer::serve(const Frame& frame) {
                     : m.call == NeedHome::kSignals      ? kTooManySignals
                     : m.call == NeedHome::kSharedMemory ? "access to shared memory"
                     : m.call == NeedHome::kInstruction  ? "an instruction that the node's CPU lacks"
+                    : m.call == NeedHome::kSignalOnNode ? "a signal that was sent on its node"
                                                         : "a fault in the program";
       if (m.call >= 0) ++process_.counters->calls[m.call].forced_home;
       return {};

@@ -1,8 +1,10 @@
 #include "remote-syscall/table/filter.h"
 
 #include <linux/audit.h>
+#include <linux/futex.h>
 #include <linux/seccomp.h>
 #include <sys/mman.h>
+#include <sys/prctl.h>
 #include <sys/syscall.h>
 
 #include <algorithm>
@@ -257,6 +259,54 @@ Program mapping_of_files_there(const Syscall& mmap, std::int32_t pid, ForeignAdd
   return program;
 }
 
+/// Goes on behind its end if the call is made in one of the ranges' first pages.
+Program hold_unless_made_in(const std::vector<ForeignRange>& ranges) {
+  constexpr std::uint64_t kMostBytes = 4 * kPageSize;
+  constexpr std::size_t kAt = offsetof(seccomp_data, instruction_pointer);
+  Program program;
+  for (const ForeignRange& range : ranges) {
+    for (std::uint64_t offset = 0; offset < std::min(range.size(), kMostBytes);
+         offset += kPageSize) {
+      const std::uint64_t page = range.start.value() + offset;
+      append(program, {load(kAt + sizeof(std::uint32_t)),
+                       jump(BPF_JEQ, static_cast<std::uint32_t>(page >> 32), 0, 3), load(kAt),
+                       statement(BPF_ALU | BPF_AND | BPF_K, ~std::uint32_t{kPageSize - 1}),
+                       jump(BPF_JEQ, static_cast<std::uint32_t>(page), kFail, 0)});
+    }
+  }
+  program.push_back(answer(false));
+  resolve_failures(program);
+  return program;
+}
+
+/// Goes on behind its end unless the call waits with a timeout, which is in that argument.
+Program hold_if_timed(int number, std::size_t argument) {
+  Program program;
+  if (number == SYS_futex) {
+    program = {load(offset_of_argument(1)),
+               statement(BPF_ALU | BPF_AND | BPF_K, static_cast<std::uint32_t>(FUTEX_CMD_MASK))};
+    append(program, membership(1U << FUTEX_WAIT | 1U << FUTEX_WAIT_BITSET));
+  }
+  const std::size_t low = offset_of_argument(argument);
+  append(program, {load(low), jump(BPF_JEQ, 0, 0, 2), load(low + sizeof(std::uint32_t)),
+                   jump(BPF_JEQ, 0, kFail, 0), answer(false)});
+  resolve_failures(program);
+  return program;
+}
+
+/// What a journal needs; goes on behind its end with all else.
+Program decide_for_journal(int number, ForeignAddress ours, const DifferentRanges& different) {
+  if (const auto argument = futex_timeout_argument(number); argument && different.timed_waits)
+    return hold_if_timed(number, *argument);
+  if (different.code_with_clocks.empty()) return {};
+  if (is_clock_call(number)) return hold_unless_made_in(different.code_with_clocks);
+  if (number != SYS_prctl) return {};
+  Program program{load(offset_of_argument(0)), jump(BPF_JEQ, PR_SET_TSC, 0, kFail)};
+  append(program, if_there(ours, answer(true)));
+  resolve_failures(program);
+  return program;
+}
+
 Program decide(int number, std::int32_t pid, ForeignAddress ours,
                const DifferentRanges& different) {
   const Syscall& row = syscall_row(number);
@@ -269,6 +319,7 @@ Program decide(int number, std::int32_t pid, ForeignAddress ours,
     program.push_back(answer(false));
     return program;
   }
+  append(program, decide_for_journal(number, ours, different));
   if (different.may_be_denied && different.may_be_denied(number)) {
     append(program, if_there(ours, skip(1)));
     program.push_back(answer(false));
@@ -314,6 +365,16 @@ Program tree(std::span<const Leaf> leaves) {
 }
 
 }  // namespace
+
+bool is_clock_call(int number) {
+  return number == SYS_clock_gettime || number == SYS_gettimeofday || number == SYS_time;
+}
+
+std::optional<std::size_t> futex_timeout_argument(int number) {
+  constexpr int kFutexWaitv = 449, kFutexWait = 455;
+  if (number == SYS_futex || number == kFutexWaitv) return 3;
+  return number == kFutexWait ? std::optional<std::size_t>(4) : std::nullopt;
+}
 
 std::vector<sock_filter> build_filter(std::int32_t pid, ForeignAddress ours,
                                       const DifferentRanges& different) {

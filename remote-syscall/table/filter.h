@@ -5,6 +5,7 @@
 
 #include <cstdint>
 #include <functional>
+#include <optional>
 #include <vector>
 
 #include "common/foreign_address.h"
@@ -21,7 +22,17 @@ struct DifferentRanges {
   bool cpu_numbers = false;
   /// Whether a call is held in any case, because the process's own filters may deny it.
   std::function<bool(int number)> may_be_denied{};
+  /// If there are any, clocks are recorded: a call that reads one is held unless it is made in
+  /// these few pages, which are the vDSO's and ours. And the guest may use PR_SET_TSC.
+  std::vector<ForeignRange> code_with_clocks{};
+  /// Whether waits for futexes are held if they have a timeout.
+  bool timed_waits = false;
 };
+
+/// clock_gettime(2), gettimeofday(2) and time(2).
+bool is_clock_call(int number);
+/// Which argument may be a timeout, if the call can wait for a futex.
+std::optional<std::size_t> futex_timeout_argument(int number);
 
 /// The filter of the process `pid` (as it sees itself): SECCOMP_RET_ALLOW for what the table
 /// calls local, SECCOMP_RET_USER_NOTIF for everything else: other classes, unknown numbers,

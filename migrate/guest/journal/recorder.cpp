@@ -3,14 +3,21 @@
 #include <sys/syscall.h>
 
 #include "common/fault.h"
+#include "remote-syscall/guest/journal/recorded_inputs.h"
+#include "remote-syscall/guest/journal/timed_call.h"
 
 namespace drover {
 
 JournalRecorder::JournalRecorder(Body& body, Shortcuts& shortcuts, SecureChannel& home,
                                  const JournalHead& head)
-    : body_(body), shortcuts_(shortcuts), home_(home), head_(head) {
+    : body_(body),
+      shortcuts_(shortcuts),
+      home_(home),
+      head_(head),
+      marked_cpu_ns_(cpu_ns_of(body)) {
   body.journal = this;
   home.set_tap(this);
+  if (records_time()) add_mark();
   if (!body.vdso_hooks.has_clocks()) add({Kind::kClocksUnhooked});
 }
 
@@ -23,7 +30,17 @@ JournalRecorder::~JournalRecorder() {
 
 Status JournalRecorder::end_bundle() {
   constexpr std::size_t kMostUnsentBytes = 1 << 20;
+  may_mark_ = true;
+  request_data_.clear();
   return is_in_bundle_ || entries_.data().size() > kMostUnsentBytes ? send_all() : Status{};
+}
+
+// Or the work since the last effect would be lost, but not the time that it has taken: a search
+// with a time limit would end without having searched.
+Status JournalRecorder::beat() {
+  if (records_time() && cpu_ns_of(body_) - marked_cpu_ns_ >= JournalEntry::kMarkPeriodNs)
+    add_mark();
+  return entries_.data().empty() ? Status{} : send_all();
 }
 
 // A call that is in the journal is not made again, so what it has left to be sent goes with it.
@@ -34,6 +51,8 @@ Status JournalRecorder::send_all() {
   const bool has_steps = probes_.has_other_steps();
   if (has_steps && body_.threads.size() > 1) note_doubt(Doubt::kThreads);
   if (has_steps && !body_.vdso_hooks.has_clocks()) note_doubt(Doubt::kClocks);
+  if (has_steps && records_time() && !body_.instruction_traps.are_complete())
+    note_doubt(Doubt::kInstructions);
   is_in_bundle_ = false;
   DROVER_CHECK(home_.send(type(FrameType::kJournal), encode_record(head_),
                           std::exchange(entries_, {}).data()));
@@ -44,7 +63,18 @@ JournalHead JournalRecorder::begin_anew() {
   times_ = {};
   probes_ = {};
   head_.doubt = Doubt::kNone;
+  distances_ = {};
+  marked_cpu_ns_ = cpu_ns_of(body_);
+  if (records_time()) add_mark();
   return head_;
+}
+
+// A single thread repeats its calls exactly.
+Bytes JournalRecorder::describe_request(int number, const CallArguments& arguments) const {
+  if (!records_time() || body_.threads.size() == 1) return {};
+  if (const auto poll = PollCall::of(number, arguments)) return encode_record(*poll);
+  const auto sleep = SleepCall::of(body_, number, arguments);
+  return sleep ? encode_record(*sleep) : Bytes();
 }
 
 Result<ShortAnswer> JournalRecorder::answer(const HeldCall& call, const Execute& execute) {
@@ -61,9 +91,15 @@ Result<ShortAnswer> JournalRecorder::answer(const HeldCall& call, const Execute&
   Bytes outputs = std::exchange(outputs_, {}).take();
   const auto reading = key_of_reading(body_, call, digest);
   if (reading && result && !*result) reading_ = digest;
+  request_data_ = describe_request(call.number, call.arguments);
   if (!result || !*result) return result;
+  if (const auto poll = PollCall::of(call.number, call.arguments)) {
+    if (!request_data_.empty() && **result >= 0)
+      add({Kind::kPoll, tid, poll->key(), **result, std::move(outputs)});
+    return result;
+  }
   const bool is_signal = call.number == SYS_tgkill || call.number == SYS_tkill;
-  if (is_signal) note_doubt(Doubt::kSignal);
+  if (is_signal && !records_time()) note_doubt(Doubt::kSignal);
   if (call.has(CallFlag::kTellsCpuTime)) told_cpu_time_.insert(tid);
   const Kind kind = reading ? Kind::kReading : is_signal ? Kind::kOwnSignal : Kind::kAnswer;
   add({kind, tid, reading.value_or(digest), **result, std::move(outputs)});
@@ -75,6 +111,11 @@ std::int64_t JournalRecorder::read_clock(const BodyThread& thread, clockid_t clo
                                          std::uint64_t site, std::int64_t now_ns) {
   add({Kind::kClock, thread.home_tid, site, now_ns, {static_cast<std::byte>(clock)}});
   return now_ns;
+}
+
+std::uint64_t JournalRecorder::settle_instruction(ForeignAddress site, std::uint64_t fresh) {
+  add({Kind::kInstruction, 0, site.value(), static_cast<std::int64_t>(fresh)});
+  return fresh;
 }
 
 Status JournalRecorder::settle_cpu_time(const BodyThread& thread, Bytes& data) {
@@ -118,13 +159,18 @@ void JournalRecorder::note_frame(const Frame& frame) {
   head_.position += kFrameHeaderSize + frame.payload.size();
 }
 
+void JournalRecorder::note_brief_mask(const BodyThread& thread, SignalMask in_p) {
+  if (records_time()) add({Kind::kBriefMask, thread.home_tid, in_p});
+}
+
 void JournalRecorder::note_doubt(Doubt doubt) {
   if (head_.doubt == Doubt::kNone) head_.doubt = doubt;
 }
 
 FrameTap::Sending JournalRecorder::on_send(std::uint16_t frame_type, ByteView head, ByteView body) {
   if (is_request(frame_type)) {
-    const JournalEntry entry = entry_of_request(frame_type, head, body);
+    JournalEntry entry = entry_of_request(frame_type, head, body);
+    if (frame_type == type(FrameType::kCall)) entry.data = std::exchange(request_data_, {});
     if (entry.key != reading_) add(entry);
     if (frame_type == type(FrameType::kCall)) reading_.reset();
   }
@@ -135,9 +181,29 @@ FrameTap::Sending JournalRecorder::on_send(std::uint16_t frame_type, ByteView he
 }
 
 void JournalRecorder::add(const JournalEntry& entry) {
+  if (std::exchange(may_mark_, false) && records_time() &&
+      now_in_body(body_, CLOCK_MONOTONIC) - marked_ns_ >= JournalEntry::kMarkPeriodNs)
+    add_mark();
   entry.encode(entries_);
   if (entry.is_step()) probes_.note_step(entry);
   if (entry.kind != Kind::kCpuAccount) times_.note(entry.tid);
+}
+
+void JournalRecorder::add_mark() {
+  const auto is_same = [](std::int64_t one, std::int64_t other) {
+    constexpr std::int64_t kAccuracyNs = 20'000;
+    return std::abs(one - other) < kAccuracyNs;
+  };
+  const std::int64_t used_ns = std::max<std::int64_t>(0, cpu_ns_of(body_) - marked_cpu_ns_);
+  marked_cpu_ns_ += used_ns;
+  marked_ns_ = now_in_body(body_, CLOCK_MONOTONIC);
+  JournalEntry mark{Kind::kTime, 0, static_cast<std::uint64_t>(used_ns), marked_ns_};
+  if (const ClockDistances now = clock_distances(body_);
+      !std::ranges::equal(now, distances_, is_same)) {
+    distances_ = now;
+    mark.data = encode_record(now);
+  }
+  mark.encode(entries_);
 }
 
 // A replay may take less, and the program's CPU clocks are not to step back after it.

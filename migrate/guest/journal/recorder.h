@@ -27,11 +27,15 @@ class JournalRecorder final : public BodyJournal, public FrameTap {
   Status send_all();
   /// It has been. Gives the head of the new journal.
   JournalHead begin_anew();
+  /// The data of a call's kRequest.
+  Bytes describe_request(int number, const CallArguments& arguments) const;
+  bool records_time() const { return home_.protocol() >= kFirstWithRecordedTime; }
 
   bool is_replay() const override { return false; }
   Result<ShortAnswer> answer(const HeldCall& call, const Execute& execute) override;
   std::int64_t read_clock(const BodyThread& thread, clockid_t clock, std::uint64_t site,
                           std::int64_t now_ns) override;
+  std::uint64_t settle_instruction(ForeignAddress site, std::uint64_t fresh) override;
   Status settle_cpu_time(const BodyThread& thread, Bytes& data) override;
   bool maps_again(const BodyThread& thread, bool may) override;
   void note_output(ForeignAddress at, ByteView data, const OutputOrigin& origin) override;
@@ -39,7 +43,9 @@ class JournalRecorder final : public BodyJournal, public FrameTap {
   std::uint64_t position() const override { return head_.position; }
   void note_run() override { add({Kind::kRun}); }
   void note_clocks_unhooked() override { add({Kind::kClocksUnhooked}); }
+  void note_brief_mask(const BodyThread& thread, SignalMask in_p) override;
   void note_doubt(Doubt doubt) override;
+  Status beat() override;
 
   Sending on_send(std::uint16_t frame_type, ByteView head, ByteView body) override;
 
@@ -47,6 +53,7 @@ class JournalRecorder final : public BodyJournal, public FrameTap {
   using Kind = JournalEntry::Kind;
 
   void add(const JournalEntry& entry);
+  void add_mark();
   void add_cpu_accounts();
 
   Body& body_;
@@ -56,6 +63,11 @@ class JournalRecorder final : public BodyJournal, public FrameTap {
   WireWriter entries_;  // not sent yet
   EntryTimes times_;
   bool is_in_bundle_ = false;
+  bool may_mark_ = true;  // the entries of one call or frame stay together
+  std::int64_t marked_ns_ = 0;
+  std::int64_t marked_cpu_ns_;
+  ClockDistances distances_{};            // as they were recorded last
+  Bytes request_data_;                    // of the last call that had to go home
   ProbeWatch probes_;                     // since the last snapshot
   std::optional<std::uint64_t> reading_;  // the digest of the last one that had to go home
   const HeldCall* call_ = nullptr;        // that is being executed

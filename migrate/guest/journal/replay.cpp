@@ -1,39 +1,42 @@
 #include "migrate/guest/journal/replay.h"
 
 #include <poll.h>
-#include <sys/ioctl.h>
-#include <sys/syscall.h>
 
 #include <algorithm>
 #include <cstring>
+#include <thread>
 
 #include "common/keepalive.h"
-#include "common/kernel_file.h"
 #include "common/log.h"
 #include "common/process/tracing/changed_threads.h"
 #include "remote-syscall/guest/journal/recorded_inputs.h"
-#include "remote-syscall/guest/shortcuts/remembered_answers.h"
 
 namespace drover {
 namespace {
 
-/// While calls wait for their turn, the threads are looked at so often; and otherwise.
-constexpr timespec kBriefLook{0, 200'000}, kLongLook{0, 2'000'000};
-/// A thread that polls the clock leaves no quiet moment, and may be waiting for one that is held.
-constexpr std::chrono::milliseconds kLongestPolling{1};
-/// Looks at one entry that have found all threads waiting: some seconds' worth.
-constexpr int kMostStalls = 10'000;
-/// So many of those, before more gives way than the readings that are not in the journal.
-constexpr int kStallsBeforeSkip = 4;
-/// And so many in a row, before what may spoil a replay that was only waiting for a timeout.
-constexpr int kLongStall = 500;
-/// Before a recorded one. The clock stands still until that is taken, and a thread may be polling
-/// it.
-constexpr int kMostExtraReadings = 8;
+/// The threads are looked at after a quarter of the time in which nothing has happened, within
+/// these.
+constexpr std::chrono::nanoseconds kBriefLook{20'000}, kLongLook{1'000'000};
+/// Looks that have found all threads asleep, and nothing to be done about it: about a second's
+/// worth.
+constexpr int kMostStalls = 1000;
 
-bool waits_in_futex(pid_t tid) {
-  const auto call = read_proc_file("/proc/" + std::to_string(tid) + "/syscall");
-  return call && call->starts_with(std::to_string(SYS_futex) + " ");
+/// Whether a wait may stand for a recorded one, whose timeout came from another reading of the
+/// clock.
+bool is_like_recorded_wait(const Body& body, const WaitingCall& call, const JournalEntry& request) {
+  constexpr int kMostDifferenceMs = 20;
+  const seccomp_data& data = call.notification.data;
+  if (const auto recorded = request.requested<SleepCall>()) {
+    // If home is still in the recorded one, that must not end too early.
+    const auto made = SleepCall::of(body, data.nr, notified_arguments(data));
+    return made && made->is_like(*recorded) &&
+           made->until_ns <=
+               std::max(recorded->until_ns, now_in_body(body, *made->timeout().until));
+  }
+  const auto made = call.poll(), recorded = request.requested<PollCall>();
+  return made && recorded && made->key() == recorded->key() && made->timeout_ms > 0 &&
+         recorded->timeout_ms > 0 &&
+         std::abs(made->timeout_ms - recorded->timeout_ms) <= kMostDifferenceMs;
 }
 
 CpuAccount later_account(const CpuAccount& one, const CpuAccount& other) {
@@ -45,7 +48,7 @@ CpuAccount later_account(const CpuAccount& one, const CpuAccount& other) {
 }  // namespace
 
 Replay::Replay(Body& body, MappedAway& files, SecureChannel& home, const ProtectOrder& order)
-    : body_(body), files_(files), home_(home), order_(order) {
+    : body_(body), files_(files), home_(home), order_(order), clock_(body.image_time_ns, {}) {
   body.journal = &answers_;
   home.set_tap(&answers_);
 }
@@ -58,15 +61,18 @@ Replay::~Replay() {
 
 Status Replay::run(BodySupervisor& supervisor, const OwnedFd& children, const SignOfLife& alive) {
   supervisor_ = &supervisor;
-  DROVER_CHECK(supervisor.run());
+  DROVER_CHECK(start());
   for (;;) {
     keep_alive();
     DROVER_CHECK(alive());
     DROVER_CHECK(journal_.fill());
     if (supervisor.ended()) return process_gone("it was killed during the replay");
-    if (journal_.entries().empty()) return {};
-    const Result<bool> went_on = step();
-    Status outcome = !went_on ? went_on.error() : *went_on ? Status{} : wait(children);
+    const bool is_over = journal_.entries().empty();
+    // The program's clocks are the node's from now on, and must not step back.
+    if (is_over && clock_.now() + ClockPage::kLeadNs <= now_in_body(body_, CLOCK_MONOTONIC))
+      return {};
+    if (is_over) std::this_thread::sleep_for(kLongLook);
+    Status outcome = is_over ? Status{} : take_turn(children);
     if (outcome) outcome = check_limits();
     if (outcome) continue;
     log_divergence();
@@ -74,7 +80,35 @@ Status Replay::run(BodySupervisor& supervisor, const OwnedFd& children, const Si
   }
 }
 
+// A snapshot of version 5 may claim a later time than its first reading.
+Status Replay::start() {
+  threads_.emplace(body_, *supervisor_, answers_, clock_);
+  scheduler_.emplace(body_, journal_, answers_, clock_, *threads_);
+  DROVER_CHECK(journal_.fill());
+  const auto& entries = journal_.entries();
+  const auto mark = std::ranges::find(entries, Kind::kTime, &JournalEntry::kind);
+  const auto recorded =
+      mark != entries.end() ? record_at<ClockDistances>(mark->data) : std::nullopt;
+  const ClockDistances distances = recorded.value_or(clock_distances(body_));
+  clock_ = ReplayClock(body_.image_time_ns, distances);
+  clock_ = ReplayClock(std::min(clock_.now(), scheduler_->horizon()), distances, cpu_ns_of(body_));
+  if (body_.vdso_hooks.has_clocks())
+    DROVER_CHECK(body_.vdso_hooks.read_clocks_from(body_.memory, ClockPage::in(body_.scratch)));
+  return supervisor_->run();
+}
+
+Status Replay::take_turn(const OwnedFd& children) {
+  Result<bool> went_on = step();
+  if (went_on && !*went_on) went_on = scheduler_->serve();
+  if (went_on && !*went_on) went_on = wait(children);
+  if (!went_on) return went_on.error();
+  if (*went_on) went_on_at_ = Clock::now(), stalls_ = 0;
+  return threads_->publish_time();
+}
+
 Status Replay::hand_over() {
+  DROVER_CHECK(body_.memory.write_record(ClockPage::in(body_.scratch), std::int64_t{0}));
+  if (answers_.has_drawn()) body_.journal->note_doubt(Doubt::kInstructions);
   CpuAccounts threads = body_.cpu.threads(body_);
   for (auto& [tid, account] : threads) account = later_account(account, cpu_[tid]);
   body_.cpu = BodyCpu(body_, later_account(body_.cpu.process(body_), cpu_[0]), threads);
@@ -82,19 +116,24 @@ Status Replay::hand_over() {
   supervisor_->add_shortcuts();
   for (const auto& request : answers_.requests())
     DROVER_CHECK(home_.send(request.type, request.head, request.body));
-  while (!waiting_.empty()) DROVER_CHECK(dispatch(waiting_.begin()->first));
-  return {};
+  DROVER_CHECK(threads_->release());
+  return clock_.is_published() ? supervisor_->unhook_clocks() : Status{};
 }
 
 void Replay::insert_probes() {
-  for (auto& [tid, call] : waiting_)
-    if (call.opening && answers_.requests_of(tid) == 0 && journal_.insert_probe(tid, *call.opening))
-      call.opening.reset();
+  for (auto& [tid, call] : threads_->calls())
+    if (call.may_begin_probe && answers_.requests_of(tid) == 0 &&
+        journal_.insert_probe(tid, call.digest))
+      call.may_begin_probe = false;
 }
 
 Result<bool> Replay::step() {
   insert_probes();
   const JournalEntry& next = journal_.entries().front();
+  if (skips_rest_ && (next.kind == Kind::kTime || next.is_reading())) {
+    journal_.take();
+    return true;
+  }
   switch (next.kind) {
     case Kind::kRequest:
     case Kind::kAnswer:
@@ -103,6 +142,19 @@ Result<bool> Replay::step() {
     case Kind::kClock:
     case Kind::kReading:
       return step_to_reading(next);
+    case Kind::kPoll:
+      return next.is_reading() ? step_to_reading(next) : step_in_thread(next);
+    case Kind::kTime:
+      // Most programs have one thread, which waits for what follows the mark.
+      if (body_.threads.size() > 1 ||
+          (threads_->calls().empty() &&
+           !supervisor_->threads().front().state().depends_on_home()) ||
+          std::ranges::any_of(threads_->calls(), [&](const auto& call) {
+            return scheduler_->is_extra(call.first, call.second);
+          }))
+        return false;
+      journal_.take();
+      return true;
     case Kind::kFrame:
       if (is_too_early(next)) return false;
       DROVER_CHECK(feed_frame(journal_.take()));
@@ -120,17 +172,18 @@ Result<bool> Replay::step() {
 }
 
 Result<bool> Replay::step_in_thread(const JournalEntry& next) {
+  const WaitingCall* const call = threads_->call_of(next.tid);
   // A handler's mask is told before its first call.
-  if (next.kind == Kind::kRequest && waiting_.contains(next.tid) &&
-      !waiting_.at(next.tid).reading) {
+  if (next.kind == Kind::kRequest && call != nullptr && !call->is_reading()) {
     DROVER_TRY(ThreadSupervisor* const caller, supervisor_->thread(next.tid));
     DROVER_CHECK(caller->tell_untold_mask());
   }
   auto& requests = answers_.requests();
   const auto made =
       std::ranges::find(requests, next.tid, [](const auto& r) { return r.entry.tid; });
-  if (made == requests.end()) return dispatch(next.tid);
-  if (next.kind != Kind::kRequest || made->entry.key != next.key) return diverged();
+  if (made == requests.end()) return call != nullptr ? try_call(next, *call) : false;
+  if (next.kind != Kind::kRequest || made->entry.key != next.key)
+    return body_.threads.size() > 1 ? Result<bool>(false) : diverged();  // another one may take it
   if (made->type == type(FrameType::kCall)) {
     DROVER_TRY(ThreadSupervisor* const caller, supervisor_->thread(next.tid));
     caller->call().set_sequence(static_cast<std::uint64_t>(next.value));
@@ -140,30 +193,40 @@ Result<bool> Replay::step_in_thread(const JournalEntry& next) {
   return true;
 }
 
-// A single thread repeats also those behind the last step, which the next replay will find there.
-Result<bool> Replay::step_to_reading(const JournalEntry& next) {
-  const bool matters = journal_.has_steps() || body_.threads.size() == 1;
-  if (matters && answers_.requests_of(next.tid) == 0) {
-    const auto call = waiting_.find(next.tid);
-    if (call == waiting_.end()) return false;
-    const auto& key = call->second.reading;
-    if (key == next.key) return dispatch(next.tid);
-    if (can_answer_out_of_turn(call->second) && !is_reading_ahead(next.tid, *key) &&
-        ++extra_readings_ <= kMostExtraReadings)
-      return dispatch(next.tid);
-  }
-  journal_.take();
-  return true;
+// One that is known not to be the step may be an extra one, or another thread's.
+Result<bool> Replay::try_call(const JournalEntry& step, const WaitingCall& call) {
+  const std::int32_t tid = step.tid;
+  DROVER_TRY(const ThreadSupervisor* const caller, supervisor_->thread(tid));
+  const bool is_like = is_like_recorded_wait(body_, call, step);
+  const std::uint64_t key = step.key;
+  const bool is_signaled = !caller->undelivered().empty() && step.requested<SignalMask>();
+  if (call.kind != WaitingCall::kOther && !is_signaled && !is_like &&
+      key != (step.kind == Kind::kPoll ? call.key : call.digest))
+    return false;
+  DROVER_TRY(const bool is_made, threads_->dispatch(tid));
+  if (is_like && caller->state().in_call()) answers_.requests().back().entry.key = key;
+  return is_made;
 }
 
-// A signal takes a thread of a freezable body out of its call, which it makes again later.
-Result<bool> Replay::dispatch(std::int32_t tid) {
-  const auto call = waiting_.extract(tid);
-  if (!call || ioctl(body_.listener.get(), SECCOMP_IOCTL_NOTIF_ID_VALID,
-                     &call.mapped().notification.id) != 0)
-    return false;
-  if (!call.mapped().reading) last_call_ = call.mapped().notification.data.nr;
-  DROVER_CHECK(supervisor_->dispatch(call.mapped().notification));
+Result<bool> Replay::step_to_reading(const JournalEntry& next) {
+  const bool is_unread =
+      next.kind == Kind::kClock && (clock_.is_published() || !body_.vdso_hooks.has_clocks());
+  if (!is_unread && answers_.requests_of(next.tid) == 0) {
+    const WaitingCall* const call = threads_->call_of(next.tid);
+    if (call == nullptr) return false;
+    const auto& timers = threads_->timers();
+    const auto timer = timers.find(next.tid);
+    if (timer != timers.end() && !timer->second.was_begun) {
+      if (timer->second.deadline.earliest <= scheduler_->horizon())
+        return false;  // it expires first
+    } else if (call->key == next.key &&
+               (call->is_reading() || (call->poll() && call->poll()->timeout_ms >= 0))) {
+      return threads_->dispatch(next.tid);
+    } else if (scheduler_->is_extra(next.tid, *call)) {
+      return false;
+    }
+  }
+  journal_.take();
   return true;
 }
 
@@ -172,11 +235,12 @@ Status Replay::apply(const JournalEntry& entry) {
     case Kind::kRun:
       return supervisor_->run();
     case Kind::kClocksUnhooked:
-      // A thread does not stop while its call waits for us.
-      for (const auto& [tid, call] : std::exchange(waiting_, {}))
-        if (ThreadSupervisor* caller = supervisor_->caller_of(call.notification))
-          DROVER_CHECK(caller->put_back(call.notification));
-      return supervisor_->unhook_clocks();
+      clock_.publish();
+      return body_.memory.write_record(
+          ClockPage::in(body_.scratch) + offsetof(ClockPage, distances), clock_.distances());
+    case Kind::kSleepEnd:
+      threads_->set_sleep_end(entry.tid, entry.value);
+      return {};
     case Kind::kCpuAccount: {
       DROVER_TRY(const auto account, decode_record<CpuAccount>(entry.data, "journal"));
       if (!is_possible(account)) return malformed("journal: impossible CPU time");
@@ -190,24 +254,26 @@ Status Replay::apply(const JournalEntry& entry) {
       return {};
     }
     case Kind::kProbeBegin:
+    case Kind::kBriefMask:
+    case Kind::kInstruction:
       return {};
     case Kind::kDeclaredAnew:
       return supervisor_->declare_anew();
-    case Kind::kOwnSignal:
-      return refusal("it had sent itself a signal");
     default:
       return diverged();
   }
 }
 
 // A signal that has met a running thread comes after as long as it did. Or a program that computes
-// until its alarm rings would repeat its requests, and go on without having computed.
+// until its alarm rings would repeat its requests, and go on without having computed. Marks
+// see to most of that.
 bool Replay::is_too_early(const JournalEntry& frame) const {
   const auto thread = std::ranges::find(supervisor_->threads(), frame.tid,
                                         [](const auto& t) { return t.thread().home_tid; });
   return thread != supervisor_->threads().end() && thread->state().is(RunState::kRunning) &&
-         !waiting_.contains(frame.tid) &&
-         journal_.times().since_last(frame.tid).count() < frame.value;
+         threads_->call_of(frame.tid) == nullptr &&
+         journal_.times().since_last(frame.tid).count() <
+             std::min(frame.value, journal_.has_marks() ? JournalEntry::kMarkPeriodNs : INT64_MAX);
 }
 
 // By now home may know a mapped file's content by another number, or by none.
@@ -216,6 +282,7 @@ Status Replay::feed_frame(const JournalEntry& entry) {
   // The call may have been another thread's.
   if (frame.type == type(FrameType::kReply) && frame.payload.size() >= sizeof entry.tid)
     std::memcpy(frame.payload.data(), &entry.tid, sizeof entry.tid);
+  if (frame.type == type(FrameType::kReply)) DROVER_CHECK(threads_->before_reply(frame.payload));
   DROVER_CHECK(supervisor_->on_frame(frame));
   auto& asks = answers_.content_asks();
   for (; !asks.empty(); asks.pop_front()) {
@@ -231,12 +298,16 @@ Status Replay::feed_frame(const JournalEntry& entry) {
   return {};
 }
 
-Status Replay::wait(const OwnedFd& children) {
+Result<bool> Replay::wait(const OwnedFd& children) {
   std::array<pollfd, 3> ready{{{supervisor_->frozen() ? -1 : body_.listener.get(), POLLIN, 0},
                                {children.get(), POLLIN, 0},
                                {home_.poll_fd(), POLLIN, 0}}};
-  if (ppoll(ready.data(), ready.size(), waiting_.empty() ? &kLongLook : &kBriefLook, nullptr) == 0)
-    return give_way();
+  const timespec pause{0,
+                       std::clamp((Clock::now() - went_on_at_) / 4, kBriefLook, kLongLook).count()};
+  // Threads that make call after call leave no quiet moment.
+  constexpr int kMostEvents = 32;
+  if (ppoll(ready.data(), ready.size(), &pause, nullptr) == 0 || ++events_ > kMostEvents)
+    return look_for_stall();
   if (ready[2].revents != 0) {
     const auto said = home_.receive();
     if (!said || *said) return refusal("the home node has given up the replay");
@@ -245,138 +316,53 @@ Status Replay::wait(const OwnedFd& children) {
     take_signals(children.get());
     DROVER_CHECK(supervisor_->look());
   }
-  if ((ready[0].revents & POLLIN) != 0) DROVER_CHECK(take_call());
-  const bool is_polled = Clock::now() - std::max(taken_at_, gave_way_at_) > kLongestPolling;
-  return is_polled && !has_next_call() ? give_way() : Status{};
+  if ((ready[0].revents & POLLIN) != 0) DROVER_CHECK(threads_->receive());
+  return true;
 }
 
-/// Whether the next entry may be just about to be taken.
-bool Replay::has_next_call() const {
-  if (journal_.entries().empty()) return true;
-  const JournalEntry& next = journal_.entries().front();
-  const auto call = waiting_.find(next.tid);
-  return call != waiting_.end() && (next.is_reading() || !call->second.reading);
-}
-
-Status Replay::take_call() {
-  DROVER_TRY(const auto call, supervisor_->receive_call());
-  const ThreadSupervisor* const caller = call ? supervisor_->caller_of(*call) : nullptr;
-  if (caller == nullptr) return {};
-  if (!caller->is_journaled(call->data)) return supervisor_->dispatch(*call);
-  waiting_[caller->thread().home_tid] = describe(*call, caller->thread());
-  return {};
-}
-
-bool Replay::is_stalled() const {
-  if (journal_.entries().front().kind == Kind::kFrame) return false;
-  return std::ranges::all_of(supervisor_->threads(), [this](ThreadSupervisor& thread) {
-    if (thread.vfork().has_child() || thread.fork().has_child()) return false;
-    return !thread.state().is(RunState::kRunning) || waiting_.contains(thread.thread().home_tid) ||
-           waits_in_futex(thread.thread().tid);
-  });
-}
-
-// Nothing has happened for a moment. Readings that are not in the journal are answered only now, or
-// a timer whose time has long come would spin. If all threads wait, a reading that is not made is
-// given up, or one is answered before its turn.
-Status Replay::give_way() {
-  std::vector<std::int32_t> unrecorded, early;
-  for (const auto& [tid, call] : waiting_)
-    if (can_answer_out_of_turn(call))
-      (awaits_turn(tid, *call.reading) ? early : unrecorded).push_back(tid);
-  stalls_in_row_ = is_stalled() ? stalls_in_row_ + 1 : 0;
-  DROVER_TRY(const bool is_reassigned, stalls_in_row_ > 0 ? let_other_thread_step() : false);
-  if (is_reassigned) return {};
-  if (stalls_in_row_ > kLongStall) answers_.let_time_pass();
-  if (stalls_in_row_ > 0 && (++stalls_ % kStallsBeforeSkip == 0 || unrecorded.empty())) {
-    if (journal_.entries().front().is_reading())
-      skip_readings();
-    else
-      unrecorded.insert(unrecorded.end(), early.begin(), early.end());
+Result<bool> Replay::look_for_stall() {
+  constexpr int kStallsBetweenQuestions = 100;
+  const bool is_stalled = threads_->are_all_asleep();
+  Result<bool> went_on = false;
+  // A signal comes by itself.
+  if (journal_.entries().front().kind != Kind::kFrame) {
+    went_on = is_stalled ? scheduler_->resolve_stall() : scheduler_->resolve_delay();
+    if (is_stalled && ++stalls_ % kStallsBetweenQuestions == 0) journal_.settle_last_polls();
   }
-  for (const std::int32_t tid : unrecorded) DROVER_CHECK(dispatch(tid));
-  gave_way_at_ = Clock::now();
-  return {};
+  events_ = 0;
+  return went_on;
 }
 
-// Which thread of a pool loads a class or prints a result is chance, and the same to P.
-Result<bool> Replay::let_other_thread_step() {
-  const JournalEntry& next = journal_.entries().front();
-  for (const auto& [tid, call] : waiting_) {
-    if (!next.is_step() || call.transfer != next.key || answers_.requests_of(tid) > 0) continue;
-    const JournalEntry* const own = journal_.next_step(tid);
-    if (own == nullptr || own->key != next.key || stalls_in_row_ > kLongStall)
-      return journal_.reassign_call(tid);
-  }
-  return false;
-}
-
-// A thread that makes no more calls is not held for long. It may be a runtime's compiler, without
-// which the others take fifty times as long.
-bool Replay::awaits_turn(std::int32_t tid, std::uint64_t reading) const {
-  constexpr std::chrono::milliseconds kLongestTurn{50};
-  return is_reading_ahead(tid, reading) &&
-         (Clock::now() - taken_at_ < kLongestTurn || journal_.next_step(tid) != nullptr);
-}
-
-// To give one up wakes no thread, so the next ones of sleeping threads would not be made either.
-void Replay::skip_readings() {
-  const auto& entries = journal_.entries();
-  do journal_.take();
-  while (!entries.empty() && entries.front().is_reading() &&
-         !waiting_.contains(entries.front().tid));
-}
-
-bool Replay::can_answer_out_of_turn(const WaitingCall& call) const {
-  return call.reading && (call.is_of_clock || journal_.nearest_reading(*call.reading) != nullptr);
-}
-
+// A single thread goes the same way however slow its node is. Several may never get there.
 Status Replay::check_limits() {
   constexpr std::size_t kMostRequestsAhead = 4096;
+  const bool has_own_timeouts = !body_.vdso_hooks.has_clocks();
+  if (stalls_ > kMostStalls * (has_own_timeouts ? 3 : 1) ||
+      answers_.requests().size() > kMostRequestsAhead)
+    return diverged();
   const auto now = Clock::now();
-  if (std::exchange(taken_, journal_.taken()) != journal_.taken()) {
-    stalls_ = stalls_in_row_ = extra_readings_ = 0;
-    taken_at_ = now;
-  }
-  if (stalls_ > kMostStalls || answers_.requests().size() > kMostRequestsAhead) return diverged();
   if (now - limits_checked_ < kKeepalivePeriod) return {};
   limits_checked_ = now;
-  const auto used = cpu_time_of_process(body_.pid);
-  const bool is_late =
-      (used && std::chrono::seconds(used->runtime / std::nano::den) > order_.most_cpu_time()) ||
-      now - began_ > order_.longest_replay();
-  return is_late ? diverged() : Status{};
+  const auto most_cpu_time = order_.most_cpu_time() / (body_.threads.size() > 1 ? 2 : 1);
+  const bool is_late = std::chrono::seconds(cpu_ns_of(body_) / std::nano::den) > most_cpu_time ||
+                       now - began_ > order_.longest_replay();
+  // Behind the last step nothing has to be repeated.
+  const bool may_skip = is_late && !journal_.has_steps() && !std::exchange(skips_rest_, true);
+  return is_late && !may_skip ? diverged() : Status{};
 }
 
-Replay::WaitingCall Replay::describe(const seccomp_notif& call, const BodyThread& caller) const {
-  const std::optional<int> hooked = body_.vdso_hooks.call_of(call.data);
-  const CallArguments arguments = notified_arguments(call.data);
-  const HeldCall held{hooked.value_or(call.data.nr), arguments, caller};
-  if (hooked && classify_call(held.number, arguments, body_.home_pid) == CallClass::kLocal)
-    return {call, site_of_reading(held.number, arguments), true};
-  CallRequest room;
-  if (held.number == SYS_openat)
-    return {.notification = call, .opening = digest_of_call(body_.memory, held, room)};
-  if (body_.threads.size() > 1 && (held.number == SYS_pread64 || held.number == SYS_write))
-    return {.notification = call, .transfer = digest_of_call(body_.memory, held, room)};
-  if (!subject_of_reading(held, body_.home_pid)) return {call};
-  return {call, key_of_reading(body_, held, digest_of_call(body_.memory, held, room))};
-}
-
-/// Before the thread's next step.
-bool Replay::is_reading_ahead(std::int32_t tid, std::uint64_t key) const {
-  const auto found = std::ranges::find_if(journal_.entries(), [&](const JournalEntry& entry) {
-    return entry.tid == tid && (entry.is_step() || (entry.is_reading() && entry.key == key));
-  });
-  return found != journal_.entries().end() && found->is_reading();
-}
-
-void Replay::log_divergence() const {
+void Replay::log_divergence() {
   if (journal_.entries().empty()) return;
   const JournalEntry& next = journal_.entries().front();
   log_info("replay: stopped at entry {} (kind {}, thread {}); the last call was {}",
-           journal_.taken(), static_cast<int>(next.kind), next.tid, syscall_name(last_call_));
-  for (const auto& [tid, call] : waiting_)
+           journal_.taken(), static_cast<int>(next.kind), next.tid,
+           syscall_name(threads_->last_call()));
+  for (const auto& request : answers_.requests())
+    log_debug("replay: thread {} has sent a frame of type {}", request.entry.tid, request.type);
+  for (const auto& [tid, timer] : threads_->timers())
+    log_debug("replay: thread {} waits for {} us more", tid,
+              (timer.deadline.due - clock_.now()) / 1000);
+  for (const auto& [tid, call] : threads_->calls())
     log_debug("replay: thread {} waits in {}", tid, syscall_name(call.notification.data.nr));
 }
 

@@ -4,7 +4,7 @@
 // thread's call waits until that thread's entry is the next.
 #pragma once
 
-#include "migrate/guest/journal/replayed_answers.h"
+#include "migrate/guest/journal/replay_scheduler.h"
 #include "migrate/guest/mapped_away.h"
 #include "remote-syscall/guest/body_supervisor.h"
 
@@ -28,58 +28,41 @@ class Replay {
   using Clock = std::chrono::steady_clock;
   using Kind = JournalEntry::Kind;
 
-  struct WaitingCall {
-    seccomp_notif notification;
-    std::optional<std::uint64_t> reading = {};  // the key, if it is one
-    bool is_of_clock = false;
-    std::optional<std::uint64_t> opening = {};   // the digest, if it may begin a probe
-    std::optional<std::uint64_t> transfer = {};  // the digest, if any thread may make it
-  };
-
+  Status start();
+  Status take_turn(const OwnedFd& children);
   // These say whether they have got further.
   Result<bool> step();
   Result<bool> step_in_thread(const JournalEntry& next);
   Result<bool> step_to_reading(const JournalEntry& next);
-  Result<bool> dispatch(std::int32_t tid);
+  Result<bool> try_call(const JournalEntry& step, const WaitingCall& call);
+  Result<bool> wait(const OwnedFd& children);
+  Result<bool> look_for_stall();
 
   Status apply(const JournalEntry& entry);
   bool is_too_early(const JournalEntry& frame) const;
   Status feed_frame(const JournalEntry& entry);
   void insert_probes();
-  Status wait(const OwnedFd& children);
-  bool has_next_call() const;
-  Status take_call();
-  bool is_stalled() const;
-  Status give_way();
-  Result<bool> let_other_thread_step();
-  bool awaits_turn(std::int32_t tid, std::uint64_t reading) const;
-  void skip_readings();
-  bool can_answer_out_of_turn(const WaitingCall& call) const;
   Status check_limits();
-  WaitingCall describe(const seccomp_notif& call, const BodyThread& caller) const;
-  bool is_reading_ahead(std::int32_t tid, std::uint64_t key) const;
-  void log_divergence() const;
+  void log_divergence();
 
   Body& body_;
   MappedAway& files_;
   SecureChannel& home_;
   ProtectOrder order_;
   BodySupervisor* supervisor_ = nullptr;
-  StoredJournal journal_{home_, order_.journal_bytes};
-  ReplayedAnswers answers_{body_, journal_};
-  std::map<std::int32_t, WaitingCall> waiting_;  // calls, by thread
-  std::map<std::int32_t, CpuAccount> cpu_;       // as in the entries
-  int last_call_ = -1;
+  ReplayClock clock_;
+  StoredJournal journal_{home_, order_, clock_};
+  ReplayedAnswers answers_{body_, journal_, clock_};
+  std::optional<WaitingThreads> threads_;
+  std::optional<ReplayScheduler> scheduler_;
+  std::map<std::int32_t, CpuAccount> cpu_;  // as in the entries
 
   Clock::time_point began_ = Clock::now();
   Clock::time_point limits_checked_ = began_;
-
-  std::uint64_t taken_ = 0;  // entries, at the last step
-  Clock::time_point taken_at_ = began_;
-  Clock::time_point gave_way_at_ = began_;
-  int stalls_ = 0;  // since one was taken
-  int stalls_in_row_ = 0;
-  int extra_readings_ = 0;  ///< answered before the next entry
+  Clock::time_point went_on_at_ = began_;
+  bool skips_rest_ = false;  // of the marks and readings
+  int events_ = 0;           // since the last look for a stall
+  int stalls_ = 0;           // in a row, without a remedy
 };
 
 }  // namespace drover

@@ -2,13 +2,15 @@
 
 #include <algorithm>
 
-#include "common/records.h"
-
 namespace drover {
 
 Error diverged() { return refusal("it did not repeat what it had done"); }
 
 Result<ShortAnswer> ReplayedAnswers::answer(const HeldCall& call, const Execute& /*execute*/) {
+  if (instead_) return instead_();
+  if (const auto poll = PollCall::of(call.number, call.arguments);
+      poll && is_next(Kind::kPoll, call.thread) && journal_.entries().front().key == poll->key())
+    return answer_by(journal_.take(), call);
   const std::uint64_t digest = digest_of_call(body_.memory, call, room_);
   const auto reading = key_of_reading(body_, call, digest);
   if (is_next(reading ? Kind::kReading : Kind::kAnswer, call.thread) &&
@@ -16,7 +18,7 @@ Result<ShortAnswer> ReplayedAnswers::answer(const HeldCall& call, const Execute&
     return answer_by(journal_.take(), call);
   if (const JournalEntry* other = reading ? journal_.nearest_reading(*reading) : nullptr)
     return answer_by(*other, call);
-  if (reading || is_next(Kind::kAnswer, call.thread)) return diverged();
+  if (reading) return diverged();
   return ShortAnswer();
 }
 
@@ -28,22 +30,17 @@ Result<ShortAnswer> ReplayedAnswers::answer_by(const JournalEntry& entry, const 
   return ShortAnswer(entry.value);
 }
 
-// How often a thread looks at the time while it waits for another is chance. A reading that the
-// journal lacks gets the value of the next one.
+// How often a thread looks at the time while it waits for another is chance.
 std::int64_t ReplayedAnswers::read_clock(const BodyThread& thread, clockid_t clock,
-                                         std::uint64_t site, std::int64_t now_ns) {
-  const Bytes number{static_cast<std::byte>(clock)};
-  const auto& entries = journal_.entries();
-  const auto next = std::ranges::find_if(entries, [&](const JournalEntry& entry) {
-    return entry.kind == Kind::kClock && entry.data == number;
-  });
-  std::int64_t& last = clocks_ns_[clock];
-  last = std::max(last, next != entries.end() ? next->value : now_ns);
-  constexpr std::int64_t kStepNs = 1'000'000;
-  if (std::exchange(time_passes_at_, {}) == journal_.taken() && last < now_ns - kStepNs)
-    last += kStepNs;
-  if (is_next(Kind::kClock, thread) && entries.front().key == site) journal_.take();
-  return last;
+                                         std::uint64_t site, std::int64_t /*now_ns*/) {
+  const bool is_recorded = is_next(Kind::kClock, thread) && journal_.entries().front().key == site;
+  return clock_.read(clock, is_recorded ? std::optional(journal_.take().value) : std::nullopt);
+}
+
+std::uint64_t ReplayedAnswers::settle_instruction(ForeignAddress site, std::uint64_t fresh) {
+  const auto recorded = journal_.take_instruction(site);
+  has_drawn_ = has_drawn_ || !recorded;
+  return recorded.value_or(fresh);
 }
 
 Status ReplayedAnswers::settle_cpu_time(const BodyThread& thread, Bytes& data) {
@@ -61,9 +58,15 @@ bool ReplayedAnswers::maps_again(const BodyThread& thread, bool /*may*/) {
 }
 
 bool ReplayedAnswers::sleeps_at_home(const HeldCall& call) {
+  if (const auto sleep = SleepCall::of(body_, call.number, call.arguments)) {
+    const JournalEntry* const step = journal_.next_step(call.thread.home_tid);
+    const auto recorded = step != nullptr ? step->requested<SleepCall>() : std::nullopt;
+    if (recorded && sleep->is_like(*recorded)) return true;
+  }
   const auto& entries = journal_.entries();
   const auto next = std::ranges::find_if(entries, [&](const JournalEntry& entry) {
-    return entry.tid == call.thread.home_tid && (entry.is_step() || entry.is_reading());
+    return entry.tid == call.thread.home_tid &&
+           (entry.is_step() || (entry.is_reading() && !clock_.is_published()));
   });
   return next != entries.end() && next->kind == Kind::kRequest &&
          next->key == digest_of_call(body_.memory, call, room_);
@@ -73,8 +76,7 @@ bool ReplayedAnswers::tells_brief_mask(const BodyThread& thread) {
   const std::size_t made = requests_of(thread.home_tid);
   const auto mask_of_step = [&](std::size_t skipped) {
     const JournalEntry* const step = journal_.next_step(thread.home_tid, made + skipped);
-    return step != nullptr && step->kind == Kind::kRequest ? record_at<SignalMask>(step->data)
-                                                           : std::nullopt;
+    return step != nullptr ? step->requested<SignalMask>() : std::nullopt;
   };
   return mask_of_step(0) == thread.declared_mask &&
          (mask_of_step(1) || journal_.next_step(thread.home_tid, made + 1) == nullptr);

@@ -3,8 +3,6 @@
 // home.
 #pragma once
 
-#include <map>
-
 #include "migrate/guest/journal/stored_journal.h"
 #include "migrate/journal/digests.h"
 
@@ -23,21 +21,25 @@ class ReplayedAnswers final : public BodyJournal, public FrameTap {
     Bytes body;
   };
 
-  /// Both outlive this.
-  ReplayedAnswers(const Body& body, StoredJournal& journal) : body_(body), journal_(journal) {}
+  /// All outlive this.
+  ReplayedAnswers(const Body& body, StoredJournal& journal, ReplayClock& clock)
+      : body_(body), journal_(journal), clock_(clock) {}
 
   /// Those that have not been compared with the journal yet, in order.
   std::list<Request>& requests() { return requests_; }
   /// The payloads of kAskContent that have not been answered.
   std::deque<Bytes>& content_asks() { return content_asks_; }
   std::size_t requests_of(std::int32_t tid) const;
-  /// If a clock is read before the next entry is taken, it is a millisecond later for once.
-  void let_time_pass() { time_passes_at_ = journal_.taken(); }
+  /// While there is one, it answers calls in place of the journal.
+  void answer_by(Execute execute) { instead_ = std::move(execute); }
+  /// Whether an instruction has had a result that the journal lacks.
+  bool has_drawn() const { return has_drawn_; }
 
   bool is_replay() const override { return true; }
   Result<ShortAnswer> answer(const HeldCall& call, const Execute& execute) override;
   std::int64_t read_clock(const BodyThread& thread, clockid_t clock, std::uint64_t site,
                           std::int64_t now_ns) override;
+  std::uint64_t settle_instruction(ForeignAddress site, std::uint64_t fresh) override;
   Status settle_cpu_time(const BodyThread& thread, Bytes& data) override;
   bool maps_again(const BodyThread& thread, bool may) override;
   bool sleeps_at_home(const HeldCall& call) override;
@@ -54,10 +56,11 @@ class ReplayedAnswers final : public BodyJournal, public FrameTap {
 
   const Body& body_;
   StoredJournal& journal_;
+  ReplayClock& clock_;
   std::list<Request> requests_;
   std::deque<Bytes> content_asks_;
-  std::map<clockid_t, std::int64_t> clocks_ns_;  // as they were read last
-  std::optional<std::uint64_t> time_passes_at_;
+  Execute instead_;
+  bool has_drawn_ = false;
   CallRequest room_;
 };
 

@@ -82,34 +82,35 @@ Status Snapshots::take_stopped() {
   // The new journal is to refer to nothing that was read ahead before it.
   DROVER_CHECK(parts_.supervisor->shortcuts().on_news());
   DROVER_CHECK(recorder_.send_all());
-  DROVER_CHECK(image_->complete([this](ProcessState& state) { show_for_snapshot(state); }));
+  WireWriter entries;
+  DROVER_CHECK(image_->complete([&](ProcessState& state) { show_for_snapshot(state, entries); }));
   DROVER_CHECK(fault_point("guest.snapshot.pages-sent"));
-  const VdsoHooks& hook = parts_.body->vdso_hooks;
-  if (!hook.has_clocks() && hook.has_rested()) hook_clocks(*parts_.body, parts_.hosted->vdso);
+  hook_inputs(*parts_.body, *parts_.hosted, parts_.home->protocol());
 
   const Bytes contents = ContentOffer{0, parts_.hosted->contents.all}.encode();
-  const Bytes entries = first_entries();
+  add_first_entries(entries);
   const auto pause_us =
       std::min<std::int64_t>((Clock::now() - began) / std::chrono::microseconds(1), UINT32_MAX);
   const SnapshotEnd end{recorder_.begin_anew(), static_cast<std::uint32_t>(pause_us), contents,
-                        entries};
+                        entries.data()};
   DROVER_CHECK(parts_.home->send(type(FrameType::kSnapshotEnd), end.encode()));
   order_.reset();
   return {};
 }
 
-// A new body waits until its clock has got as far as the image's.
-void Snapshots::show_for_snapshot(ProcessState& state) const {
-  bool is_later = false;
+void Snapshots::show_for_snapshot(ProcessState& state, WireWriter& entries) const {
   auto taken = state.threads.begin();
-  for (const ThreadSupervisor& thread : parts_.supervisor->threads())
-    is_later = thread.show_for_snapshot(taken++->registers) || is_later;
-  if (is_later) state.monotonic_ns += std::chrono::nanoseconds(LocalSleep::kTooLong).count();
+  for (const ThreadSupervisor& thread : parts_.supervisor->threads()) {
+    const auto sleep_end = thread.show_for_snapshot(taken++->registers);
+    if (sleep_end && recorder_.records_time())
+      JournalEntry{JournalEntry::Kind::kSleepEnd, thread.thread().home_tid, 0,
+                   (sleep_end->time_since_epoch() + parts_.body->clock_ahead).count()}
+          .encode(entries);
+  }
 }
 
-Bytes Snapshots::first_entries() const {
+void Snapshots::add_first_entries(WireWriter& entries) const {
   using Kind = JournalEntry::Kind;
-  WireWriter entries;
   auto& threads = parts_.supervisor->threads();
   for (ThreadSupervisor& thread : threads)
     JournalEntry{Kind::kCounters, thread.thread().home_tid, 0, 0,
@@ -117,13 +118,13 @@ Bytes Snapshots::first_entries() const {
         .encode(entries);
   if (!parts_.body->vdso_hooks.has_clocks()) JournalEntry{Kind::kClocksUnhooked}.encode(entries);
   for (ThreadSupervisor& thread : threads) {
+    const CallRequest& call = thread.call().request();
     if (thread.state().in_call())
-      JournalEntry{Kind::kRequest, thread.thread().home_tid,
-                   digest_of_request(thread.call().request()),
-                   static_cast<std::int64_t>(thread.call().sequence())}
+      JournalEntry{Kind::kRequest, thread.thread().home_tid, digest_of_request(call),
+                   static_cast<std::int64_t>(thread.call().sequence()),
+                   recorder_.describe_request(call.number, thread.call_arguments())}
           .encode(entries);
   }
-  return entries.take();
 }
 
 // It fails only if the body is ending.

@@ -27,8 +27,8 @@ class Snapshots {
   Result<Pace> step();
   bool is_settled() const;
   Status take_stopped();
-  void show_for_snapshot(ProcessState& state) const;
-  Bytes first_entries() const;
+  void show_for_snapshot(ProcessState& state, WireWriter& entries) const;
+  void add_first_entries(WireWriter& entries) const;
   void end_tracking();
 
   Departure::Parts parts_;

@@ -16,16 +16,125 @@ Status StoredJournal::fill() {
     for (;;) {
       DROVER_TRY(auto entry, JournalEntry::take(rest));
       if (!entry) break;
-      if (entry->kind == JournalEntry::Kind::kProbeEnd)
-        set_probe_aside(entry->tid);
-      else
-        count(entries_.emplace_back(*std::move(entry)));
+      add(*std::move(entry));
     }
     incomplete_.erase(incomplete_.begin(), incomplete_.end() - std::ssize(rest));
+    settle_last_polls();
   }
   if (fetched_ >= size_ && !incomplete_.empty())
     return malformed("journal: it ends within an entry");
   return {};
+}
+
+void StoredJournal::add(JournalEntry entry) {
+  using Kind = JournalEntry::Kind;
+  constexpr std::size_t kMostThreads = 4096;
+  if (entry.kind == Kind::kProbeEnd) return set_probe_aside(entry.tid);
+  if (entry.kind == Kind::kOwnSignal) return;
+  if (entry.kind == Kind::kPoll && !remove_poll_call(entry.tid)) return;
+  if (entry.kind == Kind::kBriefMask && in_brief_mask_.size() < kMostThreads)
+    in_brief_mask_.insert(entry.tid);
+  // Only a signal's has a value.
+  if (entry.kind == Kind::kFrame && in_brief_mask_.erase(entry.tid) > 0 && entry.value == 0 &&
+      remove_brief_mask(entry.tid))
+    return;
+  has_marks_ = has_marks_ || entry.kind == Kind::kTime;
+  count(entries_.emplace_back(std::move(entry)));
+}
+
+/// The latest first, without readings; none if there are fewer.
+std::vector<StoredJournal::Position> StoredJournal::last_of_thread(std::int32_t tid,
+                                                                   std::size_t count) {
+  std::vector<Position> found;
+  for (auto at = entries_.end(); at != entries_.begin();) {
+    --at;
+    if (at->tid == tid && !at->is_reading() && at->kind != JournalEntry::Kind::kCpuAccount)
+      found.push_back(at);
+    if (found.size() == count) return found;
+  }
+  return {};
+}
+
+// To erase one invalidates the others.
+void StoredJournal::erase(const std::vector<Position>& last_first) {
+  std::vector<std::ptrdiff_t> indices;
+  for (const Position& at : last_first) {
+    discount(*at);
+    indices.push_back(at - entries_.begin());
+  }
+  for (const std::ptrdiff_t index : indices) entries_.erase(entries_.begin() + index);
+}
+
+// One that a signal has met, or that has been repeated already, stays an ordinary call.
+bool StoredJournal::remove_poll_call(std::int32_t tid) {
+  const auto last = last_of_thread(tid, 2);
+  if (last.empty() || last[0]->kind != JournalEntry::Kind::kFrame ||
+      !last[1]->requested<PollCall>())
+    return false;
+  erase(last);
+  return true;
+}
+
+// The thread has been in the handler of a signal of the program's own, just when another one had
+// something to send. It has made no call there, and P has its mask back.
+bool StoredJournal::remove_brief_mask(std::int32_t tid) {
+  const auto last = last_of_thread(tid, 3);
+  if (last.empty() || last[2]->kind != JournalEntry::Kind::kBriefMask ||
+      last[0]->requested<SignalMask>() != last[2]->key)
+    return false;
+  erase(last);
+  return true;
+}
+
+// The new body gets these replies after the commit, and ignores them.
+void StoredJournal::settle_last_polls() {
+  constexpr int kMostFrames = 1024;
+  if (fetched_ < size_) return;
+  std::map<std::int32_t, std::uint64_t> keys;  // by thread
+  for (const JournalEntry& entry : entries_) {
+    if (entry.kind == JournalEntry::Kind::kFrame) keys.erase(entry.tid);
+    if (const auto poll = entry.requested<PollCall>()) keys[entry.tid] = poll->key();
+  }
+  for (const auto& [tid, key] : keys) empty_at_end_.insert(key);
+  std::uint64_t position = late_position_;
+  for (int i = 0; i < kMostFrames && !keys.empty(); ++i) {
+    const auto frame = frame_at(position);
+    if (!frame) return;  // there is no more
+    position += kFrameHeaderSize + frame->payload.size();
+    WireReader reader(frame->payload);
+    const auto head = OutcomeHead::decode(reader);
+    CallReply reply;
+    if (frame->type != type(FrameType::kReply) || !head || !reply.decode(reader) ||
+        !keys.contains(head->tid))
+      continue;
+    const auto last = last_of_thread(head->tid, 1);
+    if (head->end == CallEnd::kDone && reply.result == 0 &&
+        last.at(0)->value == static_cast<std::int64_t>(head->sequence))
+      erase(last);
+    else
+      empty_at_end_.erase(keys[head->tid]);
+    keys.erase(head->tid);
+  }
+}
+
+bool StoredJournal::finds_nothing(std::uint64_t poll_key) const {
+  for (const JournalEntry& entry : entries_)
+    if (entry.kind == JournalEntry::Kind::kPoll && entry.key == poll_key) return entry.value == 0;
+  return empty_at_end_.contains(poll_key);
+}
+
+std::optional<std::uint64_t> StoredJournal::take_instruction(ForeignAddress site) {
+  const auto is_it = [&](const JournalEntry& entry) {
+    return entry.kind == JournalEntry::Kind::kInstruction && entry.key == site.value();
+  };
+  for (auto* const queue : {&instructions_, &entries_}) {
+    const auto found = std::ranges::find_if(*queue, is_it);
+    if (found == queue->end()) continue;
+    const auto value = static_cast<std::uint64_t>(found->value);
+    queue->erase(found);
+    return value;
+  }
+  return std::nullopt;
 }
 
 JournalEntry StoredJournal::take() {
@@ -33,6 +142,10 @@ JournalEntry StoredJournal::take() {
   entries_.pop_front();
   discount(entry);
   ++taken_;
+  clock_.note_taken(entry);
+  constexpr std::size_t kMostInstructions = 1 << 20;
+  if (entry.kind == JournalEntry::Kind::kInstruction && instructions_.size() < kMostInstructions)
+    instructions_.push_back({entry.kind, 0, entry.key, entry.value});
   constexpr std::size_t kMostReadings = 4096, kMostReadingBytes = 4096;
   if (readings_.size() == kMostReadings) readings_.clear();
   if (entry.kind == JournalEntry::Kind::kReading && entry.data.size() <= kMostReadingBytes)
@@ -76,9 +189,11 @@ bool StoredJournal::insert_probe(std::int32_t tid, std::uint64_t key) {
 Result<bool> StoredJournal::reassign_call(std::int32_t tid) {
   std::vector<JournalEntry*> parts;
   for (JournalEntry& entry : entries_) {
-    if (entry.tid != entries_.front().tid) continue;
+    if (entry.tid != entries_.front().tid || entry.kind == JournalEntry::Kind::kCpuAccount)
+      continue;
     parts.push_back(&entry);
-    bool has_ended = entry.kind == JournalEntry::Kind::kAnswer;
+    bool has_ended =
+        entry.kind == JournalEntry::Kind::kAnswer || entry.kind == JournalEntry::Kind::kPoll;
     if (entry.kind == JournalEntry::Kind::kFrame) {
       DROVER_TRY(const Frame frame, frame_at(entry.key));
       if (frame.type != type(FrameType::kReply)) return false;

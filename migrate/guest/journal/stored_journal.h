@@ -4,18 +4,21 @@
 
 #include <deque>
 #include <list>
+#include <set>
 
 #include "common/net/secure_channel.h"
 #include "migrate/guest/journal/entry_times.h"
+#include "migrate/guest/journal/replay_clock.h"
 #include "migrate/journal/messages.h"
 
 namespace drover {
 
 class StoredJournal {
  public:
-  /// `home` outlives this, and says nothing unasked meanwhile.
-  StoredJournal(SecureChannel& home, std::uint64_t journal_bytes)
-      : home_(home), size_(journal_bytes) {}
+  /// `home` says nothing unasked meanwhile. It outlives this, as does `clock`, which is told of
+  /// each entry that is taken.
+  StoredJournal(SecureChannel& home, const ProtectOrder& order, ReplayClock& clock)
+      : home_(home), clock_(clock), size_(order.journal_bytes), late_position_(order.position) {}
 
   /// Has `entries` reach far enough for a look ahead, or to the end.
   Status fill();
@@ -34,6 +37,14 @@ class StoredJournal {
   bool insert_probe(std::int32_t tid, std::uint64_t key);
   /// Makes the next call another thread's. False if it was interrupted, or has not ended.
   Result<bool> reassign_call(std::int32_t tid);
+  /// The next result of the instruction at that address. These have no place in the order.
+  std::optional<std::uint64_t> take_instruction(ForeignAddress site);
+  /// Whether the next poll with this key, by whichever thread, has found nothing.
+  bool finds_nothing(std::uint64_t poll_key) const;
+  /// Leaves out the polls that were under way at the loss, and have found nothing since.
+  void settle_last_polls();
+  /// One that was recorded before version 6 has none.
+  bool has_marks() const { return has_marks_; }
   /// How many have been taken.
   std::uint64_t taken() const { return taken_; }
   const EntryTimes& times() const { return times_; }
@@ -52,6 +63,13 @@ class StoredJournal {
     Bytes bytes;
   };
 
+  using Position = std::deque<JournalEntry>::iterator;
+
+  void add(JournalEntry entry);
+  std::vector<Position> last_of_thread(std::int32_t tid, std::size_t count);
+  void erase(const std::vector<Position>& last_first);
+  bool remove_poll_call(std::int32_t tid);
+  bool remove_brief_mask(std::int32_t tid);
   void count(const JournalEntry& entry);
   void discount(const JournalEntry& entry);
   void set_probe_aside(std::int32_t tid);
@@ -59,7 +77,13 @@ class StoredJournal {
   Result<Bytes> fetch(const StoredAsked& asked);
 
   SecureChannel& home_;
+  ReplayClock& clock_;
   std::uint64_t size_;
+  std::uint64_t late_position_;  // of the frames that home has sent after the journal's end
+  std::set<std::uint64_t> empty_at_end_;  // keys of polls
+  std::set<std::int32_t> in_brief_mask_;  // threads, as far as entries have been fetched
+  std::deque<JournalEntry> instructions_;
+  bool has_marks_ = false;
   std::uint64_t fetched_ = 0;
   Bytes incomplete_;  // an entry's beginning
   std::deque<JournalEntry> entries_;

@@ -27,6 +27,10 @@ const bool kKeepsEarlyAnswers = kernel_is_at_least(6, 18);
 
 }  // namespace
 
+bool still_waits(const Body& body, const seccomp_notif& notification) {
+  return ioctl(body.listener.get(), SECCOMP_IOCTL_NOTIF_ID_VALID, &notification.id) == 0;
+}
+
 void SynchronousWakeUps::note_call(const OwnedFd& listener, const seccomp_notif& notification) {
   // Newer than the headers of Debian 12.
   constexpr unsigned long kSetFlags = SECCOMP_IOW(4, std::uint64_t), kSyncWakeUp = 1;

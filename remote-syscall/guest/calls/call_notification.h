@@ -32,6 +32,9 @@ inline CallArguments notified_arguments(const seccomp_data& call) {
   return arguments;
 }
 
+/// A signal takes a thread of a freezable body out of its call, which it makes again later.
+bool still_waits(const Body& body, const seccomp_notif& notification);
+
 /// A thread that makes call after call and its supervisor take turns, and do so fastest on one CPU:
 /// the kernel then wakes each on the other's (SECCOMP_USER_NOTIF_FD_SYNC_WAKE_UP in
 /// kernel/seccomp.c, since Linux 6.6). That is off while several threads make calls, which would

@@ -73,14 +73,14 @@ Status CallRestart::prepare_for_move(SignalQueue& signals,
   return leave_restart_block(signals, sleep->began());
 }
 
-bool CallRestart::show_for_snapshot(Registers& r) const {
+std::optional<LocalSleep::Clock::time_point> CallRestart::show_for_snapshot(Registers& r) const {
   if (is_in_local_sleep(r)) {
-    local_sleep_->show_as_over(r);
-    return true;
+    local_sleep_->show_as_unmade(r);
+    return local_sleep_->began() + local_sleep_->length();
   }
   if (r.orig_rax == SYS_futex && static_cast<std::int64_t>(r.rax) == kErestartRestartblock)
     r.rax = static_cast<std::uint64_t>(kErestartnohand);
-  return false;
+  return std::nullopt;
 }
 
 bool CallRestart::is_in_local_sleep(const Registers& registers) const {

@@ -47,10 +47,9 @@ class CallRestart {
   /// node's kernel, or P's, remembers of it.
   Status prepare_for_move(SignalQueue& signals, std::chrono::steady_clock::time_point sent);
 
-  /// The same for a copy of its registers, in a snapshot. A local sleep shows as over: whether
-  /// there
-  /// was one.
-  bool show_for_snapshot(Registers& registers) const;
+  /// The same for a copy of its registers, in a snapshot. A local sleep shows as not yet begun:
+  /// gives its end, if there is one.
+  std::optional<LocalSleep::Clock::time_point> show_for_snapshot(Registers& registers) const;
 
  private:
   bool is_in_local_sleep(const Registers& registers) const;

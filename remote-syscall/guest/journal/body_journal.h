@@ -20,7 +20,8 @@ enum class Doubt : std::uint32_t {
   kClocks,
   kInterruptedCall,
   kRandomBytes,
-  kLast = kRandomBytes,
+  kInstructions,  ///< since version 6
+  kLast = kInstructions,
 };
 
 /// Where home has the bytes that a call has given the program, if it has them.
@@ -49,6 +50,8 @@ class BodyJournal {
   /// What a thread reads of a clock that says `now_ns`. `site` tells its readings apart.
   virtual std::int64_t read_clock(const BodyThread& thread, clockid_t clock, std::uint64_t site,
                                   std::int64_t now_ns) = 0;
+  /// The result of the instruction at `site` (InstructionTraps), which would be `fresh` now.
+  virtual std::uint64_t settle_instruction(ForeignAddress site, std::uint64_t fresh) = 0;
   /// The data of a reply to which the body's CPU time has been added.
   virtual Status settle_cpu_time(const BodyThread& thread, Bytes& data) = 0;
   /// Whether an mmap(2) is made as a part of the last one (LastMapping). `may`: it could be now.
@@ -69,6 +72,10 @@ class BodyJournal {
   /// Threads that were frozen go on.
   virtual void note_run() {}
   virtual void note_clocks_unhooked() {}
+  /// Home is about to be told a handler's mask that it was not told at first. It has `in_p`.
+  virtual void note_brief_mask(const BodyThread& /*thread*/, SignalMask /*in_p*/) {}
+  /// About once a second, between calls and frames.
+  virtual Status beat() { return {}; }
   virtual void note_doubt(Doubt /*doubt*/) {}
 };
 

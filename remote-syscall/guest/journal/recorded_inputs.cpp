@@ -5,11 +5,10 @@
 #include <sys/time.h>
 
 #include "common/clock.h"
+#include "remote-syscall/table/filter.h"
 
 namespace drover {
-namespace {
 
-/// As its time namespace has it (time_namespaces(7)).
 std::int64_t now_in_body(const Body& body, clockid_t clock) {
   const bool is_monotonic =
       clock == CLOCK_MONOTONIC || clock == CLOCK_MONOTONIC_RAW || clock == CLOCK_MONOTONIC_COARSE;
@@ -19,7 +18,27 @@ std::int64_t now_in_body(const Body& body, clockid_t clock) {
   return now_ns(clock) + ahead.count();
 }
 
-}  // namespace
+std::int64_t cpu_ns_of(const Body& body) {
+  return now_ns(process_cpu_clock(body.pid, CpuClock::kRuntime));
+}
+
+ClockDistances clock_distances(const Body& body) {
+  constexpr std::int64_t kUninterruptedNs = 10'000;
+  ClockDistances all{};
+  for (int tries = 0; tries < 3; ++tries) {
+    const std::int64_t before = now_in_body(body, CLOCK_MONOTONIC);
+    for (const clockid_t clock : {CLOCK_REALTIME, CLOCK_MONOTONIC_RAW, CLOCK_BOOTTIME, CLOCK_TAI})
+      all.at(clock) = now_in_body(body, clock) - before;
+    if (now_in_body(body, CLOCK_MONOTONIC) - before < kUninterruptedNs) break;
+  }
+  all[CLOCK_REALTIME_COARSE] = all[CLOCK_REALTIME];
+  return all;
+}
+
+bool reads_node_clock(const Body& body, int number, const CallArguments& arguments) {
+  return is_clock_call(number) &&
+         classify_call(number, arguments, body.home_pid) == CallClass::kLocal;
+}
 
 ShortAnswer answer_clock(const Body& body, const HeldCall& call) {
   const CallArguments& a = call.arguments;
@@ -48,6 +67,14 @@ std::uint64_t site_of_reading(int number, const CallArguments& arguments) {
   const bool names_clock = number == SYS_clock_gettime;
   const std::uint64_t kind = names_clock ? arguments[0] : static_cast<std::uint64_t>(number);
   return kind << kAboveAddresses ^ arguments[names_clock ? 1 : 0];
+}
+
+bool is_about_files(int number, const CallArguments& arguments) {
+  return number == SYS_epoll_ctl || number == SYS_fcntl || syscall_row(number).lookup ||
+         call_has(number, arguments,
+                  CallFlag::kHoldsPosition | CallFlag::kOpensFile | CallFlag::kChangesFds |
+                      CallFlag::kNoEffectOnRegular | CallFlag::kReportsWriteError) ||
+         syscall_row(number).handler == HomeHandler::kStatFile;
 }
 
 bool is_recorded_random(int number, const CallArguments& arguments) {

@@ -29,11 +29,6 @@ SleepLength valid_time(const timespec& time) {
   return bounded(time);
 }
 
-SleepLength timespec_at(const Body& body, std::uint64_t address) {
-  const auto time = read_time<timespec>(body, address);
-  return time ? valid_time(*time) : std::nullopt;
-}
-
 SleepLength timeval_at(const Body& body, std::uint64_t address) {
   const auto time = read_time<timeval>(body, address);
   if (!time || time->tv_usec < 0 || time->tv_usec >= std::micro::den) return std::nullopt;
@@ -45,9 +40,9 @@ SleepLength length_by_clock(const Body& body, const CallArguments& a) {
   const auto flags = static_cast<int>(a[1]);
   if (flags == 0 &&
       (clock == CLOCK_REALTIME || clock == CLOCK_MONOTONIC || clock == CLOCK_BOOTTIME))
-    return timespec_at(body, a[2]);
+    return read_timespec(body, a[2]);
   if (flags != TIMER_ABSTIME || clock != CLOCK_MONOTONIC) return std::nullopt;
-  const SleepLength until = timespec_at(body, a[2]);
+  const SleepLength until = read_timespec(body, a[2]);
   if (!until) return std::nullopt;
   return *until - std::chrono::nanoseconds(now_ns(CLOCK_MONOTONIC)) - body.clock_ahead;
 }
@@ -56,11 +51,7 @@ SleepLength length_of_sleep(const Body& body, int number, const CallArguments& a
   if (!call_has(number, a, CallFlag::kNoEffect)) return std::nullopt;
   const Syscall& row = syscall_row(number);
   if (const auto i = row.find(ArgumentRole::kWaitMask); i && a[*i] != 0) return std::nullopt;
-  if (const auto i = row.find(ArgumentRole::kTimespec)) return timespec_at(body, a[*i]);
-  if (const auto i = row.find(ArgumentRole::kTimeval)) return timeval_at(body, a[*i]);
-  if (const auto i = row.find(ArgumentRole::kMilliseconds); i && static_cast<int>(a[*i]) >= 0)
-    return std::chrono::milliseconds(static_cast<int>(a[*i]));
-  return row.find(ArgumentRole::kTimeByClock) ? length_by_clock(body, a) : std::nullopt;
+  return length_of_wait(body, number, a);
 }
 
 /// Where an interrupted sleep has the time left written; null if nowhere.
@@ -70,6 +61,20 @@ ForeignAddress place_of_time_left(const seccomp_data& call) {
 }
 
 }  // namespace
+
+SleepLength read_timespec(const Body& body, std::uint64_t address) {
+  const auto time = read_time<timespec>(body, address);
+  return time ? valid_time(*time) : std::nullopt;
+}
+
+SleepLength length_of_wait(const Body& body, int number, const CallArguments& a) {
+  const Syscall& row = syscall_row(number);
+  if (const auto i = row.find(ArgumentRole::kTimespec)) return read_timespec(body, a[*i]);
+  if (const auto i = row.find(ArgumentRole::kTimeval)) return timeval_at(body, a[*i]);
+  if (const auto i = row.find(ArgumentRole::kMilliseconds); i && static_cast<int>(a[*i]) >= 0)
+    return std::chrono::milliseconds(static_cast<int>(a[*i]));
+  return row.find(ArgumentRole::kTimeByClock) ? length_by_clock(body, a) : std::nullopt;
+}
 
 std::optional<LocalSleep> LocalSleep::of_call(const Body& body, const seccomp_data& call) {
   const SleepLength length = length_of_sleep(body, call.nr, notified_arguments(call));

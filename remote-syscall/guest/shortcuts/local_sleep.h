@@ -11,8 +11,15 @@
 #include <optional>
 
 #include "remote-syscall/guest/body.h"
+#include "remote-syscall/table/syscall_table.h"
 
 namespace drover {
+
+/// A struct timespec of the program's; nothing if it is unreadable or invalid.
+std::optional<std::chrono::nanoseconds> read_timespec(const Body& body, std::uint64_t address);
+/// How long a sleep, poll(2) or select(2) takes at most, from now on.
+std::optional<std::chrono::nanoseconds> length_of_wait(const Body& body, int number,
+                                                       const CallArguments& a);
 
 class LocalSleep {
  public:
@@ -30,12 +37,13 @@ class LocalSleep {
   bool is_resumed_by(const Registers& registers) const;
   /// Makes such a thread look as if a stop had interrupted the call itself just now.
   Status show_interrupted(const Body& body, const TracedThread& thread) const;
-  void show_as_over(Registers& registers) const {
+  void show_as_unmade(Registers& registers) const {
     registers.rip = call_.instruction_pointer;
-    registers.orig_rax = static_cast<std::uint64_t>(-1);
-    registers.rax = 0;
+    registers.orig_rax = static_cast<std::uint64_t>(call_.nr);
+    registers.rax = static_cast<std::uint64_t>(kErestartnointr);
   }
   Clock::time_point began() const { return began_; }
+  std::chrono::nanoseconds length() const { return length_; }
 
  private:
   LocalSleep(const seccomp_data& call, std::chrono::nanoseconds length)

@@ -20,10 +20,19 @@ class OwnSignals final : public Shortcut {
   /// For so long at most, a signal from outside may stop or kill a process although such a handler
   /// blocks it: as if it had come before the handler, which has done nothing yet that shows.
   static constexpr std::chrono::milliseconds kMostUntold{10};
+  /// A call that has taken longer is taken to be blocked.
+  static constexpr std::chrono::milliseconds kBriefCall{30};
 
   /// Both outlive this.
   OwnSignals(const Body& body, std::list<ThreadSupervisor>& threads)
       : body_(body), threads_(threads) {}
+
+  /// Whether `answer` would send it.
+  bool can_answer(const HeldCall& call) const;
+  /// Whether it would soon: the target is in a call that does not wait for others, as a rule.
+  bool can_answer_soon(const HeldCall& call) const;
+  /// Null unless the call sends a thread of the body a signal that is only handled.
+  ThreadSupervisor* target_of(const HeldCall& call) const;
 
   Result<ShortAnswer> answer(const HeldCall& call) override;
   Status flush() override;

@@ -73,7 +73,10 @@ Status SignalMirror::enter_handler(int signal, bool is_own) {
 }
 
 Status SignalMirror::tell_untold() {
-  return body_.untold_masks.erase(thread_.home_tid) > 0 ? home_.send_mask(false) : Status{};
+  const auto untold = body_.untold_masks.extract(thread_.home_tid);
+  if (!untold) return {};
+  if (body_.journal != nullptr) body_.journal->note_brief_mask(thread_, untold.mapped().in_p);
+  return home_.send_mask(false);
 }
 
 Status SignalMirror::tell_as_recorded() {

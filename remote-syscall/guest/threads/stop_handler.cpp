@@ -8,9 +8,26 @@
 #include "common/process/threads/queued_signal.h"
 
 namespace drover {
+namespace {
+
+/// A positive code says that the kernel has sent it (sigaction(2)), but so it does for SysRq.
+bool is_own_fault(const siginfo_t& info) {
+  constexpr SignalMask kFaults = signal_bit(SIGSEGV) | signal_bit(SIGBUS) | signal_bit(SIGILL) |
+                                 signal_bit(SIGTRAP) | signal_bit(SIGFPE) | signal_bit(SIGSYS);
+  return info.si_code > 0 && (kFaults & signal_bit(info.si_signo)) != 0;
+}
+
+}  // namespace
+
+bool asks_to_leave(SignalMask signals) {
+  constexpr SignalMask kHarmless =
+      signal_bit(SIGCHLD) | signal_bit(SIGCONT) | signal_bit(SIGURG) | signal_bit(SIGWINCH);
+  return (signals & ~kHarmless) != 0;
+}
 
 Status StopHandler::on_stop(const Stop& stop) {
   if (stop.gone()) return on_exit(stop);
+  if (stop.kind == Stop::Kind::kSyscall && untimed_.is_under_way()) return on_end_of_wait();
   // A signal from this node can take a freezable body out of its exit, which home knows of.
   const bool is_ending = state_.leaving() || state_.exiting();
   if (stop.kind == Stop::Kind::kSignal && !is_ending) return on_signal_stop(stop.signal);
@@ -54,10 +71,20 @@ Status StopHandler::on_exit(const Stop& stop) {
   return home_.send_fatal(stop.kind == Stop::Kind::kKilled ? stop.signal : SIGKILL);
 }
 
+// This stop has used up one that it may have been asked for.
+Status StopHandler::on_end_of_wait() {
+  DROVER_TRY(const bool has_signal, signals_.has_deliverable());
+  DROVER_CHECK(untimed_.finish(has_signal));
+  if (state_.is(RunState::kFreezing)) DROVER_CHECK(thread_.thread.interrupt());
+  return thread_.thread.resume();
+}
+
 Status StopHandler::on_signal_stop(int signal) {
   const TracedThread& thread = thread_.thread;
   DROVER_TRY(const siginfo_t info, thread.signal_info());
   if (access_.is_cause_of(info)) return access_.begin();
+  DROVER_TRY(const bool is_trap, body_.instruction_traps.take(body_, info));
+  if (is_trap) return on_cpu_fault(CpuFault::kEmulated, signal);
   DROVER_TRY(const CpuFault fault, take_cpu_fault(body_.home_cpu, body_.memory, thread, info));
   if (fault != CpuFault::kNone) return on_cpu_fault(fault, signal);
   const std::uint64_t handler = body_.actions[static_cast<std::size_t>(signal - 1)].handler;
@@ -67,6 +94,7 @@ Status StopHandler::on_signal_stop(int signal) {
   const bool is_own = info.si_code == SI_TKILL && signals_.is_own_and_alone(signal);
   const std::optional<siginfo_t> from_home =
       info.si_code == SI_TKILL ? signals_.take_queued(signal) : std::nullopt;
+  if (!from_home && !is_own_fault(info)) return on_signal_from_node(signal);
   if (from_home) DROVER_CHECK(thread.set_signal_info(*from_home));
   if (handler == kSigIgn) return thread.resume();
   if (handler == kSigDfl) {
@@ -86,6 +114,13 @@ Status StopHandler::on_signal_stop(int signal) {
                             body_.threads.size() > 1 && signals_.undelivered().empty();
   DROVER_CHECK(mirror_.enter_handler(signal, is_own || is_by_chance));
   return thread.resume(signal);
+}
+
+Status StopHandler::on_signal_from_node(int signal) {
+  DROVER_CHECK(restart_.recognize_futex_wait());
+  if (asks_to_leave(signal_bit(signal)))
+    DROVER_CHECK(home_.send_need_home(NeedHome::kSignalOnNode));
+  return thread_.thread.resume();
 }
 
 // One that is to freeze does so here: the stop that it was asked for may have been used up.

@@ -7,6 +7,7 @@
 #include "remote-syscall/guest/body.h"
 #include "remote-syscall/guest/calls/call_restart.h"
 #include "remote-syscall/guest/cpu/cpu_faults.h"
+#include "remote-syscall/guest/journal/untimed_wait.h"
 #include "remote-syscall/guest/memory/shared_memory_access.h"
 #include "remote-syscall/guest/signals/signal_mirror.h"
 #include "remote-syscall/guest/signals/signal_queue.h"
@@ -15,12 +16,16 @@
 
 namespace drover {
 
+/// Whether somebody on the node who sends a body one of these signals wants to be rid of it. None
+/// of them reaches the program, for which only its home exists.
+bool asks_to_leave(SignalMask signals);
+
 class StopHandler {
  public:
   /// All outlive this.
   StopHandler(Body& body, const BodyThread& thread, RunState& state, ThreadChannel& home,
               SignalMirror& mirror, SignalQueue& signals, CallRestart& restart,
-              SharedMemoryAccess& access)
+              SharedMemoryAccess& access, UntimedWait& untimed)
       : body_(body),
         thread_(thread),
         state_(state),
@@ -28,7 +33,8 @@ class StopHandler {
         mirror_(mirror),
         signals_(signals),
         restart_(restart),
-        access_(access) {}
+        access_(access),
+        untimed_(untimed) {}
 
   /// The thread runs on afterwards, unless it is gone, is frozen at a fault, or waits for home to
   /// execute an instruction.
@@ -41,7 +47,9 @@ class StopHandler {
 
  private:
   Status on_exit(const Stop& stop);
+  Status on_end_of_wait();
   Status on_signal_stop(int signal);
+  Status on_signal_from_node(int signal);
   Status on_cpu_fault(CpuFault fault, int signal);
   Status freeze_at_fault(std::int32_t reason = NeedHome::kFault);
 
@@ -53,6 +61,7 @@ class StopHandler {
   SignalQueue& signals_;
   CallRestart& restart_;
   SharedMemoryAccess& access_;
+  UntimedWait& untimed_;
 };
 
 }  // namespace drover

@@ -27,6 +27,7 @@ Status ThreadCreator::begin(int number, const CallArguments& arguments) {
 Status ThreadCreator::finish(std::int32_t home_tid) {
   DROVER_CHECK(control_.stop_in_call(kErestartnointr));
   if (state_.gone()) return {};
+  DROVER_CHECK(body_.instruction_traps.remove(body_));
   const TracedThread& maker = thread_.thread;
   DROVER_TRY(Registers r, maker.registers());
   DROVER_TRY(const NewThread made,

@@ -48,7 +48,8 @@ ThreadSupervisor::ThreadSupervisor(Body& body, BodyThread& thread, SecureChannel
       signals_(body, thread, state_, home_, mirror_),
       restart_(body, thread),
       access_(body, thread, state_, home_),
-      stops_(body, thread, state_, home_, mirror_, signals_, restart_, access_),
+      untimed_(body, thread),
+      stops_(body, thread, state_, home_, mirror_, signals_, restart_, access_, untimed_),
       control_(body, thread, state_, home_, notification_, signals_, restart_, stops_),
       call_(body, thread, state_, home_, cpu, restart_),
       interruption_(state_, notification_, signals_, restart_, stops_, control_, call_),
@@ -60,8 +61,9 @@ ThreadSupervisor::ThreadSupervisor(Body& body, BodyThread& thread, SecureChannel
 Status ThreadSupervisor::dispatch(const seccomp_notif& notification) {
   notification_.begin(notification);
   sleeps_.on_call(thread_.thread.tid());
-  // These have been looked at before: a child's calls, and an exit that is made again after a thaw.
-  if (has_child() || state_.leaving()) return notification_.let_through();
+  // These have been looked at before: a child's calls, an exit that is made again after a thaw, and
+  // a replay's wait.
+  if (has_child() || state_.leaving() || waits_untimed()) return notification_.let_through();
   if (state_.exiting()) return {};
   DROVER_CHECK(begin_call(notification));
   // Only now, while the call is on its way home.
@@ -117,7 +119,7 @@ Status ThreadSupervisor::begin_call(const seccomp_notif& notification) {
     case CallClass::kExit:
       return end(number, arguments);
     case CallClass::kLocal:
-      return execute_here(number, arguments);
+      return execute_here(notification.data);
     case CallClass::kServed:
       if (is_clone(number)) return clone(number, arguments);
       if (mapper_.needs_no_round_trip(arguments)) shortcuts_.count(number);
@@ -140,10 +142,21 @@ Status ThreadSupervisor::read_clock(int number, const CallArguments& arguments) 
   return control_.run();
 }
 
-Status ThreadSupervisor::execute_here(int number, const CallArguments& arguments) {
-  if (number != SYS_getrandom || body_.journal == nullptr) return notification_.let_through();
-  DROVER_TRY(const ShortAnswer result, answer_random(body_, {number, arguments, thread_}));
+Status ThreadSupervisor::execute_here(const seccomp_data& call) {
+  const CallArguments arguments = notified_arguments(call);
+  if (is_recorded_clock(call)) return read_clock(call.nr, arguments);
+  if (call.nr != SYS_getrandom || body_.journal == nullptr) return notification_.let_through();
+  if (const auto* parameters = body_.vdso_hooks.parameters_asked_by(call))
+    return answer_here(
+        body_.memory.write_as_process(ForeignAddress(arguments[3]), *parameters) ? 0 : -EFAULT);
+  wants_clocks_unhooked_ = !body_.journal->is_replay() && !body_.vdso_hooks.admit_random(call);
+  DROVER_TRY(const ShortAnswer result, answer_random(body_, {call.nr, arguments, thread_}));
   return result ? answer_here(*result) : notification_.let_through();
+}
+
+bool ThreadSupervisor::is_recorded_clock(const seccomp_data& call) const {
+  return body_.vdso_hooks.has_clocks() &&
+         reads_node_clock(body_, call.nr, notified_arguments(call));
 }
 
 Status ThreadSupervisor::answer_here(std::int64_t result) {
@@ -153,12 +166,14 @@ Status ThreadSupervisor::answer_here(std::int64_t result) {
 }
 
 bool ThreadSupervisor::is_journaled(const seccomp_data& call) const {
-  if (has_child() || state_.leaving() || state_.exiting()) return false;
+  if (has_child() || state_.leaving() || state_.exiting() || waits_untimed()) return false;
   const CallArguments arguments = notified_arguments(call);
   if (const auto hooked = body_.vdso_hooks.call_of(call)) return hooked != SYS_getcpu;
   if (!passes(body_.own_filters, call.nr, arguments) || is_about_guards(call.nr, arguments))
     return false;
-  if (is_recorded_random(call.nr, arguments)) return true;
+  if (is_recorded_random(call.nr, arguments))
+    return body_.vdso_hooks.parameters_asked_by(call) == nullptr;
+  if (is_recorded_clock(call)) return true;
   if (call.nr == SYS_restart_syscall) return restart_.sleeps_at_home();
   if (!restart_.is_restarted() && LocalSleep::of_call(body_, call))
     return body_.journal->sleeps_at_home({call.nr, arguments, thread_});
@@ -173,6 +188,33 @@ Status ThreadSupervisor::put_back(const seccomp_notif& notification) {
   return state_.gone() ? Status{} : control_.run();
 }
 
+std::optional<CallTimeout> ThreadSupervisor::timeout_of(const seccomp_data& call) const {
+  if (has_child() || waits_untimed() ||
+      !passes(body_.own_filters, call.nr, notified_arguments(call)))
+    return std::nullopt;
+  return timeout_of_call(body_, call);
+}
+
+Status ThreadSupervisor::wait_untimed(const seccomp_notif& notification,
+                                      UntimedWait::TimeLeft left) {
+  DROVER_TRY(const bool signal_first, signals_.has_deliverable());
+  if (signal_first) return put_back(notification);
+  notification_.begin(notification);
+  DROVER_CHECK(control_.stop_in_call(kErestartnointr));
+  if (state_.gone()) return {};
+  state_.enter(RunState::kRunning);
+  DROVER_TRY(const std::optional<Stop> other, untimed_.begin(std::move(left)));
+  return other ? stops_.on_stop(*other) : Status{};
+}
+
+Status ThreadSupervisor::end_untimed_wait(UntimedWait::End end) {
+  if (waits_untimed()) DROVER_CHECK(control_.look());
+  if (!waits_untimed()) return {};
+  DROVER_CHECK(untimed_.interrupt(end));
+  DROVER_TRY(const Stop stop, thread_.thread.wait_for_stop());
+  return stops_.on_stop(stop);
+}
+
 bool ThreadSupervisor::is_settled() const {
   const bool is_plain =
       state_.is(RunState::kRunning) || state_.is(RunState::kGroupStopped) || state_.in_call();
@@ -182,11 +224,12 @@ bool ThreadSupervisor::is_settled() const {
          !mapper_.is_mapping() && signals_.undelivered().empty();
 }
 
-bool ThreadSupervisor::show_for_snapshot(Registers& registers) const {
+std::optional<LocalSleep::Clock::time_point> ThreadSupervisor::show_for_snapshot(
+    Registers& registers) const {
   if (!state_.in_call()) return restart_.show_for_snapshot(registers);
   registers.rax = static_cast<std::uint64_t>(restart_.sleeps_at_home() ? kErestartRestartblock
                                                                        : restart_.if_signalled());
-  return false;
+  return std::nullopt;
 }
 
 bool ThreadSupervisor::is_in_reading() const {
@@ -296,10 +339,10 @@ Status ThreadSupervisor::answer_from_ahead() {
   return call_.send();
 }
 
-// A reading is in the journal as if it had been answered here.
+// A reading or a poll is in the journal as if it had been answered here.
 Result<std::int64_t> ThreadSupervisor::apply_reply(CallEnd end, CallReply reply) {
   if (body_.journal == nullptr || body_.journal->is_replay() || end != CallEnd::kDone ||
-      !is_in_reading())
+      (!is_in_reading() && !PollCall::of(call_.request().number, arguments_)))
     return call_.apply(end, std::move(reply));
   const auto apply = [&]() -> Result<ShortAnswer> {
     DROVER_TRY(const std::int64_t result, call_.apply(end, reply));

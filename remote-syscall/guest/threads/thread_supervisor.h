@@ -17,6 +17,7 @@
 #include "remote-syscall/guest/children/fork_runner.h"
 #include "remote-syscall/guest/children/vfork_runner.h"
 #include "remote-syscall/guest/cpu/cpu_watch.h"
+#include "remote-syscall/guest/journal/timed_call.h"
 #include "remote-syscall/guest/memory/file_mapper.h"
 #include "remote-syscall/guest/memory/shared_memory_access.h"
 #include "remote-syscall/guest/shortcuts/shortcuts.h"
@@ -90,6 +91,12 @@ class ThreadSupervisor {
   bool is_journaled(const seccomp_data& call) const;
   /// Instead of `dispatch`: the thread makes the call again.
   Status put_back(const seccomp_notif& notification);
+  /// Of a call that is not journaled, if the body's kernel would time it.
+  std::optional<CallTimeout> timeout_of(const seccomp_data& call) const;
+  /// Instead of `dispatch`, for such a call. It may have to be made again.
+  Status wait_untimed(const seccomp_notif& notification, UntimedWait::TimeLeft left);
+  bool waits_untimed() const { return untimed_.is_under_way() && !state_.gone(); }
+  Status end_untimed_wait(UntimedWait::End end);
   /// Since it was last asked, it has read a clock in a way that the VdsoHooks is not for.
   bool wants_clocks_unhooked() { return std::exchange(wants_clocks_unhooked_, false); }
   /// Whether its registers, and the call that it may be in, say all about it.
@@ -97,9 +104,10 @@ class ThreadSupervisor {
   /// Has it wait in a stop, if it is in a call.
   Status stop_in_call();
   /// Makes registers that were taken of it those with which it goes on in another body; there it
-  /// sends the call again that it is in. Whether they are of a moment up to a second later.
-  bool show_for_snapshot(Registers& registers) const;
+  /// sends the call again that it is in. Gives the end of its local sleep.
+  std::optional<LocalSleep::Clock::time_point> show_for_snapshot(Registers& registers) const;
   OutgoingCall& call() { return call_; }
+  const CallArguments& call_arguments() const { return arguments_; }
   ThreadChannel& channel() { return home_; }
 
   /// Tells home the thread's mask.
@@ -113,7 +121,8 @@ class ThreadSupervisor {
   bool has_child() const { return vfork_.has_child() || fork_.has_child(); }
   Status begin_call(const seccomp_notif& notification);
   Status read_clock(int number, const CallArguments& arguments);
-  Status execute_here(int number, const CallArguments& arguments);
+  Status execute_here(const seccomp_data& call);
+  bool is_recorded_clock(const seccomp_data& call) const;
   Status answer_here(std::int64_t result);
   Status forward(int number, const CallArguments& arguments);
   bool is_news(const CallReply& reply) const;
@@ -143,6 +152,7 @@ class ThreadSupervisor {
   SignalQueue signals_;
   CallRestart restart_;
   SharedMemoryAccess access_;
+  UntimedWait untimed_;
   StopHandler stops_;
   ThreadControl control_;
   OutgoingCall call_;

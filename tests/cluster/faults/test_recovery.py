@@ -6,7 +6,6 @@ import os
 import signal
 import subprocess
 from collections.abc import Callable, Iterator
-from pathlib import Path
 
 import pytest
 
@@ -257,15 +256,6 @@ def test_a_file_that_was_read_ahead_may_be_gone(faults: FaultLab) -> None:
     faults.lab.write("n1", "/tmp/input", "")
     faults.kill("n2", "guest")
     check_recalls(job, said, recovered_line(job))
-
-
-@pytest.mark.skipif("rdrand" not in Path("/proc/cpuinfo").read_text(), reason="the CPU lacks rdrand")
-def test_a_program_whose_output_follows_rdrand_is_ended_and_never_wrong(faults: FaultLab) -> None:
-    job = FedJob(faults.lab, shell(f"{PROGRAMS}/dice"))
-    assert job.ask()
-    faults.kill("n2", "guest")
-    status, output, error = job.finish()
-    assert status != 0 and output == "" and "it cannot be recovered: it did not repeat what it had done" in error
 
 
 @pytest.mark.parametrize("chore", ["probe", "fault", "poll", "print"])

@@ -1,0 +1,200 @@
+"""A replayed body has one clock, and gets the same from all that it can ask without its home (docs/protection.md)."""
+
+import os
+import signal
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from fault_cases import FaultLab
+from fed_job import USER, FedJob, python, shell
+from lab import wait_until
+from numbered_job import PROGRAMS
+
+CPU = Path("/proc/cpuinfo").read_text()
+NEEDS_RDRAND = pytest.mark.skipif("rdrand" not in CPU, reason="the CPU lacks rdrand")
+# How a search learns that its six seconds are over.
+SEARCHES = {
+    "seldom-read-clock": "while time.monotonic() < end: work(30000)",
+    "often-read-clock": "while time.monotonic() < end: work(30)",
+    "time-of-day": "end = time.time() + 6\nwhile time.time() < end: work(30)",
+    "alarm": "signal.alarm(6)\nwhile not over: work(30)",
+    "timer-thread": "threading.Timer(6, stop).start()\nwhile not over: work(30)",
+    "sleeping-thread": "threading.Thread(target=lambda: stop(time.sleep(6))).start()\nwhile not over: work(30)",
+}
+GO = """package main
+import ("fmt"; "os"; "time")
+var kept []byte
+func main() {
+    os.Stdin.Read(make([]byte, 1))
+    for i := 0; i < 60; i++ {
+        kept = make([]byte, 400000)
+        time.Sleep(100 * time.Millisecond)
+        fmt.Println(i)
+    }
+}"""
+RANDOM_DEVICE = """#include <cstdio>
+#include <random>
+int main() {
+  std::random_device made_at_home;
+  while (std::getchar() != EOF) std::printf("%u %u\\n", made_at_home(), std::random_device{}()), std::fflush(stdout);
+}"""
+
+
+@pytest.fixture(scope="module")
+def _cluster() -> Iterator[FaultLab]:
+    made = FaultLab(lease=60, protected=True)
+    yield made
+    made.lab.down()
+
+
+@pytest.fixture
+def faults(_cluster: FaultLab, request: pytest.FixtureRequest) -> FaultLab:
+    """Without snapshots, so that all of a job's stay is replayed."""
+    request.node.labs = [_cluster.lab]
+    _cluster.lab.heal()
+    _cluster.prepare({"n2": "guest.snapshot.begun:fail"})
+    return _cluster
+
+
+def finish_recovered(job: FedJob) -> str:
+    status, output, error = job.finish()
+    assert status == 0, error
+    wait_until(lambda: job.listed("--ended").get("recoveries") == 1, what="it was recovered")
+    return output
+
+
+@pytest.mark.gate
+def test_tasks_that_were_done_in_time_do_not_time_out(faults: FaultLab) -> None:
+    job = FedJob(faults.lab, python("""
+import concurrent.futures as cf, hashlib
+pool, late = cf.ThreadPoolExecutor(1), 0
+pool.submit(int).result()
+input()
+for n in range(40):
+    try:
+        pool.submit(hashlib.pbkdf2_hmac, "sha256", b"", b"", 6000).result(timeout=2)
+    except cf.TimeoutError:
+        late += 1
+time.sleep(2)
+print("handled")
+sys.stdin.read()
+print(late)"""))
+    assert job.ask() == "handled"
+    faults.kill("n2", "guest")
+    assert finish_recovered(job) == "0\n"
+
+
+@pytest.mark.parametrize("limit", SEARCHES)
+def test_a_search_with_a_time_limit_does_its_lost_work_again(faults: FaultLab, limit: str) -> None:
+    """Its time is over before the cut is noticed. It may tell nobody how far it is, so its memory is read."""
+    others = set(faults.processes("n2", ["python3"]))
+    job = FedJob(faults.lab, python(f"""
+import ctypes, signal, threading
+over, steps = False, ctypes.c_long()
+def stop(*_):
+    global over
+    over = True
+def work(more):
+    steps.value += 1
+    sum(range(more))
+signal.signal(signal.SIGALRM, stop)
+print(input(), ctypes.addressof(steps))
+end = time.monotonic() + 6
+{SEARCHES[limit]}
+print(steps.value)"""))
+    address = int(job.ask())
+    [(body, _)] = set(faults.processes("n2", ["python3"])) - others
+    time.sleep(2)  # of its six seconds
+    with open(f"/proc/{body}/mem", "rb") as memory:
+        steps = int.from_bytes(os.pread(memory.fileno(), 8, address), "little")
+    time.sleep(1.5)  # more than a heartbeat
+    faults.lab.cut("n1", "n2")
+    assert int(finish_recovered(job)) > steps / 2 > 2
+
+
+@pytest.mark.gate
+@pytest.mark.parametrize("sources", [["vdso", "clock", "waits", "raise", "rdtsc"],
+                                     pytest.param(["rdrand"], marks=NEEDS_RDRAND)], ids=lambda names: names[0])
+def test_what_it_gets_without_its_home_is_recorded(faults: FaultLab, sources: list[str]) -> None:
+    job = FedJob(faults.lab, shell(f"{PROGRAMS}/inputs"))
+    numbers = [int(job.ask(source)) for source in 3 * sources]
+    assert len(set(numbers)) == len(numbers)
+    job.await_snapshot()
+    faults.kill("n2", "guest")
+    assert int(finish_recovered(job)) == sum(numbers) % 2 ** 64
+
+
+@pytest.mark.parametrize("source", ["rdtsc", pytest.param("rdrand", marks=NEEDS_RDRAND)])
+def test_what_it_gets_too_often_is_not_promised_and_never_wrong(faults: FaultLab, source: str) -> None:
+    job = FedJob(faults.lab, shell(f"{PROGRAMS}/inputs"))
+    assert job.ask(f"many {source}")
+    job.await_listed(protected=False)
+    faults.kill("n2", "guest")
+    status, output, error = job.finish()
+    assert status != 0 and output == "" and "it did not repeat what it had done (it may use RDTSC" in error
+
+
+def test_random_bytes_stay_random_when_they_are_no_longer_recorded(faults: FaultLab) -> None:
+    job = FedJob(faults.lab, shell(f"{PROGRAMS}/inputs"))
+    numbers = [int(job.ask(source)) for source in ["vdso", "many vdso", "vdso", "vdso"]]
+    job.migrate("home")
+    numbers.append(int(job.ask("vdso")))
+    assert len({0, *numbers}) == 6 and job.finish()[:2] == (0, f"{sum(numbers) % 2 ** 64}\n")
+
+
+def test_the_random_device_of_cxx_is_recorded(faults: FaultLab) -> None:
+    faults.lab.exec("n1", ["g++", "-xc++", "-", "-o", "/tmp/seeds"], input=RANDOM_DEVICE)
+    job = FedJob(faults.lab, shell("/tmp/seeds"), "--protect=require")
+    assert len({job.ask() for _ in range(5)}) == 5
+    job.await_snapshot()
+    faults.kill("n2", "guest")
+    finish_recovered(job)
+
+
+def test_a_progress_bar_survives(faults: FaultLab) -> None:
+    job = FedJob(faults.lab, python("""
+import tqdm
+tqdm.tqdm.monitor_interval = 0.5
+bar = tqdm.tqdm(range(60), file=open("/dev/null", "w"))
+input()
+for _ in bar:
+    time.sleep(0.05)
+print("done")
+sys.stdin.read()"""))
+    assert job.ask() == "done"
+    faults.kill("n2", "guest")
+    finish_recovered(job)
+
+
+def test_a_go_program_survives(faults: FaultLab) -> None:
+    faults.prepare({})
+    faults.lab.write("n1", "/tmp/count.go", GO)
+    faults.lab.exec("n1", ["env", "-C", "/tmp", "HOME=/tmp", "go", "build", "count.go"], user=USER)
+    job = FedJob(faults.lab, shell("/tmp/count"))
+    job.feed()
+    lines = [job.line() for _ in range(40)]
+    faults.kill("n2", "guest")
+    assert lines + [job.line() for _ in range(20)] == [str(i) for i in range(60)]
+    finish_recovered(job)
+
+
+@pytest.mark.gate
+@pytest.mark.parametrize("activity", ["while not select.select([0], [], [], 0)[0]: time.sleep(0.2)", "pass",
+                                      "signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])"],
+                         ids=["sleeping", "reading", "blocking"])
+def test_a_signal_on_its_node_sends_it_home_and_runs_no_handler(faults: FaultLab, activity: str) -> None:
+    job = FedJob(faults.lab, python(f"""
+import select, signal
+signal.signal(signal.SIGTERM, lambda *_: print("handled"))
+print(input())
+{activity}
+sys.stdin.read()
+signal.pthread_sigmask(signal.SIG_SETMASK, [])"""))
+    assert job.ask("away") == "away"
+    for pid, _ in faults.processes("n2", ["python3"]):
+        os.kill(pid, signal.SIGTERM)
+    job.await_listed(state="home", recoveries=0)
+    assert job.finish() == (0, "", "")
