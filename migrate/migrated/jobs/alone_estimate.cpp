@@ -8,7 +8,8 @@ namespace {
 
 /// Deputies report once a second.
 constexpr std::chrono::seconds kEstimateWindow{2};
-constexpr double kWidestBounds = 1.5;
+/// The estimate is to be within a quarter, and CPU times and speeds have errors of their own.
+constexpr double kWidestBounds = 1.35;
 /// A shell or a pool's parent, with less than this of a worker's CPU time, occupies no CPU.
 constexpr double kLeastOfBusiest = 0.1;
 

@@ -38,7 +38,7 @@ class AloneEstimate {
   void advance(Clock::time_point now, double home_cpus);
 
   bool has_been_away() const { return was_away_ || away_s_ > 0; }
-  /// Of a job that has taken `elapsed_s` until `end`. Within a fifth of both bounds, or nothing.
+  /// Of a job that has taken `elapsed_s` until `end`. Within 15 % of both bounds, or nothing.
   std::optional<double> seconds(double elapsed_s, Clock::time_point end) const;
 
  private:
