@@ -14,6 +14,8 @@ namespace {
 constexpr unsigned kOwnKinds = (1U << Change::BY_OTHERS) - 1;
 /// Beside the kinds, of a directory: the log names a change by others in it.
 constexpr unsigned kSharedDirectory = 1U << Change::Kind_ARRAYSIZE;
+/// Likewise: the log has it as unwatched.
+constexpr unsigned kUnwatchedDirectory = kSharedDirectory << 1;
 
 std::size_t hash_of_path(const std::string& path) { return std::hash<std::string>()(path); }
 
@@ -34,6 +36,16 @@ ChangeWriter::ChangeWriter(NamedFile log, const ChangeRecord& first) : log_(std:
     for (const std::string& path : *paths) known_.push_back(hash_of_path(path));
   std::ranges::sort(known_);
   next_.set_host(own_host_name());
+}
+
+// On NFS the removal of a file that is open is reported by the name that it is given meanwhile, so
+// the times of its directory have to tell.
+void ChangeWriter::add_own(const std::string& path, Change::Kind kind) {
+  add(path, kind);
+  if (kind != Change::REMOVED || !is_silly_renamed(path)) return;
+  unsigned& kinds = kinds_[hash_of_path(parent_path(path))];
+  if ((kinds & kUnwatchedDirectory) == 0) next_.add_unwatched(parent_path(path));
+  kinds |= kUnwatchedDirectory;
 }
 
 void ChangeWriter::add_others(const std::string& path, const PathHashes& hashes) {

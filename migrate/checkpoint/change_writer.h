@@ -22,7 +22,7 @@ class ChangeWriter {
   /// `first`: the record that `log` has.
   ChangeWriter(NamedFile log, const ChangeRecord& first);
 
-  void add_own(const std::string& path, Change::Kind kind) { add(path, kind); }
+  void add_own(const std::string& path, Change::Kind kind);
   void add_others(const std::string& path, const PathHashes& hashes);
   /// For all else that the next record is to say.
   ChangeRecord& next() { return next_; }

@@ -2,6 +2,7 @@
 
 #include <fcntl.h>
 #include <linux/capability.h>
+#include <linux/magic.h>
 #include <mntent.h>
 #include <poll.h>
 #include <sys/stat.h>
@@ -10,7 +11,6 @@
 
 #include <algorithm>
 #include <array>
-#include <deque>
 #include <thread>
 
 #include "migrate/checkpoint/capabilities.h"
@@ -142,18 +142,28 @@ bool FileEvents::watch_directory(const std::string& path) {
   if (mount_points_.contains(device)) return true;
   OwnedFd& group = marked_[device];
   if (!group) group = open_fanotify_for_names();
-  return is_known && ::fanotify_mark(group.get(), FAN_MARK_ADD, kNameEvents | FAN_EVENT_ON_CHILD,
-                                     directory.get(), nullptr) == 0;
+  if (is_known &&
+      ::fanotify_mark(group.get(), FAN_MARK_ADD, kNameEvents | kWriteEvents | FAN_EVENT_ON_CHILD,
+                      directory.get(), nullptr) == 0)
+    return true;
+  directories_.erase({device, handle});
+  if (!std::exchange(has_tried_inotify_, true))
+    if (auto opened = InotifyEvents::open()) inotify_ = *std::move(opened);
+  return inotify_ && inotify_->watch(path);
 }
 
 void FileEvents::watch_around(const std::string& path) {
   std::size_t left = kMostSearched;
   struct stat status {};
+  std::string highest;
   for (std::string top = path; top != "/" && ::stat(top.c_str(), &status) == 0 &&
                                status.st_uid == ::geteuid() && marked_.contains(status.st_dev);
-       top = parent_path(top))
-    if (searched_.emplace(status.st_dev, handle_of(top)).second)
-      watch_tree(top, status.st_dev, left);
+       top = parent_path(top)) {
+    if (searched_.emplace(status.st_dev, top + handle_of(top)).second) watch_tree(top, left);
+    highest = top;
+  }
+  // The search from its mount point may not get there.
+  if (left == 0) search_later(highest);
 }
 
 // Writes are read first and given last, so that none comes before the creation of its file.
@@ -161,8 +171,12 @@ FileEvents::Batch FileEvents::take() {
   if (pollfd changed{mount_table_.get(), POLLPRI, 0}; ::poll(&changed, 1, 0) > 0) probe_mounts();
   std::erase_if(probes_, [this](const auto& probe) {
     if (probe.second.wait_for(std::chrono::seconds(0)) != std::future_status::ready) return false;
-    watch_mount(probe.first);
+    if (!watch_mount(probe.first)) search_later(probe.first);
     return true;
+  });
+  // One that has two names, by a bind mount, keeps the one that a job knows.
+  searches_.take_turn([this](const std::string& path, bool is_users) {
+    return is_marked(path) || watch_found(path, is_users);
   });
   found_.clear();
   readable_.clear();
@@ -176,6 +190,9 @@ FileEvents::Batch FileEvents::take() {
       read_fanotify(group.second, batch, [&](const auto& event, auto info) {
         add_named(event, info, group.first, batch);
       });
+  if (inotify_)
+    for (const InotifyEvents::Event& event : inotify_->take(batch.lost))
+      add_change(event, /*is_whole=*/false, batch);
   std::rotate(batch.events.begin(), batch.events.begin() + writes, batch.events.end());
   return batch;
 }
@@ -197,35 +214,60 @@ void FileEvents::probe_mounts() {
   for (const auto* const probe : started) probe->wait_until(deadline);
 }
 
-void FileEvents::watch_mount(const std::string& path) {
+/// Whether it is watched as a whole.
+bool FileEvents::watch_mount(const std::string& path) {
   const OwnedFd directory = open_watched(path);
   struct stat status {};
   struct statfs system {};
   if (!directory || ::fstat(directory.get(), &status) < 0 ||
       ::fstatfs(directory.get(), &system) < 0)
-    return;
+    return false;
   const bool may_find = (Capabilities::own().permitted & capability_bit(CAP_DAC_READ_SEARCH)) != 0;
   if (!may_find || !mark_file_system(whole_, kNameEvents | kWriteEvents, directory)) {
     mount_points_.erase(status.st_dev);
-    mark_file_system(writes_, kWriteEvents, directory);
-    return;
+    if (system.f_type != NFS_SUPER_MAGIC) mark_file_system(writes_, kWriteEvents, directory);
+    return false;
   }
   devices_[{reinterpret_cast<const char*>(&system.f_fsid), sizeof system.f_fsid}] = status.st_dev;
   std::vector<std::string>& points = mount_points_[status.st_dev];
   if (std::ranges::find(points, path) == points.end()) points.push_back(path);
+  return true;
 }
 
-void FileEvents::watch_tree(const std::string& top, dev_t device, std::size_t& left) {
-  for (std::deque<std::string> next = {top}; !next.empty(); next.pop_front()) {
-    struct stat status {};
-    if (::lstat(next.front().c_str(), &status) < 0 || !S_ISDIR(status.st_mode) ||
-        status.st_dev != device || !watch_directory(next.front()))
-      continue;
-    if (const auto entries = list_directory(next.front(), left)) {
-      left -= entries->size();
-      next.insert(next.end(), entries->begin(), entries->end());
-    }
+void FileEvents::search_later(const std::string& top) {
+  const OwnedFd directory = open_watched(top);
+  struct stat status {};
+  struct statfs system {};
+  if (directory && ::fstat(directory.get(), &status) == 0 &&
+      ::fstatfs(directory.get(), &system) == 0)
+    searches_.add(top, status.st_dev, system.f_type == NFS_SUPER_MAGIC);
+}
+
+void FileEvents::watch_tree(const std::string& top, std::size_t& left) {
+  DirectorySearch search(top, left);
+  const DirectorySearch::Visit visit = std::bind_front(&FileEvents::watch_found, this);
+  while (search.step(visit)) {
   }
+  left = search.entries_left();
+}
+
+// Those of others are marked for what is made in them for the user, but must leave room.
+bool FileEvents::watch_found(const std::string& path, bool is_users) {
+  const bool is_half_full =
+      directories_.size() >= kMostDirectories / 2 || (inotify_ && inotify_->is_half_full());
+  if (!is_users && is_half_full) return true;
+  if (watch_directory(path)) return true;
+  if (is_users && open_watched(path)) searches_.note_left_out(path);
+  return !is_users;
+}
+
+bool FileEvents::is_marked(const std::string& path) const {
+  if (inotify_ && inotify_->knows(path)) return true;
+  struct stat status {};
+  if (::lstat(path.c_str(), &status) < 0) return false;
+  const auto known = directories_.find({status.st_dev, handle_of(path)});
+  return known != directories_.end() && known->second != path &&
+         handle_of(known->second) == known->first.second;
 }
 
 // The descriptor may be of any user's file, and is used for nothing but its name.
@@ -255,16 +297,22 @@ void FileEvents::add_named(const fanotify_event_metadata& event, std::string_vie
   std::memcpy(&handle_bytes, info.data(), sizeof handle_bytes);
   const std::string handle(info.substr(0, sizeof(file_handle) + handle_bytes));
   const std::string_view name = info.data() + handle.size();
-  const Change::Kind kind = kind_of_events(event.mask);
-  const bool is_directory = (event.mask & FAN_ONDIR) != 0;
-  if (is_directory && kind < Change::CREATED) return;
   const auto [directory, is_new] = found_.try_emplace({device, handle});
   if (is_new) directory->second = find_directory(device, handle);
   // If the directory is gone, that is an event in its parent.
-  if (directory->second.empty() || !may_name(directory->second)) return;
-  batch.events.push_back({event.pid, child_path(directory->second, name), kind});
+  if (!directory->second.empty())
+    add_change(
+        {event.pid, directory->second, std::string(name), static_cast<std::uint32_t>(event.mask)},
+        is_whole, batch);
+}
+
+void FileEvents::add_change(const InotifyEvents::Event& event, bool is_whole, Batch& batch) {
+  const Change::Kind kind = kind_of_events(event.mask);
+  const bool is_directory = (event.mask & FAN_ONDIR) != 0;
+  if ((is_directory && kind < Change::CREATED) || !may_name(event.directory)) return;
+  batch.events.push_back({event.pid, child_path(event.directory, event.name), kind});
   if (std::size_t left = kMostSearched; is_directory && !is_whole && kind != Change::REMOVED)
-    watch_tree(batch.events.back().path, device, left);
+    watch_tree(batch.events.back().path, left);
 }
 
 // A mount point is opened each time: a descriptor would keep it from being unmounted.

@@ -1,9 +1,11 @@
 // Which process changes which file on this machine, from fanotify(7). No process waits for us.
 //
 // A file system that can find a directory by its handle (ext4, XFS, tmpfs) is watched as a whole.
-// For others, as overlayfs and subvolumes of Btrfs, the kernel refuses that (fanotify_mark(2),
-// ERRORS). There all writes are still reported, with a descriptor instead of a handle, but changes
-// to names only in directories that are marked one by one.
+// For others, as overlayfs, NFS and subvolumes of Btrfs, the kernel refuses that (fanotify_mark(2),
+// ERRORS). There the directories are searched for and marked one by one, by inotify where fanotify
+// refuses that too. Writes through a descriptor are also reported outside those directories, with a
+// descriptor instead of a handle. But not on NFS: such an event holds its file while it is queued,
+// and a file that is removed meanwhile stays under another name, so that rmdir(2) fails.
 //
 // CAP_SYS_ADMIN and CAP_DAC_READ_SEARCH must be permitted. They are in effect for single calls that
 // look up no path, and no file is named whose directory our effective user cannot read.
@@ -23,6 +25,8 @@
 #include "common/owned_fd.h"
 #include "common/result.h"
 #include "migrate/checkpoint/change_log.pb.h"
+#include "migrate/checkpoint/inotify_events.h"
+#include "migrate/checkpoint/search_queue.h"
 
 namespace drover::checkpoint {
 
@@ -41,6 +45,9 @@ class FileEvents {
   /// Where directories are marked one by one: also those that are near it, and the user's.
   void watch_around(const std::string& path);
 
+  /// For the directories that are farther away. `take` goes on with them.
+  SearchQueue& searches() { return searches_; }
+
   struct Batch {
     std::vector<FileEvent> events;  ///< those for one name in their order
     bool lost = false;              ///< a queue was full
@@ -48,7 +55,7 @@ class FileEvents {
   /// What has happened since the last time.
   Batch take();
 
-  /// Entries that are looked at in one search for directories to mark.
+  /// Entries that are looked at in a search that is made at once.
   static constexpr std::size_t kMostSearched = 20'000;
   static constexpr std::size_t kMostDirectories = 200'000;
   /// A mount that takes longer to answer, as when its server is down, is watched once it does.
@@ -58,11 +65,15 @@ class FileEvents {
   FileEvents() = default;
 
   void probe_mounts();
-  void watch_mount(const std::string& path);
-  void watch_tree(const std::string& top, dev_t device, std::size_t& left);
+  bool watch_mount(const std::string& path);
+  void search_later(const std::string& top);
+  bool watch_found(const std::string& path, bool is_users);
+  bool is_marked(const std::string& path) const;
+  void watch_tree(const std::string& top, std::size_t& left);
   void add_write(const fanotify_event_metadata& event, Batch& batch);
   void add_named(const fanotify_event_metadata& event, std::string_view info, dev_t device,
                  Batch& batch);
+  void add_change(const InotifyEvents::Event& event, bool is_whole, Batch& batch);
   std::string find_directory(dev_t device, const std::string& handle) const;
   bool may_name(const std::string& directory);
 
@@ -77,6 +88,9 @@ class FileEvents {
   std::map<std::string, dev_t, std::less<>> devices_;       // likewise, by f_fsid
   std::map<DirectoryId, std::string> directories_;          // where they were last seen
   std::set<DirectoryId> searched_;  // by watch_around; what is new in them is marked as it comes
+  std::optional<InotifyEvents> inotify_;
+  bool has_tried_inotify_ = false;
+  SearchQueue searches_;
   std::size_t prune_at_ = kMostSearched;
   // These two hold for one batch.
   std::map<DirectoryId, std::string> found_;

@@ -150,6 +150,8 @@ bool FileWatcher::serve(LocalSocket& client) {
   std::optional<Packet>& packet = *received;
   if (!packet) return false;
   const auto request = decode_message<WatchRequest>(packet->data, "checkpointer");
+  // A checkpoint begins so: after it, no change may be missed.
+  while (packet->fds.empty() && files_.searches().is_awaited()) catch_up();
   // One that has given up waiting has let the job run on.
   if (pollfd gone{client.fd(), 0, 0}; !request || ::poll(&gone, 1, 0) > 0) return false;
   catch_up();
@@ -171,6 +173,9 @@ Status FileWatcher::begin_log(const WatchRequest& request, std::vector<OwnedFd> 
   auto log = std::make_unique<ChangeWriter>(std::move(file), first);
   for (const std::string& directory : first.directories())
     if (!files_.watch_directory(directory)) log->next().add_unwatched(directory);
+  if (const std::string& far = files_.searches().left_out(); !far.empty())
+    log->next().add_unwatched(far);
+  files_.searches().repeat();
   if (!owners_.contains(request.migrated_pid())) add_process(request.migrated_pid(), nullptr);
   auto job = find_job(request);
   if (job == jobs_.end()) {

@@ -1,6 +1,7 @@
 """A home directory on NFS, in which root has no rights, and which others change behind the client's back."""
 
 import json
+from typing import Any
 
 import pytest
 
@@ -58,7 +59,8 @@ done
 @pytest.fixture(scope="module")
 def home(network):
     """It is its own file server; the other node has nothing of that."""
-    home, other = (network.machine(name, kernel="6.1-nfs", archives=["compiler"]) for name in ("office", "other"))
+    home, other = (network.machine(name, kernel="6.1-nfs", archives=["compiler", "checkpoints"])
+                   for name in ("office", "other"))
     network.up(home, other)
     home.run(SERVER)
     # Without a cache of attributes and names, a client at home sees every change at once.
@@ -163,3 +165,36 @@ def test_a_library_is_mapped_away(home) -> None:
     assert [(one["where"], one["moves"]) for one in json.loads(home.out("mosps --json"))] == [("other", 1)]
     home.run(f"kill {away['pid']}")
     job.wait(60)
+
+
+def start_with_checkpoint(home: Any, work: str, changes: str) -> tuple[Any, str]:
+    """A job that has made `changes` since its checkpoint, and its pid. It ends once there is a file go2."""
+    script = f"pause() {{ echo $$ >at$1; until [ -e go$1 ]; do sleep 1; done; }}; pause 1; {changes}; pause 2"
+    job = home.start(f"cd {work}; exec setsid mosrun -C ckpt -A 0 sh -ec '{script}' </dev/null >log 2>&1",
+                     user="anna")
+    pid = wait_for(lambda: home.out(f"cat {work}/at1", user="anna", check=False), "the job has started")
+    assert not json.loads(home.out(f"mosctl checkpoint --json {pid}", user="anna", timeout=120)).get("warning")
+    home.run(f"touch {work}/go1", user="anna")
+    wait_for(lambda: home.out(f"cat {work}/at2", user="anna", check=False), "it has made its changes")
+    return job, pid
+
+
+def test_directories_can_be_removed_beside_a_job_with_checkpoints(home: Any) -> None:
+    work = "/cached/anna/beside"
+    home.run(f"mkdir {work}", user="anna")
+    job, _ = start_with_checkpoint(home, work, "tempdirs >failed")
+    assert home.out(f"cd {work}; cat failed; tempdirs; touch go2", user="anna").split() == ["0", "0"]
+    assert job.wait(60).returncode == 0
+
+
+def test_a_restart_undoes_the_jobs_changes_and_leaves_those_of_others(home: Any) -> None:
+    work = "/cached/anna/restart"
+    home.run("mkdir -p /export/data/far; chown anna /export/data/far")
+    home.run(f"mkdir {work}; cd {work}; echo 1 | tee rows in task", user="anna")
+    job, pid = start_with_checkpoint(home, work, "cat in >>rows; rm in; mv task taken; echo 2 >>new; "
+                                     "mkdir /cached/data/far/lock; echo 3 >>/cached/data/far/rows")
+    home.run(f"cd {work}; echo 4 >theirs; kill -9 {pid}", user="anna")
+    job.wait(60)
+    home.run(f"cd {work}; touch go2; setsid mosrun -R ckpt", user="anna", timeout=120)
+    assert home.out(f"cd {work}; cat rows taken new /cached/data/far/rows theirs", user="anna").split() == \
+        ["1", "1", "1", "2", "3", "4"]

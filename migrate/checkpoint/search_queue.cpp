@@ -1,0 +1,30 @@
+#include "migrate/checkpoint/search_queue.h"
+
+namespace drover::checkpoint {
+
+void SearchQueue::add(const std::string& top, dev_t device, bool has_server) {
+  if (!has_server_.try_emplace({top, device}, has_server).second) return;
+  waiting_.push_back(top);
+  added_at_ = Clock::now();
+}
+
+void SearchQueue::repeat() {
+  if (!waiting_.empty() || Clock::now() < repeat_at_) return;
+  for (const auto& [top, has_server] : has_server_)
+    if (has_server) waiting_.push_back(top.first);
+}
+
+void SearchQueue::take_turn(const DirectorySearch::Visit& visit) {
+  if (waiting_.empty()) return;
+  const auto began = Clock::now();
+  while (!waiting_.empty() && Clock::now() - began < kLongestTurn) {
+    if (!search_) search_.emplace(waiting_.front(), kMostEntries);
+    if (search_->step(visit)) continue;
+    note_left_out(search_->left_out());
+    search_.reset();
+    waiting_.pop_front();
+  }
+  repeat_at_ = std::max(repeat_at_, began) + kRepeatOneIn * (Clock::now() - began);
+}
+
+}  // namespace drover::checkpoint

@@ -1,0 +1,71 @@
+"""On file systems that the kernel cannot watch as a whole, a restart knows of changes without a descriptor."""
+
+import subprocess
+from typing import Any
+
+import pytest
+
+from kept_commands import Desk
+from lab import Lab
+
+JOB = """
+import os, time
+def pause(n):
+    with open(f"at{n}", "w") as file:
+        file.write("here")
+    while not os.path.exists(f"go{n}"):
+        time.sleep(0.02)
+pause(1)
+CHANGE
+pause(2)
+"""
+
+
+@pytest.fixture(scope="module")
+def nodes(module_lab: Any) -> Lab:
+    return module_lab(1)
+
+
+@pytest.fixture(params=["overlayfs", "btrfs"])
+def far(desk: Desk, request: pytest.FixtureRequest, tmp_path: Any) -> str:
+    """A directory of the user's, to which only root's lead from the desk. Both are on that file system."""
+    top = desk.path
+    if request.param == "btrfs":
+        subprocess.run("truncate -s 256M disk; mkfs.btrfs -q disk; mkdir top; mount -o loop disk top; "
+                       "btrfs -q subvolume create top/home; umount top; mount -o loop,subvol=home disk top",
+                       shell=True, check=True, cwd=tmp_path)
+        request.addfinalizer(lambda: subprocess.run(["umount", "-l", tmp_path / "top"], check=True))
+        desk.lab.attach("n1", str(tmp_path / "top"), top)
+    desk.lab.exec("n1", ["sh", "-ec", f"cd {top}; chown root .; install -d -o {desk.user} work data/shared/far"])
+    desk.path += "/work"
+    return f"{top}/data/shared/far"
+
+
+def crash_after(desk: Desk, change: str) -> None:
+    desk.write("job", JOB.replace("CHANGE", change))
+    job = desk.start("exec mosrun -C ckpt python3 job")
+    desk.await_text("at1", "here")
+    desk.checkpoint()
+    desk.run("touch go1")
+    desk.await_text("at2", "here")
+    desk.kill(job)
+    desk.run("touch go2")
+
+
+def test_they_are_undone(desk: Desk, far: str) -> None:
+    desk.write("stack", "abcd")
+    crash_after(desk, "os.truncate('stack', os.path.getsize('stack') - 1)")
+    assert desk.out("mosrun -R ckpt && cat stack") == "abc"
+
+
+def test_new_names_far_away_are_removed(desk: Desk, far: str) -> None:
+    crash_after(desk, f"os.mkdir('{far}/lock'); os.symlink('lock', '{far}/link'); os.mkfifo('{far}/fifo')")
+    assert desk.out(f"mosrun -R ckpt && ls {far}").split() == ["fifo", "link", "lock"]
+
+
+def test_those_without_a_copy_are_named(desk: Desk, far: str) -> None:
+    desk.run(f"cd {far}; echo 1 | tee cut removed renamed")
+    crash_after(desk, f"os.truncate('{far}/cut', 1); os.unlink('{far}/removed'); os.rename('{far}/renamed', 'taken')")
+    said = desk.refused("mosrun -R ckpt")
+    for obstacle in "cut was written", "removed was removed", "renamed was removed":
+        assert f"{far}/{obstacle} by the job" in said
