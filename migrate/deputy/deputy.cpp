@@ -10,6 +10,8 @@
 #include "common/process/tracing/tracer.h"
 #include "common/process/user_thread.h"
 #include "common/signal_set.h"
+#include "migrate/deputy/protection/room_for_calls.h"
+#include "migrate/process_status.h"
 #include "remote-syscall/seccomp/filtered_calls.h"
 
 namespace drover {
@@ -20,6 +22,12 @@ constexpr std::chrono::seconds kLastWordsPatience{30};
 constexpr std::chrono::milliseconds kTermCheckPeriod{500};
 
 const sigset_t kChildSignal = signal_set({SIGCHLD, CpuAlarm::signal()});
+
+SpoolDirectory spool_of(const order::Outbound& order) {
+  const auto process = read_process(order.pid());  // without it, the move fails
+  return {order.spool_directory(), order.spool_bytes(), process ? process->owner() : 0,
+          order.pid()};
+}
 
 }  // namespace
 
@@ -83,7 +91,9 @@ Status Deputy::begin_to_serve(std::unique_ptr<AwayProcess> away) {
 }
 
 void Deputy::begin_to_protect() {
-  protection_->note_departure();
+  protection_->note_departure(process_->away());
+  server().before_calls(
+      std::bind_front(&RoomForCalls::before, RoomForCalls(protection_->directory(), pid())));
   process_->protect_by(*protection_);
   settled_.on_digest([this](const Sha256Digest& digest, const OwnedFd& file, std::uint64_t size) {
     protection_->pin(digest, size, [&](std::span<std::byte> into) {
@@ -162,8 +172,7 @@ int Deputy::hold() {
   reports_.emplace(control_, *link_, NoticeTarget{pid(), first_order_.first_pid(), original},
                    home_.name, [this](order::Counters& counters) { count(counters); });
   if (!first_order_.spool_directory().empty())
-    protection_.emplace(SpoolDirectory(first_order_.spool_directory(), first_order_.spool_bytes()),
-                        *link_, first_order_.needs_protection());
+    protection_.emplace(spool_of(first_order_), *link_, first_order_.needs_protection());
   state_ = leave_home(*this, std::move((*first)->fds.front()), early_stop);
   const bool has_left = follow(state_->take_turn());
 

@@ -9,6 +9,7 @@
 #include "common/log.h"
 #include "migrate/migrated/guests/admission.h"
 #include "migrate/migrated/jobs/job_store.h"
+#include "migrate/migrated/moves/spool_keeper.h"
 #include "migrate/migrated/node/adopt_rule.h"
 
 namespace drover {
@@ -93,6 +94,7 @@ Status Daemon::start(bool keys_were_missing) {
   DROVER_TRY(context_.policy, load_policy(settings_));
   warn_of_missing_features(settings_);
   make_spool(settings_);
+  spool_keeper_ = start_spool_keeper(settings_);
   descendants_.emplace(*loop_, jobs_, *descendant_records_);
   DROVER_TRY(children_, Children::create(*loop_));
   DROVER_CHECK(open_bus(keys_were_missing));

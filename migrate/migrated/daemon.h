@@ -4,6 +4,7 @@
 #include <memory>
 #include <optional>
 #include <string>
+#include <thread>
 
 #include "common/daemon_signals.h"
 #include "common/local/server.h"
@@ -119,6 +120,7 @@ class Daemon {
   DaemonSignals signals_;
   EventLoop::Hold membership_timer_;
   EventLoop::Hold journal_timer_;
+  std::jthread spool_keeper_;
 };
 
 }  // namespace drover

@@ -83,7 +83,8 @@ struct HomeProcess {
   MemoryView* view = nullptr;     ///< none if its memory is not shown
   FileHolder* holder = nullptr;   ///< none if it maps no files while away
   bool allows_shortcuts = false;  ///< calls on files may be answered on the node (mosrun --sync)
-  std::optional<AheadService> ahead{};  ///< none if nothing is answered ahead
+  std::optional<AheadService> ahead{};                    ///< none if nothing is answered ahead
+  std::function<void(const CallRequest&)> before_call{};  ///< in P; may be empty
   VforkChildren* children = nullptr;
   int exec_call = -1;  ///< the number of the last execve(2) or execveat(2) that P has begun
 

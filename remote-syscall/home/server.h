@@ -19,6 +19,10 @@ class HomeServer {
   void show_memory(MemoryView* view) { process_.view = view; }
   /// It may map files. Outlives this.
   void hold_files(FileHolder& holder) { process_.holder = &holder; }
+  /// `prepare` is called before P executes a call of the program's.
+  void before_calls(std::function<void(const CallRequest&)> prepare) {
+    process_.before_call = std::move(prepare);
+  }
   /// Its calls on files may be answered on the node.
   void allow_shortcuts() { process_.allows_shortcuts = true; }
   /// Not even a read is made in its place.

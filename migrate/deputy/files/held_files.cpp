@@ -195,6 +195,7 @@ std::optional<std::uint32_t> HeldFiles::keep(Held made, const struct stat& statu
     return std::nullopt;
   }
   drop_pages_later(made.place);
+  ++changes_;
   held_.emplace(index, std::move(made));
   return index;
 }
@@ -244,6 +245,7 @@ Status HeldFiles::release(const Frame& frame, const LastUse& last_use) {
   for (const std::uint32_t index : unmapped.indices) {
     const auto gone = held_.extract(index);
     if (!gone) continue;
+    ++changes_;
     if (last_use) last_use(gone.mapped().content.key, gone.mapped().filled());
     unmap_later(gone.mapped().place);
     unwatch_unless_held({gone.mapped().device, gone.mapped().inode});
@@ -255,6 +257,17 @@ std::optional<ForeignRange> HeldFiles::place_of(const Sha256Digest& digest) cons
   for (const auto& [index, held] : held_)
     if (held.content.key == digest) return held.filled();
   return std::nullopt;
+}
+
+void HeldFiles::for_each(
+    const std::function<void(std::uint32_t, const Content&, FileNumbers)>& use) const {
+  for (const auto& [index, held] : held_) use(index, held.content, {held.device, held.inode});
+}
+
+Status HeldFiles::read(std::uint32_t content, std::uint64_t offset, std::span<std::byte> into) {
+  const Held& held = held_.at(content);
+  if (offset + into.size() == held.content.size) drop_pages_later(held.place);
+  return user_thread::call(true, [&] { return memory_->read(held.place.start + offset, into); });
 }
 
 void HeldFiles::unmap_later(ForeignRange place) { tidying_.push_back(call_to_unmap(place)); }

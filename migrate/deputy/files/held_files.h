@@ -39,6 +39,12 @@ class HeldFiles final : public FileHolder {
   Status release(const Frame& frame, const LastUse& last_use = {});
   /// Where P has the content with this digest.
   std::optional<ForeignRange> place_of(const Sha256Digest& digest) const;
+  /// Gives the number of each content, the content, and its file.
+  void for_each(const std::function<void(std::uint32_t, const Content&, FileNumbers)>& use) const;
+  /// Grows whenever a content comes or goes.
+  std::uint64_t changes() const { return changes_; }
+  /// Of a content that it has, as the file is now.
+  Status read(std::uint32_t content, std::uint64_t offset, std::span<std::byte> into);
   /// P has mappings or pages that are of no more use.
   bool is_untidy() const { return !tidying_.empty(); }
   Status tidy(Injection& injection);
@@ -80,6 +86,7 @@ class HeldFiles final : public FileHolder {
   MappedWatch* watch_ = nullptr;
   std::map<std::uint32_t, Held> held_;  // by the number of the content
   std::vector<InjectedCall> tidying_;   // each with an address and a length
+  std::uint64_t changes_ = 0;
   bool reading_ = false;
 };
 

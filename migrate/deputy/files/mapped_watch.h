@@ -21,6 +21,7 @@
 #include <functional>
 #include <map>
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -50,6 +51,14 @@ class MappedWatch {
   Status add(const OwnedFd& file, const struct stat& status, const MappingCall& call);
   /// It has no such mapping of the file any more.
   void drop(FileNumbers file);
+
+  /// Those that are neither programs nor libraries, as stat(2) and /proc/PID/maps number them.
+  std::set<FileNumbers> data_files() const {
+    std::set<FileNumbers> all;
+    for (const auto& [numbers, file] : files_)
+      if (file.is_data) all.insert({numbers, file.left_with.value_or(numbers)});
+    return all;
+  }
 
   /// Whether one has changed, or may have. That stays so.
   bool has_changed(FileHolder::Scope scope);

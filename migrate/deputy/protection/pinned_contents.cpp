@@ -5,12 +5,11 @@
 #include <unistd.h>
 
 #include <algorithm>
-#include <filesystem>
 
 #include "common/foreign_address.h"
-#include "common/keepalive.h"
 #include "common/records.h"
 #include "migrate/deputy/protection/spool.h"
+#include "migrate/deputy/protection/spool_eviction.h"
 
 namespace drover {
 namespace {
@@ -62,8 +61,9 @@ Status PinnedContents::renew() {
   const auto is_gone = [this](const auto& pin) {
     return utimensat(AT_FDCWD, path_of(pin.first).c_str(), nullptr, 0) != 0;
   };
-  return std::erase_if(pins_, is_gone) == 0 ? Status{}
-                                            : refusal("the spool is full (spool-size-mb)");
+  if (std::erase_if(pins_, is_gone) == 0) return {};
+  DROVER_CHECK(directory_.check_free(0));
+  return refusal_for(SpoolShortage::kLimit);
 }
 
 Status PinnedContents::copy(const Sha256Digest& digest, std::uint64_t size, const Read& read) {
@@ -76,7 +76,8 @@ Status PinnedContents::copy(const Sha256Digest& digest, std::uint64_t size, cons
     return refusal("a file that it has used has changed");
   DROVER_CHECK(apply_key(digest, 0, content));
   // By lot, so that the deputies need no common count.
-  if (*record_at<std::uint64_t>(digest) % between_sweeps < room_of_copy(size)) sweep();
+  if (*record_at<std::uint64_t>(digest) % between_sweeps < room_of_copy(size))
+    directory_.sweep_contents(directory_.bytes_for_contents() / kSweptOneIn * (kSweptOneIn - 1));
 
   mkdir(folder().c_str(), 0700);
   std::string name = folder() + "/new.XXXXXX";
@@ -91,32 +92,6 @@ Status PinnedContents::copy(const Sha256Digest& digest, std::uint64_t size, cons
   }
   copied_bytes_ += room_of_copy(size);
   return {};
-}
-
-void PinnedContents::sweep() const {
-  struct Copy {
-    std::time_t pinned_at;
-    std::uint64_t room;
-    std::string path;
-  };
-  std::vector<Copy> copies;
-  std::error_code failed;
-  for (std::filesystem::directory_iterator entry(folder(), failed), end; entry != end;
-       entry.increment(failed)) {
-    struct stat status {};
-    if (stat(entry->path().c_str(), &status) == 0)
-      copies.push_back({status.st_mtime, room_of_copy(static_cast<std::uint64_t>(status.st_size)),
-                        entry->path()});
-    keep_alive();
-  }
-  std::ranges::sort(copies, std::greater{}, &Copy::pinned_at);
-  const std::uint64_t most = directory_.bytes_for_contents() / kSweptOneIn * (kSweptOneIn - 1);
-  std::uint64_t used = 0;
-  for (const Copy& copy : copies) {
-    used += copy.room;
-    if (used > most) unlink(copy.path.c_str());
-    keep_alive();
-  }
 }
 
 }  // namespace drover

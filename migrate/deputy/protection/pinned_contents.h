@@ -1,9 +1,9 @@
 // Copies of files that protected processes have got from a node's cache, which is lost with the
 // node: the file itself may have been edited by the time of a replay.
 //
-// All deputies share them, so a header is copied once. Each is encrypted with its digest and named
-// after the digest of that, so only who knows the content can find or read it. When they outgrow
-// their room, those go that have not been pinned for longest.
+// All deputies of a user share them, so a header is copied once. Each is encrypted with its digest
+// and named after the digest of that, so only who knows the content can find or read it. When they
+// outgrow their room, some are swept away (SpoolDirectory::sweep_contents).
 #pragma once
 
 #include <chrono>
@@ -45,12 +45,11 @@ class PinnedContents {
     bool is_recent = false;
   };
 
-  std::string folder() const { return directory_.path() + "/contents"; }
+  std::string folder() const { return directory_.contents_folder(); }
   std::string path_of(const Sha256Digest& digest) const {
-    return folder() + "/" + hexadecimal(sha256(digest));
+    return folder() + "/" + std::to_string(directory_.user()) + "." + hexadecimal(sha256(digest));
   }
   Status copy(const Sha256Digest& digest, std::uint64_t size, const Read& read);
-  void sweep() const;
 
   const SpoolDirectory& directory_;
   std::map<Sha256Digest, Pin> pins_;

@@ -54,7 +54,9 @@ Result<std::unique_ptr<StoredProcess>> Protection::begin_hop(SupervisorLink& tar
   return relayed;
 }
 
-void Protection::note_departure() {
+void Protection::note_departure(AwayProcess& process) {
+  copies_ = std::make_unique<MappedCopies>(directory_, process);
+  if (stored_.image() != nullptr) copies_->tend();
   stored_.begin_service();
   image_taken_ = protected_at_ = now();
   schedule_ = SnapshotSchedule(now());
@@ -92,13 +94,35 @@ void Protection::tend(bool may_order, std::uint64_t bytes, std::chrono::nanoseco
   reported_bytes_ = bytes;
   cpu_away_ = cpu_away;
   if (const auto ended = stored_.take_ended_snapshot()) note_snapshot(*ended);
-  if (is_protected() || !may_order) protected_at_ = now();
+  if ((is_protected() && !copies_->have_failed()) || !may_order) protected_at_ = now();
   end_turn_if_over();
-  renew_pins();
   if (!may_order || stored_.expects_snapshot() || !is_recorded()) return;
   const std::uint64_t journal_bytes = stored_.journal().size() + stored_.sent().size();
   if (schedule_.is_due({this->bytes(), journal_bytes, work(), is_protected(), is_required_}, now()))
     order_snapshot();
+}
+
+// Once its node is silent, to evict a process might be to kill it.
+bool Protection::tend_spool() {
+  constexpr std::chrono::milliseconds kCheckPeriod{100};
+  const bool is_needed =
+      stored_.image() != nullptr && (link_.is_lost() || !link_.check_silence(2 * kHeartbeatPeriod));
+  if (is_needed != static_cast<bool>(hold_)) hold_ = is_needed ? directory_.hold() : OwnedFd();
+  if (now() - spool_checked_ >= kCheckPeriod) {
+    spool_checked_ = now();
+    drop_if_evicted();
+    renew_pins();
+  }
+  if (stored_.image() != nullptr) return copies_->tend();
+  copies_->drop();
+  return false;
+}
+
+void Protection::drop_if_evicted() {
+  const Status intact = stored_.check_intact();
+  if (intact) return;
+  if (stored_.image() != nullptr) directory_.expect_image_of(stored_.image()->whole_bytes);
+  stored_.drop(intact.error().message());
 }
 
 // Others get a chance before it is taken again.
@@ -110,12 +134,15 @@ void Protection::end_turn_if_over() {
 
 std::string Protection::why_not() const {
   if (stored_.image() == nullptr) return stored_.check_whole().error().message();
+  if (const Status intact = stored_.check_intact(); !intact) return intact.error().message();
+  if (std::string why = copies_->why_lacking(); !why.empty()) return why;
   return std::string(doubt_in_words(stored_.head().doubt));
 }
 
 bool Protection::is_lacking() const {
   constexpr std::chrono::seconds kPatience{5};
-  return is_required_ && !is_protected() && !stored_.expects_snapshot() &&
+  return is_required_ && (!is_protected() || copies_->have_failed()) &&
+         !stored_.expects_snapshot() &&
          (schedule_.are_in_vain() || now() - protected_at_ > kPatience);
 }
 
@@ -145,11 +172,14 @@ void Protection::note_snapshot(const StoredProcess::Snapshot& snapshot) {
 void Protection::note_new_image() {
   cpu_of_image_ = cpu_away_;
   image_taken_ = now();
+  directory_.expect_image_of(0);
   pins_.forget_older();
 }
 
 void Protection::renew_pins() {
-  if (now() - pins_renewed_ < PinnedContents::kRenewalPeriod) return;
+  const std::uint64_t mark = directory_.sweep_mark();
+  if (mark == sweep_mark_ && now() - pins_renewed_ < PinnedContents::kRenewalPeriod) return;
+  sweep_mark_ = mark;
   pins_renewed_ = now();
   if (const Status renewed = pins_.renew(); !renewed) stored_.drop(renewed.error().message());
 }

@@ -3,6 +3,7 @@
 #pragma once
 
 #include "migrate/deputy/link/supervisor_link.h"
+#include "migrate/deputy/protection/mapped_copies.h"
 #include "migrate/deputy/protection/pinned_contents.h"
 #include "migrate/deputy/protection/snapshot_schedule.h"
 #include "migrate/deputy/protection/stored_process.h"
@@ -21,8 +22,8 @@ class Protection {
   Status begin();
   /// Before the target is told of the hop. Gives the tap of its channel, which takes the image.
   Result<std::unique_ptr<StoredProcess>> begin_hop(SupervisorLink& target);
-  // The link leads to a new body that runs.
-  void note_departure();
+  // The link leads to a new body that runs. `process` outlives every use of this.
+  void note_departure(AwayProcess& process);
   void note_hop(StoredProcess& relayed);
   void note_recovery();
 
@@ -32,6 +33,10 @@ class Protection {
   /// Orders a snapshot if one is due and `may_order`. `bytes`: of its memory, as its node has
   /// reported.
   void tend(bool may_order, std::uint64_t bytes, std::chrono::nanoseconds cpu_away);
+
+  /// Notices what the spool has evicted, and copies mapped files. Not during a move. Whether it has
+  /// more to do at once.
+  bool tend_spool();
 
   /// To be called now and then, whatever the deputy is waiting for: others may want a snapshot.
   void end_turn_if_over();
@@ -43,6 +48,9 @@ class Protection {
   std::uint64_t snapshots() const { return snapshots_; }
 
   const StoredProcess& stored() const { return stored_; }
+  const SpoolDirectory& directory() const { return directory_; }
+  /// After the departure.
+  const MappedCopies& copies() const { return *copies_; }
   PinnedContents& pins() { return pins_; }
   /// CPU time, and time, since the stored image.
   std::chrono::nanoseconds work() const { return cpu_away_ - cpu_of_image_; }
@@ -61,12 +69,14 @@ class Protection {
   void note_snapshot(const StoredProcess::Snapshot& snapshot);
   void order_snapshot();
   void renew_pins();
+  void drop_if_evicted();
 
   SpoolDirectory directory_;
   SupervisorLink& link_;
   bool is_required_;
   StoredProcess stored_{directory_};
   PinnedContents pins_{directory_};
+  std::unique_ptr<MappedCopies> copies_;
   SnapshotSchedule schedule_{now()};
   std::uint64_t snapshots_ = 0;
   bool has_last_snapshot_ = false;  // that its supervisor has sent
@@ -77,6 +87,9 @@ class Protection {
   LinkClock::Time protected_at_;  // last
   LinkClock::Time ordered_at_;
   LinkClock::Time pins_renewed_ = now();
+  std::uint64_t sweep_mark_ = directory_.sweep_mark();  // at that time
+  LinkClock::Time spool_checked_;
+  OwnedFd hold_;  // while a recovery may be near
   OwnedFd turn_;
   LinkClock::Time turn_ends_;
   LinkClock::Time next_try_;  // for a turn

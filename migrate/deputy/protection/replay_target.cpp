@@ -118,10 +118,12 @@ Result<Bytes> ReplayTarget::read_stored(const StoredAsked& asked) {
   return spool.read(asked.offset, size_within(spool.end(), asked.offset, asked.size));
 }
 
-// A mapped file may have changed since; the supervisor checks what it maps. But it does not check
-// what the program has read, which has been pinned, so a mapping never stands in for a pin.
+// A mapped file without a copy may have changed; the supervisor checks what it maps. But it does
+// not check what the program has read, which has been pinned, so a mapping never stands in for a
+// pin.
 Result<Bytes> ReplayTarget::read_content(const Sha256Digest& digest, std::uint64_t offset,
                                          std::size_t most) {
+  if (protection_.copies().has(digest)) return protection_.copies().read(digest, offset, most);
   if (protection_.pins().has(digest)) {
     DROVER_TRY(const ByteView all, protection_.pins().read(digest));
     const ByteView part =

@@ -9,6 +9,7 @@
 #include <system_error>
 #include <thread>
 
+#include "migrate/deputy/protection/spool_eviction.h"
 #include "migrate/journal/messages.h"
 
 namespace drover {
@@ -34,16 +35,25 @@ Status apply_key(const SpoolKey& key, std::uint64_t offset, std::span<std::byte>
   return is_done ? Status{} : unexpected_state("cannot encrypt the spool");
 }
 
-void Spool::Closer::operator()(OwnedFd* file) const {
-  constexpr off_t kMostClosedAtOnce = 32 << 20;
-  std::unique_ptr<OwnedFd> owned(file);
-  if (lseek(owned->get(), 0, SEEK_END) <= kMostClosedAtOnce) return;
+// An evicted file keeps its name until it is empty, or others would be evicted for the same room.
+void Spool::Closer::operator()(SpoolDirectory::File* file) const {
+  constexpr std::uint64_t kMostClosedAtOnce = 32 << 20;
+  const std::shared_ptr<SpoolDirectory::File> owned(file);
+  const bool is_evicted = !check_not_evicted(file->fd);
+  if (!is_evicted) unlink(file->path.c_str());
+  const auto close_file = [owned, is_evicted] {
+    if (is_evicted && ftruncate(owned->fd.get(), 0) == 0) unlink(owned->path.c_str());
+    owned->fd.reset();
+  };
+  if (file->reserved <= kMostClosedAtOnce) return close_file();
   try {
-    std::thread([closed = std::move(owned)] { closed->reset(); }).detach();
+    std::thread(close_file).detach();
   } catch (const std::system_error&) {
-    // Without a thread it has been closed here.
+    close_file();
   }
 }
+
+Status Spool::check_intact() const { return file_ ? check_not_evicted(file_->fd) : Status{}; }
 
 Status Spool::add(ByteView bytes) {
   // Most processes of a build never have more.
@@ -71,9 +81,10 @@ Result<Bytes> Spool::read(std::uint64_t offset, std::size_t size) const {
   const auto of_file =
       std::span(bytes).first(std::min(size, written_ - std::min(written_, offset)));
   if (!of_file.empty()) {
-    if (pread(file_->get(), of_file.data(), of_file.size(), static_cast<off_t>(offset)) !=
-        std::ssize(of_file))
-      return errno_error("read the spool");
+    const ssize_t got =
+        pread(file_->fd.get(), of_file.data(), of_file.size(), static_cast<off_t>(offset));
+    DROVER_CHECK(check_intact());
+    if (got != std::ssize(of_file)) return errno_error("read the spool");
     DROVER_CHECK(apply_key(key_, offset, of_file));
   }
   if (const std::size_t rest = size - of_file.size(); rest > 0)
@@ -88,15 +99,15 @@ Result<Frame> Spool::read_frame(std::uint64_t& offset) const {
 }
 
 Status Spool::write_out() {
-  DROVER_CHECK(directory_->grow(share_, size()));
   if (!file_) {
     if (getentropy(key_.data(), key_.size()) != 0)
       return errno_error("generate a key for the spool");
-    DROVER_TRY(OwnedFd file, directory_->make_file());
-    file_.reset(new OwnedFd(std::move(file)));
+    DROVER_TRY(SpoolDirectory::File file, directory_->make_file());
+    file_.reset(new SpoolDirectory::File(std::move(file)));
   }
+  DROVER_CHECK(directory_->grow(*file_, size()));
   DROVER_CHECK(apply_key(key_, written_, unwritten_));
-  const ssize_t wrote = write(file_->get(), unwritten_.data(), unwritten_.size());
+  const ssize_t wrote = write(file_->fd.get(), unwritten_.data(), unwritten_.size());
   if (wrote != std::ssize(unwritten_)) {
     Error why{wrote < 0 ? errno : ENOSPC, "write to the spool"};
     if (!apply_key(key_, written_, unwritten_)) unwritten_.clear();

@@ -1,6 +1,5 @@
-// Bytes that a deputy keeps for a recovery. Few stay in its memory. More go to a file without a
-// name, encrypted under a key that only this object has, so that nothing of a job is left on the
-// disk.
+// Bytes that a deputy keeps for a recovery. Few stay in its memory. More go to a file,
+// encrypted under a key that only this object has, so that nothing of a job is left on the disk.
 #pragma once
 
 #include <array>
@@ -31,6 +30,8 @@ class Spool {
   Status add(ByteView bytes);
   Status add_frame(std::uint16_t frame_type, ByteView head, ByteView body = {});
 
+  /// Fails if its room has been given to others (spool_eviction.h).
+  Status check_intact() const;
   /// All of them, or an error.
   Result<Bytes> read(std::uint64_t offset, std::size_t size) const;
   /// Moves `offset` behind it.
@@ -41,15 +42,14 @@ class Spool {
   /// gigabyte: long enough to stall the process, or to let its lease expire. So a large file is
   /// closed by a thread of its own.
   struct Closer {
-    void operator()(OwnedFd* file) const;
+    void operator()(SpoolDirectory::File* file) const;
   };
 
   Status write_out();
 
   const SpoolDirectory* directory_;
   std::uint64_t begin_;
-  SpoolDirectory::Share share_;
-  std::unique_ptr<OwnedFd, Closer> file_;
+  std::unique_ptr<SpoolDirectory::File, Closer> file_;
   SpoolKey key_{};
   std::uint64_t written_ = 0;
   Bytes unwritten_;

@@ -60,6 +60,12 @@ void StoredProcess::forget_snapshot() {
   next_.reset();
 }
 
+Status StoredProcess::check_intact() const {
+  if (image_) DROVER_CHECK(image_->frames->check_intact());
+  DROVER_CHECK(journal_.check_intact());
+  return sent_.check_intact();
+}
+
 Status StoredProcess::check_whole() const {
   if (!image_) return refusal(why_none_);
   return is_in_bundle_ ? refusal("the end of its journal is missing") : Status{};
@@ -144,6 +150,7 @@ Status StoredProcess::end_snapshot(ByteView payload) {
   ended_->pause = std::chrono::microseconds(end.pause_us);
   if (!next_) return {};
   if (!next_->rest || end.contents.empty()) return malformed("snapshot: incomplete image");
+  DROVER_CHECK(next_->frames->check_intact());
   DROVER_TRY(Spool sent, end_of_spool(directory_, sent_, end.head.position));
   Spool journal(directory_);
   DROVER_CHECK(journal.add(end.entries));

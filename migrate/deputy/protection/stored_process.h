@@ -55,6 +55,8 @@ class StoredProcess final : public FrameTap {
   bool expects_snapshot() const { return snapshot_ != Stage::kNone; }
   std::optional<Snapshot> take_ended_snapshot() { return std::exchange(ended_, {}); }
 
+  /// Fails if a part of what a replay needs has been evicted from the spool.
+  Status check_intact() const;
   /// Whether a replay can be tried, or why not.
   Status check_whole() const;
   /// Null if there is none.

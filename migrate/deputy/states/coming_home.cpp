@@ -68,6 +68,10 @@ class TakingImage final : public DeputyState {
     deputy_.process()->note_remote_cpu(image_->state().cpu.used.runtime);
     if (NextState end = end_by(deputy_, deputy_.server().take_event())) return end;
     MoveFigures& figures = move_->report.figures;
+    // Unless the stored image is all that would be left if this fails.
+    if (deputy_.protection() != nullptr && !deputy_.room().frees_body())
+      deputy_.protection()->directory().give_way_at_home(
+          std::max(deputy_.protection()->bytes(), image_->bytes()));
     DROVER_CHECK(image_->finish([&] {
       figures.freeze = now() - move_->paused_at;
       link_.dismiss();

@@ -70,7 +70,9 @@ NextState recover_body(Deputy& deputy, const Error& why) {
 }
 
 NextState tend_recovery(Deputy& deputy) {
-  if (deputy.recovery() == nullptr || !deputy.recovery()->tend()) return stay();
+  if (deputy.recovery() == nullptr) return stay();
+  if (deputy.protection()->tend_spool()) deputy.ready().work = true;
+  if (!deputy.recovery()->tend()) return stay();
   return DeputyState::then(serve_body(deputy), [&deputy]() -> Turn {
     return stay_unless_failed(deputy.recovery()->finish());
   });

@@ -146,6 +146,7 @@ Result<bool> HomeDispatcher::look_ahead(std::uint8_t mode) {
 }
 
 Status HomeDispatcher::execute_in_p(bool goes_on) {
+  if (process_->before_call) process_->before_call(call_->request());
   DROVER_CHECK(call_->start(goes_on));
   // No sched_yield for P's sake: on a busy home it gives a whole time slice to those that compute.
   return monitor_->look();

@@ -59,15 +59,15 @@ TEST_F(Spooling, LeavesNothingReadableOnTheDisk) {
   const std::string secret(2 * kMib, 's');
   Spool one(directory_), other(directory_);
   ASSERT_TRUE(one.add(as_bytes(secret)) && other.add(as_bytes(secret)));
-  for (const auto& named : fs::directory_iterator(folder_.root())) EXPECT_EQ(named.file_size(), 0U);
-
   std::string on_disk;
-  for (const auto& fd : fs::directory_iterator("/proc/self/fd"))
-    if (fs::read_symlink(fd).parent_path() == fs::canonical(folder_.root()))
-      on_disk += text_of_file(fd);
+  for (const auto& file : fs::directory_iterator(folder_.root() + "/images"))
+    on_disk += text_of_file(file).substr(0, secret.size());
   ASSERT_EQ(on_disk.size(), 2 * secret.size());
   EXPECT_EQ(on_disk.find(secret.substr(0, 16)), std::string::npos);
   EXPECT_EQ(on_disk.rfind(on_disk.substr(0, 16)), 0U) << "a key stream is used twice";
+  one = Spool(directory_);
+  other = Spool(directory_);
+  EXPECT_TRUE(fs::is_empty(folder_.root() + "/images"));
 }
 
 TEST_F(Spooling, SharesItsBoundWithOthersUntilTheyEnd) {
@@ -82,6 +82,37 @@ TEST_F(Spooling, SharesItsBoundWithOthersUntilTheyEnd) {
   first.reset();
   EXPECT_FALSE(second.add(as_bytes("after a gap")));
   EXPECT_TRUE(third.add(as_bytes(half)));
+}
+
+class TwoUsers : public Spooling {
+ protected:
+  void SetUp() override { ASSERT_TRUE(all_.add(as_bytes(half_)) && all_.add(as_bytes(half_))); }
+
+  std::string half_ = std::string(4 * kMib, 'h');
+  Spool all_{directory_};
+  SpoolDirectory second_{folder_.root(), 10 * kMib, 1001, 2};
+};
+
+TEST_F(TwoUsers, TheOneWithLessTakesRoomAndKeepsIt) {
+  Spool small(second_), again(directory_);
+  ASSERT_TRUE(small.add(as_bytes(half_)));
+  EXPECT_FALSE(all_.check_intact());
+  EXPECT_FALSE(all_.read(0, 1));
+  EXPECT_TRUE(again.add(as_bytes(half_)));
+  EXPECT_FALSE(again.add(as_bytes(half_)));
+  EXPECT_TRUE(small.check_intact());
+}
+
+TEST_F(TwoUsers, NothingIsEvictedForAnImageAboveItsShare) {
+  second_.expect_image_of(8 * kMib);
+  EXPECT_FALSE(Spool(second_).add(as_bytes(half_)));
+  EXPECT_TRUE(all_.check_intact());
+}
+
+TEST_F(TwoUsers, NothingIsEvictedFromARecovery) {
+  const OwnedFd held = directory_.hold();
+  EXPECT_FALSE(Spool(second_).add(as_bytes(half_)));
+  EXPECT_TRUE(all_.check_intact());
 }
 
 class Pinning : public Spooling {
@@ -109,7 +140,7 @@ TEST_F(Pinning, SharesACopyOnlyWithThoseWhoPinIt) {
   EXPECT_FALSE(pin(pins_, digest_, edited_));
   ASSERT_TRUE(pin(pins_, digest_, text_));
   EXPECT_NE(text_of_file(*copies()), text_);
-  EXPECT_NE(copies()->path().filename(), hexadecimal(digest_));
+  EXPECT_EQ(copies()->path().string().find(hexadecimal(digest_)), std::string::npos);
   EXPECT_FALSE(others_.read(digest_));
   ASSERT_TRUE(pin(others_, digest_, edited_));
   EXPECT_TRUE(is_read_by(others_));
@@ -144,6 +175,21 @@ TEST_F(Pinning, SweepsTheOldestAwayToStayWithinItsRoom) {
   }
   EXPECT_FALSE(fs::exists(oldest));
   EXPECT_FALSE(pins_.read(digest_));
+}
+
+TEST_F(Pinning, SweepsThoseOfTheUserWhoHasMost) {
+  ASSERT_TRUE(pin(pins_, digest_, text_));
+  fs::last_write_time(*copies(), fs::last_write_time(*copies()) - std::chrono::hours(1));
+  const std::uint64_t mark = directory_.sweep_mark();
+  const SpoolDirectory second(folder_.root(), 10 * kMib, 1001, 2);
+  PinnedContents many(second);
+  for (char letter = 'a'; letter <= 'z'; ++letter) {
+    const std::string text(directory_.bytes_for_contents() / 9, letter);
+    ASSERT_TRUE(pin(many, sha256(as_bytes(text)), text));
+  }
+  EXPECT_NE(directory_.sweep_mark(), mark);
+  EXPECT_FALSE(many.renew());
+  EXPECT_TRUE(is_read_by(pins_));
 }
 
 }  // namespace drover::spool_test
