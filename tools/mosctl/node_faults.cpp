@@ -204,8 +204,12 @@ void check_spool(const Options& own, const Options& config, FaultLines& faults) 
   const std::string path =
       config.given("spool-dir") ? config.text("spool-dir") : own.text("state-dir") + "/spool";
   const SpoolDirectory spool(nearest_existing(path), bytes);
-  const auto file = spool.make_file();
-  const Status usable = file ? spool.check_free(kForSmallProcessBytes) : Status(file.error());
+  // Not by make_file, whose folder has to be the deputies'.
+  std::string probe = spool.path() + "/probe.XXXXXX";
+  const OwnedFd file(::mkstemp(probe.data()));
+  const bool is_made = file && ::unlink(probe.c_str()) == 0;
+  const Status usable =
+      is_made ? spool.check_free(kForSmallProcessBytes) : Status(errno_error(spool.path()));
   if (!usable)
     faults.push_back(fmt::format("{} (spool-dir) is unusable, so no job is protected: {}", path,
                                  usable.error().message()));
