@@ -269,6 +269,8 @@ Result<bool> HollowThread::interrupt() {
   for (;;) {
     const bool calling = state_ == State::kCalling;
     DROVER_TRY(const Stop stop, thread_.wait_for_stop());
+    if (stop.kind == Stop::Kind::kSyscall)
+      DROVER_CHECK(thread_.interrupt());  // that has used it up
     DROVER_CHECK(handle(stop, Asked::kYes));
     if (state_ == State::kGone) return false;
     if (stop.by_event()) return calling;
@@ -381,7 +383,10 @@ Status HollowThread::on_call_stop() {
   DROVER_TRY(const bool begins, thread_.begins_call());
   DROVER_TRY(const Registers r, thread_.registers());
   const auto result = static_cast<std::int64_t>(r.rax);
-  if (begins || is_restart(result)) return thread_.resume_to_syscall();
+  if (begins || is_restart(result)) {
+    if (stopping_) DROVER_CHECK(thread_.interrupt());  // this stop has used it up
+    return thread_.resume_to_syscall();
+  }
   state_ = State::kStopped;
   result_ = result;
   return {};
