@@ -22,6 +22,9 @@ std::string_view doubt_in_words(Doubt doubt) {
       return "one of its system calls was interrupted since its last snapshot";
     case Doubt::kRandomBytes:
       return "it has drawn too many random bytes since its last snapshot";
+    case Doubt::kInstructions:
+      return "it may use RDTSC, RDRAND or RDSEED too often, or in too many places, for that to be "
+             "recorded";
   }
   return "";
 }
@@ -196,7 +199,7 @@ void Protection::order_snapshot() {
   pins_.allow_more_copies();
   const StoredImage* const last = has_last_snapshot_ ? stored_.image() : nullptr;
   const bool may_add = last != nullptr && last->frames->size() < kMostGrowth * last->whole_bytes;
-  const bool more_follow = stored_.head().doubt != Doubt::kNone && !schedule_.are_in_vain();
+  const bool more_follow = stored_.head().doubt != Doubt::kNone && schedule_.are_frequent();
   ordered_at_ = now();
   stored_.expect_snapshot();
   // A link that has failed does so again.
