@@ -16,7 +16,7 @@ import releases
 import tidy
 from results import Result
 from suites import FIXED_ADDRESSES, SIDE_BY_SIDE, python_tests, unit_tests
-from workplace import BUILD, LAB_PREFIX, LOGS, Arguments, prepare, run_logged, stems
+from workplace import BUILD, JOBS, LAB_PREFIX, LOGS, Arguments, prepare, run_logged, stems
 
 SYNOPSIS = "sudo tests/run [--all | --only SECTION... | --tidy]"
 USAGE = SYNOPSIS + """
@@ -160,6 +160,15 @@ def runtimes_section(run: Run, _whole: bool) -> None:
             "runtimes", 1200, ["tests/cluster/moves/test_current_runtimes.py"], DROVER_RUNTIMES=prefix))
 
 
+def suites_section(run: Run, _whole: bool) -> None:
+    """Test suites that others wrote, under moves, cuts and node kills."""
+    seed = os.environ.get("DROVER_SUITES_SEED") or str(random.randrange(1 << 32))
+    if run.check("suites-setup", command(1800, "tests/suites/prepare", str(BUILD / "suites"))):
+        run.section("suites", lambda: python_tests(
+            "suites", 7200, ["tests/suites", "-n", str(2 * JOBS), f"--basetemp={LOGS}/suites"],
+            DROVER_SUITES_SEED=seed))
+
+
 def model_section(run: Run, _whole: bool) -> None:
     run.section("model", lambda: python_tests("model", 3600, ["tests/model"]))
 
@@ -208,6 +217,7 @@ SECTIONS: dict[str, Callable[[Run, bool], None]] = {
     "conformance": conformance_section,
     "releases": releases_section,
     "runtimes": runtimes_section,
+    "suites": suites_section,
     "model": model_section,
     "asan": asan_section,
     "tsan": tsan_section,
