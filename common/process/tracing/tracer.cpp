@@ -88,12 +88,20 @@ void run_as_tracer(const std::function<void()>& work) {
   while (syscall(SYS_tgkill, getpid(), tid, 0) == 0) sched_yield();
 }
 
+bool handles_outside_signals(pid_t pid) {
+  constexpr int kSetXidSignal = 33;  // nptl(7); every threaded program has its handler
+  const SignalMask own = signal_bit(SIGSEGV) | signal_bit(SIGBUS) | signal_bit(SIGFPE) |
+                         signal_bit(SIGILL) | signal_bit(kSetXidSignal);
+  const auto caught = caught_signals(pid);
+  return !caught || (*caught & ~own) != 0;
+}
+
 // One that a signal ends anyway may be entered and woken.
 Result<ThreadToFree> ThreadToFree::prepare(TracedThread& thread, const ForeignMemory& memory) {
   ThreadToFree ready(thread);
   DROVER_TRY(const Registers r, thread.registers());
   if (!is_in_call(r)) return ready;
-  ready.runs_on_ = is_woken_unseen(r);
+  ready.runs_on_ = is_woken_unseen(r) && handles_outside_signals(thread.tid());
   if (!ready.runs_on_ && !waits_under_own_mask(r)) {
     DROVER_TRY(const bool ends, handler_waits(thread));
     if (!ends) return ready;

@@ -14,9 +14,14 @@ namespace drover {
 /// without waking it (exit_ptrace, kernel/ptrace.c), which PTRACE_DETACH cannot do.
 void run_as_tracer(const std::function<void()>& work);
 
+/// Whether the process has handlers other than for faults and for the C library's own signals. If
+/// not, it cannot notice how, and in which order, its threads are woken.
+bool handles_outside_signals(pid_t pid);
+
 /// Lets a stopped thread go for good, but not one in a group stop. PTRACE_DETACH wakes it: a signal
 /// that comes at that moment ends its call, also if what that waits for has come just before. So in
-/// a call that can be woken unseen it runs on, and becomes free when the calling thread ends.
+/// a call that can be woken unseen it runs on, and becomes free when the calling thread ends. Only
+/// if it `handles_outside_signals`, for until then nobody else can trace it.
 Status set_free(TracedThread& thread, const ForeignMemory& memory);
 
 /// `set_free` in two steps, for a process of several threads. During the first the registers are
@@ -29,6 +34,8 @@ class ThreadToFree {
   explicit ThreadToFree(TracedThread& thread) : thread_(&thread) {}
 
   Status let_go() const;
+  /// Whether the end of the calling thread would do the same as `let_go`.
+  bool is_only_detached() const { return !other_stop_ && !runs_on_; }
 
  private:
   TracedThread* thread_;

@@ -6,6 +6,7 @@
 
 #include "common/keepalive.h"
 #include "common/process/threads/thread_list.h"
+#include "common/process/tracing/tracer.h"
 #include "migrate/deputy/departure/clones.h"
 #include "migrate/image/image.h"
 #include "migrate/image/io_rings.h"
@@ -48,6 +49,8 @@ Status freeze_all(std::list<LeavingThread>& threads, pid_t pid, const ForeignMem
 // Each as soon as it has stopped: none waits for another one, nor does a signal that it gets.
 Status let_go_all(std::list<LeavingThread>& threads) {
   constexpr timespec kPause{0, 10'000'000};
+  // The main thread last: at its exit a leak check may trace the others (clones.h).
+  if (threads.size() > 1 && !handles_outside_signals(threads.front().tid())) threads.reverse();
   Status outcome;
   for (const auto deadline = std::chrono::steady_clock::now() + kStopPatience;;) {
     bool all = true;

@@ -4,11 +4,14 @@
 #include <utility>
 
 #include "common/keepalive.h"
+#include "migrate/deputy/departure/clones.h"
 #include "migrate/process_status.h"
 
 namespace drover {
 
 EarlyStop::EarlyStop(pid_t pid) : memory_(pid, {}) {
+  // On a crowded home, a short program may be near its end by now.
+  if (!check_shares_nothing(pid, CloneSearch::kFamily)) return;
   const auto seized = thread_.emplace(pid, pid, memory_).seize();
   if (!seized || !*seized) thread_.reset();
 }

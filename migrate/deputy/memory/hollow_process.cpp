@@ -408,18 +408,21 @@ void HomeRebuild::let_go_threads(const ProcessState& state) const {
   for (const ThreadState& t : state.threads) {
     const HollowThread* hollow = living(t.tid);
     if (kept_stopped_.contains(hollow->tid())) continue;
-    // Its child may at once trace the other threads, as the leak check of sanitizers does. So it
-    // stays stopped until the end of our thread frees them all (common/process/tracing/tracer.h).
-    if (state.threads.size() > 1 && kept_stopped_.empty() && is_about_to_clone_process(t.registers))
-      continue;
     TracedThread& thread = threads.emplace_back(hollow->thread());
     prepared.push_back(hollow->in_group_stop() ? ThreadToFree(thread)
                                                : ThreadToFree::prepare(thread, *memory_));
   }
-  auto ready = prepared.begin();
+  // The first to run may have a child trace the others, as the leak check of sanitizers does. The
+  // end of our thread frees them all at once, but then any of them may take a signal first.
+  const bool together =
+      threads.size() > 1 && kept_stopped_.empty() &&
+      (!handles_outside_signals(memory_->pid()) ||
+       std::ranges::any_of(state.threads, is_about_to_clone_process, &ThreadState::registers));
+  auto next = prepared.begin();
   for (const TracedThread& thread : threads) {
-    if (!*ready || !(*ready)->let_go()) static_cast<void>(thread.wait_within(kThreadEndPatience));
-    ++ready;
+    const Result<ThreadToFree>& ready = *next++;
+    if (together && ready && ready->is_only_detached()) continue;
+    if (!ready || !ready->let_go()) static_cast<void>(thread.wait_within(kThreadEndPatience));
   }
 }
 
