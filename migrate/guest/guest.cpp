@@ -480,6 +480,7 @@ Status Guest::keep_lease() {
 
 Status Guest::await_home() {
   alarm_.disable();
+  DROVER_CHECK(supervisor_->tend_long_calls());  // or this node could not be suspended meanwhile
   DROVER_CHECK(end_bundle());
   log_warn("job {}: its lease has ended; it is stopped until its home node responds", job_);
   DROVER_CHECK(home_wait_->run());

@@ -68,6 +68,33 @@ def test_bodies_wait_stopped_for_a_home_that_sleeps_longer_than_it_would_wait_it
         job.finish()
 
 
+@pytest.mark.parametrize("work", ["time.sleep(0.05)", "os.getpgrp(), os.fsync(file)"], ids=["sleeps", "calls"])
+def test_a_process_comes_home_if_its_clock_is_ahead_after_the_sleep(lab: Callable[..., Lab], work: str) -> None:
+    """A lab's clocks cannot stand still, so the body is given one that is ahead from the start."""
+    two = lab(2, conf=CONF)
+    program = python(f"""
+file = open("/tmp/file", "w")
+last = float(input())
+print("begun")
+while not os.path.exists("/tmp/end"):
+    assert last <= (last := time.monotonic())
+    {work}""")
+    job = FedJob(two, ["unshare", "--map-current-user", "--time", "--fork", *program], node="home")
+    offsets = two.read("n1", f"/proc/{job.pid}/timens_offsets")
+    clock, seconds, rest = offsets.split(maxsplit=2)
+    two.write("n1", "/tmp/offsets", f"{clock} {int(seconds) + 30} {rest}")
+    two.exec("n1", ["mount", "--bind", "/tmp/offsets", f"/proc/{job.pid}/timens_offsets"])
+    job.migrate("n2")
+    two.write("n1", "/tmp/offsets", offsets)
+    assert job.ask("0") == "begun"
+    with asleep(two, "n1"):
+        await_guests(two, "held")
+    job.await_listed(state="home")
+    assert "a sleep of its home" in two.daemon_logs()
+    two.write("n1", "/tmp/end", "")
+    assert job.finish()[0] == 0
+
+
 def test_home_waits_for_a_paused_node_as_long_as_the_user_allows(lab: Callable[..., Lab]) -> None:
     two = lab(2, conf=[*CONF, "hold-seconds = 14"])
     patient, usual = (away(NumberedJob(two, every_ms=20, options=[f"--on-loss={how}"])) for how in ("wait", "hold"))
