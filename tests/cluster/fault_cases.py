@@ -1,6 +1,7 @@
 """One thing goes wrong at one step of one move: what becomes of the process?"""
 
 import contextlib
+import json
 import os
 import queue
 import re
@@ -18,6 +19,7 @@ from numbered_job import NumberedJob
 MATRIX = ROOT / "docs" / "fault-matrix.md"
 
 PATIENCE = 25  # seconds after which a process that neither runs nor has ended counts as hung
+DEFAULT_LEASE = 60
 # The shortest lease: who is lost is lost soon.
 BASE = "node-name = {}\nallow-root-jobs = yes\nlease-seconds = 8\npre-copy-from-kb = 1\n"
 
@@ -71,6 +73,12 @@ class Case:
         return "home" if self.move == "out" else "n2"
 
     @property
+    def costs_the_deputy(self) -> bool:
+        """Protection is the deputy's work, and P dies with that."""
+        return (self.action == "deputy killed" or (self.action == "kill" and self.point.startswith("deputy."))
+                or (self.point, self.action) == ("deputy.outbound.memory-dropped", "fail"))
+
+    @property
     def fault(self):
         return f"{self.point}:{self.action if self.action in ('fail', 'kill') else 'delay=1200'}"
 
@@ -93,7 +101,7 @@ def all_cases():
 
 
 HEALS_EARLY = 2  # seconds
-HEALS_LATE = 12  # longer than a lease and what home waits for its end
+HEALS_LATE = 12  # longer than any step of a move waits
 
 
 def deafen(lab, one, other):
@@ -148,7 +156,7 @@ def other_cases():
 
 @dataclass
 class Observation:
-    outcome: str = "unknown"  # stays, moved, lost, hangs
+    outcome: str = "unknown"  # stays, moved, recovered, lost, hangs
     hit: bool = False
     status: int = -1  # of mosmigrate
     words: str = ""  # of mosmigrate
@@ -160,7 +168,8 @@ class Observation:
 
 
 class FaultLab:
-    """A lab whose daemons are given faults. Unless it is `protected`, no recovery hides what they do."""
+    """A lab whose daemons are given faults. Unless it is `protected`, no recovery hides what they do, and
+    a silent node is given up at the end of the lease."""
 
     def __init__(self, nodes=3, lease=8, cpus=None, program="numbers", protected=False):
         self.lab = Lab(nodes, cpus=cpus)
@@ -302,8 +311,11 @@ def observe(fault_lab, case):
         except subprocess.TimeoutExpired:
             seen.problem = "mosmigrate hangs"
         if seen.outcome == "runs":
-            where = fault_lab.where_it_runs()
-            seen.outcome = {case.target: "moved", case.source: "stays"}.get(where, "on " + where)
+            if was_recovered(lab, job.pid):
+                seen.outcome = "recovered"  # its old body may run on, without effect
+            else:
+                where = fault_lab.where_it_runs()
+                seen.outcome = {case.target: "moved", case.source: "stays"}.get(where, "on " + where)
             job.progress(5, timeout=PATIENCE)
             job.finish()
         if seen.outcome == "lost":
@@ -321,9 +333,19 @@ def observe(fault_lab, case):
     return clean_up(fault_lab, seen, case.action == "node killed")
 
 
+def was_recovered(lab: Lab, pid: int) -> bool:
+    """Never without migrated."""
+    listed = lab.out("n1", ["mosps", "--json"], check=False)
+    return any(job["pid"] == pid and job["recoveries"] > 0 for job in json.loads(listed or "[]"))
+
+
 def heal(fault_lab, case):
     if case.action == "cut":
         fault_lab.lab.heal()
+        # A daemon that has dialled in vain may pause for 10 s, which is not the next case's matter.
+        for node in case.links:
+            if "control bus" in fault_lab.log(node).read_text() or case.point.startswith("migrated."):
+                fault_lab.faults[node] = None
     elif case.action in ("cut up", "cut down"):
         for node in fault_lab.lab.nodes:
             fault_lab.lab.exec(node, ["ip", "neigh", "flush", "all", "nud", "permanent"])
@@ -378,8 +400,8 @@ def documented(actions):
 class Bench:
     """Runs cases side by side, each in a lab that no other case is using."""
 
-    def __init__(self, cases, width=8, observe=observe, program="numbers"):
-        self._observe, self._program = observe, program
+    def __init__(self, cases, width=8, observe=observe, program="numbers", lease=DEFAULT_LEASE):
+        self._observe, self._program, self._lease = observe, program, lease
         self._labs = queue.SimpleQueue()
         for _ in range(width):
             self._labs.put(None)
@@ -391,7 +413,7 @@ class Bench:
     def _run(self, case):
         fault_lab = self._labs.get()
         try:
-            fault_lab = fault_lab or FaultLab(program=self._program)
+            fault_lab = fault_lab or FaultLab(program=self._program, lease=self._lease, protected=True)
             return self._observe(fault_lab, case)
         finally:
             self._labs.put(fault_lab if fault_lab and fault_lab.lab else None)
@@ -416,4 +438,5 @@ def names_node(text, pid):
 
 def without_silences(text: str) -> str:
     """A job's stderr, less the lines that say that its node is being waited for."""
-    return re.sub(r"^drover: \d+: n. is not responding; waiting for it for up to \d+ s\n", "", text, flags=re.M)
+    return re.sub(r"^drover: \d+: n. is not responding; (waiting for it for up to \d+ s|recovering the process)\n",
+                  "", text, flags=re.M)

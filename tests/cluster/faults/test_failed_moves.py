@@ -9,7 +9,7 @@ import re
 
 import pytest
 
-from fault_cases import Bench, Case, MATRIX, all_cases, chosen_cases, fault_points, names_node
+from fault_cases import Bench, Case, MATRIX, all_cases, chosen_cases, fault_points, names_node, without_silences
 from lab import BIN
 
 pytestmark = pytest.mark.matrix
@@ -20,7 +20,7 @@ CASES = all_cases()
 # loaded machine takes to see it.
 NOTICED = 13
 SAID = 5  # where nothing falls silent, no lease is waited for
-# From these steps on the body may be running where it was sent: an error may cost the job.
+# From these steps on the body may be running where it was sent: an error may cost the body.
 COMMITTED = {"deputy.outbound.commit-sent", "deputy.outbound.running",
              "deputy.outbound.memory-dropped", "deputy.hop.commit-sent", "deputy.hop.running",
              "guest.image.committed", "guest.image.running"}
@@ -35,18 +35,19 @@ def allowed(case):
         return {"moved"}
     if str(case) == "home-guest.leave.prepared-fail":  # it comes without pre-copy
         return {"moved"}
+    without_body = "lost" if case.costs_the_deputy else "recovered"
     if case.point in COMMITTED:
-        return {"stays", "moved", "lost"}
+        return {"stays", "moved", without_body}
     if case.action == "kill":
         if case.move != "out" and case.point.startswith("deputy."):
             return {"lost"}
         if case.point == SENT:
-            return {"moved", "stays", "lost"}
+            return {"moved", "stays", "recovered"}
         if case.point.startswith("guest.leave."):
-            return {"lost"}
+            return {"recovered"}
     if case.action == "cut" and case.move in ("home", "cut-off"):
         # Home and the body no longer hear of each other.
-        return {"lost", "moved"}
+        return {"recovered", "moved"}
     return {"stays", "moved"} if case.point == SENT else {"stays"}
 
 
@@ -78,8 +79,8 @@ def test_a_failed_move_is_no_move(bench, case, request):
             assert seen.status == 1
         if seen.outcome == "lost":
             assert names_node(seen.stderr, r"\d+"), f"the job's stderr: {seen.stderr!r}"
-        else:
-            assert seen.stderr == ""
+        elif seen.outcome != "recovered":
+            assert without_silences(seen.stderr) == ""
     except AssertionError:
         print(f"{case}: {seen}".replace("\\n", "\n"))
         raise

@@ -1,7 +1,7 @@
-"""Where a move that goes wrong would cost a process, it costs one whose memory is kept
-(mosrun --keep-memory) the work since it left.
+"""Where a move that goes wrong costs a body, it costs a process whose memory is kept
+(mosrun --keep-memory) no more than the work since it left.
 
-The steps are those at which the first table of docs/fault-matrix.md has a process lost, but for the
+The steps are those at which the first table of docs/fault-matrix.md has a body lost, but for the
 death of its deputy, which ends P. A run writes the table as observed into the build directory and
 compares it with the document's.
 """
@@ -24,11 +24,8 @@ pytestmark = [pytest.mark.matrix, pytest.mark.slow]
 ACTIONS = ("fail", "kill", "cut")
 DOCUMENTED = cells(MATRIX.read_text())
 CASES = [case for case in all_cases()
-         if "lost" in DOCUMENTED[case.move, case.point][case.action]
+         if re.search("lost|recovered", DOCUMENTED[case.move, case.point][case.action])
          and not (case.action == "kill" and case.point.startswith("deputy."))]
-# What P had is gone: its deputy fails when it has dropped that, or it has made room for an image of
-# which not all may arrive.
-LOST = [("deputy.outbound.memory-dropped", "fail"), ("deputy.home.laid-out", "cut")]
 # Seconds until it runs again: until the silence is noticed, and until its body has surely ended.
 SETTLED = 40
 
@@ -72,6 +69,8 @@ def settle(fault_lab, job, case, deadline):
         if job.process.poll() is not None:
             return "lost"
         row = shown(job.lab, job.pid)
+        if row and row["recoveries"] > 0:
+            return "recovered"
         if row and row["state"] == "home":
             assert fault_lab.where_it_runs() == "home"
             if "the process resumes at home from where it left" in job.error():
@@ -89,7 +88,7 @@ def settle(fault_lab, job, case, deadline):
 
 @pytest.fixture(scope="module")
 def bench(request):
-    made = Bench(chosen_cases(request), observe=observe_kept, program="computes")
+    made = Bench(chosen_cases(request), observe=observe_kept, program="computes", lease=8)
     yield made
     made.close()
 
@@ -105,13 +104,16 @@ def test_a_kept_process_is_not_lost(bench, case):
         assert seen.hit, "the step was not reached"
         assert not seen.problem
         assert not seen.left
-        assert seen.outcome in ("goes on", "stays", "moved") or \
-            (case.point, case.action) in LOST
+        assert seen.outcome in ("goes on", "stays", "moved", "recovered") or case.costs_the_deputy
+        outcomes = documented(ACTIONS)[row_of(case)][case.action].split(" or ")
+        if seen.outcome == "recovered":
+            assert case.action == "cut"
+            return
         if seen.outcome in ("goes on", "lost"):
             assert names_node(seen.stderr, r"\d+")
         else:
             assert not re.search("drover:", seen.stderr)
-        assert seen.outcome in documented(ACTIONS)[row_of(case)][case.action].split(" or ")
+        assert seen.outcome in outcomes
     except AssertionError:
         print(f"{case}: {seen}".replace("\\n", "\n"))
         raise

@@ -9,7 +9,7 @@ observed into the build directory.
 
 import pytest
 
-from fault_cases import Bench, OTHER_ACTIONS, chosen_cases, documented, names_node, other_cases
+from fault_cases import Bench, OTHER_ACTIONS, chosen_cases, documented, names_node, other_cases, without_silences
 from lab import BIN
 
 pytestmark = [pytest.mark.matrix, pytest.mark.slow]
@@ -35,9 +35,10 @@ def test_a_process_goes_on_or_its_user_is_told(bench, case):
         assert not seen.left
         assert seen.seconds < NOTICED
         if seen.outcome == "lost":
+            assert case.costs_the_deputy
             assert names_node(seen.stderr, r"\d+"), f"the job's stderr: {seen.stderr!r}"
-        else:
-            assert seen.stderr == ""
+        elif seen.outcome != "recovered":
+            assert without_silences(seen.stderr) == ""
         assert seen.outcome in documented(OTHER_ACTIONS)[case.point][case.action].split(" or ")
     except AssertionError:
         print(f"{case}: {seen}".replace("\\n", "\n"))

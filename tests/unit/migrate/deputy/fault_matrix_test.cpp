@@ -51,6 +51,9 @@ std::vector<Cell> documented_cells() {
     std::istringstream fields(line.substr(1));
     for (std::string field; std::getline(fields, field, '|');) {
       if (const auto at = field.find(" or "); at != std::string::npos) field.replace(at, 4, "|");
+      // This deputy has no spool.
+      if (const auto at = field.find("recovered"); at != std::string::npos)
+        field.replace(at, 9, "lost");
       row.push_back(field.substr(1, field.size() - 2));
     }
     if (row.size() != 5) continue;
