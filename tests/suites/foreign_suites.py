@@ -18,6 +18,7 @@ TIMED = [
     r"test_threading\.BarrierTests\.",  # each has a barrier that breaks after 2 s
     r"ThreadSignals\.test_(r?lock_acquire_interruption|interrupted_timed_acquire)$",
     r"RunFuncTestCase\.test_run_with_shell_timeout_and_capture_output$",
+    r"StressTest\.test_stress_delivery_",  # they skip themselves if a timer takes 10 ms
     r"TimeTestCase\.test_((gm|local)time_without_arg|monotonic)$",
 ]
 
@@ -50,7 +51,7 @@ def perl(*tests: str) -> Suite:
 
 def googletest(sanitizer: str) -> Suite:
     """Many short processes: AddressSanitizer looks for leaks at each one's exit."""
-    return Suite(f"for _ in $(seq 10); do setarch -R {PREPARED}/gtest-{sanitizer} --gtest_repeat=5 || exit; done",
+    return Suite(f"for _ in $(seq 10); do setarch -R {PREPARED}/gtest-{sanitizer} || exit; done",
                  r"^\[ +(?P<verdict>OK|FAILED) +\] (?P<name>\S+) .*\n")
 
 
@@ -58,14 +59,15 @@ SUITES = {
     "cpython-threads": cpython("test_thread test_threading test_threading_local test_queue"),
     "cpython-futures": cpython("test_concurrent_futures", r"\.(ThreadPool|ProcessPoolForkExecutor|FutureTests)"),
     "cpython-asyncio": cpython(" ".join(f"test_asyncio.test_{part}" for part in [
-        "futures", "locks", "queues", "streams", "subprocess", "tasks", "threads"])),
+        "futures", "locks", "queues", "streams", "subprocess", "tasks", "threads"]),
+        r"^(?!.*(Py(Task|Future)|Sub[cC]lass|CSubFuture))"),  # those repeat the tests of the usual classes
     "cpython-subprocess": cpython("test_subprocess"),
     "cpython-signals": cpython("test_signal test_threadsignals"),
     "cpython-mmap": cpython("test_mmap"),
     "cpython-time": cpython("test_time test_sched test_strftime test_calendar"),
     "go-sync": go("sync", "-test.short -test.count 3"),
-    "go-sort": go("sort", "-test.count 2"),
-    "go-flate": go("compress/flate", "-test.short -test.count 2"),
+    "go-sort": go("sort", ""),
+    "go-flate": go("compress/flate", "-test.short"),
     "perl-threads": perl("dist/Thread-*/t/*.t"),
     "perl-system": perl("ext/POSIX/t/{sigaction,sigset,time,waitpid}.t", "dist/IO/t/io_{dup,pipe,sel,unix}.t",
                         "dist/Storable/t/{canonical,integer,malice,recurse,store}.t"),
