@@ -37,12 +37,15 @@ bool is_displacement(const std::uint8_t* at, std::uint64_t offset) {
 
 /// Of the opcode at `at`, which is mapped at `address`.
 std::optional<RandomSite> site_of(const std::uint8_t* at, std::uint64_t offset,
-                                  ForeignAddress address) {
+                                  ForeignAddress address, const std::vector<RandomSite>& before) {
   if (is_random_opcode(at) == 0 || is_displacement(at, offset) || is_displacement(at - 1, offset))
     return std::nullopt;
   const int prefixes = at[-1] == 0x41 || at[-1] == 0x48 || at[-1] == 0x49 || at[-1] == 0x66 ? 1 : 0;
-  // Behind PAUSE it is a second try, and the first one never fails.
-  if (at[-prefixes - 2] == 0xf3 && at[-prefixes - 1] == 0x90) return std::nullopt;
+  // Behind PAUSE and another site it is a second try, and the first one never fails.
+  constexpr std::uint64_t kRetryBytes = 64;
+  if (at[-prefixes - 2] == 0xf3 && at[-prefixes - 1] == 0x90 && !before.empty() &&
+      address - before.back().address < kRetryBytes)
+    return std::nullopt;
   return RandomSite{ForeignAddress(address.value() - prefixes), at[2] < 0xf8};
 }
 
@@ -66,7 +69,7 @@ std::vector<RandomSite> find_random_sites(const OwnedFd& file, std::uint64_t off
          block += kSiteBlock) {
       if (!has_random_opcode(code + block)) continue;
       for (std::size_t i = block; i < block + kSiteBlock && sites.size() < kMostSites; ++i)
-        if (const auto site = site_of(code + i, offset + done + i, place.start + (done + i)))
+        if (const auto site = site_of(code + i, offset + done + i, place.start + (done + i), sites))
           sites.push_back(*site);
     }
   }

@@ -51,7 +51,12 @@ Status JournalRecorder::send_all() {
   const bool has_steps = probes_.has_other_steps();
   if (has_steps && body_.threads.size() > 1) note_doubt(Doubt::kThreads);
   if (has_steps && !body_.vdso_hooks.has_clocks()) note_doubt(Doubt::kClocks);
-  if (has_steps && records_time() && !body_.instruction_traps.are_complete())
+  // Who polls RDTSC may limit its work by that, and would not do it again. Snapshots keep that
+  // short.
+  const InstructionTraps& traps = body_.instruction_traps;
+  const bool polls_counter = !traps.are_set() && !traps.has_rested() &&
+                             body_.vdso_hooks.has_clocks() && body_.threads.size() == 1;
+  if (records_time() && (has_steps ? !traps.are_complete() : polls_counter))
     note_doubt(Doubt::kInstructions);
   is_in_bundle_ = false;
   DROVER_CHECK(home_.send(type(FrameType::kJournal), encode_record(head_),

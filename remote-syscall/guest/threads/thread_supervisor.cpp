@@ -145,6 +145,9 @@ Status ThreadSupervisor::read_clock(int number, const CallArguments& arguments) 
 Status ThreadSupervisor::execute_here(const seccomp_data& call) {
   const CallArguments arguments = notified_arguments(call);
   if (is_recorded_clock(call)) return read_clock(call.nr, arguments);
+  // The filter cannot be made to let these pass, and each takes ten times as long as at home.
+  if (reads_node_clock(body_, call.nr, arguments) && !unrecorded_clocks_.admit())
+    return control_.need_home(call.nr);
   if (call.nr != SYS_getrandom || body_.journal == nullptr) return notification_.let_through();
   if (const auto* parameters = body_.vdso_hooks.parameters_asked_by(call))
     return answer_here(

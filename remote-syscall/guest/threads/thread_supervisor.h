@@ -163,6 +163,7 @@ class ThreadSupervisor {
   FileMapper mapper_;
   CallArguments arguments_{};  // of the call that was last forwarded, with the body's addresses
   SleepDetector sleeps_;
+  ReadingBudget unrecorded_clocks_{10'000, 50'000};
   bool wants_clocks_unhooked_ = false;
 };
 

@@ -137,6 +137,17 @@ def test_what_it_gets_too_often_is_not_promised_and_never_wrong(faults: FaultLab
     assert status != 0 and output == "" and "it did not repeat what it had done (it may use RDTSC" in error
 
 
+@pytest.mark.alone
+@pytest.mark.parametrize("source, outcome", [("rdtsc", {"where": "n2", "protected": False}),
+                                             ("clock", {"state": "home"})])
+def test_polling_that_cannot_be_recorded_is_noticed(faults: FaultLab, source: str, outcome: dict[str, object]) -> None:
+    job = FedJob(faults.lab, shell(f"{PROGRAMS}/inputs"))
+    job.await_listed(protected=True)
+    job.feed(f"endless {source}\n")
+    job.await_listed(**outcome)
+    faults.lab.exec("n1", ["kill", job.pid])
+
+
 def test_random_bytes_stay_random_when_they_are_no_longer_recorded(faults: FaultLab) -> None:
     job = FedJob(faults.lab, shell(f"{PROGRAMS}/inputs"))
     numbers = [int(job.ask(source)) for source in ["vdso", "many vdso", "vdso", "vdso"]]

@@ -57,6 +57,8 @@ __attribute__((noinline)) static unsigned long rdrand(void) {
 static unsigned long input(const char* line) {
   unsigned long sum = 0;
   if (strcmp(line, "clock\n") == 0) return raw_clock();
+  while (strcmp(line, "endless rdtsc\n") == 0) __asm__ volatile("rdtsc" : : : "rax", "rdx");
+  while (strcmp(line, "endless clock\n") == 0) raw_clock();
   if (strcmp(line, "vdso\n") == 0) return vdso_random();
   if (strcmp(line, "waits\n") == 0) return time_of_waits();
   if (strcmp(line, "rdtsc\n") == 0) return __builtin_ia32_rdtsc();

@@ -31,6 +31,10 @@ TEST(RandomSites, AreNotTheTargetsOfCallsAndJumps) {
   EXPECT_THAT(sites_of("\xe8\x0f\xc7\xfc\xff\x0f\x85\x0f\xc7\xff\xff"), IsEmpty());
 }
 
+TEST(RandomSites, MayFollowThePauseOfTheirOwnLoop) {
+  EXPECT_THAT(sites_of("\xeb\x02\xf3\x90\x48\x0f\xc7\xf8\x73\xf8"), ElementsAre(at(104)));
+}
+
 TEST(RandomSites, LeaveOutSecondTriesAndNameFallbacks) {
   EXPECT_THAT(sites_of("\x0f\xc7\xf0\x0f\xc7\xfa\xf3\x90\x0f\xc7\xfa"),
               ElementsAre(at(100, true), at(103)));
