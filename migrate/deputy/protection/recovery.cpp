@@ -180,7 +180,9 @@ bool Recovery::is_old_link_readable() const {
 void Recovery::note_failure(const Error& why) {
   log_warn("job {}: replay failed: {}", link_.job(), why.message());
   attempt_->spent += attempt_->replayed_for;
-  const bool has_time = attempt_->spent < attempt_->target->time_limit();
+  // One that has gone astray has taken longer than this, and so would the next.
+  constexpr std::chrono::seconds kForShortReplays{30};
+  const bool has_time = attempt_->spent < kForShortReplays + 2 * protection_.work();
   attempt_->target.reset();
   attempt_->ask_at = now();
   const bool is_doubtful =

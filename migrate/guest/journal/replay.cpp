@@ -333,7 +333,7 @@ Result<bool> Replay::look_for_stall() {
   return went_on;
 }
 
-// A single thread goes the same way however slow its node is. Several may never get there.
+// A single thread with recorded inputs goes the same way however slow its node is.
 Status Replay::check_limits() {
   constexpr std::size_t kMostRequestsAhead = 4096;
   const bool has_own_timeouts = !body_.vdso_hooks.has_clocks();
@@ -343,7 +343,8 @@ Status Replay::check_limits() {
   const auto now = Clock::now();
   if (now - limits_checked_ < kKeepalivePeriod) return {};
   limits_checked_ = now;
-  const auto most_cpu_time = order_.most_cpu_time() / (body_.threads.size() > 1 ? 2 : 1);
+  const bool may_stray = body_.threads.size() > 1 || clock_.is_published() || answers_.has_drawn();
+  const auto most_cpu_time = order_.most_cpu_time() / (may_stray ? 3 : 1);
   const bool is_late = std::chrono::seconds(cpu_ns_of(body_) / std::nano::den) > most_cpu_time ||
                        now - began_ > order_.longest_replay();
   // Behind the last step nothing has to be repeated.

@@ -148,6 +148,15 @@ def test_polling_that_cannot_be_recorded_is_noticed(faults: FaultLab, source: st
     faults.lab.exec("n1", ["kill", job.pid])
 
 
+@pytest.mark.slow
+def test_a_recovery_that_goes_astray_ends(faults: FaultLab) -> None:
+    job = FedJob(faults.lab, shell(f"{PROGRAMS}/inputs"))
+    assert job.ask("astray") == "1"
+    wait_until(lambda: job.listed()["away_s"] > 5, timeout=20, every=0.5)
+    faults.kill("n2", "guest")
+    wait_until(lambda: job.listed("--ended").get("lost"), timeout=80, every=0.5, what="it is given up")
+
+
 def test_random_bytes_stay_random_when_they_are_no_longer_recorded(faults: FaultLab) -> None:
     job = FedJob(faults.lab, shell(f"{PROGRAMS}/inputs"))
     numbers = [int(job.ask(source)) for source in ["vdso", "many vdso", "vdso", "vdso"]]

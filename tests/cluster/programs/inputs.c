@@ -54,12 +54,25 @@ __attribute__((noinline)) static unsigned long rdrand(void) {
   return drawn;
 }
 
+// Never returns in a replay that comes some seconds later: only its first readings are recorded.
+static unsigned long go_astray(void) {
+  unsigned long last = __builtin_ia32_rdtsc();
+  for (int i = 0; i < 30000; ++i) {
+    const unsigned long now = __builtin_ia32_rdtsc();
+    if (now - last > 1UL << 32)
+      for (;;) ++handled;
+    last = now;
+  }
+  return 1;
+}
+
 static unsigned long input(const char* line) {
   unsigned long sum = 0;
   if (strcmp(line, "clock\n") == 0) return raw_clock();
   while (strcmp(line, "endless rdtsc\n") == 0) __asm__ volatile("rdtsc" : : : "rax", "rdx");
   while (strcmp(line, "endless clock\n") == 0) raw_clock();
   if (strcmp(line, "vdso\n") == 0) return vdso_random();
+  if (strcmp(line, "astray\n") == 0) return go_astray();
   if (strcmp(line, "waits\n") == 0) return time_of_waits();
   if (strcmp(line, "rdtsc\n") == 0) return __builtin_ia32_rdtsc();
   if (strcmp(line, "rdrand\n") == 0) return rdrand();
