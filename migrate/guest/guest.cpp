@@ -474,7 +474,7 @@ Status Guest::keep_lease() {
   if (lease_.check()) return {};
   Status waited;
   const Status stopped = supervisor_->while_stopped([&] { return waited = await_home(); });
-  DROVER_CHECK(waited);
+  if (!waited) return waited;
   return !stopped && supervisor_->ended() ? await_home() : stopped;
 }
 

@@ -144,7 +144,7 @@ Result<bool> LeavingThread::let_go() {
   const ForeignMemory* const common = std::exchange(memory_, own ? &*own : memory_);
   const Status released = release(stop);
   memory_ = common;
-  DROVER_CHECK(released);
+  if (!released) return released.error();
   return true;
 }
 

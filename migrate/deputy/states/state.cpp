@@ -172,7 +172,7 @@ Result<std::optional<Frame>> DeputyState::receive_during_move() {
   deputy_.ready().work = frame.has_value();
   const bool cut = link_.cut_off();
   if (cut || !link_.silent()) deputy_.reports().silence();
-  if (cut) DROVER_CHECK(held);
+  if (cut && !held) return held.error();
   if (frame) DROVER_CHECK(move_->bounds->take(*frame, now()));
   if (move_->bounds->patience(now()).count() == 0)
     return Error{ETIMEDOUT, "receive the process image"};

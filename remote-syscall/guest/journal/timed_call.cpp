@@ -24,7 +24,8 @@ std::optional<CallTimeout> timeout_of_futex(Body& body, int number, const CallAr
     return timeout;
   else if ((operation & FUTEX_CMD_MASK) == FUTEX_WAIT_BITSET)
     timeout.until = (operation & FUTEX_CLOCK_REALTIME) != 0 ? CLOCK_REALTIME : CLOCK_MONOTONIC;
-  const bool is_valid = timeout.until == CLOCK_REALTIME || timeout.until == CLOCK_MONOTONIC;
+  const clockid_t clock = timeout.until.value_or(-1);
+  const bool is_valid = clock == CLOCK_REALTIME || clock == CLOCK_MONOTONIC;
   return is_valid ? std::optional(timeout) : std::nullopt;
 }
 
