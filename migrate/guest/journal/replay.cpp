@@ -6,6 +6,7 @@
 #include <cstring>
 #include <thread>
 
+#include "common/clock.h"
 #include "common/keepalive.h"
 #include "common/log.h"
 #include "common/process/tracing/changed_threads.h"
@@ -345,11 +346,24 @@ Status Replay::check_limits() {
   limits_checked_ = now;
   const bool may_stray = body_.threads.size() > 1 || clock_.is_published() || answers_.has_drawn();
   const auto most_cpu_time = order_.most_cpu_time() / (may_stray ? 3 : 1);
-  const bool is_late = std::chrono::seconds(cpu_ns_of(body_) / std::nano::den) > most_cpu_time ||
+  const bool is_late = (may_stray && is_spinning()) ||
+                       std::chrono::seconds(cpu_ns_of(body_) / std::nano::den) > most_cpu_time ||
                        now - began_ > order_.longest_replay();
   // Behind the last step nothing has to be repeated.
   const bool may_skip = is_late && !journal_.has_steps() && !std::exchange(skips_rest_, true);
   return is_late && !may_skip ? diverged() : Status{};
+}
+
+/// Whether one entry has taken far more CPU time than all before it had. Ours counts too: threads
+/// that signal each other without end use little of their own.
+bool Replay::is_spinning() {
+  const std::int64_t used_ns = cpu_ns_of(body_) + now_ns(CLOCK_PROCESS_CPUTIME_ID);
+  const auto& entries = journal_.entries();
+  if (std::exchange(taken_, journal_.taken()) != journal_.taken() || entries.empty() ||
+      entries.front().kind == Kind::kTime)
+    cpu_at_taken_ns_ = used_ns;
+  return journal_.has_marks() &&
+         used_ns - cpu_at_taken_ns_ > 3 * (clock_.recorded_ns() + std::nano::den);
 }
 
 void Replay::log_divergence() {

@@ -43,6 +43,7 @@ class Replay {
   Status feed_frame(const JournalEntry& entry);
   void insert_probes();
   Status check_limits();
+  bool is_spinning();
   void log_divergence();
 
   Body& body_;
@@ -60,6 +61,8 @@ class Replay {
   Clock::time_point began_ = Clock::now();
   Clock::time_point limits_checked_ = began_;
   Clock::time_point went_on_at_ = began_;
+  std::uint64_t taken_ = 0;  // entries, when the limits were checked
+  std::int64_t cpu_at_taken_ns_ = 0;
   bool skips_rest_ = false;  // of the marks and readings
   int events_ = 0;           // since the last look for a stall
   int stalls_ = 0;           // in a row, without a remedy

@@ -48,6 +48,8 @@ class ReplayClock {
   void note_taken(const JournalEntry& entry);
   /// Whether the body has used far more CPU time than the lost one had by now.
   bool is_behind() const;
+  /// What the lost one had used by the last mark.
+  std::int64_t recorded_ns() const { return recorded_ns_; }
   /// CPU time since the last entry.
   std::int64_t fruitless_ns() const { return used_ns_ - used_at_entry_ns_; }
 
