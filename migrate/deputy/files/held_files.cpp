@@ -266,6 +266,9 @@ void HeldFiles::for_each(
 
 Status HeldFiles::read(std::uint32_t content, std::uint64_t offset, std::span<std::byte> into) {
   const Held& held = held_.at(content);
+  if (held.is_bypassed && read_bypassing(memory_->pid(), held.place, held.inode,
+                                         held.content.file_offset + offset, into))
+    return {};
   if (offset + into.size() == held.content.size) drop_pages_later(held.place);
   return user_thread::call(true, [&] { return memory_->read(held.place.start + offset, into); });
 }
