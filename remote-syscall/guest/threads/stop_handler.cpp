@@ -17,6 +17,13 @@ bool is_own_fault(const siginfo_t& info) {
   return info.si_code > 0 && (kFaults & signal_bit(info.si_signo)) != 0;
 }
 
+/// Also one that SignalQueue has forgotten, because the thread had taken it and was not stopped
+/// yet. Other senders have no uid in the body (user_namespaces(7), "Unmapped user and group IDs").
+bool is_from_supervisor(const Body& body, const siginfo_t& info) {
+  constexpr uid_t kOverflowUid = 65534;
+  return info.si_code == SI_TKILL && (info.si_uid != kOverflowUid || body.home_uid == kOverflowUid);
+}
+
 }  // namespace
 
 bool asks_to_leave(SignalMask signals) {
@@ -94,7 +101,8 @@ Status StopHandler::on_signal_stop(int signal) {
   const bool is_own = info.si_code == SI_TKILL && signals_.is_own_and_alone(signal);
   const std::optional<siginfo_t> from_home =
       info.si_code == SI_TKILL ? signals_.take_queued(signal) : std::nullopt;
-  if (!from_home && !is_own_fault(info)) return on_signal_from_node(signal);
+  if (!from_home && !is_own_fault(info) && !is_from_supervisor(body_, info))
+    return on_signal_from_node(signal);
   if (from_home) DROVER_CHECK(thread.set_signal_info(*from_home));
   if (handler == kSigIgn) return thread.resume();
   if (handler == kSigDfl) {

@@ -78,7 +78,13 @@ Status ThreadControl::hold_in_call() {
   interrupted_ = false;
   if (stop.gone()) return stops_.on_stop(stop);
   // The answer discards the signal of this stop, which is to come after the call.
-  if (stop.kind == Stop::Kind::kSignal) syscall(SYS_tgkill, body_.pid, thread_.tid, stop.signal);
+  if (stop.kind == Stop::Kind::kSignal) {
+    // One from the node is not to pass for ours.
+    if (const auto info = thread_.thread.signal_info(); info && info->si_code != SI_TKILL)
+      kill(body_.pid, stop.signal);
+    else
+      syscall(SYS_tgkill, body_.pid, thread_.tid, stop.signal);
+  }
   if (!state_.is(RunState::kInMaskChange)) state_.enter(RunState::kInCallStopped);
   return unless_killed(notification_.place_in_call());
 }
