@@ -18,6 +18,8 @@ TIMED = [
     r"test_threading\.BarrierTests\.",  # each has a barrier that breaks after 2 s
     r"ThreadSignals\.test_(r?lock_acquire_interruption|interrupted_timed_acquire)$",
     r"RunFuncTestCase\.test_run_with_shell_timeout_and_capture_output$",
+    r"\.test_kill_issue43884$",  # its child has to be killed within 2 s
+    r"(Wait|AsCompleted|Executor)Tests?\.test_(first_|\w*timeout)",  # a sleeping task must not be done yet
     r"StressTest\.test_stress_delivery_",  # they skip themselves if a timer takes 10 ms
     r"TimeTestCase\.test_((gm|local)time_without_arg|monotonic)$",
 ]
