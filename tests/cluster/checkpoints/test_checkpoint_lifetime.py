@@ -6,7 +6,7 @@ import subprocess
 import pytest
 
 from kept_commands import COUNTED, Desk
-from lab import wait_until
+from lab import TERMINAL, wait_until
 
 
 def lose_python(desk: Desk) -> None:
@@ -18,10 +18,10 @@ def lose_python(desk: Desk) -> None:
 
 def test_the_first_checkpoint_does_not_wait_for_the_interval(desk: Desk) -> None:
     desk.write("server.py", "import socket; s = socket.create_server(('127.0.0.1', 0)); import count")
-    jobs = [desk.start(f"exec mosrun {words}") for words in (
-        "-C asked -A 0 python3 count.py", "-C ckpt python3 count.py", "-C none python3 server.py 2> err")]
-    wait_until(lambda: desk.checkpoints() and "has a network socket" in desk.read("err"), timeout=120, every=1,
-               what="one has a checkpoint, and the other knows why it has none")
+    jobs = [desk.start(f"exec mosrun {words}", stderr=TERMINAL) for words in (
+        "-C asked -A 0 python3 count.py", "-C ckpt python3 count.py", "-C none python3 server.py")]
+    wait_until(desk.checkpoints, timeout=120, every=1, what="one has a checkpoint")
+    assert "has a network socket" in jobs[2].stderr.readline()
     assert desk.checkpoints("asked") == []
     desk.run("touch more go")
     assert [job.wait(timeout=20) for job in jobs] == [0, 0, 0]
