@@ -346,7 +346,7 @@ Status Replay::check_limits() {
   limits_checked_ = now;
   const bool may_stray = body_.threads.size() > 1 || clock_.is_published() || answers_.has_drawn();
   const auto most_cpu_time = order_.most_cpu_time() / (may_stray ? 3 : 1);
-  const bool is_late = (may_stray && is_spinning()) ||
+  const bool is_late = (may_stray && is_stuck()) ||
                        std::chrono::seconds(cpu_ns_of(body_) / std::nano::den) > most_cpu_time ||
                        now - began_ > order_.longest_replay();
   // Behind the last step nothing has to be repeated.
@@ -354,16 +354,21 @@ Status Replay::check_limits() {
   return is_late && !may_skip ? diverged() : Status{};
 }
 
-/// Whether one entry has taken far more CPU time than all before it had. Ours counts too: threads
-/// that signal each other without end use little of their own.
-bool Replay::is_spinning() {
-  const std::int64_t used_ns = cpu_ns_of(body_) + now_ns(CLOCK_PROCESS_CPUTIME_ID);
+/// Whether nothing has happened for long, or one entry has taken far more CPU time than all before
+/// it had. Ours counts too: threads that signal each other without end use little of their own.
+bool Replay::is_stuck() {
+  constexpr std::chrono::seconds kLongestIdle{15};
+  const std::int64_t before_ns = std::exchange(body_cpu_ns_, cpu_ns_of(body_));
+  const std::int64_t used_ns = body_cpu_ns_ + now_ns(CLOCK_PROCESS_CPUTIME_ID);
   const auto& entries = journal_.entries();
-  if (std::exchange(taken_, journal_.taken()) != journal_.taken() || entries.empty() ||
-      entries.front().kind == Kind::kTime)
-    cpu_at_taken_ns_ = used_ns;
-  return journal_.has_marks() &&
-         used_ns - cpu_at_taken_ns_ > 3 * (clock_.recorded_ns() + std::nano::den);
+  const bool has_taken = std::exchange(taken_, journal_.taken()) != journal_.taken();
+  idle_checks_ = has_taken || body_cpu_ns_ != before_ns ? 0 : idle_checks_ + 1;
+  if (has_taken) cpu_at_taken_ns_ = used_ns;
+  if (entries.empty() || !journal_.has_marks()) return false;
+  const auto ahead_ns =
+      static_cast<std::int64_t>(entries.front().kind == Kind::kTime ? entries.front().key : 0);
+  return idle_checks_ * kKeepalivePeriod > kLongestIdle ||
+         (used_ns - cpu_at_taken_ns_) / 3 > clock_.recorded_ns() + ahead_ns + std::nano::den;
 }
 
 void Replay::log_divergence() {

@@ -43,7 +43,7 @@ class Replay {
   Status feed_frame(const JournalEntry& entry);
   void insert_probes();
   Status check_limits();
-  bool is_spinning();
+  bool is_stuck();
   void log_divergence();
 
   Body& body_;
@@ -63,6 +63,8 @@ class Replay {
   Clock::time_point went_on_at_ = began_;
   std::uint64_t taken_ = 0;  // entries, when the limits were checked
   std::int64_t cpu_at_taken_ns_ = 0;
+  std::int64_t body_cpu_ns_ = 0;
+  int idle_checks_ = 0;      // in a row: no entry was taken, and no thread has run
   bool skips_rest_ = false;  // of the marks and readings
   int events_ = 0;           // since the last look for a stall
   int stalls_ = 0;           // in a row, without a remedy

@@ -23,10 +23,11 @@ Result<bool> first_remedy(Remedies... remedies) {
 Result<bool> ReplayScheduler::serve() {
   if (body_.threads.size() > 1) clock_.allow_deviation();
   const bool takes_extra = body_.threads.size() > 1 || !is_at_mark() || clock_.is_published();
+  // Time passes after a signal too: its sender may repeat it until a sleeper has woken.
+  DROVER_TRY(const bool has_signaled, send_signals());
   return first_remedy(
-      [&] { return send_signals(); },
       [&] { return takes_extra && !is_polled() ? answer_readings(Turn::kNever) : false; },
-      [&] { return pass_time(); });
+      [&] { return pass_time(); }, [&] { return has_signaled; });
 }
 
 Result<bool> ReplayScheduler::resolve_stall() {
