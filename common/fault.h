@@ -74,6 +74,9 @@ inline constexpr std::array kFaultPoints = {
     std::string_view("migrated.target.asked"),
     std::string_view("migrated.target.placed"),
     std::string_view("migrated.target.channel"),
+    // The commit of a task, before and after its effects.
+    std::string_view("agent.commit.checked"),
+    std::string_view("agent.commit.applied"),
 };
 
 /// A step, checked at compile time to be in the list above.

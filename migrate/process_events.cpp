@@ -84,6 +84,8 @@ class ProcessEvents::Ring {
   }
   void wake(bool on) const { ::ioctl(waker_.fd(), PERF_EVENT_IOC_PAUSE_OUTPUT, on ? 0UL : 1UL); }
 
+  int waker() const { return waker_.fd(); }
+
   /// False if it was empty.
   bool empty_into(Batch& batch) {
     return records_.read([&](auto record) { add_perf_record(record, batch); }, batch.lost);
@@ -122,6 +124,11 @@ ProcessEvents::~ProcessEvents() = default;
 
 void ProcessEvents::record(bool on) {
   for (const auto& [cpu, ring] : rings_) ring->record(on);
+}
+
+int ProcessEvents::fd_of(int cpu) const {
+  const auto ring = rings_.find(cpu);
+  return ring == rings_.end() ? -1 : ring->second->waker();
 }
 
 void ProcessEvents::wake(bool on) {

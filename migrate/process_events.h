@@ -47,6 +47,8 @@ class ProcessEvents {
 
   /// Becomes readable with an event, and is so for one poll.
   int fd() const { return epoll_.get(); }
+  /// Likewise for one CPU, instead; negative if that is offline. It lasts until `follow_cpus`.
+  int fd_of(int cpu) const;
   /// Whether it does. To wake a reader the kernel interrupts itself, even if nobody waits: in a
   /// virtual machine that costs each short process some percent, and recording nothing measurable.
   void wake(bool on);

@@ -10,6 +10,7 @@ class ProcStat {
   /// By their numbers in the manual.
   enum Field {
     kParent = 4,
+    kTerminal = 7,
     kFlags = 9,
     kMinorFaults,
     kUserTicks = 14,
@@ -17,6 +18,7 @@ class ProcStat {
     kChildrenUserTicks,
     kChildrenSystemTicks,
     kStartTicks = 22,
+    kResidentPages = 24,
     kStartCode = 26,
     kEndCode,
     kStartStack,

@@ -25,9 +25,10 @@ BASE = "node-name = {}\nallow-root-jobs = yes\nlease-seconds = 8\npre-copy-from-
 
 
 def fault_points():
-    """Those of moves. faults/test_recovery.py has the others."""
+    """Those of moves. faults/test_recovery.py and tasks/ have the others."""
     listed = subprocess.check_output([BIN / "deputy", "--list-fault-points"], text=True).split()
-    return [point for point in listed if point.split(".")[1] not in ("journal", "snapshot", "replay", "recovery")]
+    others = ("journal", "snapshot", "replay", "recovery", "commit")
+    return [point for point in listed if point.split(".")[1] not in others]
 
 
 @dataclass(frozen=True)

@@ -303,7 +303,7 @@ def test_states_and_transitions_are_those_of_the_code(
 
 
 def test_steps_are_those_of_the_code():
-    known = set(listed_by_deputy("fault-points"))
+    known = {point for point in listed_by_deputy("fault-points") if not point.startswith("agent.")}  # those of tasks
     steps = re.findall(r"step ((?:[a-z]+\.[a-z.-]+(?:, )?)+)", MODEL.read_text() + RECOVERY_MODEL.read_text())
     assert {name for line in steps for name in line.split(", ")} == known
 

@@ -1,0 +1,171 @@
+#include "migrate/tasks/agent/agent.h"
+
+#include <fmt/format.h>
+#include <poll.h>
+
+#include <climits>
+
+#include "common/clock.h"
+#include "common/foreign_words.h"
+#include "migrate/tasks/agent/commit.h"
+
+namespace drover::tasks {
+namespace {
+
+Error interrupted_start() { return try_again("it was signaled as it began"); }
+
+/// All that taskd is to see of what a node has said.
+wire::Outcome summary_of(const wire::Outcome& outcome) {
+  wire::Outcome summary;
+  if (outcome.has_discard()) {
+    const wire::Cause cause = outcome.discard().cause();
+    summary = discarded(wire::Cause_IsValid(cause) ? cause : wire::NODE,
+                        plain_words(outcome.discard().why()));
+  }
+  summary.set_wait_status(outcome.wait_status());
+  summary.set_cpu_ns(outcome.cpu_ns());
+  summary.set_bytes(outcome.bytes());
+  summary.set_signals(outcome.signals());
+  return summary;
+}
+
+bool ask_to_commit(LocalSocket& holder, const wire::Outcome& outcome) {
+  wire::ToHolder message;
+  *message.mutable_ended() = summary_of(outcome);
+  send_local(holder, message);
+  while (const auto order = receive_local<wire::ToAgent>(holder))
+    if (order->may_commit()) return true;
+  return false;
+}
+
+/// The kernel gives files the time of its last tick, and none that is written after the commit may
+/// look older than the task's. False if the clock has been set back.
+bool await_file_time(std::int64_t time_ns) {
+  constexpr int kMostMilliseconds = 50;
+  for (int waited = 0; now_ns(CLOCK_REALTIME_COARSE) < time_ns; ++waited) {
+    if (waited == kMostMilliseconds) return false;
+    std::this_thread::sleep_for(std::chrono::milliseconds(1));
+  }
+  return true;
+}
+
+}  // namespace
+
+void Agent::run(LocalSocket taskd) {
+  std::vector<OwnedFd> fds;
+  while (auto order = receive_local<wire::AgentOrder>(taskd, &fds)) {
+    if (order->closes() || fds.empty()) {
+      close_links(order->node());
+      continue;
+    }
+    tasks_.start([this, order = *std::move(order), fds = std::exchange(fds, {})]() mutable {
+      LocalSocket holder(std::move(fds.front()));
+      fds.erase(fds.begin());
+      wire::ToHolder message;
+      *message.mutable_verdict() = serve(holder, order, std::move(fds));
+      send_local(holder, message);
+    });
+  }
+  taskd.release();
+  tasks_.wait_for_all();
+  close_links("");
+  links_.wait_for_all();
+}
+
+wire::Outcome Agent::serve(LocalSocket& holder, wire::AgentOrder& order, std::vector<OwnedFd> fds) {
+  const std::vector<int> numbers(order.numbers().begin(), order.numbers().end());
+  auto streams = InheritedStreams::describe(std::move(fds), numbers, *order.mutable_start());
+  if (!streams) return discarded(wire::STREAM, streams.error().message());
+  const auto running = send(holder, order);
+  if (!running)
+    return discarded(running.error().kind == ErrorKind::kTryAgain ? wire::SIGNAL : wire::NODE,
+                     running.error().message());
+  wire::Outcome outcome = await_outcome(holder, *running);
+  if (outcome.has_discard()) return summary_of(outcome);
+  if (!await_file_time(outcome.latest_ns()))
+    return discarded(wire::NODE, "its files have times in the future");
+  if (!ask_to_commit(holder, outcome)) return discarded(wire::RECALLED, "it has been abandoned");
+
+  Status done = commit(running->task->log, *streams, outcome);
+  if (done) done = streams->flush(holder.fd());
+  wire::Outcome verdict = summary_of(outcome);
+  verdict.set_is_output_cut(!done && done.error().code == ECANCELED);
+  if (done || verdict.is_output_cut()) return verdict;
+  verdict.set_failure(plain_words(done.error().message(), PATH_MAX));
+  streams->complain(fmt::format("drover: {}: cannot complete the task's changes: {}\n",
+                                order.start().pid(), verdict.failure()),
+                    holder.fd());
+  return verdict;
+}
+
+// Tasks that have waited for an attempt to connect share its failure.
+Result<Agent::Running> Agent::send(LocalSocket& holder, const wire::AgentOrder& order) {
+  std::unique_lock nodes(nodes_mutex_);
+  Node& node = nodes_[order.node()];
+  nodes.unlock();
+  const std::uint64_t failures = node.failures;
+  std::unique_lock turn(node.connecting, std::defer_lock);
+  while (!turn.try_lock_until(std::chrono::system_clock::now() + std::chrono::milliseconds(100)))
+    if (pollfd wait{holder.fd(), POLLIN, 0}; ::poll(&wait, 1, 0) > 0) return interrupted_start();
+  if (node.failures != failures) return *node.error;
+  if (auto task = node.link ? node.link->start(order.start()) : nullptr)
+    return Running{node.link, std::move(task)};
+  const auto link = connect(holder);
+  if (!link) {
+    if (link.error().kind == ErrorKind::kTryAgain) return link.error();
+    ++node.failures;
+    return node.error.emplace(link.error());
+  }
+  nodes.lock();
+  node.link = *link;
+  if (auto task = node.link->start(order.start())) return Running{node.link, std::move(task)};
+  return unreachable("its node has hung up");
+}
+
+Result<std::shared_ptr<NodeLink>> Agent::connect(LocalSocket& holder) {
+  wire::ToHolder request;
+  request.set_wants_channel(true);
+  send_local(holder, request);
+  std::vector<OwnedFd> fds;
+  const auto answer = receive_local<wire::ToAgent>(holder, &fds);
+  if (answer && answer->has_channel_error()) return node_refusal(answer->channel_error());
+  if (!answer || fds.empty()) return interrupted_start();
+  DROVER_TRY(auto channel,
+             Link::handshake(std::move(fds[0]), ChannelRole::kDialler, answer->channel_key()));
+  auto link = std::make_shared<NodeLink>(std::move(channel), files_, hints_);
+  if (!links_.start([link] { link->run(); })) return Error{EAGAIN, "start a thread"};
+  return link;
+}
+
+wire::Outcome Agent::await_outcome(LocalSocket& holder, const Running& running) {
+  for (;;) {
+    std::array<pollfd, 2> waits{
+        {{holder.fd(), POLLIN, 0}, {running.task->outcome.fd(), POLLIN, 0}}};
+    ::poll(waits.data(), waits.size(), -1);
+    if (const auto outcomes = running.task->outcome.take(); !outcomes.empty()) return outcomes[0];
+    if (waits[0].revents == 0) continue;
+    const auto order = receive_local<wire::ToAgent>(holder);
+    if (!order) break;
+    running.link->signal(*running.task, order->signal());
+  }
+  running.link->abandon(*running.task);
+  return discarded(wire::RECALLED, "it has been abandoned");
+}
+
+/// A discard is put into `outcome`.
+Status Agent::commit(const wire::Log& log, InheritedStreams& streams, wire::Outcome& outcome) {
+  const std::lock_guard lock(commit_mutex_);
+  Commit commit(log, outcome, streams);
+  DROVER_TRY(const MaybeDiscard discard, commit.run());
+  for (const std::string& path : commit.stale_paths()) hints_.add_stale(path);
+  if (discard) *outcome.mutable_discard() = *discard;
+  return {};
+}
+
+void Agent::close_links(const std::string& node) {
+  const std::lock_guard lock(nodes_mutex_);
+  for (const auto& [name, one] : nodes_)
+    if (one.link && (node.empty() || node == name)) one.link->close("it has been recalled");
+}
+
+}  // namespace drover::tasks

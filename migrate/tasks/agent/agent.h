@@ -1,0 +1,42 @@
+// task-agent: sends the tasks of one user to nodes, serves their files, and commits them. It has
+// that user's rights and no others.
+#pragma once
+
+#include "migrate/tasks/agent/inherited_streams.h"
+#include "migrate/tasks/agent/node_link.h"
+#include "migrate/tasks/threads.h"
+
+namespace drover::tasks {
+
+class Agent {
+ public:
+  /// Until taskd hangs up, and the commits that have begun are complete.
+  void run(LocalSocket taskd);
+
+ private:
+  struct Node {
+    std::timed_mutex connecting;
+    std::shared_ptr<NodeLink> link;  // under nodes_mutex_
+    std::optional<Error> error;      // of the last attempt to connect
+    std::atomic<std::uint64_t> failures = 0;
+  };
+  struct Running {
+    std::shared_ptr<NodeLink> link;
+    std::shared_ptr<SentTask> task;
+  };
+
+  wire::Outcome serve(LocalSocket& holder, wire::AgentOrder& order, std::vector<OwnedFd> fds);
+  Result<Running> send(LocalSocket& holder, const wire::AgentOrder& order);
+  Result<std::shared_ptr<NodeLink>> connect(LocalSocket& holder);
+  static wire::Outcome await_outcome(LocalSocket& holder, const Running& running);
+  Status commit(const wire::Log& log, InheritedStreams& streams, wire::Outcome& outcome);
+  void close_links(const std::string& node);
+
+  ChangeHints hints_;
+  FileServer files_{hints_};
+  std::mutex nodes_mutex_, commit_mutex_;
+  std::map<std::string, Node> nodes_;
+  DetachedThreads tasks_, links_;
+};
+
+}  // namespace drover::tasks

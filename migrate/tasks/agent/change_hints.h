@@ -1,0 +1,55 @@
+// Which of the names that nodes have been told have changed, by inotify(7). That misses changes
+// through other hard links, mappings, mounts and machines; the check before a commit does not.
+// Any thread may use it.
+#pragma once
+
+#include <map>
+#include <mutex>
+#include <set>
+
+#include "migrate/tasks/task.h"
+
+namespace drover::tasks {
+
+class ChangeHints {
+ public:
+  using Node = std::uint64_t;
+  /// For one node. Beyond either it is to forget all.
+  static constexpr std::size_t kMostNames = 200'000, kMostStaleBytes = 256 << 10;
+
+  ChangeHints();
+
+  /// To be called before the name is looked up for that node. False if changes will go unnoticed.
+  bool watch_name(Node node, const std::string& path);
+  /// Likewise for the times and entries of a directory whose name is watched.
+  bool watch_directory(const std::string& path);
+  /// A check has found it changed.
+  void add_stale(const std::string& path);
+  /// What has changed until now; nothing if nothing has.
+  std::optional<wire::Stale> take(Node node);
+  void remove(Node node);
+
+ private:
+  struct Told {
+    std::set<std::string> names;
+    wire::Stale stale;
+    std::size_t stale_bytes = 0;
+
+    void add_stale(const std::string& path);
+    void forget_all();
+  };
+
+  bool watch(const std::string& directory);
+  void read_events();
+  void note_change(const std::string& path);
+  void note_new_tree(const std::string& path);
+
+  std::mutex mutex_;
+  OwnedFd events_;
+  std::size_t most_watches_;  // they count against the user's limit
+  std::map<std::string, int> watches_;
+  std::map<int, std::string> directories_;
+  std::map<Node, Told> told_;
+};
+
+}  // namespace drover::tasks

@@ -1,0 +1,285 @@
+#include "migrate/tasks/agent/inherited_streams.h"
+
+#include <fcntl.h>
+#include <fmt/format.h>
+#include <linux/kcmp.h>
+#include <poll.h>
+#include <sys/socket.h>
+#include <sys/syscall.h>
+
+#include <algorithm>
+#include <climits>
+
+#include "common/text.h"
+#include "migrate/tasks/agent/local_files.h"
+#include "migrate/tasks/stamps.h"
+
+namespace drover::tasks {
+namespace {
+
+using wire::Stream;
+
+constexpr std::size_t kMostInputBytes = 64 << 10;
+
+short ready_events(int fd, short events) {
+  pollfd wait{fd, events, 0};
+  ::poll(&wait, 1, 0);
+  return wait.revents;
+}
+
+std::string path_of_descriptor(int fd) {
+  return link_target(AT_FDCWD, fmt::format("/proc/self/fd/{}", fd).c_str());
+}
+
+/// What waits in a pipe, and is left there (tee(2)).
+std::string peek_pipe(int fd) {
+  std::array<int, 2> ends{};
+  if ((ready_events(fd, POLLIN) & POLLIN) == 0 || ::pipe2(ends.data(), O_CLOEXEC | O_NONBLOCK) < 0)
+    return {};
+  const OwnedFd from(ends[0]), to(ends[1]);
+  ::tee(fd, to.get(), kMostInputBytes, SPLICE_F_NONBLOCK);
+  std::string bytes(kMostInputBytes, '\0');
+  bytes.resize(std::max<ssize_t>(::read(from.get(), bytes.data(), bytes.size()), 0));
+  return bytes;
+}
+
+/// "R,W" or "fifo:PATH" (GNU make's manual, "POSIX Jobserver Interaction").
+std::string jobserver_of(const wire::Start& start) {
+  constexpr std::string_view kOption = "--jobserver-auth=";
+  std::string found;
+  for (const char* name : {"MAKEFLAGS", "CARGO_MAKEFLAGS"})
+    for (const std::string& word : split_words(variable_of(start, name).value_or("")))
+      if (word.starts_with(kOption)) found = word.substr(kOption.size());
+  return found;
+}
+
+Status describe_input_pipe(int fd, Stream& stream) {
+  stream.set_kind(Stream::INPUT_PIPE);
+  const bool has_no_writer = (ready_events(fd, 0) & POLLHUP) != 0;
+  stream.set_input(peek_pipe(fd));
+  int waiting = 0;
+  if (::ioctl(fd, FIONREAD, &waiting) < 0) return errno_error("FIONREAD");
+  stream.set_has_ended(has_no_writer && waiting == std::ssize(stream.input()));
+  return {};
+}
+
+// Input is represented by one byte, which the task must leave alone.
+Status describe_socket(int fd, Stream& stream) {
+  int type = 0;
+  socklen_t size = sizeof type;
+  if (::getsockopt(fd, SOL_SOCKET, SO_TYPE, &type, &size) < 0) return errno_error("SO_TYPE");
+  if (type != SOCK_STREAM && type != SOCK_SEQPACKET) return refusal("a datagram socket");
+  stream.set_kind(Stream::SOCKET);
+  stream.set_socket_type(type);
+  stream.set_takes_output(type == SOCK_STREAM && stream.numbers(0) <= STDERR_FILENO);
+  if (ready_events(fd, POLLIN) == 0) return {};
+  stream.set_input("?");
+  stream.set_has_ended(true);
+  return {};
+}
+
+Status describe_device(int fd, const struct stat& status, Stream& stream) {
+  const auto* const harmless = std::ranges::find_if(
+      kHarmlessDevices, [&](const HarmlessDevice& device) { return device.is(status); });
+  TerminalState state;
+  std::memset(&state, 0, sizeof state);
+  if (::tcgetattr(fd, &state.modes) < 0) {
+    if (harmless == kHarmlessDevices.end()) return refusal("a device");
+    stream.set_path(harmless->path);
+    return {};
+  }
+  int number = 0;
+  if (::ioctl(fd, TIOCGPTN, &number) == 0) return refusal("the master of a terminal");
+  if ((state.modes.c_lflag & TOSTOP) != 0) return refusal("a terminal with tostop");
+  ::ioctl(fd, TIOCGWINSZ, &state.size);
+  stream.set_kind(Stream::TERMINAL);
+  stream.set_terminal(packed(state));
+  stream.set_takes_output((stream.flags() & O_ACCMODE) != O_RDONLY);
+  return {};
+}
+
+/// An error says what it is.
+Status describe_stream(int fd, bool is_jobserver, Stream& stream) {
+  const auto status = unpacked<struct stat>(stream.status());
+  const int access = stream.flags() & O_ACCMODE;
+  if ((stream.flags() & (O_PATH | O_DIRECT | O_ASYNC)) != 0)
+    return refusal("open in a special mode");
+  stream.set_flags(stream.flags() & (O_ACCMODE | O_APPEND | O_NONBLOCK));
+  if (S_ISSOCK(status.st_mode)) return describe_socket(fd, stream);
+  if (S_ISCHR(status.st_mode)) return describe_device(fd, status, stream);
+  if (S_ISFIFO(status.st_mode)) {
+    if (access == O_RDWR) return refusal("a FIFO");
+    if (access == O_RDONLY && !is_jobserver) return describe_input_pipe(fd, stream);
+    stream.set_kind(is_jobserver ? Stream::JOBSERVER : Stream::OUTPUT_PIPE);
+    stream.set_takes_output(!is_jobserver);
+    return {};
+  }
+  const std::string path = path_of_descriptor(fd);
+  const off_t offset = ::lseek(fd, 0, SEEK_CUR);
+  if ((!S_ISREG(status.st_mode) && !(S_ISDIR(status.st_mode) && offset == 0)) || offset < 0 ||
+      !is_valid_path(path) || path.empty() || is_kernel_path(path))
+    return refusal("no ordinary file");
+  stream.set_offset(offset);
+  stream.set_kind(access == O_RDONLY ? Stream::BY_NAME : Stream::OUTPUT_FILE);
+  stream.set_takes_output(access != O_RDONLY);
+  if (access == O_RDONLY) stream.set_path(path);
+  return {};
+}
+
+/// Where there is no offset, two descriptions of one file are as one, and so keep their order.
+bool is_same_stream(const Stream& one, int ones, const Stream& other, int others) {
+  const auto status = unpacked<struct stat>(one.status());
+  if (!is_file(id_of_file(status), unpacked<struct stat>(other.status())) ||
+      (one.flags() & O_ACCMODE) != (other.flags() & O_ACCMODE))
+    return false;
+  return (!S_ISREG(status.st_mode) && !S_ISDIR(status.st_mode)) ||
+         ::syscall(SYS_kcmp, ::getpid(), ::getpid(), KCMP_FILE, ones, others) == 0;
+}
+
+/// As much as a pipe takes at once, in whole lines if possible: others may write to it, too.
+std::string_view atomic_piece(std::string_view bytes) {
+  if (bytes.size() <= PIPE_BUF) return bytes;
+  const std::size_t line_end = bytes.rfind('\n', PIPE_BUF - 1);
+  return bytes.substr(0, line_end == std::string_view::npos ? PIPE_BUF : line_end + 1);
+}
+
+}  // namespace
+
+std::optional<std::string_view> variable_of(const wire::Start& start, std::string_view name) {
+  for (std::string_view rest = start.environment(); !rest.empty();) {
+    const std::string_view entry = rest.substr(0, rest.find('\0'));
+    if (entry.starts_with(name) && entry.substr(name.size()).starts_with('='))
+      return entry.substr(name.size() + 1);
+    rest.remove_prefix(std::min(entry.size() + 1, rest.size()));
+  }
+  return std::nullopt;
+}
+
+Result<InheritedStreams> InheritedStreams::describe(std::vector<OwnedFd> fds,
+                                                    std::span<const int> numbers,
+                                                    wire::Start& start) {
+  if (fds.size() != numbers.size()) return malformed("missing descriptors");
+  const std::string jobserver = jobserver_of(start);
+  if (jobserver.starts_with("fifo:")) start.set_jobserver_fifo(jobserver.substr(sizeof "fifo"));
+  InheritedStreams all(start);
+  for (std::size_t i = 0; i < fds.size(); ++i) {
+    const int fd = fds[i].get();
+    struct stat status {};
+    if (::fstat(fd, &status) < 0) return errno_error("fstat");
+    Stream stream;
+    stream.set_status(packed(status));
+    stream.set_flags(::fcntl(fd, F_GETFL));
+    int index = 0;
+    while (index < start.streams_size() &&
+           !is_same_stream(start.streams(index), all.fds_[index].get(), stream, fd))
+      ++index;
+    const bool is_new = index == start.streams_size();
+    (is_new ? stream : *start.mutable_streams(index)).add_numbers(numbers[i]);
+    if (!is_new) continue;
+    const bool is_jobserver =
+        std::ranges::count(split_words(jobserver, ","), std::to_string(numbers[i])) > 0;
+    if (const Status known = describe_stream(fd, is_jobserver, stream); !known)
+      return refusal(fmt::format("its descriptor {} is {}", numbers[i], known.error().message()));
+    *start.add_streams() = std::move(stream);
+    all.fds_.push_back(std::move(fds[i]));
+  }
+  return all;
+}
+
+MaybeDiscard InheritedStreams::check(const wire::Log& log, const wire::Outcome& outcome) const {
+  if (outcome.positions_size() < start_->streams_size())
+    return discard_for(wire::NODE, "malformed outcome");
+  std::vector<bool> is_printed(fds_.size());
+  for (const wire::Effect& effect : log.effects()) {
+    if (effect.kind() != wire::Effect::OUTPUT) continue;
+    if (effect.file() >= fds_.size() || !start_->streams(effect.file()).takes_output())
+      return discard_for(wire::NODE, "malformed log");
+    is_printed[effect.file()] = true;
+  }
+  for (int i = 0; i < start_->streams_size(); ++i) {
+    const Stream& stream = start_->streams(i);
+    const int fd = fds_[i].get();
+    const std::uint64_t position = outcome.positions(i);
+    if (is_printed[i] && ready_events(fd, 0) != 0)
+      return discard_for(wire::STREAM, "nobody reads its output");
+    if (position == stream.offset()) continue;
+    if (S_ISDIR(unpacked<struct stat>(stream.status()).st_mode))
+      return discard_for(wire::STREAM, "it reads an inherited directory");
+    const bool is_taken = stream.kind() == Stream::INPUT_PIPE
+                              ? position > stream.input().size() ||
+                                    !peek_pipe(fd).starts_with(stream.input().substr(0, position))
+                              : stream.kind() == Stream::BY_NAME &&
+                                    std::cmp_not_equal(::lseek(fd, 0, SEEK_CUR), stream.offset());
+    if (is_taken) return discard_for(wire::STREAM, "another process has read its input");
+  }
+  return std::nullopt;
+}
+
+Status InheritedStreams::consume_input(const wire::Outcome& outcome) const {
+  for (int i = 0; i < start_->streams_size(); ++i) {
+    const Stream& stream = start_->streams(i);
+    const std::uint64_t position = outcome.positions(i);
+    if (position == stream.offset()) continue;
+    if (stream.kind() == Stream::BY_NAME && ::lseek(fds_[i].get(), position, SEEK_SET) < 0)
+      return errno_error(stream.path());
+    if (stream.kind() != Stream::INPUT_PIPE) continue;
+    std::string taken(position, '\0');
+    const iovec into{taken.data(), taken.size()};  // read(2) might wait
+    if (::vmsplice(fds_[i].get(), &into, 1, SPLICE_F_NONBLOCK) != std::ssize(taken) ||
+        !stream.input().starts_with(taken))
+      return refusal("another process has read its input");
+  }
+  return {};
+}
+
+int InheritedStreams::file_of(std::uint64_t stream) const {
+  return start_->streams(stream).kind() == Stream::OUTPUT_FILE ? fds_[stream].get() : -1;
+}
+
+Status InheritedStreams::print(std::uint64_t stream, std::string_view bytes) {
+  if (file_of(stream) < 0) {
+    unwritten_.emplace_back(stream, bytes);
+    return write_ready();
+  }
+  for (ssize_t size = 0; !bytes.empty(); bytes.remove_prefix(size)) {
+    size = ::write(file_of(stream), bytes.data(), bytes.size());
+    if (size < 0) return Error{errno, path_of_descriptor(file_of(stream))};
+  }
+  return {};
+}
+
+Status InheritedStreams::flush(int cancel) {
+  while (!unwritten_.empty()) {
+    std::array<pollfd, 2> waits{
+        {{fds_[unwritten_.front().first].get(), POLLOUT, 0}, {cancel, POLLIN, 0}}};
+    ::poll(waits.data(), waits.size(), -1);
+    if (waits[0].revents == 0 && waits[1].revents != 0) return Error{ECANCELED, "write"};
+    DROVER_CHECK(write_ready());
+  }
+  return {};
+}
+
+void InheritedStreams::complain(const std::string& line, int cancel) {
+  for (int i = 0; i < start_->streams_size(); ++i)
+    if (std::ranges::count(start_->streams(i).numbers(), STDERR_FILENO) > 0 && print(i, line))
+      static_cast<void>(flush(cancel));
+  unwritten_.clear();
+}
+
+// What a reader leaves behind is dropped, as if it had been in the pipe.
+Status InheritedStreams::write_ready() {
+  while (!unwritten_.empty()) {
+    auto& [stream, bytes] = unwritten_.front();
+    const int fd = fds_[stream].get();
+    if (ready_events(fd, POLLOUT) == 0) break;
+    const std::string_view piece = atomic_piece(bytes);
+    const ssize_t size = ::write(fd, piece.data(), piece.size());
+    if (size < 0 && errno == EAGAIN) break;
+    if (size < 0 && errno != EPIPE) return errno_error("its output");
+    bytes.remove_prefix(size < 0 ? bytes.size() : size);
+    if (bytes.empty()) unwritten_.pop_front();
+  }
+  return {};
+}
+
+}  // namespace drover::tasks

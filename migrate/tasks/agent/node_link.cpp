@@ -1,0 +1,107 @@
+#include "migrate/tasks/agent/node_link.h"
+
+#include "common/clock.h"
+
+namespace drover::tasks {
+
+bool SentTask::add(wire::Log& piece) {
+  const std::uint64_t entries = piece.facts_size() + piece.claims_size() + piece.effects_size();
+  const std::uint64_t bytes = piece.ByteSizeLong() + entries * sizeof(wire::Effect);
+  entries_ += entries;
+  bytes_ += bytes;
+  if ((bytes_of_all_ += bytes) > kMostBytesOfAll || bytes_ > kMostLogBytes ||
+      entries_ > kMostLogEntries)
+    return false;
+  if (entries == entries_)
+    log.Swap(&piece);
+  else
+    log.MergeFrom(piece);
+  return true;
+}
+
+NodeLink::NodeLink(SecureChannel channel, const FileServer& files, ChangeHints& hints)
+    : link_(std::move(channel)), files_(files), hints_(hints) {
+  wire::ToHost message;
+  wire::Hello& hello = *message.mutable_hello();
+  hello.mutable_groups()->Resize(::getgroups(0, nullptr), 0);
+  hello.mutable_groups()->Truncate(
+      std::max(::getgroups(hello.groups_size(), hello.mutable_groups()->mutable_data()), 0));
+  hello.set_monotonic_ns(now_ns(CLOCK_MONOTONIC));
+  hello.set_boottime_ns(now_ns(CLOCK_BOOTTIME));
+  link_.send(message);
+}
+
+void NodeLink::run() {
+  const Error end = link_.run(std::bind_front(&NodeLink::take, this), [this] { tick(); });
+  const std::string why =
+      end.kind == ErrorKind::kRefused ? end.message() : "its node is lost: " + end.message();
+  const std::lock_guard lock(mutex_);
+  hints_.remove(id());
+  for (const auto& [number, task] : std::exchange(tasks_, {}))
+    task->outcome.put(discarded(wire::NODE, why));
+}
+
+std::shared_ptr<SentTask> NodeLink::start(const wire::Start& start) {
+  auto task = std::make_shared<SentTask>();
+  const std::lock_guard lock(mutex_);
+  if (!link_.is_open() || task->outcome.fd() < 0) return nullptr;
+  tasks_[task->number = ++last_number_] = task;
+  idle_ = {};
+  send_hints();
+  wire::ToHost message;
+  message.set_number(task->number);
+  (*message.mutable_start() = start).set_now_ns(now_ns(CLOCK_REALTIME));
+  link_.send(message);
+  return task;
+}
+
+void NodeLink::signal(const SentTask& task, const wire::Signal& signal) {
+  wire::ToHost message;
+  message.set_number(task.number);
+  *message.mutable_signal() = signal;
+  link_.send(message);
+}
+
+void NodeLink::abandon(const SentTask& task) {
+  wire::ToHost message;
+  message.set_number(task.number);
+  message.set_abandon(true);
+  link_.send(message);
+  const std::lock_guard lock(mutex_);
+  tasks_.erase(task.number);
+}
+
+Status NodeLink::take(ByteView bytes) {
+  DROVER_TRY(auto message, decode_message<wire::ToHome>(bytes, "node"));
+  if (message.has_question()) {
+    wire::ToHost reply;
+    reply.set_number(message.number());
+    *reply.mutable_answer() = files_.answer(id(), message.question());
+    link_.send(reply);
+    return {};
+  }
+  const std::lock_guard lock(mutex_);
+  const auto task = tasks_.find(message.number());
+  if (task == tasks_.end() || (message.has_log() && task->second->add(*message.mutable_log())))
+    return {};
+  task->second->outcome.put(message.has_outcome() ? message.outcome()
+                                                  : discarded(wire::SIZE, "it writes too much"));
+  tasks_.erase(task);
+  return {};
+}
+
+void NodeLink::tick() {
+  const std::lock_guard lock(mutex_);
+  send_hints();
+  if (tasks_.empty() && (idle_ += Link::kHeartbeat) > kIdleLife) close("it has no tasks");
+}
+
+void NodeLink::send_hints() {
+  auto stale = hints_.take(id());
+  if (!stale) return;
+  wire::ToHost message;
+  *message.mutable_stale() = *std::move(stale);
+  link_.send(message);
+}
+
+}  // namespace drover::tasks

@@ -1,0 +1,65 @@
+// The agent's link to the host on one node: answers its questions, and collects the logs of tasks.
+#pragma once
+
+#include <memory>
+
+#include "migrate/tasks/agent/file_server.h"
+#include "migrate/tasks/link.h"
+
+namespace drover::tasks {
+
+/// A task that has been sent.
+class SentTask {
+ public:
+  /// Of all logs that the agent holds.
+  static constexpr std::uint64_t kMostBytesOfAll = 4 * kMostLogBytes;
+
+  SentTask() = default;
+  SentTask(const SentTask&) = delete;
+  SentTask& operator=(const SentTask&) = delete;
+  ~SentTask() { bytes_of_all_ -= bytes_; }
+
+  /// False beyond a limit.
+  bool add(wire::Log& piece);
+
+  std::uint64_t number = 0;
+  wire::Log log;  ///< the link's until the outcome has come
+  Mailbox<wire::Outcome> outcome;
+
+ private:
+  static inline std::atomic<std::uint64_t> bytes_of_all_ = 0;
+  std::uint64_t bytes_ = 0, entries_ = 0;
+};
+
+class NodeLink {
+ public:
+  /// Without tasks. The host is a guest on its node, and takes up room there.
+  static constexpr std::chrono::seconds kIdleLife{10};
+
+  NodeLink(SecureChannel channel, const FileServer& files, ChangeHints& hints);
+
+  /// In a thread of its own, until the link ends. Its tasks are then discarded.
+  void run();
+  void close(const std::string& why) { link_.close(refusal(why)); }
+
+  /// Null if the link has ended.
+  std::shared_ptr<SentTask> start(const wire::Start& start);
+  void signal(const SentTask& task, const wire::Signal& signal);
+  void abandon(const SentTask& task);
+
+ private:
+  Status take(ByteView bytes);
+  void tick();
+  void send_hints();
+  ChangeHints::Node id() const { return reinterpret_cast<ChangeHints::Node>(this); }
+
+  Link link_;
+  const FileServer& files_;
+  ChangeHints& hints_;
+  std::mutex mutex_;
+  std::map<std::uint64_t, std::shared_ptr<SentTask>> tasks_;
+  std::uint64_t last_number_ = 0;
+  std::chrono::seconds idle_{0};
+};
+
+}  // namespace drover::tasks

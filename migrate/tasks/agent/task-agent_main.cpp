@@ -1,0 +1,38 @@
+// task-agent: serves the tasks of one user. Started by taskd, as root, with its socket as
+// descriptor 3; not by people.
+#include <grp.h>
+
+#include <csignal>
+#include <iostream>
+
+#include "common/log.h"
+#include "common/text.h"
+#include "common/version.h"
+#include "migrate/guest/sandbox.h"
+#include "migrate/tasks/agent/agent.h"
+
+int main(int argc, char** argv) {
+  using namespace drover;
+  if (answer_version("task-agent", argc, argv)) return 0;
+  std::vector<id_t> ids;
+  for (int i = 1; i < argc; ++i)
+    if (const auto id = parse_number<id_t>(argv[i])) ids.push_back(*id);
+  if (argc < 3 || std::ssize(ids) != argc - 1) {
+    std::cerr
+        << "task-agent: internal program, started by taskd as: task-agent UID GID [GROUP...]\n";
+    return 2;
+  }
+  log_init("task-agent", LogLevel::kInfo);
+  sigset_t all;  // a commit is not to be cut short
+  ::sigfillset(&all);
+  ::sigprocmask(SIG_SETMASK, &all, nullptr);
+  ::umask(0);
+  if (::chdir("/") < 0 || ::setgroups(ids.size() - 2, ids.data() + 2) < 0 ||
+      ::setresgid(ids[1], ids[1], ids[1]) < 0 || ::setresuid(ids[0], ids[0], ids[0]) < 0 ||
+      !confine_self()) {
+    log_error("{}", errno_error("cannot become the job's user").message());
+    return 1;
+  }
+  constexpr int kTaskd = 3;
+  tasks::Agent().run(LocalSocket(OwnedFd(kTaskd)));
+}

@@ -1,0 +1,233 @@
+#include "migrate/tasks/holder/held_task.h"
+
+#include <poll.h>
+#include <sys/socket.h>
+#include <sys/wait.h>
+
+#include "common/log.h"
+#include "migrate/tasks/agent/inherited_streams.h"
+
+namespace drover::tasks {
+namespace {
+
+/// For the descendants of the task with that count: numbers that no other task has, and that home
+/// does not give out soon. Each lap through the range is shifted against the one before.
+std::uint32_t pids_for_task(std::uint64_t count, pid_t own) {
+  constexpr std::uint64_t kKernelsLimit = 4 << 20, kRange = kKernelsLimit / 4 - 37;
+  const std::uint64_t opposite =
+      own < static_cast<pid_t>(kKernelsLimit / 2) ? kKernelsLimit / 2 : 0;
+  return opposite + kKernelsLimit / 8 + count * kPidsOfTask % kRange;
+}
+
+bool is_readable_within(const LocalSocket& socket, std::chrono::milliseconds time) {
+  pollfd wait{socket.fd(), POLLIN, 0};
+  return ::poll(&wait, 1, static_cast<int>(time.count())) > 0;
+}
+
+std::string cause_word(wire::Cause cause) {
+  std::string word = wire::Cause_Name(cause);
+  for (char& letter : word) letter = static_cast<char>(std::tolower(letter));
+  return word;
+}
+
+}  // namespace
+
+void HeldTask::run() {
+  const std::optional<int> wait_status = process_.is_fresh() ? try_as_task() : std::nullopt;
+  description_.descriptors.clear();
+  {
+    const std::lock_guard lock(holding_.mutex), other(holding_.processes_mutex);
+    holding_.held.erase(candidate_.pid);
+    if (!wait_status) holding_.processes.note_ordinary(candidate_, kind_, is_nested_);
+  }
+  wait_status ? process_.end_with(*wait_status) : process_.release();
+}
+
+/// Gives the wait status of a task that has taken effect.
+std::optional<int> HeldTask::try_as_task() {
+  if (candidate_.job->mode() != control::ALL && awaits_input(candidate_.pid, candidate_.parent))
+    return std::nullopt;
+  kind_ = TaskKind::of(candidate_.job->uid(), candidate_.parent_command, candidate_.command,
+                       arguments_of(candidate_.pid));
+  if (const Status described = describe(); !described) {
+    log_debug("process {} is no task: {}", candidate_.pid, described.error().message());
+    return std::nullopt;
+  }
+  for (int attempts = 0; attempts < kMostAttempts; ++attempts) {
+    const std::string node = take_place(/*is_retry=*/attempts > 0);
+    if (node.empty()) break;
+    began_ = Clock::now();
+    report(node, nullptr);
+    const wire::Outcome outcome = attempt(node);
+    account(node, outcome);
+    report(node, &outcome);
+    if (!outcome.failure().empty()) return W_EXITCODE(kCommitFailedStatus, 0);
+    if (!outcome.has_discard()) return outcome.wait_status();
+    const wire::Cause cause = outcome.discard().cause();
+    is_nested_ = cause == wire::NESTED;
+    if ((cause != wire::CONFLICT && cause != wire::NODE) || process_.terminating_signals() > 0)
+      break;
+  }
+  return std::nullopt;
+}
+
+/// With Holding::processes_mutex.
+bool HeldTask::is_worth_trying() {
+  return candidate_.job->mode() == control::ALL || holding_.kinds.is_worth_trying(*kind_);
+}
+
+// A recursive make is a parent of tasks, since inside of one it would get no token.
+Status HeldTask::describe() {
+  DROVER_TRY(description_, describe_process(process_.process(), candidate_.job->uid()));
+  is_recipe_ = variable_of(start(), "MAKELEVEL") || variable_of(start(), "CARGO_MAKEFLAGS");
+  if (!is_recipe_) return {};
+  *start().mutable_build_tool() = executable_of(candidate_.build_tool);
+  is_nested_ = start().build_tool().SerializeAsString() == start().executable().SerializeAsString();
+  return is_nested_ ? Status(refusal("it runs the program of its parent")) : Status{};
+}
+
+/// Empty if it is to stay.
+std::string HeldTask::take_place(bool is_retry) {
+  std::unique_lock lock(holding_.mutex);
+  const auto& recalled = holding_.held[candidate_.pid];
+  const auto turn = holding_.waiting.emplace(holding_.waiting.end());
+  TaskPlacement::Choice choice;
+  for (;; turn->wait_for(lock, kLookPeriod)) {
+    const auto signals = process_.process().pending_signals();
+    const std::lock_guard other(holding_.processes_mutex);
+    choice = {};
+    if (signals && signals->empty() && !recalled && !holding_.is_ending &&
+        (is_retry || is_worth_trying()))
+      choice =
+          holding_.placement.choose(*candidate_.job, candidate_.node,
+                                    holding_.processes.ordinary_beside(candidate_), Clock::now());
+    if (choice.is_pending) continue;
+    const bool is_trusted = is_recipe_ || candidate_.job->mode() == control::ALL;
+    start().set_most_cpu_ns(holding_.kinds.cpu_limit(*kind_, is_trusted) /
+                            std::chrono::nanoseconds(1));
+    // At once, or all of a burst would find home idle.
+    is_nested_ = choice.node.empty() && holding_.kinds.is_nested(*kind_);
+    if (choice.node.empty()) holding_.processes.note_ordinary(candidate_, kind_, is_nested_);
+    break;
+  }
+  holding_.waiting.erase(turn);
+  if (choice.node.empty()) return "";
+  holding_.placement.begin(choice.node);
+  start().set_first_child_pid(pids_for_task(holding_.started_tasks++, candidate_.pid));
+  return choice.node;
+}
+
+wire::Outcome HeldTask::attempt(const std::string& node) {
+  description_.order.set_node(node);
+  auto socket = holding_.agents.hand_over(description_);
+  if (!socket) return discarded(wire::NODE, socket.error().within("task-agent").message());
+  const auto agent = std::make_shared<LocalSocket>(*std::move(socket));
+  for (;;) {
+    const bool has_news = is_readable_within(*agent, kLookPeriod);
+    if (const MaybeDiscard discard = look(*agent))
+      return discarded(discard->cause(), discard->why());
+    if (!has_news) continue;
+    const auto message = receive_local<wire::ToHolder>(*agent);
+    if (message && message->has_ended()) return commit(*agent, message->ended());
+    if (message && message->verdict().has_discard()) return message->verdict();
+    if (!message || !message->wants_channel())
+      return discarded(wire::RECALLED, "its agent has died");
+    request_channel(node, agent);
+  }
+}
+
+MaybeDiscard HeldTask::look(LocalSocket& agent) {
+  if (holding_.is_ending) return discard_for(wire::RECALLED, "migrated has stopped");
+  if (const std::lock_guard lock(holding_.mutex); const auto& why = holding_.held[candidate_.pid])
+    return discard_for(wire::RECALLED, *why);
+  const auto signals = process_.take_signals();
+  if (!signals) return discard_for(wire::SIGNAL, signals.error().message());
+  for (const wire::Signal& signal : *signals) {
+    wire::ToAgent message;
+    *message.mutable_signal() = signal;
+    send_local(agent, message);
+  }
+  const Status added = Clock::now() - began_ >= kWitnessAfter ? process_.add_witness() : Status{};
+  return added ? MaybeDiscard() : discard_for(wire::SIGNAL, added.error().message());
+}
+
+void HeldTask::request_channel(const std::string& node, const std::shared_ptr<LocalSocket>& agent) {
+  control::Event event;
+  control::WantChannel& request = *event.mutable_want_channel();
+  request.set_node(node);
+  request.set_uid(description_.ids[0]);
+  request.set_gid(description_.ids[1]);
+  {
+    const std::lock_guard lock(holding_.mutex);
+    request.set_request(++holding_.last_request);
+    holding_.requests[request.request()] = agent;
+  }
+  static_cast<void>(holding_.migrated.send(encode_message(event), {}, kForever));
+}
+
+wire::Outcome HeldTask::commit(LocalSocket& agent, const wire::Outcome& ended) {
+  if (const Status begun = process_.begin_commit(); !begun)
+    return discarded(wire::SIGNAL, begun.error().message());
+  wire::ToAgent permission;
+  permission.set_may_commit(true);
+  if (ended.signals() != process_.terminating_signals() || !send_local(agent, permission)) {
+    process_.cancel_commit();
+    return discarded(wire::SIGNAL, "it was signaled as it ended");
+  }
+  // The agent may be waiting for a reader of the output.
+  std::optional<int> fatal;
+  while (!is_readable_within(agent, kLookPeriod))
+    if (!fatal && (fatal = process_.fatal_signal(start()))) ::shutdown(agent.fd(), SHUT_WR);
+  const auto message = receive_local<wire::ToHolder>(agent);
+  wire::Outcome verdict = message ? message->verdict() : ended;
+  if (!message) {
+    verdict.set_failure("its agent has died");
+    process_.complain(fmt::format("drover: {}: cannot complete the task's changes: {}\n",
+                                  candidate_.pid, verdict.failure()));
+  }
+  if (verdict.is_output_cut()) verdict.set_wait_status(fatal.value_or(SIGKILL));
+  if (verdict.has_discard()) process_.cancel_commit();
+  return verdict;
+}
+
+void HeldTask::account(const std::string& node, const wire::Outcome& outcome) {
+  const std::lock_guard lock(holding_.mutex), other(holding_.processes_mutex);
+  const bool has_node_failed = outcome.has_discard() && outcome.discard().cause() == wire::NODE;
+  holding_.placement.end(node, has_node_failed, Clock::now());
+  if (!holding_.waiting.empty()) holding_.waiting.front().notify_one();
+  if (candidate_.job->mode() == control::AUTO &&
+      holding_.kinds.add_task(*kind_, outcome, Clock::now() - began_))
+    holding_.processes.note_gain(candidate_);
+}
+
+/// Without an outcome it has started.
+void HeldTask::report(const std::string& node, const wire::Outcome* outcome) const {
+  control::Event event;
+  control::Task& task = *event.mutable_task();
+  task.set_job(candidate_.job->job());
+  task.set_pid(candidate_.pid);
+  task.set_uid(candidate_.job->uid());
+  task.set_command(candidate_.command);
+  task.set_node(node);
+  if (outcome != nullptr) {
+    std::string words = "committed";
+    task.set_state(control::Task::COMMITTED);
+    if (!outcome->failure().empty()) {
+      task.set_state(control::Task::FAILED);
+      task.set_why(outcome->failure());
+      words = "failed: " + task.why();
+    } else if (outcome->has_discard()) {
+      task.set_state(control::Task::DISCARDED);
+      task.set_cause(cause_word(outcome->discard().cause()));
+      task.set_why(outcome->discard().why());
+      words = fmt::format("discarded ({}): {}", task.cause(), task.why());
+    }
+    task.set_cpu_ns(outcome->cpu_ns());
+    task.set_bytes(outcome->bytes());
+    task.set_elapsed_ns((Clock::now() - began_) / std::chrono::nanoseconds(1));
+    log_info("task {} ({}) on {}: {}", task.pid(), task.command(), node, words);
+  }
+  send_local(holding_.migrated, event);
+}
+
+}  // namespace drover::tasks

@@ -1,0 +1,50 @@
+// One process that has been seized at its exec, until it runs its program or exits with its task's
+// status. It is served by the thread that has seized it.
+#pragma once
+
+#include "migrate/tasks/holder/holding.h"
+#include "migrate/tasks/holder/stand_in.h"
+
+namespace drover::tasks {
+
+class HeldTask {
+ public:
+  /// After conflicts and lost nodes.
+  static constexpr int kMostAttempts = 3;
+  /// Between looks for signals.
+  static constexpr std::chrono::milliseconds kLookPeriod{100};
+  /// Until then, a signal discards a task that has several processes.
+  static constexpr std::chrono::milliseconds kWitnessAfter{300};
+  /// As for a failure of env(1) or timeout(1) themselves.
+  static constexpr int kCommitFailedStatus = 125;
+
+  HeldTask(Holding& holding, Candidate candidate, StandIn process)
+      : holding_(holding), candidate_(std::move(candidate)), process_(std::move(process)) {}
+
+  void run();
+
+ private:
+  using Clock = std::chrono::steady_clock;
+
+  std::optional<int> try_as_task();
+  bool is_worth_trying();
+  Status describe();
+  std::string take_place(bool is_retry);
+  wire::Outcome attempt(const std::string& node);
+  MaybeDiscard look(LocalSocket& agent);
+  void request_channel(const std::string& node, const std::shared_ptr<LocalSocket>& agent);
+  wire::Outcome commit(LocalSocket& agent, const wire::Outcome& ended);
+  void account(const std::string& node, const wire::Outcome& outcome);
+  void report(const std::string& node, const wire::Outcome* outcome) const;
+  wire::Start& start() { return *description_.order.mutable_start(); }
+
+  Holding& holding_;
+  Candidate candidate_;
+  StandIn process_;
+  std::optional<TaskKind> kind_;
+  Description description_;
+  bool is_recipe_ = false, is_nested_ = false;
+  Clock::time_point began_;
+};
+
+}  // namespace drover::tasks

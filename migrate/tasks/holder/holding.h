@@ -1,0 +1,37 @@
+// What the threads of taskd share.
+#pragma once
+
+#include <atomic>
+#include <condition_variable>
+#include <list>
+
+#include "migrate/tasks/holder/agents.h"
+#include "migrate/tasks/holder/job_processes.h"
+#include "migrate/tasks/holder/task_placement.h"
+
+namespace drover::tasks {
+
+struct Holding {
+  explicit Holding(LocalSocket socket) : migrated(std::move(socket)) {}
+
+  LocalSocket migrated;  ///< any thread sends
+  Agents agents;
+  std::atomic<bool> is_ending = false;
+
+  /// For the next two. A catch waits for it, so it is never held during a system call that waits.
+  std::mutex processes_mutex;
+  TaskKinds kinds;
+  JobProcesses processes{kinds, arguments_of};
+
+  /// For the rest; to be locked before the other.
+  std::mutex mutex;
+  TaskPlacement placement;
+  std::list<std::condition_variable> waiting;        ///< for room on a node, the oldest first
+  std::map<pid_t, std::optional<std::string>> held;  ///< why it is recalled, if it is
+  /// Requests for channels, with the sockets of the tasks whose agents wait for them.
+  std::map<std::uint64_t, std::weak_ptr<LocalSocket>> requests;
+  std::uint64_t last_request = 0;
+  std::uint64_t started_tasks = 0;
+};
+
+}  // namespace drover::tasks

@@ -1,0 +1,127 @@
+#include "migrate/tasks/holder/job_processes.h"
+
+#include "common/clock.h"
+#include "migrate/tasks/stamps.h"
+
+namespace drover::tasks {
+
+void JobProcesses::add(const std::shared_ptr<const control::AddJob>& job, pid_t pid,
+                       const std::string& command) {
+  remove(pid, std::nullopt);
+  if (job->mode() == control::OFF) return;
+  Process& process = processes_[pid];
+  process.job = job;
+  process.command = command;
+}
+
+std::optional<Candidate> JobProcesses::take(const ProcessEvent& event) {
+  if (event.kind == ProcessEvent::Kind::kExec) {
+    Process* const process = find(event.pid);
+    if (process == nullptr) return std::nullopt;
+    process->command = event.command;
+    return take_exec(event.pid, *process);
+  }
+  remove(event.pid, event.when_ns);
+  Process* const parent = event.kind == ProcessEvent::Kind::kFork ? find(event.parent) : nullptr;
+  if (parent == nullptr) return std::nullopt;
+  Process& child = processes_[event.pid];
+  child.job = parent->job;
+  child.parent = event.parent;
+  child.command = parent->command;
+  child.has_sibling = parent->children++ > 0;
+  child.build_tool = parent->build_tool;  // as a subshell
+  return std::nullopt;
+}
+
+void JobProcesses::keep_only(const std::function<bool(pid_t)>& is_there) {
+  std::vector<pid_t> gone;
+  for (const auto& [pid, process] : processes_)
+    if (!is_there(pid)) gone.push_back(pid);
+  for (const pid_t pid : gone) remove(pid, std::nullopt);
+}
+
+int JobProcesses::ordinary_beside(const Candidate& candidate) const {
+  const auto parent = processes_.find(candidate.parent);
+  const auto of_job = ordinary_.find(candidate.job->job());
+  return (parent != processes_.end() ? std::max(parent->second.unseen_children, 0) : 0) +
+         (of_job != ordinary_.end() ? of_job->second : 0);
+}
+
+void JobProcesses::note_ordinary(const Candidate& candidate, std::optional<TaskKind> kind,
+                                 bool is_nested) {
+  Process* const process = find(candidate.pid);
+  if (process == nullptr || process->kind) return;
+  if (is_nested) {
+    process->build_tool = candidate.build_tool;
+  } else if (kind) {
+    process->kind = kind;
+    process->began_ns = now_ns(CLOCK_REALTIME);
+    ++ordinary_[process->job->job()];
+  } else {
+    set_unseen(*process, true);
+  }
+}
+
+void JobProcesses::note_gain(const Candidate& candidate) {
+  Process* const parent = find(candidate.parent);
+  if (parent == nullptr || std::exchange(parent->spreads, true) == true) return;
+  if (drivers_.size() >= kMostDrivers) drivers_.clear();
+  drivers_.insert({driver_key(*parent, ""), driver_key(*parent, arguments_(candidate.parent))});
+}
+
+JobProcesses::Process* JobProcesses::find(pid_t pid) {
+  const auto found = processes_.find(pid);
+  return found == processes_.end() ? nullptr : &found->second;
+}
+
+std::optional<Candidate> JobProcesses::take_exec(pid_t pid, Process& process) {
+  const control::AddJob& job = *process.job;
+  process.spreads.reset();
+  if (process.was_candidate) return std::nullopt;
+  Candidate candidate{pid, process.parent, process.job, process.command, "", job.run_on()};
+  const pid_t build_tool = std::exchange(process.build_tool, 0);
+  if (Process* const parent = find(process.parent)) {
+    process.was_candidate = job.mode() == control::ALL || process.has_sibling || build_tool != 0 ||
+                            spreads(process.parent, *parent);
+    set_unseen(process, !process.was_candidate);
+    candidate.parent_command = parent->command;
+    candidate.build_tool = build_tool != 0 ? build_tool : process.parent;
+  } else if (pid == job.pid() && !job.first_on().empty()) {
+    process.was_candidate = true;
+    candidate.node = job.first_on();
+  }
+  return process.was_candidate ? std::optional(std::move(candidate)) : std::nullopt;
+}
+
+void JobProcesses::remove(pid_t pid, std::optional<std::int64_t> ended_ns) {
+  Process* const process = find(pid);
+  if (process == nullptr) return;
+  set_unseen(*process, false);
+  if (Process* const parent = find(process->parent))
+    parent->children = std::max(parent->children - 1, 0);
+  if (process->kind && --ordinary_[process->job->job()] == 0) ordinary_.erase(process->job->job());
+  if (process->kind && ended_ns > process->began_ns)
+    kinds_.add_ordinary_run(*process->kind,
+                            std::chrono::nanoseconds(*ended_ns - process->began_ns));
+  processes_.erase(pid);
+}
+
+void JobProcesses::set_unseen(Process& process, bool is_unseen) {
+  Process* const parent = find(process.parent);
+  if (std::exchange(process.is_unseen, is_unseen) != is_unseen && parent != nullptr)
+    parent->unseen_children += is_unseen ? 1 : -1;
+}
+
+// The name spares reading the command line of every shell.
+bool JobProcesses::spreads(pid_t pid, Process& process) {
+  if (!process.spreads)
+    process.spreads = drivers_.contains(driver_key(process, "")) &&
+                      drivers_.contains(driver_key(process, arguments_(pid)));
+  return *process.spreads;
+}
+
+std::uint64_t JobProcesses::driver_key(const Process& process, const std::string& arguments) {
+  return checksum(process.command + "/" + arguments) + process.job->uid();
+}
+
+}  // namespace drover::tasks

@@ -1,0 +1,420 @@
+#include "migrate/tasks/host/fuse_server.h"
+
+#include <fcntl.h>
+#include <sys/statfs.h>
+
+#include <algorithm>
+
+#include "migrate/tasks/stamps.h"
+
+namespace drover::tasks {
+namespace {
+
+// Newer than Debian 12's header.
+constexpr std::uint32_t kPassthroughInFlags2 = 1 << 5, kOpenPassthrough = 1 << 7;
+constexpr std::uint32_t kFuseStatx = 52, kFuseCopyFileRange64 = 53;
+struct InitReply {
+  std::uint32_t major = 7, minor = 38, max_readahead = FuseServer::kMostTransfer, flags = 0;
+  std::uint16_t max_background = 64, congestion_threshold = 64;
+  std::uint32_t max_write = FuseServer::kMostTransfer, time_gran = 1;
+  std::uint16_t max_pages = 0, map_alignment = 0;
+  std::uint32_t flags2 = 0, max_stack_depth = 1;
+  std::array<std::uint32_t, 6> unused{};
+};
+struct OpenReply {
+  std::uint64_t handle = 0;
+  std::uint32_t flags = 0, backing = 0;
+};
+
+constexpr std::uint64_t kForeverSeconds = 1 << 30;
+constexpr std::uint64_t kAppendingHandle = 1;
+constexpr std::string_view kAccessAcl = "system.posix_acl_access";
+
+/// Until the task has examined a file the kernel has to ask, so that the view learns of it.
+std::uint64_t attribute_seconds(const Inode& inode) {
+  return inode.is_regular() && !inode.is_examined ? 0 : kForeverSeconds;
+}
+
+bool is_kernel_file(const Inode& file) { return !file.is_new && is_kernel_path(file.home->path()); }
+
+/// The mode that an ACL of owner, group and others stands for
+/// (include/uapi/linux/posix_acl_xattr.h).
+std::optional<mode_t> mode_of_plain_acl(ByteView value) {
+  constexpr std::size_t kHeader = 4, kEntry = 8, kPermissionsAt = 2;
+  if (value.size() != kHeader + 3 * kEntry) return std::nullopt;
+  mode_t mode = 0;
+  for (std::size_t at = kHeader + kPermissionsAt; at < value.size(); at += kEntry)
+    mode = mode << 3 | (std::to_integer<mode_t>(value[at]) & S_IRWXO);
+  return mode;
+}
+
+}  // namespace
+
+void FuseServer::serve(ByteView request) {
+  in_ = WireReader(request);
+  const auto header = in_.record<fuse_in_header>();
+  if (header.opcode == FUSE_INTERRUPT) return;  // a local file system is not interrupted either
+  if (header.opcode == FUSE_FORGET) return forget(header.nodeid);
+  if (header.opcode == FUSE_BATCH_FORGET) {
+    in_.record<fuse_batch_forget_in>();
+    while (in_.remaining() >= sizeof(fuse_forget_one)) forget(in_.record<fuse_forget_one>().nodeid);
+    return;
+  }
+  reply_.clear();
+  Inode* const inode = view_.inode(std::max<std::uint64_t>(header.nodeid, FUSE_ROOT_ID));
+  const int error = inode != nullptr ? answer(header.opcode, *inode) : ESTALE;
+  if (in_.failed()) view_.refuse(wire::NODE, "malformed FUSE request");
+  constexpr int kMostErrno = 511;
+  if (error < 0 || error > kMostErrno) view_.refuse(wire::NODE, "invalid error number");
+  if (!view_.refusal()) send(-error, header.unique, error == 0 ? reply_ : std::string_view());
+}
+
+int FuseServer::answer(std::uint32_t operation, Inode& inode) {
+  switch (operation) {
+    case FUSE_INIT:
+      return initialize();
+    case FUSE_GETATTR:
+      (inode.appenders > 0 ? inode.is_measured : inode.is_examined) = true;
+      return tell_attributes(inode);
+    case FUSE_SETATTR:
+      return set_attributes(inode);
+    case FUSE_ACCESS:
+      return view_.check_access(inode, in_.record<fuse_access_in>().mask);
+    case FUSE_READLINK:
+      return reply_ = inode.target, 0;
+    case FUSE_GETXATTR:
+    case FUSE_LISTXATTR:
+      return tell_extended(inode, operation == FUSE_LISTXATTR);
+    case FUSE_SETXATTR:
+    case FUSE_REMOVEXATTR:
+      return set_extended(inode, operation == FUSE_REMOVEXATTR);
+    case FUSE_STATFS:
+      return tell_file_system(inode);
+    case FUSE_FSYNC:
+    case FUSE_FSYNCDIR:
+      return files_.sync(inode), 0;
+    case FUSE_RELEASE:
+    case FUSE_RELEASEDIR: {
+      const std::uint64_t handle = in_.record<fuse_release_in>().fh;
+      if (handle == kAppendingHandle) --inode.appenders;
+      return handles_.erase(handle), 0;
+    }
+    case FUSE_IOCTL:
+      if (_IOC_TYPE(in_.record<fuse_ioctl_in>().cmd) == _IOC_TYPE(TCGETS)) return ENOTTY;
+      return view_.refuse(wire::FILE, "it calls ioctl on " + inode.path());
+    case FUSE_DESTROY:
+      return 0;
+    case FUSE_FLUSH:  // the kernel does without these
+    case FUSE_POLL:
+    case FUSE_COPY_FILE_RANGE:
+    case kFuseCopyFileRange64:
+    case kFuseStatx:
+      return ENOSYS;
+    default:
+      if (inode.is_directory()) return answer_for_directory(operation, inode);
+      if (inode.is_regular()) return answer_for_file(operation, inode);
+      return view_.refuse(wire::FILE, "it does something unusual to " + inode.path());
+  }
+}
+
+int FuseServer::answer_for_directory(std::uint32_t operation, Inode& directory) {
+  switch (operation) {
+    case FUSE_LOOKUP:
+      return look_up(directory, take_name());
+    case FUSE_OPENDIR:
+      if (const int error = view_.check_access(directory, R_OK)) return error;
+      return open_handle(0);
+    case FUSE_READDIR:
+      return read_directory(directory);
+    case FUSE_CREATE: {
+      const auto wanted = in_.record<fuse_create_in>();
+      if (const int error = create(directory, S_IFREG | (wanted.mode & ALLPERMS), false))
+        return error;
+      return open(*view_.inode(unpacked<fuse_entry_out>(reply_).nodeid), wanted.flags, true);
+    }
+    case FUSE_TMPFILE:  // programs fall back on a name, as they must on NFS
+      return ENOSYS;
+    case FUSE_MKDIR:
+      return create(directory, S_IFDIR | (in_.record<fuse_mkdir_in>().mode & ALLPERMS), false);
+    case FUSE_SYMLINK:
+      return create(directory, S_IFLNK | ACCESSPERMS, true);
+    case FUSE_LINK: {
+      Inode* const file = view_.inode(in_.record<fuse_link_in>().oldnodeid);
+      const std::string name = take_name();
+      const int error = file != nullptr ? names_.link(*file, directory, name) : ESTALE;
+      return error != 0 ? error : look_up(directory, name);
+    }
+    case FUSE_UNLINK:
+    case FUSE_RMDIR:
+      return names_.remove(directory, take_name());
+    case FUSE_RENAME:
+      return rename(directory, in_.record<fuse_rename_in>().newdir, 0);
+    case FUSE_RENAME2: {
+      const auto wanted = in_.record<fuse_rename2_in>();
+      return rename(directory, wanted.newdir, wanted.flags);
+    }
+    default:
+      return view_.refuse(wire::FILE, "it makes a special file in " + directory.path());
+  }
+}
+
+int FuseServer::answer_for_file(std::uint32_t operation, Inode& file) {
+  switch (operation) {
+    case FUSE_OPEN:
+      return open(file, in_.record<fuse_open_in>().flags, false);
+    case FUSE_READ:
+      return read(file);
+    case FUSE_WRITE:
+      return write(file);
+    case FUSE_GETLK:
+    case FUSE_SETLK:
+    case FUSE_SETLKW:
+      return lock(operation, file);
+    case FUSE_LSEEK: {  // for data or a hole, of which the view has none
+      const auto wanted = in_.record<fuse_lseek_in>();
+      if (file.status.st_blocks < file.status.st_size / S_BLKSIZE) break;
+      file.is_examined = true;
+      if (wanted.offset >= file.size()) return ENXIO;
+      return say(fuse_lseek_out{wanted.whence == SEEK_DATA ? wanted.offset : file.size()});
+    }
+    case FUSE_FALLOCATE: {
+      const auto wanted = in_.record<fuse_fallocate_in>();
+      if (wanted.mode != 0) break;
+      const std::uint64_t size =
+          std::max<std::uint64_t>(file.size(), wanted.offset + wanted.length);
+      return files_.resize(wire::Effect::ALLOCATE, file, size);
+    }
+    default:
+      break;
+  }
+  return view_.refuse(wire::FILE, "it does something unusual to " + file.path());
+}
+
+int FuseServer::initialize() {
+  std::array<std::uint32_t, 5> offer{};  // before Linux 5.17 it ends before flags2
+  for (std::uint32_t& word : offer) word = in_.remaining() > 0 ? in_.number<std::uint32_t>() : 0;
+  InitReply reply;
+  reply.flags = offer[3] & (FUSE_ASYNC_READ | FUSE_POSIX_LOCKS | FUSE_FLOCK_LOCKS |
+                            FUSE_ATOMIC_O_TRUNC | FUSE_BIG_WRITES | FUSE_CACHE_SYMLINKS |
+                            FUSE_PARALLEL_DIROPS | FUSE_HANDLE_KILLPRIV_V2 | FUSE_INIT_EXT);
+  reply.flags2 = offer[4] & kPassthroughInFlags2;
+  passes_through_ = reply.flags2 != 0;
+  return say(reply);
+}
+
+// Without a name it cannot be looked up again.
+void FuseServer::forget(std::uint64_t id) {
+  const Inode* const inode = view_.inode(id);
+  if (inode != nullptr && inode->is_temporary() && view_.log().find(id)) view_.log().drop(id);
+}
+
+int FuseServer::look_up(Inode& directory, const std::string& name) {
+  if (const int error = view_.check_access(directory, X_OK)) return error;
+  fuse_entry_out entry{};
+  entry.entry_valid = kForeverSeconds;
+  if (const Inode* const found = view_.find(directory, name)) {
+    entry.nodeid = found->id;
+    entry.attr_valid = attribute_seconds(*found);
+    entry.attr = attributes_of(*found);
+  }
+  return say(entry);
+}
+
+int FuseServer::create(Inode& directory, mode_t mode, bool has_target) {
+  const std::string name = take_name(), target = has_target ? take_name() : "";
+  const int error = names_.create(directory, name, mode, target);
+  return error != 0 ? error : look_up(directory, name);
+}
+
+int FuseServer::rename(Inode& from, std::uint64_t to, unsigned flags) {
+  const std::string old_name = take_name(), new_name = take_name();
+  Inode* const target = view_.inode(to);
+  if (target == nullptr || !target->is_directory()) return ENOTDIR;
+  return names_.rename({&from, old_name}, {target, new_name}, flags);
+}
+
+int FuseServer::read_directory(Inode& directory) {
+  const auto wanted = in_.record<fuse_read_in>();
+  const auto handle = handles_.find(wanted.fh);
+  if (handle == handles_.end()) return EBADF;
+  std::vector<wire::Entry>& entries = handle->second.entries;
+  if (wanted.offset == 0 || entries.empty()) entries = view_.list(directory, /*must_last=*/false);
+  for (std::uint64_t index = wanted.offset; index < entries.size(); ++index) {
+    const wire::Entry& entry = entries[index];
+    const std::size_t end =
+        FUSE_DIRENT_ALIGN(reply_.size() + FUSE_NAME_OFFSET + entry.name().size());
+    if (end > wanted.size) break;
+    say(std::array{entry.inode(), index + 1});
+    say(std::array{static_cast<std::uint32_t>(entry.name().size()), entry.type()});
+    reply_.append(entry.name()).resize(end);
+  }
+  return 0;
+}
+
+int FuseServer::open(Inode& file, unsigned flags, bool has_created) {
+  constexpr std::uint64_t kWorthPassingBytes = 64 << 10;
+  if (const int error = files_.open(file, flags, has_created)) return error;
+  if (file.stream) return say(OpenReply{0, FOPEN_DIRECT_IO});
+  if (is_kernel_file(file)) return open_handle(FOPEN_DIRECT_IO);
+  if (!file.backing) {
+    const bool stays = !file.is_new && !file.is_changed && (flags & O_ACCMODE) == O_RDONLY &&
+                       (file.is_program() || view_.check_access(file, W_OK) != 0);
+    const bool passes = passes_through_ && stays && file.size() >= kWorthPassingBytes;
+    const OwnedFd* const content = passes ? file.home->whole(file.use) : nullptr;
+    file.backing = content != nullptr ? device_.pass_through(*content) : 0;
+  }
+  if (*file.backing != 0) return say(OpenReply{0, kOpenPassthrough, *file.backing});
+  const bool appends = FileAccess::only_appends(flags);
+  file.appenders += appends ? 1 : 0;
+  return say(OpenReply{appends ? kAppendingHandle : 0, FOPEN_KEEP_CACHE});
+}
+
+int FuseServer::open_handle(std::uint32_t flags) {
+  if (handles_.size() >= kMostHandles)
+    return view_.refuse(wire::SIZE, "it has too many directories open");
+  handles_[++last_handle_];
+  return say(OpenReply{last_handle_, flags});
+}
+
+int FuseServer::read(Inode& file) {
+  const auto wanted = in_.record<fuse_read_in>();
+  if (wanted.size > kMostTransfer) return EINVAL;
+  if (!is_kernel_file(file)) return files_.read(file, wanted.offset, wanted.size, reply_);
+  const auto handle = handles_.find(wanted.fh);
+  if (handle == handles_.end()) return EBADF;
+  std::string& content = handle->second.content;
+  if (wanted.offset == 0 || content.empty()) {
+    auto fetched = file.home->read_kernel_file();
+    if (!fetched) return view_.refuse(fetched.error());
+    content = *std::move(fetched);
+  }
+  if (wanted.offset < content.size()) reply_.assign(content, wanted.offset, wanted.size);
+  return 0;
+}
+
+int FuseServer::write(Inode& file) {
+  const auto wanted = in_.record<fuse_write_in>();
+  const ByteView data = in_.raw(wanted.size);
+  if ((wanted.write_flags & FUSE_WRITE_CACHE) != 0 && !file.is_new)
+    return view_.refuse(wire::FILE, "it writes to a shared mapping of " + file.path());
+  const std::string_view bytes(reinterpret_cast<const char*>(data.data()), data.size());
+  const int error = files_.write(file, wanted.offset, bytes, (wanted.flags & O_APPEND) != 0);
+  return error != 0 ? error : say(fuse_write_out{wanted.size, 0});
+}
+
+int FuseServer::lock(std::uint32_t operation, Inode& file) {
+  const auto wanted = in_.record<fuse_lk_in>();
+  if (const int error = files_.lock(file, wanted.owner)) return error;
+  return operation == FUSE_GETLK ? say(fuse_lk_out{{0, 0, F_UNLCK, 0}}) : 0;
+}
+
+int FuseServer::set_attributes(Inode& inode) {
+  const auto in = in_.record<fuse_setattr_in>();
+  const auto has = [&](std::uint32_t fields) { return (in.valid & fields) != 0; };
+  const timespec now = view_.now();
+  const auto time = [&](std::uint32_t field, std::uint32_t is_now, std::uint64_t seconds,
+                        long nanoseconds) -> std::optional<timespec> {
+    if (!has(field)) return std::nullopt;
+    return has(is_now) ? now : timespec{static_cast<time_t>(seconds), nanoseconds};
+  };
+  int error = 0;
+  if (has(FATTR_UID | FATTR_GID)) {
+    const TaskIds& ids = view_.ids();
+    error = names_.set_owner(inode, has(FATTR_UID) ? ids.node_uid(in.uid) : inode.status.st_uid,
+                             has(FATTR_GID) ? ids.node_gid(in.gid) : inode.status.st_gid);
+  }
+  if (error == 0 && has(FATTR_MODE)) error = names_.set_mode(inode, in.mode);
+  if (error == 0 && has(FATTR_SIZE)) {
+    error = !inode.is_regular() ? EINVAL : has(FATTR_FH) ? 0 : view_.check_access(inode, W_OK);
+    if (error == 0) error = files_.resize(wire::Effect::TRUNCATE, inode, in.size);
+  } else if (error == 0 && has(FATTR_ATIME | FATTR_MTIME)) {
+    error = names_.set_times(inode, time(FATTR_ATIME, FATTR_ATIME_NOW, in.atime, in.atimensec),
+                             time(FATTR_MTIME, FATTR_MTIME_NOW, in.mtime, in.mtimensec));
+  }
+  return error != 0 ? error : tell_attributes(inode);
+}
+
+int FuseServer::tell_attributes(const Inode& inode) {
+  return say(fuse_attr_out{attribute_seconds(inode), 0, 0, attributes_of(inode)});
+}
+
+int FuseServer::tell_extended(const Inode& inode, bool lists) {
+  const std::uint32_t room = in_.record<fuse_getxattr_in>().size;
+  const std::string name = lists ? "" : take_name();
+  const auto& all =
+      (inode.is_new ? wire::Answer::default_instance() : inode.home->name()).attributes();
+  std::string value;
+  if (lists) {
+    for (const wire::Attribute& attribute : all) value += attribute.name() + '\0';
+  } else {
+    const auto found = std::ranges::find(all, name, &wire::Attribute::name);
+    if (found == all.end()) return ENODATA;
+    value = found->value();
+  }
+  if (room == 0) return say(fuse_getxattr_out{static_cast<std::uint32_t>(value.size()), 0});
+  reply_ = value;
+  return value.size() > room ? ERANGE : 0;
+}
+
+// cp -p, install and sed -i set modes by way of ACLs, and remove those that are not there.
+int FuseServer::set_extended(Inode& inode, bool removes) {
+  if (!removes) in_.raw(FUSE_COMPAT_SETXATTR_IN_SIZE);
+  const std::string name = take_name();
+  if (removes && name.starts_with("system.posix_acl_"))
+    return names_.set_owner(inode, inode.status.st_uid, inode.status.st_gid);
+  const auto mode = name == kAccessAcl ? mode_of_plain_acl(in_.raw(in_.remaining())) : std::nullopt;
+  if (!mode) return view_.refuse(wire::FILE, "it changes extended attributes of " + inode.path());
+  send(FUSE_NOTIFY_INVAL_INODE, 0, packed(fuse_notify_inval_inode_out{inode.id, -1, 0}));
+  return names_.set_mode(inode, (inode.status.st_mode & ~ACCESSPERMS) | *mode);
+}
+
+int FuseServer::tell_file_system(const Inode& inode) {
+  const auto answer = inode.home->file_system();
+  if (!answer) return view_.refuse(answer.error());
+  const auto home = unpacked<struct statfs>(*answer);
+  const auto narrow = [](long value) { return static_cast<std::uint32_t>(value); };
+  return say(fuse_kstatfs{home.f_blocks,
+                          home.f_bfree,
+                          home.f_bavail,
+                          home.f_files,
+                          home.f_ffree,
+                          narrow(home.f_bsize),
+                          narrow(home.f_namelen),
+                          narrow(home.f_frsize),
+                          0,
+                          {}});
+}
+
+fuse_attr FuseServer::attributes_of(const Inode& inode) const {
+  const struct stat& status = inode.status;
+  fuse_attr out{};
+  out.ino = status.st_ino;
+  out.size = status.st_size;
+  out.blocks = status.st_blocks;
+  out.atime = status.st_atim.tv_sec;
+  out.mtime = status.st_mtim.tv_sec;
+  out.ctime = status.st_ctim.tv_sec;
+  out.atimensec = status.st_atim.tv_nsec;
+  out.mtimensec = status.st_mtim.tv_nsec;
+  out.ctimensec = status.st_ctim.tv_nsec;
+  out.mode = status.st_mode;
+  out.nlink = status.st_nlink;
+  out.uid = view_.ids().node_uid(status.st_uid);
+  out.gid = view_.ids().node_gid(status.st_gid);
+  out.rdev = status.st_rdev;
+  out.blksize = status.st_blksize;
+  return out;
+}
+
+std::string FuseServer::take_name() {
+  std::string name;
+  while (const char letter = in_.number<char>()) name += letter;
+  return name;
+}
+
+void FuseServer::send(std::int32_t error, std::uint64_t unique, std::string_view body) const {
+  const auto size = static_cast<std::uint32_t>(sizeof(fuse_out_header) + body.size());
+  device_.write(packed(fuse_out_header{size, error, unique}), body);
+}
+
+}  // namespace drover::tasks

@@ -1,0 +1,72 @@
+// Answers the kernel's requests for one view (fuse(4), and include/uapi/linux/fuse.h of Linux 6.9).
+// The libfuse of Debian 12 has no passthrough.
+#pragma once
+
+#include <linux/fuse.h>
+
+#include <functional>
+
+#include "migrate/tasks/host/file_access.h"
+#include "migrate/tasks/host/name_changes.h"
+
+namespace drover::tasks {
+
+class FuseServer {
+ public:
+  /// Of one read or write. A request has up to a page more.
+  static constexpr std::uint32_t kMostTransfer = 128 << 10;
+  static constexpr std::size_t kMostHandles = 4096;
+
+  struct Device {
+    std::function<void(std::string_view header, std::string_view body)> write;
+    /// Gives a backing ID, or 0.
+    std::function<std::uint32_t(const OwnedFd& content)> pass_through;
+  };
+  FuseServer(View& view, FileAccess& files, Device device)
+      : view_(view), files_(files), names_(view), device_(std::move(device)) {}
+
+  void serve(ByteView request);
+
+ private:
+  /// Of an open directory, or file of the kernel.
+  struct Handle {
+    std::vector<wire::Entry> entries;
+    std::string content;
+  };
+
+  int answer(std::uint32_t operation, Inode& inode);
+  int answer_for_directory(std::uint32_t operation, Inode& directory);
+  int answer_for_file(std::uint32_t operation, Inode& file);
+  int initialize();
+  void forget(std::uint64_t id);
+  int look_up(Inode& directory, const std::string& name);
+  int create(Inode& directory, mode_t mode, bool has_target);
+  int rename(Inode& from, std::uint64_t to, unsigned flags);
+  int read_directory(Inode& directory);
+  int open(Inode& file, unsigned flags, bool has_created);
+  int open_handle(std::uint32_t flags);
+  int read(Inode& file);
+  int write(Inode& file);
+  int lock(std::uint32_t operation, Inode& file);
+  int set_attributes(Inode& inode);
+  int tell_attributes(const Inode& inode);
+  int tell_extended(const Inode& inode, bool lists);
+  int set_extended(Inode& inode, bool removes);
+  int tell_file_system(const Inode& inode);
+  fuse_attr attributes_of(const Inode& inode) const;
+  std::string take_name();
+  int say(const auto& value) { return reply_ += packed(value), 0; }
+  void send(std::int32_t error, std::uint64_t unique, std::string_view body) const;
+
+  View& view_;
+  FileAccess& files_;
+  NameChanges names_;
+  Device device_;
+  bool passes_through_ = false;
+  WireReader in_{{}};
+  std::string reply_;
+  std::map<std::uint64_t, Handle> handles_;
+  std::uint64_t last_handle_ = 1;  // which stands for any open that only appends
+};
+
+}  // namespace drover::tasks

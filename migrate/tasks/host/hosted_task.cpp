@@ -1,0 +1,129 @@
+#include "migrate/tasks/host/hosted_task.h"
+
+#include <fmt/format.h>
+#include <sys/uio.h>
+
+#include <algorithm>
+
+#include "common/clock.h"
+
+namespace drover::tasks {
+
+HostedTask::HostedTask(const Hosting& hosting, wire::Start start, TaskContact& contact)
+    : hosting_(hosting), start_(std::move(start)), contact_(contact) {}
+
+wire::Outcome HostedTask::run(wire::Log& log) {
+  if (const Status launched = launch(); !launched)
+    view_.refuse(wire::NODE, launched.error().message());
+  if (!view_.refusal()) serve();
+  wire::Outcome outcome = outcome_.value_or(wire::Outcome());
+  if (outcome.has_discard()) view_.refuse(outcome.discard().cause(), outcome.discard().why());
+  if (!files_.has_executed()) view_.refuse(wire::FILE, "its program has been replaced");
+  if (!view_.refusal()) streams_.finish(files_, outcome);
+  if (!view_.refusal()) log = view_.finish();
+
+  std::uint64_t written = 0;
+  for (const wire::Effect& effect : log.effects()) written += effect.data().size();
+  if (log.ByteSizeLong() > kMostLogBytes) view_.refuse(wire::SIZE, kWritesTooMuch);
+  if (view_.refusal()) {
+    *outcome.mutable_discard() = *view_.refusal();
+    log.Clear();
+  }
+  outcome.set_cpu_ns(std::max<std::uint64_t>(outcome.cpu_ns(), contact_.cpu_ns));
+  outcome.set_bytes(view_.fetched_bytes() + written);
+  outcome.set_latest_ns(view_.latest_ns());
+  return outcome;
+}
+
+Status HostedTask::launch() {
+  view_.expect(start_.directory(), start_.directory_id());
+  if (view_.refusal()) return {};
+  DROVER_CHECK(streams_.open(start_));
+  DROVER_TRY(init_, hosting_.launcher.launch({start_.pid(), start_.first_child_pid()}));
+  wire::ToInit order;
+  *order.mutable_start() = start_;
+  order.set_cpuid(hosting_.cpuid);
+  DROVER_CHECK(init_->send(as_bytes("t"), streams_.terminal()));
+  return init_->send(encode_message(order), streams_.passed());
+}
+
+// poll(2) looks at the streams after the device, so what was printed before a request is seen with
+// it, and logged first.
+void HostedTask::serve() {
+  enum { kInit, kDevice, kHome, kStreams };
+  std::vector<pollfd> waits{
+      {init_->fd(), POLLIN, 0}, {-1, POLLIN, 0}, {contact_.orders.fd(), POLLIN, 0}};
+  std::ranges::copy(streams_.waits(), std::back_inserter(waits));
+  while (!outcome_ && !view_.refusal()) {
+    waits[kDevice].fd = device_.get();
+    if (::poll(waits.data(), waits.size(), -1) <= 0) continue;
+    if (std::ranges::any_of(std::span(waits).subspan(kStreams), &pollfd::revents)) {
+      streams_.drain();
+      served_ns_ = now_ns(CLOCK_REALTIME);
+    }
+    if (waits[kDevice].revents != 0) serve_request();
+    if (waits[kInit].revents != 0) hear_init();
+    if (waits[kHome].revents != 0) hear_home();
+    if (!view_.log().has_room(0)) view_.refuse(wire::SIZE, kWritesTooMuch);
+  }
+}
+
+void HostedTask::serve_request() {
+  std::array<std::byte, FuseServer::kMostTransfer + 4096> request;
+  const ssize_t size = ::read(device_.get(), request.data(), request.size());
+  if (size > 0)
+    fuse_.serve(std::span(request).first(size));
+  else if (errno != EAGAIN && errno != ENOENT && errno != EINTR)
+    view_.refuse(wire::NODE, errno_error("read /dev/fuse").message());
+  served_ns_ = now_ns(CLOCK_REALTIME);
+}
+
+void HostedTask::hear_init() {
+  std::vector<OwnedFd> fds;
+  const auto message = receive_local<wire::FromInit>(*init_, &fds);
+  if (!message)
+    view_.refuse(wire::NODE, "its sandbox has been killed");
+  else if (message->has_outcome())
+    outcome_ = message->outcome();
+  else if (message->has_sample())
+    judge(message->sample());
+  else if (!fds.empty())
+    device_ = std::move(fds.front());
+}
+
+void HostedTask::hear_home() {
+  for (const wire::ToHost& order : contact_.orders.take()) {
+    wire::ToInit message;
+    *message.mutable_signal() = order.signal();
+    is_signaled_ = is_signaled_ || terminates_by_default(order.signal().number());
+    if (!order.has_signal() || !init_->send(encode_message(message), {}, kNoWait))
+      view_.refuse(wire::RECALLED, "it has been abandoned");
+  }
+}
+
+// A thread that waits for this one looks asleep.
+void HostedTask::judge(const wire::Sample& sample) {
+  contact_.cpu_ns = std::max<std::uint64_t>(contact_.cpu_ns, sample.cpu_ns());
+  contact_.memory_bytes = sample.rss_bytes() + view_.log().held_bytes();
+  const bool is_idle = !sample.is_runnable() && served_ns_ < sample.began_ns();
+  idle_samples_ = std::max(idle_samples_ + (is_idle ? 1 : -1), 0);
+  if (idle_samples_ >= (is_signaled_ ? kMostIdleSamplesAtEnd : kMostIdleSamples))
+    view_.refuse(wire::IDLE, "it sleeps or waits");
+  if (sample.cpu_ns() > start_.most_cpu_ns() * (is_signaled_ ? 2 : 1))
+    view_.refuse(wire::TIME, fmt::format("it needs over {} s of CPU time",
+                                         start_.most_cpu_ns() / 1'000'000'000));
+}
+
+FuseServer::Device HostedTask::fuse_device() {
+  const auto write = [this](std::string_view header, std::string_view body) {
+    const std::array<iovec, 2> parts{{{const_cast<char*>(header.data()), header.size()},
+                                      {const_cast<char*>(body.data()), body.size()}}};
+    if (::writev(device_.get(), parts.data(), parts.size()) < 0 && errno != ENOENT)
+      view_.refuse(wire::NODE, errno_error("write /dev/fuse").message());
+  };
+  return {write, [this](const OwnedFd& content) {
+            return hosting_.launcher.pass_through(device_, content);
+          }};
+}
+
+}  // namespace drover::tasks

@@ -1,0 +1,61 @@
+// One task on its node, from its start to its log. It is served by a thread of its own.
+#pragma once
+
+#include "migrate/tasks/host/fuse_server.h"
+#include "migrate/tasks/host/task_streams.h"
+#include "migrate/tasks/mailbox.h"
+
+namespace drover::tasks {
+
+/// What all tasks of a host have in common.
+struct Hosting {
+  HomeFiles& files;
+  Launcher& launcher;
+  TaskIds ids;
+  std::string cpuid;  ///< as in ToInit
+};
+
+/// What other threads share with a task's.
+struct TaskContact {
+  Mailbox<wire::ToHost> orders;
+  std::atomic<std::uint64_t> cpu_ns = 0, memory_bytes = 0;
+};
+
+class HostedTask {
+ public:
+  /// It is discarded once so many more samples have found it idle than not: it may be waiting for
+  /// an effect of another task, or for an answer to one of its own.
+  static constexpr int kMostIdleSamples = 3;
+  /// After a signal from home: a discard would lose what its handler does.
+  static constexpr int kMostIdleSamplesAtEnd = 50;
+
+  HostedTask(const Hosting& hosting, wire::Start start, TaskContact& contact);
+
+  /// Fills `log` unless the task is discarded. What is left of it is killed when this goes.
+  wire::Outcome run(wire::Log& log);
+
+ private:
+  Status launch();
+  void serve();
+  void serve_request();
+  void hear_init();
+  void hear_home();
+  void judge(const wire::Sample& sample);
+  FuseServer::Device fuse_device();
+
+  const Hosting& hosting_;
+  wire::Start start_;
+  TaskContact& contact_;
+  View view_{hosting_.files, start_, hosting_.ids};
+  FileAccess files_{view_};
+  TaskStreams streams_{view_};
+  OwnedFd device_;
+  FuseServer fuse_{view_, files_, fuse_device()};
+  std::optional<LocalSocket> init_;
+  std::optional<wire::Outcome> outcome_;
+  std::int64_t served_ns_ = 0;  // by the wall clock, like samples
+  int idle_samples_ = 0;
+  bool is_signaled_ = false;
+};
+
+}  // namespace drover::tasks

@@ -1,0 +1,122 @@
+#include "migrate/tasks/host/task_host.h"
+
+#include <algorithm>
+
+#include "common/clock.h"
+#include "migrate/guest_status.h"
+#include "migrate/order.pb.h"
+
+namespace drover::tasks {
+
+TaskHost::TaskHost(SecureChannel channel, Launcher& launcher, const TaskIds& ids, std::string cpuid,
+                   ContentStore* store)
+    : link_(std::move(channel)),
+      files_(std::bind_front(&TaskHost::ask, this), store),
+      hosting_{files_, launcher, ids, std::move(cpuid)} {}
+
+Error TaskHost::run(ControlLine& migrated) {
+  return link_.run(std::bind_front(&TaskHost::take, this), [&] { report(migrated); });
+}
+
+Status TaskHost::take(ByteView bytes) {
+  DROVER_TRY(auto message, decode_message<wire::ToHost>(bytes, "home"));
+  if (message.has_hello()) return greet(message.hello());
+  if (message.has_stale()) files_.forget(message.stale());
+  const std::lock_guard lock(mutex_);
+  const auto task = tasks_.find(message.number());
+  if (message.has_start()) {
+    if (!is_greeted_ || task != tasks_.end()) return malformed("unexpected task");
+    start(message.number(), message.start());
+  } else if (message.has_answer()) {
+    auto question = questions_.extract(message.number());
+    if (!question) return malformed("unexpected answer");
+    question.mapped().set_value(std::move(*message.mutable_answer()));
+  } else if ((message.has_signal() || message.has_abandon()) && task != tasks_.end()) {
+    task->second.orders.put(std::move(message));
+  }
+  return {};
+}
+
+// Offsets count from the machine's own clocks (time_namespaces(7)).
+Status TaskHost::greet(const wire::Hello& hello) {
+  TaskSurroundings surroundings;
+  if (std::exchange(is_greeted_, true) || hello.groups_size() > std::ssize(surroundings.groups))
+    return malformed("unexpected greeting");
+  surroundings.group_count = hello.groups_size();
+  std::ranges::copy(hello.groups(), surroundings.groups.begin());
+  DROVER_TRY(surroundings.clocks, ClockOffsets::own());
+  const auto ahead = [](std::int64_t at_home, clockid_t clock) {
+    return std::clamp<std::int64_t>(at_home, 0, INT64_MAX / 4) - now_ns(clock);
+  };
+  surroundings.clocks.monotonic_ns += ahead(hello.monotonic_ns(), CLOCK_MONOTONIC);
+  surroundings.clocks.boottime_ns += ahead(hello.boottime_ns(), CLOCK_BOOTTIME);
+  return hosting_.launcher.set_surroundings(surroundings);
+}
+
+void TaskHost::start(std::uint64_t number, const wire::Start& start) {
+  TaskContact& contact = tasks_[number];
+  auto work = [this, number, &contact, start = start]() mutable {
+    wire::Log log;
+    HostedTask task(hosting_, std::move(start), contact);
+    const wire::Outcome outcome = task.run(log);
+    send_result(number, log, outcome);
+    const std::lock_guard lock(mutex_);
+    ended_cpu_ns_ += outcome.cpu_ns();
+    tasks_.erase(number);
+  };
+  if (tasks_.size() <= kMostTasks && contact.orders.fd() >= 0 && threads_.start(std::move(work)))
+    return;
+  tasks_.erase(number);
+  wire::Log none;
+  send_result(number, none, discarded(wire::NODE, "it has too many tasks"));
+}
+
+void TaskHost::send_result(std::uint64_t number, wire::Log& log, const wire::Outcome& outcome) {
+  wire::ToHome message;
+  message.set_number(number);
+  std::size_t bytes = 0;
+  const auto send_all = [&](auto& entries, auto add) {
+    for (auto& entry : entries) {
+      bytes += entry.ByteSizeLong();
+      *(message.mutable_log()->*add)() = std::move(entry);
+      if (bytes < kPartBytes) continue;
+      link_.await_room();
+      link_.send(message);
+      message.clear_log();
+      bytes = 0;
+    }
+  };
+  send_all(*log.mutable_facts(), &wire::Log::add_facts);
+  send_all(*log.mutable_claims(), &wire::Log::add_claims);
+  send_all(*log.mutable_effects(), &wire::Log::add_effects);
+  if (message.has_log()) link_.send(message);
+  *message.mutable_outcome() = outcome;
+  link_.send(message);
+}
+
+Result<wire::Answer> TaskHost::ask(const wire::Question& question) {
+  wire::ToHome message;
+  *message.mutable_question() = question;
+  std::unique_lock lock(mutex_);
+  message.set_number(++last_question_);
+  std::future<wire::Answer> answer = questions_[last_question_].get_future();
+  lock.unlock();
+  link_.send(message);
+  return answer.get();
+}
+
+void TaskHost::report(ControlLine& migrated) {
+  order::GuestEvent event;
+  order::GuestState& state = *event.mutable_state();
+  state.set_state(std::string(guest_status_word(GuestStatus::kRunning)));
+  const std::lock_guard lock(mutex_);
+  state.set_cpu_ns(ended_cpu_ns_);
+  state.set_rss_bytes(files_.content_bytes());
+  for (const auto& [number, task] : tasks_) {
+    state.set_cpu_ns(state.cpu_ns() + task.cpu_ns);
+    state.set_rss_bytes(state.rss_bytes() + task.memory_bytes);
+  }
+  migrated.say_again(event);
+}
+
+}  // namespace drover::tasks

@@ -1,0 +1,164 @@
+#include "migrate/tasks/host/task_streams.h"
+
+#include <fcntl.h>
+#include <sys/socket.h>
+
+#include <cstdlib>
+
+namespace drover::tasks {
+namespace {
+
+using wire::Stream;
+
+std::string terminal_state(const OwnedFd& terminal) {
+  TerminalState state;
+  std::memset(&state, 0, sizeof state);
+  ::tcgetattr(terminal.get(), &state.modes);
+  ::ioctl(terminal.get(), TIOCGWINSZ, &state.size);
+  return packed(state);
+}
+
+std::size_t unread_bytes(const OwnedFd& end) {
+  int bytes = 0;
+  return ::ioctl(end.get(), FIONREAD, &bytes) == 0 ? bytes : 0;
+}
+
+bool is_for_writing(const Stream& stream) { return (stream.flags() & O_ACCMODE) == O_WRONLY; }
+
+}  // namespace
+
+Status TaskStreams::open(wire::Start& start) {
+  if (std::cmp_greater(start.streams_size(), kMostDescriptors))
+    return malformed("too many descriptors");
+  for (Stream& stream : *start.mutable_streams()) {
+    DROVER_CHECK(open_stream(stream, ends_.emplace_back()));
+    if (stream.kind() == Stream::TERMINAL &&
+        unpacked<struct stat>(stream.status()).st_rdev == start.terminal())
+      controlling_ = &ends_.back();
+  }
+  if (start.terminal() == 0 || controlling_ != nullptr) return {};
+  unused_terminal_.set_kind(Stream::TERMINAL);
+  controlling_ = &ends_.emplace_back();
+  return open_stream(unused_terminal_, ends_.back());
+}
+
+std::vector<int> TaskStreams::passed() const {
+  std::vector<int> fds;
+  for (const Ends& ends : ends_)
+    if (ends.inner && ends.stream != &unused_terminal_) fds.push_back(ends.inner.get());
+  return fds;
+}
+
+std::vector<int> TaskStreams::terminal() const {
+  return controlling_ != nullptr ? std::vector{controlling_->inner.get()} : std::vector<int>();
+}
+
+std::vector<pollfd> TaskStreams::waits() const {
+  std::vector<pollfd> all;
+  for (const Ends& ends : ends_)
+    if (prints(ends)) all.push_back({ends.outer.get(), POLLIN, 0});
+  return all;
+}
+
+void TaskStreams::drain() {
+  std::array<char, 64 << 10> bytes;
+  for (std::size_t index = 0; index < ends_.size(); ++index) {
+    Ends& ends = ends_[index];
+    while (prints(ends) && !view_.refusal()) {
+      const ssize_t size = ::read(ends.outer.get(), bytes.data(), bytes.size());
+      if (size <= 0) break;
+      ends.printed_bytes += size;
+      if (!ends.stream->takes_output())
+        view_.refuse(wire::STREAM, "it writes to an inherited socket, terminal or jobserver");
+      if (ends.printed_bytes > kMostPipedBytes)
+        view_.refuse(wire::SIZE, "it prints too much to a pipe or terminal");
+      view_.log().add_output(index, {bytes.data(), static_cast<std::size_t>(size)});
+    }
+  }
+}
+
+void TaskStreams::finish(const FileAccess& files, wire::Outcome& outcome) {
+  drain();
+  outcome.mutable_positions()->Resize(static_cast<int>(ends_.size()), 0);
+  for (int index = 0; index < std::ssize(ends_); ++index) {
+    const Ends& ends = ends_[index];
+    const Stream& stream = *ends.stream;
+    const std::size_t consumed = stream.input().size() - unread_bytes(ends.inner);
+    if (stream.kind() == Stream::INPUT_PIPE) outcome.set_positions(index, consumed);
+    if (stream.kind() == Stream::SOCKET && consumed != 0)
+      view_.refuse(wire::STREAM, "it reads from an inherited socket");
+    if (stream.kind() == Stream::TERMINAL && terminal_state(ends.inner) != ends.state)
+      view_.refuse(wire::STREAM, "it changes the settings of its terminal");
+    if (stream.kind() == Stream::OUTPUT_FILE && (stream.flags() & O_APPEND) == 0 &&
+        outcome.positions(index) != files.stream_offset(index))
+      view_.refuse(wire::STREAM, "it seeks in an inherited file");
+  }
+}
+
+Status TaskStreams::open_stream(Stream& stream, Ends& ends) {
+  ends.stream = &stream;
+  switch (stream.kind()) {
+    case Stream::BY_NAME:
+      view_.expect(stream.path(), id_of_file(unpacked<struct stat>(stream.status())));
+      return {};
+    case Stream::OUTPUT_FILE:
+      stream.set_path(view_.add_stream(static_cast<int>(ends_.size()) - 1));
+      return {};
+    case Stream::TERMINAL:
+      DROVER_CHECK(open_terminal(ends));
+      break;
+    case Stream::SOCKET:
+      DROVER_CHECK(open_socket(ends));
+      break;
+    default:
+      DROVER_CHECK(open_pipe(ends));
+  }
+  ::fcntl(ends.inner.get(), F_SETFL, stream.flags() & (O_NONBLOCK | O_APPEND));
+  const std::string& input = stream.input();
+  if (!input.empty() && ::write(ends.outer.get(), input.data(), input.size()) != std::ssize(input))
+    return errno_error("pass on its input");
+  if (stream.has_ended() && ::shutdown(ends.outer.get(), SHUT_WR) < 0) ends.outer.reset();
+  return {};
+}
+
+// The two ends of a jobserver are not connected: it has no token to spare.
+Status TaskStreams::open_pipe(Ends& ends) {
+  std::array<int, 2> pipe{};
+  if (::pipe2(pipe.data(), O_CLOEXEC | O_NONBLOCK) < 0) return errno_error("pipe");
+  ::fchmod(pipe[0], DEFFILEMODE);  // for /dev/stdout: the task has another uid
+  ends.inner.reset(pipe[is_for_writing(*ends.stream) ? 1 : 0]);
+  ends.outer.reset(pipe[is_for_writing(*ends.stream) ? 0 : 1]);
+  return {};
+}
+
+Status TaskStreams::open_socket(Ends& ends) {
+  std::array<int, 2> pair{};
+  const int type = ends.stream->socket_type() | SOCK_CLOEXEC | SOCK_NONBLOCK;
+  if (::socketpair(AF_UNIX, type, 0, pair.data()) < 0) return errno_error("socketpair");
+  ends.inner.reset(pair[0]);
+  ends.outer.reset(pair[1]);
+  return {};
+}
+
+Status TaskStreams::open_terminal(Ends& ends) {
+  constexpr int kFlags = O_RDWR | O_NOCTTY | O_CLOEXEC | O_NONBLOCK;
+  ends.outer.reset(::open("/dev/pts/ptmx", kFlags));
+  if (!ends.outer || ::unlockpt(ends.outer.get()) < 0) return errno_error("open a terminal");
+  ends.inner.reset(::ioctl(ends.outer.get(), TIOCGPTPEER, kFlags));
+  if (!ends.inner) return errno_error("open a terminal");
+  const std::string& at_home = ends.stream->terminal();
+  auto state = unpacked<TerminalState>(at_home.empty() ? terminal_state(ends.inner) : at_home);
+  state.modes.c_oflag &= ~OPOST;  // home's terminal will do that
+  ::tcsetattr(ends.inner.get(), TCSANOW, &state.modes);
+  ::ioctl(ends.inner.get(), TIOCSWINSZ, &state.size);
+  ends.state = terminal_state(ends.inner);
+  return {};
+}
+
+bool TaskStreams::prints(const Ends& ends) {
+  const Stream::Kind kind = ends.stream->kind();
+  return ends.outer &&
+         (kind == Stream::TERMINAL || kind == Stream::SOCKET || is_for_writing(*ends.stream));
+}
+
+}  // namespace drover::tasks

@@ -1,0 +1,47 @@
+// The channel between an agent and a host, which all their tasks share. Any thread may send; one
+// receives.
+#pragma once
+
+#include <atomic>
+#include <chrono>
+#include <functional>
+#include <mutex>
+
+#include "common/net/secure_channel.h"
+#include "migrate/tasks/mailbox.h"
+#include "migrate/tasks/task.h"
+
+namespace drover::tasks {
+
+class Link {
+ public:
+  /// Parsing multiplies a message's size by up to sixty.
+  static constexpr std::size_t kMostMessageBytes = 2 << 20;
+  static constexpr std::chrono::seconds kHeartbeat{1};
+  /// A peer that is silent for so long is lost.
+  static constexpr std::chrono::seconds kSilence{8};
+
+  static Result<SecureChannel> handshake(OwnedFd socket, ChannelRole role, const std::string& key);
+  explicit Link(SecureChannel channel);
+
+  /// Does not wait. A failure ends `run`.
+  void send(const google::protobuf::MessageLite& message);
+  /// Waits until little is left to be sent. Not for the receiving thread.
+  void await_room();
+  /// Ends `run`.
+  void close(Error why);
+  bool is_open() const { return is_open_; }
+
+  /// Receives until the link ends or `take` fails, and says why. Calls `tick` with each heartbeat.
+  Error run(const std::function<Status(ByteView)>& take, const std::function<void()>& tick);
+
+ private:
+  Result<std::optional<Frame>> receive_or_wait();
+
+  std::mutex mutex_;
+  SecureChannel channel_;
+  Mailbox<Status> wake_;  // an error: the link has ended
+  std::atomic<bool> is_open_ = true;
+};
+
+}  // namespace drover::tasks

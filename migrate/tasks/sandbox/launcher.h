@@ -1,0 +1,69 @@
+// The part of task-host that stays root. It takes only the fixed records below, from its own
+// server.
+//
+// A task cannot live in a body's sandbox (migrate/guest/sandbox.h): to show the owners of home's
+// files, its user namespace must map every ID, so it has to belong to root. And only root may
+// register a file for passthrough (the kernel's filesystems/fuse-passthrough.rst).
+#pragma once
+
+#include <array>
+#include <cstdint>
+#include <string>
+
+#include "common/local/socket.h"
+#include "common/process/time/clock_offsets.h"
+
+namespace drover::tasks {
+
+/// Where a task has the proc(5) of its own processes. The rest of /proc is home's.
+inline constexpr char kOwnProc[] = "/proc/.task";
+
+/// In a task's user namespace the job's ID and the throwaway one trade places.
+struct TaskIds {
+  std::uint32_t outer = 0, uid = 0, gid = 0;
+
+  std::uint32_t node_uid(std::uint32_t id) const { return traded(id, uid); }
+  std::uint32_t node_gid(std::uint32_t id) const { return traded(id, gid); }
+  std::uint32_t traded(std::uint32_t id, std::uint32_t jobs) const {
+    return id == jobs ? outer : id == outer ? jobs : id;
+  }
+};
+
+struct TaskSurroundings {
+  ClockOffsets clocks;
+  std::uint64_t group_count = 0;
+  std::array<gid_t, 1024> groups{};
+};
+
+struct TaskPids {
+  pid_t first = 0;
+  std::uint32_t first_child = 0;
+};
+
+/// Leaves the node's files and network, for the launcher and its server alike. `root`: any
+/// directory.
+Status enter_host_root(const std::string& root);
+/// Serves until the server hangs up.
+Status run_launcher(LocalSocket server);
+
+/// The server's end. Any thread may use it.
+class Launcher {
+ public:
+  explicit Launcher(LocalSocket socket) : socket_(std::move(socket)) {}
+
+  /// First, before anything has been read from home. The caller gives up root for the uid next to
+  /// the throwaway one.
+  Status set_ids(const TaskIds& ids);
+  /// Second.
+  Status set_surroundings(const TaskSurroundings& surroundings);
+
+  /// Gives the socket to the init of a new task (task_init.h).
+  Result<LocalSocket> launch(const TaskPids& pids);
+  /// Gives the backing ID of a sealed memory file on that FUSE device, or 0.
+  std::uint32_t pass_through(const OwnedFd& device, const OwnedFd& content);
+
+ private:
+  LocalSocket socket_;
+};
+
+}  // namespace drover::tasks

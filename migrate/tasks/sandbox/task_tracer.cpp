@@ -1,0 +1,220 @@
+#include "migrate/tasks/sandbox/task_tracer.h"
+
+#include <fmt/format.h>
+#include <poll.h>
+#include <sys/ptrace.h>
+#include <sys/signalfd.h>
+#include <sys/syscall.h>
+#include <sys/wait.h>
+
+#include <algorithm>
+#include <climits>
+
+#include "common/clock.h"
+#include "common/process/proc_stat.h"
+#include "common/process/proc_status.h"
+#include "common/signal_set.h"
+#include "migrate/tasks/sandbox/launcher.h"
+
+namespace drover::tasks {
+namespace {
+
+/// Without init.
+std::vector<pid_t> task_processes() {
+  auto pids = numbered_entries(kOwnProc);
+  if (!pids) return {};
+  std::erase(*pids, 1);
+  return *std::move(pids);
+}
+
+bool has_runnable_thread(pid_t process) {
+  const std::string directory = fmt::format("{}/{}/task", kOwnProc, process);
+  const auto threads = numbered_entries(directory);
+  return !threads || std::ranges::any_of(*threads, [&](pid_t thread) {
+    const auto stat = ProcStat::read(thread, directory);
+    return !stat || (stat->state() != 'S' && stat->state() != 'Z');
+  });
+}
+
+std::uint64_t reaped_cpu_ns() {
+  rusage used{};
+  ::getrusage(RUSAGE_CHILDREN, &used);
+  const std::chrono::nanoseconds time =
+      std::chrono::seconds(used.ru_utime.tv_sec + used.ru_stime.tv_sec) +
+      std::chrono::microseconds(used.ru_utime.tv_usec + used.ru_stime.tv_usec);
+  return time.count();
+}
+
+/// A traced thread is woken even by a signal that it ignores, and these calls then fail (ptrace(2),
+/// "BUGS"). With the kernel's ERESTARTNOHAND they do so only if a handler runs.
+void hide_interruption(pid_t thread) {
+  constexpr long kRestartUnlessHandled = -514;
+  constexpr std::array<unsigned long long, 4> kWaits{SYS_epoll_wait, SYS_epoll_pwait,
+                                                     SYS_epoll_pwait2, SYS_rt_sigtimedwait};
+  user_regs_struct registers{};
+  if (::ptrace(PTRACE_GETREGS, thread, 0, &registers) < 0 ||
+      static_cast<long>(registers.rax) != -EINTR ||
+      std::ranges::count(kWaits, registers.orig_rax) == 0)
+    return;
+  registers.rax = kRestartUnlessHandled;
+  ::ptrace(PTRACE_SETREGS, thread, 0, &registers);
+}
+
+/// In the same way, such a signal cuts short a write to a pipe.
+bool may_have_shortened_write(pid_t thread, int signal) {
+  user_regs_struct registers{};
+  if (::ptrace(PTRACE_GETREGS, thread, 0, &registers) < 0) return false;
+  const bool is_short = registers.orig_rax == SYS_write && registers.rax < registers.rdx;
+  const bool may_be =
+      registers.orig_rax == SYS_writev && static_cast<long>(registers.rax) >= PIPE_BUF;
+  if (!is_short && !may_be) return false;
+  const auto status = ProcStatus::read(thread, kOwnProc);
+  const auto has = [&](const char* set) {
+    return status && ((status->hexadecimal(set).value_or(0) >> (signal - 1)) & 1) != 0;
+  };
+  return has("SigIgn") || (!has("SigCgt") && !terminates_by_default(signal));
+}
+
+/// Its sender has no pid in the task's namespace (pid_namespaces(7)).
+bool is_signal_of_node(pid_t thread) {
+  siginfo_t info{};
+  return ::ptrace(PTRACE_GETSIGINFO, thread, 0, &info) == 0 && info.si_pid == 0 &&
+         (info.si_code == SI_USER || info.si_code == SI_TKILL || info.si_code == SI_QUEUE);
+}
+
+}  // namespace
+
+Status TaskTracer::seize(pid_t first) {
+  constexpr long kOptions = PTRACE_O_TRACESYSGOOD | PTRACE_O_TRACESECCOMP | PTRACE_O_TRACEEXEC |
+                            PTRACE_O_TRACEFORK | PTRACE_O_TRACEVFORK | PTRACE_O_TRACECLONE |
+                            PTRACE_O_EXITKILL;
+  if (::ptrace(PTRACE_SEIZE, first, 0, kOptions) < 0) return errno_error("ptrace");
+  return {};
+}
+
+wire::Outcome TaskTracer::run() {
+  wire::Outcome outcome;
+  if (const MaybeDiscard discard = follow()) *outcome.mutable_discard() = *discard;
+  outcome.set_wait_status(wait_status_.value_or(0));
+  outcome.set_signals(signals_);
+  outcome.set_cpu_ns(reaped_cpu_ns());
+  return outcome;
+}
+
+MaybeDiscard TaskTracer::follow() {
+  using Clock = std::chrono::steady_clock;
+  // A signal to the group may end the first process before the others.
+  constexpr int kSamplesForTheRest = 10;
+  const sigset_t child = signal_set({SIGCHLD});
+  change_signal_mask(SIG_BLOCK, child);
+  const OwnedFd stops(::signalfd(-1, &child, SFD_NONBLOCK));
+  auto due = Clock::now() + kSamplePeriod;
+  for (int late_samples = 0;;) {
+    int status = 0;
+    const pid_t thread = ::waitpid(-1, &status, WNOHANG | __WALL);
+    if (thread < 0) return std::nullopt;
+    if (thread > 0) {
+      if (auto end = WIFSTOPPED(status) ? take_stop(thread, status) : take_end(thread, status))
+        return end;
+    } else if (wait_status_ && (signals_ == 0 || late_samples > kSamplesForTheRest)) {
+      return discard_for(wire::PROCESS, "it leaves a process behind");
+    }
+    if (Clock::now() >= due) {
+      wire::FromInit message;
+      *message.mutable_sample() = sample();
+      send_local(server_, message);
+      due = Clock::now() + kSamplePeriod;
+      late_samples += wait_status_ ? 1 : 0;
+    }
+    const auto left = std::chrono::ceil<std::chrono::milliseconds>(due - Clock::now()).count();
+    std::array<pollfd, 2> waits{{{stops.get(), POLLIN, 0}, {server_.fd(), POLLIN, 0}}};
+    ::poll(waits.data(), waits.size(), thread > 0 ? 0 : std::max<int>(left, 0));
+    if (signalfd_siginfo info; waits[0].revents != 0 && ::read(stops.get(), &info, sizeof info) < 0)
+      continue;
+    if (waits[1].revents == 0) continue;
+    const auto order = receive_local<wire::ToInit>(server_);
+    if (!order) return discard_for(wire::RECALLED, "it has been abandoned");
+    if (auto end = deliver(order->signal())) return end;
+  }
+}
+
+MaybeDiscard TaskTracer::take_stop(pid_t thread, int wait_status) {
+  const int event = wait_status >> 16;
+  int signal = event == 0 ? WSTOPSIG(wait_status) : 0;
+  if (event == PTRACE_EVENT_SECCOMP) {
+    if (auto discard = calls_.take(thread)) return discard;
+  } else if (event == PTRACE_EVENT_EXEC) {
+    if (const Status shown = processor_.show_to(thread); !shown)
+      return discard_for(has_executed_ ? wire::CALL : wire::NODE, shown.error().message());
+    has_executed_ = true;
+  } else if (event == PTRACE_EVENT_STOP) {
+    if (WSTOPSIG(wait_status) != SIGTRAP)
+      return discard_for(wire::SIGNAL, "one of its processes has been stopped");
+    hide_interruption(thread);
+  } else if (signal == SIGSEGV && processor_.answer_cpuid(thread)) {
+    signal = 0;
+  } else if (signal == SIGILL && processor_.differs()) {
+    return discard_for(wire::STATUS, "it uses an instruction that the node's CPU lacks");
+  } else if (signal != 0) {
+    if (is_signal_of_node(thread)) return discard_for(wire::NODE, "it was signaled on the node");
+    if (may_have_shortened_write(thread, signal))
+      return discard_for(wire::SIGNAL, "an ignored signal has interrupted a write");
+    hide_interruption(thread);
+  }
+  ::ptrace(PTRACE_CONT, thread, 0, signal);
+  return std::nullopt;
+}
+
+// A failure may be the node's or the view's, so only one after a signal from home is believed.
+MaybeDiscard TaskTracer::take_end(pid_t thread, int wait_status) {
+  const int signal = WIFSIGNALED(wait_status) ? WTERMSIG(wait_status) : 0;
+  const bool is_first = thread == start_.pid();
+  const bool is_doubted = is_first && signals_ == 0;
+  if (is_first) wait_status_ = wait_status;
+  if (signal != 0 && (is_doubted || default_action(signal) == DefaultAction::kCore ||
+                      (signal == SIGKILL && !calls_.has_killed())))
+    return discard_for(wire::STATUS, fmt::format("a process was killed by signal {}", signal));
+  if (!has_executed_)
+    return discard_for(wire::STATUS, Error(WEXITSTATUS(wait_status), "it cannot start").message());
+  if (is_doubted && wait_status != 0)
+    return discard_for(wire::STATUS,
+                       fmt::format("it has exited with status {}", WEXITSTATUS(wait_status)));
+  return std::nullopt;
+}
+
+MaybeDiscard TaskTracer::deliver(const wire::Signal& signal) {
+  const bool terminates = terminates_by_default(signal.number());
+  const bool is_unclear = signal.target() == wire::Signal::UNKNOWN && task_processes().size() > 1;
+  if (terminates && (is_unclear || !has_executed_))
+    return discard_for(wire::SIGNAL, "it was signaled as it began");
+  const pid_t group = start_.group() == start_.pid() ? start_.pid() : 0;
+  // The first process may have left the group, which the held one has not.
+  if (signal.target() != wire::Signal::GROUP || ::getpgid(start_.pid()) != std::max(group, 1))
+    ::kill(start_.pid(), signal.number());
+  if (signal.target() == wire::Signal::GROUP) ::kill(-group, signal.number());
+  signals_ += terminates ? 1 : 0;
+  return std::nullopt;
+}
+
+wire::Sample TaskTracer::sample() {
+  wire::Sample sample;
+  sample.set_began_ns(now_ns(CLOCK_REALTIME));
+  std::uint64_t cpu_ns = reaped_cpu_ns(), pages = 0;
+  bool is_runnable = false;
+  const std::vector<pid_t> processes = task_processes();
+  for (const pid_t pid : processes) {
+    const auto stat = ProcStat::read(pid, kOwnProc);
+    if (!stat) continue;
+    for (const auto ticks : {ProcStat::kUserTicks, ProcStat::kSystemTicks,
+                             ProcStat::kChildrenUserTicks, ProcStat::kChildrenSystemTicks})
+      cpu_ns += stat->nanoseconds(ticks);
+    pages += (*stat)[ProcStat::kResidentPages];
+    is_runnable = is_runnable || stat->state() == 'R';
+  }
+  sample.set_cpu_ns(cpu_ns);
+  sample.set_rss_bytes(pages * ::getpagesize());
+  sample.set_is_runnable(is_runnable || std::ranges::any_of(processes, has_runnable_thread));
+  return sample;
+}
+
+}  // namespace drover::tasks

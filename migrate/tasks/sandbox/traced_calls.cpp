@@ -1,0 +1,186 @@
+#include "migrate/tasks/sandbox/traced_calls.h"
+
+#include <fmt/format.h>
+#include <sys/ptrace.h>
+#include <sys/socket.h>
+#include <sys/syscall.h>
+#include <sys/uio.h>
+
+#include <algorithm>
+#include <csignal>
+
+#include "migrate/tasks/sandbox/call_filter.h"
+#include "migrate/tasks/sandbox/first_process.h"
+#include "migrate/tasks/sandbox/launcher.h"
+#include "remote-syscall/table/syscall_table.h"
+
+namespace drover::tasks {
+namespace {
+
+/// It stands for the parent, the process group and the session that the task has at home.
+constexpr pid_t kInitPid = 1;
+
+wire::Discard uses_socket() { return discard_for(wire::CALL, "it uses a socket"); }
+
+}  // namespace
+
+MaybeDiscard TracedCalls::take(pid_t thread) {
+  thread_ = thread;
+  unsigned long message = 0;
+  if (::ptrace(PTRACE_GETEVENTMSG, thread, 0, &message) < 0 ||
+      ::ptrace(PTRACE_GETREGS, thread, 0, &registers_) < 0)
+    return std::nullopt;  // it has been killed
+  if (message == kOtherArchitecture) return discard_for(wire::CALL, "it runs a 32-bit program");
+  const Verdict verdict = judge();
+  if (const auto* discard = std::get_if<wire::Discard>(&verdict)) return *discard;
+  if (const long* result = std::get_if<long>(&verdict)) {
+    registers_.orig_rax = ~0ULL;
+    registers_.rax = *result;
+    ::ptrace(PTRACE_SETREGS, thread, 0, &registers_);
+  }
+  return std::nullopt;
+}
+
+TracedCalls::Verdict TracedCalls::judge() {
+  const std::uint64_t first = registers_.rdi, second = registers_.rsi, third = registers_.rdx;
+  switch (registers_.orig_rax) {
+    case SYS_uname:
+      return write(first, start_.names());
+    case SYS_sysinfo:
+      return write(first, start_.system());
+    case SYS_sched_getaffinity:
+      if (!is_own(first)) return about_process(first);
+      if (static_cast<unsigned>(second) < start_.cpus().size()) return -EINVAL;
+      return write(third, start_.cpus(), std::ssize(start_.cpus()));
+    case SYS_getgroups:
+      return tell_groups();
+    case SYS_getppid:
+      return tell_parent();
+    case SYS_getpgrp:
+      return tell_relative(0, ::getpgid, start_.group());
+    case SYS_getpgid:
+      return tell_relative(first, ::getpgid, start_.group());
+    case SYS_getsid:
+      return tell_relative(first, ::getsid, start_.session());
+    case SYS_setsid:  // others at home could then signal its group
+      if (thread_ != start_.pid()) return Runs{};
+      break;
+    case SYS_setpgid:
+      return about_process(is_own(first) ? second : first);
+    case SYS_kill:
+      return judge_kill();
+    case SYS_tkill:
+    case SYS_tgkill:
+    case SYS_rt_sigqueueinfo:
+    case SYS_rt_tgsigqueueinfo:
+    case SYS_pidfd_open:
+    case SYS_sched_getparam:
+    case SYS_sched_getscheduler:
+    case SYS_sched_getattr:
+      return about_process(first);
+    case SYS_getpriority:
+    case SYS_setpriority:
+      if (static_cast<int>(first) == PRIO_PROCESS) return about_process(second);
+      break;
+    case SYS_getrlimit:
+      return judge_limit(first, 0, second);
+    case SYS_setrlimit:
+      return judge_limit(first, second, 0);
+    case SYS_prlimit64:
+      return is_own(first) ? judge_limit(second, third, registers_.r10) : about_process(first);
+    case SYS_flock:
+      return judge_lock();
+    case SYS_statfs:  // libselinux looks for its file system; df(1) would see the view
+      if (const std::string path = read(first, 8); path.starts_with("/sys/") || path == "/selinux")
+        return Runs{};
+      break;
+    case SYS_connect:  // the view sees a path, but not an abstract name
+      if (read(second + sizeof(sa_family_t), 1).starts_with('/')) return Runs{};
+      return uses_socket();
+    case SYS_socket:
+    case SYS_bind:
+      return uses_socket();
+    default:
+      break;
+  }
+  const auto number = static_cast<int>(registers_.orig_rax);
+  return discard_for(wire::CALL,
+                     fmt::format("it makes system call {} ({})", number, syscall_name(number)));
+}
+
+TracedCalls::Verdict TracedCalls::about_process(std::uint64_t pid) const {
+  if (is_own(pid)) return Runs{};
+  return discard_for(wire::PROCESS, "it refers to another process");
+}
+
+TracedCalls::Verdict TracedCalls::judge_kill() {
+  const std::int64_t target = static_cast<pid_t>(registers_.rdi);
+  has_killed_ = has_killed_ || static_cast<int>(registers_.rsi) == SIGKILL;
+  return about_process(target == 0 ? ::getpgid(thread_) : std::abs(target));
+}
+
+/// Where the node cannot grant home's limit, the task is told home's, and may not change it.
+TracedCalls::Verdict TracedCalls::judge_limit(std::uint64_t resource, std::uint64_t new_at,
+                                              std::uint64_t old_at) {
+  const auto number = static_cast<unsigned>(resource);
+  if (number >= RLIM_NLIMITS) return Runs{};
+  const rlimit at_home = unpacked<ResourceLimits>(start_.limits())[number];
+  if (packed(limit_on_node(number, at_home)) == packed(at_home)) return Runs{};
+  if (new_at != 0 && read(new_at, sizeof at_home) != packed(at_home))
+    return discard_for(wire::CALL, "it changes a resource limit that is lower on the node");
+  return old_at == 0 ? 0L : write(old_at, packed(at_home));
+}
+
+/// FUSE hears only of locks on regular files.
+TracedCalls::Verdict TracedCalls::judge_lock() const {
+  const std::string path =
+      fmt::format("{}/{}/fd/{}", kOwnProc, thread_, static_cast<int>(registers_.rdi));
+  struct stat status {};
+  if (::stat(path.c_str(), &status) == 0 && S_ISREG(status.st_mode)) return Runs{};
+  return discard_for(wire::FILE, "it locks a directory, pipe or device");
+}
+
+TracedCalls::Verdict TracedCalls::tell_parent() const {
+  const bool is_first = ::syscall(SYS_tgkill, start_.pid(), thread_, 0) == 0;
+  return is_first ? Verdict(long{start_.parent()}) : Runs{};
+}
+
+/// The kernel sorts them by their IDs on the node.
+TracedCalls::Verdict TracedCalls::tell_groups() const {
+  std::vector<gid_t> groups(std::max(::getgroups(0, nullptr), 0));
+  const int count = ::getgroups(static_cast<int>(groups.size()), groups.data());
+  if (count <= 0 || static_cast<int>(registers_.rdi) < count) return Runs{};
+  std::ranges::sort(groups);
+  return write(registers_.rsi, to_field(std::as_bytes(std::span(groups))), count);
+}
+
+TracedCalls::Verdict TracedCalls::tell_relative(std::uint64_t pid, pid_t (*ask)(pid_t),
+                                                pid_t at_home) const {
+  const auto named = static_cast<pid_t>(pid);
+  if (is_own(named) && ask(named == 0 ? thread_ : named) == kInitPid) return long{at_home};
+  return about_process(pid);
+}
+
+/// Or was. 0 is the caller.
+bool TracedCalls::is_own(pid_t pid) const {
+  if (pid == 0 || (pid > last_pid_ && pid - last_pid_ <= kPidsOfTask)) return true;
+  return pid > kInitPid && ::getpgid(pid) >= 0;
+}
+
+/// As much as is mapped.
+std::string TracedCalls::read(std::uint64_t address, std::size_t bytes) const {
+  std::string text(bytes, '\0');
+  const iovec here{text.data(), bytes}, there{reinterpret_cast<void*>(address), bytes};
+  text.resize(std::max<ssize_t>(::process_vm_readv(thread_, &here, 1, &there, 1, 0), 0));
+  return text;
+}
+
+TracedCalls::Verdict TracedCalls::write(std::uint64_t address, const std::string& bytes,
+                                        long result) const {
+  const iovec here{const_cast<char*>(bytes.data()), bytes.size()};
+  const iovec there{reinterpret_cast<void*>(address), bytes.size()};
+  if (::process_vm_writev(thread_, &here, 1, &there, 1, 0) == std::ssize(bytes)) return result;
+  return discard_for(wire::CALL, "its memory cannot be written");
+}
+
+}  // namespace drover::tasks

@@ -1,0 +1,47 @@
+// The calls that a task's filter does not simply allow. One that asks about the machine gets home's
+// answer; one that stays within the task runs; any other discards the task.
+#pragma once
+
+#include <sys/user.h>
+
+#include <variant>
+
+#include "migrate/tasks/task.h"
+
+namespace drover::tasks {
+
+class TracedCalls {
+ public:
+  /// `last_pid`: after which those of the first process's descendants begin.
+  TracedCalls(const wire::Start& start, pid_t last_pid) : start_(start), last_pid_(last_pid) {}
+
+  /// Of a thread in a seccomp stop, which the caller resumes.
+  MaybeDiscard take(pid_t thread);
+  /// Then a process may die of SIGKILL without the node's doing.
+  bool has_killed() const { return has_killed_; }
+
+ private:
+  struct Runs {};
+  /// The number is a result in place of the kernel's.
+  using Verdict = std::variant<Runs, long, wire::Discard>;
+
+  Verdict judge();
+  Verdict about_process(std::uint64_t pid) const;
+  Verdict judge_kill();
+  Verdict judge_limit(std::uint64_t resource, std::uint64_t new_at, std::uint64_t old_at);
+  Verdict judge_lock() const;
+  Verdict tell_parent() const;
+  Verdict tell_groups() const;
+  Verdict tell_relative(std::uint64_t pid, pid_t (*ask)(pid_t), pid_t at_home) const;
+  bool is_own(pid_t pid) const;
+  std::string read(std::uint64_t address, std::size_t bytes) const;
+  Verdict write(std::uint64_t address, const std::string& bytes, long result = 0) const;
+
+  const wire::Start& start_;
+  pid_t last_pid_;
+  bool has_killed_ = false;
+  pid_t thread_ = 0;
+  user_regs_struct registers_{};
+};
+
+}  // namespace drover::tasks

@@ -1,0 +1,40 @@
+// The values of facts: digests of what a task can know about a file. They detect chance, not
+// forgery, since a node that runs a user's task can act as that user anyway.
+#pragma once
+
+#include <sys/stat.h>
+
+#include <cstdint>
+#include <string_view>
+
+namespace drover::tasks {
+
+std::uint64_t checksum(std::string_view bytes);
+/// Which file it is, and who may use it.
+std::uint64_t identity_stamp(const struct stat& status);
+/// That, and whether it is empty: a program may begin an empty log with a header.
+std::uint64_t append_stamp(const struct stat& status);
+/// All but the time of access and the blocks. `target`: of a symbolic link.
+std::uint64_t status_stamp(const struct stat& status, std::string_view target = {});
+/// That of a directory is the sum over its entries. `type`: as in struct dirent.
+std::uint64_t listing_stamp(std::string_view name, std::uint32_t type);
+
+/// Whether `path` is `directory` or lies in it.
+inline bool is_within(std::string_view path, std::string_view directory) {
+  return path.starts_with(directory) &&
+         (path.size() == directory.size() || path[directory.size()] == '/');
+}
+/// Such files change all the time, and no fact is kept about them.
+inline bool is_kernel_path(std::string_view path) {
+  return is_within(path, "/proc") || is_within(path, "/sys");
+}
+/// Or a library, as far as its mode and name tell.
+inline bool may_be_program(std::string_view path, const struct stat& status) {
+  return (status.st_mode & S_IXUSR) != 0 || path.ends_with(".so") ||
+         path.find(".so.") != std::string_view::npos;
+}
+inline std::string_view directory_of(std::string_view path) {
+  return path.substr(0, path.rfind('/'));
+}
+
+}  // namespace drover::tasks

@@ -1,0 +1,127 @@
+// What all programs of a task have in common: limits, discards, and kernel structures in messages.
+#pragma once
+
+#include <sys/ioctl.h>
+#include <sys/resource.h>
+#include <sys/stat.h>
+#include <sys/sysmacros.h>
+#include <termios.h>
+
+#include <array>
+#include <cstring>
+#include <optional>
+#include <string>
+#include <string_view>
+
+#include "common/local/messages.h"
+#include "common/local/socket.h"
+#include "common/process/threads/default_action.h"
+#include "migrate/tasks/task.pb.h"
+
+namespace drover::tasks {
+
+/// Files are fetched, cached and compared in parts of this size.
+inline constexpr std::size_t kPartBytes = 256 << 10;
+/// Beyond any of these a task is discarded.
+inline constexpr std::size_t kMostLogBytes = 256 << 20;
+inline constexpr std::size_t kMostLogEntries = 400'000;  ///< facts and effects
+inline constexpr std::size_t kMostListedNames = 20'000;
+inline constexpr std::size_t kMostDescriptors = 64;
+
+/// How many pids are set aside for the descendants of a task.
+inline constexpr pid_t kPidsOfTask = 1024;
+
+using MaybeDiscard = std::optional<wire::Discard>;
+
+inline wire::Discard discard_for(wire::Cause cause, std::string_view why) {
+  wire::Discard discard;
+  discard.set_cause(cause);
+  discard.set_why(std::string(why));
+  return discard;
+}
+
+inline wire::Outcome discarded(wire::Cause cause, std::string_view why) {
+  wire::Outcome outcome;
+  *outcome.mutable_discard() = discard_for(cause, why);
+  return outcome;
+}
+
+using ResourceLimits = std::array<rlimit, RLIM_NLIMITS>;
+
+struct TerminalState {
+  termios modes;
+  winsize size;
+};
+
+/// A structure of the x86-64 kernel as a `bytes` field.
+template <class T>
+std::string packed(const T& value) {
+  return {reinterpret_cast<const char*>(&value), sizeof value};
+}
+
+/// All zeros if the field has another size.
+template <class T>
+T unpacked(std::string_view field) {
+  T value{};
+  if (field.size() == sizeof value) std::memcpy(&value, field.data(), sizeof value);
+  return value;
+}
+
+inline bool is_file(const wire::FileId& id, const struct stat& status) {
+  return id.device() == status.st_dev && id.inode() == status.st_ino;
+}
+
+inline wire::FileId id_of_file(const struct stat& status) {
+  wire::FileId id;
+  id.set_device(status.st_dev);
+  id.set_inode(status.st_ino);
+  return id;
+}
+
+/// Those that behave alike on every node; /dev/tty is the task's own (the kernel's
+/// admin-guide/devices.txt).
+struct HarmlessDevice {
+  const char* path;
+  unsigned major_number, minor_number;
+
+  bool is(const struct stat& status) const {
+    return S_ISCHR(status.st_mode) && status.st_rdev == makedev(major_number, minor_number);
+  }
+};
+inline constexpr std::array<HarmlessDevice, 5> kHarmlessDevices{{{"/dev/null", 1, 3},
+                                                                 {"/dev/zero", 1, 5},
+                                                                 {"/dev/random", 1, 8},
+                                                                 {"/dev/urandom", 1, 9},
+                                                                 {"/dev/tty", 5, 0}}};
+
+inline bool terminates_by_default(int signal) {
+  const DefaultAction action = default_action(signal);
+  return action == DefaultAction::kTerminate || action == DefaultAction::kCore;
+}
+
+/// For a program that has some for each task.
+inline void allow_many_descriptors() {
+  rlimit limit{};
+  if (::getrlimit(RLIMIT_NOFILE, &limit) < 0) return;
+  limit.rlim_cur = limit.rlim_max;
+  ::setrlimit(RLIMIT_NOFILE, &limit);
+}
+
+/// Waits for the next message on a local socket. Nothing at its end, and after any error.
+template <class Message>
+std::optional<Message> receive_local(LocalSocket& socket, std::vector<OwnedFd>* fds = nullptr) {
+  auto packet = socket.receive(kForever, fds != nullptr ? kMaxPacketFds : 0);
+  if (!packet || !*packet) return std::nullopt;
+  auto message = decode_message<Message>((*packet)->data, "task");
+  if (!message) return std::nullopt;
+  if (fds != nullptr) *fds = std::move((*packet)->fds);
+  return *std::move(message);
+}
+
+/// A peer that has gone is noticed by the next receive_local, so the result may be ignored.
+inline bool send_local(LocalSocket& socket, const google::protobuf::MessageLite& message,
+                       std::span<const int> fds = {}) {
+  return socket.send(encode_message(message), fds).ok();
+}
+
+}  // namespace drover::tasks
