@@ -48,6 +48,8 @@ inline constexpr std::uint32_t kFirstWithContainers = 5;
 inline constexpr std::uint32_t kFirstWithStoppedBodies = 6;
 /// A journal has all that a body learns about time (docs/protection.md).
 inline constexpr std::uint32_t kFirstWithRecordedTime = 6;
+/// A node runs the tasks of others (docs/tasks.md).
+inline constexpr std::uint32_t kFirstWithTasks = 6;
 
 /// The versions that a node or a program speaks, from `oldest` to `newest`.
 struct ProtocolRange {

@@ -5,6 +5,7 @@
 #include <map>
 #include <string_view>
 #include <utility>
+#include <vector>
 
 #include "common/foreign_words.h"
 #include "tools/terminal_text.h"
@@ -46,6 +47,7 @@ constexpr std::pair<std::string_view, std::string_view> kAdvice[] = {
     {"not responding", "see mosctl nodes and mosctl check"},
     {"accept guests", "see mosctl nodes"},
     {"manually", "nothing; it may move again after that time"},
+    {"started as a task", "give each process more work"},
     {"waiting for its move", "give each process more work"}};
 
 std::string_view advice_for(std::string_view why) {
@@ -69,6 +71,41 @@ std::map<std::string, std::uint64_t> in_order(
 
 bool has_estimate(const local::JobReport& report) {
   return !report.partial() && report.alone_ns() > 0;
+}
+
+/// Labels and words.
+std::vector<std::pair<std::string, std::string>> lines_of_tasks(
+    const local::JobReport::Tasks& tasks) {
+  std::string counts =
+      fmt::format("{} committed, {} discarded", tasks.committed(), tasks.discarded());
+  if (tasks.discarded() > 0)
+    counts += " after " + time_in_words(tasks.discarded_cpu_ns()) + " of CPU time";
+  if (tasks.running() > 0) counts += fmt::format(", {} running", tasks.running());
+  std::vector<std::pair<std::string, std::string>> lines = {{"tasks", counts}};
+  std::string label = "  CPU time";
+  for (const auto& [node, ns] : in_order(tasks.cpu_ns()))
+    lines.emplace_back(std::exchange(label, ""), time_in_words(ns) + " on " + node);
+  label = "  discarded";
+  for (const auto& some : tasks.discards())
+    lines.emplace_back(std::exchange(label, ""),
+                       fmt::format("{} ({}); last: {}: {}", some.count(), some.cause(),
+                                   some.command(), some.why()));
+  return lines;
+}
+
+Json tasks_as_json(const local::JobReport::Tasks& tasks) {
+  Json json = {
+      {"running", tasks.running()},     {"committed", tasks.committed()},
+      {"discarded", tasks.discarded()}, {"failed", tasks.failed().count()},
+      {"cpu_s", Json::object()},        {"discarded_cpu_s", seconds_of(tasks.discarded_cpu_ns())},
+      {"discards", Json::array()}};
+  for (const auto& [node, ns] : in_order(tasks.cpu_ns())) json["cpu_s"][node] = seconds_of(ns);
+  for (const auto& some : tasks.discards())
+    json["discards"].push_back({{"cause", some.cause()},
+                                {"count", some.count()},
+                                {"command", some.command()},
+                                {"reason", some.why()}});
+  return json;
 }
 
 }  // namespace
@@ -104,6 +141,9 @@ std::string report_as_text(const local::ProcessList& job) {
     if (all.count() > 0)
       line(label, fmt::format("{}; last: {}", all.count(), whole_characters(all.last())));
   };
+  if (report.has_tasks())
+    for (const auto& [label, words] : lines_of_tasks(report.tasks())) line(label, words);
+  incidents("failed tasks", report.tasks().failed());
   incidents("failed moves", report.failed_moves());
   incidents("recoveries", report.recoveries());
   incidents("lost processes", report.losses());
@@ -132,6 +172,7 @@ Json report_as_json(const local::ProcessList& job) {
                {"failed_moves", report.failed_moves().count()},
                {"recoveries", report.recoveries().count()},
                {"losses", report.losses().count()},
+               {"tasks", tasks_as_json(report.tasks())},
                {"drover_cpu_s", Json::object()},
                {"stayed", Json::array()}};
   for (const auto& [node, ns] : in_order(report.cpu_ns())) json["cpu_s"][node] = seconds_of(ns);

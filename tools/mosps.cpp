@@ -86,6 +86,7 @@ Json to_json(const local::Job& job, const Arguments& arguments) {
           {"arguments", arguments},
           {"never_automatic", job.never_automatic()},
           {"last_refusal", job.last_refusal()},
+          {"discarded_why", job.discarded_why()},
           {"going_back", job.going_back()},
           {"wait_status", job.wait_status()},
           {"keep_memory", job.keep_memory()},
@@ -108,6 +109,7 @@ Json to_json(const local::Guest& guest) {
           {"home", guest.home()},
           {"uid", guest.uid()},
           {"state", guest.state()},
+          {"tasks", guest.tasks()},
           {"epoch", guest.epoch()},
           {"cpu_s", guest.cpu_ns() / 1e9},
           {"rss_bytes", guest.rss_bytes()},
@@ -182,7 +184,7 @@ Result<Listing> list_guests(LocalClient& client, const Options& options,
       if (options.yes("json"))
         list.objects.push_back(to_json(guest));
       else
-        list.rows.push_back({std::to_string(guest.pid()),
+        list.rows.push_back({guest.tasks() ? "tasks" : std::to_string(guest.pid()),
                              fmt::format("{}@{}", guest.uid(), guest.home()), guest.home(),
                              guest.state(), seconds(guest.cpu_ns()), size(guest.rss_bytes()),
                              guest.job()});
@@ -301,6 +303,7 @@ Status show_why(LocalClient& client, const Options& options) {
     say(job.going_back());
   else if (job.reasons().empty() && !verdict.empty())
     say(verdict);
+  if (!job.discarded_why().empty()) say("its task was discarded: " + job.discarded_why());
   if (!job.slow_file().empty()) say("away, each call on " + job.slow_file() + " would go home");
   if (job.is_protected()) say("protected: if " + job.where() + " is lost, it is recovered");
   if (!job.unprotected_why().empty() && job.where() != job.home())

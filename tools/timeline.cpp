@@ -80,8 +80,37 @@ class Timeline {
   }
 
  private:
+  /// With the tasks that began during it.
   void add_stay(const local::JobProcess& process, const std::string& node, std::int64_t from,
                 std::int64_t to) {
+    std::int64_t since = from;
+    for (const local::TaskRun& task : process.tasks()) {
+      if (task.began_us() < from || task.began_us() >= to) continue;
+      const std::int64_t began = std::max(task.began_us(), since);
+      add_plain_stay(process, node, since, began);
+      since = task.ended_us() == 0 ? to : std::clamp(task.ended_us(), began, to);
+      add_task(process, task, began, since);
+    }
+    if (since < to || since == from) add_plain_stay(process, node, since, to);
+  }
+  void add_task(const local::JobProcess& process, const local::TaskRun& task, std::int64_t from,
+                std::int64_t to) {
+    const std::string category = task.state() == local::TaskRun::DISCARDED ? "discarded task"
+                                 : task.state() == local::TaskRun::FAILED  ? "failed task"
+                                                                           : "task";
+    const std::string words =
+        category + " on " + task.node() + (task.why().empty() ? "" : ": " + task.why());
+    Json args = {{"command", plain_words(process.command())},
+                 {"node", task.node()},
+                 {"cause", task.cause()},
+                 {"cpu_s", static_cast<double>(task.cpu_ns()) / 1e9},
+                 {"bytes", task.bytes()}};
+    event("X", category.c_str(), words, process.pid(), from, std::move(args))["dur"] = to - from;
+    ++changes_[task.node()][from];
+    --changes_[task.node()][to];
+  }
+  void add_plain_stay(const local::JobProcess& process, const std::string& node, std::int64_t from,
+                      std::int64_t to) {
     Json args = {{"command", plain_words(process.command())}, {"parent", process.parent()}};
     event("X", "stay", node, process.pid(), from, std::move(args))["dur"] = to - from;
     ++changes_[node][from];

@@ -3,8 +3,8 @@
 //
 // The job is the trace's process, and each of its processes a thread. That has a slice for each
 // stay, named after the node, and between them one for each move, as long as the process stood
-// still. A move that failed is an instant. A counter for each node says how many processes were
-// there.
+// still. A task is a slice, too. A move that failed is an instant. A counter for each node says how
+// many processes were there.
 #pragma once
 
 #include <cstdint>

@@ -34,11 +34,12 @@ enum class JobStatus : std::uint8_t {
   kStopped,
   kWaiting,     ///< for memory
   kRecovering,  ///< it is being replayed, or has been at home and is yet to come home
+  kTask,        ///< its program runs as a task
   kOther,       ///< of a later version
 };
-inline constexpr std::array<std::string_view, 13> kJobStatusNames = {
+inline constexpr std::array<std::string_view, 14> kJobStatusNames = {
     "home", "leaving",  "away",    "hopping", "coming home", "lost", "ended",
-    "held", "resuming", "stopped", "waiting", "recovering",  "?"};
+    "held", "resuming", "stopped", "waiting", "recovering",  "task", "?"};
 
 constexpr std::string_view node_health_name(NodeHealth health) {
   return kNodeHealthNames.at(static_cast<std::size_t>(health));

@@ -76,6 +76,7 @@ std::vector<MoveOrder> Balancer::State::decide(TimePoint now, const std::vector<
   alive.reserve(jobs.size());
   for (const JobFigures& job : jobs) {
     alive.insert(job.pid);
+    if (job.is_task) refusals.forget(job.pid);  // of an order that has crossed its start
     for (const std::string& node : job.unfit_nodes) unfit_nodes[job.uid].insert(node);
   }
   refusals.keep(alive);

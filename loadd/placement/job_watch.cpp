@@ -40,6 +40,7 @@ JobFigures figures_of(const local::Job& job) {
   out.where = job.where();
   out.at_home = job.where() == job.home();
   out.settled = settled(job_status_named(job.state()));
+  out.is_task = job_status_named(job.state()) == JobStatus::kTask;
   out.lived = static_cast<double>(job.cpu_home_ns() + job.cpu_away_ns()) * kNanoseconds;
   out.threads = job.threads();
   out.memory = job.rss_bytes();
@@ -62,6 +63,10 @@ std::vector<JobFigures> JobWatch::update(TimePoint now, const local::JobList& li
   for (const local::Job& job : list.jobs()) {
     if (job_status_named(job.state()) == JobStatus::kEnded) continue;
     JobFigures out = figures_of(job);
+    if (out.is_task) {  // after a discard it is a new process
+      figures.push_back(std::move(out));
+      continue;
+    }
     History history{{}, 0, now};
     if (const auto before = histories_.find(out.pid); before != histories_.end())
       history = std::move(before->second);

@@ -380,6 +380,7 @@ void LoadView::check_promises(TimePoint now, const std::vector<JobFigures>& jobs
 /// How many threads it has that would always run, from the CPU time that it got where others want
 /// some as well.
 void LoadView::estimate(TimePoint now, const JobFigures& job, Known& known) {
+  if (job.is_task) known.demand.threads = job.at_home ? 0 : 1;  // one that idles is discarded
   if (job.span <= 0) return;
   double& believed = known.demand.threads;
   if (nodes_[job.where].shown && known.busy >= kBusy && job.cpus >= kAwake) {

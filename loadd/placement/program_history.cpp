@@ -124,6 +124,13 @@ void ProgramHistory::note_homecoming(Process& process) {
 }
 
 bool ProgramHistory::take(const local::Job& job) {
+  // The process of a task shows nothing of what its program needs.
+  if (job_status_named(job.state()) == JobStatus::kTask) {
+    processes_.erase(job.pid());
+    if (const auto parent = processes_.find(job.started_by()); parent != processes_.end())
+      parent->second.run.started_child();
+    return false;
+  }
   auto found = processes_.find(job.pid());
   // CPU time that goes back is another process's of the same pid.
   const bool is_new =

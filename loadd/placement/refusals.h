@@ -28,6 +28,7 @@ class Refusals {
   void accepted(pid_t pid, uid_t uid, const std::string& node);
   /// Forgets the jobs that have ended: their pids may be others' soon.
   void keep(const std::unordered_set<pid_t>& jobs);
+  void forget(pid_t pid) { jobs_.erase(pid); }
 
   /// Why the job is not sent there now, in words; empty if it may be.
   std::string why_not(TimePoint now, pid_t pid, uid_t uid, const std::string& node) const;

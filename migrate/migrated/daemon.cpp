@@ -142,10 +142,12 @@ Status Daemon::open_parts() {
                                }));
   places_.emplace(context_, *children_, *dialler_, *peers_, *questions_, *guest_records_);
   DROVER_TRY(journal_, Journal::open(*loop_, settings_));
+  handshake_.emplace(context_, *dialler_, *peers_, *questions_);
   open_moves();
+  tasks_.emplace(context_, *children_, jobs_, *descendants_, *handshake_, *journal_);
   peer_requests_.emplace(*peers_, jobs_, *places_, *deputies_, *recalls_);
   journal_timer_ = loop_->every(Journal::kPeriod, [this] { count(); });
-  starts_.emplace(*loop_, jobs_, *moves_, descendants_->execs());
+  starts_.emplace(*loop_, jobs_, *moves_, *tasks_, descendants_->execs());
   ends_.emplace(*loop_, jobs_, *moves_, *returns_, *journal_, *starts_);
   resolver_.emplace(settings_, jobs_, *ends_);
   checkpointed_.emplace(jobs_, *descendants_, *checkpoint_records_);
@@ -158,7 +160,7 @@ Status Daemon::open_parts() {
 }
 
 void Daemon::open_moves() {
-  remote_places_.emplace(context_, jobs_, *dialler_, *peers_, *questions_);
+  remote_places_.emplace(context_, jobs_, *handshake_, *questions_);
   deputies_.emplace(context_, *children_);
   const Moves::Hooks of_moves{
       .is_wanted_home = [this](const Job& job) { return checkpoints_->wants_home(job); },
@@ -184,6 +186,7 @@ void Daemon::resume() {
   // Only now: what has become of one process concerns the records of others.
   for (const JobPtr& job : jobs_.jobs()) resume_job(job);
   descendants_->resume();
+  tasks_->resume();
   checkpoints_->look();
   places_->resume();
   places_->drain();
@@ -210,20 +213,21 @@ void Daemon::distrust_strangers() {
 Status Daemon::open_local_socket() {
   checkpoint_requests_.emplace(context_, permissions_, *checkpointed_, *checkpoints_, *journal_);
   job_requests_.emplace(context_, permissions_, jobs_, *descendants_, *moves_, *starts_, *ends_,
-                        *resolver_, *checkpoint_requests_);
+                        *resolver_, *checkpoint_requests_, *tasks_);
   job_listing_.emplace(settings_, permissions_, jobs_, *descendants_, *moves_, *returns_,
-                       *resolver_, *checkpointed_);
+                       *resolver_, *checkpointed_, *tasks_);
   job_reports_.emplace(*loop_, settings_, jobs_);
   process_listing_.emplace(settings_, permissions_, jobs_, *descendants_, *moves_, *ends_,
                            *job_reports_);
-  policy_requests_.emplace(*loop_, permissions_, context_.policy, debug_, *places_, *recalls_);
+  policy_requests_.emplace(*loop_, permissions_, context_.policy, debug_, *places_, *recalls_,
+                           *tasks_);
   status_requests_.emplace(context_, debug_, permissions_, *membership_, *questions_, jobs_,
                            journal_->history(), *places_, *recalls_);
   loadd_requests_.emplace(context_, permissions_, *membership_, *job_reports_);
-  const LocalHandlers handlers{permissions_,          *descendants_,     *job_requests_,
-                               *checkpoint_requests_, *job_listing_,     *process_listing_,
-                               *policy_requests_,     *status_requests_, *loadd_requests_,
-                               journal_->history()};
+  const LocalHandlers handlers{permissions_,      *descendants_,         *tasks_,
+                               *job_requests_,    *checkpoint_requests_, *job_listing_,
+                               *process_listing_, *policy_requests_,     *status_requests_,
+                               *loadd_requests_,  journal_->history()};
   DROVER_TRY(local_, LocalServer::open(*loop_, local_socket_path(settings_.run_dir, kMigrated),
                                        std::bind_front(dispatch_request, handlers),
                                        [this](const PeerCredentials& who) {
@@ -235,6 +239,7 @@ Status Daemon::open_local_socket() {
 void Daemon::distrust(const std::string& node) {
   log_warn("{} is no longer trusted", node);
   recalls_->distrust(node);
+  tasks_->recall_from(node, node + " has been revoked");
   peers_->drop(node);
   places_->end_guests_of(node);
 }

@@ -90,6 +90,7 @@ class Daemon {
   std::unique_ptr<Questions> questions_;
   std::optional<GuestPlaces> places_;
   std::unique_ptr<Journal> journal_;
+  std::optional<PlaceHandshake> handshake_;
   std::optional<RemotePlaces> remote_places_;
   std::optional<Deputies> deputies_;
   std::optional<Moves> moves_;
@@ -97,6 +98,7 @@ class Daemon {
   std::optional<Recalls> recalls_;
   std::optional<Recoveries> recoveries_;
   std::optional<DeputyEvents> deputy_events_;
+  std::optional<JobTasks> tasks_;
   std::optional<JobStarts> starts_;
   std::optional<JobEnds> ends_;
   std::optional<JobResolver> resolver_;

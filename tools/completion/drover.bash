@@ -20,6 +20,7 @@ _drover() {
     -u | --user) words=$(compgen -u) ;;
     --on-loss) words='hold wait kill restart' ;;
     --protect) words='on off require' ;;
+    --tasks) words='off auto all' ;;
     --sort) words='name load memory guests speed' ;;
     mosctl) words='status check stay nostay spare nospare block noblock expel bring lock unlock explain speed tune unfence
       checkpoint debug nodebug nodes init invite join revoke key add' ;;
@@ -36,7 +37,7 @@ _drover_mosrun() {
   for ((i = 1; i < COMP_CWORD; i++)); do
     case ${COMP_WORDS[i]} in
       -r | -j | -m | -S | --run-on | --only | --memory | --script | --on-loss | --joblog | --retries) ((i++)) ;;
-      -C | -A | -R | --checkpoint-dir | --checkpoint-every | --restart | --protect) ((i++)) ;;
+      -C | -A | -R | --checkpoint-dir | --checkpoint-every | --restart | --protect | --tasks) ((i++)) ;;
       -*) ;;
       *) break ;;
     esac

@@ -11,6 +11,7 @@
 
 #include "common/local/states.h"
 #include "migrate/migrated/guests/admission.h"
+#include "migrate/migrated/tasks/task_places.h"
 #include "tools/mosctl/cluster_files.h"
 #include "tools/mosctl/commands.h"
 #include "tools/mosctl/node_faults.h"
@@ -257,6 +258,23 @@ void print_processors(const Options& options) {
   for (const std::string& line : who_sends_where(nodes)) std::puts(line.c_str());
 }
 
+/// Nor are these: jobs are moved instead.
+void print_obstacles_to_tasks(const Options& options, const std::vector<const Member*>& others,
+                              const std::vector<Probed>& probed) {
+  local::Request request;
+  request.mutable_status();
+  auto migrated = LocalClient::connect(options.text("run-dir"));
+  const auto own = migrated ? migrated->ask_one(request) : migrated.error();
+  if (own && own->status().lacks_fuse())
+    std::puts("note: this node takes no tasks: /dev/fuse is missing (modprobe fuse)");
+  for (std::size_t i = 0; i < others.size(); ++i) {
+    const auto skew = std::chrono::abs(probed[i].clock_ahead.value_or(milliseconds(0)));
+    if (skew > kMostTaskClockSkew && skew <= kMostClockSkew)
+      fmt::print("note: {} takes no tasks: its clock differs from this node's by {} ms\n",
+                 others[i]->name, skew / milliseconds(1));
+  }
+}
+
 Result<NodeKeys> load_keys(const Options& options) {
   auto keys = NodeKeys::load(options.text("state-dir") + "/keys");
   if (!keys && keys.error().code == EACCES)
@@ -311,6 +329,7 @@ Status check(const Options& options) {
       sound.push_back(others[i]->name);
   }
   const std::size_t untested = check_moves(options, sound, faults);
+  print_obstacles_to_tasks(options, others, probed);
   if (listens) print_processors(options);
   Status verdict = faults.verdict();
   if (verdict)

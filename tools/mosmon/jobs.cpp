@@ -29,9 +29,13 @@ const local::Move* last_move(const local::Job& job, const std::deque<local::Move
 
 std::string why_there(const local::Job& job, const local::Move* came) {
   std::string words = "moved long ago";
-  if (job_status_named(job.state()) != JobStatus::kHome &&
-      job_status_named(job.state()) != JobStatus::kAway)
+  if (job_status_named(job.state()) == JobStatus::kTask)
+    words = "runs as a task";
+  else if (job_status_named(job.state()) != JobStatus::kHome &&
+           job_status_named(job.state()) != JobStatus::kAway)
     words = "is " + plain_words(job.state());
+  else if (job.moves() == 0 && !job.discarded_why().empty())
+    words = "task discarded: " + plain_words(job.discarded_why());
   else if (job.moves() == 0)
     words = "started here";
   else if (came != nullptr)

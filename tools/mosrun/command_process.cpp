@@ -63,7 +63,8 @@ int become_command(const Launch& launch, const JobRequest& job, const std::strin
   const bool one_program = starts_one_program(command);
   std::vector<std::string> words = {"/bin/sh", "-c", one_program ? "exec " + command : command};
   // The move to a given node begins with the first exec, which has to be that of the program.
-  const bool by_mosrun = one_program && job.start == JobRequest::Start::kNode;
+  const bool by_mosrun =
+      one_program && job.start == JobRequest::Start::kNode && job.tasks == TaskMode::kOff;
   auto admitted = admit(job, {command}, /*moves=*/!by_mosrun);
   const Status ready = admitted ? redirect(output) : Status(admitted.error());
   if (!ready) {

@@ -67,6 +67,7 @@ Options declare_options() {
             "CPU features to use: native, x86-64, x86-64-v2, x86-64-v3 or x86-64-v4"})
       .add({"report", 0, OptionKind::kSwitch, "", "",
             "at the end, show what the job has used and gained"})
+      .use("tasks")
       .use("run-dir")
       .use("allow-root-jobs")
       .operands(0, SIZE_MAX, true);
@@ -98,6 +99,16 @@ Status add_checkpoints(const Options& options, JobRequest& request) {
     DROVER_TRY(request.checkpoint_interval, parse_minutes(options.text("checkpoint-every")));
   }
   return {};
+}
+
+Result<TaskMode> task_mode_of(const Options& options, const JobRequest& request) {
+  // A task's effects are late, it cannot be dumped, and it runs again if its node is lost.
+  if (request.synchronous || !request.checkpoint_dir.empty() ||
+      request.on_loss == on_loss_name(OnLoss::kKill))
+    return TaskMode::kOff;
+  const bool asks_for_move = request.start != JobRequest::Start::kHome && !request.is_line;
+  if (asks_for_move && !options.on_command_line("tasks")) return TaskMode::kOff;
+  return task_mode_named(options.text("tasks"));
 }
 
 Result<JobRequest> request_of(const Options& options) {
@@ -135,7 +146,9 @@ Result<JobRequest> request_of(const Options& options) {
   request.keep_memory = options.yes("keep-memory");
   request.synchronous = options.yes("sync");
   request.patient = request.start == Start::kQueue || options.given("script");
+  request.is_line = options.given("script");
   DROVER_CHECK(add_checkpoints(options, request));
+  DROVER_TRY(request.tasks, task_mode_of(options, request));
   return request;
 }
 

@@ -171,6 +171,8 @@ Result<CpuFeatures> register_at(LocalClient& migrated, const JobRequest& job, co
   registered.set_synchronous(job.synchronous);
   registered.set_protect(std::string(protect_mode_name(job.protect)));
   registered.mutable_only_nodes()->Assign(job.only_nodes.begin(), job.only_nodes.end());
+  registered.set_tasks(std::string(task_mode_name(job.tasks)));
+  registered.set_is_line(job.is_line);
   registered.set_cpu(job.cpu);
   if (!job.checkpoint_dir.empty()) *registered.mutable_checkpoints() = plan_of_checkpoints(job);
   if (job.restored) {

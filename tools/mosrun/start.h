@@ -11,6 +11,7 @@
 #include "common/local/client.h"
 #include "common/local/protection.h"
 #include "common/local/restart.pb.h"
+#include "common/local/task_mode.h"
 
 namespace drover::mosrun {
 
@@ -33,6 +34,8 @@ struct JobRequest {
   bool keep_memory = false;
   bool synchronous = false;
   ProtectMode protect = ProtectMode::kOn;
+  TaskMode tasks = TaskMode::kOff;
+  bool is_line = false;         ///< of -S
   std::string cpu;              ///< a level's name, kNativeCpu, or empty
   bool patient = false;         ///< it waits for a migrated that is being restarted
   std::string checkpoint_dir;   ///< -C or -R, as claim_directory has made it; or empty

@@ -1,5 +1,6 @@
 #include "migrate/migrated/guests/admission.h"
 
+#include <fcntl.h>
 #include <fmt/format.h>
 #include <sys/utsname.h>
 #include <unistd.h>
@@ -13,6 +14,7 @@
 #include "common/kernel_file.h"
 #include "common/local/messages.h"
 #include "common/machine_memory.h"
+#include "common/owned_fd.h"
 #include "common/process/threads/extended_state.h"
 #include "common/text.h"
 #include "migrate/image/foreign_vdso.h"
@@ -128,6 +130,8 @@ NodeMemory read_node_memory(const std::string& top_cgroup) {
 
 bool has_time_namespaces() { return ::access("/proc/self/ns/time", F_OK) == 0; }
 
+bool has_fuse() { return OwnedFd(::open("/dev/fuse", O_RDWR | O_CLOEXEC)).get() >= 0; }
+
 Status admit_body(const peer::PrepareBody& body, const Member& from, const HostPolicy& policy,
                   const HostState& state, const peer::Machine& own) {
   if (!contains(policy.guest_zones, from.zone))
@@ -138,6 +142,9 @@ Status admit_body(const peer::PrepareBody& body, const Member& from, const HostP
   if (!has_checkpoint_restore())
     return refusal("does not accept guests: its kernel lacks CONFIG_CHECKPOINT_RESTORE");
   if (policy.block) return refusal("is blocked: it does not accept guests");
+  if (body.tasks() && !policy.accept_tasks) return refusal("does not accept tasks (accept-tasks)");
+  if (body.tasks() && !state.fuse)
+    return refusal("does not accept tasks: it cannot open /dev/fuse");
   if (state.guests >= policy.max_guests)
     return refusal(fmt::format("already has {} guests (max-guests)", state.guests));
   if (state.guests_of_user >= policy.max_guests_per_user)

@@ -27,6 +27,7 @@ struct HostPolicy {
   std::size_t max_guests_per_user = 0;
   CpuProfile cpu = CpuProfile::own(/*allows_narrower=*/false);
   std::uint32_t protocol = kNewestProtocol;  ///< that will be spoken with the body's home
+  bool accept_tasks = true;
 };
 struct HostState {
   std::size_t guests = 0;
@@ -35,8 +36,9 @@ struct HostState {
   std::uint64_t memory_reserve = 64 << 20;  ///< of these, what has to be left (guest_memory.h)
   std::int64_t pid_max = 0;
   bool time_namespaces = true;  ///< see has_time_namespaces
+  bool fuse = true;             ///< see has_fuse
 };
-/// Reads the facts below /proc; the numbers of guests are the caller's to fill in.
+/// Reads the facts below /proc; the numbers of guests and `fuse` are the caller's to fill in.
 Result<HostState> read_host_state();
 /// By /proc/meminfo, and by the limit of the group `top_cgroup` (top_memory_cgroup), if it has one.
 NodeMemory read_node_memory(const std::string& top_cgroup);
@@ -44,6 +46,8 @@ NodeMemory read_node_memory(const std::string& top_cgroup);
 /// Whether this kernel has them (time_namespaces(7)). Without, a guest's monotonic clock would
 /// jump, so none is taken. User Mode Linux 6.12 has none.
 bool has_time_namespaces();
+/// Whether /dev/fuse can be opened, which also loads its module. Tasks see their files through it.
+bool has_fuse();
 
 /// Takes the body in, or says why not: "does not take guests" and the like, to be read after
 /// the node's name. `from` is the home node as the membership list has it.

@@ -103,18 +103,11 @@ Result<peer::Prepared> GuestPlaces::make_place(const std::string& from,
   const Member* home = context_.membership->active(from);
   if (home == nullptr) return denied("does not know " + from);
   DROVER_TRY(const std::uint32_t protocol, protocol_with(request));
-  // In this order, what arrives in between counts twice rather than not at all.
-  const std::uint64_t promised = promised_memory();
-  DROVER_TRY(HostState state, read_host_state());
-  state.available_memory -= std::min(state.available_memory, promised);
-  state.guests = places_.size();
-  state.guests_of_user =
-      static_cast<std::size_t>(std::ranges::count_if(places_, [&](const auto& entry) {
-        return std::get<0>(entry.first) == from && entry.second->request.uid() == request.uid();
-      }));
+  DROVER_TRY(HostState state, host_state(from, request));
   const DaemonSettings& s = context_.settings;
   HostPolicy policy{s.guest_zones,         context_.policy.block(), s.max_guests,
-                    s.max_guests_per_user, context_.cpus.own(),     protocol};
+                    s.max_guests_per_user, context_.cpus.own(),     protocol,
+                    s.accept_tasks};
   if (is_own_job(key)) {
     policy.guest_zones = {home->zone};
     policy.block = false;
@@ -127,6 +120,7 @@ Result<peer::Prepared> GuestPlaces::make_place(const std::string& from,
   Place& made = *places_.emplace(key, std::move(place)).first->second;
   made.cpu = cpu_hosting(request.home(), machine_, policy);
   made.answer.set_protocol(protocol);
+  made.answer.set_tasks(request.tasks());
   made.answer.set_shows_own_cpu(made.cpu.shows_own_cpu);
   watch_memory();
   if (const Status issued = issue_tickets(key, made); !issued) {
@@ -137,17 +131,34 @@ Result<peer::Prepared> GuestPlaces::make_place(const std::string& from,
     end_guest(key, passed.error().message());
     return passed.error();
   }
-  log_info("{}: place prepared, uid {}, pid {}, protocol {}", describe(key), made.outer_uid,
-           made.program->pid(), protocol);
+  log_info("{}: place prepared{}, uid {}, pid {}, protocol {}", describe(key),
+           request.tasks() ? " for tasks" : "", made.outer_uid, made.program->pid(), protocol);
   if (request.more_follow() && !start_spares_.active())
     start_spares_ = context_.loop.after(kSpareGuestDelay, [this] { start_spares(); });
   return made.answer;
+}
+
+Result<HostState> GuestPlaces::host_state(const std::string& from,
+                                          const peer::PrepareBody& request) const {
+  // In this order, what arrives in between counts twice rather than not at all.
+  const std::uint64_t promised = promised_memory();
+  DROVER_TRY(HostState state, read_host_state());
+  state.available_memory -= std::min(state.available_memory, promised);
+  state.guests = places_.size();
+  state.guests_of_user =
+      static_cast<std::size_t>(std::ranges::count_if(places_, [&](const auto& entry) {
+        return std::get<0>(entry.first) == from && entry.second->request.uid() == request.uid();
+      }));
+  if (request.tasks() && context_.settings.accept_tasks) state.fuse = has_fuse();
+  return state;
 }
 
 /// The newest version that both ends of the body's channel speak.
 Result<std::uint32_t> GuestPlaces::protocol_with(const peer::PrepareBody& request) const {
   const ProtocolRange home{request.oldest_protocol(), request.newest_protocol()};
   const ProtocolRange own = context_.settings.speaks;
+  if (request.tasks() && !own.has(kFirstWithTasks))
+    return refusal("does not accept tasks: it speaks " + in_words(own));
   if (const auto both = common_protocols(home, own)) return both->newest;
   return refusal(fmt::format("speaks {}, but the deputy of this job speaks {}", in_words(own),
                              in_words(home)));
@@ -208,7 +219,8 @@ void GuestPlaces::channel(OwnedFd socket, const Ticket& ticket) {
   body.set_key(to_field(place.channel_key));
   body.set_protocol(place.answer.protocol());
   body.set_state_format(place.request.home().state_format());
-  if (place.cpu.answers_as_home) body.set_cpuid(place.request.home().cpuid());
+  if (place.cpu.answers_as_home || place.request.tasks())
+    body.set_cpuid(place.request.home().cpuid());
   body.set_lacks_instructions(place.cpu.lacks_instructions);
   body.set_shows_own_cpu(place.cpu.shows_own_cpu);
   // Our own end is kept by the guest for whoever comes after us.
@@ -229,7 +241,8 @@ std::vector<local::Guest> GuestPlaces::list() const {
     guest.set_job(std::get<1>(key));
     guest.set_epoch(std::get<2>(key));
     guest.set_uid(place->request.uid());
-    guest.set_pid(place->request.pid());
+    guest.set_tasks(place->request.tasks());
+    if (!guest.tasks()) guest.set_pid(place->request.pid());
     const bool stuck = place->watchdog && place->watchdog->overdue();
     const GuestStatus status = place->state.ending() ? GuestStatus::kEnding
                                : stuck               ? GuestStatus::kStuck
@@ -256,7 +269,7 @@ void GuestPlaces::abandon() {
   std::vector<Place*> empty;
   for (const auto& spare : spares_) empty.push_back(spare.get());
   for (const auto& [key, place] : places_)
-    if (!place->state.used()) empty.push_back(place.get());
+    if (!place->has_body()) empty.push_back(place.get());
   for (Place* const place : empty) {
     place->program->signal(SIGKILL);
     ::waitpid(place->program->pid(), nullptr, 0);
@@ -281,7 +294,9 @@ void GuestPlaces::guest_overdue(const PlaceKey& key, std::chrono::seconds silenc
   if (silence == kLease)
     log_warn("{}: pid {} is not responding", describe(key), place.program->pid());
   if (place.is_starting && silence <= kHandshakePatience) return;
-  const std::chrono::milliseconds told(place.last.lease_ms);
+  const std::chrono::milliseconds told = place.request.tasks()
+                                             ? context_.settings.lease
+                                             : std::chrono::milliseconds(place.last.lease_ms);
   if (silence <= std::clamp(told, kLease, kLongestLease)) return;
   kill_guest(key, fmt::format("it has not responded for {} s", silence.count()));
 }
@@ -315,6 +330,10 @@ void GuestPlaces::handle_event(const PlaceKey& key, Place& place, const order::G
       return dial_for(key, event.dial());
     case order::GuestEvent::kState: {
       const order::GuestState& said = event.state();
+      if (place.request.tasks()) {
+        place.last = {GuestStatus::kRunning, said.cpu_ns(), said.rss_bytes()};
+        return;
+      }
       const Report before = place.last;
       place.last = {parse_guest_status(said.state()), said.cpu_ns(), bodies_rss(place),
                     said.lease_ms()};

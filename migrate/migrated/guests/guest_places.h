@@ -1,4 +1,7 @@
 // The target's side: places for bodies of other nodes, and the guests that run in them.
+//
+// A place may have a task-host instead, with all tasks of one user. To lose a task is harmless, so
+// that is simply ended wherever a body would be sent away, and does not outlive migrated.
 #pragma once
 
 #include <list>
@@ -79,6 +82,7 @@ class GuestPlaces {
   std::size_t count() const { return places_.size(); }
   /// Ends all guests of a node that has been revoked.
   void end_guests_of(const std::string& node);
+  void end_task_hosts(const std::string& why);
   /// As long as the node's policy is to drain: has the homes of all guests take them back, again
   /// and again until none is left.
   void drain();
@@ -94,7 +98,7 @@ class GuestPlaces {
   void resume();
   /// Whose guests there are.
   std::set<std::string> homes() const;
-  /// The daemon ends: guests with a body live on without a memory limit, empty places go.
+  /// The daemon ends: guests with a body live on without a memory limit, other places go.
   void abandon();
 
   /// A place that nobody has come to by then is given up.
@@ -133,6 +137,8 @@ class GuestPlaces {
     Place(GuestCgroup group, uid_t uid, PlaceState::Value first)
         : outer_uid(uid), cgroup(std::move(group)), state(first) {}
 
+    bool has_body() const { return state.used() && !request.tasks(); }
+
     peer::PrepareBody request;
     peer::Prepared answer;
     CpuHosting cpu;
@@ -161,7 +167,9 @@ class GuestPlaces {
   /// A job of this node that is being recovered here. It comes home by itself.
   bool is_own_job(const PlaceKey& key) const { return std::get<0>(key) == context_.settings.node; }
   Result<peer::Prepared> make_place(const std::string& from, const peer::PrepareBody& request);
-  Result<std::unique_ptr<Place>> start_guest(const PlaceKey& key, SpawnWait wait);
+  Result<HostState> host_state(const std::string& from, const peer::PrepareBody& request) const;
+  Result<std::unique_ptr<Place>> start_guest(const PlaceKey& key, SpawnWait wait,
+                                             bool for_tasks = false);
   Result<std::unique_ptr<Place>> take_guest(const PlaceKey& key, const peer::PrepareBody& request);
   void set_unit_weight();
   void start_spares();

@@ -51,6 +51,7 @@ bool can_swap(std::uint64_t bytes) {
 void GuestPlaces::drain() {
   drain_again_.reset();
   if (!context_.policy.draining() || places_.empty()) return;
+  end_task_hosts("this node is being drained");
   std::vector<PlaceKey> unused;
   for (const auto& [key, place] : places_) {
     if (is_own_job(key)) continue;
@@ -61,6 +62,11 @@ void GuestPlaces::drain() {
   }
   for (const PlaceKey& key : unused) end_guest(key, "this node is being drained");
   drain_again_ = context_.loop.after(kDrainAgain, [this] { drain(); });
+}
+
+void GuestPlaces::end_task_hosts(const std::string& why) {
+  for (const auto& [key, place] : places_)
+    if (place->request.tasks()) kill_guest(key, why);
 }
 
 void GuestPlaces::relieve(const std::string& why) {
@@ -76,6 +82,7 @@ void GuestPlaces::relieve(const std::string& why) {
     if (stays && (chosen == places_.end() || worth(place) > worth(*chosen->second))) chosen = one;
   }
   if (chosen == places_.end()) return;
+  if (chosen->second->request.tasks()) return kill_guest(chosen->first, why);
   log_info("process {} of {} must leave: {}", chosen->second->request.pid(),
            std::get<0>(chosen->first), why);
   ask_to_take_back(chosen->first, *chosen->second);
@@ -97,6 +104,7 @@ void GuestPlaces::watch_memory() {
 }
 
 void GuestPlaces::relieve_memory(const NodeMemory& memory) {
+  end_task_hosts("this node is short of memory");
   fail_arrivals();
   const auto now = EventLoop::Clock::now();
   std::vector<PlaceKey> keys;
@@ -179,7 +187,7 @@ GuestMemory GuestPlaces::measure(Place& place, EventLoop::Clock::time_point now)
   if (!place.shortage) place.shortage = Shortage{bytes, bytes, std::nullopt, now};
   Shortage& shortage = *place.shortage;
   GuestMemory guest;
-  guest.asked = shortage.asked.has_value();
+  guest.asked = shortage.asked.has_value() || place.request.tasks();
   guest.bytes = guest.asked ? std::max(bytes, shortage.most_bytes) : bytes;
   guest.bytes_before = place.last.rss_bytes;
   const bool unanswered = guest.asked && now - shortage.unanswered_since > kAnswerPatience;
@@ -209,6 +217,7 @@ std::vector<ProcessStatus> GuestPlaces::bodies(const Place& place) {
 }
 
 std::uint64_t GuestPlaces::bodies_rss(const Place& place) {
+  if (place.request.tasks()) return place.last.rss_bytes;
   std::uint64_t sum = 0;
   for (const ProcessStatus& body : bodies(place)) sum += body.rss_bytes;
   return sum;
@@ -248,7 +257,10 @@ Remaining GuestPlaces::remaining() const {
         place->not_recalled && EventLoop::Clock::now() - place->answered_at > kAnswerLasts;
     remaining.moving = remaining.moving || (leaves && !is_stale);
     remaining.bytes += place->last.rss_bytes;
-    std::string words = fmt::format("process {} of {}", place->request.pid(), std::get<0>(key));
+    std::string words =
+        place->request.tasks()
+            ? "a task-host of " + std::get<0>(key)
+            : fmt::format("process {} of {}", place->request.pid(), std::get<0>(key));
     if (leaves)
       words += " is leaving";
     else

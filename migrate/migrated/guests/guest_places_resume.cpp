@@ -36,7 +36,7 @@ void GuestPlaces::write_down(const PlaceKey& key, const Place& place) const {
   guest.set_uid(place.request.uid());
   guest.set_outer_uid(place.outer_uid);
   for (const std::string& directory : place.cgroup.directories()) guest.add_cgroups(directory);
-  guest.set_used(place.state.used());
+  guest.set_used(place.has_body());
   guest.set_state(std::string(guest_status_word(place.last.status)));
   guest.set_lease_ms(place.last.lease_ms);
   if (place.program) *guest.mutable_program() = to_record(place.program->identity());

@@ -15,11 +15,11 @@ Result<std::unique_ptr<GuestPlaces::Place>> GuestPlaces::take_guest(
   std::unique_ptr<Place> place;
   const auto spare =
       std::ranges::find_if(spares_, [](const auto& one) { return !one->state.ending(); });
-  if (spare != spares_.end()) {
+  if (spare != spares_.end() && !request.tasks()) {
     place = std::move(*spare);
     spares_.erase(spare);
   } else {
-    DROVER_TRY(place, start_guest(key, SpawnWait::kForExec));
+    DROVER_TRY(place, start_guest(key, SpawnWait::kForExec, request.tasks()));
   }
   place->request = request;
   write_down(key, *place);
@@ -35,7 +35,8 @@ Result<std::unique_ptr<GuestPlaces::Place>> GuestPlaces::take_guest(
 }
 
 Result<std::unique_ptr<GuestPlaces::Place>> GuestPlaces::start_guest(const PlaceKey& key,
-                                                                     SpawnWait wait) {
+                                                                     SpawnWait wait,
+                                                                     bool for_tasks) {
   const auto& [home, job, epoch] = key;
   DROVER_TRY(const uid_t uid, uids_.take());
   GuestCgroup group =
@@ -46,14 +47,17 @@ Result<std::unique_ptr<GuestPlaces::Place>> GuestPlaces::start_guest(const Place
   auto place = std::make_unique<Place>(std::move(group), uid, PlaceState::kPrepared);
   write_down(key, *place);
   auto started = [&]() -> Result<Program> {
-    DROVER_TRY(Spawned spawned,
-               spawn_guest(context_.settings.spawn, uid, place->cgroup.join_files(), wait));
+    const SpawnSettings& settings = context_.settings.spawn;
+    const std::vector<std::string> join = place->cgroup.join_files();
+    DROVER_TRY(Spawned spawned, for_tasks ? spawn_task_host(settings, join)
+                                          : spawn_guest(settings, uid, join, wait));
     return Program::started(std::move(spawned));
   }();
   if (!started) {
     place->cgroup.remove();
     forget(uid);
-    return started.error().within("cannot start the guest supervisor");
+    return started.error().within(for_tasks ? "cannot start task-host"
+                                            : "cannot start the guest supervisor");
   }
   place->program.emplace(*std::move(started));
   return place;

@@ -35,6 +35,13 @@ std::vector<MetricSpec> migrated_metrics() {
        kHistogram,
        "Duration of moves of this node's jobs.",
        {0.02, 0.05, 0.1, 0.2, 0.5, 1, 2, 5, 10, 30, 60, 300}},
+      {"drover_tasks_total", kCounter,
+       "Finished tasks of this node's jobs, by outcome (committed, discarded, failed) and cause."},
+      {"drover_task_cpu_seconds_total", kCounter,
+       "CPU time that those tasks used on other nodes, by outcome."},
+      {"drover_task_bytes_total", kCounter,
+       "Bytes of files and output sent to and from those tasks."},
+      {"drover_tasks_running", kGauge, "Tasks of this node's jobs that are running."},
       {"drover_checkpoints_total", kCounter,
        "Checkpoints of this node's jobs, by outcome (ok, failed)."},
       {"drover_checkpoint_bytes_total", kCounter, "Bytes written by those checkpoints."},
@@ -77,6 +84,11 @@ Journal::Journal(std::string node, std::unique_ptr<MoveHistory> history)
         "drover_checkpoint_freeze_seconds_total", "drover_restarts_total",
         "drover_recoveries_total", "drover_processes_lost_total", "drover_snapshots_total"})
     metrics_.add(name, 0);
+  metrics_.add("drover_tasks_total", 0, {{"outcome", "committed"}, {"cause", "none"}});
+  for (const char* outcome : {"committed", "discarded", "failed"})
+    metrics_.add("drover_task_cpu_seconds_total", 0, {{"outcome", outcome}});
+  metrics_.add("drover_task_bytes_total", 0);
+  count_tasks(0);
 }
 
 Result<std::unique_ptr<Journal>> Journal::open(EventLoop& loop, const DaemonSettings& settings) {
@@ -155,7 +167,7 @@ void Journal::ended(const Job& job) {
   ended.set_command(job.command);
   ended.set_uid(job.uid);
   ended.set_cpu_home_ns(job.last_cpu_home_ns);
-  ended.set_cpu_away_ns(counters.remote_cpu_ns);
+  ended.set_cpu_away_ns(counters.remote_cpu_ns + job.task_cpu_ns);
   ended.set_wall_ns(
       static_cast<std::uint64_t>(std::max<std::int64_t>(now_ns(CLOCK_BOOTTIME) - began, 0)));
   ended.set_moves(job.moves);
@@ -172,6 +184,21 @@ void Journal::ended(const local::Checkpointed& checkpoint) {
 }
 
 void Journal::restarted() { metrics_.add("drover_restarts_total", 1); }
+
+void Journal::ended(const local::TaskRun& task) {
+  const char* const outcome = task.state() == local::TaskRun::COMMITTED ? "committed"
+                              : task.state() == local::TaskRun::FAILED  ? "failed"
+                                                                        : "discarded";
+  metrics_.add("drover_tasks_total", 1,
+               {{"outcome", outcome}, {"cause", task.cause().empty() ? "none" : task.cause()}});
+  metrics_.add("drover_task_cpu_seconds_total", static_cast<double>(task.cpu_ns()) / 1e9,
+               {{"outcome", outcome}});
+  metrics_.add("drover_task_bytes_total", static_cast<double>(task.bytes()));
+}
+
+void Journal::count_tasks(std::size_t running) {
+  metrics_.set("drover_tasks_running", static_cast<double>(running));
+}
 
 void Journal::add_to_history(local::Move move, const Job& job) {
   move.set_when_ms(wall_clock_ms());

@@ -42,6 +42,10 @@ class Journal {
   /// A job was restarted from one.
   void restarted();
 
+  /// A task has ended.
+  void ended(const local::TaskRun& task);
+  void count_tasks(std::size_t running);
+
   /// Takes the numbers of now: `jobs` are those that run and those that ended lately.
   void count(const std::vector<std::shared_ptr<Job>>& jobs, std::size_t guests);
 

@@ -64,6 +64,8 @@ std::string encode_job(const Job& job) {
   for (const std::string& node : job.options.only_nodes) out.add_only_nodes(node);
   out.set_adopted(job.options.adopted);
   out.set_run_on(job.options.run_on);
+  out.set_tasks(static_cast<std::uint32_t>(job.options.tasks));
+  out.set_tasks_on(job.options.tasks_on);
   out.set_best(job.options.best);
   out.set_last_move_ns(std::chrono::nanoseconds(job.last_move.time_since_epoch()).count());
   out.set_start_on(job.start_on);
@@ -116,6 +118,9 @@ Result<Job> decode_job(std::string_view text) {
                  cpu_level_numbered(in.cpu_level())};
   if (in.protect() <= static_cast<std::uint32_t>(ProtectMode::kRequire))
     job.options.protect = static_cast<ProtectMode>(in.protect());
+  if (in.tasks() <= static_cast<std::uint32_t>(TaskMode::kAll))
+    job.options.tasks = static_cast<TaskMode>(in.tasks());
+  job.options.tasks_on = in.tasks_on();
   job.options.standard_error = {in.stderr_file(), in.stderr_is_output_too()};
   job.home_for_protection = in.home_for_protection();
   job.last_move =

@@ -61,6 +61,12 @@ void JobUsage::add_move(const local::Move& move) {
     totals_.set_moves(totals_.moves() + 1);
 }
 
+void JobUsage::add_task(const local::TaskRun& task, const std::string& command) {
+  tasks_.add(task, command);
+  if (task.state() == local::TaskRun::COMMITTED)
+    (*totals_.mutable_cpu_ns())[task.node()] += task.cpu_ns();
+}
+
 void JobUsage::sample(const Sample& sample, const std::string& home,
                       const local::TellPlacement& cluster) {
   add_unsampled_to(estimate_, cluster);
@@ -99,7 +105,8 @@ void JobUsage::sample(const Sample& sample, const std::string& home,
 
   seen_ = std::move(seen);
   sampled_ = sample.when;
-  if (std::ranges::none_of(sample.processes, &Process::is_stuck)) last_free_ = sampled_;
+  if (tasks_.any_runs() || std::ranges::none_of(sample.processes, &Process::is_stuck))
+    last_free_ = sampled_;
   estimate_.advance(sampled_, sample.allowed_cpus > 0
                                   ? std::min(sample.allowed_cpus, cluster.cpus())
                                   : cluster.cpus());
@@ -109,6 +116,7 @@ void JobUsage::describe(const std::string& home, const local::TellPlacement& clu
                         Clock::time_point end, local::JobReport& report) const {
   const std::uint64_t home_ns = excess(kernel_ns_, not_at_home_ns_);
   report.MergeFrom(totals_);
+  if (!tasks_.empty()) *report.mutable_tasks() = tasks_.describe();
   report.set_partial(!is_whole_);
   report.set_peak_bytes(peak_bytes_);
   (*report.mutable_cpu_ns())[home] += home_ns;
@@ -149,6 +157,8 @@ Result<double> JobUsage::seconds_alone(const local::TellPlacement& cluster, doub
                                        Clock::time_point end) const {
   if (!is_whole_) return refusal("migrated was restarted while the job ran");
   if (totals_.has_losses()) return refusal("the job has lost a process");
+  // Neither when a task has computed is known, nor how many CPUs it could have used.
+  if (!tasks_.empty()) return refusal("part of the job ran as tasks");
   AloneEstimate estimate = estimate_;
   add_unsampled_to(estimate, cluster);
   if (!estimate.has_been_away()) return elapsed_s;

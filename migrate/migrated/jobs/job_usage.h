@@ -10,6 +10,7 @@
 #include "common/local/local.pb.h"
 #include "migrate/migrated/jobs/alone_estimate.h"
 #include "migrate/migrated/jobs/home_stays.h"
+#include "migrate/migrated/jobs/task_tally.h"
 #include "migrate/process_status.h"
 
 namespace drover {
@@ -47,6 +48,8 @@ class JobUsage {
   void add_away(const Away& away);
   /// A move, a failed one, a recovery or a loss, as the history has it.
   void add_move(const local::Move& move);
+  /// A task of the program `command` has started or ended.
+  void add_task(const local::TaskRun& task, const std::string& command);
   void raise_peak(std::uint64_t bytes) { peak_bytes_ = std::max(peak_bytes_, bytes); }
   void sample(const Sample& sample, const std::string& home, const local::TellPlacement& cluster);
 
@@ -85,6 +88,7 @@ class JobUsage {
   local::JobReport totals_;  // what other nodes have used; moves and incidents
   std::uint64_t peak_bytes_ = 0;
   HomeStays stays_;
+  TaskTally tasks_;
   Clock::time_point sampled_ = Clock::now(), last_free_ = sampled_;
   AloneEstimate estimate_{sampled_};
 };

@@ -19,6 +19,7 @@
 #include "common/local/on_loss.h"
 #include "common/local/protection.h"
 #include "common/local/states.h"
+#include "common/local/task_mode.h"
 #include "common/result.h"
 #include "migrate/migrated/jobs/lineage.h"
 #include "migrate/migrated/programs/programs.h"
@@ -54,6 +55,13 @@ struct JobOptions {
   std::optional<CpuLevel> cpu_level{};
   ProtectMode protect = ProtectMode::kOn;
   StandardError standard_error{};
+  TaskMode tasks = TaskMode::kOff;
+  std::string tasks_on{};  ///< mosrun -r: where all its tasks go
+
+  /// To choose a node for a task counts as an automatic move.
+  bool has_tasks() const {
+    return tasks != TaskMode::kOff && (!never_automatic || !tasks_on.empty());
+  }
 };
 
 struct CallCounter {
@@ -133,6 +141,7 @@ struct Job {
   std::uint64_t away_rss_bytes = 0;
   std::uint64_t away_file_bytes = 0;   ///< of that, pages of files, as its node last said
   std::uint64_t last_cpu_home_ns = 0;  ///< as last seen: nothing tells it of one that has gone
+  std::uint64_t task_cpu_ns = 0;       ///< with that of descendants without a record
 
   /// It has no body that runs, or that is lost: what was said of that body counts no more.
   void forget_body() {

@@ -80,7 +80,7 @@ void Lineage::apply(std::span<const ProcessEvent> events) {
 void Lineage::scan(std::span<const ProcessGlance> processes) {
   for (const ProcessGlance& process : processes) {
     if (find(process.pid, process.start_ticks) != nullptr) continue;
-    if (const Member* const parent = by_pid(process.parent))
+    if (const Member* const parent = by_pid(process.parent); parent && !forks_for_taskd(*parent))
       enter(process.pid, process.start_ticks, parent);
     else if (Member* const earlier = by_pid(process.pid))
       let_go(*earlier);
@@ -111,6 +111,16 @@ void Lineage::sweep(const std::function<bool(pid_t)>& exists) {
       member->ancestor = up->second.ancestor;
   forget_oldest(gone_);
   forget_oldest(gone_brief_);
+}
+
+void Lineage::note_task(std::uint64_t number, const local::TaskRun& task) {
+  const auto found = members_.find(number);
+  if (found == members_.end()) return;
+  std::vector<local::TaskRun>& runs = found->second.tasks;
+  if (!runs.empty() && runs.back().state() == local::TaskRun::RUNNING) runs.pop_back();
+  if (runs.size() == kMostTasks) runs.erase(runs.begin());
+  runs.push_back(task);
+  if (task.state() == local::TaskRun::DISCARDED) ++starts_;  // its program begins only now
 }
 
 void Lineage::disown(pid_t pid) {
@@ -167,7 +177,7 @@ void Lineage::born(const ProcessEvent& event, std::uint64_t now_ticks) {
   Member* const known = by_pid(event.pid);
   // A scan may have been quicker than the event.
   if (known != nullptr && known->ended_ns == 0 && known->parent == event.parent) return;
-  if (const Member* const parent = by_pid(event.parent))
+  if (const Member* const parent = by_pid(event.parent); parent && !forks_for_taskd(*parent))
     enter(event.pid, now_ticks, parent).began_ns = event.when_ns;
   else if (known != nullptr)
     let_go(*known);
@@ -182,6 +192,16 @@ const Lineage::Member& Lineage::nearest_with_job(const Member& member) const {
     if (at->job && at->has_record()) return *at;
   }
   return member;
+}
+
+// The kernel may tell of a fork after a discard before taskd is heard.
+bool Lineage::forks_for_taskd(const Member& parent) const {
+  constexpr std::int64_t kReleasedWithinUs = 1'000'000;
+  if (parent.tasks.empty()) return false;
+  const local::TaskRun& last = parent.tasks.back();
+  if (last.state() == local::TaskRun::RUNNING) return is_held_(parent.pid);
+  return parent.is_task() || (now_ns(CLOCK_REALTIME) / 1000 < last.ended_us() + kReleasedWithinUs &&
+                              is_held_(parent.pid));
 }
 
 void Lineage::let_go(Member& member) {

@@ -66,8 +66,13 @@ class Lineage {
     std::uint64_t ancestor = 0;      ///< number of the nearest one that is not known to be gone
     bool examined = false;           ///< /proc was read since its last exec
     bool foreign = false;            ///< it, or what started it, was seen to be another user's
+    std::vector<local::TaskRun> tasks{};  ///< its last kMostTasks, oldest first
 
     bool has_record() const { return job_number == number; }
+    /// Its program runs, or has run to its end, as a task.
+    bool is_task() const {
+      return !tasks.empty() && tasks.back().state() != local::TaskRun::DISCARDED;
+    }
   };
 
   /// The job's process has a record of its own from now on. `parent`: its parent now, or 0.
@@ -84,6 +89,12 @@ class Lineage {
   /// Lets go of members that do not exist any more. One whose exit was not told is kept until the
   /// next time: its forks may not have been told either.
   void sweep(const std::function<bool(pid_t)>& exists);
+
+  /// A task of the member with that number has started or ended.
+  void note_task(std::uint64_t number, const local::TaskRun& task);
+  /// `is_held` tells whether taskd holds a process now. A child that it gets meanwhile is taskd's,
+  /// which listens there for signals to the process group, and is no member.
+  void ask_about_tasks(std::function<bool(pid_t)> is_held) { is_held_ = std::move(is_held); }
 
   /// The process belongs to no job any more, unless it has a record of its own.
   void disown(pid_t pid);
@@ -108,12 +119,14 @@ class Lineage {
   /// configure script does not push out the compilers.
   static constexpr std::size_t kMostRemembered = 25'000;
   static constexpr std::chrono::milliseconds kBrief{100};
+  static constexpr std::size_t kMostTasks = 3;
 
  private:
   Member* by_pid(pid_t pid) const;
   Member& enter(pid_t pid, std::uint64_t start_ticks, const Member* parent);
   void born(const ProcessEvent& event, std::uint64_t now_ticks);
   const Member& nearest_with_job(const Member& member) const;
+  bool forks_for_taskd(const Member& parent) const;
   void let_go(Member& member);
   void forget_oldest(std::deque<std::uint64_t>& gone);
 
@@ -121,6 +134,7 @@ class Lineage {
   std::map<pid_t, Member*> present_;
   std::deque<std::uint64_t> gone_;
   std::deque<std::uint64_t> gone_brief_;
+  std::function<bool(pid_t)> is_held_ = [](pid_t) { return false; };
   std::uint64_t last_number_ = 0;
   std::uint64_t starts_ = 0;
 };

@@ -66,8 +66,17 @@ void JobStarts::start_when_worth_it(pid_t pid, EventLoop::Clock::time_point star
   if (!targets_.contains(pid)) return;
   const auto process = read_process(pid);
   const JobPtr job = process ? jobs_.find_process(*process) : nullptr;
+  // Whether taskd has caught the program shows only when it is held, or computes.
+  const bool may_be_task = job && job->options.has_tasks();
+  if (may_be_task) {
+    if (tasks_.holds(*process))
+      return tasks_.when_released(
+          pid, [this, pid] { start_when_worth_it(pid, EventLoop::Clock::now()); });
+    const auto* const member = jobs_.lineage().find(pid, process->start_ticks);
+    if (member != nullptr && member->is_task()) return cancel(pid);
+  }
   const bool best = job && job->options.best;
-  if (!best || execs_.wants({job->uid, process->command}))
+  if (!may_be_task && (!best || execs_.wants({job->uid, process->command})))
     return start_where_asked(pid, {.at_exec = true, .more_follow = best});
   if (std::chrono::nanoseconds(process->cpu_ns) < kWorthMoving &&
       EventLoop::Clock::now() - started < kLatestStart) {

@@ -1,5 +1,5 @@
 // The start of a job: mosrun registers, executes the program, and that is moved to where it was
-// asked to run (mosrun -r, -b).
+// asked to run (mosrun -r, -b). If it runs as a task instead, it is moved only after a discard.
 #pragma once
 
 #include <sys/types.h>
@@ -13,14 +13,16 @@
 #include "migrate/migrated/jobs/exec_watch.h"
 #include "migrate/migrated/jobs/jobs.h"
 #include "migrate/migrated/moves/moves.h"
+#include "migrate/migrated/tasks/job_tasks.h"
 
 namespace drover {
 
 class JobStarts {
  public:
-  /// All four outlive this.
-  JobStarts(EventLoop& loop, JobRegistry& jobs, Moves& moves, const ExecWatch& execs)
-      : loop_(loop), jobs_(jobs), moves_(moves), execs_(execs), awaited_(loop) {}
+  /// All outlive this.
+  JobStarts(EventLoop& loop, JobRegistry& jobs, Moves& moves, JobTasks& tasks,
+            const ExecWatch& execs)
+      : loop_(loop), jobs_(jobs), moves_(moves), tasks_(tasks), execs_(execs), awaited_(loop) {}
   JobStarts(const JobStarts&) = delete;
   JobStarts& operator=(const JobStarts&) = delete;
 
@@ -45,6 +47,7 @@ class JobStarts {
   EventLoop& loop_;
   JobRegistry& jobs_;
   Moves& moves_;
+  JobTasks& tasks_;
   const ExecWatch& execs_;
   AwaitedJobs awaited_;
   std::map<pid_t, std::string> targets_;     // of first moves that are still to come

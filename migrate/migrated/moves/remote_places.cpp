@@ -26,11 +26,8 @@ void RemotePlaces::forget(const Job& job) {
 
 void RemotePlaces::release(const Job& job) {
   const auto found = requests_.find(job.id);
-  if (found == requests_.end() || found->second->asked_at.count() == 0) return;
-  peer::PeerMessage message;
-  message.mutable_release_body()->set_job(job.id);
-  message.mutable_release_body()->set_epoch(job.epoch);
-  questions_.tell(found->second->node, std::move(message));
+  if (found != requests_.end() && found->second->was_asked)
+    handshake_.release(found->second->node, job.id, job.epoch);
 }
 
 bool RemotePlaces::has_turn(const Request& request) const {
@@ -60,113 +57,83 @@ void RemotePlaces::begin_waiting() {
 
 void RemotePlaces::connect(const RequestPtr& request) {
   request->is_under_way = true;
-  ++request->job->epoch;
-  jobs_.changed(*request->job);
-  request->trace().note("process {}: connecting to {} ({})", request->job->pid, request->node,
-                        request->reason.words());
-  peers_.connect(request->node, then(request, &RemotePlaces::linked));
+  const auto connecting = [this, request] {
+    ++request->job->epoch;
+    jobs_.changed(*request->job);
+    request->trace().note("process {}: connecting to {} ({})", request->job->pid, request->node,
+                          request->reason.words());
+  };
+  const auto asked = [request] {
+    request->was_asked = true;
+    request->asked();
+  };
+  handshake_.start(
+      {.node = request->node,
+       .most_clock_skew = kMostClockSkew,
+       .is_wanted = [this, request] { return is_current(request); },
+       .connecting = connecting,
+       .question = [this, request] { return question(*request); },
+       .asked = asked,
+       .accept = [this, request](const peer::Prepared& told) { return accept(*request, told); },
+       .done = [this, request](auto channel) { finish(*request, std::move(channel)); }});
 }
 
-Status RemotePlaces::linked(const RequestPtr& request, Result<Peers::LinkName> link) {
-  DROVER_TRY(request->link, std::move(link));
-  DROVER_CHECK(request->trace().step("migrated.home.linked"));
-  const Job& job = *request->job;
+Result<peer::PrepareBody> RemotePlaces::question(Request& request) const {
+  const Job& job = *request.job;
   const auto process = read_process(job.pid);
   if (!process) return process_gone("has exited");
-  request->place.rss_bytes = std::max(job.away_rss_bytes, process->rss_bytes + process->swap_bytes);
-  DROVER_TRY(request->spoken, spoken_by_deputy(*request));
-  peer::PeerMessage message;
-  peer::PrepareBody& prepare = *message.mutable_prepare_body();
+  request.place.rss_bytes = std::max(job.away_rss_bytes, process->rss_bytes + process->swap_bytes);
+  DROVER_TRY(request.spoken, spoken_by_deputy(request));
+  peer::PrepareBody prepare;
   prepare.set_job(job.id);
   prepare.set_epoch(job.epoch);
   prepare.set_pid(job.pid);
   prepare.set_uid(job.uid);
   prepare.set_gid(job.gid);
-  const std::uint64_t bytes = std::max(request->place.rss_bytes, request->replay_bytes.value_or(0));
+  const std::uint64_t bytes = std::max(request.place.rss_bytes, request.replay_bytes.value_or(0));
   prepare.set_memory_bytes(std::max(job.options.memory_bytes, bytes));
-  *prepare.mutable_home() = machine_;
-  prepare.set_link(to_field(request->link));
-  prepare.set_from_guest(request->is_hop);
-  prepare.set_oldest_protocol(request->spoken.oldest);
-  prepare.set_newest_protocol(request->spoken.newest);
-  prepare.set_more_follow(request->more_follow);
-  request->asked_at = wall_clock();
-  questions_.ask(request->node, std::move(message), then(request, &RemotePlaces::prepared));
-  if (is_current(request)) request->asked();
-  return {};
+  prepare.set_from_guest(request.is_hop);
+  prepare.set_oldest_protocol(request.spoken.oldest);
+  prepare.set_newest_protocol(request.spoken.newest);
+  prepare.set_more_follow(request.more_follow);
+  return prepare;
 }
 
-Status RemotePlaces::prepared(const RequestPtr& request, Result<peer::PeerMessage> answer) {
-  const std::string& node = request->node;
-  if (!answer && answer.error().code == ENOLINK && !std::exchange(request->linked_anew, true)) {
-    // It ended there without our hearing of it.
-    peers_.forget(node, request->link);
-    connect(request);
-    return {};
-  }
-  if (!answer) return answer.error();
-  const peer::Prepared& told = answer->prepared();
-  if (!request->spoken.has(told.protocol()))
-    return node_refusal(fmt::format("{} chose version {} of the protocol, but this node speaks {}",
-                                    node, told.protocol(), in_words(request->spoken)));
+Status RemotePlaces::accept(Request& request, const peer::Prepared& told) {
+  const std::string& node = request.node;
   const bool needs_protection =
-      request->replay_bytes || request->job->options.protect == ProtectMode::kRequire;
+      request.replay_bytes || request.job->options.protect == ProtectMode::kRequire;
   if (needs_protection && told.protocol() < kFirstWithProtection)
     return node_refusal(
         fmt::format("{} cannot protect it in version {} of the protocol", node, told.protocol()));
-  if (request->replay_bytes &&
-      told.protocol() < std::min(kFirstWithRecordedTime, request->spoken.newest))
+  if (request.replay_bytes &&
+      told.protocol() < std::min(kFirstWithRecordedTime, request.spoken.newest))
     return node_refusal(
         fmt::format("{} cannot replay it in version {} of the protocol", node, told.protocol()));
-  request->place.protocol = told.protocol();
-  request->place.source_ticket = told.source_ticket();
+  request.place.protocol = told.protocol();
+  request.place.source_ticket = told.source_ticket();
   // A program's loader has yet to map its libraries, which would bring it home from an older node,
   // and to choose their code by the CPU.
-  request->place.takes_at_exec = told.protocol() >= kFirstWithMappings && !told.shows_own_cpu();
-  if (request->place.takes_at_exec)
+  request.place.takes_at_exec = told.protocol() >= kFirstWithMappings && !told.shows_own_cpu();
+  if (request.place.takes_at_exec)
     take_at_exec_.insert(node);
   else
     take_at_exec_.erase(node);
-  DROVER_CHECK(request->trace().step("migrated.home.prepared"));
-  const auto skew = least_clock_skew(request->asked_at,
-                                     std::chrono::nanoseconds(told.realtime_ns()), wall_clock());
-  if (skew > kMostClockSkew)
-    return refusal(fmt::format("the clock of {} differs from this node's by {} ms", node,
-                               skew / std::chrono::milliseconds(1)));
-  const auto ticket = parse_ticket(field_bytes(told.home_ticket()));
-  const Member* member = context_.membership->active(node);
-  if (!ticket || member == nullptr) return node_refusal(node + " is no longer a member");
-  request->ticket = *ticket;
-  request->place.lender = arrange_loan(*request);
-  dialler_.dial(addresses_of(*member, context_.found), {Preamble::Kind::kBodyChannel, *ticket},
-                then(request, &RemotePlaces::dialled));
+  request.place.lender = arrange_loan(request);
   return {};
 }
 
-Status RemotePlaces::dialled(const RequestPtr& request, Result<OwnedFd> socket) {
-  DROVER_TRY(request->place.socket, std::move(socket));
-  DROVER_CHECK(request->trace().step("migrated.home.dialled"));
-  const auto key = peers_.body_key(request->node, request->link, false, request->job->id,
-                                   request->job->epoch, request->ticket);
-  if (!key) return unreachable("this node " + key.error().message());
-  request->place.key = to_field(*key);
+void RemotePlaces::finish(Request& request, Result<PlaceChannel> channel) {
+  if (!channel) return request.ready(channel.error());
+  request.place.socket = std::move(channel->socket);
+  request.place.key = std::move(channel->key);
   // Deputies have precedence while they move: hundreds would leave their own processes no CPU.
   constexpr std::chrono::seconds kForSmallMove{3};
-  request->end_of_turn = context_.loop.after(kForSmallMove, [this, own = request.get()] {
+  request.end_of_turn = context_.loop.after(kForSmallMove, [this, own = &request] {
     own->is_under_way = false;
     pass_turn();
   });
-  request->ready(std::move(request->place));
-  return {};
-}
-
-template <class T>
-std::function<void(Result<T>)> RemotePlaces::then(const RequestPtr& request, Step<T> step) {
-  return [this, request, step](Result<T> result) {
-    if (!is_current(request)) return;
-    const Status taken = (this->*step)(request, std::move(result));
-    if (!taken) request->ready(taken.error());
-  };
+  request.ready(std::move(request.place));
 }
 
 /// Gives RemotePlace::lender. The lender is not waited for: it may be gone.

@@ -1,5 +1,4 @@
-// Places for this node's jobs on other nodes: peer link, PrepareBody, connection by ticket. Every
-// step has a time limit of its own, and none touches the process.
+// Places for this node's jobs on other nodes. Nothing here touches the process.
 #pragma once
 
 #include <functional>
@@ -10,20 +9,16 @@
 #include <string>
 #include <vector>
 
-#include "migrate/migrated/guests/admission.h"
 #include "migrate/migrated/jobs/jobs.h"
 #include "migrate/migrated/moves/lender_tree.h"
-#include "migrate/migrated/peers/data_port.h"
-#include "migrate/migrated/peers/peers.h"
+#include "migrate/migrated/moves/place_handshake.h"
 #include "migrate/migrated/peers/questions.h"
 #include "migrate/move_reason.h"
 #include "migrate/move_trace.h"
 
 namespace drover {
 
-struct RemotePlace {
-  OwnedFd socket;   ///< to its supervisor
-  std::string key;  ///< of the channel on that socket
+struct RemotePlace : PlaceChannel {
   std::uint32_t protocol = 0;
   std::string source_ticket;    ///< for the node that a hop starts from
   std::string lender;           ///< as in order::Outbound
@@ -47,9 +42,9 @@ class RemotePlaces {
     std::optional<std::uint64_t> replay_bytes{};
   };
 
-  RemotePlaces(NodeContext& context, JobRegistry& jobs, Dialler& dialler, Peers& peers,
+  RemotePlaces(NodeContext& context, JobRegistry& jobs, PlaceHandshake& handshake,
                Questions& questions)
-      : context_(context), jobs_(jobs), dialler_(dialler), peers_(peers), questions_(questions) {}
+      : context_(context), jobs_(jobs), handshake_(handshake), questions_(questions) {}
 
   /// Gives the job a new epoch, and takes the place of its earlier request. In a burst, requests to
   /// one node wait for each other, and briefly for their moves, or all would time out together.
@@ -63,42 +58,33 @@ class RemotePlaces {
 
  private:
   struct Request : Wanted {
-    Ticket link{};
     bool is_under_way = false;
     EventLoop::Hold end_of_turn{};
-    bool linked_anew = false;
+    bool was_asked = false;
     ProtocolRange spoken{};  // by home's end of the channel
-    std::chrono::nanoseconds asked_at{};
-    Ticket ticket{};
     RemotePlace place{};
 
     MoveTrace trace() const { return {job->id, job->epoch}; }
   };
   using RequestPtr = std::shared_ptr<Request>;
-  template <class T>
-  using Step = Status (RemotePlaces::*)(const RequestPtr&, Result<T>);
 
   bool has_turn(const Request& request) const;
   void pass_turn();
   void begin_waiting();
   // The steps, in order.
   void connect(const RequestPtr& request);
-  Status linked(const RequestPtr& request, Result<Peers::LinkName> link);
-  Status prepared(const RequestPtr& request, Result<peer::PeerMessage> answer);
-  Status dialled(const RequestPtr& request, Result<OwnedFd> socket);
+  Result<peer::PrepareBody> question(Request& request) const;
+  Status accept(Request& request, const peer::Prepared& told);
+  void finish(Request& request, Result<PlaceChannel> channel);
 
-  template <class T>
-  std::function<void(Result<T>)> then(const RequestPtr& request, Step<T> step);
   std::string arrange_loan(const Request& request);
   bool is_current(const RequestPtr& request) const;
   Result<ProtocolRange> spoken_by_deputy(const Request& request) const;
 
   NodeContext& context_;
   JobRegistry& jobs_;
-  Dialler& dialler_;
-  Peers& peers_;
+  PlaceHandshake& handshake_;
   Questions& questions_;
-  peer::Machine machine_ = own_machine();
   LenderTree lenders_;
   std::set<std::string> take_at_exec_;
   std::map<std::string, RequestPtr> requests_;  // by job

@@ -107,6 +107,7 @@ Options daemon_options() {
                           "send-zones",
                           "allow-root-jobs",
                           "block",
+                          "accept-tasks",
                           "lease-seconds",
                           "hold-seconds",
                           "pre-copy-from-kb",
@@ -171,6 +172,7 @@ Result<DaemonSettings> daemon_settings(const Options& options) {
   s.pre_copy_from_bytes = static_cast<std::uint64_t>(options.number("pre-copy-from-kb")) << 10;
   s.speaks = spoken_up_to(static_cast<std::uint32_t>(options.number("newest-protocol")));
   s.block = options.yes("block");
+  s.accept_tasks = options.yes("accept-tasks");
   s.max_guests = options.number("max-guests");
   s.max_guests_per_user = options.number("max-guests-per-user");
   s.allow_narrower_cpus = options.yes("allow-narrower-cpus");

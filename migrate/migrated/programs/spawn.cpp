@@ -319,6 +319,23 @@ Result<Spawned> spawn_guest(const SpawnSettings& settings, uid_t outer_uid,
   return start(launch, wait);
 }
 
+Result<Spawned> spawn_task_host(const SpawnSettings& settings,
+                                const std::vector<std::string>& join) {
+  Launch launch = launch_of(settings, "task-host");
+  launch.join = join;
+  launch.arguments.push_back(settings.guest_root);
+  launch.take_identity = become_first_oom_victim;
+  return start(launch);
+}
+
+Result<Spawned> spawn_taskd(const SpawnSettings& settings, const std::string& run_dir) {
+  Launch launch = launch_of(settings, "taskd");
+  launch.join = deputy_join_files(::getpid());
+  launch.arguments.push_back(run_dir);
+  launch.take_identity = [] { return Status{}; };
+  return start(launch);
+}
+
 Result<Spawned> spawn_checkpointer(const SpawnSettings& settings) {
   Launch launch = launch_of(settings, "checkpointer");
   launch.blocks_signals = true;

@@ -60,6 +60,13 @@ Result<Spawned> spawn_seccomp_reader(const SpawnSettings& settings, pid_t proces
 Result<Spawned> spawn_guest(const SpawnSettings& settings, uid_t outer_uid,
                             const std::vector<std::string>& join, SpawnWait wait);
 
+/// Starts `task-host` like a guest, but as root: it separates its privileges by itself.
+Result<Spawned> spawn_task_host(const SpawnSettings& settings,
+                                const std::vector<std::string>& join);
+
+/// Starts `taskd RUN_DIR` as root, in the deputies' control group.
+Result<Spawned> spawn_taskd(const SpawnSettings& settings, const std::string& run_dir);
+
 /// Starts `checkpointer` as root. It becomes the job's user by itself: before the exec that user
 /// could stop it, with our descriptors open and us waiting.
 Result<Spawned> spawn_checkpointer(const SpawnSettings& settings);

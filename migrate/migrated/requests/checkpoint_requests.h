@@ -38,6 +38,8 @@ class CheckpointRequests {
 
   static constexpr std::size_t kLargestPlan = 16 * 1024;
   static constexpr std::chrono::milliseconds kLongestInterval = std::chrono::years(1);
+  /// Whether the process belongs to a job with checkpoints.
+  bool covers(pid_t pid) const { return checkpointed_.of_process(pid) != nullptr; }
 
  private:
   const NodeContext& context_;

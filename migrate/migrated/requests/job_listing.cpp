@@ -115,7 +115,8 @@ Result<LocalServer::Replies> JobListing::job_details(const PeerCredentials& who,
   const Job job = own ? *own : never_moved(process, known->options, known->root, settings_.node);
   local::Job described = describe(job);
   if (const auto progress = moves_.progress(job)) *described.mutable_progress() = *progress;
-  for (const std::string& reason : reasons_to_stay(job, settings_)) described.add_reasons(reason);
+  for (const std::string& reason : reasons_to_stay(job, settings_, tasks_.holds(process)))
+    described.add_reasons(reason);
   return in_packets({described});
 }
 
@@ -213,6 +214,7 @@ local::Job JobListing::describe(const Job& job, const ProcessStatus* process) co
     out.set_rss_bytes(process->rss_bytes);
   }
   if (process != nullptr && job.state == JobState::kHome) {
+    describe_task(*process, out);
     out.set_runnable(process->state == 'R');
     out.set_cpu_system_ns(process->system_ns);
     out.set_minor_faults(process->minor_faults);
@@ -243,6 +245,17 @@ local::Job JobListing::describe(const Job& job, const ProcessStatus* process) co
     count.set_answered_away(call.answered_away);
   }
   return out;
+}
+
+void JobListing::describe_task(const ProcessStatus& process, local::Job& out) const {
+  const auto* const member = jobs_.lineage().find(process.pid, process.start_ticks);
+  const bool is_task = member != nullptr && member->is_task();
+  if (is_task || tasks_.holds(process))
+    out.set_state(std::string(job_status_name(JobStatus::kTask)));
+  if (is_task)
+    out.set_where(member->tasks.back().node());
+  else if (member != nullptr && !member->tasks.empty())
+    out.set_discarded_why(member->tasks.back().why());
 }
 
 /// Processes that have never moved, and so have no record: those that jobs have started, and, for

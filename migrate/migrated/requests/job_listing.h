@@ -19,6 +19,7 @@
 #include "migrate/migrated/requests/adopt_candidates.h"
 #include "migrate/migrated/requests/permissions.h"
 #include "migrate/migrated/requests/sleeping_processes.h"
+#include "migrate/migrated/tasks/job_tasks.h"
 #include "migrate/process_status.h"
 
 namespace drover {
@@ -28,7 +29,8 @@ class JobListing {
   /// All outlive this.
   JobListing(const DaemonSettings& settings, const Permissions& permissions, JobRegistry& jobs,
              DescendantWatch& descendants, const Moves& moves, const Returns& returns,
-             const JobResolver& resolver, const CheckpointedJobs& checkpointed)
+             const JobResolver& resolver, const CheckpointedJobs& checkpointed,
+             const JobTasks& tasks)
       : settings_(settings),
         permissions_(permissions),
         jobs_(jobs),
@@ -36,7 +38,8 @@ class JobListing {
         moves_(moves),
         returns_(returns),
         resolver_(resolver),
-        checkpointed_(checkpointed) {}
+        checkpointed_(checkpointed),
+        tasks_(tasks) {}
 
   /// The jobs that they may see. Their records keep the command and CPU time that were read for it.
   Result<LocalServer::Replies> list_jobs(const PeerCredentials& who,
@@ -54,6 +57,7 @@ class JobListing {
   std::optional<local::Job> describe_member(pid_t pid) const;
   local::Job describe(const Job& job) const;
   local::Job describe(const Job& job, const ProcessStatus* process) const;
+  void describe_task(const ProcessStatus& process, local::Job& out) const;
   std::vector<local::Job> without_record(const PeerCredentials& who, bool adopting);
 
   const DaemonSettings& settings_;
@@ -64,6 +68,7 @@ class JobListing {
   const Returns& returns_;
   const JobResolver& resolver_;
   const CheckpointedJobs& checkpointed_;
+  const JobTasks& tasks_;
   AdoptCandidates candidates_;
   mutable SleepingProcesses sleepers_;
 };

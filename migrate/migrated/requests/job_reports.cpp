@@ -117,6 +117,8 @@ JobUsage::Process JobReports::examine(const ProcessStatus& status,
   process.is_stuck = !is_away && status.state != 'Z' && placement_.stays().contains(status.pid);
   if (process.is_hollow)
     process.stays = "it was away, and made many system calls that ran at home";
+  else if (member.is_task())
+    process.stays = "it was being started as a task";
   else if (is_away || (own != nullptr && own->moving()))
     process.stays = "it is waiting for its move";
   else

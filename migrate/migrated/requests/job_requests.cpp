@@ -16,6 +16,7 @@
 #include "migrate/migrated/jobs/automatic_moves.h"
 #include "migrate/migrated/jobs/awaited_jobs.h"
 #include "migrate/migrated/jobs/lost_processes.h"
+#include "migrate/migrated/moves/move_rules.h"
 #include "migrate/migrated/requests/done_reply.h"
 #include "migrate/process_status.h"
 #include "migrate/process_tree.h"
@@ -38,8 +39,17 @@ bool may_yet_register(const PeerCredentials& who, pid_t pid) {
 
 }  // namespace
 
-Result<LocalServer::Replies> JobRequests::register_job(const PeerCredentials& who,
-                                                       const local::RegisterJob& request) {
+void JobRequests::register_job(const PeerCredentials& who, const local::RegisterJob& request,
+                               LocalServer::Answer answer) {
+  auto replies = make_job(who, request);
+  tasks_.when_added(request.restored_pid() != 0 ? request.restored_pid() : who.pid,
+                    [this, who, request, replies = std::move(replies), answer = std::move(answer)] {
+                      checkpoints_.answer_registration(who, request, replies, answer);
+                    });
+}
+
+Result<LocalServer::Replies> JobRequests::make_job(const PeerCredentials& who,
+                                                   const local::RegisterJob& request) {
   DROVER_CHECK(check_verb(permissions_.caller(who, who.uid), Verb::kRegisterJob));
   if (who.pid <= 0) return refusal("runs outside this node's pid namespace");
   DROVER_TRY(JobOptions options, options_of(request));
@@ -54,21 +64,23 @@ Result<LocalServer::Replies> JobRequests::register_job(const PeerCredentials& wh
              read_process(is_restored ? request.restored_pid() : who.pid));
   if ((who.uid != 0 && process.uids[0] != who.uid) || !descends_from(process.pid, who.pid))
     return denied("a process can only register itself as a job");
+  const auto outer = jobs_.discipline_of(process.pid);
+  const bool had_tasks = outer && (*outer)->options.tasks != TaskMode::kOff;
   if (request.has_checkpoints()) {
     DROVER_CHECK(checkpoints_.check_plan(process, request));
   } else if (is_restored || options.on_loss == OnLoss::kRestart) {
     return invalid_input("a restart requires checkpoints");
-  } else if (const auto outer = jobs_.discipline_of(process.pid);
-             outer && (*outer)->options.on_loss == OnLoss::kRestart &&
+  } else if (outer && (*outer)->options.on_loss == OnLoss::kRestart &&
              options.on_loss == OnLoss::kHold) {
     options.on_loss = OnLoss::kRestart;  // it is a part of that job's checkpoints
   }
+  DROVER_CHECK(add_task_options(request, process, options));
   descendants_.start();
   descendants_.catch_up();  // for the job around this one
   DROVER_TRY(const JobPtr job, ends_.watched(jobs_.add(process.pid, options)));
   job->is_being_restored = is_restored;
   if (request.has_checkpoints()) checkpoints_.add(*job, who.pid, request, *cpu);
-  if (!request.start_on().empty()) starts_.start_on(*job, request.start_on());
+  start(*job, request, had_tasks);
   if (is_restored) {
     note_restart(jobs_, *job);
     starts_.runs_when_closed(*job, who.pid);
@@ -81,7 +93,7 @@ Result<LocalServer::Replies> JobRequests::register_job(const PeerCredentials& wh
   return LocalServer::Replies{std::move(reply)};
 }
 
-/// All but the level of the CPU.
+/// All but the level of the CPU, and tasks.
 Result<JobOptions> JobRequests::options_of(const local::RegisterJob& request) const {
   JobOptions options;
   options.never_automatic = request.never_automatic();
@@ -110,6 +122,30 @@ Result<JobOptions> JobRequests::options_of(const local::RegisterJob& request) co
   return options;
 }
 
+Status JobRequests::add_task_options(const local::RegisterJob& request,
+                                     const ProcessStatus& process, JobOptions& options) const {
+  if (request.tasks().empty()) return {};
+  DROVER_TRY(const TaskMode mode, task_mode_named(request.tasks()));
+  if (mode == TaskMode::kOff || !tasks_.are_possible(process.owner()) ||
+      request.has_checkpoints() || checkpoints_.covers(process.pid))
+    return {};
+  options.tasks = mode;
+  options.tasks_on = options.run_on;
+  // The children of a process that is away cannot be caught.
+  if (!request.is_line()) options.run_on.clear();
+  return {};
+}
+
+/// `had_tasks`: the process had, before it became this job.
+void JobRequests::start(Job& job, const local::RegisterJob& request, bool had_tasks) {
+  const std::string& node = request.start_on();
+  const bool is_task = request.is_line() && job.options.has_tasks() && node != kHomeTarget &&
+                       node != context_.settings.node;
+  if (job.options.has_tasks() || had_tasks) tasks_.add(job, is_task ? node : "");
+  if (!node.empty() && (request.is_line() || job.options.tasks_on.empty()))
+    starts_.start_on(job, node);
+}
+
 void JobRequests::migrate_job(const PeerCredentials& who, const local::MigrateJob& request,
                               LocalServer::Answer answer) {
   const auto known = resolver_.attributes_of(request.pid());
@@ -126,6 +162,10 @@ void JobRequests::migrate_job(const PeerCredentials& who, const local::MigrateJo
     const Status may = check_automatic_move(known->options, context_.policy, request.target(),
                                             context_.settings.node);
     if (!may) return answer(may.error());
+  }
+  if (tasks_.holds(request.pid())) {
+    if (automatic) return answer(try_again("runs as a task"));
+    return migrate_task(who, request, std::move(answer));
   }
   const auto job =
       known ? resolver_.job_of(request.pid()) : resolver_.adopt_by_hand(who, request.pid());
@@ -147,6 +187,26 @@ void JobRequests::migrate_job(const PeerCredentials& who, const local::MigrateJo
       {.at_exec = at_exec, .more_follow = at_exec, .at_once = automatic && request.at_once()});
 }
 
+void JobRequests::migrate_task(const PeerCredentials& who, const local::MigrateJob& request,
+                               LocalServer::Answer answer) {
+  const std::string& home = context_.settings.node;
+  const std::string to = request.target() == kHomeTarget ? home : request.target();
+  if (const Status good = to == home ? Status{} : check_move_target(context_, to); !good)
+    return answer(good.error());
+  const auto* const member = jobs_.lineage().find(request.pid(), 0);
+  LocalServer::Replies replies(1);
+  local::Migrated& moved = *replies.back().mutable_migrated();
+  moved.set_from(member != nullptr && member->is_task() ? member->tasks.back().node() : home);
+  moved.set_to(to);
+  if (to != home && to == moved.from()) return answer(std::move(replies));
+  tasks_.recall(request.pid(), "it was recalled (mosmigrate)");
+  tasks_.when_released(request.pid(), [this, who, request, replies, is_there = to == home,
+                                       answer = std::move(answer)] {
+    if (is_there) return answer(replies);
+    migrate_job(who, request, answer);
+  });
+}
+
 Result<LocalServer::Replies> JobRequests::cancel_move(const PeerCredentials& who, pid_t pid) {
   const auto known = resolver_.attributes_of(pid);
   const std::optional<uid_t> owner = known ? std::optional(known->owner) : std::nullopt;
@@ -164,7 +224,11 @@ Result<LocalServer::Replies> JobRequests::lock_job(const PeerCredentials& who,
   if (!known) return known.error();
   DROVER_TRY(const JobPtr job, resolver_.job_of(request.pid()));
   job->options.never_automatic = request.locked();
-  if (request.locked()) job->options.run_on.clear();  // nor what it starts from now on
+  if (request.locked()) {  // nor what it starts from now on
+    job->options.run_on.clear();
+    job->options.tasks_on.clear();
+  }
+  tasks_.options_changed(*job);
   jobs_.changed(*job);
   return done_reply();
 }

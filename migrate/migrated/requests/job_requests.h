@@ -13,6 +13,7 @@
 #include "migrate/migrated/node/settings.h"
 #include "migrate/migrated/requests/checkpoint_requests.h"
 #include "migrate/migrated/requests/permissions.h"
+#include "migrate/migrated/tasks/job_tasks.h"
 
 namespace drover {
 
@@ -21,7 +22,7 @@ class JobRequests {
   /// All outlive this.
   JobRequests(const NodeContext& context, const Permissions& permissions, JobRegistry& jobs,
               DescendantWatch& descendants, Moves& moves, JobStarts& starts, JobEnds& ends,
-              JobResolver& resolver, CheckpointRequests& checkpoints)
+              JobResolver& resolver, CheckpointRequests& checkpoints, JobTasks& tasks)
       : context_(context),
         permissions_(permissions),
         jobs_(jobs),
@@ -30,15 +31,16 @@ class JobRequests {
         starts_(starts),
         ends_(ends),
         resolver_(resolver),
-        checkpoints_(checkpoints) {}
+        checkpoints_(checkpoints),
+        tasks_(tasks) {}
   JobRequests(const JobRequests&) = delete;
   JobRequests& operator=(const JobRequests&) = delete;
 
   /// Makes the caller a job. mosrun speaks of itself: the socket says which process it is.
-  Result<LocalServer::Replies> register_job(const PeerCredentials& who,
-                                            const local::RegisterJob& request);
+  void register_job(const PeerCredentials& who, const local::RegisterJob& request,
+                    LocalServer::Answer answer);
   /// Answers when the move has ended. A process that is of no job is waited for if it may yet
-  /// register, and is otherwise adopted, unless it is loadd that asks.
+  /// register, and is otherwise adopted, unless it is loadd that asks. A task is discarded first.
   void migrate_job(const PeerCredentials& who, const local::MigrateJob& request,
                    LocalServer::Answer answer);
   /// Sets whether the job may be moved automatically.
@@ -46,7 +48,14 @@ class JobRequests {
   Result<LocalServer::Replies> lock_job(const PeerCredentials& who, const local::LockJob& request);
 
  private:
+  Result<LocalServer::Replies> make_job(const PeerCredentials& who,
+                                        const local::RegisterJob& request);
   Result<JobOptions> options_of(const local::RegisterJob& request) const;
+  Status add_task_options(const local::RegisterJob& request, const ProcessStatus& process,
+                          JobOptions& options) const;
+  void start(Job& job, const local::RegisterJob& request, bool had_tasks);
+  void migrate_task(const PeerCredentials& who, const local::MigrateJob& request,
+                    LocalServer::Answer answer);
 
   const NodeContext& context_;
   const Permissions& permissions_;
@@ -57,6 +66,7 @@ class JobRequests {
   JobEnds& ends_;
   JobResolver& resolver_;
   CheckpointRequests& checkpoints_;
+  JobTasks& tasks_;
 };
 
 }  // namespace drover

@@ -6,12 +6,11 @@ namespace drover {
 
 void dispatch_request(const LocalHandlers& handlers, const PeerCredentials& who,
                       const local::Request& request, LocalServer::Answer answer) {
+  handlers.tasks.catch_up();
   handlers.descendants.catch_up();
   switch (request.request_case()) {
     case local::Request::kRegisterJob:
-      return handlers.checkpoints.answer_registration(
-          who, request.register_job(), handlers.jobs.register_job(who, request.register_job()),
-          std::move(answer));
+      return handlers.jobs.register_job(who, request.register_job(), std::move(answer));
     case local::Request::kMigrateJob:
       return handlers.jobs.migrate_job(who, request.migrate_job(), std::move(answer));
     case local::Request::kCancelMove:

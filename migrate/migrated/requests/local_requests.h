@@ -19,6 +19,7 @@ namespace drover {
 struct LocalHandlers {
   const Permissions& permissions;
   DescendantWatch& descendants;
+  JobTasks& tasks;
   JobRequests& jobs;
   CheckpointRequests& checkpoints;
   JobListing& job_listing;
@@ -29,7 +30,7 @@ struct LocalHandlers {
   MoveHistory& history;  ///< is told whose moves the caller may see
 };
 
-/// Has the request answered, now or later. The kernel's events about processes are taken first,
+/// Has the request answered, now or later. The events about processes and tasks are taken first,
 /// so that a process that has just been started is known.
 void dispatch_request(const LocalHandlers& handlers, const PeerCredentials& who,
                       const local::Request& request, LocalServer::Answer answer);

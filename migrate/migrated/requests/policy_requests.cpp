@@ -43,14 +43,20 @@ void log_policy(const NodePolicy& policy) {
 }  // namespace
 
 PolicyRequests::PolicyRequests(EventLoop& loop, const Permissions& permissions, NodePolicy& policy,
-                               DebugSwitch& debug, GuestPlaces& places, Recalls& recalls)
+                               DebugSwitch& debug, GuestPlaces& places, Recalls& recalls,
+                               JobTasks& tasks)
     : permissions_(permissions),
       policy_(policy),
       debug_(debug),
       places_(places),
       recalls_(recalls),
+      tasks_(tasks),
       expelled_(loop, [&places] { return places.remaining(); }),
-      brought_(loop, [&recalls] { return recalls.away(); }) {}
+      brought_(loop, [&recalls, &tasks] {
+        Remaining away = recalls.away();
+        tasks.running().add_to(away);
+        return away;
+      }) {}
 
 Result<LocalServer::Replies> PolicyRequests::set_policy(const PeerCredentials& who,
                                                         const local::SetPolicy& request) {
@@ -69,6 +75,8 @@ Result<LocalServer::Replies> PolicyRequests::set_policy(const PeerCredentials& w
     policy_.set_block(request.block());
     if (!request.block()) expelled_.call_off("guests are accepted again");
   }
+  if (policy_.stay()) tasks_.recall_all("it was recalled (mosctl stay)");
+  if (policy_.block()) places_.end_task_hosts("this node is blocked");
   log_policy(policy_);
   return with_warning(policy_, done_reply());
 }
@@ -88,6 +96,7 @@ void PolicyRequests::bring(const PeerCredentials& who, LocalServer::Answer answe
   policy_.set_stay(true);
   log_policy(policy_);
   recalls_.call_home();
+  tasks_.recall_all("it was recalled (mosctl bring)");
   brought_.await(with_warning(policy_, std::move(answer)));
 }
 

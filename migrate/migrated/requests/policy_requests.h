@@ -12,6 +12,7 @@
 #include "migrate/migrated/node/drain_waiters.h"
 #include "migrate/migrated/node/node_policy.h"
 #include "migrate/migrated/requests/permissions.h"
+#include "migrate/migrated/tasks/job_tasks.h"
 
 namespace drover {
 
@@ -19,7 +20,7 @@ class PolicyRequests {
  public:
   /// All outlive this.
   PolicyRequests(EventLoop& loop, const Permissions& permissions, NodePolicy& policy,
-                 DebugSwitch& debug, GuestPlaces& places, Recalls& recalls);
+                 DebugSwitch& debug, GuestPlaces& places, Recalls& recalls, JobTasks& tasks);
   PolicyRequests(const PolicyRequests&) = delete;
   PolicyRequests& operator=(const PolicyRequests&) = delete;
 
@@ -40,6 +41,7 @@ class PolicyRequests {
   DebugSwitch& debug_;
   GuestPlaces& places_;
   Recalls& recalls_;
+  JobTasks& tasks_;
   DrainWaiters expelled_;  // guests, whom somebody waits to see gone
   DrainWaiters brought_;   // own jobs, likewise
 };

@@ -7,9 +7,9 @@
 namespace drover {
 namespace {
 
-/// Each has less than 100 bytes, so they fit into a packet.
+/// So that they fit into a packet.
 constexpr int kProcessesInOneReply = 500;
-static_assert(std::size_t{100} * kProcessesInOneReply < kMaxPacketBytes);
+constexpr std::size_t kProcessBytesInOneReply = kMaxPacketBytes / 2;
 
 /// Less than a tool waits for its answer.
 constexpr std::chrono::seconds kLastWordPatience{10};
@@ -66,6 +66,7 @@ Result<LocalServer::Replies> ProcessListing::list_now(const PeerCredentials& who
     return replies;
   }
   const auto& members = jobs_.lineage().all();
+  std::size_t bytes = 0;
   for (auto next = members.upper_bound(request.after());
        next != members.end() && list.processes_size() < kProcessesInOneReply; ++next) {
     const Lineage::Member& member = next->second;
@@ -77,6 +78,9 @@ Result<LocalServer::Replies> ProcessListing::list_now(const PeerCredentials& who
     process.set_command(member.command);
     process.set_began_us(member.began_ns / 1000);
     process.set_ended_us(member.ended_ns / 1000);
+    process.mutable_tasks()->Assign(member.tasks.begin(), member.tasks.end());
+    bytes += process.ByteSizeLong();
+    if (bytes > kProcessBytesInOneReply) break;
   }
   return replies;
 }

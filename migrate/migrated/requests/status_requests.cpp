@@ -31,6 +31,8 @@ Result<LocalServer::Replies> StatusRequests::status(const PeerCredentials& who) 
   status.set_blocked(context_.policy.block() || !has_time_namespaces() ||
                      !has_checkpoint_restore());
   status.set_no_time_namespaces(!has_time_namespaces());
+  // Not has_fuse(): loadd asks every second, and each failed open would run modprobe.
+  status.set_lacks_fuse(context_.settings.accept_tasks && ::access("/dev/fuse", F_OK) != 0);
   status.set_stay(context_.policy.stay());
   status.set_spare(context_.policy.spare());
   status.set_draining(context_.policy.draining());

@@ -92,6 +92,20 @@ class ProgramHistoryTest : public ::testing::Test {
   ProgramHistory history_;
 };
 
+TEST_F(ProgramHistoryTest, LearnsNothingFromATaskAndPlacesItAfterADiscard) {
+  run_at_home("cc", 2);
+  Process task{2, "cc", 0};
+  update({task});
+  task.state = "task";
+  task.where = "n2";
+  update({task});
+  task.pid = 3;
+  update({task});
+  update({{3, "cc", 0}});
+  EXPECT_NEAR(expected(3), 2, 1e-6);
+  EXPECT_FALSE(history_.run_of(3).placed);
+}
+
 TEST_F(ProgramHistoryTest, ARunIsExpectedToTakeAsLongAsThoseBefore) {
   update({{1, "cc1plus", 0.1}});
   EXPECT_EQ(expected(1), 0);

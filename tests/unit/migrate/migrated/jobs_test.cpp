@@ -74,6 +74,39 @@ class JobsTest : public ::testing::Test {
   std::uint64_t next_ticks_ = 100;
 };
 
+TEST_F(JobsTest, OnlyTheChildThatAHeldProcessGetsIsNoneOfTheJobs) {
+  process(10, 1);
+  JobRegistry jobs = registry();
+  ASSERT_TRUE(jobs.add(10, {}));
+  bool is_held = true;
+  jobs.lineage().ask_about_tasks([&](pid_t) { return is_held; });
+  jobs.lineage().note_task(jobs.lineage().find(10, 0)->number, {});
+  forks(jobs, 10, 11);
+  EXPECT_TRUE(scanned(jobs).empty());
+  is_held = false;  // of the discard nothing has been heard yet
+  forks(jobs, 10, 12);
+  EXPECT_TRUE(listed(jobs).contains(12));
+}
+
+TEST_F(JobsTest, WhatIsKeptOfTasksIsBounded) {
+  process(10, 1);
+  JobRegistry jobs = registry();
+  ASSERT_TRUE(jobs.add(10, {}));
+  const Lineage::Member& member = *jobs.lineage().find(10, 0);
+  TaskTally tally;
+  local::TaskRun task;
+  task.set_state(local::TaskRun::DISCARDED);
+  for (int i = 0; i < 1000; ++i) {
+    task.set_cause(i % 2 == 0 ? "lock" : std::to_string(i));
+    jobs.lineage().note_task(member.number, task);
+    tally.add(task, "sh");
+  }
+  EXPECT_EQ(member.tasks.size(), Lineage::kMostTasks);
+  EXPECT_EQ(tally.describe().discarded(), 1000U);
+  EXPECT_EQ(tally.describe().discards_size(), static_cast<int>(TaskTally::kReportedCauses));
+  EXPECT_EQ(tally.describe().discards(0).count(), 500U);
+}
+
 TEST_F(JobsTest, ARegisteredProcessIsAJobAtHome) {
   process(10, 1);
   JobRegistry jobs = registry();

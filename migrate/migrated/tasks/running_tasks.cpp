@@ -1,0 +1,74 @@
+#include "migrate/migrated/tasks/running_tasks.h"
+
+#include <fmt/format.h>
+
+#include "common/clock.h"
+#include "common/foreign_words.h"
+#include "common/log.h"
+
+namespace drover {
+
+void RunningTasks::take(const tasks::control::Task& event) {
+  if (event.state() == tasks::control::Task::STARTED)
+    started(event);
+  else
+    ended(event);
+  journal_.count_tasks(running_.size());
+}
+
+void RunningTasks::discard_all() {
+  tasks::control::Task event;
+  event.set_state(tasks::control::Task::DISCARDED);
+  event.set_cause("lost");
+  event.set_why("taskd has exited");
+  while (!running_.empty()) {
+    event.set_pid(running_.begin()->first);
+    take(event);
+  }
+}
+
+void RunningTasks::add_to(Remaining& remaining) const {
+  for (const auto& [pid, task] : running_) {
+    remaining.moving = true;
+    remaining.words.push_back(fmt::format("process {} is a task on {}", pid, task.run.node()));
+  }
+}
+
+void RunningTasks::started(const tasks::control::Task& event) {
+  Lineage& lineage = jobs_.lineage();
+  const Lineage::Member* const member = lineage.find(event.pid(), 0);
+  Running& task = running_[event.pid()];
+  task.run.set_node(event.node());
+  task.run.set_began_us(now_ns(CLOCK_REALTIME) / 1000);
+  task.member = member != nullptr ? member->number : 0;
+  task.job = member != nullptr ? lineage.job_of(*member) : jobs_.find(event.job());
+  lineage.note_task(task.member, task.run);
+  if (!task.job) return;
+  for (JobUsage* usage : task.job->usages()) usage->add_task(task.run, event.command());
+}
+
+void RunningTasks::ended(const tasks::control::Task& event) {
+  using Told = tasks::control::Task;
+  const auto found = running_.extract(event.pid());
+  if (!found) return;
+  auto& [run, member, job] = found.mapped();
+  run.set_state(event.state() == Told::COMMITTED ? local::TaskRun::COMMITTED
+                : event.state() == Told::FAILED  ? local::TaskRun::FAILED
+                                                 : local::TaskRun::DISCARDED);
+  run.set_ended_us(now_ns(CLOCK_REALTIME) / 1000);
+  run.set_cause(event.cause());
+  run.set_why(plain_words(event.why(), kMostReasonBytes));
+  run.set_cpu_ns(event.cpu_ns());
+  run.set_bytes(event.bytes());
+  jobs_.lineage().note_task(member, run);
+  journal_.ended(run);
+  if (event.state() == Told::FAILED)
+    log_warn_about("tasks", "task {} failed in its commit: {}", event.pid(), run.why());
+  else if (event.state() == Told::DISCARDED)
+    log_debug("task {} on {} discarded: {}", event.pid(), run.node(), run.why());
+  if (!job) return;
+  for (JobUsage* usage : job->usages()) usage->add_task(run, event.command());
+  if (const JobPtr record = jobs_.find(job->id)) record->task_cpu_ns += run.cpu_ns();
+}
+
+}  // namespace drover

@@ -1,0 +1,46 @@
+// The tasks that taskd has started and not yet ended, and what listings, reports and metrics keep
+// of them. A build makes hundreds in a second, so nothing is written to disk.
+#pragma once
+
+#include <map>
+#include <memory>
+#include <string>
+
+#include "migrate/migrated/history/journal.h"
+#include "migrate/migrated/jobs/jobs.h"
+#include "migrate/migrated/node/drain_waiters.h"
+#include "migrate/tasks/control.pb.h"
+
+namespace drover {
+
+class RunningTasks {
+ public:
+  /// Both outlive this.
+  RunningTasks(JobRegistry& jobs, Journal& journal) : jobs_(jobs), journal_(journal) {}
+
+  void take(const tasks::control::Task& event);
+  /// taskd has gone.
+  void discard_all();
+
+  bool contains(pid_t pid) const { return running_.contains(pid); }
+  void add_to(Remaining& remaining) const;
+
+  /// Of the reason for a discard, which is remembered for thousands of processes.
+  static constexpr std::size_t kMostReasonBytes = 200;
+
+ private:
+  struct Running {
+    local::TaskRun run;
+    std::uint64_t member = 0;  // its number in the lineage, or 0
+    std::shared_ptr<const Job> job;
+  };
+
+  void started(const tasks::control::Task& event);
+  void ended(const tasks::control::Task& event);
+
+  JobRegistry& jobs_;
+  Journal& journal_;
+  std::map<pid_t, Running> running_;
+};
+
+}  // namespace drover
