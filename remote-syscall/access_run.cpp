@@ -2,7 +2,6 @@
 
 #include <algorithm>
 #include <array>
-#include <bitset>
 
 #include "remote-syscall/memory_access.h"
 
@@ -21,7 +20,6 @@ constexpr std::array kGeneralRegisters = {
     &Registers::rsp, &Registers::rbp, &Registers::rsi, &Registers::rdi,
     &Registers::r8,  &Registers::r9,  &Registers::r10, &Registers::r11,
     &Registers::r12, &Registers::r13, &Registers::r14, &Registers::r15};
-using RegisterSet = std::bitset<kGeneralRegisters.size()>;
 
 /// An instruction of a run.
 struct RunStep {
@@ -30,6 +28,7 @@ struct RunStep {
   ForeignAddress address;
   Bytes code;
   RegisterSet may_change;
+  RegisterSet reads;  // with those that it may leave unchanged, of the above
   // kAccess: `size` bytes at a register plus `displacement`. Jumps: `displacement` from their end.
   unsigned base = 0;
   std::int64_t displacement = 0;
@@ -64,8 +63,8 @@ class StepDecoder {
   }
 
  private:
-  /// Which operands of a ModR/M byte an instruction may write.
-  static constexpr unsigned kNeither = 0, kReg = 1, kRm = 2;
+  /// Which operands of a ModR/M byte an instruction may write, or reads.
+  static constexpr unsigned kNeither = 0, kReg = 1, kRm = 2, kBoth = kReg | kRm;
   static constexpr unsigned kRexW = 8, kRexR = 4, kRexX = 2, kRexB = 1;
 
   bool one_byte(unsigned opcode) {
@@ -77,27 +76,30 @@ class StepDecoder {
     }
     switch (opcode) {
       case 0x81:  // arithmetic with a constant
-        return operands(kRm) && immediate(4);
+        return operands(kRm, kRm) && immediate(4);
       case 0x83:
       case 0xc1:  // shifts
-        return operands(kRm) && immediate(1);
+        return operands(kRm, kRm) && immediate(1);
       case 0xd1:
+        return operands(kRm, kRm);
       case 0x89:  // mov
-        return operands(kRm);
+        return operands(kRm, kReg);
       case 0x8b:
-        return operands(kReg);
+        return operands(kReg, kRm);
       case 0xc7:
-        return operands(kRm) && extension_ == 0 && immediate(4);
+        return operands(kRm, kNeither) && extension_ == 0 && immediate(4);
       case 0x85:  // test
-        return operands(kNeither);
+        return operands(kNeither, kBoth);
       case 0xa9:
+        step_.reads.set(0);
         return immediate(4);
       case 0x87:  // xchg
-        return operands(kReg | kRm);
+        return operands(kBoth, kBoth);
       case 0x8d:  // lea
-        return operands(kReg) && std::exchange(step_.kind, RunStep::kPlain) == RunStep::kAccess;
+        return operands(kReg, kNeither) &&
+               std::exchange(step_.kind, RunStep::kPlain) == RunStep::kAccess;
       case 0xff:  // inc, dec
-        return operands(kRm) && extension_ <= 1;
+        return operands(kRm, kRm) && extension_ <= 1;
       case 0xeb:
         return jump(reader_.number<std::int8_t>());
       case 0xe9:
@@ -109,26 +111,30 @@ class StepDecoder {
 
   bool two_bytes(unsigned opcode) {
     if ((opcode & 0xf0) == 0x80) return branch(opcode, reader_.number<std::int32_t>());
-    if ((opcode & 0xf0) == 0x40) return operands(kReg);  // cmov
-    if (opcode == 0xc1) return operands(kReg | kRm);     // xadd
+    if ((opcode & 0xf0) == 0x40) return operands(kReg, kBoth);  // cmov
+    if (opcode == 0xc1) return operands(kBoth, kBoth);          // xadd
     step_.may_change.set(0);
-    return opcode == 0xb1 && operands(kRm);  // cmpxchg
+    step_.reads.set(0);
+    return opcode == 0xb1 && operands(kRm, kBoth);  // cmpxchg
   }
 
   /// add, or, adc, sbb, and, sub, xor and cmp have the same forms.
   bool arithmetic(unsigned opcode) {
-    if ((opcode & 7) == 1) return operands(kRm);
-    if ((opcode & 7) == 3) return operands(kReg);
+    if ((opcode & 7) == 1) return operands(kRm, kBoth);
+    if ((opcode & 7) == 3) return operands(kReg, kBoth);
     step_.may_change.set(0);
+    step_.reads.set(0);
     return (opcode & 7) == 5 && immediate(4);
   }
 
   /// False for an address that is not one register and a displacement.
-  bool operands(unsigned written) {
+  bool operands(unsigned written, unsigned read) {
     const unsigned modrm = next(), mode = modrm >> 6;
     extension_ = modrm >> 3 & 7;
     if ((written & kReg) != 0) step_.may_change.set(extended(extension_, kRexR));
+    if ((read & kReg) != 0) step_.reads.set(extended(extension_, kRexR));
     if (mode == 3) {
+      if ((read & kRm) != 0) step_.reads.set(extended(modrm, kRexB));
       if ((written & kRm) != 0) step_.may_change.set(extended(modrm, kRexB));
       return true;
     }
@@ -140,6 +146,7 @@ class StepDecoder {
     if (mode == 0 && (base & 7) == 5) return false;  // absolute, or relative to itself
     step_.kind = RunStep::kAccess;
     step_.base = extended(base, kRexB);
+    step_.reads.set(step_.base);
     step_.size = operand_size();
     if (mode == 1) step_.displacement = std::int64_t{reader_.number<std::int8_t>()};
     if (mode == 2) step_.displacement = reader_.number<std::int32_t>();
@@ -193,6 +200,11 @@ class CodeWindow {
   std::size_t size_ = 0;
 };
 
+void copy_registers(RegisterSet which, const Registers& from, Registers& to) {
+  for (std::size_t i = 0; i < which.size(); ++i)
+    if (which[i]) to.*kGeneralRegisters.at(i) = from.*kGeneralRegisters.at(i);
+}
+
 bool touches_only(const RunStep& step, const Registers& registers,
                   const std::vector<ForeignRange>& ranges) {
   const ForeignAddress first(registers.*kGeneralRegisters.at(step.base) +
@@ -233,17 +245,19 @@ std::optional<AccessRun> AccessRun::at(const Registers& registers, MemoryReader&
   if (steps.empty()) return std::nullopt;
   AccessRun run;
   Bytes& code = run.code_;
-  std::map<std::size_t, ForeignAddress> branches;  // by where they end
+  std::map<std::size_t, Origin> branches;  // by where they end
+  RegisterSet changed;
   for (const RunStep& step : steps) {
-    run.origins_[code.size()] = step.address;
+    run.origins_[code.size()] = {step.address, changed};
+    changed |= step.may_change;
     if (step.kind == RunStep::kBranch) {
       code.insert(code.end(), {static_cast<std::byte>(0x70 | step.condition), std::byte{0}});
-      branches[code.size()] = step.target();
+      branches[code.size()] = {step.target(), changed};
     } else if (step.kind != RunStep::kJump) {
       code.insert(code.end(), step.code.begin(), step.code.end());
     }
   }
-  run.add_exit(steps.back().end());
+  run.add_exit({steps.back().end(), changed});
   for (const auto& [end, target] : branches) {
     code[end - 1] = static_cast<std::byte>(code.size() - end);
     run.add_exit(target);
@@ -253,11 +267,31 @@ std::optional<AccessRun> AccessRun::at(const Registers& registers, MemoryReader&
 
 std::optional<ForeignAddress> AccessRun::goes_on_at(std::uint64_t offset) const {
   const auto found = origins_.find(offset);
-  return found != origins_.end() ? std::optional(found->second) : std::nullopt;
+  return found != origins_.end() ? std::optional(found->second.address) : std::nullopt;
+}
+
+std::optional<Registers> AccessRun::goes_on_with(const Registers& before, Registers stopped) const {
+  const auto next = goes_on_at(stopped.rip);
+  if (!next) return std::nullopt;
+  copy_registers(~origins_.at(stopped.rip).changed, before, stopped);
+  stopped.rip = next->value();
+  return stopped;
+}
+
+// Its jumps lead only to the exits, and the decoder stops at the first of those.
+Registers inputs_of_run(ByteView code, Registers registers) {
+  RegisterSet inputs, changed;
+  while (const auto step = StepDecoder(code).decode({})) {
+    inputs |= step->reads & ~changed;
+    changed |= step->may_change;
+    code = code.subspan(step->code.size());
+  }
+  copy_registers(~inputs, {}, registers);
+  return registers;
 }
 
 // A signal may stop it just before the trap.
-void AccessRun::add_exit(ForeignAddress to) {
+void AccessRun::add_exit(const Origin& to) {
   origins_[code_.size()] = origins_[code_.size() + 1] = to;
   code_.insert(code_.end(), kRunExit.begin(), kRunExit.end());
 }

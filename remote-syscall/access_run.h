@@ -9,6 +9,7 @@
 // Encodings: "Instruction Format" and the opcode maps in volume 2 of Intel's manual.
 #pragma once
 
+#include <bitset>
 #include <cstdint>
 #include <map>
 #include <optional>
@@ -19,6 +20,9 @@
 #include "remote-syscall/table/marshal.h"
 
 namespace drover {
+
+/// Of general registers, by their numbers in an instruction.
+using RegisterSet = std::bitset<16>;
 
 class AccessRun {
  public:
@@ -31,12 +35,23 @@ class AccessRun {
   const Bytes& code() const { return code_; }
   /// Where the program goes on if the code has stopped at this offset; nothing if it cannot have.
   std::optional<ForeignAddress> goes_on_at(std::uint64_t offset) const;
+  /// The registers that it goes on with, if the code has stopped with `stopped`. Those that it has
+  /// not written stay as `before`: in a replay, `stopped` has the lost body's.
+  std::optional<Registers> goes_on_with(const Registers& before, Registers stopped) const;
 
  private:
-  void add_exit(ForeignAddress to);
+  struct Origin {
+    ForeignAddress address;
+    RegisterSet changed;  // on the way there
+  };
+
+  void add_exit(const Origin& to);
 
   Bytes code_;
-  std::map<std::uint64_t, ForeignAddress> origins_;  // by offset
+  std::map<std::uint64_t, Origin> origins_;  // by offset
 };
+
+/// `registers`, with 0 in the general ones on which the code of a run does not depend.
+Registers inputs_of_run(ByteView code, Registers registers);
 
 }  // namespace drover

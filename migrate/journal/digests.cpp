@@ -6,8 +6,10 @@
 #include <cstddef>
 
 #include "common/records.h"
+#include "remote-syscall/access_run.h"
 #include "remote-syscall/guest/memory/process_reader.h"
 #include "remote-syscall/guest/shortcuts/remembered_answers.h"
+#include "remote-syscall/memory_access.h"
 
 namespace drover {
 namespace {
@@ -15,6 +17,16 @@ namespace {
 std::uint64_t digest_of_frame(std::uint16_t frame_type, ByteView head, ByteView body) {
   const std::uint64_t of_body = XXH3_64bits(body.data(), body.size());
   return XXH3_64bits_withSeed(head.data(), head.size(), of_body + frame_type);
+}
+
+/// The other registers have what earlier functions left there, which differs if a lock was
+/// contended.
+std::int64_t digest_of_inputs(std::uint16_t frame_type, ByteView head) {
+  if (frame_type != type(FrameType::kAccess)) return 0;
+  auto access = MemoryAccess::decode(head);
+  if (!access || access->run.empty()) return 0;
+  access->instruction.registers = inputs_of_run(access->run, access->instruction.registers);
+  return static_cast<std::int64_t>(digest_of_frame(frame_type, access->encode(), {}));
 }
 
 }  // namespace
@@ -29,7 +41,8 @@ JournalEntry entry_of_request(std::uint16_t frame_type, ByteView head, ByteView 
       frame_type == type(FrameType::kMask) ? record_at<MaskMessage>(head) : std::nullopt;
   return {JournalEntry::Kind::kRequest, tid,
           digest_of_frame(frame_type, head.subspan(is_call ? kCallHeadBytes : 0), body),
-          is_call ? record_at<std::int64_t>(head, sizeof tid).value_or(0) : 0,
+          is_call ? record_at<std::int64_t>(head, sizeof tid).value_or(0)
+                  : digest_of_inputs(frame_type, head),
           mask ? encode_record(mask->mask) : Bytes()};
 }
 

@@ -58,8 +58,8 @@ struct JournalEntry {
   static constexpr std::size_t kMostBytes = 2 << 20;
 
   enum class Kind : std::uint8_t {
-    /// Was sent home; key: its digest; value: the number of a kCall; data: the mask of a kMask, a
-    /// PollCall or a SleepCall.
+    /// Was sent home; key: its digest; value: the number of a kCall, or a digest of only the inputs
+    /// of an AccessRun, or 0; data: the mask of a kMask, a PollCall or a SleepCall.
     kRequest,
     /// One of home's was handled; key: its position; value: of a signal, nanoseconds since the
     /// thread's last entry.

@@ -40,6 +40,13 @@ bool is_like_recorded_wait(const Body& body, const WaitingCall& call, const Jour
          std::abs(made->timeout_ms - recorded->timeout_ms) <= kMostDifferenceMs;
 }
 
+bool repeats_request(const ReplayedAnswers::Request& made, const JournalEntry& recorded) {
+  const bool has_same_inputs = made.type == type(FrameType::kAccess) && recorded.value != 0 &&
+                               made.entry.value == recorded.value;
+  return recorded.kind == JournalEntry::Kind::kRequest &&
+         (made.entry.key == recorded.key || has_same_inputs);
+}
+
 CpuAccount later_account(const CpuAccount& one, const CpuAccount& other) {
   return {
       later(one.used, other.used),
@@ -183,7 +190,7 @@ Result<bool> Replay::step_in_thread(const JournalEntry& next) {
   const auto made =
       std::ranges::find(requests, next.tid, [](const auto& r) { return r.entry.tid; });
   if (made == requests.end()) return call != nullptr ? try_call(next, *call) : false;
-  if (next.kind != Kind::kRequest || made->entry.key != next.key)
+  if (!repeats_request(*made, next))
     return body_.threads.size() > 1 ? Result<bool>(false) : diverged();  // another one may take it
   if (made->type == type(FrameType::kCall)) {
     DROVER_TRY(ThreadSupervisor* const caller, supervisor_->thread(next.tid));

@@ -17,6 +17,14 @@ Result<bool> first_remedy(Remedies... remedies) {
   return done;
 }
 
+bool reads_time_of_day(const JournalEntry& entry) {
+  return entry.kind == JournalEntry::Kind::kClock && entry.data.at(0) == std::byte{CLOCK_REALTIME};
+}
+
+bool reads_monotonic(const WaitingCall& call) {
+  return call.kind == WaitingCall::kClock && call.notification.data.args[0] == CLOCK_MONOTONIC;
+}
+
 }  // namespace
 
 // A single thread makes no reading behind the recorded ones: the next replay would not find it.
@@ -54,6 +62,12 @@ Result<bool> ReplayScheduler::resolve_stall() {
       [&] {
         return expire_first(
             [&](auto, const ReplayTimer& timer) { return timer.deadline.earliest <= until; });
+      },
+      // A thread that we hold has won a lock that it had lost, so one of two readings gets another
+      // value. The time of day is likelier to be printed than the start of a timeout.
+      [&] {
+        return reads_time_of_day(next()) && !is_polled() ? answer_readings(Turn::kSoon, true)
+                                                         : false;
       },
       [&] {
         return next().is_reading() ? (skip_readings(), Result<bool>(true))
@@ -179,11 +193,13 @@ Result<bool> ReplayScheduler::end_begun_wait(std::int32_t tid) {
   return true;
 }
 
-Result<bool> ReplayScheduler::answer_readings(Turn up_to) {
+Result<bool> ReplayScheduler::answer_readings(Turn up_to, bool only_monotonic) {
   constexpr std::int64_t kReadingNs = 1000;
   std::vector<std::int32_t> readers;
   for (const auto& [tid, call] : threads_.calls())
-    if (can_answer(tid, call) && turn_of(tid, call) <= up_to) readers.push_back(tid);
+    if (can_answer(tid, call) && turn_of(tid, call) <= up_to &&
+        (!only_monotonic || reads_monotonic(call)))
+      readers.push_back(tid);
   for (const std::int32_t tid : readers) {
     ++extra_readings_;
     clock_.skip_to(std::min(clock_.now() + kReadingNs, horizon()));
@@ -216,9 +232,10 @@ Result<bool> ReplayScheduler::overrun() {
 
 // To give one up wakes no thread, so the next ones of the same thread would not be made either.
 void ReplayScheduler::skip_readings() {
+  const bool skips_time_of_day = reads_time_of_day(next());
   const std::int32_t tid = journal_.take().tid;
   while (!journal_.entries().empty() && next().is_reading() && next().tid == tid &&
-         threads_.call_of(tid) == nullptr)
+         threads_.call_of(tid) == nullptr && (skips_time_of_day || !reads_time_of_day(next())))
     journal_.take();
 }
 

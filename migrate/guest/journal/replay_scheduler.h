@@ -39,7 +39,7 @@ class ReplayScheduler {
   Result<bool> skip_towards_mark();
   Result<bool> let_other_thread_step(bool against_its_own);
   Result<bool> end_begun_wait(std::int32_t tid);
-  Result<bool> answer_readings(Turn up_to);
+  Result<bool> answer_readings(Turn up_to, bool only_monotonic = false);
   Result<bool> expire_first(const TimerTest& may);
   Result<bool> overrun();
   void skip_readings();

@@ -77,9 +77,10 @@ std::optional<AccessRun> SharedMemoryAccess::run_at(const Registers& registers) 
 Status SharedMemoryAccess::take_state(const Instruction& done) const {
   Registers registers = done.registers;
   if (run_) {
-    const auto next = run_->goes_on_at(registers.rip);
+    DROVER_TRY(const Registers before, thread_.thread.registers());
+    const auto next = run_->goes_on_with(before, registers);
     if (!next) return malformed("memory access: it has ended inside an instruction");
-    registers.rip = next->value();
+    registers = *next;
   } else {
     DROVER_TRY(const Bytes state, body_.as_here(done.extended_state));
     DROVER_CHECK(thread_.thread.set_extended_state(state));

@@ -5,6 +5,8 @@
 #include <algorithm>
 #include <initializer_list>
 #include <random>
+#include <string>
+#include <tuple>
 
 #include "remote-syscall/memory_access.h"
 
@@ -62,6 +64,53 @@ TEST(AccessRun, EndsWithTheLastAccessAndHasATrapForEachWayOut) {
   EXPECT_EQ(run->goes_on_at(19), kRunStart + 11 + 0x100);
   EXPECT_FALSE(run->goes_on_at(1));
   EXPECT_FALSE(run->goes_on_at(20));
+}
+
+TEST(AccessRun, DependsOnlyOnRegistersThatItReadsBeforeItWritesThem) {
+  const std::tuple<const char*, Bytes, std::string> all[] = {
+      {"mov eax,ecx", machine_code({0x89, 0xc8}), "c"},
+      {"mov eax,ecx", machine_code({0x8b, 0xc1}), "c"},
+      {"mov ecx,1; mov eax,ecx", machine_code({0xb9, 1, 0, 0, 0, 0x89, 0xc8}), ""},
+      {"lea eax,[rdx+1]", machine_code({0x8d, 0x42, 1}), "d"},
+      {"add eax,ecx", machine_code({0x01, 0xc8}), "ac"},
+      {"add eax,[rdi]", machine_code({0x03, 0x07}), "a"},
+      {"cmp eax,1", machine_code({0x3d, 1, 0, 0, 0}), "a"},
+      {"or edx,1", machine_code({0x83, 0xca, 1}), "d"},
+      {"shl edx,1", machine_code({0xd1, 0xe2}), "d"},
+      {"dec edx", machine_code({0xff, 0xca}), "d"},
+      {"test eax,1", machine_code({0xa9, 1, 0, 0, 0}), "a"},
+      {"je; test edx,ecx", machine_code({0x74, 0x40, 0x85, 0xca}), "cd"},
+      {"cmove eax,ecx", machine_code({0x0f, 0x44, 0xc1}), "ac"},
+      {"xchg [rdi],ecx", machine_code({0x87, 0x0f}), "c"},
+      {"lock xadd [rdi],edx", machine_code({0xf0, 0x0f, 0xc1, 0x17}), "d"},
+      {"lock cmpxchg [rdi],edx", machine_code({0xf0, 0x0f, 0xb1, 0x17}), "ad"},
+  };
+  Registers ones{};
+  ones.rax = ones.rcx = ones.rdx = ones.rdi = ones.eflags = 1;
+  for (const auto& [name, between, expected] : all) {
+    Bytes code = machine_code({0x8b, 0x1f, 0x8b, 0x1f});  // twice mov ebx,[rdi]
+    code.insert(code.begin() + 2, between.begin(), between.end());
+    const auto run = run_of(code);
+    ASSERT_TRUE(run) << name;
+    const Registers in = inputs_of_run(run->code(), ones);
+    EXPECT_EQ(std::string(in.rax, 'a').append(in.rcx, 'c').append(in.rdx, 'd'), expected) << name;
+    EXPECT_TRUE(in.rdi == 1 && in.eflags == 1) << name;
+  }
+}
+
+TEST(AccessRun, LeavesTheRegistersThatItHasNotWrittenOnItsWay) {
+  // mov eax,[rdi]; je; mov edx,[rdi]
+  const auto run = run_of(machine_code({0x8b, 0x07, 0x74, 0x40, 0x8b, 0x17}));
+  ASSERT_TRUE(run);
+  Registers stopped{};
+  stopped.rax = stopped.rcx = stopped.rdx = 1;
+  for (const auto& [offset, rax, rdx] : {std::tuple{0U, 0U, 0U}, {4, 1, 0}, {7, 1, 1}, {9, 1, 0}}) {
+    stopped.rip = offset;
+    const auto after = run->goes_on_with({}, stopped);
+    ASSERT_TRUE(after);
+    EXPECT_EQ(ForeignAddress(after->rip), run->goes_on_at(offset));
+    EXPECT_TRUE(after->rax == rax && after->rcx == 0 && after->rdx == rdx) << offset;
+  }
 }
 
 TEST(AccessRun, FollowsAJump) {
