@@ -63,6 +63,7 @@ void Checkpoints::look() {
   begin_next();
   std::chrono::nanoseconds pause = kLookOtherwise;
   for (const RoundPtr& round : std::list(rounds_)) {
+    if (is_starting(*round->job)) pause = kLookWhileComing;
     if (round->phase != Phase::kComingHome) continue;
     pause = kLookWhileComing;
     const auto are_home = call_home(round);
@@ -99,9 +100,16 @@ void Checkpoints::begin_next() {
       return other->job == round->job || (other->phase != Phase::kWriting &&
                                           EventLoop::Clock::now() - other->began < kLongestTurn);
     };
-    if (round->phase != Phase::kQueued || std::ranges::any_of(rounds_, is_in_the_way)) continue;
+    if (round->phase != Phase::kQueued || is_starting(*round->job) ||
+        std::ranges::any_of(rounds_, is_in_the_way))
+      continue;
     if (const Status begun = begin(*round); !begun) finish(round, begun.error());
   }
+}
+
+bool Checkpoints::is_starting(const CheckpointedJob& job) const {
+  const JobPtr first = jobs_.find(job.id);
+  return first && first->is_starting;
 }
 
 Status Checkpoints::begin(Round& round) {
@@ -114,11 +122,10 @@ Status Checkpoints::begin(Round& round) {
   return {};
 }
 
-/// True when all are at home, and neither a deputy nor CRIU holds one.
+/// True when all are at home, and no deputy holds one.
 Result<bool> Checkpoints::call_home(const RoundPtr& round) {
   bool are_home = true;
   for (const JobPtr& process : records_of(*round->job)) {
-    if (process->is_being_restored) return false;
     if (process->silent)
       return unreachable(
           fmt::format("process {} is on {}, which is unreachable", process->pid, process->where));

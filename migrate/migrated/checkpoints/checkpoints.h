@@ -69,6 +69,7 @@ class Checkpoints {
 
   void queue_due();
   void begin_next();
+  bool is_starting(const CheckpointedJob& job) const;
   Status begin(Round& round);
   Result<bool> call_home(const RoundPtr& round);
   Status check_memory(const CheckpointedJob& job);

@@ -109,13 +109,14 @@ struct Job {
   std::optional<std::chrono::steady_clock::time_point> held_until{};
   /// While its deputy does not respond: when that is killed (stuck_deputy.h).
   std::optional<std::chrono::steady_clock::time_point> deputy_killed_at{};
-  bool loss_noted = false;         ///< see note_lost_process
-  bool body_lost = false;          ///< it is about to go on at home from where it left
-  bool kept = false;               ///< it could
-  std::string kept_why_not;        ///< if its memory was to be kept and it could not
-  bool stopped = false;            ///< by a signal, while it is away
-  std::string waiting;             ///< why it is waiting for memory, if it is
-  bool is_being_restored = false;  ///< by CRIU, whose capabilities it still has
+  bool loss_noted = false;   ///< see note_lost_process
+  bool body_lost = false;    ///< it is about to go on at home from where it left
+  bool kept = false;         ///< it could
+  std::string kept_why_not;  ///< if its memory was to be kept and it could not
+  bool stopped = false;      ///< by a signal, while it is away
+  std::string waiting;       ///< why it is waiting for memory, if it is
+  /// Of one with checkpoints: it is still mosrun, or still has the capabilities of CRIU's restore.
+  bool is_starting = false;
   std::uint64_t moves = 0;
   std::uint64_t moves_before = 0;  ///< of deputies that have gone
   std::string last_refusal;

@@ -31,12 +31,13 @@ void JobStarts::start_on(Job& job, const std::string& target) {
 void JobStarts::program_started(pid_t pid) {
   if (const auto restored = restored_.extract(pid)) {
     for (const JobPtr& job : jobs_.jobs())
-      if (job->pid == restored.mapped()) job->is_being_restored = false;
+      if (job->pid == restored.mapped()) job->is_starting = false;
     return start_where_asked(restored.mapped(), {});
   }
   const auto process = read_process(pid);
   if (const JobPtr job = process ? jobs_.find_process(*process) : nullptr) {
     job->command = process->command;  // it was mosrun until now
+    job->is_starting = false;
     jobs_.lineage().examine(*process);
   }
   start_when_worth_it(pid, EventLoop::Clock::now());

@@ -78,7 +78,7 @@ Result<LocalServer::Replies> JobRequests::make_job(const PeerCredentials& who,
   descendants_.start();
   descendants_.catch_up();  // for the job around this one
   DROVER_TRY(const JobPtr job, ends_.watched(jobs_.add(process.pid, options)));
-  job->is_being_restored = is_restored;
+  job->is_starting = request.has_checkpoints();
   if (request.has_checkpoints()) checkpoints_.add(*job, who.pid, request, *cpu);
   start(*job, request, had_tasks);
   if (is_restored) {

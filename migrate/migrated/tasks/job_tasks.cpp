@@ -37,7 +37,7 @@ bool JobTasks::are_possible(uid_t uid) const {
 
 void JobTasks::add(const Job& job, const std::string& first_on) {
   if (job.options.has_tasks()) start_taskd(&job);
-  announce(job, first_on, /*with_descendants=*/job.is_being_restored);
+  announce(job, first_on, /*with_descendants=*/job.is_starting);
 }
 
 void JobTasks::when_added(pid_t pid, std::function<void()> then) {

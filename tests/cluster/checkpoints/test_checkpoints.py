@@ -55,6 +55,14 @@ def test_checkpoints_come_by_themselves_and_the_last_two_are_kept(desk):
                what="the history has them all")
 
 
+def test_a_checkpoint_that_is_due_at_once_waits_for_the_program(lab) -> None:
+    desk = Desk(lab(1))
+    desk.start("exec mosrun -C ckpt -A 0.00001 sleep 100")
+    programs = wait_until(lambda: json.loads(desk.out("mosstat --checkpoints --by program --json")), timeout=30,
+                          what="the first checkpoint")
+    assert [one["program"] for one in programs] == ["sleep"]
+
+
 def test_a_restarted_job_is_stopped_although_criu_dies_with_its_pid_namespace(lab) -> None:
     desk = Desk(lab(1))
     job = desk.start_counting()
