@@ -1,5 +1,6 @@
-/* covers: calls=write,read kind=forwarded; breaks-when: another process that reads or writes the
-   memory of the program, as MPI does, finds or leaves something else there than the program has */
+/* covers: calls=write,read kind=forwarded; memory=written; breaks-when: another process that reads
+ * or writes the memory of the program, as MPI does, finds or leaves something else there than the
+ * program has */
 #include <sys/uio.h>
 
 #include "conform.h"

@@ -180,6 +180,8 @@ def run_moved(lab, program, rounds, seed):
             if job.ended() or pid is None or time.monotonic() - start > END_TIMEOUT_S:
                 break
             entry = move(lab, pid, target)
+            while program.is_written_to and "another process is writing to its memory" in entry[2]:
+                entry = move(lab, pid, target)
             if entry[2].endswith("already") and program.may_come_home:
                 continue  # It is coming home by itself.
             if entry[2] and job.ends_within(1.0):

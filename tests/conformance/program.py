@@ -19,12 +19,14 @@ class Program:
     covers: call name -> kind, one of KINDS.
     ends: the wait status that its parent must see, as os.waitstatus_to_exitcode() gives it.
     stays_away: it is not moved home by the schedule, so that it ends away.
+    is_written_to: another process writes to its memory; a departure that meets such a write is refused.
     """
 
     name: str
     covers: dict
     ends: int
     stays_away: bool
+    is_written_to: bool
     breaks_when: str
 
     @property
@@ -67,7 +69,7 @@ def parse(source):
     if not header.startswith("covers: ") or "breaks-when: " not in header:
         raise ValueError(f"{source.name}: it does not begin with /* covers: ... breaks-when: ... */")
     declared, breaks_when = header.removeprefix("covers: ").split("breaks-when: ", 1)
-    covers, ends, stays_away = {}, 0, False
+    covers, ends, stays_away, is_written_to = {}, 0, False, False
     for part in filter(None, (part.strip() for part in declared.split(";"))):
         fields = dict(field.split("=", 1) for field in part.split())
         if set(fields) == {"calls", "kind"} and fields["kind"] in KINDS:
@@ -76,11 +78,13 @@ def parse(source):
             ends = parse_end(fields["ends"])
         elif fields == {"moves": "away"}:
             stays_away = True
+        elif fields == {"memory": "written"}:
+            is_written_to = True
         else:
             raise ValueError(f"{source.name}: {part!r} is not understood")
     if not covers or not breaks_when:
         raise ValueError(f"{source.name}: it declares no calls, or not when it breaks")
-    return Program(source.stem, covers, ends, stays_away, breaks_when)
+    return Program(source.stem, covers, ends, stays_away, is_written_to, breaks_when)
 
 
 def all_programs():
