@@ -46,6 +46,7 @@ class Authorship {
   bool may_be_unlogged(const FileHistory& file) const;
   /// Whether more is missing than the moments before a crash, so that any file may have changed.
   bool is_log_broken() const;
+  std::int64_t ended_ns() const { return ended_ns_; }
 
  private:
   bool is_changed_by_others(const FileHistory& file) const;

@@ -14,11 +14,23 @@
 namespace drover::checkpoint {
 namespace {
 
+/// `began_ns`: when the log of the record did; 0 if all was watched until then.
+void add_watched(const ChangeRecord& record, std::int64_t began_ns, Changes& changes) {
+  // The watcher takes the time before it searches.
+  constexpr std::int64_t kSearchTurnNs = 100'000'000;
+  changes.partly_watched.insert(record.partly_watched().begin(), record.partly_watched().end());
+  for (const std::uint64_t hash : record.watched())
+    changes.watched_since_ns.try_emplace(hash, began_ns);
+  for (const std::uint64_t hash : record.watched_from_now())
+    changes.watched_since_ns.try_emplace(hash, record.until_ns() + kSearchTurnNs);
+}
+
 /// After a crash a file may end with half a record, or with zeros, which are empty records.
 /// `is_unbroken`: the log before has said that it goes on in this one. Gives the same of this.
 bool add_change_log(std::string_view text, bool is_unbroken, Changes& changes) {
   bool is_continued = false;
   changes.unused_pipes.clear();
+  const std::int64_t began_ns = changes.partly_watched.empty() ? 0 : changes.until_ns;
   bool is_first = true;
   for (ChangeRecord record; take_record(text, record); is_first = false) {
     if (!is_first && record.until_ns() == 0) break;
@@ -29,6 +41,8 @@ bool add_change_log(std::string_view text, bool is_unbroken, Changes& changes) {
     for (const std::uint64_t pipe : record.used_pipes()) changes.unused_pipes.erase(pipe);
     changes.used_pipes.insert(record.used_pipes().begin(), record.used_pipes().end());
     if (is_first) continue;
+    if (changes.from_ns == 0) changes.from_ns = record.until_ns();
+    add_watched(record, began_ns, changes);
     changes.has_lost = changes.has_lost || record.lost() || !is_unbroken;
     if (!record.host().empty()) changes.host = record.host();
     if (record.stderr_inode() != 0) {

@@ -8,8 +8,9 @@
 
 namespace drover::checkpoint {
 
-DirectorySearch::DirectorySearch(const std::string& top, std::size_t most_entries)
-    : entries_left_(most_entries) {
+DirectorySearch::DirectorySearch(const std::string& top, std::size_t most_entries,
+                                 std::size_t most_users, std::size_t most_others)
+    : entries_left_(most_entries), users_left_(most_users), others_left_(most_others) {
   consider(top);
 }
 
@@ -18,6 +19,7 @@ bool DirectorySearch::step(const Visit& visit) {
     const dirent* const entry = ::readdir(listing_.get());
     if (entry == nullptr || entries_left_ == 0) {
       if (entry != nullptr && is_listed_users_ && left_out_.empty()) left_out_ = listed_;
+      if (entry != nullptr) is_cut_short_ = true;
       listing_.reset();
       return true;
     }
@@ -51,8 +53,9 @@ void DirectorySearch::consider(const std::string& path) {
   if (left > 0) {
     --left;
     (is_users ? users_ : others_).push_back(path);
-  } else if (is_users && left_out_.empty()) {
-    left_out_ = path;
+  } else {
+    is_cut_short_ = true;
+    if (is_users && left_out_.empty()) left_out_ = path;
   }
 }
 

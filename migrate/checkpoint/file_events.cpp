@@ -123,7 +123,7 @@ Result<FileEvents> FileEvents::open() {
   return events;
 }
 
-bool FileEvents::watch_directory(const std::string& path) {
+bool FileEvents::watch_directory(const std::string& path, bool is_new) {
   const OwnedFd directory = open_watched(path);
   struct stat status {};
   if (!directory || ::fstat(directory.get(), &status) < 0) return false;
@@ -144,12 +144,16 @@ bool FileEvents::watch_directory(const std::string& path) {
   if (!group) group = open_fanotify_for_names();
   if (is_known &&
       ::fanotify_mark(group.get(), FAN_MARK_ADD, kNameEvents | kWriteEvents | FAN_EVENT_ON_CHILD,
-                      directory.get(), nullptr) == 0)
+                      directory.get(), nullptr) == 0) {
+    watched_.add(path, is_new);
     return true;
+  }
   directories_.erase({device, handle});
   if (!std::exchange(has_tried_inotify_, true))
     if (auto opened = InotifyEvents::open()) inotify_ = *std::move(opened);
-  return inotify_ && inotify_->watch(path);
+  if (!inotify_ || !inotify_->watch(path)) return false;
+  watched_.add(path, is_new);
+  return true;
 }
 
 void FileEvents::watch_around(const std::string& path) {
@@ -159,7 +163,8 @@ void FileEvents::watch_around(const std::string& path) {
   for (std::string top = path; top != "/" && ::stat(top.c_str(), &status) == 0 &&
                                status.st_uid == ::geteuid() && marked_.contains(status.st_dev);
        top = parent_path(top)) {
-    if (searched_.emplace(status.st_dev, top + handle_of(top)).second) watch_tree(top, left);
+    if (searched_.emplace(status.st_dev, top + handle_of(top)).second)
+      watch_tree(top, left, /*is_new=*/false);
     highest = top;
   }
   // The search from its mount point may not get there.
@@ -176,7 +181,9 @@ FileEvents::Batch FileEvents::take() {
   });
   // One that has two names, by a bind mount, keeps the one that a job knows.
   searches_.take_turn([this](const std::string& path, bool is_users) {
-    return is_marked(path) || watch_found(path, is_users);
+    if (!is_marked(path)) return watch_found(path, is_users, /*is_new=*/false);
+    watched_.add(path, /*is_new=*/false);
+    return true;
   });
   found_.clear();
   readable_.clear();
@@ -243,21 +250,25 @@ void FileEvents::search_later(const std::string& top) {
     searches_.add(top, status.st_dev, system.f_type == NFS_SUPER_MAGIC);
 }
 
-void FileEvents::watch_tree(const std::string& top, std::size_t& left) {
+void FileEvents::watch_tree(const std::string& top, std::size_t& left, bool is_new) {
   DirectorySearch search(top, left);
-  const DirectorySearch::Visit visit = std::bind_front(&FileEvents::watch_found, this);
+  const DirectorySearch::Visit visit = [&](const std::string& path, bool is_users) {
+    return watch_found(path, is_users, is_new);
+  };
   while (search.step(visit)) {
   }
+  if (is_new && search.is_cut_short()) searches_.note_gap(top);
   left = search.entries_left();
 }
 
 // Those of others are marked for what is made in them for the user, but must leave room.
-bool FileEvents::watch_found(const std::string& path, bool is_users) {
+bool FileEvents::watch_found(const std::string& path, bool is_users, bool is_new) {
   const bool is_half_full =
       directories_.size() >= kMostDirectories / 2 || (inotify_ && inotify_->is_half_full());
-  if (!is_users && is_half_full) return true;
-  if (watch_directory(path)) return true;
-  if (is_users && open_watched(path)) searches_.note_left_out(path);
+  if ((is_users || !is_half_full) && watch_directory(path, is_new)) return true;
+  if (!open_watched(path)) return false;
+  searches_.note_gap(path);
+  if (is_users) searches_.note_left_out(path);
   return !is_users;
 }
 
@@ -311,8 +322,10 @@ void FileEvents::add_change(const InotifyEvents::Event& event, bool is_whole, Ba
   const bool is_directory = (event.mask & FAN_ONDIR) != 0;
   if ((is_directory && kind < Change::CREATED) || !may_name(event.directory)) return;
   batch.events.push_back({event.pid, child_path(event.directory, event.name), kind});
-  if (std::size_t left = kMostSearched; is_directory && !is_whole && kind != Change::REMOVED)
-    watch_tree(batch.events.back().path, left);
+  if (!is_directory || is_whole) return;
+  watched_.remove(batch.events.back().path);
+  if (std::size_t left = kMostSearched; kind != Change::REMOVED)
+    watch_tree(batch.events.back().path, left, /*is_new=*/true);
 }
 
 // A mount point is opened each time: a descriptor would keep it from being unmounted.

@@ -27,6 +27,7 @@
 #include "migrate/checkpoint/change_log.pb.h"
 #include "migrate/checkpoint/inotify_events.h"
 #include "migrate/checkpoint/search_queue.h"
+#include "migrate/checkpoint/watched_directories.h"
 
 namespace drover::checkpoint {
 
@@ -41,12 +42,14 @@ class FileEvents {
   static Result<FileEvents> open();
 
   /// False if changes to the names in it cannot be noticed.
-  bool watch_directory(const std::string& path);
+  /// `is_new`: as for WatchedDirectories.
+  bool watch_directory(const std::string& path, bool is_new = false);
   /// Where directories are marked one by one: also those that are near it, and the user's.
   void watch_around(const std::string& path);
 
   /// For the directories that are farther away. `take` goes on with them.
   SearchQueue& searches() { return searches_; }
+  WatchedDirectories& watched() { return watched_; }
 
   struct Batch {
     std::vector<FileEvent> events;  ///< those for one name in their order
@@ -67,9 +70,9 @@ class FileEvents {
   void probe_mounts();
   bool watch_mount(const std::string& path);
   void search_later(const std::string& top);
-  bool watch_found(const std::string& path, bool is_users);
+  bool watch_found(const std::string& path, bool is_users, bool is_new);
   bool is_marked(const std::string& path) const;
-  void watch_tree(const std::string& top, std::size_t& left);
+  void watch_tree(const std::string& top, std::size_t& left, bool is_new);
   void add_write(const fanotify_event_metadata& event, Batch& batch);
   void add_named(const fanotify_event_metadata& event, std::string_view info, dev_t device,
                  Batch& batch);
@@ -91,6 +94,7 @@ class FileEvents {
   std::optional<InotifyEvents> inotify_;
   bool has_tried_inotify_ = false;
   SearchQueue searches_;
+  WatchedDirectories watched_;
   std::size_t prune_at_ = kMostSearched;
   // These two hold for one batch.
   std::map<DirectoryId, std::string> found_;

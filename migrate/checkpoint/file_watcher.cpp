@@ -36,6 +36,7 @@ struct WatchedJob {
   WatchRequest request;
   std::unique_ptr<ChangeWriter> log{};
   std::map<int, std::uint64_t> unused_pipes{};  // their inodes, by inotify's numbers
+  WatchedDirectories::Told told{};              // to its log
   OwnedFd stderr_file{};
   std::size_t processes = 0;
   std::int64_t ended_ns = 0;
@@ -186,6 +187,8 @@ Status FileWatcher::begin_log(const WatchRequest& request, std::vector<OwnedFd> 
     files_.watch_around(request.working_directory());
   }
   for (const auto& [watch, inode] : job->unused_pipes) log->next().add_watched_pipes(inode);
+  job->told = {};
+  files_.watched().tell(files_.searches().partly_watched(), job->told, log->next());
   std::swap(job->log, log);
   if (log) {
     log->next().set_continued(true);
@@ -219,8 +222,10 @@ void FileWatcher::catch_up() {
     if (exiting_.contains(pid)) forget_process(pid);
   for (auto job = jobs_.begin(); job != jobs_.end();) {
     if (has_lost) job->log->next().set_lost(true);
+    files_.watched().tell(files_.searches().partly_watched(), job->told, job->log->next());
     job = write_log(*job) ? std::next(job) : jobs_.erase(job);
   }
+  files_.watched().end_round();
 }
 
 /// False after its last record. That comes a little after the job's end, when the times of files

@@ -37,6 +37,13 @@ bool is_silly_renamed(const std::string& path) {
          name.find_first_not_of("0123456789abcdef", kPrefix.size()) == std::string::npos;
 }
 
+std::uint64_t stable_hash(std::string_view path) {
+  constexpr std::uint64_t kOffsetBasis = 0xcbf29ce484222325, kPrime = 0x100000001b3;
+  std::uint64_t hash = kOffsetBasis;
+  for (const char letter : path) hash = (hash ^ static_cast<unsigned char>(letter)) * kPrime;
+  return hash;
+}
+
 std::string link_target(const std::string& link) {
   std::error_code ignored;
   return std::filesystem::read_symlink(link, ignored);

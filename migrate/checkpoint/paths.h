@@ -20,6 +20,8 @@ bool is_within(std::string_view path, std::string_view directory);
 bool is_temporary(std::string_view path);
 /// Whether it is the name under which NFS keeps a deleted file until that is closed.
 bool is_silly_renamed(const std::string& path);
+/// The same in every release, for it is stored (64-bit FNV-1a).
+std::uint64_t stable_hash(std::string_view path);
 
 /// Empty if it is no link.
 std::string link_target(const std::string& link);

@@ -12,6 +12,7 @@
 #include "migrate/checkpoint/authorship.h"
 #include "migrate/checkpoint/outside_pipes.h"
 #include "migrate/checkpoint/paths.h"
+#include "migrate/checkpoint/unwatched_changes.h"
 
 namespace drover::checkpoint {
 namespace {
@@ -99,6 +100,9 @@ Result<CheckedRestart> check_restart(const restart::Order& order, const Checkpoi
   if (std::string copied = copy_obstacle(manifest, order.directory()); !copied.empty())
     obstacles.insert(obstacles.begin(), std::move(copied));
   std::ranges::copy(checked.files.obstacles, std::back_inserter(obstacles));
+  DROVER_TRY(const auto unwatched, find_unwatched_changes(manifest, changes, checked.files));
+  std::ranges::copy(unwatched.obstacles, std::back_inserter(obstacles));
+  std::ranges::copy(unwatched.notes, std::back_inserter(checked.notes));
   if (obstacles.empty()) return checked;
   const std::string words = name_obstacles(obstacles, order.directory());
   if (!checked.files.is_possible) return refusal(words);

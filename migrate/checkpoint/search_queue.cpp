@@ -1,11 +1,23 @@
 #include "migrate/checkpoint/search_queue.h"
 
+#include "migrate/checkpoint/paths.h"
+
 namespace drover::checkpoint {
 
 void SearchQueue::add(const std::string& top, dev_t device, bool has_server) {
   if (!has_server_.try_emplace({top, device}, has_server).second) return;
   waiting_.push_back(top);
+  partly_watched_.insert(top);
   added_at_ = Clock::now();
+}
+
+// The innermost top comes last.
+void SearchQueue::note_gap(const std::string& path) {
+  std::string innermost = path;
+  for (const auto& [top, has_server] : has_server_)
+    if (is_within(path, top.first)) innermost = top.first;
+  with_gaps_.insert(innermost);
+  partly_watched_.insert(innermost);
 }
 
 void SearchQueue::repeat() {
@@ -21,6 +33,8 @@ void SearchQueue::take_turn(const DirectorySearch::Visit& visit) {
     if (!search_) search_.emplace(waiting_.front(), kMostEntries);
     if (search_->step(visit)) continue;
     note_left_out(search_->left_out());
+    if (search_->is_cut_short()) note_gap(waiting_.front());
+    if (!with_gaps_.contains(waiting_.front())) partly_watched_.erase(waiting_.front());
     search_.reset();
     waiting_.pop_front();
   }

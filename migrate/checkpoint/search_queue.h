@@ -6,6 +6,7 @@
 #include <chrono>
 #include <map>
 #include <optional>
+#include <set>
 
 #include "migrate/checkpoint/directory_search.h"
 
@@ -34,6 +35,10 @@ class SearchQueue {
   void note_left_out(const std::string& path) {
     if (left_out_.empty()) left_out_ = path;
   }
+  /// The tops below which some directories are not watched, or not yet.
+  const std::set<std::string>& partly_watched() const { return partly_watched_; }
+  /// That directory, or one below it, stays unwatched.
+  void note_gap(const std::string& path);
 
  private:
   using Clock = std::chrono::steady_clock;
@@ -44,6 +49,8 @@ class SearchQueue {
   Clock::time_point added_at_;
   Clock::time_point repeat_at_;
   std::string left_out_;
+  std::set<std::string> partly_watched_;
+  std::set<std::string> with_gaps_;  // those of them that stay so
 };
 
 }  // namespace drover::checkpoint

@@ -69,3 +69,30 @@ def test_those_without_a_copy_are_named(desk: Desk, far: str) -> None:
     said = desk.refused("mosrun -R ckpt")
     for obstacle in "cut was written", "removed was removed", "renamed was removed":
         assert f"{far}/{obstacle} by the job" in said
+
+
+def beyond(desk: Desk, far: str, crowd: str) -> str:
+    """A directory of the user's that the watcher does not get to, for those of the user or of root before it."""
+    count, user = (20_100, desk.user) if crowd == "user" else (1100, None)
+    desk.lab.exec("n1", ["sh", "-ec", f"cd {far}; seq {count} | xargs mkdir; mkdir -p 1/deep"], user=user)
+    desk.lab.exec("n1", ["install", "-d", "-o", desk.user, f"{far}/1/deep/own"])
+    desk.run(f"cd {far}/1/deep/own; mkdir queue .cache; echo 12 | tee cut queue/task")
+    return f"{far}/1/deep/own"
+
+
+@pytest.mark.parametrize("far, crowd", [("btrfs", "user"), ("btrfs", "root")], indirect=["far"])
+def test_those_beyond_the_watched_directories_are_named(desk: Desk, far: str, crowd: str) -> None:
+    own = beyond(desk, far, crowd)
+    crash_after(desk, f"os.truncate('{own}/cut', 1); os.unlink('{own}/queue/task')")
+    said = desk.refused("mosrun -R ckpt")
+    for name in "cut", "queue":
+        assert f"{own}/{name} was not watched and has changed" in said
+
+
+@pytest.mark.parametrize("far", ["btrfs"], indirect=True)
+def test_a_job_restarts_beside_unwatched_directories(desk: Desk, far: str) -> None:
+    own = beyond(desk, far, "root")
+    crash_after(desk, f"os.makedirs('a/b'); open('a/b/c', 'x').write('once'); open('{own}/cut').read()")
+    desk.run(f"touch {own}/.cache")
+    done = desk.run("mosrun -R ckpt && cat a/b/c")
+    assert done.stdout == "once" and done.stderr.endswith(f"which were not watched: {own}/.cache\n")
