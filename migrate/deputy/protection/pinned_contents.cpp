@@ -19,6 +19,10 @@ constexpr std::uint64_t kSweptOneIn = 4;
 
 std::uint64_t room_of_copy(std::uint64_t size) { return size + kPageSize; }
 
+std::uint64_t between_sweeps(const SpoolDirectory& directory) {
+  return directory.bytes_for_contents() / kSweptOneIn / 2;
+}
+
 }  // namespace
 
 Status PinnedContents::pin(const Sha256Digest& digest, std::uint64_t size, const Read& read) {
@@ -66,18 +70,22 @@ Status PinnedContents::renew() {
   return refusal_for(SpoolShortage::kLimit);
 }
 
+// By lot, so that the deputies need no common count.
+void PinnedContents::make_room(const SpoolDirectory& directory, const Sha256Digest& digest,
+                               std::uint64_t size) {
+  if (*record_at<std::uint64_t>(digest) % between_sweeps(directory) < room_of_copy(size))
+    directory.sweep_contents(directory.bytes_for_contents() / kSweptOneIn * (kSweptOneIn - 1));
+}
+
 Status PinnedContents::copy(const Sha256Digest& digest, std::uint64_t size, const Read& read) {
-  const std::uint64_t between_sweeps = directory_.bytes_for_contents() / kSweptOneIn / 2;
-  if (size > kMostBytes || copied_bytes_ > kMostCopiedBytes || size >= between_sweeps)
+  if (size > kMostBytes || copied_bytes_ > kMostCopiedBytes || size >= between_sweeps(directory_))
     return refusal("the files that it has used are too large for the spool");
   DROVER_CHECK(directory_.check_free(size));
   Bytes content(size);
   if (!read(content) || sha256(content) != digest)
     return refusal("a file that it has used has changed");
   DROVER_CHECK(apply_key(digest, 0, content));
-  // By lot, so that the deputies need no common count.
-  if (*record_at<std::uint64_t>(digest) % between_sweeps < room_of_copy(size))
-    directory_.sweep_contents(directory_.bytes_for_contents() / kSweptOneIn * (kSweptOneIn - 1));
+  make_room(directory_, digest, size);
 
   mkdir(folder().c_str(), 0700);
   std::string name = folder() + "/new.XXXXXX";

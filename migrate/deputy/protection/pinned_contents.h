@@ -39,6 +39,10 @@ class PinnedContents {
   /// Makes them the last that a sweep removes. Fails if it has removed one, which is forgotten.
   Status renew();
 
+  /// For a new copy among them.
+  static void make_room(const SpoolDirectory& directory, const Sha256Digest& digest,
+                        std::uint64_t size);
+
  private:
   struct Pin {
     std::uint64_t size = 0;

@@ -103,6 +103,32 @@ def test_a_mapped_file_may_change_after_the_loss(lab: Callable[..., Lab], where:
     assert job.finish("seen + table[:3].decode()\n")[:2] == (0, "oldnew\n")
 
 
+@pytest.mark.parametrize("path, protection", [("/opt/table", "mmap.PROT_READ"), ("/usr/lib/table", "mmap.PROT_READ"),
+                                              ("/home/code", "mmap.PROT_READ | mmap.PROT_EXEC")],
+                         ids=["installed", "system", "code"])
+def test_so_may_one_whose_copy_is_shared(lab: Callable[..., Lab], path: str, protection: str) -> None:
+    two = lab(2)
+    two.exec("n1", ["sh", "-c", f"(printf old; head -c 3M /dev/urandom) >{path}"])
+    mapping = f"table = mmap.mmap(os.open('{path}', os.O_RDONLY), 0, mmap.MAP_PRIVATE, {protection})"
+    jobs = [FedJob(two, evaluating(mapping)) for _ in range(2)]
+    for job in jobs:
+        assert job.ask("(seen := table[:3].decode())") == "old"
+        job.await_snapshot()
+    two.stop_daemon("n1")
+    two.kill("n2")
+    two.exec("n1", ["sh", "-c", f"printf new 1<>{path}"])
+    two.start_daemon("n1")
+    for job in jobs:
+        assert job.finish("seen + table[:3].decode()\n")[:2] == (0, "oldnew\n")
+
+
+def test_it_is_not_called_protected_with_an_installed_file_that_is_too_large(lab: Callable[..., Lab]) -> None:
+    two = lab(2, conf=["spool-size-mb = 40"])
+    two.exec("n1", ["truncate", "-s", "3M", "/opt/table"])
+    job = FedJob(two, evaluating("table = mmap.mmap(os.open('/opt/table', 0), 0, access=mmap.ACCESS_READ)"))
+    job.await_listed(unprotected_why="it has mapped /opt/table, which may change and is too large to copy")
+
+
 def test_it_is_not_called_protected_without_a_copy_of_its_mapped_file(lab: Callable[..., Lab]) -> None:
     two = lab(2, conf=["spool-size-mb = 20"])
     two.exec("n1", ["truncate", "-s", "20M", "/home/table"])
