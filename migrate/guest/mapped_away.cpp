@@ -226,8 +226,11 @@ Result<std::int64_t> MappedAway::map(const TracedThread& thread, std::uint32_t i
   DROVER_CHECK(injection.end());
   if (result >= 0 && (call.protection & PROT_EXEC) != 0 && body_->instruction_traps.are_set()) {
     const ForeignAddress start(static_cast<std::uint64_t>(result));
-    body_->instruction_traps.add(*body_,
-                                 find_random_sites(file, offset, {start, start + call.length}));
+    if (call.length > kMostSearchedCode)
+      body_->instruction_traps.note_unsearched_code();
+    else
+      body_->instruction_traps.add(*body_,
+                                   find_random_sites(file, offset, {start, start + call.length}));
   }
   return result;
 }

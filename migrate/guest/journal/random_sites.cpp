@@ -54,7 +54,6 @@ std::optional<RandomSite> site_of(const std::uint8_t* at, std::uint64_t offset,
 std::vector<RandomSite> find_random_sites(const OwnedFd& file, std::uint64_t offset,
                                           ForeignRange place) {
   constexpr std::size_t kMostSites = 16;
-  if (place.size() > kMostSearchedCode) return {};
   std::vector<RandomSite> sites;
   std::array<std::uint8_t, kSiteWindow + 2 * kSiteMargin> window{};
   std::uint8_t* const code = &window[kSiteMargin];

@@ -7,8 +7,9 @@
 
 namespace drover {
 
-/// Of one mapping, in bytes. Each move would pay for a compiler's code with 10 to 50 ms.
-inline constexpr std::uint64_t kMostSearchedCode = 8 << 20;
+/// Bytes of a body that arrives, or of a later mapping. A move pays up to a millisecond for each
+/// megabyte. With more, a process is not called protected.
+inline constexpr std::uint64_t kMostSearchedCode = 64 << 20;
 
 /// In the part of a file from `offset` on that is mapped at `place`; only the first few. It is not
 /// read through the body, whose resident memory it would become.

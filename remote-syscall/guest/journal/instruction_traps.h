@@ -31,6 +31,7 @@ class InstructionTraps {
   Status set(const Body& body, std::vector<RandomSite> sites);
   /// Of code that has been mapped since.
   void add(const Body& body, const std::vector<RandomSite>& sites);
+  void note_unsearched_code() { has_all_sites_ = false; }
   /// Before a second thread is made, and when the vDSO reads the clocks again.
   Status remove(const Body& body);
 
