@@ -1,5 +1,4 @@
-// A lender parses a peer's data, and runs as the user who owns all caches, the spool and the
-// deputies. This takes from it every way to use that (seccomp(2)).
+// A lender parses a peer's data. This takes from it all that it does not need (seccomp(2)).
 #pragma once
 
 #include "common/result.h"

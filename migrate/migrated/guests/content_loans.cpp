@@ -37,10 +37,18 @@ Status ContentLoans::start_lender(const Loan& loan, const OwnedFd& socket) {
   if (lenders_ == kMostLenders) return try_again("too many nodes are borrowing");
   const auto cache = contents_.introduce(loan.home, loan.uid);
   if (!cache) return refusal("there is no cache");
-  DROVER_TRY(Spawned lender, spawn_content_lender(context_.settings.spawn));
+  DROVER_TRY(const uid_t uid, uids_.take());
+  auto lender = spawn_content_lender(context_.settings.spawn, uid);
+  if (!lender) {
+    uids_.give_back(uid);
+    return lender.error();
+  }
   ++lenders_;
-  children_.expect(lender.pid, [this](int) { --lenders_; });
-  return lender.socket.send(as_bytes(loan.key), std::array{socket.get(), cache->fd()}, kNoWait);
+  children_.expect(lender->pid, [this, uid](int) {
+    --lenders_;
+    uids_.give_back(uid);
+  });
+  return lender->socket.send(as_bytes(loan.key), std::array{socket.get(), cache->fd()}, kNoWait);
 }
 
 }  // namespace drover

@@ -6,6 +6,7 @@
 #include <string>
 
 #include "migrate/migrated/guests/content_cache_program.h"
+#include "migrate/migrated/guests/guest_uids.h"
 #include "migrate/migrated/peer.pb.h"
 #include "migrate/migrated/peers/tickets.h"
 
@@ -17,8 +18,8 @@ class ContentLoans {
   static constexpr std::size_t kMostGranted = 1024, kMostLenders = 8;
   static constexpr std::chrono::seconds kLife{60};
 
-  ContentLoans(NodeContext& context, Children& children, ContentKeeper& contents)
-      : context_(context), children_(children), contents_(contents) {}
+  ContentLoans(NodeContext& context, Children& children, ContentKeeper& contents, GuestUids& uids)
+      : context_(context), children_(children), contents_(contents), uids_(uids) {}
 
   void grant(const std::string& home, const peer::Lend& lend);
   /// False if the ticket is not of a loan.
@@ -37,6 +38,7 @@ class ContentLoans {
   NodeContext& context_;
   Children& children_;
   ContentKeeper& contents_;
+  GuestUids& uids_;
   std::deque<Loan> granted_;  // the oldest first
   std::size_t lenders_ = 0;
 };

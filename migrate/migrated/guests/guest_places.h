@@ -38,24 +38,6 @@
 
 namespace drover {
 
-/// The throwaway uids of guests: pairs of neighbours, given out in turn so that one that was
-/// used comes back as late as possible.
-class GuestUids {
- public:
-  GuestUids(uid_t base, std::uint32_t count) : base_(base), pairs_(count / 2) {}
-  /// The first uid of a pair that no guest has and no process runs as.
-  Result<uid_t> take();
-  void give_back(uid_t uid) { used_.erase(uid); }
-  /// A guest of the life before has it.
-  void mark_used(uid_t uid);
-
- private:
-  uid_t base_;
-  std::uint32_t pairs_;
-  std::uint32_t next_ = 0;
-  std::set<uid_t> used_;
-};
-
 class GuestPlaces {
  public:
   GuestPlaces(NodeContext& context, Children& children, Dialler& dialler, Peers& peers,
@@ -68,8 +50,8 @@ class GuestPlaces {
         records_(records),
         machine_(own_machine()),
         contents_(context, children),
-        loans_(context, children, contents_),
-        uids_(context.settings.guest_uid_base, context.settings.guest_uid_count) {}
+        uids_(context.settings.guest_uid_base, context.settings.guest_uid_count),
+        loans_(context, children, contents_, uids_) {}
 
   /// Answers with Prepared or Refused. Asked again for the same job and epoch, it answers the
   /// same as long as the place is there.
@@ -215,8 +197,8 @@ class GuestPlaces {
   const RecordStore& records_;
   peer::Machine machine_;
   ContentKeeper contents_;
-  ContentLoans loans_;
   GuestUids uids_;
+  ContentLoans loans_;
   std::map<PlaceKey, std::unique_ptr<Place>> places_;
   std::list<std::unique_ptr<Place>> spares_;  // the oldest first
   EventLoop::Hold start_spares_;

@@ -355,11 +355,10 @@ Status make_deputies_file(const SpawnSettings& settings, const std::string& path
   return {};
 }
 
-Result<Spawned> spawn_content_lender(const SpawnSettings& settings) {
-  DROVER_TRY(const Ids user, deputy_ids(settings));
+Result<Spawned> spawn_content_lender(const SpawnSettings& settings, uid_t uid) {
   Launch launch = launch_of(settings, "contentd");
   launch.arguments.emplace_back("--lend");
-  launch.take_identity = [user] { return become(user); };
+  launch.take_identity = [uid] { return become({uid, uid}); };
   return start(launch, SpawnWait::kNone);
 }
 

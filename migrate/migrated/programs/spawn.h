@@ -82,7 +82,7 @@ Status make_deputies_file(const SpawnSettings& settings, const std::string& path
 /// capability.
 Result<Spawned> spawn_content_keeper(const SpawnSettings& settings, const std::string& directory,
                                      std::uint64_t limit_bytes);
-/// Starts `contentd --lend` in the same way.
-Result<Spawned> spawn_content_lender(const SpawnSettings& settings);
+/// Starts `contentd --lend` under a throwaway uid, which owns nothing.
+Result<Spawned> spawn_content_lender(const SpawnSettings& settings, uid_t uid);
 
 }  // namespace drover

@@ -76,10 +76,12 @@ def test_a_lender_is_confined(lab: Callable[..., Lab]) -> None:
     three = lab(3, rate=100)
     first, second = mappers(three, 2)
     first.migrate("n2")
-    has_filter = ["sh", "-c", "until grep -qs '^Seccomp:.2' /proc/$(pgrep -x contentd-lend)/status; do sleep 0.1; done"]
-    watch = three.popen("n2", has_filter)
+    once_filtered = "until grep -zs 'Seccomp:.2' /proc/$(pgrep -x contentd-lend)/status; do sleep 0.1; done"
+    watch = three.popen("n2", ["sh", "-c", once_filtered])
     second.migrate("n3")
-    assert watch.wait(timeout=5) == 0
+    status = watch.communicate(timeout=5)[0]
+    first_guest_uid = 1879048192
+    assert all(int(one) >= first_guest_uid for name in ("Uid:", "Gid:") for one in status.split(name)[1].split()[:4])
 
 
 @pytest.mark.parametrize("trouble", ["off", "stopped", "blocked", "emptied"])
