@@ -162,7 +162,7 @@ def test_a_machine_that_is_cut_off_can_be_removed_from_all_the_same(machines):
     first.run("mosctl", "stay")
     before = jobs(first)
     first.lab.cut(first.name, other.name)
-    said = first.run("dpkg", "-r", "drover", timeout=150).stdout
+    said = first.run("env", "DROVER_FORCE_REMOVE=1", "dpkg", "-r", "drover", timeout=150).stdout
     assert "drover: terminating the jobs that could not be moved\n" in said
     assert left_running(first) == ""
     running = {int(pid) for pid in first.out("pgrep", "-u", USER).split()}

@@ -1,7 +1,7 @@
 """Stopping Drover's units drains the node, in whatever order; restarting a daemon moves nothing."""
 
 import json
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any
 
 import pytest
@@ -96,6 +96,27 @@ def test_removing_the_package_drains_although_a_daemon_is_down(node: SystemdNode
     wait_until(lambda: not node.is_active(daemon))
     assert "no guest is here" in node.out("/root/prerm", "remove")
     assert_came_home(guest)
+
+
+@pytest.fixture
+def stuck_guest(node: SystemdNode, guest: FedJob) -> Iterator[None]:
+    """Its home does not take it back, and a drain gives up soon. It has to survive."""
+    script = (SOURCES / "drain-node").read_text()
+    impatient = script.replace("seconds=60", "seconds=3").replace("overtime=1440", "overtime=0")
+    node.lab.write("n2", f"{PROGRAMS}/drain-node", impatient, "755")
+    node.lab.stop_daemon("n1", "TERM")
+    yield
+    node.lab.start_daemon("n1")
+    node.lab.write("n2", f"{PROGRAMS}/drain-node", script, "755")
+    assert guest.finish("alive\n")[:2] == (0, "alive\n")
+
+
+@pytest.mark.usefixtures("stuck_guest")
+@pytest.mark.parametrize("units", ["drover-drain", "migrated", "migrated loadd drover-drain"])
+def test_a_failed_drain_fails_the_stop_and_the_removal(node: SystemdNode, units: str) -> None:
+    assert node.run("systemctl", "stop", *units.split(), check=False).returncode != 0
+    removal = node.run("/root/prerm", "remove", check=False)
+    assert removal.returncode == 1 and "not removed: some jobs could not be moved" in removal.stderr
 
 
 def test_check_names_units_that_are_disabled_or_stopped(node: SystemdNode) -> None:
