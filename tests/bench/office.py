@@ -87,9 +87,9 @@ def add_office_options(parser: argparse.ArgumentParser) -> None:
 class Office(Lab):
     """A lab on whose n1 the workloads run."""
 
-    def __init__(self, nodes, cpus, sources, options, programs=None):
+    def __init__(self, nodes, cpus, sources, options, programs=None, report_cpus=None):
         super().__init__(nodes, cpus=cpus, rtt=options.rtt, rate=options.rate, loadd=True, mask=[sources],
-                         trees=False, bin=programs, pin=cpus is not None and cpus < 1)
+                         trees=False, bin=programs, pin=isinstance(cpus, float) and cpus < 1, report_cpus=report_cpus)
         self.sources = sources
         # For Podman.
         self.exec("n1", ["sh", "-c", f"""getent passwd {USER} || useradd -u {USER} anna

@@ -7,6 +7,7 @@ import pytest
 from fault_cases import FaultLab
 from kept_commands import Desk
 from lab import Lab, lab_names, PREFIX, run_moslab
+from task_cases import TaskLab
 
 
 def _factory(labs):
@@ -56,6 +57,11 @@ def desk(nodes: Lab, request: pytest.FixtureRequest) -> Desk:
     """A new directory in the lab that all tests of a file share."""
     request.node.labs = [nodes]
     return Desk(nodes)
+
+
+@pytest.fixture(scope="module")
+def task_lab(module_lab: Callable[..., Lab]) -> TaskLab:
+    return TaskLab(module_lab)
 
 
 @pytest.fixture

@@ -169,6 +169,12 @@ def suites_section(run: Run, _whole: bool) -> None:
             DROVER_SUITES_SEED=seed))
 
 
+def packages_section(run: Run, _whole: bool) -> None:
+    """Packages of Debian, built by tasks while nodes are switched off."""
+    if run.check("packages-setup", command(1800, "tests/packages/prepare", str(BUILD / "package-sources"))):
+        run.section("packages", lambda: python_tests("packages", 7200, ["tests/packages", "-rP"]))
+
+
 def model_section(run: Run, _whole: bool) -> None:
     run.section("model", lambda: python_tests("model", 3600, ["tests/model"]))
 
@@ -218,6 +224,7 @@ SECTIONS: dict[str, Callable[[Run, bool], None]] = {
     "releases": releases_section,
     "runtimes": runtimes_section,
     "suites": suites_section,
+    "packages": packages_section,
     "model": model_section,
     "asan": asan_section,
     "tsan": tsan_section,
