@@ -61,7 +61,7 @@ UnwatchedSearch::UnwatchedSearch(const Manifest& manifest, const Changes& change
 // Those with the job's files first, and of those the innermost.
 void UnwatchedSearch::run() {
   std::vector<std::string> tops(changes_.partly_watched.rbegin(), changes_.partly_watched.rend());
-  std::ranges::stable_partition(tops, [this](const std::string& top) {
+  std::stable_partition(tops.begin(), tops.end(), [this](const std::string& top) {
     return std::ranges::any_of(planned_, [&](const auto& path) { return is_within(path, top); });
   });
   const DirectorySearch::Visit each = [this](const std::string& path, bool) { return visit(path); };

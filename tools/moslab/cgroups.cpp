@@ -81,6 +81,14 @@ void delegate(const std::string& dir) {
     (void)write_kernel_file(dir + "/" + kSubtreeControl, controller);
 }
 
+/// Where the kernel has real-time budgets, a new group has none, and taskd could not have the
+/// priority that it has on a real node (the kernel's scheduler/sched-rt-group.rst). There is enough
+/// for the first node of each of seven labs.
+void allow_real_time(const std::string& dir) {
+  if (write_kernel_file(dir + "/cpu.rt_period_us", "100000"))
+    (void)write_kernel_file(dir + "/cpu.rt_runtime_us", "13000");
+}
+
 /// A group and all below it, deepest first.
 std::vector<std::string> subtree(const std::string& dir) {
   std::vector<std::string> found;
@@ -131,6 +139,8 @@ Status remove_below(const std::string& dir) {
   for (;;) {
     int failure = 0;
     for (const std::string& group : subtree(dir)) {
+      // A removed group would keep its budget until it is freed.
+      (void)write_kernel_file(group + "/cpu.rt_runtime_us", "0");
       if (rmdir(group.c_str()) != 0 && errno != ENOENT) failure = errno;
     }
     if (failure == 0) return {};
@@ -178,6 +188,7 @@ LabCgroups::LabCgroups(std::string lab, std::vector<Hierarchy> hierarchies)
 Status LabCgroups::create() const {
   for (const Hierarchy& hierarchy : hierarchies_) {
     DROVER_CHECK(make_dir(lab_dir(hierarchy)));
+    allow_real_time(lab_dir(hierarchy));
     if (hierarchy.v2()) {
       delegate(hierarchy.base);
       delegate(lab_dir(hierarchy));
@@ -192,6 +203,8 @@ Status LabCgroups::create_node(const std::string& node, double cpus) const {
     const std::string dir = node_dir(hierarchy, node);
     DROVER_CHECK(make_dir(dir));
     for (const char* part : {kSystemGroup, kUserGroup}) DROVER_CHECK(make_dir(dir + "/" + part));
+    allow_real_time(dir);
+    allow_real_time(dir + "/" + kSystemGroup);
   }
   return cpus > 0 ? limit_cpus(node, cpus) : Status();
 }

@@ -99,7 +99,8 @@ Status TaskStreams::open_stream(Stream& stream, Ends& ends) {
   ends.stream = &stream;
   switch (stream.kind()) {
     case Stream::BY_NAME:
-      view_.expect(stream.path(), id_of_file(unpacked<struct stat>(stream.status())));
+      if (const auto status = unpacked<struct stat>(stream.status()); !S_ISCHR(status.st_mode))
+        view_.expect(stream.path(), id_of_file(status));
       return {};
     case Stream::OUTPUT_FILE:
       stream.set_path(view_.add_stream(static_cast<int>(ends_.size()) - 1));
