@@ -70,7 +70,8 @@ SUITES = {
     "go-sync": go("sync", "-test.short -test.count 3"),
     "go-sort": go("sort", ""),
     "go-flate": go("compress/flate", "-test.short"),
-    "perl-threads": perl("dist/Thread-*/t/*.t"),
+    # Thread-Semaphore's 06_timed.t is like those in TIMED: its second thread has to be made within 3 s.
+    "perl-threads": perl("dist/Thread-Queue/t/*.t", "dist/Thread-Semaphore/t/0[1-5]*.t"),
     "perl-system": perl("ext/POSIX/t/{sigaction,sigset,time,waitpid}.t", "dist/IO/t/io_{dup,pipe,sel,unix}.t",
                         "dist/Storable/t/{canonical,integer,malice,recurse,store}.t"),
     "address-sanitizer": googletest("address"),
