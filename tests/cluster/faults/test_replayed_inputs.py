@@ -167,7 +167,7 @@ def test_random_bytes_stay_random_when_they_are_no_longer_recorded(faults: Fault
 
 def with_large_code(faults: FaultLab, megabytes: int, where: str) -> FedJob:
     """Prints a number from RDRAND for each line. It loads that code at home or away."""
-    library = f"/tmp/large{megabytes}{where}.so"
+    library = f"/usr/lib/large{megabytes}{where}.so"  # elsewhere its copy has to fit into the small spool of a lab
     faults.lab.exec("n1", ["gcc", "-shared", "-Wl,-z,noexecstack", "-xassembler", "-", "-o", library],
                     input=f".globl draw\n.skip {megabytes << 20}\ndraw: rdrand %eax\nret\n")
     load = f"ctypes.CDLL('{library}')"
