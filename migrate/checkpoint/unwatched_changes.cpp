@@ -2,7 +2,9 @@
 
 #include <fmt/format.h>
 #include <fmt/ranges.h>
+#include <linux/magic.h>
 #include <sys/prctl.h>
+#include <sys/vfs.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -28,7 +30,7 @@ class UnwatchedSearch {
   void run();
 
  private:
-  bool visit(const std::string& directory);
+  void examine_directory(const std::string& directory);
   void examine(const std::string& path, const struct stat& status, std::int64_t watched_ns);
   void tell(Finding finding, const std::string& path);
 
@@ -64,8 +66,16 @@ void UnwatchedSearch::run() {
   std::stable_partition(tops.begin(), tops.end(), [this](const std::string& top) {
     return std::ranges::any_of(planned_, [&](const auto& path) { return is_within(path, top); });
   });
-  const DirectorySearch::Visit each = [this](const std::string& path, bool) { return visit(path); };
   for (const std::string& top : tops) {
+    struct statfs system {};
+    const bool has_server = ::statfs(top.c_str(), &system) < 0 || system.f_type == NFS_SUPER_MAGIC;
+    const DirectorySearch::Visit each = [&](const std::string& path, bool is_users) {
+      if (searched_.contains(path) || is_checkpoint_entry(path)) return false;
+      // Most files are in directories where the job could change no name, and writes to local
+      // files are logged wherever they are.
+      if (is_users || has_server) examine_directory(path);
+      return true;
+    };
     DirectorySearch search(top, SIZE_MAX, SIZE_MAX, SIZE_MAX);
     while (search.step(each)) {
     }
@@ -74,18 +84,16 @@ void UnwatchedSearch::run() {
   }
 }
 
-bool UnwatchedSearch::visit(const std::string& directory) {
-  if (searched_.contains(directory) || is_checkpoint_entry(directory)) return false;
+void UnwatchedSearch::examine_directory(const std::string& directory) {
   const auto watched = changes_.watched_since_ns.find(stable_hash(directory));
   const std::int64_t since_ns =
       watched == changes_.watched_since_ns.end() ? INT64_MAX : watched->second;
-  if (since_ns <= began_ns_) return true;
+  if (since_ns <= began_ns_) return;
   struct stat status {};
   if (::lstat(directory.c_str(), &status) == 0) examine(directory, status, since_ns);
   for (const std::string& path : list_directory(directory).value_or(std::vector<std::string>()))
     if (::lstat(path.c_str(), &status) == 0 && !S_ISDIR(status.st_mode))
       examine(path, status, since_ns);
-  return true;
 }
 
 // A change after the job's end may hide one before it.
