@@ -343,10 +343,6 @@ def was_recovered(lab: Lab, pid: int) -> bool:
 def heal(fault_lab, case):
     if case.action == "cut":
         fault_lab.lab.heal()
-        # A daemon that has dialled in vain may pause for 10 s, which is not the next case's matter.
-        for node in case.links:
-            if "control bus" in fault_lab.log(node).read_text() or case.point.startswith("migrated."):
-                fault_lab.faults[node] = None
     elif case.action in ("cut up", "cut down"):
         for node in fault_lab.lab.nodes:
             fault_lab.lab.exec(node, ["ip", "neigh", "flush", "all", "nud", "permanent"])
