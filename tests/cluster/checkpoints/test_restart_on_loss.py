@@ -1,6 +1,7 @@
 """mosrun --on-loss=restart: the loss of a node costs the work since the last checkpoint."""
 
 import subprocess
+import time
 
 import pytest
 
@@ -45,11 +46,15 @@ def test_there_is_one_copy_when_a_partition_heals(desk):
     desk.checkpoint()
     desk.move(first, "n2")
     desk.lab.cut("n1", "n2")
+    cut_at = time.monotonic()
     desk.run("touch more")
     wait_until(lambda: desk.processes()[0]["state"] == "held", timeout=30, what="it is held")
     desk.first(other_than=first)
+    wait_until(lambda: "its lease has ended; it is stopped" in desk.lab.daemon_logs(), what="its body is stopped")
     desk.lab.heal()
-    wait_until(lambda: not desk.lab.processes("n2", ["python3"]), what="its body has ended")
+    # Home resets the channel at its next retransmission, and TCP doubles the pauses between those.
+    pause = time.monotonic() - cut_at
+    wait_until(lambda: not desk.lab.processes("n2", ["python3"]), timeout=pause + 5, what="its body has ended")
     desk.run("touch go")
     assert job.wait(timeout=20) == 0
     assert job.stderr.read() == ""
