@@ -13,6 +13,7 @@ from typing import Any
 
 import pytest
 
+from endless_task import await_open
 from lab import Lab, wait_until
 from spreading import Cluster
 
@@ -91,6 +92,7 @@ class TaskLab:
 
     def wait_for_nodes(self) -> None:
         Cluster(self.lab)
+        await_open(self.lab)
 
     def clear(self, as_root: str = "") -> None:
         self.lab.exec("n1", ["sh", "-ec", f"""
@@ -116,9 +118,11 @@ class TaskLab:
                 f"status {job.returncode}", *tree.splitlines()]
 
     def wait_for_spin(self) -> str:
-        """The node on which SPIN runs."""
-        return wait_until(lambda: next((node for node in self.lab.nodes if self.lab.processes(node, ["spin"])), None),
+        """The node on which SPIN runs. An earlier signal might find a task that has not started yet."""
+        node = wait_until(lambda: next((node for node in self.lab.nodes if self.lab.processes(node, ["spin"])), None),
                           timeout=30, what="the program computes", every=0.05)
+        wait_until(lambda: node == "n1" or self.lab.processes("n1", ["drover-signals"]), what="it takes signals")
+        return node
 
     def wait_for_no_task(self) -> None:
         wait_until(lambda: not any(self.lab.processes(node, ["task", "spin"]) for node in self.lab.nodes),

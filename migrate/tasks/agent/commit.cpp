@@ -25,6 +25,14 @@ bool creates_name(const Effect& effect) {
          effect.kind() == Effect::SYMLINK;
 }
 
+bool has_source(const Effect& effect) {
+  return effect.kind() == Effect::LINK || effect.kind() == Effect::RENAME;
+}
+
+Error overtaken_at(const wire::Fact& fact) {
+  return refusal(fact.path() + ": changed by another process");
+}
+
 bool is_about_file(const Effect& effect) {
   return effect.kind() < Effect::SYNC || (effect.kind() == Effect::SYNC && effect.file() != 0);
 }
@@ -128,12 +136,11 @@ Status check_log(const wire::Log& log) {
   std::set<std::uint64_t> opened;
   for (const Effect& effect : log.effects()) {
     if (effect.kind() == Effect::OUTPUT) continue;
-    const bool has_source = effect.kind() == Effect::LINK || effect.kind() == Effect::RENAME;
     const bool is_known = is_about_file(effect) && !opens_file(effect)
                               ? opened.contains(effect.file())
                               : is_changeable_path(effect.path());
     if (!Effect::Kind_IsValid(effect.kind()) || !is_known || effect.number() > INT64_MAX / 2 ||
-        (has_source && !is_changeable_path(effect.data())) ||
+        (has_source(effect) && !is_changeable_path(effect.data())) ||
         (opens_file(effect) && !opened.insert(effect.file()).second))
       return malformed("malformed effect");
   }
@@ -150,6 +157,8 @@ Result<MaybeDiscard> Commit::run() {
     if (effect.has_modified_ns()) file.last_change = &effect;
     file.last = &effect;
   }
+  for (const wire::Fact& fact : log_.facts())
+    if (fact.is_changeable() && fact.is_changed()) untouched_[fact.path()] = &fact;
   if (auto discard = streams_.check(log_, outcome_)) return discard;
   if (auto discard = check_room()) return discard;
   auto result = run_under_claims();
@@ -164,7 +173,8 @@ Result<MaybeDiscard> Commit::run_under_claims() {
   if (auto discard = check_facts()) return discard;
   DROVER_CHECK(fault_point("agent.commit.checked"));
   for (const Effect& effect : log_.effects()) {
-    const Status applied = apply(effect);
+    Status applied = check_not_overtaken(effect);
+    if (applied) applied = apply(effect);
     if (applied) continue;
     if (&effect != &log_.effects(0) || effect.path().empty()) return applied.error();
     return conflict(effect.path());
@@ -223,8 +233,17 @@ Status Commit::check_not_overtaken() const {
   if (std::ranges::all_of(log_.effects(), prints)) return {};
   FactCheck check(claimed_);
   for (const wire::Fact& fact : log_.facts())
-    if (fact.is_changeable() && !fact.is_changed() && !check.holds(fact))
-      return refusal(fact.path() + ": changed by another process");
+    if (fact.is_changeable() && !fact.is_changed() && !check.holds(fact)) return overtaken_at(fact);
+  return {};
+}
+
+/// The same for a name that the task changes, at the last moment. To create one checks by itself.
+Status Commit::check_not_overtaken(const Effect& next) {
+  for (const std::string& path : {next.path(), has_source(next) ? next.data() : ""}) {
+    const auto first = untouched_.extract(path);
+    if (first && !creates_name(next) && !FactCheck(claimed_).holds(*first.mapped()))
+      return overtaken_at(*first.mapped());
+  }
   return {};
 }
 

@@ -36,6 +36,7 @@ class Commit {
   MaybeDiscard check_room() const;
   MaybeDiscard check_facts();
   Status check_not_overtaken() const;
+  Status check_not_overtaken(const wire::Effect& next);
   Status apply(const wire::Effect& effect);
   static bool apply_to_file(const wire::Effect& effect, File& file);
   MaybeDiscard conflict(const std::string& path);
@@ -45,6 +46,7 @@ class Commit {
   InheritedStreams& streams_;
   std::set<std::string> claimed_;
   std::map<std::uint64_t, File> files_;
+  std::map<std::string, const wire::Fact*> untouched_;  // of names that effects are yet to change
   std::vector<std::string> stale_;
 };
 

@@ -120,7 +120,8 @@ Status FileServer::look_up(ChangeHints::Node node, const std::string& path,
   answer.set_is_watched(is_kernels || hints_.watch_name(node, path));
   const OwnedFd file = open_asked(path, O_PATH);
   struct statx extended {};
-  if (!file || ::statx(file.get(), "", AT_EMPTY_PATH, STATX_TYPE | STATX_MNT_ID, &extended) < 0)
+  if (!file || ::statx(file.get(), "", AT_EMPTY_PATH, STATX_TYPE | STATX_MNT_ID | STATX_BTIME,
+                       &extended) < 0)
     return errno_error(path);
   if (S_ISDIR(extended.stx_mode) && !is_kernels && !hints_.watch_directory(path))
     answer.set_is_watched(false);
@@ -129,6 +130,8 @@ Status FileServer::look_up(ChangeHints::Node node, const std::string& path,
   if (::fstat(file.get(), &status) < 0 || ::fstatfs(file.get(), &system) < 0)
     return errno_error(path);
   answer.set_status(packed(status));
+  if ((extended.stx_mask & STATX_BTIME) != 0)
+    answer.set_birth_ns(in_ns(timespec{extended.stx_btime.tv_sec, extended.stx_btime.tv_nsec}));
   answer.set_mount(extended.stx_mnt_id);
   answer.set_forbids_programs((system.f_flags & ST_NOEXEC) != 0);
   answer.set_is_ordinary(std::ranges::count(kPosixFileSystems, system.f_type) > 0 &&

@@ -74,8 +74,9 @@ int FuseServer::answer(std::uint32_t operation, Inode& inode) {
     case FUSE_INIT:
       return initialize();
     case FUSE_GETATTR:
+    case kFuseStatx:
       (inode.appenders > 0 ? inode.is_measured : inode.is_examined) = true;
-      return tell_attributes(inode);
+      return operation == kFuseStatx ? tell_with_birth(inode) : tell_attributes(inode);
     case FUSE_SETATTR:
       return set_attributes(inode);
     case FUSE_ACCESS:
@@ -108,7 +109,6 @@ int FuseServer::answer(std::uint32_t operation, Inode& inode) {
     case FUSE_POLL:
     case FUSE_COPY_FILE_RANGE:
     case kFuseCopyFileRange64:
-    case kFuseStatx:
       return ENOSYS;
     default:
       if (inode.is_directory()) return answer_for_directory(operation, inode);
@@ -338,6 +338,34 @@ int FuseServer::tell_attributes(const Inode& inode) {
   return say(fuse_attr_out{attribute_seconds(inode), 0, 0, attributes_of(inode)});
 }
 
+// struct fuse_statx_out is four words and a struct statx.
+int FuseServer::tell_with_birth(const Inode& inode) {
+  constexpr std::uint64_t kSecond = 1'000'000'000;
+  const auto time = [](std::uint64_t seconds, std::uint32_t nanoseconds) {
+    return statx_timestamp{static_cast<std::int64_t>(seconds), nanoseconds, 0};
+  };
+  const fuse_attr plain = attributes_of(inode);
+  const std::uint64_t birth_ns = inode.is_new ? inode.birth_ns : inode.home->name().birth_ns();
+  struct statx out {};
+  out.stx_mask = STATX_BASIC_STATS | (inode.home->name().has_birth_ns() ? STATX_BTIME : 0);
+  out.stx_blksize = plain.blksize;
+  out.stx_nlink = plain.nlink;
+  out.stx_uid = plain.uid;
+  out.stx_gid = plain.gid;
+  out.stx_mode = plain.mode;
+  out.stx_ino = plain.ino;
+  out.stx_size = plain.size;
+  out.stx_blocks = plain.blocks;
+  out.stx_atime = time(plain.atime, plain.atimensec);
+  out.stx_btime = time(birth_ns / kSecond, birth_ns % kSecond);
+  out.stx_ctime = time(plain.ctime, plain.ctimensec);
+  out.stx_mtime = time(plain.mtime, plain.mtimensec);
+  out.stx_rdev_major = major(inode.status.st_rdev);
+  out.stx_rdev_minor = minor(inode.status.st_rdev);
+  say(std::array<std::uint64_t, 4>{attribute_seconds(inode)});
+  return say(out);
+}
+
 int FuseServer::tell_extended(const Inode& inode, bool lists) {
   const std::uint32_t room = in_.record<fuse_getxattr_in>().size;
   const std::string name = lists ? "" : take_name();
@@ -349,6 +377,9 @@ int FuseServer::tell_extended(const Inode& inode, bool lists) {
   } else {
     const auto found = std::ranges::find(all, name, &wire::Attribute::name);
     if (found == all.end()) return ENODATA;
+    // The kernel would take the IDs in it for the node's.
+    if (name.starts_with("system.posix_acl_"))
+      return view_.refuse(wire::FILE, "it reads the ACL of " + inode.path());
     value = found->value();
   }
   if (room == 0) return say(fuse_getxattr_out{static_cast<std::uint32_t>(value.size()), 0});

@@ -50,6 +50,7 @@ class FuseServer {
   int lock(std::uint32_t operation, Inode& file);
   int set_attributes(Inode& inode);
   int tell_attributes(const Inode& inode);
+  int tell_with_birth(const Inode& inode);
   int tell_extended(const Inode& inode, bool lists);
   int set_extended(Inode& inode, bool removes);
   int tell_file_system(const Inode& inode);

@@ -25,7 +25,8 @@ struct Inode {
   /// What it was at home; of one that the task has created, the directory of home that it was in.
   std::shared_ptr<HomeFile> home;
   bool is_new = false;
-  std::optional<int> stream;  ///< it stands for that inherited output file
+  std::uint64_t birth_ns = 0;  ///< of a new one
+  std::optional<int> stream;   ///< it stands for that inherited output file
 
   // What the task knows of it.
   bool is_examined = false;  ///< size or times, or anything of the content

@@ -126,6 +126,7 @@ Inode& View::add_new(Inode& directory, const std::string& name, mode_t mode) {
   Inode& inode = add(&directory, name, status);
   inode.home = directory.home;
   inode.is_new = true;
+  inode.birth_ns = latest_ns_;
   return inode;
 }
 
@@ -155,6 +156,9 @@ std::uint64_t View::fetched_bytes() const {
 }
 
 wire::Log View::finish() {
+  for (const Lookup& lookup : lookups_)
+    if (may_test_mount_point(lookup))
+      refuse(wire::FILE, "it examines the mount point " + lookup.home->path());
   std::set<std::string> passing;
   for (const auto& [name, found, home] : lookups_)
     if (found == nullptr && name.directory->children.at(name.name) == nullptr)
@@ -267,6 +271,17 @@ std::vector<wire::Entry> View::list_at_home(Inode& directory, bool must_last) {
   return {entries.begin(), entries.end()};
 }
 
+/// The view is one mount. A program that asks whether something is mounted has been told no, and so
+/// has not gone in. Many look at /tmp without using it.
+bool View::may_test_mount_point(const Lookup& lookup) const {
+  const std::string& path = lookup.home->path();
+  const Inode* const found = lookup.found;
+  return found != nullptr && found->is_directory() && found->children.empty() &&
+         !found->is_listed &&
+         lookup.home->name().mount() != lookup.name.directory->home->name().mount() &&
+         !is_kernel_path(path) && path != start_.directory() && path != P_tmpdir;
+}
+
 wire::Fact View::fact_of(const Lookup& lookup) const {
   const HomeFile& home = *lookup.home;
   const Inode* const found = lookup.found;
@@ -284,6 +299,8 @@ wire::Fact View::fact_of(const Lookup& lookup) const {
                          (found == nullptr || !found->is_directory()));
   fact.set_is_changed(log_.has_touched(home.path()) || directory.status.st_nlink == 0 ||
                       (found != nullptr && found->is_changed));
+  // The commit itself may change it through another name.
+  if (fact.is_changed() && home.status().st_nlink > 1) fact.set_is_changeable(false);
   return fact;
 }
 

@@ -71,6 +71,7 @@ class View {
   Inode* adopt(Inode& directory, const std::string& name, const std::shared_ptr<HomeFile>& file);
   void check_usable(const Inode& directory, const HomeFile& file);
   std::vector<wire::Entry> list_at_home(Inode& directory, bool must_last);
+  bool may_test_mount_point(const Lookup& lookup) const;
   wire::Fact fact_of(const Lookup& lookup) const;
 
   HomeFiles& home_;

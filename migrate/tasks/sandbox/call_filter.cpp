@@ -23,7 +23,7 @@ constexpr int kHarmlessCalls[] = {
     SYS_fcntl, SYS_ioctl, SYS_pipe, SYS_pipe2, SYS_sendfile, SYS_splice, SYS_tee,
     SYS_copy_file_range, SYS_poll, SYS_ppoll, SYS_select, SYS_pselect6, SYS_epoll_create,
     SYS_epoll_create1, SYS_epoll_ctl, SYS_epoll_wait, SYS_epoll_pwait, SYS_epoll_pwait2,
-    SYS_eventfd, SYS_eventfd2, SYS_memfd_create, SYS_inotify_init, SYS_inotify_init1,
+    SYS_eventfd, SYS_eventfd2, SYS_memfd_create,
     // sockets that are connected
     SYS_recvfrom, SYS_recvmsg, SYS_getsockopt, SYS_setsockopt, SYS_getsockname, SYS_getpeername,
     // the view

@@ -104,9 +104,9 @@ def test_a_lock_is_held_during_the_commit(task_lab: TaskLab) -> None:
 
 @pytest.mark.parametrize("script, at_home", [
     ("one ': > a; [ -e b ] || echo task won'", "touch b"),
-    ("one 'set -C; echo task > b'", "set -C; echo home > b"),
+    ("one 'set -C; : > a; echo task > b'", "set -C; echo home > b"),
     ("echo 1 > b; one 'read n < b; echo $n > a'", "echo 2 > b"),
-    ("echo 1 > b; one 'read n < b; echo $n$n > b'", "echo 2 >> b"),
+    ("echo 1 > b; one ': > a; read n < b; echo $n$n > b'", "echo 2 >> b"),
 ], ids=["missing-name", "name-taken", "input", "updated-file"])
 def test_an_overtaken_commit_fails_and_names_the_file(task_lab: TaskLab, script: str, at_home: str) -> None:
     job = in_its_commit(task_lab, script)

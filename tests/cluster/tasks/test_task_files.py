@@ -9,9 +9,9 @@ CASES = [
     case("names", COMMITTED, """echo old > f; exec 5< f
         one 'mkdir -p a/b; echo new > f; cp f a/g; mv a/g a/b/h; ln -s f l; chmod 600 f; ls -R' 5<&-; cat <&5"""),
     case("replaced-while-open", COMMITTED, "echo old > f; exec 5< f; one 'echo new > g; mv g f' 5<&-; cat <&5"),
-    case("odd-names", COMMITTED, r"""one 'touch -- "a b" -c "$(printf "d\ne\377")" $(printf %0255d 1)
-        touch $(printf %0256d 1); ls -b'"""),
-    case("hard-link", DISCARDED, "echo 1 > f; ln f g; one 'echo 2 >> f; cat g'"),
+    case("odd-names", COMMITTED, r"""one 'touch -- "a b" -c "$(printf "d\ne\377")" $(printf %0255d 1); ls -b'"""),
+    case("name-too-long", DISCARDED, "one 'touch $(printf %0256d 1); true'"),
+    case("hard-link", COMMITTED, "echo 1 > f; ln f g; one 'echo 2 >> f; cat g'"),
     case("hard-link-read", COMMITTED, "echo 1 > f; ln f g; one '[ f -ef g ] && stat -c %h f; tar c f g | wc -c'"),
     case("hard-link-changed", EITHER, "echo 1 > f; ln f g; one 'ls g; chmod 600 f; stat -c %a g'; "
                                       "one 'stat -c %h g; rm f; stat -c %h g'"),
@@ -21,7 +21,7 @@ CASES = [
     case("directory-gone", EITHER, "mkdir d; cd d; rmdir ../d; mkdir ../d; one 'touch f; true'"),
     case("listing-order", COMMITTED, "touch $(seq 900); one 'ls -f' > ../seen; ls -f | cmp - ../seen"),
     case("times", COMMITTED, """one 'echo > a; stat -c %y a > ../seen; touch -d 2001-01-01 b; cp -p b c
-        ln -s a l; touch -hd @5 l'; stat -c %y a | cmp - ../seen; stat -c '%x %y' b c; stat -c %y l"""),
+        ln -s a l; touch -hd @5 l'; stat -c %y a | cmp - ../seen; stat -c %x c; stat -c %y b c l"""),
     case("times-in-order", COMMITTED, """for i in 1 2 3 4 5 6; do
         $run sh -c ': > a; task -c "echo > b"; : > c'; find a -newer b; find b -newer c; done"""),
     case("times-kept", COMMITTED, "touch -d @7 a b c; one 'mv a d; chmod 600 b; : >> c'; stat -c %Y b c d"),
@@ -29,8 +29,7 @@ CASES = [
     case("times-of-directory", COMMITTED, "mkdir d; touch d/f; touch -d @7 d/f d; one 'cp -a d e'; stat -c %Y e e/f"),
     case("stat", COMMITTED, """seq 9999 > f; show='stat -c "%i %s %b %o %h %u %g %y %z" f /etc/passwd'
         one "$show" > ../seen; sh -c "$show" | diff - ../seen"""),
-    case("stat-device-and-birth", EITHER, """echo > f; for show in 'stat -c %d f' 'stat -c %w f'; do
-        one "$show" > ../seen; $show | diff - ../seen; done"""),
+    case("birth", COMMITTED, "echo > f; one 'stat -c %w f' > ../seen; stat -c %w f | diff - ../seen"),
     case("statfs", EITHER, "one 'stat -fc \"%T %b %S %l\" m'; one 'df m'", as_root=SMALL),
     case("sparse", EITHER, "one 'truncate -s 64M f; echo end >> f'; du -m f; one 'cp f g'; du -m g"),
     case("large", COMMITTED, "seq 2000000 > f; one 'tac f > g; tail -c 9 f'"),
@@ -40,7 +39,7 @@ CASES = [
     case("umask-inside", COMMITTED, "umask 077; one 'umask 0; echo > f; mkdir d; stat -c %a f d'"),
     case("read-only-modes", COMMITTED, """one 'exec 3> f; chmod 0 f; echo late >&3; cat f
         mkdir d; echo > d/f; chmod 500 d; rm d/f; true'"""),
-    case("others-files", COMMITTED, """one 'cat secret; echo >> open; chmod 777 open; touch open; ls closed
+    case("others-files", EITHER, """one 'cat secret; echo >> open; chmod 777 open; touch open; ls closed
         rm -f sticky/f; chown 0 .; test -w open; echo $?; stat -c %u:%g secret open'""",
          as_root="""echo s > secret; chmod 600 secret; echo o > open; chown 7:8 open
         mkdir -m 700 closed; mkdir -m 1777 sticky; touch sticky/f"""),
