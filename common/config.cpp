@@ -113,7 +113,7 @@ const std::vector<OptionSpec>& key_table() {
        "least memory that is sent while a job still runs; 0 for never", 0, 1U << 30},
       {"newest-protocol", 0, kNumber, "N", std::to_string(kNewestProtocol),
        "highest protocol version to use with other nodes", 1, kNewestProtocol},
-      {"tasks", 0, kWord, "off|auto|all", "off",
+      {"tasks", 0, kWord, "off|auto|all", "auto",
        "which programs of a job run as tasks on other nodes"},
       {"accept-tasks", 0, kYesNo, "yes|no", "yes", "run tasks of other nodes"},
       {"block", 0, kYesNo, "yes|no", "no", "do not accept guests"},

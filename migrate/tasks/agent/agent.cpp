@@ -159,6 +159,9 @@ Status Agent::commit(const wire::Log& log, InheritedStreams& streams, wire::Outc
   DROVER_TRY(const MaybeDiscard discard, commit.run());
   for (const std::string& path : commit.stale_paths()) hints_.add_stale(path);
   if (discard) *outcome.mutable_discard() = *discard;
+  const std::lock_guard nodes(nodes_mutex_);
+  for (const auto& [name, node] : nodes_)
+    if (node.link) node.link->send_hints();
   return {};
 }
 

@@ -6,6 +6,7 @@
 #include <algorithm>
 #include <cstdio>
 
+#include "common/clock.h"
 #include "common/fault.h"
 #include "migrate/tasks/agent/fact_check.h"
 #include "migrate/tasks/agent/local_files.h"
@@ -46,7 +47,8 @@ std::array<timespec, 2> times_of(const Effect& effect) {
     return is_given ? timespec{ns / 1'000'000'000, ns % 1'000'000'000} : timespec{0, UTIME_OMIT};
   };
   return {time(effect.has_accessed_ns(), effect.accessed_ns()),
-          time(effect.has_modified_ns(), effect.modified_ns())};
+          effect.is_modified_now() ? timespec{0, UTIME_NOW}
+                                   : time(effect.has_modified_ns(), effect.modified_ns())};
 }
 
 /// False, with errno, if it fails.
@@ -172,16 +174,19 @@ Result<MaybeDiscard> Commit::run_under_claims() {
   if (auto discard = claim()) return discard;
   if (auto discard = check_facts()) return discard;
   DROVER_CHECK(fault_point("agent.commit.checked"));
-  for (const Effect& effect : log_.effects()) {
+  // Whoever reads its last words may answer by removing its input.
+  int changes = log_.effects_size();
+  while (changes > 0 && log_.effects(changes - 1).kind() == Effect::OUTPUT) --changes;
+  for (int i = 0; i < log_.effects_size(); ++i) {
+    const Effect& effect = log_.effects(i);
     Status applied = check_not_overtaken(effect);
     if (applied) applied = apply(effect);
-    if (applied) continue;
-    if (&effect != &log_.effects(0) || effect.path().empty()) return applied.error();
-    return conflict(effect.path());
+    if (!applied && i == 0 && !effect.path().empty()) return conflict(effect.path());
+    if (!applied) return applied.error();
+    if (i == changes - 1) DROVER_CHECK(check_not_overtaken());
   }
   DROVER_CHECK(streams_.consume_input(outcome_));
   DROVER_CHECK(fault_point("agent.commit.applied"));
-  DROVER_CHECK(check_not_overtaken());
   return MaybeDiscard();
 }
 
@@ -229,8 +234,6 @@ MaybeDiscard Commit::check_facts() {
 /// A process at home that changes an input has then acted before seeing the task's effects, and the
 /// task before seeing its. No order of the two may explain that.
 Status Commit::check_not_overtaken() const {
-  const auto prints = [](const Effect& effect) { return effect.kind() == Effect::OUTPUT; };
-  if (std::ranges::all_of(log_.effects(), prints)) return {};
   FactCheck check(claimed_);
   for (const wire::Fact& fact : log_.facts())
     if (fact.is_changeable() && !fact.is_changed() && !check.holds(fact)) return overtaken_at(fact);
@@ -252,8 +255,12 @@ Status Commit::apply(const Effect& effect) {
   if (!is_about_file(effect)) return apply_to_name(effect) ? Status{} : errno_error(effect.path());
   File& file = files_.at(effect.file());
   if (!apply_to_file(effect, file)) return errno_error(file.path);
+  if (struct stat status{}; opens_file(effect) && file.appends &&
+                            ::fstat(file.fd.get(), &status) == 0 && status.st_size > 0)
+    file.others_ns = in_ns(status.st_mtim);
   // Only its owner may; then it keeps the time of the commit.
-  if (&effect == file.last_change && !file.appends)
+  if (&effect == file.last_change && !effect.is_modified_now() &&
+      effect.modified_ns() >= file.others_ns)
     ::futimens(file.fd.get(), times_of(effect).data());
   if (&effect == file.last && ::close(file.fd.release()) < 0) return errno_error(file.path);
   return {};

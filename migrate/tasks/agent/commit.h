@@ -29,6 +29,7 @@ class Commit {
     std::string path;
     bool appends = false;
     const wire::Effect *last = nullptr, *last_change = nullptr;
+    std::int64_t others_ns = 0;  // when another process last appended to it
   };
 
   Result<MaybeDiscard> run_under_claims();

@@ -202,6 +202,9 @@ MaybeDiscard InheritedStreams::check(const wire::Log& log, const wire::Outcome& 
     const std::uint64_t position = outcome.positions(i);
     if (is_printed[i] && ready_events(fd, 0) != 0)
       return discard_for(wire::STREAM, "nobody reads its output");
+    const bool has_found_nothing = stream.kind() == Stream::INPUT_PIPE && stream.input().empty();
+    if (has_found_nothing && (ready_events(fd, POLLIN) & POLLIN) != 0)
+      return discard_for(wire::CONFLICT, "input has come that it may have waited for");
     if (position == stream.offset()) continue;
     if (S_ISDIR(unpacked<struct stat>(stream.status()).st_mode))
       return discard_for(wire::STREAM, "it reads an inherited directory");

@@ -47,7 +47,7 @@ std::shared_ptr<SentTask> NodeLink::start(const wire::Start& start) {
   if (!link_.is_open() || task->outcome.fd() < 0) return nullptr;
   tasks_[task->number = ++last_number_] = task;
   idle_ = {};
-  send_hints();
+  send_stale();
   wire::ToHost message;
   message.set_number(task->number);
   (*message.mutable_start() = start).set_now_ns(now_ns(CLOCK_REALTIME));
@@ -92,11 +92,16 @@ Status NodeLink::take(ByteView bytes) {
 
 void NodeLink::tick() {
   const std::lock_guard lock(mutex_);
-  send_hints();
+  send_stale();
   if (tasks_.empty() && (idle_ += Link::kHeartbeat) > kIdleLife) close("it has no tasks");
 }
 
 void NodeLink::send_hints() {
+  const std::lock_guard lock(mutex_);
+  if (!tasks_.empty()) send_stale();
+}
+
+void NodeLink::send_stale() {
   auto stale = hints_.take(id());
   if (!stale) return;
   wire::ToHost message;

@@ -46,11 +46,13 @@ class NodeLink {
   std::shared_ptr<SentTask> start(const wire::Start& start);
   void signal(const SentTask& task, const wire::Signal& signal);
   void abandon(const SentTask& task);
+  /// Tells the node what has changed.
+  void send_hints();
 
  private:
   Status take(ByteView bytes);
   void tick();
-  void send_hints();
+  void send_stale();
   ChangeHints::Node id() const { return reinterpret_cast<ChangeHints::Node>(this); }
 
   Link link_;

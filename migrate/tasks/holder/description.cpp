@@ -161,6 +161,12 @@ Result<Description> describe_process(const FreshProcess& process, uid_t owner) {
   return description;
 }
 
+bool is_sleeping(pid_t pid) {
+  const std::string call = read_kernel_text(proc_path(pid, "syscall"));
+  const auto number = parse_number<int>(call.substr(0, call.find(' ')));
+  return number == SYS_nanosleep || number == SYS_clock_nanosleep;
+}
+
 bool awaits_input(pid_t pid, pid_t parent) {
   const auto numbers = numbered_entries(proc_path(pid, "fd"));
   return numbers && std::ranges::any_of(*numbers, [&](int number) {

@@ -53,8 +53,8 @@ std::optional<int> HeldTask::try_as_task() {
     log_debug("process {} is no task: {}", candidate_.pid, described.error().message());
     return std::nullopt;
   }
-  for (int attempts = 0; attempts < kMostAttempts; ++attempts) {
-    const std::string node = take_place(/*is_retry=*/attempts > 0);
+  for (std::set<std::string> reasons; reasons.size() < kMostAttempts;) {
+    const std::string node = take_place(/*is_retry=*/!reasons.empty());
     if (node.empty()) break;
     began_ = Clock::now();
     report(node, nullptr);
@@ -65,7 +65,9 @@ std::optional<int> HeldTask::try_as_task() {
     if (!outcome.has_discard()) return outcome.wait_status();
     const wire::Cause cause = outcome.discard().cause();
     is_nested_ = cause == wire::NESTED;
-    if ((cause != wire::CONFLICT && cause != wire::NODE) || process_.terminating_signals() > 0)
+    if (cause != wire::SIGNAL) process_.postpone_signals(Clock::now() - began_);
+    if ((cause != wire::CONFLICT && cause != wire::NODE) || process_.terminating_signals() > 0 ||
+        !reasons.insert(outcome.discard().why()).second)
       break;
   }
   return std::nullopt;
@@ -73,7 +75,9 @@ std::optional<int> HeldTask::try_as_task() {
 
 /// With Holding::processes_mutex.
 bool HeldTask::is_worth_trying() {
-  return candidate_.job->mode() == control::ALL || holding_.kinds.is_worth_trying(*kind_);
+  return candidate_.job->mode() == control::ALL ||
+         (holding_.kinds.is_worth_trying(*kind_) &&
+          !holding_.processes.has_failed_sibling(candidate_, *kind_));
 }
 
 // A recursive make is a parent of tasks, since inside of one it would get no token.
@@ -126,6 +130,8 @@ wire::Outcome HeldTask::attempt(const std::string& node) {
     const bool has_news = is_readable_within(*agent, kLookPeriod);
     if (const MaybeDiscard discard = look(*agent))
       return discarded(discard->cause(), discard->why());
+    if (!has_news && is_paced())
+      return discarded(wire::IDLE, "its parent sleeps, perhaps to let it start");
     if (!has_news) continue;
     const auto message = receive_local<wire::ToHolder>(*agent);
     if (message && message->has_ended()) return commit(*agent, message->ended());
@@ -136,12 +142,27 @@ wire::Outcome HeldTask::attempt(const std::string& node) {
   }
 }
 
+/// A script that starts a program and sleeps may count on it to have read its input by then, and
+/// change that for the next. A later discard would start it too late.
+bool HeldTask::is_paced() {
+  constexpr std::chrono::seconds kStart{1};
+  if (is_recipe_ || candidate_.job->mode() == control::ALL || Clock::now() - began_ > kStart)
+    return false;
+  std::unique_lock lock(holding_.processes_mutex);
+  const pid_t youngest = holding_.processes.youngest_beside(candidate_);
+  lock.unlock();
+  return youngest != 0 && (is_sleeping(candidate_.parent) || is_sleeping(youngest));
+}
+
 MaybeDiscard HeldTask::look(LocalSocket& agent) {
   if (holding_.is_ending) return discard_for(wire::RECALLED, "migrated has stopped");
   if (const std::lock_guard lock(holding_.mutex); const auto& why = holding_.held[candidate_.pid])
     return discard_for(wire::RECALLED, *why);
   const auto signals = process_.take_signals();
   if (!signals) return discard_for(wire::SIGNAL, signals.error().message());
+  // make removes unfinished targets at once, and would miss those of a later commit.
+  if (is_recipe_ && process_.terminating_signals() > 0)
+    return discard_for(wire::SIGNAL, "its build has been interrupted");
   for (const wire::Signal& signal : *signals) {
     wire::ToAgent message;
     *message.mutable_signal() = signal;
@@ -194,6 +215,8 @@ void HeldTask::account(const std::string& node, const wire::Outcome& outcome) {
   const std::lock_guard lock(holding_.mutex), other(holding_.processes_mutex);
   const bool has_node_failed = outcome.has_discard() && outcome.discard().cause() == wire::NODE;
   holding_.placement.end(node, has_node_failed, Clock::now());
+  if (outcome.discard().cause() == wire::STATUS)
+    holding_.processes.note_failure(candidate_, *kind_);
   if (!holding_.waiting.empty()) holding_.waiting.front().notify_one();
   if (candidate_.job->mode() == control::AUTO &&
       holding_.kinds.add_task(*kind_, outcome, Clock::now() - began_))

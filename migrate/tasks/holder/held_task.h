@@ -9,8 +9,8 @@ namespace drover::tasks {
 
 class HeldTask {
  public:
-  /// After conflicts and lost nodes.
-  static constexpr int kMostAttempts = 3;
+  /// After conflicts and lost nodes, as long as the reason is new: an empty ccache has several.
+  static constexpr std::size_t kMostAttempts = 6;
   /// Between looks for signals.
   static constexpr std::chrono::milliseconds kLookPeriod{100};
   /// Until then, a signal discards a task that has several processes.
@@ -31,6 +31,7 @@ class HeldTask {
   Status describe();
   std::string take_place(bool is_retry);
   wire::Outcome attempt(const std::string& node);
+  bool is_paced();
   MaybeDiscard look(LocalSocket& agent);
   void request_channel(const std::string& node, const std::shared_ptr<LocalSocket>& agent);
   wire::Outcome commit(LocalSocket& agent, const wire::Outcome& ended);

@@ -28,6 +28,7 @@ std::optional<Candidate> JobProcesses::take(const ProcessEvent& event) {
   child.job = parent->job;
   child.parent = event.parent;
   child.command = parent->command;
+  parent->youngest_child = event.pid;
   child.has_sibling = parent->children++ > 0;
   child.build_tool = parent->build_tool;  // as a subshell
   return std::nullopt;
@@ -45,6 +46,22 @@ int JobProcesses::ordinary_beside(const Candidate& candidate) const {
   const auto of_job = ordinary_.find(candidate.job->job());
   return (parent != processes_.end() ? std::max(parent->second.unseen_children, 0) : 0) +
          (of_job != ordinary_.end() ? of_job->second : 0);
+}
+
+pid_t JobProcesses::youngest_beside(const Candidate& candidate) {
+  const Process* const parent = find(candidate.parent);
+  return parent != nullptr ? parent->youngest_child : 0;
+}
+
+void JobProcesses::note_failure(const Candidate& candidate, const TaskKind& kind) {
+  Process* const parent = find(candidate.parent);
+  if (parent != nullptr && parent->failed_commands.size() < TaskKinds::kMostKinds)
+    parent->failed_commands.insert(kind.command);
+}
+
+bool JobProcesses::has_failed_sibling(const Candidate& candidate, const TaskKind& kind) {
+  const Process* const parent = find(candidate.parent);
+  return parent != nullptr && parent->failed_commands.contains(kind.command);
 }
 
 void JobProcesses::note_ordinary(const Candidate& candidate, std::optional<TaskKind> kind,

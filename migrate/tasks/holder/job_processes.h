@@ -39,6 +39,12 @@ class JobProcesses {
 
   /// How many processes like this one run in the ordinary way.
   int ordinary_beside(const Candidate& candidate) const;
+  /// The last process that its parent has started; 0 if that is not known.
+  pid_t youngest_beside(const Candidate& candidate);
+  /// A failed task runs again, which hides failures that are random. So further children of its
+  /// parent of that kind are no tasks.
+  void note_failure(const Candidate& candidate, const TaskKind& kind);
+  bool has_failed_sibling(const Candidate& candidate, const TaskKind& kind);
   /// It runs in the ordinary way. Those that a nested one starts are candidates in its place.
   void note_ordinary(const Candidate& candidate, std::optional<TaskKind> kind, bool is_nested);
   /// From now on even an only child of its parent is a candidate, and of any with that command
@@ -50,6 +56,8 @@ class JobProcesses {
     std::shared_ptr<const control::AddJob> job;
     pid_t parent = 0;
     std::string command;
+    pid_t youngest_child = 0;
+    std::set<std::uint64_t> failed_commands;  // of its children
     int children = 0;
     int unseen_children = 0;   // of those: they were no candidates, or were missed
     bool is_unseen = false;    // it is one of these

@@ -12,11 +12,20 @@
 #include <thread>
 
 #include "common/process/proc_stat.h"
+#include "common/process/proc_status.h"
+#include "migrate/process_tree.h"
 
 namespace drover::tasks {
 namespace {
 
 bool stops_by_default(int signal) { return default_action(signal) == DefaultAction::kStop; }
+
+bool would_die(pid_t pid, int signal) {
+  const auto status = ProcStatus::read(pid);
+  return status && std::ranges::none_of(std::array{"SigCgt", "SigIgn"}, [&](const char* set) {
+           return ((status->hexadecimal(set).value_or(0) >> (signal - 1)) & 1) != 0;
+         });
+}
 
 /// Below its stack pointer, with a zero after it. Gives the address.
 std::uint64_t put_on_stack(pid_t pid, std::string text) {
@@ -85,12 +94,12 @@ Result<std::vector<wire::Signal>> StandIn::take_signals() {
   const std::vector<int> numbers = process_.take_signals();
   std::vector<wire::Signal> signals;
   for (const int number : numbers) {
-    taken_.push_back(number);
     wire::Signal& signal = signals.emplace_back();
     signal.set_number(number);
     if (witness_ && !pending.empty())
       signal.set_target(std::ranges::count(of_group, number) > 0 ? wire::Signal::GROUP
                                                                  : wire::Signal::FIRST_PROCESS);
+    taken_.push_back(signal);
   }
   if (std::ranges::any_of(numbers, stops_by_default)) return stopped;
   if (numbers.size() < pending.size()) return refusal("it has got a signal that it blocks");
@@ -99,7 +108,7 @@ Result<std::vector<wire::Signal>> StandIn::take_signals() {
 }
 
 std::uint32_t StandIn::terminating_signals() const {
-  return std::ranges::count_if(taken_, terminates_by_default);
+  return std::ranges::count_if(taken_, terminates_by_default, &wire::Signal::number);
 }
 
 std::optional<int> StandIn::fatal_signal(const wire::Start& start) const {
@@ -126,17 +135,42 @@ void StandIn::complain(const std::string& line) {
   static_cast<void>(process_.call(SYS_write, {STDERR_FILENO, address, line.size()}));
 }
 
+void StandIn::postpone_signals(std::chrono::nanoseconds time) {
+  if (terminating_signals() > 0)
+    postponement_ = std::min<std::chrono::nanoseconds>(time, kMostPostponement);
+}
+
 void StandIn::release() {
   if (!is_intact_ || !remove_witness()) return die_with_tracer(true);
   const auto pending = process_.pending_signals();
   const bool is_continued = pending && std::ranges::count(*pending, SIGCONT) > 0;
-  std::ranges::copy(process_.take_signals(), std::back_inserter(taken_));
+  const auto postponed =
+      postponement_.count() > 0 ? Pidfd::open(process_.pid()) : refusal("none are");
+  std::vector<int> signals;
+  for (const wire::Signal& signal : taken_)
+    if (!postponed || !terminates_by_default(signal.number())) signals.push_back(signal.number());
+  std::ranges::copy(process_.take_signals(), std::back_inserter(signals));
   // An old SIGCONT would undo a newer stop, and the other way round.
   const bool is_stopped = pending && std::ranges::any_of(*pending, stops_by_default);
-  for (const int signal : taken_)
+  for (const int signal : signals)
     if (signal == SIGCONT ? !is_stopped : !is_continued || !stops_by_default(signal))
       ::kill(process_.pid(), signal);
   ::ptrace(PTRACE_DETACH, process_.pid(), 0, stop_signal_);
+  if (postponed) send_postponed(*postponed);
+}
+
+void StandIn::send_postponed(const Pidfd& process) const {
+  const pid_t pid = process_.pid(), group = ::getpgid(pid);
+  const auto end = std::chrono::steady_clock::now() + postponement_;
+  for (const wire::Signal& signal : taken_) {
+    if (!terminates_by_default(signal.number())) continue;
+    while (std::chrono::steady_clock::now() < end && would_die(pid, signal.number()))
+      std::this_thread::sleep_for(std::chrono::milliseconds(5));
+    const auto tree = glance_at_trees({pid});
+    if (!process.signal(signal.number()) || signal.target() != wire::Signal::GROUP) continue;
+    for (const ProcessGlance& one : tree)
+      if (one.pid != pid && ::getpgid(one.pid) == group) ::kill(one.pid, signal.number());
+  }
 }
 
 // Signals that the task has not seen have come after its end.

@@ -11,6 +11,7 @@
 
 #include <optional>
 
+#include "common/process/pidfd.h"
 #include "migrate/tasks/fresh_process.h"
 #include "migrate/tasks/task.h"
 
@@ -18,6 +19,8 @@ namespace drover::tasks {
 
 class StandIn {
  public:
+  static constexpr std::chrono::seconds kMostPostponement{2};
+
   /// Does not wait. Nothing if the process has visibly begun to run, or is traced.
   static std::optional<StandIn> seize(pid_t pid);
   /// Waits for its stop. False if it has executed an instruction after all.
@@ -40,6 +43,9 @@ class StandIn {
   /// It writes that to its standard error.
   void complain(const std::string& line);
 
+  /// Its task has run for so long, and has not died of the signals that were taken. So the program
+  /// gets them only when it is ready for them again, or has had that time, up to kMostPostponement.
+  void postpone_signals(std::chrono::nanoseconds time);
   /// It runs its program, and gets the signals that were taken.
   void release();
   void end_with(int wait_status);
@@ -48,11 +54,13 @@ class StandIn {
   explicit StandIn(pid_t pid) : process_(pid) {}
   Result<long> call(long number, const FreshProcess::Arguments& arguments = {});
   Status remove_witness();
+  void send_postponed(const Pidfd& process) const;
   void die_with_tracer(bool dies) const;
 
   FreshProcess process_;
   std::optional<FreshProcess> witness_;
-  std::vector<int> taken_;
+  std::vector<wire::Signal> taken_;
+  std::chrono::nanoseconds postponement_{0};
   int stop_signal_ = 0;  // for whose delivery it has stopped
   bool is_intact_ = true;
 };

@@ -15,6 +15,8 @@ using Seconds = TaskKinds::Seconds;
 /// The delay of a task that does nothing, and of its bytes at 1 Gbit/s.
 constexpr Seconds kCostOfTask{0.02}, kCostOfByte{8e-9};
 constexpr double kShareEarned = 0.5, kShareRepaid = 0.02;
+/// A kind that has to run twice on idle nodes still gains.
+constexpr double kShareOfConflict = 0.25;
 /// Of the limit: the next one may take longer, or meet a slower CPU.
 constexpr double kSurelyShort = 0.75;
 constexpr Seconds kMostBalance{30};
@@ -59,6 +61,8 @@ bool TaskKinds::add_task(const TaskKind& kind, const wire::Outcome& outcome, Sec
       account->is_long = false;
     } else if (cause == wire::TIME) {
       account->is_long = true;
+    } else if (cause == wire::CONFLICT) {
+      account->balance -= cost + used * kShareOfConflict;
     } else {
       account->balance -= cost + (cause == wire::IDLE ? std::max(used, elapsed) : used);
     }

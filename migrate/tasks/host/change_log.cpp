@@ -18,6 +18,7 @@ Effect content_effect(Effect::Kind kind, std::uint64_t file, std::uint64_t numbe
   Effect effect = path_effect(kind, "", number);
   effect.set_file(file);
   effect.set_modified_ns(now_ns);
+  effect.set_is_modified_now(true);
   return effect;
 }
 
@@ -134,7 +135,7 @@ bool ChangeLog::was_opened_under_claim(std::uint64_t file) const {
   });
 }
 
-void ChangeLog::finish(wire::Log& log) {
+void ChangeLog::finish(wire::Log& log, std::int64_t seen_ns) {
   for (auto& [number, file] : files_) {
     copy_referred(file, 0, UINT64_MAX);
     std::string().swap(file.bytes);
@@ -145,6 +146,7 @@ void ChangeLog::finish(wire::Log& log) {
     Effect& effect = entry.effect;
     const File* const file = effect.kind() == Effect::OUTPUT ? nullptr : find(effect.file());
     if (file != nullptr && file->is_dropped && effect.path().empty()) continue;
+    if (effect.modified_ns() <= seen_ns) effect.clear_is_modified_now();
     if (!claims_.contains(effect.path())) *log.add_effects() = std::move(effect);
   }
 }

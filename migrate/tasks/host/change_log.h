@@ -55,8 +55,8 @@ class ChangeLog {
   /// can be become claims, which home holds throughout the commit.
   void claim(const std::set<std::string>& passing);
   bool was_opened_under_claim(std::uint64_t file) const;
-  /// Moves claims and effects there.
-  void finish(wire::Log& log);
+  /// Moves claims and effects there. `seen_ns`: the latest time of its own that the task has seen.
+  void finish(wire::Log& log, std::int64_t seen_ns);
 
  private:
   struct Entry {

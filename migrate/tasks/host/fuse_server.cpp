@@ -30,11 +30,6 @@ constexpr std::uint64_t kForeverSeconds = 1 << 30;
 constexpr std::uint64_t kAppendingHandle = 1;
 constexpr std::string_view kAccessAcl = "system.posix_acl_access";
 
-/// Until the task has examined a file the kernel has to ask, so that the view learns of it.
-std::uint64_t attribute_seconds(const Inode& inode) {
-  return inode.is_regular() && !inode.is_examined ? 0 : kForeverSeconds;
-}
-
 bool is_kernel_file(const Inode& file) { return !file.is_new && is_kernel_path(file.home->path()); }
 
 /// The mode that an ACL of owner, group and others stands for
@@ -76,6 +71,7 @@ int FuseServer::answer(std::uint32_t operation, Inode& inode) {
     case FUSE_GETATTR:
     case kFuseStatx:
       (inode.appenders > 0 ? inode.is_measured : inode.is_examined) = true;
+      view_.see_time(inode);
       return operation == kFuseStatx ? tell_with_birth(inode) : tell_attributes(inode);
     case FUSE_SETATTR:
       return set_attributes(inode);
@@ -414,6 +410,13 @@ int FuseServer::tell_file_system(const Inode& inode) {
                           narrow(home.f_frsize),
                           0,
                           {}});
+}
+
+/// Until the task has examined a file the kernel has to ask, so that the view learns of it.
+std::uint64_t FuseServer::attribute_seconds(const Inode& inode) const {
+  return (inode.is_regular() && !inode.is_examined) || view_.has_unseen_time(inode)
+             ? 0
+             : kForeverSeconds;
 }
 
 fuse_attr FuseServer::attributes_of(const Inode& inode) const {

@@ -54,6 +54,7 @@ class FuseServer {
   int tell_extended(const Inode& inode, bool lists);
   int set_extended(Inode& inode, bool removes);
   int tell_file_system(const Inode& inode);
+  std::uint64_t attribute_seconds(const Inode& inode) const;
   fuse_attr attributes_of(const Inode& inode) const;
   std::string take_name();
   int say(const auto& value) { return reply_ += packed(value), 0; }

@@ -40,6 +40,7 @@ int NameChanges::create(Inode& directory, const std::string& name, mode_t mode,
                                     : wire::Effect::SYMLINK;
   wire::Effect effect = path_effect(kind, path, mode & ALLPERMS, target);
   effect.set_modified_ns(in_ns(inode.status.st_mtim));
+  effect.set_is_modified_now(true);
   if (S_ISREG(mode)) {
     effect.set_file(inode.id);
     view_.log().open(std::move(effect), 0);
@@ -121,6 +122,7 @@ int NameChanges::set_times(Inode& inode, std::optional<timespec> accessed,
   wire::Effect effect = path_effect(wire::Effect::SET_TIMES, inode.path());
   if (accessed) effect.set_accessed_ns(in_ns(inode.status.st_atim = *accessed));
   if (modified) effect.set_modified_ns(in_ns(inode.status.st_mtim = *modified));
+  effect.set_is_modified_now(modified && in_ns(*modified) == view_.latest_ns());
   inode.status.st_ctim = view_.now();
   inode.is_changed = true;
   if (!inode.names.empty()) view_.log().add(std::move(effect));

@@ -137,6 +137,15 @@ timespec View::now() {
   return {latest_ns_ / kSecond, latest_ns_ % kSecond};
 }
 
+bool View::has_unseen_time(const Inode& inode) const {
+  return (inode.is_new || inode.is_changed) && !inode.is_directory() && !inode.stream &&
+         in_ns(inode.status.st_mtim) > seen_ns_;
+}
+
+void View::see_time(const Inode& inode) {
+  if (has_unseen_time(inode)) seen_ns_ = in_ns(inode.status.st_mtim);
+}
+
 int View::refuse(wire::Cause cause, const std::string& why) {
   if (!refusal_) refusal_ = discard_for(cause, why);
   return EIO;
@@ -181,7 +190,7 @@ wire::Log View::finish() {
   std::ranges::stable_sort(lookups_, {}, [](const Lookup& one) { return one.name.directory->id; });
   for (const Lookup& lookup : lookups_)
     if (!is_kernel_path(lookup.home->path())) *log.add_facts() = fact_of(lookup);
-  log_.finish(log);
+  log_.finish(log, seen_ns_);
   return log;
 }
 

@@ -48,6 +48,9 @@ class View {
   /// For the times of files: never ahead of home's clock.
   timespec now();
   std::int64_t latest_ns() const { return latest_ns_; }
+  /// See Effect::is_modified_now.
+  bool has_unseen_time(const Inode& inode) const;
+  void see_time(const Inode& inode);
 
   int refuse(wire::Cause cause, const std::string& why);
   /// For a failure to get something from home.
@@ -77,7 +80,7 @@ class View {
   HomeFiles& home_;
   const wire::Start& start_;
   TaskIds ids_;
-  std::int64_t began_ns_, latest_ns_ = 0;
+  std::int64_t began_ns_, latest_ns_ = 0, seen_ns_ = 0;
   std::deque<Inode> inodes_;
   std::map<std::pair<dev_t, ino_t>, Inode*> by_identity_;
   std::set<ino_t> numbers_;

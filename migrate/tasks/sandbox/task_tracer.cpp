@@ -116,7 +116,7 @@ MaybeDiscard TaskTracer::follow() {
     if (thread > 0) {
       if (auto end = WIFSTOPPED(status) ? take_stop(thread, status) : take_end(thread, status))
         return end;
-    } else if (wait_status_ && (signals_ == 0 || late_samples > kSamplesForTheRest)) {
+    } else if (wait_status_ && late_samples > (signals_ == 0 ? 1 : kSamplesForTheRest)) {
       return discard_for(wire::PROCESS, "it leaves a process behind");
     }
     if (Clock::now() >= due) {
@@ -147,6 +147,8 @@ MaybeDiscard TaskTracer::take_stop(pid_t thread, int wait_status) {
     if (const Status shown = processor_.show_to(thread); !shown)
       return discard_for(has_executed_ ? wire::CALL : wire::NODE, shown.error().message());
     has_executed_ = true;
+  } else if (event != 0 && event <= PTRACE_EVENT_CLONE) {
+    if (++threads_ > kPidsOfTask) return discard_for(wire::SIZE, "it has too many threads");
   } else if (event == PTRACE_EVENT_STOP) {
     if (WSTOPSIG(wait_status) != SIGTRAP)
       return discard_for(wire::SIGNAL, "one of its processes has been stopped");
@@ -154,7 +156,7 @@ MaybeDiscard TaskTracer::take_stop(pid_t thread, int wait_status) {
   } else if (signal == SIGSEGV && processor_.answer_cpuid(thread)) {
     signal = 0;
   } else if (signal == SIGILL && processor_.differs()) {
-    return discard_for(wire::STATUS, "it uses an instruction that the node's CPU lacks");
+    return discard_for(wire::NODE, "it uses an instruction that the node's CPU lacks");
   } else if (signal != 0) {
     if (is_signal_of_node(thread)) return discard_for(wire::NODE, "it was signaled on the node");
     if (may_have_shortened_write(thread, signal))
@@ -170,6 +172,7 @@ MaybeDiscard TaskTracer::take_end(pid_t thread, int wait_status) {
   const int signal = WIFSIGNALED(wait_status) ? WTERMSIG(wait_status) : 0;
   const bool is_first = thread == start_.pid();
   const bool is_doubted = is_first && signals_ == 0;
+  --threads_;
   if (is_first) wait_status_ = wait_status;
   if (signal != 0 && (is_doubted || default_action(signal) == DefaultAction::kCore ||
                       (signal == SIGKILL && !calls_.has_killed())))

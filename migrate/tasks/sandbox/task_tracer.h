@@ -33,6 +33,7 @@ class TaskTracer {
   TracedCalls calls_;
   HomeProcessor processor_;
   bool has_executed_ = false;
+  int threads_ = 1;
   std::optional<int> wait_status_;  // of the first process
   std::uint32_t signals_ = 0;       // as in Outcome
 };

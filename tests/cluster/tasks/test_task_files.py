@@ -24,6 +24,7 @@ CASES = [
         ln -s a l; touch -hd @5 l'; stat -c %y a | cmp - ../seen; stat -c %x c; stat -c %y b c l"""),
     case("times-in-order", COMMITTED, """for i in 1 2 3 4 5 6; do
         $run sh -c ': > a; task -c "echo > b"; : > c'; find a -newer b; find b -newer c; done"""),
+    case("times-of-appended", COMMITTED, "one 'echo >> a; echo > b; cat b'; find a -newer b"),
     case("times-kept", COMMITTED, "touch -d @7 a b c; one 'mv a d; chmod 600 b; : >> c'; stat -c %Y b c d"),
     case("times-renewed", COMMITTED, "touch -d @7 a b c; one 'touch a; : > b; echo >> c'; find . -mtime +1"),
     case("times-of-directory", COMMITTED, "mkdir d; touch d/f; touch -d @7 d/f d; one 'cp -a d e'; stat -c %Y e e/f"),

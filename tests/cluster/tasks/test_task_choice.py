@@ -1,0 +1,61 @@
+"""Which programs become tasks with the default settings."""
+
+from collections.abc import Callable
+
+import pytest
+
+from endless_task import shown
+from lab import Lab, wait_until
+from task_cases import COMMITTED, DISCARDED, TaskLab, assert_same
+
+# Uses so many seconds of CPU time.
+BURN = "echo 'until ((times)[0] > $ARGV[0]) { $x++ for 1 .. 1e5 }' > ../burn\n"
+
+
+@pytest.fixture
+def office(lab: Callable[..., Lab]) -> TaskLab:
+    """A new one has learned nothing."""
+    return TaskLab(lab, report_cpus="1,8")
+
+
+def run(office: TaskLab, script: str, launcher: str = "mosrun") -> list[str]:
+    office.clear()
+    return office.result(office.start(BURN + script, launcher))
+
+
+@pytest.mark.gate
+def test_make_and_xargs_use_tasks_by_themselves(office: TaskLab) -> None:
+    script = r"""printf 'all: $(shell seq 8)\n$(shell seq 8):\n\t@perl ../burn 0.1; echo $@ > $@\n' > Makefile
+        $run make -j4; each 8 4 'perl ../burn 0.1; gzip -n $0'"""
+    plain = run(office, script, "")
+    assert_same(run(office, script), plain, office.log)
+    for command in "sh", "task":
+        assert {one.state for one in office.log.outcomes(command)} == {COMMITTED}, office.log.attempts()
+
+
+def test_programs_that_run_one_at_a_time_stay(office: TaskLab) -> None:
+    run(office, "each 4 1 'perl ../burn 0.1'")
+    assert office.log.attempts() == []
+
+
+def test_tiny_programs_soon_stay(office: TaskLab) -> None:
+    run(office, "each 500 4 :")
+    assert len(office.log.attempts()) < 50
+
+
+def test_long_programs_are_moved_after_a_short_trial(office: TaskLab) -> None:
+    office.clear()
+    office.start(BURN + "each 2 2 'exec perl ../burn 600'", "mosrun")
+    wait_until(lambda: any(job["state"] == "away" for job in shown(office.lab, "mosps")), 40, "one is moved", 0.3)
+    assert [(one.state, one.why) for one in office.log.attempts()] == [
+        (DISCARDED, " (time): it needs over 2 s of CPU time")]
+
+
+def test_a_script_that_gives_its_programs_time_to_start_can_count_on_that(office: TaskLab) -> None:
+    sweep = """for p in 1 2 3; do echo $p > config; task -c "cat config; perl ../burn 1.5" & sleep 1; done; wait"""
+    assert run(office, f"$run sh -c '{sweep}'")[:3] == ["1", "2", "3"]
+
+
+def test_after_a_failure_its_siblings_run_only_once(office: TaskLab) -> None:
+    run(office, "each 30 3 'perl ../burn 0.1; [ $(($0 % 2)) = 0 -o $0 -lt 16 ]'")
+    assert 1 <= sum(one.state == DISCARDED for one in office.log.attempts()) <= 3

@@ -1,0 +1,64 @@
+// What a node can send to a task-agent: questions are answered and logs are committed, in an empty
+// root directory. A log that is discarded leaves nothing there. Needs root.
+#include <fcntl.h>
+#include <sched.h>
+#include <sys/mount.h>
+#include <unistd.h>
+
+#include <cstdlib>
+#include <filesystem>
+
+#include "migrate/tasks/agent/commit.h"
+#include "migrate/tasks/agent/file_server.h"
+
+using namespace drover;
+using namespace drover::tasks;
+
+namespace {
+
+void require(bool held) {
+  if (!held) std::abort();
+}
+
+/// Between inputs libFuzzer needs its files.
+class EmptyRoot {
+ public:
+  EmptyRoot() {
+    require(::mount("fuzz", "/mnt", "tmpfs", 0, "size=1m") == 0 && ::chdir("/mnt") == 0 &&
+            ::chroot(".") == 0);
+  }
+  ~EmptyRoot() {
+    require(::fchdir(root_.get()) == 0 && ::chroot(".") == 0 && ::fchdir(directory_.get()) == 0 &&
+            ::umount2("/mnt", MNT_DETACH) == 0);
+  }
+
+ private:
+  OwnedFd root_{::open("/", O_PATH)}, directory_{::open(".", O_PATH)};
+};
+
+}  // namespace
+
+extern "C" int LLVMFuzzerInitialize(int*, char***) {
+  require(::unshare(CLONE_NEWNS) == 0 &&
+          ::mount(nullptr, "/", nullptr, MS_REC | MS_PRIVATE, nullptr) == 0);
+  return 0;
+}
+
+extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size) {
+  static ChangeHints hints;
+  static const FileServer files(hints);
+  const ByteView input = std::as_bytes(std::span(data, size));
+  const auto question = decode_message<wire::Question>(input, "node");
+  const auto log = decode_message<wire::Log>(input, "node");
+  if (!question && !log) return 0;
+  const EmptyRoot root;
+  if (question) files.answer(1, *question);
+  hints.remove(1);
+  if (!log) return 0;
+  wire::Start start;
+  const wire::Outcome outcome;
+  auto streams = InheritedStreams::describe({}, {}, start);
+  const auto discard = Commit(*log, outcome, *streams).run();
+  if (discard && *discard && log->claims_size() <= 1) require(std::filesystem::is_empty("/"));
+  return 0;
+}
