@@ -84,9 +84,11 @@ void delegate(const std::string& dir) {
 /// Where the kernel has real-time budgets, a new group has none, and taskd could not have the
 /// priority that it has on a real node (the kernel's scheduler/sched-rt-group.rst). There is enough
 /// for the first node of each of seven labs.
-void allow_real_time(const std::string& dir) {
+constexpr int kSystemRealTimePercent = 10, kUserRealTimePercent = 3;
+void allow_real_time(const std::string& dir,
+                     int percent = kSystemRealTimePercent + kUserRealTimePercent) {
   if (write_kernel_file(dir + "/cpu.rt_period_us", "100000"))
-    (void)write_kernel_file(dir + "/cpu.rt_runtime_us", "13000");
+    (void)write_kernel_file(dir + "/cpu.rt_runtime_us", std::to_string(percent * 1000));
 }
 
 /// A group and all below it, deepest first.
@@ -204,7 +206,8 @@ Status LabCgroups::create_node(const std::string& node, double cpus) const {
     DROVER_CHECK(make_dir(dir));
     for (const char* part : {kSystemGroup, kUserGroup}) DROVER_CHECK(make_dir(dir + "/" + part));
     allow_real_time(dir);
-    allow_real_time(dir + "/" + kSystemGroup);
+    allow_real_time(dir + "/" + kSystemGroup, kSystemRealTimePercent);
+    allow_real_time(dir + "/" + kUserGroup, kUserRealTimePercent);
   }
   return cpus > 0 ? limit_cpus(node, cpus) : Status();
 }

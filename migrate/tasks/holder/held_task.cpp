@@ -49,6 +49,10 @@ std::optional<int> HeldTask::try_as_task() {
     return std::nullopt;
   kind_ = TaskKind::of(candidate_.job->uid(), candidate_.parent_command, candidate_.command,
                        arguments_of(candidate_.pid));
+  if (const std::lock_guard lock(holding_.processes_mutex); !is_worth_trying()) {
+    is_nested_ = holding_.kinds.is_nested(*kind_);
+    return std::nullopt;
+  }
   if (const Status described = describe(); !described) {
     log_debug("process {} is no task: {}", candidate_.pid, described.error().message());
     return std::nullopt;
@@ -111,7 +115,10 @@ std::string HeldTask::take_place(bool is_retry) {
                             std::chrono::nanoseconds(1));
     // At once, or all of a burst would find home idle.
     is_nested_ = choice.node.empty() && holding_.kinds.is_nested(*kind_);
-    if (choice.node.empty()) holding_.processes.note_ordinary(candidate_, kind_, is_nested_);
+    if (choice.node.empty())
+      holding_.processes.note_ordinary(candidate_, kind_, is_nested_);
+    else
+      holding_.processes.note_start(candidate_);
     break;
   }
   holding_.waiting.erase(turn);

@@ -29,6 +29,7 @@ std::optional<Candidate> JobProcesses::take(const ProcessEvent& event) {
   child.parent = event.parent;
   child.command = parent->command;
   parent->youngest_child = event.pid;
+  child.forked_ns = event.when_ns;
   child.has_sibling = parent->children++ > 0;
   child.build_tool = parent->build_tool;  // as a subshell
   return std::nullopt;
@@ -79,6 +80,10 @@ void JobProcesses::note_ordinary(const Candidate& candidate, std::optional<TaskK
   }
 }
 
+void JobProcesses::note_start(const Candidate& candidate) {
+  if (Process* const parent = find(candidate.parent)) parent->has_tasks = true;
+}
+
 void JobProcesses::note_gain(const Candidate& candidate) {
   Process* const parent = find(candidate.parent);
   if (parent == nullptr || std::exchange(parent->spreads, true) == true) return;
@@ -96,7 +101,8 @@ std::optional<Candidate> JobProcesses::take_exec(pid_t pid, Process& process) {
   process.spreads.reset();
   if (process.was_candidate) return std::nullopt;
   Candidate candidate{pid, process.parent, process.job, process.command, "", job.run_on()};
-  const pid_t build_tool = std::exchange(process.build_tool, 0);
+  pid_t build_tool = std::exchange(process.build_tool, 0);
+  if (build_tool == 0) build_tool = overlooking_ancestor(process);
   if (Process* const parent = find(process.parent)) {
     process.was_candidate = job.mode() == control::ALL || process.has_sibling || build_tool != 0 ||
                             spreads(process.parent, *parent);
@@ -108,6 +114,21 @@ std::optional<Candidate> JobProcesses::take_exec(pid_t pid, Process& process) {
     candidate.node = job.first_on();
   }
   return process.was_candidate ? std::optional(std::move(candidate)) : std::nullopt;
+}
+
+/// The first of a burst has no sibling yet, and an exec may be missed. If its siblings have become
+/// tasks, what it starts at once is a candidate in its place. Gives their parent, or 0.
+pid_t JobProcesses::overlooking_ancestor(const Process& process) {
+  constexpr int kMostGenerations = 4;
+  constexpr std::int64_t kAtOnceNs = 1'000'000'000;
+  const Process* at = find(process.parent);
+  for (int i = 0; i < kMostGenerations && at != nullptr && at->is_unseen; ++i) {
+    if (process.forked_ns - at->forked_ns > kAtOnceNs) break;
+    const pid_t above = at->parent;
+    at = find(above);
+    if (at != nullptr && at->has_tasks) return above;
+  }
+  return 0;
 }
 
 void JobProcesses::remove(pid_t pid, std::optional<std::int64_t> ended_ns) {

@@ -47,6 +47,8 @@ class JobProcesses {
   bool has_failed_sibling(const Candidate& candidate, const TaskKind& kind);
   /// It runs in the ordinary way. Those that a nested one starts are candidates in its place.
   void note_ordinary(const Candidate& candidate, std::optional<TaskKind> kind, bool is_nested);
+  /// It has started as a task.
+  void note_start(const Candidate& candidate);
   /// From now on even an only child of its parent is a candidate, and of any with that command
   /// line.
   void note_gain(const Candidate& candidate);
@@ -62,6 +64,8 @@ class JobProcesses {
     int unseen_children = 0;   // of those: they were no candidates, or were missed
     bool is_unseen = false;    // it is one of these
     bool has_sibling = false;  // when it was forked
+    bool has_tasks = false;    // among its children
+    std::int64_t forked_ns = 0;
     bool was_candidate = false;
     std::optional<bool> spreads;   // all its children are candidates
     pid_t build_tool = 0;          // of a nested one
@@ -71,6 +75,7 @@ class JobProcesses {
 
   Process* find(pid_t pid);
   std::optional<Candidate> take_exec(pid_t pid, Process& process);
+  pid_t overlooking_ancestor(const Process& process);
   void remove(pid_t pid, std::optional<std::int64_t> ended_ns);
   void set_unseen(Process& process, bool is_unseen);
   bool spreads(pid_t pid, Process& process);
