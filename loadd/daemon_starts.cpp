@@ -18,6 +18,19 @@ constexpr double kStartIsOver = 1;
 
 bool has_place_by_user(const local::Job& job) { return !job.run_on().empty() || job.best(); }
 
+/// There are tasks, and all other processes are parents.
+bool has_only_tasks_at_work(const local::JobList& list) {
+  const auto is_task = [](const local::Job& job) {
+    return job_status_named(job.state()) == JobStatus::kTask;
+  };
+  std::set<pid_t> parents;
+  for (const local::Job& job : list.jobs()) parents.insert(job.started_by());
+  return std::ranges::any_of(list.jobs(), is_task) &&
+         std::ranges::all_of(list.jobs(), [&](const local::Job& job) {
+           return is_task(job) || parents.contains(job.pid());
+         });
+}
+
 }  // namespace
 
 /// Asked at most once a beat: a job may start thousands of programs a second.
@@ -56,6 +69,7 @@ void LoadDaemon::look_for_started() {
 }
 
 void LoadDaemon::glance_at_jobs(local::JobList list) {
+  if (has_only_tasks_at_work(list)) looks_.reset();
   std::set<pid_t> listed;
   for (const local::Job& job : list.jobs()) listed.insert(job.pid());
   for (const local::Job& job : adoptable_.jobs())

@@ -134,7 +134,7 @@ wire::Outcome HeldTask::attempt(const std::string& node) {
   if (!socket) return discarded(wire::NODE, socket.error().within("task-agent").message());
   const auto agent = std::make_shared<LocalSocket>(*std::move(socket));
   for (;;) {
-    const bool has_news = is_readable_within(*agent, kLookPeriod);
+    const bool has_news = is_readable_within(*agent, time_to_next_look());
     if (const MaybeDiscard discard = look(*agent))
       return discarded(discard->cause(), discard->why());
     if (!has_news && is_paced())
@@ -161,6 +161,14 @@ bool HeldTask::is_paced() {
   return youngest != 0 && (is_sleeping(candidate_.parent) || is_sleeping(youngest));
 }
 
+/// All threads look at the same moments, which spares wake-ups. A recipe needs no haste, since it
+/// is only discarded.
+std::chrono::milliseconds HeldTask::time_to_next_look() const {
+  const auto period = kLookPeriod * (is_recipe_ ? 3 : 1);
+  return std::chrono::ceil<std::chrono::milliseconds>(period -
+                                                      Clock::now().time_since_epoch() % period);
+}
+
 MaybeDiscard HeldTask::look(LocalSocket& agent) {
   if (holding_.is_ending) return discard_for(wire::RECALLED, "migrated has stopped");
   if (const std::lock_guard lock(holding_.mutex); const auto& why = holding_.held[candidate_.pid])
@@ -175,7 +183,8 @@ MaybeDiscard HeldTask::look(LocalSocket& agent) {
     *message.mutable_signal() = signal;
     send_local(agent, message);
   }
-  const Status added = Clock::now() - began_ >= kWitnessAfter ? process_.add_witness() : Status{};
+  const Status added =
+      !is_recipe_ && Clock::now() - began_ >= kWitnessAfter ? process_.add_witness() : Status{};
   return added ? MaybeDiscard() : discard_for(wire::SIGNAL, added.error().message());
 }
 

@@ -32,6 +32,7 @@ class HeldTask {
   std::string take_place(bool is_retry);
   wire::Outcome attempt(const std::string& node);
   bool is_paced();
+  std::chrono::milliseconds time_to_next_look() const;
   MaybeDiscard look(LocalSocket& agent);
   void request_channel(const std::string& node, const std::shared_ptr<LocalSocket>& agent);
   wire::Outcome commit(LocalSocket& agent, const wire::Outcome& ended);

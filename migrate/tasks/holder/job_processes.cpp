@@ -86,7 +86,9 @@ void JobProcesses::note_start(const Candidate& candidate) {
 
 void JobProcesses::note_gain(const Candidate& candidate) {
   Process* const parent = find(candidate.parent);
-  if (parent == nullptr || std::exchange(parent->spreads, true) == true) return;
+  if (parent == nullptr) return;
+  parent->has_spread = true;
+  if (std::exchange(parent->spreads, true) == true) return;
   if (drivers_.size() >= kMostDrivers) drivers_.clear();
   drivers_.insert({driver_key(*parent, ""), driver_key(*parent, arguments_(candidate.parent))});
 }
@@ -135,10 +137,12 @@ void JobProcesses::remove(pid_t pid, std::optional<std::int64_t> ended_ns) {
   Process* const process = find(pid);
   if (process == nullptr) return;
   set_unseen(*process, false);
-  if (Process* const parent = find(process->parent))
+  if (Process* const parent = find(process->parent)) {
     parent->children = std::max(parent->children - 1, 0);
+    parent->has_spread = parent->has_spread || process->has_spread;
+  }
   if (process->kind && --ordinary_[process->job->job()] == 0) ordinary_.erase(process->job->job());
-  if (process->kind && ended_ns > process->began_ns)
+  if (process->kind && !process->has_spread && ended_ns > process->began_ns)
     kinds_.add_ordinary_run(*process->kind,
                             std::chrono::nanoseconds(*ended_ns - process->began_ns));
   processes_.erase(pid);

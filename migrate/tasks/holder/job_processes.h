@@ -65,6 +65,7 @@ class JobProcesses {
     bool is_unseen = false;    // it is one of these
     bool has_sibling = false;  // when it was forked
     bool has_tasks = false;    // among its children
+    bool has_spread = false;   // they or theirs have gained, so its time is not that of a task
     std::int64_t forked_ns = 0;
     bool was_candidate = false;
     std::optional<bool> spreads;   // all its children are candidates
