@@ -91,5 +91,5 @@ def test_a_package_builds_the_same(name: str) -> None:
         lab.lab.exec("n1", lab.command("cp -a . /home/configured", ""))
         plain = build(lab, package, "")
         lab.wait_for_nodes()
-        assert_same(build(lab, package, "mosrun --tasks=auto"), plain, lab.log)
+        assert_same(build(lab, package, "mosrun"), plain, lab.log)
         assert FAILED not in {one.state for one in lab.log.attempts()}

@@ -138,6 +138,9 @@ Result<std::shared_ptr<NodeLink>> Agent::connect(LocalSocket& holder) {
 }
 
 wire::Outcome Agent::await_outcome(LocalSocket& holder, const Running& running) {
+  wire::ToHolder sent;
+  sent.set_is_sent(true);
+  send_local(holder, sent);
   for (;;) {
     std::array<pollfd, 2> waits{
         {{holder.fd(), POLLIN, 0}, {running.task->outcome.fd(), POLLIN, 0}}};
@@ -146,7 +149,7 @@ wire::Outcome Agent::await_outcome(LocalSocket& holder, const Running& running) 
     if (waits[0].revents == 0) continue;
     const auto order = receive_local<wire::ToAgent>(holder);
     if (!order) break;
-    running.link->signal(*running.task, order->signal());
+    running.link->pass_on(*running.task, order->for_host());
   }
   running.link->abandon(*running.task);
   return discarded(wire::RECALLED, "it has been abandoned");

@@ -55,10 +55,8 @@ std::shared_ptr<SentTask> NodeLink::start(const wire::Start& start) {
   return task;
 }
 
-void NodeLink::signal(const SentTask& task, const wire::Signal& signal) {
-  wire::ToHost message;
+void NodeLink::pass_on(const SentTask& task, wire::ToHost message) {
   message.set_number(task.number);
-  *message.mutable_signal() = signal;
   link_.send(message);
 }
 

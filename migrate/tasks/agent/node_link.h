@@ -44,7 +44,7 @@ class NodeLink {
 
   /// Null if the link has ended.
   std::shared_ptr<SentTask> start(const wire::Start& start);
-  void signal(const SentTask& task, const wire::Signal& signal);
+  void pass_on(const SentTask& task, wire::ToHost message);
   void abandon(const SentTask& task);
   /// Tells the node what has changed.
   void send_hints();

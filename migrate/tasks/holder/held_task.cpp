@@ -54,7 +54,9 @@ std::optional<int> HeldTask::try_as_task() {
     return std::nullopt;
   }
   if (const Status described = describe(); !described) {
-    log_debug("process {} is no task: {}", candidate_.pid, described.error().message());
+    if (!is_nested_)
+      log_info_about("tasks", "process {} is no task: {}", candidate_.pid,
+                     described.error().message());
     return std::nullopt;
   }
   for (std::set<std::string> reasons; reasons.size() < kMostAttempts;) {
@@ -84,10 +86,17 @@ bool HeldTask::is_worth_trying() {
           !holding_.processes.has_failed_sibling(candidate_, *kind_));
 }
 
+/// Likewise.
+std::uint64_t HeldTask::cpu_limit_ns() const {
+  const bool is_trusted = is_recipe_ || candidate_.job->mode() == control::ALL;
+  return holding_.kinds.cpu_limit(*kind_, is_trusted) / std::chrono::nanoseconds(1);
+}
+
 // A recursive make is a parent of tasks, since inside of one it would get no token.
 Status HeldTask::describe() {
   DROVER_TRY(description_, describe_process(process_.process(), candidate_.job->uid()));
-  is_recipe_ = variable_of(start(), "MAKELEVEL") || variable_of(start(), "CARGO_MAKEFLAGS");
+  is_recipe_ = variable_of(start(), "MAKELEVEL") || variable_of(start(), "CARGO_MAKEFLAGS") ||
+               candidate_.parent_command == "ninja";  // which sets no variable
   if (!is_recipe_) return {};
   *start().mutable_build_tool() = executable_of(candidate_.build_tool);
   is_nested_ = start().build_tool().SerializeAsString() == start().executable().SerializeAsString();
@@ -110,9 +119,7 @@ std::string HeldTask::take_place(bool is_retry) {
           holding_.placement.choose(*candidate_.job, candidate_.node,
                                     holding_.processes.ordinary_beside(candidate_), Clock::now());
     if (choice.is_pending) continue;
-    const bool is_trusted = is_recipe_ || candidate_.job->mode() == control::ALL;
-    start().set_most_cpu_ns(holding_.kinds.cpu_limit(*kind_, is_trusted) /
-                            std::chrono::nanoseconds(1));
+    start().set_most_cpu_ns(cpu_limit_ns());
     // At once, or all of a burst would find home idle.
     is_nested_ = choice.node.empty() && holding_.kinds.is_nested(*kind_);
     if (choice.node.empty())
@@ -130,6 +137,7 @@ std::string HeldTask::take_place(bool is_retry) {
 
 wire::Outcome HeldTask::attempt(const std::string& node) {
   description_.order.set_node(node);
+  is_sent_ = false;
   auto socket = holding_.agents.hand_over(description_);
   if (!socket) return discarded(wire::NODE, socket.error().within("task-agent").message());
   const auto agent = std::make_shared<LocalSocket>(*std::move(socket));
@@ -139,8 +147,15 @@ wire::Outcome HeldTask::attempt(const std::string& node) {
       return discarded(discard->cause(), discard->why());
     if (!has_news && is_paced())
       return discarded(wire::IDLE, "its parent sleeps, perhaps to let it start");
-    if (!has_news) continue;
+    if (!has_news) {
+      raise_limit(*agent);
+      continue;
+    }
     const auto message = receive_local<wire::ToHolder>(*agent);
+    if (message && message->is_sent()) {
+      is_sent_ = true;
+      continue;
+    }
     if (message && message->has_ended()) return commit(*agent, message->ended());
     if (message && message->verdict().has_discard()) return message->verdict();
     if (!message || !message->wants_channel())
@@ -152,13 +167,13 @@ wire::Outcome HeldTask::attempt(const std::string& node) {
 /// A script that starts a program and sleeps may count on it to have read its input by then, and
 /// change that for the next. A later discard would start it too late.
 bool HeldTask::is_paced() {
-  constexpr std::chrono::seconds kStart{1};
+  constexpr std::chrono::seconds kStart{5};  // sleep(1) is at first a task itself
   if (is_recipe_ || candidate_.job->mode() == control::ALL || Clock::now() - began_ > kStart)
     return false;
   std::unique_lock lock(holding_.processes_mutex);
   const pid_t youngest = holding_.processes.youngest_beside(candidate_);
   lock.unlock();
-  return youngest != 0 && (is_sleeping(candidate_.parent) || is_sleeping(youngest));
+  return youngest != 0 && (is_sleeping(candidate_.build_tool) || is_sleeping(youngest));
 }
 
 /// All threads look at the same moments, which spares wake-ups. A recipe needs no haste, since it
@@ -180,12 +195,24 @@ MaybeDiscard HeldTask::look(LocalSocket& agent) {
     return discard_for(wire::SIGNAL, "its build has been interrupted");
   for (const wire::Signal& signal : *signals) {
     wire::ToAgent message;
-    *message.mutable_signal() = signal;
+    *message.mutable_for_host()->mutable_signal() = signal;
     send_local(agent, message);
   }
   const Status added =
       !is_recipe_ && Clock::now() - began_ >= kWitnessAfter ? process_.add_witness() : Status{};
   return added ? MaybeDiscard() : discard_for(wire::SIGNAL, added.error().message());
+}
+
+/// Others of its kind may have ended meanwhile.
+void HeldTask::raise_limit(LocalSocket& agent) {
+  std::unique_lock lock(holding_.processes_mutex);
+  const std::uint64_t limit_ns = cpu_limit_ns();
+  lock.unlock();
+  if (!is_sent_ || limit_ns <= start().most_cpu_ns()) return;
+  start().set_most_cpu_ns(limit_ns);
+  wire::ToAgent message;
+  message.mutable_for_host()->set_most_cpu_ns(limit_ns);
+  send_local(agent, message);
 }
 
 void HeldTask::request_channel(const std::string& node, const std::shared_ptr<LocalSocket>& agent) {

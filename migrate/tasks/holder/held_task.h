@@ -28,12 +28,14 @@ class HeldTask {
 
   std::optional<int> try_as_task();
   bool is_worth_trying();
+  std::uint64_t cpu_limit_ns() const;
   Status describe();
   std::string take_place(bool is_retry);
   wire::Outcome attempt(const std::string& node);
   bool is_paced();
   std::chrono::milliseconds time_to_next_look() const;
   MaybeDiscard look(LocalSocket& agent);
+  void raise_limit(LocalSocket& agent);
   void request_channel(const std::string& node, const std::shared_ptr<LocalSocket>& agent);
   wire::Outcome commit(LocalSocket& agent, const wire::Outcome& ended);
   void account(const std::string& node, const wire::Outcome& outcome);
@@ -45,7 +47,7 @@ class HeldTask {
   StandIn process_;
   std::optional<TaskKind> kind_;
   Description description_;
-  bool is_recipe_ = false, is_nested_ = false;
+  bool is_recipe_ = false, is_nested_ = false, is_sent_ = false;
   Clock::time_point began_;
 };
 

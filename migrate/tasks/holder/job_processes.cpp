@@ -50,7 +50,7 @@ int JobProcesses::ordinary_beside(const Candidate& candidate) const {
 }
 
 pid_t JobProcesses::youngest_beside(const Candidate& candidate) {
-  const Process* const parent = find(candidate.parent);
+  const Process* const parent = find(candidate.build_tool);
   return parent != nullptr ? parent->youngest_child : 0;
 }
 

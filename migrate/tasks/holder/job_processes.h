@@ -39,7 +39,7 @@ class JobProcesses {
 
   /// How many processes like this one run in the ordinary way.
   int ordinary_beside(const Candidate& candidate) const;
-  /// The last process that its parent has started; 0 if that is not known.
+  /// The last process that its build_tool has started; 0 if that is not known.
   pid_t youngest_beside(const Candidate& candidate);
   /// A failed task runs again, which hides failures that are random. So further children of its
   /// parent of that kind are no tasks.

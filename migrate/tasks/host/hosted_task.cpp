@@ -93,6 +93,10 @@ void HostedTask::hear_init() {
 
 void HostedTask::hear_home() {
   for (const wire::ToHost& order : contact_.orders.take()) {
+    if (order.has_most_cpu_ns()) {
+      start_.set_most_cpu_ns(order.most_cpu_ns());
+      continue;
+    }
     wire::ToInit message;
     *message.mutable_signal() = order.signal();
     is_signaled_ = is_signaled_ || terminates_by_default(order.signal().number());

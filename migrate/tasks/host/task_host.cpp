@@ -31,7 +31,8 @@ Status TaskHost::take(ByteView bytes) {
     auto question = questions_.extract(message.number());
     if (!question) return malformed("unexpected answer");
     question.mapped().set_value(std::move(*message.mutable_answer()));
-  } else if ((message.has_signal() || message.has_abandon()) && task != tasks_.end()) {
+  } else if ((message.has_signal() || message.has_abandon() || message.has_most_cpu_ns()) &&
+             task != tasks_.end()) {
     task->second.orders.put(std::move(message));
   }
   return {};

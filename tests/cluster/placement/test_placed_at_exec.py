@@ -14,7 +14,7 @@ BUILD = f"seq $0 | xargs -P 6 -I _ sh -c 'sed -n 1p /dev/null; {BURN} 200; true'
 
 @pytest.fixture(scope="module")
 def cluster(module_lab):
-    made = Cluster(module_lab(3, cpus=0.45, loadd=True))
+    made = Cluster(module_lab(3, cpus=0.45, loadd=True, conf=["tasks = off"]))
     made.lab.exec("n1", ["mosctl", "tune", "freeze=0.02"])  # however busy the machine is
     return made
 

@@ -51,9 +51,20 @@ def test_long_programs_are_moved_after_a_short_trial(office: TaskLab) -> None:
         (DISCARDED, " (time): it needs over 2 s of CPU time")]
 
 
+def test_a_sibling_that_has_ended_extends_the_trial(office: TaskLab) -> None:
+    run(office, "echo 0.5 0.5 3 | $run xargs -P3 -n1 perl ../burn")
+    assert {one.state for one in office.log.attempts()} == {COMMITTED}
+
+
+def test_a_driver_does_not_become_one_task(office: TaskLab) -> None:
+    for _ in range(2):
+        run(office, "seq 12 > list; $run sh -c 'perl ../burn 0.2 | xargs -a list -P4 -n1 perl ../burn 0.3 < list'")
+        assert len(office.log.outcomes("perl")) > 3
+
+
 def test_a_script_that_gives_its_programs_time_to_start_can_count_on_that(office: TaskLab) -> None:
     sweep = """for p in 1 2 3; do echo $p > config; task -c "cat config; perl ../burn 1.5" & sleep 1; done; wait"""
-    assert run(office, f"$run sh -c '{sweep}'")[:3] == ["1", "2", "3"]
+    assert run(office, f"$run sh -c '{sweep}'")[:3] == ["1", "2", "3"], office.log.attempts()
 
 
 def test_after_a_failure_its_siblings_run_only_once(office: TaskLab) -> None:
