@@ -142,7 +142,7 @@ def lose_guest(lab, node):
                    for job in json.loads(lab.out("n1", ["mosps", "--json"])))
 
     wait_until(is_away, timeout=30, what=f"a line is on {node}")
-    guest, = json.loads(lab.out(node, ["mosps", "--guests", "--json"]))
+    guest, = (one for one in json.loads(lab.out(node, ["mosps", "--guests", "--json"])) if not one["tasks"])
     lab.exec(node, ["kill", "-KILL", guest["supervisor"]])
 
 
