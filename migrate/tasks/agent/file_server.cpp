@@ -32,7 +32,7 @@ Status add_attributes(const std::string& path, wire::Answer& answer) {
   std::array<char, 4096> bytes;
   ssize_t size = ::llistxattr(path.c_str(), bytes.data(), bytes.size());
   if (size < 0) return errno == EOPNOTSUPP ? Status{} : errno_error(path);
-  const auto names = split_words({bytes.data(), bytes.data() + size}, std::string_view("", 1));
+  const auto names = split_words({bytes.data(), bytes.data() + size}, std::string(1, '\0'));
   if (names.size() > kMostAttributes) return Error{E2BIG, path};
   for (const std::string& name : names) {
     size = ::lgetxattr(path.c_str(), name.c_str(), bytes.data(), bytes.size());

@@ -163,7 +163,7 @@ Result<Description> describe_process(const FreshProcess& process, uid_t owner) {
 
 bool is_sleeping(pid_t pid) {
   const std::string call = read_kernel_text(proc_path(pid, "syscall"));
-  const auto number = parse_number<int>(call.substr(0, call.find(' ')));
+  const int number = parse_number<int>(call.substr(0, call.find(' '))).value_or(-1);
   return number == SYS_nanosleep || number == SYS_clock_nanosleep;
 }
 

@@ -13,7 +13,7 @@ namespace drover::tasks {
 namespace {
 
 std::vector<std::string> zero_ended_words(const std::string& text) {
-  std::vector<std::string> words = split_fields(text, std::string_view("", 1));
+  std::vector<std::string> words = split_fields(text, std::string(1, '\0'));
   words.pop_back();
   return words;
 }
