@@ -63,7 +63,6 @@ CASES = [
 ]
 
 
-@pytest.mark.gate
 @pytest.mark.parametrize("one", CASES)
 def test_same_as_without_tasks(task_lab: TaskLab, one: Case) -> None:
     task_lab.check(one)
