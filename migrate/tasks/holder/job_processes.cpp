@@ -19,7 +19,7 @@ std::optional<Candidate> JobProcesses::take(const ProcessEvent& event) {
     Process* const process = find(event.pid);
     if (process == nullptr) return std::nullopt;
     process->command = event.command;
-    return take_exec(event.pid, *process);
+    return take_exec(event.pid, *process, event.when_ns);
   }
   remove(event.pid, event.when_ns);
   Process* const parent = event.kind == ProcessEvent::Kind::kFork ? find(event.parent) : nullptr;
@@ -98,16 +98,21 @@ JobProcesses::Process* JobProcesses::find(pid_t pid) {
   return found == processes_.end() ? nullptr : &found->second;
 }
 
-std::optional<Candidate> JobProcesses::take_exec(pid_t pid, Process& process) {
+std::optional<Candidate> JobProcesses::take_exec(pid_t pid, Process& process,
+                                                 std::int64_t when_ns) {
   const control::AddJob& job = *process.job;
   process.spreads.reset();
-  if (process.was_candidate) return std::nullopt;
+  if (process.was_candidate || process.run) return std::nullopt;
   Candidate candidate{pid, process.parent, process.job, process.command, "", job.run_on()};
   pid_t build_tool = std::exchange(process.build_tool, 0);
   if (build_tool == 0) build_tool = overlooking_ancestor(process);
   if (Process* const parent = find(process.parent)) {
     process.was_candidate = job.mode() == control::ALL || process.has_sibling || build_tool != 0 ||
                             spreads(process.parent, *parent);
+    if (process.was_candidate && job.mode() == control::AUTO) {
+      process.run = {driver_key(*parent, process.command), when_ns};
+      process.was_candidate = !brief_.begin(*process.run);
+    }
     set_unseen(process, !process.was_candidate);
     candidate.parent_command = parent->command;
     candidate.build_tool = build_tool != 0 ? build_tool : process.parent;
@@ -137,6 +142,7 @@ void JobProcesses::remove(pid_t pid, std::optional<std::int64_t> ended_ns) {
   Process* const process = find(pid);
   if (process == nullptr) return;
   set_unseen(*process, false);
+  if (process->run) brief_.end(*process->run, ended_ns.value_or(0));
   if (Process* const parent = find(process->parent)) {
     parent->children = std::max(parent->children - 1, 0);
     parent->has_spread = parent->has_spread || process->has_spread;

@@ -9,6 +9,7 @@
 
 #include "migrate/process_events.h"
 #include "migrate/tasks/control.pb.h"
+#include "migrate/tasks/holder/brief_programs.h"
 #include "migrate/tasks/holder/task_kinds.h"
 
 namespace drover::tasks {
@@ -72,10 +73,11 @@ class JobProcesses {
     pid_t build_tool = 0;          // of a nested one
     std::optional<TaskKind> kind;  // of an ordinary run
     std::int64_t began_ns = 0;
+    std::optional<BriefPrograms::Run> run;
   };
 
   Process* find(pid_t pid);
-  std::optional<Candidate> take_exec(pid_t pid, Process& process);
+  std::optional<Candidate> take_exec(pid_t pid, Process& process, std::int64_t when_ns);
   pid_t overlooking_ancestor(const Process& process);
   void remove(pid_t pid, std::optional<std::int64_t> ended_ns);
   void set_unseen(Process& process, bool is_unseen);
@@ -84,6 +86,7 @@ class JobProcesses {
 
   TaskKinds& kinds_;
   Arguments arguments_;
+  BriefPrograms brief_;
   std::map<pid_t, Process> processes_;
   std::map<std::string, int> ordinary_;  // with a kind, by job
   std::set<std::uint64_t> drivers_;      // by name, and by command line
