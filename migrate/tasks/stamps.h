@@ -33,6 +33,10 @@ inline bool may_be_program(std::string_view path, const struct stat& status) {
   return (status.st_mode & S_IXUSR) != 0 || path.ends_with(".so") ||
          path.find(".so.") != std::string_view::npos;
 }
+/// Such files are read by task after task. Data is as a rule read once.
+inline bool is_software(std::string_view path, const struct stat& status) {
+  return is_within(path, "/usr") || may_be_program(path, status);
+}
 inline std::string_view directory_of(std::string_view path) {
   return path.substr(0, path.rfind('/'));
 }

@@ -162,8 +162,8 @@ Status FileServer::read(const wire::Question& question, wire::Answer& answer) co
   const FilePart part = FilePart::of(status, question.part() * kPartBytes, kPartBytes);
   std::optional<PartDigest> digest = digests_.find(part);
   answer.set_is_settled(digest || digests_.watch(file, part));
-  // The user's data is as a rule read once, and hashing costs more than sending.
-  const bool is_reused = status.st_uid == 0 || may_be_program(question.path(), status);
+  // Hashing costs more than sending once.
+  const bool is_reused = is_software(question.path(), status);
   const bool gives_key = question.kind() == wire::Question::PART && answer.is_settled() &&
                          is_reused && status.st_size >= kWorthCachingBytes;
   if (!gives_key || !digest) {

@@ -160,7 +160,8 @@ int View::refuse(const Error& error) {
 std::uint64_t View::fetched_bytes() const {
   std::uint64_t sum = 0;
   for (const Inode& inode : inodes_)
-    if (inode.status.st_uid != 0 && !inode.is_program()) sum += inode.use.fetched_bytes;
+    if (inode.home && !is_software(inode.home->path(), inode.status))
+      sum += inode.use.fetched_bytes;
   return sum;
 }
 

@@ -57,7 +57,7 @@ class View {
   int refuse(const Error& error);
   const MaybeDiscard& refusal() const { return refusal_; }
 
-  /// Of files that are not the system's.
+  /// Of files that are not software.
   std::uint64_t fetched_bytes() const;
   /// Once, when the task has ended.
   wire::Log finish();

@@ -43,6 +43,12 @@ def test_tiny_programs_soon_stay(office: TaskLab) -> None:
     assert len(office.log.attempts()) < 50
 
 
+def test_programs_that_mostly_read_soon_stay(office: TaskLab) -> None:
+    office.clear("for i in $(seq 30); do head -c 20M /dev/zero > ../data$i; done")
+    office.result(office.start("each 30 3 'md5sum ../data$0'", "mosrun"))
+    assert 0 < len(office.log.attempts()) < 12
+
+
 def test_long_programs_are_moved_after_a_short_trial(office: TaskLab) -> None:
     office.clear()
     office.start(BURN + "each 2 2 'exec perl ../burn 600'", "mosrun")
