@@ -10,7 +10,7 @@ from nodes import found_cluster
 pytestmark = pytest.mark.slow
 
 # Often enough for a program to be passed through, where the kernel can.
-BATCH = "xargs -P2 -n1 sh -c 'mkdir $0; sort -r ../input | gzip > $0/f; ln -s f $0/l; echo $0 >> log; hostname'"
+BATCH = "xargs -P2 -n1 /bin/sh -c 'mkdir $0; sort -r ../input | gzip > $0/f; ln -s f $0/l; echo $0 >> log; hostname'"
 RESULT = "sort log; for f in */l; do zcat $f | md5sum; done"
 
 

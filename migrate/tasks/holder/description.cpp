@@ -88,6 +88,8 @@ Status add_program(const FreshProcess& process, wire::Start& start) {
   const iovec there{reinterpret_cast<void*>(process.auxiliary_value("/proc", AT_EXECFN)), PATH_MAX};
   if (::process_vm_readv(pid, &here, 1, &there, 1, 0) <= 0) return errno_error("its program");
   start.set_program(path.data());
+  // On the node, /proc/self/exe is at first one of ours.
+  if (start.program().starts_with("/proc/")) return refusal("it was executed through /proc");
   *start.mutable_executable() = executable_of(pid);
   start.set_arguments(arguments_of(pid));
   DROVER_TRY(*start.mutable_environment(), read_proc_file(proc_path(pid, "environ")));

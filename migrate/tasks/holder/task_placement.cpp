@@ -74,11 +74,11 @@ bool TaskPlacement::Node::has_room(std::uint64_t bytes) const {
 
 // It needs some CPU time to serve the tasks, which all wait for it.
 double TaskPlacement::speed_at_home(int running) const {
-  constexpr double kServingCpus = 0.15, kLeastShare = 0.25;
-  const bool serves =
-      std::ranges::any_of(nodes_, [](const auto& one) { return one.second.tasks > 0; });
+  constexpr double kCpusServedByOne = 25, kLeastShare = 0.25;
+  double served = 0;
+  for (const auto& [name, node] : nodes_) served += std::min<double>(node.tasks, node.said.cpus());
   const double cpus =
-      std::max(home_.cpus() - (serves ? kServingCpus : 0), home_.cpus() * kLeastShare);
+      std::max(home_.cpus() - served / kCpusServedByOne, home_.cpus() * kLeastShare);
   return home_.speed() * std::min(1.0, cpus / (running + 1));
 }
 

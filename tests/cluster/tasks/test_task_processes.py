@@ -67,6 +67,11 @@ def test_same_as_without_tasks(task_lab: TaskLab, one: Case) -> None:
     task_lab.check(one)
 
 
+def test_a_program_that_executes_itself_through_proc_stays(task_lab: TaskLab) -> None:
+    task_lab.compare("child /proc/self/exe -c 'echo again'", EITHER)
+    assert task_lab.log.attempts() == []
+
+
 @pytest.mark.gate
 def test_a_task_sees_nothing_of_its_node(task_lab: TaskLab) -> None:
     lab = task_lab.lab

@@ -52,6 +52,12 @@ TEST_F(TaskPlacementTest, AWeakHomeOnlyServes) {
   EXPECT_EQ(start(8), (Counts{{"a", 8}}));
 }
 
+TEST_F(TaskPlacementTest, OneAmongEquallyWeakNodesHasItsShare) {
+  add("home", 0.2), add("a", 0.2);
+  placement_.begin("a");
+  EXPECT_EQ(start(1), (Counts{{"home", 1}}));
+}
+
 TEST_F(TaskPlacementTest, PassesOverNodesThatAreOldClosedBusyOrFull) {
   add("home", 1);
   add("old", 8).set_newest_protocol(kFirstWithTasks - 1);
