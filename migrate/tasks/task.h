@@ -67,6 +67,13 @@ T unpacked(std::string_view field) {
   return value;
 }
 
+/// Tells questions apart. It begins with the path and a zero.
+inline std::string key_of(const wire::Question& question) {
+  if (question.kind() == wire::Question::NAME) return question.path() + '\0';
+  return question.path() + '\0' + packed(question.kind()) + packed(question.stamp()) +
+         packed(question.part());
+}
+
 inline bool is_file(const wire::FileId& id, const struct stat& status) {
   return id.device() == status.st_dev && id.inode() == status.st_ino;
 }

@@ -132,7 +132,7 @@ Result<std::shared_ptr<NodeLink>> Agent::connect(LocalSocket& holder) {
   if (!answer || fds.empty()) return interrupted_start();
   DROVER_TRY(auto channel,
              Link::handshake(std::move(fds[0]), ChannelRole::kDialler, answer->channel_key()));
-  auto link = std::make_shared<NodeLink>(std::move(channel), files_, hints_);
+  auto link = std::make_shared<NodeLink>(std::move(channel), files_, hints_, history_);
   if (!links_.start([link] { link->run(); })) return Error{EAGAIN, "start a thread"};
   return link;
 }

@@ -34,6 +34,7 @@ class Agent {
 
   ChangeHints hints_;
   FileServer files_{hints_};
+  QuestionHistory history_;
   std::mutex nodes_mutex_, commit_mutex_;
   std::map<std::string, Node> nodes_;
   DetachedThreads tasks_, links_;

@@ -163,9 +163,9 @@ Status FileServer::read(const wire::Question& question, wire::Answer& answer) co
   std::optional<PartDigest> digest = digests_.find(part);
   answer.set_is_settled(digest || digests_.watch(file, part));
   // Hashing costs more than sending once.
-  const bool is_reused = is_software(question.path(), status);
+  answer.set_is_software(is_software(question.path(), status));
   const bool gives_key = question.kind() == wire::Question::PART && answer.is_settled() &&
-                         is_reused && status.st_size >= kWorthCachingBytes;
+                         answer.is_software() && status.st_size >= kWorthCachingBytes;
   if (!gives_key || !digest) {
     DROVER_TRY(*answer.mutable_data(), read_part(file, question.part(), status.st_size));
     if (!is_as_asked()) return Error{ESTALE, question.path()};

@@ -1,8 +1,20 @@
 #include "migrate/tasks/agent/node_link.h"
 
 #include "common/clock.h"
+#include "migrate/tasks/stamps.h"
 
 namespace drover::tasks {
+namespace {
+
+/// Whether a node can keep the answer until it is needed. No file of data is read unasked.
+bool may_be_foreseen(const wire::Question& question, const wire::Answer& answer) {
+  if (question.kind() == wire::Question::NAME)
+    return answer.is_watched() && (answer.error() == 0 || answer.error() == ENOENT);
+  return question.kind() == wire::Question::PART && answer.error() == 0 && answer.is_settled() &&
+         answer.is_software();
+}
+
+}  // namespace
 
 bool SentTask::add(wire::Log& piece) {
   const std::uint64_t entries = piece.facts_size() + piece.claims_size() + piece.effects_size();
@@ -19,8 +31,9 @@ bool SentTask::add(wire::Log& piece) {
   return true;
 }
 
-NodeLink::NodeLink(SecureChannel channel, const FileServer& files, ChangeHints& hints)
-    : link_(std::move(channel)), files_(files), hints_(hints) {
+NodeLink::NodeLink(SecureChannel channel, const FileServer& files, ChangeHints& hints,
+                   QuestionHistory& history)
+    : link_(std::move(channel)), files_(files), hints_(hints), history_(history) {
   wire::ToHost message;
   wire::Hello& hello = *message.mutable_hello();
   hello.mutable_groups()->Resize(::getgroups(0, nullptr), 0);
@@ -72,10 +85,7 @@ void NodeLink::abandon(const SentTask& task) {
 Status NodeLink::take(ByteView bytes) {
   DROVER_TRY(auto message, decode_message<wire::ToHome>(bytes, "node"));
   if (message.has_question()) {
-    wire::ToHost reply;
-    reply.set_number(message.number());
-    *reply.mutable_answer() = files_.answer(id(), message.question());
-    link_.send(reply);
+    answer(message.number(), message.question());
     return {};
   }
   const std::lock_guard lock(mutex_);
@@ -86,6 +96,30 @@ Status NodeLink::take(ByteView bytes) {
                                                   : discarded(wire::SIZE, "it writes too much"));
   tasks_.erase(task);
   return {};
+}
+
+void NodeLink::answer(std::uint64_t number, const wire::Question& question) {
+  wire::ToHost reply;
+  const wire::Answer& answer = *reply.mutable_answer() = files_.answer(id(), question);
+  const bool is_of_software = answer.is_software() || is_within(question.path(), "/usr");
+  const auto expected = may_be_foreseen(question, answer)
+                            ? history_.take(question, is_of_software, covered_)
+                            : std::vector<wire::Question>();
+  std::size_t bytes = 0;
+  for (const wire::Question& next : expected) {
+    wire::Foreseen foreseen;
+    *foreseen.mutable_question() = next;
+    if (!may_be_foreseen(next, *foreseen.mutable_answer() = files_.answer(id(), next))) continue;
+    bytes += foreseen.ByteSizeLong();
+    *reply.add_foreseen() = std::move(foreseen);
+    if (bytes < kPartBytes) continue;
+    wire::ToHost piece;
+    piece.mutable_foreseen()->Swap(reply.mutable_foreseen());
+    link_.send(piece);
+    bytes = 0;
+  }
+  reply.set_number(number);
+  link_.send(reply);
 }
 
 void NodeLink::tick() {

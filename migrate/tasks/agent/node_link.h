@@ -4,6 +4,7 @@
 #include <memory>
 
 #include "migrate/tasks/agent/file_server.h"
+#include "migrate/tasks/agent/question_history.h"
 #include "migrate/tasks/link.h"
 
 namespace drover::tasks {
@@ -36,7 +37,8 @@ class NodeLink {
   /// Without tasks. The host is a guest on its node, and takes up room there.
   static constexpr std::chrono::seconds kIdleLife{10};
 
-  NodeLink(SecureChannel channel, const FileServer& files, ChangeHints& hints);
+  NodeLink(SecureChannel channel, const FileServer& files, ChangeHints& hints,
+           QuestionHistory& history);
 
   /// In a thread of its own, until the link ends. Its tasks are then discarded.
   void run();
@@ -51,6 +53,7 @@ class NodeLink {
 
  private:
   Status take(ByteView bytes);
+  void answer(std::uint64_t number, const wire::Question& question);
   void tick();
   void send_stale();
   ChangeHints::Node id() const { return reinterpret_cast<ChangeHints::Node>(this); }
@@ -58,6 +61,8 @@ class NodeLink {
   Link link_;
   const FileServer& files_;
   ChangeHints& hints_;
+  QuestionHistory& history_;
+  QuestionHistory::Covered covered_;  // for the receiving thread
   std::mutex mutex_;
   std::map<std::uint64_t, std::shared_ptr<SentTask>> tasks_;
   std::uint64_t last_number_ = 0;

@@ -3,6 +3,15 @@
 #include "migrate/tasks/stamps.h"
 
 namespace drover::tasks {
+namespace {
+
+template <class Value>
+void erase_with_prefix(std::map<std::string, Value>& map, const std::string& prefix) {
+  for (auto at = map.lower_bound(prefix); at != map.end() && at->first.starts_with(prefix);)
+    at = map.erase(at);
+}
+
+}  // namespace
 
 std::uint64_t HomeFile::stamp() const { return status_stamp(status_, name_.data()); }
 
@@ -74,7 +83,7 @@ Result<wire::Answer> HomeFile::ask(wire::Question::Kind kind, std::uint64_t part
   question.set_path(path_);
   question.set_stamp(stamp());
   question.set_part(part);
-  DROVER_TRY(wire::Answer answer, files_.ask_(question));
+  DROVER_TRY(wire::Answer answer, files_.ask(question));
   if (answer.error() == 0 || (kind == wire::Question::NAME && answer.error() == ENOENT))
     return answer;
   wire::Stale stale;
@@ -132,15 +141,29 @@ Result<std::shared_ptr<HomeFile>> HomeFiles::find(const std::string& path) {
   return file;
 }
 
+void HomeFiles::learn(wire::Foreseen foreseen) {
+  const std::lock_guard lock(mutex_);
+  if (foreseen_bytes_ > kMostForeseenBytes) foreseen_.clear();
+  if (foreseen_.empty()) foreseen_bytes_ = 0;
+  foreseen_bytes_ += foreseen.ByteSizeLong() + sizeof foreseen;
+  foreseen_[key_of(foreseen.question())] = std::move(*foreseen.mutable_answer());
+}
+
 void HomeFiles::forget(const wire::Stale& stale) {
   const std::lock_guard lock(mutex_);
   if (stale.all()) clear();
   for (const std::string& path : stale.paths()) {
     names_.erase(path);
-    if (!path.ends_with('/')) continue;
-    for (auto at = names_.lower_bound(path); at != names_.end() && at->first.starts_with(path);)
-      at = names_.erase(at);
+    if (path.ends_with('/')) erase_with_prefix(names_, path);
+    erase_with_prefix(foreseen_, path.ends_with('/') ? path : path + '\0');
   }
+}
+
+Result<wire::Answer> HomeFiles::ask(const wire::Question& question) {
+  std::unique_lock lock(mutex_);
+  if (auto known = foreseen_.extract(key_of(question))) return std::move(known.mapped());
+  lock.unlock();
+  return ask_(question);
 }
 
 std::optional<std::string> HomeFiles::load(const ContentKey& key) {
@@ -165,6 +188,7 @@ void HomeFiles::keep(const ContentKey& key, const std::string& data) {
 
 void HomeFiles::clear() {
   names_.clear();
+  foreseen_.clear();
   contents_ = content_bytes_ = 0;
 }
 

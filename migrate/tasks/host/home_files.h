@@ -68,6 +68,8 @@ class HomeFiles {
   static constexpr std::size_t kMostNames = 200'000;
   static constexpr std::size_t kMostContents = 8000;
   static constexpr std::size_t kMostContentBytes = 768 << 20;
+  /// Of answers that have come unasked and are not used yet. Beyond, those are forgotten.
+  static constexpr std::size_t kMostForeseenBytes = 64 << 20;
 
   using Ask = std::function<Result<wire::Answer>(const wire::Question&)>;
   /// `store`: for contents that outlast this program, or null.
@@ -75,12 +77,15 @@ class HomeFiles {
 
   /// Also of a name that is missing.
   Result<std::shared_ptr<HomeFile>> find(const std::string& path);
+  /// Keeps the answer for when it is asked. Waits for no question.
+  void learn(wire::Foreseen foreseen);
   /// A path that ends with a slash stands for all below it.
   void forget(const wire::Stale& stale);
   std::uint64_t content_bytes() const { return content_bytes_; }
 
  private:
   friend class HomeFile;
+  Result<wire::Answer> ask(const wire::Question& question);
   std::optional<std::string> load(const ContentKey& key);
   void keep(const ContentKey& key, const std::string& data);
   void clear();
@@ -88,6 +93,8 @@ class HomeFiles {
   Ask ask_;
   std::mutex mutex_;
   std::map<std::string, std::shared_ptr<HomeFile>> names_;
+  std::map<std::string, wire::Answer> foreseen_;  // by key_of
+  std::size_t foreseen_bytes_ = 0;                // since it was last empty
   std::atomic<std::uint64_t> contents_ = 0, content_bytes_ = 0;
   std::mutex store_mutex_;
   ContentStore* store_;

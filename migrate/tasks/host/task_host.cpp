@@ -21,6 +21,7 @@ Error TaskHost::run(ControlLine& migrated) {
 Status TaskHost::take(ByteView bytes) {
   DROVER_TRY(auto message, decode_message<wire::ToHost>(bytes, "home"));
   if (message.has_hello()) return greet(message.hello());
+  for (wire::Foreseen& foreseen : *message.mutable_foreseen()) files_.learn(std::move(foreseen));
   if (message.has_stale()) files_.forget(message.stale());
   const std::lock_guard lock(mutex_);
   const auto task = tasks_.find(message.number());
