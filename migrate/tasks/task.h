@@ -67,6 +67,18 @@ T unpacked(std::string_view field) {
   return value;
 }
 
+/// The value of a variable in Start::environment.
+inline std::optional<std::string_view> variable_of(const wire::Start& start,
+                                                   std::string_view name) {
+  for (std::string_view rest = start.environment(); !rest.empty();) {
+    const std::string_view entry = rest.substr(0, rest.find('\0'));
+    if (entry.starts_with(name) && entry.substr(name.size()).starts_with('='))
+      return entry.substr(name.size() + 1);
+    rest.remove_prefix(std::min(entry.size() + 1, rest.size()));
+  }
+  return std::nullopt;
+}
+
 /// Tells questions apart. It begins with the path and a zero.
 inline std::string key_of(const wire::Question& question) {
   if (question.kind() == wire::Question::NAME) return question.path() + '\0';

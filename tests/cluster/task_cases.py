@@ -32,6 +32,7 @@ RUNS_TO_CATCH = 6
 PRELUDE = """
 child() { $run sh -c '"$@"; exit $?' sh "$@"; }
 one() { child task -c "$@"; }
+in_perl() { one 'exec perl -e "$0"' "$1"; }
 each() { seq "$1" | $run xargs -P"$2" -n1 task -c "$3"; }
 """
 TREE = r"""find . -mindepth 1 \( -type d -printf '%p %M %U:%G\n' -o -printf '%p %M %U:%G %n %s %l\n' \) | sort

@@ -145,16 +145,6 @@ std::string_view atomic_piece(std::string_view bytes) {
 
 }  // namespace
 
-std::optional<std::string_view> variable_of(const wire::Start& start, std::string_view name) {
-  for (std::string_view rest = start.environment(); !rest.empty();) {
-    const std::string_view entry = rest.substr(0, rest.find('\0'));
-    if (entry.starts_with(name) && entry.substr(name.size()).starts_with('='))
-      return entry.substr(name.size() + 1);
-    rest.remove_prefix(std::min(entry.size() + 1, rest.size()));
-  }
-  return std::nullopt;
-}
-
 Result<InheritedStreams> InheritedStreams::describe(std::vector<OwnedFd> fds,
                                                     std::span<const int> numbers,
                                                     wire::Start& start) {

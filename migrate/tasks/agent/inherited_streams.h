@@ -9,9 +9,6 @@
 
 namespace drover::tasks {
 
-/// The value of a variable in Start::environment.
-std::optional<std::string_view> variable_of(const wire::Start& start, std::string_view name);
-
 class InheritedStreams {
  public:
   /// Adds them to `start`, which outlives this. `numbers`: that the process has for `fds`.

@@ -5,7 +5,6 @@
 #include <sys/wait.h>
 
 #include "common/log.h"
-#include "migrate/tasks/agent/inherited_streams.h"
 
 namespace drover::tasks {
 namespace {

@@ -128,8 +128,13 @@ int FuseServer::answer_for_directory(std::uint32_t operation, Inode& directory) 
         return error;
       return open(*view_.inode(unpacked<fuse_entry_out>(reply_).nodeid), wanted.flags, true);
     }
-    case FUSE_TMPFILE:  // programs fall back on a name, as they must on NFS
-      return ENOSYS;
+    case FUSE_TMPFILE: {
+      const auto wanted = in_.record<fuse_create_in>();
+      Inode* file = nullptr;
+      if (const int error = names_.create_unnamed(directory, wanted.mode, file)) return error;
+      tell_entry(file);
+      return open(*file, wanted.flags, true);
+    }
     case FUSE_MKDIR:
       return create(directory, S_IFDIR | (in_.record<fuse_mkdir_in>().mode & ALLPERMS), false);
     case FUSE_SYMLINK:
@@ -206,9 +211,14 @@ void FuseServer::forget(std::uint64_t id) {
 
 int FuseServer::look_up(Inode& directory, const std::string& name) {
   if (const int error = view_.check_access(directory, X_OK)) return error;
+  return tell_entry(view_.find(directory, name));
+}
+
+/// Null: the name is missing.
+int FuseServer::tell_entry(const Inode* found) {
   fuse_entry_out entry{};
   entry.entry_valid = kForeverSeconds;
-  if (const Inode* const found = view_.find(directory, name)) {
+  if (found != nullptr) {
     entry.nodeid = found->id;
     entry.attr_valid = attribute_seconds(*found);
     entry.attr = attributes_of(*found);
@@ -370,6 +380,11 @@ int FuseServer::tell_extended(const Inode& inode, bool lists) {
   std::string value;
   if (lists) {
     for (const wire::Attribute& attribute : all) value += attribute.name() + '\0';
+  } else if (name == kFileSystemAttribute) {
+    if (inode.stream) return view_.refuse(wire::STREAM, "it asks where an inherited file is");
+    auto answer = inode.home->file_system();
+    if (!answer) return view_.refuse(answer.error());
+    value = *std::move(answer);
   } else {
     const auto found = std::ranges::find(all, name, &wire::Attribute::name);
     if (found == all.end()) return ENODATA;

@@ -40,6 +40,7 @@ class FuseServer {
   int initialize();
   void forget(std::uint64_t id);
   int look_up(Inode& directory, const std::string& name);
+  int tell_entry(const Inode* found);
   int create(Inode& directory, mode_t mode, bool has_target);
   int rename(Inode& from, std::uint64_t to, unsigned flags);
   int read_directory(Inode& directory);

@@ -26,7 +26,7 @@ bool is_usual_time(const std::optional<timespec>& time) {
 
 int NameChanges::create(Inode& directory, const std::string& name, mode_t mode,
                         const std::string& target) {
-  if (const int error = check_free(directory, name)) return error;
+  if (const int error = name.empty() ? ENOENT : check_free(directory, name)) return error;
   const std::string path = directory.path_of(name);
   // The kernel asks for no permission to search a directory for a name that it knows.
   if ((mode & (S_ISUID | S_ISGID)) != 0 || (S_ISDIR(mode) && (mode & S_IXUSR) == 0))
@@ -50,8 +50,19 @@ int NameChanges::create(Inode& directory, const std::string& name, mode_t mode,
   return 0;
 }
 
+int NameChanges::create_unnamed(Inode& directory, mode_t mode, Inode*& file) {
+  if (const int error = check_directory(directory)) return error;
+  file = &view_.add_new(directory, "", S_IFREG | (mode & ACCESSPERMS));
+  wire::Effect effect = path_effect(wire::Effect::CREATE, "");
+  effect.set_file(file->id);
+  view_.log().open(std::move(effect), 0);
+  return 0;
+}
+
 int NameChanges::link(Inode& file, Inode& directory, const std::string& name) {
-  if (file.is_directory() || file.names.empty()) return EPERM;
+  if (file.is_directory()) return EPERM;
+  if (file.names.empty())
+    return view_.refuse(wire::FILE, "it links a file without a name to " + directory.path_of(name));
   if (const int error = check_owner(file)) return error;
   if (!is_same_mount(file, directory)) return EXDEV;
   if (const int error = check_free(directory, name)) return error;

@@ -12,6 +12,8 @@ class NameChanges {
 
   /// A regular file, a directory, or a symbolic link to `target`.
   int create(Inode& directory, const std::string& name, mode_t mode, const std::string& target);
+  /// As by O_TMPFILE. Home gets nothing of it.
+  int create_unnamed(Inode& directory, mode_t mode, Inode*& file);
   int link(Inode& file, Inode& directory, const std::string& name);
   int remove(Inode& directory, const std::string& name);
   int rename(const Inode::Name& from, const Inode::Name& to, unsigned flags);

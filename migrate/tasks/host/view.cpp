@@ -117,13 +117,13 @@ Inode& View::add_new(Inode& directory, const std::string& name, mode_t mode) {
   const bool inherits_group = (directory.status.st_mode & S_ISGID) != 0;
   struct stat status = directory.status;
   status.st_mode = mode | (S_ISDIR(mode) && inherits_group ? S_ISGID : 0);
-  status.st_nlink = S_ISDIR(mode) ? 2 : 1;
+  status.st_nlink = S_ISDIR(mode) ? 2 : name.empty() ? 0 : 1;
   status.st_uid = ids_.uid;
   status.st_gid = inherits_group ? status.st_gid : ids_.gid;
   status.st_size = S_ISDIR(mode) ? kBlockBytes : 0;
   status.st_blocks = status.st_size / S_BLKSIZE;
   status.st_atim = status.st_mtim = status.st_ctim = now();
-  Inode& inode = add(&directory, name, status);
+  Inode& inode = add(name.empty() ? nullptr : &directory, name, status);
   inode.home = directory.home;
   inode.is_new = true;
   inode.birth_ns = latest_ns_;
@@ -282,14 +282,16 @@ std::vector<wire::Entry> View::list_at_home(Inode& directory, bool must_last) {
 }
 
 /// The view is one mount. A program that asks whether something is mounted has been told no, and so
-/// has not gone in. Many look at /tmp without using it.
+/// has not gone in. Many look at /tmp without using it, and a shell at the directories that its
+/// environment calls current and previous.
 bool View::may_test_mount_point(const Lookup& lookup) const {
   const std::string& path = lookup.home->path();
   const Inode* const found = lookup.found;
   return found != nullptr && found->is_directory() && found->children.empty() &&
          !found->is_listed &&
          lookup.home->name().mount() != lookup.name.directory->home->name().mount() &&
-         !is_kernel_path(path) && path != start_.directory() && path != P_tmpdir;
+         !is_kernel_path(path) && path != start_.directory() && path != P_tmpdir &&
+         path != variable_of(start_, "PWD") && path != variable_of(start_, "OLDPWD");
 }
 
 wire::Fact View::fact_of(const Lookup& lookup) const {

@@ -44,6 +44,7 @@ class View {
   /// Makes a file for an inherited one that is written, and gives its path.
   std::string add_stream(int index);
 
+  /// With an empty name it is in no directory.
   Inode& add_new(Inode& directory, const std::string& name, mode_t mode);
   /// For the times of files: never ahead of home's clock.
   timespec now();

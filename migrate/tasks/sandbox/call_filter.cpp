@@ -28,7 +28,7 @@ constexpr int kHarmlessCalls[] = {
     SYS_recvfrom, SYS_recvmsg, SYS_getsockopt, SYS_setsockopt, SYS_getsockname, SYS_getpeername,
     // the view
     SYS_open, SYS_openat, SYS_openat2, SYS_creat, SYS_stat, SYS_lstat, SYS_fstat, SYS_newfstatat,
-    SYS_statx, SYS_fstatfs, SYS_access, SYS_faccessat, SYS_faccessat2, SYS_readlink, SYS_readlinkat,
+    SYS_statx, SYS_access, SYS_faccessat, SYS_faccessat2, SYS_readlink, SYS_readlinkat,
     SYS_getdents, SYS_getdents64, SYS_getcwd, SYS_chdir, SYS_fchdir, SYS_mkdir, SYS_mkdirat,
     SYS_rmdir, SYS_mknod, SYS_mknodat, SYS_unlink, SYS_unlinkat, SYS_rename, SYS_renameat,
     SYS_renameat2, SYS_link, SYS_linkat, SYS_symlink, SYS_symlinkat, SYS_chmod, SYS_fchmod,
@@ -55,10 +55,6 @@ constexpr int kHarmlessCalls[] = {
     SYS_timer_settime, SYS_timer_gettime, SYS_timer_getoverrun, SYS_timer_delete,
     SYS_timerfd_create, SYS_timerfd_settime, SYS_timerfd_gettime, SYS_nanosleep,
     SYS_clock_nanosleep, SYS_clock_gettime, SYS_clock_getres, SYS_gettimeofday, SYS_time};
-
-/// Libraries do without these, as on an older kernel. The arguments of the first two are out of a
-/// filter's sight, and the third tells the number of the node's CPU.
-constexpr int kAbsentCalls[] = {SYS_clone3, SYS_io_uring_setup, SYS_rseq};
 
 constexpr std::uint32_t kEscapingClones = CLONE_NEWNS | CLONE_NEWCGROUP | CLONE_NEWUTS |
                                           CLONE_NEWIPC | CLONE_NEWUSER | CLONE_NEWPID |
@@ -92,10 +88,9 @@ std::vector<sock_filter> task_filter() {
   filter.jump(BPF_JEQ, AUDIT_ARCH_X86_64, 1, 0);
   filter.give(SECCOMP_RET_TRACE | kOtherArchitecture);
   filter.load(offsetof(seccomp_data, nr));
-  for (const int call : kAbsentCalls) {
-    filter.jump(BPF_JEQ, call, 0, 1);
-    filter.give(SECCOMP_RET_ERRNO | ENOSYS);
-  }
+  // It would tell the number of the node's CPU. Libraries do without, as on an older kernel.
+  filter.jump(BPF_JEQ, SYS_rseq, 0, 1);
+  filter.give(SECCOMP_RET_ERRNO | ENOSYS);
   filter.allow_without(SYS_clone, 0, kEscapingClones);
   filter.allow_without(SYS_socket, 0, ~std::uint32_t{AF_UNIX});
   filter.allow_without(SYS_socketpair, 0, ~std::uint32_t{AF_UNIX});

@@ -18,6 +18,10 @@ namespace drover::tasks {
 /// Where a task has the proc(5) of its own processes. The rest of /proc is home's.
 inline constexpr char kOwnProc[] = "/proc/.task";
 
+/// By this extended attribute of any file, the view tells init home's struct statfs. FUSE's own has
+/// neither type nor flags.
+inline constexpr char kFileSystemAttribute[] = "system.drover_statfs";
+
 /// In a task's user namespace the job's ID and the throwaway one trade places.
 struct TaskIds {
   std::uint32_t outer = 0, uid = 0, gid = 0;

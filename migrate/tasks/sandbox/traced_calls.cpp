@@ -1,10 +1,13 @@
 #include "migrate/tasks/sandbox/traced_calls.h"
 
 #include <fmt/format.h>
+#include <sched.h>
 #include <sys/ptrace.h>
 #include <sys/socket.h>
+#include <sys/statfs.h>
 #include <sys/syscall.h>
 #include <sys/uio.h>
+#include <sys/xattr.h>
 
 #include <algorithm>
 #include <csignal>
@@ -90,6 +93,13 @@ TracedCalls::Verdict TracedCalls::judge() {
       return is_own(first) ? judge_limit(second, third, registers_.r10) : about_process(first);
     case SYS_flock:
       return judge_lock();
+    case SYS_clone3:
+      // Its flags could change after they were checked. For a thread or posix_spawn(3), the C
+      // library falls back on clone(2).
+      if ((unpacked<std::uint64_t>(read(first, sizeof first)) & CLONE_VM) != 0) return -ENOSYS;
+      break;
+    case SYS_fstatfs:
+      return tell_file_system();
     case SYS_statfs:  // libselinux looks for its file system; df(1) would see the view
       if (const std::string path = read(first, 8); path.starts_with("/sys/") || path == "/selinux")
         return Runs{};
@@ -133,11 +143,17 @@ TracedCalls::Verdict TracedCalls::judge_limit(std::uint64_t resource, std::uint6
 
 /// FUSE hears only of locks on regular files.
 TracedCalls::Verdict TracedCalls::judge_lock() const {
-  const std::string path =
-      fmt::format("{}/{}/fd/{}", kOwnProc, thread_, static_cast<int>(registers_.rdi));
   struct stat status {};
-  if (::stat(path.c_str(), &status) == 0 && S_ISREG(status.st_mode)) return Runs{};
+  if (::stat(path_of_descriptor().c_str(), &status) == 0 && S_ISREG(status.st_mode)) return Runs{};
   return discard_for(wire::FILE, "it locks a directory, pipe or device");
+}
+
+/// What is not in the view, such as a pipe, is of the same kind as at home.
+TracedCalls::Verdict TracedCalls::tell_file_system() const {
+  struct statfs system {};
+  if (::getxattr(path_of_descriptor().c_str(), kFileSystemAttribute, &system, sizeof system) < 0)
+    return Runs{};
+  return write(registers_.rsi, packed(system));
 }
 
 TracedCalls::Verdict TracedCalls::tell_parent() const {
@@ -165,6 +181,11 @@ TracedCalls::Verdict TracedCalls::tell_relative(std::uint64_t pid, pid_t (*ask)(
 bool TracedCalls::is_own(pid_t pid) const {
   if (pid == 0 || (pid > last_pid_ && pid - last_pid_ <= kPidsOfTask)) return true;
   return pid > kInitPid && ::getpgid(pid) >= 0;
+}
+
+/// Of the first argument.
+std::string TracedCalls::path_of_descriptor() const {
+  return fmt::format("{}/{}/fd/{}", kOwnProc, thread_, static_cast<int>(registers_.rdi));
 }
 
 /// As much as is mapped.

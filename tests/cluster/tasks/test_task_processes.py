@@ -58,6 +58,8 @@ CASES = [
         one 'grep -E "^(Uid|Gid|CapEff)" /proc/self/status'; one 'ls /proc/self/fd'"""),
     case("machine", EITHER, """for f in /proc/sys/kernel/hostname /proc/mounts /sys/class/net/*/address /etc/hostname
         do one "cat $f; true"; done; one 'grep MemTotal /proc/meminfo'"""),
+    case("io-uring", DISCARDED, "in_perl '$p = chr(0) x 120; print syscall(425, 4, $p) > 0'"),
+    case("clone3", DISCARDED, "in_perl '$a = pack q(Q8), 0, 0, 0, 0, 17; syscall 435, $a, 64 or exit; print wait > 0'"),
     case("march-native", COMMITTED, "one 'gcc -march=native -dM -E - < /dev/null | sort'"),
 ]
 
