@@ -34,7 +34,7 @@ CASES = [
         one "$show" > ../seen; sh -c "$show" | diff - ../seen"""),
     case("birth", COMMITTED, "echo > f; one 'stat -c %w f' > ../seen; stat -c %w f | diff - ../seen"),
     case("statfs", EITHER, "one 'stat -fc \"%T %b %S %l\" m'; one 'df m'", as_root=SMALL),
-    case("fstatfs", COMMITTED, f"in_perl '{FSTATFS}' < m; in_perl '{FSTATFS}' < /etc/passwd",
+    case("fstatfs", COMMITTED, f"touch m/f; in_perl '{FSTATFS}' < m/f; in_perl '{FSTATFS}' < /etc/passwd",
          as_root=f"{SMALL} -o noexec"),
     case("unnamed-file", COMMITTED, f"in_perl '{UNNAMED}; print <F>, (stat F)[2, 3, 7], <* .*>'"),
     case("unnamed-file-linked", DISCARDED,
