@@ -234,7 +234,9 @@ class Lab:
 
     def start_daemon(self, node):
         """Starts a node's migrated as moslab up does, and waits until it takes commands."""
-        self.exec(node, ["sh", "-c", "migrated </dev/null >>/var/log/drover/migrated.log 2>&1 &"])
+        # The users' group has too small a real-time budget for taskd beside other labs.
+        subprocess.run([MOSLAB, "exec", "--system", "--name", self.name, node, "--", "sh", "-c",
+                        "migrated </dev/null >>/var/log/drover/migrated.log 2>&1 &"], check=True, timeout=60)
         wait_until(lambda: self.status()[node]["daemon"], what=f"migrated of {node} answers")
 
     def status(self):
