@@ -3,7 +3,6 @@
 #pragma once
 
 #include "remote-syscall/cpu_charge.h"
-#include "remote-syscall/guest/body.h"
 #include "remote-syscall/table/marshal.h"
 
 namespace drover {
@@ -13,13 +12,9 @@ namespace drover {
 void tell_own_cpu(const CallRequest& request, CpuCharge& charge, std::int32_t pid,
                   std::int32_t caller, std::span<std::byte> data);
 
-/// The most that was resident of it on this node (VmHWM in proc_pid_status(5)); 0 once it has
-/// ended.
-std::uint64_t peak_kib_of(const Body& body);
-
-/// Adds what the body has used to `data`, the contents of the reply's pieces. The call is one of
-/// thread `caller`.
-void add_body_cpu(const CallRequest& request, const CallReply& reply, Body& body,
-                  std::int32_t caller, Bytes& data);
+/// The unit of times(2), in nanoseconds.
+std::uint64_t clock_tick();
+/// Of the struct rusage in `data`.
+void raise_maxrss(std::span<std::byte> data, std::uint64_t kib);
 
 }  // namespace drover

@@ -13,7 +13,7 @@
 #include "common/process/user_thread.h"
 #include "common/text.h"
 #include "common/version.h"
-#include "migrate/deputy/deputy.h"
+#include "migrate/deputy/states/deputy.h"
 #include "migrate/warm_up.h"
 
 namespace drover {

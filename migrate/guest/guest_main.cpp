@@ -6,8 +6,8 @@
 #include "common/fault.h"
 #include "common/log.h"
 #include "common/version.h"
-#include "migrate/guest/guest.h"
-#include "migrate/guest/sandbox.h"
+#include "migrate/guest/sandbox/sandbox.h"
+#include "migrate/guest/states/guest.h"
 #include "migrate/warm_up.h"
 
 int main(int argc, char** argv) {

@@ -8,7 +8,7 @@
 
 #include "common/process/injection/scratch.h"
 #include "common/process/threads/extended_state.h"
-#include "remote-syscall/home/calls/call_rooms.h"
+#include "remote-syscall/home/hollow/call_rooms.h"
 
 namespace drover {
 namespace {

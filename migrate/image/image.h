@@ -14,7 +14,7 @@
 #include "common/protocol.h"
 #include "remote-syscall/body_messages.h"
 #include "remote-syscall/cpu_account.h"
-#include "remote-syscall/guest/signals/timer_overruns.h"
+#include "remote-syscall/guest/body/timer_overruns.h"
 #include "remote-syscall/seccomp/filters.h"
 
 namespace drover {
@@ -226,7 +226,7 @@ inline constexpr std::size_t kMaxContents = 1 << 16;
 /// Each costs a millisecond or more of the time for which all stand still.
 inline constexpr std::size_t kMaxThreads = 1 << 9;
 /// For so many threads more than it has a process that leaves gets room at home. Further ones share
-/// some of that (remote-syscall/home/calls/call_rooms.h).
+/// some of that (remote-syscall/home/hollow/call_rooms.h).
 inline constexpr std::size_t kSpareThreads = 32;
 /// The kernel makes a handful of them.
 inline constexpr std::size_t kMaxSpecials = 64;

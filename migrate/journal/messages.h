@@ -6,7 +6,7 @@
 #include <vector>
 
 #include "common/records.h"
-#include "remote-syscall/guest/journal/body_journal.h"
+#include "remote-syscall/guest/body/body_journal.h"
 
 namespace drover {
 

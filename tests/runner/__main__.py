@@ -11,6 +11,7 @@ from functools import partial
 from pathlib import Path
 
 import fuzzing
+import layers
 import lint
 import releases
 import tidy
@@ -109,6 +110,7 @@ def sanitized(preset: str, targets: Arguments) -> Callable[[Path], int]:
 def lint_section(run: Run, _whole: bool) -> None:
     run.check("format", lint.clang_format)
     run.check("scripts", lint.scripts)
+    run.check("layers", layers.check)
 
 
 def tidy_section(run: Run, whole: bool) -> None:

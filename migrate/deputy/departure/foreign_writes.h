@@ -1,8 +1,8 @@
 // Notices what others write to a process that is stopped in order to leave (process_vm_writev(2)).
 //
 // Such a process stays: the write may be missing from its image, and the next one could fail, for
-// the process is not dumpable while its view is made (remote-syscall/home/memory_view.h). To watch
-// disturbs no writer. Memory that pre-copy does not track is compared by a digest.
+// the process is not dumpable while its view is made (remote-syscall/home/process/memory_view.h).
+// To watch disturbs no writer. Memory that pre-copy does not track is compared by a digest.
 #pragma once
 
 #include <vector>

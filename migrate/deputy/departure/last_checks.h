@@ -6,7 +6,7 @@
 
 #include "common/process/injection/injection.h"
 #include "common/process/memory/memory_map.h"
-#include "migrate/deputy/departure/leaving_thread.h"
+#include "migrate/deputy/stopping/leaving_thread.h"
 #include "migrate/order.pb.h"
 #include "remote-syscall/seccomp/filters.h"
 

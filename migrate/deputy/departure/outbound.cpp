@@ -20,13 +20,13 @@
 #include "common/process/threads/rseq.h"
 #include "common/process/user_namespace.h"
 #include "common/sha256.h"
-#include "migrate/deputy/departure/clones.h"
-#include "migrate/deputy/departure/loader_wait.h"
+#include "migrate/deputy/stopping/clones.h"
+#include "migrate/deputy/stopping/loader_wait.h"
 #include "migrate/image/guard_regions.h"
 #include "migrate/image/io_rings.h"
 #include "migrate/image/protection_keys.h"
 #include "migrate/process_status.h"
-#include "remote-syscall/guest/calls/disturbed_call.h"
+#include "remote-syscall/guest/stops/disturbed_call.h"
 
 namespace drover {
 namespace {

@@ -7,14 +7,14 @@
 #include <optional>
 
 #include "common/process/memory/page_map.h"
-#include "migrate/deputy/departure/all_threads.h"
 #include "migrate/deputy/departure/away_process.h"
-#include "migrate/deputy/departure/early_stop.h"
 #include "migrate/deputy/departure/foreign_writes.h"
 #include "migrate/deputy/departure/last_checks.h"
 #include "migrate/deputy/departure/tracked_memory.h"
 #include "migrate/deputy/link/supervisor_link.h"
 #include "migrate/deputy/seccomp/read_filters.h"
+#include "migrate/deputy/stopping/all_threads.h"
+#include "migrate/deputy/stopping/early_stop.h"
 #include "migrate/image/capture.h"
 #include "migrate/image/image_sender.h"
 #include "migrate/image/shared_memory.h"

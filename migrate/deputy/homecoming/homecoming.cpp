@@ -7,8 +7,8 @@
 
 #include "common/process/limits.h"
 #include "common/process/memory/huge_pages.h"
-#include "migrate/deputy/homecoming/untold_signals.h"
 #include "migrate/deputy/homecoming/vfork_parents.h"
+#include "migrate/deputy/memory/untold_signals.h"
 #include "migrate/image/pre_copy.h"
 
 namespace drover {

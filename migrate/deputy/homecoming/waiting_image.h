@@ -1,5 +1,5 @@
 // The image of a body on its way home, kept aside until all of it has come: until then what the
-// process was when it left stays as it was (migrate/deputy/memory/kept_process.h). An image that
+// process was when it left stays as it was (migrate/deputy/serving/kept_process.h). An image that
 // there is no room for is put in its place as it comes, and what was kept is lost.
 #pragma once
 

@@ -7,8 +7,8 @@
 #include <optional>
 
 #include "common/net/secure_channel.h"
-#include "migrate/deputy/link/link_clock.h"
 #include "migrate/lease.h"
+#include "migrate/link_clock.h"
 #include "migrate/move_trace.h"
 #include "remote-syscall/body_messages.h"
 

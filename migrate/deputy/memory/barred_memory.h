@@ -1,8 +1,8 @@
-// Memory of P that is the body's now and that no view covers (remote-syscall/home/memory_view.h):
-// mappings of files, memory that is locked or shared, and all with mosrun --keep-memory. Others
-// would read zeros there, or the file, or what is old, and what they write would be lost. So all
-// access is taken from it while the process is away, and process_vm_readv(2) and
-// process_vm_writev(2) fail with EFAULT.
+// Memory of P that is the body's now and that no view covers
+// (remote-syscall/home/process/memory_view.h): mappings of files, memory that is locked or shared,
+// and all with mosrun --keep-memory. Others would read zeros there, or the file, or what is old,
+// and what they write would be lost. So all access is taken from it while the process is away, and
+// process_vm_readv(2) and process_vm_writev(2) fail with EFAULT.
 #pragma once
 
 #include <map>
@@ -10,7 +10,7 @@
 
 #include "common/process/memory/memory_map.h"
 #include "migrate/image/image.h"
-#include "remote-syscall/home/threads/hollow_thread.h"
+#include "remote-syscall/home/hollow/hollow_thread.h"
 
 namespace drover {
 

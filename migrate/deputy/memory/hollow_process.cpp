@@ -19,7 +19,7 @@
 #include "common/process/injection/returning_call.h"
 #include "common/process/threads/queued_signal.h"
 #include "common/process/tracing/tracer.h"
-#include "migrate/deputy/homecoming/signal_actions.h"
+#include "migrate/deputy/memory/signal_actions.h"
 #include "migrate/image/area_mapping.h"
 #include "migrate/image/guard_regions.h"
 #include "migrate/image/shared_memory.h"

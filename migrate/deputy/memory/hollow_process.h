@@ -8,13 +8,13 @@
 #include "common/process/injection/injection.h"
 #include "common/process/time/precedence.h"
 #include "migrate/deputy/files/held_files.h"
-#include "migrate/deputy/homecoming/lifted_limits.h"
 #include "migrate/deputy/memory/forked_memory.h"
+#include "migrate/deputy/memory/lifted_limits.h"
 #include "migrate/image/capture.h"
 #include "migrate/image/image.h"
 #include "migrate/image/registrations.h"
-#include "remote-syscall/home/memory_view.h"
-#include "remote-syscall/home/threads/hollow_thread.h"
+#include "remote-syscall/home/hollow/hollow_thread.h"
+#include "remote-syscall/home/process/memory_view.h"
 
 namespace drover {
 

@@ -10,8 +10,8 @@
 #include "common/process/interrupted/tracer_transfer.h"
 #include "common/process/threads/thread_list.h"
 #include "common/process/tracing/tracer.h"
-#include "migrate/deputy/departure/clones.h"
-#include "migrate/deputy/departure/early_stop.h"
+#include "migrate/deputy/stopping/clones.h"
+#include "migrate/deputy/stopping/early_stop.h"
 #include "migrate/order.pb.h"
 #include "remote-syscall/seccomp/filtered_calls.h"
 

@@ -6,7 +6,7 @@
 #include <sys/types.h>
 
 #include "common/local/socket.h"
-#include "migrate/deputy/departure/leaving_thread.h"
+#include "migrate/deputy/stopping/leaving_thread.h"
 #include "remote-syscall/seccomp/filters.h"
 
 namespace drover {

@@ -2,9 +2,9 @@
 // work in P between the program's calls.
 #pragma once
 
-#include "migrate/deputy/link/reports.h"
-#include "migrate/deputy/memory/kept_process.h"
 #include "migrate/deputy/protection/protection.h"
+#include "migrate/deputy/serving/kept_process.h"
+#include "migrate/deputy/serving/reports.h"
 
 namespace drover {
 

@@ -4,7 +4,7 @@
 
 #include "common/keepalive.h"
 #include "common/net/tls_socket.h"
-#include "migrate/deputy/deputy.h"
+#include "migrate/deputy/states/deputy.h"
 
 namespace drover {
 namespace {

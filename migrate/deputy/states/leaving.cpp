@@ -1,7 +1,7 @@
 // The first state: its one turn is the whole move from home.
 #include "common/cgroup.h"
 #include "common/process/memory/huge_pages.h"
-#include "migrate/deputy/deputy.h"
+#include "migrate/deputy/states/deputy.h"
 
 namespace drover {
 namespace {

@@ -1,7 +1,7 @@
 // A protected process whose body is lost: P is served on, and what it says waits for the next body.
 #include "common/keepalive.h"
 #include "common/log.h"
-#include "migrate/deputy/deputy.h"
+#include "migrate/deputy/states/deputy.h"
 
 namespace drover {
 namespace {

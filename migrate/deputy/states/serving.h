@@ -1,7 +1,7 @@
 // The states in which the body runs, and its calls are executed.
 #pragma once
 
-#include "migrate/deputy/deputy.h"
+#include "migrate/deputy/states/deputy.h"
 
 namespace drover {
 

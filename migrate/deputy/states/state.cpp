@@ -2,8 +2,8 @@
 
 #include "common/cgroup.h"
 #include "common/keepalive.h"
-#include "migrate/deputy/deputy.h"
 #include "migrate/deputy/homecoming/waiting_image.h"
+#include "migrate/deputy/states/deputy.h"
 
 namespace drover {
 namespace {
@@ -144,7 +144,7 @@ bool DeputyState::is_of_pre_copy(const Frame& frame) const {
 }
 
 Status DeputyState::on_frame(Frame frame) {
-  // Of a guest whose lease has ended (migrate/guest/home_wait.h).
+  // Of a guest whose lease has ended (migrate/guest/link/home_wait.h).
   if (frame.type == type(FrameType::kClockAsk)) return link_.tell_clocks(deputy_.pid());
   if (frame.type == type(FrameType::kClockDone)) {
     deputy_.memory_wait().postpone(MoveReason::forced("a sleep of its home"));

@@ -3,8 +3,8 @@
 #pragma once
 
 #include "migrate/deputy/homecoming/image_bounds.h"
-#include "migrate/deputy/link/reports.h"
-#include "remote-syscall/home/server.h"
+#include "migrate/deputy/serving/reports.h"
+#include "remote-syscall/home/serving/server.h"
 
 namespace drover {
 

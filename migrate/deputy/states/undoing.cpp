@@ -1,5 +1,5 @@
 // After a move that has failed. Whether its guest is lost shows when its answer is waited for.
-#include "migrate/deputy/deputy.h"
+#include "migrate/deputy/states/deputy.h"
 #include "migrate/image/image_receiver.h"
 
 namespace drover {

@@ -2,7 +2,7 @@
 // from the commit on (docs/protection.md, "Snapshots"). Its own uplink is idle meanwhile.
 #pragma once
 
-#include "migrate/guest/body_image.h"
+#include "migrate/guest/arrival/body_image.h"
 
 namespace drover {
 

@@ -4,9 +4,9 @@
 // thread's call waits until that thread's entry is the next.
 #pragma once
 
+#include "migrate/guest/arrival/mapped_away.h"
 #include "migrate/guest/journal/replay_scheduler.h"
-#include "migrate/guest/mapped_away.h"
-#include "remote-syscall/guest/body_supervisor.h"
+#include "remote-syscall/guest/supervisor/body_supervisor.h"
 
 namespace drover {
 

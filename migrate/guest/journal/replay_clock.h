@@ -7,7 +7,7 @@
 #include <optional>
 
 #include "migrate/journal/messages.h"
-#include "remote-syscall/guest/journal/clock_page.h"
+#include "remote-syscall/guest/body/clock_page.h"
 #include "remote-syscall/guest/journal/timed_call.h"
 
 namespace drover {

@@ -5,7 +5,7 @@
 #include "common/fault.h"
 #include "common/kernel_file.h"
 #include "common/log.h"
-#include "migrate/guest/hooked_vdso.h"
+#include "migrate/guest/arrival/hooked_vdso.h"
 
 namespace drover {
 namespace {

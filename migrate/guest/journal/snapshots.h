@@ -3,7 +3,7 @@
 // make it.
 #pragma once
 
-#include "migrate/guest/departure.h"
+#include "migrate/guest/departure/departure.h"
 #include "migrate/guest/journal/recorder.h"
 
 namespace drover {

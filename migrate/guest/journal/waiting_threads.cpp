@@ -7,7 +7,7 @@
 
 #include "remote-syscall/guest/journal/recorded_inputs.h"
 #include "remote-syscall/guest/shortcuts/remembered_answers.h"
-#include "remote-syscall/guest/signals/own_signals.h"
+#include "remote-syscall/guest/supervisor/own_signals.h"
 
 namespace drover {
 namespace {

@@ -4,7 +4,7 @@
 #include <map>
 
 #include "migrate/guest/journal/replayed_answers.h"
-#include "remote-syscall/guest/body_supervisor.h"
+#include "remote-syscall/guest/supervisor/body_supervisor.h"
 
 namespace drover {
 

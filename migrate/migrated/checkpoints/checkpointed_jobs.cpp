@@ -9,7 +9,7 @@
 
 #include "common/log.h"
 #include "common/process/pidfd.h"
-#include "migrate/checkpoint/survey.h"
+#include "migrate/checkpoint/files/survey.h"
 #include "migrate/migrated/record.pb.h"
 #include "migrate/process_tree.h"
 

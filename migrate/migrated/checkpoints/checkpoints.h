@@ -1,5 +1,5 @@
 // Takes checkpoints when they are due or asked for. A job's processes come home, a checkpointer
-// dumps them (migrate/checkpoint/dump.h), and they go back to where they were.
+// dumps them (migrate/checkpoint/dump/dump.h), and they go back to where they were.
 #pragma once
 
 #include <chrono>
@@ -12,7 +12,7 @@
 #include <vector>
 
 #include "migrate/checkpoint/checkpointer.pb.h"
-#include "migrate/checkpoint/criu_program.h"
+#include "migrate/checkpoint/criu/criu_program.h"
 #include "migrate/migrated/checkpoints/checkpointed_jobs.h"
 #include "migrate/migrated/history/journal.h"
 #include "migrate/migrated/jobs/exit_statuses.h"

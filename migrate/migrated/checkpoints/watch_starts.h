@@ -1,5 +1,5 @@
 // Has the files of a job with checkpoints watched before it runs
-// (migrate/checkpoint/watcher_client.h).
+// (migrate/checkpoint/changes/watcher_client.h).
 #pragma once
 
 #include <chrono>

@@ -10,7 +10,7 @@
 #include "migrate/migrated/jobs/lost_processes.h"
 #include "migrate/migrated/moves/move_rules.h"
 #include "migrate/migrated/moves/stuck_deputy.h"
-#include "remote-syscall/home/threads/hollow_thread.h"
+#include "remote-syscall/home/hollow/hollow_thread.h"
 
 namespace drover {
 namespace {

@@ -7,7 +7,7 @@
 #include <condition_variable>
 #include <mutex>
 
-#include "migrate/checkpoint/capabilities.h"
+#include "migrate/checkpoint/rights/capabilities.h"
 #include "migrate/deputy/protection/spool_directory.h"
 
 namespace drover {

@@ -23,7 +23,7 @@
 #include "common/text.h"
 #include "migrate/debug_switch.h"
 #include "migrate/deputy/serving/serving_niceness.h"
-#include "migrate/guest/sandbox.h"
+#include "migrate/guest/sandbox/sandbox.h"
 #include "migrate/image/known_digests.h"
 #include "migrate/migrated/programs/spawn_cgroup.h"
 #include "remote-syscall/home/ahead/lookup_history.h"

@@ -55,8 +55,9 @@ Result<Spawned> spawn_deputy(const SpawnSettings& settings, const DeputySurround
 /// Starts `seccomp-reader PID` like a deputy, but with CAP_SYS_ADMIN.
 Result<Spawned> spawn_seccomp_reader(const SpawnSettings& settings, pid_t process);
 
-/// Starts `guest` under the throwaway identity `outer_uid` (migrate/guest/sandbox.h), in the groups
-/// whose cgroup.procs files are `join`, as the first choice of the OOM killer (guest_memory.h).
+/// Starts `guest` under the throwaway identity `outer_uid` (migrate/guest/sandbox/sandbox.h), in
+/// the groups whose cgroup.procs files are `join`, as the first choice of the OOM killer
+/// (guest_memory.h).
 Result<Spawned> spawn_guest(const SpawnSettings& settings, uid_t outer_uid,
                             const std::vector<std::string>& join, SpawnWait wait);
 

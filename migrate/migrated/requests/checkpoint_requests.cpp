@@ -5,7 +5,7 @@
 
 #include "common/foreign_words.h"
 #include "common/local/messages.h"
-#include "migrate/checkpoint/namespaces.h"
+#include "migrate/checkpoint/rights/namespaces.h"
 
 namespace drover {
 

@@ -8,7 +8,7 @@
 #include "common/log.h"
 #include "common/text.h"
 #include "common/version.h"
-#include "migrate/guest/sandbox.h"
+#include "migrate/guest/sandbox/sandbox.h"
 #include "migrate/tasks/agent/agent.h"
 
 int main(int argc, char** argv) {

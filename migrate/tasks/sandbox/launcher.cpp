@@ -11,8 +11,8 @@
 #include <csignal>
 
 #include "common/kernel_file.h"
-#include "migrate/guest/sandbox.h"
-#include "migrate/guest/sandbox_init.h"
+#include "migrate/guest/sandbox/sandbox.h"
+#include "migrate/guest/sandbox/sandbox_init.h"
 #include "migrate/tasks/sandbox/task_init.h"
 #include "migrate/tasks/task.h"
 

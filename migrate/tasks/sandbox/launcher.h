@@ -1,9 +1,9 @@
 // The part of task-host that stays root. It takes only the fixed records below, from its own
 // server.
 //
-// A task cannot live in a body's sandbox (migrate/guest/sandbox.h): to show the owners of home's
-// files, its user namespace must map every ID, so it has to belong to root. And only root may
-// register a file for passthrough (the kernel's filesystems/fuse-passthrough.rst).
+// A task cannot live in a body's sandbox (migrate/guest/sandbox/sandbox.h): to show the owners of
+// home's files, its user namespace must map every ID, so it has to belong to root. And only root
+// may register a file for passthrough (the kernel's filesystems/fuse-passthrough.rst).
 #pragma once
 
 #include <array>

@@ -9,8 +9,8 @@
 #include <csignal>
 
 #include "common/kernel_file.h"
-#include "migrate/guest/sandbox.h"
-#include "migrate/guest/sandbox_init.h"
+#include "migrate/guest/sandbox/sandbox.h"
+#include "migrate/guest/sandbox/sandbox_init.h"
 #include "migrate/tasks/sandbox/first_process.h"
 #include "migrate/tasks/sandbox/task_tracer.h"
 

@@ -13,7 +13,7 @@
 #include <span>
 #include <utility>
 
-#include "remote-syscall/guest/journal/body_journal.h"
+#include "remote-syscall/guest/body/body_journal.h"
 
 namespace drover {
 

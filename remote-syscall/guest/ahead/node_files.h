@@ -11,7 +11,7 @@
 #include <vector>
 
 #include "remote-syscall/ahead/messages.h"
-#include "remote-syscall/guest/ahead/content_source.h"
+#include "remote-syscall/guest/body/content_source.h"
 #include "remote-syscall/guest/shortcuts/shortcut.h"
 
 namespace drover {

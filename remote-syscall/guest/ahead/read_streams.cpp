@@ -4,7 +4,7 @@
 #include <utility>
 
 #include "remote-syscall/body_messages.h"
-#include "remote-syscall/guest/journal/body_journal.h"
+#include "remote-syscall/guest/body/body_journal.h"
 
 namespace drover {
 namespace {

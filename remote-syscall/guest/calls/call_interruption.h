@@ -3,13 +3,13 @@
 
 #include <cstdint>
 
-#include "remote-syscall/guest/calls/call_notification.h"
-#include "remote-syscall/guest/calls/call_restart.h"
 #include "remote-syscall/guest/calls/outgoing_call.h"
 #include "remote-syscall/guest/signals/signal_queue.h"
+#include "remote-syscall/guest/stops/call_notification.h"
+#include "remote-syscall/guest/stops/call_restart.h"
+#include "remote-syscall/guest/stops/stop_handler.h"
+#include "remote-syscall/guest/stops/thread_control.h"
 #include "remote-syscall/guest/threads/run_state.h"
-#include "remote-syscall/guest/threads/stop_handler.h"
-#include "remote-syscall/guest/threads/thread_control.h"
 
 namespace drover {
 

@@ -4,8 +4,6 @@
 #include <cerrno>
 #include <span>
 
-#include "remote-syscall/cpu_answers.h"
-
 namespace drover {
 namespace {
 

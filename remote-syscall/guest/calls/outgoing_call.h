@@ -6,9 +6,9 @@
 #include <cstdint>
 
 #include "remote-syscall/ahead/messages.h"
-#include "remote-syscall/guest/body.h"
-#include "remote-syscall/guest/calls/call_restart.h"
+#include "remote-syscall/guest/body/body.h"
 #include "remote-syscall/guest/cpu/cpu_watch.h"
+#include "remote-syscall/guest/stops/call_restart.h"
 #include "remote-syscall/guest/threads/run_state.h"
 #include "remote-syscall/guest/threads/thread_channel.h"
 #include "remote-syscall/table/marshal.h"

@@ -7,7 +7,7 @@
 
 #include "remote-syscall/guest/children/child_calls.h"
 #include "remote-syscall/guest/children/wanted_child.h"
-#include "remote-syscall/guest/threads/thread_control.h"
+#include "remote-syscall/guest/stops/thread_control.h"
 #include "remote-syscall/vfork_messages.h"
 
 namespace drover {

@@ -4,7 +4,7 @@
 
 #include <csignal>
 
-#include "remote-syscall/guest/body.h"
+#include "remote-syscall/guest/body/body.h"
 
 namespace drover {
 
@@ -30,7 +30,7 @@ bool may_lose_handler(const Body& body, const BodyThread& thread, const siginfo_
 
 /// Whether the signal frame at a thread's stack pointer still has its registers in home's format,
 /// of which this kernel would silently load only a part. A move does not find the frames of
-/// handlers that have switched stacks (migrate/guest/saved_states.h).
+/// handlers that have switched stacks (migrate/guest/code/saved_states.h).
 bool is_frame_of_home(const Body& body, ForeignAddress stack_pointer);
 
 }  // namespace drover

@@ -4,15 +4,14 @@
 // on its own. So each thread is told a number of its affinity at home: by getcpu(2), and in its
 // area of rseq(2), which this node's kernel does not get to know (its kernel/rseq.c). A program
 // with critical sections needs that kernel, and keeps the real numbers
-// (migrate/guest/rseq_sections.h).
+// (migrate/guest/code/rseq_sections.h).
 #pragma once
 
 #include <sys/syscall.h>
 
 #include <optional>
 
-#include "remote-syscall/guest/body.h"
-#include "remote-syscall/guest/shortcuts/shortcuts.h"
+#include "remote-syscall/guest/body/held_call.h"
 
 namespace drover {
 

@@ -4,7 +4,6 @@
 
 #include "common/clock.h"
 #include "remote-syscall/body_messages.h"
-#include "remote-syscall/cpu_answers.h"
 
 namespace drover {
 namespace {

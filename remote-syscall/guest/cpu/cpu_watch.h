@@ -7,7 +7,7 @@
 
 #include "common/net/secure_channel.h"
 #include "remote-syscall/cpu_messages.h"
-#include "remote-syscall/guest/body.h"
+#include "remote-syscall/guest/body/body.h"
 #include "remote-syscall/table/marshal.h"
 
 namespace drover {

@@ -2,7 +2,7 @@
 // from its supervisor, so that they are in its journal.
 #pragma once
 
-#include "remote-syscall/guest/journal/body_journal.h"
+#include "remote-syscall/guest/body/body_journal.h"
 
 namespace drover {
 

@@ -3,7 +3,7 @@
 #include <linux/futex.h>
 #include <sys/syscall.h>
 
-#include "remote-syscall/guest/calls/call_notification.h"
+#include "remote-syscall/guest/body/held_call.h"
 #include "remote-syscall/guest/memory/memory_of_calls.h"
 #include "remote-syscall/guest/shortcuts/local_sleep.h"
 #include "remote-syscall/table/filter.h"

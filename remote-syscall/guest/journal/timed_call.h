@@ -6,7 +6,7 @@
 #include <ctime>
 #include <optional>
 
-#include "remote-syscall/guest/body.h"
+#include "remote-syscall/guest/body/body.h"
 #include "remote-syscall/table/syscall_table.h"
 
 namespace drover {

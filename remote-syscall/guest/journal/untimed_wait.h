@@ -7,7 +7,7 @@
 #include <functional>
 #include <optional>
 
-#include "remote-syscall/guest/body.h"
+#include "remote-syscall/guest/body/body.h"
 
 namespace drover {
 

@@ -3,7 +3,7 @@
 #pragma once
 
 #include "common/process/limits.h"
-#include "remote-syscall/guest/body.h"
+#include "remote-syscall/guest/body/body.h"
 
 namespace drover {
 

@@ -2,7 +2,7 @@
 // (local_addresses.h).
 #pragma once
 
-#include "remote-syscall/guest/body.h"
+#include "remote-syscall/guest/body/body.h"
 #include "remote-syscall/table/syscall_table.h"
 
 namespace drover {

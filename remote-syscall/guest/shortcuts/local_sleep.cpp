@@ -8,7 +8,7 @@
 
 #include "common/clock.h"
 #include "common/process/interrupted/continued_call.h"
-#include "remote-syscall/guest/calls/call_notification.h"
+#include "remote-syscall/guest/body/held_call.h"
 
 namespace drover {
 namespace {

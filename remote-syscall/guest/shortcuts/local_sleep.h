@@ -10,7 +10,7 @@
 #include <chrono>
 #include <optional>
 
-#include "remote-syscall/guest/body.h"
+#include "remote-syscall/guest/body/body.h"
 #include "remote-syscall/table/syscall_table.h"
 
 namespace drover {

@@ -4,9 +4,8 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-#include "remote-syscall/cpu_answers.h"
 #include "remote-syscall/cpu_clock_id.h"
-#include "remote-syscall/guest/journal/body_journal.h"
+#include "remote-syscall/guest/body/body_journal.h"
 
 namespace drover {
 namespace {

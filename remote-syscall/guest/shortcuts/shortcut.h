@@ -8,23 +8,9 @@
 
 #include "common/net/frame.h"
 #include "common/result.h"
-#include "remote-syscall/guest/body.h"
-#include "remote-syscall/table/syscall_table.h"
+#include "remote-syscall/guest/body/held_call.h"
 
 namespace drover {
-
-/// A call that home would execute. Its thread waits in the kernel.
-struct HeldCall {
-  int number;
-  const CallArguments& arguments;
-  const BodyThread& thread;
-
-  bool has(CallFlag wanted) const { return call_has(number, arguments, wanted); }
-  HomeHandler handler() const { return syscall_row(number).handler; }
-};
-
-/// The result of a call, or a negative errno; nothing if the call has to go home.
-using ShortAnswer = std::optional<std::int64_t>;
 
 class Shortcut {
  public:

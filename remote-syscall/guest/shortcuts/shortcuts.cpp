@@ -2,7 +2,7 @@
 
 #include <utility>
 
-#include "remote-syscall/guest/journal/body_journal.h"
+#include "remote-syscall/guest/body/body_journal.h"
 
 namespace drover {
 

@@ -4,8 +4,8 @@
 #include <cstddef>
 
 #include "common/process/interrupted/sleeping_call.h"
+#include "remote-syscall/guest/body/body_journal.h"
 #include "remote-syscall/guest/cpu/cpu_faults.h"
-#include "remote-syscall/guest/journal/body_journal.h"
 
 namespace drover {
 namespace {

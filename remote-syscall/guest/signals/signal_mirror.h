@@ -3,7 +3,7 @@
 
 #include <cstdint>
 
-#include "remote-syscall/guest/body.h"
+#include "remote-syscall/guest/body/body.h"
 #include "remote-syscall/guest/cpu/cpu_watch.h"
 #include "remote-syscall/guest/threads/run_state.h"
 #include "remote-syscall/guest/threads/thread_channel.h"

@@ -7,7 +7,7 @@
 #include <optional>
 #include <vector>
 
-#include "remote-syscall/guest/body.h"
+#include "remote-syscall/guest/body/body.h"
 #include "remote-syscall/guest/signals/signal_mirror.h"
 #include "remote-syscall/guest/threads/run_state.h"
 #include "remote-syscall/guest/threads/thread_channel.h"

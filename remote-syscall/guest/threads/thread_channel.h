@@ -5,8 +5,8 @@
 #include <cstdint>
 
 #include "common/net/secure_channel.h"
-#include "remote-syscall/guest/body.h"
-#include "remote-syscall/guest/journal/body_journal.h"
+#include "remote-syscall/guest/body/body.h"
+#include "remote-syscall/guest/body/body_journal.h"
 #include "remote-syscall/guest/shortcuts/shortcuts.h"
 #include "remote-syscall/memory_access.h"
 #include "remote-syscall/table/marshal.h"

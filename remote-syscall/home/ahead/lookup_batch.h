@@ -14,7 +14,7 @@
 #include "remote-syscall/home/ahead/path_walk.h"
 #include "remote-syscall/home/ahead/settled_files.h"
 #include "remote-syscall/home/files/files.h"
-#include "remote-syscall/home/threads/hollow_thread.h"
+#include "remote-syscall/home/hollow/hollow_thread.h"
 
 namespace drover {
 

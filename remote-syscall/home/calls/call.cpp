@@ -13,7 +13,7 @@
 
 #include "common/process/injection/injection.h"
 #include "common/process/interrupted/short_transfer.h"
-#include "remote-syscall/home/threads/schedules.h"
+#include "remote-syscall/home/hollow/schedules.h"
 
 namespace drover {
 namespace {

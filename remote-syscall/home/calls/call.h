@@ -7,9 +7,9 @@
 #include "common/result.h"
 #include "common/wire.h"
 #include "remote-syscall/body_messages.h"
-#include "remote-syscall/home/process.h"
-#include "remote-syscall/home/threads/hollow_thread.h"
-#include "remote-syscall/home/threads/parking.h"
+#include "remote-syscall/home/hollow/hollow_thread.h"
+#include "remote-syscall/home/process/parking.h"
+#include "remote-syscall/home/process/process.h"
 #include "remote-syscall/table/marshal.h"
 #include "remote-syscall/table/syscall_table.h"
 

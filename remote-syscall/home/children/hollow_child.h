@@ -13,7 +13,7 @@
 #include "common/process/injection/scratch.h"
 #include "common/process/memory/foreign_memory.h"
 #include "common/process/tracing/traced_thread.h"
-#include "remote-syscall/home/threads/hollow_thread.h"
+#include "remote-syscall/home/hollow/hollow_thread.h"
 #include "remote-syscall/vfork_messages.h"
 
 namespace drover {

@@ -15,7 +15,7 @@
 
 #include "remote-syscall/home/children/hollow_child.h"
 #include "remote-syscall/home/children/new_programs.h"
-#include "remote-syscall/home/process.h"
+#include "remote-syscall/home/process/process.h"
 
 namespace drover {
 

@@ -7,7 +7,7 @@
 #include "common/net/secure_channel.h"
 #include "remote-syscall/file_mapping.h"
 #include "remote-syscall/home/files/files.h"
-#include "remote-syscall/home/threads/hollow_thread.h"
+#include "remote-syscall/home/hollow/hollow_thread.h"
 
 namespace drover {
 

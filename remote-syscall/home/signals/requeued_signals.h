@@ -7,9 +7,9 @@
 #include <vector>
 
 #include "common/result.h"
-#include "remote-syscall/home/process.h"
+#include "remote-syscall/home/hollow/hollow_thread.h"
+#include "remote-syscall/home/process/process.h"
 #include "remote-syscall/home/signals/signals.h"
-#include "remote-syscall/home/threads/hollow_thread.h"
 
 namespace drover {
 

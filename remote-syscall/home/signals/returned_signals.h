@@ -5,7 +5,7 @@
 #include <vector>
 
 #include "common/process/injection/injection.h"
-#include "remote-syscall/home/threads/hollow_thread.h"
+#include "remote-syscall/home/hollow/hollow_thread.h"
 
 namespace drover {
 

@@ -9,12 +9,12 @@
 
 #include "common/result.h"
 #include "remote-syscall/body_messages.h"
-#include "remote-syscall/home/process.h"
+#include "remote-syscall/home/hollow/hollow_thread.h"
+#include "remote-syscall/home/process/parking.h"
+#include "remote-syscall/home/process/process.h"
+#include "remote-syscall/home/signals/monitor.h"
 #include "remote-syscall/home/signals/requeued_signals.h"
 #include "remote-syscall/home/signals/signals.h"
-#include "remote-syscall/home/threads/hollow_thread.h"
-#include "remote-syscall/home/threads/monitor.h"
-#include "remote-syscall/home/threads/parking.h"
 
 namespace drover {
 

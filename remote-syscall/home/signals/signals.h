@@ -10,8 +10,8 @@
 
 #include "common/result.h"
 #include "remote-syscall/home/calls/call.h"
-#include "remote-syscall/home/process.h"
-#include "remote-syscall/home/threads/hollow_thread.h"
+#include "remote-syscall/home/hollow/hollow_thread.h"
+#include "remote-syscall/home/process/process.h"
 
 namespace drover {
 

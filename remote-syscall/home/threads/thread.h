@@ -17,14 +17,14 @@
 
 #include "common/result.h"
 #include "remote-syscall/home/calls/call.h"
-#include "remote-syscall/home/calls/dispatcher.h"
-#include "remote-syscall/home/process.h"
+#include "remote-syscall/home/hollow/hollow_thread.h"
+#include "remote-syscall/home/process/parking.h"
+#include "remote-syscall/home/process/process.h"
+#include "remote-syscall/home/signals/monitor.h"
 #include "remote-syscall/home/signals/requeued_signals.h"
 #include "remote-syscall/home/signals/signal_mirror.h"
 #include "remote-syscall/home/signals/signals.h"
-#include "remote-syscall/home/threads/hollow_thread.h"
-#include "remote-syscall/home/threads/monitor.h"
-#include "remote-syscall/home/threads/parking.h"
+#include "remote-syscall/home/threads/dispatcher.h"
 
 namespace drover {
 

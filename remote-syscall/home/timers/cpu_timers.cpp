@@ -106,9 +106,8 @@ bool HomeCpuTimers::any() const {
          std::ranges::any_of(itimers_, [](const Itimer& one) { return one.timer.armed(); });
 }
 
-Status HomeCpuTimers::tend(std::list<HomeThread>& threads, SecureChannel& channel) {
+Status HomeCpuTimers::tend(const TimerSenders& senders, SecureChannel& channel) {
   if (!are_ours_ || (!any() && alarms_.are_off())) return {};
-  const TimerSenders senders(threads, user_);
   Now now(clocks_);
   DROVER_CHECK(posix_.notice_taken(senders, now));
   for (Itimer& timer : itimers_) DROVER_CHECK(fire_itimer(senders, now, timer));
@@ -159,9 +158,8 @@ Status HomeCpuTimers::mind_limit(const TimerSenders& senders, Now& now) {
   }
   if (used < limit_quiet_until_) return {};
   const rlimit64 later{limit_.soft + 1, limit_.hard};
-  DROVER_TRY(const auto put_up,
-             TimerSenders::call(senders.for_process(SIGXCPU, false), SYS_prlimit64, 0, RLIMIT_CPU,
-                                encode_record(later)));
+  DROVER_TRY(const auto put_up, senders.call(senders.for_process(SIGXCPU, false), SYS_prlimit64, 0,
+                                             RLIMIT_CPU, encode_record(later)));
   if (!put_up) return {};
   limit_quiet_until_ = used + cpu_tick();
   notice_limit();

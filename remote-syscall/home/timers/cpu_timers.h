@@ -59,7 +59,9 @@ class HomeCpuTimers {
   std::uint64_t charged_ns() const { return clocks_.charged().runtime; }
 
   /// Lets P do what is due, and tells the guest what to wait for.
-  Status tend(std::list<HomeThread>& threads, SecureChannel& channel);
+  Status tend(const TimerSenders& senders, SecureChannel& channel);
+  /// The thread that has used the CPU last.
+  std::int32_t user() const { return user_; }
   /// Only the latter: before the program hears that it has set a timer. Else it might be taking the
   /// timer's signal before its guest knows that somebody counts.
   Status tell(SecureChannel& channel);

@@ -297,8 +297,8 @@ Status PosixCpuTimers::notice_taken(const TimerSenders& senders, Now& now) {
   // P's kernel has set it anew when its signal was taken.
   for (auto& [id, timer] : timers_) {
     if (!timer.to_rest) continue;
-    DROVER_TRY(const auto result, TimerSenders::call(senders.idle(), SYS_timer_settime, id, 0,
-                                                     encode_record(itimerspec{})));
+    DROVER_TRY(const auto result,
+               senders.call(senders.idle(), SYS_timer_settime, id, 0, encode_record(itimerspec{})));
     timer.to_rest = !result;
   }
   return {};
@@ -311,7 +311,7 @@ Status PosixCpuTimers::fire(const TimerSenders& senders, Now& now) {
     if (timer.to_rest || !timer.timer.due(clock)) continue;
     const bool patient = timer.timer.overdue(clock) < TimerSenders::kPatience * cpu_tick();
     const bool to_thread = (timer.notify & SIGEV_THREAD_ID) != 0;
-    HomeThread* const thread =
+    const TimerSenders::Sender thread =
         to_thread ? senders.for_thread(timer.target) : senders.for_process(timer.signal, patient);
     // Before it is sent, for it may be taken at once.
     const CpuTimer before = timer.timer;
@@ -319,8 +319,8 @@ Status PosixCpuTimers::fire(const TimerSenders& senders, Now& now) {
     timer.taken_unseen = false;
     timer.look_at = timer.timer.next(clock).value_or(CpuWatchMessage::kNever);
     const itimerspec expired{{0, 0}, {0, kLongAgo}};
-    DROVER_TRY(const auto result, TimerSenders::call(thread, SYS_timer_settime, id, TIMER_ABSTIME,
-                                                     encode_record(expired)));
+    DROVER_TRY(const auto result,
+               senders.call(thread, SYS_timer_settime, id, TIMER_ABSTIME, encode_record(expired)));
     if (!result) {
       timer.timer = before;
     } else if (*result < 0) {

@@ -4,7 +4,7 @@
 #include <map>
 #include <vector>
 
-#include "remote-syscall/home/threads/hollow_thread.h"
+#include "remote-syscall/home/hollow/hollow_thread.h"
 #include "remote-syscall/home/timers/cpu_alarms.h"
 #include "remote-syscall/home/timers/timer_calls.h"
 #include "remote-syscall/home/timers/timer_senders.h"

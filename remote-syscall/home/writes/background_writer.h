@@ -25,7 +25,8 @@ class BackgroundWriter {
   };
 
   /// With the pid of the process, the thread's name. It tells the file watcher whose writes these
-  /// are (migrate/checkpoint/file_watcher.h), even if both have exited by the time it looks.
+  /// are (migrate/checkpoint/changes/file_watcher.h), even if both have exited by the time it
+  /// looks.
   static constexpr std::string_view kNamePrefix = "drover:";
 
   explicit BackgroundWriter(pid_t pid) : name_(std::string(kNamePrefix) + std::to_string(pid)) {}

@@ -11,7 +11,7 @@ import pytest
 from lab import wait_until
 from numbered_job import NumberedJob
 
-LEASE = 8.0  # seconds: kLease of migrate/guest/guest.h
+LEASE = 8.0  # seconds: kLease of migrate/guest/states/guest.h
 MARGIN = 1.0  # what home waits longer: kMargin of migrate/lease.h
 HEARTBEAT = 1.0
 

@@ -1,4 +1,4 @@
-"""Processes that share something by clone(2) are not parted (migrate/deputy/departure/clones.h)."""
+"""Processes that share something by clone(2) are not parted (migrate/deputy/stopping/clones.h)."""
 
 import pytest
 

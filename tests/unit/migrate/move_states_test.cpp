@@ -4,7 +4,7 @@
 #include <string>
 
 #include "common/log.h"
-#include "migrate/guest/guest_phase.h"
+#include "migrate/guest/states/guest_phase.h"
 #include "migrate/guest_status.h"
 #include "migrate/migrated/guests/place_state.h"
 #include "migrate/migrated/jobs/job_state.h"

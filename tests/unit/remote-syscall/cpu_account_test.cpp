@@ -11,7 +11,7 @@
 
 #include "remote-syscall/cpu_answers.h"
 #include "remote-syscall/cpu_clock_id.h"
-#include "remote-syscall/guest/body.h"
+#include "remote-syscall/guest/body/body.h"
 
 namespace drover::cpu_account_test {
 

@@ -2,7 +2,7 @@
 
 #include <cstring>
 
-#include "migrate/guest/saved_states.h"
+#include "migrate/guest/code/saved_states.h"
 #include "tests/unit/traced_child.h"
 
 namespace drover::extended_state_test {

@@ -1,4 +1,4 @@
-#include "migrate/checkpoint/inotify_events.h"
+#include "migrate/checkpoint/changes/inotify_events.h"
 
 #include <fcntl.h>
 #include <gtest/gtest.h>

@@ -10,7 +10,7 @@
 #include <sstream>
 
 #include "common/local/messages.h"
-#include "migrate/deputy/deputy.h"
+#include "migrate/deputy/states/deputy.h"
 #include "tests/unit/migrate/deputy/scripted_cluster.h"
 #include "tests/unit/traced_child.h"
 

@@ -1,4 +1,4 @@
-#include "migrate/deputy/departure/leaving_thread.h"
+#include "migrate/deputy/stopping/leaving_thread.h"
 
 #include <gtest/gtest.h>
 #include <pthread.h>

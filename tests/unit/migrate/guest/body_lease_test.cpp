@@ -1,4 +1,4 @@
-#include "migrate/guest/body_lease.h"
+#include "migrate/guest/link/body_lease.h"
 
 #include <gtest/gtest.h>
 #include <sys/wait.h>

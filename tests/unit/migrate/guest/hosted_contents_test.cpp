@@ -1,4 +1,4 @@
-#include "migrate/guest/hosted_contents.h"
+#include "migrate/guest/contents/hosted_contents.h"
 
 #include <gtest/gtest.h>
 #include <sys/stat.h>

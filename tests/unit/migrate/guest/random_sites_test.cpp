@@ -1,4 +1,4 @@
-#include "migrate/guest/journal/random_sites.h"
+#include "migrate/guest/code/random_sites.h"
 
 #include <gmock/gmock.h>
 #include <sys/mman.h>

@@ -1,4 +1,4 @@
-#include "migrate/guest/sandbox.h"
+#include "migrate/guest/sandbox/sandbox.h"
 
 #include <fcntl.h>
 #include <gtest/gtest.h>

@@ -1,4 +1,4 @@
-#include "migrate/guest/vdso_stand_in.h"
+#include "migrate/guest/code/vdso_stand_in.h"
 
 #include <gtest/gtest.h>
 #include <sys/ucontext.h>

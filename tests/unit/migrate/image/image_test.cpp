@@ -12,7 +12,7 @@
 #include "common/process/injection/scratch.h"
 #include "migrate/image/content_transfer.h"
 #include "migrate/image/page_stream.h"
-#include "remote-syscall/home/calls/call_rooms.h"
+#include "remote-syscall/home/hollow/call_rooms.h"
 
 namespace drover::image_test {
 namespace {

@@ -1,4 +1,4 @@
-#include "remote-syscall/guest/signals/timer_overruns.h"
+#include "remote-syscall/guest/body/timer_overruns.h"
 
 #include <gtest/gtest.h>
 #include <sys/signalfd.h>

@@ -1,4 +1,4 @@
-#include "remote-syscall/home/calls/effects.h"
+#include "remote-syscall/home/hollow/effects.h"
 
 #include <sys/syscall.h>
 

@@ -1,4 +1,4 @@
-#include "remote-syscall/home/threads/hollow_thread.h"
+#include "remote-syscall/home/hollow/hollow_thread.h"
 
 #include <sched.h>
 #include <sys/syscall.h>

@@ -9,7 +9,7 @@
 #include <cstring>
 #include <future>
 
-#include "remote-syscall/home/server.h"
+#include "remote-syscall/home/serving/server.h"
 #include "remote-syscall/home/timers/cpu_timers.h"
 #include "tests/unit/traced_child.h"
 

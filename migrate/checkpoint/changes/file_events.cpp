@@ -1,0 +1,356 @@
+#include "migrate/checkpoint/changes/file_events.h"
+
+#include <fcntl.h>
+#include <linux/capability.h>
+#include <linux/magic.h>
+#include <mntent.h>
+#include <poll.h>
+#include <sys/stat.h>
+#include <sys/statfs.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <array>
+#include <thread>
+
+#include "migrate/checkpoint/files/paths.h"
+#include "migrate/checkpoint/rights/capabilities.h"
+
+namespace drover::checkpoint {
+namespace {
+
+constexpr std::uint64_t kNameEvents = FAN_CREATE | FAN_DELETE | FAN_MOVE | FAN_ATTRIB | FAN_ONDIR;
+constexpr std::uint64_t kWriteEvents = FAN_MODIFY | FAN_CLOSE_WRITE;
+constexpr int kAtHandleFid = 0x200;  // AT_HANDLE_FID, Linux 6.5
+constexpr char kOwnMounts[] = "/proc/self/mounts";
+/// Nobody keeps data in these; to look at the first would mount something.
+constexpr std::array<std::string_view, 17> kUnwatchedTypes = {
+    "autofs",  "proc",        "sysfs",    "devtmpfs", "devpts",     "cgroup",
+    "cgroup2", "mqueue",      "debugfs",  "tracefs",  "securityfs", "bpf",
+    "pstore",  "binfmt_misc", "configfs", "efivarfs", "nsfs"};
+
+struct HandleSpace {
+  alignas(file_handle) std::array<char, sizeof(file_handle) + MAX_HANDLE_SZ> bytes{};
+  file_handle* get() { return reinterpret_cast<file_handle*>(bytes.data()); }
+};
+
+/// As events have it; empty if there is none.
+std::string handle_of(const std::string& path) {
+  for (const int flags : {kAtHandleFid, 0}) {
+    HandleSpace space;
+    space.get()->handle_bytes = MAX_HANDLE_SZ;
+    int mount = 0;
+    if (::name_to_handle_at(AT_FDCWD, path.c_str(), space.get(), &mount, flags) == 0)
+      return {space.bytes.data(), sizeof(file_handle) + space.get()->handle_bytes};
+  }
+  return "";
+}
+
+OwnedFd open_fanotify(unsigned flags) {
+  const RaisedCapability admin(CAP_SYS_ADMIN);
+  return OwnedFd(::fanotify_init(FAN_CLOEXEC | FAN_NONBLOCK | FAN_UNLIMITED_MARKS | flags,
+                                 O_RDONLY | O_NONBLOCK | O_CLOEXEC));
+}
+
+/// With the handles of the files themselves, the kernel merges no events of two files that have
+/// had one name: in a merged event the creation came first.
+OwnedFd open_fanotify_for_names() { return open_fanotify(FAN_REPORT_DFID_NAME_TARGET); }
+
+OwnedFd open_watched(const std::string& path) {
+  return OwnedFd(::open(path.c_str(), O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC));
+}
+
+bool mark_file_system(const OwnedFd& group, std::uint64_t events, const OwnedFd& directory) {
+  const RaisedCapability admin(CAP_SYS_ADMIN);
+  return ::fanotify_mark(group.get(), FAN_MARK_ADD | FAN_MARK_FILESYSTEM, events, directory.get(),
+                         nullptr) == 0;
+}
+
+/// Ready when the file system has answered. A future of std::async could not be abandoned.
+std::future<void> probe_mount(const std::string& path) {
+  std::packaged_task<void()> probe([path] {
+    struct statfs system {};
+    ::fstatfs(open_watched(path).get(), &system);
+  });
+  std::future<void> answered = probe.get_future();
+  std::thread(std::move(probe)).detach();
+  return answered;
+}
+
+std::string path_of_open(const OwnedFd& file) {
+  return link_target("/proc/self/fd/" + std::to_string(file.get()));
+}
+
+/// Reads at least all that was queued before. An error is that of one event, whose file could not
+/// be opened for us.
+template <class Take>
+void read_fanotify(const OwnedFd& group, FileEvents::Batch& batch, const Take& take) {
+  constexpr int kTwiceTheQueue = 2 * 16384;
+  std::array<char, 8192> buffer;
+  for (int count = 0; count < kTwiceTheQueue; ++count) {
+    const ssize_t got = ::read(group.get(), buffer.data(), buffer.size());
+    if (got < 0 && errno == EAGAIN) return;
+    if (got < 0 && (errno == EMFILE || errno == ENFILE || errno == ENOMEM)) batch.lost = true;
+    std::string_view rest(buffer.data(), static_cast<std::size_t>(std::max<ssize_t>(got, 0)));
+    for (fanotify_event_metadata event{}; !rest.empty(); rest.remove_prefix(event.event_len)) {
+      std::memcpy(&event, rest.data(), sizeof event);
+      ++count;
+      if ((event.mask & FAN_Q_OVERFLOW) != 0)
+        batch.lost = true;
+      else
+        take(event, rest.substr(event.metadata_len, event.event_len - event.metadata_len));
+    }
+  }
+}
+
+Change::Kind kind_of_events(std::uint64_t mask) {
+  if ((mask & FAN_CREATE) != 0) return Change::CREATED;
+  if ((mask & FAN_MOVED_TO) != 0) return Change::ARRIVED;
+  if ((mask & (FAN_DELETE | FAN_MOVED_FROM)) != 0) return Change::REMOVED;
+  return (mask & FAN_MODIFY) != 0 ? Change::WRITTEN : Change::TOUCHED;
+}
+
+}  // namespace
+
+Result<FileEvents> FileEvents::open() {
+  FileEvents events;
+  events.whole_ = open_fanotify_for_names();
+  if (!events.whole_) return errno_error("fanotify_init");
+  events.writes_ = open_fanotify(0);
+  if (!events.writes_) return errno_error("fanotify_init");
+  events.mount_table_.reset(::open(kOwnMounts, O_RDONLY | O_CLOEXEC));
+  events.probe_mounts();
+  return events;
+}
+
+bool FileEvents::watch_directory(const std::string& path, bool is_new) {
+  const OwnedFd directory = open_watched(path);
+  struct stat status {};
+  if (!directory || ::fstat(directory.get(), &status) < 0) return false;
+  const dev_t device = status.st_dev;
+  // The user may have no right to read its mount point.
+  if (!mount_points_.contains(device) && !marked_.contains(device)) watch_mount(path);
+  if (directories_.size() >= prune_at_) {
+    std::erase_if(directories_,
+                  [](const auto& one) { return handle_of(one.second) != one.first.second; });
+    searched_.clear();
+    prune_at_ = directories_.size() + kMostSearched;
+  }
+  const std::string handle = handle_of(path);
+  const bool is_known = !handle.empty() && directories_.size() < kMostDirectories;
+  if (is_known) directories_[{device, handle}] = found_[{device, handle}] = path;
+  if (mount_points_.contains(device)) return true;
+  OwnedFd& group = marked_[device];
+  if (!group) group = open_fanotify_for_names();
+  if (is_known &&
+      ::fanotify_mark(group.get(), FAN_MARK_ADD, kNameEvents | kWriteEvents | FAN_EVENT_ON_CHILD,
+                      directory.get(), nullptr) == 0) {
+    watched_.add(path, is_new);
+    return true;
+  }
+  directories_.erase({device, handle});
+  if (!std::exchange(has_tried_inotify_, true))
+    if (auto opened = InotifyEvents::open()) inotify_ = *std::move(opened);
+  if (!inotify_ || !inotify_->watch(path)) return false;
+  watched_.add(path, is_new);
+  return true;
+}
+
+void FileEvents::watch_around(const std::string& path) {
+  std::size_t left = kMostSearched;
+  struct stat status {};
+  std::string highest;
+  for (std::string top = path; top != "/" && ::stat(top.c_str(), &status) == 0 &&
+                               status.st_uid == ::geteuid() && marked_.contains(status.st_dev);
+       top = parent_path(top)) {
+    if (searched_.emplace(status.st_dev, top + handle_of(top)).second)
+      watch_tree(top, left, /*is_new=*/false);
+    highest = top;
+  }
+  // The search from its mount point may not get there.
+  if (left == 0) search_later(highest);
+}
+
+// Writes are read first and given last, so that none comes before the creation of its file.
+FileEvents::Batch FileEvents::take() {
+  if (pollfd changed{mount_table_.get(), POLLPRI, 0}; ::poll(&changed, 1, 0) > 0) probe_mounts();
+  std::erase_if(probes_, [this](const auto& probe) {
+    if (probe.second.wait_for(std::chrono::seconds(0)) != std::future_status::ready) return false;
+    if (!watch_mount(probe.first)) search_later(probe.first);
+    return true;
+  });
+  // One that has two names, by a bind mount, keeps the one that a job knows.
+  searches_.take_turn([this](const std::string& path, bool is_users) {
+    if (!is_marked(path)) return watch_found(path, is_users, /*is_new=*/false);
+    watched_.add(path, /*is_new=*/false);
+    return true;
+  });
+  found_.clear();
+  readable_.clear();
+  Batch batch;
+  read_fanotify(writes_, batch, [&](const auto& event, auto) { add_write(event, batch); });
+  const auto writes = std::ssize(batch.events);
+  read_fanotify(whole_, batch,
+                [&](const auto& event, auto info) { add_named(event, info, 0, batch); });
+  for (const auto& group : marked_)
+    if (group.second)
+      read_fanotify(group.second, batch, [&](const auto& event, auto info) {
+        add_named(event, info, group.first, batch);
+      });
+  if (inotify_)
+    for (const InotifyEvents::Event& event : inotify_->take(batch.lost))
+      add_change(event, /*is_whole=*/false, batch);
+  std::rotate(batch.events.begin(), batch.events.begin() + writes, batch.events.end());
+  return batch;
+}
+
+// Another user's FUSE server could hold us for ever.
+void FileEvents::probe_mounts() {
+  FILE* const table = ::setmntent(kOwnMounts, "re");
+  if (table == nullptr) return;
+  std::vector<const std::future<void>*> started;
+  while (const mntent* const mount = ::getmntent(table)) {
+    const std::string_view type = mount->mnt_type;
+    if (::hasmntopt(mount, MNTOPT_RW) != nullptr && !type.starts_with("fuse") &&
+        std::ranges::find(kUnwatchedTypes, type) == kUnwatchedTypes.end() &&
+        !probes_.contains(mount->mnt_dir))
+      started.push_back(&(probes_[mount->mnt_dir] = probe_mount(mount->mnt_dir)));
+  }
+  ::endmntent(table);
+  const auto deadline = std::chrono::steady_clock::now() + kMountPatience;
+  for (const auto* const probe : started) probe->wait_until(deadline);
+}
+
+/// Whether it is watched as a whole.
+bool FileEvents::watch_mount(const std::string& path) {
+  const OwnedFd directory = open_watched(path);
+  struct stat status {};
+  struct statfs system {};
+  if (!directory || ::fstat(directory.get(), &status) < 0 ||
+      ::fstatfs(directory.get(), &system) < 0)
+    return false;
+  const bool may_find = (Capabilities::own().permitted & capability_bit(CAP_DAC_READ_SEARCH)) != 0;
+  if (!may_find || !mark_file_system(whole_, kNameEvents | kWriteEvents, directory)) {
+    mount_points_.erase(status.st_dev);
+    if (system.f_type != NFS_SUPER_MAGIC) mark_file_system(writes_, kWriteEvents, directory);
+    return false;
+  }
+  devices_[{reinterpret_cast<const char*>(&system.f_fsid), sizeof system.f_fsid}] = status.st_dev;
+  std::vector<std::string>& points = mount_points_[status.st_dev];
+  if (std::ranges::find(points, path) == points.end()) points.push_back(path);
+  return true;
+}
+
+void FileEvents::search_later(const std::string& top) {
+  const OwnedFd directory = open_watched(top);
+  struct stat status {};
+  struct statfs system {};
+  if (directory && ::fstat(directory.get(), &status) == 0 &&
+      ::fstatfs(directory.get(), &system) == 0)
+    searches_.add(top, status.st_dev, system.f_type == NFS_SUPER_MAGIC);
+}
+
+void FileEvents::watch_tree(const std::string& top, std::size_t& left, bool is_new) {
+  DirectorySearch search(top, left);
+  const DirectorySearch::Visit visit = [&](const std::string& path, bool is_users) {
+    return watch_found(path, is_users, is_new);
+  };
+  while (search.step(visit)) {
+  }
+  if (is_new && search.is_cut_short()) searches_.note_gap(top);
+  left = search.entries_left();
+}
+
+// Those of others are marked for what is made in them for the user, but must leave room.
+bool FileEvents::watch_found(const std::string& path, bool is_users, bool is_new) {
+  const bool is_half_full =
+      directories_.size() >= kMostDirectories / 2 || (inotify_ && inotify_->is_half_full());
+  if ((is_users || !is_half_full) && watch_directory(path, is_new)) return true;
+  if (!open_watched(path)) return false;
+  searches_.note_gap(path);
+  if (is_users) searches_.note_left_out(path);
+  return !is_users;
+}
+
+bool FileEvents::is_marked(const std::string& path) const {
+  if (inotify_ && inotify_->knows(path)) return true;
+  struct stat status {};
+  if (::lstat(path.c_str(), &status) < 0) return false;
+  const auto known = directories_.find({status.st_dev, handle_of(path)});
+  return known != directories_.end() && known->second != path &&
+         handle_of(known->second) == known->first.second;
+}
+
+// The descriptor may be of any user's file, and is used for nothing but its name.
+void FileEvents::add_write(const fanotify_event_metadata& event, Batch& batch) {
+  const OwnedFd file(event.fd);
+  std::string path = path_of_open(file);
+  if (path.ends_with(" (deleted)") && ::faccessat(AT_FDCWD, path.c_str(), F_OK, AT_EACCESS) < 0)
+    return;
+  if (path.starts_with('/') && may_name(parent_path(path)))
+    batch.events.push_back({event.pid, std::move(path), kind_of_events(event.mask)});
+}
+
+/// `device`: 0 if the event says which.
+void FileEvents::add_named(const fanotify_event_metadata& event, std::string_view info,
+                           dev_t device, Batch& batch) {
+  fanotify_event_info_header header{};
+  for (;; info.remove_prefix(header.len)) {
+    if (info.empty()) return;
+    std::memcpy(&header, info.data(), sizeof header);
+    if (header.info_type == FAN_EVENT_INFO_TYPE_DFID_NAME) break;
+  }
+  const bool is_whole = device == 0;
+  const auto known = devices_.find(info.substr(sizeof header, sizeof(fsid_t)));
+  if (is_whole && known != devices_.end()) device = known->second;
+  info.remove_prefix(sizeof header + sizeof(fsid_t));
+  std::uint32_t handle_bytes = 0;
+  std::memcpy(&handle_bytes, info.data(), sizeof handle_bytes);
+  const std::string handle(info.substr(0, sizeof(file_handle) + handle_bytes));
+  const std::string_view name = info.data() + handle.size();
+  const auto [directory, is_new] = found_.try_emplace({device, handle});
+  if (is_new) directory->second = find_directory(device, handle);
+  // If the directory is gone, that is an event in its parent.
+  if (!directory->second.empty())
+    add_change(
+        {event.pid, directory->second, std::string(name), static_cast<std::uint32_t>(event.mask)},
+        is_whole, batch);
+}
+
+void FileEvents::add_change(const InotifyEvents::Event& event, bool is_whole, Batch& batch) {
+  const Change::Kind kind = kind_of_events(event.mask);
+  const bool is_directory = (event.mask & FAN_ONDIR) != 0;
+  if ((is_directory && kind < Change::CREATED) || !may_name(event.directory)) return;
+  batch.events.push_back({event.pid, child_path(event.directory, event.name), kind});
+  if (!is_directory || is_whole) return;
+  watched_.remove(batch.events.back().path);
+  if (std::size_t left = kMostSearched; kind != Change::REMOVED)
+    watch_tree(batch.events.back().path, left, /*is_new=*/true);
+}
+
+// A mount point is opened each time: a descriptor would keep it from being unmounted.
+std::string FileEvents::find_directory(dev_t device, const std::string& handle) const {
+  const auto known = directories_.find({device, handle});
+  if (known != directories_.end() && handle_of(known->second) == handle) return known->second;
+  const auto points = mount_points_.find(device);
+  if (points == mount_points_.end()) return "";
+  HandleSpace space;
+  handle.copy(space.bytes.data(), space.bytes.size());
+  for (const std::string& point : points->second) {
+    const OwnedFd mount = open_watched(point);
+    OwnedFd directory;
+    if (const RaisedCapability search(CAP_DAC_READ_SEARCH); mount)
+      directory.reset(
+          ::open_by_handle_at(mount.get(), space.get(), O_PATH | O_DIRECTORY | O_CLOEXEC));
+    if (std::string path = path_of_open(directory); handle_of(path) == handle) return path;
+  }
+  return "";
+}
+
+bool FileEvents::may_name(const std::string& directory) {
+  const auto [known, is_new] = readable_.try_emplace(directory);
+  if (is_new) known->second = ::faccessat(AT_FDCWD, directory.c_str(), R_OK, AT_EACCESS) == 0;
+  return known->second;
+}
+
+}  // namespace drover::checkpoint

@@ -1,0 +1,172 @@
+#include "migrate/checkpoint/rollback/unwatched_changes.h"
+
+#include <fmt/format.h>
+#include <fmt/ranges.h>
+#include <linux/magic.h>
+#include <sys/prctl.h>
+#include <sys/vfs.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <csignal>
+
+#include "common/local/socket.h"
+#include "migrate/checkpoint/changes/directory_search.h"
+#include "migrate/checkpoint/files/paths.h"
+#include "migrate/checkpoint/rollback/authorship.h"
+#include "migrate/checkpoint/store/closed_files.h"
+
+namespace drover::checkpoint {
+namespace {
+
+/// The first byte of a packet from the searching process. A path follows.
+enum class Finding : char { kObstacle, kDoubt, kSearched };
+
+class UnwatchedSearch {
+ public:
+  UnwatchedSearch(const Manifest& manifest, const Changes& changes, const RollbackPlan& plan,
+                  LocalSocket& parent);
+  void run();
+
+ private:
+  void examine_directory(const std::string& directory);
+  void examine(const std::string& path, const struct stat& status, std::int64_t watched_ns);
+  void tell(Finding finding, const std::string& path);
+
+  const Manifest& manifest_;
+  const Changes& changes_;
+  LocalSocket& parent_;
+  std::int64_t began_ns_;  // an earlier restart has changed files before its log began
+  std::int64_t ended_ns_;
+  std::set<std::string> planned_;
+  std::set<std::string> searched_;
+};
+
+UnwatchedSearch::UnwatchedSearch(const Manifest& manifest, const Changes& changes,
+                                 const RollbackPlan& plan, LocalSocket& parent)
+    : manifest_(manifest),
+      changes_(changes),
+      parent_(parent),
+      began_ns_(std::max(manifest.taken_ns(), changes.from_ns)),
+      ended_ns_(Authorship(manifest, changes, own_boot_ns()).ended_ns()),
+      planned_(changes.outputs) {
+  planned_.insert(manifest.directory());
+  for (const RollbackStep& step : plan.steps) planned_.insert(step.path);
+  for (const auto& [path, logged] : changes.paths)
+    if (logged.by_job) planned_.insert(path);
+  for (const JobFile& file : manifest.files())
+    if (file.kind() == JobFile::DIRECTORY ? file.listed() : !file.closed())
+      planned_.insert(file.path());
+}
+
+// Those with the job's files first, and of those the innermost.
+void UnwatchedSearch::run() {
+  std::vector<std::string> tops(changes_.partly_watched.rbegin(), changes_.partly_watched.rend());
+  std::stable_partition(tops.begin(), tops.end(), [this](const std::string& top) {
+    return std::ranges::any_of(planned_, [&](const auto& path) { return is_within(path, top); });
+  });
+  for (const std::string& top : tops) {
+    struct statfs system {};
+    const bool has_server = ::statfs(top.c_str(), &system) < 0 || system.f_type == NFS_SUPER_MAGIC;
+    const DirectorySearch::Visit each = [&](const std::string& path, bool is_users) {
+      if (searched_.contains(path) || is_checkpoint_entry(path)) return false;
+      // Most files are in directories where the job could change no name, and writes to local
+      // files are logged wherever they are.
+      if (is_users || has_server) examine_directory(path);
+      return true;
+    };
+    DirectorySearch search(top, SIZE_MAX, SIZE_MAX, SIZE_MAX);
+    while (search.step(each)) {
+    }
+    searched_.insert(top);
+    tell(Finding::kSearched, top);
+  }
+}
+
+void UnwatchedSearch::examine_directory(const std::string& directory) {
+  const auto watched = changes_.watched_since_ns.find(stable_hash(directory));
+  const std::int64_t since_ns =
+      watched == changes_.watched_since_ns.end() ? INT64_MAX : watched->second;
+  if (since_ns <= began_ns_) return;
+  struct stat status {};
+  if (::lstat(directory.c_str(), &status) == 0) examine(directory, status, since_ns);
+  for (const std::string& path : list_directory(directory).value_or(std::vector<std::string>()))
+    if (::lstat(path.c_str(), &status) == 0 && !S_ISDIR(status.st_mode))
+      examine(path, status, since_ns);
+}
+
+// A change after the job's end may hide one before it.
+void UnwatchedSearch::examine(const std::string& path, const struct stat& status,
+                              std::int64_t watched_ns) {
+  if (latest_ns(status.st_ctim) < began_ns_ || in_ns(status.st_ctim) > watched_ns ||
+      planned_.contains(path) || is_checkpoint_entry(path) || birth_ns(path) > ended_ns_)
+    return;
+  const bool is_users = status.st_uid == ::geteuid();
+  if (!is_users && ::access(path.c_str(), W_OK) < 0) return;
+  const bool is_hidden =
+      (S_ISDIR(status.st_mode) ? path : parent_path(path)).find("/.") != std::string::npos;
+  const bool is_likely = is_users && !is_hidden && in_ns(status.st_ctim) <= ended_ns_;
+  tell(is_likely ? Finding::kObstacle : Finding::kDoubt, path);
+}
+
+void UnwatchedSearch::tell(Finding finding, const std::string& path) {
+  if (!parent_.send(as_bytes(static_cast<char>(finding) + path), {}, kForever)) ::_exit(1);
+}
+
+UnwatchedChanges collect_findings(LocalSocket& searcher, std::set<std::string> unsearched,
+                                  std::chrono::milliseconds patience) {
+  using Clock = std::chrono::steady_clock;
+  constexpr std::size_t kMostObstacles = 10'000, kMostNamedDoubts = 5;
+  UnwatchedChanges found;
+  std::vector<std::string> named;
+  std::size_t doubts = 0;
+  for (const auto end = Clock::now() + patience; patience.count() > 0;
+       patience = std::chrono::ceil<std::chrono::milliseconds>(end - Clock::now())) {
+    const auto received = searcher.receive(patience);
+    if (!received) break;
+    const std::optional<Packet>& packet = *received;
+    if (!packet || found.obstacles.size() == kMostObstacles) break;
+    const auto finding = static_cast<Finding>(packet->data.front());
+    const std::string path(reinterpret_cast<const char*>(packet->data.data()) + 1,
+                           packet->data.size() - 1);
+    if (finding == Finding::kSearched) unsearched.erase(path);
+    if (finding == Finding::kDoubt && ++doubts <= kMostNamedDoubts) named.push_back(path);
+    if (finding == Finding::kObstacle)
+      found.obstacles.push_back(path + " was not watched and has changed, perhaps by the job");
+  }
+  if (doubts > named.size()) named.push_back(fmt::format("and {} more", doubts - named.size()));
+  if (doubts > 0)
+    found.notes.push_back(
+        fmt::format("the result may be wrong if it was the job that changed these, which were not "
+                    "watched: {}",
+                    fmt::join(named, ", ")));
+  if (!unsearched.empty())
+    found.notes.push_back(
+        fmt::format("the result may be wrong: not all of {} was watched, or checked in time",
+                    fmt::join(unsearched, ", ")));
+  return found;
+}
+
+}  // namespace
+
+// In a process of its own: only SIGKILL ends a wait for a file server (nfs(5), "intr").
+Result<UnwatchedChanges> find_unwatched_changes(const Manifest& manifest, const Changes& changes,
+                                                const RollbackPlan& plan,
+                                                std::chrono::milliseconds patience) {
+  if (changes.partly_watched.empty()) return UnwatchedChanges{};
+  DROVER_TRY(auto sockets, LocalSocket::pair());
+  const pid_t child = ::fork();
+  if (child < 0) return errno_error("fork");
+  if (LocalSocket its_end = std::move(sockets.second); child == 0) {
+    ::prctl(PR_SET_PDEATHSIG, SIGKILL);
+    UnwatchedSearch(manifest, changes, plan, its_end).run();
+    ::_exit(0);
+  }
+  UnwatchedChanges found = collect_findings(sockets.first, changes.partly_watched, patience);
+  ::kill(child, SIGKILL);
+  ::waitpid(child, nullptr, 0);
+  return found;
+}
+
+}  // namespace drover::checkpoint

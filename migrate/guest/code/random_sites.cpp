@@ -1,0 +1,80 @@
+#include "migrate/guest/code/random_sites.h"
+
+#include <unistd.h>
+
+#include <algorithm>
+#include <array>
+#include <cstring>
+
+namespace drover {
+namespace {
+
+/// So many bytes on both sides of a site are looked at.
+constexpr std::size_t kSiteMargin = 4;
+constexpr std::size_t kSiteBlock = 256, kSiteWindow = 256 * kSiteBlock;
+
+/// Without branches, so that the compiler makes a loop over it vector code.
+std::uint8_t is_random_opcode(const std::uint8_t* at) {
+  return ((at[0] ^ 0x0f) | (at[1] ^ 0xc7) | (~at[2] & 0xf0)) == 0 ? 1 : 0;
+}
+
+bool has_random_opcode(const std::uint8_t* block) {
+  std::uint8_t found = 0;
+  for (std::size_t i = 0; i < kSiteBlock; ++i) found |= is_random_opcode(block + i);
+  return found != 0;
+}
+
+/// Whether a call, a jump or an operand may refer back into the file by these four bytes.
+bool is_displacement(const std::uint8_t* at, std::uint64_t offset) {
+  constexpr std::uint64_t kBeforeCode = 1 << 20;
+  std::int32_t distance = 0;
+  std::memcpy(&distance, at, sizeof distance);
+  const bool follows_opcode = at[-1] == 0xe8 || at[-1] == 0xe9 || (at[-1] & 0xc7) == 0x05 ||
+                              (at[-2] == 0x0f && (at[-1] & 0xf0) == 0x80);
+  return follows_opcode && distance < 0 &&
+         static_cast<std::uint64_t>(-std::int64_t{distance}) <= offset + kBeforeCode;
+}
+
+/// Of the opcode at `at`, which is mapped at `address`.
+std::optional<RandomSite> site_of(const std::uint8_t* at, std::uint64_t offset,
+                                  ForeignAddress address, const std::vector<RandomSite>& before) {
+  if (is_random_opcode(at) == 0 || is_displacement(at, offset) || is_displacement(at - 1, offset))
+    return std::nullopt;
+  const int prefixes = at[-1] == 0x41 || at[-1] == 0x48 || at[-1] == 0x49 || at[-1] == 0x66 ? 1 : 0;
+  // Behind PAUSE and another site it is a second try, and the first one never fails.
+  constexpr std::uint64_t kRetryBytes = 64;
+  if (at[-prefixes - 2] == 0xf3 && at[-prefixes - 1] == 0x90 && !before.empty() &&
+      address - before.back().address < kRetryBytes)
+    return std::nullopt;
+  return RandomSite{ForeignAddress(address.value() - prefixes), at[2] < 0xf8};
+}
+
+}  // namespace
+
+std::vector<RandomSite> find_random_sites(const OwnedFd& file, std::uint64_t offset,
+                                          ForeignRange place) {
+  constexpr std::size_t kMostSites = 16;
+  std::vector<RandomSite> sites;
+  std::array<std::uint8_t, kSiteWindow + 2 * kSiteMargin> window{};
+  std::uint8_t* const code = &window[kSiteMargin];
+  for (std::uint64_t done = 0; done < place.size(); done += kSiteWindow) {
+    std::copy_n(&window[kSiteWindow], kSiteMargin, window.begin());
+    const ssize_t size =
+        pread(file.get(), code, std::min(kSiteWindow + kSiteMargin, place.size() - done),
+              static_cast<off_t>(offset + done));
+    if (size <= 0) break;
+    std::fill(code + size, window.data() + window.size(), 0);
+    for (std::size_t block = 0; block < std::min<std::size_t>(size, kSiteWindow);
+         block += kSiteBlock) {
+      if (!has_random_opcode(code + block)) continue;
+      for (std::size_t i = block; i < block + kSiteBlock && sites.size() < kMostSites; ++i)
+        if (const auto site = site_of(code + i, offset + done + i, place.start + (done + i), sites))
+          sites.push_back(*site);
+    }
+  }
+  if (std::ranges::all_of(sites, &RandomSite::is_fallback))
+    for (RandomSite& site : sites) site.is_fallback = false;
+  return sites;
+}
+
+}  // namespace drover

@@ -1,0 +1,138 @@
+#include "remote-syscall/guest/body/vdso_hooks.h"
+
+#include <sys/syscall.h>
+
+#include <algorithm>
+
+namespace drover {
+namespace {
+
+constexpr std::array kHookedCalls{SYS_clock_gettime, SYS_gettimeofday, SYS_time, SYS_getcpu,
+                                  SYS_getrandom};
+/// Below the bit of x32.
+constexpr std::int32_t kStubCall = 0x3d00'0000;
+
+// Intel's manual, volume 2.
+constexpr std::uint8_t kOpMoveToEax = 0xb8, kOpReturn = 0xc3, kOpJump = 0xe9;
+constexpr std::uint16_t kOpSyscall = 0x050f;
+/// mov %rcx, %r10: a function's fourth argument, which a system call would destroy.
+constexpr std::string_view kOpSaveFourth = "\x49\x89\xca";
+
+Status write_jump(const ForeignMemory& memory, ForeignAddress at, ForeignAddress target) {
+  WireWriter jump;
+  jump.number(kOpJump);
+  jump.number(static_cast<std::int32_t>(target - (at + VdsoHooks::kJumpBytes)));
+  return memory.write(at, jump.data());
+}
+
+}  // namespace
+
+Status VdsoHooks::set_clocks(const ForeignMemory& memory, const Places& places) {
+  for (std::size_t i = 0; i < kClocks; ++i) DROVER_CHECK(set(memory, places, i));
+  has_clocks_ = true;
+  return {};
+}
+
+Status VdsoHooks::set_random(const ForeignMemory& memory, const RandomParameters& parameters) {
+  if (has_random_) return {};
+  random_parameters_ = parameters;
+  DROVER_CHECK(set(memory, *places_, kRandom));
+  has_random_ = true;
+  return {};
+}
+
+Status VdsoHooks::read_clocks_from(const ForeignMemory& memory, ForeignAddress page) const {
+  const ForeignAddress code(places_->stubs.value() - kCodeBytes);
+  DROVER_CHECK(memory.write(code, kClockPageCode));
+  DROVER_CHECK(memory.write_record(code + sizeof kClockPageCode, page.value()));
+  for (std::size_t i = 0; i < kClocks; ++i)
+    DROVER_CHECK(write_jump(memory, places_->functions.at(i), code + i * kClockPageFunctionBytes));
+  return {};
+}
+
+Status VdsoHooks::set(const ForeignMemory& memory, const Places& places, std::size_t index) {
+  const ForeignAddress function = places.functions.at(index);
+  const ForeignAddress stub_place = places.stubs + index * kStubBytes;
+  WireWriter stub;
+  stub.raw(as_bytes(kOpSaveFourth));
+  stub.number(kOpMoveToEax);
+  stub.number(index == kRandom ? std::int32_t{SYS_getrandom} : kStubCall);
+  stub.number(kOpSyscall);
+  stub.number(kOpReturn);
+  DROVER_CHECK(memory.read(function, replaced_.at(index)));
+  DROVER_CHECK(memory.write(stub_place, stub.data()));
+  places_ = places;
+  return write_jump(memory, function, stub_place);
+}
+
+Status VdsoHooks::remove_clocks(const ForeignMemory& memory) {
+  readings_.rest();
+  if (std::exchange(is_random_overused_, false) && std::exchange(has_random_, false))
+    DROVER_CHECK(memory.write(places_->functions.at(kRandom), replaced_.at(kRandom)));
+  if (!std::exchange(has_clocks_, false)) return {};
+  for (std::size_t i = 0; i < kClocks; ++i)
+    DROVER_CHECK(memory.write(places_->functions.at(i), replaced_.at(i)));
+  return {};
+}
+
+bool VdsoHooks::admit_random(const seccomp_data& call) {
+  if (has_random_ && stub_at(call.instruction_pointer) && !draws_.admit())
+    is_random_overused_ = true;
+  return !is_random_overused_;
+}
+
+const VdsoHooks::RandomParameters* VdsoHooks::parameters_asked_by(const seccomp_data& call) const {
+  const bool asks = stub_at(call.instruction_pointer) && call.args[4] == UINT64_MAX &&
+                    call.args[0] == 0 && call.args[1] == 0;
+  return asks ? &random_parameters_ : nullptr;
+}
+
+std::optional<int> VdsoHooks::call_of(const seccomp_data& call) const {
+  const auto stub = call.nr == kStubCall ? stub_at(call.instruction_pointer) : std::nullopt;
+  return stub ? std::optional(kHookedCalls.at(*stub)) : std::nullopt;
+}
+
+Status VdsoHooks::make_real_call(const TracedThread& thread, Registers& registers) const {
+  const auto stub = stub_at(registers.rip);
+  if (!stub) return {};
+  registers.orig_rax = static_cast<std::uint64_t>(kHookedCalls.at(*stub));
+  return thread.set_registers(registers);
+}
+
+Result<bool> VdsoHooks::lead_out(const TracedThread& thread, const ForeignMemory& memory) const {
+  if (!places_) return false;
+  DROVER_TRY(Registers r, thread.registers());
+  const auto stub = stub_at(r.rip);
+  const auto function = stub ? stub : function_in_code(r);
+  if (!function)
+    return r.rip != 0 && std::ranges::count(places_->functions, ForeignAddress(r.rip)) > 0;
+  const std::uint64_t offset = stub ? (ForeignAddress(r.rip) - places_->stubs) % kStubBytes : 0;
+  const bool has_result = offset == kStubBytes - 1 && !is_restart(static_cast<std::int64_t>(r.rax));
+  if (has_result) {
+    DROVER_TRY(r.rip, memory.read_record<std::uint64_t>(ForeignAddress(r.rsp)));
+    r.rsp += sizeof r.rip;
+  } else {
+    r.rip = places_->functions.at(*function).value();
+    if (offset > 0) r.rcx = r.r10;
+    r.rax = 0;
+  }
+  r.orig_rax = static_cast<std::uint64_t>(-1);
+  DROVER_CHECK(thread.set_registers(r));
+  return !has_result;
+}
+
+// The part that all three use lies behind the last one, and has in r8 where it goes on.
+std::optional<std::size_t> VdsoHooks::function_in_code(const Registers& r) const {
+  const std::uint64_t code = places_->stubs.value() - kCodeBytes;
+  if (r.rip - code >= kCodeBytes) return std::nullopt;
+  const std::uint64_t offset = (r.rip - code < kClockPageCommonPart ? r.rip : r.r8) - code;
+  return std::min(offset / kClockPageFunctionBytes, kClocks - 1);
+}
+
+std::optional<std::size_t> VdsoHooks::stub_at(std::uint64_t address) const {
+  if (!places_) return std::nullopt;
+  const std::uint64_t index = (address - places_->stubs.value()) / kStubBytes;
+  return index < kFunctions.size() ? std::optional(index) : std::nullopt;
+}
+
+}  // namespace drover

@@ -1,0 +1,50 @@
+#include "remote-syscall/home/process/parking.h"
+
+#include <algorithm>
+
+namespace drover {
+
+Status HomeParking::park_if_due(bool in_group_stop) {
+  if (!can_be_parked()) return {};
+  if (in_group_stop) return thread_->park();
+  if (std::chrono::steady_clock::now() < park_at_) return {};
+  awaits_call_ = false;
+  return thread_->park();
+}
+
+std::optional<std::chrono::nanoseconds> HomeParking::time_until_park() const {
+  if (!can_be_parked()) return std::nullopt;
+  return std::max(park_at_ - std::chrono::steady_clock::now(), std::chrono::nanoseconds::zero());
+}
+
+// What a signal does to a call that is about to go on, the kernel shall say when P is in it: that
+// may take a while, if a signal is handled before it.
+void HomeParking::await_call() {
+  awaits_call_ = true;
+  park_at_ = std::chrono::steady_clock::now() + kContinuedCallDelay;
+}
+
+void HomeParking::delay() {
+  const auto now = std::chrono::steady_clock::now();
+  came_back_soon_ = now - replied_at_ < kLongParkDelay;
+  park_at_ = now + patience(now);
+}
+
+void HomeParking::note_reply() {
+  replied_at_ = std::chrono::steady_clock::now();
+  park_at_ = replied_at_ + (awaits_call_ ? kContinuedCallDelay : patience(replied_at_));
+}
+
+// Never long among several threads: the kernel gives a signal for the process to one that is not
+// stopped (wants_signal in kernel/signal.c), and programs expect it in their main thread.
+std::chrono::milliseconds HomeParking::patience(std::chrono::steady_clock::time_point now) const {
+  const bool is_long = came_back_soon_ && process_->threads->size() == 1 &&
+                       now - thread_->signalled_at() > kSignalsExpected;
+  return is_long ? kLongParkDelay : kParkDelay;
+}
+
+bool HomeParking::can_be_parked() const {
+  return !process_->is_over(*thread_) && thread_->state() == HollowThread::State::kStopped;
+}
+
+}  // namespace drover
