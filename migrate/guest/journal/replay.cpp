@@ -184,7 +184,7 @@ Result<bool> Replay::step_in_thread(const JournalEntry& next) {
   // A handler's mask is told before its first call.
   if (next.kind == Kind::kRequest && call != nullptr && !call->is_reading()) {
     DROVER_TRY(ThreadSupervisor* const caller, supervisor_->thread(next.tid));
-    DROVER_CHECK(caller->tell_untold_mask());
+    DROVER_CHECK(caller->parts().mirror.tell_untold());
   }
   auto& requests = answers_.requests();
   const auto made =
@@ -194,7 +194,7 @@ Result<bool> Replay::step_in_thread(const JournalEntry& next) {
     return body_.threads.size() > 1 ? Result<bool>(false) : diverged();  // another one may take it
   if (made->type == type(FrameType::kCall)) {
     DROVER_TRY(ThreadSupervisor* const caller, supervisor_->thread(next.tid));
-    caller->call().set_sequence(static_cast<std::uint64_t>(next.value));
+    caller->parts().call.set_sequence(static_cast<std::uint64_t>(next.value));
   }
   requests.erase(made);
   journal_.take();
@@ -207,7 +207,8 @@ Result<bool> Replay::try_call(const JournalEntry& step, const WaitingCall& call)
   DROVER_TRY(const ThreadSupervisor* const caller, supervisor_->thread(tid));
   const bool is_like = is_like_recorded_wait(body_, call, step);
   const std::uint64_t key = step.key;
-  const bool is_signaled = !caller->undelivered().empty() && step.requested<SignalMask>();
+  const bool is_signaled =
+      !caller->parts().signals.undelivered().empty() && step.requested<SignalMask>();
   if (call.kind != WaitingCall::kOther && !is_signaled && !is_like &&
       key != (step.kind == Kind::kPoll ? call.key : call.digest))
     return false;
@@ -258,7 +259,7 @@ Status Replay::apply(const JournalEntry& entry) {
     case Kind::kCounters: {
       DROVER_TRY(const auto counters, decode_record<ThreadCounters>(entry.data, "journal"));
       DROVER_TRY(ThreadSupervisor* const thread, supervisor_->thread(entry.tid));
-      thread->channel().set_counters(counters);
+      thread->parts().home.set_counters(counters);
       return {};
     }
     case Kind::kProbeBegin:

@@ -57,7 +57,7 @@ bool ReplayedAnswers::maps_again(const BodyThread& thread, bool /*may*/) {
   return true;
 }
 
-bool ReplayedAnswers::sleeps_at_home(const HeldCall& call) {
+bool ReplayedAnswers::sleeps_at_home(const HeldCall& call) const {
   if (const auto sleep = SleepCall::of(body_, call.number, call.arguments)) {
     const JournalEntry* const step = journal_.next_step(call.thread.home_tid);
     const auto recorded = step != nullptr ? step->requested<SleepCall>() : std::nullopt;

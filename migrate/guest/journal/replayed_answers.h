@@ -42,7 +42,7 @@ class ReplayedAnswers final : public BodyJournal, public FrameTap {
   std::uint64_t settle_instruction(ForeignAddress site, std::uint64_t fresh) override;
   Status settle_cpu_time(const BodyThread& thread, Bytes& data) override;
   bool maps_again(const BodyThread& thread, bool may) override;
-  bool sleeps_at_home(const HeldCall& call) override;
+  bool sleeps_at_home(const HeldCall& call) const override;
   bool tells_brief_mask(const BodyThread& thread) override;
 
   Sending on_send(std::uint16_t frame_type, ByteView head, ByteView body) override;
@@ -61,7 +61,7 @@ class ReplayedAnswers final : public BodyJournal, public FrameTap {
   std::deque<Bytes> content_asks_;
   Execute instead_;
   bool has_drawn_ = false;
-  CallRequest room_;
+  mutable CallRequest room_;
 };
 
 }  // namespace drover

@@ -1,5 +1,7 @@
 #include "migrate/guest/journal/snapshots.h"
 
+#include <sys/syscall.h>
+
 #include <algorithm>
 
 #include "common/fault.h"
@@ -19,6 +21,29 @@ std::uint64_t pre_copy_threshold_of(pid_t pid) {
   const bool has_many = at != std::string::npos &&
                         std::strtoull(&(*sums)[at + kField.size()], nullptr, 10) > kMostSplitKib;
   return has_many ? 0 : kWorthPreCopy;
+}
+
+/// Whether its registers, and the call that it may be in, say all about it.
+bool is_thread_settled(const ThreadSupervisor& supervisor) {
+  const ThreadParts& thread = supervisor.parts();
+  const bool is_plain = thread.state.is(RunState::kRunning) ||
+                        thread.state.is(RunState::kGroupStopped) || thread.state.in_call();
+  // A stub of the VdsoHooks may have made that.
+  const bool asks_time =
+      thread.state.in_call() && thread.call.request().number == SYS_clock_gettime;
+  return is_plain && !asks_time && !supervisor.forwarded_calls().is_in_reading() &&
+         !thread.state.gone() && !thread.has_child() && !thread.mapper.is_mapping() &&
+         thread.signals.undelivered().empty();
+}
+
+/// Makes registers that were taken of it those with which it goes on in another body; there it
+/// sends the call again that it is in. Gives the end of its local sleep.
+std::optional<LocalSleep::Clock::time_point> show_thread(const ThreadParts& thread,
+                                                         Registers& registers) {
+  if (!thread.state.in_call()) return thread.restart.show_for_snapshot(registers);
+  registers.rax = static_cast<std::uint64_t>(
+      thread.restart.sleeps_at_home() ? kErestartRestartblock : thread.restart.if_signalled());
+  return std::nullopt;
 }
 
 }  // namespace
@@ -71,7 +96,7 @@ Result<Pace> Snapshots::step() {
 }
 
 bool Snapshots::is_settled() const {
-  return std::ranges::all_of(parts_.supervisor->threads(), &ThreadSupervisor::is_settled);
+  return std::ranges::all_of(parts_.supervisor->threads(), is_thread_settled);
 }
 
 /// Ends the order, unless a thread has begun something while it was being stopped.
@@ -101,7 +126,7 @@ Status Snapshots::take_stopped() {
 void Snapshots::show_for_snapshot(ProcessState& state, WireWriter& entries) const {
   auto taken = state.threads.begin();
   for (const ThreadSupervisor& thread : parts_.supervisor->threads()) {
-    const auto sleep_end = thread.show_for_snapshot(taken++->registers);
+    const auto sleep_end = show_thread(thread.parts(), taken++->registers);
     if (sleep_end && recorder_.records_time())
       JournalEntry{JournalEntry::Kind::kSleepEnd, thread.thread().home_tid, 0,
                    (sleep_end->time_since_epoch() + parts_.body->clock_ahead).count()}
@@ -114,15 +139,16 @@ void Snapshots::add_first_entries(WireWriter& entries) const {
   auto& threads = parts_.supervisor->threads();
   for (ThreadSupervisor& thread : threads)
     JournalEntry{Kind::kCounters, thread.thread().home_tid, 0, 0,
-                 encode_record(thread.channel().counters())}
+                 encode_record(thread.parts().home.counters())}
         .encode(entries);
   if (!parts_.body->vdso_hooks.has_clocks()) JournalEntry{Kind::kClocksUnhooked}.encode(entries);
   for (ThreadSupervisor& thread : threads) {
-    const CallRequest& call = thread.call().request();
+    const CallRequest& call = thread.parts().call.request();
     if (thread.state().in_call())
-      JournalEntry{Kind::kRequest, thread.thread().home_tid, digest_of_request(call),
-                   static_cast<std::int64_t>(thread.call().sequence()),
-                   recorder_.describe_request(call.number, thread.call_arguments())}
+      JournalEntry{
+          Kind::kRequest, thread.thread().home_tid, digest_of_request(call),
+          static_cast<std::int64_t>(thread.parts().call.sequence()),
+          recorder_.describe_request(call.number, thread.forwarded_calls().last().arguments)}
           .encode(entries);
   }
 }

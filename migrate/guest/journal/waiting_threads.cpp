@@ -17,6 +17,33 @@ bool is_same_call(const Registers& r, const seccomp_data& call) {
          CallArguments{r.rdi, r.rsi, r.rdx, r.r10, r.r8, r.r9} == notified_arguments(call);
 }
 
+bool waits_untimed(const ThreadSupervisor& thread) {
+  return thread.parts().untimed.is_under_way() && !thread.state().gone();
+}
+
+/// Instead of dispatching a call that the body's kernel would time. It may have to be made again.
+Status wait_untimed(ThreadSupervisor& caller, const seccomp_notif& notification,
+                    UntimedWait::TimeLeft left) {
+  ThreadParts& thread = caller.parts();
+  DROVER_TRY(const bool signal_first, thread.signals.has_deliverable());
+  if (signal_first) return caller.put_back(notification);
+  thread.notification.begin(notification);
+  DROVER_CHECK(thread.control.stop_in_call(kErestartnointr));
+  if (thread.state.gone()) return {};
+  thread.state.enter(RunState::kRunning);
+  DROVER_TRY(const std::optional<Stop> other, thread.untimed.begin(std::move(left)));
+  return other ? thread.stops.on_stop(*other) : Status{};
+}
+
+Status end_untimed_wait(ThreadSupervisor& caller, UntimedWait::End end) {
+  ThreadParts& thread = caller.parts();
+  if (waits_untimed(caller)) DROVER_CHECK(thread.control.look());
+  if (!waits_untimed(caller)) return {};
+  DROVER_CHECK(thread.untimed.interrupt(end));
+  DROVER_TRY(const Stop stop, thread.thread.thread.wait_for_stop());
+  return thread.stops.on_stop(stop);
+}
+
 }  // namespace
 
 WaitingThreads::WaitingThreads(Body& body, BodySupervisor& supervisor, ReplayedAnswers& answers,
@@ -37,7 +64,7 @@ const std::map<std::int32_t, ReplayTimer>& WaitingThreads::timers() {
   std::erase_if(timers_, [this](const auto& timer) {
     if (timer.second.kind == CallTimeout::kPoll) return !calls_.contains(timer.first);
     const auto thread = supervisor_.thread(timer.first);
-    return !thread || !(*thread)->waits_untimed();
+    return !thread || !waits_untimed(**thread);
   });
   return timers_;
 }
@@ -50,15 +77,16 @@ Status WaitingThreads::receive() {
   DROVER_TRY(const auto call, supervisor_.receive_call());
   ThreadSupervisor* const caller = call ? supervisor_.caller_of(*call) : nullptr;
   if (caller == nullptr) return {};
-  if (caller->waits_untimed()) return supervisor_.dispatch(*call);
+  if (waits_untimed(*caller)) return supervisor_.dispatch(*call);
   const std::int32_t tid = caller->thread().home_tid;
   const auto first = in_image_.extract(tid);
   const bool was_begun = first && is_same_call(first.mapped(), call->data);
   timers_.erase(tid);
   calls_.erase(tid);
   at_home_.erase(tid);
-  if (caller->is_journaled(call->data)) {
-    WaitingCall& waiting = calls_[tid] = describe(*call, caller->thread());
+  const CallDecision decision = caller->decide(call->data);
+  if (decision.is_journaled()) {
+    WaitingCall& waiting = calls_[tid] = describe(*call, decision, caller->thread());
     if (const auto timeout = timeout_at_home(body_, call->data);
         timeout && (timeout->until || !was_begun))
       at_home_[tid] = clock_.deadline_of(*timeout);
@@ -68,12 +96,14 @@ Status WaitingThreads::receive() {
     return {};
   }
   // A body whose clocks are the node's has the node's timeouts, too.
+  const bool may_wait =
+      decision.way == CallDecision::kInBody || decision.way == CallDecision::kSleep;
   const auto timeout =
-      body_.vdso_hooks.has_clocks() ? caller->timeout_of(call->data) : std::nullopt;
+      may_wait && body_.vdso_hooks.has_clocks() ? timeout_of_call(body_, call->data) : std::nullopt;
   if (!timeout) return supervisor_.dispatch(*call);
   const std::int64_t due = set_timer(tid, *timeout, was_begun).deadline.due;
-  return caller->wait_untimed(*call,
-                              [this, due] { return std::chrono::nanoseconds(due - clock_.now()); });
+  return wait_untimed(*caller, *call,
+                      [this, due] { return std::chrono::nanoseconds(due - clock_.now()); });
 }
 
 ReplayTimer& WaitingThreads::set_timer(std::int32_t tid, const CallTimeout& timeout,
@@ -133,7 +163,7 @@ Status WaitingThreads::expire(std::int32_t tid, UntimedWait::End end) {
   if (timer.kind == CallTimeout::kPoll) return {};
   DROVER_CHECK(publish_time());
   DROVER_TRY(ThreadSupervisor* const thread, supervisor_.thread(tid));
-  return thread->end_untimed_wait(end);
+  return end_untimed_wait(*thread, end);
 }
 
 Status WaitingThreads::before_reply(ByteView payload) {
@@ -156,7 +186,7 @@ Status WaitingThreads::publish_time() {
 Status WaitingThreads::release() {
   while (!calls_.empty()) DROVER_CHECK(dispatch(calls_.begin()->first));
   for (ThreadSupervisor& thread : supervisor_.threads())
-    DROVER_CHECK(thread.end_untimed_wait(UntimedWait::End::kRestart));
+    DROVER_CHECK(end_untimed_wait(thread, UntimedWait::End::kRestart));
   return {};
 }
 
@@ -185,19 +215,18 @@ bool WaitingThreads::are_all_asleep() const {
 }
 
 bool WaitingThreads::run_child() const {
-  return std::ranges::any_of(supervisor_.threads(), [](ThreadSupervisor& thread) {
-    return thread.vfork().has_child() || thread.fork().has_child();
-  });
+  return std::ranges::any_of(supervisor_.threads(),
+                             [](ThreadSupervisor& thread) { return thread.parts().has_child(); });
 }
 
-WaitingCall WaitingThreads::describe(const seccomp_notif& call, const BodyThread& caller) const {
-  const CallArguments arguments = notified_arguments(call.data);
-  const HeldCall held{body_.vdso_hooks.call_of(call.data).value_or(call.data.nr), arguments,
-                      caller};
+WaitingCall WaitingThreads::describe(const seccomp_notif& call, const CallDecision& decision,
+                                     const BodyThread& caller) const {
+  const CallArguments& arguments = decision.arguments;
+  const HeldCall held{decision.number, arguments, caller};
   CallRequest room;
   const auto digest = [&] { return digest_of_call(body_.memory, held, room); };
   const std::int64_t now = clock_.now();
-  if (reads_node_clock(body_, held.number, arguments))
+  if (decision.way == CallDecision::kClock)
     return {call, WaitingCall::kClock, site_of_reading(held.number, arguments), 0, now};
   if (subject_of_reading(held, body_.home_pid))
     return {call, WaitingCall::kReading, *key_of_reading(body_, held, digest()), 0, now};

@@ -4,6 +4,7 @@
 #include <map>
 
 #include "migrate/guest/journal/replayed_answers.h"
+#include "remote-syscall/guest/journal/timed_call.h"
 #include "remote-syscall/guest/supervisor/body_supervisor.h"
 
 namespace drover {
@@ -77,7 +78,8 @@ class WaitingThreads {
   int last_call() const { return last_call_; }
 
  private:
-  WaitingCall describe(const seccomp_notif& call, const BodyThread& caller) const;
+  WaitingCall describe(const seccomp_notif& call, const CallDecision& decision,
+                       const BodyThread& caller) const;
   ReplayTimer& set_timer(std::int32_t tid, const CallTimeout& timeout, bool was_begun);
   Result<bool> dispatch_with(std::int32_t tid, BodyJournal::Execute answer);
   bool is_asleep(const ThreadSupervisor& thread) const;

@@ -68,8 +68,9 @@ struct Body {
   CpuSet cpus{};                         ///< that it may have here
   /// It is told CPU numbers below this (cpu/cpu_numbers.h); 0: it sees the real ones.
   std::uint32_t emulated_cpus = 0;
-  /// Its mappings of files and of shared memory lie in these; it may have fewer by now.
-  std::vector<ForeignRange> file_mappings;
+  /// Its mappings of files and of shared memory lie in these; it may have fewer by now. Only a
+  /// cache.
+  mutable std::vector<ForeignRange> file_mappings;
   FileSource* files = nullptr;              ///< none if its home cannot serve mmap(2)
   ContentSource* contents = nullptr;        ///< none if its home answers nothing ahead
   std::optional<LastMapping> last_mapping;  ///< until there is news
@@ -101,7 +102,7 @@ struct Body {
   bool has_at_home(ForeignRange range) const {
     return std::ranges::any_of(stays_home, [&](ForeignRange r) { return r.overlaps(range); });
   }
-  void note_file_mappings(const std::vector<MemoryArea>& all) {
+  void note_file_mappings(const std::vector<MemoryArea>& all) const {
     file_mappings.clear();
     for (const MemoryArea& area : all)
       if (area.file_backed()) file_mappings.push_back(area.range);

@@ -57,7 +57,7 @@ class BodyJournal {
   /// Whether an mmap(2) is made as a part of the last one (LastMapping). `may`: it could be now.
   virtual bool maps_again(const BodyThread& thread, bool may) = 0;
   /// Whether a sleep goes home however short it is by now.
-  virtual bool sleeps_at_home(const HeldCall& /*call*/) { return false; }
+  virtual bool sleeps_at_home(const HeldCall& /*call*/) const { return false; }
   /// Whether home was told this untold mask of a handler, although that made no call.
   virtual bool tells_brief_mask(const BodyThread& /*thread*/) { return false; }
 

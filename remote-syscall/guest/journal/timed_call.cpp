@@ -4,7 +4,6 @@
 #include <sys/syscall.h>
 
 #include "remote-syscall/guest/body/held_call.h"
-#include "remote-syscall/guest/memory/memory_of_calls.h"
 #include "remote-syscall/guest/shortcuts/local_sleep.h"
 #include "remote-syscall/table/filter.h"
 
@@ -12,10 +11,10 @@ namespace drover {
 namespace {
 
 // futex(2); the newer calls have the clock behind the time (kernel/futex/syscalls.c).
-std::optional<CallTimeout> timeout_of_futex(Body& body, int number, const CallArguments& a,
+std::optional<CallTimeout> timeout_of_futex(const Body& body, int number, const CallArguments& a,
                                             std::size_t index) {
   const auto time = read_timespec(body, a.at(index));
-  if (!time || is_about_different_memory(body, number, a)) return std::nullopt;
+  if (!time) return std::nullopt;
   CallTimeout timeout{CallTimeout::kFutex, time->count()};
   const int operation = static_cast<int>(a[1]) & ~FUTEX_PRIVATE_FLAG;
   if (number != SYS_futex)
@@ -31,7 +30,7 @@ std::optional<CallTimeout> timeout_of_futex(Body& body, int number, const CallAr
 
 }  // namespace
 
-std::optional<CallTimeout> timeout_of_call(Body& body, const seccomp_data& call) {
+std::optional<CallTimeout> timeout_of_call(const Body& body, const seccomp_data& call) {
   const CallArguments a = notified_arguments(call);
   if (const auto index = futex_timeout_argument(call.nr))
     return timeout_of_futex(body, call.nr, a, *index);

@@ -20,7 +20,7 @@ struct CallTimeout {
 };
 
 /// Of a LocalSleep, or a wait for a futex in the body. Nothing if it has none, or an invalid one.
-std::optional<CallTimeout> timeout_of_call(Body& body, const seccomp_data& call);
+std::optional<CallTimeout> timeout_of_call(const Body& body, const seccomp_data& call);
 
 /// Of a sleep, poll(2) or select(2) that goes home, and gives 0 when that is over.
 std::optional<CallTimeout> timeout_at_home(const Body& body, const seccomp_data& call);

@@ -36,7 +36,7 @@ bool any_overlaps(const std::vector<ForeignRange>& ranges, ForeignRange range) {
 
 /// mremap(2) is how realloc(3) grows a large block, so the kernel is asked for the mappings only if
 /// there may be a file's.
-bool has_file_in(Body& body, ForeignRange range) {
+bool has_file_in(const Body& body, ForeignRange range) {
   if (!any_overlaps(body.file_mappings, range)) return false;
   const auto maps = read_proc_file("/proc/" + std::to_string(body.pid) + "/maps");
   if (const auto areas = maps ? parse_maps(*maps) : maps.error()) body.note_file_mappings(*areas);
@@ -64,7 +64,7 @@ bool contents_name_memory_at_home(const Body& body, AddressUse::Contents content
 
 }  // namespace
 
-bool is_about_different_memory(Body& body, int number, const CallArguments& arguments) {
+bool is_about_different_memory(const Body& body, int number, const CallArguments& arguments) {
   return std::ranges::any_of(local_addresses(number).all(), [&](const AddressUse& use) {
     if (use.only_if && !use.only_if->holds(arguments, body.home_pid)) return false;
     const ForeignRange range = range_of_use(use, arguments);
@@ -80,13 +80,19 @@ bool is_about_guards(int number, const CallArguments& arguments) {
   return number == SYS_madvise && (advice == kMadvGuardInstall || advice == kMadvGuardRemove);
 }
 
-bool admit_guards(Body& body, const CallArguments& arguments) {
+bool fits_guards(const Body& body, const CallArguments& arguments) {
   const ForeignRange range = bytes_at(arguments[0], arguments[1]);
-  const std::uint64_t pages = (range.size() - 1) / kPageSize + 1;
-  if (pages > body.guard_pages_left || body.has_at_home(range) || has_file_in(body, range))
-    return false;
-  body.guard_pages_left -= pages;
-  return true;
+  return guard_pages(arguments) <= body.guard_pages_left && !body.has_at_home(range) &&
+         !has_file_in(body, range);
+}
+
+std::uint64_t guard_pages(const CallArguments& arguments) {
+  return (bytes_at(arguments[0], arguments[1]).size() - 1) / kPageSize + 1;
+}
+
+ForeignRange pages_to_unmap(const CallArguments& arguments) {
+  const std::uint64_t length = (arguments[1] + kPageSize - 1) / kPageSize * kPageSize;
+  return {ForeignAddress(arguments[0]), ForeignAddress(arguments[0] + length)};
 }
 
 bool ends_in_memory_at_home(const Body& body, const BodyThread& thread) {

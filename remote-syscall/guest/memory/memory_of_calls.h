@@ -7,14 +7,17 @@
 
 namespace drover {
 
-/// Whether the call would come to something else than at home. It may bring the body's
-/// `file_mappings` up to date.
-bool is_about_different_memory(Body& body, int number, const CallArguments& arguments);
+/// Whether the call would come to something else than at home.
+bool is_about_different_memory(const Body& body, int number, const CallArguments& arguments);
 
 /// Whether it makes or removes a guard region (madvise(2), MADV_GUARD_INSTALL).
 bool is_about_guards(int number, const CallArguments& arguments);
-/// Whether such a call may be executed here: an image has to carry the result. Counts it if so.
-bool admit_guards(Body& body, const CallArguments& arguments);
+/// Whether such a call may be executed here: an image has to carry the result.
+bool fits_guards(const Body& body, const CallArguments& arguments);
+std::uint64_t guard_pages(const CallArguments& arguments);
+
+/// Of munmap(2).
+ForeignRange pages_to_unmap(const CallArguments& arguments);
 
 /// Whether the kernel is to write memory that stays home when the thread ends: it clears its id
 /// (set_tid_address(2)) and frees its robust futexes (get_robust_list(2)).

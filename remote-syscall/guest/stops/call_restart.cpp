@@ -28,11 +28,6 @@ void CallRestart::note(std::int64_t result) {
   if_signalled_ = sleeps_at_home_ ? kErestartnohand : is_restart(result) ? result : kErestartnointr;
 }
 
-bool CallRestart::begins_local_sleep(const seccomp_data& call) {
-  local_sleep_ = is_restarted() ? std::nullopt : LocalSleep::of_call(body_, call);
-  return local_sleep_.has_value();
-}
-
 Status CallRestart::note_stopped_call() {
   DROVER_TRY(const Registers r, thread_.thread.registers());
   const bool in_call = is_in_forwarded_call(r, body_.home_pid) && !is_in_local_sleep(r);

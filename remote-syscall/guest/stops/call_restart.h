@@ -27,9 +27,8 @@ class CallRestart {
   bool is_restarted() const { return if_signalled_ != kErestartnointr; }
   /// It is a sleep whose rest waits in P.
   bool sleeps_at_home() const { return sleeps_at_home_; }
-  /// The thread has made a call: whether it is a sleep for the body's kernel, which begins now. One
-  /// that goes on after an interruption is not: home may be waiting for it (HomeParking).
-  bool begins_local_sleep(const seccomp_data& call);
+  /// The thread has made a new call, which may be a sleep for the body's kernel.
+  void begin_call(const std::optional<LocalSleep>& sleep) { local_sleep_ = sleep; }
 
   // The following need the thread stopped. `sent` is when its last call was sent home.
 

@@ -54,7 +54,8 @@ BodySupervisor::BodySupervisor(Body& body, SecureChannel& channel)
 void BodySupervisor::add_shortcuts() {
   const auto others_make_fds = [this](const BodyThread& caller) {
     return std::ranges::any_of(threads_, [&](const ThreadSupervisor& other) {
-      return &other.thread() != &caller && other.may_get_descriptor();
+      return &other.thread() != &caller && other.state().in_call() &&
+             !other.parts().call.request().has(CallFlag::kNoEffect | CallFlag::kMakesNoFd);
     });
   };
   shortcuts_.add(std::make_unique<OwnSignals>(*body_, threads_));
@@ -77,7 +78,7 @@ Status BodySupervisor::run() {
   if (body_->journal != nullptr) body_->journal->note_run();
   for (ThreadSupervisor& thread : threads_) {
     if (thread.state().frozen()) DROVER_CHECK(thread.run());
-    DROVER_CHECK(thread.fork().remind_home());
+    DROVER_CHECK(thread.parts().fork.remind_home());
   }
   return {};
 }
@@ -86,7 +87,7 @@ Status BodySupervisor::group_stop() {
   stopped_ = true;
   DROVER_CHECK(put_back_delayed());
   for (ThreadSupervisor& thread : threads_) {
-    if (!ended()) DROVER_CHECK(thread.group_stop());
+    if (!ended()) DROVER_CHECK(thread.parts().control.group_stop());
   }
   forget_ended();
   return shortcuts_.flush();
@@ -97,7 +98,7 @@ Status BodySupervisor::while_stopped(const std::function<Status()>& work) {
   Status outcome = put_back_delayed();
   for (ThreadSupervisor& thread : threads_) {
     if (!outcome || ended() || !thread.state().is(RunState::kRunning)) continue;
-    outcome = thread.group_stop();
+    outcome = thread.parts().control.group_stop();
     held.push_back(&thread);
   }
   if (outcome) outcome = ended() ? process_gone("the process has exited") : work();
@@ -118,19 +119,20 @@ Status BodySupervisor::group_continue() {
 
 Status BodySupervisor::freeze(const std::function<Result<Frame>()>& next_word) {
   DROVER_CHECK(put_back_delayed());
-  for (ThreadSupervisor& thread : threads_) DROVER_CHECK(thread.interrupt_mask_change());
+  for (ThreadSupervisor& thread : threads_)
+    DROVER_CHECK(thread.parts().control.interrupt_mask_change());
   while (awaits_home() && !ended()) {
     DROVER_TRY(const Frame frame, next_word());
     DROVER_CHECK(on_frame(frame));
   }
   if (exiting()) return {};
-  for (ThreadSupervisor& thread : threads_) DROVER_CHECK(thread.mapper().give_up());
-  for (ThreadSupervisor& thread : threads_) DROVER_CHECK(thread.vfork().freeze());
+  for (ThreadSupervisor& thread : threads_) DROVER_CHECK(thread.parts().mapper.give_up());
+  for (ThreadSupervisor& thread : threads_) DROVER_CHECK(thread.parts().vfork.freeze());
   // All at once: none runs on while another one is waited for.
-  for (ThreadSupervisor& thread : threads_) DROVER_CHECK(thread.begin_to_stop());
+  for (ThreadSupervisor& thread : threads_) DROVER_CHECK(thread.parts().control.begin_to_stop());
   for (ThreadSupervisor& thread : threads_) {
     if (ended()) return {};
-    DROVER_CHECK(thread.freeze());
+    DROVER_CHECK(thread.parts().control.freeze(thread.parts().call.sent()));
   }
   forget_ended();
   DROVER_CHECK(shortcuts_.on_freeze());
@@ -152,7 +154,7 @@ Status BodySupervisor::beat() {
 Status BodySupervisor::notice_signal_from_node() {
   const auto status = ProcStatus::read(body_->pid);
   if (!status || exiting() || !asks_to_leave(status->hexadecimal("ShdPnd").value_or(0))) return {};
-  return threads_.front().channel().send_need_home(NeedHome::kSignalOnNode);
+  return threads_.front().parts().home.send_need_home(NeedHome::kSignalOnNode);
 }
 
 std::optional<Shortcut::Clock::time_point> BodySupervisor::due() const {
@@ -207,7 +209,9 @@ Status BodySupervisor::release_files_before(const seccomp_data& call) {
 }
 
 Status BodySupervisor::release_files() {
-  const auto is_mapping = [](ThreadSupervisor& thread) { return thread.mapper().is_mapping(); };
+  const auto is_mapping = [](ThreadSupervisor& thread) {
+    return thread.parts().mapper.is_mapping();
+  };
   if (body_->files == nullptr || replays() || std::ranges::any_of(threads_, is_mapping)) return {};
   mappings_since_release_ = 0;
   release_due_.reset();
@@ -218,7 +222,7 @@ Status BodySupervisor::on_content(const Frame& frame) {
   if (body_->files == nullptr)
     return malformed("the home node refers to a file that is not mapped");
   DROVER_CHECK(body_->files->on_frame(frame));
-  for (ThreadSupervisor& thread : threads_) DROVER_CHECK(thread.mapper().map_if_here());
+  for (ThreadSupervisor& thread : threads_) DROVER_CHECK(thread.parts().mapper.map_if_here());
   return stopped_ ? group_stop() : Status{};
 }
 
@@ -249,18 +253,19 @@ Status BodySupervisor::dispatch(const seccomp_notif& notification) {
   if (caller == nullptr) return {};
   DROVER_CHECK(release_files_before(notification.data));
   DROVER_CHECK(caller->dispatch(notification));
-  return caller->wants_clocks_unhooked() ? unhook_clocks() : Status{};
+  return caller->local_calls().wants_clocks_unhooked() ? unhook_clocks() : Status{};
 }
 
 ThreadSupervisor* BodySupervisor::caller_of(const seccomp_notif& notification) {
+  const auto tid = static_cast<pid_t>(notification.pid);
   for (ThreadSupervisor& thread : threads_)
-    if (thread.runs(static_cast<pid_t>(notification.pid))) return &thread;
+    if (thread.thread().tid == tid || thread.parts().fork.has_copy(tid)) return &thread;
   return nullptr;
 }
 
 // A child of vfork(2) is not stopped with the threads: then the next reading tries again.
 Status BodySupervisor::unhook_clocks() {
-  const auto runs_child = [](ThreadSupervisor& thread) { return thread.vfork().has_child(); };
+  const auto runs_child = [](ThreadSupervisor& thread) { return thread.parts().vfork.has_child(); };
   if (!body_->vdso_hooks.has_removable() || std::ranges::any_of(threads_, runs_child)) return {};
   const Status removed = while_stopped([this]() -> Status {
     // Or they go at the vDSO's first RDTSC.
@@ -287,8 +292,9 @@ Status BodySupervisor::look() {
 Status BodySupervisor::tend_long_calls() {
   if (ended()) return {};
   for (ThreadSupervisor& thread : threads_) {
-    DROVER_CHECK(thread.fork().check_progress());
-    DROVER_CHECK(thread.wait_stopped());
+    DROVER_CHECK(thread.parts().fork.check_progress());
+    if (std::chrono::steady_clock::now() - thread.parts().call.sent() >= kLongCall)
+      DROVER_CHECK(thread.stop_in_call());
     if (thread.state().died()) break;
   }
   return {};
@@ -296,7 +302,7 @@ Status BodySupervisor::tend_long_calls() {
 
 bool BodySupervisor::has_calls_to_tend() {
   return std::ranges::any_of(threads_, [](ThreadSupervisor& thread) {
-    return thread.state().waits_in_kernel() || thread.fork().has_child();
+    return thread.state().waits_in_kernel() || thread.parts().fork.has_child();
   });
 }
 
@@ -327,7 +333,7 @@ Status BodySupervisor::on_frame(const Frame& frame) {
       WireReader r(frame.payload);
       DROVER_TRY(const OutcomeHead head, OutcomeHead::decode(r));
       DROVER_TRY(ThreadSupervisor* const caller, thread(head.tid));
-      DROVER_CHECK(caller->on_reply(frame.payload));
+      DROVER_CHECK(caller->forwarded_calls().on_reply(frame.payload));
       DROVER_CHECK(supervise_new_thread());
       return stopped_ ? group_stop() : Status{};
     }
@@ -345,7 +351,7 @@ Status BodySupervisor::on_frame(const Frame& frame) {
     case FrameType::kAccessed: {
       DROVER_TRY(const auto answer, MemoryAccessed::decode(frame.payload));
       DROVER_TRY(ThreadSupervisor* const toucher, thread(answer.tid));
-      return toucher->on_accessed(answer, stopped_);
+      return toucher->parts().access.finish(answer, stopped_);
     }
     case FrameType::kMappedContent:
     case FrameType::kContent:
@@ -437,7 +443,7 @@ Status BodySupervisor::declare_anew() {
   ThreadsMessage all;
   for (const BodyThread& thread : body_->threads) all.tids.push_back(thread.home_tid);
   DROVER_CHECK(channel_->send(type(FrameType::kThreads), all.encode()));
-  for (ThreadSupervisor& thread : threads_) DROVER_CHECK(thread.declare_mask_anew());
+  for (ThreadSupervisor& thread : threads_) DROVER_CHECK(thread.parts().home.send_mask(false));
   for (std::int32_t signal = 1; signal <= kSignalCount; ++signal) {
     if (signal == SIGKILL || signal == SIGSTOP) continue;
     const ActionMessage action{signal, body_->home_pid,
@@ -450,7 +456,7 @@ Status BodySupervisor::declare_anew() {
 SignalsOfThreads BodySupervisor::undelivered() const {
   SignalsOfThreads all;
   for (const ThreadSupervisor& thread : threads_) {
-    all[thread.thread().home_tid] = thread.undelivered();
+    all[thread.thread().home_tid] = thread.parts().signals.undelivered();
   }
   return all;
 }
@@ -458,7 +464,7 @@ SignalsOfThreads BodySupervisor::undelivered() const {
 void BodySupervisor::adopt(const SignalsOfThreads& signals) {
   for (ThreadSupervisor& thread : threads_) {
     const auto found = signals.find(thread.thread().home_tid);
-    if (found != signals.end()) thread.adopt(found->second);
+    if (found != signals.end()) thread.parts().signals.adopt(found->second);
   }
 }
 

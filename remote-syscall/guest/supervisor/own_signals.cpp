@@ -42,8 +42,8 @@ bool OwnSignals::can_answer_soon(const HeldCall& call) const {
   ThreadSupervisor* const target = target_of(call);
   if (target == nullptr || &target->thread() == &call.thread || can_answer(call)) return false;
   if (!target->state().in_call()) return target->state().is(RunState::kInMaskChange);
-  return is_brief({target->call().request().number, target->call_arguments(), target->thread()}) &&
-         Clock::now() - target->call().sent() < kBriefCall;
+  return is_brief(target->forwarded_calls().last()) &&
+         Clock::now() - target->parts().call.sent() < kBriefCall;
 }
 
 Result<ShortAnswer> OwnSignals::answer(const HeldCall& call) {
@@ -54,13 +54,17 @@ Result<ShortAnswer> OwnSignals::answer(const HeldCall& call) {
   info.si_code = SI_TKILL;
   info.si_pid = body_.home_pid;
   info.si_uid = body_.home_uid;
-  DROVER_CHECK(target->on_own_signal(info, /*is_sender=*/&target->thread() == &call.thread));
+  // Then it waits for the answer to this call.
+  const bool is_sender = &target->thread() == &call.thread;
+  if (is_sender) DROVER_CHECK(target->parts().control.hold_in_call());
+  DROVER_CHECK(target->parts().signals.queue_own(info));
+  if (is_sender) target->parts().notification.await_firm_wait();
   return ShortAnswer(0);
 }
 
 Status OwnSignals::flush() {
   if (body_.untold_masks.empty()) return {};
-  for (ThreadSupervisor& thread : threads_) DROVER_CHECK(thread.tell_untold_mask());
+  for (ThreadSupervisor& thread : threads_) DROVER_CHECK(thread.parts().mirror.tell_untold());
   return {};
 }
 

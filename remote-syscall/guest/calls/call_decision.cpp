@@ -1,0 +1,101 @@
+#include "remote-syscall/guest/calls/call_decision.h"
+
+#include <linux/audit.h>
+#include <linux/futex.h>
+#include <sys/syscall.h>
+
+#include "remote-syscall/guest/cpu/cpu_numbers.h"
+#include "remote-syscall/guest/journal/recorded_inputs.h"
+#include "remote-syscall/guest/memory/memory_of_calls.h"
+#include "remote-syscall/seccomp/filtered_calls.h"
+
+namespace drover {
+namespace {
+
+using Way = CallDecision::Way;
+
+/// A futex in memory that stays home is waited for and woken in P. One that has a second one may
+/// have it in memory that is here, and is left to home, as is all else.
+bool is_futex_in_p(const Body& body, const HeldCall& call) {
+  const int operation = static_cast<int>(call.arguments[1]) & FUTEX_CMD_MASK;
+  const bool has_second =
+      operation == FUTEX_REQUEUE || operation == FUTEX_CMP_REQUEUE || operation == FUTEX_WAKE_OP;
+  const ForeignAddress word(call.arguments[0]);
+  return call.number == SYS_futex && !has_second && body.has_at_home({word, word + 1});
+}
+
+// munmap(2) of memory that stays home: P unmaps it, then the body unmaps what stands in for it. A
+// worker of a pool does that with its semaphores before it exits, and would come home only to end.
+// Only one whole mapping, which is how they are unmapped as a rule.
+bool can_unmap_in_p(const Body& body, const HeldCall& call) {
+  const ForeignRange range = pages_to_unmap(call.arguments);
+  return call.number == SYS_munmap && std::ranges::count(body.stays_home, range) > 0 &&
+         std::ranges::none_of(body.locked, [&](ForeignRange r) { return r.overlaps(range); });
+}
+
+Way way_of_local_call(const Body& body, const HeldCall& call, const seccomp_data& data) {
+  if (reads_node_clock(body, call.number, call.arguments))
+    return body.vdso_hooks.has_clocks() ? Way::kClock : Way::kUnrecordedClock;
+  if (call.number != SYS_getrandom || body.journal == nullptr) return Way::kInBody;
+  if (body.vdso_hooks.parameters_asked_by(data) != nullptr) return Way::kRandomParameters;
+  return is_recorded_random(call.number, call.arguments) ? Way::kRandom : Way::kUnrecordedRandom;
+}
+
+Way way_by_table(const Body& body, const HeldCall& call, const seccomp_data& data,
+                 bool has_shortcuts) {
+  const CallClass call_class = classify_call(call.number, call.arguments, body.home_pid);
+  if (call_class == CallClass::kLocal && body.vdso_hooks.call_of(data)) return Way::kClock;
+  if ((call_class == CallClass::kLocal || call_class == CallClass::kBoth) &&
+      is_about_different_memory(body, call.number, call.arguments)) {
+    if (has_shortcuts && can_unmap_in_p(body, call)) return Way::kUnmapInP;
+    return is_futex_in_p(body, call) ? Way::kForwarded : Way::kComeHome;
+  }
+  switch (call_class) {
+    case CallClass::kForwarded:
+    case CallClass::kFollowed:
+      return Way::kForwarded;
+    case CallClass::kBoth:
+      return Way::kMirrored;
+    case CallClass::kExit:
+      return Way::kExit;
+    case CallClass::kLocal:
+      return way_of_local_call(body, call, data);
+    case CallClass::kServed:
+      return is_clone(call.number) ? Way::kClone : Way::kMapFile;
+    case CallClass::kComeHome:
+      break;
+  }
+  return is_exec(call.number) ? Way::kExec : Way::kComeHome;
+}
+
+}  // namespace
+
+CallDecision decide_call(const Body& body, const BodyThread& thread, const seccomp_data& call,
+                         const CallCircumstances& circumstances) {
+  constexpr int kX32Bit = 0x40000000;
+  const int number = body.vdso_hooks.call_of(call).value_or(call.nr);
+  const CallArguments arguments = notified_arguments(call);
+  const HeldCall held{number, arguments, thread};
+  const auto by = [&](Way way) { return CallDecision{way, number, arguments}; };
+
+  if (circumstances.is_seen) return by(Way::kSeen);
+  if (call.arch != AUDIT_ARCH_X86_64 || (number & kX32Bit) != 0) return by(Way::kComeHome);
+  if (!passes(body.own_filters, number, arguments)) {
+    const ShortAnswer result = result_of_denied(body.own_filters, number, arguments);
+    return {result ? Way::kDenied : Way::kComeHome, number, arguments, result.value_or(0)};
+  }
+  if (is_about_guards(number, arguments))
+    return by(fits_guards(body, arguments) ? Way::kGuards : Way::kComeHome);
+  // The rest of a sleep waits in P; that of a wait for a futex in the body itself.
+  if (number == SYS_restart_syscall && !circumstances.sleeps_at_home) return by(Way::kInBody);
+  // Home may be waiting for one that goes on after an interruption (HomeParking).
+  if (circumstances.has_shortcuts && !circumstances.is_restarted) {
+    const auto sleep = LocalSleep::of_call(body, call);
+    if (sleep && (body.journal == nullptr || !body.journal->sleeps_at_home(held)))
+      return {Way::kSleep, number, arguments, 0, sleep};
+  }
+  if (is_about_cpu_numbers(body, number)) return by(Way::kCpuNumber);
+  return by(way_by_table(body, held, call, circumstances.has_shortcuts));
+}
+
+}  // namespace drover
