@@ -1,5 +1,6 @@
-// The time by which a deputy waits for other nodes. A test derives one in which a lease passes at
-// once. Waits for P are not timed by it: they take as long as the kernel does.
+// The time by which a deputy and a guest wait for each other. A test derives one in which a lease
+// passes at once. Waits for P or the body are not timed by it: they take as long as the kernel
+// does.
 #pragma once
 
 #include <poll.h>
@@ -19,8 +20,9 @@ class LinkClock {
 
   virtual ~LinkClock() = default;
   virtual Time now() const { return std::chrono::steady_clock::now(); }
-  virtual int poll(std::span<pollfd> fds, Millis longest) {
-    return ::poll(fds.data(), fds.size(), static_cast<int>(longest.count()));
+  virtual int poll(std::span<pollfd> fds, std::chrono::nanoseconds longest) {
+    const timespec pause{longest.count() / std::nano::den, longest.count() % std::nano::den};
+    return ::ppoll(fds.data(), fds.size(), &pause, nullptr);
   }
   virtual Millis unacknowledged_for(int socket) const { return since_acknowledged(socket); }
 

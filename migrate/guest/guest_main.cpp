@@ -29,7 +29,8 @@ int main(int argc, char** argv) {
   // Only a dialler makes its key without a peer.
   drover::warm_up_tls(kControl, drover::ChannelRole::kAcceptor);
   drover::warm_up_tls(kControl, drover::ChannelRole::kDialler);
+  drover::LinkClock clock;
   drover::Guest guest(std::move(sandbox), drover::LocalSocket(drover::OwnedFd(kControl)), argv[1],
-                      std::move(debug));
+                      std::move(debug), clock);
   return guest.run();
 }

@@ -977,7 +977,7 @@ inline hear_home(i) {
 proctype Guest(byte i) {
 end:
   do
-  /* Guest::take_image */
+  /* Receiving */
   :: atomic {
        g[i] == gTakeImage && HEARS_HOME(i) ->
        to_guest[i]?m, n, e; /* step guest.image.begun, guest.image.place-made */
@@ -1002,7 +1002,7 @@ end:
        faults--;
        g[i] = gEnd
      }
-  /* Guest::await_commit */
+  /* AwaitingCommit */
   :: atomic {
        g[i] == gAwaitCommit && HEARS_HOME(i) ->
        to_guest[i]?m, n, e;
@@ -1038,7 +1038,7 @@ end:
        fi
      }
 
-  /* Guest::serve */
+  /* ServingHome */
   :: atomic {
        g[i] == gServe && b[i] == bRuns && b_calls[i] < CALLS ->
        sequence[i]++;
@@ -1101,7 +1101,7 @@ end:
        preparing[i] = false;
        tell_home(i, kPrepared, 0, 0) /* step guest.leave.prepared */
      }
-  :: atomic { /* Guest::keep_lease */
+  :: atomic { /* HostedBody::keep_lease */
        g[i] == gServe && clock[i] != OFF && clock[i] >= LEASE ->
        blamed[i] = true;
        held[i] = true;
@@ -1176,7 +1176,7 @@ end:
        g[i] = gServe
      }
 
-  /* Guest::leave */
+  /* BodyLeaves */
   :: atomic {
        g[i] == gSendHome ->
        tell_home(i, kImageEnd, IMAGE_OF(i), 0);

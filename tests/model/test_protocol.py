@@ -1,7 +1,7 @@
 """Moves and recoveries, checked in all of their runs within bounds by spin; see docs/protocol.md.
 
 Each model has to pass as it is, and every mutation of it, each a mistake that a program could make,
-has to be found. Its states and steps are compared with those of the code. With DROVER_MODEL_ALL
+has to be found. Its messages, states and steps are compared with those of the code. With DROVER_MODEL_ALL
 in the environment more is explored than a run of all tests has the time for.
 """
 
@@ -114,6 +114,23 @@ LEASES = {
 REACHED = ("OUTBOUND", "HOMECOMING", "HOP", "COMMIT_UNDONE", "HOP_UNDONE", "IMAGE_REFUSED", "LOSS",
            "LEASE_ENDED", "MOVED_FROM_LOST_SOURCE")
 REACHED_KEPT = ("WENT_BACK", "WENT_BACK_AT_ONCE")
+
+# Of the code's messages, those that this model leaves out (README.md, "What is not modelled").
+NOT_MODELLED = {
+    "kHello", "kClockAsk", "kClockTell", "kClockDone",
+    "kIdentity", "kOfferContent", "kWantContent", "kContent", "kLayout", "kPages", "kState",
+    "kMask", "kMaskSet", "kSignal", "kFatal", "kThreads", "kLimits", "kStop",
+    "kContinue", "kCpuUsed", "kCpuWatch", "kSchedule",
+    "kAskMemory", "kMemory", "kMemoryWritten", "kAccess", "kAccessed",
+    "kAskContent", "kMappedContent", "kUnmapped",
+    "kAnsweredAway", "kAnswers", "kAskRead", "kCatchUp", "kRead",
+    "kWrites", "kAskCredit", "kCredit", "kReturnCredit", "kRecallCredit",
+    "kHeldPages", "kRound", "kSamePages", "kProgress",
+    "kChildCall", "kChildReply", "kChildState",
+    "kOfferPages", "kWantPages", "kHasPages", "kLender", "kBorrow",
+    # recovery.pml has these.
+    "kProtect", "kJournal", "kTakeSnapshot", "kSnapshotBegin", "kSnapshotEnd", "kAskStored", "kStored",
+}
 
 # The deputy's state for each of the model's, which also has the steps within one turn of its loop.
 DEPUTY_STATES = {
@@ -273,6 +290,19 @@ def model_list(name: str, model: Path = MODEL) -> list[str]:
 
 def model_set(name):
     return set(model_list(name))
+
+
+def enumerators(name: str) -> set[str]:
+    header = (ROOT / "remote-syscall/body_messages.h").read_text()
+    body = re.findall(rf"enum class {name}\b[^{{]*{{(.*?)}};", header, re.S)[0]
+    return set(re.findall(r"^\s*(k\w+)", re.sub(r"//.*", "", body), re.M))
+
+
+def test_messages_are_those_of_the_code() -> None:
+    """A new one is either modelled, or left out on purpose."""
+    assert model_set("frame") | NOT_MODELLED == enumerators("FrameType")
+    assert not model_set("frame") & NOT_MODELLED
+    assert model_set("call_end") | {"kInterrupted", "kGoHome", "kAnswered", "kDoneAndHeld"} == enumerators("CallEnd")
 
 
 def listed_by_deputy(what: str) -> list[str]:

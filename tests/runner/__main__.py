@@ -119,6 +119,7 @@ def tidy_section(run: Run, whole: bool) -> None:
 
 def unit_section(run: Run, _whole: bool) -> None:
     run.section("unit", lambda: unit_tests("unit", BUILD))
+    run.section("model-names", lambda: python_tests("model-names", 300, ["tests/model", "-k", "code or documented"]))
 
 
 def cluster_section(run: Run, whole: bool) -> None:

@@ -278,7 +278,7 @@ Status SupervisorLink::start_body(const CommitOrder& order, LinkClock::Time comm
 }
 
 /// Returns when the body does not run any more: the guest has said so, or the body's lease is over,
-/// which began before home sent its commit (see Guest::await_commit).
+/// which began before home sent its commit (see HomeLink::await_commit).
 void SupervisorLink::end_body(LinkClock::Time committed_at,
                               const std::function<void()>& meanwhile) {
   const auto lease_end = committed_at + kLease + kMargin;

@@ -17,7 +17,7 @@ constexpr std::chrono::minutes kHopPatience{10};
 constexpr std::chrono::seconds kFirstSignPatience{1};
 constexpr std::chrono::seconds kNextSignPatience{3};
 /// For the source's answer when the target has the image already; the target waits for the commit
-/// (see Guest::await_commit).
+/// (see HomeLink::await_commit).
 constexpr std::chrono::seconds kHopLastWordsPatience{1};
 
 NextState fail_hop(Deputy& deputy, DeputyMove& move, SupervisorLink& target, const Error& why) {

@@ -36,6 +36,7 @@ struct HostedImage {
 
 /// Ids and place of the body, as migrated gave them.
 struct Hosting {
+  std::string job;
   std::uint32_t job_uid = 0;
   std::uint32_t job_gid = 0;
   std::uint32_t outer_uid = 0;

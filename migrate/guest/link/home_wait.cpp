@@ -4,25 +4,24 @@
 
 #include "common/keepalive.h"
 #include "common/net/silence.h"
-#include "common/net/tls_socket.h"
 #include "remote-syscall/body_messages.h"
 
 namespace drover {
 
 Status HomeWait::run() {
-  stopped_at_ = Clock::now();
+  stopped_at_ = clock_.now();
   Status answered = await_answer();
   stopped_at_.reset();
   return answered;
 }
 
 bool HomeWait::is_in_vain() const {
-  return stopped_at_ && Clock::now() - std::max(*stopped_at_, lease_.end()) > kRunPatience;
+  return stopped_at_ && clock_.now() - std::max(*stopped_at_, lease_.end()) > kRunPatience;
 }
 
 Status HomeWait::remind_home() {
-  if (Clock::now() - spoken_at_ < kLease) return {};
-  spoken_at_ = Clock::now();
+  if (clock_.now() - spoken_at_ < kLease) return {};
+  spoken_at_ = clock_.now();
   return home_.send(type(FrameType::kClockDone), {});
 }
 
@@ -44,13 +43,14 @@ void HomeWait::set_back(ProcessState& state) const {
 
 Status HomeWait::await_answer() {
   std::size_t bytes = 0;
-  while (Clock::now() - *stopped_at_ < kLongestHold) {
+  while (clock_.now() - *stopped_at_ < kLongestHold) {
     keep_alive();
     DROVER_CHECK(ask());
     DROVER_TRY(std::optional<Frame> frame, home_.receive());
     if (!frame) {
-      lease_.heard_out();
-      DROVER_CHECK(wait_for(home_.poll_fd(), home_.poll_events(), kHeartbeatPeriod));
+      lease_.heard_out(clock_.now());
+      pollfd home{home_.poll_fd(), home_.poll_events(), 0};
+      clock_.poll({&home, 1}, kHeartbeatPeriod);
       continue;
     }
     lease_.hear();
@@ -66,7 +66,7 @@ Status HomeWait::await_answer() {
 // TCP repeats what is not acknowledged. A home that has given the body up, or has been rebooted,
 // answers that with a reset.
 Status HomeWait::ask() {
-  const auto now = Clock::now();
+  const auto now = clock_.now();
   if (!asked_at_) {
     asked_at_ = spoken_at_ = now;
     return home_.send(type(FrameType::kClockAsk), {});
@@ -82,7 +82,7 @@ Result<bool> HomeWait::take(Frame frame) {
     return put_off_.emplace_back(std::move(frame)).type == type(FrameType::kDiscard);
   DROVER_TRY(const ClockReading home, ClockReading::decode(frame.payload));
   const auto asked_at = *std::exchange(asked_at_, std::nullopt);
-  if (Clock::now() - asked_at > kRunPatience) return false;  // home may have slept since
+  if (clock_.now() - asked_at > kRunPatience) return false;  // home may have slept since
   lease_.answered(asked_at);
   lease_.hear();
   if (!last_clock_ &&

@@ -14,15 +14,16 @@
 #include "common/net/secure_channel.h"
 #include "migrate/guest/link/body_lease.h"
 #include "migrate/image/image.h"
+#include "migrate/link_clock.h"
 
 namespace drover {
 
 class HomeWait {
  public:
   /// All outlive this. `clock_ahead`: the body's CLOCK_MONOTONIC, of the guest's.
-  HomeWait(SecureChannel& home, BodyLease& lease, std::deque<Frame>& put_off,
+  HomeWait(LinkClock& clock, SecureChannel& home, BodyLease& lease, std::deque<Frame>& put_off,
            std::chrono::nanoseconds clock_ahead)
-      : home_(home), lease_(lease), put_off_(put_off), clock_ahead_(clock_ahead) {}
+      : clock_(clock), home_(home), lease_(lease), put_off_(put_off), clock_ahead_(clock_ahead) {}
 
   /// Returns when home has renewed the lease, or has no more use for the body. Fails with the
   /// channel, or after kLongestHold.
@@ -49,6 +50,7 @@ class HomeWait {
   Status ask();
   Result<bool> take(Frame frame);
 
+  LinkClock& clock_;
   SecureChannel& home_;
   BodyLease& lease_;
   std::deque<Frame>& put_off_;

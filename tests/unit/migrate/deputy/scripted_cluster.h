@@ -157,9 +157,9 @@ class ScriptedCluster final : public LinkClock {
   bool had_two_bodies() const { return had_two_bodies_; }
 
   Time now() const override { return now_; }
-  int poll(std::span<pollfd> fds, Millis longest) override {
+  int poll(std::span<pollfd> fds, std::chrono::nanoseconds longest) override {
     const bool sends = settled([](auto& a, auto& b) { return a.is_sending() || b.is_sending(); });
-    const int ready = LinkClock::poll(fds, std::min(longest, Millis(1)));
+    const int ready = LinkClock::poll(fds, std::min<std::chrono::nanoseconds>(longest, Millis(1)));
     if (ready == 0 && !sends) now_ = now() + longest;
     return ready;
   }
