@@ -189,7 +189,7 @@ void Daemon::resume() {
   tasks_->resume();
   checkpoints_->look();
   places_->resume();
-  places_->drain();
+  places_->recalls().drain();
   distrust_strangers();
 }
 
@@ -203,7 +203,7 @@ void Daemon::resume_job(const JobPtr& job) {
 /// Who was dropped from the membership list while there was no migrated.
 void Daemon::distrust_strangers() {
   if (context_.membership->members().empty()) return;
-  std::set<std::string> nodes = places_->homes();
+  std::set<std::string> nodes = places_->table().homes();
   for (const JobPtr& job : jobs_.jobs())
     if (job->where != settings_.node) nodes.insert(job->where);
   for (const std::string& node : nodes)
@@ -241,13 +241,13 @@ void Daemon::distrust(const std::string& node) {
   recalls_->distrust(node);
   tasks_->recall_from(node, node + " has been revoked");
   peers_->drop(node);
-  places_->end_guests_of(node);
+  places_->table().end_guests_of(node);
 }
 
 void Daemon::count() {
   auto jobs = jobs_.ended(EventLoop::Clock::now());
   for (JobPtr& job : jobs_.jobs()) jobs.push_back(std::move(job));
-  journal_->count(jobs, places_->count());
+  journal_->count(jobs, places_->table().all().size());
 }
 
 /// For the next life. What deputies count is written down at such moments only: they tell it

@@ -29,7 +29,7 @@ std::optional<peer::PeerMessage> PeerRequests::dispatch(const std::string& from,
   if (message.has_lend() && allowed(Verb::kLend)) places_.loans().grant(from, message.lend());
   if (message.has_take_back() && allowed(Verb::kSendBack)) take_back(from, message.take_back());
   if (message.has_recalled() && allowed(Verb::kSendBack))
-    places_.recalled(from, message.recalled());
+    places_.recalls().recalled(from, message.recalled());
   return std::nullopt;
 }
 

@@ -51,7 +51,7 @@ PolicyRequests::PolicyRequests(EventLoop& loop, const Permissions& permissions, 
       places_(places),
       recalls_(recalls),
       tasks_(tasks),
-      expelled_(loop, [&places] { return places.remaining(); }),
+      expelled_(loop, [&places] { return places.recalls().remaining(); }),
       brought_(loop, [&recalls, &tasks] {
         Remaining away = recalls.away();
         tasks.running().add_to(away);
@@ -76,7 +76,7 @@ Result<LocalServer::Replies> PolicyRequests::set_policy(const PeerCredentials& w
     if (!request.block()) expelled_.call_off("guests are accepted again");
   }
   if (policy_.stay()) tasks_.recall_all("it was recalled (mosctl stay)");
-  if (policy_.block()) places_.end_task_hosts("this node is blocked");
+  if (policy_.block()) places_.table().end_task_hosts("this node is blocked");
   log_policy(policy_);
   return with_warning(policy_, done_reply());
 }
@@ -86,7 +86,7 @@ void PolicyRequests::expel(const PeerCredentials& who, LocalServer::Answer answe
     return answer(may.error());
   policy_.drain();
   log_policy(policy_);
-  places_.drain();
+  places_.recalls().drain();
   expelled_.await(with_warning(policy_, std::move(answer)));
 }
 
@@ -103,7 +103,7 @@ void PolicyRequests::bring(const PeerCredentials& who, LocalServer::Answer answe
 Result<LocalServer::Replies> PolicyRequests::relieve_node(const PeerCredentials& who,
                                                           const local::RelieveNode& request) {
   DROVER_CHECK(permissions_.check(who, Verb::kRelieveNode));
-  places_.relieve(plain_words(request.why()));
+  places_.recalls().relieve(plain_words(request.why()));
   return done_reply();
 }
 

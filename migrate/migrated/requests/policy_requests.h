@@ -31,7 +31,7 @@ class PolicyRequests {
   void expel(const PeerCredentials& who, LocalServer::Answer answer);
   /// Calls all own jobs home, and has them stay. Answers likewise.
   void bring(const PeerCredentials& who, LocalServer::Answer answer);
-  /// Sends one guest away (GuestPlaces::relieve). Answers at once.
+  /// Sends one guest away (GuestRecalls::relieve). Answers at once.
   Result<LocalServer::Replies> relieve_node(const PeerCredentials& who,
                                             const local::RelieveNode& request);
 

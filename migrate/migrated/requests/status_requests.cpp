@@ -27,7 +27,7 @@ Result<LocalServer::Replies> StatusRequests::status(const PeerCredentials& who) 
   if (const Member* self = context_.membership->active(context_.settings.node))
     status.set_zone(self->zone);
   status.set_jobs(static_cast<std::uint32_t>(jobs_.jobs().size()));
-  status.set_guests(static_cast<std::uint32_t>(places_.count()));
+  status.set_guests(static_cast<std::uint32_t>(places_.table().all().size()));
   status.set_blocked(context_.policy.block() || !has_time_namespaces() ||
                      !has_checkpoint_restore());
   status.set_no_time_namespaces(!has_time_namespaces());
@@ -70,7 +70,7 @@ Result<LocalServer::Replies> StatusRequests::list_guests(const PeerCredentials& 
   DROVER_CHECK(permissions_.check(who, Verb::kListGuests));
   LocalServer::Replies replies(1);
   replies.back().mutable_guests();
-  for (const local::Guest& guest : places_.list()) {
+  for (const local::Guest& guest : places_.table().list()) {
     if (replies.back().guests().guests_size() >= kGuestsInOneReply)
       replies.emplace_back().mutable_guests();
     *replies.back().mutable_guests()->add_guests() = guest;

@@ -1,51 +1,45 @@
-// Starting guest supervisors: for a place, or ahead of one.
+#include "migrate/migrated/guests/guest_starts.h"
+
 #include <fmt/format.h>
 
 #include <algorithm>
 #include <csignal>
 
 #include "common/log.h"
-#include "migrate/migrated/guests/guest_places.h"
 #include "migrate/migrated/peers/job_id.h"
+#include "migrate/migrated/programs/spawn.h"
 
 namespace drover {
 
-Result<std::unique_ptr<GuestPlaces::Place>> GuestPlaces::take_guest(
-    const PlaceKey& key, const peer::PrepareBody& request) {
-  std::unique_ptr<Place> place;
+Result<std::unique_ptr<Place>> GuestStarts::take_guest(const PlaceKey& key, bool for_tasks) {
   const auto spare =
       std::ranges::find_if(spares_, [](const auto& one) { return !one->state.ending(); });
-  if (spare != spares_.end() && !request.tasks()) {
-    place = std::move(*spare);
-    spares_.erase(spare);
-  } else {
-    DROVER_TRY(place, start_guest(key, SpawnWait::kForExec, request.tasks()));
-  }
-  place->request = request;
-  write_down(key, *place);
-  if (const Status listens = listen(key, *place); !listens) {
-    place->program->signal(SIGKILL);
-    clean_up(std::make_shared<GuestCgroup>(std::move(place->cgroup)), place->outer_uid, 0);
-    return listens.error();
-  }
-  children_.expect(place->program->pid(), [this, key](int status) { guest_gone(key, status); });
-  place->expiry = context_.loop.after(
-      kUnusedLife, [this, key] { end_guest(key, "timed out waiting for the process"); });
+  if (spare == spares_.end() || for_tasks) return start_guest(key, SpawnWait::kForExec, for_tasks);
+  std::unique_ptr<Place> place = std::move(*spare);
+  spares_.erase(spare);
   return place;
 }
 
-Result<std::unique_ptr<GuestPlaces::Place>> GuestPlaces::start_guest(const PlaceKey& key,
-                                                                     SpawnWait wait,
-                                                                     bool for_tasks) {
+void GuestStarts::expect_more() {
+  if (!start_spares_.active())
+    start_spares_ = context_.loop.after(kSpareGuestDelay, [this] { start_spares(); });
+}
+
+void GuestStarts::abandon() {
+  for (const auto& spare : spares_) table_.clear_away(*spare);
+}
+
+Result<std::unique_ptr<Place>> GuestStarts::start_guest(const PlaceKey& key, SpawnWait wait,
+                                                        bool for_tasks) {
   const auto& [home, job, epoch] = key;
-  DROVER_TRY(const uid_t uid, uids_.take());
+  DROVER_TRY(const uid_t uid, table_.uids().take());
   GuestCgroup group =
       GuestCgroup::make(fmt::format("{}-{}-{}", home, job, epoch), context_.settings.guest_weight);
   if (!group.shortfall().empty())
     log_warn("guest uid {}: running without a CPU weight: {}", uid, group.shortfall());
   if (group.unit_has_other_weight()) set_unit_weight();
   auto place = std::make_unique<Place>(std::move(group), uid, PlaceState::kPrepared);
-  write_down(key, *place);
+  table_.write_down(key, *place);
   auto started = [&]() -> Result<Program> {
     const SpawnSettings& settings = context_.settings.spawn;
     const std::vector<std::string> join = place->cgroup.join_files();
@@ -54,8 +48,7 @@ Result<std::unique_ptr<GuestPlaces::Place>> GuestPlaces::start_guest(const Place
     return Program::started(std::move(spawned));
   }();
   if (!started) {
-    place->cgroup.remove();
-    forget(uid);
+    table_.clean_up(*place);
     return started.error().within(for_tasks ? "cannot start task-host"
                                             : "cannot start the guest supervisor");
   }
@@ -63,7 +56,7 @@ Result<std::unique_ptr<GuestPlaces::Place>> GuestPlaces::start_guest(const Place
   return place;
 }
 
-void GuestPlaces::set_unit_weight() {
+void GuestStarts::set_unit_weight() {
   if (setting_weight_) return;
   const auto pid = start_setting_guests_weight(context_.settings.guest_weight);
   if (!pid) return log_warn("cannot apply guest-weight: {}", pid.error().message());
@@ -76,7 +69,7 @@ void GuestPlaces::set_unit_weight() {
 
 // A spare is written down as an empty place for a job that does not exist, so that the next
 // migrated clears it away like one. Its control group keeps that name: version 2 renames none.
-void GuestPlaces::start_spares() {
+void GuestStarts::start_spares() {
   start_spares_.reset();
   while (spares_.size() < kSpareGuests) {
     const PlaceKey key{"spare", new_job_id(), 0};
@@ -86,17 +79,17 @@ void GuestPlaces::start_spares() {
     const pid_t pid = spare.program->pid();
     children_.expect(pid, [this, pid](int) { spare_gone(pid); });
     spare.expiry = context_.loop.after(kSpareGuestLife, [&spare, key] {
-      spare.state.change(PlaceState::kCancelled, trace(key));
+      spare.state.change(PlaceState::kCancelled, key.trace());
       spare.program->signal(SIGKILL);
     });
   }
 }
 
-void GuestPlaces::spare_gone(pid_t pid) {
+void GuestStarts::spare_gone(pid_t pid) {
   const auto spare =
       std::ranges::find(spares_, pid, [](const auto& one) { return one->program->pid(); });
   if (spare == spares_.end()) return;
-  clean_up(std::make_shared<GuestCgroup>(std::move((*spare)->cgroup)), (*spare)->outer_uid, 0);
+  table_.clean_up(**spare);
   spares_.erase(spare);
 }
 
