@@ -69,7 +69,6 @@ Status LoadDaemon::start() {
   program_timer_ =
       loop_->every(std::chrono::minutes(1), [this] { program_store_.save(programs_); });
   DROVER_CHECK(become_user(settings_.user));
-  sensors_->choose_source();
   // The keys of this node's gossip will be in this memory.
   ::prctl(PR_SET_DUMPABLE, 0, 0, 0, 0);
   identify();

@@ -1,5 +1,5 @@
-// Processes' CPU times from the kernel module mos_acct: as taskstats has them, but a thread that is
-// just ending is counted once.
+// Processes' CPU times from the kernel module mos_acct: one question a process, however many
+// threads it has, and threads that have ended are counted.
 #pragma once
 
 #include <memory>

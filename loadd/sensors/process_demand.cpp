@@ -7,7 +7,6 @@
 #include "common/clock.h"
 #include "common/process/time/cpu_time.h"
 #include "loadd/sensors/mos_acct_times.h"
-#include "loadd/sensors/taskstats_times.h"
 
 namespace drover {
 namespace {
@@ -42,15 +41,8 @@ std::uint64_t run_time(pid_t pid, SeenProcess& seen) {
 }  // namespace
 
 ProcessDemand::ProcessDemand(const KernelFiles& files)
-    : files_(files), module_(module_of(files)), times_(best_source("")) {}
-
-/// The best one after one that tells nothing any more, if there is such a one.
-std::unique_ptr<ProcessTimes> ProcessDemand::best_source(std::string_view failed) {
-  if (module_ && failed.empty())
-    if (auto times = mos_acct_times(*module_)) return *std::move(times);
-  if (files_.real() && failed != "taskstats")
-    if (auto times = taskstats_times()) return *std::move(times);
-  return proc_times(files_);
+    : files_(files), module_(module_of(files)), times_(proc_times(files)) {
+  look_for_module();
 }
 
 CpuDemand ProcessDemand::look(const std::vector<pid_t>& pids, double passed_ns) {
@@ -59,7 +51,7 @@ CpuDemand ProcessDemand::look(const std::vector<pid_t>& pids, double passed_ns) 
   for (const pid_t pid : pids) {
     SeenProcess& seen = seen_[pid];
     if (!look_at(pid, seen)) {
-      use(best_source(source()));
+      use(proc_times(files_));
       return look(pids, passed_ns);
     }
     if (static_cast<double>(seen.last.ran + seen.last.waited) < kBusy * passed_ns)
@@ -77,7 +69,7 @@ void ProcessDemand::look_for_module() {
   const bool used = source() == "mos_acct";
   auto times = mos_acct_times(*module_);
   if (times.ok() == used) return;
-  use(times ? *std::move(times) : best_source("mos_acct"));
+  use(times ? *std::move(times) : proc_times(files_));
 }
 
 void ProcessDemand::use(std::unique_ptr<ProcessTimes> times) {

@@ -29,11 +29,8 @@ class ProcessDemand {
   /// The part that some of them had in it.
   CpuDemand part_of(const std::vector<pid_t>& pids) const;
   std::string_view source() const { return times_->name(); }
-  /// Chooses it again, with the rights that this process has now. The next look only begins.
-  void choose_source() { use(best_source("")); }
 
  private:
-  std::unique_ptr<ProcessTimes> best_source(std::string_view failed);
   void look_for_module();
   void use(std::unique_ptr<ProcessTimes> times);
   bool look_at(pid_t pid, SeenProcess& seen);

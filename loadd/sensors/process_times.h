@@ -35,8 +35,7 @@ struct SeenProcess {
   CpuDemand last;          ///< between the last two looks
 };
 
-/// A source of it. The best one that a node has is used; they are tried in this order: mos_acct
-/// (mos_acct_times.h), taskstats (taskstats_times.h), proc.
+/// A source of it. mos_acct (mos_acct_times.h) where a node has it, else proc.
 class ProcessTimes {
  public:
   virtual ~ProcessTimes() = default;

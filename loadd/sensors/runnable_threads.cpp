@@ -66,12 +66,6 @@ RunnableThreads::Average RunnableThreads::told_apart(double all, double running,
   return average;
 }
 
-void RunnableThreads::choose_source() {
-  demand_.choose_source();
-  list_processes();
-  demand_.look(pids_, 0);
-}
-
 /// CPUs that were used by everything in it, if there is a counter of that.
 std::optional<double> RunnableThreads::running_in_container(double time_ns) {
   const auto used = cgroups_.cpu_time_ns();

@@ -36,8 +36,6 @@ class RunnableThreads {
   void leave_out(std::vector<pid_t> daemons) { daemons_ = std::move(daemons); }
   /// Who tells of single processes.
   std::string_view source() const { return demand_.source(); }
-  /// Chooses it again, with the rights that this process has now.
-  void choose_source();
 
  private:
   std::optional<double> running_in_container(double time_ns);

@@ -103,7 +103,6 @@ Sensors::~Sensors() = default;
 
 const Machine& Sensors::machine() const { return parts_->machine; }
 std::string_view Sensors::source() const { return parts_->threads.source(); }
-void Sensors::choose_source() { parts_->threads.choose_source(); }
 
 void Sensors::leave_out(std::vector<pid_t> daemons) {
   daemons.push_back(getpid());

@@ -1,5 +1,5 @@
 // What a node measures about itself. Everything is read from /proc and /sys as any user may, or,
-// where loadd has been given CAP_NET_ADMIN, asked of the kernel over taskstats.
+// where it is loaded, asked of the kernel module mos_acct.
 #pragma once
 
 #include <sys/types.h>
@@ -39,11 +39,8 @@ class Sensors {
   /// guests.
   void leave_out(std::vector<pid_t> daemons);
   const Machine& machine() const;
-  /// Which one tells of processes: mos_acct, taskstats or proc.
+  /// Which one tells of processes: mos_acct or proc.
   std::string_view source() const;
-  /// Chooses it again: for who has given up rights since `open`. Else it would be noticed when the
-  /// first jobs start that the source refuses, and what they do in that second would not be seen.
-  void choose_source();
 
  private:
   struct Parts;
