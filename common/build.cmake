@@ -23,8 +23,12 @@ if(CMAKE_CXX_COMPILER_VERSION VERSION_LESS 13)
   set(DROVER_LESS_OPTIMIZED $<$<CONFIG:RelWithDebInfo>:-O1>)
 endif()
 
-# Compiles together the sources of a target that have their first folder below `top` in common. A
-# program then links nothing of the folders that it does not use.
+# Of the sources that are compiled together, so that an edit is built in half a minute. Each further
+# unit costs the whole build some seconds.
+set(DROVER_UNIT_BYTES 200000)
+
+# Compiles together the sources of a target that have their first folder below `top` in common; those
+# of a large folder in even parts. A program then links nothing of the folders that it does not use.
 function(drover_unite_folders target top)
   set_target_properties(${target} PROPERTIES UNITY_BUILD_MODE GROUP)
   get_target_property(sources ${target} SOURCES)
@@ -32,7 +36,15 @@ function(drover_unite_folders target top)
   foreach(source ${sources})
     file(RELATIVE_PATH below ${top} ${source})
     string(REGEX REPLACE "^[^/]+$|/.*" "" folder ${below})
-    set_source_files_properties(${source} PROPERTIES UNITY_GROUP of_${folder})
+    file(SIZE ${source} bytes)
+    set(folder_of_${source} of_${folder})
+    math(EXPR offset_of_${source} "0${bytes_of_${folder}}")
+    math(EXPR bytes_of_${folder} "${offset_of_${source}} + ${bytes}")
+  endforeach()
+  foreach(source ${sources})
+    set(folder ${folder_of_${source}})
+    math(EXPR part "${offset_of_${source}} * (${bytes_${folder}} / ${DROVER_UNIT_BYTES} + 1) / ${bytes_${folder}}")
+    set_source_files_properties(${source} PROPERTIES UNITY_GROUP ${folder}_${part})
   endforeach()
 endfunction()
 
