@@ -26,10 +26,15 @@ class SharedClock final : public LinkClock {
  public:
   SharedClock(Shared& shared, bool is_deputys) : shared_(shared), is_deputys_(is_deputys) {}
 
-  Time now() const override { return LinkClock::now() + Time::duration(shared_.skipped); }
+  Time now() const override {
+    return LinkClock::now() + Time::duration(shared_.skipped + skipped_alone_);
+  }
   int poll(std::span<pollfd> fds, std::chrono::nanoseconds longest) override {
     const int ready = LinkClock::poll(fds, std::min<std::chrono::nanoseconds>(longest, 1ms));
-    if (ready == 0 && is_deputys_ && shared_.skips) shared_.skipped += longest.count();
+    if (ready == 0 && is_deputys_ && shared_.skips)
+      shared_.skipped += longest.count();
+    else if (ready == 0 && skips_alone)
+      skipped_alone_ += longest.count();
     return ready;
   }
   Millis unacknowledged_for(int /*socket*/) const override {
@@ -37,9 +42,12 @@ class SharedClock final : public LinkClock {
     return std::chrono::floor<Millis>(now() - Time(Time::duration(shared_.cut_at)));
   }
 
+  std::atomic<bool> skips_alone = false;  ///< while it waits out the lease of a guest that has died
+
  private:
   Shared& shared_;
   bool is_deputys_;
+  std::atomic<Time::rep> skipped_alone_ = 0;
 };
 
 /// They are forked before the trial has a thread or a job.
@@ -102,7 +110,10 @@ class Trial : Guests, FaultTrial {
   Trial(const Cell& cell, const std::vector<std::string>& faults, const std::string& at_home = "")
       : Guests(faults, cut_step_of(cell)), FaultTrial(cell) {
     setenv("DROVER_FAULT", at_home.c_str(), 1);
-    follow_log("deputy", [this](std::string_view line) { note_line(line, cut_step_of(cell_)); });
+    follow_log("deputy", [this](std::string_view line) {
+      clock_.skips_alone = line.find("waiting for the remote process") != std::string::npos;
+      note_line(line, cut_step_of(cell_));
+    });
     start_deputy(clock_);
   }
 
