@@ -91,8 +91,7 @@ void GuestMemoryWatch::relieve_memory(const NodeMemory& memory) {
         guests[i].grows() && !can_swap(memory.reserve()) && !std::exchange(shortage.grows, true);
     if (!shortage.asked) {
       log_info("process {} of {} must leave: it uses {} MB, and this node has {} MB left",
-               place.request.pid(), keys[i].home, guests[i].bytes >> 20,
-               memory.available >> 20);
+               place.request.pid(), keys[i].home, guests[i].bytes >> 20, memory.available >> 20);
       shortage.unanswered_since = now;
     } else if (!begins_to_grow && now - *shortage.asked < kAskForMemoryAgain) {
       continue;
