@@ -114,9 +114,9 @@ enum class FrameType : std::uint16_t {
   kStored,         // deputy: the answer: the bytes, as far as it has them
 
   // Since version 5: what home sends only once.
-  kOfferPages = 160,  // deputy: in an image: PagesOffer (migrate/image/pre_copy_messages.h)
-  kWantPages,         // guest: the answer if it lacks them; kPages follow
-  kHasPages,          // guest: the answer if it has taken them from its node's cache
+  kOfferPages = 160,  // deputy of version 5: PagesOffer (migrate/image/pre_copy_messages.h)
+  kWantPages,         // guest: the answer; kPages follow
+  kHasPages,          // guest of version 5: the answer if its node has them
   kLender,            // deputy: before the image: where to borrow contents: HopOrder
   kBorrow,            // guest to lender: WantedContent (migrate/contentd/lending.h)
 };

@@ -71,10 +71,6 @@ class SecureChannel {
   Status send_soon(std::uint16_t type, ByteView head, ByteView body = {});
   /// Null for none. It stays after `abort`.
   void set_tap(FrameTap* tap) { tap_ = tap; }
-  /// For a frame whose content the peer has got in another way.
-  void show_to_tap(std::uint16_t type, ByteView head, ByteView body) {
-    if (tap_ != nullptr) tap_->on_send(type, head, body);
-  }
 
   /// From now on send() waits so long for progress, instead of kSendStall.
   void allow_stall(std::chrono::milliseconds stall);

@@ -8,7 +8,6 @@
 #include <algorithm>
 
 #include "common/log.h"
-#include "migrate/memory_limits.h"
 
 namespace drover {
 
@@ -60,17 +59,6 @@ Status copy_into(ContentCache::CacheFilling& filling, const OwnedFd& file, std::
   return {};
 }
 
-/// Of the machine, or of the container that the node is.
-std::uint64_t available_memory() {
-  static const auto groups = cgroups_of(getpid());
-  const MachineMemory machine = read_machine_memory();
-  std::uint64_t least = machine.available;
-  if (!groups) return least;
-  for (const MemoryDomain& domain : read_memory_domains(*groups, machine, 0))
-    least = std::min(least, domain.available);
-  return least;
-}
-
 Bytes encode_answer(const Result<std::optional<OwnedFd>>& result) {
   WireWriter out;
   if (!result) {
@@ -97,16 +85,8 @@ Status CacheServer::serve(std::chrono::milliseconds timeout) {
 }
 
 Status CacheServer::run(LocalSocket control) {
-  bool control_open = true;
-  constexpr std::chrono::milliseconds kExpiryPeriod{100};
-  for (TransientContents::Clock::time_point due; control_open;) {
-    DROVER_CHECK(
-        serve_ready(transient_.empty() ? kForever : kExpiryPeriod, &control, control_open));
-    const auto now = TransientContents::Clock::now();
-    if (transient_.empty() || now < due) continue;
-    transient_.expire(now, available_memory());
-    due = now + kExpiryPeriod;
-  }
+  for (bool control_open = true; control_open;)
+    DROVER_CHECK(serve_ready(kForever, &control, control_open));
   return {};
 }
 
@@ -155,7 +135,7 @@ struct CacheServer::Request {
     DROVER_CHECK(in.finish("request"));
     const bool adopt = request.operation == kAdopt;
     if (request.operation < kFind || request.operation > kPeek ||
-        request.sharing > Sharing::kTransient || packet.fds.size() != (adopt ? 1 : 0)) {
+        request.sharing > Sharing::kPublic || packet.fds.size() != (adopt ? 1 : 0)) {
       return malformed("malformed request");
     }
     if (adopt) request.contents = std::move(packet.fds[0]);
@@ -191,8 +171,6 @@ Status CacheServer::answer_next(Client& client) {
 }
 
 Result<std::optional<OwnedFd>> CacheServer::answer(Client& client, const Request& request) {
-  if (request.sharing == Sharing::kTransient)
-    return answer_transient(request.name_for(client), request);
   const std::string scope = request.scope_for(client);
   if (request.operation != kAdopt) return cache_.find(scope, request.key);
   DROVER_TRY(OwnedFd file, adopt(client, scope, request));
@@ -212,20 +190,6 @@ Result<OwnedFd> CacheServer::adopt(Client& client, const std::string& scope,
   if (filling->in_memory()) return Error{ENOSPC, "store content"};
   DROVER_CHECK(copy_into(*filling, request.contents, size));
   return filling->finish();
-}
-
-Result<std::optional<OwnedFd>> CacheServer::answer_transient(const std::string& name,
-                                                             const Request& request) {
-  constexpr std::uint64_t kLargest = 16 << 20;
-  const auto now = TransientContents::Clock::now();
-  if (request.operation == kAdopt) {
-    DROVER_TRY(const std::uint64_t size, sealed_size(request.contents));
-    if (size <= kLargest && transient_.has_room(size, available_memory())) {
-      DROVER_CHECK(verify_file(request.contents, size, request.key));
-      transient_.keep(name, request.contents, size, now);
-    }
-  }
-  return transient_.find(name, now);
 }
 
 bool CacheServer::is_claimed_by_other(const Client& client, const std::string& name) const {
@@ -262,7 +226,6 @@ class CacheClient::OfferedFilling : public Filling {
   Result<OwnedFd> finish() override {
     DROVER_TRY(OwnedFd file, seal_memory_file(memory_.take()));
     if (auto cached = client_.ask(kAdopt, sharing_, key_, &file).file) return *std::move(cached);
-    if (sharing_ == Sharing::kTransient) return refusal("the cache has not taken it");
     DROVER_CHECK(verify_file(file, memory_.size(), key_));
     client_.memory_.keep(key_, file);
     return file;

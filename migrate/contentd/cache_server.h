@@ -13,7 +13,6 @@
 #include "common/result.h"
 #include "migrate/contentd/content_cache.h"
 #include "migrate/contentd/content_store.h"
-#include "migrate/contentd/transient_contents.h"
 
 namespace drover {
 
@@ -52,13 +51,11 @@ class CacheServer {
   Status answer_next(Client& client);
   Result<std::optional<OwnedFd>> answer(Client& client, const Request& request);
   Result<OwnedFd> adopt(Client& client, const std::string& scope, const Request& request);
-  Result<std::optional<OwnedFd>> answer_transient(const std::string& name, const Request& request);
   bool is_claimed_by_other(const Client& client, const std::string& name) const;
   Status charge(Client& client, std::uint64_t size) const;
   Status serve_ready(std::chrono::milliseconds timeout, LocalSocket* control, bool& control_open);
 
   ContentCache cache_;
-  TransientContents transient_;
   std::vector<Client> clients_;
 };
 

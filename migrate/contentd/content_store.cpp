@@ -82,9 +82,8 @@ Result<std::optional<OwnedFd>> MemoryStore::find(Sharing, const ContentKey& key)
   return std::optional(std::move(copy));
 }
 
-Result<std::unique_ptr<Filling>> MemoryStore::fill(Sharing sharing, const ContentKey& key,
+Result<std::unique_ptr<Filling>> MemoryStore::fill(Sharing /*sharing*/, const ContentKey& key,
                                                    std::uint64_t size) {
-  if (sharing == Sharing::kTransient) return refusal("nobody else would find it");
   DROVER_TRY(OwnedFd file, make_memory_file(size));
   return std::unique_ptr<Filling>(
       std::make_unique<MemoryFilling>(*this, key, HashedFile(std::move(file), size)));

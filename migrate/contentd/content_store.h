@@ -20,9 +20,8 @@ using ContentKey = Sha256Digest;
 
 /// Who may be given a content that is already here. That it is here says that somebody has it.
 enum class Sharing : std::uint8_t {
-  kPrivate,    ///< bodies of the same user of the same home
-  kPublic,     ///< everybody: the file is root's and world-readable at home
-  kTransient,  ///< as kPrivate, but it is a process's memory: kept briefly, and never on disk
+  kPrivate,  ///< bodies of the same user of the same home
+  kPublic,   ///< everybody: the file is root's and world-readable at home
 };
 
 /// A content on its way in. Dropping it unfinished leaves nothing behind.

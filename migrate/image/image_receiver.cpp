@@ -51,7 +51,6 @@ Status ImageReceiver::take_round(ByteView payload) {
 Status ImageReceiver::take_pages(ByteView payload) {
   if (!layout_ && stage_.areas().empty()) return malformed("pages received before the layout");
   const auto write = [this](ForeignAddress at, ByteView pages) {
-    sink_->note_pages(at, pages);
     if (layout_) return sink_->write(at, pages);
     held_.remove({at, at + pages.size()});
     return stage_.write(at, pages);

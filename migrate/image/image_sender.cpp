@@ -149,17 +149,16 @@ Status ImageSender::send_own_pages(const StoppedProcess& process, const PageSet&
 Status ImageSender::send_range(const StoppedProcess& process, ForeignRange range, ZeroPages zeros) {
   for (ForeignAddress at = range.start; at < range.end;) {
     std::uint64_t sent = 0;
-    if (pages_.is_worth_threads(range.end - at) && !process.inherited.overlaps(range)) {
+    if (pages_.is_worth_threads(range.end - at)) {
       DROVER_TRY(sent, pages_.send_by_threads({at, range.end}, process.read, zeros));
     }
     if (sent == 0) {
-      sent = pages_.next_piece({at, range.end}, process.inherited);
+      sent = std::min(range.end - at, kPagesAtOnce);
       if (piece_.size() < sent) piece_.resize(sent);
       const auto piece = std::span(piece_).first(sent);
       DROVER_CHECK(process.read(at, piece));
       pages_.pacer().await_room();
-      DROVER_CHECK(sent == PagesOffer::kBytes ? pages_.offer(at, piece, zeros)
-                                              : pages_.send(at, piece, zeros));
+      DROVER_CHECK(pages_.send(at, piece, zeros));
     }
     left_in_pause_ -= sent;
     if (alive_) DROVER_CHECK(alive_());

@@ -24,7 +24,6 @@ struct StoppedProcess {
   /// Of private memory without a file. Home keeps some pages, and has to be told of their zeros.
   ZeroPages zeros = ZeroPages::kCompressed;
   std::vector<ForeignRange> also = {};  ///< to be sent although they are not its own
-  PageSet inherited = {};               ///< as in RunningProcess
   /// Called before the first page is read, and after the last is sent.
   std::function<Status()> before_pages = {};
   std::function<Status()> after_pages = {};

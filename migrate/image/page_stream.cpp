@@ -52,46 +52,6 @@ Status PageSender::send(ForeignAddress at, ByteView pages, ZeroPages zeros) {
   return {};
 }
 
-Status PageSender::offer(ForeignAddress at, ByteView pages, ZeroPages zeros) {
-  const auto runs = packer_.pack(at, pages, zeros, PagePacker::Compress::kNothing);
-  const bool are_left_out = std::ranges::all_of(runs, &ByteView::empty, &PagePacker::Run::data);
-  DROVER_TRY(const bool has_them, are_left_out ? Result<bool>(false) : ask({at, sha256(pages)}));
-  if (!has_them) {
-    for (std::uint64_t done = 0; done < pages.size(); done += kPagesAtOnce) {
-      pacer_.await_room();
-      DROVER_CHECK(send(at + done, pages.subspan(done, kPagesAtOnce), zeros));
-    }
-    return {};
-  }
-  // The stored image must not depend on that node's cache.
-  for (const auto& [range, data] : runs)
-    if (!data.empty())
-      channel_->show_to_tap(type(FrameType::kPages), encode_record(PagesHead{range.start.value()}),
-                            data);
-  count_as_saved(pages.size());
-  return {};
-}
-
-/// Whether the receiver has them.
-Result<bool> PageSender::ask(const PagesOffer& offer) {
-  constexpr std::chrono::seconds kPatience{20};
-  DROVER_CHECK(channel_->send(type(FrameType::kOfferPages), encode_record(offer)));
-  DROVER_TRY(const Frame answer, channel_->receive_within(kPatience));
-  if (answer.type == type(FrameType::kFailed)) return failure_of(answer);
-  if (answer.type != type(FrameType::kWantPages) && answer.type != type(FrameType::kHasPages))
-    return malformed("unexpected reply to an offer of pages");
-  return answer.type == type(FrameType::kHasPages);
-}
-
-std::uint64_t PageSender::next_piece(ForeignRange range, const PageSet& inherited) const {
-  const std::uint64_t to_boundary =
-      std::min(range.size(), PagesOffer::kBytes - range.start.value() % PagesOffer::kBytes);
-  const bool is_offered = to_boundary == PagesOffer::kBytes &&
-                          channel_->protocol() >= kFirstWithSharing &&
-                          inherited.contains({range.start, range.start + to_boundary});
-  return is_offered ? to_boundary : std::min(to_boundary, kPagesAtOnce);
-}
-
 bool PageSender::is_worth_threads(std::uint64_t bytes) const {
   return slots_.size() > 1 && bytes >= slots_.size() * kBytesOfThread && !owes_sign_of_life() &&
          pacer_.bytes_per_second() >= kFastBytesPerSecond;

@@ -11,10 +11,8 @@
 #include "common/net/pacer.h"
 #include "common/net/secure_channel.h"
 #include "common/process/memory/foreign_memory.h"
-#include "common/process/memory/page_set.h"
 #include "migrate/image/image.h"
 #include "migrate/image/page_packer.h"
-#include "migrate/image/pre_copy_messages.h"
 
 namespace drover {
 
@@ -32,11 +30,6 @@ class PageSender {
 
   /// At most kPagesAtOnce.
   Status send(ForeignAddress at, ByteView pages, ZeroPages zeros);
-  /// The same for PagesOffer::kBytes, unless the receiver says that it has them. Waits for that.
-  Status offer(ForeignAddress at, ByteView pages, ZeroPages zeros);
-  /// How much of the beginning of `range` is for one call: of `offer` if it is PagesOffer::kBytes,
-  /// else of `send`. Only `inherited` pages are offered.
-  std::uint64_t next_piece(ForeignRange range, const PageSet& inherited) const;
 
   /// So many may read and compress while the caller's thread encrypts and sends.
   void use_threads(std::size_t count) { slots_.resize(count); }
@@ -63,7 +56,6 @@ class PageSender {
     Bytes pages;
     PagePacker packer;
   };
-  Result<bool> ask(const PagesOffer& offer);
   PagePacker::Compress compression() const;
   Status send_run(const PagePacker::Run& run);
 

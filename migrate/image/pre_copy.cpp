@@ -237,8 +237,7 @@ Status PreCopy::send_some(const ReadPages* read) {
   }
   for (std::uint64_t room = kPagesAtOnce; room > 0 && !queue_.empty();) {
     ForeignRange range = queue_.front();
-    if (room < kPagesAtOnce && is_offer_next()) break;
-    range.end = range.start + std::min(sender_->next_piece(range, {}), room);
+    range.end = range.start + std::min(range.size(), room);
     queue_.remove(range);
     room -= range.size();
     since_look_ += range.size();
@@ -263,34 +262,17 @@ Status PreCopy::send_some(const ReadPages* read) {
 Result<std::uint64_t> PreCopy::send_much(const ReadPages* read) {
   ForeignRange range = queue_.front();
   const bool remembers = process_.tracker->is_soft_dirty();
-  if (read == nullptr && is_offer_next()) {
-    range.end = range.start + PagesOffer::kBytes;
-    piece_.resize(PagesOffer::kBytes);
-    if (!read_running(range.start, piece_)) return std::uint64_t{0};
-    if (process_.others_may_write) late_.note(range.start, piece_, round_began_);
-    for (std::uint64_t offset = 0; remembers && offset < piece_.size(); offset += kPageSize)
-      digests_[range.start.value() + offset] =
-          digest_of_page(ByteView(piece_).subspan(offset, kPageSize));
-    DROVER_CHECK(sender_->offer(range.start, piece_, zeros_for(range)));
-    return range.size();
-  }
   if (read == nullptr)
     range.end = range.start + std::min(range.size(), size_ / kLooks / kPageSize * kPageSize);
   const bool needs_each_page =
       remembers || !held_.empty() ||
-      (read == nullptr && (process_.inherited.overlaps(range) ||
-                           Clock::now() - round_began_ < LateWrites::kLongestStall));
+      (read == nullptr && Clock::now() - round_began_ < LateWrites::kLongestStall);
   if (needs_each_page || !sender_->is_worth_threads(range.size())) return std::uint64_t{0};
   const ReadPages running = std::bind_front(&PreCopy::read_running, this);
   DROVER_TRY(const std::uint64_t sent,
              sender_->send_by_threads(range, read != nullptr ? *read : running, zeros_for(range)));
   late_.forget({range.start, range.start + sent});
   return sent;
-}
-
-bool PreCopy::is_offer_next() const {
-  return rounds_ == 1 &&
-         sender_->next_piece(queue_.front(), process_.inherited) == PagesOffer::kBytes;
 }
 
 ZeroPages PreCopy::zeros_for(ForeignRange range) const {

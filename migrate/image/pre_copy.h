@@ -36,8 +36,6 @@ struct RunningProcess {
   /// Calls its argument while no thread of the process runs.
   std::function<Status(const std::function<Status()>&)> while_stopped;
   bool others_may_write = false;
-  /// Memory that it has in common with relatives is offered before it is sent (PagesOffer).
-  PageSet inherited = {};
 };
 
 class PreCopy {
@@ -87,7 +85,6 @@ class PreCopy {
   Status read_running(ForeignAddress at, std::span<std::byte> into) const;
   Status send_some(const ReadPages* read);
   Result<std::uint64_t> send_much(const ReadPages* read);
-  bool is_offer_next() const;
   ZeroPages zeros_for(ForeignRange range) const;
   Status send_changed(ForeignAddress at, ByteView pages);
   Status send_pages(ForeignAddress at, ByteView pages);

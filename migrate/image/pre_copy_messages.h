@@ -49,7 +49,8 @@ struct HeldPages {
 Bytes encode_same_pages(ForeignRange pages);
 Result<ForeignRange> decode_same_pages(ByteView data);
 
-/// kOfferPages: memory that the process's relatives may have brought to the node. Since version 5.
+/// kOfferPages, which only a deputy of version 5 sends: memory that the process's relatives may
+/// have brought to the node.
 struct PagesOffer {
   static constexpr std::uint64_t kBytes = 2 << 20;
 

@@ -167,8 +167,7 @@ Status Outbound::pre_copy(const std::vector<MemoryArea>& areas) {
                     .areas = areas,
                     .left_out = {argument_pages(fields)},
                     .while_stopped = [this](const auto& work) { return while_stopped(work); },
-                    .others_may_write = !order_.keep_memory(),
-                    .inherited = PageSet(shared_with_kin(areas))});
+                    .others_may_write = !order_.keep_memory()});
   for (;;) {
     const auto pace = sender_.iterate();
     if (!pace) return sender_.explain(pace.error());
@@ -367,7 +366,6 @@ Status Outbound::send_image() {
       .borrow = [this] { return borrow(leader()); },
       .zeros = ZeroPages::kLeftOut,
       .also = process_->contents.holes_now_clean(areas, *process_->pages),
-      .inherited = sender_.pre_copy() ? PageSet() : kin,
       .before_pages = [this] { return view_can_wait() ? Status{} : begin_view(); },
       .after_pages = [this] { return trace_.step("deputy.outbound.pages-sent"); },
   }));

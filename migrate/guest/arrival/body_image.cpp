@@ -12,7 +12,6 @@
 
 namespace drover {
 Result<bool> Arrival::on_frame(const Frame& frame, SecureChannel& channel) {
-  if (frame.type != type(FrameType::kPages)) inherited_.end_offer();
   switch (static_cast<FrameType>(frame.type)) {
     case FrameType::kIdentity: {
       DROVER_TRY(const Identity identity, Identity::decode(frame.payload));
@@ -25,7 +24,8 @@ Result<bool> Arrival::on_frame(const Frame& frame, SecureChannel& channel) {
       DROVER_CHECK(on_content_offer(frame.payload, channel));
       return false;
     case FrameType::kOfferPages:
-      DROVER_CHECK(on_pages_offer(frame.payload, channel));
+      DROVER_CHECK(PagesOffer::decode(frame.payload));
+      DROVER_CHECK(channel.send(type(FrameType::kWantPages), {}));
       return false;
     case FrameType::kContent:
       DROVER_CHECK(contents_.on_piece(frame.payload));
@@ -70,14 +70,6 @@ void Arrival::spare_home(const ContentOffer& offer, SecureChannel& home) {
   if (const Status got = dial_lender_ ? contents_.borrow(offer, dial_lender_, may_wait) : Status{};
       !got)
     log_info("cannot take file contents from another node: {}", got.error().message());
-}
-
-Status Arrival::on_pages_offer(ByteView payload, SecureChannel& channel) {
-  if (!receiver_ || receiver_->state() || is_hop_) return malformed("unexpected offer of pages");
-  DROVER_TRY(const PagesOffer offer, PagesOffer::decode(payload));
-  const std::optional<Frame> pages = inherited_.on_offer(offer);
-  DROVER_CHECK(channel.send(type(pages ? FrameType::kHasPages : FrameType::kWantPages), {}));
-  return pages ? receiver_->take(*pages) : Status{};
 }
 
 Status Arrival::on_identity(const Identity& identity) {

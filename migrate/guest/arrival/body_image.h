@@ -6,7 +6,6 @@
 #include "common/net/secure_channel.h"
 #include "migrate/guest/arrival/body_builder.h"
 #include "migrate/guest/contents/hosted_contents.h"
-#include "migrate/guest/contents/inherited_pages.h"
 #include "migrate/guest/sandbox/sandbox.h"
 #include "migrate/image/image.h"
 #include "migrate/image/image_receiver.h"
@@ -52,7 +51,7 @@ class Arrival final : public ImageSink {
  public:
   /// `sandbox`, which has yet to be set up, and `store` outlive this.
   Arrival(const Hosting& hosting, Sandbox& sandbox, ContentStore& store)
-      : hosting_(hosting), sandbox_(&sandbox), contents_(store), inherited_(store) {}
+      : hosting_(hosting), sandbox_(&sandbox), contents_(store) {}
 
   /// Takes a frame; answers to it go out on `channel`. True when the image is complete.
   Result<bool> on_frame(const Frame& frame, SecureChannel& channel);
@@ -74,7 +73,6 @@ class Arrival final : public ImageSink {
   Status on_identity(const Identity& identity);
   Status on_content_offer(ByteView payload, SecureChannel& channel);
   void spare_home(const ContentOffer& offer, SecureChannel& home);
-  Status on_pages_offer(ByteView payload, SecureChannel& channel);
   /// Home's vDSO, if it is another one than ours.
   Result<Bytes> foreign_vdso();
   Status borrow(const std::function<Status(Injection&)>& use) override {
@@ -85,7 +83,6 @@ class Arrival final : public ImageSink {
   Status write(ForeignAddress at, ByteView pages) override {
     return builder_->memory().write(at, pages);
   }
-  void note_pages(ForeignAddress at, ByteView pages) override { inherited_.note(at, pages); }
   Status load(const ProcessState& state);
   /// How far the process's clock is ahead of what it would be here, in nanoseconds.
   std::int64_t ahead_of_clock(const ProcessState& state) const;
@@ -97,7 +94,6 @@ class Arrival final : public ImageSink {
   bool same_vdso_ = false;
   ContentReceiver contents_;
   ContentReceiver::DialLender dial_lender_;
-  InheritedPages inherited_;
   HostedImage hosted_;
   std::optional<BodyBuilder> builder_;
   std::optional<ImageReceiver> receiver_;

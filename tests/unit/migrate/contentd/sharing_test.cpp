@@ -4,29 +4,11 @@
 #include <future>
 
 #include "migrate/contentd/lending.h"
-#include "migrate/contentd/transient_contents.h"
 #include "migrate/migrated/moves/lender_tree.h"
 #include "remote-syscall/body_messages.h"
 
 namespace drover {
 namespace {
-
-TEST(TransientContents, GoWhenUnusedOrWhenMemoryIsNeeded) {
-  const auto file = make_memory_file(100);
-  const TransientContents::Clock::time_point now;
-  const auto later = now + TransientContents::kLife;
-  TransientContents kept;
-  kept.keep("old", *file, 100, now);
-  kept.keep("used", *file, 100, now);
-  EXPECT_FALSE(kept.has_room(100, 1000));
-  EXPECT_TRUE(kept.find("used", later));
-  kept.expire(later, 1000);
-  EXPECT_FALSE(kept.find("old", later));
-  EXPECT_TRUE(kept.find("used", later));
-  EXPECT_TRUE(kept.has_room(100, 1000));
-  kept.expire(later, 150);
-  EXPECT_TRUE(kept.empty());
-}
 
 TEST(Lending, EachNodeLendsToTwoNewcomersOfTheSameUser) {
   LenderTree tree;
