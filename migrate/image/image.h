@@ -83,6 +83,12 @@ struct ClockReading {
   static Result<ClockReading> decode(ByteView data);
 };
 
+/// What a guest has made of these.
+struct HomeClocks {
+  ClockReading ahead;        ///< what is to be added to its clocks to have the body's
+  std::int64_t lead_ns = 0;  ///< the body's are ahead of home's by at most so much
+};
+
 /// kImageSent: what a hop has cost.
 struct ImageSent {
   std::uint64_t bytes = 0;  // of contents and pages

@@ -99,6 +99,8 @@ enum class CallFlag : std::uint32_t {
   kEndsWithChild = 1 << 29,
   /// A parent makes it before it sets its child's group: it closes pipes, or logs the pid.
   kPrecedesSetpgid = 1 << 30,
+
+  kStartsTimer = 1U << 31,  ///< one that runs at home, wherever the process goes
 };
 
 constexpr CallFlag operator|(CallFlag a, CallFlag b) {

@@ -89,8 +89,8 @@ Status Arrival::on_identity(const Identity& identity) {
   // Offsets count from the machine's own clocks, and this node may itself live in a time
   // namespace (time_namespaces(7)).
   DROVER_TRY(const ClockOffsets own, ClockOffsets::own());
-  spec.monotonic_offset_ns = own.monotonic_ns + hosting_.home_ahead.monotonic_ns;
-  spec.boottime_offset_ns = own.boottime_ns + hosting_.home_ahead.boottime_ns;
+  spec.monotonic_offset_ns = own.monotonic_ns + hosting_.clocks.ahead.monotonic_ns;
+  spec.boottime_offset_ns = own.boottime_ns + hosting_.clocks.ahead.boottime_ns;
   if (hosting_.protection) spec.map_base = hosting_.protection->map_base;
   DROVER_CHECK(sandbox_->set_up(spec));
   // Before anything else of the image is read: what made the sandbox is needed no more.
@@ -164,7 +164,7 @@ Status Arrival::load(const ProcessState& state) {
 }
 
 std::int64_t Arrival::ahead_of_clock(const ProcessState& state) const {
-  return state.monotonic_ns - (now_ns(CLOCK_MONOTONIC) + hosting_.home_ahead.monotonic_ns);
+  return state.monotonic_ns - (now_ns(CLOCK_MONOTONIC) + hosting_.clocks.ahead.monotonic_ns);
 }
 
 // The program must never see a clock step back.

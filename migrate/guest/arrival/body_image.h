@@ -39,9 +39,9 @@ struct Hosting {
   std::uint32_t job_uid = 0;
   std::uint32_t job_gid = 0;
   std::uint32_t outer_uid = 0;
-  bool freezable = false;   ///< Body::is_freezable
-  std::string guest_root;   ///< see enter_guest_root
-  ClockReading home_ahead;  ///< what is to be added to our clocks to have home's
+  bool freezable = false;  ///< Body::is_freezable
+  std::string guest_root;  ///< see enter_guest_root
+  HomeClocks clocks;
   HomeCpu home_cpu;
   std::optional<ProtectOrder> protection;  ///< as home has ordered it
 };

@@ -7,7 +7,7 @@
 
 namespace drover {
 
-Result<ClockReading> HomeLink::open(OwnedFd socket, const order::HostBody& host) {
+Result<HomeClocks> HomeLink::open(OwnedFd socket, const order::HostBody& host) {
   DROVER_CHECK(check_spoken(host.protocol(), "its guest supervisor"));
   ChannelKey key;
   if (host.key().size() != key.size()) return malformed("channel key has an invalid length");
@@ -132,7 +132,7 @@ bool HomeLink::is_held(bool is_leaving) const {
 
 // The body's clocks are set so that they are never behind home's: a sleep that home has timed is
 // never seen to end early. They are ahead by at most the quickest of some round trips.
-Result<ClockReading> HomeLink::ask_clocks() {
+Result<HomeClocks> HomeLink::ask_clocks() {
   constexpr int kQuestions = 5;
   constexpr std::int64_t kQuickEnoughNs = 1'000'000;
   ClockReading ahead;
@@ -151,7 +151,7 @@ Result<ClockReading> HomeLink::ask_clocks() {
     ahead.boottime_ns = home.boottime_ns + quickest - now_ns(CLOCK_BOOTTIME);
   }
   DROVER_CHECK(send(FrameType::kClockDone));
-  return ahead;
+  return HomeClocks{ahead, quickest};
 }
 
 Result<Frame> HomeLink::receive_within(LinkClock::Millis longest) {

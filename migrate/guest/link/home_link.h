@@ -22,8 +22,8 @@ class HomeLink {
   /// `clock` outlives this.
   explicit HomeLink(LinkClock& clock) : clock_(clock) {}
 
-  /// Shakes hands. Gives how far home's clocks are ahead.
-  Result<ClockReading> open(OwnedFd socket, const order::HostBody& host);
+  /// Shakes hands, and asks for home's clocks.
+  Result<HomeClocks> open(OwnedFd socket, const order::HostBody& host);
   SecureChannel& channel() { return *channel_; }
   std::uint32_t protocol() const { return channel_->protocol(); }
   Status send(FrameType kind, ByteView payload = {}) { return channel_->send(type(kind), payload); }
@@ -69,7 +69,7 @@ class HomeLink {
  private:
   static constexpr std::size_t kMostPutOff = 4096;
 
-  Result<ClockReading> ask_clocks();
+  Result<HomeClocks> ask_clocks();
   Result<Frame> receive_within(LinkClock::Millis longest);
   Result<std::optional<Frame>> read_channel();
   Status hear();

@@ -178,7 +178,7 @@ class Starting final : public GuestState {
     DROVER_TRY(hosting.home_cpu, home_cpu_in(host));
     guest_.epoch = host.epoch();
     guest_.debug.refresh();
-    DROVER_TRY(hosting.home_ahead, home_.open(std::move(fds.front()), host));
+    DROVER_TRY(hosting.clocks, home_.open(std::move(fds.front()), host));
     DROVER_CHECK(trace().step("guest.image.begun"));
     return Next(std::make_unique<Receiving>(guest_));
   }

@@ -36,8 +36,9 @@ Status HostedBody::supervise() {
   body_.cpu = BodyCpu(body_, image_.cpu, image_.threads_cpu);
   body_.overruns = TimerOverruns(image_.overruns);
   body_.home_uid = image_.identity.inner_uid.value_or(image_.identity.uid);
-  body_.clock_ahead = std::chrono::nanoseconds(hosting_.home_ahead.monotonic_ns);
-  body_.boot_clock_ahead = std::chrono::nanoseconds(hosting_.home_ahead.boottime_ns);
+  body_.clock_ahead = std::chrono::nanoseconds(hosting_.clocks.ahead.monotonic_ns);
+  body_.boot_clock_ahead = std::chrono::nanoseconds(hosting_.clocks.ahead.boottime_ns);
+  body_.clock_lead = std::chrono::nanoseconds(hosting_.clocks.lead_ns);
   supervisor_.emplace(body_, home_.channel()).adopt(image_.undelivered);
   return {};
 }

@@ -81,6 +81,7 @@ struct Body {
   std::uint64_t guard_pages_left = 0;               ///< that it may still make or remove here
   std::chrono::nanoseconds clock_ahead{};           ///< its CLOCK_MONOTONIC, of the guest's
   std::chrono::nanoseconds boot_clock_ahead{};      ///< the same of CLOCK_BOOTTIME
+  std::chrono::nanoseconds clock_lead{};            ///< both are ahead of home's by at most so much
   BodyJournal* journal = nullptr;                   ///< none if it is not protected
   VdsoHooks vdso_hooks;
   InstructionTraps instruction_traps;

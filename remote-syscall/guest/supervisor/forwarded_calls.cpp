@@ -2,6 +2,8 @@
 
 #include <sys/syscall.h>
 
+#include <thread>
+
 #include "common/process/injection/injection.h"
 #include "remote-syscall/guest/journal/timed_call.h"
 #include "remote-syscall/guest/memory/memory_of_calls.h"
@@ -25,6 +27,10 @@ Status ForwardedCalls::forward(int number, const CallArguments& arguments) {
   DROVER_TRY(const std::uint8_t mode,
              parts_.restart.is_restarted() ? kPlainCall : parts_.shortcuts.ask_ahead(held));
   DROVER_CHECK(parts_.shortcuts.before_forwarding(held));
+  // Not before home's clock has reached what the body may have read: else the timer would seem to
+  // expire early once the process has moved on.
+  if (parts_.call.request().has(CallFlag::kStartsTimer))
+    std::this_thread::sleep_for(parts_.body.clock_lead);
   return parts_.call.send(mode);
 }
 
