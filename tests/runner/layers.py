@@ -32,8 +32,9 @@ def tables_of(page: str) -> list[tuple[str, list[str]]]:
 def upward_includes(top: str, layers: list[str]) -> list[str]:
     def layer_of(name: str) -> str | None:
         """Subfolders belong to their folder's layer, but not to that of `top`."""
-        return max((layer for layer in layers if name.startswith(layer) and
-                    (layer != top or "/" not in name.removeprefix(top))), key=len, default=None)
+        around = [layer for layer in layers if name.startswith(layer) and
+                  (layer != top or "/" not in name.removeprefix(top))]
+        return max(around, key=len) if around else None
 
     faults = [f"{PAGE}: there is no folder {layer}" for layer in layers if not (ROOT / layer).is_dir()]
     for name in tracked(*PRODUCT):

@@ -69,7 +69,6 @@ class VdsoHooks {
   /// The same for a thread that is stopped at the beginning of a call: it makes that one instead.
   Status make_real_call(const TracedThread& thread, Registers& registers) const;
 
-  bool is_in_stub(const Registers& registers) const { return stub_at(registers.rip).has_value(); }
   /// Takes a stopped thread out of a stub: to its caller, or back to the function's beginning.
   /// Whether it stands at such a beginning, from where it can go on with any vDSO.
   Result<bool> lead_out(const TracedThread& thread, const ForeignMemory& memory) const;
