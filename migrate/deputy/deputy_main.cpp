@@ -1,4 +1,4 @@
-// deputy: holds one process at a time while that is away. Started by migrated with its socket as
+// deputy: holds one process while that is away. Started by migrated with its socket as
 // descriptor 3, the node's known digests as descriptor 4, its debug switch as descriptor 5, its
 // lookup orders as descriptor 6 and as its arguments the home node's name and the IDs for its user
 // thread; not by people.
@@ -8,7 +8,6 @@
 #include <iostream>
 
 #include "common/fault.h"
-#include "common/kernel_file.h"
 #include "common/log.h"
 #include "common/process/user_thread.h"
 #include "common/text.h"
@@ -20,24 +19,12 @@ namespace drover {
 namespace {
 
 constexpr int kControl = 3;
-/// So an upgrade takes effect, and its addresses change.
-constexpr int kMostProcesses = 100;
 
-OwnedFd duplicate_of(int inherited) {
-  return OwnedFd(fcntl(inherited, F_DUPFD_CLOEXEC, OrderTable::kDescriptor + 1));
-}
-
-std::size_t descriptors_and_threads() {
-  const auto descriptors = numbered_entries("/proc/self/fd");
-  const auto threads = numbered_entries("/proc/self/task");
-  return descriptors && threads ? descriptors->size() + threads->size() : SIZE_MAX;
-}
-
-int serve_in_turn(const std::string& home, const std::vector<id_t>& ids) {
+int serve(const std::string& home, const std::vector<id_t>& ids) {
   // First: an older migrated gives none of these, and the numbers would soon be other files'.
-  const auto inherit = [](int fd) { return fcntl(fd, F_GETFD) < 0 ? -1 : fd; };
-  const int digests = inherit(KnownDigests::kDescriptor), orders = inherit(OrderTable::kDescriptor),
-            debug = inherit(DebugFollower::kDescriptor);
+  const auto inherit = [](int fd) { return OwnedFd(fcntl(fd, F_GETFD) < 0 ? -1 : fd); };
+  OwnedFd digests = inherit(KnownDigests::kDescriptor), orders = inherit(OrderTable::kDescriptor),
+          debug = inherit(DebugFollower::kDescriptor);
   HomeLookAhead::make_room_for_files();
   log_init("deputy", LogLevel::kInfo);
   reuse_freed_memory();
@@ -47,24 +34,12 @@ int serve_in_turn(const std::string& home, const std::vector<id_t>& ids) {
   }
   prctl(PR_SET_DUMPABLE, 0);
   warm_up_tls(kControl, ChannelRole::kDialler);
-  ControlLine control{LocalSocket(OwnedFd(kControl))};
-  const std::size_t when_free = descriptors_and_threads();
-  for (int served = 1;; ++served) {
-    {
-      LinkClock clock;
-      Deputy deputy(LocalSocket(duplicate_of(kControl)),
-                    {home, KnownDigests(duplicate_of(digests)), OrderTable(duplicate_of(orders)),
-                     DebugFollower(duplicate_of(debug))},
-                    clock);
-      const int status = deputy.run();
-      if (status != 0 || !deputy.may_serve_next()) return status;
-    }
-    // A thread may be stuck in a write for that process, and keep its file open.
-    if (served == kMostProcesses || descriptors_and_threads() > when_free) return 0;
-    order::DeputyEvent event;
-    event.mutable_free();
-    if (!control.say(event)) return 0;
-  }
+  LinkClock clock;
+  return Deputy(LocalSocket(OwnedFd(kControl)),
+                {home, KnownDigests(std::move(digests)), OrderTable(std::move(orders)),
+                 DebugFollower(std::move(debug))},
+                clock)
+      .run();
 }
 
 }  // namespace
@@ -82,5 +57,5 @@ int main(int argc, char** argv) {
   }
   std::vector<id_t> ids;
   for (int i = 2; i < argc; ++i) ids.push_back(drover::parse_number<id_t>(argv[i]).value_or(~0U));
-  return drover::serve_in_turn(argc > 1 ? argv[1] : "home", ids);
+  return drover::serve(argc > 1 ? argv[1] : "home", ids);
 }

@@ -44,11 +44,6 @@ int Deputy::run() {
   return status;
 }
 
-bool Deputy::may_serve_next() const {
-  return first_order_.more_follow() && state_->kind() == DeputyState::Kind::kOver &&
-         !knows_other_nodes_ && !control_.unheard();
-}
-
 void Deputy::as_tracer(const std::function<void()>& work) {
   run_as_tracer([&] {
     const Keepalive keepalive([this] {
@@ -136,7 +131,6 @@ std::optional<Deputy::Order> Deputy::receive_order() {
   auto received = await_order(kNoWait);
   if (!received || !*received) return std::nullopt;
   const order::DeputyOrder& order = (*received)->what;
-  knows_other_nodes_ = knows_other_nodes_ || order.has_hop() || order.has_recover();
   if (order.has_body_size()) room_.note_reported_size(order.body_size().bytes());
   if (order.has_pause() && order.pause().epoch() == link_->epoch()) memory_wait_.pause();
   if (order.has_recover() && recovery_)
@@ -147,7 +141,7 @@ std::optional<Deputy::Order> Deputy::receive_order() {
 
 int Deputy::hold() {
   std::optional<EarlyStop> early_stop;
-  auto first = await_first_order();
+  auto first = await_order(std::chrono::seconds(60));
   if (first && *first && (*first)->what.has_stop_early()) {
     const pid_t pid = (*first)->what.stop_early().pid();
     pollfd more{control_.fd(), POLLIN, 0};
@@ -191,15 +185,6 @@ Result<std::optional<Deputy::Order>> Deputy::await_order(std::chrono::millisecon
   if (!packet) return std::optional<Order>();
   const auto what = decode_message<order::DeputyOrder>(packet->data, "command");
   return std::optional(Order{what ? *what : order::DeputyOrder(), std::move(packet->fds)});
-}
-
-/// Those that came too late for the process before are skipped.
-Result<std::optional<Deputy::Order>> Deputy::await_first_order() {
-  for (;;) {
-    auto next = await_order(std::chrono::seconds(60));
-    if (!next || !*next || (*next)->what.has_outbound() || (*next)->what.has_stop_early())
-      return next;
-  }
 }
 
 /// The only function that changes the state. False if `turn` has failed.

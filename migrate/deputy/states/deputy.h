@@ -40,8 +40,6 @@ class Deputy {
 
   /// Serves until the process is home again or has ended. The value is the exit status.
   int run();
-  /// After `run`: whether migrated is to be told order::Free.
-  bool may_serve_next() const;
 
   // For its states.
   const Node& home() const { return home_; }
@@ -83,7 +81,6 @@ class Deputy {
   void begin_to_protect();
   void count(order::Counters& counters) const;
   Result<std::optional<Order>> await_order(std::chrono::milliseconds patience);
-  Result<std::optional<Order>> await_first_order();
   bool follow(Turn turn);
   Turn wait_for_anything(int children);
   void await_last_words_heard() const;
@@ -94,7 +91,6 @@ class Deputy {
   DigestedFiles settled_{home_.digests};
   order::Outbound first_order_;
   OwnedFd seccomp_reader_;
-  bool knows_other_nodes_ = false;
   std::deque<Order> waiting_orders_;
   std::optional<SupervisorLink> link_;
   std::optional<DeputyReports> reports_;

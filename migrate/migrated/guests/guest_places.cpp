@@ -94,7 +94,6 @@ void GuestPlaces::resume() {
 
 void GuestPlaces::abandon() {
   memory_.lift_limit();
-  starts_.abandon();
   for (const auto& [key, place] : table_.all())
     if (!place->has_body()) table_.clear_away(*place);
 }
@@ -148,7 +147,6 @@ Result<peer::Prepared> GuestPlaces::make_place(const std::string& from,
   }
   log_info("{}: place prepared{}, uid {}, pid {}, protocol {}", key.describe(),
            request.tasks() ? " for tasks" : "", made.outer_uid, made.program->pid(), protocol);
-  if (request.more_follow()) starts_.expect_more();
   return made.answer;
 }
 
@@ -179,7 +177,7 @@ Result<std::uint32_t> GuestPlaces::protocol_with(const peer::PrepareBody& reques
 }
 
 Result<Place*> GuestPlaces::add_place(const PlaceKey& key, const peer::PrepareBody& request) {
-  DROVER_TRY(std::unique_ptr<Place> place, starts_.take_guest(key, request.tasks()));
+  DROVER_TRY(std::unique_ptr<Place> place, starts_.start_guest(key, request.tasks()));
   place->request = request;
   table_.write_down(key, *place);
   if (const Status listens = lines_.listen(key, *place); !listens) {

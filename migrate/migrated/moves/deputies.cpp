@@ -1,6 +1,7 @@
 #include "migrate/migrated/moves/deputies.h"
 
 #include <fcntl.h>
+#include <sys/socket.h>
 
 #include <algorithm>
 #include <csignal>
@@ -25,16 +26,13 @@ Deputies::Deputies(NodeContext& context, Children& children)
     log_warn("homecomings cannot allow for each other's memory: {}", made.error().message());
 }
 
-Result<ProgramIdentity> Deputies::start(const Job& job, const std::string& node,
-                                        const DeputySurroundings& surroundings) {
+Result<ProgramIdentity> Deputies::start(const Job& job, const DeputySurroundings& surroundings) {
   const std::string id = job.id;
   auto job_stderr = JobStderr::of(job, Notice::kFatal);
-  const Use use{job.uid, node, surroundings};
-  DROVER_TRY(Program program, take_spare_or_spawn(job.pid, use));
+  DROVER_TRY(Program program, take_spare_or_spawn(job.pid, surroundings));
   auto deputy = std::make_unique<Deputy>(std::move(program));
   if (job_stderr) deputy->job_stderr = *std::move(job_stderr);
   deputy->told_size = 0;
-  deputy->use = use;
   if (const Status listens = listen(id, *deputy); !listens) {
     deputy->program.signal(SIGKILL);
     return listens.error();
@@ -45,30 +43,17 @@ Result<ProgramIdentity> Deputies::start(const Job& job, const std::string& node,
   return identity;
 }
 
-bool Deputies::has_used_spare(const Job& job, const std::string& node,
-                              const DeputySurroundings& surroundings) const {
-  return std::ranges::count(spares_, Use{job.uid, node, surroundings}, &Spare::use) > 0;
-}
-
 void Deputies::keep_spares(const DeputySurroundings& surroundings, std::size_t count,
                            std::chrono::milliseconds life) {
-  const auto there = std::ranges::count_if(spares_, [&](const Spare& spare) {
-    return !spare.use && spare.surroundings == surroundings;
-  });
+  const auto there = std::ranges::count(spares_, surroundings, &Spare::surroundings);
   for (auto waiting = static_cast<std::size_t>(there); waiting < count; ++waiting) {
     auto program = spawn(surroundings, SpawnWait::kNone);
     if (!program) return;  // the move that needs one will say why
-    add_spare(*std::move(program), surroundings, life);
+    const pid_t pid = program->pid();
+    children_.expect(pid, [this, pid](int) { drop_spare(pid); });
+    spares_.push_back({*std::move(program), surroundings,
+                       context_.loop.after(life, [this, pid] { drop_spare(pid); })});
   }
-}
-
-Deputies::Spare& Deputies::add_spare(Program program, const DeputySurroundings& surroundings,
-                                     std::chrono::milliseconds life) {
-  const pid_t pid = program.pid();
-  children_.expect(pid, [this, pid](int) { drop_spare(pid); });
-  spares_.push_back({std::move(program), surroundings,
-                     context_.loop.after(life, [this, pid] { drop_spare(pid); })});
-  return spares_.back();
 }
 
 void Deputies::stop_early(pid_t pid, const DeputySurroundings& surroundings,
@@ -112,16 +97,15 @@ void Deputies::save_orders() const {
 
 std::list<Deputies::Spare>::iterator Deputies::free_spare(const DeputySurroundings& surroundings) {
   return std::ranges::find_if(spares_, [&](const Spare& spare) {
-    return !spare.stops && !spare.use && spare.surroundings == surroundings;
+    return !spare.stops && spare.surroundings == surroundings;
   });
 }
 
-Result<Program> Deputies::take_spare_or_spawn(pid_t pid, const Use& use) {
+Result<Program> Deputies::take_spare_or_spawn(pid_t pid, const DeputySurroundings& surroundings) {
   auto spare = std::ranges::find(spares_, pid, &Spare::stops);
-  if (spare == spares_.end()) spare = std::ranges::find(spares_, use, &Spare::use);
-  if (spare == spares_.end()) spare = free_spare(use.surroundings);
+  if (spare == spares_.end()) spare = free_spare(surroundings);
   if (spare == spares_.end()) {
-    auto program = spawn(use.surroundings, can_execute_ ? SpawnWait::kNone : SpawnWait::kForExec);
+    auto program = spawn(surroundings, can_execute_ ? SpawnWait::kNone : SpawnWait::kForExec);
     can_execute_ = program.ok();
     return program;
   }
@@ -221,9 +205,7 @@ void Deputies::expect_exit(const std::string& job) {
 
 void Deputies::dismiss(const std::string& job) {
   const auto found = deputies_.find(job);
-  if (found == deputies_.end()) return;
-  found->second->use.reset();  // it may have said that it is free
-  found->second->program.signal(SIGKILL);
+  if (found != deputies_.end()) found->second->program.signal(SIGKILL);
 }
 
 void Deputies::dismiss_saying(const std::string& job, const std::string& line) {
@@ -236,20 +218,7 @@ void Deputies::dismiss_saying(const std::string& job, const std::string& line) {
 
 void Deputies::read(const std::string& job) {
   const auto found = deputies_.find(job);
-  if (found != deputies_.end() && take_packet(job, *found->second) && found->second->is_free)
-    set_free(job);
-}
-
-// One that was found exits when its socket is closed.
-void Deputies::set_free(const std::string& job) {
-  const auto entry = deputies_.extract(job);
-  Deputy& deputy = *entry.mapped();
-  deputy.watch.reset();
-  deputy.end_watch.reset();
-  children_.forget(deputy.program.pid());
-  if (deputy.use)
-    add_spare(std::move(deputy.program), deputy.use->surroundings, kSpareLife).use = deputy.use;
-  handlers_.gone(entry.key(), 0, std::move(deputy.job_stderr));
+  if (found != deputies_.end()) take_packet(job, *found->second);
 }
 
 /// One event; false if there is none now, or none will come.
@@ -263,7 +232,7 @@ bool Deputies::take_packet(const std::string& job, Deputy& deputy) {
   if (deputy.watchdog) deputy.watchdog->reset();
   const auto event = decode_message<order::DeputyEvent>((*packet)->data, "deputy");
   if (event && event->has_free())
-    deputy.is_free = true;
+    ::shutdown(deputy.program.socket()->fd(), SHUT_WR);
   else if (event)
     handlers_.says(job, *event);
   else

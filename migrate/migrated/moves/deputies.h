@@ -38,12 +38,8 @@ class Deputies {
   void report_to(Handlers handlers) { handlers_ = std::move(handlers); }
 
   /// Starts the deputy of a job that has none. The value is what it is known by, to be written
-  /// down before it gets an order. It may be one that has served the job's user on that node.
-  Result<ProgramIdentity> start(const Job& job, const std::string& node,
-                                const DeputySurroundings& surroundings);
-  /// Whether `start` would take such a one.
-  bool has_used_spare(const Job& job, const std::string& node,
-                      const DeputySurroundings& surroundings) const;
+  /// down before it gets an order.
+  Result<ProgramIdentity> start(const Job& job, const DeputySurroundings& surroundings);
   /// Starts deputies ahead, until `count` of them wait for a job in these surroundings: `start`
   /// takes one of those. They know nothing of any job, and are ended after `life`.
   void keep_spares(const DeputySurroundings& surroundings, std::size_t count,
@@ -74,8 +70,6 @@ class Deputies {
   /// has died with its deputy. Nothing is said there after it.
   void dismiss_saying(const std::string& job, const std::string& line);
 
-  /// A spare waits so long for the moves that follow.
-  static constexpr std::chrono::seconds kSpareLife{5};
   /// A deputy that was to exit and has not by then is ended.
   static constexpr std::chrono::seconds kExitPatience{10};
   /// One that was found is asked for our socket so long: it may not have read its first order.
@@ -84,15 +78,6 @@ class Deputies {
   void save_orders() const;
 
  private:
-  /// Whose data a deputy has in its memory, and which node has spoken to it.
-  struct Use {
-    uid_t uid;
-    std::string node;
-    DeputySurroundings surroundings;
-
-    bool operator==(const Use&) const = default;
-  };
-
   struct Deputy {
     explicit Deputy(Program p) : program(std::move(p)) {}
     Program program;
@@ -102,8 +87,6 @@ class Deputies {
     EventLoop::Hold timer;
     std::optional<Watchdog> watchdog;
     std::optional<std::uint64_t> told_size;  // not known of one that was found
-    std::optional<Use> use;                  // likewise
-    bool is_free = false;
   };
 
   struct Spare {
@@ -111,21 +94,17 @@ class Deputies {
     DeputySurroundings surroundings;
     EventLoop::Hold expiry;
     std::optional<pid_t> stops = {};
-    std::optional<Use> use = {};
   };
 
   std::string orders_file() const { return context_.settings.state_dir + "/lookups"; }
   Result<Program> spawn(const DeputySurroundings& surroundings, SpawnWait wait);
   std::list<Spare>::iterator free_spare(const DeputySurroundings& surroundings);
-  Result<Program> take_spare_or_spawn(pid_t pid, const Use& use);
-  Spare& add_spare(Program program, const DeputySurroundings& surroundings,
-                   std::chrono::milliseconds life);
+  Result<Program> take_spare_or_spawn(pid_t pid, const DeputySurroundings& surroundings);
   void drop_spare(pid_t pid);
   Status listen(const std::string& job, Deputy& deputy);
   void reclaim(const std::string& job, EventLoop::Clock::time_point deadline);
   void read(const std::string& job);
   bool take_packet(const std::string& job, Deputy& deputy);
-  void set_free(const std::string& job);
   void exited(const std::string& job, std::optional<int> wait_status);
 
   NodeContext& context_;

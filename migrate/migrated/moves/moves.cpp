@@ -14,9 +14,7 @@
 namespace drover {
 namespace {
 
-/// So many deputies wait for the moves that follow. One for a single move waits as long
-/// as its node should take to answer.
-constexpr std::size_t kSpareDeputies = 2;
+/// A deputy waits for its move as long as the node should take to answer.
 constexpr std::chrono::milliseconds kAheadOfMove{500};
 
 /// The move of one that is where it was to go.
@@ -165,10 +163,7 @@ void Moves::finish(const Job& job, Result<local::Migrated> outcome) {
   // Not at once: the caller may have yet to change the job's state.
   if (const auto next = deferred_.find(job.id); next != deferred_.end())
     next->second.start = context_.loop.after({}, [this, id = job.id] { begin_deferred(id); });
-  const bool more_follow = outcome && move.timing.more_follow;
   move.done(std::move(outcome));
-  if (more_follow && move.surroundings)
-    deputies_.keep_spares(*move.surroundings, kSpareDeputies, Deputies::kSpareLife);
   if (move.kind != JobState::kComingHome) hooks_.ended_outward();
 }
 
@@ -281,8 +276,7 @@ void Moves::request_place(Move& move) {
     const Status ordered = is_hop ? order_hop(move, *place) : order_outbound(move, *place);
     if (!ordered) fail(*move.job, ordered.error());
   };
-  places_.request(
-      {move.job, move.target, move.reason, is_hop, move.timing.more_follow, asked, ready});
+  places_.request({move.job, move.target, move.reason, is_hop, asked, ready});
 }
 
 Status Moves::start_seccomp_reader(Move& move) const {
@@ -297,15 +291,11 @@ Status Moves::start_seccomp_reader(Move& move) const {
 void Moves::start_deputy_ahead(Move& move) {
   if (!move.timing.at_exec) return;
   move.surroundings = DeputySurroundings::of(move.job->pid);
-  if (move.timing.more_follow &&
-      deputies_.has_used_spare(*move.job, move.target, *move.surroundings))
-    return;
   const auto waiting = std::ranges::count_if(moves_, [&](const auto& other) {
     return !other.second.ordered && other.second.surroundings == move.surroundings;
   });
   deputies_.keep_spares(*move.surroundings, static_cast<std::size_t>(waiting), kAheadOfMove);
-  // With spares on both nodes the preparation is short, and the program spends it on its libraries,
-  // which cost home less to load than to serve.
+  // One of many goes on to load its libraries, which cost home less to load than to serve.
   if (!move.timing.more_follow && !move.seccomp_reader && places_.took_at_exec(move.target))
     deputies_.stop_early(move.job->pid, *move.surroundings, kAheadOfMove);
 }
@@ -313,7 +303,7 @@ void Moves::start_deputy_ahead(Move& move) {
 Status Moves::order_outbound(Move& move, const RemotePlace& place) {
   Job& job = *move.job;
   if (!move.surroundings) move.surroundings = DeputySurroundings::of(job.pid);
-  DROVER_TRY(job.deputy, deputies_.start(job, move.target, *move.surroundings));
+  DROVER_TRY(job.deputy, deputies_.start(job, *move.surroundings));
   // The shortest makes a deputy end its process as soon as it notices the silence.
   job.lease = job.options.on_loss == OnLoss::kKill ? kLease : context_.settings.lease;
   job.moves_before = job.moves;

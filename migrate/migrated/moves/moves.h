@@ -22,7 +22,7 @@ struct MoveTiming {
   /// From home: the process has just executed its program. It is stopped first, while it has little
   /// memory.
   bool at_exec = false;
-  /// As in a build: both nodes keep spare programs for the next moves.
+  /// As in a build, where home's CPU counts for more than the delay of one program.
   bool more_follow = false;
   /// It is not to run while its memory is sent: others need its node.
   bool at_once = false;

@@ -95,7 +95,6 @@ Result<peer::PrepareBody> RemotePlaces::question(Request& request) const {
   prepare.set_from_guest(request.is_hop);
   prepare.set_oldest_protocol(request.spoken.oldest);
   prepare.set_newest_protocol(request.spoken.newest);
-  prepare.set_more_follow(request.more_follow);
   return prepare;
 }
 

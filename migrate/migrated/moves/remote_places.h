@@ -33,7 +33,6 @@ class RemotePlaces {
     std::string node;
     MoveReason reason;
     bool is_hop = false;
-    bool more_follow = false;
     /// The node has been asked, and is starting a supervisor.
     std::function<void()> asked;
     /// Called once, unless the request is forgotten first.

@@ -24,7 +24,6 @@ class Children {
   /// Calls `handler` when the child `pid` has ended. Ask in the turn of the event loop in which
   /// it was started.
   void expect(pid_t pid, Handler handler) { handlers_[pid] = std::move(handler); }
-  void forget(pid_t pid) { handlers_.erase(pid); }
 
  private:
   explicit Children(OwnedFd signals) : signals_(std::move(signals)) {}

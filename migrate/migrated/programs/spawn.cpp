@@ -306,7 +306,7 @@ Result<Spawned> spawn_seccomp_reader(const SpawnSettings& settings, pid_t proces
 }
 
 Result<Spawned> spawn_guest(const SpawnSettings& settings, uid_t outer_uid,
-                            const std::vector<std::string>& join, SpawnWait wait) {
+                            const std::vector<std::string>& join) {
   Launch launch = launch_of(settings, "guest");
   launch.join = join;
   launch.debug_switch = open_debug_switch(settings);
@@ -316,7 +316,7 @@ Result<Spawned> spawn_guest(const SpawnSettings& settings, uid_t outer_uid,
     DROVER_CHECK(make_guest_root(root));
     return enter_guest_identity(outer_uid);
   };
-  return start(launch, wait);
+  return start(launch);
 }
 
 Result<Spawned> spawn_task_host(const SpawnSettings& settings,

@@ -59,7 +59,7 @@ Result<Spawned> spawn_seccomp_reader(const SpawnSettings& settings, pid_t proces
 /// the groups whose cgroup.procs files are `join`, as the first choice of the OOM killer
 /// (guest_memory.h).
 Result<Spawned> spawn_guest(const SpawnSettings& settings, uid_t outer_uid,
-                            const std::vector<std::string>& join, SpawnWait wait);
+                            const std::vector<std::string>& join);
 
 /// Starts `task-host` like a guest, but as root: it separates its privileges by itself.
 Result<Spawned> spawn_task_host(const SpawnSettings& settings,

@@ -31,9 +31,11 @@ def leftovers(lab):
 
 
 def start_build(lab, programs):
-    """Returns when a spare supervisor waits."""
+    """Returns when a program has left at its exec."""
+    known = {move["id"] for move in moves(lab)}
     build = lab.popen("n1", ["mosrun", "sh", "-c", BUILD, programs])
-    wait_until(lambda: "/spare-" in str(leftovers(lab)), timeout=2 * NOTICED, what="a spare supervisor")
+    wait_until(lambda: any(move["id"] not in known and move["reason"].startswith("at exec") for move in moves(lab)),
+               timeout=2 * NOTICED, what="a move at an exec")
     return build
 
 
@@ -47,10 +49,10 @@ def test_what_a_build_executes_over_and_over_leaves_at_once_and_nothing_stays_be
     assert len(at_exec) >= 3 and set(at_exec.values()) == {"n2", "n3"}
     ended = [job for job in json.loads(lab.out("n1", ["mosps", "--json", "--ended"])) if job["pid"] in at_exec]
     assert sum(job["cpu_away_s"] for job in ended) > 2 * sum(job["cpu_home_s"] for job in ended)
-    wait_until(lambda: not leftovers(lab), timeout=NOTICED, what="the spare programs have ended")
+    wait_until(lambda: not leftovers(lab), timeout=NOTICED, what="the deputies and guests have ended")
 
 
-def test_spare_programs_do_not_outlive_their_migrated(cluster):
+def test_nothing_stays_behind_if_the_daemons_are_restarted_during_a_build(cluster):
     lab = cluster.lab
     build = start_build(lab, 18)
     for node in lab.nodes:
