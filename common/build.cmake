@@ -25,7 +25,7 @@ endif()
 
 # Of the sources that are compiled together, so that an edit is built in half a minute. Each further
 # unit costs the whole build some seconds.
-set(DROVER_UNIT_BYTES 200000)
+set(DROVER_UNIT_BYTES 150000)
 
 # Compiles together the sources of a target that have their first folder below `top` in common; those
 # of a large folder in even parts. A program then links nothing of the folders that it does not use.

@@ -114,7 +114,7 @@ enum class FrameType : std::uint16_t {
   kStored,         // deputy: the answer: the bytes, as far as it has them
 
   // Since version 5: what home sends only once.
-  kOfferPages = 160,  // deputy of version 5: PagesOffer (migrate/image/pre_copy_messages.h)
+  kOfferPages = 160,  // deputy of version 5: pages that the node may have; ignored
   kWantPages,         // guest: the answer; kPages follow
   kHasPages,          // guest of version 5: the answer if its node has them
   kLender,            // deputy: before the image: where to borrow contents: HopOrder

@@ -6,7 +6,6 @@
 #include <map>
 #include <memory>
 #include <optional>
-#include <string>
 
 #include "common/owned_fd.h"
 #include "common/result.h"

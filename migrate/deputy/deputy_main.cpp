@@ -13,7 +13,7 @@
 #include "common/text.h"
 #include "common/version.h"
 #include "migrate/deputy/states/deputy.h"
-#include "migrate/warm_up.h"
+#include "migrate/heap_reuse.h"
 
 namespace drover {
 namespace {
@@ -33,7 +33,6 @@ int serve(const std::string& home, const std::vector<id_t>& ids) {
     return 1;
   }
   prctl(PR_SET_DUMPABLE, 0);
-  warm_up_tls(kControl, ChannelRole::kDialler);
   LinkClock clock;
   return Deputy(LocalSocket(OwnedFd(kControl)),
                 {home, KnownDigests(std::move(digests)), OrderTable(std::move(orders)),

@@ -8,7 +8,7 @@
 #include "common/version.h"
 #include "migrate/guest/sandbox/sandbox.h"
 #include "migrate/guest/states/guest.h"
-#include "migrate/warm_up.h"
+#include "migrate/heap_reuse.h"
 
 int main(int argc, char** argv) {
   if (drover::answer_version("guest", argc, argv)) return 0;
@@ -26,9 +26,6 @@ int main(int argc, char** argv) {
   constexpr int kControl = 3;
   auto sandbox = drover::Sandbox::start();  // first: it is a copy of this process
   drover::reuse_freed_memory();
-  // Only a dialler makes its key without a peer.
-  drover::warm_up_tls(kControl, drover::ChannelRole::kAcceptor);
-  drover::warm_up_tls(kControl, drover::ChannelRole::kDialler);
   drover::LinkClock clock;
   drover::Guest guest(std::move(sandbox), drover::LocalSocket(drover::OwnedFd(kControl)), argv[1],
                       std::move(debug), clock);

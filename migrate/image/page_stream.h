@@ -6,7 +6,6 @@
 #pragma once
 
 #include <functional>
-#include <memory>
 
 #include "common/net/pacer.h"
 #include "common/net/secure_channel.h"

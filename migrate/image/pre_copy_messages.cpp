@@ -84,13 +84,6 @@ Result<HeldPages> HeldPages::decode(ByteView data) {
   return held;
 }
 
-Result<PagesOffer> PagesOffer::decode(ByteView data) {
-  DROVER_TRY(const auto offer, decode_record<PagesOffer>(data, "offered pages"));
-  if (offer.start.value() % kBytes != 0 || !is_page_range(offer.range()))
-    return malformed("offered pages: invalid address");
-  return offer;
-}
-
 Bytes encode_same_pages(ForeignRange pages) { return encode_record(pages); }
 
 Result<ForeignRange> decode_same_pages(ByteView data) {

@@ -49,18 +49,6 @@ struct HeldPages {
 Bytes encode_same_pages(ForeignRange pages);
 Result<ForeignRange> decode_same_pages(ByteView data);
 
-/// kOfferPages, which only a deputy of version 5 sends: memory that the process's relatives may
-/// have brought to the node.
-struct PagesOffer {
-  static constexpr std::uint64_t kBytes = 2 << 20;
-
-  ForeignAddress start;  ///< a multiple of kBytes
-  Sha256Digest key{};
-
-  ForeignRange range() const { return {start, start + kBytes}; }
-  static Result<PagesOffer> decode(ByteView data);
-};
-
 /// kProgress, and what a sender counts.
 struct TransferFigures {
   std::uint64_t bytes = 0;   ///< of memory and files so far, each as often as it was sent

@@ -3,7 +3,6 @@
 #pragma once
 
 #include <optional>
-#include <vector>
 
 #include "common/records.h"
 #include "remote-syscall/guest/body/body_journal.h"

@@ -152,7 +152,6 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
                                Round{{{pages(20, 4)}, {pages(90, 9)}}, {pages(30, 2)}}.encode(),
                                PrepareOrder{1, HopOrder{"10.0.0.1:7000", {}, {}, 3}}.encode(),
                                HeldPages{pages(20, 1).start, {PageDigest(), PageDigest()}}.encode(),
-                               encode_record(PagesOffer{ForeignAddress(PagesOffer::kBytes)}),
                                encode_same_pages(pages(20, 4))};
   if (size < 2) return 0;
   ByteView bytes(reinterpret_cast<const std::byte*>(data) + 2, size - 2);
@@ -196,9 +195,6 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
       break;
     case 10:
       round_trip<HeldPages>(bytes);
-      break;
-    case 11:
-      if (const auto offer = PagesOffer::decode(bytes)) require(is_page_range(offer->range()));
       break;
     default:
       if (const auto same = decode_same_pages(bytes)) require(same->size() <= kPagesAtOnce);

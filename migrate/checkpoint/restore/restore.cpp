@@ -11,7 +11,6 @@
 
 #include "common/foreign_words.h"
 #include "common/local/checkpoint_directory.h"
-#include "common/local/messages.h"
 #include "common/protocol.h"
 #include "migrate/checkpoint/files/survey.h"
 #include "migrate/checkpoint/images/images.h"

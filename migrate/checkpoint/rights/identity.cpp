@@ -7,8 +7,6 @@
 #include <sys/prctl.h>
 #include <unistd.h>
 
-#include <vector>
-
 #include "common/process/proc_status.h"
 #include "migrate/checkpoint/files/file_contents.h"
 

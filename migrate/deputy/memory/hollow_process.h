@@ -3,7 +3,6 @@
 
 #include <list>
 #include <set>
-#include <span>
 
 #include "common/process/injection/injection.h"
 #include "common/process/time/precedence.h"

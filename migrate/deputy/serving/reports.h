@@ -78,7 +78,6 @@ class DeputyReports {
   NoticeTarget process_;
   std::string home_node_;
   std::function<void(order::Counters&)> count_;
-  std::int64_t cpu_before_ns_ = now_ns(CLOCK_PROCESS_CPUTIME_ID);
   std::uint64_t moves_ = 0;
   std::uint64_t failed_moves_ = 0;
   bool said_silent_ = false;

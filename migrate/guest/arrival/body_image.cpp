@@ -24,7 +24,6 @@ Result<bool> Arrival::on_frame(const Frame& frame, SecureChannel& channel) {
       DROVER_CHECK(on_content_offer(frame.payload, channel));
       return false;
     case FrameType::kOfferPages:
-      DROVER_CHECK(PagesOffer::decode(frame.payload));
       DROVER_CHECK(channel.send(type(FrameType::kWantPages), {}));
       return false;
     case FrameType::kContent:

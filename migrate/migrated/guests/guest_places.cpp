@@ -8,6 +8,7 @@
 
 #include "common/local/messages.h"
 #include "common/log.h"
+#include "migrate/migrated/programs/spawn.h"
 
 namespace drover {
 namespace {
@@ -177,7 +178,7 @@ Result<std::uint32_t> GuestPlaces::protocol_with(const peer::PrepareBody& reques
 }
 
 Result<Place*> GuestPlaces::add_place(const PlaceKey& key, const peer::PrepareBody& request) {
-  DROVER_TRY(std::unique_ptr<Place> place, starts_.start_guest(key, request.tasks()));
+  DROVER_TRY(std::unique_ptr<Place> place, start_guest(key, request.tasks()));
   place->request = request;
   table_.write_down(key, *place);
   if (const Status listens = lines_.listen(key, *place); !listens) {
@@ -190,6 +191,44 @@ Result<Place*> GuestPlaces::add_place(const PlaceKey& key, const peer::PrepareBo
   place->expiry = context_.loop.after(
       kUnusedLife, [this, key] { table_.end_guest(key, "timed out waiting for the process"); });
   return &table_.add(key, std::move(place));
+}
+
+/// It waits for its order, and is not in the table yet.
+Result<std::unique_ptr<Place>> GuestPlaces::start_guest(const PlaceKey& key, bool for_tasks) {
+  const auto& [home, job, epoch] = key;
+  DROVER_TRY(const uid_t uid, table_.uids().take());
+  GuestCgroup group =
+      GuestCgroup::make(fmt::format("{}-{}-{}", home, job, epoch), context_.settings.guest_weight);
+  if (!group.shortfall().empty())
+    log_warn("guest uid {}: running without a CPU weight: {}", uid, group.shortfall());
+  if (group.unit_has_other_weight()) set_unit_weight();
+  auto place = std::make_unique<Place>(std::move(group), uid, PlaceState::kPrepared);
+  table_.write_down(key, *place);
+  auto started = [&]() -> Result<Program> {
+    const SpawnSettings& settings = context_.settings.spawn;
+    const std::vector<std::string> join = place->cgroup.join_files();
+    DROVER_TRY(Spawned spawned,
+               for_tasks ? spawn_task_host(settings, join) : spawn_guest(settings, uid, join));
+    return Program::started(std::move(spawned));
+  }();
+  if (!started) {
+    table_.clean_up(*place);
+    return started.error().within(for_tasks ? "cannot start task-host"
+                                            : "cannot start the guest supervisor");
+  }
+  place->program.emplace(*std::move(started));
+  return place;
+}
+
+void GuestPlaces::set_unit_weight() {
+  if (setting_weight_) return;
+  const auto pid = start_setting_guests_weight(context_.settings.guest_weight);
+  if (!pid) return log_warn("cannot apply guest-weight: {}", pid.error().message());
+  setting_weight_ = true;
+  children_.expect(*pid, [this](int status) {
+    setting_weight_ = false;
+    if (status != 0) log_warn("cannot apply guest-weight: systemctl set-property failed");
+  });
 }
 
 Status GuestPlaces::issue_tickets(const PlaceKey& key, Place& place) {

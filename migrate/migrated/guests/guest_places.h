@@ -5,7 +5,6 @@
 #include "migrate/migrated/guests/content_loans.h"
 #include "migrate/migrated/guests/guest_lines.h"
 #include "migrate/migrated/guests/guest_memory_watch.h"
-#include "migrate/migrated/guests/guest_starts.h"
 #include "migrate/migrated/peers/peers.h"
 #include "migrate/migrated/peers/tickets.h"
 
@@ -56,6 +55,8 @@ class GuestPlaces {
   Result<HostState> host_state(const std::string& from, const peer::PrepareBody& request) const;
   Result<std::uint32_t> protocol_with(const peer::PrepareBody& request) const;
   Result<Place*> add_place(const PlaceKey& key, const peer::PrepareBody& request);
+  Result<std::unique_ptr<Place>> start_guest(const PlaceKey& key, bool for_tasks);
+  void set_unit_weight();
   Status issue_tickets(const PlaceKey& key, Place& place);
 
   NodeContext& context_;
@@ -66,10 +67,10 @@ class GuestPlaces {
   PlaceTable table_;
   GuestLines lines_;
   GuestRecalls recalls_;
-  GuestStarts starts_{context_, table_, children_};
   GuestMemoryWatch memory_{context_.loop, table_, recalls_};
   ContentLoans loans_{context_, children_, contents_, table_.uids()};
   TicketBook<TicketOwner> tickets_;
+  bool setting_weight_ = false;
 };
 
 }  // namespace drover

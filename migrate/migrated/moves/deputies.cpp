@@ -26,10 +26,12 @@ Deputies::Deputies(NodeContext& context, Children& children)
     log_warn("homecomings cannot allow for each other's memory: {}", made.error().message());
 }
 
-Result<ProgramIdentity> Deputies::start(const Job& job, const DeputySurroundings& surroundings) {
+Result<ProgramIdentity> Deputies::start(const Job& job) {
   const std::string id = job.id;
   auto job_stderr = JobStderr::of(job, Notice::kFatal);
-  DROVER_TRY(Program program, take_spare_or_spawn(job.pid, surroundings));
+  auto ahead = ahead_.extract(job.pid);
+  DROVER_TRY(Program program,
+             ahead ? Result<Program>(std::move(ahead.mapped().program)) : spawn(job.pid));
   auto deputy = std::make_unique<Deputy>(std::move(program));
   if (job_stderr) deputy->job_stderr = *std::move(job_stderr);
   deputy->told_size = 0;
@@ -43,36 +45,22 @@ Result<ProgramIdentity> Deputies::start(const Job& job, const DeputySurroundings
   return identity;
 }
 
-void Deputies::keep_spares(const DeputySurroundings& surroundings, std::size_t count,
-                           std::chrono::milliseconds life) {
-  const auto there = std::ranges::count(spares_, surroundings, &Spare::surroundings);
-  for (auto waiting = static_cast<std::size_t>(there); waiting < count; ++waiting) {
-    auto program = spawn(surroundings, SpawnWait::kNone);
-    if (!program) return;  // the move that needs one will say why
-    const pid_t pid = program->pid();
-    children_.expect(pid, [this, pid](int) { drop_spare(pid); });
-    spares_.push_back({*std::move(program), surroundings,
-                       context_.loop.after(life, [this, pid] { drop_spare(pid); })});
-  }
-}
-
-void Deputies::stop_early(pid_t pid, const DeputySurroundings& surroundings,
-                          std::chrono::milliseconds longest) {
-  const auto spare = free_spare(surroundings);
-  if (spare == spares_.end() || std::ranges::count(spares_, pid, &Spare::stops) > 0) return;
+void Deputies::start_ahead(pid_t pid, bool stops, std::chrono::milliseconds life) {
+  if (ahead_.contains(pid)) return;
+  auto program = spawn(pid);
+  if (!program) return;  // the move will say why
   order::DeputyOrder order;
   order.mutable_stop_early()->set_pid(pid);
-  if (!spare->program.socket()->send(encode_message(order), {}, kNoWait)) return;
-  spare->stops = pid;
-  spare->expiry = context_.loop.after(longest, [this, pid] { let_go_on(pid); });
+  if (stops && !program->socket()->send(encode_message(order), {}, kNoWait)) return;
+  children_.expect(program->pid(), [this, pid, deputy = program->pid()](int) {
+    const auto found = ahead_.find(pid);
+    if (found != ahead_.end() && found->second.program.pid() == deputy) ahead_.erase(found);
+  });
+  ahead_.emplace(
+      pid, Ahead{*std::move(program), context_.loop.after(life, [this, pid] { let_go_on(pid); })});
 }
 
-// It is not killed: a call that its stop has interrupted must not show that.
-void Deputies::let_go_on(pid_t pid) {
-  spares_.remove_if([pid](const Spare& spare) { return spare.stops == pid; });
-}
-
-Result<Program> Deputies::spawn(const DeputySurroundings& surroundings, SpawnWait wait) {
+Result<Program> Deputies::spawn(pid_t pid) {
   if (!digests_) {
     DROVER_TRY(digests_, KnownDigests::make_table());
   }
@@ -82,8 +70,10 @@ Result<Program> Deputies::spawn(const DeputySurroundings& surroundings, SpawnWai
     static_cast<void>(
         OrderTable::copy(OwnedFd(::open(orders_file().c_str(), O_RDONLY | O_CLOEXEC)), orders_));
   }
-  DROVER_TRY(Spawned spawned,
-             spawn_deputy(context_.settings.spawn, surroundings, digests_, orders_, wait));
+  const SpawnWait wait =
+      std::exchange(can_execute_, false) ? SpawnWait::kNone : SpawnWait::kForExec;
+  DROVER_TRY(Spawned spawned, spawn_deputy(context_.settings.spawn, pid, digests_, orders_, wait));
+  can_execute_ = true;
   return Program::started(std::move(spawned));
 }
 
@@ -93,33 +83,6 @@ void Deputies::save_orders() const {
       ::open(orders_file().c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0600));
   if (const Status saved = file ? OrderTable::copy(orders_, file) : errno_error("open"); !saved)
     log_warn("{}: {}", orders_file(), saved.error().message());
-}
-
-std::list<Deputies::Spare>::iterator Deputies::free_spare(const DeputySurroundings& surroundings) {
-  return std::ranges::find_if(spares_, [&](const Spare& spare) {
-    return !spare.stops && spare.surroundings == surroundings;
-  });
-}
-
-Result<Program> Deputies::take_spare_or_spawn(pid_t pid, const DeputySurroundings& surroundings) {
-  auto spare = std::ranges::find(spares_, pid, &Spare::stops);
-  if (spare == spares_.end()) spare = free_spare(surroundings);
-  if (spare == spares_.end()) {
-    auto program = spawn(surroundings, can_execute_ ? SpawnWait::kNone : SpawnWait::kForExec);
-    can_execute_ = program.ok();
-    return program;
-  }
-  Program program = std::move(spare->program);
-  spares_.erase(spare);
-  return program;
-}
-
-void Deputies::drop_spare(pid_t pid) {
-  const auto spare =
-      std::ranges::find(spares_, pid, [](const Spare& one) { return one.program.pid(); });
-  if (spare == spares_.end()) return;
-  spare->program.signal(SIGKILL);
-  spares_.erase(spare);
 }
 
 Status Deputies::find_again(const Job& job) {

@@ -2,7 +2,6 @@
 #pragma once
 
 #include <functional>
-#include <list>
 #include <map>
 #include <memory>
 #include <optional>
@@ -39,16 +38,12 @@ class Deputies {
 
   /// Starts the deputy of a job that has none. The value is what it is known by, to be written
   /// down before it gets an order.
-  Result<ProgramIdentity> start(const Job& job, const DeputySurroundings& surroundings);
-  /// Starts deputies ahead, until `count` of them wait for a job in these surroundings: `start`
-  /// takes one of those. They know nothing of any job, and are ended after `life`.
-  void keep_spares(const DeputySurroundings& surroundings, std::size_t count,
-                   std::chrono::milliseconds life);
-  /// Has a spare, if there is one, stop the process. It goes on after `longest`, or `let_go_on`,
-  /// unless `start` has taken that spare.
-  void stop_early(pid_t pid, const DeputySurroundings& surroundings,
-                  std::chrono::milliseconds longest);
-  void let_go_on(pid_t pid);
+  Result<ProgramIdentity> start(const Job& job);
+  /// Starts the one that `start` will take for this process, and with `stops` has it stop the
+  /// process meanwhile. It is dismissed after `life`, or by `let_go_on`.
+  void start_ahead(pid_t pid, bool stops, std::chrono::milliseconds life);
+  /// Its deputy is not killed: a call that the stop has interrupted must not show that.
+  void let_go_on(pid_t pid) { ahead_.erase(pid); }
   /// Finds the job's deputy of the life before, and has it say how things stand. ESRCH if it has
   /// ended.
   Status find_again(const Job& job);
@@ -89,18 +84,13 @@ class Deputies {
     std::optional<std::uint64_t> told_size;  // not known of one that was found
   };
 
-  struct Spare {
+  struct Ahead {
     Program program;
-    DeputySurroundings surroundings;
     EventLoop::Hold expiry;
-    std::optional<pid_t> stops = {};
   };
 
   std::string orders_file() const { return context_.settings.state_dir + "/lookups"; }
-  Result<Program> spawn(const DeputySurroundings& surroundings, SpawnWait wait);
-  std::list<Spare>::iterator free_spare(const DeputySurroundings& surroundings);
-  Result<Program> take_spare_or_spawn(pid_t pid, const DeputySurroundings& surroundings);
-  void drop_spare(pid_t pid);
+  Result<Program> spawn(pid_t pid);
   Status listen(const std::string& job, Deputy& deputy);
   void reclaim(const std::string& job, EventLoop::Clock::time_point deadline);
   void read(const std::string& job);
@@ -115,7 +105,7 @@ class Deputies {
   std::map<std::string, std::unique_ptr<Deputy>> deputies_;
   /// Only a start that is waited for tells why it has failed, and all others wait meanwhile.
   bool can_execute_ = false;
-  std::list<Spare> spares_;  // the oldest first; they end by themselves when we do
+  std::map<pid_t, Ahead> ahead_;  // by their processes; each exits at the end of its socket
 };
 
 }  // namespace drover

@@ -2,8 +2,6 @@
 
 #include <fmt/format.h>
 
-#include <algorithm>
-
 #include "common/log.h"
 #include "common/process/proc_status.h"
 #include "migrate/lease.h"
@@ -133,7 +131,6 @@ void Moves::fail(const Job& job, const Error& why) {
   places_.release(job);
   const bool was_leaving = move->kind == JobState::kLeaving;
   if (job.moving()) change_job_state(*move->job, was_leaving ? JobState::kHome : JobState::kAway);
-  deputies_.let_go_on(job.pid);
   if (was_leaving && !move->ordered) deputies_.dismiss(job.id);
   finish(job, why);
 }
@@ -147,6 +144,7 @@ void Moves::finish(const Job& job, Result<local::Migrated> outcome) {
   if (!ended) return;
   const Move& move = ended.mapped();
   places_.forget(job);
+  deputies_.let_go_on(job.pid);
   move.job->last_move = EventLoop::Clock::now();
   if (outcome) {
     move.trace().note("move to {} completed", move.target);
@@ -290,20 +288,15 @@ Status Moves::start_seccomp_reader(Move& move) const {
 /// While the target starts its guest supervisor.
 void Moves::start_deputy_ahead(Move& move) {
   if (!move.timing.at_exec) return;
-  move.surroundings = DeputySurroundings::of(move.job->pid);
-  const auto waiting = std::ranges::count_if(moves_, [&](const auto& other) {
-    return !other.second.ordered && other.second.surroundings == move.surroundings;
-  });
-  deputies_.keep_spares(*move.surroundings, static_cast<std::size_t>(waiting), kAheadOfMove);
   // One of many goes on to load its libraries, which cost home less to load than to serve.
-  if (!move.timing.more_follow && !move.seccomp_reader && places_.took_at_exec(move.target))
-    deputies_.stop_early(move.job->pid, *move.surroundings, kAheadOfMove);
+  const bool stops =
+      !move.timing.more_follow && !move.seccomp_reader && places_.took_at_exec(move.target);
+  deputies_.start_ahead(move.job->pid, stops, kAheadOfMove);
 }
 
 Status Moves::order_outbound(Move& move, const RemotePlace& place) {
   Job& job = *move.job;
-  if (!move.surroundings) move.surroundings = DeputySurroundings::of(job.pid);
-  DROVER_TRY(job.deputy, deputies_.start(job, *move.surroundings));
+  DROVER_TRY(job.deputy, deputies_.start(job));
   // The shortest makes a deputy end its process as soon as it notices the silence.
   job.lease = job.options.on_loss == OnLoss::kKill ? kLease : context_.settings.lease;
   job.moves_before = job.moves;

@@ -100,8 +100,7 @@ class Moves {
     MoveReason reason;
     Done done;
     MoveTiming timing;
-    std::optional<DeputySurroundings> surroundings{};  // once they have been looked up
-    OwnedFd seccomp_reader{};                          // until the deputy has its order
+    OwnedFd seccomp_reader{};  // until the deputy has its order
     bool without_pre_copy = false;
     bool is_to_be_repeated = false;  // so, once its deputy has gone
     std::optional<local::MoveProgress> progress{};

@@ -269,24 +269,19 @@ Result<std::string> own_program_directory() {
   return program.substr(0, program.rfind('/'));
 }
 
-DeputySurroundings DeputySurroundings::of(pid_t job) {
-  return {deputy_join_files(job),
-          ServingNiceness::due(::getpriority(PRIO_PROCESS, static_cast<id_t>(job)), 0),
-          file_system_ids(job)};
-}
-
-Result<Spawned> spawn_deputy(const SpawnSettings& settings, const DeputySurroundings& surroundings,
-                             const OwnedFd& digests, const OwnedFd& orders, SpawnWait wait) {
+Result<Spawned> spawn_deputy(const SpawnSettings& settings, pid_t job, const OwnedFd& digests,
+                             const OwnedFd& orders, SpawnWait wait) {
   DROVER_TRY(const Ids user, deputy_ids(settings));
   Launch launch = launch_of(settings, "deputy");
   launch.arguments.push_back(settings.node);
-  for (const id_t id : surroundings.ids) launch.arguments.push_back(std::to_string(id));
+  for (const id_t id : file_system_ids(job)) launch.arguments.push_back(std::to_string(id));
   launch.digests = digests.get();
   launch.orders = orders.get();
   launch.debug_switch = open_debug_switch(settings);
-  launch.join = surroundings.join;
+  launch.join = deputy_join_files(job);
   launch.blocks_signals = true;
-  launch.take_identity = [user, nice = surroundings.nice] {
+  const int nice = ServingNiceness::due(::getpriority(PRIO_PROCESS, static_cast<id_t>(job)), 0);
+  launch.take_identity = [user, nice] {
     ::setpriority(PRIO_PROCESS, 0, nice);
     return become_deputy(user, kDeputyCapabilities);
   };

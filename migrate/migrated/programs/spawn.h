@@ -33,24 +33,15 @@ struct SpawnSettings {
 /// the kernel tens of milliseconds. If it does not wait, a failure shows as exit status 127.
 enum class SpawnWait : bool { kNone, kForExec };
 
-/// What a deputy takes from its job.
-struct DeputySurroundings {
-  std::vector<std::string> join;  ///< deputy_join_files
-  int nice = 0;                   ///< 20 less than the job's
-  std::vector<id_t> ids{};        ///< for user_thread::start
-
-  static DeputySurroundings of(pid_t job);
-  bool operator==(const DeputySurroundings&) const = default;
-};
-
 /// The directory of the program that is running (/proc/self/exe).
 Result<std::string> own_program_directory();
 
 /// Starts `deputy NODE` as settings.deputy_user with the capabilities that holding other users'
-/// processes takes and no other, and with all signals blocked.
+/// processes takes and no other, and with all signals blocked. It takes its control groups, its
+/// niceness and the IDs of its user thread from the process `job`.
 /// `digests`, `orders`: the tables of KnownDigests and OrderTable, or none.
-Result<Spawned> spawn_deputy(const SpawnSettings& settings, const DeputySurroundings& surroundings,
-                             const OwnedFd& digests, const OwnedFd& orders, SpawnWait wait);
+Result<Spawned> spawn_deputy(const SpawnSettings& settings, pid_t job, const OwnedFd& digests,
+                             const OwnedFd& orders, SpawnWait wait);
 
 /// Starts `seccomp-reader PID` like a deputy, but with CAP_SYS_ADMIN.
 Result<Spawned> spawn_seccomp_reader(const SpawnSettings& settings, pid_t process);

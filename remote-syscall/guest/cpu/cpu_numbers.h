@@ -9,8 +9,6 @@
 
 #include <sys/syscall.h>
 
-#include <optional>
-
 #include "remote-syscall/guest/body/held_call.h"
 
 namespace drover {

@@ -4,7 +4,6 @@
 #include <sys/syscall.h>
 
 #include <algorithm>
-#include <csignal>
 #include <cstdint>
 #include <string>
 #include <vector>

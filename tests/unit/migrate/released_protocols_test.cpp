@@ -275,7 +275,7 @@ const Readers kReadersSince5 = {
     {FrameType::kSnapshotBegin, as_record<SnapshotBegin>},
     {FrameType::kSnapshotEnd, as_message<SnapshotEnd>},
     {FrameType::kAskStored, as_message<StoredAsked>},
-    {FrameType::kOfferPages, as_message<PagesOffer>},
+    {FrameType::kOfferPages, as_record<std::array<std::byte, 40>>},  // it is not read
     {FrameType::kLender, as_message<HopOrder>},
     {FrameType::kBorrow, as_record<WantedContent>},
 };
