@@ -17,7 +17,7 @@ list(TRANSFORM DROVER_HEADERS REPLACE "<(.*)>" "$<$<COMPILE_LANGUAGE:CXX>:<\\1$<
 target_precompile_headers(drover-headers PRIVATE ${DROVER_HEADERS})
 target_link_libraries(drover-headers PRIVATE fmt::fmt)
 
-# For commands, whose time goes into starting and waiting: it compiles in two thirds of the time.
+# For code whose time goes into system calls and waiting: it compiles in two thirds of the time.
 # From version 13 on, gcc refuses a header that was precompiled with -O2 (-munroll-only-small-loops).
 if(CMAKE_CXX_COMPILER_VERSION VERSION_LESS 13)
   set(DROVER_LESS_OPTIMIZED $<$<CONFIG:RelWithDebInfo>:-O1>)
@@ -25,10 +25,12 @@ endif()
 
 # Of the sources that are compiled together, so that an edit is built in half a minute. Each further
 # unit costs the whole build some seconds.
-set(DROVER_UNIT_BYTES 150000)
+set(DROVER_UNIT_BYTES 220000)
 
 # Compiles together the sources of a target that have their first folder below `top` in common; those
 # of a large folder in even parts. A program then links nothing of the folders that it does not use.
+# Further arguments are folders for DROVER_LESS_OPTIMIZED. That is set on the files that CMake writes,
+# since it leaves a source with options of its own alone.
 function(drover_unite_folders target top)
   set_target_properties(${target} PROPERTIES UNITY_BUILD_MODE GROUP)
   get_target_property(sources ${target} SOURCES)
@@ -45,14 +47,20 @@ function(drover_unite_folders target top)
     set(folder ${folder_of_${source}})
     math(EXPR part "${offset_of_${source}} * (${bytes_${folder}} / ${DROVER_UNIT_BYTES} + 1) / ${bytes_${folder}}")
     set_source_files_properties(${source} PROPERTIES UNITY_GROUP ${folder}_${part})
+    string(SUBSTRING ${folder} 3 -1 name)
+    if(name IN_LIST ARGN)
+      set_source_files_properties(
+          ${CMAKE_CURRENT_BINARY_DIR}/CMakeFiles/${target}.dir/Unity/unity_${folder}_${part}_cxx.cxx
+          PROPERTIES COMPILE_OPTIONS "${DROVER_LESS_OPTIMIZED}")
+    endif()
   endforeach()
 endfunction()
 
-# drover_library(NAME [FOLDER dir] [FILES file...] [EXCEPT file...] [PLAIN_HEADERS])
+# drover_library(NAME [FOLDER dir] [FILES file...] [EXCEPT file...] [LESS_OPTIMIZED folder...] [PLAIN_HEADERS])
 # A library of the sources and .proto files in a folder and below, or of those named, without the
 # programs' main.cpp and NAME_main.cpp. PLAIN_HEADERS: its flags do not fit the precompiled header.
 function(drover_library name)
-  cmake_parse_arguments(PARSE_ARGV 1 "" PLAIN_HEADERS FOLDER "FILES;EXCEPT")
+  cmake_parse_arguments(PARSE_ARGV 1 "" PLAIN_HEADERS FOLDER "FILES;EXCEPT;LESS_OPTIMIZED")
   get_filename_component(top ./${_FOLDER} ABSOLUTE)
   list(TRANSFORM _FILES PREPEND ${top}/ OUTPUT_VARIABLE files)
   list(TRANSFORM _EXCEPT PREPEND ${top}/)
@@ -62,7 +70,7 @@ function(drover_library name)
     list(REMOVE_ITEM files ${_EXCEPT})
   endif()
   add_library(${name} STATIC ${files})
-  drover_unite_folders(${name} ${top})
+  drover_unite_folders(${name} ${top} ${_LESS_OPTIMIZED})
   if(NOT _PLAIN_HEADERS)
     target_precompile_headers(${name} REUSE_FROM drover-headers)
   endif()

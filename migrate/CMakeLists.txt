@@ -1,4 +1,4 @@
-drover_library(drover-migrate)
+drover_library(drover-migrate LESS_OPTIMIZED migrated checkpoint)
 target_link_libraries(drover-migrate PUBLIC drover-remote-syscall PkgConfig::ZSTD SQLite::SQLite3)
 
 file(GLOB_RECURSE mains CONFIGURE_DEPENDS *_main.cpp)
