@@ -122,7 +122,7 @@ void LoadDaemon::place_executed(const local::JobList& list) {
     if (!programs_.is_placed_at_exec(job.pid())) continue;
     JobFigures figures = figures_of(job);
     programs_.complete(figures);
-    if (!figures.at_home || !figures.settled) continue;
+    if (!figures.at_home || !figures.settled || figures.is_brief) continue;
     if (has_place_by_user(job))
       place_as_asked(job, figures, nodes, /*at_exec=*/true);
     else if (const auto move = balancer_.place_at_exec(Clock::now(), nodes, figures))

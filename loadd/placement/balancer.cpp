@@ -76,7 +76,8 @@ std::vector<MoveOrder> Balancer::State::decide(TimePoint now, const std::vector<
   alive.reserve(jobs.size());
   for (const JobFigures& job : jobs) {
     alive.insert(job.pid);
-    if (job.is_task) refusals.forget(job.pid);  // of an order that has crossed its start
+    // Of an order that has crossed the news.
+    if (job.is_task || job.is_brief) refusals.forget(job.pid);
     for (const std::string& node : job.unfit_nodes) unfit_nodes[job.uid].insert(node);
   }
   refusals.keep(alive);
@@ -93,7 +94,7 @@ std::vector<MoveOrder> Balancer::State::decide(TimePoint now, const std::vector<
   };
   std::vector<MovableJob> departures;
   for (const JobFigures& job : jobs)
-    if (job.settled && !job.never_automatic && !orders.contains(job.pid) &&
+    if (job.settled && !job.never_automatic && !job.is_brief && !orders.contains(job.pid) &&
         (!is_between_rounds || is_judged_between_rounds(job)))
       if (Place* place = chooser.find(view.place_of(job)))
         departures.push_back({&job, place, demand_of(job), needs(now, job), was_placed(job)});

@@ -95,6 +95,7 @@ std::string Balancer::State::verdict(TimePoint now, const JobFigures& job, const
   if (const auto order = orders.find(job.pid); order != orders.end())
     return "is moving to " + order->second.target;
   if (job.is_task) return "runs as a task: it is placed only if that is discarded";
+  if (job.is_brief) return "is expected to end at once, as the tasks of its kind did";
   if (!job.settled) return "is moving or held: no decision is made for now";
   const std::string stays = "stays on " + job.where + ": ";
   if (job.never_automatic) return stays + "it is not moved automatically (mosrun -l, mosctl lock)";

@@ -41,6 +41,7 @@ JobFigures figures_of(const local::Job& job) {
   out.at_home = job.where() == job.home();
   out.settled = settled(job_status_named(job.state()));
   out.is_task = job_status_named(job.state()) == JobStatus::kTask;
+  out.is_brief = job.is_brief();
   out.lived = static_cast<double>(job.cpu_home_ns() + job.cpu_away_ns()) * kNanoseconds;
   out.threads = job.threads();
   out.memory = job.rss_bytes();

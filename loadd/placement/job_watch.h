@@ -24,6 +24,7 @@ struct JobFigures {
   bool at_home = false;
   bool settled = true;         ///< at home or away: not on its way, held or lost
   bool is_task = false;        ///< nothing is known of what it uses until it ends
+  bool is_brief = false;       ///< it is expected to end at once, whatever its program takes
   double cpus = 0;             ///< that it used over the last seconds
   double span = 0;             ///< these seconds; 0 if nothing is known yet
   unsigned threads = 0;        ///< that it has, working or not; 0 if that is not known

@@ -66,6 +66,7 @@ class Lineage {
     std::uint64_t ancestor = 0;      ///< number of the nearest one that is not known to be gone
     bool examined = false;           ///< /proc was read since its last exec
     bool foreign = false;            ///< it, or what started it, was seen to be another user's
+    bool is_brief = false;           ///< so were the tasks of its kind
     std::vector<local::TaskRun> tasks{};  ///< its last kMostTasks, oldest first
 
     bool has_record() const { return job_number == number; }
@@ -92,6 +93,9 @@ class Lineage {
 
   /// A task of the member with that number has started or ended.
   void note_task(std::uint64_t number, const local::TaskRun& task);
+  void note_brief(pid_t pid) {
+    if (Member* const member = by_pid(pid)) member->is_brief = true;
+  }
   /// `is_held` tells whether taskd holds a process now. A child that it gets meanwhile is taskd's,
   /// which listens there for signals to the process group, and is no member.
   void ask_about_tasks(std::function<bool(pid_t)> is_held) { is_held_ = std::move(is_held); }

@@ -252,6 +252,7 @@ void JobListing::describe_task(const ProcessStatus& process, local::Job& out) co
   const bool is_task = member != nullptr && member->is_task();
   if (is_task || tasks_.holds(process))
     out.set_state(std::string(job_status_name(JobStatus::kTask)));
+  out.set_is_brief(tasks_.is_brief(process));
   if (is_task)
     out.set_where(member->tasks.back().node());
   else if (member != nullptr && !member->tasks.empty())

@@ -167,6 +167,9 @@ void JobRequests::migrate_job(const PeerCredentials& who, const local::MigrateJo
     if (automatic) return answer(try_again("runs as a task"));
     return migrate_task(who, request, std::move(answer));
   }
+  if (const auto process = read_process(request.pid());
+      automatic && process && tasks_.is_brief(*process))
+    return answer(try_again("is expected to end at once"));
   const auto job =
       known ? resolver_.job_of(request.pid()) : resolver_.adopt_by_hand(who, request.pid());
   if (!job) return answer(job.error());

@@ -68,6 +68,12 @@ bool JobTasks::holds(const ProcessStatus& process) const {
   return running_.contains(process.pid) || taskd_.has_thread(process.tracer);
 }
 
+bool JobTasks::is_brief(const ProcessStatus& process) const {
+  constexpr std::uint64_t kMostCpuNs = 200'000'000;
+  const Lineage::Member* const member = jobs_.lineage().find(process.pid, process.start_ticks);
+  return member != nullptr && member->is_brief && process.cpu_ns < kMostCpuNs;
+}
+
 void JobTasks::when_released(pid_t pid, std::function<void()> then) {
   awaiting_release_.emplace(pid, std::move(then));
   check_releases_soon();
@@ -138,6 +144,9 @@ void JobTasks::take(const tasks::control::Event& event) {
       running_.take(event.task());
       if (awaiting_release_.contains(event.task().pid())) check_releases_soon();
       return;
+    case tasks::control::Event::kBrief:
+      descendants_.catch_up();
+      return jobs_.lineage().note_brief(event.brief());
     case tasks::control::Event::EVENT_NOT_SET:
       return log_warn("taskd: unknown message");
   }

@@ -34,11 +34,14 @@ std::string cause_word(wire::Cause cause) {
 void HeldTask::run() {
   const std::optional<int> wait_status = process_.is_fresh() ? try_as_task() : std::nullopt;
   description_.descriptors.clear();
+  control::Event event;
   {
     const std::lock_guard lock(holding_.mutex), other(holding_.processes_mutex);
     holding_.held.erase(candidate_.pid);
     if (!wait_status) holding_.processes.note_ordinary(candidate_, kind_, is_nested_);
+    if (!wait_status && kind_ && holding_.kinds.is_brief(*kind_)) event.set_brief(candidate_.pid);
   }
+  if (event.has_brief()) send_local(holding_.migrated, event);
   wait_status ? process_.end_with(*wait_status) : process_.release();
 }
 

@@ -43,6 +43,11 @@ bool TaskKinds::is_worth_trying(const TaskKind& kind) const {
   return account.balance > Seconds::zero() && !account.is_long;
 }
 
+bool TaskKinds::is_brief(const TaskKind& kind) const {
+  const auto found = accounts_.find(kind.command);
+  return found != accounts_.end() && found->second.is_brief.value_or(false);
+}
+
 Seconds TaskKinds::cpu_limit(const TaskKind& kind, bool is_recipe) const {
   constexpr double kSpread = 10;
   return is_recipe ? kLongest : std::min(kLongest, kProbation + find(kind).longest * kSpread);
@@ -55,6 +60,8 @@ bool TaskKinds::add_task(const TaskKind& kind, const wire::Outcome& outcome, Sec
   if (outcome.has_discard() && (cause == wire::NODE || cause == wire::RECALLED)) return false;
   for (Account* const account : accounts(kind)) {
     account->is_nested = outcome.has_discard() && cause == wire::NESTED;
+    if (!outcome.has_discard() || cause == wire::STATUS || used >= kBrief)
+      account->is_brief = account->is_brief.value_or(true) && used < kBrief;
     if (!outcome.has_discard()) {
       account->balance = std::min(kMostBalance, account->balance + (used - cost) * kShareEarned);
       account->longest = std::max(account->longest, used);

@@ -8,6 +8,7 @@
 
 #include <chrono>
 #include <map>
+#include <optional>
 
 #include "migrate/tasks/task.h"
 
@@ -32,10 +33,14 @@ class TaskKinds {
   /// For a kind of which none has been seen to end, so that long programs lose little. The limit
   /// grows with the longest that has.
   static constexpr Seconds kProbation{2};
+  /// Of CPU time. A move hardly pays for less.
+  static constexpr Seconds kBrief{0.15};
 
   bool is_worth_trying(const TaskKind& kind) const;
   /// It has lately turned out to be a parent of tasks.
   bool is_nested(const TaskKind& kind) const { return find(kind).is_nested; }
+  /// Some of this very command have run to their ends as tasks, and all were brief.
+  bool is_brief(const TaskKind& kind) const;
   /// The recipes of a build are expected to be short.
   Seconds cpu_limit(const TaskKind& kind, bool is_recipe) const;
 
@@ -48,6 +53,7 @@ class TaskKinds {
   struct Account {
     Seconds balance{0.1};
     Seconds longest{0};
+    std::optional<bool> is_brief;
     bool is_long = false;  // one has reached its limit, and none has ended in time since
     bool is_nested = false;
   };

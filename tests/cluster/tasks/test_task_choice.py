@@ -76,3 +76,15 @@ def test_a_script_that_gives_its_programs_time_to_start_can_count_on_that(office
 def test_after_a_failure_its_siblings_run_only_once(office: TaskLab) -> None:
     run(office, "each 30 3 'perl ../burn 0.1; [ $(($0 % 2)) = 0 -o $0 -lt 16 ]'")
     assert 1 <= sum(one.state == DISCARDED for one in office.log.attempts()) <= 3
+
+
+def test_brief_runs_that_stay_are_not_moved_for_the_long_runs_of_their_program(office: TaskLab) -> None:
+    def moves() -> list[str]:
+        return [move["reason"] for move in shown(office.lab, "mosstat", "--moves", 1000)]
+
+    office.lab.exec("n1", ["mosctl", "tune", "freeze=0.02"])
+    run(office, "seq 12 | $run xargs -P4 -n1 perl ../burn 0.5", "mosrun --tasks=off")
+    known = moves()
+    assert any(reason.startswith("at exec") for reason in known)
+    run(office, "seq 40 | $run xargs -P4 -n1 perl -e 'select(undef, undef, undef, 0.1); exit 1'")
+    assert moves() == known

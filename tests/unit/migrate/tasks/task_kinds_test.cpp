@@ -33,6 +33,17 @@ TEST(TaskKinds, TinyCommandsStayWhileCompilesOfTheSameShellGo) {
   EXPECT_LT(tiny, 20);
 }
 
+TEST(TaskKinds, ACommandIsBriefWhileAllThatHaveEndedWere) {
+  TaskKinds kinds;
+  run(kinds, recipe("cc -v"), Seconds(0.01), discarded(wire::CALL, ""));
+  EXPECT_FALSE(kinds.is_brief(recipe("cc -v")));
+  run(kinds, recipe("cc -v"), Seconds(0.01), discarded(wire::STATUS, ""));
+  EXPECT_TRUE(kinds.is_brief(recipe("cc -v")));
+  EXPECT_FALSE(kinds.is_brief(recipe("cc -c")));
+  for (const double seconds : {1.0, 0.01}) run(kinds, recipe("cc -v"), Seconds(seconds));
+  EXPECT_FALSE(kinds.is_brief(recipe("cc -v")));
+}
+
 TEST(TaskKinds, AKindThatIsAlwaysDiscardedWastesLittleButIsTriedAgain) {
   TaskKinds kinds;
   int tried = 0;
