@@ -128,8 +128,9 @@ class Receiving final : public GuestState {
     DROVER_CHECK(trace().step("guest.image.loaded"));
     DROVER_TRY(Body body, arrival_->take_body());
     DROVER_CHECK(relay_.end(arrival_->hosted()));
-    guest_.body.emplace(std::move(body), *arrival_, guest_.hosting, *guest_.contents, home_,
-                        guest_.control);
+    guest_.image = std::move(arrival_->hosted());
+    guest_.body.emplace(std::move(body), *arrival_, guest_.image, guest_.hosting, *guest_.contents,
+                        home_, guest_.control);
     DROVER_CHECK(filter_self());
     const auto& protection = guest_.hosting.protection;
     if (protection && protection->replays != 0) return Next(std::make_unique<Replaying>(guest_));

@@ -17,6 +17,8 @@ struct GuestParts {
   Hosting hosting = {};
   std::uint64_t epoch = 0;
   std::unique_ptr<ContentStore> contents = {};
+  /// It outlasts the body, since closing its tracker would delay the kill (write_tracker.h).
+  HostedImage image = {};
   std::optional<HostedBody> body = {};  ///< once its image is here
 
   MoveTrace trace() const { return {hosting.job, epoch}; }

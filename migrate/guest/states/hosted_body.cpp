@@ -13,12 +13,12 @@
 
 namespace drover {
 
-HostedBody::HostedBody(Body body, Arrival& arrival, const Hosting& hosting, ContentStore& contents,
-                       HomeLink& home, ControlLine& control)
+HostedBody::HostedBody(Body body, Arrival& arrival, HostedImage& image, const Hosting& hosting,
+                       ContentStore& contents, HomeLink& home, ControlLine& control)
     : hosting_(hosting),
       home_(home),
       control_(control),
-      image_(std::move(arrival.hosted())),
+      image_(image),
       body_(std::move(body)),
       cached_(contents) {
   if (home.protocol() >= kFirstWithMappings)

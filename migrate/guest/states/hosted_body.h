@@ -10,9 +10,9 @@ namespace drover {
 
 class HostedBody {
  public:
-  /// `arrival` has given `body`. The other references outlive this.
-  HostedBody(Body body, Arrival& arrival, const Hosting& hosting, ContentStore& contents,
-             HomeLink& home, ControlLine& control);
+  /// `arrival` has given `body` and `image`. The other references outlive this.
+  HostedBody(Body body, Arrival& arrival, HostedImage& image, const Hosting& hosting,
+             ContentStore& contents, HomeLink& home, ControlLine& control);
   HostedBody(const HostedBody&) = delete;
   HostedBody& operator=(const HostedBody&) = delete;
 
@@ -60,7 +60,7 @@ class HostedBody {
   const Hosting& hosting_;
   HomeLink& home_;
   ControlLine& control_;
-  HostedImage image_;
+  HostedImage& image_;
   Body body_;
   std::optional<MappedAway> files_;
   CachedContents cached_;
