@@ -72,12 +72,6 @@ Result<GenericNetlink> GenericNetlink::open(const std::string& family, std::uint
   return link;
 }
 
-Result<GenericNetlink> GenericNetlink::connect(const std::string& family, std::uint8_t version) {
-  DROVER_TRY(GenericNetlink link, open(family, version));
-  DROVER_CHECK(link.find());
-  return link;
-}
-
 // In the list of all: asked for one by its name, the kernel would look for a module that has it,
 // which takes it milliseconds.
 Status GenericNetlink::find() {

@@ -44,8 +44,6 @@ class GenericNetlink {
  public:
   /// Whether the kernel has the family says `find`; until then, everything fails with ENOENT.
   static Result<GenericNetlink> open(const std::string& family, std::uint8_t version);
-  /// Both.
-  static Result<GenericNetlink> connect(const std::string& family, std::uint8_t version);
 
   /// Looks for the family, which may be a module's that was loaded since. ENOENT if there is none.
   Status find();

@@ -40,7 +40,7 @@ inline constexpr std::uint32_t kFirstWithOrderedShortcuts = 5;
 inline constexpr std::uint32_t kFirstWithEviction = 5;
 /// A process survives the loss of its node (docs/protection.md).
 inline constexpr std::uint32_t kFirstWithProtection = 5;
-/// Nodes lend each other contents, and keep the pages that forked processes have in common.
+/// Nodes lend each other contents.
 inline constexpr std::uint32_t kFirstWithSharing = 5;
 /// A process moves with its seccomp filters, or as pid 1, and makes guard regions while away.
 inline constexpr std::uint32_t kFirstWithContainers = 5;

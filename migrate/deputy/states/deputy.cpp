@@ -149,7 +149,7 @@ int Deputy::hold() {
     if (!is_too_late && !is_frozen(pid)) early_stop.emplace(pid);
     first = await_order(EarlyStop::kLongest);
   }
-  if (first && !*first) return 0;  // a spare that is not needed
+  if (first && !*first) return 0;  // started ahead, and not needed
   if (!first || !(*first)->what.has_outbound() || (*first)->fds.size() < 2) {
     log_error("the first command from migrated is not Outbound");
     return 1;

@@ -101,7 +101,7 @@ class Deputy {
   MemoryWait memory_wait_;
   ServingNiceness niceness_;
   Ready ready_;
-  NextState state_;  // none in a spare
+  NextState state_;  // none before the first order
   std::function<void()> once_free_;
 };
 

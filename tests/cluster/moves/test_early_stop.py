@@ -35,4 +35,4 @@ def test_it_runs_at_home_if_the_node(two, trouble):
     else:
         two.cut("n1", "n2")
     assert two.out("n1", ["mosrun", "-r", "n2", *TRACER], timeout=30) == "0"
-    wait_until(lambda: not two.processes("n1", ["deputy"]), what="the spare deputy has ended")
+    wait_until(lambda: not two.processes("n1", ["deputy"]), what="the deputy has ended")

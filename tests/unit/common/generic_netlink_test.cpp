@@ -18,8 +18,14 @@ Result<NetlinkAnswer> ask_for(GenericNetlink& kernel, const char* family) {
   });
 }
 
+Result<GenericNetlink> connect_to(const std::string& family, std::uint8_t version) {
+  DROVER_TRY(GenericNetlink link, GenericNetlink::open(family, version));
+  DROVER_CHECK(link.find());
+  return link;
+}
+
 TEST(GenericNetlink, AnswersWithAttributes) {
-  auto kernel = GenericNetlink::connect(kFamilies, 1);
+  auto kernel = connect_to(kFamilies, 1);
   ASSERT_TRUE(kernel) << kernel.error().message();
   const auto answer = ask_for(*kernel, kFamilies);
   ASSERT_TRUE(answer) << answer.error().message();
@@ -31,7 +37,7 @@ TEST(GenericNetlink, AnswersWithAttributes) {
 }
 
 TEST(GenericNetlink, SaysWhatTheKernelRefuses) {
-  auto kernel = GenericNetlink::connect(kFamilies, 1);
+  auto kernel = connect_to(kFamilies, 1);
   ASSERT_TRUE(kernel);
   const auto answer = ask_for(*kernel, "no_such_family");
   ASSERT_FALSE(answer);
@@ -40,7 +46,7 @@ TEST(GenericNetlink, SaysWhatTheKernelRefuses) {
 }
 
 TEST(GenericNetlink, GivesEveryEntryOfAList) {
-  auto kernel = GenericNetlink::connect(kFamilies, 1);
+  auto kernel = connect_to(kFamilies, 1);
   ASSERT_TRUE(kernel);
   const auto families = kernel->dump(CTRL_CMD_GETFAMILY);
   ASSERT_TRUE(families) << families.error().message();
@@ -53,7 +59,7 @@ TEST(GenericNetlink, GivesEveryEntryOfAList) {
 }
 
 TEST(GenericNetlink, KeepsAnswersAndRefusalsUntilTheyAreTaken) {
-  auto kernel = GenericNetlink::connect(kFamilies, 1);
+  auto kernel = connect_to(kFamilies, 1);
   ASSERT_TRUE(kernel);
   ASSERT_TRUE(kernel->post(CTRL_CMD_GETFAMILY, [](nl_msg&) {}));
   ASSERT_TRUE(kernel->post(CTRL_CMD_GETFAMILY, [](nl_msg& question) {
@@ -65,7 +71,7 @@ TEST(GenericNetlink, KeepsAnswersAndRefusalsUntilTheyAreTaken) {
 }
 
 TEST(GenericNetlink, KnowsWhatTheKernelDoesNotHave) {
-  const auto kernel = GenericNetlink::connect("no_such_family", 1);
+  const auto kernel = connect_to("no_such_family", 1);
   ASSERT_FALSE(kernel);
   EXPECT_EQ(kernel.error().code, ENOENT);
 }
