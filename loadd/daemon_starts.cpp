@@ -140,7 +140,7 @@ void LoadDaemon::place_as_asked(const local::JobList& list, const std::vector<Jo
     const bool at_work =
         run.used >= kStartIsAtWork || (named && programs_.is_placed_at_exec(job.pid()));
     if (!has_place_by_user(job) || named != (asked == Asked::kNode) || run.placed || !at_work ||
-        job_status_named(job.state()) != JobStatus::kHome)
+        job.is_brief() || job_status_named(job.state()) != JobStatus::kHome)
       continue;
     if (nodes.empty()) nodes = nodes_to_choose();
     JobFigures figures = *std::ranges::find(jobs, job.pid(), &JobFigures::pid);

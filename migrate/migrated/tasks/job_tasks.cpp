@@ -71,7 +71,8 @@ bool JobTasks::holds(const ProcessStatus& process) const {
 bool JobTasks::is_brief(const ProcessStatus& process) const {
   constexpr std::uint64_t kMostCpuNs = 200'000'000;
   const Lineage::Member* const member = jobs_.lineage().find(process.pid, process.start_ticks);
-  return member != nullptr && member->is_brief && process.cpu_ns < kMostCpuNs;
+  return member != nullptr && member->is_brief && process.cpu_ns < kMostCpuNs &&
+         (!member->has_record() || member->job->moves == 0);
 }
 
 void JobTasks::when_released(pid_t pid, std::function<void()> then) {

@@ -43,8 +43,8 @@ class JobTasks {
   bool holds(const ProcessStatus& process) const;
   /// Calls `then` once, in a later turn of the loop, when it does not.
   void when_released(pid_t pid, std::function<void()> then);
-  /// The tasks of its kind were brief, and so far it is, too. Placement knows only its program,
-  /// which may be a compiler that is asked for its version.
+  /// The tasks of its kind were brief, and it has neither outlasted them nor been moved. Placement
+  /// knows only its program, which may be a compiler that is asked for its version.
   bool is_brief(const ProcessStatus& process) const;
   const RunningTasks& running() const { return running_; }
 
