@@ -282,8 +282,8 @@ std::vector<wire::Entry> View::list_at_home(Inode& directory, bool must_last) {
 }
 
 /// The view is one mount. A program that asks whether something is mounted has been told no, and so
-/// has not gone in. Many look at /tmp without using it, and a shell at the directories that its
-/// environment calls current and previous.
+/// has not gone in. Many look at /tmp without using it, and a shell at the directory that its
+/// environment calls current.
 bool View::may_test_mount_point(const Lookup& lookup) const {
   const std::string& path = lookup.home->path();
   const Inode* const found = lookup.found;
@@ -291,7 +291,7 @@ bool View::may_test_mount_point(const Lookup& lookup) const {
          !found->is_listed &&
          lookup.home->name().mount() != lookup.name.directory->home->name().mount() &&
          !is_kernel_path(path) && path != start_.directory() && path != P_tmpdir &&
-         path != variable_of(start_, "PWD") && path != variable_of(start_, "OLDPWD");
+         path != variable_of(start_, "PWD");
 }
 
 wire::Fact View::fact_of(const Lookup& lookup) const {

@@ -6,7 +6,7 @@ from task_cases import COMMITTED, DISCARDED, EITHER, Case, TaskLab, case
 
 SMALL = "mkdir m; mount -t tmpfs -o size=256k,nr_inodes=20 small m"
 FSTATFS = "$s = q( ) x 120; syscall 138, 0, $s; print join q( ), (unpack q(q*), $s)[0, 1, 10]"  # type, size, flags
-UNNAMED = "sysopen F, q(.), 020200002, 0600 or print $!; print F q(text); seek F, 0, 0"  # O_TMPFILE | O_RDWR
+UNNAMED = "sysopen F, q(/tmp), 020200002, 0600 or print $!; print F q(text); seek F, 0, 0"  # O_TMPFILE | O_RDWR
 CASES = [
     case("names", COMMITTED, """echo old > f; exec 5< f
         one 'mkdir -p a/b; echo new > f; cp f a/g; mv a/g a/b/h; ln -s f l; chmod 600 f; ls -R' 5<&-; cat <&5"""),
@@ -37,8 +37,11 @@ CASES = [
     case("fstatfs", COMMITTED, f"touch m/f; in_perl '{FSTATFS}' < m/f; in_perl '{FSTATFS}' < /etc/passwd",
          as_root=f"{SMALL} -o noexec"),
     case("unnamed-file", COMMITTED, f"in_perl '{UNNAMED}; print <F>, (stat F)[2, 3, 7], <* .*>'"),
+    case("unnamed-file-on-overlay", DISCARDED, f"in_perl '{UNNAMED.replace('/tmp', '.')}'"),
     case("unnamed-file-linked", DISCARDED,
          f"in_perl '{UNNAMED}; @a = (-100, q(/proc/self/fd/) . fileno F, -100, q(f), 0x400); print syscall 265, @a'"),
+    case("previous-directory", DISCARDED, """export OLDPWD=$PWD/m; one 'mountpoint m; stat -c %d . m | uniq | wc -l'""",
+         as_root=SMALL),
     case("stale-pwd", COMMITTED, "$run perl -e '$ENV{PWD} .= q(/m); system qw(task -c pwd)'", as_root=SMALL),
     case("sparse", EITHER, "one 'truncate -s 64M f; echo end >> f'; du -m f; one 'cp f g'; du -m g"),
     case("large", COMMITTED, "seq 2000000 > f; one 'tac f > g; tail -c 9 f'"),
