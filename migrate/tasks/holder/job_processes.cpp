@@ -43,10 +43,17 @@ void JobProcesses::keep_only(const std::function<bool(pid_t)>& is_there) {
 }
 
 int JobProcesses::ordinary_beside(const Candidate& candidate) const {
+  constexpr int kMostAncestors = 32;  // reused pids may form a cycle
   const auto parent = processes_.find(candidate.parent);
   const auto of_job = ordinary_.find(candidate.job->job());
+  int others = of_job != ordinary_.end() ? of_job->second : 0;
+  auto above = parent;
+  for (int i = 0; i < kMostAncestors && above != processes_.end(); ++i) {
+    others -= above->second.kind ? 1 : 0;
+    above = processes_.find(above->second.parent);
+  }
   return (parent != processes_.end() ? std::max(parent->second.unseen_children, 0) : 0) +
-         (of_job != ordinary_.end() ? of_job->second : 0);
+         std::max(others, 0);
 }
 
 pid_t JobProcesses::youngest_beside(const Candidate& candidate) {

@@ -38,7 +38,7 @@ class JobProcesses {
   void keep_only(const std::function<bool(pid_t)>& is_there);
   bool empty() const { return processes_.empty(); }
 
-  /// How many processes like this one run in the ordinary way.
+  /// How many processes like this one run in the ordinary way. Its ancestors wait for it.
   int ordinary_beside(const Candidate& candidate) const;
   /// The last process that its build_tool has started; 0 if that is not known.
   pid_t youngest_beside(const Candidate& candidate);

@@ -37,6 +37,16 @@ TEST_F(JobProcessesTest, TheChildOfTheFirstOfABurstTakesItsPlace) {
   EXPECT_TRUE(start("gcc", first));
 }
 
+TEST_F(JobProcessesTest, AScriptThatStaysDoesNotCrowdItsOwnPrograms) {
+  start("cat");
+  const auto script = start("configure");
+  processes_.note_ordinary(*script, TaskKind{}, /*is_nested=*/false);
+  EXPECT_EQ(processes_.ordinary_beside(*start("other")), 2);
+  Candidate compiler = *script;
+  compiler.parent = script->pid;
+  EXPECT_EQ(processes_.ordinary_beside(compiler), 0);
+}
+
 TEST_F(JobProcessesTest, BriefProgramsAreLeftAloneUntilOneLasts) {
   start("cat");
   int stopped = 0;
