@@ -113,6 +113,8 @@ void HostedTask::judge(const wire::Sample& sample) {
   idle_samples_ = std::max(idle_samples_ + (is_idle ? 1 : -1), 0);
   if (idle_samples_ >= (is_signaled_ ? kMostIdleSamplesAtEnd : kMostIdleSamples))
     view_.refuse(wire::IDLE, "it sleeps or waits");
+  if (!is_signaled_ && view_.walked_names() > kFreeWalkedNames + sample.cpu_ns() / kHomeNsOfName)
+    view_.refuse(wire::SIZE, "it does little but search directories");
   if (sample.cpu_ns() > start_.most_cpu_ns() * (is_signaled_ ? 2 : 1))
     view_.refuse(wire::TIME, fmt::format("it needs over {} s of CPU time",
                                          start_.most_cpu_ns() / 1'000'000'000));

@@ -28,6 +28,9 @@ class HostedTask {
   static constexpr int kMostIdleSamples = 3;
   /// After a signal from home: a discard would lose what its handler does.
   static constexpr int kMostIdleSamplesAtEnd = 50;
+  /// A name costs home about so much. One that walks a tree, and uses less CPU time than that for
+  /// each name beyond the first ones, is better off there.
+  static constexpr std::uint64_t kHomeNsOfName = 200'000, kFreeWalkedNames = 500;
 
   HostedTask(const Hosting& hosting, wire::Start start, TaskContact& contact);
 

@@ -57,6 +57,7 @@ Inode* View::find(Inode& directory, const std::string& name) {
   const auto file = home_.find(path);
   if (!file) return refuse(file.error()), nullptr;
   Inode* const found = (*file)->name().error() == 0 ? adopt(directory, name, *file) : nullptr;
+  walked_names_ += directory.is_listed ? 1 : 0;
   lookups_.push_back({{&directory, name}, found, *file});
   return directory.children[name] = found;
 }
@@ -64,6 +65,7 @@ Inode* View::find(Inode& directory, const std::string& name) {
 std::vector<wire::Entry> View::list(Inode& directory, bool must_last) {
   if (&directory == proc_) refuse(wire::PROCESS, "it lists the processes");
   if (refusal_ || directory.status.st_nlink == 0) return {};
+  walked_names_ += directory.is_new ? 0 : 1;
   directory.is_listed = true;
   std::vector<wire::Entry> entries =
       directory.is_new ? std::vector{entry_of(".", directory.status),

@@ -60,6 +60,8 @@ class View {
 
   /// Of files that are not software.
   std::uint64_t fetched_bytes() const;
+  /// Home's directories that it has listed, and the names that it has then looked up in them.
+  std::uint64_t walked_names() const { return walked_names_; }
   /// Once, when the task has ended.
   wire::Log finish();
 
@@ -82,6 +84,7 @@ class View {
   const wire::Start& start_;
   TaskIds ids_;
   std::int64_t began_ns_, latest_ns_ = 0, seen_ns_ = 0;
+  std::uint64_t walked_names_ = 0;
   std::deque<Inode> inodes_;
   std::map<std::pair<dev_t, ino_t>, Inode*> by_identity_;
   std::set<ino_t> numbers_;

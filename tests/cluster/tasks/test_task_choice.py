@@ -88,3 +88,8 @@ def test_brief_runs_that_stay_are_not_moved_for_the_long_runs_of_their_program(o
     assert any(reason.startswith("at exec") for reason in known)
     run(office, "seq 40 | $run xargs -P4 -n1 perl -e 'select(undef, undef, undef, 0.1); exit 1'")
     assert moves() == known
+
+
+def test_a_search_through_a_tree_is_soon_discarded(office: TaskLab) -> None:
+    run(office, "each 3 3 'exec find /usr/include /usr/share -size +9G'")
+    assert {one.why for one in office.log.attempts()} == {" (size): it does little but search directories"}
