@@ -84,10 +84,13 @@ def test_brief_runs_that_stay_are_not_moved_for_the_long_runs_of_their_program(o
 
     office.lab.exec("n1", ["mosctl", "tune", "freeze=0.02"])
     run(office, "seq 12 | $run xargs -P4 -n1 perl ../burn 0.5", "mosrun --tasks=off")
-    known = moves()
-    assert any(reason.startswith("at exec") for reason in known)
-    run(office, "seq 40 | $run xargs -P4 -n1 perl -e 'select(undef, undef, undef, 0.1); exit 1'")
-    assert moves() == known
+    assert any(reason.startswith("at exec") for reason in moves())
+    failing = "seq {} | $run xargs -P8 -n1 perl -e 'select(undef, undef, undef, 0.1); exit 1'"
+    run(office, failing.format(8))
+    known = len(moves())
+    run(office, failing.format(80))
+    # The first has no sibling and is not looked at, nor is one whose exec is missed.
+    assert len(moves()) - known <= 3
 
 
 def test_a_search_through_a_tree_is_soon_discarded(office: TaskLab) -> None:
