@@ -72,7 +72,7 @@ Status HostedBody::freeze() {
 
 Status HostedBody::keep_lease() {
   home_.limit_sends();
-  const Status lasts = home_.check_lease();
+  Status lasts = home_.check_lease();
   if (lasts || home_.home_wait() == nullptr) return lasts;
   Status waited;
   const Status stopped = supervisor_->while_stopped([&] { return waited = await_home(); });

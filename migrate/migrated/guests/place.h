@@ -23,7 +23,7 @@ struct PlaceKey {
   std::string home, job;
   std::uint64_t epoch = 0;
 
-  auto operator<=>(const PlaceKey&) const = default;
+  auto operator<=>(const PlaceKey&) const = default;  // NOLINT(modernize-use-nullptr)
   MoveTrace trace() const { return {job, epoch}; }
   /// For the log.
   std::string describe() const;

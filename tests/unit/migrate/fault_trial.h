@@ -89,6 +89,9 @@ inline void follow_log(const char* program, std::function<void(std::string_view)
 /// Plays migrated for a real deputy. The job is cat(1), which ends when we do. The body of epoch N
 /// is on the node nN.
 class FaultTrial {
+ public:
+  virtual ~FaultTrial() = default;
+
  protected:
   static constexpr char kJob[] = "00112233445566778899aabbccddeeff";
 
@@ -96,7 +99,6 @@ class FaultTrial {
     require(job_echoes(), "the job starts");
     job_.await_sleep();
   }
-  virtual ~FaultTrial() = default;
 
   /// Gives a supervisor its end of the connection to the deputy.
   virtual void connect(std::uint64_t epoch, OwnedFd socket) = 0;

@@ -57,7 +57,7 @@ TEST(ForeseenAnswers, SpareTheQuestionUnlessHomeHasToldOfAChange) {
   Paths asked;
   wire::Foreseen missing;
   missing.mutable_answer()->set_error(ENOENT);
-  HomeFiles files(
+  tasks::HomeFiles files(
       [&](const wire::Question& question) -> Result<wire::Answer> {
         asked.push_back(question.path());
         return missing.answer();

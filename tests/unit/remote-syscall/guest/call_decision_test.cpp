@@ -1,5 +1,6 @@
 #include "remote-syscall/guest/calls/call_decision.h"
 
+#include <fmt/format.h>
 #include <gtest/gtest.h>
 #include <linux/audit.h>
 #include <linux/futex.h>
