@@ -92,8 +92,10 @@ class TaskLab:
         self.wait_for_nodes()
 
     def wait_for_nodes(self) -> None:
-        Cluster(self.lab)
+        cluster = Cluster(self.lab)
         await_open(self.lab)
+        # If loadd has found no migrated, its jobs stay until it has asked again.
+        wait_until(lambda: cluster.known()["n2"]["why_not"] == "", timeout=30, what="jobs may leave", every=0.2)
 
     def clear(self, as_root: str = "") -> None:
         self.lab.exec("n1", ["sh", "-ec", f"""
