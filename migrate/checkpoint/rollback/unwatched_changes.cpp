@@ -2,9 +2,7 @@
 
 #include <fmt/format.h>
 #include <fmt/ranges.h>
-#include <linux/magic.h>
 #include <sys/prctl.h>
-#include <sys/vfs.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -67,13 +65,9 @@ void UnwatchedSearch::run() {
     return std::ranges::any_of(planned_, [&](const auto& path) { return is_within(path, top); });
   });
   for (const std::string& top : tops) {
-    struct statfs system {};
-    const bool has_server = ::statfs(top.c_str(), &system) < 0 || system.f_type == NFS_SUPER_MAGIC;
-    const DirectorySearch::Visit each = [&](const std::string& path, bool is_users) {
+    const DirectorySearch::Visit each = [&](const std::string& path, bool /*is_users*/) {
       if (searched_.contains(path) || is_checkpoint_entry(path)) return false;
-      // Most files are in directories where the job could change no name, and writes to local
-      // files are logged wherever they are.
-      if (is_users || has_server) examine_directory(path);
+      examine_directory(path);
       return true;
     };
     DirectorySearch search(top, SIZE_MAX, SIZE_MAX, SIZE_MAX);

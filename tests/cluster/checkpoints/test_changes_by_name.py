@@ -90,6 +90,14 @@ def test_those_beyond_the_watched_directories_are_named(desk: Desk, far: str, cr
 
 
 @pytest.mark.parametrize("far", ["btrfs"], indirect=True)
+def test_one_in_an_unwatched_directory_of_another_user_is_named(desk: Desk, far: str) -> None:
+    directory = beyond(desk, far, "root")
+    desk.lab.exec("n1", ["chown", "root:", directory])
+    crash_after(desk, f"os.truncate('{directory}/cut', 1)")
+    assert f"{directory}/cut was not watched and has changed" in desk.refused("mosrun -R ckpt")
+
+
+@pytest.mark.parametrize("far", ["btrfs"], indirect=True)
 def test_a_job_restarts_beside_unwatched_directories(desk: Desk, far: str) -> None:
     own = beyond(desk, far, "root")
     crash_after(desk, f"os.makedirs('a/b'); open('a/b/c', 'x').write('once'); open('{own}/cut').read()")
