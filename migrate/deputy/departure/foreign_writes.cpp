@@ -1,12 +1,14 @@
 #include "migrate/deputy/departure/foreign_writes.h"
 
 #include <sys/mman.h>
+#include <sys/syscall.h>
 
 #include <algorithm>
 #include <cstring>
 #include <string_view>
 #include <thread>
 
+#include "common/kernel_file.h"
 #include "common/process/proc_stat.h"
 #include "common/process/time/cpu_time.h"
 #include "migrate/process_tree.h"
@@ -27,6 +29,20 @@ std::optional<std::uint64_t> cpu_ns_if_runnable(pid_t pid) {
   if (!stat || stat->state() != 'R') return std::nullopt;
   const auto used = cpu_time_of_process(pid);
   return used ? std::optional(used->runtime) : std::nullopt;
+}
+
+std::vector<pid_t> family_of(pid_t pid) {
+  std::vector<pid_t> family = children_of(pid);
+  family.resize(std::min(family.size(), kMostAwaitedChildren));
+  if (const auto stat = ProcStat::read(pid))
+    family.push_back(static_cast<pid_t>((*stat)[ProcStat::kParent]));
+  return family;
+}
+
+/// It has pinned the pages (mm/process_vm_access.c), so nothing would show or hold up its write.
+bool sleeps_in_write(pid_t writer) {
+  return read_kernel_text("/proc/" + std::to_string(writer) + "/syscall")
+      .starts_with(std::to_string(SYS_process_vm_writev) + " ");
 }
 
 }  // namespace
@@ -60,11 +76,8 @@ ForeignWrites::ForeignWrites(const AwayProcess& process, const std::vector<Memor
   digest_ = digest();
 }
 
-void ForeignWrites::let_family_run() const {
-  std::vector<pid_t> family = children_of(process_->pid);
-  family.resize(std::min(family.size(), kMostAwaitedChildren));
-  if (const auto stat = ProcStat::read(process_->pid))
-    family.push_back(static_cast<pid_t>((*stat)[ProcStat::kParent]));
+Status ForeignWrites::await_family() const {
+  const std::vector<pid_t> family = family_of(process_->pid);
   std::map<pid_t, std::uint64_t> runnable;
   for (const pid_t pid : family)
     if (const auto used = cpu_ns_if_runnable(pid)) runnable[pid] = *used;
@@ -74,6 +87,7 @@ void ForeignWrites::let_family_run() const {
     std::erase_if(runnable,
                   [](const auto& one) { return cpu_ns_if_runnable(one.first) != one.second; });
   }
+  return std::ranges::any_of(family, sleeps_in_write) ? other_writer() : Status{};
 }
 
 Status ForeignWrites::check_none() const {

@@ -22,8 +22,9 @@ class ForeignWrites {
   /// These tracked pages have been write-protected for the last time.
   void watch_marks(PageSet pages) { marked_ = std::move(pages); }
   /// On a crowded home a writer may get no CPU during the whole pause. Waits briefly for the
-  /// likeliest ones, its parent and children, if they are ready to run.
-  void let_family_run() const;
+  /// likeliest ones, its parent and children, if they are ready to run. Fails if one sleeps in a
+  /// write.
+  Status await_family() const;
   /// Fails if something has been written.
   Status check_none() const;
 

@@ -98,7 +98,7 @@ Result<std::unique_ptr<AwayProcess>> Outbound::make() {
   DROVER_CHECK(order_.at_exec() || !threads_.empty() ? freeze_at_exec() : freeze_after_contents());
   if (const Status sent = send_image(); !sent) return sender_.explain(sent.error());
   DROVER_CHECK(agree());
-  if (writes_) writes_->let_family_run();
+  if (writes_) DROVER_CHECK(writes_->await_family());
   if (writes_) DROVER_CHECK(writes_->check_none());
   if (view_can_wait()) DROVER_CHECK(begin_view());
   DROVER_CHECK(commit());

@@ -1,5 +1,8 @@
 """Another process writes to one that is being moved (migrate/deputy/departure/foreign_writes.h)."""
 
+import os
+import signal
+
 import pytest
 
 from fault_cases import FaultLab
@@ -44,3 +47,23 @@ def test_a_write_during_a_homecoming_is_not_lost(fault_lab: FaultLab, memory: st
     job = FedJob(fault_lab.lab, [str(PROGRAMS / "written"), memory])
     assert write_during(fault_lab, "deputy.home.laid-out", job, "home") == ""
     assert job.finish() == (0, f"0 lost\n{failed} failed\n", "")
+
+
+def test_a_write_that_waits_in_the_kernel_keeps_it_at_home(fault_lab: FaultLab) -> None:
+    """The writer has pinned the page, and waits for its own data."""
+    lab = fault_lab.lab
+    fault_lab.prepare({})
+    lab.exec("n1", ["sh", "-ec", "cd /tmp; mkdir plain slow; echo w > plain/w; bindfs plain slow"])
+    [(server, _)] = fault_lab.processes("n1", ["bindfs"])
+    job = FedJob(lab, [str(PROGRAMS / "written"), "small", "/tmp/slow/w"], node="home")
+    os.kill(server, signal.SIGSTOP)
+    try:
+        job.feed("1\n")
+        writes = ["sh", "-c", "grep -qs '^311 ' /proc/*/syscall"]
+        wait_until(lambda: lab.exec("n1", writes, check=False).returncode == 0)
+        said = lab.exec("n1", ["mosmigrate", job.pid, "n2"], check=False).stderr
+    finally:
+        os.kill(server, signal.SIGCONT)
+    assert job.line() == "" and job.finish() == UNHARMED
+    assert "another process is writing" in said
+    lab.exec("n1", ["umount", "/tmp/slow"])

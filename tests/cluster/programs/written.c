@@ -1,11 +1,13 @@
 // written data|stack|small|large: prints the pid of a child, into whose memory of that kind it
 // writes by process_vm_writev(2): after a line "1" of its input once, after a line "9" again and
 // again. It answers each line. At the end of its input, it prints how many writes were lost and how
-// many failed.
+// many failed. A second argument names a file from whose mapping it takes what it writes.
+#include <fcntl.h>
 #include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <sys/uio.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -23,6 +25,14 @@ static int count_lost(const volatile char* slots, int told) {
   return 0;
 }
 
+static char* map_source(const char* path) {
+  const int file = open(path, O_RDONLY);
+  char* const source = mmap(NULL, 1, PROT_READ, MAP_PRIVATE, file, 0);
+  madvise(source, 1, MADV_DONTFORK);
+  close(file);
+  return source;
+}
+
 int main(int argc, char** argv) {
   char stack[kSlots];
   int tell[2];
@@ -34,6 +44,7 @@ int main(int argc, char** argv) {
   if (strcmp(argv[1], "data") == 0) slots = data;
   if (strcmp(argv[1], "stack") == 0) slots = stack;
   memset(slots, 1, size);
+  char* const source = argc > 2 ? map_source(argv[2]) : "w";
   const pid_t child = fork();
   if (child == 0) return count_lost(slots, tell[0]);
 
@@ -43,7 +54,7 @@ int main(int argc, char** argv) {
   for (char line[9] = ""; count < kSlots; usleep(200)) {
     const int is_asked = poll(&input, 1, line[0] == '9' ? 0 : -1);
     if (is_asked && !fgets(line, sizeof line, stdin)) break;
-    const struct iovec from = {"w", 1};
+    const struct iovec from = {source, 1};
     const struct iovec to = {slots + count, 1};
     ++*(process_vm_writev(child, &from, 1, &to, 1, 0) == 1 ? &count : &failed);
     if (is_asked) puts("");
