@@ -1,10 +1,13 @@
 #include "migrate/guest/code/random_sites.h"
 
+#include <sys/mman.h>
 #include <unistd.h>
 
 #include <algorithm>
 #include <array>
 #include <cstring>
+
+#include "common/process/memory/memory_map.h"
 
 namespace drover {
 namespace {
@@ -75,6 +78,25 @@ std::vector<RandomSite> find_random_sites(const OwnedFd& file, std::uint64_t off
   if (std::ranges::all_of(sites, &RandomSite::is_fallback))
     for (RandomSite& site : sites) site.is_fallback = false;
   return sites;
+}
+
+// An executable stack has only trampolines, and data that would be taken for code.
+bool may_have_generated_sites(const ForeignMemory& memory) {
+  std::uint64_t bytes_left = 4 << 20;
+  const auto areas = read_mappings(memory.pid());
+  if (!areas) return false;
+  for (const MemoryArea& area : *areas) {
+    if (!area.anonymous() || (area.protection & PROT_EXEC) == 0 || area.name == "[stack]") continue;
+    const std::size_t size = area.range.size();
+    if (size > bytes_left) return true;
+    bytes_left -= size;
+    std::vector<std::uint8_t> code(size + kSiteMargin);
+    if (!memory.read_some(area.range.start, std::as_writable_bytes(std::span(code).first(size))))
+      continue;
+    for (std::size_t block = 0; block < size; block += kSiteBlock)
+      if (has_random_opcode(&code[block])) return true;
+  }
+  return false;
 }
 
 }  // namespace drover

@@ -3,6 +3,7 @@
 #pragma once
 
 #include "common/owned_fd.h"
+#include "common/process/memory/foreign_memory.h"
 #include "remote-syscall/guest/body/instruction_traps.h"
 
 namespace drover {
@@ -15,5 +16,8 @@ inline constexpr std::uint64_t kMostSearchedCode = 64 << 20;
 /// read through the body, whose resident memory it would become.
 std::vector<RandomSite> find_random_sites(const OwnedFd& file, std::uint64_t offset,
                                           ForeignRange place);
+
+/// Whether executable memory without a file has such a site, or is too large to be searched often.
+bool may_have_generated_sites(const ForeignMemory& memory);
 
 }  // namespace drover

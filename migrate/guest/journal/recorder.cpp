@@ -3,6 +3,7 @@
 #include <sys/syscall.h>
 
 #include "common/fault.h"
+#include "migrate/guest/code/random_sites.h"
 #include "remote-syscall/guest/journal/recorded_inputs.h"
 #include "remote-syscall/guest/journal/timed_call.h"
 
@@ -40,7 +41,19 @@ Status JournalRecorder::end_bundle() {
 Status JournalRecorder::beat() {
   if (records_time() && cpu_ns_of(body_) - marked_cpu_ns_ >= JournalEntry::kMarkPeriodNs)
     add_mark();
+  search_generated_code();
   return entries_.data().empty() ? Status{} : send_all();
+}
+
+// Such code can change without a call, so it gets no breakpoints.
+void JournalRecorder::search_generated_code() {
+  if (!body_.instruction_traps.are_complete()) return;
+  const std::int64_t used_ns = cpu_ns_of(body_);
+  if (std::exchange(searched_cpu_ns_, used_ns) == used_ns ||
+      !may_have_generated_sites(body_.memory))
+    return;
+  body_.instruction_traps.note_unsearched_code();
+  add_mark();  // the doubt leaves with it
 }
 
 // A call that is in the journal is not made again, so what it has left to be sent goes with it.

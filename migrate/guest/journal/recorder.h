@@ -53,6 +53,7 @@ class JournalRecorder final : public BodyJournal, public FrameTap {
   using Kind = JournalEntry::Kind;
 
   void add(const JournalEntry& entry);
+  void search_generated_code();
   void add_mark();
   void add_cpu_accounts();
 
@@ -66,6 +67,7 @@ class JournalRecorder final : public BodyJournal, public FrameTap {
   bool may_mark_ = true;  // the entries of one call or frame stay together
   std::int64_t marked_ns_ = 0;
   std::int64_t marked_cpu_ns_;
+  std::int64_t searched_cpu_ns_ = 0;
   ClockDistances distances_{};            // as they were recorded last
   Bytes request_data_;                    // of the last call that had to go home
   ProbeWatch probes_;                     // since the last snapshot

@@ -78,7 +78,7 @@ Status Replay::run(BodySupervisor& supervisor, const OwnedFd& children, const Si
     const bool is_over = journal_.entries().empty();
     // The program's clocks are the node's from now on, and must not step back.
     if (is_over && clock_.now() + ClockPage::kLeadNs <= now_in_body(body_, CLOCK_MONOTONIC))
-      return {};
+      return check_work_done();
     if (is_over) std::this_thread::sleep_for(kLongLook);
     Status outcome = is_over ? Status{} : take_turn(children);
     if (outcome) outcome = check_limits();
@@ -86,6 +86,13 @@ Status Replay::run(BodySupervisor& supervisor, const OwnedFd& children, const Si
     log_divergence();
     return outcome;
   }
+}
+
+// The node's time stamp counter ends a search at once that the lost body has spent its time on.
+Status Replay::check_work_done() {
+  clock_.note_cpu(cpu_ns_of(body_));
+  const bool has_unrecorded_counter = answers_.has_drawn() && !clock_.is_published();
+  return has_unrecorded_counter && clock_.has_skipped_work() ? diverged() : Status{};
 }
 
 // A snapshot of version 5 may claim a later time than its first reading.

@@ -43,6 +43,7 @@ class Replay {
   Status feed_frame(const JournalEntry& entry);
   void insert_probes();
   Status check_limits();
+  Status check_work_done();
   bool is_stuck();
   void log_divergence();
 

@@ -138,6 +138,24 @@ def test_what_it_gets_too_often_is_not_promised_and_never_wrong(faults: FaultLab
 
 
 @pytest.mark.alone
+def test_a_search_that_rdtsc_limits_does_not_go_on_without_its_work(faults: FaultLab) -> None:
+    job = FedJob(faults.lab, shell(f"{PROGRAMS}/inputs"))
+    assert job.ask("search") == "done"
+    faults.kill("n2", "guest")
+    status, output, error = job.finish()
+    assert status != 0 and output == "" and "it did not repeat what it had done (it may use RDTSC" in error
+
+
+@NEEDS_RDRAND
+def test_rdrand_in_generated_code_is_not_promised(faults: FaultLab) -> None:
+    job = FedJob(faults.lab, shell(f"{PROGRAMS}/inputs"))
+    job.await_listed(protected=True)
+    assert job.ask("generated")
+    wait_until(lambda: "RDRAND" in (job.listed().get("unprotected_why") or ""), every=0.1)
+    assert job.finish()[0] == 0
+
+
+@pytest.mark.alone
 @pytest.mark.parametrize("source, outcome", [("rdtsc", {"where": "n2", "protected": False}),
                                              ("clock", {"state": "home"})])
 def test_polling_that_cannot_be_recorded_is_noticed(faults: FaultLab, source: str, outcome: dict[str, object]) -> None:

@@ -66,6 +66,26 @@ static unsigned long go_astray(void) {
   return 1;
 }
 
+// For some seconds.
+static unsigned long search_by_rdtsc(void) {
+  unsigned long steps = 0;
+  for (const unsigned long end = __builtin_ia32_rdtsc() + (1UL << 33);
+       __builtin_ia32_rdtsc() < end;)
+    ++steps;
+  puts("done");
+  fflush(stdout);
+  getchar();
+  return steps;
+}
+
+static unsigned long generated_rdrand(void) {
+  static const volatile unsigned char kCode[] = {0x0f, 0xc7, 0xf0, 0xc3};
+  unsigned char* const page =
+      mmap(NULL, 4096, PROT_READ | PROT_WRITE | PROT_EXEC, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+  for (size_t i = 0; i < sizeof kCode; ++i) page[i] = kCode[i];
+  return ((unsigned (*)(void))page)();
+}
+
 static unsigned long input(const char* line) {
   unsigned long sum = 0;
   if (strcmp(line, "clock\n") == 0) return raw_clock();
@@ -73,6 +93,8 @@ static unsigned long input(const char* line) {
   while (strcmp(line, "endless clock\n") == 0) raw_clock();
   if (strcmp(line, "vdso\n") == 0) return vdso_random();
   if (strcmp(line, "astray\n") == 0) return go_astray();
+  if (strcmp(line, "search\n") == 0) return search_by_rdtsc();
+  if (strcmp(line, "generated\n") == 0) return generated_rdrand();
   if (strcmp(line, "waits\n") == 0) return time_of_waits();
   if (strcmp(line, "rdtsc\n") == 0) return __builtin_ia32_rdtsc();
   if (strcmp(line, "rdrand\n") == 0) return rdrand();
