@@ -97,6 +97,7 @@ Status Replay::check_work_done() {
 
 // A snapshot of version 5 may claim a later time than its first reading.
 Status Replay::start() {
+  own_cpu_at_start_ns_ = now_ns(CLOCK_PROCESS_CPUTIME_ID);
   threads_.emplace(body_, *supervisor_, answers_, clock_);
   scheduler_.emplace(body_, journal_, answers_, clock_, *threads_);
   DROVER_CHECK(journal_.fill());
@@ -361,7 +362,12 @@ Status Replay::check_limits() {
   limits_checked_ = now;
   const bool may_stray = body_.threads.size() > 1 || clock_.is_published() || answers_.has_drawn();
   const auto most_cpu_time = order_.most_cpu_time() / (may_stray ? 3 : 1);
-  const bool is_late = (may_stray && is_stuck()) ||
+  // Many threads that sleep briefly use our CPU time, and hardly any of their own.
+  const bool is_laborious =
+      body_.threads.size() > 1 &&
+      std::chrono::nanoseconds(now_ns(CLOCK_PROCESS_CPUTIME_ID) - own_cpu_at_start_ns_) >
+          most_cpu_time + std::chrono::seconds(order_.seconds) / 4;
+  const bool is_late = (may_stray && is_stuck()) || is_laborious ||
                        std::chrono::seconds(cpu_ns_of(body_) / std::nano::den) > most_cpu_time ||
                        now - began_ > order_.longest_replay();
   // Behind the last step nothing has to be repeated.

@@ -64,6 +64,7 @@ class Replay {
   Clock::time_point went_on_at_ = began_;
   std::uint64_t taken_ = 0;  // entries, when the limits were checked
   std::int64_t cpu_at_taken_ns_ = 0;
+  std::int64_t own_cpu_at_start_ns_ = 0;
   std::int64_t body_cpu_ns_ = 0;
   int idle_checks_ = 0;      // in a row: no entry was taken, and no thread has run
   bool skips_rest_ = false;  // of the marks and readings

@@ -175,6 +175,26 @@ def test_a_recovery_that_goes_astray_ends(faults: FaultLab) -> None:
     wait_until(lambda: job.listed("--ended").get("lost"), timeout=80, every=0.5, what="it is given up")
 
 
+@pytest.mark.slow
+def test_the_recovery_of_many_polling_threads_ends(faults: FaultLab) -> None:
+    """Their replay takes its supervisor's CPU time, and little of their own."""
+    job = FedJob(faults.lab, python("""
+import threading
+def poll():
+    while True:
+        time.sleep(1e-5)
+input()
+for _ in range(100):
+    threading.Thread(target=poll, daemon=True).start()
+print("polling")
+sys.stdin.read()"""))
+    assert job.ask() == "polling"
+    wait_until(lambda: job.listed()["cpu_away_s"] > 0.5, timeout=30, every=0.5)
+    faults.kill("n2", "guest")
+    wait_until(lambda: job.listed().get("recoveries") or job.listed("--ended").get("lost"), timeout=120, every=1)
+    job.finish()
+
+
 def test_random_bytes_stay_random_when_they_are_no_longer_recorded(faults: FaultLab) -> None:
     job = FedJob(faults.lab, shell(f"{PROGRAMS}/inputs"))
     numbers = [int(job.ask(source)) for source in ["vdso", "many vdso", "vdso", "vdso"]]
