@@ -4,6 +4,7 @@ import argparse
 import collections
 import contextlib
 import json
+import os
 import re
 import shutil
 import subprocess
@@ -76,6 +77,15 @@ def fetch_gawk(sources):
         tree.mkdir()
         subprocess.run(["tar", "-xf", archive, "-C", tree, "--strip-components=1", "--no-same-owner"], check=True)
     subprocess.run(["./configure"], cwd=sources / "configured", env={"PATH": PATH}, check=True, capture_output=True)
+
+
+def install_julia(sources: Path) -> None:
+    """Debian has none. Files that are still to be written to disk would be hashed for each move."""
+    if not shutil.which("micromamba"):
+        sys.exit("julia: micromamba is missing")
+    subprocess.run(["micromamba", "create", "-qy", "-p", sources / "julia", "-c", "conda-forge", "julia"],
+                   check=True, capture_output=True)
+    os.sync()
 
 
 def add_office_options(parser: argparse.ArgumentParser) -> None:
