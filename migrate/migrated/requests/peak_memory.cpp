@@ -16,8 +16,9 @@
 namespace drover {
 namespace {
 
-/// Measuring takes no more than a fiftieth of a CPU.
-constexpr int kRestPerMeasurement = 50;
+/// Measuring takes no more than this part of a CPU: the first while peaks grow by a tenth, else the
+/// second.
+constexpr int kRestWhileGrowing = 50, kRestWhileSteady = 400;
 
 std::uint64_t proportional_bytes(const std::vector<PeakMemory::Process>& processes) {
   std::map<pid_t, std::uint64_t> kib;
@@ -61,15 +62,21 @@ void PeakMemory::measure() {
   if (measured_.valid()) {
     if (measured_.wait_for(Clock::duration::zero()) != std::future_status::ready) return;
     const Measured measured = measured_.get();
-    for (const Sum& sum : measured.sums)
-      if (const auto job = sum.job.lock()) job->usage.raise_peak(sum.bytes);
-    rest_until_ = measured.rest_until;
+    bool grows = false;
+    for (const Sum& sum : measured.sums) {
+      const auto job = sum.job.lock();
+      if (!job) continue;
+      grows = grows || sum.bytes > job->usage.peak_bytes() * 11 / 10;
+      job->usage.raise_peak(sum.bytes);
+    }
+    rest_until_ =
+        measured.when + (grows ? kRestWhileGrowing : kRestWhileSteady) * measured.cpu_time;
   }
   if (wanted.empty() || Clock::now() < rest_until_) return;
   std::packaged_task<Measured()> task([sums = std::move(wanted)]() mutable {
     for (Sum& sum : sums) sum.bytes += proportional_bytes(sum.at_home);
     const std::chrono::nanoseconds used(now_ns(CLOCK_THREAD_CPUTIME_ID));
-    return Measured{std::move(sums), Clock::now() + kRestPerMeasurement * used};
+    return Measured{std::move(sums), Clock::now(), used};
   });
   measured_ = task.get_future();
   try {

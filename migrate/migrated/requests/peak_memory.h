@@ -39,7 +39,8 @@ class PeakMemory {
   };
   struct Measured {
     std::vector<Sum> sums;
-    Clock::time_point rest_until;
+    Clock::time_point when;
+    std::chrono::nanoseconds cpu_time;
   };
 
   std::vector<Sum> wanted_;
