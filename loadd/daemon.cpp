@@ -167,6 +167,7 @@ void LoadDaemon::beat() {
   else
     log_warn("load: {}", load.error().message());
   if (status_ && status_->speed() > 0) load_.speed = status_->speed();
+  balancer_.costs().set_home_speed(load_.speed);
   metrics_.load(own_vector());
   // One that is slow is not asked again before it has answered.
   if (asking_) return;
@@ -223,9 +224,10 @@ void LoadDaemon::heard_jobs(const MigratedCalls::Replies& replies) {
   for (const local::Job& job : all.jobs())
     if (job.job().empty() && job.adopted()) *adoptable_.add_jobs() = job;
   balancer_.costs().take_calls(Clock::now(), all);
+  balancer_.accounts().update(Clock::now(), all);
   jobs_ = watch_.update(Clock::now(), all);
   if (programs_.update(all, exits_.follow(all))) jobs_have_started();
-  for (JobFigures& job : jobs_) programs_.complete(job);
+  for (JobFigures& job : jobs_) complete(job);
   if (Clock::now() - last_started_ > kLooksOn) looks_.reset();
   await_starts();
   await_execs();
@@ -233,6 +235,10 @@ void LoadDaemon::heard_jobs(const MigratedCalls::Replies& replies) {
   place_as_asked(all, jobs_, Asked::kNode);
   place_jobs();
   place_as_asked(all, jobs_, Asked::kBest);
+}
+
+void LoadDaemon::complete(JobFigures& job) {
+  programs_.complete(job, balancer_.accounts().expected_round_trips(job.pid));
 }
 
 /// Whatever this node hears of the others: its guests' homes may be reached where their loadd is
@@ -369,7 +375,9 @@ void LoadDaemon::order(const MoveOrder& move, bool at_exec) {
                    made.from() == settings_.node && made.to() != settings_.node) {
           balancer_.costs().left_home(Clock::now(), made, balancer_.settings(),
                                       at_exec || move.at_once);
+          jobs_have_started();  // its siblings may be waiting for its first figures
         }
+        if (moved) balancer_.accounts().arrived(move.pid, moved->front().migrated());
         if (moved) programs_.placed(move.pid);
         balancer_.move_ended(Clock::now(), move.pid, moved ? Status() : Status(moved.error()));
       },

@@ -66,6 +66,7 @@ class LoadDaemon {
   void beat();
   void heard_status(const Result<MigratedCalls::Replies>& replies);
   void heard_jobs(const MigratedCalls::Replies& replies);
+  void complete(JobFigures& job);
   void place_jobs();
   void relieve_node();
   void tell_addresses();

@@ -76,11 +76,12 @@ void LoadDaemon::glance_at_jobs(local::JobList list) {
     if (!listed.contains(job.pid())) *list.add_jobs() = job;
   last_list_ = Clock::now();
   forget_ended();
+  balancer_.accounts().update(Clock::now(), list);
   programs_.update(list, exits_.follow(list));
   await_execs();
   if (!port_ || port_->gossip().fenced()) return;
   std::vector<JobFigures> jobs = watch_.glance(Clock::now(), list);
-  for (JobFigures& job : jobs) programs_.complete(job);
+  for (JobFigures& job : jobs) complete(job);
   place_as_asked(list, jobs, Asked::kNode);
   for (const MoveOrder& move : balancer_.decide_for_started(Clock::now(), nodes_to_choose(), jobs))
     order(move);
@@ -119,9 +120,10 @@ void LoadDaemon::place_executed(const local::JobList& list) {
   const std::vector<KnownNode> nodes = nodes_to_choose();
   for (const local::Job& job : list.jobs()) {
     programs_.executed(job);
+    balancer_.accounts().update(Clock::now(), job);
     if (!programs_.is_placed_at_exec(job.pid())) continue;
     JobFigures figures = figures_of(job);
-    programs_.complete(figures);
+    complete(figures);
     if (!figures.at_home || !figures.settled || figures.is_brief) continue;
     if (has_place_by_user(job))
       place_as_asked(job, figures, nodes, /*at_exec=*/true);

@@ -31,6 +31,8 @@ constexpr std::pair<std::string_view, std::string_view> kAdvice[] = {
     {"loadd was not", "see mosctl check"},
     {"many system calls", "use larger tasks or buffers, and keep its files on a local disk"},
     {"would return home", "let each process compute for longer between its forks and execs"},
+    {"than they saved", "give each process more work and fewer system calls; see mosstat --moves"},
+    {"being tried", "nothing; it follows as soon as they gain"},
     {"forced home", "see mosstat --moves for the call, and drover(7)"},
     {"had come home", "see mosstat --moves for the reason"},
     {"copying its",

@@ -54,6 +54,7 @@ void Balancer::set_levels(CpuLevel own, CpuLevel usual) {
 }
 
 MeasuredCosts& Balancer::costs() { return state_->costs; }
+StayAccounts& Balancer::accounts() { return state_->accounts; }
 
 std::vector<MoveOrder> Balancer::decide(TimePoint now, const std::vector<KnownNode>& nodes,
                                         const std::vector<JobFigures>& jobs) {
@@ -86,23 +87,27 @@ std::vector<MoveOrder> Balancer::State::decide(TimePoint now, const std::vector<
 
   Chooser chooser = this->chooser(nodes);
   // What the nodes say is older than the choice of a place at the start.
+  const auto is_unheard = [&](const JobFigures& job) {
+    return !job.at_home && job.promised > 0 && job.since_move.value_or(kUnheardFor) < kUnheardFor;
+  };
   const auto was_placed = [&](const JobFigures& job) {
-    const bool unheard =
-        !job.at_home && job.promised > 0 && job.since_move.value_or(kUnheardFor) < kUnheardFor;
-    return unheard || (job.best && job.watched < settings.settle) ||
+    return (job.best && job.watched < settings.settle) ||
            view.placed_by_user(now, job, settings.settle);
   };
   std::vector<MovableJob> departures;
   for (const JobFigures& job : jobs)
     if (job.settled && !job.never_automatic && !job.is_brief && !orders.contains(job.pid) &&
-        (!is_between_rounds || is_judged_between_rounds(job)))
+        (!is_between_rounds || is_judged_between_rounds(job) ||
+         !accounts.why_losing(job.pid).empty()))
       if (Place* place = chooser.find(view.place_of(job)))
-        departures.push_back({&job, place, demand_of(job), needs(now, job), was_placed(job)});
+        departures.push_back(
+            {&job, place, demand_of(job), needs(now, job), was_placed(job), is_unheard(job)});
   if (!is_between_rounds) note_misplaced(departures, chooser);
+  if (!is_between_rounds) note_speeds(chooser);
 
   std::vector<MoveOrder> planned;
   for (const PlannedMove& move :
-       plan_moves(settings, chooser, mean_age(nodes), departures, budget, random)) {
+       plan_moves(settings, chooser, mean_age(nodes), departures, budget, accounts, random)) {
     const std::string& target = move.target->name;
     view.ordered(now, *move.job, target);
     note_order(now, *move.job, target);
@@ -130,6 +135,9 @@ std::optional<MoveOrder> Balancer::place_at_exec(TimePoint now, const std::vecto
                std::max({0.0, others - 1, each * s.view.threads_away()});
   const Place* const target = s.better_than_home(now, chooser, rest, job);
   if (target == nullptr) return std::nullopt;
+  const double stake = target->tariff.move_cpu.of(job.carried());
+  if (!job.best && !s.accounts.why_not(job.pid, stake).empty()) return std::nullopt;
+  s.accounts.begin(job.pid, stake);
   s.view.ordered(now, job, target->name);
   s.note_order(now, job, target->name);
   return MoveOrder{job.pid, target->name,
@@ -144,6 +152,12 @@ bool Balancer::State::may_order(pid_t pid) const {
 void Balancer::State::note_order(TimePoint now, const JobFigures& job, const std::string& target) {
   orders[job.pid] = {job.uid, target};
   budget.begin(now, job.pid, job.where, job.carried());
+}
+
+void Balancer::State::note_speeds(Chooser& chooser) {
+  if (const Place* const own = chooser.find(home.name))
+    for (const Place& place : chooser.places())
+      accounts.set_speed(place.name, place.speed / own->speed);
 }
 
 // Reports are noisy, so one period without a cheaper node takes only a part away.
@@ -215,6 +229,7 @@ void Balancer::move_ended(TimePoint now, pid_t pid, const Status& outcome) {
     s.refusals.accepted(pid, uid, target);
   else
     s.refusals.refused(now, pid, uid, target, outcome.error(), s.settings.refusal_rest);
+  if (!outcome) s.accounts.failed(pid, outcome.error());
   s.view.ended(now, pid, outcome.ok());
   s.budget.end(now, pid, outcome.ok());
   s.orders.erase(order);

@@ -16,6 +16,7 @@
 #include "loadd/placement/measured_costs.h"
 #include "loadd/placement/open_nodes.h"
 #include "loadd/placement/settings.h"
+#include "loadd/placement/stay_accounts.h"
 
 namespace drover {
 
@@ -58,7 +59,7 @@ class Balancer {
 
   /// The same in between, of `jobs` whose CPU time has not been measured again. Only those are
   /// moved that are at home: young ones that compute or whose programs have taken long before,
-  /// and those that a call has forced there.
+  /// and those that a call has forced there; and those whose stay loses.
   std::vector<MoveOrder> decide_for_started(TimePoint now, const std::vector<KnownNode>& nodes,
                                             const std::vector<JobFigures>& jobs);
 
@@ -76,6 +77,8 @@ class Balancer {
 
   /// Where it is told what moves and calls have cost.
   MeasuredCosts& costs();
+  /// And what stays have gained.
+  StayAccounts& accounts();
 
   /// How an ordered move ended. One that was refused is not tried again at once.
   void move_ended(TimePoint now, pid_t pid, const Status& outcome);

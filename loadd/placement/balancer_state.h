@@ -38,7 +38,8 @@ struct Balancer::State {
   /// pays.
   const Place* better_than_home(TimePoint now, Chooser& chooser, const Place& at_home,
                                 const JobFigures& job);
-  /// Once in each period.
+  /// These two once in each period.
+  void note_speeds(Chooser& chooser);
   void note_misplaced(const std::vector<MovableJob>& jobs, Chooser& chooser);
   Demand demand_of(const JobFigures& job) const;
   bool may_order(pid_t pid) const;
@@ -60,6 +61,7 @@ struct Balancer::State {
   /// likely to be the same program, and would leave such a node free for the next, and the next.
   std::map<uid_t, std::set<std::string>> unfit_nodes;
   MeasuredCosts costs;
+  StayAccounts accounts;
   std::mt19937_64 random;
 };
 

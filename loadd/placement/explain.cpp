@@ -20,6 +20,20 @@ std::string note(const Place& place) {
   return words + fmt::format(", memory {:.0f} % used", 100 * used);
 }
 
+/// `place` is without the process.
+std::string time_in_words(const Place& place, const Demand& demand, double cost) {
+  const double waiting = place.home ? 0 : demand.calls * place.tariff.call / place.speed;
+  const double own = slowness(place, place.rivals() + demand.threads) + waiting;
+  return fmt::format("{:.1f} s on {} (others lose {:.1f} s)", own, place.name,
+                     std::max(0.0, cost - own));
+}
+
+std::string comparison(Place here, double cost, const Chooser::Choice& best, const Demand& demand) {
+  take_away(here, demand);
+  return "a CPU second takes " + time_in_words(*best.place, demand, best.cost) + " and " +
+         time_in_words(here, demand, cost);
+}
+
 }  // namespace
 
 local::Explanation Balancer::explain(TimePoint now, const std::vector<KnownNode>& nodes,
@@ -111,8 +125,7 @@ std::string Balancer::State::verdict(TimePoint now, const JobFigures& job, const
   if (view.placed_by_user(now, job, settings.settle))
     return stays + fmt::format("it was moved there manually less than {:g} s ago", settings.settle);
   const double cost = chooser.costs().to_keep(*here, demand);
-  const std::string compared =
-      fmt::format("{} costs {:.2f}, {} {:.2f}", best->place->name, best->cost, here->name, cost);
+  const std::string compared = comparison(*here, cost, *best, demand);
   if (best->cost > cost * (1 - settings.hysteresis)) {
     if (chooser.costs().of_calls(*best->place, demand) > best->cost / 2)
       return stays + "it makes many system calls, which would be forwarded home: " + compared;
@@ -146,6 +159,9 @@ std::string Balancer::State::verdict(TimePoint now, const JobFigures& job, const
     return stays + fmt::format("it has used {:.1f} s of CPU time; a move pays off after {:.1f} s",
                                job.lived, job.promised + from / here->speed);
   }
+  const std::string debt =
+      accounts.why_not(job.pid, best->place->tariff.move_cpu.of(job.carried()));
+  if (here->home && !debt.empty()) return stays + debt;
   return fmt::format("is about to move to {}: {}", best->place->name, compared);
 }
 

@@ -96,10 +96,16 @@ void MeasuredCosts::take_calls(TimePoint now, const local::JobList& list) {
   if (call_cpu_ && is_old(*call_cpu_)) call_cpu_.reset();
 }
 
+void MeasuredCosts::set_home_speed(double speed) {
+  constexpr double kLeast = 0.25;
+  home_speed_ = std::clamp(speed, kLeast, 1.0);
+}
+
 Tariff MeasuredCosts::of(const std::string& node, const PlacementSettings& settings) const {
   Tariff tariff;
   tariff.transfer = {settings.freeze, 1 / (settings.bandwidth * 1e6)};
   tariff.call = settings.call_cost / 1000;
+  tariff.move_cpu = {tariff.move_cpu.fixed / home_speed_, tariff.move_cpu.per_byte / home_speed_};
   if (move_cpu_) tariff.move_cpu = move_cpu_->value;
   if (call_cpu_) tariff.call_cpu = call_cpu_->value;
   if (const auto measured = links_.find(node); measured != links_.end()) {

@@ -32,6 +32,8 @@ class MeasuredCosts {
   /// Of jobs on that node, as of the last call of the two above. What an administrator has set, or
   /// nobody has measured, is that of `settings`.
   Tariff of(const std::string& node, const PlacementSettings& settings) const;
+  /// Until a move has been measured, a slow CPU is expected to need longer for one.
+  void set_home_speed(double speed);
 
  private:
   template <class T>
@@ -57,6 +59,7 @@ class MeasuredCosts {
   std::optional<Measured<MoveTime>> move_cpu_;
   std::optional<Measured<double>> call_cpu_;  ///< seconds
   std::unordered_map<pid_t, Served> served_;
+  double home_speed_ = 1;
 };
 
 }  // namespace drover

@@ -2,8 +2,6 @@
 
 #include <algorithm>
 #include <bit>
-#include <cmath>
-#include <limits>
 #include <set>
 
 #include "common/local/states.h"
@@ -25,12 +23,6 @@ constexpr double kLastRun = 0.3;
 constexpr double kLeastPlacedAtExec = 0.1;
 constexpr double kMostlyBusy = 0.5;
 constexpr int kRunsAfterFutileStay = 20;
-/// For a CPU second: even on a fast link the run has taken several times as long as at home.
-constexpr double kFutileRoundTrips = 15'000;
-/// A program whose lookups still need round trips after so many runs asks for new names each time.
-constexpr int kLearningRuns = 24;
-/// With each run that stays at home: round trips that keep all there are not measured again.
-constexpr double kRoundTripsFade = 0.9;
 
 /// To serve imports costs home about as much as to run them: between the lookups libraries are
 /// mapped, which ends each batch of answers. A program that imports for so many CPU seconds does
@@ -43,7 +35,10 @@ constexpr double kMostBySiblings = 3;
 /// To move more costs home about as much as a short task takes. So siblings have to have run for
 /// ten times that cost.
 constexpr double kSmallBytes = 64e6, kSiblingSecondsPerByte = 30e-9;
+
 constexpr std::uint32_t kStoredFormat = 2;
+/// At the end of each of its programs. They are written as 0.
+constexpr int kUnusedFields = 7;
 
 /// Is no program of anybody's: it asks where the one is to start that it then becomes.
 constexpr char kLauncher[] = "mosrun";
@@ -116,8 +111,7 @@ void ProgramHistory::take_exit(const KernelAccounting::Exit& exit) {
 }
 
 // Not only when the run ends: a build starts the next ones meanwhile.
-void ProgramHistory::note_homecoming(Process& process) {
-  process.was_forced_home = process.was_forced_home || process.run.was_forced_home();
+void ProgramHistory::note_homecoming(const Process& process) {
   const auto past = past_.find(process.program);
   if (past != past_.end() && process.run.needed_home_to_start())
     past->second.runs_to_wait = kRunsAfterFutileStay;
@@ -164,8 +158,7 @@ ProgramHistory::Process ProgramHistory::begun(const local::Job& job, bool is_new
                                               bool placed) const {
   Program program(job.uid(), job.command());
   const Past* const past = past_of(program);
-  const RunWatch run(job, is_new, past != nullptr ? past->stay() : std::nullopt,
-                     past != nullptr && past->is_placed_at_exec());
+  const RunWatch run(job, is_new, past != nullptr && past->is_placed_at_exec());
   return {std::move(program), run, 0, placed};
 }
 
@@ -178,7 +171,7 @@ ProgramHistory::Run ProgramHistory::run_of(pid_t pid) const {
           process.placed || process.has_left || process.program.second == kLauncher};
 }
 
-void ProgramHistory::complete(JobFigures& job) const {
+void ProgramHistory::complete(JobFigures& job, double round_trips) const {
   const auto found = processes_.find(job.pid);
   if (found == processes_.end()) return;
   const Process& process = found->second;
@@ -188,7 +181,7 @@ void ProgramHistory::complete(JobFigures& job) const {
     job.promised = past->expected(process.run.used()) + process.cpu - process.run.used();
   if (past != nullptr && job.at_home && job.promised > job.lived)
     job.room = std::max(job.room, past->memory);
-  complete_calls(job, process, past);
+  complete_calls(job, process, past, round_trips);
   complete_by_siblings(job, process);
   if (process.has_left || (past != nullptr && past->has_left) || away_.contains(process.program))
     job.lacking = 0;
@@ -220,8 +213,8 @@ void ProgramHistory::complete_by_siblings(JobFigures& job, const Process& proces
   job.lacking /= 2;
 }
 
-void ProgramHistory::complete_calls(JobFigures& job, const Process& process,
-                                    const Past* past) const {
+void ProgramHistory::complete_calls(JobFigures& job, const Process& process, const Past* past,
+                                    double round_trips) const {
   CallRates rates;
   if (job.at_home) {
     const auto own = process.run.calls();
@@ -229,11 +222,10 @@ void ProgramHistory::complete_calls(JobFigures& job, const Process& process,
     rates = own.value_or(in_kernel ? CallRates::kInKernel : CallRates::kStarting);
     if (process.run.is_importing(importing_.contains(process.program)))
       rates.round_trips = std::max(rates.round_trips, kCallsWhenImporting);
-    // Those of earlier runs may all have been at their start, which this one has behind it.
-    double remembered = past != nullptr ? std::ranges::min(past->round_trips) : 0;
-    if (own) remembered = std::min(remembered, own->on_files);
+    // Those of its siblings may all have been at their start, which this one has behind it.
+    if (own) round_trips = std::min(round_trips, own->on_files);
     if (own && process.run.was_forced_home_starting()) job.calls = 0;
-    job.calls = std::max({job.calls, rates.round_trips, remembered});
+    job.calls = std::max({job.calls, rates.round_trips, round_trips});
   } else {
     rates = process.run.calls_away().value_or(CallRates());
   }
@@ -267,11 +259,6 @@ double ProgramHistory::Past::expected(double used) const {
   return used < kLeastPlacedAtExec ? mean : std::max(mean, mean_of_long);
 }
 
-std::optional<double> ProgramHistory::Past::stay() const {
-  const double longest = std::ranges::max(stays);
-  return has_left && std::isfinite(longest) ? std::optional(longest) : std::nullopt;
-}
-
 bool ProgramHistory::Past::is_placed_at_exec() const {
   return mean >= kLeastPlacedAtExec && busy >= kMostlyBusy && !in_kernel && runs_to_wait == 0;
 }
@@ -291,28 +278,22 @@ void ProgramHistory::Past::take_needs(const Process& process) {
   const RunWatch& run = process.run;
   if (const auto share = run.busy()) busy = busy > 0 ? busy + kLastRun * (*share - busy) : *share;
   if (process.most_memory > 0) memory = process.most_memory;
-  const bool futile =
-      (process.was_forced_home && run.stays_are_futile()) || run.imported_until() > kLongImports;
-  runs_to_wait = futile ? kRunsAfterFutileStay : std::max(runs_to_wait - 1, 0);
-  if (const auto away = run.calls_away()) {
-    std::shift_right(round_trips.begin(), round_trips.end(), 1);
-    const bool may_learn = runs_away < kLearningRuns;
-    runs_away += may_learn ? 1 : 0;
-    round_trips.front() = away->round_trips * (may_learn ? 1 - run.learning() : 1);
-    if (round_trips.front() > kFutileRoundTrips) runs_to_wait = kRunsAfterFutileStay;
+  runs_to_wait =
+      run.imported_until() > kLongImports ? kRunsAfterFutileStay : std::max(runs_to_wait - 1, 0);
+  if (run.calls_away())
     in_kernel = false;
-  } else if (!process.has_left) {
-    for (double& rate : round_trips) rate *= kRoundTripsFade;
-    if (run.used() >= kLeastPlacedAtExec) in_kernel = run.mostly_makes_calls();
-  }
+  else if (!process.has_left && run.used() >= kLeastPlacedAtExec)
+    in_kernel = run.mostly_makes_calls();
 }
 
 void ProgramHistory::Past::visit_fields(auto& past, const auto& visit) {
   const auto each = [&](auto&... fields) { (visit(fields), ...); };
   each(past.mean, past.mean_of_long, past.last, past.has_left, past.busy, past.in_kernel,
-       past.runs_to_wait, past.memory, past.runs_away);
-  std::ranges::for_each(past.round_trips, visit);
-  std::ranges::for_each(past.stays, visit);
+       past.runs_to_wait, past.memory);
+  for (int i = 0; i < kUnusedFields; ++i) {
+    double unused = 0;
+    visit(unused);
+  }
 }
 
 Bytes ProgramHistory::encode() const {
@@ -355,12 +336,7 @@ void ProgramHistory::ended(const Process& process) {
   past.take_time(process, is_first);
   past.take_needs(process);
   past.last = ++ends_;
-  if (process.has_left || process.was_forced_home) {
-    past.has_left = true;
-    std::shift_right(past.stays.begin(), past.stays.end(), 1);
-    const auto stay = process.was_forced_home ? process.run.usual_stay() : std::nullopt;
-    past.stays.front() = stay.value_or(std::numeric_limits<double>::infinity());
-  }
+  past.has_left = past.has_left || process.has_left || process.run.was_forced_home();
   if (past_.size() <= kMostPrograms) return;
   past_.erase(
       std::ranges::min_element(past_, {}, [](const auto& other) { return other.second.last; }));

@@ -4,7 +4,6 @@
 
 #include <sys/types.h>
 
-#include <array>
 #include <cstdint>
 #include <map>
 #include <optional>
@@ -48,7 +47,8 @@ class ProgramHistory {
   /// What a process of the last list runs.
   Run run_of(pid_t pid) const;
   /// Adds what is known of its run, and of those before, to the figures of such a process.
-  void complete(JobFigures& job) const;
+  /// `round_trips`: those of its siblings, for a CPU second away.
+  void complete(JobFigures& job, double round_trips = 0) const;
   /// Its start is done with: it has been moved, or stays for now.
   void placed(pid_t pid);
 
@@ -68,7 +68,6 @@ class ProgramHistory {
     bool seen = false;  ///< in the present list
     bool has_left = false;
     bool is_away = false;  ///< or on its way there
-    bool was_forced_home = false;
     bool synchronous = false;
     bool is_final = false;  ///< it has ended, and its figures are the last
     std::uint64_t most_memory = 0;
@@ -83,18 +82,11 @@ class ProgramHistory {
     bool in_kernel = false;    ///< the last run that stayed at home mostly made calls
     int runs_to_wait = 0;      ///< after one that was forced home at once, or imported for long
     std::uint64_t memory = 0;  ///< the most that the last run had
-    int runs_away = 0;         ///< as long as that matters
-    /// For a CPU second, of the last runs that were away. The least counts.
-    std::array<double, 3> round_trips{};
-    /// RunWatch::usual_stay of the last runs that have left; infinite if they were not forced home.
-    /// The longest counts: an attempt costs less than idle nodes do.
-    std::array<double, 3> stays{};
 
     /// Those that are stored, in order. Each is a double there.
     static void visit_fields(auto& past, const auto& visit);
     /// CPU seconds in all, of a run that has taken `used` so far.
     double expected(double used) const;
-    std::optional<double> stay() const;
     bool is_placed_at_exec() const;
     void take_time(const Process& process, bool is_first);
     void take_needs(const Process& process);
@@ -104,8 +96,9 @@ class ProgramHistory {
   bool take(const local::Job& job);
   void take_end(const local::Job& job);
   void take_exit(const KernelAccounting::Exit& exit);
-  void note_homecoming(Process& process);
-  void complete_calls(JobFigures& job, const Process& process, const Past* past) const;
+  void note_homecoming(const Process& process);
+  void complete_calls(JobFigures& job, const Process& process, const Past* past,
+                      double round_trips) const;
   double outlasting_time(const Process& process) const;
   void complete_by_siblings(JobFigures& job, const Process& process) const;
   const Past* past_of(const Program& program) const;

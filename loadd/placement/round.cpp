@@ -35,15 +35,17 @@ constexpr Demand kAnyJob{1, 0, 0};
 class Round {
  public:
   Round(const PlacementSettings& settings, Chooser& chooser, const std::vector<MovableJob>& jobs,
-        MoveBudget budget, std::mt19937_64& random)
+        MoveBudget budget, StayAccounts& accounts, std::mt19937_64& random)
       : settings_(settings),
         chooser_(chooser),
         jobs_(jobs),
         budget_(std::move(budget)),
+        accounts_(accounts),
         random_(random) {}
 
   void leave_draining();
   void relieve_memory();
+  void end_losing_stays();
   void balance(std::chrono::duration<double> vectors_age);
 
   std::vector<PlannedMove> moves;
@@ -67,6 +69,7 @@ class Round {
   Chooser& chooser_;
   const std::vector<MovableJob>& jobs_;
   MoveBudget budget_;  // with the moves that are planned
+  StayAccounts& accounts_;
   std::mt19937_64& random_;
   std::unordered_set<const MovableJob*> gone_;
 };
@@ -153,6 +156,17 @@ const MovableJob* Round::best_to_leave(const Place& place, double missing) const
   return best;
 }
 
+void Round::end_losing_stays() {
+  const auto home = std::ranges::find_if(chooser_.places(), &Place::home);
+  if (home == chooser_.places().end()) return;
+  for (const MovableJob& job : jobs_) {
+    if (job.place->home || job.placed_by_user || gone_.contains(&job)) continue;
+    std::string why = accounts_.why_losing(job.job->pid);
+    if (!why.empty() && has_budget(job) && chooser_.why_not(*home, job.needs).empty())
+      move(job, *home, std::move(why));
+  }
+}
+
 void Round::balance(std::chrono::duration<double> vectors_age) {
   std::vector<Hope> hoping = hopes();
   std::ranges::sort(hoping, std::greater{}, &Hope::gain);
@@ -180,7 +194,7 @@ std::vector<Round::Hope> Round::hopes() const {
   for (const MovableJob& job : jobs_) {
     if (gone_.contains(&job) || !job.place->believed) continue;
     if (job.place->home && job.demand.threads < settings_.least_cpu) continue;
-    if (job.placed_by_user && !owner_is_back(*job.place)) continue;
+    if ((job.placed_by_user || job.is_unheard) && !owner_is_back(*job.place)) continue;
     const Chooser::Step step{job.place, chooser_.costs().to_keep(*job.place, job.demand),
                              job.place->home ? from_home : from_elsewhere,
                              chooser_.costs().of_calls(*job.place, job.demand)};
@@ -266,6 +280,8 @@ void Round::consider(const MovableJob& job, int& allowed) {
   // Who waits most of its time would wait elsewhere, too.
   const bool waits = job.demand.threads < settings_.least_cpu && !owner_is_back(*job.place);
   if (!best->place->home && (allowed <= 0 || waits)) return;
+  const double stake = best->place->tariff.move_cpu.of(job.job->carried());
+  if (job.place->home && !accounts_.why_not(job.job->pid, stake).empty()) return;
   move(job, *best->place, reason_to_leave(job, step, chooser_.costs()));
   --allowed;
 }
@@ -284,6 +300,7 @@ void Round::move(const MovableJob& job, Place& target, std::string reason) {
                       is_short_of_memory(from.free_bytes, from.total_bytes, settings_);
   moves.push_back({job.job, &target, std::move(reason), at_once});
   gone_.insert(&job);
+  if (from.home) accounts_.begin(job.job->pid, target.tariff.move_cpu.of(job.job->carried()));
   take_away(*job.place, job.demand);
   add(target, job.demand);
   budget_.plan(job.job->pid, from.name, job.job->carried());
@@ -294,10 +311,11 @@ void Round::move(const MovableJob& job, Place& target, std::string reason) {
 std::vector<PlannedMove> plan_moves(const PlacementSettings& settings, Chooser& chooser,
                                     std::chrono::duration<double> vectors_age,
                                     const std::vector<MovableJob>& jobs, const MoveBudget& budget,
-                                    std::mt19937_64& random) {
-  Round round(settings, chooser, jobs, budget, random);
+                                    StayAccounts& accounts, std::mt19937_64& random) {
+  Round round(settings, chooser, jobs, budget, accounts, random);
   round.leave_draining();
   round.relieve_memory();
+  round.end_losing_stays();
   round.balance(vectors_age);
   return std::move(round.moves);
 }

@@ -3,7 +3,6 @@
 #include <sys/syscall.h>
 
 #include <algorithm>
-#include <cmath>
 #include <utility>
 
 #include "common/local/states.h"
@@ -13,8 +12,6 @@ namespace {
 
 /// The kernel tells CPU time in steps of 10 ms.
 constexpr double kLeastCountedSpan = 0.035;
-/// The share of system time is sampled by the tick: it is a mean over so long.
-constexpr double kSystemShareSpan = 0.2;
 
 /// The kernel counts only reads and writes (proc(5), /proc/PID/io). A program that is starting
 /// looks many names up for each: cc1plus makes 5,500 calls to read its headers, Python 8,900 to
@@ -24,17 +21,11 @@ constexpr double kCallsPerTransferWhenStarting = 10;
 /// But one that reads its data from the start looks no more up for that.
 constexpr double kMostLookups = 20'000;
 
-/// Who spends more of its time in the kernel is taken to make calls without end, as find does. It
-/// may be page faults instead: after a while it is tried, and its calls are counted.
-constexpr double kMostlySystem = 0.55;
-/// Without page faults to explain it, less will do: find's share is about 0.6, and 50 ticks tell it
-/// only to within 0.15.
-constexpr double kMostlyCalls = 0.4, kNoLongerMostlyCalls = 0.25;
-constexpr double kFewFaults = 10'000;  // for a CPU second
+/// Who spends more of its time in the kernel, page faults apart, is taken to make calls without
+/// end. A trial would stall it, so it gets one only when it has run long enough to afford that.
+constexpr double kMostlySystem = 0.4;
+constexpr double kSecondsPerFault = 4e-6;
 constexpr double kCallsIfMostlySystem = 50'000;
-/// The same holds for so many reads and writes in a CPU second. ld(1) makes 40,000 and more, with a
-/// seek before most, so that they cannot be collected.
-constexpr double kEndlessTransfers = 25'000;
 constexpr double kTriedAfter = 10;
 
 /// For a CPU second. An estimate: each module takes a few reads.
@@ -50,7 +41,6 @@ constexpr double kLongestImports = 10;
 
 /// A stay that was shorter has cost more than it was worth.
 constexpr double kFutileStay = 0.25;
-constexpr int kMostFutileStays = 8;
 
 /// With less between its children it would mostly wait for home, whichever way it starts them.
 constexpr double kLeastBetweenChildren = 0.05;
@@ -92,15 +82,12 @@ RunWatch::Counters RunWatch::Counters::of(const local::Job& job) {
   return counters;
 }
 
-RunWatch::RunWatch(const local::Job& job, bool is_new, std::optional<double> stay,
-                   bool leaves_at_exec)
+RunWatch::RunWatch(const local::Job& job, bool is_new, bool leaves_at_exec)
     : latest_(Counters::of(job)),
       mark_(is_new ? Counters() : latest_),
       forced_(latest_),
       began_(mark_),
-      may_have_left_at_exec_(leaves_at_exec),
-      mean_stay_(stay),
-      futile_stays_(stay && *stay < kFutileStay ? 1 : 0) {
+      may_have_left_at_exec_(leaves_at_exec) {
   update(job);
 }
 
@@ -110,7 +97,6 @@ void RunWatch::update(const local::Job& job) {
   working_ = job.runnable() || (job.threads() > 1 && now.cpu > latest_.cpu);
   const bool has_moved = now.moves != latest_.moves;
   latest_ = now;
-  learning_ = learning_share(job);
   if (job.where() == job.home() && job_status_named(job.state()) == JobStatus::kHome &&
       used() >= kLeastCountedSpan) {
     ++looks_;
@@ -136,10 +122,6 @@ void RunWatch::measure_calls() {
   const std::uint64_t transfers = latest_.transfers - std::min(mark_.transfers, latest_.transfers);
   transfers_ = static_cast<double>(transfers) / span;
   bytes_ = static_cast<double>(latest_.bytes - std::min(mark_.bytes, latest_.bytes)) / span;
-  const double weight = std::min(1.0, span / std::min(used(), kSystemShareSpan));
-  system_share_ += weight * ((latest_.system - mark_.system) / span - system_share_);
-  fault_rate_ += weight * ((latest_.faults - mark_.faults) / span - fault_rate_);
-  is_in_kernel_ = system_share_ > least_share_in_kernel();
   if (latest_.library_bytes > mark_.library_bytes && mark_.library_bytes > 0 &&
       mark_.cpu - began_.cpu >= kLoadedAfter && used() < kLongestImports &&
       transfers_ > kTransfersWhenImporting) {
@@ -147,11 +129,6 @@ void RunWatch::measure_calls() {
     if (imported_bytes_ >= kLeastImportedBytes) imported_until_ = used();
   }
   mark_ = latest_;
-}
-
-double RunWatch::least_share_in_kernel() const {
-  if (fault_rate_ > kFewFaults) return kMostlySystem;
-  return is_in_kernel_ ? kNoLongerMostlyCalls : kMostlyCalls;
 }
 
 bool RunWatch::is_importing(bool others_import) const {
@@ -168,7 +145,6 @@ void RunWatch::forced_home() {
     needed_home_to_start_ = true;
     return;
   }
-  futile_stays_ = stay < kFutileStay ? std::min(futile_stays_ + 1, kMostFutileStays) : 0;
   mean_stay_ = (stay + mean_stay_.value_or(stay)) / 2;
 }
 
@@ -184,8 +160,7 @@ std::optional<CallRates> RunWatch::calls() const {
   CallRates rates{0, *transfers_, bytes_};
   if (used() < kStartingFor)
     rates.on_files += std::min(*transfers_ * (kCallsPerTransferWhenStarting - 1), kMostLookups);
-  if ((is_in_kernel_ || *transfers_ > kEndlessTransfers) && used() < kTriedAfter)
-    rates.round_trips = kCallsIfMostlySystem;
+  if (mostly_makes_calls() && used() < kTriedAfter) rates.round_trips = kCallsIfMostlySystem;
   return rates;
 }
 
@@ -200,18 +175,12 @@ std::optional<CallRates> RunWatch::calls_away() const {
 }
 
 bool RunWatch::mostly_makes_calls() const {
-  const std::uint64_t transfers = latest_.transfers - std::min(began_.transfers, latest_.transfers);
-  return latest_.system - began_.system > least_share_in_kernel() * used() ||
-         static_cast<double>(transfers) > kEndlessTransfers * used();
+  const double for_faults = (latest_.faults - began_.faults) * kSecondsPerFault;
+  return latest_.system - began_.system - for_faults > kMostlySystem * used();
 }
 
 std::optional<double> RunWatch::busy() const {
   return looks_ > 0 ? std::optional(static_cast<double>(busy_looks_) / looks_) : std::nullopt;
-}
-
-std::optional<double> RunWatch::usual_stay() const {
-  if (!mean_stay_) return std::nullopt;
-  return std::max(*mean_stay_, latest_.away - forced_.away);
 }
 
 bool RunWatch::was_forced_home_starting() const {
@@ -224,11 +193,11 @@ bool RunWatch::may_spawn_away() const {
 }
 
 // As long as before, or as long as it has done without since. At home most of what would have
-// brought it there is not seen: that counts half as much after each futile stay.
+// brought it there is not seen: its account bounds what that error costs.
 std::optional<double> RunWatch::expected_stay() const {
   std::optional<double> stay;
-  if (mean_stay_ && (stays_are_futile() || !was_forced_home_starting()))
-    stay = std::max(*mean_stay_, std::ldexp(latest_.cpu - forced_.cpu, -futile_stays_));
+  if (mean_stay_ && (*mean_stay_ < kFutileStay || !was_forced_home_starting()))
+    stay = std::max(*mean_stay_, latest_.cpu - forced_.cpu);
   if (!last_child_) return stay;
   const double until_next_child = std::max(between_children_, latest_.cpu - *last_child_);
   return std::min(stay.value_or(until_next_child), until_next_child);

@@ -26,10 +26,9 @@ struct CallRates {
 /// All times are CPU seconds of the process.
 class RunWatch {
  public:
-  /// `is_new`: the process has run nothing before. `stay`: how long earlier runs of the program
-  /// were away before a call brought them home, if one did. `leaves_at_exec`: it may be sent away
+  /// `is_new`: the process has run nothing before. `leaves_at_exec`: it may be sent away
   /// before it has shown itself.
-  RunWatch(const local::Job& job, bool is_new, std::optional<double> stay, bool leaves_at_exec);
+  RunWatch(const local::Job& job, bool is_new, bool leaves_at_exec);
 
   void update(const local::Job& job);
   /// It has ended, having used so much in all, and of that so much in the kernel.
@@ -45,8 +44,6 @@ class RunWatch {
   std::optional<CallRates> calls() const;
   /// Those that it has made away; nothing if it has not been there long enough.
   std::optional<CallRates> calls_away() const;
-  /// learning_share, as last seen.
-  double learning() const { return learning_; }
   /// When it was last seen to load a library while it read many files, as an interpreter does that
   /// imports modules; 0: never.
   double imported_until() const { return imported_until_; }
@@ -61,13 +58,9 @@ class RunWatch {
   /// Nothing but its children limits that, and it computes between them. Whether they are forked,
   /// which needs home, or spawned shows only away.
   bool may_spawn_away() const;
-  /// Its stays have cost more than they were worth.
-  bool stays_are_futile() const { return futile_stays_ > 0; }
   /// It had left at its exec, and came back at once. That tells nothing about the rest of its run:
   /// Rust's runtime reads /proc/self/maps when it starts, and R begins as a shell script.
   bool needed_home_to_start() const { return needed_home_to_start_; }
-  /// How long it has been away, on average, before a call brought it home; or since, if longer.
-  std::optional<double> usual_stay() const;
   /// A call has brought it home, and it has not left since.
   bool was_forced_home() const { return was_forced_home_; }
   /// For the first time, and within its first CPU second: what it has done away, such as importing
@@ -92,7 +85,6 @@ class RunWatch {
   };
 
   void measure_calls();
-  double least_share_in_kernel() const;
   void forced_home();
 
   Counters latest_;
@@ -107,14 +99,9 @@ class RunWatch {
   bool needed_home_to_start_ = false;
   std::optional<double> transfers_;  ///< for a CPU second
   double bytes_ = 0;                 ///< likewise
-  double system_share_ = 0;
-  double fault_rate_ = 0;  ///< for a CPU second, over the same time
-  bool is_in_kernel_ = false;
-  double learning_ = 0;
   double imported_until_ = 0;
   std::uint64_t imported_bytes_ = 0;
   std::optional<double> mean_stay_;
-  int futile_stays_ = 0;  ///< in a row
   std::optional<double> last_child_;
   double between_children_ = 0;
 };

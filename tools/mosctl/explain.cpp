@@ -35,7 +35,7 @@ Status explain(const Options& options) {
     return {};
   }
   std::printf("%d: %s\n", pid, printable(explanation->verdict()).c_str());
-  std::vector<Row> rows = {{"NODE", "COST", "WHY"}};
+  std::vector<Row> rows = {{"NODE", "SECONDS", "WHY"}};
   for (const local::Candidate& candidate : explanation->candidates()) {
     const bool can = candidate.why_not().empty();
     rows.push_back({candidate.node(), can ? fmt::format("{:.3f}", candidate.cost()) : "-",

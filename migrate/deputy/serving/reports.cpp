@@ -5,6 +5,18 @@
 
 namespace drover {
 
+void DeputyReports::alive() {
+  if (std::chrono::steady_clock::now() - heartbeat_told_ > kHeartbeatPeriod * 5 / 4)
+    control_.say_again(counters());
+}
+
+void DeputyReports::heard_heartbeat() {
+  const auto now = std::chrono::steady_clock::now();
+  if (now - heartbeat_told_ < kHeartbeatPeriod / 10) return;
+  heartbeat_told_ = now;
+  control_.say_again(counters());
+}
+
 void DeputyReports::progress(const TransferFigures& figures) {
   order::DeputyEvent event;
   event.mutable_progress()->set_bytes(figures.bytes);

@@ -45,7 +45,10 @@ class DeputyReports {
         home_node_(std::move(home_node)),
         count_(std::move(count)) {}
 
-  void alive() { control_.say_again(counters()); }
+  /// Both give the counters. Only at a heartbeat of the supervisor are the body's CPU time and
+  /// ours of one moment, which loadd needs; so the first is silent while those come.
+  void alive();
+  void heard_heartbeat();
   void progress(const TransferFigures& figures);
   void move_ended(const MoveReport& move, const Status& outcome = {});
   /// To a migrated that has been started again, and may not know what its predecessor has heard.
@@ -82,6 +85,7 @@ class DeputyReports {
   std::uint64_t failed_moves_ = 0;
   bool said_silent_ = false;
   bool said_stopped_ = false;
+  std::chrono::steady_clock::time_point heartbeat_told_;
   LinkClock::Time told_silence_;  // when that began
 };
 

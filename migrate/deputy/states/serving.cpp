@@ -72,7 +72,9 @@ Turn Serving::serve_frames() {
     ready.work = frame.has_value();
     if (!frame) break;
     const bool is_bulk = frame->payload.size() >= kPagesAtOnce / 4 && is_of_pre_copy(*frame);
+    const bool is_heartbeat = frame->type == type(FrameType::kHeartbeat);
     DROVER_CHECK(on_frame(*std::move(frame)));
+    if (is_heartbeat) deputy_.reports().heard_heartbeat();
     if (NextState next = take_event()) return next;
     if (is_bulk) break;  // calls that have ended meanwhile do not wait for more
   }

@@ -33,8 +33,9 @@ void HomeLink::say_last(FrameType word, const std::string& why) {
 }
 
 bool HomeLink::take_turn_to_beat() {
-  if (clock_.now() - beaten_ < kHeartbeatPeriod) return false;
+  if (clock_.now() - beaten_ < period_) return false;
   beaten_ = clock_.now();
+  period_ = std::min(2 * period_, kHeartbeatPeriod);
   return true;
 }
 
@@ -61,6 +62,7 @@ Status HomeLink::begin_service(std::chrono::nanoseconds clock_ahead,
   DROVER_CHECK(check_lease());
   answered_ = std::move(answered);
   beaten_ = clock_.now();
+  period_ = kHeartbeatPeriod / 4;
   if (protocol() < kFirstWithStoppedBodies) return {};
   home_wait_.emplace(clock_, *channel_, lease_, put_off_, clock_ahead);
   channel_->allow_stall(kLongestHold);

@@ -29,8 +29,10 @@ class HomeLink {
   Status send(FrameType kind, ByteView payload = {}) { return channel_->send(type(kind), payload); }
   /// With a reason, if home can be told at all, and closes the channel.
   void say_last(FrameType word, const std::string& why);
-  /// True once in kHeartbeatPeriod.
+  /// True once in kHeartbeatPeriod. A new body's first heartbeats come sooner: they tell home
+  /// whether its siblings are to follow.
   bool take_turn_to_beat();
+  std::chrono::milliseconds time_until_beat() const { return clock_.until(beaten_ + period_); }
 
   /// Says that the body is ready, and waits. True: it is to stand still until it is continued.
   Result<bool> await_commit(const MoveTrace& trace);
@@ -83,6 +85,7 @@ class HomeLink {
   std::optional<HomeWait> home_wait_;
   std::function<Time()> answered_ = [] { return Time(); };
   Time beaten_;
+  std::chrono::milliseconds period_ = kHeartbeatPeriod;
   bool has_more_ = true;  // than has been received, as far as we know
 };
 

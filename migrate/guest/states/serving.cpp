@@ -74,7 +74,7 @@ class ServingHome : public GuestState {
   }
 
  protected:
-  virtual Turn wait() { return stay_unless_failed(body_.tend_and_wait(kHeartbeatPeriod)); }
+  virtual Turn wait() { return stay_unless_failed(body_.tend_and_wait(home_.time_until_beat())); }
 
   virtual Turn on_frame(const Frame& frame) {
     switch (static_cast<FrameType>(frame.type)) {

@@ -53,6 +53,7 @@ JobCounters& JobCounters::operator+=(const JobCounters& other) {
   charged_cpu_ns += other.charged_cpu_ns;
   recoveries += other.recoveries;
   snapshots += other.snapshots;
+  deputy_cpu_ns += other.deputy_cpu_ns;
   return *this;
 }
 

@@ -81,9 +81,9 @@ struct JobCounters {
   std::uint64_t charged_cpu_ns = 0;  ///< of that, what home's kernel counts as the process's
   std::uint64_t recoveries = 0;
   std::uint64_t snapshots = 0;
+  std::uint64_t deputy_cpu_ns = 0;
   /// These are the present deputy's alone.
   std::uint64_t supervisor_cpu_ns = 0;
-  std::uint64_t deputy_cpu_ns = 0;
   std::uint64_t round_trip_ns = 0;
 
   JobCounters& operator+=(const JobCounters& other);

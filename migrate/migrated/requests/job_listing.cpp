@@ -231,7 +231,7 @@ local::Job JobListing::describe(const Job& job, const ProcessStatus* process) co
   out.set_cpu_level(number_of(job.options.cpu_level));
   for (std::string& node : returns_.unfit_nodes(job, out.command()))
     out.add_unfit_nodes(std::move(node));
-  out.set_deputy_cpu_ns(job.now.deputy_cpu_ns);
+  out.set_deputy_cpu_ns(counters.deputy_cpu_ns);
   out.set_round_trip_ns(job.now.round_trip_ns);
   if (job.away()) out.set_rss_bytes(job.away_rss_bytes);
   out.set_failed_moves(counters.failed_moves);

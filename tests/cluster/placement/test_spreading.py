@@ -4,10 +4,12 @@ import contextlib
 import json
 import re
 import time
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 
+from lab import Lab
 from spreading import BURN, FOR_LONG, NOTICED, Cluster, wait_until
 
 pytestmark = pytest.mark.alone
@@ -23,6 +25,13 @@ while len(kept) < megabytes:
     time.sleep(1 / a_second)
 print("all there")
 time.sleep(600)
+"""
+# Four processes whose calls take little at home, and all have to be made there.
+CALLERS = """
+import os
+os.fork(), os.fork()
+while True:
+    os.umask(sum(range(100)) % 2)
 """
 
 
@@ -304,3 +313,20 @@ def test_halves_of_a_cut_cluster_work_on_and_find_together_again(cluster):
     for _ in range(2):
         cluster.start()
     cluster.wait_for({"n1": 1, "n2": 1, "n3": 1, "n4": 1}, timeout=2 * NOTICED)
+
+
+def test_a_stay_that_costs_home_more_than_it_saves_ends_and_is_not_repeated(lab: Callable[..., Lab]) -> None:
+    """The estimates are told that calls are free, so only the accounts can know."""
+    nodes = Cluster(lab(2, cpus=0.45, loadd=True)).lab
+    nodes.exec("n1", ["mosctl", "tune", "call-cost=0"])
+    nodes.popen("n1", ["mosrun", "python3", "-c", CALLERS])
+
+    def reasons() -> list[str]:
+        return [move["reason"] for move in json.loads(nodes.out("n1", ["mosstat", "--json", "--moves", 100]))]
+
+    def verdicts() -> str:
+        jobs = json.loads(nodes.out("n1", ["mosps", "--json"]))
+        return "".join(nodes.out("n1", ["mosctl", "explain", job["pid"]]) for job in jobs)
+
+    wait_until(lambda: any("more than it saves" in reason for reason in reasons()), timeout=60, what="it ends")
+    wait_until(lambda: "more than they saved" in verdicts(), timeout=60, what="they stay")

@@ -87,5 +87,11 @@ TEST_F(MeasuredCostsTest, SmallAndLargeMovesTellWhatAnyTakesUntilThatIsForgotten
   EXPECT_DOUBLE_EQ(of("n2").move_cpu.of(1e8), assumed.move_cpu.of(1e8));
 }
 
+TEST(InitialCosts, ASlowHomeNeedsLongerForAMove) {
+  MeasuredCosts costs;
+  costs.set_home_speed(0.5);
+  EXPECT_DOUBLE_EQ(costs.of("n2", {}).move_cpu.of(1e8), 2 * Tariff().move_cpu.of(1e8));
+}
+
 }  // namespace
 }  // namespace drover::measured_costs_test

@@ -3,6 +3,9 @@
 #include <gtest/gtest.h>
 #include <unistd.h>
 
+#include <bit>
+#include <cmath>
+
 #include "loadd/program_store.h"
 
 namespace drover::program_history_test {
@@ -24,7 +27,6 @@ class ProgramHistoryTest : public ::testing::Test {
     std::string where{};      // than home
     std::string state = "home";
     bool runnable = false;
-    unsigned served = 0;
     std::uint64_t libraries = 0;  // bytes
     unsigned faults = 0;
   };
@@ -42,7 +44,6 @@ class ProgramHistoryTest : public ::testing::Test {
       job.set_cpu_system_ns(static_cast<std::uint64_t>(process.system_seconds * 1e9));
       job.set_reads_and_writes(process.reads);
       job.add_calls()->set_forced_home(process.forced);
-      job.add_calls()->set_served(process.served);
       job.set_state(process.state);
       job.set_library_bytes(process.libraries);
       job.set_minor_faults(process.faults);
@@ -56,11 +57,11 @@ class ProgramHistoryTest : public ::testing::Test {
     history_.update(list, exits);
   }
   double expected(pid_t pid) const { return history_.run_of(pid).expected; }
-  JobFigures figures(pid_t pid) const {
+  JobFigures figures(pid_t pid, double round_trips = 0) const {
     JobFigures job;
     job.pid = pid;
     job.at_home = true;
-    history_.complete(job);
+    history_.complete(job, round_trips);
     return job;
   }
   /// A run that was seen to compute.
@@ -72,14 +73,13 @@ class ProgramHistoryTest : public ::testing::Test {
     update({});
   }
   /// One that has left at once, and was not heard of until its end.
-  void run_away(const std::string& command, double seconds, unsigned served = 0) {
+  void run_away(const std::string& command, double seconds) {
     Process process{1, command, 0};
     process.where = "n2";
     process.state = "away";
     update({process});
     process.state = "ended";
     process.cpu_seconds = process.away_seconds = seconds;
-    process.served = served;
     update({process});
   }
   std::vector<std::string> placed_at_exec() const {
@@ -290,62 +290,11 @@ TEST_F(ProgramHistoryTest, AHomecomingCountsThatIsSeenOnlyWhenTheRunHasEnded) {
   EXPECT_TRUE(placed_at_exec().empty());
 }
 
-TEST_F(ProgramHistoryTest, ALongLastStayOutweighsAShortOneBefore) {
-  Process worker{1, "python3", 0};
-  update({worker});
-  worker.forced = 1;
-  update({worker});
-  worker.where = "n2";
-  worker.cpu_seconds = worker.away_seconds = 4;
-  update({worker});
-  update({});
-  update({{2, "python3", 0}});
-  EXPECT_EQ(figures(2).stay, 4);
-}
-
-TEST_F(ProgramHistoryTest, OnlyRunsThatWereAllForcedHomeKeepTheNextAtHome) {
-  run_away("python3", 0.05);
-  for (int run = 1; run <= 3; ++run) {
-    Process process{run, "python3", 0};
-    update({process});
-    EXPECT_FALSE(figures(run).stay);
-    process.forced = 1;
-    update({process});
-    update({});
-  }
-  update({{9, "python3", 0}});
-  EXPECT_EQ(figures(9).stay, 0);
-}
-
-TEST_F(ProgramHistoryTest, RoundTripsThatAllOfItsLastRunsHaveMadeAreExpectedOfTheNext) {
-  const auto of_next = [&] {
-    update({{2, "query", 0}});
-    return figures(2).calls;
-  };
-  run_at_home("query", 1);
-  run_away("query", 1, 9000);
-  EXPECT_EQ(of_next(), 0);
-  for (int i = 0; i < 3; ++i) run_away("query", 1, 9000);
-  EXPECT_NEAR(of_next(), 9000, 1);
-  for (int i = 0; i < 30; ++i) run_at_home("query", 1);
-  EXPECT_LT(of_next(), 500);
-}
-
-TEST_F(ProgramHistoryTest, OneRunThatHasOnlyWaitedForItsCallsEndsPlacementAtExec) {
-  for (const char* name : {"cc1", "ld"}) run_at_home(name, 0.3);
-  run_away("cc1", 0.3, 300);
-  run_away("ld", 0.3, 9000);
-  EXPECT_EQ(placed_at_exec(), std::vector<std::string>{"cc1"});
-}
-
-TEST_F(ProgramHistoryTest, ALinkersManySmallTransfersAreTakenForRoundTrips) {
-  Process linker{1, "ld", 0.2};
-  linker.runnable = true;
-  linker.reads = 12'000;
-  update({linker});
-  EXPECT_GT(figures(1).calls, 10'000);
-  update({});
-  EXPECT_TRUE(placed_at_exec().empty());
+TEST_F(ProgramHistoryTest, RoundTripsOfItsSiblingsAreExpectedUntilItHasShownItsOwn) {
+  update({{1, "query", 0}});
+  EXPECT_EQ(figures(1, 9000).calls, 9000);
+  update({{1, "query", 0.5}});
+  EXPECT_EQ(figures(1, 9000).calls, 0);
 }
 
 TEST_F(ProgramHistoryTest, WhoIsMostlyInTheKernelIsTakenToCallHomeALot) {
@@ -402,23 +351,16 @@ TEST_F(ProgramHistoryTest, WhoStartsProgramsIsExpectedToStartMore) {
   EXPECT_TRUE(figures(1).may_spawn_away);
 }
 
-TEST_F(ProgramHistoryTest, WhoWasForcedHomeAtOnceWaitsLongerEachTimeAndSoDoesItsNextRun) {
+TEST_F(ProgramHistoryTest, WhoWasForcedHomeAtOnceIsExpectedToStayAsLongAsItHasRunSince) {
   Process process{1, "forks", 1};
-  const auto stay_after_a_second = [&] {
-    ++process.forced;
-    update({process});
-    EXPECT_TRUE(figures(1).was_forced_home);
-    EXPECT_EQ(figures(1).stay, 0);
-    process.cpu_seconds += 1;
-    update({process});
-    return figures(1).stay;
-  };
   update({process});
-  EXPECT_EQ(stay_after_a_second(), 0.5);
-  EXPECT_EQ(stay_after_a_second(), 0.25);
-  update({});
-  update({{2, "forks", 0.1}});
-  EXPECT_EQ(figures(2).stay, 0);
+  ++process.forced;
+  update({process});
+  EXPECT_TRUE(figures(1).was_forced_home);
+  EXPECT_EQ(figures(1).stay, 0);
+  process.cpu_seconds += 1;
+  update({process});
+  EXPECT_EQ(figures(1).stay, 1);
 }
 
 TEST_F(ProgramHistoryTest, UsersProgramsOfOneNameAreDifferentOnes) {
@@ -451,6 +393,23 @@ TEST_F(ProgramHistoryTest, SiblingsThatComputeAreEvidenceForEachOtherUntilOneEnd
   all.pop_back();
   all.back().cpu_seconds = 3600;
   EXPECT_NEAR(promised(), 0.05, 1e-6);
+}
+
+TEST_F(ProgramHistoryTest, ItReadsWhatTheReleaseWithProtocol5HasStored) {
+  WireWriter stored;
+  stored.number(std::uint32_t{2});
+  for (const char* name : {"as", "cc1"}) {
+    stored.number(uid_t{1000});
+    stored.text(name);
+    for (const double field :
+         {2., 2., 1., 1., 1., 0., 0., 5e7, 3., 90., 80., 70., HUGE_VAL, 1., 0.})
+      stored.number(std::bit_cast<std::uint64_t>(field));
+  }
+  ASSERT_TRUE(history_.restore(stored.data()));
+  EXPECT_EQ(placed_at_exec(), (std::vector<std::string>{"as", "cc1"}));
+  update({{1, "cc1", 0}});
+  EXPECT_EQ(expected(1), 2);
+  EXPECT_EQ(figures(1).room, 50'000'000U);
 }
 
 TEST_F(ProgramHistoryTest, ItOutlastsARestartUnlessItsFileIsDamaged) {
