@@ -34,6 +34,8 @@ struct RunStep {
   std::int64_t displacement = 0;
   std::uint64_t size = 0;
   unsigned condition = 0;  // of a kBranch
+  std::optional<WordAccess::Kind> word_kind;
+  unsigned operand = 0;  // the register of its ModR/M byte
 
   ForeignAddress end() const { return address + code.size(); }
   ForeignAddress target() const { return end() + static_cast<std::uint64_t>(displacement); }
@@ -85,6 +87,7 @@ class StepDecoder {
       case 0x89:  // mov
         return operands(kRm, kReg);
       case 0x8b:
+        step_.word_kind = WordAccess::kLoad;
         return operands(kReg, kRm);
       case 0xc7:
         return operands(kRm, kNeither) && extension_ == 0 && immediate(4);
@@ -112,7 +115,8 @@ class StepDecoder {
   bool two_bytes(unsigned opcode) {
     if ((opcode & 0xf0) == 0x80) return branch(opcode, reader_.number<std::int32_t>());
     if ((opcode & 0xf0) == 0x40) return operands(kReg, kBoth);  // cmov
-    if (opcode == 0xc1) return operands(kBoth, kBoth);          // xadd
+    step_.word_kind = opcode == 0xc1 ? WordAccess::kExchangeAdd : WordAccess::kCompareExchange;
+    if (opcode == 0xc1) return operands(kBoth, kBoth);  // xadd
     step_.may_change.set(0);
     step_.reads.set(0);
     return opcode == 0xb1 && operands(kRm, kBoth);  // cmpxchg
@@ -131,6 +135,7 @@ class StepDecoder {
   bool operands(unsigned written, unsigned read) {
     const unsigned modrm = next(), mode = modrm >> 6;
     extension_ = modrm >> 3 & 7;
+    step_.operand = extended(extension_, kRexR);
     if ((written & kReg) != 0) step_.may_change.set(extended(extension_, kRexR));
     if ((read & kReg) != 0) step_.reads.set(extended(extension_, kRexR));
     if (mode == 3) {
@@ -276,6 +281,18 @@ std::optional<Registers> AccessRun::goes_on_with(const Registers& before, Regist
   copy_registers(~origins_.at(stopped.rip).changed, before, stopped);
   stopped.rip = next->value();
   return stopped;
+}
+
+std::optional<WordAccess> WordAccess::at(ByteView code) {
+  const auto step = StepDecoder(code).decode({});
+  if (!step || step->kind != RunStep::kAccess || !step->word_kind) return std::nullopt;
+  return WordAccess{.kind = *step->word_kind,
+                    .operand = kGeneralRegisters.at(step->operand),
+                    .base = kGeneralRegisters.at(step->base),
+                    .displacement = step->displacement,
+                    .size = step->size,
+                    .length = step->code.size(),
+                    .is_last = std::ranges::equal(code.subspan(step->code.size()), kRunExit)};
 }
 
 // Its jumps lead only to the exits, and the decoder stops at the first of those.

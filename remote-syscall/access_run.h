@@ -51,6 +51,24 @@ class AccessRun {
   std::map<std::uint64_t, Origin> origins_;  // by offset
 };
 
+/// An instruction of a run that is simple enough to be executed without P.
+struct WordAccess {
+  enum Kind : std::uint8_t { kLoad, kCompareExchange, kExchangeAdd };
+  using Register = decltype(&Registers::rax);
+
+  /// The one that `code` begins with, which is a run's or the rest of that.
+  static std::optional<WordAccess> at(ByteView code);
+  bool is_of_first_word() const { return displacement == 0 && size == sizeof(std::uint64_t); }
+
+  Kind kind;
+  Register operand;
+  Register base;  ///< it touches `size` bytes at this plus `displacement`
+  std::int64_t displacement;
+  std::uint64_t size;
+  std::size_t length;  ///< of its code
+  bool is_last;        ///< of a run without branches
+};
+
 /// `registers`, with 0 in the general ones on which the code of a run does not depend.
 Registers inputs_of_run(ByteView code, Registers registers);
 

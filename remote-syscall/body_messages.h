@@ -119,6 +119,11 @@ enum class FrameType : std::uint16_t {
   kHasPages,          // guest of version 5: the answer if its node has them
   kLender,            // deputy: before the image: where to borrow contents: HopOrder
   kBorrow,            // guest to lender: WantedContent (migrate/contentd/lending.h)
+
+  // Since version 6: semaphores (semaphore_messages.h).
+  kAskSemaphore = 165,    // guest: SemaphoreAsked
+  kSemaphore = 166,       // deputy: SemaphoreTold
+  kAddToSemaphore = 167,  // guest: SemaphoreAddition
 };
 
 /// As it stands in the head of a frame.

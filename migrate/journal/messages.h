@@ -85,7 +85,8 @@ struct JournalEntry {
     kInstruction,  ///< BodyJournal::settle_instruction(); key: the site
     kPoll,  ///< as kAnswer, in place of the thread's last request and reply; key: PollCall::key()
     kBriefMask,  ///< BodyJournal::note_brief_mask(); key: the mask in P
-    kLast = kBriefMask,
+    kAccess,     ///< as the kRequest of an access, but executed on the node; data: MemoryAccessed
+    kLast = kAccess,
   };
   /// What happens so long after a mark gets a new one.
   static constexpr std::int64_t kMarkPeriodNs = 1'000'000;
@@ -104,7 +105,7 @@ struct JournalEntry {
   /// Its thread has to do that again.
   bool is_step() const {
     return kind == Kind::kRequest || kind == Kind::kAnswer || kind == Kind::kMappedAgain ||
-           kind == Kind::kUnmapped || (kind == Kind::kPoll && value != 0);
+           kind == Kind::kUnmapped || kind == Kind::kAccess || (kind == Kind::kPoll && value != 0);
   }
   /// What a kRequest has in its data, if that is a T.
   template <class T>

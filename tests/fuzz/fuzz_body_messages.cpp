@@ -4,10 +4,12 @@
 #include <cstdlib>
 
 #include "migrate/image/image.h"
+#include "remote-syscall/access_run.h"
 #include "remote-syscall/body_messages.h"
 #include "remote-syscall/cpu_messages.h"
 #include "remote-syscall/file_mapping.h"
 #include "remote-syscall/memory_access.h"
+#include "remote-syscall/semaphore_messages.h"
 #include "remote-syscall/table/marshal.h"
 #include "remote-syscall/write_messages.h"
 
@@ -49,7 +51,7 @@ void read_writes(ByteView bytes) {
 extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size) {
   if (size == 0) return 0;
   const ByteView bytes(reinterpret_cast<const std::byte*>(data) + 1, size - 1);
-  switch (data[0] % 22) {
+  switch (data[0] % 23) {
     case 0:
       if (const auto m = Hello::decode(bytes)) require(std::ranges::equal(m->encode(), bytes));
       break;
@@ -111,6 +113,7 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
       if (const auto m = MemoryAccess::decode(bytes)) {
         require(std::ranges::equal(m->encode(), bytes));
         static_cast<void>(can_be_executed_elsewhere(m->instruction));
+        if (const auto word = WordAccess::at(m->run)) require(word->length <= m->run.size());
       }
       break;
     case 18:
@@ -130,6 +133,12 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
       read_record<CreditAsked>(bytes);
       read_record<CreditReturned>(bytes);
       if (const auto m = CreditGranted::decode(bytes)) require(m->kind <= WriteTargetKind::kNull);
+      break;
+    case 22:
+      read_record<SemaphoreTold>(bytes);
+      if (const auto m = SemaphoreAsked::decode(bytes)) require(m->address % 8 == 0);
+      if (const auto m = SemaphoreAddition::decode(bytes))
+        require(m->what <= SemaphoreAddition::kWaiter);
       break;
   }
   return 0;

@@ -125,6 +125,7 @@ NOT_MODELLED = {
     "kAskContent", "kMappedContent", "kUnmapped",
     "kAnsweredAway", "kAnswers", "kAskRead", "kCatchUp", "kRead",
     "kWrites", "kAskCredit", "kCredit", "kReturnCredit", "kRecallCredit",
+    "kAskSemaphore", "kSemaphore", "kAddToSemaphore",
     "kHeldPages", "kRound", "kSamePages", "kProgress",
     "kChildCall", "kChildReply", "kChildState",
     "kOfferPages", "kWantPages", "kHasPages", "kLender", "kBorrow",

@@ -163,6 +163,13 @@ void JournalRecorder::note_output(ForeignAddress at, ByteView data, const Output
   output.encode(outputs_);
 }
 
+void JournalRecorder::note_access(ByteView request, ByteView answer) {
+  JournalEntry entry = entry_of_request(type(FrameType::kAccess), request, {});
+  entry.kind = Kind::kAccess;
+  entry.data.assign(answer.begin(), answer.end());
+  add(entry);
+}
+
 void JournalRecorder::note_frame(const Frame& frame) {
   if (!is_kept_by_home(frame.type)) return;
   static_cast<void>(fault_point("guest.journal.frame"));

@@ -39,6 +39,7 @@ class JournalRecorder final : public BodyJournal, public FrameTap {
   Status settle_cpu_time(const BodyThread& thread, Bytes& data) override;
   bool maps_again(const BodyThread& thread, bool may) override;
   void note_output(ForeignAddress at, ByteView data, const OutputOrigin& origin) override;
+  void note_access(ByteView request, ByteView answer) override;
   void note_frame(const Frame& frame) override;
   std::uint64_t position() const override { return head_.position; }
   void note_run() override { add({Kind::kRun}); }

@@ -43,7 +43,8 @@ bool is_like_recorded_wait(const Body& body, const WaitingCall& call, const Jour
 bool repeats_request(const ReplayedAnswers::Request& made, const JournalEntry& recorded) {
   const bool has_same_inputs = made.type == type(FrameType::kAccess) && recorded.value != 0 &&
                                made.entry.value == recorded.value;
-  return recorded.kind == JournalEntry::Kind::kRequest &&
+  return (recorded.kind == JournalEntry::Kind::kRequest ||
+          recorded.kind == JournalEntry::Kind::kAccess) &&
          (made.entry.key == recorded.key || has_same_inputs);
 }
 
@@ -153,6 +154,7 @@ Result<bool> Replay::step() {
   switch (next.kind) {
     case Kind::kRequest:
     case Kind::kAnswer:
+    case Kind::kAccess:
     case Kind::kMappedAgain:
       return step_in_thread(next);
     case Kind::kClock:
@@ -205,7 +207,8 @@ Result<bool> Replay::step_in_thread(const JournalEntry& next) {
     caller->parts().call.set_sequence(static_cast<std::uint64_t>(next.value));
   }
   requests.erase(made);
-  journal_.take();
+  if (JournalEntry taken = journal_.take(); taken.kind == Kind::kAccess)
+    DROVER_CHECK(supervisor_->on_frame({type(FrameType::kAccessed), std::move(taken.data)}));
   return true;
 }
 

@@ -65,6 +65,9 @@ class BodyJournal {
   /// It counts only during `execute`.
   virtual void note_output(ForeignAddress /*at*/, ByteView /*data*/,
                            const OutputOrigin& /*origin*/) {}
+  /// An access to memory that stays home has been executed on the node: the payloads that kAccess
+  /// and kAccessed would have had.
+  virtual void note_access(ByteView /*request*/, ByteView /*answer*/) {}
   /// Before a frame of home's is handled.
   virtual void note_frame(const Frame& /*frame*/) {}
   /// Where that frame ends among those that home keeps.

@@ -9,6 +9,7 @@
 #include "common/net/frame.h"
 #include "common/result.h"
 #include "remote-syscall/guest/body/held_call.h"
+#include "remote-syscall/memory_access.h"
 
 namespace drover {
 
@@ -26,6 +27,11 @@ class Shortcut {
   virtual Result<std::uint8_t> ask_ahead(const HeldCall& /*call*/) { return 0; }
   /// No shortcut has answered the call: it is about to be sent home.
   virtual Status before_forwarding(const HeldCall& /*call*/) { return {}; }
+  /// Executes the front of an access to memory that stays home, and gives the registers as in a
+  /// kAccessed. If it gives nothing, the access is sent home.
+  virtual Result<std::optional<Registers>> execute(const MemoryAccess& /*access*/) {
+    return std::optional<Registers>();
+  }
   /// Sends home what it has held back. Does not wait for home.
   virtual Status flush() { return {}; }
   /// The process is about to learn something that may tell of others.

@@ -36,6 +36,14 @@ Status Shortcuts::before_forwarding(const HeldCall& call) {
   return {};
 }
 
+Result<std::optional<Registers>> Shortcuts::execute(const MemoryAccess& access) {
+  for (const auto& part : parts_) {
+    DROVER_TRY(const auto registers, part->execute(access));
+    if (registers) return registers;
+  }
+  return std::optional<Registers>();
+}
+
 Status Shortcuts::flush() {
   for (const auto& part : parts_) DROVER_CHECK(part->flush());
   return {};

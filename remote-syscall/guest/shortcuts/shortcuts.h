@@ -26,6 +26,7 @@ class Shortcuts {
   Result<ShortAnswer> answer_again(const HeldCall& call);
   Result<std::uint8_t> ask_ahead(const HeldCall& call);
   Status before_forwarding(const HeldCall& call);
+  Result<std::optional<Registers>> execute(const MemoryAccess& access);
   Status flush();
   Status on_news();
   Status on_freeze();

@@ -30,8 +30,7 @@ Status SharedMemoryAccess::begin() {
   run_ = run_at(instruction.registers);
   if (run_) {
     access.run = run_->code();
-    state_.enter(RunState::kInAccess);
-    return home_.send_access(access);
+    return execute(access);
   }
   const std::span<std::byte> code = std::span(instruction.code).first(Instruction::kMostBytes);
   DROVER_CHECK(body_.memory.read_some(ForeignAddress(instruction.registers.rip), code));
@@ -40,8 +39,7 @@ Status SharedMemoryAccess::begin() {
   auto at_home = body_.as_at_home(std::move(state));
   if (!at_home) return stay_for_home();
   instruction.extended_state = *std::move(at_home);
-  state_.enter(RunState::kInAccess);
-  return home_.send_access(access);
+  return execute(access);
 }
 
 Status SharedMemoryAccess::finish(const MemoryAccessed& answer, bool stays_stopped) {
@@ -65,6 +63,19 @@ Status SharedMemoryAccess::finish(const MemoryAccessed& answer, bool stays_stopp
   if (!stays_stopped) return thread.resume();
   state_.enter(RunState::kFrozen);
   return {};
+}
+
+// A replay has no shortcuts: it makes the request, and finds the answer in the journal.
+Status SharedMemoryAccess::execute(MemoryAccess& access) {
+  state_.enter(RunState::kInAccess);
+  access.tid = thread_.home_tid;
+  access.signals_seen = home_.counters().signals_seen;
+  DROVER_TRY(const auto registers, shortcuts_.execute(access));
+  if (!registers) return home_.send_access(access);
+  MemoryAccessed answer{access.tid, MemoryAccessed::End::kDone, {}};
+  answer.instruction.registers = *registers;
+  if (body_.journal != nullptr) body_.journal->note_access(access.encode(), answer.encode());
+  return finish(answer, /*stays_stopped=*/false);
 }
 
 // The rights to memory with protection keys are in the extended state, which a run goes without.

@@ -16,8 +16,9 @@ namespace drover {
 class SharedMemoryAccess {
  public:
   /// All outlive this.
-  SharedMemoryAccess(Body& body, const BodyThread& thread, RunState& state, ThreadChannel& home)
-      : body_(body), thread_(thread), state_(state), home_(home) {}
+  SharedMemoryAccess(Body& body, const BodyThread& thread, RunState& state, ThreadChannel& home,
+                     Shortcuts& shortcuts)
+      : body_(body), thread_(thread), state_(state), home_(home), shortcuts_(shortcuts) {}
 
   /// Whether a signal is the fault of such an access: an empty file stands there in the body.
   bool is_cause_of(const siginfo_t& info) const;
@@ -28,6 +29,7 @@ class SharedMemoryAccess {
   Status finish(const MemoryAccessed& answer, bool stays_stopped);
 
  private:
+  Status execute(MemoryAccess& access);
   std::optional<AccessRun> run_at(const Registers& registers) const;
   Status take_state(const Instruction& done) const;
   Status block_bus_errors_again();
@@ -37,6 +39,7 @@ class SharedMemoryAccess {
   const BodyThread& thread_;
   RunState& state_;
   ThreadChannel& home_;
+  Shortcuts& shortcuts_;
   std::optional<AccessRun> run_;  // that was sent last, if it was one
 };
 

@@ -13,6 +13,7 @@
 #include "remote-syscall/guest/cpu/cpu_numbers.h"
 #include "remote-syscall/guest/memory/body_limits.h"
 #include "remote-syscall/guest/shortcuts/remembered_answers.h"
+#include "remote-syscall/guest/shortcuts/semaphore_copy.h"
 #include "remote-syscall/guest/shortcuts/write_collector.h"
 #include "remote-syscall/guest/supervisor/own_signals.h"
 
@@ -58,6 +59,9 @@ void BodySupervisor::add_shortcuts() {
              !other.parts().call.request().has(CallFlag::kNoEffect | CallFlag::kMakesNoFd);
     });
   };
+  // The program's filters might deny the call by which P makes an addition.
+  if (channel_->protocol() >= kFirstWithSemaphores && body_->own_filters.empty())
+    shortcuts_.add(std::make_unique<SemaphoreCopy>(*body_, *channel_, shortcuts_));
   shortcuts_.add(std::make_unique<OwnSignals>(*body_, threads_));
   shortcuts_.add(std::make_unique<FilesAhead>(*body_, *body_->contents, *channel_, shortcuts_,
                                               others_make_fds));

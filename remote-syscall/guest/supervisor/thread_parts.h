@@ -24,7 +24,7 @@ struct ThreadParts {
   SignalMirror mirror{body, thread, state, home, cpu};
   SignalQueue signals{body, thread, state, home, mirror};
   CallRestart restart{body, thread};
-  SharedMemoryAccess access{body, thread, state, home};
+  SharedMemoryAccess access{body, thread, state, home, shortcuts};
   UntimedWait untimed{body, thread};
   StopHandler stops{body, thread, state, home, mirror, signals, restart, access, untimed};
   ThreadControl control{body, thread, state, home, notification, signals, restart, stops};

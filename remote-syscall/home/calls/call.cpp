@@ -217,6 +217,7 @@ void HomeCall::hold(CallEnd& end, CallReply& reply) const {
 }
 
 Status HomeCall::send_reply(CallEnd end, CallReply& reply) {
+  DROVER_CHECK(process_->semaphores.before_reply(*thread_));
   DROVER_TRY(const bool may_run, process_->before_news());
   if (!may_run) hold(end, reply);
   if (end == CallEnd::kHeld && reply.result > 0 && !is_disturbed(reply.result) &&

@@ -22,6 +22,7 @@
 #include "remote-syscall/home/hollow/hollow_thread.h"
 #include "remote-syscall/home/hollow/limits.h"
 #include "remote-syscall/home/process/memory_view.h"
+#include "remote-syscall/home/process/semaphores.h"
 #include "remote-syscall/home/timers/cpu_timers.h"
 #include "remote-syscall/home/writes/collected_writes.h"
 
@@ -79,6 +80,7 @@ struct HomeProcess {
   std::optional<HomeEvent> event;  ///< not yet taken
   Effects effects{};
   CollectedWrites writes{memory->pid()};
+  HomeSemaphores semaphores{*this};
   CallRooms rooms{*threads};
   MemoryView* view = nullptr;     ///< none if its memory is not shown
   FileHolder* holder = nullptr;   ///< none if it maps no files while away

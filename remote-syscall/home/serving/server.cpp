@@ -45,6 +45,16 @@ Status HomeServer::serve(const Frame& frame) {
       DROVER_TRY(HomeThread* const toucher, threads_.find(m.tid));
       return toucher->dispatcher().on_access(m);
     }
+    case FrameType::kAskSemaphore: {
+      DROVER_TRY(const auto m, SemaphoreAsked::decode(frame.payload));
+      process_.semaphores.on_ask(m);
+      return {};
+    }
+    case FrameType::kAddToSemaphore: {
+      DROVER_TRY(const auto m, SemaphoreAddition::decode(frame.payload));
+      DROVER_TRY(HomeThread* const adder, threads_.find(m.tid));
+      return adder->dispatcher().on_addition(m);
+    }
     case FrameType::kMask: {
       DROVER_TRY(const auto m, decode_record<MaskMessage>(frame.payload, "mask"));
       DROVER_TRY(HomeThread* const changed, threads_.find(m.tid));
@@ -192,7 +202,7 @@ Status HomeServer::tend_timers() {
 Status HomeServer::begin_recall() {
   process_.recalling = true;
   process_.files.forget_all();
-  DROVER_CHECK(process_.writes.recall_credit(*process_.channel));
+  DROVER_CHECK(process_.writes.recall_credit(*process_.channel, process_.semaphores.are_in_use()));
   Status stopped;
   for (HomeThread& thread : threads_.all()) {
     stopped = thread.hollow().stop();
@@ -243,6 +253,7 @@ Status HomeServer::change_channel(SecureChannel& channel) {
   if (process_.ahead) process_.ahead->lookups.forget_all();
   process_.limits.begin_anew();
   process_.writes.begin_anew();
+  process_.semaphores.begin_anew();
   process_.timers.begin_anew();
   stop_.begin_anew();
   return process_.timers.adopt();

@@ -48,6 +48,7 @@ bool writes_can_do_without(const Frame& frame) {
     case FrameType::kAskContent:
     case FrameType::kAskCredit:
     case FrameType::kAskRead:
+    case FrameType::kAskSemaphore:
     case FrameType::kCatchUp:
     case FrameType::kChildCall:
     case FrameType::kChildState:

@@ -80,9 +80,20 @@ Status HomeDispatcher::on_access(MemoryAccess& access) {
     if (process_->is_over(*thread_)) return {};
   }
   answer.instruction = std::move(access.instruction);
+  DROVER_CHECK(process_->semaphores.before_reply(*thread_));
   DROVER_CHECK(process_->before_news());  // the guest leaves the thread of a halted body stopped
   parking_->delay();
   return process_->channel->send(type(FrameType::kAccessed), answer.encode());
+}
+
+Status HomeDispatcher::on_addition(const SemaphoreAddition& addition) {
+  if (call_->active() || !process_->semaphores.are_in_use())
+    return malformed("unexpected addition to a semaphore");
+  Status made = monitor_->stop_if_parked();
+  if (made && !process_->is_over(*thread_)) made = process_->semaphores.add(*thread_, addition);
+  // P has been killed before it, and so before the writes that follow.
+  if (!made || process_->is_over(*thread_)) process_->writes.end();
+  return made;
 }
 
 bool HomeDispatcher::is_served(HomeHandler handler) const {
@@ -236,8 +247,9 @@ Result<MemoryAccessed::End> HomeDispatcher::execute_access(MemoryAccess& access)
   if (process_->view) DROVER_CHECK(process_->view->take_back(*thread_));
   DROVER_CHECK(process_->effects.memory_is_touched(*thread_));
   DROVER_TRY(const MemoryAccessed::End end,
-             access.run.empty() ? thread_->execute(access.instruction)
-                                : thread_->execute_run(access.run, access.instruction.registers));
+             process_->semaphores.load(*thread_, access) ? MemoryAccessed::End::kDone
+             : access.run.empty()                        ? thread_->execute(access.instruction)
+                                  : thread_->execute_run(access.run, access.instruction.registers));
   if (end == MemoryAccessed::End::kDone) ++process_->counters->calls[kMemoryAccess].served;
   if (end == MemoryAccessed::End::kNotYet) DROVER_CHECK(monitor_->look());
   return end;

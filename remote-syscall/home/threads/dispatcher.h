@@ -36,6 +36,8 @@ class HomeDispatcher {
   Status on_call(WireReader& reader);
   /// The thread touches memory that stays home. It is answered at once.
   Status on_access(MemoryAccess& access);
+  /// The thread has added to a semaphore, and gone on. It is made in a recall, too.
+  Status on_addition(const SemaphoreAddition& addition);
 
  private:
   bool is_served(HomeHandler handler) const;

@@ -93,8 +93,8 @@ Status CollectedWrites::before_mapping(int fd, HomeFiles& files, SecureChannel& 
       channel);
 }
 
-Status CollectedWrites::recall_credit(SecureChannel& channel) {
-  if (credits_.empty()) return {};
+Status CollectedWrites::recall_credit(SecureChannel& channel, bool may_hold_more) {
+  if (credits_.empty() && !may_hold_more) return {};
   ++recalls_;
   return channel.send(type(FrameType::kRecallCredit), {});
 }

@@ -53,8 +53,9 @@ class CollectedWrites {
   /// Ends the credit for a file that the process is about to map: its copy would not show them.
   Status before_mapping(int fd, HomeFiles& files, SecureChannel& channel);
 
-  /// Has the supervisor send what it holds, and return all credit.
-  Status recall_credit(SecureChannel& channel);
+  /// Has the supervisor send what it holds, and return all credit. `may_hold_more`: than
+  /// writes, so that it is asked even if it has none.
+  Status recall_credit(SecureChannel& channel, bool may_hold_more = false);
   /// The supervisor has not answered that yet.
   bool is_recalling() const { return recalls_ > 0; }
   /// Writes may have returned on the node of which nothing is known here.

@@ -138,12 +138,12 @@ def test_a_limit_that_has_changed_is_not_answered_from_memory(three):
         assert job.calls()["prlimit64"]["forced_home"] == 0
 
 
-def test_a_semaphore_operation_is_one_access_to_shared_memory(three):
+def test_a_semaphore_operation_is_at_most_one_access_to_shared_memory(three):
     with Talker(three, "shares") as job:
         assert job("{(lock.acquire(), lock.acquire(False), lock.release()) for _ in range(50)}") == \
             "{(True, False, None)}"
-        # Python asks for the value before it releases a lock.
-        assert job.calls()["(shared memory)"]["served"] == 50 * 4
+        # Python asks for the value before it releases a lock. Of the four, only taking it has to go home.
+        assert 50 <= job.calls()["(shared memory)"]["served"] < 50 * 2
 
 
 def test_signals_and_stops_neither_repeat_nor_drop_an_access(three):

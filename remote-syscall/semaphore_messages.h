@@ -1,0 +1,53 @@
+// The messages about POSIX semaphores in memory that stays home (docs/protocol.md, "Semaphores").
+//
+// The layout and the algorithm are glibc's: nptl/sem_waitcommon.c and nptl/sem_post.c.
+#pragma once
+
+#include <cstdint>
+
+#include "common/result.h"
+#include "common/wire.h"
+
+namespace drover {
+
+inline constexpr std::uint32_t kFirstWithSemaphores = 6;
+
+/// The front of a sem_t. Its first two fields are accessed as one word.
+struct SemaphoreState {
+  static constexpr std::uint32_t kBetweenProcesses = 128;
+
+  std::uint32_t tokens = 0;
+  std::uint32_t waiters = 0;
+  std::uint32_t sharing = 0;  ///< only sem_init(3) sets it
+
+  std::uint64_t word() const { return std::uint64_t{waiters} << 32 | tokens; }
+  bool operator==(const SemaphoreState&) const = default;
+};
+
+/// kAskSemaphore: its state is wanted with the reply to the thread's next request.
+struct SemaphoreAsked {
+  std::uint64_t address = 0;
+  std::int32_t tid = 0;
+  std::uint32_t zero = 0;
+
+  static Result<SemaphoreAsked> decode(ByteView data);
+};
+
+/// kSemaphore: just before that reply, or not at all.
+struct SemaphoreTold {
+  std::int32_t tid = 0;
+  SemaphoreState state;
+};
+
+/// kAddToSemaphore. It has no answer.
+struct SemaphoreAddition {
+  enum What : std::uint32_t { kToken, kWaiter };
+
+  std::uint64_t address = 0;
+  std::int32_t tid = 0;
+  What what = kToken;
+
+  static Result<SemaphoreAddition> decode(ByteView data);
+};
+
+}  // namespace drover
