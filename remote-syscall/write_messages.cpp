@@ -1,8 +1,18 @@
 #include "remote-syscall/write_messages.h"
 
+#include <fcntl.h>
+#include <sys/syscall.h>
+
 #include "remote-syscall/body_messages.h"
 
 namespace drover {
+
+bool may_fill_pipe(int number, const CallArguments& arguments) {
+  return call_has(number, arguments, CallFlag::kReportsWriteError | CallFlag::kSendsFds) ||
+         syscall_row(number).handler == HomeHandler::kMakeThread || number == SYS_splice ||
+         number == SYS_tee || number == SYS_sendfile ||
+         (number == SYS_fcntl && static_cast<int>(arguments[1]) == F_SETPIPE_SZ);
+}
 
 Result<CreditGranted> CreditGranted::decode(ByteView data) {
   DROVER_TRY(const auto message, decode_record<CreditGranted>(data, "credit"));

@@ -7,6 +7,7 @@
 
 #include "common/result.h"
 #include "common/wire.h"
+#include "remote-syscall/table/syscall_table.h"
 
 namespace drover {
 
@@ -30,8 +31,14 @@ constexpr std::uint64_t credit_window_bytes(WriteTargetKind kind) {
 struct CreditAsked {
   CreditId id = 0;
   std::int32_t fd = 0;
-  std::uint32_t zero = 0;
+  /// Since version 6: for a pipe, the credit is to be what fits into it (home/writes/pipe_room.h).
+  /// It is never raised, and the supervisor counts against it the calls that it sends from now on.
+  std::uint32_t must_fit = 0;
 };
+inline constexpr std::uint32_t kFirstWithFittingCredit = 6;
+
+/// Whether a call may take room in a pipe, or let another process do so.
+bool may_fill_pipe(int number, const CallArguments& arguments);
 
 /// kCredit.
 struct CreditGranted {

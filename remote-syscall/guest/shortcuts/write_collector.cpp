@@ -30,8 +30,6 @@ Result<ShortAnswer> WriteCollector::answer(const HeldCall& call) {
   if (found == credits_.end() || found->second.granted.limit_bytes == 0) return ShortAnswer();
   Credit& credit = found->second;
   const CreditGranted& granted = credit.granted;
-  // All calls wait behind bytes that do not fit into a pipe: also those of a thread that reads it.
-  if (granted.kind == WriteTargetKind::kPipe && body_.threads.size() > 1) return ShortAnswer();
 
   WriteHead head{.credit = granted.id};
   if (!call.has(CallFlag::kHoldsPosition)) {
@@ -40,8 +38,7 @@ Result<ShortAnswer> WriteCollector::answer(const HeldCall& call) {
     head.offset = static_cast<std::int64_t>(call.arguments[3]);
   }
   head.size = find_buffers(call, credit_window_bytes(granted.kind) / 4);
-  if (head.size == 0 || credit.used_bytes + cost_of_write(head.size) > granted.limit_bytes)
-    return ShortAnswer();
+  if (head.size == 0 || cost_of_write(head.size) > bytes_left(credit)) return ShortAnswer();
   if (granted.kind != WriteTargetKind::kNull && !collect(head, credit)) return ShortAnswer();
 
   if (granted.kind != WriteTargetKind::kNull) DROVER_CHECK(shortcuts_.on_own_write(granted.inode));
@@ -52,7 +49,9 @@ Result<ShortAnswer> WriteCollector::answer(const HeldCall& call) {
 
 Status WriteCollector::before_forwarding(const HeldCall& call) {
   const CallArguments& a = call.arguments;
-  if (call.has(CallFlag::kCollectable)) return ask_for_credit(static_cast<int>(a[0]));
+  if (call.has(CallFlag::kCollectable)) DROVER_CHECK(ask_for_credit(static_cast<int>(a[0])));
+  count_against_pipes(call);
+  if (call.has(CallFlag::kCollectable)) return {};
   if (call.has(CallFlag::kLocksDescription | CallFlag::kLocksRecords)) uses_locks_ = true;
   if (uses_locks_ || ends_all_credit(call)) return give_back_all();
   if (call.has(CallFlag::kChangesFirstFd | CallFlag::kChangesSecondFd)) {
@@ -137,19 +136,48 @@ bool WriteCollector::joins_last(const WriteHead& head, WriteTargetKind kind) con
   return head.offset == last_.offset + static_cast<std::int64_t>(last_.size);
 }
 
+std::uint64_t WriteCollector::bytes_left(const Credit& credit) const {
+  const bool is_pipe = credit.granted.kind == WriteTargetKind::kPipe;
+  // All calls wait behind bytes that do not fit into a pipe: also those of a thread that reads it.
+  if (is_pipe && body_.threads.size() > 1 && !credit.must_fit) return 0;
+  const std::uint64_t taken = credit.used_bytes + (is_pipe ? credit.forwarded_bytes : 0);
+  return credit.granted.limit_bytes - std::min(taken, credit.granted.limit_bytes);
+}
+
+// Any descriptor may lead to any of them.
+void WriteCollector::count_against_pipes(const HeldCall& call) {
+  constexpr std::uint64_t kAll = credit_window_bytes(WriteTargetKind::kPipe);
+  if (credits_.empty() || !may_fill_pipe(call.number, call.arguments)) return;
+  const std::uint64_t size = call.has(CallFlag::kCollectable) ? find_buffers(call, kAll) : 0;
+  for (auto& [fd, credit] : credits_)
+    if (credit.must_fit) credit.forwarded_bytes += size != 0 ? size : kAll;
+}
+
+bool WriteCollector::needs_fitting_credit() const {
+  return body_.threads.size() > 1 && channel_.protocol() >= kFirstWithFittingCredit;
+}
+
 // One that has been refused is asked for again, ever more seldom.
 Status WriteCollector::ask_for_credit(int fd) {
   if (uses_locks_) return {};
   auto found = credits_.find(fd);
+  if (found != credits_.end() && found->second.granted.kind == WriteTargetKind::kPipe &&
+      (found->second.must_fit || needs_fitting_credit())) {
+    const bool was_of_use = found->second.used_bytes > 0;
+    DROVER_CHECK(give_back(fd));
+    if (was_of_use) forwarded_writes_[fd] = kWritesBeforeCredit - 1;
+    found = credits_.end();
+  }
   if (found == credits_.end()) {
     if (forwarded_writes_.size() > kMostCountedDescriptors) forwarded_writes_.clear();
     const std::uint64_t writes = ++forwarded_writes_[fd];
     const bool is_due = writes >= kWritesBeforeCredit && std::has_single_bit(writes);
     if (!is_due || credits_.size() >= kMostCredits) return {};
     found = credits_.emplace(fd, Credit{{.id = ++last_id_}}).first;
+    found->second.must_fit = needs_fitting_credit();
   }
   DROVER_CHECK(flush_before_message());
-  const CreditAsked asked{.id = found->second.granted.id, .fd = fd};
+  const CreditAsked asked{found->second.granted.id, fd, found->second.must_fit ? 1U : 0U};
   return channel_.send_soon(type(FrameType::kAskCredit), encode_record(asked));
 }
 

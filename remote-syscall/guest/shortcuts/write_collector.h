@@ -29,6 +29,8 @@ class WriteCollector final : public Shortcut {
   struct Credit {
     CreditGranted granted;  // its limit is 0 until home has answered
     std::uint64_t used_bytes = 0;
+    bool must_fit = false;              // as in CreditAsked
+    std::uint64_t forwarded_bytes = 0;  // that other calls may have put into its pipe, if so
   };
   /// In the body, laid out as a struct iovec.
   struct Buffer {
@@ -41,6 +43,9 @@ class WriteCollector final : public Shortcut {
   /// False: the buffers cannot be read, and the batch is as it was.
   bool collect(const WriteHead& head, Credit& credit);
   bool joins_last(const WriteHead& head, WriteTargetKind kind) const;
+  std::uint64_t bytes_left(const Credit& credit) const;
+  void count_against_pipes(const HeldCall& call);
+  bool needs_fitting_credit() const;
   Status ask_for_credit(int fd);
   Status on_credit(const CreditGranted& granted);
   Status on_recall();

@@ -162,7 +162,9 @@ Status WriteBarrier::serve_in_turn(const Frame& frame) {
       DROVER_TRY(const auto asked, decode_record<CreditAsked>(frame.payload, "credit request"));
       const bool may_have = process_.may_take_shortcuts() && !process_.recalling &&
                             !process_.ending && process_.changing_descriptors == 0;
-      return writes_.on_ask(asked, {process_.files, may_have, threads_.all().size() == 1}, channel);
+      const bool fills = std::ranges::any_of(threads_.all(), &HomeThread::may_be_filling_pipe);
+      return writes_.on_ask(asked, {process_.files, may_have, threads_.all().size() == 1, fills},
+                            channel);
     }
     default:
       return serve_(frame);

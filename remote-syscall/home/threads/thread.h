@@ -66,6 +66,9 @@ class HomeThread {
   bool asks_for_cpu_time() const;
   /// The descriptor whose offset its call keeps from all others, if it is in such a one.
   std::optional<int> uses_position_of() const;
+  bool may_be_filling_pipe() const {
+    return call_.active() && may_fill_pipe(call_.request().number, call_.request().arguments);
+  }
   /// Whether it is in no call of the program's.
   bool idle() const;
   /// Stops it, when idle. False: it is not at our disposal after all.

@@ -21,13 +21,17 @@ Status CollectedWrites::on_ask(const CreditAsked& asked, const Asker& asker,
     return raise_limit(asked.id, known->second, channel);
   const bool is_possible =
       asker.may_have_credit && !unwritten_.loss() && credits_.size() < kMostCredits;
-  auto target = is_possible ? targets_.open(asked.fd, asker.files, asker.has_one_thread) : nullptr;
+  const bool may_be_pipe = asked.must_fit != 0 ? !asker.may_be_filling_pipe : asker.has_one_thread;
+  auto target = is_possible ? targets_.open(asked.fd, asker.files, may_be_pipe) : nullptr;
   if (target && target->kind == WriteTargetKind::kNull)
     return send_credit({.id = asked.id, .limit_bytes = UINT64_MAX, .kind = target->kind}, channel);
   if (!target || !writer_.start()) return send_credit({.id = asked.id}, channel);
-  const CreditGranted granted{asked.id, credit_window_bytes(target->kind), target->device,
-                              target->inode, target->kind};
-  credits_[asked.id] = {std::move(target), granted.limit_bytes};
+  const bool must_fit = asked.must_fit != 0 && target->kind == WriteTargetKind::kPipe;
+  const std::uint64_t limit = must_fit ? pipe_room_.of(asked.fd, target->duplicate, asker.files)
+                                       : credit_window_bytes(target->kind);
+  const CreditGranted granted{asked.id, limit, target->device, target->inode, target->kind};
+  if (limit > 0)
+    credits_[asked.id] = {.target = std::move(target), .limit_bytes = limit, .must_fit = must_fit};
   return send_credit(granted, channel);
 }
 
@@ -142,7 +146,8 @@ Status CollectedWrites::raise_limit(CreditId id, Credit& credit, SecureChannel& 
   const WriteTarget& target = *credit.target;
   const std::uint64_t window = credit_window_bytes(target.kind);
   const std::uint64_t limit = target.settled_bytes + window;
-  if (credit.revoked || limit < credit.limit_bytes + window / 4 || !targets_.has_room(target))
+  if (credit.revoked || credit.must_fit || limit < credit.limit_bytes + window / 4 ||
+      !targets_.has_room(target))
     return {};
   credit.limit_bytes = limit;
   return send_credit({id, limit, target.device, target.inode, target.kind}, channel);

@@ -11,6 +11,7 @@
 
 #include "common/net/secure_channel.h"
 #include "remote-syscall/home/writes/background_writer.h"
+#include "remote-syscall/home/writes/pipe_room.h"
 #include "remote-syscall/home/writes/unwritten_output.h"
 #include "remote-syscall/home/writes/write_target.h"
 #include "remote-syscall/table/marshal.h"
@@ -23,7 +24,7 @@ class CollectedWrites {
   using TellUser = std::function<void(const std::string&)>;
 
   /// Of a process that we trace.
-  explicit CollectedWrites(pid_t pid) : targets_(pid), writer_(pid) {}
+  explicit CollectedWrites(pid_t pid) : targets_(pid), pipe_room_(pid), writer_(pid) {}
   void tell_user_by(TellUser tell) { tell_user_ = std::move(tell); }
   /// Why the process fails. Only the first reason is told.
   void tell_user(const std::string& text);
@@ -33,6 +34,7 @@ class CollectedWrites {
     HomeFiles& files;
     bool may_have_credit;
     bool has_one_thread;
+    bool may_be_filling_pipe = false;  ///< a thread is in such a call
   };
   /// Answers a kAskCredit, unless that is for more of a credit and there is none.
   Status on_ask(const CreditAsked& asked, const Asker& asker, SecureChannel& channel);
@@ -80,6 +82,7 @@ class CollectedWrites {
     std::uint64_t limit_bytes = 0;
     std::uint64_t used_bytes = 0;
     bool revoked = false;  // what is on its way still counts
+    bool must_fit = false;
   };
 
   Status raise_limit(CreditId id, Credit& credit, SecureChannel& channel);
@@ -87,6 +90,7 @@ class CollectedWrites {
   bool await_writer(std::chrono::milliseconds patience);
 
   WriteTargets targets_;
+  PipeRoom pipe_room_;
   BackgroundWriter writer_;
   TellUser tell_user_;
   std::map<CreditId, Credit> credits_;

@@ -100,7 +100,7 @@ bool WriteTarget::may_fail() const {
 }
 
 // What it is, is asked without a word to a file server, which may be down or be the program.
-std::shared_ptr<WriteTarget> WriteTargets::open(int fd, HomeFiles& files, bool has_one_thread) {
+std::shared_ptr<WriteTarget> WriteTargets::open(int fd, HomeFiles& files, bool may_be_pipe) {
   constexpr std::uint32_t kMemoryDevices = 1, kNullDevice = 3;  // admin-guide/devices.txt
   const std::string link = "/proc/" + std::to_string(pid_) + "/fd/" + std::to_string(fd);
   struct statx seen {};
@@ -110,7 +110,7 @@ std::shared_ptr<WriteTarget> WriteTargets::open(int fd, HomeFiles& files, bool h
   bool fits = false;
   if (S_ISREG(seen.stx_mode)) {
     fits = open_regular(*target, files);
-  } else if (S_ISFIFO(seen.stx_mode) && has_one_thread) {
+  } else if (S_ISFIFO(seen.stx_mode) && may_be_pipe) {
     std::error_code error;
     const bool has_name = std::filesystem::read_symlink(link, error).is_absolute();
     fits = !has_name && !error && open_pipe(*target);

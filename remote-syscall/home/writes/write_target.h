@@ -49,11 +49,11 @@ class WriteTargets {
   ///  - a regular file of a local file system, without set-ID bits (whether a write clears them
   ///    depends on who writes). Not on a mount with quotas or synchronous writes, nor if the job's
   ///    control group limits what the write uses, for the deputy is in another one;
-  ///  - a pipe without O_NONBLOCK, if the process has one thread. Not a FIFO: what is written
+  ///  - a pipe without O_NONBLOCK, if it `may_be_pipe`. Not a FIFO: what is written
   ///    while its reader is away would have to wait there for the next one.
   /// A process that holds a file lock gets none: SIGKILL releases the lock before the last writes
   /// have arrived.
-  std::shared_ptr<WriteTarget> open(int fd, HomeFiles& files, bool has_one_thread);
+  std::shared_ptr<WriteTarget> open(int fd, HomeFiles& files, bool may_be_pipe);
   /// Whether a window's worth of writes can be expected to succeed now.
   bool has_room(const WriteTarget& target) const;
   /// The process may have changed in ways that the present supervisor has not seen.
