@@ -28,6 +28,7 @@ class SemaphoreCopy final : public Shortcut {
   Result<ShortAnswer> answer(const HeldCall& call) override;
   Status before_forwarding(const HeldCall& call) override;
   Status flush() override;
+  Status before_signal_change() override { return flush(); }
   Status on_freeze() override;
   Result<bool> on_frame(const Frame& frame) override;
   std::optional<Clock::time_point> due() const override;

@@ -34,6 +34,9 @@ class Shortcut {
   }
   /// Sends home what it has held back. Does not wait for home.
   virtual Status flush() { return {}; }
+  /// Home is about to be told a signal mask or action, by which P may be killed. Sends what only a
+  /// living P can do.
+  virtual Status before_signal_change() { return {}; }
   /// The process is about to learn something that may tell of others.
   virtual Status on_news() { return {}; }
   /// The body stands still, to be moved. `flush` follows.

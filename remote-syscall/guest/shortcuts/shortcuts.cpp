@@ -49,6 +49,11 @@ Status Shortcuts::flush() {
   return {};
 }
 
+Status Shortcuts::before_signal_change() {
+  for (const auto& part : parts_) DROVER_CHECK(part->before_signal_change());
+  return {};
+}
+
 Status Shortcuts::on_news() {
   for (const auto& part : parts_) DROVER_CHECK(part->on_news());
   return {};

@@ -28,6 +28,7 @@ class Shortcuts {
   Status before_forwarding(const HeldCall& call);
   Result<std::optional<Registers>> execute(const MemoryAccess& access);
   Status flush();
+  Status before_signal_change();
   Status on_news();
   Status on_freeze();
   Status on_own_write(std::uint64_t inode);

@@ -23,12 +23,14 @@ Status ThreadChannel::send_access(MemoryAccess& access) {
 }
 
 Status ThreadChannel::send_mask(bool wants_answer) {
+  DROVER_CHECK(shortcuts_.before_signal_change());
   const MaskMessage message{thread_.home_tid, wants_answer ? 1U : 0U, thread_.declared_mask,
                             thread_.blocked_by_handlers, acknowledge_signals()};
   return channel_.send(type(FrameType::kMask), encode_record(message));
 }
 
 Status ThreadChannel::send_action(std::int32_t signal, const KernelSigaction& action) {
+  DROVER_CHECK(shortcuts_.before_signal_change());
   return channel_.send(type(FrameType::kAction),
                        encode_record(ActionMessage{signal, thread_.home_tid, action}));
 }

@@ -186,3 +186,26 @@ print(os.wait()[1], taken - len(open(r).read()) + tokens.get_value())
 def test_a_killed_worker_has_made_the_posts_before_its_writes(three: Lab, posts: int) -> None:
     job = FedJob(three, ["python3", "-uc", KILLED, str(posts)])
     assert job.finish("\n") in [(0, "9 0\n", ""), (0, "9 1\n", "")]
+
+
+# The worker blocks SIGALRM while it has the lock, and dies of that signal.
+SHIELDED = """
+import ctypes, multiprocessing, os, signal
+lock, set_mask = multiprocessing.Lock(), ctypes.CDLL(None).sigsetmask
+if (pid := os.fork()) == 0:
+    signal.setitimer(signal.ITIMER_REAL, float(input()))
+    while True:
+        set_mask(-1)
+        with lock:
+            pass
+        set_mask(0)
+print(pid)
+print(os.wait()[1], lock.acquire(False))
+"""
+
+
+def test_a_post_precedes_a_fatal_signal_that_is_unblocked_after_it(lab: Callable[..., Lab]) -> None:
+    distant = lab(2, rtt=4)
+    for milliseconds in range(200, 208):
+        job = FedJob(distant, ["python3", "-uc", SHIELDED])
+        assert job.finish(f"{milliseconds / 1000}\n") == (0, "14 True\n", "")
