@@ -123,6 +123,9 @@ bool WriteCollector::collect(const WriteHead& head, Credit& credit) {
   }
   std::memcpy(&batch_[last_at_], &last_, sizeof last_);
   credit.used_bytes += batch_.size() - before;
+  for (auto& [fd, other] : credits_)
+    if (other.must_fit && &other != &credit && credit.granted.kind == WriteTargetKind::kPipe)
+      other.other_bytes += head.size;
   if (!due_) due_ = Clock::now() + kBatchDelay;
   return true;
 }
@@ -140,7 +143,7 @@ std::uint64_t WriteCollector::bytes_left(const Credit& credit) const {
   const bool is_pipe = credit.granted.kind == WriteTargetKind::kPipe;
   // All calls wait behind bytes that do not fit into a pipe: also those of a thread that reads it.
   if (is_pipe && body_.threads.size() > 1 && !credit.must_fit) return 0;
-  const std::uint64_t taken = credit.used_bytes + (is_pipe ? credit.forwarded_bytes : 0);
+  const std::uint64_t taken = credit.used_bytes + (is_pipe ? credit.other_bytes : 0);
   return credit.granted.limit_bytes - std::min(taken, credit.granted.limit_bytes);
 }
 
@@ -150,7 +153,7 @@ void WriteCollector::count_against_pipes(const HeldCall& call) {
   if (credits_.empty() || !may_fill_pipe(call.number, call.arguments)) return;
   const std::uint64_t size = call.has(CallFlag::kCollectable) ? find_buffers(call, kAll) : 0;
   for (auto& [fd, credit] : credits_)
-    if (credit.must_fit) credit.forwarded_bytes += size != 0 ? size : kAll;
+    if (credit.must_fit) credit.other_bytes += size != 0 ? size : kAll;
 }
 
 bool WriteCollector::needs_fitting_credit() const {

@@ -29,8 +29,8 @@ class WriteCollector final : public Shortcut {
   struct Credit {
     CreditGranted granted;  // its limit is 0 until home has answered
     std::uint64_t used_bytes = 0;
-    bool must_fit = false;              // as in CreditAsked
-    std::uint64_t forwarded_bytes = 0;  // that other calls may have put into its pipe, if so
+    bool must_fit = false;          // as in CreditAsked
+    std::uint64_t other_bytes = 0;  // that other calls may have put into its pipe, if so
   };
   /// In the body, laid out as a struct iovec.
   struct Buffer {

@@ -41,8 +41,9 @@ def test_they_arrive_once_despite_moves_and_a_lost_node(lab: Callable[..., Lab])
 
 @pytest.mark.parametrize("fill", ["os.write(w, bytes(rest))", "os.write(os.dup(w), bytes(rest))",
                                   "os.sendfile(w, os.open(sys.executable, 0), 0, rest)",
-                                  "[os.write(w, bytes(4096)) for _ in range(rest // 4096)]"],
-                         ids=["write", "duplicate", "sendfile", "pages"])
+                                  "[os.write(w, bytes(4096)) for _ in range(rest // 4096)]",
+                                  "d = os.dup(w); [os.write(d, bytes(4096)) for _ in range(rest // 4096)]"],
+                         ids=["write", "duplicate", "sendfile", "pages", "duplicate-pages"])
 def test_a_thread_can_read_the_pipe_that_another_has_filled(nodes: Lab, fill: str) -> None:
     job = WritingJob(nodes, at_home=f"{THREADED}; {LARGEST_PIPE}")
     job("put([w], 0, 512)")
