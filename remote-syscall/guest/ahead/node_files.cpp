@@ -2,7 +2,6 @@
 
 #include <dirent.h>
 #include <fcntl.h>
-#include <sys/ioctl.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
@@ -13,6 +12,7 @@
 #include <span>
 #include <utility>
 
+#include "remote-syscall/guest/ahead/file_questions.h"
 #include "remote-syscall/guest/body/body_journal.h"
 
 namespace drover {
@@ -52,6 +52,9 @@ ShortAnswer NodeFiles::answer(const HeldCall& call) {
   const auto found = files_.find(static_cast<int>(a[0]));
   if (found == files_.end()) return std::nullopt;
   File& file = found->second;
+  if (asks_for_terminal(call)) return -ENOTTY;
+  if (const auto buffer = buffer_of_fstat(call, body_.memory))
+    return write_output(body_, *buffer, file.held->answer.data) ? ShortAnswer(0) : std::nullopt;
   switch (call.number) {
     case SYS_read: {
       const ShortAnswer size = read(file, a, file.position);
@@ -64,14 +67,6 @@ ShortAnswer NodeFiles::answer(const HeldCall& call) {
       return list(file, a);
     case SYS_lseek:
       return seek(file, a);
-    case SYS_fstat:
-      return show_status(file, a[1]);
-    case SYS_newfstatat:
-      return static_cast<int>(a[3]) == AT_EMPTY_PATH && is_empty_path(a[1])
-                 ? show_status(file, a[2])
-                 : std::nullopt;
-    case SYS_ioctl:  // isatty(3)
-      return static_cast<std::uint32_t>(a[1]) == TCGETS ? ShortAnswer(-ENOTTY) : std::nullopt;
     case SYS_fcntl:
       return control(file, a);
     case SYS_close:
@@ -144,11 +139,6 @@ ShortAnswer NodeFiles::seek(File& file, const CallArguments& a) {
   return to;
 }
 
-ShortAnswer NodeFiles::show_status(const File& file, std::uint64_t out) const {
-  return write_output(body_, ForeignAddress(out), file.held->answer.data) ? ShortAnswer(0)
-                                                                          : std::nullopt;
-}
-
 ShortAnswer NodeFiles::control(const File& file, const CallArguments& a) {
   const int fd_flags = file.close_on_exec ? FD_CLOEXEC : 0;
   switch (static_cast<int>(a[1])) {
@@ -172,12 +162,6 @@ void NodeFiles::close(int fd) {
   }
   if (fd <= free_known_below_) free_.insert(fd);
   if (body_.last_mapping && body_.last_mapping->call.fd == fd) body_.last_mapping.reset();
-}
-
-bool NodeFiles::is_empty_path(std::uint64_t address) const {
-  std::byte first{1};
-  return body_.memory.read_as_process(ForeignAddress(address), std::span(&first, 1)) == 1 &&
-         first == std::byte{0};
 }
 
 bool NodeFiles::is_ahead() const {

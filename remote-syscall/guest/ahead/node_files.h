@@ -63,10 +63,8 @@ class NodeFiles {
   ShortAnswer read(const File& file, const CallArguments& a, std::int64_t position);
   ShortAnswer list(File& file, const CallArguments& a) const;
   static ShortAnswer seek(File& file, const CallArguments& a);
-  ShortAnswer show_status(const File& file, std::uint64_t out) const;
   static ShortAnswer control(const File& file, const CallArguments& a);
   void close(int fd);
-  bool is_empty_path(std::uint64_t address) const;
 
   Body& body_;
   ContentSource& contents_;
