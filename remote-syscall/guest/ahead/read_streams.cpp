@@ -76,11 +76,12 @@ std::optional<ReadStreams::Read> ReadStreams::copy_out(Stream& stream, ForeignAd
 
 void ReadStreams::drop_used(Stream& stream, Habit& habit) {
   while (stream.pieces_here > 0) {
-    const Piece& piece = stream.pieces.front();
+    Piece& piece = stream.pieces.front();
     if (stream.position < piece.offset + static_cast<std::int64_t>(piece.size)) return;
     const auto age = Clock::now() - piece.taken;
     if (age < kWindowTooSmall) habit.window = std::min(habit.window + piece.size, kMostWindow);
     if (age > kWindowTooLarge) habit.window -= std::min(habit.window, piece.size / 2);
+    stream.spare_buffers.push_back(std::move(piece.data));
     stream.pieces.pop_front();
     --stream.pieces_here;
   }
@@ -155,6 +156,10 @@ Status ReadStreams::on_piece(ByteView payload, const WasWritten& was_written) {
     if (head.offset != piece.offset || data.size() > piece.size)
       return malformed("read-ahead: data that was not requested");
     stream.inode = head.inode;
+    if (!stream.spare_buffers.empty()) {
+      piece.data = std::move(stream.spare_buffers.back());
+      stream.spare_buffers.pop_back();
+    }
     piece.data.assign(data.begin(), data.end());
     if (body_.journal != nullptr) piece.kept_at = body_.journal->position() - data.size();
     piece.taken = clock_.earliest(head.taken_ns, piece.asked, Clock::now());

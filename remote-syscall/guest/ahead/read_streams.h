@@ -70,6 +70,8 @@ class ReadStreams {
     std::int64_t told_position = 0;
     std::deque<Piece> pieces;  // adjoining; the first has the position
     std::size_t pieces_here = 0;
+    /// Of pieces that have been read. A freed window would go back to the kernel, and fault anew.
+    std::vector<Bytes> spare_buffers;
     bool has_end = false;   // no piece is to be asked for any more
     std::size_t reads = 0;  // answered from it
     std::size_t bytes_read = 0;
