@@ -184,7 +184,8 @@ void MappedWatch::drop(FileNumbers file) {
   files_.erase(found);
 }
 
-void MappedWatch::forget(const File& file) const {
+void MappedWatch::forget(const File& file) {
+  unopened_.forget(numbers_in(file.seen));
   if (file.watch >= 0) inotify_rm_watch(events_.get(), file.watch);
 }
 
@@ -290,16 +291,33 @@ bool MappedWatch::search() {
 }
 
 bool MappedWatch::has_changed(FileHolder::Scope scope) {
+  const bool is_routine = scope == FileHolder::Scope::kRoutine;
+  if (!is_routine) unopened_.look();
   const bool with_code =
-      scope == FileHolder::Scope::kAll || Clock::now() >= code_checked_ + kRoutineCodePeriod;
+      is_routine && (tend_unopened() || Clock::now() >= code_checked_ + kRoutineCodePeriod);
   if (with_code) code_checked_ = Clock::now();
-  const auto differs = [with_code](auto& entry) {
+  const auto differs = [&](auto& entry) {
     File& file = entry.second;
-    return (file.is_data || with_code) && !is_unchanged(file.handle, file.seen);
+    const bool is_due = is_routine ? file.is_data || with_code : !unopened_.has(entry.first);
+    return is_due && !is_unchanged(file.handle, file.seen);
   };
-  changed_ = changed_ || has_new_writer(scope == FileHolder::Scope::kRoutine) ||
-             std::ranges::any_of(files_, differs);
+  changed_ = changed_ || has_new_writer(is_routine) || std::ranges::any_of(files_, differs);
   return changed_;
+}
+
+/// True if more files count as unopened now. They may have changed before.
+bool MappedWatch::tend_unopened() {
+  if (unopened_.take_turn_to_watch()) {
+    mounts_.refresh();
+    for (const auto& [numbers, file] : files_)
+      if (mounts_.kind_of(file.seen.stx_mnt_id) == MountTable::Kind::kLocal)
+        unopened_.watch(numbers, file.handle);
+  }
+  if (!unopened_.awaits_search()) return false;
+  searching_ = true;
+  unopened_.confirm(WrittenFiles::find(pid_));
+  searching_ = false;
+  return true;
 }
 
 bool MappedWatch::has_new_writer(bool may_wait) {

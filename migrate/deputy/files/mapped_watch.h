@@ -13,6 +13,7 @@
 //     while they run.
 //   - What a file server's other clients do cannot be seen, so a shared mapping of its files does
 //     not move. POSIX leaves open what a private one shows of that.
+// Before news, the times of a file that nobody has opened need no look (unopened_files.h).
 #pragma once
 
 #include <sys/stat.h>
@@ -27,6 +28,7 @@
 
 #include "common/process/memory/memory_map.h"
 #include "migrate/deputy/files/file_writers.h"
+#include "migrate/deputy/files/unopened_files.h"
 #include "migrate/image/known_digests.h"
 #include "remote-syscall/home/files/file_holder.h"
 #include "remote-syscall/home/files/mount_table.h"
@@ -99,12 +101,14 @@ class MappedWatch {
   bool is_open_in_process(const File& file) const;
   bool has_new_writer(bool may_wait);
   bool has_events_of_writer();
-  void forget(const File& file) const;
+  bool tend_unopened();
+  void forget(const File& file);
 
   pid_t pid_;
   const KnownDigests* known_;
   MountTable mounts_;
   std::map<FileNumbers, File> files_;
+  UnopenedFiles unopened_;
   std::vector<FileNumbers> to_search_;
   std::optional<WrittenFiles> written_;  // at the last search
   std::int64_t search_began_ns_ = 0;     // by the wall clock
