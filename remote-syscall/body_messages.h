@@ -83,6 +83,9 @@ enum class FrameType : std::uint16_t {
   kAskRead,             // guest: ReadAsked
   kRead,                // deputy: the answer: ReadHead and bytes
 
+  // Since version 6.
+  kOutputNotes = 170,  // deputy: right behind a kReply: OutputNotes (ahead/output_notes.h)
+
   // Since version 4: collected writes (write_messages.h).
   kWrites = 120,  // guest: WriteBatch
   kAskCredit,     // guest: CreditAsked

@@ -149,7 +149,7 @@ Result<CatchUp> CatchUp::decode(ByteView data) {
   message.is_last = r.number<std::uint8_t>() != 0;
   DROVER_CHECK(r.finish("catch-up"));
   const auto is_invalid = [](const FileStep& step) {
-    return step.fd < 0 || step.kind > FileStep::kSeek || step.position < 0;
+    return step.fd < 0 || step.kind > FileStep::kTouch || step.position < 0;
   };
   if (std::ranges::any_of(message.steps, is_invalid)) return malformed("catch-up: invalid step");
   return message;

@@ -70,14 +70,15 @@ struct AnswerBatch {
 
 /// What P is to do with a descriptor, because the program has done so on the node.
 struct FileStep {
-  enum Kind : std::uint8_t { kOpen, kClose, kSeek };
+  /// The last two only after kOutputNotes: a dup2(2) to `fd`, and a truncation while it was empty.
+  enum Kind : std::uint8_t { kOpen, kClose, kSeek, kRedirect, kTouch };
 
   std::int32_t fd = 0;
   Kind kind = kSeek;
   std::uint8_t close_on_exec = 0;  ///< kOpen
   std::uint16_t reserved = 0;
   std::uint64_t answer = 0;   ///< kOpen
-  std::int64_t position = 0;  ///< kOpen and kSeek
+  std::int64_t position = 0;  ///< kOpen and kSeek; for kRedirect the other descriptor
 };
 
 /// kCatchUp.

@@ -41,7 +41,8 @@ constexpr int kForMoves[] = {
     SYS_recvfrom, SYS_recvmsg};
 constexpr int kForShortcuts[] = {
     SYS_read, SYS_pread64, SYS_pwrite64, SYS_lseek, SYS_fstat, SYS_newfstatat, SYS_statx,
-    SYS_faccessat, SYS_faccessat2, SYS_readlink, SYS_getcwd, SYS_getdents64, SYS_dup3, SYS_fcntl};
+    SYS_faccessat, SYS_faccessat2, SYS_readlink, SYS_getcwd, SYS_getdents64, SYS_dup3, SYS_fcntl,
+    SYS_utimensat};
 // clang-format on
 
 constexpr std::uint64_t kOfThread =

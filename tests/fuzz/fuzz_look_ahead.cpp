@@ -3,6 +3,7 @@
 #include <cstdlib>
 
 #include "remote-syscall/ahead/messages.h"
+#include "remote-syscall/ahead/output_notes.h"
 #include "remote-syscall/body_messages.h"
 #include "remote-syscall/home/ahead/lookup_history.h"
 
@@ -38,7 +39,7 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
   if (size == 0) return 0;
   const ByteView bytes(reinterpret_cast<const std::byte*>(data) + 1, size - 1);
   WireReader reader(bytes);
-  switch (data[0] % 6) {
+  switch (data[0] % 7) {
     case 0:
       read_answers(bytes);
       break;
@@ -53,6 +54,9 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
       break;
     case 4:
       if (const auto m = AnsweredAway::decode(bytes)) require(m->counts.size() <= kSyscallLimit);
+      break;
+    case 6:
+      if (const auto m = OutputNotes::decode(bytes)) require(m->encode().size() == bytes.size());
       break;
     default:
       read_order(bytes);

@@ -123,7 +123,7 @@ NOT_MODELLED = {
     "kContinue", "kCpuUsed", "kCpuWatch", "kSchedule",
     "kAskMemory", "kMemory", "kMemoryWritten", "kAccess", "kAccessed",
     "kAskContent", "kMappedContent", "kUnmapped",
-    "kAnsweredAway", "kAnswers", "kAskRead", "kCatchUp", "kRead",
+    "kAnsweredAway", "kAnswers", "kAskRead", "kCatchUp", "kRead", "kOutputNotes",
     "kWrites", "kAskCredit", "kCredit", "kReturnCredit", "kRecallCredit",
     "kAskSemaphore", "kSemaphore", "kAddToSemaphore",
     "kHeldPages", "kRound", "kSamePages", "kProgress",

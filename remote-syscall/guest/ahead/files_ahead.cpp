@@ -34,6 +34,10 @@ std::optional<std::string> read_path(const ForeignMemory& memory, ForeignAddress
 
 Result<ShortAnswer> FilesAhead::answer(const HeldCall& call) {
   DROVER_CHECK(drop_if_expired());
+  if (const ShortAnswer result = outputs_.answer(call)) {
+    if (outputs_.is_ahead()) note_ahead();
+    return result;
+  }
   if (taken_) {
     if (const ShortAnswer result = files_.answer(call)) {
       note_ahead();
@@ -117,6 +121,7 @@ Result<std::uint8_t> FilesAhead::ask_ahead(const HeldCall& call) {
 // Before the call, not with its reply: it may use a descriptor, or wait, while others go on.
 Status FilesAhead::before_forwarding(const HeldCall& call) {
   call_follows_ = true;
+  outputs_.note_call(call, call.number == SYS_dup2 && !makes_fds_(call.thread));
   if (std::exchange(is_asking_, false)) return {};
   asks_.erase(call.thread.home_tid);
   if (asks_about_itself(call, body_.home_pid)) return {};
@@ -131,6 +136,7 @@ Status FilesAhead::flush() {
   if (!std::exchange(ahead_since_, std::nullopt)) return {};
   files_.tell(untold_.steps);
   streams_.tell(untold_.steps);
+  outputs_.tell(untold_.steps);
   if (!std::exchange(has_dropped_, false) && untold_.steps.empty() && untold_.used.empty())
     return {};
   const Bytes message = untold_.encode();
@@ -142,6 +148,7 @@ Status FilesAhead::flush() {
 }
 
 Status FilesAhead::on_freeze() {
+  outputs_.forget_all();
   DROVER_CHECK(drop());
   if (!std::exchange(has_been_served_, false)) return {};
   untold_.is_last = has_dropped_ = true;
@@ -160,6 +167,7 @@ Status FilesAhead::on_own_write(std::uint64_t inode) {
   }
   written_[inode] = last_write_ = now;
   streams_.doubt_ends(now);
+  outputs_.note_write();
   return streams_.has_inode(inode) ? drop() : drop_answers();
 }
 
@@ -176,9 +184,16 @@ Result<bool> FilesAhead::on_frame(const Frame& frame) {
     }));
     return true;
   }
-  if (frame.type == type(FrameType::kReply) && !asks_.empty()) {
-    WireReader reader(frame.payload);
-    asks_.erase(reader.number<std::int32_t>());  // home has executed that lookup
+  if (frame.type == type(FrameType::kReply)) {
+    const auto tid = WireReader(frame.payload).number<std::int32_t>();
+    asks_.erase(tid);  // home has executed that lookup
+    outputs_.note_reply(tid);
+  }
+  if (frame.type == type(FrameType::kOutputNotes)) {
+    has_been_served_ = true;
+    DROVER_TRY(const OutputNotes notes, OutputNotes::decode(frame.payload));
+    outputs_.take(notes);
+    return true;
   }
   if (frame.type != type(FrameType::kAnswers)) return false;
   has_been_served_ = true;
@@ -238,6 +253,7 @@ Status FilesAhead::drop(std::optional<int> spared_stream) {
 }
 
 Status FilesAhead::drop_answers() {
+  outputs_.forget_files();
   body_.last_mapping.reset();
   if (!std::exchange(taken_, std::nullopt)) return {};
   untold_.dropped_below = next_id_;

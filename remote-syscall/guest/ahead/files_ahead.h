@@ -12,6 +12,7 @@
 #include <vector>
 
 #include "remote-syscall/guest/ahead/node_files.h"
+#include "remote-syscall/guest/ahead/node_outputs.h"
 #include "remote-syscall/guest/ahead/read_streams.h"
 #include "remote-syscall/guest/shortcuts/shortcuts.h"
 
@@ -63,6 +64,7 @@ class FilesAhead final : public Shortcut {
   HomeClock clock_;
   NodeFiles files_;
   ReadStreams streams_;
+  NodeOutputs outputs_{body_};
 
   std::unordered_map<Lookup, std::shared_ptr<HeldAnswer>, Lookup::Hash> answers_;
   std::optional<Clock::time_point> taken_;          // the oldest of them

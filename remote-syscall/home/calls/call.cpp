@@ -13,6 +13,7 @@
 
 #include "common/process/injection/injection.h"
 #include "common/process/interrupted/short_transfer.h"
+#include "remote-syscall/file_mapping.h"
 #include "remote-syscall/home/hollow/schedules.h"
 
 namespace drover {
@@ -29,6 +30,18 @@ class ScratchReader final : public MemoryReader {
  private:
   const ForeignMemory& memory_;
 };
+
+std::optional<Bytes> output_notes_after(HomeProcess& process, const CallRequest& request,
+                                        CallEnd end, std::int64_t result) {
+  if (!process.ahead || !process.allows_shortcuts) return std::nullopt;
+  process.ahead->outputs.note_call(request);
+  if (end != CallEnd::kDone || process.recalling || process.changing_descriptors > 0 ||
+      process.channel->protocol() < kFirstWithOutputNotes || process.writes.unwritten().loss())
+    return std::nullopt;
+  std::optional<Bytes> notes = process.ahead->outputs.notes_after(request, result);
+  if (notes) process.ahead->is_in_use = true;
+  return notes;
+}
 
 }  // namespace
 
@@ -218,7 +231,11 @@ void HomeCall::hold(CallEnd& end, CallReply& reply) const {
 
 Status HomeCall::send_reply(CallEnd end, CallReply& reply) {
   DROVER_CHECK(process_->semaphores.before_reply(*thread_));
-  DROVER_TRY(const bool may_run, process_->before_news());
+  // A settled file is no news. Or each library that is loaded would cost a look at all the others.
+  const bool is_settled = call_.request.number == SYS_mmap && end == CallEnd::kDone &&
+                          reply.result >= 0 && (reply.result & kMappedSettled) != 0;
+  DROVER_TRY(const bool may_run,
+             is_settled && !process_->is_halted ? Result<bool>(true) : process_->before_news());
   if (!may_run) hold(end, reply);
   if (end == CallEnd::kHeld && reply.result > 0 && !is_disturbed(reply.result) &&
       process_->channel->protocol() >= kFirstWithOrderedShortcuts) {
@@ -229,8 +246,11 @@ Status HomeCall::send_reply(CallEnd end, CallReply& reply) {
   reply.encode_head(head);
   end_call();
   parking_->note_reply();
-  return process_->channel->send(static_cast<std::uint16_t>(FrameType::kReply), head.data(),
-                                 reply.data);
+  SecureChannel& channel = *process_->channel;
+  const auto notes = output_notes_after(*process_, call_.request, end, reply.result);
+  if (!notes) return channel.send(type(FrameType::kReply), head.data(), reply.data);
+  DROVER_CHECK(channel.send_soon(type(FrameType::kReply), head.data(), reply.data));
+  return channel.send(type(FrameType::kOutputNotes), *notes);
 }
 
 void HomeCall::end_call() {

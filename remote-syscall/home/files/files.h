@@ -62,6 +62,8 @@ class HomeFiles {
   void before_in_p(const CallRequest& request);
   void forget(int fd);
   void forget_all();
+  /// Keeps what is known of its holders.
+  void drop_duplicate(int fd) { files_.erase(fd); }
 
   /// To be filled in by who finds it out.
   std::optional<Holders>& holders(int fd) { return holders_[fd]; }

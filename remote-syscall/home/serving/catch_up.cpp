@@ -6,6 +6,7 @@
 #include <csignal>
 #include <optional>
 #include <string>
+#include <vector>
 
 #include "remote-syscall/home/files/descriptors.h"
 
@@ -66,6 +67,7 @@ Status catch_up(HomeProcess& process, HomeThreadGroup& threads, const CatchUp& m
   if (!message.steps.empty()) process.effects.happened("opening or reading a file");
   HollowThread* thread = nullptr;
   std::optional<Injection> injection;
+  std::vector<FileStep> of_outputs;
   for (const FileStep& step : message.steps) {
     if (step.kind == FileStep::kSeek) {
       if (!process.ahead->reads.seek(step.fd, step.position))
@@ -79,8 +81,14 @@ Status catch_up(HomeProcess& process, HomeThreadGroup& threads, const CatchUp& m
       injection.emplace(std::move(begun));
     }
     process.ahead->reads.forget(step.fd);
+    if (step.kind == FileStep::kRedirect || step.kind == FileStep::kTouch) {
+      of_outputs.push_back(step);
+      continue;
+    }
     DROVER_CHECK(process.ahead->lookups.make(step, *injection, thread->scratch()));
   }
+  if (injection && !of_outputs.empty())
+    DROVER_CHECK(process.ahead->outputs.make(of_outputs, *injection, thread->scratch()));
   process.ahead->lookups.note(message);
   if (message.is_last) process.ahead->is_in_use = false;
   return injection ? injection->end() : Status{};

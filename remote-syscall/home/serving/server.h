@@ -46,7 +46,7 @@ class HomeServer {
   Effects& effects() { return process_.effects; }
 
   /// P is making lookups ahead, which may take long. Nothing is being sent.
-  bool is_looking_ahead() const { return process_.ahead && process_.ahead->lookups.is_waiting(); }
+  bool is_looking_ahead() const { return process_.ahead && process_.ahead->is_waiting(); }
 
   /// Takes one frame of the running body's.
   Status on_frame(const Frame& frame);
