@@ -36,7 +36,7 @@ void UnopenedFiles::look() {
     const bool has_event = read(events_.get(), &event, sizeof event) > 0;
     if (!has_event && errno == EAGAIN) return;
     if (!has_event || (event.mask & IN_Q_OVERFLOW) != 0) watches_.clear();
-    std::erase_if(watches_, [&](const auto& one) { return one.second.number == event.wd; });
+    std::erase_if(watches_, [wd = event.wd](const auto& one) { return one.second.number == wd; });
   }
 }
 
