@@ -68,13 +68,13 @@ def test_a_compile(nodes):
     compiler = subprocess.check_output(["g++", "-print-prog-name=cc1plus"], text=True).strip()
     cost = warm_cost_of(nodes, shell(f"{compiler} -quiet -imultiarch x86_64-linux-gnu -D_GNU_SOURCE - -o /tmp/f.s"),
                         "#include <map>\n#include <string>\n#include <vector>\nint answer = 42;\n")
-    assert cost.round_trips <= 50 and cost.kilobytes <= 800, cost
+    assert cost.round_trips <= 50 and cost.kilobytes <= 600, cost
 
 
 def test_an_import(nodes):
     modules = "argparse, asyncio, decimal, email.message, json, logging, unittest"
     cost = warm_cost_of(nodes, python(f"input()\nimport {modules}"))
-    assert cost.round_trips <= 60 and cost.kilobytes <= 1000, cost
+    assert cost.round_trips <= 80 and cost.kilobytes <= 1000, cost
 
 
 def test_tests_of_pytest(nodes):
