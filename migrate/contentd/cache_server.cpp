@@ -6,6 +6,7 @@
 
 #include <algorithm>
 
+#include "common/keepalive.h"
 #include "common/log.h"
 
 namespace drover {
@@ -17,9 +18,11 @@ enum Outcome : std::uint8_t { kNothing = 0, kHere = 1, kFailed = 2, kClaimed = 3
 
 /// How long a guest waits, with its home waiting for it: contents can travel instead.
 constexpr std::chrono::seconds kServerPatience{3};
-/// The same before its body runs, while the server may be copying the large content that it
-/// waits for. Well within what makes a guest count as stuck (common/keepalive.h).
+/// The same before its body runs, while the server may be verifying a large content that an
+/// earlier one has left. Well within what makes a guest count as stuck (common/keepalive.h).
 constexpr std::chrono::seconds kPatienceWithCopy{5};
+/// A guest that puts a content in also waits for as long as that takes at this rate.
+constexpr std::uint64_t kSlowAdoptionBytesPerSecond = 16 << 20;
 /// How long the server waits for a guest that does not take its answer.
 constexpr std::chrono::milliseconds kClientPatience{200};
 constexpr std::size_t kMaxClients = 4096;
@@ -42,22 +45,6 @@ Result<std::uint64_t> sealed_size(const OwnedFd& file) {
   return static_cast<std::uint64_t>(status.st_size);
 }
 
-/// Only what the disk has room for.
-Status copy_into(ContentCache::CacheFilling& filling, const OwnedFd& file, std::uint64_t size) {
-  Bytes piece(std::min<std::uint64_t>(kCachePiece, size));
-  for (std::uint64_t at = 0; at < size;) {
-    const ssize_t n =
-        pread(file.get(), piece.data(), std::min<std::uint64_t>(piece.size(), size - at),
-              static_cast<off_t>(at));
-    if (n < 0 && errno == EINTR) continue;
-    if (n <= 0) return errno_error("read offered content");
-    DROVER_CHECK(filling.write(at, ByteView(piece.data(), static_cast<std::size_t>(n))));
-    if (filling.in_memory()) return Error{ENOSPC, "store content"};
-    at += static_cast<std::uint64_t>(n);
-  }
-  return {};
-}
-
 Bytes encode_answer(const Result<std::optional<OwnedFd>>& result) {
   WireWriter out;
   if (!result) {
@@ -68,6 +55,17 @@ Bytes encode_answer(const Result<std::optional<OwnedFd>>& result) {
     out.number<std::uint8_t>(*result ? kHere : kNothing);
   }
   return out.take();
+}
+
+Status send_answer(LocalSocket& client, const std::string& scope,
+                   const Result<std::optional<OwnedFd>>& result) {
+  if (!result) log_info("cache: for {}: {}", scope, result.error().message());
+  const int fd = result && *result ? (**result).get() : -1;
+  return client.send(encode_answer(result), std::span(&fd, fd >= 0 ? 1 : 0), kClientPatience);
+}
+
+std::string claim_name(const std::string& scope, const ContentKey& key) {
+  return scope + "/" + hexadecimal(key);
 }
 
 }  // namespace
@@ -92,14 +90,17 @@ Status CacheServer::run(LocalSocket control) {
 Status CacheServer::serve_ready(std::chrono::milliseconds timeout, LocalSocket* control,
                                 bool& control_open) {
   std::vector<pollfd> ready;
-  for (const Client& client : clients_) ready.push_back({client.socket.fd(), POLLIN, 0});
+  for (const Client& client : clients_) {
+    ready.push_back({client.adoption ? -1 : client.socket.fd(), POLLIN, 0});
+    if (client.adoption) timeout = {};
+  }
   if (control) ready.push_back({control->fd(), POLLIN, 0});
   const int n = poll(ready.data(), ready.size(), static_cast<int>(timeout.count()));
   if (n < 0 && errno != EINTR) return errno_error("cache: poll");
-  if (n <= 0) return {};
   for (std::size_t i = 0; i < clients_.size(); ++i)
     clients_[i].dropped = ready[i].revents != 0 && !answer_next(clients_[i]);
   std::erase_if(clients_, [](const Client& client) { return client.dropped; });
+  advance_adoption();
   if (!control || !ready.back().revents) return {};
   auto packet = control->receive(std::chrono::milliseconds(0));
   if (!packet) return packet.error().within("cache: control");
@@ -121,9 +122,7 @@ struct CacheServer::Request {
   std::string scope_for(const Client& client) const {
     return sharing == Sharing::kPublic ? kPublicScope : client.scope;
   }
-  std::string name_for(const Client& client) const {
-    return scope_for(client) + "/" + hexadecimal(key);
-  }
+  std::string name_for(const Client& client) const { return claim_name(scope_for(client), key); }
 
   static Result<Request> decode(Packet packet) {
     WireReader in(packet.data);
@@ -150,45 +149,70 @@ Status CacheServer::answer_next(Client& client) {
     log_warn("cache: client of {} dropped: {}", client.scope, request.error().message());
     return request.error();
   }
-  const auto result = answer(client, *request);
-  if (!result) log_info("cache: for {}: {}", client.scope, result.error().message());
-  const int fd = result && *result ? (**result).get() : -1;
-  if (request->operation == kAdopt) {
-    const std::string name = request->name_for(client);
-    for (Client& one : clients_)
-      if (&one == &client || fd >= 0) one.claims.erase(name);
-  }
-  if ((request->operation == kClaim || request->operation == kPeek) && fd < 0) {
+  const auto result = request->operation == kAdopt
+                          ? begin_adoption(client, *request)
+                          : cache_.find(request->scope_for(client), request->key);
+  if (client.adoption) return {};
+  const bool is_here = result && *result;
+  if (request->operation == kAdopt) end_claims(client, request->name_for(client), is_here);
+  if ((request->operation == kClaim || request->operation == kPeek) && !is_here) {
     const std::string name = request->name_for(client);
     if (is_claimed_by_other(client, name))
       return client.socket.send(Bytes{std::byte{kClaimed}}, {}, kClientPatience);
     if (request->operation == kClaim && client.claims.size() < kMostClaims)
       client.claims.insert(name);
   }
-  return client.socket.send(encode_answer(result), std::span(&fd, fd >= 0 ? 1 : 0),
-                            kClientPatience);
+  return send_answer(client.socket, client.scope, result);
 }
 
-Result<std::optional<OwnedFd>> CacheServer::answer(Client& client, const Request& request) {
+/// Gives the content if another guest has been faster.
+Result<std::optional<OwnedFd>> CacheServer::begin_adoption(Client& client, Request& request) {
   const std::string scope = request.scope_for(client);
-  if (request.operation != kAdopt) return cache_.find(scope, request.key);
-  DROVER_TRY(OwnedFd file, adopt(client, scope, request));
-  return std::optional(std::move(file));
-}
-
-Result<OwnedFd> CacheServer::adopt(Client& client, const std::string& scope,
-                                   const Request& request) {
   DROVER_TRY(const std::uint64_t size, sealed_size(request.contents));
-  // Another guest may have been faster.
   DROVER_TRY(auto present, cache_.find(scope, request.key));
-  if (present) return *std::move(present);
+  if (present) return present;
   if (size > cache_.limit_bytes()) return Error{EFBIG, "content is larger than the cache"};
   DROVER_CHECK(charge(client, size));
   DROVER_TRY(auto filling, cache_.fill(scope, request.key, size));
   // A second copy in memory would be of no use: the guest has one.
   if (filling->in_memory()) return Error{ENOSPC, "store content"};
-  DROVER_CHECK(copy_into(*filling, request.contents, size));
-  return filling->finish();
+  client.adoption = std::make_unique<Adoption>(
+      Adoption{scope, request.key, std::move(request.contents), size, std::move(filling)});
+  return present;
+}
+
+// The one that is nearest to its end: small ones do not wait, and of equal ones only one is copied.
+void CacheServer::advance_adoption() {
+  const auto client = std::ranges::min_element(clients_, {}, [](const Client& one) {
+    return one.adoption ? one.adoption->size - one.adoption->copied : UINT64_MAX;
+  });
+  if (client == clients_.end() || !client->adoption) return;
+  const auto result = copy_piece(*client->adoption);
+  if (result && !*result) return;
+  end_claims(*client, claim_name(client->adoption->scope, client->adoption->key), result.ok());
+  client->adoption.reset();
+  if (!send_answer(client->socket, client->scope, result)) clients_.erase(client);
+}
+
+/// Gives the content once it is in the cache.
+Result<std::optional<OwnedFd>> CacheServer::copy_piece(Adoption& adoption) {
+  DROVER_TRY(auto present, cache_.find(adoption.scope, adoption.key));
+  if (present) return present;
+  piece_.resize(std::min<std::uint64_t>(kCachePiece, adoption.size - adoption.copied));
+  if (pread(adoption.contents.get(), piece_.data(), piece_.size(),
+            static_cast<off_t>(adoption.copied)) != std::ssize(piece_))
+    return errno_error("read offered content");
+  DROVER_CHECK(adoption.filling->write(adoption.copied, piece_));
+  if (adoption.filling->in_memory()) return Error{ENOSPC, "store content"};
+  adoption.copied += piece_.size();
+  if (adoption.copied < adoption.size) return present;
+  DROVER_TRY(OwnedFd file, adoption.filling->finish());
+  return std::optional(std::move(file));
+}
+
+void CacheServer::end_claims(const Client& client, const std::string& name, bool is_here) {
+  for (Client& one : clients_)
+    if (&one == &client || is_here) one.claims.erase(name);
 }
 
 bool CacheServer::is_claimed_by_other(const Client& client, const std::string& name) const {
@@ -224,7 +248,8 @@ class CacheClient::OfferedFilling : public Filling {
   Status write(std::uint64_t offset, ByteView data) override { return memory_.write(offset, data); }
   Result<OwnedFd> finish() override {
     DROVER_TRY(OwnedFd file, seal_memory_file(memory_.take()));
-    if (auto cached = client_.ask(kAdopt, sharing_, key_, &file).file) return *std::move(cached);
+    if (auto cached = client_.ask(kAdopt, sharing_, key_, &file, memory_.size()).file)
+      return *std::move(cached);
     DROVER_CHECK(verify_file(file, memory_.size(), key_));
     client_.memory_.keep(key_, file);
     return file;
@@ -261,7 +286,7 @@ Result<std::unique_ptr<Filling>> CacheClient::fill(Sharing sharing, const Conten
 }
 
 CacheClient::Answer CacheClient::ask(std::uint8_t operation, Sharing sharing, const ContentKey& key,
-                                     const OwnedFd* contents) {
+                                     const OwnedFd* contents, std::uint64_t size) {
   if (!server_) return {};
   // After a lost or late answer the next one would be taken for another question's.
   const auto give_up = [&](Error error) {
@@ -276,6 +301,11 @@ CacheClient::Answer CacheClient::ask(std::uint8_t operation, Sharing sharing, co
   const int fd = contents ? contents->get() : -1;
   if (auto sent = server_->send(request.data(), std::span(&fd, contents ? 1 : 0)); !sent) {
     return give_up(sent.error());
+  }
+  for (std::uint64_t seconds = size / kSlowAdoptionBytesPerSecond; seconds > 0; --seconds) {
+    pollfd answered{server_->fd(), POLLIN, 0};
+    if (poll(&answered, 1, std::milli::den) > 0) break;
+    keep_alive();
   }
   auto packet = server_->receive(operation == kClaim ? kPatienceWithCopy : kServerPatience);
   if (!packet) return give_up(packet.error());

@@ -16,9 +16,10 @@
 
 namespace drover {
 
-/// Serves a cache to guests, one request after the other. Runs in a process of its own, as the
-/// cache's user and without capabilities: it reads what guests pass in, though only to hash and
-/// copy it. One guest gets at most a quarter of the cache's size to put in; what it has beyond
+/// Serves a cache to guests. A large content is taken in piece by piece, between the requests of
+/// others, who would else give the cache up and turn to their homes. Runs in a process of its own,
+/// as the cache's user and without capabilities: it reads what guests pass in, though only to hash
+/// and copy it. One guest gets at most a quarter of the cache's size to put in; what it has beyond
 /// that it keeps to itself.
 class CacheServer {
  public:
@@ -39,24 +40,36 @@ class CacheServer {
   std::size_t clients() const { return clients_.size(); }
 
  private:
+  struct Adoption {
+    std::string scope;
+    ContentKey key{};
+    OwnedFd contents;
+    std::uint64_t size = 0;
+    std::unique_ptr<ContentCache::CacheFilling> filling;
+    std::uint64_t copied = 0;
+  };
   struct Client {
     LocalSocket socket;
     std::string scope;
     std::uint64_t offered_bytes = 0;    ///< of contents that were new, as the disk counts them
     std::set<std::string> claims = {};  ///< SCOPE/SHA256 of contents that it is about to put in
     bool dropped = false;
+    std::unique_ptr<Adoption> adoption = {};  ///< for whose end it waits
   };
   struct Request;
   /// Failure means that the client is to be dropped.
   Status answer_next(Client& client);
-  Result<std::optional<OwnedFd>> answer(Client& client, const Request& request);
-  Result<OwnedFd> adopt(Client& client, const std::string& scope, const Request& request);
+  Result<std::optional<OwnedFd>> begin_adoption(Client& client, Request& request);
+  void advance_adoption();
+  Result<std::optional<OwnedFd>> copy_piece(Adoption& adoption);
+  void end_claims(const Client& client, const std::string& name, bool is_here);
   bool is_claimed_by_other(const Client& client, const std::string& name) const;
   Status charge(Client& client, std::uint64_t size) const;
   Status serve_ready(std::chrono::milliseconds timeout, LocalSocket* control, bool& control_open);
 
   ContentCache cache_;
   std::vector<Client> clients_;
+  Bytes piece_;
 };
 
 /// Tells a CacheServer in `run` of a new guest, whose end of the socket pair is `socket`. Never
@@ -86,7 +99,7 @@ class CacheClient : public ContentStore {
     bool is_claimed = false;  ///< by another guest
   };
   Answer ask(std::uint8_t operation, Sharing sharing, const ContentKey& key,
-             const OwnedFd* contents);
+             const OwnedFd* contents, std::uint64_t size = 0);
 
   std::optional<LocalSocket> server_;  ///< nothing once it has failed
   MemoryStore memory_;

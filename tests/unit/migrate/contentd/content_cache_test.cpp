@@ -529,6 +529,29 @@ TEST_F(CacheServerTest, a_content_is_one_guests_to_bring_until_it_is_there_or_th
   EXPECT_EQ(CacheClient(connect("a")).claim(Sharing::kPrivate, key), Claim::kNobodys);
 }
 
+TEST_F(CacheServerTest, others_are_answered_while_a_large_content_is_taken_in) {
+  const Bytes large(8 << 20);
+  CacheServer server(open(8 * large.size()));
+  const auto ask = [&](std::uint8_t operation, std::span<const int> fds) {
+    auto ends = LocalSocket::pair();
+    WireWriter request;
+    request.number(operation);
+    request.number(Sharing::kPrivate);
+    request.record(key_of(large));
+    EXPECT_TRUE(server.add_client(std::move(ends->second), "a"));
+    EXPECT_TRUE(ends->first.send(request.data(), fds));
+    EXPECT_TRUE(server.serve({}));
+    return std::move(ends->first);
+  };
+  constexpr std::uint8_t kFind = 1, kAdopt = 2;
+  const OwnedFd file = *seal_memory_file(*make_memory_file(large.size()));
+  std::array fillers{ask(kAdopt, std::array{file.get()}), ask(kAdopt, std::array{file.get()})};
+  EXPECT_TRUE((*ask(kFind, {}).receive({}))->fds.empty());
+  for (int turn = 0; turn < 8; ++turn) ASSERT_TRUE(server.serve({}));
+  for (LocalSocket& filler : fillers)
+    EXPECT_TRUE(read_all((*filler.receive({}))->fds.at(0)) == large);
+}
+
 TEST_F(CacheServerTest, a_keeper_that_does_not_read_holds_nobody_up) {
   auto ends = LocalSocket::pair();
   ASSERT_TRUE(ends);
