@@ -1,7 +1,13 @@
 // io_uring(7) in a process that leaves. The kernel may use a ring's buffers at any time, so as a
-// rule such a process stays at home. But libuv, and so Node.js, has a ring for each event loop only
-// to make several epoll_ctl(2) in one call, and waits for all of them (uv__epoll_ctl_flush() in its
-// src/unix/linux.c). Such rings stay in P like other shared memory.
+// rule such a process stays at home. But libuv has up to two rings for each event loop that are
+// idle nearly always (its src/unix/linux.c). They stay in P like other shared memory.
+//   - One only makes several epoll_ctl(2) in one call, which waits for all of them
+//     (uv__epoll_ctl_flush()). That call brings the process home.
+//   - One is for asynchronous calls on files, and is *polled* by a thread of the kernel. That
+//   thread
+//     takes an entry without any call if it is awake, as after a stop (io_sq_thread() in the
+//     kernel's io_uring/sqpoll.c), and would find P's memory empty. So P must have no access to
+//     this ring: then the first instruction that touches it brings the process home.
 #pragma once
 
 #include <vector>
@@ -13,10 +19,17 @@ namespace drover {
 
 inline bool is_io_ring(const MemoryArea& area) { return area.name == "anon_inode:[io_uring]"; }
 
-/// For a stopped process with these areas: an error unless its rings are used as libuv's, and idle.
-Status check_rings_are_idle(const std::vector<MemoryArea>& areas, const ForeignMemory& memory);
+/// Whether the kernel has started the thread for a ring. It runs none of the program's code and can
+/// make no call, so it stays in P untraced.
+bool is_ring_thread(pid_t pid, pid_t tid);
 
-/// An error if the thread is one that the kernel has started for a ring: it can make no call.
-Status check_no_ring_worker(pid_t pid, pid_t tid);
+/// An error unless the rings of a process with these areas are used as libuv's, and are idle or
+/// become so in a moment. They stay idle only if it is stopped.
+Status check_rings_are_idle(const std::vector<MemoryArea>& areas, const ForeignMemory& memory);
+/// The same for a process that has such a thread.
+Status check_ring_threads_are_idle(pid_t pid);
+
+/// Of areas that have passed that check, those to which P must have no access.
+std::vector<MemoryArea> polled_rings(const std::vector<MemoryArea>& areas);
 
 }  // namespace drover

@@ -9,6 +9,7 @@
 #include "common/process/limits.h"
 #include "common/process/proc_status.h"
 #include "migrate/deputy/memory/hollow_process.h"
+#include "migrate/image/io_rings.h"
 
 namespace drover {
 namespace {
@@ -54,6 +55,18 @@ Status BarredMemory::bar(const TracedThread& leader, const Scratch& scratch,
     barred_[area.protection].push_back(area.range);
   }
   return protect_each(leader, scratch, memory, ranges, PROT_NONE);
+}
+
+Status BarredMemory::bar_polled_rings(const HollowThread& leader, const ForeignMemory& memory,
+                                      const std::vector<MemoryArea>& areas) {
+  std::vector<InjectedCall> calls;
+  for (const MemoryArea& ring : polled_rings(areas)) {
+    if (ring.protection == PROT_NONE) continue;
+    calls.push_back(call_to_allow(ring.range, PROT_NONE));
+    barred_[ring.protection].push_back(ring.range);
+  }
+  if (calls.empty()) return {};
+  return inject(leader, [&](Injection& injection) { return injection.call_all(memory, calls); });
 }
 
 Status BarredMemory::open(const TracedThread& leader, const Scratch& scratch,

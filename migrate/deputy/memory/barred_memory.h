@@ -21,6 +21,9 @@ class BarredMemory {
   /// (getrlimit(2), RLIMIT_DATA).
   Status bar(const TracedThread& leader, const Scratch& scratch, const ForeignMemory& memory,
              std::vector<MemoryArea> areas, const std::vector<ForeignRange>& but);
+  /// Bars those of its `areas` that a thread of the kernel polls (migrate/image/io_rings.h).
+  Status bar_polled_rings(const HollowThread& leader, const ForeignMemory& memory,
+                          const std::vector<MemoryArea>& areas);
   /// Before P is laid out anew, which sees to whatever the kernel refuses here.
   Status open(const TracedThread& leader, const Scratch& scratch, const ForeignMemory& memory);
   /// Before `open`. Private mappings of files that come home as they left stay barred until their

@@ -12,6 +12,7 @@
 #include "common/process/tracing/tracer.h"
 #include "migrate/deputy/stopping/clones.h"
 #include "migrate/deputy/stopping/early_stop.h"
+#include "migrate/image/io_rings.h"
 #include "migrate/order.pb.h"
 #include "remote-syscall/seccomp/filtered_calls.h"
 
@@ -51,6 +52,7 @@ class FilterReader {
     DROVER_TRY(const auto tids, threads_of(pid_));
     DROVER_CHECK(check_shares_nothing(pid_, CloneSearch::kFamily));
     for (const pid_t tid : tids) {
+      if (tid != pid_ && is_ring_thread(pid_, tid)) continue;
       Status read;
       run_as_tracer([&] { read = read_thread(tid); });
       if (!read) return read.error();

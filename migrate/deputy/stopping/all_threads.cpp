@@ -19,15 +19,20 @@ Status freeze_all(std::list<LeavingThread>& threads, pid_t pid, const ForeignMem
                   ForeignRange vdso, EarlierSleeps& sleeps) {
   const auto deadline = std::chrono::steady_clock::now() + kStopPatience;
   std::size_t held = 0;  // one that was taken over has only been told to stop
+  std::vector<pid_t> of_rings;
   for (bool all_held = false; !all_held; held = threads.size()) {
     if (std::chrono::steady_clock::now() > deadline)
       return try_again("it is creating threads too quickly; try again");
     DROVER_TRY(const auto tids, threads_of(pid));
     if (tids.size() > kMaxThreads) return unmovable("it has too many threads");
     if (threads.empty()) DROVER_CHECK(check_shares_nothing(pid, CloneSearch::kFamily));
+    of_rings.clear();
     for (const pid_t tid : tids) {
       if (std::ranges::find(threads, tid, &LeavingThread::tid) != threads.end()) continue;
-      if (tid != pid) DROVER_CHECK(check_no_ring_worker(pid, tid));
+      if (tid != pid && is_ring_thread(pid, tid)) {
+        of_rings.push_back(tid);
+        continue;
+      }
       DROVER_TRY(const bool there, threads.emplace_back(pid, tid, memory, &sleeps).seize());
       if (!there) threads.pop_back();
     }
@@ -41,9 +46,11 @@ Status freeze_all(std::list<LeavingThread>& threads, pid_t pid, const ForeignMem
     // Not because the list shows no other: it ends at a thread that ends while it is read, and one
     // that has ended since may have made another one before.
     DROVER_TRY(const ProcessStatus status, read_process(pid));
-    all_held = static_cast<std::size_t>(status.threads) == threads.size();
+    all_held = static_cast<std::size_t>(status.threads) == threads.size() + of_rings.size() &&
+               std::ranges::all_of(of_rings, std::bind_front(is_ring_thread, pid));
   }
-  return {};
+  // At each stop: no tracker of writes would see the end of a direct read that is under way.
+  return of_rings.empty() ? Status{} : check_ring_threads_are_idle(pid);
 }
 
 // Each as soon as it has stopped: none waits for another one, nor does a signal that it gets.
