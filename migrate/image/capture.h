@@ -17,6 +17,7 @@
 #include "common/sha256.h"
 #include "migrate/image/image.h"
 #include "migrate/image/known_digests.h"
+#include "migrate/image/settled_content.h"
 
 namespace drover {
 
@@ -76,6 +77,8 @@ class HomeContents {
   /// The same of a hollow process, in which neighbors may have got one protection and been joined.
   Status read_hollow(const ForeignMemory& memory, std::uint32_t index, std::uint64_t offset,
                      std::span<std::byte> into) const;
+  /// Nothing if it is small, or only its digest can tell whether it is still what it was.
+  std::optional<SettledContent> open_settled(pid_t pid, std::uint32_t index) const;
   /// The content is not what its digest says: `take_up` takes its mapping up anew.
   void forget(std::uint32_t index);
   /// The same for all of a file.
@@ -111,6 +114,7 @@ class HomeContents {
                                          const std::function<bool()>& may_open) const;
   bool has_changed(std::uint32_t index, const std::optional<struct stat>& file,
                    const ForeignMemory& memory);
+  Result<ForeignRange> mapping_now(pid_t pid, std::uint32_t index) const;
   Result<Content> describe_vdso(const MemoryArea& area, const ForeignMemory& memory);
 
   const KnownDigests* known_ = nullptr;

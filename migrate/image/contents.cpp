@@ -280,6 +280,10 @@ Result<std::vector<Content>> HomeContents::take_up(const std::vector<MemoryArea>
     const auto may_open = [&] { return !leased.may_have(area); };
     const std::optional<FilePart> part = part_of(area, file->status());
     Source source{area.range, area.file_offset};
+    // First, or each deputy that waits for the digest would have compared the file with its
+    // mapping.
+    if (part && part->length >= kLeastBypassedBytes)
+      known_digest(memory.pid(), area.range, *part, may_open);
     // What smaps has said may be old. But with a known digest all that is read later is checked.
     const bool is_known = part && known_ != nullptr && known_->find(*part);
     const bool is_known_code = is_known && area.unwritten() && (area.protection & PROT_WRITE) == 0;
@@ -332,11 +336,31 @@ Status HomeContents::read_hollow(const ForeignMemory& memory, std::uint32_t inde
   Status got = read(memory, index, offset, into);
   if (got || !sources_[index].from_file) return got;
   Source joined = sources_[index];
-  DROVER_TRY(const auto areas, read_mappings(memory.pid()));
-  for (const MemoryArea& area : areas)
-    if (area.range.contains(joined.mapping.start) && area.inode == contents_[index].inode)
-      joined.mapping = area.range;
+  DROVER_TRY(joined.mapping, mapping_now(memory.pid(), index));
   return joined.read(memory, offset, into);
+}
+
+/// The one in which a content begins: it may have been split or joined since it was taken up.
+Result<ForeignRange> HomeContents::mapping_now(pid_t pid, std::uint32_t index) const {
+  DROVER_TRY(const auto areas, read_mappings(pid));
+  for (const MemoryArea& area : areas)
+    if (area.range.contains(sources_[index].mapping.start) && area.inode == contents_[index].inode)
+      return area.range;
+  return sources_[index].mapping;
+}
+
+std::optional<SettledContent> HomeContents::open_settled(pid_t pid, std::uint32_t index) const {
+  const Source& source = sources_[index];
+  if (!source.part || source.part->length < kLeastBypassedBytes ||
+      (!source.from_file && !source.is_bypassed) || !is_known(*source.part, contents_[index].key))
+    return std::nullopt;
+  auto file = MappedFile::open(pid, source.mapping);
+  if (!file) {
+    if (const auto mapping = mapping_now(pid, index)) file = MappedFile::open(pid, *mapping);
+  }
+  if (!file) return std::nullopt;
+  SettledContent content(*std::move(file), *source.part);
+  return content.is_unchanged() ? std::optional(std::move(content)) : std::nullopt;
 }
 
 void HomeContents::forget(std::uint32_t index) {

@@ -7,6 +7,7 @@
 #include <sys/mman.h>
 #include <sys/sysmacros.h>
 #include <sys/vfs.h>
+#include <sys/xattr.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -63,14 +64,22 @@ std::int64_t started_ns(const ProcessStatus& process) {
          static_cast<std::int64_t>(process.start_ticks) * tick_ns;
 }
 
+/// With an ACL, the group's bits are the most that any named user may do (acl(5)).
+bool only_root_may_write(const OwnedFd& file) {
+  struct stat status {};
+  if (fstat(file.get(), &status) != 0 || status.st_uid != 0 || (status.st_mode & S_IWOTH) != 0)
+    return false;
+  return (status.st_mode & S_IWGRP) == 0 ||
+         (status.st_gid == 0 && fgetxattr(file.get(), "system.posix_acl_access", nullptr, 0) < 0 &&
+          (errno == ENODATA || errno == EOPNOTSUPP));
+}
+
 bool is_old_and_only_roots(const OwnedFd& file, const FilePart& part) {
   static const std::int64_t first_ns = [] {
     const auto first = read_process(1);
     return first ? started_ns(*first) : 0;
   }();
-  struct stat status {};
-  return fstat(file.get(), &status) == 0 && status.st_uid == 0 &&
-         (status.st_mode & (S_IWGRP | S_IWOTH)) == 0 && part.changed_ns < first_ns;
+  return part.changed_ns < first_ns && only_root_may_write(file);
 }
 
 /// 0 if it is not known.
@@ -170,7 +179,9 @@ std::optional<PartDigest> KnownDigests::find(const FilePart& part) const {
 std::optional<PartDigest> KnownDigests::find_or(const FilePart& part,
                                                 const Compute& compute) const {
   constexpr std::uint64_t kWorthWaitingBytes = 1 << 20;
-  constexpr std::chrono::milliseconds kPause{5}, kPatience{3000};
+  constexpr std::chrono::milliseconds kLeastPause{5}, kMostPause{100}, kPatience{3000};
+  constexpr std::uint64_t kSlowestBytesPerSecond = 4 << 20;
+  constexpr int kLateOneIn = 8;
   if (const auto found = find(part)) return found;
   if (part.length < kWorthWaitingBytes) return compute();
   const auto set_lock = [&](short kind) {
@@ -179,10 +190,14 @@ std::optional<PartDigest> KnownDigests::find_or(const FilePart& part,
     };
     return fcntl(table_.get(), F_SETLK, &lock) == 0 || errno != EAGAIN;
   };
-  const auto deadline = std::chrono::steady_clock::now() + kPatience;
-  while (!set_lock(F_WRLCK) && std::chrono::steady_clock::now() < deadline) {
+  const auto began = std::chrono::steady_clock::now();
+  const auto bytes = std::min(part.length, static_cast<std::uint64_t>(part.file_size));
+  while (!set_lock(F_WRLCK) && !find(part)) {
+    const auto waited = std::chrono::steady_clock::now() - began;
+    if (waited > kPatience + std::chrono::seconds(bytes / kSlowestBytesPerSecond)) break;
     keep_alive();
-    std::this_thread::sleep_for(kPause);
+    std::this_thread::sleep_for(
+        std::clamp<std::chrono::nanoseconds>(waited / kLateOneIn, kLeastPause, kMostPause));
   }
   auto digest = find(part);
   if (!digest) digest = compute();

@@ -11,9 +11,9 @@
 //     has to have been left alone for a while.
 //   - An overlay does not say what it is made of, and a mapping keeps showing the lower file after
 //     a change (overlayfs.rst, "Non-standard behavior"). There only root's files count that nobody
-//     else may write, and that are older than every process; and in a container's own root file
-//     system, those that are older than the container and have the whole seconds of an image's
-//     archive as their mtime.
+//     outside root's group may write (conda installs with mode 0775), and that are older than every
+//     process; and in a container's own root file system, those that are older than the container
+//     and have the whole seconds of an image's archive as their mtime.
 //   - The number of a loop device or an overlay is given to the next one, and a rebuilt image may
 //     have the same inodes and times. So a loop device is known by its diskseq (the kernel's
 //     ABI/stable/sysfs-block). A container's files count if their ctime has nanoseconds, and, as a

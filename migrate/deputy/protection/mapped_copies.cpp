@@ -172,14 +172,22 @@ Status MappedCopies::copy_piece() {
   Wanted& wanted = wanted_.at(copying_->digest);
   const std::uint64_t offset = copying_->copied;
   Bytes piece(std::min(kPieceBytes, wanted.size - offset));
-  if (read_original(wanted, offset, piece)) {
-    copying_->so_far.update(piece);
+  std::optional<SettledContent>& settled = copying_->settled;
+  if (offset == 0 && !process_.held.has(wanted.index))
+    settled = process_.contents.open_settled(process_.pid, wanted.index);
+  if (settled ? settled->read(offset, piece) : read_original(wanted, offset, piece)) {
+    if (!settled) copying_->so_far.update(piece);
     copying_->copied += piece.size();
     DROVER_CHECK(copying_->shared ? copying_->shared->write(offset, std::move(piece))
                                   : spool_.add(piece));
     if (copying_->copied < wanted.size) return {};
   }
-  if (copying_->so_far.finish() == copying_->digest) {
+  // It may only have lost a name. The next copy is hashed, and tells.
+  if (settled && !settled->is_unchanged()) {
+    copying_.reset();
+    return {};
+  }
+  if (settled ? copying_->copied == wanted.size : copying_->so_far.finish() == copying_->digest) {
     if (copying_->shared) DROVER_CHECK(copying_->shared->finish());
     wanted.begin = copying_->begin;
   } else {

@@ -59,7 +59,8 @@ class MappedCopies {
     std::uint64_t begin = 0;
     std::unique_ptr<SharedCopy> shared = {};
     std::uint64_t copied = 0;
-    Sha256 so_far = {};
+    std::optional<SettledContent> settled = {};
+    Sha256 so_far = {};  // unless it is settled
   };
 
   bool has_all() const;

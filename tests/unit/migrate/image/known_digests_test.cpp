@@ -12,6 +12,7 @@
 
 #include "common/process/proc_stat.h"
 #include "migrate/image/capture.h"
+#include "migrate/image/mapping_bypass.h"
 
 namespace drover::known_digests_test {
 namespace {
@@ -20,7 +21,7 @@ using namespace std::chrono_literals;
 
 /// Longer than the tick of the clock that files are stamped by.
 constexpr auto kAge = 30ms;
-constexpr std::size_t kSize = 3 * kPageSize;
+constexpr std::size_t kSize = kLeastBypassedBytes;
 
 /// A file that this process has mapped privately, as a job would, and shared, as its writer would.
 class KnownDigestsOfAFile : public testing::Test {
@@ -96,6 +97,28 @@ TEST_F(KnownDigestsOnDisk, AStoreToAPageThatWasDirtyIsNoticed) {
   *written_ = 2;
   EXPECT_NE(digest(known_), before);
   EXPECT_EQ(digest(known_), digest({}));
+}
+
+TEST_F(KnownDigestsOnDisk, ASettledContentNeedsNoHashingUntilItChanges) {
+  HomeContents contents;
+  contents.use(known_);
+  const Content content = take_up(contents).at(0);
+  ASSERT_EQ(mprotect(shown_, kPageSize, PROT_NONE), 0);
+  const auto settled = contents.open_settled(getpid(), 0);
+  Bytes read(content.size);
+  ASSERT_TRUE(settled && settled->read(0, read) && settled->is_unchanged());
+  EXPECT_EQ(sha256(read), content.key);
+  *written_ = 2;
+  EXPECT_FALSE(settled->is_unchanged());
+  EXPECT_FALSE(contents.open_settled(getpid(), 0));
+}
+
+TEST_F(KnownDigestsOfAFile, NoContentOnTmpfsIsSettled) {
+  map_file_in("/dev/shm");
+  HomeContents contents;
+  contents.use(known_);
+  take_up(contents);
+  EXPECT_FALSE(contents.open_settled(getpid(), 0));
 }
 
 TEST_F(KnownDigestsOnDisk, AFileThatWasChangedLatelyIsNotRemembered) {
