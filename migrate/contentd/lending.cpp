@@ -4,6 +4,7 @@
 
 #include <thread>
 
+#include "common/keepalive.h"
 #include "common/net/pacer.h"
 #include "remote-syscall/body_messages.h"
 
@@ -16,6 +17,8 @@ using Clock = std::chrono::steady_clock;
 constexpr std::chrono::milliseconds kForOwnOffer{300};
 /// For another program with the same library, the lender's node may be waiting for ours.
 constexpr std::chrono::seconds kForLendersCopy{10};
+/// The lender has that time, and what the content takes at this rate.
+constexpr std::uint64_t kSlowLinkBytesPerSecond = 8 << 20;
 constexpr std::chrono::milliseconds kBetweenLooks{20};
 constexpr std::size_t kLentPieceBytes = 128 << 10;
 
@@ -62,13 +65,15 @@ Result<bool> borrow_content(SecureChannel& lender, const WantedContent& wanted, 
                             ContentStore& store, const MayWait& may_wait) {
   DROVER_TRY(const auto filling, store.fill(wanted.sharing(), wanted.key, size));
   DROVER_CHECK(lender.send(type(FrameType::kBorrow), encode_record(wanted)));
-  const auto asked = Clock::now();
+  const auto due =
+      Clock::now() + kForLendersCopy + std::chrono::seconds(size / kSlowLinkBytesPerSecond);
   for (std::uint64_t taken = 0; taken < size;) {
+    keep_alive();
     DROVER_CHECK(may_wait());
     DROVER_TRY(const Frame frame, lender.receive_within(kLenderPatience));
     if (frame.type == type(FrameType::kFailed)) return false;
     if (frame.type == type(FrameType::kHeartbeat)) {
-      if (Clock::now() < asked + kForLendersCopy) continue;
+      if (Clock::now() < due) continue;
       return Error{ETIMEDOUT, "wait for the other node to get them"};
     }
     if (frame.type != type(FrameType::kContent)) return malformed("unexpected message");

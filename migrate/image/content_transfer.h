@@ -11,6 +11,9 @@
 
 namespace drover {
 
+/// The version since which home says kHeartbeat while it hashes what it is about to offer.
+inline constexpr std::uint32_t kFirstWithHashingHeartbeats = 6;
+
 /// Reads `into.size()` bytes of a content from `offset` on.
 using ContentReader =
     std::function<Status(std::uint32_t index, std::uint64_t offset, std::span<std::byte> into)>;

@@ -5,11 +5,26 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
+#include "common/process/proc_status.h"
 #include "common/process/threads/robust_list.h"
+#include "common/process/threads/thread_list.h"
 #include "common/process/user_namespace.h"
+#include "migrate/image/image.h"
 #include "migrate/process_status.h"
 
 namespace drover {
+namespace {
+
+Status check_shares_files(pid_t pid, pid_t tid) {
+  for (const int shared : {KCMP_FILES, KCMP_FS}) {
+    const long differs = syscall(SYS_kcmp, pid, tid, shared, 0, 0);
+    if (differs < 0) return errno_error("kcmp: check whether its threads share their files");
+    if (differs != 0) return unmovable("declined: its threads do not share their files");
+  }
+  return {};
+}
+
+}  // namespace
 
 Status check_may_leave(const std::list<LeavingThread>& threads, const order::Outbound& order,
                        const SeccompFilters& filters) {
@@ -23,12 +38,23 @@ Status check_may_leave(const std::list<LeavingThread>& threads, const order::Out
       return thread.tid() == order.pid()
                  ? try_again("it installed a seccomp filter during the migration; try again")
                  : unmovable("its threads have different seccomp filters");
-    if (thread.tid() == order.pid()) continue;
-    for (const int shared : {KCMP_FILES, KCMP_FS}) {
-      const long differs = syscall(SYS_kcmp, order.pid(), thread.tid(), shared, 0, 0);
-      if (differs < 0) return errno_error("kcmp: check whether its threads share their files");
-      if (differs != 0) return unmovable("declined: its threads do not share their files");
-    }
+    if (thread.tid() != order.pid()) DROVER_CHECK(check_shares_files(order.pid(), thread.tid()));
+  }
+  return {};
+}
+
+// A thread that exits gives up its memory before its files (do_exit() in kernel/exit.c).
+Status check_running_threads(pid_t pid) {
+  const auto is_alive = [](pid_t tid) {
+    const auto status = ProcStatus::read(tid);
+    return status && status->has_memory();
+  };
+  DROVER_TRY(const auto tids, threads_of(pid));
+  if (tids.size() > kMaxThreads) return unmovable("it has too many threads");
+  for (const pid_t tid : tids) {
+    if (tid == pid) continue;
+    const Status shares = check_shares_files(pid, tid);
+    if (!shares && is_alive(tid) && is_alive(pid)) return shares.error();
   }
   return {};
 }

@@ -17,6 +17,9 @@ namespace drover {
 Status check_may_leave(const std::list<LeavingThread>& threads, const order::Outbound& order,
                        const SeccompFilters& filters);
 
+/// What of that can be told while it runs, before anything is paid for the move.
+Status check_running_threads(pid_t pid);
+
 /// /proc does not show whether a container's root protects its memory.
 Status check_dumpable_in_container(Injection& injection, pid_t pid);
 

@@ -10,10 +10,8 @@
 #include <algorithm>
 #include <cstring>
 #include <ctime>
-#include <map>
 #include <thread>
 
-#include "common/clock.h"
 #include "common/keepalive.h"
 #include "common/log.h"
 #include "common/process/limits.h"
@@ -78,7 +76,8 @@ Outbound::Outbound(const order::Outbound& order, std::string home_node, Hooks ho
       process_(std::make_unique<AwayProcess>()),
       others_(pid_),
       sender_(link.channel(), ImageSender::Channel::kOfTheImage,
-              [this] { return hooks_.meanwhile(sender_.transfer()); }) {
+              [this] { return hooks_.meanwhile(sender_.transfer()); }),
+      contents_(*process_, sender_, digests, order.target()) {
   sender_.use_threads();
   process_->contents.use(digests);
   process_->held.watch_by(process_->watch.emplace(pid_, digests));
@@ -121,6 +120,11 @@ Status Outbound::freeze_at_exec() {
   if (threads_.empty() && order_.more_follow()) await_loader(pid_);
   frozen_at_ = Clock::now();
   if (threads_.empty()) EarlyStop::await_end(pid_);
+  if (threads_.empty() && order_.more_follow() && contents_.may_take_long()) {
+    is_at_exec_ = false;
+    DROVER_CHECK(open_memory());
+    return freeze_after_contents();
+  }
   if (const auto vdso = vdso_of(pid_)) vdso_ = *vdso;
   DROVER_CHECK(freeze_threads());
   DROVER_CHECK(check_may_move());
@@ -145,12 +149,24 @@ Status Outbound::open_memory() {
 Status Outbound::send_in_advance() {
   DROVER_TRY(auto areas, read_memory_areas(pid_));
   DROVER_TRY(vdso_, find_vdso(areas));  // first: what fails after it may fail for an execve
-  DROVER_CHECK(check_areas_can_move(areas));
-  DROVER_CHECK(others_.mark(areas));
+  DROVER_CHECK(check_running_threads(pid_));
+  DROVER_CHECK(check_memory(areas));
   DROVER_CHECK(send_identity());
-  DROVER_CHECK(send_new_contents(areas));
+  DROVER_CHECK(contents_.send_ahead(areas, [this]() -> Result<std::vector<MemoryArea>> {
+    DROVER_TRY(auto now, read_memory_areas(pid_));
+    if (process_->memory.replaced()) return another_program();
+    DROVER_CHECK(check_memory(now));
+    return now;
+  }));
   DROVER_CHECK(trace_.step("deputy.outbound.contents-sent"));
   return pre_copy(areas);
+}
+
+/// Marks the areas that stay home.
+Status Outbound::check_memory(std::vector<MemoryArea>& areas) {
+  DROVER_CHECK(check_areas_can_move(areas));
+  DROVER_CHECK(others_.mark(areas));
+  return check_rings_are_idle(areas, process_->memory);
 }
 
 // In the end its memory is mapped twice for a moment, which a limit would count.
@@ -238,32 +254,6 @@ bool Outbound::is_another_program() const {
   return false;
 }
 
-Status Outbound::send_new_contents(const std::vector<MemoryArea>& areas) {
-  const auto first = static_cast<std::uint32_t>(process_->contents.all().size());
-  DROVER_CHECK(process_->watch->add(areas));
-  const ContentTime began{now_ns(CLOCK_MONOTONIC), now_ns(CLOCK_PROCESS_CPUTIME_ID)};
-  DROVER_TRY(const auto fresh,
-             process_->contents.take_up(areas, process_->memory, *process_->pages));
-  // The process may run, and change what it has mapped: whatever is sent is checked here as it
-  // will be there.
-  std::map<std::uint32_t, Sha256> digests;
-  const auto read = [&](std::uint32_t index, std::uint64_t offset, std::span<std::byte> into) {
-    const Status got = process_->contents.read(process_->memory, index, offset, into);
-    if (!got) std::fill(into.begin(), into.end(), std::byte{0});
-    digests[index].update(into);
-    return Status{};
-  };
-  if (fresh.empty()) return {};
-  DROVER_CHECK(sender_.offer_contents(first, fresh, read));
-  DROVER_CHECK(sender_.send_contents());
-  for (auto& [index, digest] : digests) {
-    if (digest.finish() != fresh[index - first].key) process_->contents.forget(index);
-  }
-  content_time_.elapsed_ns += now_ns(CLOCK_MONOTONIC) - began.elapsed_ns;
-  content_time_.cpu_ns += now_ns(CLOCK_PROCESS_CPUTIME_ID) - began.cpu_ns;
-  return {};
-}
-
 Status Outbound::freeze() {
   frozen_at_ = Clock::now();
   DROVER_CHECK(freeze_threads());
@@ -338,10 +328,8 @@ Status Outbound::send_image() {
   process_->kept_pages = argument_pages(state.memory);
   DROVER_TRY(areas_, read_memory_areas(pid_));
   DROVER_CHECK(tracked_.sort_out(areas_));
-  DROVER_CHECK(check_areas_can_move(areas_));
-  DROVER_CHECK(others_.mark(areas_));
+  DROVER_CHECK(check_memory(areas_));
   DROVER_CHECK(check_no_shared_robust_futex(threads_, areas_, process_->memory));
-  DROVER_CHECK(check_rings_are_idle(areas_, process_->memory));
   state.home_takes_guards = process_->pages->knows_guards() && !has_locked_memory(areas_);
   auto areas = without(areas_, scratch_.range());
   DROVER_TRY(const Layout layout, lay_out(areas, state.memory.brk));
@@ -349,7 +337,7 @@ Status Outbound::send_image() {
 
   const PageSet tracked(tracked_.ranges());
   for (MemoryArea& area : areas) area.flags.userfault = tracked.contains(area.range);
-  if (!order_.at_exec()) writes_.emplace(*process_, areas, tracked, states_);
+  if (!is_at_exec_) writes_.emplace(*process_, areas, tracked, states_);
   const PageSet kin(shared_with_kin(areas));
   const auto read = [&](ForeignAddress at, std::span<std::byte> into) {
     if (process_->view) return process_->view->read_leaving(at, into, *process_->pages);
@@ -396,7 +384,7 @@ Result<Layout> Outbound::lay_out(std::vector<MemoryArea>& areas, std::uint64_t b
   process_->watch->keep_only(areas);
   for (const FileNumbers& file : process_->watch->catch_up())
     process_->contents.forget_file(file.device, file.inode);
-  DROVER_CHECK(send_new_contents(areas));
+  DROVER_CHECK(contents_.send_rest(areas));
   if (process_->watch->has_changed(FileHolder::Scope::kAll))
     return try_again("a file that it has mapped changed during the migration; try again");
   DROVER_TRY(Layout layout, layout_of(areas, process_->contents, scratch_));

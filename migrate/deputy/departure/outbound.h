@@ -10,6 +10,7 @@
 #include "migrate/deputy/departure/away_process.h"
 #include "migrate/deputy/departure/foreign_writes.h"
 #include "migrate/deputy/departure/last_checks.h"
+#include "migrate/deputy/departure/leaving_contents.h"
 #include "migrate/deputy/departure/tracked_memory.h"
 #include "migrate/deputy/link/supervisor_link.h"
 #include "migrate/deputy/seccomp/read_filters.h"
@@ -21,12 +22,6 @@
 #include "migrate/order.pb.h"
 
 namespace drover {
-
-/// For hashing mapped files and getting them to the node. Only a program's first moves need much.
-struct ContentTime {
-  std::int64_t elapsed_ns = 0;
-  std::int64_t cpu_ns = 0;
-};
 
 struct MoveFigures {
   std::chrono::nanoseconds freeze{0};
@@ -59,15 +54,17 @@ class Outbound {
   void take_over(EarlyStop& stop);
   /// Makes the move. On success the process is away and its hollow rest is held; on failure it
   /// runs where it was. `at_exec`: it is stopped before its files are sent, for it would only
-  /// take home's CPU meanwhile, and fill memory that has to be sent, too.
+  /// take home's CPU meanwhile, and fill memory that has to be sent, too; but not one of many whose
+  /// files may take long.
   Result<std::unique_ptr<AwayProcess>> make();
   MoveFigures figures() const {
-    return {freeze_, sender_.transfer(), sender_.content_bytes(), content_time_};
+    return {freeze_, sender_.transfer(), sender_.content_bytes(), contents_.time()};
   }
   /// After a failure: it would not have been one without pre-copy.
   bool again_without_pre_copy() const { return again_without_pre_copy_; }
   /// After a failure: ends the tracking of its writes, and gives the pages that were huge before.
   PageSet give_up_pre_copy();
+  bool is_hashing() const { return contents_.is_hashing(); }
   /// The body may run: there is no way back.
   bool committed() const { return committed_; }
   /// A signal has stopped the process. Only during `make`.
@@ -78,6 +75,7 @@ class Outbound {
   Status unless_replaced(Status step) const;
   bool is_another_program() const;
   Status send_in_advance();
+  Status check_memory(std::vector<MemoryArea>& areas);
   Status check_same_program() const;
   Status send_identity();
   Status freeze_after_contents();
@@ -102,7 +100,6 @@ class Outbound {
   Status restore_all_registrations();
   Status drop_memory();
   Result<Injection> borrow(const TracedThread& thread) const;
-  Status send_new_contents(const std::vector<MemoryArea>& areas);
   void undo();
   Status set_options(unsigned long options) const;
   const TracedThread& leader() const { return threads_.front().thread(); }
@@ -131,8 +128,9 @@ class Outbound {
   TrackedMemory tracked_{*process_};
   std::optional<ForeignWrites> writes_;  // not of a program that has only just begun
   ImageSender sender_;
+  LeavingContents contents_;
   std::chrono::nanoseconds freeze_{0};
-  ContentTime content_time_;
+  bool is_at_exec_ = order_.at_exec();
   bool has_registrations_ = true;
   bool again_without_pre_copy_ = false;
   std::chrono::steady_clock::time_point frozen_at_;

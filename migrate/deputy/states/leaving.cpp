@@ -32,6 +32,13 @@ class LeavingHome final : public DeputyState {
     });
   }
 
+  // A channel that has failed does so again.
+  void on_keepalive() override {
+    if (making_ != nullptr && making_->is_hashing() &&
+        link_.channel().protocol() >= kFirstWithHashingHeartbeats)
+      static_cast<void>(link_.send(FrameType::kHeartbeat));
+  }
+
  private:
   Status leave() {
     const Precedence first(0);

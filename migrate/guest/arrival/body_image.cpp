@@ -44,7 +44,7 @@ Result<bool> Arrival::on_frame(const Frame& frame, SecureChannel& channel) {
 
 Status Arrival::on_content_offer(ByteView payload, SecureChannel& channel) {
   DROVER_TRY(const ContentOffer offer, ContentOffer::decode(payload));
-  if (offer.first_index == 0 && !is_hop_) spare_home(offer, channel);
+  if (!is_hop_) spare_home(offer, channel);
   // The source of a hop has mapped other files since its first offer.
   if (is_hop_ && receiver_ && !receiver_->layout()) contents_.withdraw(offer.first_index);
   DROVER_TRY(const ContentWant want, contents_.on_offer(offer));

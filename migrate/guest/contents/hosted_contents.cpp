@@ -7,6 +7,7 @@
 #include <algorithm>
 #include <functional>
 #include <thread>
+#include <utility>
 
 #include "common/keepalive.h"
 #include "common/log.h"
@@ -101,9 +102,11 @@ void ContentReceiver::await_others(const ContentOffer& offer, const MayWait& may
   }
 }
 
-Status ContentReceiver::borrow(const ContentOffer& offer, const DialLender& dial,
+Status ContentReceiver::borrow(const ContentOffer& offer, DialLender& dial,
                                const MayWait& may_wait) {
   constexpr std::uint64_t kWorthDialling = 16 << 20;
+  constexpr std::uint64_t kHomesBytesPerMillisecond = 64 << 10;
+  constexpr std::chrono::milliseconds kToConnect{500}, kMostGrace{4000}, kPause{100};
   std::vector<const Content*> lacking;
   std::uint64_t bytes = 0;
   for (const Content& content : offer.contents) {
@@ -114,10 +117,20 @@ Status ContentReceiver::borrow(const ContentOffer& offer, const DialLender& dial
     bytes += content.size;
   }
   if (bytes < kWorthDialling || !may_wait()) return {};
-  DROVER_TRY(SecureChannel lender, dial());
-  for (const Content* content : lacking)
-    DROVER_CHECK(borrow_content(lender, {content->key, content->is_public}, content->size, *store_,
-                                may_wait));
+  // A lender that is busy, or has yet to get its own offer, is given about what home would need.
+  const auto grace =
+      std::min(std::chrono::milliseconds(bytes / kHomesBytesPerMillisecond), kMostGrace);
+  const auto due = std::chrono::steady_clock::now() + grace;
+  DROVER_TRY(SecureChannel lender, std::exchange(dial, {})(kToConnect + grace));
+  for (auto next = lacking.begin(); next != lacking.end();) {
+    keep_alive();
+    DROVER_TRY(const bool got, borrow_content(lender, {(*next)->key, (*next)->is_public},
+                                              (*next)->size, *store_, may_wait));
+    if (got || std::chrono::steady_clock::now() > due)
+      ++next;
+    else
+      std::this_thread::sleep_for(kPause);
+  }
   return lender.close();
 }
 

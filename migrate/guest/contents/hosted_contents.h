@@ -37,9 +37,10 @@ class ContentReceiver {
   /// for those of the contents that are on their way for another one.
   void await_others(const ContentOffer& offer, const MayWait& may_wait);
   /// Between the two: takes the large ones that the store lacks from another node, as far as that
-  /// has them. After an error, too, the rest is wanted from the sender.
-  using DialLender = std::function<Result<SecureChannel>()>;
-  Status borrow(const ContentOffer& offer, const DialLender& dial, const MayWait& may_wait);
+  /// has them. After an error, too, the rest is wanted from the sender. A ticket is good for one
+  /// connection, so `dial` is empty once it has been used.
+  using DialLender = std::function<Result<SecureChannel>(std::chrono::milliseconds patience)>;
+  Status borrow(const ContentOffer& offer, DialLender& dial, const MayWait& may_wait);
   /// A piece of what is wanted.
   Status on_piece(ByteView payload);
   /// Whether the content is here, whole and verified. One that changed while it was being sent

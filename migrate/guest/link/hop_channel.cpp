@@ -76,10 +76,10 @@ Result<std::optional<SecureChannel>> HopDialler::poll(std::chrono::milliseconds 
   return channel;
 }
 
-Result<SecureChannel> dial_lender(ControlLine& control, const HopOrder& lender) {
-  constexpr std::chrono::milliseconds kPatienceWithLender{500};
+Result<SecureChannel> dial_lender(ControlLine& control, const HopOrder& lender,
+                                  std::chrono::milliseconds patience) {
   DROVER_TRY(HopDialler dialler, HopDialler::begin(control, lender));
-  DROVER_TRY(std::optional<SecureChannel> channel, dialler.poll(kPatienceWithLender));
+  DROVER_TRY(std::optional<SecureChannel> channel, dialler.poll(patience));
   if (!channel) return Error{ETIMEDOUT, "connect"};
   return *std::move(channel);
 }

@@ -35,7 +35,8 @@ class HopDialler {
 };
 
 /// In the same way, to a node that lends contents.
-Result<SecureChannel> dial_lender(ControlLine& control, const HopOrder& lender);
+Result<SecureChannel> dial_lender(ControlLine& control, const HopOrder& lender,
+                                  std::chrono::milliseconds patience);
 
 /// The target's end. `meanwhile` is called every second.
 Result<SecureChannel> accept_source(ControlLine& control, const HopOrder& hop,

@@ -3,6 +3,7 @@
 #include "migrate/guest/journal/image_relay.h"
 #include "migrate/guest/journal/replay.h"
 #include "migrate/guest/states/guest_state.h"
+#include "migrate/image/content_transfer.h"
 
 namespace drover {
 namespace {
@@ -89,6 +90,7 @@ class Receiving final : public GuestState {
     auto& protection = guest_.hosting.protection;
     const auto kind = static_cast<FrameType>(frame.type);
     if (source_) return false;
+    if (kind == FrameType::kHeartbeat) return home_.protocol() >= kFirstWithHashingHeartbeats;
     if (kind == FrameType::kProtect && home_.protocol() >= kFirstWithProtection) {
       DROVER_TRY(protection, decode_record<ProtectOrder>(frame.payload, "protection"));
       arrival_->protect(*protection);
@@ -96,7 +98,9 @@ class Receiving final : public GuestState {
       DROVER_CHECK(relay_.begin());
     } else if (kind == FrameType::kLender) {
       DROVER_TRY(const HopOrder lender, HopOrder::decode(frame.payload));
-      arrival_->borrow_by([this, lender] { return dial_lender(guest_.control, lender); });
+      arrival_->borrow_by([this, lender](std::chrono::milliseconds patience) {
+        return dial_lender(guest_.control, lender, patience);
+      });
     } else if (kind == FrameType::kHop) {
       DROVER_TRY(const HopOrder expected, HopOrder::decode(frame.payload));
       DROVER_TRY(source_, accept_source(guest_.control, expected, [this] { return home_waits(); }));
