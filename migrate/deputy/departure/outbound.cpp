@@ -540,6 +540,7 @@ Status Outbound::hollow_out() {
     if (is_in_forwarded_call(registers, ids.pid)) process_->in_calls.push_back(ids.tid);
   }
   if (order_.keep_memory()) note_covered();
+  process_->held.find_memory_descriptors();
   return process_->bar_what_is_not_shown(areas_);
 }
 

@@ -201,6 +201,7 @@ std::optional<std::uint32_t> HeldFiles::keep(Held made, const struct stat& statu
 }
 
 bool HeldFiles::is_in_the_way_of(const CallRequest& request) const {
+  if (of_memory_.may_be_used_by(request)) return true;
   const bool may_pass_descriptors = asks_for_child(request) || request.has(CallFlag::kSendsFds);
   if (may_pass_descriptors && watch_->has_descriptor_to_keep()) return true;
   if (held_.empty()) return false;

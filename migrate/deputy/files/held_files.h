@@ -11,6 +11,7 @@
 #include <vector>
 
 #include "migrate/deputy/files/mapped_watch.h"
+#include "migrate/deputy/files/memory_descriptors.h"
 #include "migrate/image/capture.h"
 #include "remote-syscall/home/files/file_holder.h"
 
@@ -23,6 +24,8 @@ class HeldFiles final : public FileHolder {
       : memory_(&memory), contents_(&contents) {}
   /// Before it maps any. Outlives this.
   void watch_by(MappedWatch& watch) { watch_ = &watch; }
+  /// The process has left.
+  void find_memory_descriptors() { of_memory_ = MemoryDescriptors(memory_->pid()); }
 
   Result<std::optional<std::int64_t>> map(const HollowThread& thread, const MappingCall& call,
                                           HomeFiles& files, SecureChannel& guest) override;
@@ -84,6 +87,7 @@ class HeldFiles final : public FileHolder {
   const ForeignMemory* memory_;
   const HomeContents* contents_;
   MappedWatch* watch_ = nullptr;
+  MemoryDescriptors of_memory_;
   std::map<std::uint32_t, Held> held_;  // by the number of the content
   std::vector<InjectedCall> tidying_;   // each with an address and a length
   std::uint64_t changes_ = 0;

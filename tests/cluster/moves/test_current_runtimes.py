@@ -36,6 +36,22 @@ while (length(line <- readLines(input, 1))) cat(sum <- sum + as.integer(line), '
     "go": ("sum.go", "CGO_ENABLED=0 go run sum.go", """package main; import ("fmt"; "os")
 func main() { fmt.Println(os.Getpid()); var sum, n int
   for { if _, e := fmt.Scan(&n); e != nil { return }; sum += n; fmt.Println(sum) } }""")}
+# The same, each from a prefix of its own. Node.js has libuv 1.48, and uses that ring before and after.
+WITH_POLLED_RING = {
+    "julia": """ccall(:fcntl, Cint, (Cint, Cint, Cint), 0, 4, 0)  # libuv has set O_NONBLOCK
+println(getpid()); input = fdio(0); total = 0
+while !eof(input) println(global total += parse(Int, readline(input))) end""",
+    "node": """const fs = require('fs'), line = Buffer.alloc(99); let sum = 0; process.exitCode = 2;
+fs.readFile('/etc/passwd', (error, before) => { console.log(`${process.pid}`);
+  for (let n; n = fs.readSync(0, line);) console.log(`${sum += +line.toString('ascii', 0, n)}`);
+  fs.readFile('/etc/passwd', (error, after) => process.exit(before.compare(after))) })"""}
+WRITES_ITSELF = """import ctypes
+memory, text = os.open("/proc/self/mem", os.O_RDWR), ctypes.create_string_buffer(b"old")
+print(input() + "ready")
+new = input().encode()
+os.pwrite({}, new, ctypes.addressof(text))
+print(text.value.decode())
+"""
 # Starts migrated under a filter that makes seccomp(2) refuse SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV with EINVAL.
 AS_ON_5_14 = """import ctypes, struct, subprocess
 load, equals, has_bit, give = 0x20, 0x15, 0x45, 0x06
@@ -73,6 +89,29 @@ def test_a_node_without_the_newest_seccomp_flag_takes_guests(lab: type[Lab]) -> 
 
 def test_a_ring_that_is_not_libuvs_keeps_a_process_at_home(nodes: Lab) -> None:
     assert "it uses io_uring" in nodes.exec("n1", ["mosrun", "-l", *python(RING)], user=USER).stderr
+
+
+@pytest.mark.gate
+@pytest.mark.parametrize("descriptor", ["memory", "os.dup(memory)"])
+def test_it_writes_to_itself_through_a_descriptor_that_it_has_left_with(nodes: Lab, descriptor: str) -> None:
+    job = FedJob(nodes, python(WRITES_ITSELF.format(descriptor)))
+    assert job.ask() == "ready" and job.listed()["where"] == "n2"
+    assert job.finish("new\n") == (0, "new\n", "")
+
+
+@pytest.mark.skipif(not RUNTIMES, reason="tests/run --only runtimes installs them")
+@pytest.mark.parametrize("runtime", WITH_POLLED_RING)
+def test_a_runtime_with_a_polled_ring_moves(lab: type[Lab], runtime: str) -> None:
+    three = lab(3, mask=[f"{RUNTIMES}-{runtime}"])
+    job = FedJob(three, ["env", "HOME=/tmp", "UV_USE_IO_URING=1", f"{RUNTIMES}-{runtime}/bin/{runtime}", "-e",
+                         WITH_POLLED_RING[runtime]])
+    assert "iou-sqp" in three.out("n1", ["ps", "-Lo", "comm", job.pid])
+    assert job.ask("7") == "7"  # Julia compiles for this, and comes home
+    for turn, node in enumerate(["n2", "n3"], 2):
+        job.migrate(node)
+        assert job.ask("7") == str(7 * turn)
+        assert job.listed()["where"] == node
+    assert job.finish() == (0, "", "")
 
 
 @pytest.mark.skipif(not RUNTIMES, reason="tests/run --only runtimes installs them")
