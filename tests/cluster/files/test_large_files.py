@@ -51,6 +51,11 @@ def read_by_deputies(lab: Lab) -> int:
     return sum(int(Path(f"/proc/{one[0]}/io").read_text().split()[1]) for one in lab.processes("n1", ["deputy"]))
 
 
+def peak_of(job: FedJob) -> int:
+    """What is hashed through its mappings does not count as read, but becomes resident."""
+    return int(re.findall(r"VmHWM:\s*(\d+)", job.lab.read("n1", f"/proc/{job.pid}/status"))[0]) << 10
+
+
 def digest_tables(lab: Lab) -> list[Path]:
     tables = []
     for fd in Path(f"/proc/{lab.processes('n1', ['migrated'])[0][0]}/fd").iterdir():
@@ -72,7 +77,8 @@ def another_deputy_hashing(lab: Lab) -> Iterator[None]:
 
 def await_hashing(lab: Lab, path: str) -> None:
     """A deputy watches a file from before it is read."""
-    wait_until(lambda: path in lab.out("n1", ["sh", "-c", "for p in $(pgrep -x deputy); do ls -l /proc/$p/fd; done; :"]))
+    listing = ["sh", "-c", "for pid in $(pgrep -x deputy); do ls -l /proc/$pid/fd; done; true"]
+    wait_until(lambda: path in lab.out("n1", listing))
 
 
 @pytest.mark.gate
@@ -92,7 +98,7 @@ def test_the_node_waits_for_as_long_as_home_hashes(lab: type[Lab]) -> None:
         move = two.popen("n1", ["mosmigrate", job.pid, "n2"])
         await_hashing(two, path)
         time.sleep(22)
-        assert read_by_deputies(two) < 100 * MEGABYTE
+        assert move.poll() is None and peak_of(job) < 100 * MEGABYTE
     assert move.wait() == 0 and job.finish() == (0, "", "")
 
 
@@ -141,6 +147,4 @@ def test_on_an_overlay_a_file_is_hashed_once_if_only_roots_group_may_write_it(la
             first.await_listed(protected=True)
             before = read_by_deputies(two)
             second.migrate("n2")
-            # What is read through a mapping does not count as read, but becomes resident.
-            peak = int(re.findall(r"VmHWM:\s*(\d+)", two.read("n1", f"/proc/{second.pid}/status"))[0]) << 10
-            assert (max(peak, read_by_deputies(two) - before) < size) == (group == 0)
+            assert (max(peak_of(second), read_by_deputies(two) - before) < size) == (group == 0)

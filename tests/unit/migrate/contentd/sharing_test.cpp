@@ -4,6 +4,7 @@
 #include <future>
 
 #include "migrate/contentd/lending.h"
+#include "migrate/guest/contents/hosted_contents.h"
 #include "migrate/migrated/moves/lender_tree.h"
 #include "remote-syscall/body_messages.h"
 
@@ -36,6 +37,24 @@ TEST(Lending, OnlyTheContentThatHomeHasNamedIsTaken) {
               sent == "right");
     EXPECT_EQ(store.find(wanted.sharing(), wanted.key)->has_value(), sent == "right");
   }
+}
+
+TEST(Lending, ALenderThatHasYetToHearOfALargeContentIsAskedAgain) {
+  std::array<int, 2> ends{};
+  ASSERT_EQ(socketpair(AF_UNIX, SOCK_STREAM, 0, ends.data()), 0);
+  auto asked_twice = std::async(std::launch::async, [&] {
+    auto lender = SecureChannel::open(OwnedFd(ends[1]), ChannelRole::kAcceptor, {}, kLongestLoan);
+    return lender->receive_within(kLongestLoan) && lender->send(type(FrameType::kFailed), {}) &&
+           lender->receive_within(kLongestLoan);
+  });
+  auto borrower = SecureChannel::open(OwnedFd(ends[0]), ChannelRole::kDialler, {}, kLongestLoan);
+  ContentReceiver::DialLender dial = [&](auto) { return std::move(borrower); };
+  Content large;
+  large.size = 256 << 20;
+  MemoryStore store;
+  EXPECT_FALSE(ContentReceiver(store).borrow({0, {large}}, dial, [] { return Status{}; }));
+  EXPECT_TRUE(asked_twice.get());
+  EXPECT_FALSE(dial);
 }
 
 }  // namespace
