@@ -10,6 +10,9 @@ namespace {
 
 constexpr std::size_t kBatchBytes = 64 << 10;
 constexpr std::chrono::milliseconds kBatchDelay{5};
+/// After a thread's last write to a pipe. Another one may be at home for the answer, so that no
+/// call follows.
+constexpr std::chrono::microseconds kThreadedPipeDelay{300};
 /// Credit costs home about as much as a few calls, so it is not asked for a file that gets fewer.
 constexpr std::uint64_t kWritesBeforeCredit = 4;
 /// Beyond that the counts begin anew: a program may write to any number, open or not.
@@ -126,7 +129,10 @@ bool WriteCollector::collect(const WriteHead& head, Credit& credit) {
   for (auto& [fd, other] : credits_)
     if (other.must_fit && &other != &credit && credit.granted.kind == WriteTargetKind::kPipe)
       other.other_bytes += head.size;
-  if (!due_) due_ = Clock::now() + kBatchDelay;
+  const auto now = Clock::now();
+  if (!due_) due_ = latest_due_ = now + kBatchDelay;
+  if (credit.must_fit && credit.granted.kind == WriteTargetKind::kPipe)
+    due_ = std::min(latest_due_, now + kThreadedPipeDelay);
   return true;
 }
 

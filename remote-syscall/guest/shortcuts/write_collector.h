@@ -67,6 +67,7 @@ class WriteCollector final : public Shortcut {
   std::size_t last_at_ = 0;  // where it stands there
   std::uint64_t batches_sent_ = 0;
   std::optional<Clock::time_point> due_;
+  Clock::time_point latest_due_;
   bool message_follows_ = false;
 };
 
