@@ -15,9 +15,6 @@ constexpr double kUnsettled = 5;
 /// The payback is for errors, above all in how long a process will run. So much of it is left where
 /// earlier runs of its program tell that, or its own last stays.
 constexpr double kDoubtIfKnown = 0.2;
-/// But not above this: with hashing, compression and a stored image, bytes can cost home more than
-/// twice the estimate, and a few such moves make a job of short tasks slower.
-constexpr double kMostBytesIfKnown = 100e6;
 
 /// CPU seconds for which it is expected to run on: until it has taken as long as programs of its
 /// name do, or as long again as it has run beyond that.
@@ -140,8 +137,7 @@ double Chooser::wanted_gain(const JobFigures& job, const Step& step) const {
                     settings_.freeze + job.carried() / (settings_.bandwidth * 1e6));
   }
   double times = settings_.payback;
-  if ((job.promised > job.lived || job.was_forced_home) && job.carried() <= kMostBytesIfKnown)
-    times = 1 + (times - 1) * kDoubtIfKnown;
+  if (job.promised > job.lived || job.was_forced_home) times = 1 + (times - 1) * kDoubtIfKnown;
   if (job.since_move && *job.since_move < settings_.settle && !job.was_forced_home)
     times *= 1 + (kUnsettled - 1) * (1 - *job.since_move / settings_.settle);
   return times * cost_of_move(job, step);

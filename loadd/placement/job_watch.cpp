@@ -45,7 +45,8 @@ JobFigures figures_of(const local::Job& job) {
   out.lived = static_cast<double>(job.cpu_home_ns() + job.cpu_away_ns()) * kNanoseconds;
   out.threads = job.threads();
   out.memory = job.rss_bytes();
-  out.lacking = out.of_files = std::min(job.rss_file_bytes(), out.memory);
+  out.of_files = std::min(job.rss_file_bytes(), out.memory);
+  out.lacking = std::max(out.of_files, job.library_bytes());  // they are sent whole
   out.room = job.memory_bytes();
   out.never_automatic = job.never_automatic();
   out.best = job.best();

@@ -35,7 +35,7 @@ struct JobFigures {
   double file_bytes = 0;       ///< that these read and write, as far as is known
   std::uint64_t memory = 0;    ///< bytes that it has
   std::uint64_t of_files = 0;  ///< of these, those that a node may have in its cache
-  std::uint64_t lacking = 0;   ///< of these, those that a node is expected not to have
+  std::uint64_t lacking = 0;   ///< of its files, those that a node is expected not to have
   std::uint64_t room = 0;      ///< bytes that it must have room for (mosrun -m), or 0
   bool never_automatic = false;
   bool best = false;                     ///< mosrun -b: it was placed when it started

@@ -32,9 +32,6 @@ constexpr double kCallsWhenImporting = 20'000;
 
 /// CPU seconds. Beyond that a run's own time tells enough.
 constexpr double kMostBySiblings = 3;
-/// To move more costs home about as much as a short task takes. So siblings have to have run for
-/// ten times that cost.
-constexpr double kSmallBytes = 64e6, kSiblingSecondsPerByte = 30e-9;
 
 constexpr std::uint32_t kStoredFormat = 2;
 /// At the end of each of its programs. They are written as 0.
@@ -205,8 +202,6 @@ void ProgramHistory::complete_by_siblings(JobFigures& job, const Process& proces
   if (all == outlasting_.end() || !job.at_home || !process.run.calls() ||
       outlasting_time(process) == 0)
     return;
-  const auto bytes = static_cast<double>(job.memory - job.of_files);
-  if (bytes > kSmallBytes && all->second < bytes * kSiblingSecondsPerByte) return;
   const double left = std::min(all->second, kMostBySiblings);
   if (left < 2 * job.lived) return;
   job.promised = std::max(job.promised, job.lived + left);

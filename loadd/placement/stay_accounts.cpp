@@ -17,6 +17,9 @@ constexpr double kPaidPerSecond = 1.25;
 constexpr double kMostInherited = 1;
 /// Old gains are not to pay for a long phase of losses.
 constexpr double kMostSaved = 10;
+/// A dearer trial has to be saved up for, unless the process has run for so long that its length is
+/// no longer a guess.
+constexpr double kMostFreeTrial = 0.6, kLongRun = 30;
 /// Of a CPU: a deputy's heartbeats, which are no reason to bring a sleeper home.
 constexpr double kIdleDeputy = 0.01;
 /// A homecoming, which also outweighs a snapshot.
@@ -89,6 +92,13 @@ std::string StayAccounts::why_not(pid_t pid, double cost) const {
                                  : debt_in_words("its program's", account.balance);
     return account.obstacle.empty() ? debt : debt + "; the last one failed: " + account.obstacle;
   }
+  const auto saved = savings_.find(account.program);
+  const double missing = cost - kMostFreeTrial - (saved == savings_.end() ? 0 : saved->second);
+  if (cost > kMostFreeTrial && missing > 0 && found->second.counters.at_home < kLongRun)
+    return fmt::format(
+        "copying its memory and files takes {:.1f} s of CPU time, which is risked when its program "
+        "has used {:.0f} s more",
+        cost, std::ceil(missing / kAllowedShare));
   const int trials = cost > kAllowance ? 1 : kTrials;
   return account.unproven < trials ? "" : "its siblings are being tried on other nodes first";
 }
@@ -101,6 +111,7 @@ void StayAccounts::begin(pid_t pid, double cost) {
   process.stay = Stay{.move = cost, .is_ordered = true};
   process.account->pending -= cost;
   ++process.account->unproven;
+  savings_[process.account->program] -= cost;
 }
 
 // A node keeps the files, so they are a loss only if they have to be sent again.
@@ -232,6 +243,9 @@ void StayAccounts::sum_up(TimePoint now) {
     process.account->pending += process.stay->gain();
     process.account->unproven += process.stay->gain() < 0 ? 1 : 0;
   }
+  savings_.clear();
+  for (const auto& [key, account] : accounts_)
+    savings_[account->program] += account->balance - kAllowance + account->pending;
   for (const auto& [key, account] : accounts_)
     if (std::exchange(account->has_settled, false))
       closings_[account->program] = {std::clamp(account->balance, -kMostInherited, kMostInherited),

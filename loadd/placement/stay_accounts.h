@@ -116,6 +116,7 @@ class StayAccounts {
 
   std::unordered_map<pid_t, Process> processes_;
   std::map<std::pair<std::string, Program>, std::shared_ptr<Account>> accounts_;  // by the job's ID
+  std::map<Program, double> savings_;  // of all its accounts, beyond what they open with
   std::map<Program, Closing> closings_;
   std::unordered_map<std::string, double> speeds_;
 };

@@ -42,13 +42,6 @@ TEST_F(BalancerTest, OnSlowMachinesMovesAndCallsWeighAsMuchAsOnFastOnes) {
   EXPECT_EQ(jobs_[0].where, "n1");
 }
 
-TEST_F(BalancerTest, ALargeTaskOfKnownLengthStillHasToEarnItsMoveTwice) {
-  owner_["n1"] = 7;
-  settle(3);
-  EXPECT_EQ(start(1, 170 * kMb), "");
-  EXPECT_NE(start(3, 170 * kMb), "");
-}
-
 TEST_F(BalancerTest, WhatHasLeftAtItsStartIsNotMovedOnBeforeItsNodeHasToldOfIt) {
   others_["n2"] = 3;
   job("n2").promised = 120;

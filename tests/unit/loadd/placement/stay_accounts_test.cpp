@@ -78,12 +78,22 @@ TEST_F(StayAccountsTest, TwoSiblingsAreTriedAndTheOthersFollowWhenTheyGain) {
   }
 }
 
-TEST_F(StayAccountsTest, AnExpensiveMoveIsTriedAloneUnlessTheJobHasRunForLong) {
-  EXPECT_EQ(accounts_.why_not(1, 3), "");
-  accounts_.begin(1, 3);
-  EXPECT_NE(accounts_.why_not(2, 3), "");
-  compute(8, 200);
-  EXPECT_EQ(accounts_.why_not(2, 3), "");
+TEST_F(StayAccountsTest, AnExpensiveMoveIsSavedUpForAndTriedAlone) {
+  EXPECT_THAT(accounts_.why_not(1, 2), HasSubstr("copying its memory"));
+  for (pid_t pid = 1; pid <= 8; ++pid) compute(pid, 5);
+  EXPECT_EQ(accounts_.why_not(1, 2), "");
+  accounts_.begin(1, 2);
+  EXPECT_THAT(accounts_.why_not(2, 0.5), HasSubstr("being tried"));
+}
+
+TEST_F(StayAccountsTest, JobsOfOneProgramSaveTogetherAndALongRunNeedNot) {
+  local::Job& other = *list_.add_jobs() = worker(1);
+  other.set_pid(9);
+  other.set_root_job("other");
+  compute(9, 40);
+  EXPECT_EQ(accounts_.why_not(1, 2), "");
+  EXPECT_NE(accounts_.why_not(1, 100), "");
+  EXPECT_EQ(accounts_.why_not(9, 100), "");
 }
 
 TEST_F(StayAccountsTest, AStayThatBeginsToLoseEndsAndIsNotRepeatedAtOnce) {
