@@ -135,7 +135,7 @@ std::optional<MoveOrder> Balancer::place_at_exec(TimePoint now, const std::vecto
                std::max({0.0, others - 1, each * s.view.threads_away()});
   const Place* const target = s.better_than_home(now, chooser, rest, job);
   if (target == nullptr) return std::nullopt;
-  const double stake = target->tariff.move_cpu.of(job.carried());
+  const double stake = target->tariff.move_cpu.of(job.at_stake());
   if (!job.best && !s.accounts.why_not(job.pid, stake).empty()) return std::nullopt;
   s.accounts.begin(job.pid, stake);
   s.view.ordered(now, job, target->name);

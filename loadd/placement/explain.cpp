@@ -20,18 +20,24 @@ std::string note(const Place& place) {
   return words + fmt::format(", memory {:.0f} % used", 100 * used);
 }
 
-/// `place` is without the process.
-std::string time_in_words(const Place& place, const Demand& demand, double cost) {
-  const double waiting = place.home ? 0 : demand.calls * place.tariff.call / place.speed;
-  const double own = slowness(place, place.rivals() + demand.threads) + waiting;
-  return fmt::format("{:.1f} s on {} (others lose {:.1f} s)", own, place.name,
-                     std::max(0.0, cost - own));
+/// Of a CPU second at that `speed`. `place` is without the process.
+std::string time_in_words(const Place& place, const Demand& demand, double speed) {
+  const double rivals = place.rivals();
+  const double computing = speed * slowness(place, rivals + demand.threads);
+  const double calls = place.home ? 0 : demand.calls;
+  const double of_others =
+      rivals * (computing - speed * slowness(place, rivals)) / std::max(1.0, demand.threads);
+  constexpr double kLeastNamed = 0.05;
+  const double at_home = calls * place.tariff.call_cpu;
+  return fmt::format("{:.1f} s on {} (others there lose {:.1f} s{})",
+                     computing + calls * place.tariff.call, place.name, of_others,
+                     at_home < kLeastNamed ? "" : fmt::format(", home works {:.1f} s", at_home));
 }
 
-std::string comparison(Place here, double cost, const Chooser::Choice& best, const Demand& demand) {
+std::string comparison(Place here, const Place& there, const Demand& demand) {
   take_away(here, demand);
-  return "a CPU second takes " + time_in_words(*best.place, demand, best.cost) + " and " +
-         time_in_words(here, demand, cost);
+  return "a CPU second takes " + time_in_words(there, demand, here.speed) + " and " +
+         time_in_words(here, demand, here.speed);
 }
 
 }  // namespace
@@ -125,7 +131,7 @@ std::string Balancer::State::verdict(TimePoint now, const JobFigures& job, const
   if (view.placed_by_user(now, job, settings.settle))
     return stays + fmt::format("it was moved there manually less than {:g} s ago", settings.settle);
   const double cost = chooser.costs().to_keep(*here, demand);
-  const std::string compared = comparison(*here, cost, *best, demand);
+  const std::string compared = comparison(*here, *best->place, demand);
   if (best->cost > cost * (1 - settings.hysteresis)) {
     if (chooser.costs().of_calls(*best->place, demand) > best->cost / 2)
       return stays + "it makes many system calls, which would be forwarded home: " + compared;
@@ -160,7 +166,7 @@ std::string Balancer::State::verdict(TimePoint now, const JobFigures& job, const
                                job.lived, job.promised + from / here->speed);
   }
   const std::string debt =
-      accounts.why_not(job.pid, best->place->tariff.move_cpu.of(job.carried()));
+      accounts.why_not(job.pid, best->place->tariff.move_cpu.of(job.at_stake()));
   if (here->home && !debt.empty()) return stays + debt;
   return fmt::format("is about to move to {}: {}", best->place->name, compared);
 }

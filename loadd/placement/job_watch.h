@@ -51,9 +51,13 @@ struct JobFigures {
   std::optional<double> stay;
   /// That is only for its children, which a node with shortcuts may well let it start from there.
   bool may_spawn_away = false;
+  bool shares_files = false;  ///< siblings will follow it, and find them on the node
 
-  /// Bytes that a move has to carry.
-  double carried() const { return static_cast<double>(memory - of_files + lacking); }
+  /// Bytes that a move has to carry, and the part of them that this process has to earn.
+  double at_stake() const { return static_cast<double>(memory - of_files + lacking); }
+  double carried() const {
+    return at_stake() - (shares_files ? static_cast<double>(lacking) / 2 : 0);
+  }
 };
 
 /// What can be told of a job by one look at it.

@@ -205,7 +205,7 @@ void ProgramHistory::complete_by_siblings(JobFigures& job, const Process& proces
   const double left = std::min(all->second, kMostBySiblings);
   if (left < 2 * job.lived) return;
   job.promised = std::max(job.promised, job.lived + left);
-  job.lacking /= 2;
+  job.shares_files = true;
 }
 
 void ProgramHistory::complete_calls(JobFigures& job, const Process& process, const Past* past,

@@ -280,7 +280,7 @@ void Round::consider(const MovableJob& job, int& allowed) {
   // Who waits most of its time would wait elsewhere, too.
   const bool waits = job.demand.threads < settings_.least_cpu && !owner_is_back(*job.place);
   if (!best->place->home && (allowed <= 0 || waits)) return;
-  const double stake = best->place->tariff.move_cpu.of(job.job->carried());
+  const double stake = best->place->tariff.move_cpu.of(job.job->at_stake());
   if (job.place->home && !accounts_.why_not(job.job->pid, stake).empty()) return;
   move(job, *best->place, reason_to_leave(job, step, chooser_.costs()));
   --allowed;
@@ -300,7 +300,7 @@ void Round::move(const MovableJob& job, Place& target, std::string reason) {
                       is_short_of_memory(from.free_bytes, from.total_bytes, settings_);
   moves.push_back({job.job, &target, std::move(reason), at_once});
   gone_.insert(&job);
-  if (from.home) accounts_.begin(job.job->pid, target.tariff.move_cpu.of(job.job->carried()));
+  if (from.home) accounts_.begin(job.job->pid, target.tariff.move_cpu.of(job.job->at_stake()));
   take_away(*job.place, job.demand);
   add(target, job.demand);
   budget_.plan(job.job->pid, from.name, job.job->carried());
