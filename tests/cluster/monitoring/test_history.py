@@ -24,6 +24,7 @@ sys.stdin.readline()
 """
 # The node's keys and the history, on a disk of their own that is easily filled.
 SMALL_DISK = f"""
+rm -f {STATE}/spool/contents/*
 cp -a {STATE} /root/state && mount -t tmpfs -o size=1m,mode=700 small {STATE} &&
 cp -a /root/state/. {STATE}/
 """
