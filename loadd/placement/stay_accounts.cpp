@@ -20,7 +20,7 @@ constexpr double kMostSaved = 10;
 /// A dearer trial has to be saved up for, unless the process has run for so long that its length is
 /// no longer a guess.
 constexpr double kMostFreeTrial = 0.6, kLongRun = 30;
-/// Of a CPU: a deputy's heartbeats, which are no reason to bring a sleeper home.
+/// Of a CPU: a deputy's heartbeats, which are not to put a sleeper in debt.
 constexpr double kIdleDeputy = 0.01;
 /// A homecoming, which also outweighs a snapshot.
 constexpr double kReturnCost = 0.1, kReturnCostPerByte = 10e-9;
@@ -139,7 +139,7 @@ std::string StayAccounts::why_losing(pid_t pid) const {
   const auto found = processes_.find(pid);
   if (found == processes_.end()) return {};
   const Stay stay = found->second.stay.value_or(Stay());
-  if (stay.paid_lately - stay.work_lately <= found->second.return_cost + stay.excused) return {};
+  if (!stay.is_losing()) return {};
   return fmt::format("it costs its home more than it saves: {:.2f} s of CPU time for {:.2f} s",
                      stay.paid_lately, stay.work_lately);
 }
@@ -166,6 +166,10 @@ double StayAccounts::Stay::gain() const {
   return work - (is_ordered ? move : std::max(move, paid - excused));
 }
 
+bool StayAccounts::Stay::is_losing() const {
+  return paid_lately - work_lately > kReturnCost + kReturnCostPerByte * bytes + excused;
+}
+
 std::shared_ptr<StayAccounts::Account> StayAccounts::account_of(TimePoint now,
                                                                 const local::Job& job) {
   const Program program(job.uid(), job.command());
@@ -178,6 +182,7 @@ std::shared_ptr<StayAccounts::Account> StayAccounts::account_of(TimePoint now,
     account->balance += left * (last->second.balance - kAllowance);
     account->obstacle = last->second.obstacle;
   }
+  account->opening = account->balance;
   return account;
 }
 
@@ -187,7 +192,8 @@ void StayAccounts::count(Process& process, const local::Job& job, const Counters
   const bool was_served = before.is_away && latest.is_away;
   const double of_process = growth(before.at_home, latest.at_home);
   if (!was_served && of_process > 0) allow(process, kAllowedShare * of_process);
-  if (!process.stay && latest.is_away) process.stay.emplace();  // its user has moved it
+  // Its user has moved it. One that has to stay there tells nothing of moves that are chosen.
+  if (!process.stay && latest.is_away && !job.never_automatic()) process.stay = Stay();
   if (!process.stay) return;
 
   const auto speed = speeds_.find(job.where());
@@ -205,12 +211,16 @@ void StayAccounts::count(Process& process, const local::Job& job, const Counters
     stay.excused += std::min(std::exchange(stay.for_files, 0), growth(stay.move, stay.paid));
   account.round_trips += round_trips - learned;
   account.work += away;
-  process.return_cost = kReturnCost + kReturnCostPerByte * static_cast<double>(job.rss_bytes());
-  if (!was_served || before.moves != latest.moves) return;
-  const std::chrono::duration<double> passed = latest.when - before.when;
-  stay.paid_lately += paid - kIdleDeputy * passed.count();
+  if (job.rss_bytes() > 0)  // it is unknown just after a move
+    stay.bytes = static_cast<double>(job.rss_bytes());
+  if (!was_served) return;
+  const double idle =
+      kIdleDeputy * std::chrono::duration<double>(latest.when - before.when).count();
+  stay.paid -= idle;
+  stay.paid_lately += paid - idle;
   stay.work_lately += work;
-  if (stay.paid_lately <= stay.work_lately) stay.paid_lately = stay.work_lately = 0;
+  if (stay.paid_lately <= stay.work_lately || before.moves != latest.moves)
+    stay.paid_lately = stay.work_lately = 0;
 }
 
 // A batch of short jobs repays what they inherit together.
@@ -231,9 +241,8 @@ void StayAccounts::settle(Process& process) {
   account.has_settled = true;
   account.balance = std::min(account.balance, kMostSaved) + stay.gain();
   process.balance = std::min(process.balance, kAllowance) + stay.gain();
-  if (const double lost = stay.paid_lately - stay.work_lately;
-      lost > process.return_cost + stay.excused)
-    process.balance = std::min(process.balance, -lost);
+  if (stay.is_losing())
+    process.balance = std::min(process.balance, stay.work_lately - stay.paid_lately);
 }
 
 void StayAccounts::sum_up(TimePoint now) {
@@ -245,7 +254,7 @@ void StayAccounts::sum_up(TimePoint now) {
   }
   savings_.clear();
   for (const auto& [key, account] : accounts_)
-    savings_[account->program] += account->balance - kAllowance + account->pending;
+    savings_[account->program] += account->balance - account->opening + account->pending;
   for (const auto& [key, account] : accounts_)
     if (std::exchange(account->has_settled, false))
       closings_[account->program] = {std::clamp(account->balance, -kMostInherited, kMostInherited),

@@ -63,6 +63,7 @@ class StayAccounts {
     double balance = 0;  ///< of the stays that have ended, with the allowance
     double pending = 0;  ///< of the others
     int unproven = 0;    ///< those that have not earned their move yet
+    double opening = 0;
     double round_trips = 0;
     double work = 0;  ///< in which those were made, and the allowance, by which they fade
     std::set<std::string> supplied{};  ///< nodes that have been sent its files
@@ -89,15 +90,16 @@ class StayAccounts {
     /// Since serving it last cost less than it did.
     double paid_lately = 0;
     double work_lately = 0;
+    double bytes = 0;  ///< of its memory
     bool is_ordered = false;
 
     double gain() const;
+    bool is_losing() const;
   };
   struct Process {
     std::shared_ptr<Account> account;
     Counters counters{};
     double balance = kAllowance;  ///< its own, or it could live on its siblings' gains
-    double return_cost = 0;
     std::optional<Stay> stay{};
     bool is_listed = true;
   };

@@ -119,6 +119,22 @@ TEST_F(StayAccountsTest, NeitherASleeperNorASnapshotNorAFastNodeIsALoss) {
   for (const pid_t pid : {1, 2, 3}) EXPECT_EQ(accounts_.why_losing(pid), "") << pid;
 }
 
+TEST_F(StayAccountsTest, ALongSleepLeavesNoDebt) {
+  leave(1);
+  for (int i = 0; i < 5000; ++i) compute(1, 0, 0.0005);
+  come_home(1);
+  EXPECT_TRUE(may_leave(2));
+}
+
+TEST_F(StayAccountsTest, AHopIsNoReasonToComeHome) {
+  worker(1).set_rss_bytes(1 << 30);
+  leave(1);
+  compute(1, 1, 20);
+  worker(1).set_rss_bytes(0);
+  move(1, "n3", 1);
+  EXPECT_EQ(accounts_.why_losing(1), "");
+}
+
 TEST_F(StayAccountsTest, FilesAreALossOnlyIfANodeGetsThemAgain) {
   for (const pid_t pid : {1, 2}) {
     leave(pid, 5);
