@@ -151,12 +151,17 @@ bool SignalQueue::merge_with_waiting(const siginfo_t& info) {
 }
 
 // Realtime signals are queued without end: a handler that takes its time, or the way to home, may
-// be too slow for them. At home the sender finds the queue full, as it should.
+// be too slow for them. At home the sender finds the queue full, as it should. A backlog that
+// hardly grows starves the program all the same.
 Status SignalQueue::notice_flood() {
-  constexpr std::size_t kFlood = 1000;
+  constexpr std::size_t kFlood = 1000, kBacklog = 16;
+  constexpr std::chrono::milliseconds kLongestBacklog{500};
   std::size_t waiting = arrived_.size();
   for (const auto& [signal, infos] : queued_) waiting += infos.size();
-  if (waiting < kFlood || std::exchange(flooded_, true)) return {};
+  const auto now = std::chrono::steady_clock::now();
+  if (waiting < kBacklog || state_.frozen()) without_backlog_at_ = now;
+  const bool starves = waiting >= kFlood || now - without_backlog_at_ > kLongestBacklog;
+  if (!starves || std::exchange(flooded_, true)) return {};
   return home_.send_need_home(NeedHome::kSignals);
 }
 

@@ -1,6 +1,7 @@
 // The signals that home has sent for a thread of a body, from their arrival to their delivery.
 #pragma once
 
+#include <chrono>
 #include <csignal>
 #include <deque>
 #include <map>
@@ -30,9 +31,13 @@ class SignalQueue {
               ThreadChannel& home, const SignalMirror& mirror)
       : body_(body), thread_(thread), state_(state), home_(home), mirror_(mirror) {}
 
-  /// Takes a signal from home. Asks for a homecoming if too many wait, once until `forget_flood`.
+  /// Takes a signal from home. Asks for a homecoming if too many wait, or some for too long, once
+  /// until `forget_flood`.
   Status receive(const SignalMessage& message);
-  void forget_flood() { flooded_ = false; }
+  void forget_flood() {
+    flooded_ = false;
+    without_backlog_at_ = std::chrono::steady_clock::now();
+  }
 
   bool has_arrived() const { return !arrived_.empty(); }
   /// Queues all that have arrived.
@@ -75,6 +80,7 @@ class SignalQueue {
   std::map<int, std::deque<siginfo_t>> queued_;  // by their numbers
   SignalMask own_ = 0;                           // of those: not from home
   bool flooded_ = false;                         // home knows
+  std::chrono::steady_clock::time_point without_backlog_at_ = std::chrono::steady_clock::now();
 };
 
 }  // namespace drover

@@ -2,16 +2,18 @@
 
 DROVER_STRESS_MOVES says how often it is moved (default 15)."""
 
+import ctypes
 import itertools
 import os
 import random
 import signal
 import subprocess
+from collections.abc import Callable
 
 import pytest
 
 from kept_job import KeptJob
-from lab import wait_until
+from lab import Lab, wait_until
 from numbered_job import PROGRAMS
 from processes.test_threads import Progress
 
@@ -67,6 +69,24 @@ def test_a_timer_tells_of_the_signal_that_the_program_has_got(made):
     job.send(signal.SIGUSR1)
     wait_until(lambda: job.lines.done >= 600 or job.problem, timeout=30, what="signals of the timer")
     job.finish(-signal.SIGTERM, signal.SIGTERM)
+
+
+def test_a_backlog_that_does_not_grow_brings_it_home(lab: Callable[..., Lab]) -> None:
+    """Each handler takes a round trip, and the signals come about as fast."""
+    slow = lab(2, rtt=20)
+    job = KeptJob(slow, "rtorder", "handler", user=LONELY_USER, lines=Progress())
+    job.migrate("n2")
+    values = itertools.count()
+
+    def has_printed_after(signals: int) -> bool:
+        for value in itertools.islice(values, signals):
+            ctypes.CDLL(None).sigqueue(job.host_pid, signal.SIGRTMIN, ctypes.c_void_p(value))
+        return bool(job.lines.done > 200)
+
+    has_printed_after(200)
+    wait_until(lambda: has_printed_after(1), what="it runs between its handlers")
+    wait_until(lambda: "signals arriving faster" in slow.daemon_logs())
+    job.finish()
 
 
 def check_order(made, job):
