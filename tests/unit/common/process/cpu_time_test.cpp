@@ -97,6 +97,8 @@ TEST(CpuTime, OfAThreadThatSleepsIsExact) {
   ASSERT_TRUE(used);
   EXPECT_GE(used->runtime, its_own);
   EXPECT_LT(used->runtime, its_own + 10 * kMs);
+  // A thread wakes its joiner before the kernel has released it.
+  while (syscall(SYS_tgkill, getpid(), tid.load(), 0) == 0) usleep(1000);
   EXPECT_FALSE(cpu_time_of_thread(getpid(), tid)) << "it has ended";
 }
 

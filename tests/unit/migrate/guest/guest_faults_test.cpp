@@ -134,7 +134,7 @@ class Trial : Guests, FaultTrial {
     }
     lives = lives && job_echoes() && job_echoes();
     run_until([this] { return shared_.is_hit.load(); });
-    std::filesystem::remove_all(directory_);
+    remove_directory();
     require(shared_.is_hit, "the step is reached");
     if (!lives) return require(ended_.has_value(), "it echoes or has ended"), how_it_ended();
     return recovered_on_.empty() ? (last_move_.ok() ? "moved" : "stays") : "recovered";
@@ -146,6 +146,15 @@ class Trial : Guests, FaultTrial {
 
  private:
   static std::string cut_step_of(const Cell& cell) { return cell.action == "cut" ? cell.step : ""; }
+
+  /// The deputy may still be creating and renaming copies of libraries there.
+  void remove_directory() const {
+    std::error_code error;
+    do {
+      std::filesystem::remove_all(directory_, error);
+    } while (error == std::errc::directory_not_empty ||
+             error == std::errc::no_such_file_or_directory);
+  }
 
   void note_deputys_end(const OwnedFd& socket) override {
     if (cell_.action == "cut" && shared_.cut_at == 0) link_.emplace_back(dup(socket.get()));
