@@ -229,6 +229,7 @@ void LoadDaemon::heard_jobs(const MigratedCalls::Replies& replies) {
   if (programs_.update(all, exits_.follow(all))) jobs_have_started();
   for (JobFigures& job : jobs_) complete(job);
   if (Clock::now() - last_started_ > kLooksOn) looks_.reset();
+  if (load_.runnable <= std::max(load_.cpus, 2.0)) pace_.renew();
   await_starts();
   await_execs();
   if (!port_ || port_->gossip().fenced()) return;
@@ -379,6 +380,7 @@ void LoadDaemon::order(const MoveOrder& move, bool at_exec) {
         }
         if (moved) balancer_.accounts().arrived(move.pid, moved->front().migrated());
         if (moved) programs_.placed(move.pid);
+        if (moved) pace_.renew();
         balancer_.move_ended(Clock::now(), move.pid, moved ? Status() : Status(moved.error()));
       },
       kForMoves);

@@ -19,6 +19,7 @@
 #include "loadd/placement/balancer.h"
 #include "loadd/placement/guest_eviction.h"
 #include "loadd/placement/job_watch.h"
+#include "loadd/placement/look_pace.h"
 #include "loadd/placement/program_history.h"
 #include "loadd/program_store.h"
 #include "loadd/queue_server.h"
@@ -136,6 +137,7 @@ class LoadDaemon {
   Clock::time_point last_started_{};      // when something was seen that a job has started
   std::optional<EventLoop::Hold> looks_;  // for more of that
   Clock::time_point last_list_{};         // when one of jobs came
+  LookPace pace_;
   // The programs whose execs migrated is to tell; nothing while it is not asked.
   std::optional<std::vector<ProgramHistory::Program>> awaited_;
   std::uint64_t exec_question_ = 0;  // the number of the last

@@ -55,7 +55,7 @@ void LoadDaemon::jobs_have_started() {
 }
 
 void LoadDaemon::look_for_started() {
-  if (asking_ || looking_) return;
+  if (asking_ || looking_ || !pace_.take_look(Clock::now() - last_list_, load_)) return;
   looking_ = true;
   local::Request request = list_request();
   request.mutable_list_jobs()->set_without_adoptable(true);

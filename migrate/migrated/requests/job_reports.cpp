@@ -103,7 +103,7 @@ void JobReports::sample() {
     if (stuck != job.sample.processes.end() && root->usage.stuck_for() >= kStuckBeforeNotice)
       give_notice(*root, *stuck);
   }
-  peaks_.measure();
+  peaks_.measure(placement_.cpus());
 }
 
 JobUsage::Process JobReports::examine(const ProcessStatus& status,

@@ -57,7 +57,7 @@ void PeakMemory::add(const std::shared_ptr<JobRoot>& job, const std::vector<Proc
   if (sum.bytes + resident > job->usage.peak_bytes()) wanted_.push_back(std::move(sum));
 }
 
-void PeakMemory::measure() {
+void PeakMemory::measure(double cpus) {
   std::vector<Sum> wanted = std::exchange(wanted_, {});
   if (measured_.valid()) {
     if (measured_.wait_for(Clock::duration::zero()) != std::future_status::ready) return;
@@ -69,8 +69,8 @@ void PeakMemory::measure() {
       grows = grows || sum.bytes > job->usage.peak_bytes() * 11 / 10;
       job->usage.raise_peak(sum.bytes);
     }
-    rest_until_ =
-        measured.when + (grows ? kRestWhileGrowing : kRestWhileSteady) * measured.cpu_time;
+    const double rest = (grows ? kRestWhileGrowing : kRestWhileSteady) / std::min(1.0, cpus);
+    rest_until_ = measured.when + static_cast<int>(rest) * measured.cpu_time;
   }
   if (wanted.empty() || Clock::now() < rest_until_) return;
   std::packaged_task<Measured()> task([sums = std::move(wanted)]() mutable {

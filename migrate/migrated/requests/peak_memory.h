@@ -28,7 +28,8 @@ class PeakMemory {
   /// Takes all processes of a job.
   void add(const std::shared_ptr<JobRoot>& job, const std::vector<Process>& processes);
   /// After all jobs: takes the last measurement if it is ready, and starts the next if it is due.
-  void measure();
+  /// It rests for longer on a node whose `cpus` are less than one.
+  void measure(double cpus);
 
  private:
   using Clock = std::chrono::steady_clock;
