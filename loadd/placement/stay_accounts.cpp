@@ -20,6 +20,8 @@ constexpr double kMostSaved = 10;
 /// A dearer trial has to be saved up for, unless the process has run for so long that its length is
 /// no longer a guess.
 constexpr double kMostFreeTrial = 0.6, kLongRun = 30;
+/// A stay that ends within so much CPU time was one of a start; that is over by so much more.
+constexpr double kLongestStart = 2, kBeyondStart = 0.5;
 /// Of a CPU: a deputy's heartbeats, which are not to put a sleeper in debt.
 constexpr double kIdleDeputy = 0.01;
 /// A homecoming, which also outweighs a snapshot.
@@ -192,6 +194,10 @@ void StayAccounts::count(Process& process, const local::Job& job, const Counters
   const bool was_served = before.is_away && latest.is_away;
   const double of_process = growth(before.at_home, latest.at_home);
   if (!was_served && of_process > 0) allow(process, kAllowedShare * of_process);
+  if (account.lost_starting > 0 && latest.at_home + latest.away > account.started_after) {
+    account.balance += std::exchange(account.lost_starting, 0);
+    account.has_waived = true;
+  }
   // Its user has moved it. One that has to stay there tells nothing of moves that are chosen.
   if (!process.stay && latest.is_away && !job.never_automatic()) process.stay = Stay();
   if (!process.stay) return;
@@ -243,6 +249,10 @@ void StayAccounts::settle(Process& process) {
   process.balance = std::min(process.balance, kAllowance) + stay.gain();
   if (stay.is_losing())
     process.balance = std::min(process.balance, stay.work_lately - stay.paid_lately);
+  const double used = process.counters.at_home + process.counters.away;
+  if (account.has_waived || stay.work == 0 || stay.gain() >= 0 || used > kLongestStart) return;
+  account.lost_starting -= stay.gain();
+  account.started_after = std::max({account.started_after, used + kBeyondStart, kLongestStart / 2});
 }
 
 void StayAccounts::sum_up(TimePoint now) {

@@ -69,6 +69,11 @@ class StayAccounts {
     std::set<std::string> supplied{};  ///< nodes that have been sent its files
     std::string obstacle{};            ///< why the last move has failed
     bool has_settled = false;          ///< a stay, since the last list
+    /// What stays have lost while their processes were starting. It is waived, once, when one has
+    /// used `started_after`: imports and set-up say nothing of the work that follows.
+    double lost_starting = 0;
+    double started_after = 0;
+    bool has_waived = false;
   };
   struct Counters {
     double at_home = 0;

@@ -109,6 +109,18 @@ TEST_F(StayAccountsTest, AStayThatBeginsToLoseEndsAndIsNotRepeatedAtOnce) {
   EXPECT_TRUE(may_leave(1));
 }
 
+TEST_F(StayAccountsTest, ALossWhileStartingIsWaivedOnceForSiblingsThatAreBeyondThat) {
+  for (const pid_t pid : {1, 2}) {
+    leave(pid);
+    compute(pid, 0.8, 1.5);
+    come_home(pid);
+    compute(pid + 2, 1);
+    EXPECT_FALSE(may_leave(pid + 2));
+    compute(pid + 2, 0.4);
+    EXPECT_EQ(may_leave(pid + 2), pid == 1);
+  }
+}
+
 TEST_F(StayAccountsTest, NeitherASleeperNorASnapshotNorAFastNodeIsALoss) {
   worker(2).set_rss_bytes(1 << 30);
   for (const pid_t pid : {1, 2, 3}) leave(pid);
