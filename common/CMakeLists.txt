@@ -2,7 +2,7 @@
 # drover-common they would share object files with what needs TLS and ZeroMQ.
 set(client config.cpp config_file.cpp cpu/features.cpp cpu/level.cpp foreign_words.cpp result.cpp
   local/checkpoint_directory.cpp local/client.cpp local/socket.cpp)
-set(messages local/local.proto local/restart.proto)
+set(messages local/local.proto local/restart.proto local/vms.proto)
 drover_library(drover-client FILES ${client} ${messages} PLAIN_HEADERS)
 set_source_files_properties(${client} PROPERTIES UNITY_GROUP client)
 target_compile_options(drover-client PRIVATE ${DROVER_WITHOUT_LIBFMT} ${DROVER_LESS_OPTIMIZED})

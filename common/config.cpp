@@ -133,6 +133,13 @@ const std::vector<OptionSpec>& key_table() {
        "maximum size of the spool; 0 turns protection off", 0, 1U << 30},
       {"history-moves", 0, kNumber, "N", "100000", "number of moves kept in the history", 1,
        10'000'000},
+      // Virtual machines.
+      {"vm-balancing", 0, kWord, "off|advise|on", "off", "whether vmbalanced migrates VMs"},
+      {"vm-host", 0, kRules, "'NODE URI'", "", "a host of VMs, and the URI of its libvirt"},
+      {"vm", 0, kRules, "PATTERN", "", "names of VMs that may be migrated"},
+      {"vm-imbalance-seconds", 0, kNumber, "S", "60",
+       "how long an imbalance lasts before a VM is migrated", 10, 86400},
+      {"vm-tunnel", 0, kYesNo, "yes|no", "yes", "send a VM's memory through libvirt's connection"},
       // What is said, and faults for tests.
       {"migrated-metrics-port", 0, kNumber, "PORT", "7474",
        "loopback TCP port for migrated's metrics, or 0 for none", 0, 65535},

@@ -1,3 +1,13 @@
-drover_library(drover-loadd)
+file(GLOB with_libvirt CONFIGURE_DEPENDS RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} vmbalanced/*.cpp)
+drover_library(drover-loadd EXCEPT ${with_libvirt})
 target_link_libraries(drover-loadd PUBLIC drover-common drover-kernel-accounting PRIVATE PkgConfig::NL)
 drover_program(loadd loadd_main.cpp drover-loadd)
+
+# Optional, and the only program that links libvirt.
+pkg_check_modules(LIBVIRT IMPORTED_TARGET libvirt>=4.5)
+if(LIBVIRT_FOUND)
+  add_compile_options(${DROVER_LESS_OPTIMIZED})
+  drover_library(vmbalanced-parts FOLDER vmbalanced)
+  target_link_libraries(vmbalanced-parts PUBLIC drover-loadd PkgConfig::LIBVIRT)
+  drover_program(vmbalanced vmbalanced/main.cpp vmbalanced-parts)
+endif()

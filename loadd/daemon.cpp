@@ -10,6 +10,7 @@
 #include "common/durable_file.h"
 #include "common/local/client.h"
 #include "common/local/messages.h"
+#include "common/local/vm_status.h"
 #include "common/log.h"
 #include "loadd/privileges.h"
 
@@ -126,12 +127,13 @@ Status LoadDaemon::join(const Ed25519Key& key, const local::LoaddIdentity& ident
   DROVER_TRY(const std::string members,
              read_small_file(settings_.members_path, kMaxMembershipBytes));
   port_.reset();  // it has the port
-  DROVER_TRY(port_,
-             GossipPort::open(*loop_, {}, {settings_.node, gossip, key, certificate}, members,
-                              admin, settings_.bind_address, settings_.gossip_port,
-                              {[this] { return own_vector(); },
-                               [this](const std::string& file) { offer_membership(file); }}));
+  DROVER_TRY(port_, GossipPort::open(*loop_, {}, {settings_.node, gossip, key, certificate},
+                                     members, admin, settings_.bind_address, settings_.gossip_port,
+                                     {[this] { return own_vector(); },
+                                      [this](const std::string& file) { offer_membership(file); },
+                                      std::bind_front(&LoadDaemon::heard_host, this)}));
   membership_timer_ = loop_->every(kMembershipCheck, [this] { refresh_membership(); });
+  host_timer_ = loop_->every(kVmPeriod, [this] { tell_hosts(); });
   log_info("joined the cluster, incarnation {}", certificate.incarnation);
   return {};
 }
@@ -293,6 +295,7 @@ NodeVector LoadDaemon::own_vector() const {
   own.load = load_;
   own.machine = sensors_->machine();
   own.machine.cpu = cpu_;
+  own.machine.physical_host = host_.id(Clock::now(), own.machine.physical_host);
   own.waiting = queue_.queue().waiting_users();
   own.least_running = queue_.queue().least_running();
   if (!status_) {
@@ -309,6 +312,24 @@ NodeVector LoadDaemon::own_vector() const {
   for (const local::NodeProtocol& spoken : status_->protocols())
     if (spoken.node() == settings_.node) own.speaks = {spoken.oldest(), spoken.newest()};
   return own;
+}
+
+void LoadDaemon::tell_hosts() {
+  const auto vms = read_vm_status(settings_.run_dir);
+  if (!vms || !port_) return;
+  for (const auto& [node, host] : hosts_to_tell(*vms, port_->nodes())) {
+    if (node == settings_.node)
+      host_.learn(Clock::now(), host);
+    else
+      port_->tell_host(node, host);
+  }
+}
+
+/// Only those are believed who are trusted with this node's jobs.
+void LoadDaemon::heard_host(const std::string& from, std::uint64_t host) {
+  const auto sender = port_->gossip().node(from, GossipPort::now());
+  if (sender && std::ranges::count(settings_.send_zones, sender->zone) > 0)
+    host_.learn(Clock::now(), host);
 }
 
 void LoadDaemon::place_jobs() {

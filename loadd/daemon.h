@@ -16,6 +16,7 @@
 #include "loadd/job_exits.h"
 #include "loadd/loadd_metrics.h"
 #include "loadd/migrated_calls.h"
+#include "loadd/physical_host.h"
 #include "loadd/placement/balancer.h"
 #include "loadd/placement/guest_eviction.h"
 #include "loadd/placement/job_watch.h"
@@ -62,6 +63,8 @@ class LoadDaemon {
   void reread_membership();
   void offer_membership(const std::string& file);
   NodeVector own_vector() const;
+  void tell_hosts();
+  void heard_host(const std::string& from, std::uint64_t host);
 
   // Once a period.
   void beat();
@@ -111,6 +114,8 @@ class LoadDaemon {
   std::string trouble_;               // why it is not
   std::uint64_t identity_ = 0;        // the number of the last question who this node is
   std::string membership_stamp_;
+  PhysicalHost host_;
+  EventLoop::Hold host_timer_;
   JobWatch watch_;
   JobExits exits_;
   ProgramHistory programs_;

@@ -1,6 +1,17 @@
 #include "loadd/node_vector.h"
 
+#include <cstring>
+
+#include "common/sha256.h"
+
 namespace drover {
+
+std::uint64_t id_of_name(std::string_view name) {
+  if (name.empty()) return 0;
+  std::uint64_t id = 0;
+  std::memcpy(&id, sha256(as_bytes(name)).data(), sizeof id);
+  return id;
+}
 
 std::string_view virtualization_name(Virtualization kind) {
   switch (kind) {
@@ -24,6 +35,8 @@ std::string_view virtualization_name(Virtualization kind) {
       return "container";
     case Virtualization::kOther:
       return "other";
+    case Virtualization::kHyperV:
+      return "hyper-v";
   }
   return "?";
 }

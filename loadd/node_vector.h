@@ -24,7 +24,8 @@ enum class Virtualization : std::uint8_t {
   kVmware,
   kUml,
   kContainer,
-  kOther,
+  kOther,  ///< what a node makes of later ones that it does not know
+  kHyperV,
 };
 std::string_view virtualization_name(Virtualization kind);
 
@@ -52,13 +53,17 @@ struct Load {
   double slow_worth = 0;          ///< what each of these adds to the speed, 0 to 1
 };
 
-/// What does not change while a node is up.
+/// Of a physical host's name or a VM's UUID; 0 if that is empty.
+std::uint64_t id_of_name(std::string_view name);
+
+/// What does not change while a node is up, unless it is a VM that migrates.
 struct Machine {
   Virtualization virtualization = Virtualization::kNone;
   std::uint64_t physical_host = 0;  ///< equal on virtual machines of one host; 0: not known
   std::uint64_t cpu_features = 0;   ///< digest: equal if the CPUs offer programs the same
   std::string kernel;               ///< uname -r, cut to 32 bytes
   CpuProfile cpu{};                 ///< as its migrated has it; released versions do not tell
+  std::uint64_t vm = 0;             ///< of its UUID as a VM; 0: none is known
 };
 
 /// One node's word about itself. Under 250 bytes as a signed message.

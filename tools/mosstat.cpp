@@ -14,11 +14,13 @@
 #include "common/foreign_words.h"
 #include "common/local/client.h"
 #include "common/local/protection.h"
+#include "common/local/vm_status.h"
 #include "common/text.h"
 #include "migrate/migrated/peers/job_id.h"
 #include "tools/job_report.h"
 #include "tools/table.h"
 #include "tools/timeline.h"
+#include "tools/vm_json.h"
 
 namespace drover {
 namespace {
@@ -201,12 +203,29 @@ Result<std::vector<local::Move>> ask_moves(LocalClient& client, std::uint64_t mo
   return moves;
 }
 
+std::int64_t earliest_ms(const Question& question) {
+  if (question.last_seconds == 0) return 0;
+  return (std::time(nullptr) - static_cast<std::int64_t>(question.last_seconds)) * 1000;
+}
+
+Status show_vm_moves(const std::string& run_dir, const Question& question) {
+  DROVER_TRY(const local::VmStatus status, read_vm_status(run_dir));
+  Json list = Json::array();
+  std::vector<Row> rows = {{"WHEN", "VM", "FROM", "TO", "TOOK-S", "REASON"}};
+  for (auto move = status.moves().rbegin(); move != status.moves().rend(); ++move) {
+    if (list.size() == question.moves || move->when_ms() < earliest_ms(question)) break;
+    list.push_back(vm_move_json(*move));
+    rows.push_back({local_time(move->when_ms() / 1000, "%F %T"), move->name(), move->from(),
+                    move->to(),
+                    move->duration_ms() == 0 ? "-" : std::to_string(move->duration_ms() / 1000),
+                    move->error().empty() ? move->reason() : "failed: " + move->error()});
+  }
+  print(question.form, list, rows, 3, "no migrations of VMs");
+  return {};
+}
+
 Status show_moves(LocalClient& client, const Question& question) {
-  const std::int64_t since_ms =
-      question.last_seconds == 0
-          ? 0
-          : (std::time(nullptr) - static_cast<std::int64_t>(question.last_seconds)) * 1000;
-  DROVER_TRY(const auto moves, ask_moves(client, question.moves, since_ms));
+  DROVER_TRY(const auto moves, ask_moves(client, question.moves, earliest_ms(question)));
   Json list = Json::array();
   std::vector<Row> rows = {{"WHEN", "PID", "USER", "FROM", "TO", "SENT", "SAVED", "ROUNDS",
                             "FREEZE-MS", "TOOK-S", "COMMAND", "REASON"}};
@@ -275,7 +294,7 @@ Result<local::ListProcesses> job_to_trace(const Options& options) {
   const bool reports = options.yes("report");
   if (reports && options.yes("trace"))
     return invalid_input("--report and --trace are mutually exclusive");
-  for (const char* other : {"by", "jobs", "checkpoints", "last", "moves", "csv"})
+  for (const char* other : {"by", "jobs", "checkpoints", "last", "moves", "vms", "csv"})
     if (options.given(other))
       return invalid_input(
           fmt::format("--{} and --{} are mutually exclusive", reports ? "report" : "trace", other));
@@ -323,21 +342,28 @@ Result<Question> question_of(const Options& options) {
     if (question.jobs) return invalid_input("--jobs and --moves are mutually exclusive");
     question.moves = kUsualList;
   }
+  if (options.yes("vms")) {
+    for (const char* other : {"by", "jobs", "checkpoints"})
+      if (options.given(other))
+        return invalid_input(fmt::format("--vms and --{} are mutually exclusive", other));
+    question.moves = kUsualList;
+  }
   if (options.operands().empty()) return question;
+  const bool lists = question.moves > 0;
   const std::string& many = options.operands().front();
   question.moves = static_cast<std::uint64_t>(std::max<std::int64_t>(as_number(many), 0));
-  if (!options.yes("moves") || many != std::to_string(question.moves) || question.moves == 0 ||
+  if (!lists || many != std::to_string(question.moves) || question.moves == 0 ||
       question.moves > UINT32_MAX)
     return invalid_input(many + ": not a number of moves (--moves N)");
   return question;
 }
 
 int run(int argc, char** argv) {
-  Options options(
-      "mosstat",
-      "[options]\n       mosstat --moves [N] [options]\n       mosstat --trace [PID|JOB] > FILE\n"
-      "       mosstat --last | --report [PID|JOB]",
-      "Summarize or list the moves of this node's jobs, or summarize their CPU time.");
+  Options options("mosstat",
+                  "[options]\n       mosstat --moves | --vms [N] [options]\n       mosstat --trace "
+                  "[PID|JOB] > FILE\n"
+                  "       mosstat --last | --report [PID|JOB]",
+                  "Summarize or list the moves of this node's jobs, or summarize their CPU time.");
   options
       .add(
           {"by", 0, OptionKind::kText, "WHAT", "node", "group by node, user, program, hour or day"})
@@ -349,6 +375,8 @@ int run(int argc, char** argv) {
             "include only the last TIME, such as 24h or 7d"})
       .add({"moves", 0, OptionKind::kSwitch, "", "",
             "list the last N moves (default 20), newest first"})
+      .add(
+          {"vms", 0, OptionKind::kSwitch, "", "", "list the last N migrations of virtual machines"})
       .add({"trace", 0, OptionKind::kSwitch, "", "",
             "print a job's timeline for Perfetto (default: your latest job)"})
       .add({"report", 0, OptionKind::kSwitch, "", "",
@@ -369,7 +397,8 @@ int run(int argc, char** argv) {
     return 2;
   }
   auto client = LocalClient::connect(options.text("run-dir"));
-  Status shown = !client                 ? Status(client.error())
+  Status shown = options.yes("vms")      ? show_vm_moves(options.text("run-dir"), *question)
+                 : !client               ? Status(client.error())
                  : options.yes("report") ? show_report(*client, *question)
                  : question->trace       ? show_trace(*client, *question->trace)
                  : question->moves > 0   ? show_moves(*client, *question)

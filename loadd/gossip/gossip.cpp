@@ -241,6 +241,12 @@ void Gossip::send(MemberIndex node, GossipMessage message, GossipTime now) {
   outside_.send((*members_)[node].name, std::move(message));
 }
 
+void Gossip::tell_host(const std::string& node, std::uint64_t host, GossipTime now) {
+  GossipMessage message;
+  message.physical_host = host;
+  if (const auto index = members_->find(node)) send(*index, std::move(message), now);
+}
+
 void Gossip::leave(GossipTime now) {
   if (!self_ || !own_said_) return;
   if (parting_ == Parting::kNone) parting_ = Parting::kLeft;

@@ -46,6 +46,8 @@ class GossipOutside {
   /// Another node has a newer list: the text of a file, not verified yet. Who has verified it calls
   /// `Gossip::set_members`, later.
   virtual void newer_membership(std::string file) = 0;
+  /// A member says which physical host this node runs on.
+  virtual void heard_host(const std::string& /*from*/, std::uint64_t /*host*/) {}
 };
 
 /// Counters since the start.
@@ -80,6 +82,8 @@ class Gossip {
   /// A message from `from`, whose name the transport vouches for.
   void received(const std::string& from, ByteView message, GossipTime now);
   void received(const std::string& from, const GossipMessage& message, GossipTime now);
+  /// Tells a member which physical host it runs on.
+  void tell_host(const std::string& node, std::uint64_t host, GossipTime now);
   /// Tells others that this node leaves. Give the transport a moment before closing it.
   void leave(GossipTime now);
 

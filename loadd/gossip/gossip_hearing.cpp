@@ -42,6 +42,7 @@ void Gossip::received(const std::string& from, const GossipMessage& message, Gos
   if (const auto took = suspicion_.heard(*index, message.answers, now))
     contacts_.answered(*index, *took);
   report_errands(*index, now);
+  if (message.physical_host != 0) outside_.heard_host(from, message.physical_host);
 
   // The window is chosen before what has come is known: the other has that already.
   GossipMessage answer;

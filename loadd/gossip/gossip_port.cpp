@@ -95,6 +95,10 @@ Status GossipPort::set_membership(const std::string& file) {
   return {};
 }
 
+void GossipPort::heard_host(const std::string& from, std::uint64_t host) {
+  if (callbacks_.heard_host) callbacks_.heard_host(from, host);
+}
+
 void GossipPort::newer_membership(std::string file) {
   // Not from within a call of Gossip's.
   timer_ = loop_.after(milliseconds(0), [this, file = std::move(file)] {

@@ -27,6 +27,8 @@ class GossipPort final : private GossipOutside {
     /// A newer list has come from another node, has been verified and is in force here: its text,
     /// for migrated.
     std::function<void(const std::string& file)> newer_membership;
+    /// As in GossipOutside; optional.
+    std::function<void(const std::string& from, std::uint64_t host)> heard_host{};
   };
 
   /// Listens at `bind_host` and `port` (gossip_port() of this node's control port) and begins to
@@ -50,6 +52,9 @@ class GossipPort final : private GossipOutside {
   const Gossip& gossip() const { return gossip_; }
   /// `node` is known to be up: it is talked to first.
   void meet(const std::string& node) { gossip_.meet(node); }
+  void tell_host(const std::string& node, std::uint64_t host) {
+    gossip_.tell_host(node, host, now());
+  }
   static GossipTime now();
 
  private:
@@ -59,6 +64,7 @@ class GossipPort final : private GossipOutside {
 
   void send(const std::string& node, GossipMessage message) override;
   void newer_membership(std::string file) override;
+  void heard_host(const std::string& from, std::uint64_t host) override;
   void speak();
   void listen();
 

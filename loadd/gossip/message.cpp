@@ -9,6 +9,7 @@ namespace {
 using std::chrono::milliseconds;
 
 constexpr std::uint8_t kFormat = 1;
+constexpr std::uint8_t kWantsExchange = 1, kHasHost = 2;
 constexpr std::size_t kHeaderBytes = 1 + 4 + 4 + 1 + 8;
 constexpr std::size_t kCounts = 7;
 constexpr std::size_t kAccusationBytes = 8 + 8 + 4;
@@ -32,7 +33,8 @@ class MessageReader {
     if (r_.number<std::uint8_t>() != kFormat) return malformed("gossip: unknown message format");
     m.number = r_.number<std::uint32_t>();
     m.answers = r_.number<std::uint32_t>();
-    m.exchange = r_.number<std::uint8_t>() & 1;
+    const auto flags = r_.number<std::uint8_t>();
+    m.exchange = flags & kWantsExchange;
     m.serial = r_.number<std::uint64_t>();
     for (std::size_t n = count(kMaxGossipVectors); n > 0; --n) {
       DROVER_TRY(AgedVector vector, aged_vector());
@@ -54,6 +56,10 @@ class MessageReader {
       m.certificates.push_back({id, certificate});
     }
     if (count(1) == 1) m.list.push_back(piece());
+    if (flags & kHasHost) {
+      m.physical_host = r_.number<std::uint64_t>();
+      if (m.physical_host == 0) return malformed("gossip: invalid host");
+    }
     DROVER_CHECK(r_.finish("gossip"));
     return m;
   }
@@ -97,7 +103,8 @@ Bytes encode_message(const GossipMessage& m) {
   w.number(kFormat);
   w.number(m.number);
   w.number(m.answers);
-  w.number(static_cast<std::uint8_t>(m.exchange ? 1 : 0));
+  w.number(static_cast<std::uint8_t>((m.exchange ? kWantsExchange : 0) |
+                                     (m.physical_host != 0 ? kHasHost : 0)));
   w.number(m.serial);
   w.number(static_cast<std::uint8_t>(m.vectors.size()));
   for (const AgedVector& vector : m.vectors) {
@@ -127,6 +134,7 @@ Bytes encode_message(const GossipMessage& m) {
     w.number(piece.offset);
     w.text(piece.bytes);
   }
+  if (m.physical_host != 0) w.number(m.physical_host);
   return w.take();
 }
 
@@ -136,7 +144,7 @@ std::size_t encoded_size(const GossipMessage& m) {
                      m.certificates.size() * (8 + kLoaddCertificateBytes);
   for (const AgedVector& vector : m.vectors) size += 4 + 1 + vector.said->bytes();
   for (const ListPiece& piece : m.list) size += 8 + 4 + 4 + 4 + piece.bytes.size();
-  return size;
+  return size + (m.physical_host != 0 ? 8 : 0);
 }
 
 Result<GossipMessage> parse_message(ByteView bytes) {

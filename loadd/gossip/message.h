@@ -19,6 +19,7 @@ inline constexpr std::size_t kMaxGossipIds = 16;
 inline constexpr std::size_t kMaxGossipCertificates = 32;
 inline constexpr std::size_t kMaxListPieceBytes = 64 * 1024;
 inline constexpr std::size_t kMaxGossipMessageBytes = 128 * 1024;
+inline constexpr std::uint32_t kFirstWithHostNotices = 6;
 
 /// A vector and how long ago it was made, as far as the sender knows.
 struct AgedVector {
@@ -58,6 +59,8 @@ struct GossipMessage {
   std::vector<GossipId> certificates_wanted;
   std::vector<NamedCertificate> certificates;
   std::vector<ListPiece> list;  ///< one at most
+  /// That the receiver runs on, as in Machine; 0 is not sent. Only from kFirstWithHostNotices on.
+  std::uint64_t physical_host = 0;
 };
 
 Bytes encode_message(const GossipMessage& message);

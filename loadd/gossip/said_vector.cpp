@@ -95,6 +95,7 @@ Bytes encode_vector(const NodeVector& vector, GossipId id, Parting parting) {
   w.number(static_cast<std::uint8_t>(cpu.size()));
   w.raw(cpu);
   write_word(w, vector.version.substr(0, kMaxVersionLength));
+  if (machine.vm != 0) w.number(machine.vm);
   return w.take();
 }
 
@@ -136,8 +137,9 @@ NodeVector decode_vector(const SaidVector& said) {
   load.total_bytes = r.number<std::uint32_t>() * kMiB;
   load.free_bytes = std::min(load.free_bytes, load.total_bytes);
   Machine& machine = vector.machine;
-  machine.virtualization =
-      std::min(static_cast<Virtualization>(r.number<std::uint8_t>()), Virtualization::kOther);
+  machine.virtualization = static_cast<Virtualization>(r.number<std::uint8_t>());
+  if (machine.virtualization > Virtualization::kHyperV)
+    machine.virtualization = Virtualization::kOther;
   machine.physical_host = r.number<std::uint64_t>();
   machine.cpu_features = r.number<std::uint64_t>();
   vector.guests = r.number<std::uint16_t>();
@@ -153,6 +155,7 @@ NodeVector decode_vector(const SaidVector& said) {
   machine.cpu = CpuProfile::decode(r.raw(r.number<std::uint8_t>()));
   vector.version = read_word(r, kMaxVersionLength);
   if (vector.version.empty()) vector.version = kUnsaidVersion;
+  machine.vm = r.number<std::uint64_t>();
   return vector;
 }
 

@@ -4,12 +4,10 @@
 #include <unistd.h>
 
 #include <algorithm>
-#include <cstring>
 
 #include "common/cpu/features.h"
 #include "common/machine_memory.h"
 #include "common/process/proc_status.h"
-#include "common/sha256.h"
 #include "loadd/sensors/cores.h"
 #include "loadd/sensors/kernel_files.h"
 #include "loadd/sensors/node_cgroups.h"
@@ -25,20 +23,15 @@ namespace {
 constexpr std::size_t kMostKernelName = 32;
 constexpr double kIdleThreads = 0.5;
 
-std::uint64_t id_of(ByteView name) {
-  if (name.empty()) return 0;
-  std::uint64_t id = 0;
-  std::memcpy(&id, sha256(name).data(), sizeof id);
-  return id;
-}
-
 Machine find_machine(const KernelFiles& files, const SensorSettings& settings) {
   Machine machine;
   machine.virtualization =
       find_virtualization(files, files.real() ? hypervisor_signature() : std::string());
-  machine.physical_host = id_of(as_bytes(settings.physical_host));
+  machine.physical_host = id_of_name(settings.physical_host);
+  machine.vm = id_of_name(own_vm_uuid(files, machine.virtualization));
   const std::vector<CpuWord> features = own_cpu_features();
-  machine.cpu_features = id_of(std::as_bytes(std::span(features)));
+  machine.cpu_features = id_of_name(
+      {reinterpret_cast<const char*>(features.data()), std::span(features).size_bytes()});
   const std::string release = files.read_short("/proc/sys/kernel/osrelease");
   machine.kernel = release.substr(0, std::min(release.find('\n'), kMostKernelName));
   return machine;
@@ -110,6 +103,9 @@ void Sensors::leave_out(std::vector<pid_t> daemons) {
 }
 
 Result<Load> Sensors::measure(std::chrono::nanoseconds now) {
+  if (parts_->machine.virtualization == Virtualization::kHyperV)
+    if (const std::string host = hyper_v_host(parts_->files); !host.empty())
+      parts_->machine.physical_host = id_of_name(host);
   Parts& parts = *parts_;
   const auto passed = std::max(now - std::exchange(parts.last, now), std::chrono::nanoseconds(0));
   Load load;

@@ -14,7 +14,9 @@ namespace {
 // Bit of /sys/hypervisor/properties/features (include/xen/interface/features.h).
 constexpr std::uint64_t kXenFeatureDom0 = 1U << 11;
 
-constexpr std::array<std::pair<std::string_view, Virtualization>, 4> kSignatures{{
+constexpr std::string_view kHyperVSignature = "Microsoft Hv";
+constexpr std::array<std::pair<std::string_view, Virtualization>, 5> kSignatures{{
+    {kHyperVSignature, Virtualization::kHyperV},
     {"KVMKVMKVM", Virtualization::kKvm},
     {"TCGTCGTCGTCG", Virtualization::kQemu},
     {"VMwareVMware", Virtualization::kVmware},
@@ -43,6 +45,15 @@ Virtualization xen_kind(const KernelFiles& files) {
   const std::string type = files.read_short("/sys/hypervisor/guest_type");
   return type.starts_with("PV\n") || type == "PV" ? Virtualization::kXenPv
                                                   : Virtualization::kXenPvh;
+}
+
+std::string signature_at(std::uint32_t leaf) {
+  std::uint32_t highest = 0;
+  std::array<std::uint32_t, 3> words{};
+  __cpuid(leaf, highest, words[0], words[1], words[2]);
+  std::array<char, sizeof words + 1> text{};
+  std::memcpy(text.data(), words.data(), sizeof words);
+  return text.data();
 }
 
 }  // namespace
@@ -75,11 +86,31 @@ std::string hypervisor_signature() {
   std::uint32_t c = 0;
   std::uint32_t d = 0;
   if (!__get_cpuid(1, &a, &b, &c, &d) || !(c & kHypervisorPresent)) return "";
-  __cpuid(kHypervisorLeaf, a, b, c, d);
-  const std::array words{b, c, d};
-  std::array<char, sizeof words + 1> text{};
-  std::memcpy(text.data(), words.data(), sizeof words);
-  return text.data();
+  std::string first = signature_at(kHypervisorLeaf);
+  if (first != kHyperVSignature) return first;
+  std::string second = signature_at(kHypervisorLeaf + 0x100);
+  for (const auto& [signature, kind] : kSignatures)
+    if (second == signature) return second;
+  return first;
+}
+
+std::string own_vm_uuid(const KernelFiles& files, Virtualization kind) {
+  if (kind == Virtualization::kNone || kind == Virtualization::kXenDom0) return "";
+  const bool is_xen = kind == Virtualization::kXenPv || kind == Virtualization::kXenPvh;
+  const std::string line =
+      files.read_short(is_xen ? "/sys/hypervisor/uuid" : "/sys/class/dmi/id/product_uuid");
+  return line.substr(0, line.find('\n'));
+}
+
+std::string hyper_v_host(const KernelFiles& files) {
+  constexpr std::size_t kKeyBytes = 512, kValueBytes = 2048, kRecordBytes = kKeyBytes + kValueBytes;
+  const std::string pool = files.read("/var/lib/hyperv/.kvp_pool_3");
+  const auto field = [&](std::size_t at, std::size_t bytes) {
+    return pool.substr(at, std::min(bytes, pool.find('\0', at) - at));
+  };
+  for (std::size_t at = 0; at + kRecordBytes <= pool.size(); at += kRecordBytes)
+    if (field(at, kKeyBytes) == "PhysicalHostName") return field(at + kKeyBytes, kValueBytes);
+  return "";
 }
 
 }  // namespace drover

@@ -24,7 +24,7 @@ set(links ${CMAKE_CURRENT_BINARY_DIR}/links)
 foreach(program ${programs})
   if(program MATCHES "^mos")
     set(where ${CMAKE_INSTALL_BINDIR})
-  elseif(program MATCHES "^(migrated|loadd)$")
+  elseif(program MATCHES "^(migrated|loadd|vmbalanced)$")
     set(where ${CMAKE_INSTALL_SBINDIR})
   else()
     continue()
@@ -62,6 +62,9 @@ install(FILES ${module_files} ${module}/Kbuild ${module}/Makefile ${CMAKE_CURREN
 set(migrated_capabilities
     "CAP_SYS_PTRACE CAP_SYS_ADMIN CAP_DAC_OVERRIDE CAP_DAC_READ_SEARCH CAP_KILL CAP_SETUID CAP_SETGID CAP_SETPCAP CAP_SETFCAP CAP_CHOWN CAP_SYS_CHROOT CAP_SYS_NICE CAP_SYS_RESOURCE CAP_CHECKPOINT_RESTORE")
 file(GLOB units CONFIGURE_DEPENDS systemd/*.in)
+if(NOT TARGET vmbalanced)
+  list(FILTER units EXCLUDE REGEX /vmbalanced)
+endif()
 foreach(unit ${units})
   cmake_path(GET unit STEM LAST_ONLY name)
   install(CODE "

@@ -2,6 +2,7 @@
 // may come and go. mosctl debug, nodebug: what is logged of it.
 #include "common/text.h"
 #include "tools/mosctl/commands.h"
+#include "tools/mosctl/vm_drain.h"
 
 namespace drover::mosctl {
 namespace {
@@ -61,7 +62,8 @@ Status nodebug(const Options& options) { return set_debug(options, false); }
 Status expel(const Options& options) {
   local::Request request;
   request.mutable_expel();
-  return order(options, request, kForever);
+  DROVER_CHECK(order(options, request, kForever));
+  return await_vm_drain(options.text("run-dir"));
 }
 
 Status bring(const Options& options) {

@@ -130,6 +130,7 @@ void Cluster::take(const Report& report) {
     moves_.push_back(move);
     if (moves_.size() > kMostMoves) moves_.pop_front();
   }
+  take_vms(report.vms);
   if (report.jobs) jobs_ = job_rows(*report.jobs, moves_);
   jobs_told_ |= report.jobs.has_value();
   if (report.migrated_trouble != migrated_trouble_) {
@@ -183,6 +184,24 @@ void Cluster::compare(const std::vector<NodeRow>& before, WallTime when) {
       note(when, name + " is " + plain_words(now.state()), true);
   }
   for (const auto& [name, node] : old) note(when, plain_words(name) + " left the cluster", true);
+}
+
+void Cluster::take_vms(const Result<local::VmStatus>& vms) {
+  vms_ = vms;
+  if (!vms || vms->moves().empty()) return;
+  const std::uint64_t noted = std::exchange(last_vm_move_, vms->moves().rbegin()->id());
+  for (const local::VmMove& move : vms->moves()) {
+    if (move.id() <= noted) continue;
+    const bool has_failed = !move.error().empty();
+    const WallTime when{std::chrono::milliseconds(move.when_ms())};
+    const std::string text =
+        fmt::format("VM {} {} -> {}{}: {}", move.name(), move.from(), move.to(),
+                    has_failed ? " failed" : "", has_failed ? move.error() : move.reason());
+    const auto later =
+        std::ranges::find_if(events_, [&](const Event& one) { return one.when > when; });
+    events_.insert(later, {when, plain_words(text), has_failed});
+    if (events_.size() > kMostEvents) events_.pop_front();
+  }
 }
 
 void Cluster::note(WallTime when, std::string text, bool bad) {

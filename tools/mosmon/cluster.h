@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "common/local/local.pb.h"
+#include "common/local/vms.pb.h"
 #include "tools/mosmon/jobs.h"
 
 namespace drover::mosmon {
@@ -21,6 +22,7 @@ struct Report {
   std::vector<local::Move> moves;            ///< that are new since the last report, oldest first
   std::optional<std::vector<ToldJob>> jobs;  ///< of this node, if they were asked for
   std::string migrated_trouble;              ///< why what migrated knows is not, or empty
+  Result<local::VmStatus> vms = Error();     ///< as vmbalanced has published them
 };
 
 /// Something that a line tells of.
@@ -62,6 +64,7 @@ class Cluster {
   /// The jobs as they were last told.
   const std::vector<JobRow>& jobs() const { return jobs_; }
   bool jobs_told() const { return jobs_told_; }
+  const Result<local::VmStatus>& vms() const { return vms_; }
   /// Newest last.
   const std::deque<Event>& events() const { return events_; }
   /// This node's name, or empty.
@@ -81,6 +84,7 @@ class Cluster {
 
  private:
   void compare(const std::vector<NodeRow>& before, WallTime when);
+  void take_vms(const Result<local::VmStatus>& vms);
   void note(WallTime when, std::string text, bool bad = false);
 
   std::vector<NodeRow> nodes_;
@@ -88,6 +92,8 @@ class Cluster {
   std::deque<local::Move> moves_;
   std::vector<JobRow> jobs_;
   bool jobs_told_ = false;
+  Result<local::VmStatus> vms_ = Error();
+  std::uint64_t last_vm_move_ = 0;
   std::string self_;
   std::string load_source_;
   std::string trouble_;

@@ -8,6 +8,7 @@
 #include <ctime>
 
 #include "common/clock.h"
+#include "common/local/vm_status.h"
 #include "migrate/process_status.h"
 
 namespace drover::mosmon {
@@ -45,6 +46,7 @@ Report Feed::ask(bool with_jobs) {
   } else {
     report.migrated_trouble = replies.error().message();
   }
+  report.vms = read_vm_status(run_dir_);
   report.when = std::chrono::system_clock::now();
   return report;
 }

@@ -218,6 +218,7 @@ void draw_events(Grid& grid, int y, int count, const Cluster& cluster) {
 
 constexpr std::string_view kHelp[] = {
     "p Tab    switch between the nodes and this node's jobs (where, since when, why)",
+    "v        switch between the nodes and the virtual machines of vmbalanced",
     "/ F4     filter: show only lines with the text you type; Esc clears it",
     "s F6     sort by the next column;  P  by load or CPU time;  M  by memory",
     "r I      reverse the sort order",
@@ -275,6 +276,7 @@ Shares share_out(int height, int nodes, std::size_t events, bool trouble, bool k
 
 Page page_of(const Cluster& cluster, const Choice& choice, int width) {
   if (choice.menu) return menu_page(*choice.menu);
+  if (choice.shown == Shown::kVms) return vms_page(cluster, choice);
   return choice.shown == Shown::kJobs ? jobs_page(cluster, choice, width)
                                       : nodes_page(cluster, choice, width);
 }
@@ -337,6 +339,7 @@ Page nodes_page(const Cluster& cluster, const Choice& choice, int width) {
   if (!choice.filter.empty()) page.nothing = "no node matches \"" + choice.filter + "\"";
   page.keys = fmt::format("p jobs  / filter  s sort: {}{}  l load  m memory",
                           sort_name(choice.sort), choice.reversed ? ", reversed" : "");
+  if (cluster.vms()) page.keys += "  v VMs";
   return page;
 }
 
@@ -399,7 +402,7 @@ void remember(const Frame& frame, Choice& choice) {
 
 int full_height(const Cluster& cluster, const Choice& choice, int events) {
   const int lines =
-      std::max(page_of(cluster, choice, 80).count, choice.shown == Shown::kJobs ? 1 : 0);
+      std::max(page_of(cluster, choice, 80).count, choice.shown != Shown::kNodes ? 1 : 0);
   const int shown = std::min(events, static_cast<int>(cluster.events().size()));
   return 2 + (cluster.trouble().empty() ? 0 : 1) + lines + (shown > 0 ? shown + 1 : 0);
 }

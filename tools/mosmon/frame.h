@@ -11,7 +11,7 @@
 namespace drover::mosmon {
 
 enum class Bars : std::uint8_t { kLoad, kMemory };
-enum class Shown : std::uint8_t { kNodes, kJobs };
+enum class Shown : std::uint8_t { kNodes, kJobs, kVms };
 
 /// What the user has chosen.
 struct Choice {

@@ -2,6 +2,7 @@
 
 #include "common/foreign_words.h"
 #include "tools/node_json.h"
+#include "tools/vm_json.h"
 
 namespace drover::mosmon {
 namespace {
@@ -35,10 +36,11 @@ std::string to_json(const Report& report) {
     for (const local::Node& node : report.nodes->nodes()) nodes.push_back(in_json(node));
   Json moves = Json::array();
   for (const local::Move& move : report.moves) moves.push_back(to_json(move));
-  const Json all = {{"load_source", report.nodes ? report.nodes->load_source() : ""},
-                    {"nodes", std::move(nodes)},
-                    {"moves", std::move(moves)},
-                    {"moves_unknown", report.migrated_trouble}};
+  Json all = {{"load_source", report.nodes ? report.nodes->load_source() : ""},
+              {"nodes", std::move(nodes)},
+              {"moves", std::move(moves)},
+              {"moves_unknown", report.migrated_trouble}};
+  if (report.vms) all["vm_balancing"] = vm_status_json(*report.vms);
   return format_json(all);
 }
 

@@ -55,6 +55,7 @@ Status watch(const Options& options, const Choice& choice) {
   const Report report = feed.ask(with_jobs);
   // Who starts it without a loadd wants to know that, not to look at an empty screen.
   if (!report.nodes) return unreachable(report.loadd_trouble);
+  if (choice.shown == Shown::kVms && !report.vms) return report.vms.error();
   bool once = options.yes("once") || options.yes("json") || ::isatty(STDIN_FILENO) == 0 ||
               ::isatty(STDOUT_FILENO) == 0;
   if (!once) {
@@ -82,6 +83,7 @@ int run(int argc, char** argv) {
       .add({"sort", 's', OptionKind::kText, "KEY", "name",
             "sort by name, load, memory, guests or speed"})
       .add({"jobs", 'j', OptionKind::kSwitch, "", "", "start on the jobs page"})
+      .add({"vms", 0, OptionKind::kSwitch, "", "", "start on the page of virtual machines"})
       .add({"memory", 'm', OptionKind::kSwitch, "", "", "start with bars that show memory use"})
       .use("run-dir")
       .operands(0, 0);
@@ -96,6 +98,7 @@ int run(int argc, char** argv) {
   choice.sort = *sort;
   if (options.yes("memory")) choice.bars = Bars::kMemory;
   if (options.yes("jobs")) choice.shown = Shown::kJobs;
+  if (options.yes("vms")) choice.shown = Shown::kVms;
   const Status done = watch(options, choice);
   if (done) return 0;
   print_error("mosmon", done.error());

@@ -22,6 +22,7 @@ struct Page {
 
 Page nodes_page(const Cluster& cluster, const Choice& choice, int width);
 Page jobs_page(const Cluster& cluster, const Choice& choice, int width);
+Page vms_page(const Cluster& cluster, const Choice& choice);
 Page menu_page(const Menu& menu);
 
 /// Hours, minutes and seconds of the day.

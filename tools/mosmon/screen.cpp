@@ -197,7 +197,13 @@ void take_next(Sort& sort, int all) {
   sort = static_cast<Sort>((static_cast<int>(sort) + 1) % all);
 }
 
-/// The keys that both pages have. False: the user quits.
+void toggle_page(Shown page, Choice& choice) {
+  choice.shown = choice.shown == page ? Shown::kNodes : page;
+  choice.filter.clear();
+  choice.first = 0;
+}
+
+/// The keys that all pages have. False: the user quits.
 bool obey_about_view(int key, Choice& choice, const Frame& frame) {
   const bool jobs = choice.shown == Shown::kJobs;
   choice.first = scrolled(key, frame.first, frame.page).value_or(frame.first);
@@ -213,9 +219,10 @@ bool obey_about_view(int key, Choice& choice, const Frame& frame) {
       break;
     case 'p':
     case '\t':
-      choice.shown = jobs ? Shown::kNodes : Shown::kJobs;
-      choice.filter.clear();
-      choice.first = 0;
+      toggle_page(Shown::kJobs, choice);
+      break;
+    case 'v':
+      toggle_page(Shown::kVms, choice);
       break;
     case '/':
     case '\\':

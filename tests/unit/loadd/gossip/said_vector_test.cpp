@@ -24,6 +24,7 @@ NodeVector full_vector() {
   v.load.slow_cpus = 8;
   v.load.slow_worth = 0.25;
   v.machine.cpu = cpu("zen4");
+  v.machine.vm = 77;
   v.guest_weight = 50;
   v.guests = 3;
   v.jobs_away = 4;
@@ -71,6 +72,7 @@ TEST(SaidVectorTest, SaysWhatTheNodeSaidInUnder250Bytes) {
   EXPECT_EQ(back.load.slow_cpus, 8);
   EXPECT_NEAR(back.load.slow_worth, 0.25, 0.01);
   EXPECT_EQ(back.machine.cpu, v.machine.cpu);
+  EXPECT_EQ(back.machine.vm, 77U);
   EXPECT_EQ(back.guest_weight, 50U);
   EXPECT_EQ(back.version, "10.20.30?and-muc");
 }

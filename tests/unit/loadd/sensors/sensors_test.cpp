@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 #include <gtest/gtest.h>
 
+#include "loadd/sensors/virtualization.h"
 #include "tests/unit/kernel_tree.h"
 
 namespace drover::sensors_test {
@@ -369,6 +370,29 @@ TEST_F(SensorsTest, AHostIsKnownByTheNameThatItsAdministratorGivesIt) {
   EXPECT_NE(host("rack1"), 0u);
   EXPECT_EQ(host("rack1"), host("rack1"));
   EXPECT_NE(host("rack1"), host("rack2"));
+}
+
+TEST_F(SensorsTest, HyperVNamesTheHostAndOthersTheVm) {
+  const auto record = [](std::string key, std::string value) {
+    key.resize(512);
+    value.resize(2048);
+    return key + value;
+  };
+  const KernelFiles files(tree_.root());
+  EXPECT_EQ(find_virtualization(files, "Microsoft Hv"), Virtualization::kHyperV);
+  EXPECT_EQ(hyper_v_host(files), "");
+  const std::string pool =
+      record("PhysicalHostNameFullyQualified", "hv1.example") + record("PhysicalHostName", "HV1");
+  tree_.write("var/lib/hyperv/.kvp_pool_3", pool);
+  EXPECT_EQ(hyper_v_host(files), "HV1");
+  tree_.write("var/lib/hyperv/.kvp_pool_3", pool.substr(0, 3000));
+  EXPECT_EQ(hyper_v_host(files), "");
+
+  tree_.write("sys/class/dmi/id/product_uuid", "of-firmware\n");
+  tree_.write("sys/hypervisor/uuid", "of-xen\n");
+  EXPECT_EQ(own_vm_uuid(files, Virtualization::kKvm), "of-firmware");
+  EXPECT_EQ(own_vm_uuid(files, Virtualization::kXenPvh), "of-xen");
+  EXPECT_EQ(own_vm_uuid(files, Virtualization::kNone), "");
 }
 
 TEST(Sensors, ReadThisMachine) {

@@ -1,0 +1,130 @@
+#include "loadd/vmbalanced/host_sampler.h"
+
+#include <libvirt/virterror.h>
+
+#include <algorithm>
+#include <array>
+#include <cstdlib>
+#include <span>
+
+namespace drover {
+namespace {
+
+constexpr std::uint64_t kKibibyte = 1024;
+constexpr double kNanosecond = 1e-9;
+/// That of a file's name, which libvirt makes of it.
+constexpr std::size_t kLongestVmName = 255;
+
+std::string uuid_of(virDomain* domain) {
+  std::array<char, VIR_UUID_STRING_BUFLEN> uuid{};
+  virDomainGetUUIDString(domain, uuid.data());
+  return uuid.data();
+}
+
+Result<std::vector<libvirt::Domain>> active_domains(virConnect* connection) {
+  virDomainPtr* list = nullptr;
+  const int count = virConnectListAllDomains(connection, &list, VIR_CONNECT_LIST_DOMAINS_ACTIVE);
+  if (count < 0) return libvirt::last_error();
+  std::vector<libvirt::Domain> domains(list, list + count);
+  std::free(list);
+  return domains;
+}
+
+local::Vm describe_domain(virDomain* domain, const virDomainInfo& info) {
+  local::Vm vm;
+  vm.set_uuid(uuid_of(domain));
+  vm.set_name(std::string(virDomainGetName(domain)).substr(0, kLongestVmName));
+  vm.set_running(info.state == VIR_DOMAIN_RUNNING || info.state == VIR_DOMAIN_BLOCKED);
+  vm.set_vcpus(info.nrVirtCpu);
+  vm.set_memory_bytes(info.memory * kKibibyte);
+  return vm;
+}
+
+std::vector<virVcpuInfo> vcpus_of(virDomain* domain, int count) {
+  std::vector<virVcpuInfo> vcpus(count);
+  vcpus.resize(std::max(0, virDomainGetVcpus(domain, vcpus.data(), count, nullptr, 0)));
+  return vcpus;
+}
+
+}  // namespace
+
+Result<HostSample> HostSampler::sample() {
+  if (!connection_) {
+    DROVER_TRY(connection_, libvirt::connect(uri_, libvirt::Access::kRead));
+  }
+  Result<HostSample> sample = sample_connected();
+  if (!sample) connection_.reset();
+  return sample;
+}
+
+Result<HostSample> HostSampler::sample_connected() {
+  const char* const driver = virConnectGetType(connection_.get());
+  if (driver == nullptr) return libvirt::last_error();
+  HostSample host;
+  if (driver == std::string_view("Xen")) {
+    DROVER_TRY(host.xen, xen_machine());
+  }
+  AllCounters latest = host.xen ? AllCounters() : waiting_times();
+  DROVER_TRY(const auto domains, active_domains(connection_.get()));
+  for (const libvirt::Domain& domain : domains) {
+    virDomainInfo info{};
+    if (virDomainGetInfo(domain.get(), &info) < 0) {
+      if (virGetLastErrorCode() == VIR_ERR_NO_DOMAIN) continue;  // it has just left
+      return libvirt::last_error();
+    }
+    if (info.state == VIR_DOMAIN_SHUTOFF) continue;
+    local::Vm vm = describe_domain(domain.get(), info);
+    Counters& counters = latest[vm.uuid()];
+    counters.used = static_cast<double>(info.cpuTime) * kNanosecond;
+    if (host.xen && vm.running()) counters.vcpus = vcpus_of(domain.get(), info.nrVirtCpu);
+    set_load(counters, vm);
+    if (host.xen && virDomainGetID(domain.get()) == 0)
+      host.xen->dom0_load = vm.cpu();  // it always runs while it is being asked
+    else
+      host.vms.push_back(std::move(vm));
+  }
+  counters_ = std::move(latest);
+  std::ranges::sort(host.vms, {}, &local::Vm::name);
+  return host;
+}
+
+Result<HostSample::Xen> HostSampler::xen_machine() const {
+  virNodeInfo info{};
+  if (virNodeGetInfo(connection_.get(), &info) < 0) return libvirt::last_error();
+  return HostSample::Xen{.cpus = std::max<double>(1, info.cpus),
+                         .free_bytes = static_cast<double>(virNodeGetFreeMemory(connection_.get())),
+                         .total_bytes = static_cast<double>(info.memory * kKibibyte)};
+}
+
+// Empty if the driver does not tell.
+HostSampler::AllCounters HostSampler::waiting_times() const {
+  virDomainStatsRecordPtr* records = nullptr;
+  const int count = virConnectGetAllDomainStats(
+      connection_.get(), VIR_DOMAIN_STATS_VCPU, &records,
+      VIR_CONNECT_GET_ALL_DOMAINS_STATS_ACTIVE | VIR_CONNECT_GET_ALL_DOMAINS_STATS_NOWAIT);
+  const std::unique_ptr<virDomainStatsRecordPtr, libvirt::Release> owner(records);
+  AllCounters all;
+  for (const virDomainStatsRecord* const record : std::span(records, std::max(0, count)))
+    for (const virTypedParameter& field : std::span(record->params, record->nparams))
+      if (field.type == VIR_TYPED_PARAM_ULLONG && std::string_view(field.field).ends_with(".delay"))
+        all[uuid_of(record->dom)].waited += static_cast<double>(field.value.ul) * kNanosecond;
+  return all;
+}
+
+// Counters begin anew when a VM is restarted. A virtual CPU that is really offline uses no time.
+void HostSampler::set_load(const Counters& latest, local::Vm& vm) const {
+  const auto known = counters_.find(vm.uuid());
+  if (known == counters_.end()) return;
+  const Counters& before = known->second;
+  const double passed = std::chrono::duration<double>(latest.when - before.when).count();
+  vm.set_cpu(std::max(0.0, latest.used - before.used) / passed);
+  const double waiting = std::max(0.0, latest.waited - before.waited) / passed;
+  double awake = 0;
+  for (std::size_t i = 0; i < std::min(latest.vcpus.size(), before.vcpus.size()); ++i)
+    if (latest.vcpus[i].state != VIR_VCPU_BLOCKED &&
+        latest.vcpus[i].cpuTime != before.vcpus[i].cpuTime)
+      ++awake;
+  vm.set_load(std::min<double>(vm.vcpus(), std::max(awake, vm.cpu() + waiting)));
+}
+
+}  // namespace drover

@@ -1,0 +1,56 @@
+// vmbalanced: the daemon that balances virtual machines between hosts.
+#include <fcntl.h>
+#include <sys/file.h>
+
+#include <cstdio>
+#include <cstdlib>
+
+#include "common/durable_file.h"
+#include "common/foreign_words.h"
+#include "common/inherited_signals.h"
+#include "common/log.h"
+#include "loadd/vmbalanced/vm_daemon.h"
+
+namespace drover {
+namespace {
+
+Result<OwnedFd> become_only_instance(const std::string& run_dir) {
+  DROVER_CHECK(make_directories(run_dir, 0755));
+  const std::string path = run_dir + "/vmbalanced.lock";
+  OwnedFd lock(::open(path.c_str(), O_RDWR | O_CREAT | O_CLOEXEC, 0600));
+  if (!lock) return errno_error(path);
+  if (::flock(lock.get(), LOCK_EX | LOCK_NB) < 0) return refusal("already running on this node");
+  return lock;
+}
+
+Status serve(const Options& options) {
+  DROVER_TRY(const VmSettings settings, vm_settings(options));
+  DROVER_TRY(const LogLevel level, parse_log_level(options.text("log-level")));
+  log_init("vmbalanced", level);
+  log_set_node(settings.node);
+  if (settings.mode == VmSettings::Mode::kOff) {
+    log_info("exiting: vm-balancing is off");
+    return {};
+  }
+  DROVER_TRY(const OwnedFd lock, become_only_instance(settings.run_dir));
+  DROVER_TRY(VmMoveLog log, VmMoveLog::open(settings.state_dir + "/vm-moves"));
+  const sigset_t stop_signals = signal_set({SIGTERM, SIGINT, SIGHUP});
+  reset_inherited_signals(stop_signals);
+  ::signal(SIGPIPE, SIG_IGN);
+  DROVER_CHECK(libvirt::initialize());
+  VmDaemon daemon(settings, std::move(log));
+  daemon.run(stop_signals);
+  std::_Exit(0);  // threads may be blocked in libvirt
+}
+
+}  // namespace
+}  // namespace drover
+
+int main(int argc, char** argv) {
+  drover::Options options = drover::vm_options();
+  options.parse_or_exit(argc, argv);
+  const drover::Status served = drover::serve(options);
+  if (served) return 0;
+  std::fprintf(stderr, "vmbalanced: %s\n", drover::plain_words(served.error().message()).c_str());
+  return 1;
+}

@@ -1,0 +1,62 @@
+// Which VM is to be migrated next (vmbalanced(8), "Decisions"). Without clocks and libvirt.
+#pragma once
+
+#include <chrono>
+#include <map>
+#include <optional>
+#include <string>
+#include <unordered_map>
+#include <vector>
+
+#include "loadd/vms/host_view.h"
+
+namespace drover {
+
+class VmBalancer {
+ public:
+  /// The history is on this clock, and outlasts a boot.
+  using WallTime = std::chrono::sys_time<std::chrono::milliseconds>;
+
+  /// A VM that has moved, or failed to, rests for so many times `imbalance`.
+  static constexpr int kRests = 10;
+  /// Each further failure doubles that, up to this.
+  static constexpr std::chrono::hours kLongestRest{24};
+  /// Of a CPU: to move a VM with less relieves no host.
+  static constexpr double kLeastLoad = 0.1;
+
+  /// `imbalance`: how long one has to last. Jobs move within seconds, so what is left by then is
+  /// what they do not mend.
+  explicit VmBalancer(std::chrono::seconds imbalance) : imbalance_(imbalance) {}
+
+  /// To be called once in each kVmPeriod. Sets the notes of all named VMs.
+  std::optional<local::VmMove> decide(WallTime now, std::vector<HostView>& hosts,
+                                      const local::VmHistory& history,
+                                      const PlacementSettings& settings);
+  /// Whether the last call has seen a migration under way.
+  bool is_migrating() const { return is_migrating_; }
+
+ private:
+  struct Round;
+  struct Candidate {
+    local::Vm* vm;
+    const Place* from;
+    const Place* to;
+    double gain;  ///< for each byte that has to be copied
+  };
+  struct HostState {
+    std::chrono::seconds unbalanced_for{0};
+    std::optional<WallTime> draining_since;
+  };
+
+  std::optional<Candidate> choose_from(const Round& round, HostView& host) const;
+  Result<Candidate> find_target(const Round& round, const Place& from, local::Vm& vm) const;
+  Status check_rest(const Round& round, const local::Vm& vm, const Place& to) const;
+  bool has_lasted(const Round& round, const Candidate& candidate) const;
+
+  std::chrono::seconds imbalance_;
+  std::map<std::string, HostState> hosts_;
+  std::uint64_t last_move_ = 0;
+  bool is_migrating_ = false;
+};
+
+}  // namespace drover
