@@ -4,7 +4,7 @@ target_link_libraries(drover-loadd PUBLIC drover-common drover-kernel-accounting
 drover_program(loadd loadd_main.cpp drover-loadd)
 
 # Optional, and the only program that links libvirt.
-pkg_check_modules(LIBVIRT IMPORTED_TARGET libvirt>=4.5)
+pkg_check_modules(LIBVIRT IMPORTED_TARGET libvirt>=5.6)
 if(LIBVIRT_FOUND)
   add_compile_options(${DROVER_LESS_OPTIMIZED})
   drover_library(vmbalanced-parts FOLDER vmbalanced)

@@ -30,13 +30,24 @@ Result<std::vector<libvirt::Domain>> active_domains(virConnect* connection) {
   return domains;
 }
 
-local::Vm describe_domain(virDomain* domain, const virDomainInfo& info) {
+bool is_paused_for_migration(virDomain* domain) {
+  int state = 0, reason = 0;
+  return virDomainGetState(domain, &state, &reason, 0) == 0 && state == VIR_DOMAIN_PAUSED &&
+         (reason == VIR_DOMAIN_PAUSED_MIGRATION || reason == VIR_DOMAIN_PAUSED_POSTCOPY);
+}
+
+// Under QEMU a guest decides how much of its balloon it takes back, and to ask for a job may block.
+local::Vm describe_domain(virDomain* domain, const virDomainInfo& info, bool is_xen) {
   local::Vm vm;
   vm.set_uuid(uuid_of(domain));
   vm.set_name(std::string(virDomainGetName(domain)).substr(0, kLongestVmName));
   vm.set_running(info.state == VIR_DOMAIN_RUNNING || info.state == VIR_DOMAIN_BLOCKED);
   vm.set_vcpus(info.nrVirtCpu);
-  vm.set_memory_bytes(info.memory * kKibibyte);
+  vm.set_memory_bytes((is_xen ? info.memory : info.maxMem) * kKibibyte);
+  int autostart = 0;
+  vm.set_autostart(virDomainGetAutostart(domain, &autostart) == 0 && autostart != 0);
+  if (is_xen || (!vm.running() && is_paused_for_migration(domain)))
+    vm.set_migrating(libvirt::has_job(domain));
   return vm;
 }
 
@@ -73,7 +84,7 @@ Result<HostSample> HostSampler::sample_connected() {
       return libvirt::last_error();
     }
     if (info.state == VIR_DOMAIN_SHUTOFF) continue;
-    local::Vm vm = describe_domain(domain.get(), info);
+    local::Vm vm = describe_domain(domain.get(), info, host.xen.has_value());
     Counters& counters = latest[vm.uuid()];
     counters.used = static_cast<double>(info.cpuTime) * kNanosecond;
     if (host.xen && vm.running()) counters.vcpus = vcpus_of(domain.get(), info.nrVirtCpu);
@@ -96,18 +107,30 @@ Result<HostSample::Xen> HostSampler::xen_machine() const {
                          .total_bytes = static_cast<double>(info.memory * kKibibyte)};
 }
 
-// Empty if the driver does not tell.
-HostSampler::AllCounters HostSampler::waiting_times() const {
+// Empty if the driver does not tell, or is late: it asks each QEMU, and one may hang on its disk.
+HostSampler::AllCounters HostSampler::waiting_times() {
+  const auto is_ready_within = [this](int seconds) {
+    return waiting_times_.wait_for(std::chrono::seconds(seconds)) == std::future_status::ready;
+  };
+  if (waiting_times_.valid() && !is_ready_within(0)) return {};
+  waiting_times_ = std::async(std::launch::async, ask_waiting_times, connection_);
+  return is_ready_within(2) ? waiting_times_.get() : AllCounters();
+}
+
+HostSampler::AllCounters HostSampler::ask_waiting_times(
+    const std::shared_ptr<virConnect>& connection) {
   virDomainStatsRecordPtr* records = nullptr;
   const int count = virConnectGetAllDomainStats(
-      connection_.get(), VIR_DOMAIN_STATS_VCPU, &records,
+      connection.get(), VIR_DOMAIN_STATS_VCPU, &records,
       VIR_CONNECT_GET_ALL_DOMAINS_STATS_ACTIVE | VIR_CONNECT_GET_ALL_DOMAINS_STATS_NOWAIT);
   const std::unique_ptr<virDomainStatsRecordPtr, libvirt::Release> owner(records);
   AllCounters all;
-  for (const virDomainStatsRecord* const record : std::span(records, std::max(0, count)))
+  for (const virDomainStatsRecord* const record : std::span(records, std::max(0, count))) {
+    std::optional<double>& waited = all[uuid_of(record->dom)].waited;
     for (const virTypedParameter& field : std::span(record->params, record->nparams))
       if (field.type == VIR_TYPED_PARAM_ULLONG && std::string_view(field.field).ends_with(".delay"))
-        all[uuid_of(record->dom)].waited += static_cast<double>(field.value.ul) * kNanosecond;
+        waited = waited.value_or(0) + static_cast<double>(field.value.ul) * kNanosecond;
+  }
   return all;
 }
 
@@ -118,7 +141,8 @@ void HostSampler::set_load(const Counters& latest, local::Vm& vm) const {
   const Counters& before = known->second;
   const double passed = std::chrono::duration<double>(latest.when - before.when).count();
   vm.set_cpu(std::max(0.0, latest.used - before.used) / passed);
-  const double waiting = std::max(0.0, latest.waited - before.waited) / passed;
+  const double waiting =
+      latest.waited && before.waited ? std::max(0.0, *latest.waited - *before.waited) / passed : 0;
   double awake = 0;
   for (std::size_t i = 0; i < std::min(latest.vcpus.size(), before.vcpus.size()); ++i)
     if (latest.vcpus[i].state != VIR_VCPU_BLOCKED &&

@@ -6,6 +6,8 @@
 #pragma once
 
 #include <chrono>
+#include <future>
+#include <optional>
 #include <string>
 #include <unordered_map>
 #include <vector>
@@ -28,18 +30,20 @@ class HostSampler {
   struct Counters {
     Clock::time_point when = Clock::now();
     double used = 0;  ///< seconds
-    double waited = 0;
+    std::optional<double> waited{};
     std::vector<virVcpuInfo> vcpus{};  ///< under Xen
   };
   using AllCounters = std::unordered_map<std::string, Counters>;  // by UUID
 
   Result<HostSample> sample_connected();
   Result<HostSample::Xen> xen_machine() const;
-  AllCounters waiting_times() const;
+  AllCounters waiting_times();
+  static AllCounters ask_waiting_times(const std::shared_ptr<virConnect>& connection);
   void set_load(const Counters& latest, local::Vm& vm) const;
 
   std::string uri_;
-  libvirt::Connection connection_;
+  std::shared_ptr<virConnect> connection_;
+  std::future<AllCounters> waiting_times_;  // valid between samples only if they are late
   AllCounters counters_;
 };
 

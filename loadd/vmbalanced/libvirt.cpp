@@ -36,6 +36,16 @@ Result<Domain> find_domain(const std::string& uri, const std::string& uuid) {
   return domain;
 }
 
-Error last_error() { return {0, "libvirt: " + plain_words(virGetLastErrorMessage())}; }
+bool has_job(virDomain* domain) {
+  virDomainJobInfo job{};
+  if (virDomainGetJobInfo(domain, &job) < 0) return virGetLastErrorCode() != VIR_ERR_NO_SUPPORT;
+  return job.type != VIR_DOMAIN_JOB_NONE;
+}
+
+Error last_error() {
+  return {
+      0, "libvirt: " + plain_words(virGetLastErrorMessage()),
+      virGetLastErrorCode() == VIR_ERR_NO_DOMAIN ? ErrorKind::kProcessGone : ErrorKind::kSystem};
+}
 
 }  // namespace drover::libvirt

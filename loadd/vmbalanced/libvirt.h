@@ -30,7 +30,10 @@ Result<Connection> connect(const std::string& uri, Access access);
 /// It keeps a connection of its own open.
 Result<Domain> find_domain(const std::string& uri, const std::string& uuid);
 
-/// Of this thread's last call.
+/// Such as a migration. QEMU's driver answers with an error for an incoming one.
+bool has_job(virDomain* domain);
+
+/// Of this thread's last call; kProcessGone if there is no such domain.
 Error last_error();
 
 }  // namespace drover::libvirt

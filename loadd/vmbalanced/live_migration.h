@@ -23,11 +23,16 @@ struct LiveMigration {
   std::string source_uri;
   std::string target_uri;
   bool tunnel = true;
+  bool autostart = false;
 
   /// The VM's definition and its autostart flag move with it.
   Status run(const std::stop_token& stop) const;
   /// For one that an earlier process has started: cancels it, unless it has succeeded.
   Status cancel() const;
+
+ private:
+  Status find_outcome(const Error& error) const;
+  Status finish() const;
 };
 
 }  // namespace drover

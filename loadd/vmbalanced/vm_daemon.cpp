@@ -13,7 +13,7 @@
 namespace drover {
 namespace {
 
-constexpr std::chrono::seconds kCancelTimeout{30};
+constexpr std::chrono::seconds kCancelTimeout{30}, kSampleTimeout{15};
 
 }  // namespace
 
@@ -49,6 +49,7 @@ void VmDaemon::round() {
   log_.observe(hosts);
   const VmBalancer::WallTime now{std::chrono::milliseconds(wall_clock_ms())};
   const auto move = balancer_.decide(now, hosts, log_.history(), placement_);
+  report("on several hosts at once, which can destroy its disks", balancer_.duplicate());
   const std::string leader = nodes ? leader_of(settings_, *nodes) : "";
   if (settings_.mode == VmSettings::Mode::kAdvise) {
     report(
@@ -64,7 +65,7 @@ void VmDaemon::round() {
 }
 
 std::vector<HostView> VmDaemon::view_hosts(const Result<local::NodeList>& nodes) {
-  const auto deadline = std::chrono::steady_clock::now() + kVmPeriod;
+  const auto deadline = std::chrono::steady_clock::now() + kSampleTimeout;
   std::set<const Host*> asked;
   for (Host& host : hosts_) {
     if (host.sample.valid() &&
@@ -102,8 +103,8 @@ Result<local::NodeList> VmDaemon::ask_loadd() {
 
 LiveMigration VmDaemon::migration_under_way() const {
   const local::VmMove& move = log_.history().under_way();
-  return {move.uuid(), settings_.uri_of(move.from()), settings_.uri_of(move.to()),
-          settings_.tunnel};
+  return {move.uuid(), settings_.uri_of(move.from()), settings_.uri_of(move.to()), settings_.tunnel,
+          move.autostart()};
 }
 
 void VmDaemon::collect_migration(std::chrono::seconds timeout) {

@@ -53,22 +53,15 @@ struct VmBalancer::Round {
   /// By UUID: on how many hosts it is, and its moves from the last one that succeeded on.
   std::unordered_map<std::string, int> copies{};
   std::unordered_map<std::string, std::vector<const local::VmMove*>> moves{};
+  /// By host: the memory of its VMs, which counts as free until they touch it.
+  std::unordered_map<std::string, double> promised{};
 };
 
 std::optional<local::VmMove> VmBalancer::decide(WallTime now, std::vector<HostView>& hosts,
                                                 const local::VmHistory& history,
                                                 const PlacementSettings& settings) {
   Round round{now, settings, places_of(hosts)};
-  for (const local::VmMove& move : history.moves()) {
-    if (move.error().empty()) round.moves[move.uuid()].clear();
-    round.moves[move.uuid()].push_back(&move);
-  }
-  for (const HostView& host : hosts)
-    for (const local::Vm& vm : host.vms) ++round.copies[vm.uuid()];
-  is_migrating_ = history.has_under_way();
-  for (const HostView& host : hosts)
-    for (const local::Vm& vm : host.vms)
-      is_migrating_ = is_migrating_ || (!vm.running() && round.copies[vm.uuid()] > 1);
+  survey(hosts, history, round);
   const std::uint64_t last_move = history.moves().empty() ? 0 : history.moves().rbegin()->id();
   const bool has_moved = std::exchange(last_move_, last_move) != last_move;
 
@@ -89,12 +82,32 @@ std::optional<local::VmMove> VmBalancer::decide(WallTime now, std::vector<HostVi
   local::VmMove move;
   move.set_uuid(best->vm->uuid());
   move.set_name(best->vm->name());
+  move.set_autostart(best->vm->autostart());
   move.set_from(best->from->name);
   move.set_to(best->to->name);
   move.set_reason(reason_to_leave(*best->from, *best->to, settings));
   best->vm->set_advised_host(move.to());
   best->vm->set_note(fmt::format("should move to {}: {}", move.to(), move.reason()));
   return move;
+}
+
+void VmBalancer::survey(const std::vector<HostView>& hosts, const local::VmHistory& history,
+                        Round& round) {
+  for (const local::VmMove& move : history.moves()) {
+    if (move.error().empty()) round.moves[move.uuid()].clear();
+    round.moves[move.uuid()].push_back(&move);
+  }
+  is_migrating_ = history.has_under_way();
+  duplicate_.clear();
+  for (const HostView& host : hosts) {
+    double& promised = round.promised[host.place.name];
+    for (const local::Vm& vm : host.vms) {
+      if (++round.copies[vm.uuid()] > 1) duplicate_ = vm.name();
+      is_migrating_ = is_migrating_ || vm.migrating();
+      promised += demand_of_vm(vm).memory;
+    }
+  }
+  duplicate_calls_ = duplicate_.empty() || is_migrating_ ? 0 : duplicate_calls_ + 1;
 }
 
 // A drain begins with the largest VM, which is the hardest to find room for.
@@ -114,7 +127,8 @@ auto VmBalancer::choose_from(const Round& round, HostView& host) const -> std::o
 
 auto VmBalancer::find_target(const Round& round, const Place& from, local::Vm& vm) const
     -> Result<Candidate> {
-  if (round.copies.at(vm.uuid()) > 1) return refusal("it is also on another host");
+  if (round.copies.at(vm.uuid()) > 1)
+    return refusal(is_migrating_ ? "it is migrating" : "DUPLICATE: it is also on another host");
   if (!from.believed) return refusal(from.name + ": " + from.why_not);
   if (!from.draining && !lacks_memory(from, round.settings)) {
     if (from.owner <= from.cpus) return refusal("its host has enough CPUs");
@@ -128,7 +142,8 @@ auto VmBalancer::find_target(const Round& round, const Place& from, local::Vm& v
     if (to.name == from.name || !to.why_not.empty()) continue;
     const double saved = staying - round.costs.to_add(with_guests(to), demand);
     const double gain = saved * std::max(kLeastLoad, demand.threads) / (demand.memory + 1);
-    if (to.free_bytes - demand.memory < round.settings.memory_reserve * to.total_bytes)
+    const double room = std::min(to.free_bytes, to.total_bytes - round.promised.at(to.name));
+    if (room - demand.memory < round.settings.memory_reserve * to.total_bytes)
       obstacle = refusal(to.name + " has too little free memory");
     else if (!from.draining && saved <= round.settings.hysteresis * staying)
       obstacle = refusal("no other host is better by enough");
@@ -152,7 +167,7 @@ Status VmBalancer::check_rest(const Round& round, const local::Vm& vm, const Pla
     const WallTime when{std::chrono::milliseconds(move->when_ms())};
     const bool has_failed = !move->error().empty();
     if (draining_since && (!has_failed || when < *draining_since)) continue;
-    const int factor = kRests << std::min(failures, kMostDoublings);
+    const int factor = (draining_since ? 1 : kRests) << std::min(failures, kMostDoublings);
     const auto left = when + std::min<seconds>(factor * imbalance_, kLongestRest) - round.now;
     failures += has_failed ? 1 : 0;
     if (left <= seconds(0) || (failures == 1 && move->to() != to.name)) continue;

@@ -17,7 +17,7 @@ class VmBalancer {
   /// The history is on this clock, and outlasts a boot.
   using WallTime = std::chrono::sys_time<std::chrono::milliseconds>;
 
-  /// A VM that has moved, or failed to, rests for so many times `imbalance`.
+  /// A VM that has moved, or failed to, rests for so many times `imbalance`; in a drain, once.
   static constexpr int kRests = 10;
   /// Each further failure doubles that, up to this.
   static constexpr std::chrono::hours kLongestRest{24};
@@ -34,6 +34,8 @@ class VmBalancer {
                                       const PlacementSettings& settings);
   /// Whether the last call has seen a migration under way.
   bool is_migrating() const { return is_migrating_; }
+  /// The name of a VM that the last two calls have seen on several hosts without one; or empty.
+  std::string duplicate() const { return duplicate_calls_ > 1 ? duplicate_ : ""; }
 
  private:
   struct Round;
@@ -48,6 +50,7 @@ class VmBalancer {
     std::optional<WallTime> draining_since;
   };
 
+  void survey(const std::vector<HostView>& hosts, const local::VmHistory& history, Round& round);
   std::optional<Candidate> choose_from(const Round& round, HostView& host) const;
   Result<Candidate> find_target(const Round& round, const Place& from, local::Vm& vm) const;
   Status check_rest(const Round& round, const local::Vm& vm, const Place& to) const;
@@ -57,6 +60,8 @@ class VmBalancer {
   std::map<std::string, HostState> hosts_;
   std::uint64_t last_move_ = 0;
   bool is_migrating_ = false;
+  std::string duplicate_;
+  std::uint64_t duplicate_calls_ = 0;
 };
 
 }  // namespace drover

@@ -36,7 +36,7 @@ Options declare_options() {
   Options options("mosctl", kUsage, "Manage the cluster's membership and this node's policy.");
   options.use("node-name").use("zone").use("bind-address").use("data-port").use("control-port");
   options.use("newest-protocol");
-  options.use("invite-port");
+  options.use("invite-port").use("vm-balancing").use("vm-host");
   options.use("state-dir").use("run-dir").use("members").use("admin-key");
   options.add({"admin-dir", 0, OptionKind::kText, "DIR", "/var/lib/drover/admin",
                "directory of the administrator's private key"});

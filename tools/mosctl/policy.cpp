@@ -1,5 +1,7 @@
 // mosctl stay, nostay, spare, nospare, block, noblock, expel, bring, lock, unlock, unfence: what
 // may come and go. mosctl debug, nodebug: what is logged of it.
+#include <unistd.h>
+
 #include "common/text.h"
 #include "tools/mosctl/commands.h"
 #include "tools/mosctl/vm_drain.h"
@@ -62,8 +64,10 @@ Status nodebug(const Options& options) { return set_debug(options, false); }
 Status expel(const Options& options) {
   local::Request request;
   request.mutable_expel();
-  DROVER_CHECK(order(options, request, kForever));
-  return await_vm_drain(options.text("run-dir"));
+  const Status guests = order(options, request, kForever);
+  if (!guests && ::geteuid() != 0) return guests.error();
+  const Status vms = await_vm_drain(options);
+  return guests ? vms : guests;
 }
 
 Status bring(const Options& options) {

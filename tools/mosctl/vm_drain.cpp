@@ -1,16 +1,26 @@
 #include "tools/mosctl/vm_drain.h"
 
 #include <fmt/format.h>
+#include <strings.h>
 
 #include <thread>
 
 #include "common/local/vm_status.h"
+#include "common/text.h"
 
 namespace drover::mosctl {
 namespace {
 
 /// For the drain to be gossiped, and for the leader's pause between two migrations.
 constexpr auto kLongestVmPause = 6 * kVmPeriod;
+
+bool is_balanced_host(const Options& options) {
+  if (options.text("vm-balancing") != "on") return false;
+  return std::ranges::any_of(
+      split_words(options.text("vm-host"), "; \t"), [&](const std::string& word) {
+        return ::strcasecmp(word.c_str(), options.text("node-name").c_str()) == 0;
+      });
+}
 
 Status check_no_vms(const local::VmStatus& status) {
   for (const local::VmHost& host : status.hosts())
@@ -28,12 +38,12 @@ Status check_no_vms(const local::VmStatus& status) {
 
 }  // namespace
 
-Status await_vm_drain(const std::string& run_dir) {
+Status await_vm_drain(const Options& options) {
   using Clock = std::chrono::steady_clock;
-  if (const auto status = read_vm_status(run_dir); !status || status->advises_only()) return {};
+  if (!is_balanced_host(options)) return {};
   std::uint64_t last_move = 0;
   for (auto moved_at = Clock::now();; std::this_thread::sleep_for(std::chrono::seconds(1))) {
-    DROVER_TRY(const local::VmStatus status, read_vm_status(run_dir));
+    DROVER_TRY(const local::VmStatus status, read_vm_status(options.text("run-dir")));
     const std::uint64_t move = status.moves().empty() ? 0 : status.moves().rbegin()->id();
     if (std::exchange(last_move, move) != move || status.migrating()) moved_at = Clock::now();
     if (Status empty = check_no_vms(status); empty || Clock::now() - moved_at > kLongestVmPause)

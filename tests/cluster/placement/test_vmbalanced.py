@@ -6,7 +6,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from lab import BIN, Lab, wait_until
+from lab import BIN, ROOT, Lab, wait_until
+from systemd_node import SystemdNode
 from vm_balancing import SIMULATED_HOSTS, simulate_vms, start_vmbalanced, vm_moves, vm_status
 
 NAME = "=web <1> für $HOME"
@@ -53,6 +54,20 @@ def test_a_failure_is_explained_and_outlasts_a_restart(hosts: Lab) -> None:
     assert daemon.wait() == 0
     start_vmbalanced(hosts, "--vm-balancing=advise")
     assert vm_moves(hosts) == [move]
+
+
+@pytest.mark.unsanitized
+def test_its_unit_lets_libvirt_start_ssh() -> None:
+    with Lab(2, daemons=False) as lab:
+        lab.write("n1", "/etc/drover/drover.conf", "vm-balancing = on\nvm-host = n2 qemu+ssh://n2/system\n")
+        unit = (ROOT / "tools/install/systemd/vmbalanced.service.in").read_text()
+        unit += "[Service]\nStandardError=file:/var/log/vmbalanced\n"
+        lab.write("n1", "/etc/systemd/system/vmbalanced.service", unit.replace("@programs@", "/usr/lib/drover"))
+        node = SystemdNode(lab, "n1")
+        node.run("systemctl", "start", "vmbalanced")
+        log = wait_until(lambda: node.out("cat", "/var/log/vmbalanced"), timeout=60, every=0.5)
+        assert "port 22: Connection refused" in log
+        wait_until(lambda: node.out("mosstat", "--vms", check=False) == "no migrations of VMs")
 
 
 @pytest.mark.parametrize("line, error", [

@@ -379,7 +379,6 @@ TEST_F(SensorsTest, HyperVNamesTheHostAndOthersTheVm) {
     return key + value;
   };
   const KernelFiles files(tree_.root());
-  EXPECT_EQ(find_virtualization(files, "Microsoft Hv"), Virtualization::kHyperV);
   EXPECT_EQ(hyper_v_host(files), "");
   const std::string pool =
       record("PhysicalHostNameFullyQualified", "hv1.example") + record("PhysicalHostName", "HV1");

@@ -56,7 +56,8 @@ TEST_F(VirtualizationTest, HypervisorsThatSayWhoTheyAre) {
   EXPECT_EQ(found("KVMKVMKVM"), Virtualization::kKvm);
   EXPECT_EQ(found("TCGTCGTCGTCG"), Virtualization::kQemu);
   EXPECT_EQ(found("VMwareVMware"), Virtualization::kVmware);
-  EXPECT_EQ(found("Microsoft Hv"), Virtualization::kOther);
+  EXPECT_EQ(found("Microsoft Hv"), Virtualization::kHyperV);
+  EXPECT_EQ(found("bhyve bhyve "), Virtualization::kOther);
 }
 
 TEST_F(VirtualizationTest, ByTheFirmwareWhereTheyDoNot) {

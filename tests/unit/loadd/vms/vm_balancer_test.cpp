@@ -156,26 +156,37 @@ TEST(VmBalancer, AFailureIsRepeatedEverLaterOrByANewDrain) {
   hosts.start(1);
   hosts.broken = "h1";
   hosts.host(0).set_draining(true);
-  EXPECT_EQ(hosts.run(10min), 1);
+  EXPECT_EQ(hosts.run(1min), 1);
   EXPECT_THAT(hosts.first_note(), HasSubstr("no disk"));
-  EXPECT_EQ(hosts.run(20min), 1);
-  EXPECT_EQ(hosts.run(5min), 1);
+  EXPECT_EQ(hosts.run(2min), 1);
+  EXPECT_EQ(hosts.run(1min), 1);
   hosts.host(0).set_draining(false);
   EXPECT_EQ(hosts.run(5s), 0);
   hosts.host(0).set_draining(true);
   EXPECT_EQ(hosts.run(5s), 1);
 }
 
-TEST(VmBalancer, WaitsForSomebodyElsesMigration) {
+TEST(VmBalancer, WaitsForSomebodyElsesMigrationButNotForACopyThatIsLeftOver) {
   Hosts hosts(2);
   hosts.start(2);
   hosts.host(0).set_draining(true);
   hosts.vms.push_back(hosts.vms.back());
   hosts.vms.back().set_host("h1");
-  hosts.vms.back().set_running(false);
+  hosts.vms.back().set_migrating(true);
   EXPECT_EQ(hosts.run(10min), 0);
-  hosts.vms.pop_back();
-  EXPECT_EQ(hosts.run(10s), 2);
+  EXPECT_EQ(hosts.balancer.duplicate(), "");
+  hosts.vms.back().set_migrating(false);
+  EXPECT_EQ(hosts.run(1min), 1);
+  EXPECT_EQ(hosts.balancer.duplicate(), "vm2");
+}
+
+TEST(VmBalancer, DoesNotGiveAwayMemoryThatVmsHaveNotTouchedYet) {
+  Hosts hosts(2);
+  hosts.start(2, 0, 30 * kGb);
+  hosts.vms.back().set_host("h1");
+  hosts.host(1).set_free_bytes((30 + 60) * kGb);
+  hosts.host(0).set_draining(true);
+  EXPECT_EQ(hosts.run(1min), 0);
 }
 
 TEST(VmBalancer, AnySteadyLoadComesToRest) {
