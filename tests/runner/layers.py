@@ -12,7 +12,7 @@ PRODUCT = ("*.cpp", "*.h", ":!tests", ":!kmod/mos_acct")
 def check(log: Path) -> int:
     page = (ROOT / PAGE).read_text()
     faults = [fault for top, layers in tables_of(page) for fault in upward_includes(top, layers)]
-    faults += missing_files()
+    faults += missing_files() + misplaced_files(page)
     log.write_text("".join(f"{fault}\n" for fault in faults))
     return len(faults)
 
@@ -56,3 +56,15 @@ def missing_files() -> list[str]:
     return [f"{page}: there is no file {name}" for page in tracked("docs/*.md")
             for name in re.findall(r"`([a-z][\w./-]*\.(?:cpp|h|def|proto))`", (ROOT / page).read_text())
             if name not in endings]
+
+
+def misplaced_files(page: str) -> list[str]:
+    """In PAGE, a path that does not begin at the top is in the folder of the last one that does."""
+    files = set(tracked())
+    faults, folder = [], ""
+    for name in re.findall(r"`([a-z][\w./-]*(?:\.cpp|\.h|\.def|/))`", page.split("## The folders")[0]):
+        if (ROOT / name).exists():
+            folder = name.rpartition("/")[0]
+        elif f"{folder}/{name}" not in files:
+            faults.append(f"{PAGE}: {name} is not in {folder}/")
+    return faults
