@@ -18,14 +18,14 @@
 
 #include "common/keepalive.h"
 #include "common/owned_fd.h"
+#include "remote-syscall/home/files/cached_status.h"
 
 namespace drover {
 namespace {
 
 std::optional<FileNumbers> file_behind(const std::string& link, int directory = AT_FDCWD) {
   struct statx file {};
-  if (statx(directory, link.c_str(), AT_STATX_DONT_SYNC, STATX_INO, &file) != 0)
-    return std::nullopt;
+  if (!read_cached_status(directory, link, STATX_INO, file)) return std::nullopt;
   return FileNumbers{makedev(file.stx_dev_major, file.stx_dev_minor), file.stx_ino};
 }
 

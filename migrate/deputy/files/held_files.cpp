@@ -70,15 +70,15 @@ Result<std::optional<std::int64_t>> HeldFiles::map(const HollowThread& thread,
   using Outcome = std::optional<std::int64_t>;
   const HomeFile duplicate = files.duplicate_of_readable(call.fd);
   const OwnedFd& file = duplicate.fd();
-  // P's mapping outlasts the program's, and NFS cannot remove the name of a file that is in use. So
-  // only libraries, which are seldom unmapped.
-  if (duplicate.is_on_nfs() && (call.flags & MAP_DENYWRITE) == 0) return Outcome();
+  // P's mapping outlasts the program's, and NFS cannot remove the name of a file that is in use.
+  // Nor can writers on other machines be searched for. So only libraries.
+  if (duplicate.is_remote() && (call.flags & MAP_DENYWRITE) == 0) return Outcome();
   struct stat status {};
   if (!file || !duplicate.read_status(status) || !may_hold(call, file, status)) return Outcome();
   DROVER_TRY(Injection injection, Injection::trapping(thread.thread(), thread.scratch()));
   DROVER_CHECK(tidy(injection));
   bool may_execute = false;
-  if (duplicate.is_on_nfs()) injection.wait_without_limit();
+  if (duplicate.is_remote()) injection.wait_without_limit();
   reading_ = true;
   DROVER_TRY(const std::int64_t mapped, map_aside(injection, call, may_execute));
   reading_ = false;
@@ -89,7 +89,7 @@ Result<std::optional<std::int64_t>> HeldFiles::map(const HollowThread& thread,
     if (files.is_still(call.fd, file) && watch_->add(file, status, call)) {
       index = keep({place, held_flags(call), status.st_dev, status.st_ino,
                     content_of_file(file, status, call),
-                    place.size() >= kLeastBypassedBytes && !duplicate.is_on_nfs() &&
+                    place.size() >= kLeastBypassedBytes && !duplicate.is_remote() &&
                         reads_like_its_mappings(file)},
                    status);
     }

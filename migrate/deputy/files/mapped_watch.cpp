@@ -16,6 +16,7 @@
 #include "common/clock.h"
 #include "migrate/image/capture.h"
 #include "migrate/image/mapped_file.h"
+#include "remote-syscall/home/files/cached_status.h"
 
 namespace drover {
 namespace {
@@ -33,8 +34,7 @@ constexpr std::chrono::seconds kRoutineCodePeriod{1};
 
 std::optional<struct statx> look_at_handle(const OwnedFd& handle, unsigned what) {
   struct statx seen {};
-  if (statx(handle.get(), "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, what, &seen) != 0)
-    return std::nullopt;
+  if (!read_cached_status(handle.get(), "", what, seen)) return std::nullopt;
   return seen;
 }
 
@@ -220,7 +220,8 @@ Status MappedWatch::watch_data(File& file, const DataMapping& mapping) {
   const bool has_server = mounts_.has_server(mount);
   if (mounts_.is_image(mount)) return {};
   if (has_server && mapping.is_shared)
-    return cannot_watch(file.name, "which is on a network or FUSE file system, with MAP_SHARED");
+    return cannot_watch(file.name,
+                        "which is on a network, cluster or FUSE file system, with MAP_SHARED");
   if (std::exchange(file.was_searched, true)) return {};
   const FileNumbers numbers = numbers_in(file.seen);
   // So one search is enough for all that a linker maps.

@@ -5,6 +5,7 @@
 #include <sys/statvfs.h>
 #include <sys/syscall.h>
 
+#include "remote-syscall/home/files/cached_status.h"
 #include "remote-syscall/home/files/mount_table.h"
 
 namespace drover {
@@ -29,7 +30,7 @@ void RoomForCalls::before(const CallRequest& request) {
 bool RoomForCalls::shares_disk(int fd) const {
   const std::string link = "/proc/" + std::to_string(pid_) + "/fd/" + std::to_string(fd);
   struct statx place {};
-  if (statx(AT_FDCWD, link.c_str(), AT_STATX_DONT_SYNC, STATX_MNT_ID, &place) != 0) return false;
+  if (!read_cached_status(AT_FDCWD, link, STATX_MNT_ID, place)) return false;
   MountTable mounts(pid_);
   mounts.refresh();
   struct statvfs its {};

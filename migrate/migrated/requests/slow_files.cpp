@@ -26,7 +26,7 @@ std::string find_slow_file(pid_t pid, const Transfers& transfers) {
     const std::string octal_flags(info.line("flags").value_or(""));
     const bool writes = (std::strtol(octal_flags.c_str(), nullptr, 8) & O_ACCMODE) != O_RDONLY;
     std::error_code error;
-    if (kind == MountTable::Kind::kOther || (kind == MountTable::Kind::kNfs && writes))
+    if (kind == MountTable::Kind::kOther || (MountTable::is_remote(kind) && writes))
       return std::filesystem::read_symlink(fmt::format("/proc/{}/fd/{}", pid, fd), error);
   }
   return "";

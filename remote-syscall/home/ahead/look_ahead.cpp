@@ -17,6 +17,7 @@
 #include "common/process/proc_status.h"
 #include "common/process/threads/thread_list.h"
 #include "remote-syscall/home/ahead/given_file.h"
+#include "remote-syscall/home/files/cached_status.h"
 #include "remote-syscall/home/files/descriptors.h"
 
 namespace drover {
@@ -112,7 +113,7 @@ bool HomeLookAhead::begin(const HollowThread& thread) {
   struct statx program {};
   const std::string link = "/proc/" + std::to_string(memory_.pid()) + "/exe";
   if (!files_.can_duplicate() || !status ||
-      statx(AT_FDCWD, link.c_str(), AT_STATX_DONT_SYNC, STATX_INO | STATX_MNT_ID, &program) != 0) {
+      !read_cached_status(AT_FDCWD, link, STATX_INO | STATX_MNT_ID, program)) {
     return false;
   }
   const auto uid = status->decimal("Uid", kOfFileSystem);
@@ -154,8 +155,7 @@ LookupBatch::Opening HomeLookAhead::allow_opening(const HollowThread& thread,
   for (const int fd : *open) {
     const std::string link = "/proc/" + std::to_string(pid) + "/fd/" + std::to_string(fd);
     struct statx file {};
-    if (statx(AT_FDCWD, link.c_str(), AT_STATX_DONT_SYNC, STATX_INO | STATX_TYPE, &file) != 0)
-      return {};
+    if (!read_cached_status(AT_FDCWD, link, STATX_INO | STATX_TYPE, file)) return {};
     if (S_ISREG(file.stx_mode) || S_ISDIR(file.stx_mode)) inodes.insert(file.stx_ino);
   }
   const std::size_t room = room_for_held_files();

@@ -238,7 +238,7 @@ void LookupBatch::take_result(Entry& entry, std::int64_t result, ByteView out) {
 
 // The number is from P's memory, which its user can write: it may be any descriptor of P's.
 bool LookupBatch::take_file(Entry& entry, int fd) {
-  entry.file = HomeFile(files_.duplicate(fd), entry.end.node->is_on_nfs);
+  entry.file = HomeFile(files_.duplicate(fd), entry.end.node->is_remote);
   const int flags = fcntl(entry.file.get(), F_GETFL);
   const struct statx& walked = entry.end.node->status;
   struct stat status {};
@@ -268,7 +268,7 @@ bool LookupBatch::take_content(Entry& entry, const struct stat& status) {
     return true;
   }
   if (bytes_hashed_ > kMostBytesHashed) return false;
-  if (!entry.file.is_on_nfs())
+  if (!entry.file.is_remote())
     answer.digest = settled_.digest(entry.file.fd(), status, answer.content_size, bytes_hashed_);
   entry.is_recent = !answer.digest;
   const bool has_room = bytes_of_contents_ + answer.content_size <= kMostBytesOfContents;
@@ -285,7 +285,7 @@ bool LookupBatch::take_listing(Entry& entry) {
   Bytes listing(kMostListingBytes);
   std::size_t size = 0;
   for (ssize_t got = 1; got > 0; size += static_cast<std::size_t>(got)) {
-    got = user_thread::call(entry.file.is_on_nfs(), [&] {
+    got = user_thread::call(entry.file.is_remote(), [&] {
       return getdents64(entry.file.get(), listing.data() + size, listing.size() - size);
     });
     if (got < 0) return true;

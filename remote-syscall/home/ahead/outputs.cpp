@@ -9,6 +9,7 @@
 
 #include "common/process/memory/memory_map.h"
 #include "common/process/proc_status.h"
+#include "remote-syscall/home/files/cached_status.h"
 #include "remote-syscall/home/files/descriptors.h"
 
 namespace drover {
@@ -109,7 +110,7 @@ Status HomeOutputs::make(std::span<const FileStep> steps, Injection& injection,
 std::optional<EmptyFile> HomeOutputs::describe(int fd) {
   const HomeFile* const duplicate = fd >= kStandardStreams ? files_.readable(fd) : nullptr;
   EmptyFile file{.fd = fd};
-  if (duplicate == nullptr || duplicate->is_on_nfs() || !duplicate->read_status(file.status) ||
+  if (duplicate == nullptr || duplicate->is_remote() || !duplicate->read_status(file.status) ||
       file.status.st_size != 0 || !descriptor_info(memory_.pid(), fd).starts_with("pos:\t0\n"))
     return std::nullopt;
   const int mode = fcntl(duplicate->get(), F_GETFL) & O_ACCMODE;
@@ -138,8 +139,8 @@ bool HomeOutputs::may_redirect(int source, int stream) {
   struct stat access {};  // the mode of the link says how it is open (proc_pid_fd(5))
   struct statx file {};
   if (lstat(link.c_str(), &access) != 0 || (access.st_mode & S_IWUSR) == 0 ||
-      statx(AT_FDCWD, link.c_str(), AT_STATX_DONT_SYNC, STATX_TYPE, &file) != 0 ||
-      !has_own_descriptors() || (S_ISREG(file.stx_mode) && !files_.is_regular(source)))
+      !read_cached_status(AT_FDCWD, link, STATX_TYPE, file) || !has_own_descriptors() ||
+      (S_ISREG(file.stx_mode) && !files_.is_regular(source)))
     return false;
   if (!uses_record_locks_) uses_record_locks_ = may_have_record_locks(pid);
   return !*uses_record_locks_ && is_same_description(pid, source, pid, stream);

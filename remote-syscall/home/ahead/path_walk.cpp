@@ -13,6 +13,7 @@
 #include <utility>
 
 #include "common/process/user_thread.h"
+#include "remote-syscall/home/files/cached_status.h"
 
 namespace drover {
 namespace {
@@ -123,16 +124,18 @@ PathWalk::Node* PathWalk::node_at(std::string path, Node* parent) {
   if (known != nodes_.end()) return &known->second;
   Node node;
   node.parent = parent;
+  node.is_remote = parent != nullptr && parent->is_remote;
   node.is_on_nfs = parent != nullptr && parent->is_on_nfs;
   if (node.is_on_nfs && guesses_ && !is_cached(path)) return nullptr;
-  if (const auto status = look_at(path, node.is_on_nfs)) {
+  if (const auto status = look_at(path, node.is_remote)) {
     const MountTable::Kind kind = mounts_.kind_of(status->stx_mnt_id);
+    node.is_remote = node.is_remote || MountTable::is_remote(kind);
     node.is_on_nfs = node.is_on_nfs || kind == MountTable::Kind::kNfs;
     node.exists = true;
     node.status = *status;
     const auto mode = status->stx_mode;
     if ((status->stx_mask & STATX_MNT_ID) == 0 ||
-        (kind != MountTable::Kind::kLocal && kind != MountTable::Kind::kNfs) ||
+        (kind != MountTable::Kind::kLocal && !MountTable::is_remote(kind)) ||
         (status->stx_attributes & STATX_ATTR_AUTOMOUNT) != 0 ||
         !(S_ISREG(mode) || S_ISDIR(mode) || S_ISLNK(mode))) {
       return nullptr;
@@ -142,7 +145,7 @@ PathWalk::Node* PathWalk::node_at(std::string path, Node* parent) {
   }
   if (node.exists && S_ISLNK(node.status.stx_mode)) {
     char link[PATH_MAX];
-    const ssize_t size = user_thread::call(node.is_on_nfs, [&] {
+    const ssize_t size = user_thread::call(node.is_remote, [&] {
       return readlinkat(base_of(path), relative_part(path), link, sizeof link);
     });
     if (size <= 0) return nullptr;
@@ -154,15 +157,16 @@ PathWalk::Node* PathWalk::node_at(std::string path, Node* parent) {
 
 // Asks no server, if it is where another file system is mounted. NFS has to be allowed to, or its
 // times would not show what this machine has written (nfs_getattr() in fs/nfs/inode.c).
-std::optional<struct statx> PathWalk::look_at(const std::string& path, bool is_on_nfs) {
-  const int flags =
-      AT_EMPTY_PATH | AT_SYMLINK_NOFOLLOW | AT_NO_AUTOMOUNT | (is_on_nfs ? 0 : AT_STATX_DONT_SYNC);
+std::optional<struct statx> PathWalk::look_at(const std::string& path, bool is_remote) {
+  constexpr int kFlags = AT_EMPTY_PATH | AT_SYMLINK_NOFOLLOW | AT_NO_AUTOMOUNT;
+  constexpr unsigned kMask = STATX_BASIC_STATS | STATX_BTIME | STATX_MNT_ID;
   struct statx status {};
-  const int failed = user_thread::call(is_on_nfs, [&] {
-    return statx(base_of(path), relative_part(path), flags,
-                 STATX_BASIC_STATS | STATX_BTIME | STATX_MNT_ID, &status);
+  const bool is_there = user_thread::call(is_remote, [&] {
+    return is_remote
+               ? statx(base_of(path), relative_part(path), kFlags, kMask, &status) == 0
+               : read_cached_status(base_of(path), relative_part(path), kMask, status, kFlags);
   });
-  return failed == 0 ? std::optional(status) : std::nullopt;
+  return is_there ? std::optional(status) : std::nullopt;
 }
 
 // openat2(2), RESOLVE_CACHED: fails with EAGAIN where it would have to ask the server.
@@ -199,13 +203,13 @@ bool PathWalk::is_working_directory(const Node& node) {
 }
 
 const std::optional<struct statx>& PathWalk::look_again(Node& node) {
-  if (!std::exchange(node.was_seen_again, true)) node.again = look_at(node.path, node.is_on_nfs);
+  if (!std::exchange(node.was_seen_again, true)) node.again = look_at(node.path, node.is_remote);
   return node.again;
 }
 
 bool PathWalk::is_recent(const struct statx& status) const {
   return status.stx_ctime.tv_sec >= began_s_ - kRecent.count() ||
-         mounts_.kind_of(status.stx_mnt_id) == MountTable::Kind::kNfs;
+         MountTable::is_remote(mounts_.kind_of(status.stx_mnt_id));
 }
 
 PathWalk::Age PathWalk::age_of(Node& node) {

@@ -1,11 +1,11 @@
 // Follows paths as P's kernel would (path_resolution(7)), name by name, before P looks them up
-// ahead, and looks at every name again afterwards. So it is known that a lookup stays on local file
-// systems and NFS, that all answers of a batch were true at one moment, and whether one may tell of
+// ahead, and looks at every name again afterwards. So it is known that a lookup stays on local and
+// remote mounts, that all answers of a batch were true at one moment, and whether one may tell of
 // a recent change. It gives no answer itself, and enters only directories whose mode lets P do so.
 //
 // Every change of a file or of a directory's entries sets its ctime (inode(7)); so does a rename,
 // on these file systems, that of what is renamed. Of stores through mappings nothing is said here.
-// The times of NFS are by its server's clock, so there anything may be a recent change.
+// Remote times are by another machine's clock, so there anything may be a recent change.
 #pragma once
 
 #include <sys/stat.h>
@@ -44,7 +44,8 @@ class PathWalk {
     std::string path;  ///< without links; begins with '/' for the root and '.' otherwise
     Node* parent = nullptr;
     bool exists = false;
-    bool is_on_nfs = false;  ///< or behind it
+    bool is_remote = false;  ///< on such a mount (MountTable::is_remote), or behind one
+    bool is_on_nfs = false;  ///< likewise
     struct statx status {};
     std::string link;        ///< what a symbolic link says
     bool is_on_way = false;  ///< what it is matters to a lookup, though not what is in it
@@ -95,7 +96,7 @@ class PathWalk {
   Node* start(char which);
   Node* entry(Node& directory, std::string_view name);
   Node* node_at(std::string path, Node* parent);
-  std::optional<struct statx> look_at(const std::string& path, bool is_on_nfs);
+  std::optional<struct statx> look_at(const std::string& path, bool is_remote);
   const std::optional<struct statx>& look_again(Node& node);
   bool is_cached(const std::string& path);
   int base_of(const std::string& path);

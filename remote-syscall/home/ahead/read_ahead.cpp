@@ -102,7 +102,7 @@ bool HomeReadAhead::read(const ReadAsked& asked, ReadHead& head) {
               is_shared ? files_.duplicate(asked.fd) : OwnedFd()};
   }
   const bool is_settled =
-      !file->is_on_nfs() &&
+      !file->is_remote() &&
       settled_.is_settled(file->fd(), before, static_cast<std::uint64_t>(head.offset), asked.size);
   buffer_.resize(std::max<std::size_t>(buffer_.size(), asked.size));
   const ssize_t got = file->read_at(head.offset, std::span(buffer_).first(asked.size));

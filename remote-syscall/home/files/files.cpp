@@ -12,6 +12,8 @@
 #include <cerrno>
 #include <string>
 
+#include "remote-syscall/home/files/cached_status.h"
+
 namespace drover {
 namespace {
 
@@ -127,12 +129,12 @@ OwnedFd HomeFiles::duplicate(int fd) const { return pidfd_.duplicate(fd); }
 
 OwnedFd HomeFiles::duplicate_of_regular(int fd) {
   const HomeFile found = duplicate_of_readable(fd);
-  return found && !found.is_on_nfs() ? OwnedFd(fcntl(found.get(), F_DUPFD_CLOEXEC, 0)) : OwnedFd();
+  return found && !found.is_remote() ? OwnedFd(fcntl(found.get(), F_DUPFD_CLOEXEC, 0)) : OwnedFd();
 }
 
 HomeFiles::File* HomeFiles::local_file(int fd) {
   File* const found = file(fd);
-  return found != nullptr && !found->fd.is_on_nfs() ? found : nullptr;
+  return found != nullptr && !found->fd.is_remote() ? found : nullptr;
 }
 
 HomeFiles::File* HomeFiles::file(int fd) {
@@ -151,27 +153,25 @@ HomeFiles::File* HomeFiles::file(int fd) {
 }
 
 // Nothing: there is no such descriptor, or not for us. fstat, fstatfs and even close may wait for a
-// file server, which may be down, or be the program, which waits for us; statx(2) with
-// AT_STATX_DONT_SYNC asks none.
+// file server, which may be down, or be the program, which waits for us.
 std::optional<HomeFiles::File> HomeFiles::inspect(int fd) {
   const std::string link = "/proc/" + std::to_string(pid_) + "/fd/" + std::to_string(fd);
   struct statx seen {};
-  if (statx(AT_FDCWD, link.c_str(), AT_STATX_DONT_SYNC, STATX_TYPE | STATX_INO | STATX_MNT_ID,
-            &seen) != 0)
+  if (!read_cached_status(AT_FDCWD, link, STATX_TYPE | STATX_INO | STATX_MNT_ID, seen))
     return std::nullopt;
   if (!S_ISREG(seen.stx_mode)) return File{};
   mounts_.refresh();
   const MountTable::Kind kind = mounts_.kind_of(seen.stx_mnt_id);
-  const bool is_on_nfs = kind == MountTable::Kind::kNfs;
-  if (kind == MountTable::Kind::kOther || (is_on_nfs && is_open_for_writing(link))) return File{};
-  HomeFile duplicate(this->duplicate(fd), is_on_nfs);
+  const bool is_remote = MountTable::is_remote(kind);
+  if (kind == MountTable::Kind::kOther || (is_remote && is_open_for_writing(link))) return File{};
+  HomeFile duplicate(this->duplicate(fd), is_remote);
   if (!duplicate) return std::nullopt;
   struct stat st {};
   struct statfs fs {};
   const int flags = fcntl(duplicate.get(), F_GETFL);
   const bool fits = flags >= 0 && (flags & (O_DIRECT | O_PATH)) == 0 && duplicate.read_status(st) &&
                     S_ISREG(st.st_mode) && st.st_ino == seen.stx_ino &&
-                    (is_on_nfs || fstatfs(duplicate.get(), &fs) == 0) &&
+                    (is_remote || fstatfs(duplicate.get(), &fs) == 0) &&
                     (kind != MountTable::Kind::kUnknown || is_local(fs.f_type));
   if (!fits || !is_still(fd, duplicate.fd())) return File{};
   return File{std::move(duplicate), fs.f_type == TMPFS_MAGIC || fs.f_type == RAMFS_MAGIC};

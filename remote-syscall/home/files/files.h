@@ -42,7 +42,7 @@ class HomeFiles {
   bool is_regular(int fd) { return local_file(fd) != nullptr; }
   /// A duplicate of it that is the caller's, if it is.
   OwnedFd duplicate_of_regular(int fd);
-  /// Our duplicate of it, also if it is on NFS and open only for reading; valid until the next call
+  /// Our duplicate of it, also if it is remote and open only for reading; valid until the next call
   /// of this object.
   const HomeFile* readable(int fd);
   /// The same as the caller's own.

@@ -22,6 +22,7 @@ constexpr std::string_view kOtherLocal[] = {"tmpfs",    "ramfs",    "overlay", "
 constexpr std::string_view kOthersWithoutServer[] = {"bcachefs", "jfs",      "reiserfs", "nilfs2",
                                                      "vfat",     "exfat",    "ntfs3",    "iso9660",
                                                      "udf",      "devtmpfs", "hugetlbfs"};
+constexpr std::string_view kOfClusters[] = {"ocfs2", "gfs2", "ceph"};
 constexpr std::string_view kImagesByFuse[] = {"fuse.squashfuse", "fuse.squashfuse_ll",
                                               "fuse.erofsfuse"};
 constexpr std::string_view kStrictNfsOptions[] = {",noac,", ",acregmin=0,", ",acdirmin=0,",
@@ -54,6 +55,7 @@ std::uint64_t MountTable::refresh() {
     const auto is_set = [&](std::string_view option) { return rest.find(option) != rest.npos; };
     if ((type == "nfs" || type == "nfs4") && std::ranges::none_of(kStrictNfsOptions, is_set))
       mount.kind = Kind::kNfs;
+    if (is_among(kOfClusters, type)) mount.kind = Kind::kCluster;
     const std::size_t device = line.find(' ', line.find(' ') + 1) + 1;
     mount.device = line.substr(device, line.find(' ', device) - device);
     mount.has_server = !is_local && !is_among(kOthersWithoutServer, type);

@@ -22,8 +22,17 @@ class MountTable {
     /// attributes for seconds (nfs(5), "Data and metadata coherence"). Not if mounted to be
     /// stricter.
     kNfs,
+    /// OCFS2, GFS2 and the kernel's CephFS. A finished call shows on every machine, so a guess
+    /// leaves nothing stale in a cache (ocfs2(7), "Data coherency"; filesystems/gfs2.rst in the
+    /// kernel's documentation; "Differences from POSIX" in Ceph's). Their times are by the clocks
+    /// of their writers, whom neither inotify nor /proc shows.
+    kCluster,
+    /// Also GlusterFS. Its client keeps attributes and names for a while (mount.glusterfs(8)), by
+    /// options that the mount does not show, so a guess could hide a later change.
     kOther,
   };
+  /// It is read ahead, but any call may wait for another machine, and no file counts as settled.
+  static bool is_remote(Kind kind) { return kind == Kind::kNfs || kind == Kind::kCluster; }
 
   explicit MountTable(pid_t pid) : pid_(pid) {}
 

@@ -22,6 +22,7 @@
 #include "common/process/limits.h"
 #include "common/process/memory/memory_map.h"
 #include "common/process/pidfd.h"
+#include "remote-syscall/home/files/cached_status.h"
 
 namespace drover {
 namespace {
@@ -104,7 +105,7 @@ std::shared_ptr<WriteTarget> WriteTargets::open(int fd, HomeFiles& files, bool m
   constexpr std::uint32_t kMemoryDevices = 1, kNullDevice = 3;  // admin-guide/devices.txt
   const std::string link = "/proc/" + std::to_string(pid_) + "/fd/" + std::to_string(fd);
   struct statx seen {};
-  if (statx(AT_FDCWD, link.c_str(), AT_STATX_DONT_SYNC, STATX_TYPE, &seen) != 0) return nullptr;
+  if (!read_cached_status(AT_FDCWD, link, STATX_TYPE, seen)) return nullptr;
   auto target = std::make_shared<WriteTarget>();
   target->fd_in_p = fd;
   bool fits = false;
