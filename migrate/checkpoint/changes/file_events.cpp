@@ -15,6 +15,7 @@
 
 #include "migrate/checkpoint/files/paths.h"
 #include "migrate/checkpoint/rights/capabilities.h"
+#include "migrate/shared_file_systems.h"
 
 namespace drover::checkpoint {
 namespace {
@@ -247,7 +248,7 @@ void FileEvents::search_later(const std::string& top) {
   struct statfs system {};
   if (directory && ::fstat(directory.get(), &status) == 0 &&
       ::fstatfs(directory.get(), &system) == 0)
-    searches_.add(top, status.st_dev, system.f_type == NFS_SUPER_MAGIC);
+    searches_.add(top, status.st_dev, is_shared_file_system(system.f_type));
 }
 
 void FileEvents::watch_tree(const std::string& top, std::size_t& left, bool is_new) {

@@ -10,6 +10,7 @@
 
 #include "common/clock.h"
 #include "common/text.h"
+#include "migrate/shared_file_systems.h"
 #include "migrate/tasks/agent/local_files.h"
 #include "migrate/tasks/stamps.h"
 
@@ -17,9 +18,17 @@ namespace drover::tasks {
 namespace {
 
 constexpr long kZfsMagic = 0x2fc12fc1;
-constexpr std::array<long, 8> kPosixFileSystems{
+constexpr std::array<long, 7> kLocalFileSystems{
     EXT4_SUPER_MAGIC, XFS_SUPER_MAGIC,       BTRFS_SUPER_MAGIC, F2FS_SUPER_MAGIC,
-    TMPFS_MAGIC,      OVERLAYFS_SUPER_MAGIC, NFS_SUPER_MAGIC,   kZfsMagic};
+    TMPFS_MAGIC,      OVERLAYFS_SUPER_MAGIC, kZfsMagic};
+
+bool changes_as_in_posix(long type) {
+  return std::ranges::count(kLocalFileSystems, type) > 0 || is_shared_file_system(type);
+}
+
+bool may_change_without_event(long type) {
+  return is_shared_file_system(type) || type == FUSE_SUPER_MAGIC;
+}
 
 /// /proc/mounts is a link into /proc/self, which for a task would be its own.
 OwnedFd open_asked(const std::string& path, int flags) {
@@ -129,13 +138,15 @@ Status FileServer::look_up(ChangeHints::Node node, const std::string& path,
   struct statfs system {};
   if (::fstat(file.get(), &status) < 0 || ::fstatfs(file.get(), &system) < 0)
     return errno_error(path);
+  // No commit checks the times and link count of a directory, so each task has to ask for them.
+  if (S_ISDIR(status.st_mode) && may_change_without_event(system.f_type))
+    answer.set_is_watched(false);
   answer.set_status(packed(status));
   if ((extended.stx_mask & STATX_BTIME) != 0)
     answer.set_birth_ns(in_ns(timespec{extended.stx_btime.tv_sec, extended.stx_btime.tv_nsec}));
   answer.set_mount(extended.stx_mnt_id);
   answer.set_forbids_programs((system.f_flags & ST_NOEXEC) != 0);
-  answer.set_is_ordinary(std::ranges::count(kPosixFileSystems, system.f_type) > 0 &&
-                         (system.f_flags & ST_RDONLY) == 0 &&
+  answer.set_is_ordinary(changes_as_in_posix(system.f_type) && (system.f_flags & ST_RDONLY) == 0 &&
                          (extended.stx_attributes & (STATX_ATTR_IMMUTABLE | STATX_ATTR_APPEND)) ==
                              0);
   if (S_ISLNK(status.st_mode)) answer.set_data(link_target(file.get(), ""));

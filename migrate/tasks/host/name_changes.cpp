@@ -7,6 +7,7 @@
 #include <cstdio>
 
 #include "common/clock.h"
+#include "migrate/shared_file_systems.h"
 #include "migrate/tasks/stamps.h"
 
 namespace drover::tasks {
@@ -54,13 +55,13 @@ int NameChanges::create(Inode& directory, const std::string& name, mode_t mode,
   return 0;
 }
 
-// NFS has no O_TMPFILE (open(2)), nor has an overlay on older kernels.
+// Shared file systems have no O_TMPFILE (open(2)), nor has an overlay on older kernels.
 int NameChanges::create_unnamed(Inode& directory, mode_t mode, Inode*& file) {
   if (const int error = check_directory(directory)) return error;
   const auto system = directory.home->file_system();
   if (!system) return view_.refuse(system.error());
   if (const auto type = unpacked<struct statfs>(*system).f_type;
-      type == NFS_SUPER_MAGIC || type == OVERLAYFS_SUPER_MAGIC)
+      is_shared_file_system(type) || type == OVERLAYFS_SUPER_MAGIC)
     return view_.refuse(wire::FILE, "it makes an unnamed file in " + directory.path());
   file = &view_.add_new(directory, "", S_IFREG | (mode & ACCESSPERMS));
   wire::Effect effect = path_effect(wire::Effect::CREATE, "");
