@@ -159,7 +159,7 @@ std::vector<std::string> objections_to_moving(const ProcessStatus& process, cons
   if (process.state == 'Z' && process.threads > 1) return {"has a main thread that has exited"};
   if (process.state == 'Z' || process.state == 'X') return {"has exited"};
   if (process.kernel_thread) return {"is a kernel thread"};
-  if (!has_checkpoint_restore()) return {"runs on a kernel without CONFIG_CHECKPOINT_RESTORE"};
+  if (const auto objection = kernel_objection()) return {"runs on a kernel that " + *objection};
   const uid_t uid = process.uids[0];
   const auto differs = [](const auto& ids) {
     return ids[1] != ids[0] || ids[2] != ids[0] || ids[3] != ids[0];

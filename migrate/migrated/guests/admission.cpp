@@ -139,8 +139,10 @@ Status admit_body(const peer::PrepareBody& body, const Member& from, const HostP
   if (!state.time_namespaces)
     return refusal("does not accept guests: its kernel has no time namespaces (" + own.kernel() +
                    ")");
-  if (!has_checkpoint_restore())
-    return refusal("does not accept guests: its kernel lacks CONFIG_CHECKPOINT_RESTORE");
+  if (body.tasks() && !has_checkpoint_restore())
+    return refusal("does not accept tasks: its kernel lacks CONFIG_CHECKPOINT_RESTORE");
+  if (const auto objection = kernel_objection())
+    return refusal("does not accept guests: its kernel " + *objection);
   if (policy.block) return refusal("is blocked: it does not accept guests");
   if (body.tasks() && !policy.accept_tasks) return refusal("does not accept tasks (accept-tasks)");
   if (body.tasks() && !state.fuse)

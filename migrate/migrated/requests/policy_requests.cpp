@@ -33,10 +33,9 @@ void log_policy(const NodePolicy& policy) {
            policy.stay()    ? "stay"
            : policy.spare() ? "leave wherever possible"
                             : "may leave",
-           policy.draining() ? "are sent away"
-           : policy.block() || !has_time_namespaces() || !has_checkpoint_restore()
-               ? "are not accepted"
-               : "are accepted");
+           policy.draining()                                                ? "are sent away"
+           : policy.block() || !has_time_namespaces() || kernel_objection() ? "are not accepted"
+                                                                            : "are accepted");
   if (!policy.saved()) log_warn("{}", unsaved_warning(policy));
 }
 

@@ -28,8 +28,7 @@ Result<LocalServer::Replies> StatusRequests::status(const PeerCredentials& who) 
     status.set_zone(self->zone);
   status.set_jobs(static_cast<std::uint32_t>(jobs_.jobs().size()));
   status.set_guests(static_cast<std::uint32_t>(places_.table().all().size()));
-  status.set_blocked(context_.policy.block() || !has_time_namespaces() ||
-                     !has_checkpoint_restore());
+  status.set_blocked(context_.policy.block() || !has_time_namespaces() || kernel_objection());
   status.set_no_time_namespaces(!has_time_namespaces());
   // Not has_fuse(): loadd asks every second, and each failed open would run modprobe.
   status.set_lacks_fuse(context_.settings.accept_tasks && ::access("/dev/fuse", F_OK) != 0);
