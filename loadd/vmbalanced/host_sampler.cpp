@@ -30,10 +30,12 @@ Result<std::vector<libvirt::Domain>> active_domains(virConnect* connection) {
   return domains;
 }
 
+/// One that arrives is "starting up" until its QEMU is ready, which on a busy host takes seconds.
 bool is_paused_for_migration(virDomain* domain) {
   int state = 0, reason = 0;
   return virDomainGetState(domain, &state, &reason, 0) == 0 && state == VIR_DOMAIN_PAUSED &&
-         (reason == VIR_DOMAIN_PAUSED_MIGRATION || reason == VIR_DOMAIN_PAUSED_POSTCOPY);
+         (reason == VIR_DOMAIN_PAUSED_STARTING_UP || reason == VIR_DOMAIN_PAUSED_MIGRATION ||
+          reason == VIR_DOMAIN_PAUSED_POSTCOPY);
 }
 
 // Under QEMU a guest decides how much of its balloon it takes back, and to ask for a job may block.

@@ -19,6 +19,7 @@ cgroup_controllers = []
 stdio_handler = "file"
 """
 # libvirt rounds memory to whole MiB, but it has to be like machines.MIGRATABLE_MEMORY.
+# An emulated node needs most of a CPU to answer in time, so the VMs that only spin yield to it.
 EMULATOR = r"""#!/usr/bin/python3
 import os, re, sys
 words = [re.sub(r'(?<="size":)\d+', lambda size: str(int(size[0]) - 8192), word) for word in sys.argv[1:]]
@@ -26,6 +27,8 @@ if "-m" in words:
     at = words.index("-m") + 1
     size = int(re.search(r"\d+", words[at])[0]) * (1 if words[at].endswith("k") else 1024)
     words[at] = f"{size - 8}K"
+if "-bios" in words:
+    os.nice(10)
 os.execv("/usr/bin/qemu-system-x86_64", ["qemu-system-x86_64", *words])
 """
 # The bridge gets the card's name, by which moslab cuts links.

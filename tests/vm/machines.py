@@ -383,10 +383,10 @@ class Network:
         return made
 
     def dom0(self, name, *, kernel="6.1-dom0", memory=1536, own_memory=896, cpus=1,
-             cpu=XEN_CPU):
+             cpu=XEN_CPU, archives=()):
         """Starts a machine with Xen and its Dom0, which has `own_memory` and one CPU."""
         number = next(self._numbers)
-        disk = initrd(name, kernel, [VM / "xen/dom0.cpio"])
+        disk = initrd(name, kernel, [VM / f"{archive}.cpio" for archive in ("xen/dom0", *archives)])
         image = VM / "kernels" / kernel / "vmlinuz"
         made = Dom0(name, number, kernel, memory, cpus, [
             "-cpu", cpu,

@@ -17,6 +17,8 @@ echo 300000 >/sys/kernel/config/cluster/lab/idle_timeout_ms
 echo 151 >/sys/kernel/config/cluster/lab/heartbeat/dead_threshold
 """
 GLUSTER_CACHES = ["write-behind", "quick-read", "open-behind", "stat-prefetch"]
+# With the page cache, programs lose the updates of a writer whose clock is behind, also without Drover.
+GLUSTER_UNCACHED = "--attribute-timeout=0 --entry-timeout=0 --direct-io-mode=enable"
 
 
 def shared_disk(file: Path) -> list[str]:
@@ -37,14 +39,14 @@ def mount_ocfs2(machines: list[Machine]) -> None:
 
 
 def mount_glusterfs(server: Machine, clients: list[Machine]) -> None:
-    """A volume with the default options at /gluster, and one with only the page cache at /gluster-uncached."""
+    """A volume with the default options at /gluster, and one without caches at /gluster-uncached."""
     for machine in {server, *clients}:
         machine.run("mkdir -p /var/log/glusterfs /var/lib/glusterd /var/tmp /run/gluster /gluster /gluster-uncached;"
                     f"printf '127.0.0.1 localhost\\n{machine.address} {machine.name}\\n' >/etc/hosts")
     # It needs extended attributes that tmpfs lacks.
     server.run("set -e; mkdir /bricks; truncate -s 256M /tmp/bricks; mke2fs -F /tmp/bricks;"
                "mount -t ext4 -o loop /tmp/bricks /bricks; glusterd")
-    for volume, options in ("gluster", ""), ("gluster-uncached", "--attribute-timeout=0 --entry-timeout=0"):
+    for volume, options in ("gluster", ""), ("gluster-uncached", GLUSTER_UNCACHED):
         server.run(f"gluster volume create {volume} {server.address}:/bricks/{volume} force")
         if options:
             server.run(f"gluster volume set {volume} " + " ".join(f"performance.{name} off" for name in GLUSTER_CACHES))

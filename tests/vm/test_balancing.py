@@ -46,13 +46,14 @@ def await_copying(hosts: LibvirtHosts) -> None:
 @pytest.mark.timeout(1800)
 def test_four_busy_vms_end_as_two_and_two_until_a_host_is_drained(hosts: LibvirtHosts) -> None:
     with hosts.node_in_vm("vm4"):
-        on_vm = ["-l", "-r", "vm4"]
+        # Unprotected, they can only end right by surviving in the VM.
+        on_vm = ["-l", "-r", "vm4", "--cpu", "x86-64", "--protect=off"]
         job = NumberedJob(hosts, user=1000, every_ms=200, options=on_vm)
         spinner = hosts.popen("n1", ["mosrun", *on_vm, "sh", "-c", SPINS], user=1000)
 
-        def jobs() -> list[tuple[str, int]]:
-            return [(one["where"], one["recoveries"]) for one in json.loads(hosts.out("n1", ["mosps", "--json"]))]
-        eventually(lambda: jobs() == [("vm4", 0)] * 2, "both jobs are in the VM")
+        def jobs() -> list[str]:
+            return [one["where"] for one in json.loads(hosts.out("n1", ["mosps", "--json"]))]
+        eventually(lambda: jobs() == ["vm4"] * 2, "both jobs are in the VM")
         for name in "vm1", "vm2", "vm3":
             hosts.start_vm(name)
         for node in hosts.nodes:
@@ -64,15 +65,15 @@ def test_four_busy_vms_end_as_two_and_two_until_a_host_is_drained(hosts: Libvirt
         assert all(vm["load"] > 0.7 for vm in vm_status(hosts)["vms"])
 
         here, there = hosts.nodes if "vm4" in hosts.vms()[0] else hosts.nodes[::-1]
-        assert shares_host_with(hosts, "vm4") == [here]
+        assert shares_host_with(hosts, "vm4") == [here] and jobs() == ["vm4"] * 2
         hosts.exec(here, ["mosctl", "expel"], timeout=400)
         assert hosts.virsh(here, "list", "--all") == ""
         eventually(lambda: shares_host_with(hosts, "vm4") == [there], "the VM knows its new host")
         job.progress(timeout=PATIENCE)
-        assert jobs() == [("vm4", 0)] * 2
+        assert jobs() == ["vm4"] * 2
         hosts.exec("n1", ["touch", "/tmp/enough"])
         assert spinner.communicate(timeout=PATIENCE) == ("counted 20000\n", "")
-        job.finish()
+        job.finish(PATIENCE)
 
 
 @pytest.mark.parametrize("tunnel", ["yes", "no"])
@@ -108,6 +109,7 @@ def test_a_cut_during_a_migration_leaves_one_running_copy(hosts: LibvirtHosts) -
         start_vmbalanced(hosts, node=node)
     hosts.popen("n1", ["mosctl", "expel"])
     await_copying(hosts)
+    eventually(lambda: vm_status(hosts, "n2")["migrating"], "the host that only watches sees it", timeout=30)
     hosts.cut("n1", "n2")
 
     def has_ended() -> bool:

@@ -43,7 +43,7 @@ def test_it_takes_no_guests_and_says_why(nodes):
     refused = job.migrate("uml")
     assert f"uml does not accept guests: its kernel {OBJECTION}" in refused.stderr
     uml.run("mosctl noblock")
-    assert "not accepting guests: this kernel " in uml.out("mosctl status")
+    assert f"not accepting guests: this kernel {OBJECTION}" in uml.out("mosctl status")
     job.progress()
     job.finish()
 

@@ -216,8 +216,8 @@ void check_spool(const Options& own, const Options& config, FaultLines& faults) 
 }
 
 void check_kernel(FaultLines& faults) {
-  if (!has_checkpoint_restore())
-    faults.emplace_back("no process can move: use a kernel with CONFIG_CHECKPOINT_RESTORE");
+  if (const auto objection = kernel_objection())
+    faults.emplace_back("no process can move: its kernel " + *objection);
   if (!has_time_namespaces())
     faults.emplace_back("it can take no guests: use a kernel with CONFIG_TIME_NS");
 }

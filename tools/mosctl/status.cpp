@@ -57,8 +57,8 @@ std::string policy_words(const local::NodeStatus& own) {
   if (own.draining()) return words + "guests are being sent away (expel)";
   if (own.no_time_namespaces())
     return words + "not accepting guests: this kernel has no time namespaces";
-  if (!has_checkpoint_restore())
-    return words + "not accepting guests: this kernel lacks CONFIG_CHECKPOINT_RESTORE";
+  if (const auto objection = kernel_objection())
+    return words + "not accepting guests: this kernel " + *objection;
   if (own.spare()) return words + "not accepting guests";
   return words + (own.blocked() ? "not accepting guests (block)" : "accepting guests");
 }

@@ -10,6 +10,7 @@
 
 #include "common/local/local.pb.h"
 #include "common/local/vms.pb.h"
+#include "common/result.h"
 #include "tools/mosmon/jobs.h"
 
 namespace drover::mosmon {
