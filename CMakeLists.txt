@@ -65,6 +65,12 @@ pkg_check_modules(NCURSES REQUIRED IMPORTED_TARGET ncursesw)
 # _GNU_SOURCE implies its macros, with which the precompiled header would not be used.
 set_target_properties(PkgConfig::NCURSES PROPERTIES INTERFACE_COMPILE_OPTIONS "")
 
+# All that migrated and its children may have, under systemd and in a lab. CAP_SYS_TIME is for the
+# offsets of the tasks' time namespace (time_namespaces(7)).
+set(DROVER_CAPABILITIES
+    CAP_SYS_PTRACE CAP_SYS_ADMIN CAP_DAC_OVERRIDE CAP_DAC_READ_SEARCH CAP_KILL CAP_SETUID CAP_SETGID CAP_SETPCAP
+    CAP_SETFCAP CAP_CHOWN CAP_SYS_CHROOT CAP_SYS_NICE CAP_SYS_RESOURCE CAP_SYS_TIME CAP_CHECKPOINT_RESTORE)
+
 enable_testing()
 include(GoogleTest)
 include(common/build.cmake)

@@ -19,6 +19,8 @@ foreach(name mosctl moslab mosmon)
 endforeach()
 target_link_libraries(mosctl-parts PUBLIC drover-migrate tools-table)
 target_link_libraries(moslab-parts PUBLIC drover-common)
+list(JOIN DROVER_CAPABILITIES "," capabilities)
+target_compile_definitions(moslab-parts PRIVATE DROVER_CAPABILITIES=${capabilities})
 target_link_libraries(mosmon-parts PUBLIC drover-migrate tools-table PRIVATE PkgConfig::NCURSES)
 
 # mosrun starts with every job, and loading libraries would be most of its time: it loads only libc.

@@ -59,8 +59,7 @@ install(FILES ${module_files} ${module}/Kbuild ${module}/Makefile ${CMAKE_CURREN
 
 # systemd looks below /usr/local as it does below /usr. Where the programs are is only known when they
 # are installed: --prefix may say something else than the build did.
-set(migrated_capabilities
-    "CAP_SYS_PTRACE CAP_SYS_ADMIN CAP_DAC_OVERRIDE CAP_DAC_READ_SEARCH CAP_KILL CAP_SETUID CAP_SETGID CAP_SETPCAP CAP_SETFCAP CAP_CHOWN CAP_SYS_CHROOT CAP_SYS_NICE CAP_SYS_RESOURCE CAP_CHECKPOINT_RESTORE")
+list(JOIN DROVER_CAPABILITIES " " migrated_capabilities)
 file(GLOB units CONFIGURE_DEPENDS systemd/*.in)
 if(NOT TARGET vmbalanced)
   list(FILTER units EXCLUDE REGEX /vmbalanced)

@@ -1,5 +1,6 @@
 #include "tools/moslab/daemons.h"
 
+#include <linux/capability.h>
 #include <sys/socket.h>
 #include <sys/un.h>
 #include <unistd.h>
@@ -86,6 +87,14 @@ std::string last_line(const std::string& text) {
   return start == std::string::npos ? body : body.substr(start + 1);
 }
 
+/// migrated gets what its systemd unit leaves it, so that what works in a lab works when installed.
+std::string daemon_command(const std::string& daemon) {
+  if (daemon != kMigrated) return daemon;
+  std::string command = "setpriv --bounding-set -all";
+  for (const int kept : {DROVER_CAPABILITIES}) command += ",+cap_" + std::to_string(kept);
+  return command + " " + daemon;
+}
+
 }  // namespace
 
 Status found_cluster(const Lab& lab) {
@@ -110,7 +119,7 @@ Status found_cluster(const Lab& lab) {
 Status start_daemons(const Lab& lab, int index) {
   std::string script = std::string("mkdir -p ") + kLogDir + "\n";
   for (const std::string& daemon : daemons_of(lab))
-    script += daemon + " </dev/null >>" + kLogDir + daemon + ".log 2>&1 &\n";
+    script += daemon_command(daemon) + " </dev/null >>" + kLogDir + daemon + ".log 2>&1 &\n";
   auto started = on_node(lab, index, {"/bin/sh", "-c", script});
   if (!started) return started.error();
   return {};

@@ -98,11 +98,8 @@ def test_jobs_move_with_what_the_unit_leaves_migrated(lab, prefix):
     kept = re.search(r"^CapabilityBoundingSet=(.*)$", unit(prefix, "migrated.service"), re.M)[1].split()
     bounds = ",".join(["-all", *("+" + capability[4:].lower() for capability in kept)])
     made = lab(2, bin=prefix / "libexec/drover")
-    for node in made.nodes:
-        made.stop_daemon(node)
-        made.exec(node, ["sh", "-c", 'setpriv --bounding-set "$0" migrated </dev/null '
-                                     ">>/var/log/drover/migrated.log 2>&1 &", bounds])
-        wait_until(lambda: made.status()[node]["daemon"], what=f"migrated of {node} answers")
+    bounded = made.out("n1", ["setpriv", "--bounding-set", bounds, "grep", "CapBnd", "/proc/self/status"])
+    assert bounded in made.read("n1", f"/proc/{made.daemon('n1')}/status"), "so all tests in labs hold for the unit"
     job = made.popen("n1", ["mosrun", "sleep", "4"], user=1000)
 
     def jobs():
