@@ -469,6 +469,8 @@ TEST_F(MadeUpProcess, IsConfinedIfItsLabelSaysSo) {
   EXPECT_EQ(confinement("vscode (unconfined)\n"), "");
   EXPECT_EQ(confinement("snap.code.code (complain)\n"), "");
   EXPECT_EQ(confinement("snap.code.code//&caged (mixed)\n"), "snap.code.code//&caged");
+  EXPECT_EQ(confinement("bwrap//&unpriv_bwrap (enforce)\n"), "");
+  EXPECT_EQ(confinement("bwrap//&unpriv_bwrap//&x (enforce)\n"), "bwrap//&unpriv_bwrap//&x");
   EXPECT_EQ(confinement("a:b:unconfined_t:c (enforce)\n"), "a:b:unconfined_t:c");
   EXPECT_EQ(confinement("odd (complain) (enforce)\n"), "odd");
   // SELinux ends what it says with a zero; without a policy all processes are the kernel's.
