@@ -50,6 +50,8 @@ inline constexpr std::uint32_t kFirstWithStoppedBodies = 6;
 inline constexpr std::uint32_t kFirstWithRecordedTime = 6;
 /// A node runs the tasks of others (docs/tasks.md).
 inline constexpr std::uint32_t kFirstWithTasks = 6;
+/// A host tells the nodes among its VMs where they run (loadd/physical_host.h).
+inline constexpr std::uint32_t kFirstWithHostNotices = 6;
 
 /// The versions that a node or a program speaks, from `oldest` to `newest`.
 struct ProtocolRange {

@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <unordered_map>
 
-#include "loadd/gossip/message.h"
+#include "common/protocol.h"
 
 namespace drover {
 

@@ -19,7 +19,6 @@ inline constexpr std::size_t kMaxGossipIds = 16;
 inline constexpr std::size_t kMaxGossipCertificates = 32;
 inline constexpr std::size_t kMaxListPieceBytes = 64 * 1024;
 inline constexpr std::size_t kMaxGossipMessageBytes = 128 * 1024;
-inline constexpr std::uint32_t kFirstWithHostNotices = 6;
 
 /// A vector and how long ago it was made, as far as the sender knows.
 struct AgedVector {
