@@ -1,5 +1,9 @@
 cmake_minimum_required(VERSION 3.25)
-project(drover VERSION 0.4.0 LANGUAGES CXX C ASM)
+cmake_host_system_information(RESULT machine QUERY OS_PLATFORM)
+if(NOT machine STREQUAL "x86_64")
+  message(FATAL_ERROR "Drover runs only on x86-64, and this machine is ${machine}")
+endif()
+project(drover VERSION 0.5.0 LANGUAGES CXX C ASM)
 
 set(CMAKE_CXX_STANDARD 20)
 set(CMAKE_CXX_STANDARD_REQUIRED ON)
@@ -11,7 +15,11 @@ set(CMAKE_RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/bin)
 set(DROVER_SANITIZE "" CACHE STRING "value for -fsanitize, or empty")
 option(DROVER_FUZZ "build the libFuzzer targets (needs clang++)" OFF)
 
-add_compile_options(-Wall -Wextra -Werror)
+add_compile_options(-Wall -Wextra)
+# The new warnings of a gcc that is newer than the tested ones are not to stop a user's build.
+if(NOT CMAKE_CXX_COMPILER_ID STREQUAL "GNU" OR CMAKE_CXX_COMPILER_VERSION VERSION_LESS 15)
+  add_compile_options(-Werror)
+endif()
 add_compile_definitions(_GNU_SOURCE DROVER_VERSION="${PROJECT_VERSION}")
 if(CMAKE_UNITY_BUILD)
   # gcc takes what is included for a header, whose types may not have parts that only one file knows.

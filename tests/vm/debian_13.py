@@ -52,7 +52,7 @@ def _packages(repository: str) -> list[Path]:
     builder = _system("builder", repository, ["passwd"])
     _inside(builder, "mkdir -p /drover; find /drover -mindepth 1 -maxdepth 1 ! -name build -exec rm -r {} +")
     _run("sh", "-c", 'git ls-files -z | xargs -0 cp -p --parents -t "$0"', builder / "drover")
-    _inside(builder, "/drover/tools/package")
+    _inside(builder, "/drover/tools/package deb")
     return sorted((builder / "drover/build/packages").glob("*.deb"))
 
 

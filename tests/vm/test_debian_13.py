@@ -40,7 +40,7 @@ def nodes(network):
 
 
 def joined(network, *names):
-    """Two, joined as docs/operations.md says."""
+    """Two, joined as docs/installing.md says."""
     one, two = machines = [network.installed(name, debian_13.KERNEL, debian_13.INITRD, debian_13.DISK)
                            for name in names]
     network.up(*machines)

@@ -1,0 +1,388 @@
+#!/bin/bash
+# The steps that install the self-contained archive. `install` calls them on this machine, and `mosctl deploy`
+# in a root shell on each host. The last line that a failed step prints is its reason.
+#
+# Each version has a directory of its own in /opt/drover, so that a running program keeps its helpers and
+# libraries, and an upgrade or its undoing is the change of one link, `current`. What the system has to find
+# elsewhere (commands, units, manuals) is copied from the version's `exports`.
+#
+# If the shell ends between `begin` and `commit`, as when ssh is cut, all changes are undone. That runs in a
+# trap, where a bare `return` would give the status from before the trap (bash(1)).
+
+base=/opt/drover
+mosctl=$base/current/bin/mosctl
+node_units=(migrated loadd drover-drain)
+users=(drover drover-loadd)
+state=(/etc/drover /var/lib/drover /var/cache/drover /var/log/drover /run/drover)
+config=/etc/drover/drover.conf
+keys=/var/lib/drover/keys
+saved_key=/var/lib/drover/key-line # so that a node can be revoked when its programs are gone
+export LC_ALL=C PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
+umask 022
+cd / || exit
+
+fail() {
+  echo "$*" >&2
+  return 1
+}
+
+# --- Before any change
+
+lock() {
+  local program
+  [ "$(uname -sm)" = "Linux x86_64" ] || fail "Drover runs only on x86-64 Linux, and this is $(uname -sm)" || return 1
+  [ $EUID = 0 ] || fail "must be run as root" || return 1
+  for program in systemctl systemd-sysusers find flock; do
+    command -v $program >/dev/null || fail "$program is not installed" || return 1
+  done
+  [ -L $base/current ] || [ ! -e /usr/local/libexec/drover/migrated ] ||
+    fail "Drover is installed from source in /usr/local: remove that first" || return 1
+  [ ! -e $base ] || [ -O $base ] || fail "$base exists, and does not belong to root" || return 1
+  exec 9>/run/drover-install.lock
+  flock -n 9 || fail "another installation or removal of Drover is in progress" || return 1
+  restore_config # after a power loss
+}
+
+# require_cluster ADMIN-KEY-LINE
+require_cluster() {
+  [ ! -e /etc/drover/admin.pub ] || grep -qF -- "$1" /etc/drover/admin.pub ||
+    fail "it belongs to another cluster (/etc/drover/admin.pub)"
+}
+
+require_systemd() { is_booted || fail "systemd is not running"; }
+
+# Prints nothing if there is none.
+installed_version() { readlink $base/current || package_version; }
+
+# begin VERSION: records what roll_back restores.
+begin() {
+  local one paths=("$base/$1" "$base")
+  version=$1 previous=$(readlink $base/current || true)
+  was_active=() was_disabled=() new_users=() new_paths=() is_started='' is_listed=''
+  for one in "${node_units[@]}" drover-sleep vmbalanced; do
+    if is_active "$one"; then was_active+=("$one"); fi
+  done
+  for one in "${node_units[@]}"; do is_enabled "$one" || was_disabled+=("$one"); done
+  for one in "${users[@]}"; do id "$one" >/dev/null 2>&1 || new_users+=("$one"); done
+  is_active migrated || paths+=("$config" /etc/drover/{members,admin.pub} "$keys" /var/lib/drover/{admin,members.serial}
+    "${state[@]}")
+  for one in "${paths[@]}"; do [ -e "$one" ] || new_paths+=("$one"); done
+  trap roll_back_unattended EXIT
+}
+
+# --- Installing
+
+has_tree() { [ -d "$base/$version" ]; }
+
+# copy_tree DIR
+copy_tree() { fill_tree cp -RP --preserve=timestamps "$1/." $base/partial; }
+
+# From a tar file on standard input.
+receive_tree() { fill_tree tar -xf - --no-same-owner --warning=no-timestamp -C $base/partial; }
+
+fill_tree() {
+  local said
+  said=$({ rm -rf $base/partial && mkdir -p $base/partial && "$@" && chmod -R go=rX $base/partial &&
+    sync -f $base && mv -T $base/partial "$base/$version"; } 2>&1) ||
+    fail "cannot fill $base: ${said%%$'\n'*}"
+}
+
+# The system's NSS modules (LDAP, SSSD) and a user's LD_PRELOAD are loaded into our programs, and need a glibc
+# at least as new as the system's. So ours serves only where the system's is too old for us.
+choose_libc() (
+  set -e
+  lib=$base/$version/lib choice=libc-bundled
+  if printf '%s\n' "$(<"$lib/libc-bundled/VERSION")" "$(getconf GNU_LIBC_VERSION 2>/dev/null)" | sort -VC; then
+    choice=libc-system
+  fi
+  replace_link $choice "$lib/libc"
+  if command -v restorecon >/dev/null; then restorecon -R "$base/$version"; fi
+  "$base/$version/bin/mosctl" --version >/dev/null
+)
+
+# Makes this version the current one, and restarts the daemons that were running, which ends no job.
+activate() (
+  set -e
+  said=$(systemd-sysusers "$base/$version/lib/sysusers.d/drover.conf" 2>&1) || fail "$said"
+  switch_to "$version"
+  sync -f /usr/local /etc $base
+  if ! runs_current migrated || ! runs_current loadd || [ "$previous" != "$version" ]; then restart_daemons; fi
+)
+
+# Keeps the changes. What is left to do cannot spoil them.
+commit() {
+  trap - EXIT
+  if has_package; then
+    # A batch starts its lines by that path.
+    if ! is_in_use /usr/libexec/drover mosrun && replace_package >/dev/null 2>&1; then
+      echo "note: this replaces the Debian package drover, which was removed"
+    else
+      echo "note: the Debian package drover, or dpkg, is in use: run this again later to remove the package;" \
+        "purging it yourself would delete the node's keys"
+    fi
+  fi
+  remove_unused_trees
+}
+
+# The shell's output may lead nowhere by now.
+roll_back_unattended() {
+  local said
+  set +e
+  trap '' HUP INT PIPE TERM
+  said=$(roll_back 2>&1) || logger -s -t drover -- "the installation could not be undone: ${said##*$'\n'}"
+}
+
+roll_back() {
+  if [ -n "$is_started" ]; then
+    "$base/$version/libexec/drover/stop-node" || return 1
+  fi
+  if [ ${#was_disabled[@]} != 0 ]; then systemctl --quiet disable "${was_disabled[@]}" 2>/dev/null; fi
+  if [ "$(readlink $base/current)" != "$previous" ]; then
+    switch_to "$previous" && restart_daemons || return 1
+  fi
+  rm -rf $base/partial
+  remove_users "${new_users[@]}"
+  remove_new_paths
+  trap - EXIT
+}
+
+remove_new_paths() {
+  local path
+  for path in "${new_paths[@]}"; do
+    # A guest or a job of the new version may have started meanwhile.
+    if [[ $path = $base* ]] && is_in_use "$path"; then continue; fi
+    if [ -z "$is_listed" ] || [[ $keys != "$path"* ]]; then rm -rf "$path"; fi
+  done
+}
+
+# --- Becoming a node
+
+# create_cluster [OPTION...]
+create_cluster() {
+  require_systemd || return 1
+  if [ -e /etc/drover/members ]; then start_node; else "$mosctl" "$@" init && start_node && check_node; fi
+}
+
+# prepare_key ZONE [ADDRESS]: prints the node's key line. The node's own settings have precedence.
+prepare_key() (
+  set -e
+  if [ ! -e /etc/drover/members ]; then
+    ! is_set 'members|admin-key|state-dir' || fail "$config moves its files: use install, and mosctl invite"
+    if [ "$1" != default ] && [ ! -e $config ]; then mkdir -p /etc/drover && echo "zone = $1" >$config; fi
+  fi
+  if is_set bind-address; then set -- "$1"; fi
+  "$base/$version/bin/mosctl" ${2:+--address "$2"} key
+)
+
+# Once the keys are on the membership list, roll_back keeps them: the name could not join again without.
+keep_keys() { is_listed=yes; }
+has_new_keys() { [[ " ${new_paths[*]} " = *" $keys "* ]]; }
+forget_keys() { is_listed='' && remove_new_paths; }
+
+# store_list ADMIN-KEY-LINE, with the list on standard input. A node that has one gets newer ones by gossip.
+store_list() (
+  set -e
+  mkdir -p /etc/drover
+  [ -e /etc/drover/admin.pub ] || echo "$1" >/etc/drover/admin.pub
+  if [ ! -e /etc/drover/members ] || has_new_keys; then
+    cat >/etc/drover/members.new
+    mv /etc/drover/members{.new,}
+  fi
+  sync -f /etc/drover
+)
+
+start_node() {
+  local said units=(migrated loadd)
+  # A drained node stays drained.
+  is_active migrated || units=("${node_units[@]}") is_started=yes
+  said=$(systemctl enable "${units[@]}" 2>&1) || fail "$said" || return 1
+  systemctl reset-failed "${units[@]}" 2>/dev/null || true
+  systemctl start "${units[@]}" 2>/dev/null || true # await_daemons says why
+  await_daemons migrated loadd
+}
+
+# check_node [NODE]: prints the notes of mosctl check, or fails with its first problem.
+# shellcheck disable=SC2120
+check_node() {
+  local said status pause
+  # At first the nodes may not have heard of each other, and a loadd that has just started calls its node blocked.
+  for pause in 0 2 3; do
+    sleep $pause
+    said=$("$mosctl" check -- "$@" 2>&1) && status=0 || status=1
+    if [ $status = 0 ] && ! grep -q '^note: ' <<<"$said"; then return 0; fi
+  done
+  if [ $status = 0 ]; then grep '^note: ' <<<"$said"; else fail "$(grep -m 1 -v '^note: ' <<<"$said")"; fi
+}
+
+# --- Removing
+
+# Prints the node's key line, if it has one.
+existing_key() {
+  [ ! -e /var/lib/drover/admin/admin.key ] ||
+    fail "it has the administrator's key: run $base/current/install --remove there" || return 1
+  ! is_set 'members|admin-key|state-dir' || fail "$config moves its files: uninstall it there" || return 1
+  key_line || cat $saved_key 2>/dev/null || true
+}
+
+key_line() { [ -d $keys ] && { mosctl key || mosctl --address localhost key; } 2>/dev/null; }
+
+uninstall() (
+  set -e
+  if line=$(key_line); then echo "$line" >$saved_key || true; fi
+  if [ -L $base/current ]; then
+    if is_booted; then $base/current/libexec/drover/stop-node; fi
+    for unit in "${node_units[@]}" vmbalanced; do
+      if is_enabled "$unit"; then systemctl --quiet disable "$unit"; fi
+    done
+    switch_to ""
+  fi
+  if [ -n "$(package_version)" ]; then
+    said=$(dpkg --remove drover 2>&1) || fail "$(grep -m 1 -e '^drover: not removed' -e '^dpkg: ' <<<"$said")"
+  fi
+  if [ -d $base/rpm ] && [ -z "${DROVER_IN_RPM-}" ]; then rpm --erase --noscripts drover; fi
+  for tree in $(trees); do rm -rf "$tree"; done
+  [ ! -d $base ] || rmdir --ignore-fail-on-non-empty $base
+)
+
+purge() {
+  if has_package; then dpkg --purge drover >/dev/null || return 1; fi
+  rm -rf "${state[@]}" && remove_users "${users[@]}"
+}
+
+# --- The system's files
+
+# switch_to VERSION, or to none.
+switch_to() {
+  local old file unit enabled=()
+  old=$(readlink $base/current || true)
+  for unit in "${node_units[@]}" vmbalanced; do
+    if is_enabled "$unit"; then enabled+=("$unit"); fi
+  done
+  for file in $(comm -23 <(exports_of "$old") <(exports_of "$1")); do withdraw_file "$file" || return 1; done
+  if [ -n "$1" ]; then
+    replace_link "$1" $base/current || return 1
+    for file in $(exports_of "$1"); do export_file "$file" || return 1; done
+  else
+    if [ -e $base/directories ]; then sort -r $base/directories | xargs rmdir 2>/dev/null || true; fi
+    rm -f $base/current $base/directories
+  fi
+  # Their links may lead to the units of a package.
+  if [ ${#enabled[@]} != 0 ]; then systemctl --quiet --no-reload reenable "${enabled[@]}" || return 1; fi
+  ! is_booted || systemctl daemon-reload
+}
+
+exports_of() { [ -z "$1" ] || find "$base/$1/exports" ! -type d -printf '/%P\n' | sort; }
+
+export_file() {
+  case $1 in
+    /usr/bin/*) [ -w /usr/bin ] && [ ! -e "$1" ] || return 0 ;;
+    /etc/NetworkManager/*) [ -d /etc/NetworkManager ] || return 0 ;;
+    # An earlier AppArmor neither knows what the profile allows nor forbids it.
+    /etc/apparmor.d/*) [ -e /etc/apparmor.d/abi/4.0 ] || return 0 ;;
+  esac
+  make_directory "${1%/*}" && cp -P --remove-destination "$base/current/exports$1" "$1~" && mv -T "$1~" "$1" || return 1
+  if is_active_profile "$1"; then apparmor_parser --replace --skip-cache "$1"; fi
+}
+
+withdraw_file() {
+  if [[ $1 = /usr/bin/* && $(readlink "$1") != "$base"/* ]]; then return 0; fi
+  if is_active_profile "$1"; then apparmor_parser --remove "$1" || true; fi
+  [ ! -d "${1%/*}" ] || [ ! -w "${1%/*}" ] || rm -f "$1" "$1~"
+}
+
+is_active_profile() { [[ $1 = /etc/apparmor.d/* ]] && [ -e "$1" ] && aa-enabled --quiet 2>/dev/null; }
+
+make_directory() {
+  [ -d "$1/" ] || { make_directory "${1%/*}" && mkdir "$1" && echo "$1" >>$base/directories; }
+}
+
+replace_link() { ln -sfn "$1" "$2~" && mv -T "$2~" "$2"; }
+
+trees() { compgen -G "$base/[0-9]*/steps.sh" | grep -o "^$base/[0-9a-f.-]*/" | sed 's|/$||'; }
+
+remove_unused_trees() {
+  local tree
+  for tree in $(trees); do
+    [ "$tree" -ef $base/current ] || is_in_use "$tree" || rm -rf "$tree"
+  done
+}
+
+# is_in_use DIR [PROGRAM]
+is_in_use() { [ -n "$(find /proc/[0-9]*/exe -lname "$(readlink -m "$1")/${2-}*" -print -quit 2>/dev/null)" ]; }
+
+remove_users() {
+  local user
+  for user in "$@"; do
+    userdel "$user" 2>/dev/null || true
+    groupdel "$user" 2>/dev/null || true
+  done
+}
+
+is_set() { grep -Eqs "^\s*($1)\s*=" $config; }
+
+# --- The Debian package
+
+# Also if only its configuration and scripts are left.
+has_package() { dpkg-query -W -f '${db:Status-Abbrev}' drover 2>/dev/null | grep -q '^.[^n]'; }
+package_version() { dpkg-query -W -f '${db:Status-Abbrev}${Version}\n' drover 2>/dev/null | sed -n 's/^.i //p'; }
+
+# Its removal would stop the node, and a later purge would delete the keys. So it is first upgraded to an empty
+# package, which has no scripts.
+replace_package() (
+  trap '' HUP INT TERM
+  empty=$(mktemp -d) && trap 'rm -rf "$empty"' EXIT && mkdir -p "$empty/root/DEBIAN" || exit
+  printf '%s\n' "Package: drover" "Version: $version" "Architecture: all" "Maintainer: none" \
+    "Description: replaced by $base" >"$empty/root/DEBIAN/control"
+  dpkg-deb --build "$empty/root" "$empty/drover.deb" && dpkg --install "$empty/drover.deb" || exit
+  # The purge deletes the configuration file.
+  [ ! -e $config ] || ln -f $config $config.kept || exit
+  dpkg --purge drover
+  restore_config
+  switch_to "$version"
+)
+
+restore_config() {
+  if [ -e $config.kept ] && [ ! -e $config ]; then mv $config.kept $config && sync -f $config; else rm -f $config.kept; fi
+}
+
+# --- systemd
+
+is_booted() { [ -d /run/systemd/system ]; } # sd_booted(3)
+is_active() { is_booted && systemctl --quiet is-active "$1"; }
+is_enabled() { [ "$(systemctl is-enabled "$1" 2>/dev/null)" = enabled ]; }
+
+runs_current() {
+  ! is_active "$1" || [ "/proc/$(systemctl show --value -p MainPID "$1")/exe" -ef "$base/current/libexec/drover/$1" ]
+}
+
+restart_daemons() {
+  local unit daemons=()
+  for unit in "${was_active[@]}"; do [ "$unit" = drover-drain ] || daemons+=("$unit"); done
+  [ ${#daemons[@]} != 0 ] || return 0
+  systemctl reset-failed "${daemons[@]}"
+  systemctl restart "${daemons[@]}" 2>/dev/null || true # await_daemons says why
+  await_daemons "${daemons[@]}" || return 1
+  # An earlier release did not have these.
+  if is_active drover-drain; then systemctl --no-block start drover-checkpoint drover-sleep 2>/dev/null || true; fi
+}
+
+await_daemons() {
+  local unit end=$((SECONDS + 30))
+  for unit in "$@"; do
+    until answers "$unit" 2>/dev/null; do
+      if [ $SECONDS -ge $end ] || systemctl --quiet is-failed "$unit"; then
+        fail "$unit does not start: $(journalctl -q -n 1 -o cat -t "$unit")"
+        return 1
+      fi
+      sleep 0.2
+    done
+  done
+}
+
+# By PATH, anew each time: after roll_back it may be the package's.
+answers() {
+  case $1 in
+    migrated) env mosctl status --json | grep -q '^  "stay":' ;;
+    loadd) env mosctl tune >/dev/null ;;
+  esac
+}
