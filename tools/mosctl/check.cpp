@@ -1,5 +1,6 @@
 // mosctl check: what is wrong with this node, and why nodes do not see each other.
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 #include <ifaddrs.h>
 #include <unistd.h>
 
@@ -282,6 +283,33 @@ Result<NodeKeys> load_keys(const Options& options) {
   return keys;
 }
 
+std::span<const std::string> named_nodes(const Options& options) {
+  return std::span(options.operands()).subspan(1);
+}
+
+bool is_to_check(const Options& options, const std::string& node) {
+  return named_nodes(options).empty() || std::ranges::count(named_nodes(options), node) > 0;
+}
+
+Result<std::vector<const Member*>> others_to_check(const Options& options, const Membership& list) {
+  for (const std::string& node : named_nodes(options))
+    if (list.active(node) == nullptr) return invalid_input(node + ": not a member");
+  std::vector<const Member*> others;
+  for (const Member& member : list.members())
+    if (!member.revoked && member.name != options.text("node-name") &&
+        is_to_check(options, member.name))
+      others.push_back(&member);
+  return others;
+}
+
+void print_no_problems(const Options& options, std::size_t others, std::size_t untested) {
+  fmt::print("no problems found on {}{}\n",
+             named_nodes(options).empty()
+                 ? fmt::format("{} and {} other nodes", options.text("node-name"), others)
+                 : fmt::format("{}", fmt::join(named_nodes(options), ", ")),
+             untested > 0 ? fmt::format(", but {} took no test process", untested) : "");
+}
+
 }  // namespace
 
 Status check(const Options& options) {
@@ -291,13 +319,14 @@ Status check(const Options& options) {
   Faults faults;
   // First, for they may be why there is no list, or why a daemon does not run. Users would find
   // every directory closed.
-  if (loaded_keys || ::geteuid() == 0)
+  if (is_to_check(options, name) && (loaded_keys || ::geteuid() == 0))
     for (const std::string& fault : node_faults(options, loaded_list ? &*loaded_list : nullptr))
       faults.add(name, fault);
   if (!loaded_list) return loaded_list.error();
   if (!loaded_keys) return loaded_keys.error();
   const Membership& list = *loaded_list;
   const NodeKeys& keys = *loaded_keys;
+  DROVER_TRY(const std::vector<const Member*> others, others_to_check(options, list));
   const bool can_move = runs(options, kMigrated, name, faults);
   const bool listens = runs(options, kLoadd, name, faults);
   const Member* self = find_self(list, name, keys.public_keys(), faults);
@@ -306,11 +335,8 @@ Status check(const Options& options) {
   const ProtocolRange speaks =
       spoken_up_to(static_cast<std::uint32_t>(options.number("newest-protocol")));
   const Prober prober{keys.identity(), speaks};
-  check_own_addresses(options, *self, prober, faults);
+  if (is_to_check(options, name)) check_own_addresses(options, *self, prober, faults);
 
-  std::vector<const Member*> others;
-  for (const Member& member : list.members())
-    if (!member.revoked && &member != self) others.push_back(&member);
   const auto asked = std::chrono::steady_clock::now();
   std::vector<Probed> probed = probe_all(others, prober);
   if (listens) explain_silence(options, asked, others, probed);
@@ -332,9 +358,7 @@ Status check(const Options& options) {
   print_obstacles_to_tasks(options, others, probed);
   if (listens) print_processors(options);
   Status verdict = faults.verdict();
-  if (verdict)
-    std::printf("no problems found on %s and %zu other nodes%s\n", name.c_str(), others.size(),
-                untested > 0 ? fmt::format(", but {} took no test process", untested).c_str() : "");
+  if (verdict) print_no_problems(options, others.size(), untested);
   return verdict;
 }
 

@@ -2,6 +2,8 @@
 #include <sys/stat.h>
 
 #include <cstdio>
+#include <cstdlib>
+#include <thread>
 
 #include "tools/mosctl/cluster_files.h"
 #include "tools/mosctl/commands.h"
@@ -22,6 +24,22 @@ void print_change(const Options& options, const char* verb, const Membership& li
               static_cast<unsigned long long>(list.serial()));
 }
 
+Status start_services(const Options& options) {
+  constexpr std::chrono::seconds kAnswerWithin{30};
+  constexpr std::chrono::milliseconds kAskEvery{100};
+  std::fflush(stdout);
+  if (std::system("systemctl --quiet enable --now migrated loadd drover-drain") != 0)
+    return refusal("the cluster was created, but its services did not start: run mosctl check");
+  const auto deadline = std::chrono::steady_clock::now() + kAnswerWithin;
+  while (!ask_status(options) || !ask_nodes(options)) {
+    if (std::chrono::steady_clock::now() > deadline)
+      return unreachable("the cluster was created, but its daemons are down: run mosctl check");
+    std::this_thread::sleep_for(kAskEvery);
+  }
+  std::puts("started migrated, loadd and drover-drain");
+  return {};
+}
+
 }  // namespace
 
 Status print_key(const Options& options) {
@@ -34,6 +52,8 @@ Status init(const Options& options) {
   const std::string& members = options.text("members");
   const std::string& public_path = options.text("admin-key");
   const std::string key_path = admin_key_path(options);
+  if (options.yes("start") && !exists("/run/systemd/system"))  // sd_booted(3)
+    return refusal("--start: systemd is not running");
   DROVER_CHECK(make_private_directory(options.text("admin-dir")));
   DROVER_TRY(const OwnedFd lock, lock_directory(options.text("admin-dir")));
   if (exists(members)) return refusal(members + ": exists: this node is already in a cluster");
@@ -58,7 +78,7 @@ Status init(const Options& options) {
   DROVER_CHECK(publish(options, list, admin));
   std::printf("cluster %s with node %s: %s, serial %llu\n", list.cluster().c_str(),
               line.name.c_str(), members.c_str(), static_cast<unsigned long long>(list.serial()));
-  return {};
+  return options.yes("start") ? start_services(options) : Status();
 }
 
 Status add(const Options& options) {

@@ -28,6 +28,9 @@ Status check(const Options& options);
 Status invite(const Options& options);
 Status join(const Options& options);
 
+// Installing, upgrading and removing nodes through ssh (deploy/).
+Status deploy(const Options& options);
+
 // What this node does (status.cpp, policy.cpp).
 Status print_status(const Options& options);
 Status stay(const Options& options);

@@ -23,9 +23,10 @@ constexpr char kUsage[] =
     "       mosctl tune [NAME=VALUE...]   show or change loadd's settings\n"
     "       mosctl debug | nodebug        log every step of a move on this node | undo\n"
     "       mosctl unfence                clear the fence after a name conflict\n"
-    "       mosctl check                  diagnose this node and its connections\n"
+    "       mosctl check [NODE...]        diagnose this node and its connections\n"
     "       mosctl nodes [--json]         show the nodes: up or down, load, keys\n"
-    "       mosctl init                   create a cluster with this node in it\n"
+    "       mosctl init [--start]         create a cluster with this node in it\n"
+    "       mosctl deploy HOST...         install or upgrade nodes by ssh; or --remove\n"
     "       mosctl invite                 invite one new node and wait for it to join\n"
     "       mosctl join [HOST] TOKEN      join the cluster that invited this node\n"
     "       mosctl revoke NODE            exclude a node permanently\n"
@@ -45,6 +46,8 @@ Options declare_options() {
   options.add(
       {"minutes", 0, OptionKind::kNumber, "M", "10", "how long an invitation is valid", 1, 1440});
   options.add({"stop", 0, OptionKind::kSwitch, "", "", "end the job after its checkpoint"});
+  options.add({"start", 0, OptionKind::kSwitch, "", "", "enable and start the services (init)"});
+  options.add({"remove", 0, OptionKind::kSwitch, "", "", "drain, uninstall and revoke (deploy)"});
   options.add({"json", 0, OptionKind::kSwitch, "", "", "print JSON"});
   options.operands(1, SIZE_MAX);
   return options;
@@ -59,7 +62,7 @@ struct Command {
 
 constexpr Command kCommands[] = {
     {"status", 0, 0, print_status},
-    {"check", 0, 0, check},
+    {"check", 0, SIZE_MAX, check},
     {"stay", 0, 0, stay},
     {"nostay", 0, 0, nostay},
     {"spare", 0, 0, spare},
@@ -76,6 +79,7 @@ constexpr Command kCommands[] = {
     {"unfence", 0, 0, unfence},
     {"nodes", 0, 0, print_nodes},
     {"init", 0, 0, init},
+    {"deploy", 1, SIZE_MAX, deploy},
     {"invite", 0, 0, invite},
     {"join", 1, 2, join},
     {"revoke", 1, 1, revoke},
@@ -88,6 +92,7 @@ constexpr Command kCommands[] = {
 
 const char* wanted(const Command& command) {
   if (command.most == 0) return "takes no operand";
+  if (command.most == SIZE_MAX) return "takes one or more operands";
   return command.least == command.most ? "takes one operand" : "takes one or two operands";
 }
 

@@ -22,6 +22,8 @@ namespace {
 /// The other node can act here as the job's user, so it is one who owns nothing.
 constexpr uid_t kNobody = 65534;
 constexpr std::chrono::seconds kTrialStepPatience{30};
+constexpr std::chrono::seconds kProtectedWithin{2};
+constexpr std::chrono::milliseconds kAskAgainAfter{50};
 constexpr std::size_t kTrialsAtOnce = 8;
 
 /// It is a new program, because our own memory holds the node's keys.
@@ -90,8 +92,14 @@ Status TrialJob::move_to(const std::string& node) const {
 std::string TrialJob::why_unprotected() const {
   local::Request request;
   request.mutable_job_details()->set_pid(pid_);
-  const auto reply = ask(options_, kMigrated, request);
-  return reply && reply->jobs().jobs_size() == 1 ? reply->jobs().jobs(0).unprotected_why() : "";
+  // A process that has just arrived may be unprotected while its files are copied.
+  const auto deadline = std::chrono::steady_clock::now() + kProtectedWithin;
+  for (;; std::this_thread::sleep_for(kAskAgainAfter)) {
+    const auto reply = ask(options_, kMigrated, request);
+    if (!reply || reply->jobs().jobs_size() != 1) return "";
+    const std::string& why = reply->jobs().jobs(0).unprotected_why();
+    if (why.empty() || std::chrono::steady_clock::now() > deadline) return why;
+  }
 }
 
 Status TrialJob::copy_line() const {

@@ -180,3 +180,20 @@ def test_programs_that_start_with_each_move_do_not_load_the_libraries_of_the_dae
     libraries = subprocess.check_output(["ldd", BIN / name], text=True)
     assert "libssl" in libraries
     assert not re.findall("libzmq|libprometheus|libsqlite", libraries)
+
+
+@pytest.mark.gate
+def test_setup_refuses_another_architecture_and_misses_nothing_here() -> None:
+    done = subprocess.run(["setarch", "i686", ROOT / "tools/setup"], capture_output=True, text=True)
+    assert (done.returncode, done.stderr) == (1, "setup: Drover runs only on x86-64, and this machine is i686\n")
+    assert subprocess.check_output([ROOT / "tools/missing-dependencies"]) == b""
+
+
+@pytest.mark.gate
+def test_deploy_says_why_it_cannot_begin(prefix: Path) -> None:
+    for operands, reason in [([], "deploy: takes one or more operands"), (["n2", "a;b"], "'a;b': not a host"),
+                             (["--address", "a", "n2"], "--address: cannot be used with deploy"),
+                             (["n2"], "deploy: needs the self-contained archive")]:
+        done = subprocess.run([prefix / "bin/mosctl", "deploy", *operands], capture_output=True, text=True)
+        line, = done.stderr.splitlines()
+        assert done.returncode != 0 and line.startswith(f"mosctl: {reason}")

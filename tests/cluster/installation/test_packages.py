@@ -27,7 +27,7 @@ userdel drover; userdel drover-loadd; exit 0"""
 
 @pytest.fixture(scope="module")
 def package():
-    done = subprocess.run([ROOT / "tools/package"], capture_output=True, text=True)
+    done = subprocess.run([ROOT / "tools/package", "deb"], capture_output=True, text=True)
     assert done.returncode == 0, done.stderr
     built = [Path(line) for line in done.stdout.splitlines() if line.endswith(".deb")]
     assert {path.name.split("_")[0] for path in built} == {"drover", "drover-dkms"}
@@ -87,8 +87,8 @@ def test_installing_makes_users_and_starts_nothing(machines):
 
 def test_three_machines_join_and_eight_jobs_spread(machines):
     first, *others = machines
-    first.run("mosctl", "init")
-    first.run("systemctl", "enable", "--now", *UNITS)
+    first.run("mosctl", "init", "--start")
+    assert first.out("mosctl", "check").startswith("no problems found")
     for other in others:
         join(first, other)
         other.run("systemctl", "enable", "--now", *UNITS)

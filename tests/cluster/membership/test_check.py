@@ -50,6 +50,9 @@ def test_what_does_not_run_is_named_from_near_and_far(three):
     far = ["n2: migrated is not running there: systemctl start migrated",
            "n3: loadd is not running there: systemctl start loadd"]
     assert check(three) == (1, far)
+    assert three.out("n1", ["mosctl", "check", "n3"], check=False) == far[1]
+    assert three.out("n1", ["mosctl", "check", "n1"]) == "no problems found on n1"
+    assert three.exec("n1", ["mosctl", "check", "n9"], check=False).stderr == "mosctl: n9: not a member\n"
     # Where migrated does not run, too.
     own = "n2: migrated is not running: systemctl start migrated; journalctl -u migrated shows why it exited"
     assert check(three, "n2") == (1, [own, far[1]])
