@@ -26,15 +26,26 @@ for unit in "$@"; do ln -sf /dev/null /etc/systemd/system/$unit.service; done
 rm -f /etc/systemd/system/*.wants/*
 exec env -i container=moslab PATH=/usr/sbin:/usr/bin:/sbin:/bin /lib/systemd/systemd --unit=basic.target
 """
+# Makes the tree at /mnt the root, with the node's name and devices. Its changes are kept in memory.
+CHANGE_ROOT = """
+mount --make-rprivate / && mkdir /tmp/upper /tmp/work /tmp/root &&
+mount -t overlay -o lowerdir=/mnt,upperdir=/tmp/upper,workdir=/tmp/work system /tmp/root && cd /tmp/root &&
+cp /etc/hosts /etc/hostname etc && : >etc/resolv.conf && mount -t tmpfs -o mode=755 run run &&
+mount --rbind /dev dev && mount --rbind /sys sys && mount -t proc proc proc &&
+pivot_root . mnt && hash -r && umount --lazy /mnt || exit 1
+"""
 
 
 class SystemdNode:
     """Commands run as on a machine of its own, `lab.exec` beside it does not see its processes."""
 
-    def __init__(self, lab, name):
+    def __init__(self, lab, name, tree=None):
+        """It boots this machine's files, or the root `tree`."""
         self.lab, self.name = lab, name
+        if tree:
+            lab.attach(name, str(tree), "/mnt")
         lab.popen(name, ["unshare", "--pid", "--mount", "--fork", "--kill-child",
-                         "sh", "-c", BOOT, "sh", *NOT_HERE],
+                         "sh", "-c", CHANGE_ROOT + BOOT if tree else BOOT, "sh", *NOT_HERE],
                   stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
         self.init = wait_until(
             lambda: lab.exec(name, ["pgrep", "-o", "-x", "systemd"], check=False).stdout.strip(),

@@ -181,6 +181,16 @@ def packages_section(run: Run, _whole: bool) -> None:
         run.section("packages", lambda: python_tests("packages", 7200, ["tests/packages", "-rP"]))
 
 
+def systems_section(run: Run, _whole: bool) -> None:
+    """Drover's own packages and mosctl deploy, on throw-away systems of other releases of Debian."""
+    release = releases.RELEASES[-1]
+    package = str(releases.package_of(release))
+    if run.check("own-packages", command(1800, "tools/package")) and \
+            run.check(f"{release}-package", partial(releases.build_package, release)) and \
+            run.check("systems-setup", command(3600, "tests/systems/prepare", str(BUILD / "systems"), package)):
+        run.section("systems", lambda: python_tests("systems", 3600, ["tests/systems"], RELEASED_PACKAGE=package))
+
+
 def model_section(run: Run, _whole: bool) -> None:
     run.section("model", lambda: python_tests("model", 3600, ["tests/model"]))
 
@@ -231,6 +241,7 @@ SECTIONS: dict[str, Callable[[Run, bool], None]] = {
     "runtimes": runtimes_section,
     "suites": suites_section,
     "packages": packages_section,
+    "systems": systems_section,
     "model": model_section,
     "asan": asan_section,
     "tsan": tsan_section,

@@ -23,11 +23,7 @@ def build(release: str, log: Path) -> int:
     if programs.exists():
         return 0
     tree = programs.with_suffix(".tree")
-    shutil.rmtree(tree, ignore_errors=True)
-    tree.mkdir(parents=True)
-    archive = str(tree / "source.tar")
-    status = (run_logged(log, 60, ["git", "archive", "--output", archive, release]) or
-              run_logged(log, 60, ["tar", "-xf", archive, "-C", str(tree)]) or
+    status = (_check_out(release, tree, log) or
               run_logged(log, 300, ["cmake", "-S", str(tree), "--preset", "release"]) or
               run_logged(log, 3600, ["cmake", "--build", str(tree / "build"), "-j", str(JOBS), "--target",
                                      *TARGETS.get(release, ["programs"])], CCACHE_BASEDIR=str(tree)))
@@ -35,3 +31,28 @@ def build(release: str, log: Path) -> int:
         (tree / "build/bin").rename(programs)
         shutil.rmtree(tree)
     return status
+
+
+def package_of(release: str) -> Path:
+    return programs_of(release).with_suffix(".deb")
+
+
+def build_package(release: str, log: Path) -> int:
+    """Builds a release's Debian package, by its own tools/package, unless it is there."""
+    if package_of(release).exists():
+        return 0
+    tree = programs_of(release).with_suffix(".tree")
+    status = (_check_out(release, tree, log) or
+              run_logged(log, 3600, [str(tree / "tools/package")], CCACHE_BASEDIR=str(tree)))
+    if status == 0:
+        next(tree.glob("build/packages/drover_*.deb")).rename(package_of(release))
+        shutil.rmtree(tree)
+    return status
+
+
+def _check_out(release: str, tree: Path, log: Path) -> int:
+    shutil.rmtree(tree, ignore_errors=True)
+    tree.mkdir(parents=True)
+    archive = str(tree / "source.tar")
+    return (run_logged(log, 60, ["git", "archive", "--output", archive, release]) or
+            run_logged(log, 60, ["tar", "-xf", archive, "-C", str(tree)]))
