@@ -77,6 +77,12 @@ def test_a_job_is_restarted_from_a_checkpoint(system: System) -> None:
     assert system.anna("touch go && mosrun -R ckpt && cat out").stdout.split() == [pid, "end"]
 
 
+def test_a_kernel_that_is_too_old_is_refused(systems: dict[str, System]) -> None:
+    done = systems["oldest"].run("setarch", "x86_64", "--uname-2.6", "/opt/drover/current/install", "--init",
+                                 check=False)
+    assert done.returncode == 1 and done.stderr.endswith(" is too old: use 6.1 or later\n")
+
+
 def test_setup_names_what_an_unknown_system_lacks(systems: dict[str, System]) -> None:
     tools = systems["oldest"].receive(ROOT / "tools")
     done = systems["oldest"].run(f"{tools}/setup", "--no-tests", check=False)

@@ -49,7 +49,11 @@ require_cluster() {
     fail "it belongs to another cluster (/etc/drover/admin.pub)"
 }
 
-require_systemd() { is_booted || fail "systemd is not running"; }
+# Moves need PTRACE_GET_RSEQ_CONFIGURATION of Linux 5.13, and checkpoints SECCOMP_ADDFD_FLAG_SEND of 5.14.
+require_fit_system() {
+  is_booted || fail "systemd is not running" || return 1
+  printf '%s\n' 5.14 "$(uname -r)" | sort -VC || fail "Linux $(uname -r) is too old: use 6.1 or later"
+}
 
 # Prints nothing if there is none.
 installed_version() { readlink $base/current || package_version; }
@@ -159,7 +163,7 @@ remove_new_paths() {
 
 # create_cluster [OPTION...]
 create_cluster() {
-  require_systemd || return 1
+  require_fit_system || return 1
   if [ -e /etc/drover/members ]; then start_node; else "$mosctl" "$@" init && start_node && check_node; fi
 }
 

@@ -66,7 +66,7 @@ Result<std::unique_ptr<Deployment>> Deployment::prepare(const Options& options, 
 
 Result<std::string> Deployment::install(const std::string& host) {
   DROVER_TRY(RootShell shell, enter(host));
-  DROVER_CHECK(shell.run({"require_systemd"}));
+  DROVER_CHECK(shell.run({"require_fit_system"}));
   DROVER_TRY(const std::string before, shell.run({"installed_version"}));
   DROVER_CHECK(shell.run({"begin", archive_.version}));
   Target target{host, std::move(shell), {}};
