@@ -16,7 +16,8 @@ CONFIG = "/etc/drover/drover.conf"
 def released(boot: Callable[..., list[System]]) -> list[System]:
     first, other = systems = boot("released", "released")
     for system in systems:
-        system.sh(f"dpkg -i {system.receive(Path(os.environ['RELEASED_PACKAGE']))}; echo 'lease-seconds = 90' >{CONFIG}")
+        package = system.receive(Path(os.environ["RELEASED_PACKAGE"]))
+        system.sh(f"dpkg -i {package} && echo 'lease-seconds = 90' >{CONFIG}")
     first.sh(f"mosctl init && mosctl add {other.sh('mosctl key')}")
     other.sh("tar -x -C /etc/drover", text=False, input=first.sh("tar -c -C /etc/drover members admin.pub", text=False))
     for system in systems:
