@@ -1,4 +1,5 @@
-"""A disk with Debian 13 as people have it, and Drover's packages as tools/package builds them there."""
+"""Disks with Debian 13 as people have it: with Drover's packages as tools/package builds them there, or with
+the archive of this machine."""
 
 import shutil
 import subprocess
@@ -8,6 +9,7 @@ from machines import ROOT, VM
 
 PLACE = VM / "debian-13"
 DISK, KERNEL, INITRD = PLACE / "disk", PLACE / "vmlinuz", PLACE / "initrd.img"
+ARCHIVE_DISK = PLACE / "archive-disk"
 SYSTEM = ["systemd-sysv", "udev", "dbus", "apparmor", "dkms", "linux-image-cloud-amd64",
           "linux-headers-cloud-amd64", "iproute2", "procps", "busybox-static"]
 # What guest/init does for other machines. The kernel's command line gives systemd the address.
@@ -57,21 +59,36 @@ def _packages(repository: str) -> list[Path]:
 
 
 def build(repository: str) -> None:
+    _build_disk(DISK, repository, _packages(repository), "apt-get -qy install libpam-systemd /root/*.deb")
+
+
+def build_with_archive(repository: str) -> None:
+    """It is unpacked in /root. Root can log in from one machine to another."""
+    _run("tools/package", "archive")
+    files = [*ROOT.glob("build/packages/*.tar.gz"), ROOT / "build/vm-programs/same_clock"]
+    _build_disk(ARCHIVE_DISK, repository, files,
+                """apt-get -qy install --no-install-recommends libpam-systemd openssh-server
+                   cd /root; tar -xf *.tar.gz; mkdir -p .ssh; cd .ssh
+                   ssh-keygen -t ed25519 -N '' -f id_ed25519; cp id_ed25519.pub authorized_keys
+                   echo "* $(cat /etc/ssh/ssh_host_ed25519_key.pub)" >known_hosts""")
+
+
+def _build_disk(disk: Path, repository: str, files: list[Path], script: str) -> None:
     node = PLACE / "node"
     shutil.rmtree(node, ignore_errors=True)
     _run("cp", "-a", _system("bare", repository, SYSTEM), node)
     # Emulated, each boot would spend 40 s on the profiles of programs that are not installed.
     _run("find", node / "etc/apparmor.d", "-maxdepth", 1, "-type", "f", "-delete")
-    _run("cp", *_packages(repository), node / "root")
+    _run("cp", *files, node / "root")
     _run("cp", ROOT / "build/cluster/numbers", node / "usr/local/bin")
     # By Debian's shell: busybox's would take its own programs for the system's.
     (node / "serve").write_text("#!/bin/sh\n" + (ROOT / "tests/vm/guest/serve").read_text())
     (node / "etc/systemd/system/serve.service").write_text(UNIT)
-    _inside(node, """apt-get -q update; apt-get -qy install libpam-systemd /root/*.deb
+    _inside(node, f"""apt-get -q update; {script}
                      useradd -m anna; rm /etc/hostname; chmod +x /serve
                      systemctl add-wants multi-user.target serve""")
     for file in (KERNEL, INITRD):
         shutil.copy(node / file.name, file)
-    DISK.unlink(missing_ok=True)
-    _run("mke2fs", "-q", "-t", "ext4", "-d", node, DISK, "3G")
+    disk.unlink(missing_ok=True)
+    _run("mke2fs", "-q", "-t", "ext4", "-d", node, disk, "3G")
     shutil.rmtree(node)

@@ -1,0 +1,35 @@
+"""The self-contained archive under Debian 13's own kernel, with AppArmor and Yama."""
+
+import json
+
+import pytest
+
+import debian_13
+from machines import Network
+from nodes import Job
+
+pytestmark = pytest.mark.slow
+
+PROFILES = "/sys/kernel/security/apparmor/profiles"
+
+
+@pytest.mark.timeout(1200)
+def test_a_deployed_node_runs_guests_and_tasks_and_is_removed_with_its_profiles(network: Network) -> None:
+    one, two = (network.installed(name, debian_13.KERNEL, debian_13.INITRD, debian_13.ARCHIVE_DISK)
+                for name in ("one", "two"))
+    network.up(one, two)
+    for machine in one, two:
+        machine.run("systemctl is-system-running --wait; sysctl kernel.yama.ptrace_scope=1")
+    one.run("/root/same_clock </dev/null >/dev/null 2>&1 &")
+    two.run(f"/root/same_clock {one.address}")
+    one.run(f"/root/drover-*/install --init && mosctl deploy {two.address}", timeout=600)
+
+    one.run("cd /home/anna; seq 4 | mosrun --tasks=all -r two xargs -P2 -n1 touch && ls 1 2 3 4", user="anna")
+    assert json.loads(one.out("mosstat --last --json", user="anna"))["tasks"]["committed"] > 0
+    job = Job(one, "--protect=off")
+    job.move("two")
+    assert two.out("cat /proc/$(pgrep -x numbers)/attr/current") == "drover-opt-guest (unconfined)"
+
+    one.run(f"mosctl deploy --remove {two.address}", timeout=600)
+    job.finish()
+    assert "drover" not in two.out(f"cat {PROFILES}; ls /etc/apparmor.d /opt")
