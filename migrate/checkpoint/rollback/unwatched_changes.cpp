@@ -32,7 +32,6 @@ class UnwatchedSearch {
   void examine(const std::string& path, const struct stat& status, std::int64_t watched_ns);
   void tell(Finding finding, const std::string& path);
 
-  const Manifest& manifest_;
   const Changes& changes_;
   LocalSocket& parent_;
   std::int64_t began_ns_;  // an earlier restart has changed files before its log began
@@ -43,8 +42,7 @@ class UnwatchedSearch {
 
 UnwatchedSearch::UnwatchedSearch(const Manifest& manifest, const Changes& changes,
                                  const RollbackPlan& plan, LocalSocket& parent)
-    : manifest_(manifest),
-      changes_(changes),
+    : changes_(changes),
       parent_(parent),
       began_ns_(std::max(manifest.taken_ns(), changes.from_ns)),
       ended_ns_(Authorship(manifest, changes, own_boot_ns()).ended_ns()),
