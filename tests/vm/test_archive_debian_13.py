@@ -6,7 +6,7 @@ import pytest
 
 import debian_13
 from machines import Network
-from nodes import Job
+from nodes import Job, wait_for
 
 pytestmark = pytest.mark.slow
 
@@ -24,11 +24,15 @@ def test_a_deployed_node_runs_guests_and_tasks_and_is_removed_with_its_profiles(
     two.run(f"/root/same_clock {one.address}")
     one.run(f"/root/drover-*/install --init && mosctl deploy {two.address}", timeout=600)
 
-    one.run("cd /home/anna; seq 4 | mosrun --tasks=all -r two xargs -P2 -n1 touch && ls 1 2 3 4", user="anna")
-    assert json.loads(one.out("mosstat --last --json", user="anna"))["tasks"]["committed"] > 0
-    job = Job(one, "--protect=off")
+    job = Job(one, "--protect=off", every_ms=1000)
     job.move("two")
     assert two.out("cat /proc/$(pgrep -x numbers)/attr/current") == "drover-opt-guest (unconfined)"
+    # A node with work of its own takes no tasks, and the end of a login is much work here.
+    wait_for(lambda: two.out("systemctl show -P ActiveState user@0") == "inactive", "root has logged out")
+    wait_for(lambda: all(node["load"] < 0.5 for node in json.loads(one.out("mosmon --json"))["nodes"]
+                         if node["node"] == "two"), "it is idle")
+    one.run("cd /home/anna; seq 4 | mosrun --tasks=all -r two xargs -P2 -n1 touch && ls 1 2 3 4", user="anna")
+    assert json.loads(one.out("mosstat --last --json", user="anna"))["tasks"]["committed"] > 0
 
     one.run(f"mosctl deploy --remove {two.address}", timeout=600)
     job.finish()
