@@ -13,6 +13,8 @@
 namespace drover::checkpoint {
 namespace {
 
+constexpr std::chrono::milliseconds kBetweenCriuChecks{1000};
+
 /// CRIU must live to take its code out of the job again, also when a unit is stopped.
 void shield_from_signals() {
   for (const int signal : {SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGTSTP, SIGPIPE, SIGXFSZ})
@@ -46,10 +48,17 @@ Status become_criu(const CriuRun& run, const LocalSocket& socket) {
   return errno_error(run.program);
 }
 
-Status converse(const CriuRun& run, LocalSocket& socket, const criu::Request& request) {
+Status converse(const CriuRun& run, pid_t child, LocalSocket& socket,
+                const criu::Request& request) {
   static_cast<void>(socket.send(encode_message(request)));  // if it has ended, it has said why
   for (Status ours;;) {
-    const auto packet = socket.receive(kForever);
+    const auto packet = socket.receive(run.check ? kBetweenCriuChecks : kForever);
+    if (!packet && packet.error().code == ETIMEDOUT) {
+      Status checked = run.check();
+      if (checked) continue;
+      ::kill(child, SIGKILL);
+      return checked;
+    }
     if (!packet || !*packet) return ours ? unexpected_state("CRIU was killed") : ours;
     DROVER_TRY(const auto response, decode_message<criu::Response>((*packet)->data, "CRIU"));
     if (!response.has_notification()) {
@@ -89,7 +98,7 @@ Status run_criu(const CriuRun& run, criu::Request request) {
     ::_exit(1);
   }
   sockets.second.release().reset();
-  Status outcome = converse(run, sockets.first, request);
+  Status outcome = converse(run, child, sockets.first, request);
   sockets.first.release().reset();
   ::waitpid(child, nullptr, 0);
   return outcome;

@@ -24,6 +24,9 @@ struct CriuRun {
   /// Called at each of CRIU's steps (https://criu.org/Action_scripts), which waits for it. After an
   /// error CRIU undoes what it has done.
   std::function<Status(const criu::Notification&, criu::Options& answer)> notified{};
+  /// Called each second in which CRIU is silent. After an error CRIU is killed, which a dump must
+  /// never be.
+  std::function<Status()> check{};
 };
 
 /// Runs one request to its end, with the options that all of Drover's have. An error of `notified`

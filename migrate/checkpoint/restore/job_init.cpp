@@ -7,6 +7,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <array>
 #include <csignal>
 #include <optional>
@@ -24,6 +25,7 @@
 #include "migrate/checkpoint/rights/capabilities.h"
 #include "migrate/checkpoint/rights/namespaces.h"
 #include "migrate/process_status.h"
+#include "migrate/process_tree.h"
 
 namespace drover::checkpoint {
 namespace {
@@ -38,6 +40,11 @@ sigset_t awaited_signals() {
 void let_go_of_streams() {
   const OwnedFd null(::open("/dev/null", O_RDWR | O_CLOEXEC));
   for (const int stream : {STDIN_FILENO, STDOUT_FILENO, STDERR_FILENO}) ::dup2(null.get(), stream);
+}
+
+bool is_living(pid_t pid) {
+  const auto process = read_process(pid);
+  return process && process->state != 'Z';
 }
 
 class JobInit {
@@ -56,7 +63,8 @@ class JobInit {
   const Checkpoint& checkpoint_;
   LocalSocket& mosrun_;
   OwnedFd outer_proc_;
-  pid_t root_ = 0;  // until it has ended
+  pid_t root_ = 0;           // until it has ended
+  std::vector<pid_t> held_;  // restored, but not running yet
 };
 
 // CRIU cannot dump a process whose session leader is outside of its pid namespace.
@@ -81,7 +89,15 @@ Status JobInit::restore() {
     inherited.set_fd(streams[stream].get());
   }
   run.notified = [this](const criu::Notification& step, criu::Options&) {
+    if (step.script() == "pre-resume") held_.clear();
     return step.script() == "post-restore" ? ask_to_run(step.pid()) : Status{};
+  };
+  // In its last steps CRIU waits for ever for a process that has been killed (criu/cr-restore.c,
+  // restore_root_task).
+  run.check = [this] {
+    return std::ranges::all_of(held_, is_living)
+               ? Status{}
+               : process_gone("the job was killed during its restart");
   };
   DROVER_CHECK(run_criu(run, request));
   // No shell knows of it any more that could continue it.
@@ -94,6 +110,9 @@ Status JobInit::restore() {
 // The fdinfo of a pidfd has the pid that the process has for the /proc through which it is read.
 Status JobInit::ask_to_run(pid_t root) {
   root_ = root;
+  held_ = {root};
+  for (const ProcessGlance& process : glance_at_trees({root}))
+    if (is_living(process.pid)) held_.push_back(process.pid);
   // Only now: had CRIU failed, the next restart would have needed the old logs.
   DROVER_CHECK(ChangeLogs(parent_path(checkpoint_.path))
                    .begin(checkpoint_.manifest.change_log(), settings_.next_log));

@@ -9,7 +9,7 @@ import time
 
 import pytest
 
-from kept_commands import Desk
+from kept_commands import COUNTED, Desk
 from lab import wait_until
 
 KILLS = int(os.environ.get("DROVER_KILLS", "100"))
@@ -66,3 +66,21 @@ def test_every_restart_is_from_a_whole_checkpoint(lab):
     desk.kill(job)
     lines = desk.read("out").split("\n")[:-1]
     assert lines == [str(n) for n in range(len(lines))]
+
+
+@pytest.mark.parametrize("victim", ["sh", "python3"])
+def test_a_restart_ends_if_the_job_is_killed_before_it_runs(lab, victim: str) -> None:
+    desk = Desk(lab(1))
+    job = desk.start("exec mosrun -C ckpt sh -c 'python3 count.py; exit' > out")
+    desk.await_text("out", "50\n")
+    desk.checkpoint("--stop")
+    job.wait(timeout=20)
+    # CRIU is held up before it attaches to the processes that it has restored.
+    desk.lab.popen("n1", ["sh", "-c", "echo; until p=$(pgrep -ox criu); do :; done; exec strace -o /dev/null "
+                          "-e trace=ptrace -e inject=ptrace:delay_enter=500ms -p $p"]).stdout.readline()
+    again = desk.start("exec mosrun -R ckpt")
+    desk.first()
+    desk.run(f"kill -KILL {next(one['pid'] for one in desk.processes() if one['command'] == victim)}")
+    assert again.wait(timeout=20) != 0
+    desk.run("touch more go; mosrun -R ckpt")
+    assert desk.read("out") == COUNTED
