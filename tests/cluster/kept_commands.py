@@ -34,6 +34,7 @@ class Desk:
         self.node = node
         self.user = user
         self.path = f"/home/desk{next(_numbers)}"
+        lab.seal(node)
         lab.exec(node, ["install", "-d", "-o", user, "-g", user, self.path])
         self.write("count.py", COUNTING)
 

@@ -39,6 +39,8 @@ TERMINAL = "terminal"
 
 # In these a node sees nothing of this machine's.
 NODES_OWN = ["/home", "/root", "/var", "/run", "/tmp"]
+# Of this machine's other directories, a node's system consists of these.
+SYSTEM = ["/bin", "/dev", "/etc", "/lib", "/lib64", "/proc", "/sbin", "/sys", "/usr"]
 
 _numbers = itertools.count(1)
 
@@ -103,6 +105,7 @@ class Lab:
         self.nodes = [f"n{i}" for i in range(1, nodes + 1)]
         self._popens = []
         self._illegal_changes = []
+        self._sealed: set[str] = set()
         args = ["up", nodes, "--bin", bin or BIN, *(["--pin"] if pin else [])]
         for option, value in (("--cpus", cpus), ("--rate", rate), ("--rtt", rtt), ("--report-cpus", report_cpus),
                               ("--memory", memory)):
@@ -129,6 +132,18 @@ class Lab:
                 self.exec(node, ["mkdir", "-p", tree])
                 self.attach(node, str(tree), str(tree))
                 self.exec(node, ["mount", "-o", "remount,bind,ro", tree])
+
+    def seal(self, node: str) -> None:
+        """Makes this machine's data read-only on a node, also after a start. A restart from a checkpoint
+        searches all writable overlays: its time and result would depend on what else the machine holds and does."""
+        if node in self._sealed:
+            return
+        self._sealed.add(node)
+        data = [path for path in Path("/").iterdir()
+                if path.is_dir() and not path.is_symlink() and str(path) not in SYSTEM + NODES_OWN]
+        self.exec(node, ["sh", "-ec", """
+            findmnt -ln -S moslab -o TARGET | grep -vx / | xargs -rd '\\n' -n 1 mount -o remount,bind,ro
+            for path; do mount -o rbind,ro "$path" "$path"; done""", "sh", *data])
 
     def moslab(self, verb, *args):
         """Runs a moslab command on this lab and returns its output; raises when it fails."""
@@ -220,6 +235,9 @@ class Lab:
     def start(self, node):
         self.moslab("start", node)
         self._show_trees(node)
+        if node in self._sealed:
+            self._sealed.remove(node)
+            self.seal(node)
 
     def daemon(self, node):
         """The pid of a node's migrated. What it starts has its name, too, at first."""

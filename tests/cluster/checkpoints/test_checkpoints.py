@@ -249,11 +249,11 @@ for name in ("first", "second"):
 
 
 def test_a_library_that_was_replaced_is_in_the_checkpoint(desk):
-    desk.lab.exec("n1", ["sh", "-c", "mkdir -p /opt/old && cp /lib/x86_64-linux-gnu/libz.so.1 /opt/old"])
-    desk.start("LD_LIBRARY_PATH=/opt/old exec mosrun -C ckpt python3 count.py > out")
+    desk.lab.exec("n1", ["sh", "-c", "mkdir -p /usr/old && cp /lib/x86_64-linux-gnu/libz.so.1 /usr/old"])
+    desk.start("LD_LIBRARY_PATH=/usr/old exec mosrun -C ckpt python3 count.py > out")
     desk.await_text("out", "50\n")
-    assert "/opt/old/libz" in desk.read(f"/proc/{desk.first()}/maps")
-    desk.lab.exec("n1", ["rm", "/opt/old/libz.so.1"])
+    assert "/usr/old/libz" in desk.read(f"/proc/{desk.first()}/maps")
+    desk.lab.exec("n1", ["rm", "/usr/old/libz.so.1"])
     desk.checkpoint("--stop")
     desk.run("touch more go; mosrun -R ckpt")
     assert desk.read("out") == COUNTED

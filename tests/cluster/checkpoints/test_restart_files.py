@@ -301,21 +301,21 @@ def test_a_copy_of_the_directory_is_refused_and_moved_checkpoints_are_not(desk: 
 
 
 def test_libraries_are_kept_once_and_outlast_an_upgrade(desk: Desk) -> None:
-    desk.lab.exec("n1", ["install", "-D", "/lib/x86_64-linux-gnu/libz.so.1", "/opt/kept/libz.so.1"])
+    desk.lab.exec("n1", ["install", "-D", "/lib/x86_64-linux-gnu/libz.so.1", "/usr/kept/libz.so.1"])
     job = start(desk, "import zlib; pause(1); pause(2); print(zlib.crc32(b'a'))",
-                "LD_LIBRARY_PATH=/opt/kept exec mosrun -C ckpt python3 job")
+                "LD_LIBRARY_PATH=/usr/kept exec mosrun -C ckpt python3 job")
     desk.checkpoint()
     desk.checkpoint("--stop")
     job.wait(timeout=20)
-    inodes = desk.out("find ckpt -type f -exec cmp -s /opt/kept/libz.so.1 {} ';' -printf '%i '").split()
+    inodes = desk.out("find ckpt -type f -exec cmp -s /usr/kept/libz.so.1 {} ';' -printf '%i '").split()
     assert len(inodes) == 2 and len(set(inodes)) == 1
-    desk.lab.exec("n1", ["sh", "-c", "cd /opt/kept; echo new > new; mv new libz.so.1"])
+    desk.lab.exec("n1", ["sh", "-c", "cd /usr/kept; echo new > new; mv new libz.so.1"])
     again = desk.start("exec mosrun -R ckpt")
     go_to_second_pause(desk)
     for options in ([], [], ["--stop"]):
         desk.checkpoint(*options)
-    assert "/opt/kept/libz.so.1 has changed; the job keeps the checkpoint's" in again.communicate(timeout=20)[1]
-    assert desk.out("touch go2; mosrun -R ckpt; cat /opt/kept/libz.so.1") == "3904355907\nnew"
+    assert "/usr/kept/libz.so.1 has changed; the job keeps the checkpoint's" in again.communicate(timeout=20)[1]
+    assert desk.out("touch go2; mosrun -R ckpt; cat /usr/kept/libz.so.1") == "3904355907\nnew"
 
 
 def test_a_file_that_nfs_keeps_only_while_it_is_open_is_copied(desk: Desk) -> None:
