@@ -74,9 +74,7 @@ class Counter:
     def __init__(self, home: System, node: str) -> None:
         self.home, self.lines = home, 0
         program = """perl -e '$| = 1; print "$$\\n"; print ++$n, "\\n" while <>'"""
-        # A recovery would hide that it was killed.
-        self.process = home.popen(*home.login(f"exec mosrun -l --protect=off {program}"), user=ANNA,
-                                  stdin=subprocess.PIPE)
+        self.process = home.popen(*home.login(f"exec mosrun -l {program}"), user=ANNA, stdin=subprocess.PIPE)
         self.pid = int(self.process.stdout.readline())
         home.anna(f"mosmigrate {self.pid} {node}")
         self.answers_on(node)
@@ -91,3 +89,4 @@ class Counter:
 
     def end(self) -> None:
         assert self.process.communicate(timeout=30) == ("", "") and self.process.returncode == 0
+        assert "recover" not in self.home.sh("journalctl -t migrated"), "that would hide that it was killed"

@@ -52,6 +52,14 @@ TEST(GuestEviction, TheOwnersWorkSendsGuestsAwayAndOtherGuestsDoNot) {
   EXPECT_GT(times(eviction, own, 20), 0);
 }
 
+TEST(GuestEviction, GuestsThatSleepStayOnABusyNode) {
+  GuestEviction eviction;
+  NodeVector own = calm();
+  own.load.runnable = 8;
+  own.load.guests = 0.01;
+  EXPECT_EQ(times(eviction, own, 20), 0);
+}
+
 TEST(GuestEviction, ANodeWithoutGuestsHasNobodyToSend) {
   GuestEviction eviction;
   NodeVector own = short_of_memory();
