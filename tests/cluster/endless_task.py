@@ -9,6 +9,9 @@ from typing import Any
 from lab import PATIENCE, Lab, wait_until
 
 USER = 1000
+LOG = "/var/log/drover/migrated.log"
+# An exec is missed now and then. Such a run must be right too, but proves nothing about tasks.
+RUNS_TO_CATCH = 6
 ENDLESS = 'trap "echo ended; exit 0" TERM; echo began; while :; do :; done'
 BRIEF = "i=0; while [ $i -lt 20000 ]; do i=$((i+1)); done; echo $i"
 # Every child of xargs is a task for n2, and nothing is moved.
@@ -42,11 +45,26 @@ class EndlessTask:
     def __init__(self, lab: Lab, options: Sequence[str] = ON_N2) -> None:
         self.lab = lab
         await_open(lab)
-        self.job = lab.popen("n1", ["mosrun", *options, *EACH_LINE], user=USER, stdin=subprocess.PIPE)
-        self.feed(ENDLESS)
-        first = wait_until(lambda: tasks(lab), 30, "it is a task", 0.1)[0]
+        assert any(self._is_caught(options) for _ in range(RUNS_TO_CATCH)), "no exec was caught"
+        first = tasks(lab)[0]
         self.pid, self.root = first["pid"], first["root_pid"]
         self.await_computing()
+
+    def _is_caught(self, options: Sequence[str]) -> bool:
+        """Starts the job, and ends it if its exec is missed."""
+        def runs_at_home() -> bool:
+            return bool(select.select([self.job.stdout], [], [], 0)[0])
+
+        self.job = self.lab.popen("n1", ["mosrun", *options, *EACH_LINE], user=USER, stdin=subprocess.PIPE)
+        logged = len(self.lab.read("n1", LOG))
+        self.feed(ENDLESS)
+        wait_until(lambda: tasks(self.lab) or runs_at_home(), 30, "it is a task", 0.1)
+        if not runs_at_home():
+            return True
+        assert " task " not in self.lab.read("n1", LOG)[logged:], "it was discarded"
+        self.lab.exec("n1", ["pkill", "-n", "-x", "sh"], user=USER)
+        assert self.job.communicate(timeout=30) == ("began\nended\n", "")
+        return False
 
     def await_computing(self) -> None:
         def used() -> float:

@@ -331,7 +331,8 @@ def observe(fault_lab, case):
         seen.hit = seen.hit or hit in log.read_text()
         seen.stderr = job.error
         heal(fault_lab, case)
-    return clean_up(fault_lab, seen, case.action == "node killed")
+    # After a cut, the daemons' connections take seconds to come back.
+    return clean_up(fault_lab, seen, case.action == "node killed" or case.action.startswith("cut"))
 
 
 def was_recovered(lab: Lab, pid: int) -> bool:
@@ -403,9 +404,8 @@ class Bench:
         for _ in range(width):
             self._labs.put(None)
         self._pool = ThreadPoolExecutor(width)
-        # Those that wait longest first.
-        order = sorted(cases, key=lambda case: case.action != "cut")
-        self._runs = {case: self._pool.submit(self._run, case) for case in order}
+        # In the order of their tests, so that none of those waits for all the others.
+        self._runs = {case: self._pool.submit(self._run, case) for case in cases}
 
     def _run(self, case):
         fault_lab = self._labs.get()

@@ -192,10 +192,13 @@ class Lab:
         """Host pids and names of what runs in a node's pid namespace, nested ones included."""
         found = []
         mark = f"moslab-{self.name}/{node}/"
-        for directory in Path("/proc").glob("[0-9]*"):
+        # On a busy machine, a thread of Python takes seconds for so many reads: each waits for the interpreter's lock.
+        named = subprocess.run(["sh", "-c", 'exec grep -saxF -e "$0" /proc/[0-9]*/comm', "\n".join(names)],
+                               stdout=subprocess.PIPE, errors="replace", check=False).stdout
+        for path, name in (line.split(":", 1) for line in named.splitlines()):
+            directory = Path(path).parent
             try:
-                name = (directory / "comm").read_text(errors="replace").strip()
-                if name not in names or mark not in (directory / "cgroup").read_text():
+                if mark not in (directory / "cgroup").read_text():
                     continue
                 if (directory / "stat").read_text().rsplit(")", 1)[1].split()[0] != "Z":
                     found.append((int(directory.name), name))

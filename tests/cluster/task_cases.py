@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from endless_task import await_open
+from endless_task import RUNS_TO_CATCH, await_open
 from lab import Lab, wait_until
 from spreading import Cluster
 
@@ -25,8 +25,6 @@ WITH_TASKS = "mosrun --tasks=all"
 COMMITTED, DISCARDED, FAILED = "committed", "discarded", "failed"
 SOME_COMMITTED = "some committed"  # of tasks that conflict with each other
 EITHER = "either"  # only the result counts
-# An exec is missed now and then. Such a run must be right too, but proves nothing about tasks.
-RUNS_TO_CATCH = 6
 
 # Only what `$run` starts is a job. `each COUNT AT_ONCE SCRIPT` gives the script its number as $0.
 PRELUDE = """

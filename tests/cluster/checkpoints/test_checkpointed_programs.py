@@ -6,7 +6,7 @@ import shutil
 import pytest
 
 from kept_commands import Desk
-from lab import UNPROTECTED, wait_until
+from lab import TERMINAL, UNPROTECTED, wait_until
 from spreading import Cluster
 
 pytestmark = [pytest.mark.slow, pytest.mark.alone]
@@ -82,7 +82,7 @@ def test_the_result_is_that_of_an_unbroken_run(lab, program, killed):
     nodes = Cluster(lab(2, loadd=True, conf=["lease-seconds = 10", UNPROTECTED])).lab
     expected = unbroken(nodes, program)
     desk = prepared(nodes, program)
-    job = desk.start(f"exec mosrun -l -r n2 -C ckpt --on-loss=restart {PROGRAMS[program][2]}")
+    job = desk.start(f"exec mosrun -l -r n2 -C ckpt --on-loss=restart {PROGRAMS[program][2]}", stderr=TERMINAL)
 
     def computes_away():
         return any(one["state"] == "away" and one["cpu_away_s"] > 0.1 for one in desk.processes())

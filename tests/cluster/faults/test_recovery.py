@@ -1,5 +1,6 @@
 """A process goes on after the loss of its node, and no effect is repeated (docs/protection.md)."""
 
+import functools
 import itertools
 import json
 import os
@@ -62,15 +63,20 @@ def check_recalls(job: FedJob, said: list[str], error: str) -> None:
     assert job.finish() == (0, "".join(f"{line}\n" for line in said), error)
 
 
+@functools.cache
+def plain_output(name: str) -> str:
+    argv, text = WORK[name]
+    return subprocess.run(argv, input=text, text=True, capture_output=True, check=True).stdout.split("\n", 1)[1]
+
+
 def lose_at_frame(faults: FaultLab, name: str, frame: int) -> bool:
     """False if it has ended before."""
     argv, text = WORK[name]
-    expected = subprocess.run(argv, input=text, text=True, capture_output=True, check=True).stdout.split("\n", 1)[1]
     faults.prepare({"n2": f"guest.journal.frame:kill={frame}"})
     job = FedJob(faults.lab, argv)
     status, output, error = job.finish(text)
     assert (status, error) in [(0, ""), (0, recovered_line(job))], f"at frame {frame}"
-    assert output == expected, f"at frame {frame}"
+    assert output == plain_output(name), f"at frame {frame}"
     return bool(error)
 
 
@@ -81,6 +87,7 @@ def test_it_survives_a_loss_in_the_middle_of_its_work(faults: FaultLab, name: st
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(900)  # a whole job for each frame
 @pytest.mark.parametrize("name", WORK)
 def test_it_survives_a_loss_at_every_frame(faults: FaultLab, name: str) -> None:
     frames = next(frame for frame in itertools.count(1) if not lose_at_frame(faults, name, frame))
