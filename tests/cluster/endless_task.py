@@ -61,7 +61,7 @@ class EndlessTask:
         wait_until(lambda: tasks(self.lab) or runs_at_home(), 30, "it is a task", 0.1)
         if not runs_at_home():
             return True
-        assert " task " not in self.lab.read("n1", LOG)[logged:], "it was discarded"
+        assert " task" not in self.lab.read("n1", LOG)[logged:], "it was refused or discarded"
         self.lab.exec("n1", ["pkill", "-n", "-x", "sh"], user=USER)
         assert self.job.communicate(timeout=30) == ("began\nended\n", "")
         return False

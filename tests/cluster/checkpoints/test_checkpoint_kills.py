@@ -81,6 +81,6 @@ def test_a_restart_ends_if_the_job_is_killed_before_it_runs(lab, victim: str) ->
     again = desk.start("exec mosrun -R ckpt")
     desk.first()
     desk.run(f"kill -KILL {next(one['pid'] for one in desk.processes() if one['command'] == victim)}")
-    assert again.wait(timeout=20) != 0
+    assert "the job was killed during its restart" in again.communicate(timeout=20)[1]
     desk.run("touch more go; mosrun -R ckpt")
     assert desk.read("out") == COUNTED
