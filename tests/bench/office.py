@@ -22,6 +22,17 @@ PATH = "/usr/lib/drover:/usr/bin:/bin"
 GAWK = "pool/main/g/gawk/gawk_5.2.1.orig.tar.xz"
 GAWK_SHA256 = "2337a0283b180ec1b9c727973a34781c6478b3ae9bcbdcca0a4dc49861d75a65"
 
+# On nodes of a lab. The first prints a key, which the second reads.
+SSH_CLIENT = f"""[ -e /run/key ] || ssh-keygen -q -t ed25519 -N '' -f /run/key
+chown {USER} /run/key
+printf '%s\\n' 'User peer' 'IdentityFile /run/key' 'StrictHostKeyChecking no' 'UserKnownHostsFile /dev/null' \\
+    'LogLevel error' >/etc/ssh/ssh_config
+cat /run/key.pub"""
+SSH_SERVER = """cat >/run/key.pub
+[ ! -e /run/sshd ] || exit 0
+mkdir /run/sshd; useradd -m -p '*' peer; ssh-keygen -q -t ed25519 -N '' -f /run/host-key
+/usr/sbin/sshd -f /dev/null -h /run/host-key -o AuthorizedKeysFile=/run/key.pub"""
+
 
 def check_packages(driver, cases, more=()):
     """Ends the program with one line if the cases cannot run."""
@@ -131,6 +142,12 @@ class Office(Lab):
                 self.exec(node, ["distccd", "--daemon", "--user", "nobody", "--allow", "10.77.0.1", "--jobs", 2])
         hosts = " ".join(f"{node}/2" for node in [*others, "localhost"])
         return self.run(name, f"DISTCC_HOSTS={hosts}", "DISTCC_DIR=/var/tmp/work", path=f"/usr/lib/distcc:{PATH}")
+
+    def run_with_gnu_parallel(self, name: str) -> tuple[dict[str, float], str]:
+        key = self.out("n1", ["sh", "-ec", SSH_CLIENT])
+        for node in self.nodes[1:]:
+            self.exec(node, ["sh", "-ec", SSH_SERVER], input=key)
+        return self.run(f"{name}-gnu-parallel", "HOSTS=" + ",".join([":", *self.nodes[1:]]))
 
     def moves(self):
         return json.loads(self.out("n1", ["mosstat", "--json", "--moves", 100000]))
