@@ -1,6 +1,7 @@
 """One thing goes wrong at one step of one move: what becomes of the process?"""
 
 import contextlib
+import fcntl
 import json
 import os
 import queue
@@ -9,6 +10,7 @@ import signal
 import socket
 import subprocess
 import time
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
@@ -395,25 +397,37 @@ def documented(actions):
     return found
 
 
+@contextlib.contextmanager
+def machine_slot(number: int) -> Iterator[None]:
+    """Benches that run at the same time share these: among more labs, a cut comes after its step's delay.
+    The first lock makes them take turns."""
+    with open(f"/run/drover-bench-{number}.turn", "w") as turn, open(f"/run/drover-bench-{number}.slot", "w") as slot:
+        fcntl.flock(turn, fcntl.LOCK_EX)
+        fcntl.flock(slot, fcntl.LOCK_EX)
+        fcntl.flock(turn, fcntl.LOCK_UN)
+        yield
+
+
 class Bench:
     """Runs cases side by side, each in a lab that no other case is using."""
 
     def __init__(self, cases, width=8, observe=observe, program="numbers", lease=DEFAULT_LEASE):
         self._observe, self._program, self._lease = observe, program, lease
         self._labs = queue.SimpleQueue()
-        for _ in range(width):
-            self._labs.put(None)
+        for slot in range(width):
+            self._labs.put((slot, None))
         self._pool = ThreadPoolExecutor(width)
         # In the order of their tests, so that none of those waits for all the others.
         self._runs = {case: self._pool.submit(self._run, case) for case in cases}
 
     def _run(self, case):
-        fault_lab = self._labs.get()
+        slot, fault_lab = self._labs.get()
         try:
-            fault_lab = fault_lab or FaultLab(program=self._program, lease=self._lease, protected=True)
-            return self._observe(fault_lab, case)
+            with machine_slot(slot):
+                fault_lab = fault_lab or FaultLab(program=self._program, lease=self._lease, protected=True)
+                return self._observe(fault_lab, case)
         finally:
-            self._labs.put(fault_lab if fault_lab and fault_lab.lab else None)
+            self._labs.put((slot, fault_lab if fault_lab and fault_lab.lab else None))
 
     def result(self, case):
         return self._runs[case].result()
@@ -423,7 +437,7 @@ class Bench:
             run.cancel()
         self._pool.shutdown()
         while not self._labs.empty():
-            fault_lab = self._labs.get()
+            _, fault_lab = self._labs.get()
             if fault_lab:
                 fault_lab.lab.down()
 
