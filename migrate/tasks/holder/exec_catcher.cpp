@@ -6,6 +6,8 @@
 #include <sys/sysinfo.h>
 #include <sys/wait.h>
 
+#include <future>
+
 #include "common/daemon_priority.h"
 #include "common/process/proc_stat.h"
 #include "migrate/process_tree.h"
@@ -13,6 +15,9 @@
 
 namespace drover::tasks {
 namespace {
+
+/// One may never run, on a CPU that real-time work fills.
+constexpr std::chrono::milliseconds kWatchersStartWithin{200};
 
 /// sched_setattr(2)
 struct SchedulingAttributes {
@@ -49,11 +54,19 @@ std::unique_lock<std::mutex> lock_eagerly(std::mutex& mutex) {
 ExecCatcher::ExecCatcher(Holding& holding, std::unique_ptr<ProcessEvents> events)
     : holding_(holding), events_(std::move(events)) {
   ::sched_getaffinity(0, sizeof all_cpus_, &all_cpus_);
-  for (int cpu = 0; cpu < std::min(::get_nprocs_conf(), CPU_SETSIZE); ++cpu)
-    threads_.start([this, cpu] {
+  std::vector<std::future<void>> watchers;
+  for (int cpu = 0; cpu < std::min(::get_nprocs_conf(), CPU_SETSIZE); ++cpu) {
+    std::promise<void> ready;
+    watchers.push_back(ready.get_future());
+    threads_.start([this, cpu, ready = std::move(ready)]() mutable {
       take_precedence_on(cpu);
+      ready.set_value();
       watch(cpu);
     });
+  }
+  // On a busy node the first job could otherwise exec before they have run.
+  const auto deadline = std::chrono::steady_clock::now() + kWatchersStartWithin;
+  for (const auto& watcher : watchers) watcher.wait_until(deadline);
 }
 
 ExecCatcher::~ExecCatcher() {
