@@ -57,7 +57,7 @@ Status converse(const CriuRun& run, pid_t child, LocalSocket& socket,
       Status checked = run.check();
       if (checked) continue;
       ::kill(child, SIGKILL);
-      return checked;
+      return ours ? checked : ours;
     }
     if (!packet || !*packet) return ours ? unexpected_state("CRIU was killed") : ours;
     DROVER_TRY(const auto response, decode_message<criu::Response>((*packet)->data, "CRIU"));
