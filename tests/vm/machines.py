@@ -417,12 +417,15 @@ class Network:
     def all(self):
         return [*self._machines, *self._inner]
 
+    def remove(self, machine: QemuMachine | UserModeLinux) -> None:
+        self._machines.remove(machine)
+        machine.stop()
+        if machine.disk:
+            machine.disk.unlink()
+
     def stop(self):
-        for machine in self._machines:
-            machine.stop()
-            if machine.disk:
-                machine.disk.unlink()
-        self._machines.clear()
+        while self._machines:
+            self.remove(self._machines[0])
 
     def __enter__(self):
         return self

@@ -233,6 +233,7 @@ def test_a_switch_costs_hardly_more(network, machine):
             counted.run(f"insmod {MODULE}")
         runs = [int(counted.out(f"switches {switches}")) for _ in range(5)]
         cost[hooks] = sorted(runs)[2] / switches
+    network.remove(counted)  # it takes a whole CPU even while it is idle
     print(f"instructions a switch: {cost}")
     assert cost["with"] <= 1.02 * cost["without"], cost
 
