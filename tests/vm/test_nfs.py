@@ -167,13 +167,22 @@ def test_a_library_is_mapped_away(home) -> None:
     job.wait(60)
 
 
-def start_with_checkpoint(home: Any, work: str, changes: str) -> tuple[Any, str]:
+def await_watched(home: Any, directory: str) -> None:
+    """In all three mounts. Emulated, that takes longer than a checkpoint waits."""
+    inode = int(home.out(f"stat -c %i {directory}", user="anna"))
+    count = f"cat /proc/[0-9]*/fdinfo/* | grep -o ' ino:{inode:x} sdev:[^ ]*' | sort -u | wc -l"
+    wait_for(lambda: int(home.out(count)) >= 3, f"{directory} is watched")
+
+
+def start_with_checkpoint(home: Any, work: str, changes: str, *changed: str) -> tuple[Any, str]:
     """A job that has made `changes` since its checkpoint, and its pid. It ends once there is a file go2."""
     script = f"pause() {{ echo $$ >at$1; until [ -e go$1 ]; do sleep 1; done; }}; pause 1; {changes}; pause 2"
     job = home.start(f"cd {work}; exec setsid mosrun -C ckpt -A 0 sh -ec '{script}' </dev/null >log 2>&1",
                      user="anna")
     pid = wait_for(lambda: home.out(f"cat {work}/at1", user="anna", check=False), "the job has started")
     assert not json.loads(home.out(f"mosctl checkpoint --json {pid}", user="anna", timeout=120)).get("warning")
+    for directory in changed:
+        await_watched(home, directory)
     home.run(f"touch {work}/go1", user="anna")
     wait_for(lambda: home.out(f"cat {work}/at2", user="anna", check=False), "it has made its changes")
     return job, pid
@@ -192,7 +201,8 @@ def test_a_restart_undoes_the_jobs_changes_and_leaves_those_of_others(home: Any)
     home.run("mkdir -p /export/data/far; chown anna /export/data/far")
     home.run(f"mkdir {work}; cd {work}; echo 1 | tee rows in task", user="anna")
     job, pid = start_with_checkpoint(home, work, "cat in >>rows; rm in; mv task taken; echo 2 >>new; "
-                                     "mkdir /cached/data/far/lock; echo 3 >>/cached/data/far/rows")
+                                     "mkdir /cached/data/far/lock; echo 3 >>/cached/data/far/rows",
+                                     work, "/cached/data/far")
     home.run(f"cd {work}; echo 4 >theirs; kill -9 {pid}", user="anna")
     job.wait(60)
     home.run(f"cd {work}; touch go2; setsid mosrun -R ckpt", user="anna", timeout=120)

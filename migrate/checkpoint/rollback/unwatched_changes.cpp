@@ -1,8 +1,11 @@
 #include "migrate/checkpoint/rollback/unwatched_changes.h"
 
+#include <fcntl.h>
 #include <fmt/format.h>
 #include <fmt/ranges.h>
+#include <linux/magic.h>
 #include <sys/prctl.h>
+#include <sys/statfs.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -21,6 +24,19 @@ namespace {
 /// The first byte of a packet from the searching process. A path follows.
 enum class Finding : char { kObstacle, kDoubt, kSearched };
 
+/// The same through every mount of a file, until it changes. Empty if it is missing or has hard
+/// links. Two mounts of an NFS export may be two devices (nfs(5), "sharecache"), so there the ctime
+/// has to tell files of one inode number apart.
+std::string identity_across_mounts(const std::string& path) {
+  const OwnedFd file(::open(path.c_str(), O_PATH | O_NOFOLLOW | O_CLOEXEC));
+  struct stat status {};
+  struct statfs system {};
+  if (!file || ::fstat(file.get(), &status) < 0 || ::fstatfs(file.get(), &system) < 0) return "";
+  if (!S_ISDIR(status.st_mode) && status.st_nlink > 1) return "";
+  return fmt::format("{} {} {} {}", system.f_type == NFS_SUPER_MAGIC ? 0 : status.st_dev,
+                     status.st_ino, in_ns(status.st_ctim), status.st_size);
+}
+
 class UnwatchedSearch {
  public:
   UnwatchedSearch(const Manifest& manifest, const Changes& changes, const RollbackPlan& plan,
@@ -30,6 +46,7 @@ class UnwatchedSearch {
  private:
   void examine_directory(const std::string& directory);
   void examine(const std::string& path, const struct stat& status, std::int64_t watched_ns);
+  bool is_planned_through_another_mount(const std::string& path, ino_t inode);
   void tell(Finding finding, const std::string& path);
 
   const Changes& changes_;
@@ -37,6 +54,7 @@ class UnwatchedSearch {
   std::int64_t began_ns_;  // an earlier restart has changed files before its log began
   std::int64_t ended_ns_;
   std::set<std::string> planned_;
+  std::multimap<ino_t, std::string> planned_inodes_;  // filled at the first finding
   std::set<std::string> searched_;
 };
 
@@ -96,10 +114,23 @@ void UnwatchedSearch::examine(const std::string& path, const struct stat& status
     return;
   const bool is_users = status.st_uid == ::geteuid();
   if (!is_users && ::access(path.c_str(), W_OK) < 0) return;
+  if (is_planned_through_another_mount(path, status.st_ino)) return;
   const bool is_hidden =
       (S_ISDIR(status.st_mode) ? path : parent_path(path)).find("/.") != std::string::npos;
   const bool is_likely = is_users && !is_hidden && in_ns(status.st_ctim) <= ended_ns_;
   tell(is_likely ? Finding::kObstacle : Finding::kDoubt, path);
+}
+
+bool UnwatchedSearch::is_planned_through_another_mount(const std::string& path, ino_t inode) {
+  if (planned_inodes_.empty())
+    for (const std::string& planned : planned_)
+      if (struct stat status{}; ::lstat(planned.c_str(), &status) == 0)
+        planned_inodes_.emplace(status.st_ino, planned);
+  const auto [first, end] = planned_inodes_.equal_range(inode);
+  return std::any_of(first, end, [&](const auto& planned) {
+    const std::string identity = identity_across_mounts(path);
+    return !identity.empty() && identity == identity_across_mounts(planned.second);
+  });
 }
 
 void UnwatchedSearch::tell(Finding finding, const std::string& path) {

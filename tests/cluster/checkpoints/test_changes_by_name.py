@@ -104,3 +104,11 @@ def test_a_job_restarts_beside_unwatched_directories(desk: Desk, far: str) -> No
     desk.run(f"touch {own}/.cache")
     done = desk.run("mosrun -R ckpt && cat a/b/c")
     assert done.stdout == "once" and done.stderr.endswith(f"which were not watched: {own}/.cache\n")
+
+
+@pytest.mark.parametrize("far", ["btrfs"], indirect=True)
+def test_a_job_restarts_beside_a_second_mount_of_its_files(desk: Desk, far: str) -> None:
+    beyond(desk, far, "root")
+    desk.lab.exec("n1", ["sh", "-ec", f"mkdir /second; mount --bind {desk.path}/.. /second"])
+    crash_after(desk, "os.mkdir('a'); open('a/b', 'x').write('once')")
+    assert desk.out("mosrun -R ckpt && cat a/b") == "once"
