@@ -364,7 +364,7 @@ class Network:
         disk = initrd(name, kernel, [VM / f"{archive}.cpio" for archive in archives])
         made = QemuMachine(name, number, kernel, memory, cpus, [
             "-cpu", cpu, "-kernel", str(VM / "kernels" / kernel / "vmlinuz"), "-initrd", str(disk),
-            "-append", f"console=ttyS0 loglevel=4 panic=-1 NAME={name} ADDRESS=10.78.0.{number} {options}",
+            "-append", f"console=ttyS0 loglevel=5 panic=-1 NAME={name} ADDRESS=10.78.0.{number} {options}",
             *devices], emulation=emulation)
         made.disk = disk
         self._machines.append(made)

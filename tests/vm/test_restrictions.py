@@ -3,7 +3,7 @@ CPUs, some of which are two threads of one core."""
 
 import pytest
 
-from machines import CPU
+from machines import CPU, IN_TURN
 from nodes import Job, found_cluster, go_there_and_back, known_nodes, wait_for
 
 pytestmark = pytest.mark.slow
@@ -22,8 +22,8 @@ def nodes(network):
     """By name: one with eight CPUs on four cores, and one with two."""
     # The emulated CPU is AMD's by default, and as such has one thread a core.
     machines = [network.machine("wide", kernel="6.1", cpus="8,cores=4,threads=2",
-                                cpu=f"{CPU},vendor=GenuineIntel"),
-                network.machine("narrow", kernel="6.1", cpus=2)]
+                                cpu=f"{CPU},vendor=GenuineIntel", emulation=IN_TURN),
+                network.machine("narrow", kernel="6.1", cpus=2, emulation=IN_TURN)]
     network.up(*machines)
     for machine in machines:
         machine.run("echo 1 >/proc/sys/kernel/yama/ptrace_scope; "
