@@ -24,6 +24,7 @@ def nodes(network):
     return {machine.name: machine for machine in machines}
 
 
+@pytest.mark.timeout(600)
 @pytest.mark.parametrize("name, other", [(OLD, NEW), (NEW, OLD)])
 def test_no_page_is_stale(nodes, name, other):
     home = nodes[name]
@@ -32,6 +33,10 @@ def test_no_page_is_stale(nodes, name, other):
     pid = wait_for(lambda: home.out("head -n 1 /home/anna/out", check=False), "its pid")
     for target in [other, "home"] * ROUND_TRIPS:
         done = home.run(f"mosmigrate {pid} {target}", user="anna", check=False)
+        if "another process is writing" in done.stderr:
+            # It leaves while the writer rests, so that homecomings meet that, too.
+            done = home.run(f"writer=$(cat /proc/{pid}/task/{pid}/children); trap 'kill -CONT $writer' EXIT; "
+                            f"kill -STOP $writer; mosmigrate {pid} {target}", user="anna", check=False)
         assert done.returncode == 0 or ASK_AGAIN.search(done.stderr), done.stderr
     home.run("touch /home/anna/enough")
     running.wait(PATIENCE)
