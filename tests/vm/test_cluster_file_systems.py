@@ -19,6 +19,7 @@ LEASE_S = 20
 # The kernel and GlusterFS's client each keep attributes for a second.
 GLUSTER_CACHES_S = 3
 ROUNDS = 20  # of programs/file_user.c
+GATE = "/proc/sys/kernel/domainname"  # home's; no fact is kept of it
 
 
 def on(*mounts: str) -> Any:
@@ -46,6 +47,18 @@ class Work:
         """Each has its number in $0."""
         return self.home.start(f"cd {self.path}; seq {count} | mosrun --tasks=all -r other "
                                f"xargs -P2 -n1 /bin/sh -c '{script}' | cat", user="anna")
+
+    def close_gate(self) -> str:
+        """Gives a command for tasks that waits until the gate is opened."""
+        self.home.write(GATE, "wait")
+        self.by_writer(f"""echo 'BEGIN {{ while ($0 != "go") {{
+            for (n = 0; n < 1000; n++); getline <"{GATE}"; close("{GATE}") }} }}' >wait.awk""")
+        return "/bin/awk -f wait.awk"
+
+    def open_gate_after(self, change: str, waits_on: QemuMachine) -> None:
+        waits_on.run("until pidof awk; do sleep 5; done")  # seldom: guests get only the CPU time that is left
+        self.by_writer(change)
+        self.home.write(GATE, "go")
 
     def task_counts(self) -> dict:
         return json.loads(self.at_home("mosstat --last --json"))["tasks"]
@@ -203,29 +216,22 @@ def test_a_job_outlasts_a_machine_that_hangs_with_a_lock(work: Work, job: FileUs
 
 @on("ocfs2", "gluster-uncached")
 def test_tasks_write_files_and_share_a_log_with_another_machine(work: Work) -> None:
+    """The writer appends while the tasks wait. OCFS2 itself loses one of two simultaneous appends: it reads the
+    size before it locks the inode (ocfs2_file_write_iter() in the kernel)."""
     work.by_writer("seq 1000 >input; echo w0 >log")
-    appending = work.writer.start(f"cd {work.path}; until [ -e stop ]; do n=$((n + 1)); echo w$n >>log; sleep 0.2;"
-                                  "done; echo $n", user="anna")
-    done = work.start_tasks(4, "mkdir $0; cat input >$0/new; mv $0/new $0/f; echo $0 >>log").wait(PATIENCE)
-    work.at_home("touch stop")
-    theirs = [f"w{n}" for n in range(int(appending.wait(PATIENCE).stdout) + 1)]
-    assert done.stderr == ""
+    running = work.start_tasks(4, f"mkdir $0; cat input >$0/new; mv $0/new $0/f; echo $0 >>log; {work.close_gate()}")
+    work.open_gate_after("echo w1 >>log", work.other if work.mount == "ocfs2" else work.home)
+    assert running.wait(PATIENCE).stderr == ""
     work.by_writer("for n in 1 2 3 4; do cmp $n/f input; done")
-    assert sorted(work.by_writer("cat log").split()) == sorted([*"1234", *theirs])
+    assert sorted(work.by_writer("cat log").split()) == [*"1234", "w0", "w1"]
     assert work.task_counts()["committed"] == (4 if work.mount == "ocfs2" else 0)
 
 
 @on("ocfs2", "gluster")
 def test_a_task_whose_input_changes_is_run_again(work: Work) -> None:
-    """It waits for a file in home's /proc, of which no fact is kept."""
-    gate = "/proc/sys/kernel/domainname"
-    work.home.write(gate, "wait")
-    work.by_writer(f"""echo old >input; touch -d 2020-01-01 input; echo 'BEGIN {{ while ($0 != "go") {{
-        for (n = 0; n < 1000; n++); getline <"{gate}"; close("{gate}") }} }}' >wait.awk""")
-    running = work.start_tasks(1, "read -r word <input; /bin/awk -f wait.awk; echo $word")
-    work.other.run("until pidof awk; do sleep 5; done")  # seldom: guests get only the CPU time that is left
-    work.by_writer("echo new 1<>input; touch -d 2020-01-01 input")
-    work.home.write(gate, "go")
+    work.by_writer("echo old >input; touch -d 2020-01-01 input")
+    running = work.start_tasks(1, f"read -r word <input; {work.close_gate()}; echo $word")
+    work.open_gate_after("echo new 1<>input; touch -d 2020-01-01 input", work.other)
     assert running.wait(PATIENCE).stdout == "new\n"
     counts = work.task_counts()
     assert (counts["committed"], counts["discarded"]) == (1, 1), counts
