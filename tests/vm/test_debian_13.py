@@ -232,6 +232,7 @@ def test_a_guest_that_grows_is_sent_home_and_the_nodes_own_work_lives(without_lo
     one.run("systemctl stop grows")
 
 
+@pytest.mark.timeout(900)  # two emulated boots and a shutdown, of up to two minutes each
 def test_a_job_in_a_session_is_checkpointed_at_shutdown_and_restarted_under_yama(network):
     one, other = joined(network, "five", "six")
     restrict = "echo 1 >/proc/sys/kernel/yama/ptrace_scope"
