@@ -174,16 +174,20 @@ def await_watched(home: Any, directory: str) -> None:
     wait_for(lambda: int(home.out(count)) >= 3, f"{directory} is watched")
 
 
-def start_with_checkpoint(home: Any, work: str, changes: str, *changed: str) -> tuple[Any, str]:
-    """A job that has made `changes` since its checkpoint, and its pid. It ends once there is a file go2."""
+def start_with_checkpoint(home: Any, work: str, changes: str, *changed: str, before: str = ":") -> tuple[Any, str]:
+    """A job that has made `changes` since its checkpoint, and its pid. It ends once there is a file go2.
+    `before`: what another process does between the checkpoint and the changes."""
     script = f"pause() {{ echo $$ >at$1; until [ -e go$1 ]; do sleep 1; done; }}; pause 1; {changes}; pause 2"
     job = home.start(f"cd {work}; exec setsid mosrun -C ckpt -A 0 sh -ec '{script}' </dev/null >log 2>&1",
                      user="anna")
     pid = wait_for(lambda: home.out(f"cat {work}/at1", user="anna", check=False), "the job has started")
-    assert not json.loads(home.out(f"mosctl checkpoint --json {pid}", user="anna", timeout=120)).get("warning")
+    checkpoint = f"mosctl checkpoint --json {pid}"
+    assert not json.loads(home.out(checkpoint, user="anna", timeout=120)).get("warning")
     for directory in changed:
         await_watched(home, directory)
-    home.run(f"touch {work}/go1", user="anna")
+    if changed:
+        home.run(checkpoint, user="anna")  # one at which the first search is over
+    home.run(f"{before} && touch {work}/go1", user="anna")
     wait_for(lambda: home.out(f"cat {work}/at2", user="anna", check=False), "it has made its changes")
     return job, pid
 
@@ -208,3 +212,18 @@ def test_a_restart_undoes_the_jobs_changes_and_leaves_those_of_others(home: Any)
     home.run(f"cd {work}; touch go2; setsid mosrun -R ckpt", user="anna", timeout=120)
     assert home.out(f"cd {work}; cat rows taken new /cached/data/far/rows theirs", user="anna").split() == \
         ["1", "1", "1", "2", "3", "4"]
+
+
+@pytest.mark.parametrize("name", ["new", "replaced"])
+def test_a_restart_does_not_repeat_a_change_in_a_directory_that_the_server_has_made(home: Any, name: str) -> None:
+    """It is refused, unless a repeated search has found the directory in time."""
+    work, spool = f"/cached/anna/{name}", f"anna/spool-{name}"
+    rows = f"/home/{spool}/{name}/rows"
+    home.run(f"mkdir {work} /home/{spool} /home/{spool}/replaced", user="anna")
+    job, pid = start_with_checkpoint(home, work, f"echo 1 >>{rows}", work, f"/home/{spool}/replaced",
+                                     before=f"cd /export/{spool} && rmdir replaced && mkdir {name}")
+    home.run(f"kill -9 {pid}")
+    job.wait(60)
+    done = home.run(f"cd {work}; touch go2; setsid mosrun -R ckpt", user="anna", check=False)
+    assert home.out(f"cat {rows}", user="anna") == "1"
+    assert done.returncode == 0 or f"/{spool}/{name}/rows was not watched and has changed" in done.stderr

@@ -35,7 +35,7 @@ struct Changes {
   std::set<std::uint64_t> unused_pipes;      ///< since the job began, or was restarted
   std::set<std::uint64_t> used_pipes;
   std::set<std::string> partly_watched;                    ///< as in the ChangeRecord
-  std::map<std::uint64_t, std::int64_t> watched_since_ns;  ///< directories there, by stable_hash
+  std::map<std::uint64_t, std::int64_t> watched_since_ns;  ///< directories there, by directory_key
   std::int64_t from_ns = 0;                                ///< when the first log began
   std::int64_t until_ns = 0;  ///< all before is here; 0 if the job was not watched
   bool is_complete = false;   ///< and the job had ended by then

@@ -13,6 +13,7 @@
 #include <array>
 #include <thread>
 
+#include "migrate/checkpoint/changes/file_handle.h"
 #include "migrate/checkpoint/files/paths.h"
 #include "migrate/checkpoint/rights/capabilities.h"
 #include "migrate/shared_file_systems.h"
@@ -22,30 +23,12 @@ namespace {
 
 constexpr std::uint64_t kNameEvents = FAN_CREATE | FAN_DELETE | FAN_MOVE | FAN_ATTRIB | FAN_ONDIR;
 constexpr std::uint64_t kWriteEvents = FAN_MODIFY | FAN_CLOSE_WRITE;
-constexpr int kAtHandleFid = 0x200;  // AT_HANDLE_FID, Linux 6.5
 constexpr char kOwnMounts[] = "/proc/self/mounts";
 /// Nobody keeps data in these; to look at the first would mount something.
 constexpr std::array<std::string_view, 17> kUnwatchedTypes = {
     "autofs",  "proc",        "sysfs",    "devtmpfs", "devpts",     "cgroup",
     "cgroup2", "mqueue",      "debugfs",  "tracefs",  "securityfs", "bpf",
     "pstore",  "binfmt_misc", "configfs", "efivarfs", "nsfs"};
-
-struct HandleSpace {
-  alignas(file_handle) std::array<char, sizeof(file_handle) + MAX_HANDLE_SZ> bytes{};
-  file_handle* get() { return reinterpret_cast<file_handle*>(bytes.data()); }
-};
-
-/// As events have it; empty if there is none.
-std::string handle_of(const std::string& path) {
-  for (const int flags : {kAtHandleFid, 0}) {
-    HandleSpace space;
-    space.get()->handle_bytes = MAX_HANDLE_SZ;
-    int mount = 0;
-    if (::name_to_handle_at(AT_FDCWD, path.c_str(), space.get(), &mount, flags) == 0)
-      return {space.bytes.data(), sizeof(file_handle) + space.get()->handle_bytes};
-  }
-  return "";
-}
 
 OwnedFd open_fanotify(unsigned flags) {
   const RaisedCapability admin(CAP_SYS_ADMIN);
@@ -59,6 +42,11 @@ OwnedFd open_fanotify_for_names() { return open_fanotify(FAN_REPORT_DFID_NAME_TA
 
 OwnedFd open_watched(const std::string& path) {
   return OwnedFd(::open(path.c_str(), O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC));
+}
+
+bool is_below_unreadable(std::string path) {
+  while (path != "/" && open_watched(path)) path = parent_path(path);
+  return path != "/";
 }
 
 bool mark_file_system(const OwnedFd& group, std::uint64_t events, const OwnedFd& directory) {
@@ -141,19 +129,21 @@ bool FileEvents::watch_directory(const std::string& path, bool is_new) {
   const bool is_known = !handle.empty() && directories_.size() < kMostDirectories;
   if (is_known) directories_[{device, handle}] = found_[{device, handle}] = path;
   if (mount_points_.contains(device)) return true;
+  // Before the mark: another machine may replace the directory at any time.
+  const std::uint64_t key = directory_key(path);
   OwnedFd& group = marked_[device];
   if (!group) group = open_fanotify_for_names();
   if (is_known &&
       ::fanotify_mark(group.get(), FAN_MARK_ADD, kNameEvents | kWriteEvents | FAN_EVENT_ON_CHILD,
                       directory.get(), nullptr) == 0) {
-    watched_.add(path, is_new);
+    watched_.add(path, key, is_new);
     return true;
   }
   directories_.erase({device, handle});
   if (!std::exchange(has_tried_inotify_, true))
     if (auto opened = InotifyEvents::open()) inotify_ = *std::move(opened);
   if (!inotify_ || !inotify_->watch(path)) return false;
-  watched_.add(path, is_new);
+  watched_.add(path, key, is_new);
   return true;
 }
 
@@ -169,7 +159,7 @@ void FileEvents::watch_around(const std::string& path) {
     highest = top;
   }
   // The search from its mount point may not get there.
-  if (left == 0) search_later(highest);
+  if (left == 0 || (!highest.empty() && is_below_unreadable(highest))) search_later(highest);
 }
 
 // Writes are read first and given last, so that none comes before the creation of its file.
@@ -182,8 +172,8 @@ FileEvents::Batch FileEvents::take() {
   });
   // One that has two names, by a bind mount, keeps the one that a job knows.
   searches_.take_turn([this](const std::string& path, bool is_users) {
-    if (!is_marked(path)) return watch_found(path, is_users, /*is_new=*/false);
-    watched_.add(path, /*is_new=*/false);
+    if (!is_marked_by_other_name(path)) return watch_found(path, is_users, /*is_new=*/false);
+    watched_.add(path, directory_key(path), /*is_new=*/false);
     return true;
   });
   found_.clear();
@@ -273,8 +263,8 @@ bool FileEvents::watch_found(const std::string& path, bool is_users, bool is_new
   return !is_users;
 }
 
-bool FileEvents::is_marked(const std::string& path) const {
-  if (inotify_ && inotify_->knows(path)) return true;
+bool FileEvents::is_marked_by_other_name(const std::string& path) const {
+  if (inotify_ && inotify_->knows_by_other_name(path)) return true;
   struct stat status {};
   if (::lstat(path.c_str(), &status) < 0) return false;
   const auto known = directories_.find({status.st_dev, handle_of(path)});

@@ -71,7 +71,7 @@ class FileEvents {
   bool watch_mount(const std::string& path);
   void search_later(const std::string& top);
   bool watch_found(const std::string& path, bool is_users, bool is_new);
-  bool is_marked(const std::string& path) const;
+  bool is_marked_by_other_name(const std::string& path) const;
   void watch_tree(const std::string& top, std::size_t& left, bool is_new);
   void add_write(const fanotify_event_metadata& event, Batch& batch);
   void add_named(const fanotify_event_metadata& event, std::string_view info, dev_t device,

@@ -55,10 +55,11 @@ bool InotifyEvents::watch(const std::string& path) {
   return true;
 }
 
-bool InotifyEvents::knows(const std::string& path) const {
+bool InotifyEvents::knows_by_other_name(const std::string& path) const {
   const auto watch = watches_.find(inode_at(path));
   if (watch == watches_.end() || !directories_.contains(watch->second)) return false;
-  return inode_at(directories_.at(watch->second).path) == watch->first;
+  const std::string& known = directories_.at(watch->second).path;
+  return known != path && inode_at(known) == watch->first;
 }
 
 // An event is queued before its signal, so sources are read first. If a directory has lost its

@@ -32,8 +32,8 @@ class InotifyEvents {
 
   /// Also for one that has got another name. False if it cannot be watched.
   bool watch(const std::string& path);
-  /// Whether it is watched, under a name that it still has.
-  bool knows(const std::string& path) const;
+  /// Whether it is watched, under another name that it still has.
+  bool knows_by_other_name(const std::string& path) const;
   /// It takes at most half of the watches that the user may have.
   bool is_half_full() const { return directories_.size() >= most_watches_ / 2; }
 

@@ -8,6 +8,7 @@ void SearchQueue::add(const std::string& top, dev_t device, bool has_server) {
   if (!has_server_.try_emplace({top, device}, has_server).second) return;
   waiting_.push_back(top);
   partly_watched_.insert(top);
+  if (has_server) with_gaps_.insert(top);
   added_at_ = Clock::now();
 }
 

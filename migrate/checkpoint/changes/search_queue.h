@@ -23,7 +23,7 @@ class SearchQueue {
   static constexpr int kRepeatOneIn = 50;
 
   /// Unless it has been added before. `has_server`: other machines make directories there
-  /// unnoticed.
+  /// unnoticed, so it stays partly watched.
   void add(const std::string& top, dev_t device, bool has_server);
   /// Queues those with a server again, if that is due.
   void repeat();

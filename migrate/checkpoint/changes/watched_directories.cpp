@@ -1,13 +1,28 @@
 #include "migrate/checkpoint/changes/watched_directories.h"
 
+#include <sys/statfs.h>
+
+#include <utility>
+
+#include "migrate/checkpoint/changes/file_handle.h"
 #include "migrate/checkpoint/files/paths.h"
+#include "migrate/shared_file_systems.h"
 
 namespace drover::checkpoint {
 
-void WatchedDirectories::add(const std::string& path, bool is_new) {
-  const std::uint64_t hash = stable_hash(path);
+bool is_shared_directory(const std::string& path) {
+  struct statfs system {};
+  return ::statfs(path.c_str(), &system) == 0 && is_shared_file_system(system.f_type);
+}
+
+std::uint64_t directory_key(const std::string& path) {
+  return stable_hash(is_shared_directory(path) ? path + handle_of(path) : path);
+}
+
+void WatchedDirectories::add(const std::string& path, std::uint64_t key, bool is_new) {
   if (all_.size() >= kMostKept) return;
-  if (all_.insert(hash).second || is_new) (is_new ? new_ : found_).push_back(hash);
+  if (std::exchange(all_[stable_hash(path)], key) != key || is_new)
+    (is_new ? new_ : found_).push_back(key);
 }
 
 void WatchedDirectories::remove(const std::string& path) { all_.erase(stable_hash(path)); }
@@ -19,7 +34,7 @@ void WatchedDirectories::tell(const std::set<std::string>& partly_watched, Told&
     if (told.partly_watched.insert(top).second) next.add_partly_watched(top);
   if (told.partly_watched.empty() || told.directories >= kMostKept) return;
   if (is_first) {
-    next.mutable_watched()->Add(all_.begin(), all_.end());
+    for (const auto& [hash, key] : all_) next.add_watched(key);
   } else {
     next.mutable_watched()->Add(new_.begin(), new_.end());
     next.mutable_watched_from_now()->Add(found_.begin(), found_.end());

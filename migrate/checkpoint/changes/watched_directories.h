@@ -3,12 +3,18 @@
 
 #include <set>
 #include <string>
-#include <unordered_set>
+#include <unordered_map>
 #include <vector>
 
 #include "migrate/checkpoint/change_log.pb.h"
 
 namespace drover::checkpoint {
+
+/// With other machines.
+bool is_shared_directory(const std::string& path);
+/// Stands for a directory in a change log: the stable_hash of its path, followed by its handle
+/// where another machine may put a new directory in its place.
+std::uint64_t directory_key(const std::string& path);
 
 class WatchedDirectories {
  public:
@@ -16,7 +22,7 @@ class WatchedDirectories {
   static constexpr std::size_t kMostKept = 1'000'000;
 
   /// `is_new`: it has only just got that name, so nothing in it was missed.
-  void add(const std::string& path, bool is_new);
+  void add(const std::string& path, std::uint64_t key, bool is_new);
   void remove(const std::string& path);
 
   /// What one log has.
@@ -30,7 +36,7 @@ class WatchedDirectories {
   void end_round();
 
  private:
-  std::unordered_set<std::uint64_t> all_;
+  std::unordered_map<std::uint64_t, std::uint64_t> all_;  // keys, by the hash of the path
   // Of this round.
   std::vector<std::uint64_t> new_;
   std::vector<std::uint64_t> found_;

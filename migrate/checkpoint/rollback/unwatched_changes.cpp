@@ -14,6 +14,7 @@
 
 #include "common/local/socket.h"
 #include "migrate/checkpoint/changes/directory_search.h"
+#include "migrate/checkpoint/changes/watched_directories.h"
 #include "migrate/checkpoint/files/paths.h"
 #include "migrate/checkpoint/rollback/authorship.h"
 #include "migrate/checkpoint/store/closed_files.h"
@@ -95,7 +96,7 @@ void UnwatchedSearch::run() {
 }
 
 void UnwatchedSearch::examine_directory(const std::string& directory) {
-  const auto watched = changes_.watched_since_ns.find(stable_hash(directory));
+  const auto watched = changes_.watched_since_ns.find(directory_key(directory));
   const std::int64_t since_ns =
       watched == changes_.watched_since_ns.end() ? INT64_MAX : watched->second;
   if (since_ns <= began_ns_) return;
@@ -106,18 +107,21 @@ void UnwatchedSearch::examine_directory(const std::string& directory) {
       examine(path, status, since_ns);
 }
 
-// A change after the job's end may hide one before it.
+// A change after the job's end may hide one before it. So may one after the directory was found,
+// which can be long after another machine has made it.
 void UnwatchedSearch::examine(const std::string& path, const struct stat& status,
                               std::int64_t watched_ns) {
-  if (latest_ns(status.st_ctim) < began_ns_ || in_ns(status.st_ctim) > watched_ns ||
-      planned_.contains(path) || is_checkpoint_entry(path) || birth_ns(path) > ended_ns_)
+  if (latest_ns(status.st_ctim) < began_ns_ || planned_.contains(path) ||
+      is_checkpoint_entry(path) || birth_ns(path) > ended_ns_)
     return;
+  if (in_ns(status.st_ctim) > watched_ns && !is_shared_directory(parent_path(path))) return;
   const bool is_users = status.st_uid == ::geteuid();
   if (!is_users && ::access(path.c_str(), W_OK) < 0) return;
   if (is_planned_through_another_mount(path, status.st_ino)) return;
   const bool is_hidden =
       (S_ISDIR(status.st_mode) ? path : parent_path(path)).find("/.") != std::string::npos;
-  const bool is_likely = is_users && !is_hidden && in_ns(status.st_ctim) <= ended_ns_;
+  const bool is_likely =
+      is_users && !is_hidden && in_ns(status.st_ctim) <= std::min(watched_ns, ended_ns_);
   tell(is_likely ? Finding::kObstacle : Finding::kDoubt, path);
 }
 

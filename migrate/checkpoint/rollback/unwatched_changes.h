@@ -1,6 +1,7 @@
-// Where directories are marked one by one (file_events.h), there may be too many. The change log
-// says which were watched, and a restart looks through the others for what has changed since the
-// checkpoint. A ctime does not tell who has done that, so nothing there is undone.
+// Where directories are marked one by one (file_events.h), there may be too many, and other
+// machines may make more. The change log says which were watched, and a restart looks through the
+// others for what has changed since the checkpoint. A ctime does not tell who has done that, so
+// nothing there is undone.
 //
 // A change stands in the way if it is of the time when the job ran, and to a file of the user's
 // that is not in a hidden directory. Of others the user is only told: a browser's cache or a
