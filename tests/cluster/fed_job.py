@@ -54,7 +54,10 @@ class FedJob:
         return next((job for job in jobs if job["pid"] == self.pid), {})
 
     def await_listed(self, **fields: object) -> None:
-        wait_until(lambda: fields.items() <= self.listed().items(), timeout=40, every=0.1, what=f"mosps says {fields}")
+        try:
+            wait_until(lambda: fields.items() <= self.listed().items(), timeout=40, every=0.1)
+        except TimeoutError:
+            raise TimeoutError(f"mosps does not say {fields}, but {self.listed()}") from None
 
     def await_snapshot(self) -> None:
         """For one of all that it has done, if it needs one. Its deputy reports every second."""

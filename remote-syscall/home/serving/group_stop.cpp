@@ -17,7 +17,23 @@ bool only_tells_offsets(const Frame& frame) {
          });
 }
 
+/// A guest sends one with each heartbeat, however long the stop lasts. The next one includes it.
+bool is_routine_report(const Frame& frame) {
+  if (frame.type != type(FrameType::kCpuUsed)) return false;
+  const auto message = CpuUsedMessage::decode(frame.payload);
+  return message && message->rang == 0 && message->threads.empty();
+}
+
 }  // namespace
+
+void GroupStop::begin_anew() {
+  told_ = threads_.stop_begun();
+  std::erase_if(postponed_, is_routine_report);
+}
+
+bool GroupStop::has_postponed() const {
+  return !std::ranges::all_of(postponed_, is_routine_report);
+}
 
 Status GroupStop::follow(const NoticeEnd& notice_end) {
   if (process_.recalling || process_.ending) return {};
@@ -46,11 +62,17 @@ Status GroupStop::tell_of_end(const NoticeEnd& notice_end) {
 
 bool GroupStop::holds_back(const Frame& frame) const {
   if (process_.recalling || process_.ending) return false;
-  if (frame.type == type(FrameType::kFatal)) return false;  // nothing waits any more
-  return !postponed_.empty() || (threads_.stop_begun() && !only_tells_offsets(frame));
+  if (frame.type == type(FrameType::kFatal)) return false;         // nothing waits any more
+  if (frame.type == type(FrameType::kAnsweredAway)) return false;  // statistics
+  if (postponed_.empty() && !threads_.stop_begun()) return false;
+  return has_postponed() || !only_tells_offsets(frame);
 }
 
 Status GroupStop::postpone(const Frame& frame) {
+  if (is_routine_report(frame) && !postponed_.empty() && is_routine_report(postponed_.back())) {
+    postponed_.back() = frame;
+    return {};
+  }
   postponed_bytes_ += sizeof frame + frame.payload.size();
   if (postponed_bytes_ > kMostPostponed)
     return malformed("the remote process keeps running although it should be stopped");

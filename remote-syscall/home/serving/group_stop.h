@@ -23,13 +23,14 @@ class GroupStop {
   /// The body has been told to stand still.
   bool is_told() const { return told_; }
   /// There is another body, which has been told if a stop has begun.
-  void begin_anew() { told_ = threads_.stop_begun(); }
+  void begin_anew();
 
   /// Whether a frame is to wait for the end of the stop.
   bool holds_back(const Frame& frame) const;
   Status postpone(const Frame& frame);
   Status serve_postponed();
-  bool has_postponed() const { return !postponed_.empty(); }
+  /// Other than a report of CPU time, which is lost with its body.
+  bool has_postponed() const;
   std::deque<Frame> take_postponed() { return std::exchange(postponed_, {}); }
 
  private:

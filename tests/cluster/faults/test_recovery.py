@@ -208,8 +208,10 @@ print(steps)"""))
 def test_a_stopped_process_is_recovered_stopped(faults: FaultLab) -> None:
     job = FedJob(faults.lab, ["sh", "-c", '"$@"; exit', "sh", *RECALLING])
     said = [job.ask("time.time()")]
+    job.await_snapshot()  # a call that arrived in the stop would put the recovery off
     faults.lab.exec("n1", ["kill", "-STOP", job.pid])
     job.await_listed(state="stopped")
+    job.await_snapshot()  # its node goes on reporting
     faults.kill("n2", "guest")
     job.await_listed(recoveries=1, where="n1")
     wait_until(lambda: "\nState:\tT" in faults.lab.read("n1", f"/proc/{job.pid}/status"))
