@@ -29,14 +29,20 @@ def small_disk(lab: Callable[..., Lab]) -> Lab:
     return two
 
 
+def with_large_image(small_disk: Lab) -> FedJob:
+    """It counts as protected only at first: the move interrupts its read, and a second image has no room."""
+    job = FedJob(small_disk, holding(30))
+    assert int(small_disk.out("n1", ["du", "-sm", f"{DISK}/spool/images"]).split()[0]) >= 30
+    return job
+
+
 @pytest.mark.parametrize("owner, saving", [
     ("own", "[os.write(fd, bytes(15 << 20)) for _ in range(2)]"),
     ("own", "os.posix_fallocate(fd, 0, 30 << 20)"),
     ("another", "[os.write(fd, bytes(1 << 20)) for _ in range(30)]"),
 ], ids=["write", "fallocate", "another"])
 def test_an_image_gives_way_to_a_process_that_is_away(small_disk: Lab, owner: str, saving: str) -> None:
-    large = FedJob(small_disk, holding(30))
-    large.await_listed(protected=True)
+    large = with_large_image(small_disk)
     writer = large if owner == "own" else FedJob(small_disk, holding(0))
     small_disk.stop_daemon("n1")
     writer.ask(f"(fd := os.open('{DISK}/result', os.O_WRONLY | os.O_CREAT))")
@@ -46,15 +52,13 @@ def test_an_image_gives_way_to_a_process_that_is_away(small_disk: Lab, owner: st
 
 
 def test_it_gives_way_to_a_process_that_comes_home_to_write(small_disk: Lab) -> None:
-    job = FedJob(small_disk, holding(30))
-    job.await_listed(protected=True)
+    job = with_large_image(small_disk)
     small_disk.stop_daemon("n1")
     assert job.ask(f"open('{DISK}/result', 'wb').write(data)") == str(30 << 20)
 
 
 def test_it_gives_way_to_any_writer_and_comes_back(small_disk: Lab) -> None:
-    job = FedJob(small_disk, holding(30))
-    job.await_listed(protected=True)
+    job = with_large_image(small_disk)
     small_disk.exec("n1", ["sh", "-c", f"fallocate -l $(($(stat -f -c '%a * %S' {DISK}) - 1000000)) {DISK}/other"])
     job.await_listed(protected=False, unprotected_why=NEARLY_FULL)
     small_disk.exec("n1", ["rm", f"{DISK}/other"])

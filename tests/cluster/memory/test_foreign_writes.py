@@ -16,7 +16,7 @@ UNHARMED = (0, "0 lost\n0 failed\n", "")
 def write_during(faults: FaultLab, fault: str, job: FedJob, target: str) -> str:
     """Writes once while the move waits at that step. Gives what mosmigrate says."""
     mover = faults.lab.popen("n1", ["mosmigrate", job.pid, target])
-    wait_until(lambda: fault in faults.lab.daemon_logs())
+    wait_until(lambda: fault in faults.log("n1").read_text())
     job.ask("1")
     return str(mover.communicate()[1])
 
