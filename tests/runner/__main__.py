@@ -16,7 +16,7 @@ import lint
 import releases
 import tidy
 from results import Result
-from suites import FIXED_ADDRESSES, SIDE_BY_SIDE, python_tests, unit_tests
+from suites import FIXED_ADDRESSES, MOST_RANDOM_BITS, SIDE_BY_SIDE, python_tests, unit_tests
 from workplace import BUILD, JOBS, LAB_PREFIX, LOGS, Arguments, prepare, run_logged, stems
 
 SYNOPSIS = "sudo tests/run [--all | --only SECTION... | --tidy]"
@@ -211,13 +211,21 @@ def cluster_asan_section(run: Run, _whole: bool) -> None:
     it may not be traced (it is not dumpable), and LeakSanitizer traces. A mosrun that forbids cores
     would forbid them to its program as well."""
     on_the_nodes = [f"cluster_{name}" for name in stems("tests/cluster/programs/**/*.c")]
-    if run.check("cluster-asan-build", sanitized("asan", [
+    if not run.check("cluster-asan-build", sanitized("asan", [
             "programs", *stems("tests/cluster/stand_ins/*.cpp"), *on_the_nodes])):
-        run.section("cluster-asan", lambda: python_tests(
-            "cluster-asan", 5400, ["tests/cluster", *SIDE_BY_SIDE, "--first-parameters", "-m",
-                                   "not slow and not matrix and not unsanitized and not alone and not released"],
-            programs=BUILD / "asan/bin", under=FIXED_ADDRESSES,
-            ASAN_OPTIONS="detect_leaks=0:disable_coredump=0"))
+        return
+
+    def part(name: str, tests: Arguments, under: Arguments) -> None:
+        run.section(name, lambda: python_tests(
+            name, 5400, [*tests, *SIDE_BY_SIDE, "--first-parameters", "-m",
+                         "not slow and not matrix and not unsanitized and not alone and not released"],
+            programs=BUILD / "asan/bin", under=under, ASAN_OPTIONS="detect_leaks=0:disable_coredump=0"))
+    part("cluster-asan", ["tests/cluster", "--ignore=tests/cluster/tasks"], FIXED_ADDRESSES)
+    # Fixed addresses are a personality, and a program that has one does not become a task.
+    if int(Path("/proc/sys/vm/mmap_rnd_bits").read_text()) <= MOST_RANDOM_BITS:
+        part("tasks-asan", ["tests/cluster/tasks"], [])
+    else:
+        print(f"tasks-asan is left out: it needs sysctl vm.mmap_rnd_bits={MOST_RANDOM_BITS}")
 
 
 def fuzz_section(run: Run, _whole: bool) -> None:

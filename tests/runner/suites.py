@@ -9,6 +9,7 @@ from workplace import BUILD, JOBS, LOGS, ROOT, Arguments, run_logged
 # For tests that wait for something most of the time.
 SIDE_BY_SIDE = ["-n", str(2 * JOBS), "--dist", "loadfile"]
 # The sanitizers' shadow memory does not fit with as much address randomization as new kernels do.
+MOST_RANDOM_BITS = 28
 FIXED_ADDRESSES = ["setarch", os.uname().machine, "-R"]
 
 

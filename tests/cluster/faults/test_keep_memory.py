@@ -158,12 +158,14 @@ def wave(shared_lab):
         raise
 
 
+@pytest.mark.unsanitized
 def test_what_has_had_an_effect_ends_with_its_guest(wave):
     for job, effect in wave.ending.items():
         assert ends_for(job, effect)
     assert wave.unkept.process.wait(timeout=SLACK) == 128 + signal.SIGKILL
 
 
+@pytest.mark.unsanitized
 def test_a_process_that_waits_for_the_end_of_its_body_can_only_be_killed(wave):
     # On a slow machine the long sleep was over before its guest was lost.
     waiting = [job for job in wave.going_on
@@ -182,6 +184,7 @@ def test_a_process_that_waits_for_the_end_of_its_body_can_only_be_killed(wave):
     assert wave.plain.state() == "resuming"
 
 
+@pytest.mark.unsanitized
 def test_a_lost_guest_costs_the_work_since_the_move(wave):
     wave.go_on()
     assert wave.declares.masks() == wave.masks
@@ -200,6 +203,7 @@ def test_a_lost_guest_costs_the_work_since_the_move(wave):
     assert wave.plain.error().count("the process resumes at home from where it left") == 2
 
 
+@pytest.mark.unsanitized
 def test_a_sleep_lasts_as_long_as_it_would_have(wave):
     """Of one that was begun before the move, the rest is known to the kernel at home alone."""
     _, _, ms = wave.short.finish()
@@ -266,6 +270,7 @@ def test_a_hop_that_loses_its_guests_costs_the_work_since_the_outbound(shared_la
     shared_lab.prepare({})
 
 
+@pytest.mark.unsanitized
 def test_stops_and_their_ends_while_it_waits_are_as_at_home(shared_lab):
     """What it is when it goes on is what the last signal says: of one thread and of several."""
     sent = {"stays": ["STOP", ""], "continued": ["STOP", "CONT"], "stopped-late": ["", "STOP"],

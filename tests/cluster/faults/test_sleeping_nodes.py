@@ -132,6 +132,7 @@ def test_two_stalls_in_a_row_do_not_share_a_lease(lab: Callable[..., Lab]) -> No
 
 
 @pytest.mark.parametrize("end", ["reboot", "expel", "shortage"])
+@pytest.mark.unsanitized
 def test_a_body_does_not_wait_for_a_home_that_is_gone(lab: Callable[..., Lab], end: str) -> None:
     two = lab(2, conf=CONF, memory=400)
     away(NumberedJob(two, every_ms=20, ballast_mb=100))

@@ -199,6 +199,7 @@ def test_a_thread_that_holds_the_position_of_a_file_holds_only_who_asks_for_it(s
     threads.end()
 
 
+@pytest.mark.unsanitized
 def test_a_signal_that_comes_back_waits_for_the_leading_thread_to_come_out_of_its_write(stuck):
     threads = Threads(stuck)
     stuck.exec("n1", ["fsfreeze", "-f", "/stuck"])

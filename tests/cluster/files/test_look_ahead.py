@@ -59,6 +59,7 @@ def total(calls, counter, *names):
 
 
 @pytest.mark.gate
+@pytest.mark.unsanitized  # it would have read most before it leaves
 def test_a_second_compilation_hardly_asks_home_and_sees_the_changed_header(two, here):
     here("""printf '#include <vector>\\n#include <string>\\n#include "n.h"\\nint answer = N;\\n' >f.cpp""")
     compiler = subprocess.check_output(["g++", "-print-prog-name=cc1plus"], text=True).strip()

@@ -21,6 +21,7 @@ def test_moslab_waits_for_its_command(two: Lab) -> None:
 
 
 @pytest.mark.parametrize("options", ["-l", "--report", "-C /tmp/checkpoints --on-loss=restart"])
+@pytest.mark.unsanitized  # a sanitizer handles SIGBUS and SIGFPE
 def test_a_job_inherits_what_it_would_without_mosrun(two: Lab, options: str) -> None:
     show = ["grep", "-E", "^Sig(Ign|Blk)", "/proc/self/status"]
     plain = two.out("n1", [*ODD, *show], user=USER)

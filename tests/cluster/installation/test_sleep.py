@@ -125,6 +125,7 @@ def laptop(shared_laptop: Laptop, request: pytest.FixtureRequest) -> Iterator[La
 
 
 @pytest.mark.parametrize("operation", [pytest.param("Suspend", marks=pytest.mark.gate), "PowerOff"])
+@pytest.mark.unsanitized  # logind waits five seconds
 def test_guests_leave_and_jobs_come_home_each_time(laptop: Laptop, operation: str) -> None:
     for _ in range(2):
         guest, own = Job(laptop.lab, "n1", "n2"), Job(laptop.lab, "n2", "n1")

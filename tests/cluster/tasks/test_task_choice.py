@@ -73,11 +73,13 @@ def test_a_script_that_gives_its_programs_time_to_start_can_count_on_that(office
     assert run(office, f"$run sh -c '{sweep}'")[:3] == ["1", "2", "3"], office.log.attempts()
 
 
+@pytest.mark.unsanitized  # tasks so brief would not pay
 def test_after_a_failure_its_siblings_run_only_once(office: TaskLab) -> None:
     run(office, "each 30 3 'perl ../burn 0.1; [ $(($0 % 2)) = 0 -o $0 -lt 16 ]'")
     assert 1 <= sum(one.state == DISCARDED for one in office.log.attempts()) <= 3
 
 
+@pytest.mark.unsanitized  # moves of runs so brief would not pay
 def test_brief_runs_that_stay_are_not_moved_for_the_long_runs_of_their_program(office: TaskLab) -> None:
     def moves() -> list[str]:
         return [move["reason"] for move in shown(office.lab, "mosstat", "--moves", 1000)]
