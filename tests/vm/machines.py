@@ -40,6 +40,8 @@ COUNTED = ("-accel", "tcg,thread=single", "-icount", "shift=0,sleep=off")
 MIGRATABLE_MEMORY = f"{384 * 1024 - 8}K"
 # cmpxchg16b goes wrong in QEMU 7.2, and a kernel that uses it dies; without it kernels do without.
 CPU = "max,-cx16"
+# A whole system boots in three quarters of the time without these, which QEMU emulates slowly.
+QUICK_CPU = f"{CPU},-erms,-la57,-mpx"
 # With SMAP a Dom0 crashes there, with RDTSCP a PVH DomU.
 XEN_CPU = f"{CPU},-smap,-rdtscp"
 # What a Dom0 has and a PVH DomU has not: no job of the one could go to the other.
@@ -328,6 +330,8 @@ class Dom0(QemuMachine):
             f'ramdisk="/root/{name}.initrd"', f"memory={memory}", f"vcpus={cpus}",
             f'extra="console=hvc0 loglevel=4 NAME={name} ADDRESS={address}"',
             f'vif=["mac=00:16:3e:78:00:{number:02x},bridge=xenbr0,script=/vif"]',
+            # Xen would trap each RDTSC (xen-tscmode(7)), and each trap out of PVH costs QEMU its whole TLB.
+            'tsc_mode="native"' if kind == "pvh" else "",
             'on_crash="destroy"', ""]))
         self.run(f"xl create -q /root/{name}.cfg")
         self.run(f"rm /root/{name}.initrd /root/{name}.kernel")
@@ -374,7 +378,7 @@ class Network:
         """Starts a system with systemd from its disk, which stays as it is. It can be rebooted."""
         number = next(self._numbers)
         made = QemuMachine(name, number, kernel, 1024, 1, [
-            "-cpu", CPU, "-kernel", str(kernel), "-initrd", str(ramdisk),
+            "-cpu", QUICK_CPU, "-kernel", str(kernel), "-initrd", str(ramdisk),
             "-drive", f"file={disk},format=raw,if=virtio,snapshot=on", "-action", "reboot=reset,panic=shutdown",
             "-append", "console=ttyS0 loglevel=4 panic=-1 root=/dev/vda rw net.ifnames=0 "
                        f"systemd.hostname={name} systemd.setenv=ADDRESS=10.78.0.{number}"])
