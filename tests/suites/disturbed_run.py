@@ -63,11 +63,15 @@ class DisturbedRun:
         wait_until(is_clear, timeout=60, what="its processes have ended")
 
     def _kill(self, node: str) -> None:
-        """A deputy reports once a second, so the node stays off until mosps has its last state."""
+        """The node stays off until mosps has the last state of its processes."""
         self.lab.kill(node)
         output = self.output()
+        reported = {one["job"]: one["away_s"] for one in self._listed()}
         self._let_run(1.5)
         victims = [one for one in self._listed() if one["where"] == node]
+        for victim in victims:
+            if victim["protected"] and victim["away_s"] == reported.get(victim["job"]):
+                victim["protected"] = self._next_report(victim)["protected"]
         self.lab.start(node)
         self.counts["kills"] += bool(victims)
         for victim in victims:
@@ -77,6 +81,15 @@ class DisturbedRun:
             assert fate != "lost" or not victim["protected"], f"{victim['pid']} was called protected, and is lost"
             if fate == "lost":
                 self.output_before_loss = output
+
+    def _next_report(self, process: Process) -> Process:
+        """After its node's last heartbeat, a deputy may take over two seconds. The old one if it has ended."""
+        def newer() -> Process | None:
+            now = next((one for one in self._listed() if one["job"] == process["job"]), None)
+            if now is None or now["where"] != process["where"]:
+                return process
+            return now if now["away_s"] != process["away_s"] else None
+        return dict(wait_until(newer, what="its deputy reports"))
 
     def _fate_of(self, victim: Process) -> str | None:
         for options in ([], ["--ended"]):
