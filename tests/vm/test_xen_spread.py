@@ -1,7 +1,6 @@
 """Xen: the jobs of a Dom0 use its DomUs' CPUs by themselves, and come home when one is shut down."""
 
 import json
-from collections import Counter
 
 import pytest
 
@@ -39,9 +38,10 @@ def test_jobs_spread_and_come_home_from_a_domu_that_is_shut_down(network):
                  "echo /shut-down >/proc/sys/kernel/poweroff_cmd")
     found_cluster([dom0, *domus], ["physical-host = xen"])
     wait_for(lambda: len(known_nodes(dom0)) == 3, "the Dom0 knows all")
-    jobs = [dom0.start(f"exec mosrun sh -c '{COUNTS}'", user="anna") for _ in range(8)]
+    # One for each CPU. An emulated deputy costs more than a part of a CPU saves, so loadd would recall its job.
+    jobs = [dom0.start(f"exec mosrun sh -c '{COUNTS}'", user="anna") for _ in range(3)]
     # To ask takes the Dom0 seconds.
-    wait_until(lambda: Counter(places(dom0)) >= Counter(u1=2, u2=2), timeout=2 * PATIENCE, every=5,
+    wait_until(lambda: {"u1", "u2"} <= set(places(dom0)), timeout=2 * PATIENCE, every=5,
                what="both DomUs have their share")
     dom0.run("xl shutdown -w u1")
     after = places(dom0)
