@@ -49,6 +49,9 @@ add_dependencies(programs example_config_file)
 file(GLOB docs CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/docs/*.md)
 install(FILES ${CMAKE_CURRENT_BINARY_DIR}/drover.conf ${CMAKE_SOURCE_DIR}/README.md ${docs}
         DESTINATION ${CMAKE_INSTALL_DOCDIR})
+foreach(folder plots prometheus grafana)
+  install(DIRECTORY ${CMAKE_SOURCE_DIR}/docs/${folder} DESTINATION ${CMAKE_INSTALL_DOCDIR})
+endforeach()
 
 # The kernel module is built where it is used, by DKMS: docs/kernel-module.md.
 set(module ${CMAKE_SOURCE_DIR}/kmod/mos_acct)
