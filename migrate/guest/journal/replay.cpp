@@ -10,6 +10,7 @@
 #include "common/keepalive.h"
 #include "common/log.h"
 #include "common/process/tracing/changed_threads.h"
+#include "migrate/guest/journal/malloc_probe.h"
 #include "remote-syscall/guest/journal/recorded_inputs.h"
 
 namespace drover {
@@ -116,6 +117,7 @@ Status Replay::start() {
 
 Status Replay::take_turn(const OwnedFd& children) {
   Result<bool> went_on = step();
+  if (went_on && !*went_on) went_on = refuse_malloc_probe();
   if (went_on && !*went_on) went_on = scheduler_->serve();
   if (went_on && !*went_on) went_on = wait(children);
   if (!went_on) return went_on.error();
@@ -142,6 +144,25 @@ void Replay::insert_probes() {
     if (call.may_begin_probe && answers_.requests_of(tid) == 0 &&
         journal_.insert_probe(tid, call.digest))
       call.may_begin_probe = false;
+}
+
+// The journal has no answer to it, and other threads need its lock to get to the journal's end.
+Result<bool> Replay::refuse_malloc_probe() {
+  if (body_.threads.size() == 1) return false;
+  for (auto& [tid, call] : threads_->calls()) {
+    if (!call.may_begin_probe || answers_.requests_of(tid) > 0 ||
+        !std::exchange(call.may_be_of_malloc, false) ||
+        !begins_malloc_probe(body_.memory, files_, call.notification.data))
+      continue;
+    // One that was unfinished at the loss has to be repeated, and malloc makes no second one.
+    const auto is_same = [key = call.digest](const JournalEntry& entry) {
+      return entry.is_step() && entry.key == key;
+    };
+    if (std::ranges::any_of(journal_.entries(), is_same)) continue;
+    DROVER_CHECK(threads_->refuse(tid, ENFILE));
+    return true;
+  }
+  return false;
 }
 
 Result<bool> Replay::step() {

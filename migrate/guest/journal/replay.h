@@ -35,6 +35,7 @@ class Replay {
   Result<bool> step_in_thread(const JournalEntry& next);
   Result<bool> step_to_reading(const JournalEntry& next);
   Result<bool> try_call(const JournalEntry& step, const WaitingCall& call);
+  Result<bool> refuse_malloc_probe();
   Result<bool> wait(const OwnedFd& children);
   Result<bool> look_for_stall();
 

@@ -142,6 +142,12 @@ Status WaitingThreads::answer_out_of_turn(std::int32_t tid) {
   return {};
 }
 
+Status WaitingThreads::refuse(std::int32_t tid, int error_number) {
+  DROVER_CHECK(
+      dispatch_with(tid, [=]() -> Result<ShortAnswer> { return ShortAnswer(-error_number); }));
+  return {};
+}
+
 Result<bool> WaitingThreads::send_signal(std::int32_t tid) {
   DROVER_TRY(const ThreadSupervisor* const sender, supervisor_.thread(tid));
   const seccomp_data data = calls_.at(tid).notification.data;

@@ -26,6 +26,7 @@ struct WaitingCall {
   std::uint64_t digest = 0;  ///< of its request, from kPoll on
   std::int64_t since = 0;    ///< by the replay's clock; of a poll: the end of its timeout
   bool may_begin_probe = false;
+  bool may_be_of_malloc = may_begin_probe;
 
   bool is_reading() const { return kind == kClock || kind == kReading; }
   std::optional<PollCall> poll() const {
@@ -58,6 +59,8 @@ class WaitingThreads {
   Result<bool> dispatch(std::int32_t tid);
   /// Answers a reading or a poll that is not the journal's next entry.
   Status answer_out_of_turn(std::int32_t tid);
+  /// Fails a call that is not in the journal.
+  Status refuse(std::int32_t tid, int error_number);
   /// Sends the signal of a kOwnSignal on the node. False if its target cannot take it now.
   Result<bool> send_signal(std::int32_t tid);
   /// Ends a timer. A poll goes on waiting, as a reading does.
