@@ -42,12 +42,14 @@ class ReplayClock {
   /// Whether the time of the mark has come.
   bool work_towards(const JournalEntry& mark);
   void work_until(std::int64_t time);
-  /// For when no thread runs.
+  /// For time that no work has to fill.
   void skip_to(std::int64_t time) { now_ = std::max(now_, time); }
   /// To be called for each entry.
   void note_taken(const JournalEntry& entry);
   /// Whether the body has used far more CPU time than the lost one had by now.
   bool is_behind() const;
+  /// Whether the body has used as much CPU time as the lost one had at this, the next mark.
+  bool has_worked_up_to(const JournalEntry& mark) const;
   /// Whether it has used far less than even a much faster CPU would need.
   bool has_skipped_work() const;
   /// What the lost one had used by the last mark.

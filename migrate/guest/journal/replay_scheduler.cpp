@@ -114,6 +114,7 @@ std::int64_t ReplayScheduler::horizon() const {
 // A child before its exec has the node's time, and is soon over.
 Result<bool> ReplayScheduler::pass_time() {
   clock_.note_cpu(cpu_ns_of(body_));
+  if (is_at_mark() && is_step_overdue()) clock_.skip_to(next().value);
   const bool has_come = is_at_mark() && (clock_.work_towards(next()) || threads_.run_child() ||
                                          !body_.vdso_hooks.has_clocks());
   const std::int64_t until = horizon();
@@ -237,6 +238,19 @@ void ReplayScheduler::skip_readings() {
   while (!journal_.entries().empty() && next().is_reading() && next().tid == tid &&
          threads_.call_of(tid) == nullptr && (skips_time_of_day || !reads_time_of_day(next())))
     journal_.take();
+}
+
+// A body that had to share its CPU has spent more time than CPU time. If a thread were held for all
+// of that, the others would get ahead of it, and it would find work done that was not.
+bool ReplayScheduler::is_step_overdue() const {
+  if (clock_.is_published() || !clock_.has_worked_up_to(next())) return false;
+  const auto& entries = journal_.entries();
+  const auto step = std::ranges::find_if(entries, [](const JournalEntry& entry) {
+    return entry.is_step() || entry.kind == JournalEntry::Kind::kFrame;
+  });
+  if (step == entries.end() || !step->is_step()) return false;
+  const WaitingCall* const call = threads_.call_of(step->tid);
+  return call != nullptr && call->kind == WaitingCall::kOfFiles && call->digest == step->key;
 }
 
 // A thread whose time is up may have had to wait for a CPU, and another one got a lock first. Its

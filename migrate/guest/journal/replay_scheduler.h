@@ -44,6 +44,7 @@ class ReplayScheduler {
   Result<bool> overrun();
   void skip_readings();
 
+  bool is_step_overdue() const;
   bool wakes_later(std::int32_t tid, const ReplayTimer& timer) const;
   bool can_answer(std::int32_t tid, const WaitingCall& call);
   Turn turn_of(std::int32_t tid, const WaitingCall& call) const;

@@ -87,6 +87,34 @@ print(late)"""))
     assert finish_recovered(job) == "0\n"
 
 
+def test_a_worker_does_not_get_ahead_by_the_time_that_a_crowded_node_has_cost(faults: FaultLab) -> None:
+    """Sleeps stand for waiting for a CPU. Only the lost body makes them, since the flag is set in its memory."""
+    others = set(faults.processes("n2", ["python3"]))
+    job = FedJob(faults.lab, python("""
+import concurrent.futures as cf, ctypes, hashlib, threading
+pool, is_crowded = cf.ThreadPoolExecutor(1), ctypes.c_bool()
+compute = lambda rounds: hashlib.pbkdf2_hmac("sha256", b"", b"", rounds)
+began = time.process_time()
+pool.submit(compute, 100000).result()
+two_seconds = int(200000 / (time.process_time() - began))
+print(input(), ctypes.addressof(is_crowded))
+input()
+work = pool.submit(lambda: threading.Event().wait() if is_crowded else compute(two_seconds))
+for _ in range(150):
+    if is_crowded:
+        time.sleep(0.04)
+    os.stat("/")
+print(work.done())
+sys.stdin.read()"""))
+    address = int(job.ask())
+    [(body, _)] = set(faults.processes("n2", ["python3"])) - others
+    with open(f"/proc/{body}/mem", "r+b") as memory:
+        os.pwrite(memory.fileno(), bytes([True]), address)
+    assert job.ask() == "False"
+    faults.kill("n2", "guest")
+    assert finish_recovered(job) == ""
+
+
 @pytest.mark.parametrize("limit", SEARCHES)
 def test_a_search_with_a_time_limit_does_its_lost_work_again(faults: FaultLab, limit: str) -> None:
     """Its time is over before the cut is noticed. It may tell nobody how far it is, so its memory is read."""
