@@ -243,7 +243,9 @@ void ReplayScheduler::skip_readings() {
 // A body that had to share its CPU has spent more time than CPU time. If a thread were held for all
 // of that, the others would get ahead of it, and it would find work done that was not.
 bool ReplayScheduler::is_step_overdue() const {
-  if (clock_.is_published() || !clock_.has_worked_up_to(next())) return false;
+  // A timeout must not come nearer without the work that it limits.
+  if (!threads_.timers().empty() || clock_.is_published() || !clock_.has_worked_up_to(next()))
+    return false;
   const auto& entries = journal_.entries();
   const auto step = std::ranges::find_if(entries, [](const JournalEntry& entry) {
     return entry.is_step() || entry.kind == JournalEntry::Kind::kFrame;
