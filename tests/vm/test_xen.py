@@ -103,9 +103,11 @@ def test_a_cap_counts_as_load(xen):
     # Asked of the DomU itself: what the Dom0 does on their one CPU is stolen, too.
     wait_for(lambda: known_nodes(domu)["u1"]["steal"] < 0.4, "it has most of a CPU")
     dom0.run("xl sched-credit2 -d u1 -c 25")
-    wait_for(lambda: known_nodes(domu)["u1"]["steal"] > 0.6, "it has a quarter")
-    dom0.run("xl sched-credit2 -d u1 -c 0")
-    domu.run(f"kill {spinner}")
+    try:
+        wait_for(lambda: known_nodes(domu)["u1"]["steal"] > 0.6, "it has a quarter")
+    finally:
+        dom0.run("xl sched-credit2 -d u1 -c 0")
+        domu.run(f"kill {spinner}")
 
 
 def test_a_domu_that_is_set_back_is_fenced(xen):
