@@ -68,8 +68,8 @@ void ReplayClock::note_taken(const JournalEntry& entry) {
 
 bool ReplayClock::is_behind() const { return used_ns_ > ample_cpu_ns(recorded_ns_); }
 
-bool ReplayClock::has_worked_up_to(const JournalEntry& mark) const {
-  return used_ns_ - recorded_ns_ >= static_cast<std::int64_t>(mark.key);
+bool ReplayClock::may_have_worked_up_to(const JournalEntry& mark) const {
+  return ample_cpu_ns(used_ns_) - recorded_ns_ >= static_cast<std::int64_t>(mark.key);
 }
 
 bool ReplayClock::has_skipped_work() const {

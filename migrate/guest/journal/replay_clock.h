@@ -48,8 +48,8 @@ class ReplayClock {
   void note_taken(const JournalEntry& entry);
   /// Whether the body has used far more CPU time than the lost one had by now.
   bool is_behind() const;
-  /// Whether the body has used as much CPU time as the lost one had at this, the next mark.
-  bool has_worked_up_to(const JournalEntry& mark) const;
+  /// Whether a faster CPU may by now have done what the lost body had at this, the next mark.
+  bool may_have_worked_up_to(const JournalEntry& mark) const;
   /// Whether it has used far less than even a much faster CPU would need.
   bool has_skipped_work() const;
   /// What the lost one had used by the last mark.

@@ -240,11 +240,12 @@ void ReplayScheduler::skip_readings() {
     journal_.take();
 }
 
-// A body that had to share its CPU has spent more time than CPU time. If a thread were held for all
-// of that, the others would get ahead of it, and it would find work done that was not.
+// A thread comes to its step early if the lost body's CPU was slower or shared. If it were held,
+// the others would get ahead of it, and it would find work done that was not.
 bool ReplayScheduler::is_step_overdue() const {
-  // A timeout must not come nearer without the work that it limits.
-  if (!threads_.timers().empty() || clock_.is_published() || !clock_.has_worked_up_to(next()))
+  // A time limit must not come nearer without the work that it limits.
+  if (threads_.may_have_time_limit() || clock_.is_published() ||
+      !clock_.may_have_worked_up_to(next()))
     return false;
   const auto& entries = journal_.entries();
   const auto step = std::ranges::find_if(entries, [](const JournalEntry& entry) {

@@ -87,32 +87,26 @@ print(late)"""))
     assert finish_recovered(job) == "0\n"
 
 
-def test_a_worker_does_not_get_ahead_by_the_time_that_a_crowded_node_has_cost(faults: FaultLab) -> None:
-    """Sleeps stand for waiting for a CPU. Only the lost body makes them, since the flag is set in its memory."""
-    others = set(faults.processes("n2", ["python3"]))
-    job = FedJob(faults.lab, python("""
-import concurrent.futures as cf, ctypes, hashlib, threading
-pool, is_crowded = cf.ThreadPoolExecutor(1), ctypes.c_bool()
-compute = lambda rounds: hashlib.pbkdf2_hmac("sha256", b"", b"", rounds)
-began = time.process_time()
-pool.submit(compute, 100000).result()
-two_seconds = int(200000 / (time.process_time() - began))
-print(input(), ctypes.addressof(is_crowded))
-input()
-work = pool.submit(lambda: threading.Event().wait() if is_crowded else compute(two_seconds))
-for _ in range(150):
-    if is_crowded:
-        time.sleep(0.04)
-    os.stat("/")
-print(work.done())
-sys.stdin.read()"""))
+def steps_of_replayed_worker(faults: FaultLab, case: str) -> int:
+    """It makes 100 in the time that the lost body's main thread has spent between its calls."""
+    job = FedJob(faults.lab, shell(f"{PROGRAMS}/paced_worker {case}"))
     address = int(job.ask())
-    [(body, _)] = set(faults.processes("n2", ["python3"])) - others
+    [(body, _)] = faults.lab.processes("n2", ["paced_worker"])
     with open(f"/proc/{body}/mem", "r+b") as memory:
         os.pwrite(memory.fileno(), bytes([True]), address)
-    assert job.ask() == "False"
+    assert job.ask() == "over"
     faults.kill("n2", "guest")
-    assert finish_recovered(job) == ""
+    return int(finish_recovered(job))
+
+
+@pytest.mark.parametrize("node", ["crowded", "slow"])
+def test_a_worker_does_not_get_ahead_by_the_time_that_the_lost_node_has_cost(faults: FaultLab, node: str) -> None:
+    assert steps_of_replayed_worker(faults, node) < 50
+
+
+@pytest.mark.parametrize("limit", ["alarm", "timeout", "command"])
+def test_earlier_work_of_a_replay_does_not_count_towards_a_time_limit(faults: FaultLab, limit: str) -> None:
+    assert steps_of_replayed_worker(faults, limit) > 50
 
 
 @pytest.mark.parametrize("limit", SEARCHES)
