@@ -16,9 +16,12 @@ namespace {
 constexpr std::size_t kSiteMargin = 4;
 constexpr std::size_t kSiteBlock = 256, kSiteWindow = 256 * kSiteBlock;
 
-/// Without branches, so that the compiler makes a loop over it vector code.
+/// Without branches, so that the compiler makes a loop over it vector code. Without the cast, gcc
+/// widens each byte to an int, and the search takes three times as long.
 std::uint8_t is_random_opcode(const std::uint8_t* at) {
-  return ((at[0] ^ 0x0f) | (at[1] ^ 0xc7) | (~at[2] & 0xf0)) == 0 ? 1 : 0;
+  const auto difference =
+      static_cast<std::uint8_t>((at[0] ^ 0x0f) | (at[1] ^ 0xc7) | (~at[2] & 0xf0));
+  return difference == 0 ? 1 : 0;
 }
 
 bool has_random_opcode(const std::uint8_t* block) {

@@ -128,6 +128,7 @@ Result<bool> InstructionTraps::take(const Body& body, const siginfo_t& info) {
   return true;
 }
 
+// The first on a node waits for an RCU grace period (kernel/events/core.c, account_event).
 bool InstructionTraps::set_breakpoints(const Body& body) const {
   std::uint64_t enabled = 0;
   for (std::size_t i = 0; i < sites_.size(); ++i) {
