@@ -99,12 +99,17 @@ def test_a_job_outlives_that_a_domu_stands_still(xen, stop, go_on, home):
 def test_a_cap_counts_as_load(xen):
     """A PVH DomU, which is emulated twice, answers nobody on a quarter of a CPU."""
     dom0, domu = xen
+
+    def steal() -> float:
+        """By gossip: emulated, the DomU's daemons can use all of a quarter, and a command there starves."""
+        time.sleep(5)  # what the Dom0 does on their one CPU is stolen, too
+        return float(known_nodes(dom0)["u1"]["steal"])
+
     spinner = domu.out("sh -c 'while :; do :; done' >/dev/null 2>&1 & echo $!")
-    # Asked of the DomU itself: what the Dom0 does on their one CPU is stolen, too.
-    wait_for(lambda: known_nodes(domu)["u1"]["steal"] < 0.4, "it has most of a CPU")
+    wait_for(lambda: steal() < 0.4, "it has most of a CPU")
     dom0.run("xl sched-credit2 -d u1 -c 25")
     try:
-        wait_for(lambda: known_nodes(domu)["u1"]["steal"] > 0.6, "it has a quarter")
+        wait_for(lambda: steal() > 0.6, "it has a quarter")
     finally:
         dom0.run("xl sched-credit2 -d u1 -c 0")
         domu.run(f"kill {spinner}")
