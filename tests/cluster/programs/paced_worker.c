@@ -75,7 +75,8 @@ int main(int argc, char** argv) {
   getchar();
 
   if (is_case("alarm")) alarm(kLimitSeconds);
-  if (is_case("slow")) compute(2 * kCalls * kStepsPerCall);
+  // So that neither body uses twice the CPU time of the other.
+  compute(2 * kCalls * kStepsPerCall);
   if (has_limit() && !is_lost) compute(kCalls * kStepsPerCall);
   sem_post(&start);
   for (int call = 1; call <= kCalls; ++call) {
