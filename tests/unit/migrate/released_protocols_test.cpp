@@ -16,9 +16,11 @@
 #include "migrate/image/pre_copy_messages.h"
 #include "migrate/journal/messages.h"
 #include "remote-syscall/ahead/messages.h"
+#include "remote-syscall/ahead/output_notes.h"
 #include "remote-syscall/cpu_messages.h"
 #include "remote-syscall/file_mapping.h"
 #include "remote-syscall/memory_access.h"
+#include "remote-syscall/semaphore_messages.h"
 #include "remote-syscall/table/marshal.h"
 #include "remote-syscall/vfork_messages.h"
 #include "remote-syscall/write_messages.h"
@@ -280,12 +282,20 @@ const Readers kReadersSince5 = {
     {FrameType::kBorrow, as_record<WantedContent>},
 };
 
+const Readers kReadersSince6 = {
+    {FrameType::kAskSemaphore, as_message<SemaphoreAsked>},
+    {FrameType::kSemaphore, as_record<SemaphoreTold>},
+    {FrameType::kAddToSemaphore, as_message<SemaphoreAddition>},
+    {FrameType::kOutputNotes, as_message<OutputNotes>},
+};
+
 Readers readers_of(std::uint32_t version) {
   Readers readers = kReadersOfAll;
   readers.emplace(FrameType::kState, as_state_of(version));
   if (version >= 3) readers.insert(kReadersSince3.begin(), kReadersSince3.end());
   if (version >= 4) readers.insert(kReadersSince4.begin(), kReadersSince4.end());
   if (version >= 5) readers.insert(kReadersSince5.begin(), kReadersSince5.end());
+  if (version >= 6) readers.insert(kReadersSince6.begin(), kReadersSince6.end());
   return readers;
 }
 
