@@ -115,6 +115,8 @@ const std::vector<OptionSpec>& key_table() {
        "highest protocol version to use with other nodes", 1, kNewestProtocol},
       {"tasks", 0, kWord, "off|auto|all", "auto",
        "which programs of a job run as tasks on other nodes"},
+      {"task-parents", 0, kText, "PROGRAMS", "make gmake ninja ninja-build cargo xargs parallel",
+       "programs whose children may run as tasks"},
       {"accept-tasks", 0, kYesNo, "yes|no", "yes", "run tasks of other nodes"},
       {"block", 0, kYesNo, "yes|no", "no", "do not accept guests"},
       {"max-guests", 0, kNumber, "N", "256", "maximum number of guest process trees", 0, 65536},

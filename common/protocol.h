@@ -12,7 +12,7 @@
 namespace drover {
 
 /// A node speaks all of these, so that a cluster can be upgraded node by node.
-inline constexpr std::uint32_t kNewestProtocol = 6;
+inline constexpr std::uint32_t kNewestProtocol = 7;
 inline constexpr std::uint32_t kOldestProtocol = 2;
 
 /// A home can be asked to take its body back.
@@ -48,10 +48,11 @@ inline constexpr std::uint32_t kFirstWithContainers = 5;
 inline constexpr std::uint32_t kFirstWithStoppedBodies = 6;
 /// A journal has all that a body learns about time (docs/protection.md).
 inline constexpr std::uint32_t kFirstWithRecordedTime = 6;
-/// A node runs the tasks of others (docs/tasks.md).
-inline constexpr std::uint32_t kFirstWithTasks = 6;
 /// A host tells the nodes among its VMs where they run (loadd/physical_host.h).
 inline constexpr std::uint32_t kFirstWithHostNotices = 6;
+/// A node runs the tasks of others (docs/tasks.md). Those of version 6 can give wrong results, so
+/// none is sent to such a node, or accepted from it.
+inline constexpr std::uint32_t kFirstWithTasks = 7;
 
 /// The versions that a node or a program speaks, from `oldest` to `newest`.
 struct ProtocolRange {

@@ -95,12 +95,21 @@ std::vector<std::pair<std::string, std::string>> lines_of_tasks(
   return lines;
 }
 
-Json tasks_as_json(const local::JobReport::Tasks& tasks) {
+std::string advice_for_driver(const std::string& driver) {
+  return fmt::format(
+      "try mosrun --tasks=all, if the commands of {} may start late and in any order", driver);
+}
+
+Json tasks_as_json(const local::JobReport& report) {
+  const local::JobReport::Tasks& tasks = report.tasks();
   Json json = {
       {"running", tasks.running()},     {"committed", tasks.committed()},
       {"discarded", tasks.discarded()}, {"failed", tasks.failed().count()},
       {"cpu_s", Json::object()},        {"discarded_cpu_s", seconds_of(tasks.discarded_cpu_ns())},
-      {"discards", Json::array()}};
+      {"discards", Json::array()},      {"unsteady", tasks.unsteady().count()}};
+  if (tasks.has_unsteady()) json["last_unsteady"] = tasks.unsteady().last();
+  if (!report.no_tasks_why().empty()) json["none_why"] = report.no_tasks_why();
+  if (!report.task_driver().empty()) json["advice"] = advice_for_driver(report.task_driver());
   for (const auto& [node, ns] : in_order(tasks.cpu_ns())) json["cpu_s"][node] = seconds_of(ns);
   for (const auto& some : tasks.discards())
     json["discards"].push_back({{"cause", some.cause()},
@@ -146,6 +155,9 @@ std::string report_as_text(const local::ProcessList& job) {
   if (report.has_tasks())
     for (const auto& [label, words] : lines_of_tasks(report.tasks())) line(label, words);
   incidents("failed tasks", report.tasks().failed());
+  incidents("unsteady tasks", report.tasks().unsteady());
+  if (!report.no_tasks_why().empty()) line("tasks", "none: " + report.no_tasks_why());
+  if (!report.task_driver().empty()) line("  what to do", advice_for_driver(report.task_driver()));
   incidents("failed moves", report.failed_moves());
   incidents("recoveries", report.recoveries());
   incidents("lost processes", report.losses());
@@ -174,7 +186,7 @@ Json report_as_json(const local::ProcessList& job) {
                {"failed_moves", report.failed_moves().count()},
                {"recoveries", report.recoveries().count()},
                {"losses", report.losses().count()},
-               {"tasks", tasks_as_json(report.tasks())},
+               {"tasks", tasks_as_json(report)},
                {"drover_cpu_s", Json::object()},
                {"stayed", Json::array()}};
   for (const auto& [node, ns] : in_order(report.cpu_ns())) json["cpu_s"][node] = seconds_of(ns);

@@ -22,8 +22,8 @@ std::uint64_t identity_stamp(const struct stat& status) {
                   status.st_rdev);
 }
 
-std::uint64_t append_stamp(const struct stat& status) {
-  return stamp_of(identity_stamp(status), status.st_size == 0);
+std::uint64_t content_stamp(const struct stat& status) {
+  return stamp_of(status.st_size, status.st_mtim.tv_sec, status.st_mtim.tv_nsec);
 }
 
 std::uint64_t status_stamp(const struct stat& status, std::string_view target) {
@@ -34,6 +34,23 @@ std::uint64_t status_stamp(const struct stat& status, std::string_view target) {
 
 std::uint64_t listing_stamp(std::string_view name, std::uint32_t type) {
   return stamp_of(checksum(name), type);
+}
+
+bool holds_for(const wire::Fact& fact, const struct stat* status, std::string_view target,
+               uid_t user) {
+  switch (fact.kind()) {
+    case wire::Fact::CONTENT:
+      return status == nullptr || status->st_ino != fact.number() ||
+             content_stamp(*status) == fact.value();
+    case wire::Fact::REPLACEABLE:
+      return status == nullptr ||
+             (S_ISREG(status->st_mode) && status->st_uid == user && status->st_nlink == 1 &&
+              (fact.value() == 0 || fact.value() == status->st_mode));
+    case wire::Fact::IDENTITY:
+      return fact.value() == (status != nullptr ? identity_stamp(*status) : 0);
+    default:
+      return fact.value() == (status != nullptr ? status_stamp(*status, target) : 0);
+  }
 }
 
 }  // namespace drover::tasks

@@ -7,17 +7,24 @@
 #include <cstdint>
 #include <string_view>
 
+#include "migrate/tasks/task.pb.h"
+
 namespace drover::tasks {
 
 std::uint64_t checksum(std::string_view bytes);
 /// Which file it is, and who may use it.
 std::uint64_t identity_stamp(const struct stat& status);
-/// That, and whether it is empty: a program may begin an empty log with a header.
-std::uint64_t append_stamp(const struct stat& status);
+/// What changes with a write, but not with a name or mode.
+std::uint64_t content_stamp(const struct stat& status);
 /// All but the time of access and the blocks. `target`: of a symbolic link.
 std::uint64_t status_stamp(const struct stat& status, std::string_view target = {});
 /// That of a directory is the sum over its entries. `type`: as in struct dirent.
 std::uint64_t listing_stamp(std::string_view name, std::uint32_t type);
+
+/// Whether a fact about a name is true of what is there: null if nothing is. `target`: of a
+/// symbolic link. `user`: the task's.
+bool holds_for(const wire::Fact& fact, const struct stat* status, std::string_view target,
+               uid_t user);
 
 /// Whether `path` is `directory` or lies in it.
 inline bool is_within(std::string_view path, std::string_view directory) {

@@ -24,7 +24,7 @@ namespace drover::tasks {
 inline constexpr std::size_t kPartBytes = 256 << 10;
 /// Beyond any of these a task is discarded.
 inline constexpr std::size_t kMostLogBytes = 256 << 20;
-inline constexpr std::size_t kMostLogEntries = 400'000;  ///< facts and effects
+inline constexpr std::size_t kMostLogEntries = 400'000;  ///< facts, effects and outputs
 inline constexpr std::size_t kMostListedNames = 20'000;
 inline constexpr std::size_t kMostDescriptors = 64;
 
@@ -45,6 +45,16 @@ inline wire::Outcome discarded(wire::Cause cause, std::string_view why) {
   *outcome.mutable_discard() = discard_for(cause, why);
   return outcome;
 }
+
+inline wire::FileTime file_time(wire::FileTime::Origin origin, std::int64_t ns) {
+  wire::FileTime time;
+  time.set_origin(origin);
+  time.set_ns(ns);
+  return time;
+}
+
+/// `ns`: not negative.
+inline timespec time_at(std::int64_t ns) { return {ns / 1'000'000'000, ns % 1'000'000'000}; }
 
 using ResourceLimits = std::array<rlimit, RLIM_NLIMITS>;
 

@@ -58,7 +58,9 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
   wire::Start start;
   const wire::Outcome outcome;
   auto streams = InheritedStreams::describe({}, {}, start);
-  const auto discard = Commit(*log, outcome, *streams).run();
-  if (discard && *discard && log->claims_size() <= 1) require(std::filesystem::is_empty("/"));
+  std::int64_t last_ns = 0;
+  CommitClock clock(last_ns);
+  const auto discard = Commit(*log, outcome, *streams, clock).run();
+  if (discard && *discard) require(std::filesystem::is_empty("/"));
   return 0;
 }

@@ -45,7 +45,8 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
   const wire::Start start;
   View view(home, start, kIds);
   FileAccess files(view);
-  FuseServer server(view, files, {check_reply, [](const OwnedFd&) { return 0U; }});
+  NameChanges names(view);
+  FuseServer server(view, files, names, {check_reply, [](const OwnedFd&) { return 0U; }});
   for (std::span rest(data, size); rest.size() >= 3 && !view.refusal();) {
     fuse_in_header header{};
     header.opcode = rest[0] % 64;
@@ -55,6 +56,7 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
     server.serve(as_bytes(packed(header) + to_field(std::as_bytes(body)) + padding));
     rest = rest.subspan(3 + body.size());
   }
+  names.finish();
   if (!view.refusal()) view.finish();
   return 0;
 }

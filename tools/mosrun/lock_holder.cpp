@@ -1,17 +1,15 @@
 #include "tools/mosrun/lock_holder.h"
 
-#include <sys/ioctl.h>
 #include <sys/prctl.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
 #include <algorithm>
-#include <array>
 #include <optional>
 #include <thread>
 
-#include "common/process/pidfd.h"
 #include "common/process/proc_stat.h"
+#include "common/process/wait_status.h"
 #include "tools/mosrun/checkpoints.h"
 #include "tools/mosrun/files.h"
 #include "tools/mosrun/job_end.h"
@@ -22,36 +20,18 @@ namespace {
 constexpr std::chrono::milliseconds kHolderFirstPause{20};
 constexpr std::chrono::milliseconds kHolderLongestPause{1000};
 
-/// The first version of struct pidfd_info, which the headers of Debian 12 and 13 lack.
-struct PidfdInfo {
-  std::uint64_t mask;
-  std::uint64_t cgroup;
-  std::array<std::uint32_t, 11> ids;
-  std::int32_t wait_status;
-};
-
-std::optional<int> status_of_reaped(const Pidfd& process) {
-  constexpr std::uint64_t kExitInfo = 1 << 3;
-  PidfdInfo info{kExitInfo, 0, {}, 0};
-  if (::ioctl(process.get(), _IOWR(0xFF, 11, PidfdInfo), &info) < 0 || (info.mask & kExitInfo) == 0)
-    return std::nullopt;
-  return info.wait_status;
-}
-
 std::optional<int> status_of_zombie(const Pidfd& process, pid_t pid) {
   // A reader who may not trace the process gets 0 for both. Otherwise a zombie's wchan is 1.
   const auto stat = ProcStat::read(pid);
   if (!stat || (*stat)[ProcStat::kWchan] == 0) return std::nullopt;
-  // While it is still there, its pid is no other's.
-  if (!process.signal(0)) return std::nullopt;
-  return static_cast<int>((*stat)[ProcStat::kExitCode]);
+  return wait_status_of_unreaped(process, stat);
 }
 
 // The kernel tells migrated a moment after the process has ended.
 std::optional<int> await_wait_status(const JobRequest& job, const Pidfd& process, pid_t pid) {
   for (auto pause = kHolderFirstPause; pause < kHolderLongestPause / 2; pause *= 2) {
     if (const auto status = status_of_zombie(process, pid)) return status;
-    if (const auto status = status_of_reaped(process)) return status;
+    if (const auto status = wait_status_of_reaped(process)) return status;
     if (const auto status = reported_wait_status(job.run_dir, pid)) return status;
     std::this_thread::sleep_for(pause);
   }

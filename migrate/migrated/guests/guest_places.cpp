@@ -172,6 +172,8 @@ Result<std::uint32_t> GuestPlaces::protocol_with(const peer::PrepareBody& reques
   const ProtocolRange own = context_.settings.speaks;
   if (request.tasks() && !own.has(kFirstWithTasks))
     return refusal("does not accept tasks: it speaks " + in_words(own));
+  if (request.tasks() && !home.has(kFirstWithTasks))
+    return refusal("does not accept tasks from a node that speaks " + in_words(home));
   if (const auto both = common_protocols(home, own)) return both->newest;
   return refusal(fmt::format("speaks {}, but the deputy of this job speaks {}", in_words(own),
                              in_words(home)));

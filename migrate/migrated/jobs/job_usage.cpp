@@ -117,6 +117,7 @@ void JobUsage::describe(const std::string& home, const local::TellPlacement& clu
   const std::uint64_t home_ns = excess(kernel_ns_, not_at_home_ns_);
   report.MergeFrom(totals_);
   if (!tasks_.empty()) *report.mutable_tasks() = tasks_.describe();
+  if (tasks_.empty() && report.processes() > 1) report.set_no_tasks_why(tasks_.why_none());
   report.set_partial(!is_whole_);
   report.set_peak_bytes(peak_bytes_);
   (*report.mutable_cpu_ns())[home] += home_ns;

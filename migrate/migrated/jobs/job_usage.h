@@ -50,6 +50,7 @@ class JobUsage {
   void add_move(const local::Move& move);
   /// A task of the program `command` has started or ended.
   void add_task(const local::TaskRun& task, const std::string& command);
+  TaskTally& tasks() { return tasks_; }
   void raise_peak(std::uint64_t bytes) { peak_bytes_ = std::max(peak_bytes_, bytes); }
   void sample(const Sample& sample, const std::string& home, const local::TellPlacement& cluster);
 

@@ -73,6 +73,7 @@ void Lineage::apply(std::span<const ProcessEvent> events) {
     rename_member(*member, event.command);
     member->ended_ns = 0;
     member->examined = false;
+    member->has_executed = true;
     ++starts_;
   }
 }

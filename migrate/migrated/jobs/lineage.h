@@ -65,6 +65,7 @@ class Lineage {
     std::uint64_t job_number = 0;    ///< of the member whose own that job is
     std::uint64_t ancestor = 0;      ///< number of the nearest one that is not known to be gone
     bool examined = false;           ///< /proc was read since its last exec
+    bool has_executed = false;       ///< a program, since its fork
     bool foreign = false;            ///< it, or what started it, was seen to be another user's
     bool is_brief = false;           ///< so were the tasks of its kind
     std::vector<local::TaskRun> tasks{};  ///< its last kMostTasks, oldest first

@@ -33,6 +33,11 @@ void TaskTally::add(const local::TaskRun& task, const std::string& command) {
   discards.set_why(task.why());
 }
 
+void TaskTally::add_unsteady(const std::string& words) {
+  totals_.mutable_unsteady()->set_count(totals_.unsteady().count() + 1);
+  totals_.mutable_unsteady()->set_last(words);
+}
+
 local::JobReport::Tasks TaskTally::describe() const {
   std::vector<const local::JobReport::Discards*> causes;
   causes.reserve(by_cause_.size());

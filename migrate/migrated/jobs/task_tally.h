@@ -9,10 +9,19 @@
 
 namespace drover {
 
+/// Why a job has no tasks for as long as it has had no candidate.
+inline constexpr char kNoParentOfTasks[] =
+    "no program of task-parents (drover.conf) has started a command that lasted";
+
 class TaskTally {
  public:
   /// A task of the program `command` has started or ended.
   void add(const local::TaskRun& task, const std::string& command);
+  /// A task has failed, and its second run has ended otherwise.
+  void add_unsteady(const std::string& words);
+  /// The latest reason counts.
+  void note_why_none(const std::string& why) { why_none_ = why; }
+  const std::string& why_none() const { return why_none_; }
   bool empty() const { return empty_; }
   bool any_runs() const { return totals_.running() > 0; }
   local::JobReport::Tasks describe() const;
@@ -23,6 +32,7 @@ class TaskTally {
 
  private:
   bool empty_ = true;
+  std::string why_none_;
   local::JobReport::Tasks totals_;
   std::map<std::string, local::JobReport::Discards> by_cause_;
 };

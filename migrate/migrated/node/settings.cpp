@@ -6,8 +6,10 @@
 #include <memory>
 
 #include "common/fault.h"
+#include "common/foreign_words.h"
 #include "common/net/control_bus.h"
 #include "common/process/memory/memory_map.h"
+#include "common/text.h"
 #include "migrate/debug_switch.h"
 
 namespace drover {
@@ -108,6 +110,7 @@ Options daemon_options() {
                           "allow-root-jobs",
                           "block",
                           "accept-tasks",
+                          "task-parents",
                           "lease-seconds",
                           "hold-seconds",
                           "pre-copy-from-kb",
@@ -173,6 +176,8 @@ Result<DaemonSettings> daemon_settings(const Options& options) {
   s.speaks = spoken_up_to(static_cast<std::uint32_t>(options.number("newest-protocol")));
   s.block = options.yes("block");
   s.accept_tasks = options.yes("accept-tasks");
+  for (const std::string& name : split_words(options.text("task-parents"), ", \t"))
+    s.task_parents.push_back(name.substr(name.rfind('/') + 1, kProgramNameBytes));
   s.max_guests = options.number("max-guests");
   s.max_guests_per_user = options.number("max-guests-per-user");
   s.allow_narrower_cpus = options.yes("allow-narrower-cpus");

@@ -8,6 +8,7 @@
 
 #include "common/clock.h"
 #include "common/foreign_words.h"
+#include "migrate/migrated/jobs/task_drivers.h"
 #include "migrate/migrated/moves/move_messages.h"
 
 namespace drover {
@@ -28,6 +29,13 @@ PeakMemory::Process memory_of_member(const ProcessStatus& status, const Lineage:
     return {status.pid, status.parent, status.rss_bytes};
   const Job& own = *member.job;
   return {status.pid, status.parent, own.away_rss_bytes, own.where, own.away_file_bytes};
+}
+
+/// Whether it has kept home busy, and done less on all other nodes together.
+bool has_mostly_stayed(const local::JobReport& report, const std::string& home) {
+  std::uint64_t all_ns = 0;
+  for (const auto& [node, ns] : report.cpu_ns()) all_ns += ns;
+  return report.cpu_ns().at(home) > std::max(all_ns / 2, report.elapsed_ns() / 10);
 }
 
 }  // namespace
@@ -53,10 +61,12 @@ local::JobReport JobReports::report(const JobRoot& root) {
   sample();
   local::JobReport report;
   report.set_processes(root.forgotten);
+  TaskDrivers drivers;
   std::int64_t began_ns = now_ns(CLOCK_REALTIME), ended_ns = 0;
   for (const auto& [number, member] : jobs_.lineage().all()) {
     if (member.foreign || !member.root->is_part_of(root.id)) continue;
     report.set_processes(report.processes() + 1);
+    drivers.add(member);
     began_ns = std::min(began_ns, member.began_ns);
     ended_ns = std::max(ended_ns, member.ended_ns);
     // What it leaves behind, as Podman does, is not waited for.
@@ -66,6 +76,8 @@ local::JobReport JobReports::report(const JobRoot& root) {
   report.set_elapsed_ns(static_cast<std::uint64_t>(std::max(ended_ns, began_ns) - began_ns));
   const std::chrono::nanoseconds since_end(now_ns(CLOCK_REALTIME) - std::max(ended_ns, began_ns));
   root.usage.describe(settings_.node, placement_, EventLoop::Clock::now() - since_end, report);
+  if (report.no_tasks_why() == kNoParentOfTasks && has_mostly_stayed(report, settings_.node))
+    report.set_task_driver(plain_words(drivers.busiest(placement_.cpus())));
   return report;
 }
 

@@ -74,11 +74,12 @@ Result<LocalServer::Replies> JobRequests::make_job(const PeerCredentials& who,
              options.on_loss == OnLoss::kHold) {
     options.on_loss = OnLoss::kRestart;  // it is a part of that job's checkpoints
   }
-  DROVER_CHECK(add_task_options(request, process, options));
+  DROVER_TRY(const std::string no_tasks_why, add_task_options(request, process, options));
   descendants_.start();
   descendants_.catch_up();  // for the job around this one
   DROVER_TRY(const JobPtr job, ends_.watched(jobs_.add(process.pid, options)));
   job->is_starting = request.has_checkpoints();
+  for (JobUsage* usage : job->usages()) usage->tasks().note_why_none(no_tasks_why);
   if (request.has_checkpoints()) checkpoints_.add(*job, who.pid, request, *cpu);
   start(*job, request, had_tasks);
   if (is_restored) {
@@ -122,18 +123,23 @@ Result<JobOptions> JobRequests::options_of(const local::RegisterJob& request) co
   return options;
 }
 
-Status JobRequests::add_task_options(const local::RegisterJob& request,
-                                     const ProcessStatus& process, JobOptions& options) const {
-  if (request.tasks().empty()) return {};
-  DROVER_TRY(const TaskMode mode, task_mode_named(request.tasks()));
-  if (mode == TaskMode::kOff || !tasks_.are_possible(process.owner()) ||
-      request.has_checkpoints() || checkpoints_.covers(process.pid))
-    return {};
+/// Gives what its report is to say if it has no tasks.
+Result<std::string> JobRequests::add_task_options(const local::RegisterJob& request,
+                                                  const ProcessStatus& process,
+                                                  JobOptions& options) const {
+  DROVER_TRY(const TaskMode mode,
+             task_mode_named(request.tasks().empty() ? "off" : request.tasks()));
+  if (request.has_checkpoints() || checkpoints_.covers(process.pid))
+    return std::string("the job has checkpoints");
+  if (mode == TaskMode::kOff) return std::string("they are off; see --tasks in mosrun(1)");
+  if (const Status may = tasks_.are_possible(process.owner()); !may) return may.error().message();
   options.tasks = mode;
   options.tasks_on = options.run_on;
   // The children of a process that is away cannot be caught.
   if (!request.is_line()) options.run_on.clear();
-  return {};
+  if (!options.has_tasks()) return std::string("the job is not placed automatically (mosrun -l)");
+  if (request.is_line()) return std::string("its lines started at home");
+  return std::string(mode == TaskMode::kAll ? "no child was caught at its exec" : kNoParentOfTasks);
 }
 
 /// `had_tasks`: the process had, before it became this job.

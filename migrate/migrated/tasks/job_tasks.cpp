@@ -26,13 +26,16 @@ JobTasks::JobTasks(NodeContext& context, Children& children, JobRegistry& jobs,
   jobs.lineage().ask_about_tasks([this](pid_t pid) { return holds(pid); });
 }
 
-bool JobTasks::are_possible(uid_t uid) const {
+Status JobTasks::are_possible(uid_t uid) const {
   const DaemonSettings& settings = context_.settings;
-  if ((uid == 0 && !settings.allow_root_jobs) || !settings.speaks.has(kFirstWithTasks))
-    return false;
-  return std::ranges::any_of(context_.membership->members(), [&](const Member& member) {
-    return member.name != settings.node && check_move_target(context_, member.name);
-  });
+  if (uid == 0 && !settings.allow_root_jobs) return refusal("the job runs as root");
+  if (!settings.speaks.has(kFirstWithTasks))
+    return refusal("this node speaks " + in_words(settings.speaks));
+  const bool has_target =
+      std::ranges::any_of(context_.membership->members(), [&](const Member& member) {
+        return member.name != settings.node && check_move_target(context_, member.name);
+      });
+  return has_target ? Status{} : refusal("there is no other node to which jobs may go");
 }
 
 void JobTasks::add(const Job& job, const std::string& first_on) {
@@ -111,6 +114,9 @@ void JobTasks::announce(const Job& job, const std::string& first_on, bool with_d
   tasks::control::Order order;
   tasks::control::AddJob& add = *order.mutable_add_job();
   add.set_job(job.root->id);
+  add.set_outermost_job(job.root->outermost ? job.root->outermost->id : job.root->id);
+  const auto& parents = context_.settings.task_parents;
+  add.mutable_parents()->Assign(parents.begin(), parents.end());
   add.set_pid(job.pid);
   add.set_uid(job.uid);
   if (options.has_tasks() && are_possible(job.uid))
@@ -148,6 +154,10 @@ void JobTasks::take(const tasks::control::Event& event) {
     case tasks::control::Event::kBrief:
       descendants_.catch_up();
       return jobs_.lineage().note_brief(event.brief());
+    case tasks::control::Event::kSecondRun:
+      return running_.take(event.second_run());
+    case tasks::control::Event::kDeclined:
+      return running_.take(event.declined());
     case tasks::control::Event::EVENT_NOT_SET:
       return log_warn("taskd: unknown message");
   }

@@ -25,7 +25,7 @@ class JobTasks {
   JobTasks& operator=(const JobTasks&) = delete;
 
   /// Whether this node lets that user's jobs have tasks.
-  bool are_possible(uid_t uid) const;
+  Status are_possible(uid_t uid) const;
   /// A process has become a job that has tasks, or within one that has. With `first_on`, its next
   /// program is a task for that node.
   void add(const Job& job, const std::string& first_on);

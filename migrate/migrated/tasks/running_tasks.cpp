@@ -16,7 +16,28 @@ void RunningTasks::take(const tasks::control::Task& event) {
   journal_.count_tasks(running_.size());
 }
 
+void RunningTasks::take(const tasks::control::SecondRun& event) {
+  const auto found = repeated_.extract(event.pid());
+  if (!found || event.difference().empty()) return;
+  const auto& [job, command, terminal] = found.mapped();
+  const std::string words = command + ": " + plain_words(event.difference(), kMostReasonBytes);
+  log_info("task {}: {}", event.pid(), words);
+  for (JobUsage* usage : job->usages()) usage->tasks().add_unsteady(words);
+  terminal.say(
+      fmt::format("drover: {}: a failed task was run again: {}; its kind gets no more tasks",
+                  event.pid(), words));
+}
+
+void RunningTasks::take(const tasks::control::Declined& event) {
+  const JobPtr job = jobs_.find(event.job());
+  if (!job) return;
+  const std::string why = plain_words(event.why(), kMostReasonBytes);
+  log_debug("job {}: no task: {}", job->pid, why);
+  for (JobUsage* usage : job->usages()) usage->tasks().note_why_none(why);
+}
+
 void RunningTasks::discard_all() {
+  repeated_.clear();
   tasks::control::Task event;
   event.set_state(tasks::control::Task::DISCARDED);
   event.set_cause("lost");
@@ -69,6 +90,18 @@ void RunningTasks::ended(const tasks::control::Task& event) {
   if (!job) return;
   for (JobUsage* usage : job->usages()) usage->add_task(run, event.command());
   if (const JobPtr record = jobs_.find(job->id)) record->task_cpu_ns += run.cpu_ns();
+  if (event.is_second_run_watched()) await_second_run(event, job);
+}
+
+// The standard error of a line of mosrun -S may be collected in a file.
+void RunningTasks::await_second_run(const tasks::control::Task& event,
+                                    const std::shared_ptr<const Job>& job) {
+  const JobPtr outermost =
+      job->root && job->root->outermost ? jobs_.find(job->root->outermost->id) : nullptr;
+  auto terminal =
+      JobStderr::of(outermost && outermost->uid == job->uid ? *outermost : *job, Notice::kGoesOn);
+  repeated_.insert_or_assign(event.pid(), Repeated{job, plain_words(event.command()),
+                                                   terminal ? *std::move(terminal) : JobStderr()});
 }
 
 }  // namespace drover

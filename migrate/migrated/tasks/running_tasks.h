@@ -8,6 +8,7 @@
 
 #include "migrate/migrated/history/journal.h"
 #include "migrate/migrated/jobs/jobs.h"
+#include "migrate/migrated/moves/move_messages.h"
 #include "migrate/migrated/node/drain_waiters.h"
 #include "migrate/tasks/control.pb.h"
 
@@ -19,6 +20,8 @@ class RunningTasks {
   RunningTasks(JobRegistry& jobs, Journal& journal) : jobs_(jobs), journal_(journal) {}
 
   void take(const tasks::control::Task& event);
+  void take(const tasks::control::SecondRun& event);
+  void take(const tasks::control::Declined& event);
   /// taskd has gone.
   void discard_all();
 
@@ -35,12 +38,21 @@ class RunningTasks {
     std::shared_ptr<const Job> job;
   };
 
+  /// A task that has failed, and runs again. Its job may end with that run.
+  struct Repeated {
+    std::shared_ptr<const Job> job;
+    std::string command;
+    JobStderr terminal;
+  };
+
+  void await_second_run(const tasks::control::Task& event, const std::shared_ptr<const Job>& job);
   void started(const tasks::control::Task& event);
   void ended(const tasks::control::Task& event);
 
   JobRegistry& jobs_;
   Journal& journal_;
   std::map<pid_t, Running> running_;
+  std::map<pid_t, Repeated> repeated_;
 };
 
 }  // namespace drover

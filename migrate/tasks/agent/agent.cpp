@@ -5,9 +5,9 @@
 
 #include <climits>
 
-#include "common/clock.h"
 #include "common/foreign_words.h"
 #include "migrate/tasks/agent/commit.h"
+#include "migrate/tasks/agent/output_writer.h"
 
 namespace drover::tasks {
 namespace {
@@ -36,17 +36,6 @@ bool ask_to_commit(LocalSocket& holder, const wire::Outcome& outcome) {
   while (const auto order = receive_local<wire::ToAgent>(holder))
     if (order->may_commit()) return true;
   return false;
-}
-
-/// The kernel gives files the time of its last tick, and none that is written after the commit may
-/// look older than the task's. False if the clock has been set back.
-bool await_file_time(std::int64_t time_ns) {
-  constexpr int kMostMilliseconds = 50;
-  for (int waited = 0; now_ns(CLOCK_REALTIME_COARSE) < time_ns; ++waited) {
-    if (waited == kMostMilliseconds) return false;
-    std::this_thread::sleep_for(std::chrono::milliseconds(1));
-  }
-  return true;
 }
 
 }  // namespace
@@ -81,20 +70,21 @@ wire::Outcome Agent::serve(LocalSocket& holder, wire::AgentOrder& order, std::ve
     return discarded(running.error().kind == ErrorKind::kTryAgain ? wire::SIGNAL : wire::NODE,
                      running.error().message());
   wire::Outcome outcome = await_outcome(holder, *running);
+  const wire::Log& log = running->task->log;
+  // A failure on stale facts says nothing about the program.
+  if (!outcome.has_discard() && outcome.wait_status() != 0) check(log, *streams, outcome);
   if (outcome.has_discard()) return summary_of(outcome);
-  if (!await_file_time(outcome.latest_ns()))
-    return discarded(wire::NODE, "its files have times in the future");
   if (!ask_to_commit(holder, outcome)) return discarded(wire::RECALLED, "it has been abandoned");
 
-  Status done = commit(running->task->log, *streams, outcome);
-  if (done) done = streams->flush(holder.fd());
+  const OutputWriter output(*streams, holder.fd());
+  Status done = commit(log, *streams, outcome);
+  if (done && !outcome.has_discard()) done = output.print(log);
   wire::Outcome verdict = summary_of(outcome);
   verdict.set_is_output_cut(!done && done.error().code == ECANCELED);
   if (done || verdict.is_output_cut()) return verdict;
   verdict.set_failure(plain_words(done.error().message(), PATH_MAX));
-  streams->complain(fmt::format("drover: {}: cannot complete the task's changes: {}\n",
-                                order.start().pid(), verdict.failure()),
-                    holder.fd());
+  output.complain(fmt::format("drover: {}: cannot complete the task's changes: {}\n",
+                              order.start().pid(), verdict.failure()));
   return verdict;
 }
 
@@ -102,13 +92,17 @@ wire::Outcome Agent::serve(LocalSocket& holder, wire::AgentOrder& order, std::ve
 Result<Agent::Running> Agent::send(LocalSocket& holder, const wire::AgentOrder& order) {
   std::unique_lock nodes(nodes_mutex_);
   Node& node = nodes_[order.node()];
+  if (histories_.size() >= kMostHistories && !histories_.contains(order.job_nodes()))
+    histories_.clear();
+  auto& known = histories_[order.job_nodes()];
+  const auto history = known ? known : known = std::make_shared<QuestionHistory>();
   nodes.unlock();
   const std::uint64_t failures = node.failures;
   std::unique_lock turn(node.connecting, std::defer_lock);
   while (!turn.try_lock_until(std::chrono::system_clock::now() + std::chrono::milliseconds(100)))
     if (pollfd wait{holder.fd(), POLLIN, 0}; ::poll(&wait, 1, 0) > 0) return interrupted_start();
   if (node.failures != failures) return *node.error;
-  if (auto task = node.link ? node.link->start(order.start()) : nullptr)
+  if (auto task = node.link ? node.link->start(order.start(), history) : nullptr)
     return Running{node.link, std::move(task)};
   const auto link = connect(holder);
   if (!link) {
@@ -118,7 +112,8 @@ Result<Agent::Running> Agent::send(LocalSocket& holder, const wire::AgentOrder& 
   }
   nodes.lock();
   node.link = *link;
-  if (auto task = node.link->start(order.start())) return Running{node.link, std::move(task)};
+  if (auto task = node.link->start(order.start(), history))
+    return Running{node.link, std::move(task)};
   return unreachable("its node has hung up");
 }
 
@@ -132,7 +127,7 @@ Result<std::shared_ptr<NodeLink>> Agent::connect(LocalSocket& holder) {
   if (!answer || fds.empty()) return interrupted_start();
   DROVER_TRY(auto channel,
              Link::handshake(std::move(fds[0]), ChannelRole::kDialler, answer->channel_key()));
-  auto link = std::make_shared<NodeLink>(std::move(channel), files_, hints_, history_);
+  auto link = std::make_shared<NodeLink>(std::move(channel), files_, hints_);
   if (!links_.start([link] { link->run(); })) return Error{EAGAIN, "start a thread"};
   return link;
 }
@@ -142,10 +137,12 @@ wire::Outcome Agent::await_outcome(LocalSocket& holder, const Running& running) 
   sent.set_is_sent(true);
   send_local(holder, sent);
   for (;;) {
-    std::array<pollfd, 2> waits{
-        {{holder.fd(), POLLIN, 0}, {running.task->outcome.fd(), POLLIN, 0}}};
+    std::array<pollfd, 2> waits{{{holder.fd(), POLLIN, 0}, {running.task->news.fd(), POLLIN, 0}}};
     ::poll(waits.data(), waits.size(), -1);
-    if (const auto outcomes = running.task->outcome.take(); !outcomes.empty()) return outcomes[0];
+    for (const wire::ToHolder& news : running.task->news.take()) {
+      if (news.has_ended()) return news.ended();
+      send_local(holder, news);
+    }
     if (waits[0].revents == 0) continue;
     const auto order = receive_local<wire::ToAgent>(holder);
     if (!order) break;
@@ -155,17 +152,33 @@ wire::Outcome Agent::await_outcome(LocalSocket& holder, const Running& running) 
   return discarded(wire::RECALLED, "it has been abandoned");
 }
 
-/// A discard is put into `outcome`.
-Status Agent::commit(const wire::Log& log, InheritedStreams& streams, wire::Outcome& outcome) {
+/// This and the next put a discard into `outcome`.
+void Agent::check(const wire::Log& log, const InheritedStreams& streams, wire::Outcome& outcome) {
   const std::lock_guard lock(commit_mutex_);
-  Commit commit(log, outcome, streams);
+  CommitClock clock(last_file_time_ns_);
+  Commit commit(log, outcome, streams, clock);
+  if (const MaybeDiscard discard = commit.check()) *outcome.mutable_discard() = *discard;
+  send_hints(commit.stale_paths());
+}
+
+Status Agent::commit(const wire::Log& log, const InheritedStreams& streams,
+                     wire::Outcome& outcome) {
+  std::unique_lock lock(commit_mutex_);
+  CommitClock clock(last_file_time_ns_);
+  Commit commit(log, outcome, streams, clock);
   DROVER_TRY(const MaybeDiscard discard, commit.run());
-  for (const std::string& path : commit.stale_paths()) hints_.add_stale(path);
   if (discard) *outcome.mutable_discard() = *discard;
-  const std::lock_guard nodes(nodes_mutex_);
+  send_hints(commit.stale_paths());
+  lock.unlock();
+  CommitClock::await(clock.due_ns());
+  return {};
+}
+
+void Agent::send_hints(const std::vector<std::string>& stale_paths) {
+  for (const std::string& path : stale_paths) hints_.add_stale(path);
+  const std::lock_guard lock(nodes_mutex_);
   for (const auto& [name, node] : nodes_)
     if (node.link) node.link->send_hints();
-  return {};
 }
 
 void Agent::close_links(const std::string& node) {

@@ -14,6 +14,8 @@ class Agent {
   void run(LocalSocket taskd);
 
  private:
+  static constexpr std::size_t kMostHistories = 8;
+
   struct Node {
     std::timed_mutex connecting;
     std::shared_ptr<NodeLink> link;  // under nodes_mutex_
@@ -29,14 +31,19 @@ class Agent {
   Result<Running> send(LocalSocket& holder, const wire::AgentOrder& order);
   Result<std::shared_ptr<NodeLink>> connect(LocalSocket& holder);
   static wire::Outcome await_outcome(LocalSocket& holder, const Running& running);
-  Status commit(const wire::Log& log, InheritedStreams& streams, wire::Outcome& outcome);
+  void check(const wire::Log& log, const InheritedStreams& streams, wire::Outcome& outcome);
+  Status commit(const wire::Log& log, const InheritedStreams& streams, wire::Outcome& outcome);
+  void send_hints(const std::vector<std::string>& stale_paths);
   void close_links(const std::string& node);
 
   ChangeHints hints_;
   FileServer files_{hints_};
-  QuestionHistory history_;
-  std::mutex nodes_mutex_, commit_mutex_;
+  std::mutex nodes_mutex_;  // for the next two
   std::map<std::string, Node> nodes_;
+  /// By AgentOrder::job_nodes: a node is sent only what a job that may use it has read.
+  std::map<std::string, std::shared_ptr<QuestionHistory>> histories_;
+  std::mutex commit_mutex_;  // for the user's files, and the next
+  std::int64_t last_file_time_ns_ = 0;
   DetachedThreads tasks_, links_;
 };
 

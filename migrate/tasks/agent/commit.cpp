@@ -1,15 +1,15 @@
 #include "migrate/tasks/agent/commit.h"
 
 #include <fcntl.h>
-#include <sys/statvfs.h>
+#include <sys/uio.h>
 
 #include <algorithm>
+#include <climits>
 #include <cstdio>
 
-#include "common/clock.h"
 #include "common/fault.h"
-#include "migrate/tasks/agent/fact_check.h"
 #include "migrate/tasks/agent/local_files.h"
+#include "migrate/tasks/agent/room_check.h"
 #include "migrate/tasks/stamps.h"
 
 namespace drover::tasks {
@@ -30,8 +30,18 @@ bool has_source(const Effect& effect) {
   return effect.kind() == Effect::LINK || effect.kind() == Effect::RENAME;
 }
 
-Error overtaken_at(const wire::Fact& fact) {
-  return refusal(fact.path() + ": changed by another process");
+bool is_write(const Effect& effect) {
+  return effect.kind() == Effect::WRITE || effect.kind() == Effect::OUTPUT;
+}
+
+/// After any other, the task can still be discarded.
+bool leaves_trace(const Effect& effect) {
+  return effect.kind() != Effect::OPEN && effect.kind() != Effect::STAMP &&
+         effect.kind() != Effect::RELEASE;
+}
+
+Error overtaken_at(const std::string& path) {
+  return refusal(path + ": changed by another process");
 }
 
 bool is_about_file(const Effect& effect) {
@@ -42,28 +52,27 @@ bool is_changeable_path(std::string_view path) {
   return !path.empty() && is_valid_path(path) && !is_kernel_path(path);
 }
 
-std::array<timespec, 2> times_of(const Effect& effect) {
-  const auto time = [](bool is_given, std::int64_t ns) {
-    return is_given ? timespec{ns / 1'000'000'000, ns % 1'000'000'000} : timespec{0, UTIME_OMIT};
-  };
-  return {time(effect.has_accessed_ns(), effect.accessed_ns()),
-          effect.is_modified_now() ? timespec{0, UTIME_NOW}
-                                   : time(effect.has_modified_ns(), effect.modified_ns())};
+bool has_valid_times(const Effect& effect) {
+  return effect.modified().ns() >= 0 && effect.accessed().ns() >= 0;
+}
+
+/// False, with errno, if the name is taken or it fails.
+bool create_name(const Effect& effect) {
+  const char* const path = effect.path().c_str();
+  if (effect.kind() == Effect::MKDIR) return ::mkdir(path, effect.number()) == 0;
+  if (effect.kind() == Effect::SYMLINK) return ::symlink(effect.data().c_str(), path) == 0;
+  return open_exactly(effect.path(), O_WRONLY | O_CREAT | O_EXCL, effect.number()).valid();
 }
 
 /// False, with errno, if it fails.
-bool apply_to_name(const Effect& effect) {
+bool change_name(const Effect& effect, CommitClock& clock) {
   const char *const path = effect.path().c_str(), *const other = effect.data().c_str();
-  const auto set_times = [&] {
-    return ::utimensat(AT_FDCWD, path, times_of(effect).data(), AT_SYMLINK_NOFOLLOW) == 0;
-  };
   switch (effect.kind()) {
-    case Effect::CREATE:
-      return open_exactly(effect.path(), O_WRONLY | O_CREAT | O_EXCL, effect.number()).valid();
     case Effect::MKDIR:
-      return ::mkdir(path, effect.number()) == 0;
-    case Effect::SYMLINK:  // another process may have removed it already
-      return ::symlink(other, path) == 0 && (set_times(), true);
+      return create_name(effect) || (errno == EEXIST && effect.if_exists() == Effect::KEEP &&
+                                     open_exactly(effect.path(), O_PATH | O_DIRECTORY));
+    case Effect::SYMLINK:
+      return create_name(effect);
     case Effect::LINK:
       return ::link(other, path) == 0;
     case Effect::RENAME:  // NFS takes no flags
@@ -78,71 +87,32 @@ bool apply_to_name(const Effect& effect) {
       return ::chmod(path, effect.number()) == 0;
     case Effect::SYNC:
       return ::fsync(open_exactly(effect.path(), O_RDONLY).get()) == 0;
+    case Effect::SET_TIMES:
+      return ::utimensat(AT_FDCWD, path, clock.times_of(effect).data(), AT_SYMLINK_NOFOLLOW) == 0;
     default:
-      return set_times();
+      return true;
   }
 }
-
-/// Sums up what a log needs of each file system.
-class RoomCheck {
- public:
-  /// `path` need not exist yet. False once there is too little.
-  bool take(const std::string& path, std::uint64_t bytes, std::uint64_t inodes) {
-    std::string directory(directory_of(path));
-    Room*& room = by_directory_[directory];
-    for (; room == nullptr; directory.resize(directory_of(directory).size())) {
-      const OwnedFd existing = open_exactly(directory, O_PATH);
-      if (existing || directory.empty()) room = &room_of(existing.get());
-    }
-    return room->take(bytes, inodes);
-  }
-  bool take(int fd, std::uint64_t bytes) { return room_of(fd).take(bytes, 0); }
-
- private:
-  struct Room {
-    std::uint64_t bytes = UINT64_MAX, inodes = UINT64_MAX;
-
-    bool take(std::uint64_t more_bytes, std::uint64_t more_inodes) {
-      if (more_bytes > bytes || more_inodes > inodes) return false;
-      bytes -= more_bytes;
-      inodes -= more_inodes;
-      return true;
-    }
-  };
-
-  // A total of 0 means that there is no limit.
-  Room& room_of(int fd) {
-    struct stat status {};
-    ::fstat(fd, &status);
-    const auto [entry, is_new] = by_device_.try_emplace(status.st_dev);
-    struct statvfs system {};
-    if (is_new) ::fstatvfs(fd, &system);
-    if (system.f_blocks > 0) entry->second.bytes = system.f_bavail * system.f_frsize;
-    if (system.f_files > 0) entry->second.inodes = system.f_favail;
-    return entry->second;
-  }
-
-  std::map<dev_t, Room> by_device_;
-  std::map<std::string, Room*> by_directory_;
-};
 
 }  // namespace
 
 Status check_log(const wire::Log& log) {
   for (const wire::Fact& fact : log.facts())
-    if (!wire::Fact::Kind_IsValid(fact.kind()) || !is_valid_path(fact.path()))
+    if (!wire::Fact::Kind_IsValid(fact.kind()) || !is_valid_path(fact.path()) ||
+        std::cmp_greater(fact.effects_before(), log.effects_size()))
       return malformed("malformed fact");
   for (const Effect& claim : log.claims())
     if (!creates_name(claim) || !is_changeable_path(claim.path()))
       return malformed("malformed claim");
   std::set<std::uint64_t> opened;
   for (const Effect& effect : log.effects()) {
-    if (effect.kind() == Effect::OUTPUT) continue;
     const bool is_known = is_about_file(effect) && !opens_file(effect)
                               ? opened.contains(effect.file())
-                              : is_changeable_path(effect.path());
+                              : effect.kind() == Effect::OUTPUT ||
+                                    is_changeable_path(effect.path()) ||
+                                    (effect.kind() == Effect::STAMP && effect.path().empty());
     if (!Effect::Kind_IsValid(effect.kind()) || !is_known || effect.number() > INT64_MAX / 2 ||
-        (has_source(effect) && !is_changeable_path(effect.data())) ||
+        !has_valid_times(effect) || (has_source(effect) && !is_changeable_path(effect.data())) ||
         (opens_file(effect) && !opened.insert(effect.file()).second))
       return malformed("malformed effect");
   }
@@ -150,40 +120,51 @@ Status check_log(const wire::Log& log) {
 }
 
 Result<MaybeDiscard> Commit::run() {
-  if (const Status formed = check_log(log_); !formed)
-    return MaybeDiscard(discard_for(wire::NODE, formed.error().message()));
-  for (const Effect& effect : log_.effects()) {
-    if (!is_about_file(effect)) continue;
-    File& file = files_[effect.file()];
-    if (opens_file(effect)) file = {{}, effect.path(), effect.appends()};
-    if (effect.has_modified_ns()) file.last_change = &effect;
-    file.last = &effect;
-  }
-  for (const wire::Fact& fact : log_.facts())
-    if (fact.is_changeable() && fact.is_changed()) untouched_[fact.path()] = &fact;
-  if (auto discard = streams_.check(log_, outcome_)) return discard;
+  if (auto discard = prepare()) return discard;
   if (auto discard = check_room()) return discard;
   auto result = run_under_claims();
-  for (const std::string& path : claimed_)
-    if (::remove(path.c_str()) < 0 && errno != ENOENT && result && !*result)
-      result = errno_error(path);
+  // What is in a directory sorts behind it.
+  for (auto path = unreleased_.rbegin(); path != unreleased_.rend(); ++path)
+    if (::remove(path->c_str()) < 0 && errno != ENOENT && result && !*result)
+      result = errno_error(*path);
   return result;
+}
+
+MaybeDiscard Commit::check() {
+  if (auto discard = prepare()) return discard;
+  return check_facts();
+}
+
+MaybeDiscard Commit::prepare() {
+  if (const Status formed = check_log(log_); !formed)
+    return discard_for(wire::NODE, formed.error().message());
+  for (const Effect& effect : log_.effects()) {
+    if (opens_file(effect)) files_[effect.file()].path = effect.path();
+    if (is_about_file(effect)) files_[effect.file()].last = &effect;
+  }
+  for (const wire::Fact& fact : log_.facts())
+    if (fact.effects_before() > 0) checked_again_.emplace(fact.effects_before(), &fact);
+  return streams_.check(log_, outcome_);
 }
 
 Result<MaybeDiscard> Commit::run_under_claims() {
   if (auto discard = claim()) return discard;
   if (auto discard = check_facts()) return discard;
   DROVER_CHECK(fault_point("agent.commit.checked"));
-  // Whoever reads its last words may answer by removing its input.
-  int changes = log_.effects_size();
-  while (changes > 0 && log_.effects(changes - 1).kind() == Effect::OUTPUT) --changes;
-  for (int i = 0; i < log_.effects_size(); ++i) {
-    const Effect& effect = log_.effects(i);
-    Status applied = check_not_overtaken(effect);
-    if (applied) applied = apply(effect);
-    if (!applied && i == 0 && !effect.path().empty()) return conflict(effect.path());
-    if (!applied) return applied.error();
-    if (i == changes - 1) DROVER_CHECK(check_not_overtaken());
+  bool has_left_trace = false;
+  for (int index = 0;;) {
+    if (const wire::Fact* const fact = overtaken_before(index)) {
+      if (has_left_trace) return overtaken_at(fact->path());
+      return conflict(fact->path());
+    }
+    if (index == log_.effects_size()) break;
+    const Effect& effect = log_.effects(index);
+    const int end = end_of_call(index);
+    if (const Status applied = apply(std::exchange(index, end), end); !applied) {
+      if (has_left_trace || effect.path().empty()) return applied.error();
+      return conflict(effect.path());
+    }
+    has_left_trace = has_left_trace || leaves_trace(effect);
   }
   DROVER_CHECK(streams_.consume_input(outcome_));
   DROVER_CHECK(fault_point("agent.commit.applied"));
@@ -192,8 +173,9 @@ Result<MaybeDiscard> Commit::run_under_claims() {
 
 MaybeDiscard Commit::claim() {
   for (const Effect& claim : log_.claims()) {
-    if (!apply_to_name(claim)) return conflict(claim.path());
+    if (!create_name(claim)) return conflict(claim.path());
     claimed_.insert(claim.path());
+    unreleased_.insert(claim.path());
   }
   return std::nullopt;
 }
@@ -203,9 +185,9 @@ MaybeDiscard Commit::check_room() const {
   constexpr std::uint64_t kBlockBytes = 4096;
   RoomCheck room;
   for (const Effect& effect : log_.effects()) {
+    if (effect.kind() == Effect::STAMP || effect.kind() == Effect::RELEASE) continue;
     if (effect.kind() == Effect::OUTPUT) {
-      const int file = streams_.file_of(effect.file());
-      if (file < 0 || room.take(file, effect.data().size())) continue;
+      if (room.take(streams_.fd_of(effect.file()), effect.data().size())) continue;
       return discard_for(wire::SIZE, "there is no room for its output");
     }
     const std::string& path = is_about_file(effect) ? files_.at(effect.file()).path : effect.path();
@@ -214,85 +196,126 @@ MaybeDiscard Commit::check_room() const {
         effect.kind() == Effect::ALLOCATE ? effect.number() : effect.data().size();
     if (!room.take(path, bytes + inodes * kBlockBytes, inodes))
       return discard_for(wire::SIZE, "there is no room for " + path);
-    if (effect.kind() == Effect::OPEN && ::access(path.c_str(), X_OK) == 0 &&
-        !open_exactly(path, O_WRONLY))
-      return discard_for(wire::FILE, errno_error(path).message());  // ETXTBSY
+    const bool may_exist = effect.kind() == Effect::OPEN ||
+                           (effect.kind() == Effect::CREATE && (effect.number() & S_IXUSR) != 0);
+    if (may_exist && ::access(path.c_str(), X_OK) == 0 && !open_exactly(path, O_WRONLY) &&
+        errno == ETXTBSY)
+      return discard_for(wire::FILE, errno_error(path).message());
   }
   return std::nullopt;
 }
 
 // What the user can change comes last, to leave the least time for being overtaken.
 MaybeDiscard Commit::check_facts() {
-  FactCheck check(claimed_);
   for (const bool is_changeable : {false, true})
     for (const wire::Fact& fact : log_.facts())
-      if (fact.is_changeable() == is_changeable && !check.holds(fact))
+      if (fact.is_changeable() == is_changeable && !check_.holds(fact))
         stale_.push_back(fact.path());
   return stale_.empty() ? std::nullopt : conflict(std::string(stale_.front()));
 }
 
-/// A process at home that changes an input has then acted before seeing the task's effects, and the
-/// task before seeing its. No order of the two may explain that.
-Status Commit::check_not_overtaken() const {
-  FactCheck check(claimed_);
-  for (const wire::Fact& fact : log_.facts())
-    if (fact.is_changeable() && !fact.is_changed() && !check.holds(fact)) return overtaken_at(fact);
-  return {};
+/// A fact that the task has relied on after that many effects, and that no longer holds; or null.
+/// Whoever has changed it has not seen those effects, nor the task their change, and no order of
+/// the two explains that. Once the task is done with a fact, anybody may change it.
+const wire::Fact* Commit::overtaken_before(int index) {
+  check_.forget_directory();
+  for (auto [entry, end] = checked_again_.equal_range(index); entry != end; ++entry)
+    if (!check_.holds(*entry->second)) return entry->second;
+  return nullptr;
 }
 
-/// The same for a name that the task changes, at the last moment. To create one checks by itself.
-Status Commit::check_not_overtaken(const Effect& next) {
-  for (const std::string& path : {next.path(), has_source(next) ? next.data() : ""}) {
-    const auto first = untouched_.extract(path);
-    if (first && !creates_name(next) && !FactCheck(claimed_).holds(*first.mapped()))
-      return overtaken_at(*first.mapped());
+/// The index behind the effects that one call repeats. FUSE and the log cut long writes into parts,
+/// between which no other process must append.
+int Commit::end_of_call(int index) const {
+  const Effect& first = log_.effects(index);
+  std::uint64_t offset = first.number() + first.data().size();
+  int end = index + 1;
+  for (; is_write(first) && end < std::min(log_.effects_size(), index + IOV_MAX); ++end) {
+    const Effect& next = log_.effects(end);
+    if (next.kind() != first.kind() || next.file() != first.file() || next.number() != offset ||
+        next.appends() != first.appends() || checked_again_.contains(end))
+      break;
+    offset += next.data().size();
   }
+  return end;
+}
+
+Status Commit::apply(int index, int end) {
+  const Effect& effect = log_.effects(end - 1);
+  const bool is_stream = effect.kind() == Effect::OUTPUT;
+  if (!is_stream && !is_about_file(effect)) return apply_to_name(effect);
+  File* const file = is_stream ? nullptr : &files_.at(effect.file());
+  if (!is_stream && !apply_to_file(log_.effects(index), *file)) return errno_error(file->path);
+  const int fd = is_stream ? streams_.fd_of(effect.file()) : file->fd.get();
+  if (is_write(effect)) DROVER_CHECK(write(fd, is_stream ? "" : file->path, index, end));
+  if (effect.has_modified()) clock_.settle(fd, nullptr, effect.modified().ns());
+  if (!is_stream && &effect == file->last && ::close(file->fd.release()) < 0)
+    return errno_error(file->path);
   return {};
 }
 
-Status Commit::apply(const Effect& effect) {
-  if (effect.kind() == Effect::OUTPUT) return streams_.print(effect.file(), effect.data());
-  if (!is_about_file(effect)) return apply_to_name(effect) ? Status{} : errno_error(effect.path());
-  File& file = files_.at(effect.file());
-  if (!apply_to_file(effect, file)) return errno_error(file.path);
-  if (struct stat status{}; opens_file(effect) && file.appends &&
-                            ::fstat(file.fd.get(), &status) == 0 && status.st_size > 0)
-    file.others_ns = in_ns(status.st_mtim);
-  // Only its owner may; then it keeps the time of the commit.
-  if (&effect == file.last_change && !effect.is_modified_now() &&
-      effect.modified_ns() >= file.others_ns)
-    ::futimens(file.fd.get(), times_of(effect).data());
-  if (&effect == file.last && ::close(file.fd.release()) < 0) return errno_error(file.path);
+Status Commit::apply_to_name(const Effect& effect) {
+  const std::string& path = effect.path();
+  // What cannot be removed yet is tried again at the end.
+  if (effect.kind() == Effect::RELEASE && unreleased_.contains(path) && ::remove(path.c_str()) == 0)
+    unreleased_.erase(path);
+  if (!change_name(effect, clock_)) return errno_error(path);
+  if (effect.modified().origin() == wire::FileTime::NOW)
+    clock_.settle(AT_FDCWD, path.empty() ? "/" : path.c_str(), effect.modified().ns());
   return {};
 }
 
+/// False, with errno, if it fails. For a write it only prepares the descriptor.
 bool Commit::apply_to_file(const Effect& effect, File& file) {
   const int fd = file.fd.get();
-  auto offset = static_cast<off_t>(effect.number());
+  const auto size = static_cast<off_t>(effect.number());
   switch (effect.kind()) {
-    case Effect::CREATE:
-      file.fd = open_exactly(file.path, O_WRONLY | O_CREAT | (file.appends ? O_APPEND : O_EXCL),
-                             effect.number());
+    case Effect::CREATE: {
+      const int if_exists = effect.if_exists() == Effect::KEEP    ? 0
+                            : effect.if_exists() == Effect::EMPTY ? O_TRUNC
+                                                                  : O_EXCL;
+      file.fd = open_exactly(file.path, O_WRONLY | O_CREAT | if_exists, effect.number());
       return file.fd.valid();
+    }
     case Effect::OPEN:
-      file.fd = open_exactly(file.path, O_WRONLY | (file.appends ? O_APPEND : 0));
+      file.fd = open_exactly(file.path, O_WRONLY);
       return file.fd.valid();
     case Effect::TRUNCATE:
-      return ::ftruncate(fd, offset) == 0;
+      return ::ftruncate(fd, size) == 0;
     case Effect::ALLOCATE:
-      return ::fallocate(fd, 0, 0, offset) == 0 ||
-             (errno == EOPNOTSUPP && ::ftruncate(fd, offset) == 0);
+      return ::fallocate(fd, 0, 0, size) == 0 ||
+             (errno == EOPNOTSUPP && ::ftruncate(fd, size) == 0);
     case Effect::SYNC:
       return ::fsync(fd) == 0;
-    default:  // with O_APPEND the offset is ignored (pwrite(2), "BUGS")
-      for (std::string_view rest = effect.data(); !rest.empty();) {
-        const ssize_t size = ::pwrite(fd, rest.data(), rest.size(), offset);
-        if (size < 0) return false;
-        rest.remove_prefix(size);
-        offset += size;
-      }
-      return true;
+    default:
+      if (std::exchange(file.appends, effect.appends()) != effect.appends() &&
+          ::fcntl(fd, F_SETFL, file.appends ? O_APPEND : 0) < 0)
+        return false;
+      return file.appends || ::lseek(fd, size, SEEK_SET) >= 0;
   }
+}
+
+/// `name`: empty for an inherited file.
+Status Commit::write(int fd, const std::string& name, int index, int end) const {
+  const auto path = [&] { return name.empty() ? path_of_descriptor(fd) : name; };
+  std::vector<iovec> parts;
+  for (int i = index; i < end; ++i)
+    parts.push_back(
+        {const_cast<char*>(log_.effects(i).data().data()), log_.effects(i).data().size()});
+  for (std::span rest(parts); !rest.empty();) {
+    const ssize_t size = ::writev(fd, rest.data(), static_cast<int>(rest.size()));
+    if (const int error = errno; size < 0) return Error{error, path()};
+    std::size_t written = size;
+    for (; !rest.empty() && written >= rest[0].iov_len; rest = rest.subspan(1))
+      written -= rest[0].iov_len;
+    if (written > 0)
+      rest[0] = {static_cast<char*>(rest[0].iov_base) + written, rest[0].iov_len - written};
+  }
+  const Effect& last = log_.effects(end - 1);
+  if (last.is_offset_told() &&
+      std::cmp_not_equal(::lseek(fd, 0, SEEK_CUR), last.number() + last.data().size()))
+    return overtaken_at(path());
+  return {};
 }
 
 MaybeDiscard Commit::conflict(const std::string& path) {

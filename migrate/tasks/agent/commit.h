@@ -1,10 +1,12 @@
-// Repeats at home what a task has done, if all that it was told is still so (docs/tasks.md, "The
-// commit"). The caller lets only one run at a time, and has a umask of 0.
+// Repeats at home what a task has done to files, if all that it was told is still so
+// (docs/tasks.md, "The commit"). The caller lets only one run at a time, and has a umask of 0.
 #pragma once
 
 #include <map>
 #include <set>
 
+#include "migrate/tasks/agent/commit_clock.h"
+#include "migrate/tasks/agent/fact_check.h"
 #include "migrate/tasks/agent/inherited_streams.h"
 
 namespace drover::tasks {
@@ -14,12 +16,15 @@ Status check_log(const wire::Log& log);
 
 class Commit {
  public:
-  /// All three outlive it.
-  Commit(const wire::Log& log, const wire::Outcome& outcome, InheritedStreams& streams)
-      : log_(log), outcome_(outcome), streams_(streams) {}
+  /// All four outlive it.
+  Commit(const wire::Log& log, const wire::Outcome& outcome, const InheritedStreams& streams,
+         CommitClock& clock)
+      : log_(log), outcome_(outcome), streams_(streams), clock_(clock) {}
 
   /// A discard has left no effect. An error, which names the file, has left some.
   Result<MaybeDiscard> run();
+  /// Instead: whether it would be discarded for what the task was told. Changes nothing.
+  MaybeDiscard check();
   /// Of the facts that do not hold.
   const std::vector<std::string>& stale_paths() const { return stale_; }
 
@@ -27,27 +32,31 @@ class Commit {
   struct File {
     OwnedFd fd;
     std::string path;
-    bool appends = false;
-    const wire::Effect *last = nullptr, *last_change = nullptr;
-    std::int64_t others_ns = 0;  // when another process last appended to it
+    const wire::Effect* last = nullptr;
+    bool appends = false;  // the mode of `fd`
   };
 
+  MaybeDiscard prepare();
   Result<MaybeDiscard> run_under_claims();
   MaybeDiscard claim();
   MaybeDiscard check_room() const;
   MaybeDiscard check_facts();
-  Status check_not_overtaken() const;
-  Status check_not_overtaken(const wire::Effect& next);
-  Status apply(const wire::Effect& effect);
+  const wire::Fact* overtaken_before(int index);
+  int end_of_call(int index) const;
+  Status apply(int index, int end);
+  Status apply_to_name(const wire::Effect& effect);
   static bool apply_to_file(const wire::Effect& effect, File& file);
+  Status write(int fd, const std::string& name, int index, int end) const;
   MaybeDiscard conflict(const std::string& path);
 
   const wire::Log& log_;
   const wire::Outcome& outcome_;
-  InheritedStreams& streams_;
-  std::set<std::string> claimed_;
+  const InheritedStreams& streams_;
+  CommitClock& clock_;
+  std::set<std::string> claimed_, unreleased_;
+  FactCheck check_{log_, claimed_};
   std::map<std::uint64_t, File> files_;
-  std::map<std::string, const wire::Fact*> untouched_;  // of names that effects are yet to change
+  std::multimap<int, const wire::Fact*> checked_again_;  // by the index of the next effect
   std::vector<std::string> stale_;
 };
 

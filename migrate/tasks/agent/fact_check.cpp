@@ -12,7 +12,7 @@ std::optional<std::uint64_t> value_of_part(const wire::Fact& fact) {
   const OwnedFd file = open_exactly(fact.path(), O_RDONLY);
   struct stat status {};
   if (::fstat(file.get(), &status) < 0) return std::nullopt;
-  const auto bytes = read_part(file, fact.part(), status.st_size);
+  const auto bytes = read_part(file, fact.number(), status.st_size);
   return bytes ? std::optional(checksum(*bytes)) : std::nullopt;
 }
 
@@ -21,27 +21,32 @@ std::optional<std::uint64_t> value_of_part(const wire::Fact& fact) {
 bool FactCheck::holds(const wire::Fact& fact) {
   if (fact.kind() == wire::Fact::PART) return value_of_part(fact) == fact.value();
   if (fact.kind() == wire::Fact::LISTING) return value_of_listing(fact.path()) == fact.value();
-  return claimed_.contains(fact.path()) || value_of_name(fact) == fact.value();
+  return claimed_.contains(fact.path()) || holds_of_name(fact);
 }
 
-std::optional<std::uint64_t> FactCheck::value_of_name(const wire::Fact& fact) {
+bool FactCheck::holds_of_name(const wire::Fact& fact) {
   if (const std::string_view directory = directory_of(fact.path()); path_ != directory)
     directory_ = open_exactly(path_.emplace(directory), O_PATH | O_DIRECTORY);
+  if (!directory_) return fact.kind() == wire::Fact::CONTENT;
   const char* const name = fact.path().empty() ? "." : &fact.path()[path_->size() + 1];
   struct stat status {};
   if (::fstatat(directory_.get(), name, &status, AT_SYMLINK_NOFOLLOW) < 0)
-    return errno == ENOENT ? std::optional<std::uint64_t>(0) : std::nullopt;
-  if (fact.kind() == wire::Fact::IDENTITY) return identity_stamp(status);
-  if (fact.kind() == wire::Fact::APPENDED) return append_stamp(status);
-  return status_stamp(status, S_ISLNK(status.st_mode) ? link_target(directory_.get(), name) : "");
+    return errno == ENOENT && holds_for(fact, nullptr, "", user_);
+  const std::string target = S_ISLNK(status.st_mode) ? link_target(directory_.get(), name) : "";
+  return holds_for(fact, &status, target, user_);
 }
 
-std::optional<std::uint64_t> FactCheck::value_of_listing(const std::string& path) const {
+std::optional<std::uint64_t> FactCheck::value_of_listing(const std::string& path) {
+  if (!changed_) {
+    changed_.emplace();
+    for (const wire::Fact& fact : log_.facts())
+      if (fact.is_changed()) changed_->insert(fact.path());
+  }
   const auto entries = list_directory(path);
   if (!entries) return std::nullopt;
   std::uint64_t sum = 0;
   for (const wire::Entry& entry : *entries)
-    if (!claimed_.contains(path + "/" + entry.name()))
+    if (!changed_->contains(path + "/" + entry.name()))
       sum += listing_stamp(entry.name(), entry.type());
   return sum;
 }

@@ -7,19 +7,24 @@
 
 namespace drover::tasks {
 
-/// For one pass over the facts: it keeps the last directory open.
 class FactCheck {
  public:
-  /// `claimed`: names that the commit has made, and that count as missing.
-  explicit FactCheck(const std::set<std::string>& claimed) : claimed_(claimed) {}
+  /// `claimed`: names that the commit has made, and that count as missing. Both outlive it.
+  FactCheck(const wire::Log& log, const std::set<std::string>& claimed)
+      : log_(log), claimed_(claimed) {}
 
   bool holds(const wire::Fact& fact);
+  /// After a change: the last directory is kept open, and its path may now lead elsewhere.
+  void forget_directory() { path_.reset(); }
 
  private:
-  std::optional<std::uint64_t> value_of_name(const wire::Fact& fact);
-  std::optional<std::uint64_t> value_of_listing(const std::string& path) const;
+  bool holds_of_name(const wire::Fact& fact);
+  std::optional<std::uint64_t> value_of_listing(const std::string& path);
 
+  const wire::Log& log_;
   const std::set<std::string>& claimed_;
+  const uid_t user_ = ::geteuid();
+  std::optional<std::set<std::string_view>> changed_;  // by the task
   std::optional<std::string> path_;
   OwnedFd directory_;
 };

@@ -8,7 +8,6 @@
 #include <sys/syscall.h>
 
 #include <algorithm>
-#include <climits>
 
 #include "common/text.h"
 #include "migrate/tasks/agent/local_files.h"
@@ -25,10 +24,6 @@ short ready_events(int fd, short events) {
   pollfd wait{fd, events, 0};
   ::poll(&wait, 1, 0);
   return wait.revents;
-}
-
-std::string path_of_descriptor(int fd) {
-  return link_target(AT_FDCWD, fmt::format("/proc/self/fd/{}", fd).c_str());
 }
 
 /// What waits in a pipe, and is left there (tee(2)).
@@ -136,11 +131,12 @@ bool is_same_stream(const Stream& one, int ones, const Stream& other, int others
          ::syscall(SYS_kcmp, ::getpid(), ::getpid(), KCMP_FILE, ones, others) == 0;
 }
 
-/// As much as a pipe takes at once, in whole lines if possible: others may write to it, too.
-std::string_view atomic_piece(std::string_view bytes) {
-  if (bytes.size() <= PIPE_BUF) return bytes;
-  const std::size_t line_end = bytes.rfind('\n', PIPE_BUF - 1);
-  return bytes.substr(0, line_end == std::string_view::npos ? PIPE_BUF : line_end + 1);
+/// Whether nobody has written to an output file since it was described.
+bool is_where_it_was(int fd, const Stream& stream) {
+  struct stat status {};
+  return ::fstat(fd, &status) == 0 &&
+         status.st_size == unpacked<struct stat>(stream.status()).st_size &&
+         std::cmp_equal(::lseek(fd, 0, SEEK_CUR), stream.offset());
 }
 
 }  // namespace
@@ -179,12 +175,17 @@ Result<InheritedStreams> InheritedStreams::describe(std::vector<OwnedFd> fds,
 MaybeDiscard InheritedStreams::check(const wire::Log& log, const wire::Outcome& outcome) const {
   if (outcome.positions_size() < start_->streams_size())
     return discard_for(wire::NODE, "malformed outcome");
-  std::vector<bool> is_printed(fds_.size());
-  for (const wire::Effect& effect : log.effects()) {
-    if (effect.kind() != wire::Effect::OUTPUT) continue;
-    if (effect.file() >= fds_.size() || !start_->streams(effect.file()).takes_output())
+  const auto takes_output = [this](std::uint64_t index, bool is_file) {
+    return index < fds_.size() && stream(index).takes_output() &&
+           (stream(index).kind() == Stream::OUTPUT_FILE) == is_file;
+  };
+  for (const wire::Effect& effect : log.effects())
+    if (effect.kind() == wire::Effect::OUTPUT && !takes_output(effect.file(), true))
       return discard_for(wire::NODE, "malformed log");
-    is_printed[effect.file()] = true;
+  std::vector<bool> is_printed(fds_.size());
+  for (const wire::Output& output : log.outputs()) {
+    if (!takes_output(output.stream(), false)) return discard_for(wire::NODE, "malformed log");
+    is_printed[output.stream()] = true;
   }
   for (int i = 0; i < start_->streams_size(); ++i) {
     const Stream& stream = start_->streams(i);
@@ -192,6 +193,8 @@ MaybeDiscard InheritedStreams::check(const wire::Log& log, const wire::Outcome& 
     const std::uint64_t position = outcome.positions(i);
     if (is_printed[i] && ready_events(fd, 0) != 0)
       return discard_for(wire::STREAM, "nobody reads its output");
+    if (((outcome.measured() >> i) & 1) != 0 && !is_where_it_was(fd, stream))
+      return discard_for(wire::CONFLICT, path_of_descriptor(fd) + " has changed");
     const bool has_found_nothing = stream.kind() == Stream::INPUT_PIPE && stream.input().empty();
     if (has_found_nothing && (ready_events(fd, POLLIN) & POLLIN) != 0)
       return discard_for(wire::CONFLICT, "input has come that it may have waited for");
@@ -225,54 +228,10 @@ Status InheritedStreams::consume_input(const wire::Outcome& outcome) const {
   return {};
 }
 
-int InheritedStreams::file_of(std::uint64_t stream) const {
-  return start_->streams(stream).kind() == Stream::OUTPUT_FILE ? fds_[stream].get() : -1;
-}
-
-Status InheritedStreams::print(std::uint64_t stream, std::string_view bytes) {
-  if (file_of(stream) < 0) {
-    unwritten_.emplace_back(stream, bytes);
-    return write_ready();
-  }
-  for (ssize_t size = 0; !bytes.empty(); bytes.remove_prefix(size)) {
-    size = ::write(file_of(stream), bytes.data(), bytes.size());
-    if (size < 0) return Error{errno, path_of_descriptor(file_of(stream))};
-  }
-  return {};
-}
-
-Status InheritedStreams::flush(int cancel) {
-  while (!unwritten_.empty()) {
-    std::array<pollfd, 2> waits{
-        {{fds_[unwritten_.front().first].get(), POLLOUT, 0}, {cancel, POLLIN, 0}}};
-    ::poll(waits.data(), waits.size(), -1);
-    if (waits[0].revents == 0 && waits[1].revents != 0) return Error{ECANCELED, "write"};
-    DROVER_CHECK(write_ready());
-  }
-  return {};
-}
-
-void InheritedStreams::complain(const std::string& line, int cancel) {
-  for (int i = 0; i < start_->streams_size(); ++i)
-    if (std::ranges::count(start_->streams(i).numbers(), STDERR_FILENO) > 0 && print(i, line))
-      static_cast<void>(flush(cancel));
-  unwritten_.clear();
-}
-
-// What a reader leaves behind is dropped, as if it had been in the pipe.
-Status InheritedStreams::write_ready() {
-  while (!unwritten_.empty()) {
-    auto& [stream, bytes] = unwritten_.front();
-    const int fd = fds_[stream].get();
-    if (ready_events(fd, POLLOUT) == 0) break;
-    const std::string_view piece = atomic_piece(bytes);
-    const ssize_t size = ::write(fd, piece.data(), piece.size());
-    if (size < 0 && errno == EAGAIN) break;
-    if (size < 0 && errno != EPIPE) return errno_error("its output");
-    bytes.remove_prefix(size < 0 ? bytes.size() : size);
-    if (bytes.empty()) unwritten_.pop_front();
-  }
-  return {};
+std::optional<std::uint32_t> InheritedStreams::standard_error() const {
+  for (std::uint32_t index = 0; index < fds_.size(); ++index)
+    if (std::ranges::count(stream(index).numbers(), STDERR_FILENO) > 0) return index;
+  return std::nullopt;
 }
 
 }  // namespace drover::tasks

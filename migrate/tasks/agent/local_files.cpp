@@ -38,6 +38,10 @@ std::string link_target(int directory, const char* name) {
   return {target.data(), static_cast<std::size_t>(std::max<ssize_t>(size, 0))};
 }
 
+std::string path_of_descriptor(int fd) {
+  return link_target(AT_FDCWD, ("/proc/self/fd/" + std::to_string(fd)).c_str());
+}
+
 Result<std::string> read_part(const OwnedFd& file, std::uint64_t part, std::uint64_t file_size) {
   if (part > file_size / kPartBytes) return Error{ESTALE, "read"};
   std::string bytes(std::min(kPartBytes, file_size - part * kPartBytes), '\0');

@@ -15,6 +15,7 @@ OwnedFd open_exactly(const std::string& path, int flags, mode_t mode = 0);
 
 /// Empty if it is none.
 std::string link_target(int directory, const char* name);
+std::string path_of_descriptor(int fd);
 /// Shorter than kPartBytes only at the end of the file.
 Result<std::string> read_part(const OwnedFd& file, std::uint64_t part, std::uint64_t file_size);
 /// EFBIG beyond kMostListedNames, or a megabyte of them.

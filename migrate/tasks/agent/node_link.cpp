@@ -17,7 +17,8 @@ bool may_be_foreseen(const wire::Question& question, const wire::Answer& answer)
 }  // namespace
 
 bool SentTask::add(wire::Log& piece) {
-  const std::uint64_t entries = piece.facts_size() + piece.claims_size() + piece.effects_size();
+  const std::uint64_t entries =
+      piece.facts_size() + piece.claims_size() + piece.effects_size() + piece.outputs_size();
   const std::uint64_t bytes = piece.ByteSizeLong() + entries * sizeof(wire::Effect);
   entries_ += entries;
   bytes_ += bytes;
@@ -31,9 +32,14 @@ bool SentTask::add(wire::Log& piece) {
   return true;
 }
 
-NodeLink::NodeLink(SecureChannel channel, const FileServer& files, ChangeHints& hints,
-                   QuestionHistory& history)
-    : link_(std::move(channel)), files_(files), hints_(hints), history_(history) {
+void SentTask::end(wire::Outcome outcome) {
+  wire::ToHolder message;
+  *message.mutable_ended() = std::move(outcome);
+  news.put(std::move(message));
+}
+
+NodeLink::NodeLink(SecureChannel channel, const FileServer& files, ChangeHints& hints)
+    : link_(std::move(channel)), files_(files), hints_(hints) {
   wire::ToHost message;
   wire::Hello& hello = *message.mutable_hello();
   hello.mutable_groups()->Resize(::getgroups(0, nullptr), 0);
@@ -51,13 +57,15 @@ void NodeLink::run() {
   const std::lock_guard lock(mutex_);
   hints_.remove(id());
   for (const auto& [number, task] : std::exchange(tasks_, {}))
-    task->outcome.put(discarded(wire::NODE, why));
+    task->end(discarded(wire::NODE, why));
 }
 
-std::shared_ptr<SentTask> NodeLink::start(const wire::Start& start) {
+std::shared_ptr<SentTask> NodeLink::start(const wire::Start& start,
+                                          const std::shared_ptr<QuestionHistory>& history) {
   auto task = std::make_shared<SentTask>();
   const std::lock_guard lock(mutex_);
-  if (!link_.is_open() || task->outcome.fd() < 0) return nullptr;
+  if (!link_.is_open() || task->news.fd() < 0) return nullptr;
+  history_ = last_number_ == 0 || history_ == history ? history : nullptr;
   tasks_[task->number = ++last_number_] = task;
   idle_ = {};
   send_stale();
@@ -92,8 +100,14 @@ Status NodeLink::take(ByteView bytes) {
   const auto task = tasks_.find(message.number());
   if (task == tasks_.end() || (message.has_log() && task->second->add(*message.mutable_log())))
     return {};
-  task->second->outcome.put(message.has_outcome() ? message.outcome()
-                                                  : discarded(wire::SIZE, "it writes too much"));
+  if (message.leads_group()) {
+    wire::ToHolder news;
+    news.set_leads_group(true);
+    if (!std::exchange(task->second->leads_group, true)) task->second->news.put(news);
+    return {};
+  }
+  task->second->end(message.has_outcome() ? message.outcome()
+                                          : discarded(wire::SIZE, "it writes too much"));
   tasks_.erase(task);
   return {};
 }
@@ -102,8 +116,11 @@ void NodeLink::answer(std::uint64_t number, const wire::Question& question) {
   wire::ToHost reply;
   const wire::Answer& answer = *reply.mutable_answer() = files_.answer(id(), question);
   const bool is_of_software = answer.is_software() || is_within(question.path(), "/usr");
-  const auto expected = may_be_foreseen(question, answer)
-                            ? history_.take(question, is_of_software, covered_)
+  std::unique_lock lock(mutex_);
+  const std::shared_ptr<QuestionHistory> history = history_;
+  lock.unlock();
+  const auto expected = history && may_be_foreseen(question, answer)
+                            ? history->take(question, is_of_software, covered_)
                             : std::vector<wire::Question>();
   std::size_t bytes = 0;
   for (const wire::Question& next : expected) {

@@ -22,10 +22,13 @@ class SentTask {
 
   /// False beyond a limit.
   bool add(wire::Log& piece);
+  void end(wire::Outcome outcome);
 
   std::uint64_t number = 0;
   wire::Log log;  ///< the link's until the outcome has come
-  Mailbox<wire::Outcome> outcome;
+  /// `leads_group` at most once, and at last `ended`.
+  Mailbox<wire::ToHolder> news;
+  bool leads_group = false;  ///< the link's
 
  private:
   static inline std::atomic<std::uint64_t> bytes_of_all_ = 0;
@@ -37,15 +40,15 @@ class NodeLink {
   /// Without tasks. The host is a guest on its node, and takes up room there.
   static constexpr std::chrono::seconds kIdleLife{10};
 
-  NodeLink(SecureChannel channel, const FileServer& files, ChangeHints& hints,
-           QuestionHistory& history);
+  NodeLink(SecureChannel channel, const FileServer& files, ChangeHints& hints);
 
   /// In a thread of its own, until the link ends. Its tasks are then discarded.
   void run();
   void close(const std::string& why) { link_.close(refusal(why)); }
 
-  /// Null if the link has ended.
-  std::shared_ptr<SentTask> start(const wire::Start& start);
+  /// Null if the link has ended. `history`: of the jobs that may use the same nodes as the task's.
+  std::shared_ptr<SentTask> start(const wire::Start& start,
+                                  const std::shared_ptr<QuestionHistory>& history);
   void pass_on(const SentTask& task, wire::ToHost message);
   void abandon(const SentTask& task);
   /// Tells the node what has changed.
@@ -61,9 +64,10 @@ class NodeLink {
   Link link_;
   const FileServer& files_;
   ChangeHints& hints_;
-  QuestionHistory& history_;
   QuestionHistory::Covered covered_;  // for the receiving thread
-  std::mutex mutex_;
+  std::mutex mutex_;                  // for the rest
+  /// Null once its tasks have had different ones, since a question does not tell whose it is.
+  std::shared_ptr<QuestionHistory> history_;
   std::map<std::uint64_t, std::shared_ptr<SentTask>> tasks_;
   std::uint64_t last_number_ = 0;
   std::chrono::seconds idle_{0};

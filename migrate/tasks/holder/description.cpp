@@ -2,18 +2,17 @@
 
 #include <elf.h>
 #include <fmt/format.h>
-#include <poll.h>
 #include <sched.h>
 #include <sys/syscall.h>
 #include <sys/sysinfo.h>
 #include <sys/uio.h>
 #include <sys/utsname.h>
 
-#include <algorithm>
 #include <climits>
 
 #include "common/process/pidfd.h"
 #include "common/process/proc_status.h"
+#include "migrate/process_status.h"
 #include "migrate/tasks/agent/local_files.h"
 
 namespace drover::tasks {
@@ -34,31 +33,29 @@ wire::FileId id_at(const std::string& path) {
 }
 
 std::string surroundings_of(pid_t pid, const ProcStatus& status) {
-  std::string all = read_kernel_text(proc_path(pid, "attr/current"));
+  std::string all(status.line("Seccomp_filters").value_or(""));
   for (const char* name : {"root", "ns/mnt", "ns/user", "ns/pid", "ns/pid_for_children", "ns/uts",
                            "ns/time", "ns/net", "ns/cgroup"})
     all += link_target(AT_FDCWD, proc_path(pid, name).c_str());
-  return all.append(status.line("Seccomp_filters").value_or(""));
+  return all;
 }
 
-Status check_confinement(pid_t pid, const ProcStatus& status) {
+/// What keeps a process from moving keeps it from being a task. allow-profiles is no exception,
+/// since the agent is under no profile. Gives Description::ids.
+Result<std::vector<id_t>> check_rights(pid_t pid, const ProcStatus& status, uid_t owner) {
   static const std::string own =
       surroundings_of(::getpid(), ProcStatus(read_kernel_text("/proc/self/status")));
+  DROVER_TRY(const ProcessStatus process, read_process(pid));
+  if (process.uids[0] == 0) return refusal("it runs as root");
   // Landlock does not show in /proc, but needs no_new_privs (landlock_restrict_self(2)).
   if (status.decimal("NoNewPrivs") != 0U || surroundings_of(pid, status) != own)
-    return refusal("it is confined");
-  if (status.hexadecimal("CapPrm") != 0U) return refusal("it has capabilities");
+    return refusal("it runs in a container or sandbox");
+  if (const auto objections = objections_to_moving(process, {}, true); !objections.empty())
+    return refusal("it " + objections.front());
+  if (process.uids[0] != owner) return refusal("it runs as another user");
   if (!read_kernel_text(proc_path(pid, fmt::format("task/{}/children", pid))).empty())
     return refusal("it has children");
-  return {};
-}
-
-Result<std::vector<id_t>> plain_ids(const ProcStatus& status, uid_t owner) {
-  constexpr std::size_t kKindsOfId = 4;
-  std::vector<id_t> ids{owner, static_cast<id_t>(status.decimal("Gid").value_or(~0U))};
-  for (std::size_t i = 0; i < kKindsOfId; ++i)
-    if (status.decimal("Uid", i) != ids[0] || status.decimal("Gid", i) != ids[1])
-      return refusal("it runs as another user or group");
+  std::vector<id_t> ids{owner, process.gids[0]};
   for (const std::string& group : split_words(status.line("Groups").value_or("")))
     ids.push_back(parse_number<id_t>(group).value_or(~0U));
   return ids;
@@ -151,36 +148,11 @@ Result<Description> describe_process(const FreshProcess& process, uid_t owner) {
   const pid_t pid = process.pid();
   Description description;
   DROVER_TRY(const ProcStatus status, ProcStatus::read(pid));
-  DROVER_TRY(description.ids, plain_ids(status, owner));
-  DROVER_CHECK(check_confinement(pid, status));
-  // Its files there are root's if its user may not look into it (proc_pid(5)).
-  if (struct stat file{};
-      ::stat(proc_path(pid, "environ").c_str(), &file) < 0 || file.st_uid != owner)
-    return refusal("it is not dumpable");
+  DROVER_TRY(description.ids, check_rights(pid, status, owner));
   DROVER_CHECK(add_program(process, *description.order.mutable_start()));
   DROVER_CHECK(add_attributes(pid, status, *description.order.mutable_start()));
   DROVER_CHECK(add_descriptors(pid, description));
   return description;
-}
-
-bool is_sleeping(pid_t pid) {
-  const std::string call = read_kernel_text(proc_path(pid, "syscall"));
-  const int number = parse_number<int>(call.substr(0, call.find(' '))).value_or(-1);
-  return number == SYS_nanosleep || number == SYS_clock_nanosleep;
-}
-
-bool awaits_input(pid_t pid, pid_t parent) {
-  const auto numbers = numbered_entries(proc_path(pid, "fd"));
-  return numbers && std::ranges::any_of(*numbers, [&](int number) {
-           const std::string name = fmt::format("fd/{}", number);
-           const std::string file = link_target(AT_FDCWD, proc_path(pid, name).c_str());
-           if (!file.starts_with("pipe:")) return false;
-           const OwnedFd end = duplicate_descriptor(pid, number);
-           pollfd writers{end.get(), 0, 0};
-           return (::fcntl(end.get(), F_GETFL) & O_ACCMODE) == O_RDONLY &&
-                  ::poll(&writers, 1, 0) == 0 &&
-                  file != link_target(AT_FDCWD, proc_path(parent, name).c_str());
-         });
 }
 
 }  // namespace drover::tasks

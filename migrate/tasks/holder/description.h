@@ -22,14 +22,7 @@ std::string arguments_of(pid_t pid);
 wire::FileId executable_of(pid_t pid);
 
 /// An error says why it is no task. An agent acts in its place, so it must be a plain process of
-/// `owner`'s: with taskd's namespaces, root and confinement, and without privileges.
+/// `owner`'s: with taskd's namespaces, root and filters, and without privileges.
 Result<Description> describe_process(const FreshProcess& process, uid_t owner);
-
-/// Whether its first thread is in nanosleep(2).
-bool is_sleeping(pid_t pid);
-
-/// Whether it has a pipe to read that was made for it and still has a writer, as a worker or a
-/// later stage of a pipeline has.
-bool awaits_input(pid_t pid, pid_t parent);
 
 }  // namespace drover::tasks

@@ -98,7 +98,8 @@ bool ExecCatcher::tend() {
   const std::lock_guard lock(holding_.processes_mutex);
   if (!is_recording_) return false;
   if (std::exchange(has_lost_events_, false))
-    holding_.processes.keep_only([](pid_t pid) { return ::getpgid(pid) >= 0; });
+    for (const pid_t pid : holding_.processes.pids())
+      if (::getpgid(pid) < 0) take({ProcessEvent::Kind::kExit, pid});
   events_->follow_cpus();
   is_recording_ = !holding_.processes.empty();
   if (!is_recording_) events_->record(false);
@@ -122,7 +123,7 @@ void ExecCatcher::watch(int cpu) {
       ::waitpid(candidate->pid, nullptr, WNOHANG | __WALL | __WNOTHREAD);  // if it was killed
     }
     const std::lock_guard lock(holding_.processes_mutex);
-    holding_.processes.note_ordinary(*candidate, std::nullopt, /*is_nested=*/false);
+    holding_.processes.note_ordinary(candidate->pid, std::nullopt);
   }
 }
 
@@ -149,9 +150,17 @@ std::optional<Candidate> ExecCatcher::await_candidate(int cpu) {
 void ExecCatcher::take_events() {
   const ProcessEvents::Batch batch = events_->take();
   has_lost_events_ = has_lost_events_ || batch.lost;
-  for (const ProcessEvent& event : batch.events)
-    if (auto candidate = holding_.processes.take(event))
-      candidates_.push_back(*std::move(candidate));
+  for (const ProcessEvent& event : batch.events) take(event);
+}
+
+void ExecCatcher::take(const ProcessEvent& event) {
+  if (auto candidate = holding_.processes.take(event)) candidates_.push_back(*std::move(candidate));
+  if (event.kind != ProcessEvent::Kind::kExit) return;
+  if (const auto ended = holding_.failures.end(event.pid)) {
+    control::Event message;
+    *message.mutable_second_run() = *ended;
+    static_cast<void>(holding_.migrated.send(encode_message(message), {}, kNoWait));
+  }
 }
 
 }  // namespace drover::tasks

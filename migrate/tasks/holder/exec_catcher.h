@@ -34,6 +34,7 @@ class ExecCatcher {
   void watch(int cpu);
   std::optional<Candidate> await_candidate(int cpu);
   void take_events();
+  void take(const ProcessEvent& event);
 
   Holding& holding_;
   cpu_set_t all_cpus_{};

@@ -4,6 +4,8 @@
 #include <sys/socket.h>
 #include <sys/wait.h>
 
+#include <thread>
+
 #include "common/log.h"
 
 namespace drover::tasks {
@@ -38,35 +40,44 @@ void HeldTask::run() {
   {
     const std::lock_guard lock(holding_.mutex), other(holding_.processes_mutex);
     holding_.held.erase(candidate_.pid);
-    if (!wait_status) holding_.processes.note_ordinary(candidate_, kind_, is_nested_);
+    if (!wait_status && !is_nested_) holding_.processes.note_ordinary(candidate_.pid, kind_);
     if (!wait_status && kind_ && holding_.kinds.is_brief(*kind_)) event.set_brief(candidate_.pid);
   }
   if (event.has_brief()) send_local(holding_.migrated, event);
   wait_status ? process_.end_with(*wait_status) : process_.release();
 }
 
+/// Its graph says what each of its commands depends on.
+bool HeldTask::is_build_tool(const std::string& command) {
+  return std::ranges::count(std::array{"make", "gmake", "ninja", "ninja-build", "cargo"}, command) >
+         0;
+}
+
 /// Gives the wait status of a task that has taken effect.
 std::optional<int> HeldTask::try_as_task() {
-  if (candidate_.job->mode() != control::ALL && awaits_input(candidate_.pid, candidate_.parent))
-    return std::nullopt;
   kind_ = TaskKind::of(candidate_.job->uid(), candidate_.parent_command, candidate_.command,
                        arguments_of(candidate_.pid));
-  if (const std::lock_guard lock(holding_.processes_mutex); !is_worth_trying()) {
-    is_nested_ = holding_.kinds.is_nested(*kind_);
-    return std::nullopt;
-  }
-  if (const Status described = describe(); !described) {
-    if (!is_nested_)
-      log_info_about("tasks", "process {} is no task: {}", candidate_.pid,
-                     described.error().message());
-    return std::nullopt;
-  }
+  std::unique_lock lock(holding_.processes_mutex);
+  Status may = check_kind();
+  is_nested_ = !may && holding_.kinds.is_nested(*kind_);
+  lock.unlock();
+  if (may) may = describe();
+  if (!may) return decline(may.error()), std::nullopt;
   for (std::set<std::string> reasons; reasons.size() < kMostAttempts;) {
     const std::string node = take_place(/*is_retry=*/!reasons.empty());
-    if (node.empty()) break;
+    if (node.empty()) {
+      decline(refusal(candidate_.node.empty()
+                          ? "no node that takes tasks had more CPU time to offer than home"
+                          : candidate_.node + " has no room, or has just refused or lost a task"));
+      break;
+    }
     began_ = Clock::now();
     report(node, nullptr);
     const wire::Outcome outcome = attempt(node);
+    if (outcome.discard().cause() == wire::STATUS && !is_watched_) {
+      const std::lock_guard other(holding_.processes_mutex);
+      watch_second_run(std::nullopt, outcome.discard().why());
+    }
     account(node, outcome);
     report(node, &outcome);
     if (!outcome.failure().empty()) return W_EXITCODE(kCommitFailedStatus, 0);
@@ -74,7 +85,8 @@ std::optional<int> HeldTask::try_as_task() {
     const wire::Cause cause = outcome.discard().cause();
     is_nested_ = cause == wire::NESTED;
     if (cause != wire::SIGNAL) process_.postpone_signals(Clock::now() - began_);
-    if ((cause != wire::CONFLICT && cause != wire::NODE) || process_.terminating_signals() > 0 ||
+    const bool may_pass = cause == wire::CONFLICT || cause == wire::NODE || cause == wire::TIMER;
+    if (!may_pass || process_.terminating_signals() > 0 ||
         !reasons.insert(outcome.discard().why()).second)
       break;
   }
@@ -82,10 +94,11 @@ std::optional<int> HeldTask::try_as_task() {
 }
 
 /// With Holding::processes_mutex.
-bool HeldTask::is_worth_trying() {
-  return candidate_.job->mode() == control::ALL ||
-         (holding_.kinds.is_worth_trying(*kind_) &&
-          !holding_.processes.has_failed_sibling(candidate_, *kind_));
+Status HeldTask::check_kind() const {
+  if (!holding_.failures.allows(candidate_.job->outermost_job(), *kind_, Clock::now()))
+    return refusal("one of its kind has failed");
+  if (candidate_.job->mode() == control::ALL || holding_.kinds.is_worth_trying(*kind_)) return {};
+  return refusal("its kind has been too brief or too long, or was often discarded");
 }
 
 /// Likewise.
@@ -94,15 +107,25 @@ std::uint64_t HeldTask::cpu_limit_ns() const {
   return holding_.kinds.cpu_limit(*kind_, is_trusted) / std::chrono::nanoseconds(1);
 }
 
-// A recursive make is a parent of tasks, since inside of one it would get no token.
+// A recipe that runs make is a parent of tasks, since inside of one that would get no token.
 Status HeldTask::describe() {
   DROVER_TRY(description_, describe_process(process_.process(), candidate_.job->uid()));
-  is_recipe_ = variable_of(start(), "MAKELEVEL") || variable_of(start(), "CARGO_MAKEFLAGS") ||
-               candidate_.parent_command == "ninja";  // which sets no variable
-  if (!is_recipe_) return {};
-  *start().mutable_build_tool() = executable_of(candidate_.build_tool);
-  is_nested_ = start().build_tool().SerializeAsString() == start().executable().SerializeAsString();
-  return is_nested_ ? Status(refusal("it runs the program of its parent")) : Status{};
+  std::string& nodes = *description_.order.mutable_job_nodes() = candidate_.job->run_on();
+  for (const std::string& node : candidate_.job->only_nodes()) nodes += " " + node;
+  start().set_is_recipe(is_recipe_);
+  if (is_recipe_) *start().mutable_build_tool() = executable_of(candidate_.parent);
+  return {};
+}
+
+void HeldTask::decline(const Error& why) const {
+  control::Event event;
+  event.mutable_declined()->set_job(candidate_.job->job());
+  event.mutable_declined()->set_why(candidate_.command + ": " + why.message());
+  const std::string said = candidate_.job->job() + why.message();
+  if (const std::lock_guard lock(holding_.mutex);
+      std::exchange(holding_.last_declined, said) == said)
+    return;
+  send_local(holding_.migrated, event);
 }
 
 /// Empty if it is to stay.
@@ -116,7 +139,7 @@ std::string HeldTask::take_place(bool is_retry) {
     const std::lock_guard other(holding_.processes_mutex);
     choice = {};
     if (signals && signals->empty() && !recalled && !holding_.is_ending &&
-        (is_retry || is_worth_trying()))
+        (is_retry || check_kind()))
       choice =
           holding_.placement.choose(*candidate_.job, candidate_.node,
                                     holding_.processes.ordinary_beside(candidate_), Clock::now());
@@ -124,10 +147,7 @@ std::string HeldTask::take_place(bool is_retry) {
     start().set_most_cpu_ns(cpu_limit_ns());
     // At once, or all of a burst would find home idle.
     is_nested_ = choice.node.empty() && holding_.kinds.is_nested(*kind_);
-    if (choice.node.empty())
-      holding_.processes.note_ordinary(candidate_, kind_, is_nested_);
-    else
-      holding_.processes.note_start(candidate_);
+    if (choice.node.empty() && !is_nested_) holding_.processes.note_ordinary(candidate_.pid, kind_);
     break;
   }
   holding_.waiting.erase(turn);
@@ -147,8 +167,6 @@ wire::Outcome HeldTask::attempt(const std::string& node) {
     const bool has_news = is_readable_within(*agent, time_to_next_look());
     if (const MaybeDiscard discard = look(*agent))
       return discarded(discard->cause(), discard->why());
-    if (!has_news && is_paced())
-      return discarded(wire::IDLE, "its parent sleeps, perhaps to let it start");
     if (!has_news) {
       raise_limit(*agent);
       continue;
@@ -158,24 +176,18 @@ wire::Outcome HeldTask::attempt(const std::string& node) {
       is_sent_ = true;
       continue;
     }
+    if (message && message->leads_group()) {
+      if (const Status led = process_.lead_group(); !led)
+        return discarded(wire::PROCESS, led.error().message());
+      start().set_group(candidate_.pid);
+      continue;
+    }
     if (message && message->has_ended()) return commit(*agent, message->ended());
     if (message && message->verdict().has_discard()) return message->verdict();
     if (!message || !message->wants_channel())
       return discarded(wire::RECALLED, "its agent has died");
     request_channel(node, agent);
   }
-}
-
-/// A script that starts a program and sleeps may count on it to have read its input by then, and
-/// change that for the next. A later discard would start it too late.
-bool HeldTask::is_paced() {
-  constexpr std::chrono::seconds kStart{5};  // sleep(1) is at first a task itself
-  if (is_recipe_ || candidate_.job->mode() == control::ALL || Clock::now() - began_ > kStart)
-    return false;
-  std::unique_lock lock(holding_.processes_mutex);
-  const pid_t youngest = holding_.processes.youngest_beside(candidate_);
-  lock.unlock();
-  return youngest != 0 && (is_sleeping(candidate_.build_tool) || is_sleeping(youngest));
 }
 
 /// All threads look at the same moments, which spares wake-ups. A recipe needs no haste, since it
@@ -231,7 +243,36 @@ void HeldTask::request_channel(const std::string& node, const std::shared_ptr<Lo
   static_cast<void>(holding_.migrated.send(encode_message(event), {}, kForever));
 }
 
+MaybeDiscard HeldTask::judge_failure(LocalSocket& agent, int wait_status) {
+  for (;; std::this_thread::sleep_for(kLookPeriod / 10)) {
+    if (MaybeDiscard discard = look(agent); discard || process_.terminating_signals() > 0)
+      return discard;
+    const std::lock_guard lock(holding_.processes_mutex);
+    const auto verdict =
+        holding_.failures.judge(candidate_.job->outermost_job(), *kind_, wait_status, Clock::now());
+    if (verdict == Failures::Verdict::kCommit) return std::nullopt;
+    if (verdict == Failures::Verdict::kWait) continue;
+    const auto why = fmt::format("it has exited with status {}", WEXITSTATUS(wait_status));
+    watch_second_run(wait_status, why);
+    return discard_for(wire::STATUS, why);
+  }
+}
+
+/// With Holding::processes_mutex. Home may be slower than the node, and crowded.
+void HeldTask::watch_second_run(std::optional<int> wait_status, const std::string& why) {
+  const auto due = Clock::now() + 4 * (Clock::now() - began_) + std::chrono::seconds(2);
+  holding_.failures.begin(candidate_.pid,
+                          {candidate_.job->outermost_job(), *kind_, wait_status, why, due});
+  is_watched_ = true;
+}
+
 wire::Outcome HeldTask::commit(LocalSocket& agent, const wire::Outcome& ended) {
+  const bool has_failed = ended.wait_status() != 0 && ended.signals() == 0;
+  if (const auto discard = has_failed ? judge_failure(agent, ended.wait_status()) : std::nullopt) {
+    wire::Outcome verdict = ended;
+    *verdict.mutable_discard() = *discard;
+    return verdict;
+  }
   if (const Status begun = process_.begin_commit(); !begun)
     return discarded(wire::SIGNAL, begun.error().message());
   wire::ToAgent permission;
@@ -260,12 +301,9 @@ void HeldTask::account(const std::string& node, const wire::Outcome& outcome) {
   const std::lock_guard lock(holding_.mutex), other(holding_.processes_mutex);
   const bool has_node_failed = outcome.has_discard() && outcome.discard().cause() == wire::NODE;
   holding_.placement.end(node, has_node_failed, Clock::now());
-  if (outcome.discard().cause() == wire::STATUS)
-    holding_.processes.note_failure(candidate_, *kind_);
   if (!holding_.waiting.empty()) holding_.waiting.front().notify_one();
-  if (candidate_.job->mode() == control::AUTO &&
-      holding_.kinds.add_task(*kind_, outcome, Clock::now() - began_))
-    holding_.processes.note_gain(candidate_);
+  if (candidate_.job->mode() == control::AUTO)
+    holding_.kinds.add_task(*kind_, outcome, Clock::now() - began_);
 }
 
 /// Without an outcome it has started.
@@ -288,6 +326,7 @@ void HeldTask::report(const std::string& node, const wire::Outcome* outcome) con
       task.set_state(control::Task::DISCARDED);
       task.set_cause(cause_word(outcome->discard().cause()));
       task.set_why(outcome->discard().why());
+      task.set_is_second_run_watched(is_watched_);
       words = fmt::format("discarded ({}): {}", task.cause(), task.why());
     }
     task.set_cpu_ns(outcome->cpu_ns());

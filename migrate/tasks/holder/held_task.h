@@ -26,17 +26,20 @@ class HeldTask {
  private:
   using Clock = std::chrono::steady_clock;
 
+  static bool is_build_tool(const std::string& command);
   std::optional<int> try_as_task();
-  bool is_worth_trying();
+  Status check_kind() const;
+  void decline(const Error& why) const;
   std::uint64_t cpu_limit_ns() const;
   Status describe();
   std::string take_place(bool is_retry);
   wire::Outcome attempt(const std::string& node);
-  bool is_paced();
   std::chrono::milliseconds time_to_next_look() const;
   MaybeDiscard look(LocalSocket& agent);
   void raise_limit(LocalSocket& agent);
   void request_channel(const std::string& node, const std::shared_ptr<LocalSocket>& agent);
+  MaybeDiscard judge_failure(LocalSocket& agent, int wait_status);
+  void watch_second_run(std::optional<int> wait_status, const std::string& why);
   wire::Outcome commit(LocalSocket& agent, const wire::Outcome& ended);
   void account(const std::string& node, const wire::Outcome& outcome);
   void report(const std::string& node, const wire::Outcome* outcome) const;
@@ -47,7 +50,8 @@ class HeldTask {
   StandIn process_;
   std::optional<TaskKind> kind_;
   Description description_;
-  bool is_recipe_ = false, is_nested_ = false, is_sent_ = false;
+  const bool is_recipe_ = is_build_tool(candidate_.parent_command);
+  bool is_nested_ = false, is_sent_ = false, is_watched_ = false;
   Clock::time_point began_;
 };
 

@@ -6,6 +6,7 @@
 #include <list>
 
 #include "migrate/tasks/holder/agents.h"
+#include "migrate/tasks/holder/failures.h"
 #include "migrate/tasks/holder/job_processes.h"
 #include "migrate/tasks/holder/task_placement.h"
 
@@ -18,9 +19,10 @@ struct Holding {
   Agents agents;
   std::atomic<bool> is_ending = false;
 
-  /// For the next two. A catch waits for it, so it is never held during a system call that waits.
+  /// For the next three. A catch waits for it, so it is never held during a system call that waits.
   std::mutex processes_mutex;
   TaskKinds kinds;
+  Failures failures;
   JobProcesses processes{kinds, arguments_of};
 
   /// For the rest; to be locked before the other.
@@ -32,6 +34,7 @@ struct Holding {
   std::map<std::uint64_t, std::weak_ptr<LocalSocket>> requests;
   std::uint64_t last_request = 0;
   std::uint64_t started_tasks = 0;
+  std::string last_declined;  ///< its job and reason
 };
 
 }  // namespace drover::tasks

@@ -1,13 +1,22 @@
 #include "migrate/tasks/holder/job_processes.h"
 
+#include <algorithm>
+
 #include "common/clock.h"
 #include "migrate/tasks/stamps.h"
 
 namespace drover::tasks {
+namespace {
+
+bool is_parent_of_tasks(const control::AddJob& job, const std::string& command) {
+  return std::ranges::count(job.parents(), command) > 0;
+}
+
+}  // namespace
 
 void JobProcesses::add(const std::shared_ptr<const control::AddJob>& job, pid_t pid,
                        const std::string& command) {
-  remove(pid, std::nullopt);
+  remove(pid, 0);
   if (job->mode() == control::OFF) return;
   Process& process = processes_[pid];
   process.job = job;
@@ -17,9 +26,7 @@ void JobProcesses::add(const std::shared_ptr<const control::AddJob>& job, pid_t 
 std::optional<Candidate> JobProcesses::take(const ProcessEvent& event) {
   if (event.kind == ProcessEvent::Kind::kExec) {
     Process* const process = find(event.pid);
-    if (process == nullptr) return std::nullopt;
-    process->command = event.command;
-    return take_exec(event.pid, *process, event.when_ns);
+    return process != nullptr ? take_exec(event, *process) : std::nullopt;
   }
   remove(event.pid, event.when_ns);
   Process* const parent = event.kind == ProcessEvent::Kind::kFork ? find(event.parent) : nullptr;
@@ -28,76 +35,33 @@ std::optional<Candidate> JobProcesses::take(const ProcessEvent& event) {
   child.job = parent->job;
   child.parent = event.parent;
   child.command = parent->command;
-  parent->youngest_child = event.pid;
-  child.forked_ns = event.when_ns;
-  child.has_sibling = parent->children++ > 0;
-  child.build_tool = parent->build_tool;  // as a subshell
   return std::nullopt;
 }
 
-void JobProcesses::keep_only(const std::function<bool(pid_t)>& is_there) {
-  std::vector<pid_t> gone;
-  for (const auto& [pid, process] : processes_)
-    if (!is_there(pid)) gone.push_back(pid);
-  for (const pid_t pid : gone) remove(pid, std::nullopt);
+std::vector<pid_t> JobProcesses::pids() const {
+  std::vector<pid_t> all;
+  for (const auto& [pid, process] : processes_) all.push_back(pid);
+  return all;
 }
 
 int JobProcesses::ordinary_beside(const Candidate& candidate) const {
   constexpr int kMostAncestors = 32;  // reused pids may form a cycle
-  const auto parent = processes_.find(candidate.parent);
   const auto of_job = ordinary_.find(candidate.job->job());
   int others = of_job != ordinary_.end() ? of_job->second : 0;
-  auto above = parent;
+  auto above = processes_.find(candidate.parent);
   for (int i = 0; i < kMostAncestors && above != processes_.end(); ++i) {
-    others -= above->second.kind ? 1 : 0;
+    others -= above->second.is_ordinary ? 1 : 0;
     above = processes_.find(above->second.parent);
   }
-  return (parent != processes_.end() ? std::max(parent->second.unseen_children, 0) : 0) +
-         std::max(others, 0);
+  return std::max(others, 0);
 }
 
-pid_t JobProcesses::youngest_beside(const Candidate& candidate) {
-  const Process* const parent = find(candidate.build_tool);
-  return parent != nullptr ? parent->youngest_child : 0;
-}
-
-void JobProcesses::note_failure(const Candidate& candidate, const TaskKind& kind) {
-  Process* const parent = find(candidate.parent);
-  if (parent != nullptr && parent->failed_commands.size() < TaskKinds::kMostKinds)
-    parent->failed_commands.insert(kind.command);
-}
-
-bool JobProcesses::has_failed_sibling(const Candidate& candidate, const TaskKind& kind) {
-  const Process* const parent = find(candidate.parent);
-  return parent != nullptr && parent->failed_commands.contains(kind.command);
-}
-
-void JobProcesses::note_ordinary(const Candidate& candidate, std::optional<TaskKind> kind,
-                                 bool is_nested) {
-  Process* const process = find(candidate.pid);
-  if (process == nullptr || process->kind) return;
-  if (is_nested) {
-    process->build_tool = candidate.build_tool;
-  } else if (kind) {
-    process->kind = kind;
-    process->began_ns = now_ns(CLOCK_REALTIME);
-    ++ordinary_[process->job->job()];
-  } else {
-    set_unseen(*process, true);
-  }
-}
-
-void JobProcesses::note_start(const Candidate& candidate) {
-  if (Process* const parent = find(candidate.parent)) parent->has_tasks = true;
-}
-
-void JobProcesses::note_gain(const Candidate& candidate) {
-  Process* const parent = find(candidate.parent);
-  if (parent == nullptr) return;
-  parent->has_spread = true;
-  if (std::exchange(parent->spreads, true) == true) return;
-  if (drivers_.size() >= kMostDrivers) drivers_.clear();
-  drivers_.insert({driver_key(*parent, ""), driver_key(*parent, arguments_(candidate.parent))});
+void JobProcesses::note_ordinary(pid_t pid, std::optional<TaskKind> kind) {
+  Process* const process = find(pid);
+  if (process == nullptr || std::exchange(process->is_ordinary, true)) return;
+  process->kind = kind;
+  process->began_ns = now_ns(CLOCK_REALTIME);
+  ++ordinary_[process->job->job()];
 }
 
 JobProcesses::Process* JobProcesses::find(pid_t pid) {
@@ -105,78 +69,50 @@ JobProcesses::Process* JobProcesses::find(pid_t pid) {
   return found == processes_.end() ? nullptr : &found->second;
 }
 
-std::optional<Candidate> JobProcesses::take_exec(pid_t pid, Process& process,
-                                                 std::int64_t when_ns) {
+// A program that is itself a parent of tasks stays: within a task its children would share one
+// node.
+std::optional<Candidate> JobProcesses::take_exec(const ProcessEvent& event, Process& process) {
   const control::AddJob& job = *process.job;
-  process.spreads.reset();
-  if (process.was_candidate || process.run) return std::nullopt;
-  Candidate candidate{pid, process.parent, process.job, process.command, "", job.run_on()};
-  pid_t build_tool = std::exchange(process.build_tool, 0);
-  if (build_tool == 0) build_tool = overlooking_ancestor(process);
-  if (Process* const parent = find(process.parent)) {
-    process.was_candidate = job.mode() == control::ALL || process.has_sibling || build_tool != 0 ||
-                            spreads(process.parent, *parent);
-    if (process.was_candidate && job.mode() == control::AUTO) {
-      process.run = {driver_key(*parent, process.command), when_ns};
-      process.was_candidate = !brief_.begin(*process.run);
-    }
-    set_unseen(process, !process.was_candidate);
-    candidate.parent_command = parent->command;
-    candidate.build_tool = build_tool != 0 ? build_tool : process.parent;
-  } else if (pid == job.pid() && !job.first_on().empty()) {
-    process.was_candidate = true;
+  const bool is_first = !std::exchange(process.has_executed, true);
+  process.script = !is_first && is_parent_of_tasks(job, process.command) ? process.command : "";
+  process.command = event.command;
+  if (!is_first) return std::nullopt;
+  Candidate candidate{event.pid, process.parent, process.job, process.command, "", job.run_on()};
+  if (event.pid == job.pid() && !job.first_on().empty()) {
     candidate.node = job.first_on();
+    return candidate;
   }
-  return process.was_candidate ? std::optional(std::move(candidate)) : std::nullopt;
+  Process* const parent = find(process.parent);
+  if (parent == nullptr || is_parent_of_tasks(job, process.command)) return std::nullopt;
+  candidate.parent_command = command_of(process.parent, *parent);
+  if (job.mode() == control::ALL) return candidate;
+  if (!is_parent_of_tasks(job, candidate.parent_command)) return std::nullopt;
+  process.run = {checksum(candidate.parent_command + "/" + process.command) + job.uid(),
+                 event.when_ns};
+  if (!brief_.begin(*process.run)) return candidate;
+  note_ordinary(event.pid, std::nullopt);
+  return std::nullopt;
 }
 
-/// The first of a burst has no sibling yet, and an exec may be missed. If its siblings have become
-/// tasks, what it starts at once is a candidate in its place. Gives their parent, or 0.
-pid_t JobProcesses::overlooking_ancestor(const Process& process) {
-  constexpr int kMostGenerations = 4;
-  constexpr std::int64_t kAtOnceNs = 1'000'000'000;
-  const Process* at = find(process.parent);
-  for (int i = 0; i < kMostGenerations && at != nullptr && at->is_unseen; ++i) {
-    if (process.forked_ns - at->forked_ns > kAtOnceNs) break;
-    const pid_t above = at->parent;
-    at = find(above);
-    if (at != nullptr && at->has_tasks) return above;
-  }
-  return 0;
+/// A script that begins with "#!/usr/bin/env perl", as GNU parallel does, soon has the name of its
+/// interpreter, and its own among the arguments.
+const std::string& JobProcesses::command_of(pid_t pid, Process& process) {
+  if (const std::string script = std::exchange(process.script, "");
+      !script.empty() && arguments_(pid).find("/" + script + '\0') != std::string::npos)
+    process.command = script;
+  return process.command;
 }
 
-void JobProcesses::remove(pid_t pid, std::optional<std::int64_t> ended_ns) {
+/// `ended_ns`: 0 if it is not known.
+void JobProcesses::remove(pid_t pid, std::int64_t ended_ns) {
   Process* const process = find(pid);
   if (process == nullptr) return;
-  set_unseen(*process, false);
-  if (process->run) brief_.end(*process->run, ended_ns.value_or(0));
-  if (Process* const parent = find(process->parent)) {
-    parent->children = std::max(parent->children - 1, 0);
-    parent->has_spread = parent->has_spread || process->has_spread;
-  }
-  if (process->kind && --ordinary_[process->job->job()] == 0) ordinary_.erase(process->job->job());
-  if (process->kind && !process->has_spread && ended_ns > process->began_ns)
-    kinds_.add_ordinary_run(*process->kind,
-                            std::chrono::nanoseconds(*ended_ns - process->began_ns));
+  if (process->run) brief_.end(*process->run, ended_ns);
+  if (process->is_ordinary && --ordinary_[process->job->job()] == 0)
+    ordinary_.erase(process->job->job());
+  if (process->kind && ended_ns > process->began_ns)
+    kinds_.add_ordinary_run(*process->kind, std::chrono::nanoseconds(ended_ns - process->began_ns));
   processes_.erase(pid);
-}
-
-void JobProcesses::set_unseen(Process& process, bool is_unseen) {
-  Process* const parent = find(process.parent);
-  if (std::exchange(process.is_unseen, is_unseen) != is_unseen && parent != nullptr)
-    parent->unseen_children += is_unseen ? 1 : -1;
-}
-
-// The name spares reading the command line of every shell.
-bool JobProcesses::spreads(pid_t pid, Process& process) {
-  if (!process.spreads)
-    process.spreads = drivers_.contains(driver_key(process, "")) &&
-                      drivers_.contains(driver_key(process, arguments_(pid)));
-  return *process.spreads;
-}
-
-std::uint64_t JobProcesses::driver_key(const Process& process, const std::string& arguments) {
-  return checksum(process.command + "/" + arguments) + process.job->uid();
 }
 
 }  // namespace drover::tasks

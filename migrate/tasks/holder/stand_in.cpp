@@ -78,6 +78,12 @@ Status StandIn::add_witness() {
   return named ? Status{} : named.error();
 }
 
+Status StandIn::lead_group() {
+  DROVER_CHECK(remove_witness());
+  DROVER_TRY(const long result, call(SYS_setpgid));
+  return result == 0 ? Status{} : Error{static_cast<int>(-result), "setpgid"};
+}
+
 Result<std::vector<wire::Signal>> StandIn::take_signals() {
   DROVER_TRY(const std::vector<int> pending, process_.pending_signals());
   const Error stopped = refusal("it has been stopped");

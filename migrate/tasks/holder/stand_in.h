@@ -29,6 +29,8 @@ class StandIn {
 
   /// Does nothing if it has one.
   Status add_witness();
+  /// As its task has. It stays there after a discard: its program will ask for the same.
+  Status lead_group();
   /// Those that have come since the last time. An error if it has been killed, or is to stop, or
   /// blocks one.
   Result<std::vector<wire::Signal>> take_signals();

@@ -53,11 +53,11 @@ Seconds TaskKinds::cpu_limit(const TaskKind& kind, bool is_recipe) const {
   return is_recipe ? kLongest : std::min(kLongest, kProbation + find(kind).longest * kSpread);
 }
 
-bool TaskKinds::add_task(const TaskKind& kind, const wire::Outcome& outcome, Seconds elapsed) {
+void TaskKinds::add_task(const TaskKind& kind, const wire::Outcome& outcome, Seconds elapsed) {
   const Seconds used = std::min(kLongest, Seconds(static_cast<double>(outcome.cpu_ns()) / 1e9));
   const Seconds cost = kCostOfTask + std::min(elapsed, kCostOfByte * outcome.bytes());
   const wire::Cause cause = outcome.discard().cause();
-  if (outcome.has_discard() && (cause == wire::NODE || cause == wire::RECALLED)) return false;
+  if (outcome.has_discard() && (cause == wire::NODE || cause == wire::RECALLED)) return;
   for (Account* const account : accounts(kind)) {
     account->is_nested = outcome.has_discard() && cause == wire::NESTED;
     if (!outcome.has_discard() || cause == wire::STATUS || used >= kBrief)
@@ -68,13 +68,14 @@ bool TaskKinds::add_task(const TaskKind& kind, const wire::Outcome& outcome, Sec
       account->is_long = false;
     } else if (cause == wire::TIME) {
       account->is_long = true;
-    } else if (cause == wire::CONFLICT) {
+    } else if (cause == wire::STATUS) {  // Failures lets that happen only once in a job
+      account->balance -= cost;
+    } else if (cause == wire::CONFLICT || cause == wire::TIMER) {
       account->balance -= cost + used * kShareOfConflict;
     } else {
       account->balance -= cost + (cause == wire::IDLE ? std::max(used, elapsed) : used);
     }
   }
-  return !outcome.has_discard() && used > 2 * cost;
 }
 
 void TaskKinds::add_ordinary_run(const TaskKind& kind, Seconds elapsed) {

@@ -44,8 +44,7 @@ class TaskKinds {
   /// The recipes of a build are expected to be short.
   Seconds cpu_limit(const TaskKind& kind, bool is_recipe) const;
 
-  /// Says whether it has gained.
-  bool add_task(const TaskKind& kind, const wire::Outcome& outcome, Seconds elapsed);
+  void add_task(const TaskKind& kind, const wire::Outcome& outcome, Seconds elapsed);
   /// One that was no task, or was discarded, has ended.
   void add_ordinary_run(const TaskKind& kind, Seconds elapsed);
 

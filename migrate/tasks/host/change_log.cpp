@@ -1,6 +1,7 @@
 #include "migrate/tasks/host/change_log.h"
 
 #include <algorithm>
+#include <climits>
 
 #include "migrate/tasks/stamps.h"
 
@@ -17,8 +18,7 @@ Effect content_effect(Effect::Kind kind, std::uint64_t file, std::uint64_t numbe
                       std::int64_t now_ns) {
   Effect effect = path_effect(kind, "", number);
   effect.set_file(file);
-  effect.set_modified_ns(now_ns);
-  effect.set_is_modified_now(true);
+  *effect.mutable_modified() = file_time(wire::FileTime::NOW, now_ns);
   return effect;
 }
 
@@ -40,14 +40,30 @@ void ChangeLog::add(Effect effect) {
   entries_.push_back({std::move(effect)});
 }
 
-void ChangeLog::add_output(std::uint64_t stream, std::string_view bytes) {
-  const Effect* const last = empty() ? nullptr : &entries_.back().effect;
-  if (last == nullptr || last->kind() != Effect::OUTPUT || last->file() != stream ||
-      last->data().size() >= kPartBytes) {
-    add(path_effect(Effect::OUTPUT, ""));
-    entries_.back().effect.set_file(stream);
+void ChangeLog::stamp(std::uint64_t directory, std::string path, std::int64_t now_ns) {
+  if (const auto [last, is_first] = stamps_.try_emplace(directory, entries_.size()); !is_first) {
+    entries_[std::exchange(last->second, entries_.size())] = {{}, 0, /*is_obsolete=*/true};
+    ++obsolete_;
   }
-  entries_.back().effect.mutable_data()->append(bytes);
+  entries_.push_back({content_effect(Effect::STAMP, 0, 0, now_ns)});
+  entries_.back().effect.set_path(std::move(path));
+}
+
+void ChangeLog::write_stream(std::uint64_t stream, const Write& write) {
+  Entry* entry = joinable(Effect::OUTPUT, stream, write);
+  if (entry == nullptr)
+    entry = &entries_.emplace_back(Entry{content_effect(Effect::OUTPUT, stream, write.offset, 0)});
+  entry->effect.set_appends(write.appends);
+  entry->effect.mutable_modified()->set_ns(write.now_ns);
+  entry->effect.mutable_data()->append(write.bytes);
+  held_bytes_ += write.bytes.size();
+}
+
+void ChangeLog::add_output(std::uint32_t stream, std::string_view bytes) {
+  if (outputs_.empty() || outputs_.back().stream() != stream ||
+      outputs_.back().data().size() + bytes.size() > PIPE_BUF)
+    outputs_.emplace_back().set_stream(stream);
+  outputs_.back().mutable_data()->append(bytes);
   held_bytes_ += bytes.size();
 }
 
@@ -69,22 +85,21 @@ void ChangeLog::complete(std::uint64_t file, const std::string& head) {
   held_bytes_ += head.size();
 }
 
-void ChangeLog::write(std::uint64_t number, std::uint64_t offset, std::string_view bytes,
-                      std::int64_t now_ns) {
+void ChangeLog::write(std::uint64_t number, const Write& write) {
   File& file = files_.at(number);
-  const std::uint64_t end = offset + bytes.size();
-  copy_referred(file, offset, end);
+  const std::uint64_t end = write.offset + write.bytes.size();
+  copy_referred(file, write.offset, end);
   if (end > file.begin + file.bytes.size()) set_size(file, end);
-  bytes.copy(file.bytes.data() + (offset - file.begin), bytes.size());
+  write.bytes.copy(file.bytes.data() + (write.offset - file.begin), write.bytes.size());
 
-  Entry& last = entries_.back();
-  if (last.length > 0 && last.length < kPartBytes && last.effect.file() == number &&
-      last.effect.number() + last.length == offset) {
-    last.length += bytes.size();
-    return last.effect.set_modified_ns(now_ns);
+  Entry* entry = joinable(Effect::WRITE, number, write);
+  if (entry == nullptr || entry->length == 0) {
+    file.referring.push_back(entries_.size());
+    entry = &entries_.emplace_back(Entry{content_effect(Effect::WRITE, number, write.offset, 0)});
   }
-  file.referring.push_back(entries_.size());
-  entries_.push_back({content_effect(Effect::WRITE, number, offset, now_ns), bytes.size()});
+  entry->effect.set_appends(write.appends);
+  entry->effect.mutable_modified()->set_ns(write.now_ns);
+  entry->length += write.bytes.size();
 }
 
 void ChangeLog::resize(Effect::Kind kind, std::uint64_t number, std::uint64_t size,
@@ -103,15 +118,20 @@ void ChangeLog::drop(std::uint64_t number) {
   file.is_dropped = true;
 }
 
+void ChangeLog::set_if_exists(std::size_t place, Effect::IfExists what) {
+  entries_.at(place).effect.set_if_exists(what);
+}
+
 bool ChangeLog::has_room(std::uint64_t bytes) const {
-  return entries_.size() < kMostLogEntries / 2 && bytes <= kMostHeldBytes &&
-         held_bytes_ + bytes <= kMostHeldBytes;
+  return entries_.size() - obsolete_ + outputs_.size() < kMostLogEntries / 2 &&
+         bytes <= kMostHeldBytes && held_bytes_ + bytes <= kMostHeldBytes;
 }
 
 void ChangeLog::claim(const std::set<std::string>& passing) {
   std::set<std::string> unfit;  // so are the names in these
   for (std::size_t index = 0; index < entries_.size(); ++index) {
     const Effect& effect = entries_[index].effect;
+    if (effect.kind() == Effect::STAMP) continue;
     if (has_two_paths(effect)) unfit.insert({effect.path(), effect.data()});
     if (!passing.contains(effect.path())) {
       // A claim would be in the way of a change to its directory.
@@ -129,25 +149,55 @@ void ChangeLog::claim(const std::set<std::string>& passing) {
   });
 }
 
-bool ChangeLog::was_opened_under_claim(std::uint64_t file) const {
-  return std::ranges::any_of(claims_, [at = files_.at(file).opened_at](const auto& claim) {
-    return claim.second.first < at && at < claim.second.last;
-  });
-}
-
-void ChangeLog::finish(wire::Log& log, std::int64_t seen_ns) {
+std::vector<std::uint32_t> ChangeLog::finish(wire::Log& log) {
   for (auto& [number, file] : files_) {
     copy_referred(file, 0, UINT64_MAX);
     std::string().swap(file.bytes);
-    entries_[file.opened_at].effect.set_appends(file.appends);
   }
+  keep_last_times();
   for (const auto& [path, span] : claims_) *log.add_claims() = entries_[span.first].effect;
+  std::vector<std::uint32_t> effects_before;
   for (Entry& entry : entries_) {
+    const std::size_t place = effects_before.size();
+    effects_before.push_back(log.effects_size());
     Effect& effect = entry.effect;
-    const File* const file = effect.kind() == Effect::OUTPUT ? nullptr : find(effect.file());
-    if (file != nullptr && file->is_dropped && effect.path().empty()) continue;
-    if (effect.modified_ns() <= seen_ns) effect.clear_is_modified_now();
-    if (!claims_.contains(effect.path())) *log.add_effects() = std::move(effect);
+    const bool is_stream = effect.kind() == Effect::OUTPUT;
+    const File* const file = is_stream ? nullptr : find(effect.file());
+    if (entry.is_obsolete || (file != nullptr && file->is_dropped && effect.path().empty()))
+      continue;
+    if (effect.appends())
+      effect.set_is_offset_told(is_stream ? told_streams_.contains(effect.file())
+                                          : file->is_offset_told);
+    if (const auto claim = claims_.find(effect.path()); claim == claims_.end())
+      *log.add_effects() = std::move(effect);
+    else if (claim->second.last == place)
+      *log.add_effects() = path_effect(Effect::RELEASE, effect.path());
+  }
+  effects_before.push_back(log.effects_size());
+  for (wire::Output& output : outputs_) *log.add_outputs() = std::move(output);
+  return effects_before;
+}
+
+/// The last entry, if the write continues it.
+ChangeLog::Entry* ChangeLog::joinable(Effect::Kind kind, std::uint64_t file, const Write& write) {
+  if (entries_.size() <= joinable_from_) return nullptr;
+  Entry& last = entries_.back();
+  const std::uint64_t length = last.length + last.effect.data().size();
+  const bool continues = last.effect.kind() == kind && last.effect.file() == file &&
+                         last.effect.appends() == write.appends &&
+                         last.effect.number() + length == write.offset;
+  return continues && length < kPartBytes ? &last : nullptr;
+}
+
+/// Home spends two calls on each time, and only the last of a file stays.
+void ChangeLog::keep_last_times() {
+  std::set<std::pair<bool, std::uint64_t>> seen;
+  for (auto entry = entries_.rbegin(); entry != entries_.rend(); ++entry) {
+    Effect& effect = entry->effect;
+    const bool is_stream = effect.kind() == Effect::OUTPUT;
+    if (effect.has_modified() && (is_stream || effect.file() != 0) &&
+        !seen.emplace(is_stream, effect.file()).second)
+      effect.clear_modified();
   }
 }
 

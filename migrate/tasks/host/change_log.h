@@ -25,11 +25,22 @@ class ChangeLog {
     std::size_t opened_at = 0;           ///< in the log
     std::vector<std::size_t> referring;  ///< writes whose data is only in `bytes`
     bool is_dropped = false;
+    bool is_offset_told = false;  ///< the task has asked where an append has landed
+  };
+  struct Write {
+    std::uint64_t offset = 0;
+    std::string_view bytes;
     bool appends = false;
+    std::int64_t now_ns = 0;
   };
 
   void add(wire::Effect effect);
-  void add_output(std::uint64_t stream, std::string_view bytes);
+  /// The last effect has changed the entries of that directory.
+  void stamp(std::uint64_t directory, std::string path, std::int64_t now_ns);
+  /// To an inherited file.
+  void write_stream(std::uint64_t stream, const Write& write);
+  /// `bytes`: as in wire::Output.
+  void add_output(std::uint32_t stream, std::string_view bytes);
 
   /// `opening`: CREATE or OPEN, of a file that has so many bytes at home.
   void open(wire::Effect opening, std::uint64_t size);
@@ -38,40 +49,52 @@ class ChangeLog {
   /// Supplies what comes before File::begin.
   void complete(std::uint64_t file, const std::string& head);
   /// Not before File::begin.
-  void write(std::uint64_t file, std::uint64_t offset, std::string_view bytes, std::int64_t now_ns);
+  void write(std::uint64_t file, const Write& write);
   /// `kind`: TRUNCATE or ALLOCATE.
   void resize(wire::Effect::Kind kind, std::uint64_t file, std::uint64_t size, std::int64_t now_ns);
   /// Nobody at home is to see its content.
   void drop(std::uint64_t file);
-  void mark_appending(std::uint64_t file) { files_.at(file).appends = true; }
+  void mark_offset_told(std::uint64_t file) { files_.at(file).is_offset_told = true; }
+  void mark_stream_offset_told(std::uint64_t stream) { told_streams_.insert(stream); }
+  /// Of the CREATE or MKDIR at that place.
+  void set_if_exists(std::size_t place, wire::Effect::IfExists what);
 
-  bool empty() const { return entries_.empty(); }
+  /// The place of the next effect. No later write is joined to an earlier one.
+  std::size_t place() { return joinable_from_ = entries_.size(); }
+  bool empty() const { return entries_.empty() && outputs_.empty(); }
   std::uint64_t held_bytes() const { return held_bytes_; }
   bool has_room(std::uint64_t bytes) const;
   /// Whether the task has created, removed or changed that name.
   bool has_touched(const std::string& path) const { return touched_.contains(path); }
 
   /// `passing`: names that were missing at home, and are again. They may be locks, so those that
-  /// can be become claims, which home holds throughout the commit.
+  /// can be become claims, which home holds from before its check until the task's last removal.
   void claim(const std::set<std::string>& passing);
-  bool was_opened_under_claim(std::uint64_t file) const;
-  /// Moves claims and effects there. `seen_ns`: the latest time of its own that the task has seen.
-  void finish(wire::Log& log, std::int64_t seen_ns);
+  /// Moves claims, effects and output there. Gives for each place, the last included, how many of
+  /// those effects come before it.
+  std::vector<std::uint32_t> finish(wire::Log& log);
 
  private:
   struct Entry {
     wire::Effect effect;
     std::uint64_t length = 0;  // of a write that refers to its file
+    bool is_obsolete = false;
   };
   struct Span {
     std::size_t first = 0, last = 0;
   };
 
+  Entry* joinable(wire::Effect::Kind kind, std::uint64_t file, const Write& write);
+  void keep_last_times();
   void copy_referred(File& file, std::uint64_t from, std::uint64_t to);
   void set_size(File& file, std::uint64_t size);
 
   std::vector<Entry> entries_;
+  std::size_t joinable_from_ = 0, obsolete_ = 0;
+  std::vector<wire::Output> outputs_;
   std::map<std::uint64_t, File> files_;
+  std::map<std::uint64_t, std::size_t> stamps_;  // the place of each directory's last
+  std::set<std::uint64_t> told_streams_;
   std::set<std::string> touched_;
   std::map<std::string, Span> claims_;
   std::uint64_t held_bytes_ = 0;

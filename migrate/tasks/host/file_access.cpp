@@ -12,12 +12,16 @@ namespace {
 
 constexpr char kMisusesStream[] = "it does more than append to an inherited file";
 
+bool only_appends(unsigned flags) {
+  return (flags & (O_ACCMODE | O_APPEND | O_TRUNC | O_EXCL)) == (O_WRONLY | O_APPEND);
+}
+
 }  // namespace
 
 int FileAccess::open(Inode& file, unsigned flags, bool has_created) {
   if (file.stream) {
     const std::uint64_t offset = view_.start().streams(*file.stream).offset();
-    if (stream_offsets_.emplace(*file.stream, offset).second) return 0;
+    if (streams_.emplace(*file.stream, Stream{offset}).second) return 0;
     return view_.refuse(wire::STREAM, kMisusesStream);
   }
   const bool reads = (flags & O_ACCMODE) != O_WRONLY;
@@ -29,13 +33,22 @@ int FileAccess::open(Inode& file, unsigned flags, bool has_created) {
   // The kernel passes through either all opens of a file or none. Shared memory changes under it.
   if (writes && !file.is_new && (file.backing > 0U || is_within(file.home->path(), "/dev/shm")))
     return view_.refuse(wire::FILE, "it opens " + file.path() + " for writing");
-  file.is_examined = file.is_examined || reads;
+  const bool truncates = (flags & O_TRUNC) != 0 && !has_created;
+  if (const int error = truncates ? resize(wire::Effect::TRUNCATE, file, 0) : 0) return error;
+  if (reads) file.examine();
   file.only_appended = file.only_appended && only_appends(flags);
-  return (flags & O_TRUNC) != 0 && !has_created ? resize(wire::Effect::TRUNCATE, file, 0) : 0;
+  file.has_appended_since_open = false;
+  ++file.opens;
+  ++opens_;
+  if (executes)
+    for (auto& [index, stream] : streams_) stream.writers.erase(caller_);
+  return 0;
 }
 
-bool FileAccess::only_appends(unsigned flags) {
-  return (flags & (O_ACCMODE | O_APPEND | O_TRUNC | O_EXCL)) == (O_WRONLY | O_APPEND);
+void FileAccess::release(Inode& file) {
+  if (file.opens == 0) return;
+  note_reading(file);
+  --file.opens;
 }
 
 int FileAccess::read(Inode& file, std::uint64_t offset, std::uint32_t size, std::string& into) {
@@ -56,7 +69,8 @@ int FileAccess::write(Inode& file, std::uint64_t offset, std::string_view bytes,
   if (offset > INT64_MAX - bytes.size()) return EFBIG;
   if (bytes.empty()) return 0;
   if (file.stream) return write_stream(file, offset, bytes, appends);
-  if (const int error = begin_change(file, offset + bytes.size())) return error;
+  const std::uint64_t end = offset + bytes.size();
+  if (const int error = begin_change(file, end)) return error;
   ChangeLog& log = view_.log();
   if (const std::uint64_t begin = log.find(file.id)->begin; offset < begin) {
     if (!log.has_room(begin)) return view_.refuse(wire::SIZE, "it changes a large file");
@@ -65,8 +79,9 @@ int FileAccess::write(Inode& file, std::uint64_t offset, std::string_view bytes,
     log.complete(file.id, head);
   }
   file.only_appended = file.only_appended && appends;
-  log.write(file.id, offset, bytes, end_change(file, std::max(file.size(), offset + bytes.size())));
-  file.has_appended = file.has_appended || appends;
+  if (appends) file.has_appended = file.has_appended_since_open = true;
+  const std::int64_t now_ns = end_change(file, std::max(file.size(), end), offset, end);
+  log.write(file.id, {offset, bytes, appends, now_ns});
   return 0;
 }
 
@@ -75,8 +90,10 @@ int FileAccess::resize(wire::Effect::Kind kind, Inode& file, std::uint64_t size)
   if (file.stream) return view_.refuse(wire::STREAM, kMisusesStream);
   if (const int error = begin_change(file, size)) return error;
   file.only_appended = false;
-  file.is_examined = file.is_examined || size > 0;
-  view_.log().resize(kind, file.id, size, end_change(file, size));
+  if (size > 0) file.examine();
+  file.is_emptied = file.is_emptied || size == 0;
+  view_.log().resize(kind, file.id, size,
+                     end_change(file, size, 0, kind == wire::Effect::ALLOCATE ? size : 0));
   return 0;
 }
 
@@ -99,9 +116,36 @@ int FileAccess::lock(Inode& file, std::uint64_t owner) {
   return 0;
 }
 
+void FileAccess::examine(Inode& file) {
+  file.examine();
+  if (file.stream && has_written(streams_[*file.stream])) measured_streams_ |= 1ULL << *file.stream;
+}
+
+// With O_APPEND, the offset after a write is free of races (write(2)).
+void FileAccess::tell_offset(Inode& file) {
+  if (file.stream) {
+    measured_streams_ |= 1ULL << *file.stream;
+    if (has_written(streams_[*file.stream])) view_.log().mark_stream_offset_told(*file.stream);
+  } else if (file.has_appended_since_open) {
+    view_.log().mark_offset_told(file.id);
+  }
+  if (file.has_appended) file.examine();
+}
+
 std::uint64_t FileAccess::stream_offset(int index) const {
-  const auto found = stream_offsets_.find(index);
-  return found == stream_offsets_.end() ? 0 : found->second;
+  const auto found = streams_.find(index);
+  return found == streams_.end() ? 0 : found->second.offset;
+}
+
+/// Whether the caller's program has, perhaps by another thread.
+bool FileAccess::has_written(const Stream& stream) const {
+  return stream.writers.contains(caller_) || stream.written_at == opens_;
+}
+
+/// The kernel answers from its cache, so an open file may be read at any time.
+void FileAccess::note_reading(Inode& file) {
+  if (file.opens > 0 && !file.is_new && !file.is_changed && file.home->name().write_error() == 0)
+    file.read_at = view_.log().place();
 }
 
 int FileAccess::check_program(const Inode& file) {
@@ -121,8 +165,12 @@ int FileAccess::write_stream(Inode& file, std::uint64_t offset, std::string_view
   const bool is_appending = (view_.start().streams(*file.stream).flags() & O_APPEND) != 0;
   if (appends != is_appending || (!appends && offset != stream_offset(*file.stream)))
     return view_.refuse(wire::STREAM, kMisusesStream);
-  view_.log().add_output(*file.stream, bytes);
-  end_change(file, std::max(file.size(), stream_offsets_[*file.stream] = offset + bytes.size()));
+  Stream& stream = streams_[*file.stream];
+  stream.writers.insert(caller_);
+  stream.written_at = opens_;
+  stream.offset = offset + bytes.size();
+  const std::int64_t now_ns = end_change(file, std::max(file.size(), stream.offset), 0, 0);
+  view_.log().write_stream(*file.stream, {offset, bytes, appends, now_ns});
   return 0;
 }
 
@@ -138,6 +186,7 @@ int FileAccess::begin_change(Inode& file, std::uint64_t end) {
   if (file.names.empty() || view_.check_access(file, W_OK) != 0 ||
       (file.status.st_mode & (S_ISUID | S_ISGID)) != 0)
     return view_.refuse(wire::FILE, "it may not be allowed to change " + file.home->path());
+  note_reading(file);
   wire::Effect opening = path_effect(wire::Effect::OPEN, file.path());
   opening.set_file(file.id);
   log.open(std::move(opening), file.size());
@@ -148,20 +197,25 @@ int FileAccess::read_home(Inode& file, std::uint64_t offset, std::uint64_t size,
                           std::string& into) {
   read_bytes_ += size;
   if (read_bytes_ > kMostReadBytes) return view_.refuse(wire::SIZE, "it reads too much");
-  file.is_examined = true;
+  file.examine();
   auto bytes = file.home->read(offset, size, file.use);
   if (!bytes) return view_.refuse(bytes.error());
   into = *std::move(bytes);
   return 0;
 }
 
-/// Gives the time of the change.
-std::int64_t FileAccess::end_change(Inode& file, std::uint64_t size) {
-  constexpr std::uint64_t kBlockBytes = 4096;
+/// The bytes between `from` and `to` have been written. Gives the time of the change.
+std::int64_t FileAccess::end_change(Inode& file, std::uint64_t size, std::uint64_t from,
+                                    std::uint64_t to) {
   file.is_changed = true;
+  if (!file.stream) {
+    file.holes.resize(file.size(), size);
+    file.holes.fill(from, to);
+  }
   file.status.st_size = static_cast<off_t>(size);
-  file.status.st_blocks = (size + kBlockBytes - 1) / kBlockBytes * (kBlockBytes / S_BLKSIZE);
-  return in_ns(file.status.st_mtim = file.status.st_ctim = view_.now());
+  const std::uint64_t allocated = file.stream ? size + S_BLKSIZE - 1 : file.holes.allocated_bytes();
+  file.status.st_blocks = static_cast<blkcnt_t>(allocated / S_BLKSIZE);
+  return in_ns(file.status.st_mtim = file.status.st_ctim = view_.times().next());
 }
 
 }  // namespace drover::tasks

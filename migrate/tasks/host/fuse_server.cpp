@@ -5,6 +5,7 @@
 
 #include <algorithm>
 
+#include "common/text.h"
 #include "migrate/tasks/stamps.h"
 
 namespace drover::tasks {
@@ -27,7 +28,6 @@ struct OpenReply {
 };
 
 constexpr std::uint64_t kForeverSeconds = 1 << 30;
-constexpr std::uint64_t kAppendingHandle = 1;
 constexpr std::string_view kAccessAcl = "system.posix_acl_access";
 
 bool is_kernel_file(const Inode& file) { return !file.is_new && is_kernel_path(file.home->path()); }
@@ -56,6 +56,7 @@ void FuseServer::serve(ByteView request) {
     return;
   }
   reply_.clear();
+  files_.set_caller(caller_ = header.pid);
   Inode* const inode = view_.inode(std::max<std::uint64_t>(header.nodeid, FUSE_ROOT_ID));
   const int error = inode != nullptr ? answer(header.opcode, *inode) : ESTALE;
   if (in_.failed()) view_.refuse(wire::NODE, "malformed FUSE request");
@@ -70,8 +71,8 @@ int FuseServer::answer(std::uint32_t operation, Inode& inode) {
       return initialize();
     case FUSE_GETATTR:
     case kFuseStatx:
-      (inode.appenders > 0 ? inode.is_measured : inode.is_examined) = true;
-      view_.see_time(inode);
+      files_.examine(inode);
+      view_.settle_number(inode);
       return operation == kFuseStatx ? tell_with_birth(inode) : tell_attributes(inode);
     case FUSE_SETATTR:
       return set_attributes(inode);
@@ -91,11 +92,8 @@ int FuseServer::answer(std::uint32_t operation, Inode& inode) {
     case FUSE_FSYNCDIR:
       return files_.sync(inode), 0;
     case FUSE_RELEASE:
-    case FUSE_RELEASEDIR: {
-      const std::uint64_t handle = in_.record<fuse_release_in>().fh;
-      if (handle == kAppendingHandle) --inode.appenders;
-      return handles_.erase(handle), 0;
-    }
+    case FUSE_RELEASEDIR:
+      return release(inode);
     case FUSE_IOCTL:
       if (_IOC_TYPE(in_.record<fuse_ioctl_in>().cmd) == _IOC_TYPE(TCGETS)) return ENOTTY;
       return view_.refuse(wire::FILE, "it calls ioctl on " + inode.path());
@@ -119,15 +117,11 @@ int FuseServer::answer_for_directory(std::uint32_t operation, Inode& directory) 
       return look_up(directory, take_name());
     case FUSE_OPENDIR:
       if (const int error = view_.check_access(directory, R_OK)) return error;
-      return open_handle(0);
+      return open_handle(directory, 0);
     case FUSE_READDIR:
       return read_directory(directory);
-    case FUSE_CREATE: {
-      const auto wanted = in_.record<fuse_create_in>();
-      if (const int error = create(directory, S_IFREG | (wanted.mode & ALLPERMS), false))
-        return error;
-      return open(*view_.inode(unpacked<fuse_entry_out>(reply_).nodeid), wanted.flags, true);
-    }
+    case FUSE_CREATE:
+      return create_and_open(directory);
     case FUSE_TMPFILE: {
       const auto wanted = in_.record<fuse_create_in>();
       Inode* file = nullptr;
@@ -174,7 +168,7 @@ int FuseServer::answer_for_file(std::uint32_t operation, Inode& file) {
     case FUSE_LSEEK: {  // for data or a hole, of which the view has none
       const auto wanted = in_.record<fuse_lseek_in>();
       if (file.status.st_blocks < file.status.st_size / S_BLKSIZE) break;
-      file.is_examined = true;
+      file.examine();
       if (wanted.offset >= file.size()) return ENXIO;
       return say(fuse_lseek_out{wanted.whence == SEEK_DATA ? wanted.offset : file.size()});
     }
@@ -211,13 +205,15 @@ void FuseServer::forget(std::uint64_t id) {
 
 int FuseServer::look_up(Inode& directory, const std::string& name) {
   if (const int error = view_.check_access(directory, X_OK)) return error;
-  return tell_entry(view_.find(directory, name));
+  const Inode* const found = view_.use(directory, name);
+  const Lookup* const lookup = View::lookup_of(directory, name);
+  return tell_entry(found, lookup == nullptr || !lookup->is_changeable || !lookup->is_as_at_home());
 }
 
 /// Null: the name is missing.
-int FuseServer::tell_entry(const Inode* found) {
+int FuseServer::tell_entry(const Inode* found, bool may_be_cached) {
   fuse_entry_out entry{};
-  entry.entry_valid = kForeverSeconds;
+  entry.entry_valid = may_be_cached ? kForeverSeconds : 0;
   if (found != nullptr) {
     entry.nodeid = found->id;
     entry.attr_valid = attribute_seconds(*found);
@@ -228,8 +224,20 @@ int FuseServer::tell_entry(const Inode* found) {
 
 int FuseServer::create(Inode& directory, mode_t mode, bool has_target) {
   const std::string name = take_name(), target = has_target ? take_name() : "";
-  const int error = names_.create(directory, name, mode, target);
-  return error != 0 ? error : look_up(directory, name);
+  if (const int error = names_.create(directory, name, mode, target)) return error;
+  if (S_ISDIR(mode)) names_.note_maker(caller_);
+  return look_up(directory, name);
+}
+
+int FuseServer::create_and_open(Inode& directory) {
+  const auto wanted = in_.record<fuse_create_in>();
+  const std::string name = take_name();
+  if (const int error = names_.create(directory, name, S_IFREG | (wanted.mode & ALLPERMS), ""))
+    return error;
+  names_.note_opened({&directory, name}, wanted.flags);
+  Inode* const file = view_.find(directory, name);
+  tell_entry(file);
+  return open(*file, wanted.flags, true);
 }
 
 int FuseServer::rename(Inode& from, std::uint64_t to, unsigned flags) {
@@ -261,7 +269,11 @@ int FuseServer::open(Inode& file, unsigned flags, bool has_created) {
   constexpr std::uint64_t kWorthPassingBytes = 64 << 10;
   if (const int error = files_.open(file, flags, has_created)) return error;
   if (file.stream) return say(OpenReply{0, FOPEN_DIRECT_IO});
-  if (is_kernel_file(file)) return open_handle(FOPEN_DIRECT_IO);
+  if (is_kernel_file(file)) {
+    if (file.status.st_size != file.home->status().st_size)
+      return view_.refuse(wire::FILE, "it opens " + file.path() + " while it splices from it");
+    return open_handle(file, FOPEN_DIRECT_IO);
+  }
   if (!file.backing) {
     const bool stays = !file.is_new && !file.is_changed && (flags & O_ACCMODE) == O_RDONLY &&
                        (file.is_program() || view_.check_access(file, W_OK) != 0);
@@ -270,16 +282,38 @@ int FuseServer::open(Inode& file, unsigned flags, bool has_created) {
     file.backing = content != nullptr ? device_.pass_through(*content) : 0;
   }
   if (*file.backing != 0) return say(OpenReply{0, kOpenPassthrough, *file.backing});
-  const bool appends = FileAccess::only_appends(flags);
-  file.appenders += appends ? 1 : 0;
-  return say(OpenReply{appends ? kAppendingHandle : 0, FOPEN_KEEP_CACHE});
+  return say(OpenReply{0, FOPEN_KEEP_CACHE});
 }
 
-int FuseServer::open_handle(std::uint32_t flags) {
+int FuseServer::open_handle(const Inode& inode, std::uint32_t flags) {
   if (handles_.size() >= kMostHandles)
     return view_.refuse(wire::SIZE, "it has too many directories open");
-  handles_[++last_handle_];
+  handles_[++last_handle_].inode = &inode;
   return say(OpenReply{last_handle_, flags});
+}
+
+int FuseServer::release(Inode& inode) {
+  const auto handle = handles_.extract(in_.record<fuse_release_in>().fh);
+  if (handle && handle.mapped().is_spliced) inode.status.st_size = inode.home->status().st_size;
+  files_.release(inode);
+  return 0;
+}
+
+// Since Linux 6.5, splice(2) reads a FUSE file through the page cache and only up to its size
+// (fuse_splice_read in fs/fuse/file.c), which for most files of /proc is 0.
+int FuseServer::prepare_splice(Inode& file) {
+  if (!file.is_regular() || !is_kernel_file(file)) return ENODATA;
+  const auto found = std::ranges::find(handles_, &file, [](auto& one) { return one.second.inode; });
+  if (found == handles_.end() || file.opens > 1)
+    return view_.refuse(wire::FILE, "it has " + file.path() + " open twice, and splices from it");
+  Handle& handle = found->second;
+  if (!std::exchange(handle.is_spliced, true) && handle.content.empty()) {
+    auto fetched = file.home->read_kernel_file();
+    if (!fetched) return view_.refuse(fetched.error());
+    handle.content = *std::move(fetched);
+  }
+  file.status.st_size = std::ssize(handle.content);
+  return ENODATA;
 }
 
 int FuseServer::read(Inode& file) {
@@ -289,7 +323,7 @@ int FuseServer::read(Inode& file) {
   const auto handle = handles_.find(wanted.fh);
   if (handle == handles_.end()) return EBADF;
   std::string& content = handle->second.content;
-  if (wanted.offset == 0 || content.empty()) {
+  if (!handle->second.is_spliced && (wanted.offset == 0 || content.empty())) {
     auto fetched = file.home->read_kernel_file();
     if (!fetched) return view_.refuse(fetched.error());
     content = *std::move(fetched);
@@ -317,11 +351,10 @@ int FuseServer::lock(std::uint32_t operation, Inode& file) {
 int FuseServer::set_attributes(Inode& inode) {
   const auto in = in_.record<fuse_setattr_in>();
   const auto has = [&](std::uint32_t fields) { return (in.valid & fields) != 0; };
-  const timespec now = view_.now();
   const auto time = [&](std::uint32_t field, std::uint32_t is_now, std::uint64_t seconds,
-                        long nanoseconds) -> std::optional<timespec> {
-    if (!has(field)) return std::nullopt;
-    return has(is_now) ? now : timespec{static_cast<time_t>(seconds), nanoseconds};
+                        long nanoseconds) {
+    if (!has(field) || has(is_now)) return timespec{0, has(field) ? UTIME_NOW : UTIME_OMIT};
+    return timespec{static_cast<time_t>(seconds), nanoseconds % 1'000'000'000};
   };
   int error = 0;
   if (has(FATTR_UID | FATTR_GID)) {
@@ -372,7 +405,7 @@ int FuseServer::tell_with_birth(const Inode& inode) {
   return say(out);
 }
 
-int FuseServer::tell_extended(const Inode& inode, bool lists) {
+int FuseServer::tell_extended(Inode& inode, bool lists) {
   const std::uint32_t room = in_.record<fuse_getxattr_in>().size;
   const std::string name = lists ? "" : take_name();
   const auto& all =
@@ -380,6 +413,12 @@ int FuseServer::tell_extended(const Inode& inode, bool lists) {
   std::string value;
   if (lists) {
     for (const wire::Attribute& attribute : all) value += attribute.name() + '\0';
+  } else if (name.starts_with(kOffsetAttribute)) {
+    const std::string_view thread = std::string_view(name).substr(sizeof kOffsetAttribute - 1);
+    files_.set_caller(parse_number<std::uint32_t>(thread).value_or(0));
+    return files_.tell_offset(inode), ENODATA;
+  } else if (name == kSpliceAttribute) {
+    return prepare_splice(inode);
   } else if (name == kFileSystemAttribute) {
     if (inode.stream) return view_.refuse(wire::STREAM, "it asks where an inherited file is");
     auto answer = inode.home->file_system();
@@ -427,14 +466,16 @@ int FuseServer::tell_file_system(const Inode& inode) {
                           {}});
 }
 
-/// Until the task has examined a file the kernel has to ask, so that the view learns of it.
-std::uint64_t FuseServer::attribute_seconds(const Inode& inode) const {
-  return (inode.is_regular() && !inode.is_examined) || view_.has_unseen_time(inode)
-             ? 0
-             : kForeverSeconds;
+/// The kernel has to ask for as long as the answer would tell the task something new.
+std::uint64_t FuseServer::attribute_seconds(const Inode& inode) {
+  const bool is_known = !inode.is_regular() || ((inode.is_examined || inode.is_emptied) &&
+                                                !inode.stream && !is_kernel_file(inode));
+  return is_known && inode.is_numbered ? kForeverSeconds : 0;
 }
 
-fuse_attr FuseServer::attributes_of(const Inode& inode) const {
+fuse_attr FuseServer::attributes_of(const Inode& inode) {
+  if (inode.is_new || inode.is_changed || inode.has_changed_entries)
+    view_.times().tell(inode.status);
   const struct stat& status = inode.status;
   fuse_attr out{};
   out.ino = status.st_ino;

@@ -22,16 +22,18 @@ class FuseServer {
     /// Gives a backing ID, or 0.
     std::function<std::uint32_t(const OwnedFd& content)> pass_through;
   };
-  FuseServer(View& view, FileAccess& files, Device device)
-      : view_(view), files_(files), names_(view), device_(std::move(device)) {}
+  FuseServer(View& view, FileAccess& files, NameChanges& names, Device device)
+      : view_(view), files_(files), names_(names), device_(std::move(device)) {}
 
   void serve(ByteView request);
 
  private:
   /// Of an open directory, or file of the kernel.
   struct Handle {
-    std::vector<wire::Entry> entries;
-    std::string content;
+    const Inode* inode = nullptr;
+    std::vector<wire::Entry> entries{};
+    std::string content{};
+    bool is_spliced = false;  // the file has the size of `content`, which is not fetched again
   };
 
   int answer(std::uint32_t operation, Inode& inode);
@@ -40,36 +42,40 @@ class FuseServer {
   int initialize();
   void forget(std::uint64_t id);
   int look_up(Inode& directory, const std::string& name);
-  int tell_entry(const Inode* found);
+  int tell_entry(const Inode* found, bool may_be_cached = true);
+  int create_and_open(Inode& directory);
   int create(Inode& directory, mode_t mode, bool has_target);
   int rename(Inode& from, std::uint64_t to, unsigned flags);
   int read_directory(Inode& directory);
   int open(Inode& file, unsigned flags, bool has_created);
-  int open_handle(std::uint32_t flags);
+  int open_handle(const Inode& inode, std::uint32_t flags);
+  int release(Inode& inode);
+  int prepare_splice(Inode& file);
   int read(Inode& file);
   int write(Inode& file);
   int lock(std::uint32_t operation, Inode& file);
   int set_attributes(Inode& inode);
   int tell_attributes(const Inode& inode);
   int tell_with_birth(const Inode& inode);
-  int tell_extended(const Inode& inode, bool lists);
+  int tell_extended(Inode& inode, bool lists);
   int set_extended(Inode& inode, bool removes);
   int tell_file_system(const Inode& inode);
-  std::uint64_t attribute_seconds(const Inode& inode) const;
-  fuse_attr attributes_of(const Inode& inode) const;
+  static std::uint64_t attribute_seconds(const Inode& inode);
+  fuse_attr attributes_of(const Inode& inode);
   std::string take_name();
   int say(const auto& value) { return reply_ += packed(value), 0; }
   void send(std::int32_t error, std::uint64_t unique, std::string_view body) const;
 
   View& view_;
   FileAccess& files_;
-  NameChanges names_;
+  NameChanges& names_;
   Device device_;
   bool passes_through_ = false;
   WireReader in_{{}};
   std::string reply_;
   std::map<std::uint64_t, Handle> handles_;
-  std::uint64_t last_handle_ = 1;  // which stands for any open that only appends
+  std::uint64_t last_handle_ = 0;
+  std::uint32_t caller_ = 0;  // the thread whose request is being answered
 };
 
 }  // namespace drover::tasks

@@ -20,10 +20,12 @@ wire::Outcome HostedTask::run(wire::Log& log) {
   if (outcome.has_discard()) view_.refuse(outcome.discard().cause(), outcome.discard().why());
   if (!files_.has_executed()) view_.refuse(wire::FILE, "its program has been replaced");
   if (!view_.refusal()) streams_.finish(files_, outcome);
+  names_.finish();
   if (!view_.refusal()) log = view_.finish();
 
   std::uint64_t written = 0;
   for (const wire::Effect& effect : log.effects()) written += effect.data().size();
+  for (const wire::Output& output : log.outputs()) written += output.data().size();
   if (log.ByteSizeLong() > kMostLogBytes) view_.refuse(wire::SIZE, kWritesTooMuch);
   if (view_.refusal()) {
     *outcome.mutable_discard() = *view_.refusal();
@@ -31,7 +33,6 @@ wire::Outcome HostedTask::run(wire::Log& log) {
   }
   outcome.set_cpu_ns(std::max<std::uint64_t>(outcome.cpu_ns(), contact_.cpu_ns));
   outcome.set_bytes(view_.fetched_bytes() + written);
-  outcome.set_latest_ns(view_.latest_ns());
   return outcome;
 }
 
@@ -47,8 +48,6 @@ Status HostedTask::launch() {
   return init_->send(encode_message(order), streams_.passed());
 }
 
-// poll(2) looks at the streams after the device, so what was printed before a request is seen with
-// it, and logged first.
 void HostedTask::serve() {
   enum { kInit, kDevice, kHome, kStreams };
   std::vector<pollfd> waits{
@@ -70,11 +69,13 @@ void HostedTask::serve() {
 
 void HostedTask::serve_request() {
   std::array<std::byte, FuseServer::kMostTransfer + 4096> request;
+  const auto began = ViewDelay::Clock::now();
   const ssize_t size = ::read(device_.get(), request.data(), request.size());
   if (size > 0)
     fuse_.serve(std::span(request).first(size));
   else if (errno != EAGAIN && errno != ENOENT && errno != EINTR)
     view_.refuse(wire::NODE, errno_error("read /dev/fuse").message());
+  delay_.add(began, ViewDelay::Clock::now());
   served_ns_ = now_ns(CLOCK_REALTIME);
 }
 
@@ -87,6 +88,12 @@ void HostedTask::hear_init() {
     outcome_ = message->outcome();
   else if (message->has_sample())
     judge(message->sample());
+  else if (message->leads_group())
+    contact_.tell_of_group();
+  else if (message->has_makes_parents())
+    names_.note_making_parents(message->makes_parents());
+  else if (message->timed_out() && !is_signaled_ && delay_.is_large(ViewDelay::Clock::now()))
+    view_.refuse(wire::TIMER, "a time limit has expired after waits for home's files");
   else if (!fds.empty())
     device_ = std::move(fds.front());
 }
@@ -97,12 +104,23 @@ void HostedTask::hear_home() {
       start_.set_most_cpu_ns(order.most_cpu_ns());
       continue;
     }
+    if (order.has_stale()) {
+      take_hints(order.stale());
+      continue;
+    }
     wire::ToInit message;
     *message.mutable_signal() = order.signal();
     is_signaled_ = is_signaled_ || terminates_by_default(order.signal().number());
     if (!order.has_signal() || !init_->send(encode_message(message), {}, kNoWait))
       view_.refuse(wire::RECALLED, "it has been abandoned");
   }
+}
+
+// Requests wait while home is asked.
+void HostedTask::take_hints(const wire::Stale& stale) {
+  const auto began = ViewDelay::Clock::now();
+  view_.take_hints(stale);
+  delay_.add(began, ViewDelay::Clock::now());
 }
 
 // A thread that waits for this one looks asleep.
@@ -115,6 +133,8 @@ void HostedTask::judge(const wire::Sample& sample) {
     view_.refuse(wire::IDLE, "it sleeps or waits");
   if (!is_signaled_ && view_.walked_names() > kFreeWalkedNames + sample.cpu_ns() / kHomeNsOfName)
     view_.refuse(wire::SIZE, "it does little but search directories");
+  if (!is_signaled_ && sample.traced_calls() > kFreeTracedCalls + sample.cpu_ns() / kNsOfTracedCall)
+    view_.refuse(wire::CALL, "it makes many system calls that are slow in a task");
   if (sample.cpu_ns() > start_.most_cpu_ns() * (is_signaled_ ? 2 : 1))
     view_.refuse(wire::TIME, fmt::format("it needs over {} s of CPU time",
                                          start_.most_cpu_ns() / 1'000'000'000));

@@ -3,6 +3,7 @@
 
 #include "migrate/tasks/host/fuse_server.h"
 #include "migrate/tasks/host/task_streams.h"
+#include "migrate/tasks/host/view_delay.h"
 #include "migrate/tasks/mailbox.h"
 
 namespace drover::tasks {
@@ -19,6 +20,7 @@ struct Hosting {
 struct TaskContact {
   Mailbox<wire::ToHost> orders;
   std::atomic<std::uint64_t> cpu_ns = 0, memory_bytes = 0;
+  std::function<void()> tell_of_group;  ///< sends ToHome::leads_group
 };
 
 class HostedTask {
@@ -31,6 +33,8 @@ class HostedTask {
   /// A name costs home about so much. One that walks a tree, and uses less CPU time than that for
   /// each name beyond the first ones, is better off there.
   static constexpr std::uint64_t kHomeNsOfName = 200'000, kFreeWalkedNames = 500;
+  /// Likewise for a call that stops for the tracer, which takes about a third of this.
+  static constexpr std::uint64_t kNsOfTracedCall = 100'000, kFreeTracedCalls = 5000;
 
   HostedTask(const Hosting& hosting, wire::Start start, TaskContact& contact);
 
@@ -43,6 +47,7 @@ class HostedTask {
   void serve_request();
   void hear_init();
   void hear_home();
+  void take_hints(const wire::Stale& stale);
   void judge(const wire::Sample& sample);
   FuseServer::Device fuse_device();
 
@@ -51,12 +56,14 @@ class HostedTask {
   TaskContact& contact_;
   View view_{hosting_.files, start_, hosting_.ids};
   FileAccess files_{view_};
+  NameChanges names_{view_};
   TaskStreams streams_{view_};
   OwnedFd device_;
-  FuseServer fuse_{view_, files_, fuse_device()};
+  FuseServer fuse_{view_, files_, names_, fuse_device()};
   std::optional<LocalSocket> init_;
   std::optional<wire::Outcome> outcome_;
   std::int64_t served_ns_ = 0;  // by the wall clock, like samples
+  ViewDelay delay_;
   int idle_samples_ = 0;
   bool is_signaled_ = false;
 };

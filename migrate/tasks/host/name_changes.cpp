@@ -1,5 +1,6 @@
 #include "migrate/tasks/host/name_changes.h"
 
+#include <fcntl.h>
 #include <linux/magic.h>
 #include <sys/statfs.h>
 
@@ -22,10 +23,13 @@ bool is_below(const Inode* inode, const Inode& directory) {
   return inode == &directory;
 }
 
-/// It is within what every file system stores, and what nanoseconds in 64 bits can tell.
-bool is_usual_time(const std::optional<timespec>& time) {
-  return !time || (time->tv_sec >= 0 && time->tv_sec <= UINT32_MAX);
+/// As Fact::REPLACEABLE has it.
+bool is_replaceable(const Inode& file, uid_t user) {
+  return file.is_regular() && file.status.st_uid == user && file.status.st_nlink == 1;
 }
+
+/// It is within what every file system stores, and what nanoseconds in 64 bits can tell.
+bool is_usual_time(const timespec& time) { return time.tv_sec >= 0 && time.tv_sec <= UINT32_MAX; }
 
 }  // namespace
 
@@ -36,23 +40,47 @@ int NameChanges::create(Inode& directory, const std::string& name, mode_t mode,
   // The kernel asks for no permission to search a directory for a name that it knows.
   if ((mode & (S_ISUID | S_ISGID)) != 0 || (S_ISDIR(mode) && (mode & S_IXUSR) == 0))
     return view_.refuse(wire::FILE, "it gives an unusual mode to " + path);
+  Lookup* const lookup = View::lookup_of(directory, name);
+  const bool is_first = lookup != nullptr && lookup->is_untouched(view_.log());
   Inode& inode = view_.add_new(directory, name, mode);
-  count_entry(directory, inode, 1);
+  if (is_first) lookup->created = &inode;
   inode.target = target;
   inode.status.st_size += std::ssize(target);
   const auto kind = S_ISREG(mode)   ? wire::Effect::CREATE
                     : S_ISDIR(mode) ? wire::Effect::MKDIR
                                     : wire::Effect::SYMLINK;
   wire::Effect effect = path_effect(kind, path, mode & ALLPERMS, target);
-  effect.set_modified_ns(in_ns(inode.status.st_mtim));
-  effect.set_is_modified_now(true);
+  if (S_ISDIR(mode))
+    last_directory_at_ = view_.log().place();
+  else
+    *effect.mutable_modified() = file_time(wire::FileTime::NOW, view_.times().latest_ns());
   if (S_ISREG(mode)) {
     effect.set_file(inode.id);
     view_.log().open(std::move(effect), 0);
   } else {
     view_.log().add(std::move(effect));
   }
+  if (S_ISDIR(mode)) stamp(inode);
+  count_entry(directory, inode, 1);
   return 0;
+}
+
+void NameChanges::note_opened(const Inode::Name& name, unsigned flags) {
+  Lookup* const lookup = View::lookup_of(*name.directory, name.name);
+  Inode& file = *view_.find(*name.directory, name.name);
+  file.is_emptied = (flags & O_TRUNC) != 0;
+  if (lookup == nullptr || lookup->created != &file || !lookup->is_first_use() ||
+      (flags & O_EXCL) != 0 || (flags & (O_TRUNC | O_APPEND)) == 0)
+    return;
+  lookup->blind = file.is_emptied ? Lookup::Blind::kTruncated : Lookup::Blind::kAppendedTo;
+  if (file.is_emptied)
+    view_.log().set_if_exists(view_.log().find(file.id)->opened_at, wire::Effect::EMPTY);
+}
+
+void NameChanges::finish() {
+  for (const std::uint32_t process : making_parents_)
+    for (auto [made, end] = made_by_.equal_range(process); made != end; ++made)
+      view_.log().set_if_exists(made->second, wire::Effect::KEEP);
 }
 
 // Shared file systems have no O_TMPFILE (open(2)), nor has an overlay on older kernels.
@@ -81,6 +109,7 @@ int NameChanges::link(Inode& file, Inode& directory, const std::string& name) {
     return view_.refuse(wire::FILE, "it links " + file.path() + " into another subvolume");
   view_.log().add(path_effect(wire::Effect::LINK, directory.path_of(name), 0, file.path()));
   ++file.status.st_nlink;
+  view_.times().next();
   attach({&directory, name}, file);
   return 0;
 }
@@ -88,9 +117,11 @@ int NameChanges::link(Inode& file, Inode& directory, const std::string& name) {
 int NameChanges::remove(Inode& directory, const std::string& name) {
   Inode* const inode = view_.find(directory, name);
   if (inode == nullptr) return ENOENT;
-  if (const int error = unlink({&directory, name}, *inode)) return error;
+  if (const int error = check_unlink(directory, *inode)) return error;
   const auto kind = inode->is_directory() ? wire::Effect::RMDIR : wire::Effect::UNLINK;
   view_.log().add(path_effect(kind, directory.path_of(name)));
+  view_.times().next();
+  unlink({&directory, name}, *inode);
   return 0;
 }
 
@@ -108,9 +139,17 @@ int NameChanges::rename(const Inode::Name& from, const Inode::Name& to, unsigned
   if (is_fixed || (flags & ~RENAME_NOREPLACE) != 0 ||
       from.directory->status.st_dev != to.directory->status.st_dev)
     return view_.refuse(wire::FILE, "it renames " + old_path);
-  if (const int error = replaced != nullptr ? unlink(to, *replaced) : 0) return error;
+  if (const int error = replaced != nullptr ? check_unlink(*to.directory, *replaced) : 0)
+    return error;
+  if (Lookup* const target = View::lookup_of(*to.directory, to.name);
+      target != nullptr && target->is_untouched(view_.log()) && target->is_first_use() &&
+      flags == 0 && inode->is_regular() &&
+      (replaced == nullptr || is_replaceable(*replaced, view_.ids().uid)))
+    target->blind = Lookup::Blind::kRenamedOver;
   view_.log().add(
       path_effect(wire::Effect::RENAME, to.directory->path_of(to.name), flags, old_path));
+  view_.times().next();
+  if (replaced != nullptr) unlink(to, *replaced);
   detach(from, *inode);
   attach(to, *inode);
   return 0;
@@ -123,7 +162,7 @@ int NameChanges::set_mode(Inode& inode, mode_t mode) {
       (inode.is_directory() && (mode & inode.status.st_mode & S_IXUSR) == 0))
     return view_.refuse(wire::FILE, "it gives an unusual mode to " + inode.path());
   inode.status.st_mode = (inode.status.st_mode & S_IFMT) | mode;
-  inode.status.st_ctim = view_.now();
+  inode.status.st_ctim = view_.times().next();
   inode.is_changed = inode.has_changed_mode = true;
   if (!inode.names.empty()) view_.log().add(path_effect(wire::Effect::CHMOD, inode.path(), mode));
   return 0;
@@ -136,16 +175,24 @@ int NameChanges::set_owner(const Inode& inode, uid_t uid, gid_t gid) {
   return view_.refuse(wire::FILE, "it changes the owner or group of " + inode.path());
 }
 
-int NameChanges::set_times(Inode& inode, std::optional<timespec> accessed,
-                           std::optional<timespec> modified) {
+int NameChanges::set_times(Inode& inode, timespec accessed, timespec modified) {
   if (const int error = check_owner(inode)) return error;
   if (!is_usual_time(accessed) || !is_usual_time(modified))
     return view_.refuse(wire::FILE, "it gives an unusual time to " + inode.path());
+  OwnTimes& times = view_.times();
+  inode.status.st_ctim = times.next();
+  const auto set = [&](timespec& time, const timespec& wanted) {
+    wire::FileTime meaning = wanted.tv_nsec == UTIME_NOW
+                                 ? file_time(wire::FileTime::NOW, times.latest_ns())
+                                 : times.meaning_of(wanted);
+    time = meaning.origin() == wire::FileTime::NOW ? inode.status.st_ctim : wanted;
+    return meaning;
+  };
   wire::Effect effect = path_effect(wire::Effect::SET_TIMES, inode.path());
-  if (accessed) effect.set_accessed_ns(in_ns(inode.status.st_atim = *accessed));
-  if (modified) effect.set_modified_ns(in_ns(inode.status.st_mtim = *modified));
-  effect.set_is_modified_now(modified && in_ns(*modified) == view_.latest_ns());
-  inode.status.st_ctim = view_.now();
+  if (accessed.tv_nsec != UTIME_OMIT)
+    *effect.mutable_accessed() = set(inode.status.st_atim, accessed);
+  if (modified.tv_nsec != UTIME_OMIT)
+    *effect.mutable_modified() = set(inode.status.st_mtim, modified);
   inode.is_changed = true;
   if (!inode.names.empty()) view_.log().add(std::move(effect));
   return 0;
@@ -178,34 +225,44 @@ int NameChanges::check_owner(const Inode& inode) {
   return view_.refuse(wire::FILE, "it may not be allowed to change " + inode.path());
 }
 
-int NameChanges::unlink(const Inode::Name& name, Inode& inode) {
-  if (const int error = check_removal(*name.directory, inode)) return error;
-  if (inode.is_directory() && view_.list(inode, /*must_last=*/true).size() > 2) return ENOTEMPTY;
+int NameChanges::check_unlink(const Inode& directory, Inode& inode) {
+  if (const int error = check_removal(directory, inode)) return error;
+  return inode.is_directory() && view_.list(inode, /*must_last=*/true).size() > 2 ? ENOTEMPTY : 0;
+}
+
+// This and those below follow their effect in the log, and give files the latest of the own times.
+void NameChanges::unlink(const Inode::Name& name, Inode& inode) {
   inode.status.st_nlink = inode.is_directory() ? 0 : inode.status.st_nlink - 1;
   detach(name, inode);
-  return 0;
 }
 
 void NameChanges::attach(const Inode::Name& name, Inode& inode) {
-  name.directory->children[name.name] = &inode;
+  name.directory->children[name.name].inode = &inode;
   count_entry(*name.directory, inode, 1);
   inode.names.push_back(name);
-  inode.status.st_ctim = view_.now();
+  inode.status.st_ctim = name.directory->status.st_ctim;
   inode.is_changed = inode.has_other_name = true;
 }
 
 void NameChanges::detach(const Inode::Name& name, Inode& inode) {
-  name.directory->children[name.name] = nullptr;
+  name.directory->children[name.name].inode = nullptr;
   count_entry(*name.directory, inode, -1);
   std::erase(inode.names, name);
-  inode.status.st_ctim = view_.now();
+  inode.status.st_ctim = name.directory->status.st_ctim;
   inode.is_changed = true;
 }
 
 // A link count of 1 says that the file system does not count subdirectories.
 void NameChanges::count_entry(Inode& directory, const Inode& inode, int change) {
   if (inode.is_directory() && directory.status.st_nlink > 1) directory.status.st_nlink += change;
-  directory.status.st_mtim = directory.status.st_ctim = view_.now();
+  directory.has_changed_entries = true;
+  stamp(directory);
+}
+
+void NameChanges::stamp(Inode& directory) {
+  const std::int64_t now_ns = view_.times().latest_ns();
+  directory.status.st_mtim = directory.status.st_ctim = time_at(now_ns);
+  view_.log().stamp(directory.id, directory.path(), now_ns);
 }
 
 }  // namespace drover::tasks

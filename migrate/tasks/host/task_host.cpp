@@ -24,6 +24,8 @@ Status TaskHost::take(ByteView bytes) {
   for (wire::Foreseen& foreseen : *message.mutable_foreseen()) files_.learn(std::move(foreseen));
   if (message.has_stale()) files_.forget(message.stale());
   const std::lock_guard lock(mutex_);
+  if (message.has_stale())
+    for (auto& [number, contact] : tasks_) contact.orders.put(message);
   const auto task = tasks_.find(message.number());
   if (message.has_start()) {
     if (!is_greeted_ || task != tasks_.end()) return malformed("unexpected task");
@@ -57,6 +59,12 @@ Status TaskHost::greet(const wire::Hello& hello) {
 
 void TaskHost::start(std::uint64_t number, const wire::Start& start) {
   TaskContact& contact = tasks_[number];
+  contact.tell_of_group = [this, number] {
+    wire::ToHome message;
+    message.set_number(number);
+    message.set_leads_group(true);
+    link_.send(message);
+  };
   auto work = [this, number, &contact, start = start]() mutable {
     wire::Log log;
     HostedTask task(hosting_, std::move(start), contact);
@@ -91,6 +99,7 @@ void TaskHost::send_result(std::uint64_t number, wire::Log& log, const wire::Out
   send_all(*log.mutable_facts(), &wire::Log::add_facts);
   send_all(*log.mutable_claims(), &wire::Log::add_claims);
   send_all(*log.mutable_effects(), &wire::Log::add_effects);
+  send_all(*log.mutable_outputs(), &wire::Log::add_outputs);
   if (message.has_log()) link_.send(message);
   *message.mutable_outcome() = outcome;
   link_.send(message);

@@ -3,6 +3,7 @@
 #include <fcntl.h>
 #include <sys/socket.h>
 
+#include <climits>
 #include <cstdlib>
 
 namespace drover::tasks {
@@ -65,20 +66,21 @@ void TaskStreams::drain() {
   for (std::size_t index = 0; index < ends_.size(); ++index) {
     Ends& ends = ends_[index];
     while (prints(ends) && !view_.refusal()) {
-      const ssize_t size = ::read(ends.outer.get(), bytes.data(), bytes.size());
-      if (size <= 0) break;
-      ends.printed_bytes += size;
+      const std::string_view piece = take_piece(ends, bytes);
+      if (piece.empty()) break;
+      ends.printed_bytes += piece.size();
       if (!ends.stream->takes_output())
         view_.refuse(wire::STREAM, "it writes to an inherited socket, terminal or jobserver");
       if (ends.printed_bytes > kMostPipedBytes)
         view_.refuse(wire::SIZE, "it prints too much to a pipe or terminal");
-      view_.log().add_output(index, {bytes.data(), static_cast<std::size_t>(size)});
+      view_.log().add_output(index, piece);
     }
   }
 }
 
 void TaskStreams::finish(const FileAccess& files, wire::Outcome& outcome) {
   drain();
+  outcome.set_measured(files.measured_streams());
   outcome.mutable_positions()->Resize(static_cast<int>(ends_.size()), 0);
   for (int index = 0; index < std::ssize(ends_); ++index) {
     const Ends& ends = ends_[index];
@@ -113,6 +115,7 @@ Status TaskStreams::open_stream(Stream& stream, Ends& ends) {
       break;
     default:
       DROVER_CHECK(open_pipe(ends));
+      if (is_for_writing(stream) && !sieve_in_) DROVER_CHECK(open_sieve());
   }
   ::fcntl(ends.inner.get(), F_SETFL, stream.flags() & (O_NONBLOCK | O_APPEND));
   const std::string& input = stream.input();
@@ -138,6 +141,9 @@ Status TaskStreams::open_socket(Ends& ends) {
   if (::socketpair(AF_UNIX, type, 0, pair.data()) < 0) return errno_error("socketpair");
   ends.inner.reset(pair[0]);
   ends.outer.reset(pair[1]);
+  // What can wait in it then fits into one buffer of a socket at home, where it stays in one piece.
+  constexpr int kSendBytes = 8 << 10;
+  ::setsockopt(pair[0], SOL_SOCKET, SO_SNDBUF, &kSendBytes, sizeof kSendBytes);
   return {};
 }
 
@@ -154,6 +160,29 @@ Status TaskStreams::open_terminal(Ends& ends) {
   ::ioctl(ends.inner.get(), TIOCSWINSZ, &state.size);
   ends.state = terminal_state(ends.inner);
   return {};
+}
+
+Status TaskStreams::open_sieve() {
+  std::array<int, 2> pipe{};
+  if (::pipe2(pipe.data(), O_CLOEXEC | O_NONBLOCK) < 0) return errno_error("pipe");
+  sieve_out_.reset(pipe[0]);
+  sieve_in_.reset(pipe[1]);
+  return ::fcntl(pipe[1], F_SETPIPE_SZ, PIPE_BUF) == PIPE_BUF ? Status{} : errno_error("pipe");
+}
+
+// A write of up to PIPE_BUF bytes never spans two buffers of a pipe (anon_pipe_write in fs/pipe.c),
+// and splice(2) moves whole buffers. FIONREAD counts whole buffers of a socket.
+std::string_view TaskStreams::take_piece(const Ends& ends, std::span<char> room) const {
+  int source = ends.outer.get();
+  if (ends.stream->kind() == Stream::SOCKET) {
+    room = room.first(std::min(room.size(), unread_bytes(ends.outer)));
+  } else if (ends.stream->kind() != Stream::TERMINAL) {
+    if (::splice(source, nullptr, sieve_in_.get(), nullptr, room.size(), SPLICE_F_NONBLOCK) <= 0)
+      return {};
+    source = sieve_out_.get();
+  }
+  const ssize_t size = room.empty() ? 0 : ::read(source, room.data(), room.size());
+  return {room.data(), static_cast<std::size_t>(std::max<ssize_t>(size, 0))};
 }
 
 bool TaskStreams::prints(const Ends& ends) {

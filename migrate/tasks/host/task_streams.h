@@ -24,7 +24,7 @@ class TaskStreams {
 
   /// For output.
   std::vector<pollfd> waits() const;
-  /// Takes all that has been printed.
+  /// Takes all that has been printed, in pieces that end where a write has ended.
   void drain();
   /// Refuses what cannot be repeated at home, and completes the positions.
   void finish(const FileAccess& files, wire::Outcome& outcome);
@@ -42,9 +42,12 @@ class TaskStreams {
   static Status open_socket(Ends& ends);
   static Status open_terminal(Ends& ends);
   static bool prints(const Ends& ends);
+  std::string_view take_piece(const Ends& ends, std::span<char> room) const;
+  Status open_sieve();
 
   View& view_;
   std::deque<Ends> ends_;
+  OwnedFd sieve_in_, sieve_out_;  // a pipe with room for one buffer
   wire::Stream unused_terminal_;  // a controlling one of which it has no descriptor
   const Ends* controlling_ = nullptr;
 };

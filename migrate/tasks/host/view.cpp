@@ -5,7 +5,6 @@
 #include <algorithm>
 #include <climits>
 
-#include "common/clock.h"
 #include "common/text.h"
 #include "migrate/tasks/stamps.h"
 
@@ -13,6 +12,8 @@ namespace drover::tasks {
 namespace {
 
 constexpr std::string_view kOwnProcName = std::string_view(kOwnProc).substr(sizeof "/proc");
+
+constexpr char kSharesNumber[] = " has the inode number of a file on another file system";
 
 wire::Entry entry_of(const std::string& name, const struct stat& status) {
   wire::Entry entry;
@@ -22,18 +23,18 @@ wire::Entry entry_of(const std::string& name, const struct stat& status) {
   return entry;
 }
 
-wire::Fact make_fact(wire::Fact::Kind kind, const std::string& path, std::uint64_t value) {
-  wire::Fact fact;
-  fact.set_kind(kind);
-  fact.set_path(path);
-  fact.set_value(value);
-  return fact;
+/// No file system gives out so high a number.
+ino_t spare_number(const Inode& inode) { return (ino_t{1} << 52) + inode.id; }
+
+/// Their numbers say nothing, and are low ones that files have too.
+bool is_of_kernel(std::string_view path) {
+  return is_kernel_path(path) || (is_within(path, "/dev") && !path.starts_with("/dev/shm/"));
 }
 
 }  // namespace
 
 View::View(HomeFiles& home, const wire::Start& start, const TaskIds& ids)
-    : home_(home), start_(start), ids_(ids), began_ns_(now_ns(CLOCK_MONOTONIC)) {
+    : home_(home), start_(start), ids_(ids) {
   const auto root = home.find("");
   if (!root) {
     refuse(root.error());
@@ -46,9 +47,9 @@ View::View(HomeFiles& home, const wire::Start& start, const TaskIds& ids)
 
 Inode* View::find(Inode& directory, const std::string& name) {
   if (const auto known = directory.children.find(name); known != directory.children.end())
-    return known->second;
+    return known->second.inode;
   const std::string path = directory.path_of(name);
-  if (lookups_.size() + inodes_.size() > 2 * kMostNames)
+  if (facts_.lookups().size() + inodes_.size() > 2 * kMostNames)
     refuse(wire::SIZE, "it uses too many files");
   if (name.size() > NAME_MAX || path.size() >= PATH_MAX)
     refuse(wire::FILE, "it uses a very long file name");
@@ -58,8 +59,19 @@ Inode* View::find(Inode& directory, const std::string& name) {
   if (!file) return refuse(file.error()), nullptr;
   Inode* const found = (*file)->name().error() == 0 ? adopt(directory, name, *file) : nullptr;
   walked_names_ += directory.is_listed ? 1 : 0;
-  lookups_.push_back({{&directory, name}, found, *file});
-  return directory.children[name] = found;
+  directory.children[name] = {found, &facts_.add({&directory, name}, found, *file)};
+  return found;
+}
+
+Inode* View::use(Inode& directory, const std::string& name) {
+  Inode* const found = find(directory, name);
+  if (Lookup* const lookup = lookup_of(directory, name)) facts_.note_use(*lookup);
+  return found;
+}
+
+Lookup* View::lookup_of(const Inode& directory, const std::string& name) {
+  const auto child = directory.children.find(name);
+  return child != directory.children.end() ? child->second.lookup : nullptr;
 }
 
 std::vector<wire::Entry> View::list(Inode& directory, bool must_last) {
@@ -77,12 +89,13 @@ std::vector<wire::Entry> View::list(Inode& directory, bool must_last) {
     const auto known = directory.children.find(entry.name());
     if (known == directory.children.end()) continue;
     listed.insert(entry.name());
-    entry = known->second ? entry_of(known->first, known->second->status) : wire::Entry();
+    const Inode* const child = known->second.inode;
+    entry = child != nullptr ? entry_of(known->first, child->status) : wire::Entry();
   }
   std::erase_if(entries, [](const wire::Entry& entry) { return entry.name().empty(); });
   for (const auto& [name, child] : directory.children)
-    if (child != nullptr && !listed.contains(name))
-      entries.push_back(entry_of(name, child->status));
+    if (child.inode != nullptr && !listed.contains(name))
+      entries.push_back(entry_of(name, child.inode->status));
   return entries;
 }
 
@@ -124,28 +137,39 @@ Inode& View::add_new(Inode& directory, const std::string& name, mode_t mode) {
   status.st_gid = inherits_group ? status.st_gid : ids_.gid;
   status.st_size = S_ISDIR(mode) ? kBlockBytes : 0;
   status.st_blocks = status.st_size / S_BLKSIZE;
-  status.st_atim = status.st_mtim = status.st_ctim = now();
+  status.st_atim = status.st_mtim = status.st_ctim = times_.next();
   Inode& inode = add(name.empty() ? nullptr : &directory, name, status);
   inode.home = directory.home;
   inode.is_new = true;
-  inode.birth_ns = latest_ns_;
+  inode.is_numbered = true;
+  inode.status.st_ino = spare_number(inode);
+  inode.birth_ns = times_.latest_ns();
   return inode;
 }
 
-timespec View::now() {
-  constexpr std::int64_t kSecond = 1'000'000'000;
-  const std::uint64_t elapsed_ns = now_ns(CLOCK_MONOTONIC) - began_ns_;
-  latest_ns_ = static_cast<std::int64_t>((start_.now_ns() + elapsed_ns) & INT64_MAX);
-  return {latest_ns_ / kSecond, latest_ns_ % kSecond};
+// The roots of file systems of one type all have the same number.
+void View::settle_number(Inode& inode) {
+  if (std::exchange(inode.is_numbered, true) ||
+      numbers_.emplace(inode.status.st_ino, inode.is_directory()).second)
+    return;
+  if (inode.is_directory() &&
+      (inode.names.empty() || inode.names.front().directory->status.st_dev != inode.status.st_dev))
+    inode.status.st_ino = spare_number(inode);
+  else
+    refuse(wire::FILE, inode.path() + kSharesNumber);
 }
 
-bool View::has_unseen_time(const Inode& inode) const {
-  return (inode.is_new || inode.is_changed) && !inode.is_directory() && !inode.stream &&
-         in_ns(inode.status.st_mtim) > seen_ns_;
-}
-
-void View::see_time(const Inode& inode) {
-  if (has_unseen_time(inode)) seen_ns_ = in_ns(inode.status.st_mtim);
+void View::take_hints(const wire::Stale& stale) {
+  for (const std::string& path : stale.paths()) {
+    const Inode *const listed = known_directory(path), *const parent =
+                                                           known_directory(directory_of(path));
+    const Lookup* const lookup =
+        parent != nullptr ? lookup_of(*parent, path.substr(path.rfind('/') + 1)) : nullptr;
+    if ((lookup != nullptr && facts_.is_contradicted(*lookup)) ||
+        (listed != nullptr && facts_.is_listing_contradicted(*listed)))
+      refuse(Error{ESTALE, path});
+    if (refusal_) return;
+  }
 }
 
 int View::refuse(wire::Cause cause, const std::string& why) {
@@ -168,46 +192,23 @@ std::uint64_t View::fetched_bytes() const {
 }
 
 wire::Log View::finish() {
-  for (const Lookup& lookup : lookups_)
+  for (const Lookup& lookup : facts_.lookups())
     if (may_test_mount_point(lookup))
       refuse(wire::FILE, "it examines the mount point " + lookup.home->path());
-  std::set<std::string> passing;
-  for (const auto& [name, found, home] : lookups_)
-    if (found == nullptr && name.directory->children.at(name.name) == nullptr)
-      passing.insert(home->path());
-  log_.claim(passing);
-
-  wire::Log log;
-  for (Inode& inode : inodes_) {
-    if (log_.find(inode.id) != nullptr) {
-      if (inode.is_temporary()) log_.drop(inode.id);
-      if (inode.is_measured && log_.was_opened_under_claim(inode.id)) inode.is_examined = true;
-      if (inode.has_appended && !inode.only_appended) inode.is_examined = true;
-      if (inode.only_appended && !inode.is_examined) log_.mark_appending(inode.id);
-    }
-    for (const auto& [part, sum] : inode.use.unsettled_parts)
-      (*log.add_facts() = make_fact(wire::Fact::PART, inode.home->path(), sum)).set_part(part);
-  }
-  for (const auto& [path, fact] : listings_) *log.add_facts() = fact;
-  // By directory, which home then opens once.
-  std::ranges::stable_sort(lookups_, {}, [](const Lookup& one) { return one.name.directory->id; });
-  for (const Lookup& lookup : lookups_)
-    if (!is_kernel_path(lookup.home->path())) *log.add_facts() = fact_of(lookup);
-  log_.finish(log, seen_ns_);
-  return log;
+  // Only programs that walk a tree, such as du, compare a directory with other kinds of files.
+  for (const Inode& inode : inodes_)
+    if (inode.is_listed && numbers_.contains({inode.status.st_ino, false}))
+      refuse(wire::FILE, inode.path() + kSharesNumber);
+  return facts_.finish(inodes_);
 }
 
-// The view is one device, on which no two files may have the same number.
 Inode& View::add(Inode* directory, const std::string& name, const struct stat& status) {
-  constexpr ino_t kSpareNumbers = ino_t{1} << 52;
   Inode& inode = inodes_.emplace_back();
   inode.id = inodes_.size();
   inode.status = status;
-  if (!numbers_.insert(status.st_ino).second) inode.status.st_ino = kSpareNumbers + inode.id;
-  numbers_.insert(inode.status.st_ino);
   if (directory == nullptr) return inode;
   inode.names.push_back({directory, name});
-  return *(directory->children[name] = &inode);
+  return *(directory->children[name].inode = &inode);
 }
 
 /// Null for what is home's in /proc.
@@ -237,10 +238,19 @@ Inode* View::adopt(Inode& directory, const std::string& name,
     inode->home = file;
     inode->target = file->name().data();
     inode->is_examined = !S_ISREG(status.st_mode) || file->name().write_error() != 0;
+    if (is_of_kernel(file->path())) inode->status.st_ino = spare_number(*inode);
+    // Nothing else would make the kernel ask again for such a file's attributes.
+    if (inode->is_regular() && inode->is_examined) settle_number(*inode);
     if (S_ISLNK(status.st_mode)) inode->status.st_size = std::ssize(inode->target);
     return inode;
   }
-  if (inode->home->stamp() != file->stamp()) return refuse(Error{ESTALE, file->path()}), nullptr;
+  if (inode->home->stamp() != file->stamp()) {
+    // No hint tells of a change through another name, so the next attempt has to ask for both.
+    wire::Stale both;
+    for (const HomeFile* const one : {inode->home.get(), file.get()}) both.add_paths(one->path());
+    home_.forget(both);
+    return refuse(Error{ESTALE, file->path()}), nullptr;
+  }
   if (S_ISDIR(status.st_mode) || status.st_nlink == 1)
     return refuse(wire::FILE, "it reaches " + file->path() + " by two paths"), nullptr;
   inode->names.push_back({&directory, name});
@@ -264,23 +274,17 @@ void View::check_usable(const Inode& directory, const HomeFile& file) {
       refuse(wire::STREAM, "it uses its output file by name: " + file.path());
 }
 
-// A listing that is fetched before the task's first effect was true then, and need not stay so:
-// rustc lists the directory that its siblings write.
+// A build tool's graph says what a recipe depends on. So a listing that a recipe gets before its
+// first effect need not stay true: rustc lists the directory that its siblings write.
 std::vector<wire::Entry> View::list_at_home(Inode& directory, bool must_last) {
   HomeFile& home = *directory.home;
   const auto listing = home.list();
   if (!listing) return refuse(listing.error()), std::vector<wire::Entry>();
-  const auto& entries = (*listing)->entries();
-  if (!is_kernel_path(home.path()) && ((*listing)->is_settled() || must_last || !log_.empty())) {
-    std::uint64_t sum = 0;
-    for (const wire::Entry& entry : entries) sum += listing_stamp(entry.name(), entry.type());
-    const wire::Fact fact = (*listing)->is_settled()
-                                ? make_fact(wire::Fact::WHOLE, home.path(), home.stamp())
-                                : make_fact(wire::Fact::LISTING, home.path(), sum);
-    if (listings_.try_emplace(home.path(), fact).first->second.value() != fact.value())
-      refuse(Error{ESTALE, home.path()});
-  }
-  return {entries.begin(), entries.end()};
+  const bool is_fact =
+      !start_.is_recipe() || (*listing)->is_settled() || must_last || !log_.empty();
+  if (is_fact && !is_kernel_path(home.path()) && !facts_.add_listing(directory, *listing))
+    refuse(Error{ESTALE, home.path()});
+  return {(*listing)->entries().begin(), (*listing)->entries().end()};
 }
 
 /// The view is one mount. A program that asks whether something is mounted has been told no, and so
@@ -296,26 +300,15 @@ bool View::may_test_mount_point(const Lookup& lookup) const {
          path != variable_of(start_, "PWD");
 }
 
-wire::Fact View::fact_of(const Lookup& lookup) const {
-  const HomeFile& home = *lookup.home;
-  const Inode* const found = lookup.found;
-  wire::Fact fact = make_fact(wire::Fact::IDENTITY, home.path(), 0);
-  if (found != nullptr) fact.set_value(identity_stamp(home.status()));
-  if (found != nullptr && found->is_measured)
-    fact = make_fact(wire::Fact::APPENDED, home.path(), append_stamp(home.status()));
-  if (found != nullptr && found->is_examined && (found->is_regular() || !found->target.empty()))
-    fact = make_fact(wire::Fact::WHOLE, home.path(), home.stamp());
-  const Inode& directory = *lookup.name.directory;
-  const bool is_writable =
-      found != nullptr && found->is_regular() && home.name().write_error() == 0;
-  // On an overlay, a change in a directory may give that a new number.
-  fact.set_is_changeable((is_writable || directory.home->name().write_error() == 0) &&
-                         (found == nullptr || !found->is_directory()));
-  fact.set_is_changed(log_.has_touched(home.path()) || directory.status.st_nlink == 0 ||
-                      (found != nullptr && found->is_changed));
-  // The commit itself may change it through another name.
-  if (fact.is_changed() && home.status().st_nlink > 1) fact.set_is_changeable(false);
-  return fact;
+/// Null unless the task has found it at home.
+const Inode* View::known_directory(std::string_view path) const {
+  const Inode* at = &inodes_.front();
+  for (const std::string& name : split_words(path, "/")) {
+    const Lookup* const lookup = lookup_of(*at, name);
+    if (lookup == nullptr || lookup->found == nullptr) return nullptr;
+    at = lookup->found;
+  }
+  return at->is_directory() ? at : nullptr;
 }
 
 }  // namespace drover::tasks

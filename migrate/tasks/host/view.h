@@ -1,6 +1,6 @@
 // Home's files as one task sees them, and what it has learned of them. Its mount is new, so the
-// kernel asks once for each name, and these questions are the task's facts. NameChanges and
-// FileAccess change it.
+// kernel asks for each name, and the answers are the task's facts. NameChanges and FileAccess
+// change it.
 //
 // An int is an errno for the task, or 0. Where the view cannot be sure to do as home would, it
 // refuses: the task is discarded, and what it is answered no longer matters.
@@ -9,8 +9,8 @@
 #include <deque>
 #include <set>
 
-#include "migrate/tasks/host/change_log.h"
-#include "migrate/tasks/host/inode.h"
+#include "migrate/tasks/host/facts.h"
+#include "migrate/tasks/host/own_times.h"
 #include "migrate/tasks/sandbox/launcher.h"
 
 namespace drover::tasks {
@@ -30,11 +30,16 @@ class View {
   const wire::Start& start() const { return start_; }
   const TaskIds& ids() const { return ids_; }
   ChangeLog& log() { return log_; }
+  OwnTimes& times() { return times_; }
   /// Null if there is none.
   Inode* inode(std::uint64_t id) { return id - 1 < inodes_.size() ? &inodes_[id - 1] : nullptr; }
 
   /// Null if it is missing.
   Inode* find(Inode& directory, const std::string& name);
+  /// The same for a system call that goes through the name.
+  Inode* use(Inode& directory, const std::string& name);
+  /// Null if home was not asked for it.
+  static Lookup* lookup_of(const Inode& directory, const std::string& name);
   /// With "." and "..". A listing that `must_last` is checked at the commit in any case.
   std::vector<wire::Entry> list(Inode& directory, bool must_last);
   /// As access(2).
@@ -46,12 +51,11 @@ class View {
 
   /// With an empty name it is in no directory.
   Inode& add_new(Inode& directory, const std::string& name, mode_t mode);
-  /// For the times of files: never ahead of home's clock.
-  timespec now();
-  std::int64_t latest_ns() const { return latest_ns_; }
-  /// See Effect::is_modified_now.
-  bool has_unseen_time(const Inode& inode) const;
-  void see_time(const Inode& inode);
+  /// Before the task can learn its inode number. The view is one device, so no two files that it
+  /// compares may have the same.
+  void settle_number(Inode& inode);
+  /// Refuses if a fact about one of these names no longer holds.
+  void take_hints(const wire::Stale& stale);
 
   int refuse(wire::Cause cause, const std::string& why);
   /// For a failure to get something from home.
@@ -66,32 +70,25 @@ class View {
   wire::Log finish();
 
  private:
-  struct Lookup {
-    Inode::Name name;
-    Inode* found = nullptr;
-    std::shared_ptr<HomeFile> home;
-  };
-
   Inode& add(Inode* directory, const std::string& name, const struct stat& status);
   Inode* find_own_process(const std::string& name);
   Inode* adopt(Inode& directory, const std::string& name, const std::shared_ptr<HomeFile>& file);
   void check_usable(const Inode& directory, const HomeFile& file);
   std::vector<wire::Entry> list_at_home(Inode& directory, bool must_last);
   bool may_test_mount_point(const Lookup& lookup) const;
-  wire::Fact fact_of(const Lookup& lookup) const;
+  const Inode* known_directory(std::string_view path) const;
 
   HomeFiles& home_;
   const wire::Start& start_;
   TaskIds ids_;
-  std::int64_t began_ns_, latest_ns_ = 0, seen_ns_ = 0;
+  OwnTimes times_{start_.now_ns()};
   std::uint64_t walked_names_ = 0;
   std::deque<Inode> inodes_;
   std::map<std::pair<dev_t, ino_t>, Inode*> by_identity_;
-  std::set<ino_t> numbers_;
+  std::set<std::pair<ino_t, bool>> numbers_;  // that are settled, and whether of a directory
   Inode* proc_ = nullptr;
-  std::vector<Lookup> lookups_;
-  std::map<std::string, wire::Fact> listings_;
   ChangeLog log_;
+  Facts facts_{home_, log_, ids_.uid};
   MaybeDiscard refusal_;
 };
 

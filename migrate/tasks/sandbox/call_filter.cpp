@@ -10,6 +10,7 @@
 #include <bitset>
 #include <cerrno>
 #include <cstddef>
+#include <ctime>
 
 namespace drover::tasks {
 namespace {
@@ -19,11 +20,10 @@ constexpr int kFchmodat2 = 452;
 constexpr int kHarmlessCalls[] = {
     // descriptors
     SYS_read, SYS_write, SYS_readv, SYS_writev, SYS_pread64, SYS_pwrite64, SYS_preadv, SYS_pwritev,
-    SYS_preadv2, SYS_pwritev2, SYS_lseek, SYS_close, SYS_close_range, SYS_dup, SYS_dup2, SYS_dup3,
-    SYS_fcntl, SYS_ioctl, SYS_pipe, SYS_pipe2, SYS_sendfile, SYS_splice, SYS_tee,
-    SYS_copy_file_range, SYS_poll, SYS_ppoll, SYS_select, SYS_pselect6, SYS_epoll_create,
-    SYS_epoll_create1, SYS_epoll_ctl, SYS_epoll_wait, SYS_epoll_pwait, SYS_epoll_pwait2,
-    SYS_eventfd, SYS_eventfd2, SYS_memfd_create,
+    SYS_preadv2, SYS_pwritev2, SYS_close, SYS_close_range, SYS_dup, SYS_dup2, SYS_dup3, SYS_fcntl,
+    SYS_ioctl, SYS_pipe, SYS_pipe2, SYS_tee, SYS_poll, SYS_ppoll, SYS_select, SYS_pselect6,
+    SYS_epoll_create, SYS_epoll_create1, SYS_epoll_ctl, SYS_epoll_wait, SYS_epoll_pwait,
+    SYS_epoll_pwait2, SYS_eventfd, SYS_eventfd2, SYS_memfd_create,
     // sockets that are connected
     SYS_recvfrom, SYS_recvmsg, SYS_getsockopt, SYS_setsockopt, SYS_getsockname, SYS_getpeername,
     // the view
@@ -51,10 +51,10 @@ constexpr int kHarmlessCalls[] = {
     // signals and time
     SYS_rt_sigaction, SYS_rt_sigprocmask, SYS_rt_sigreturn, SYS_rt_sigpending, SYS_rt_sigsuspend,
     SYS_rt_sigtimedwait, SYS_sigaltstack, SYS_signalfd, SYS_signalfd4, SYS_pidfd_send_signal,
-    SYS_restart_syscall, SYS_pause, SYS_alarm, SYS_getitimer, SYS_setitimer, SYS_timer_create,
-    SYS_timer_settime, SYS_timer_gettime, SYS_timer_getoverrun, SYS_timer_delete,
-    SYS_timerfd_create, SYS_timerfd_settime, SYS_timerfd_gettime, SYS_nanosleep,
-    SYS_clock_nanosleep, SYS_clock_gettime, SYS_clock_getres, SYS_gettimeofday, SYS_time};
+    SYS_restart_syscall, SYS_pause, SYS_alarm, SYS_getitimer, SYS_setitimer, SYS_timer_settime,
+    SYS_timer_gettime, SYS_timer_getoverrun, SYS_timer_delete, SYS_timerfd_settime,
+    SYS_timerfd_gettime, SYS_nanosleep, SYS_clock_gettime, SYS_clock_getres, SYS_gettimeofday,
+    SYS_time};
 
 constexpr std::uint32_t kEscapingClones = CLONE_NEWNS | CLONE_NEWCGROUP | CLONE_NEWUTS |
                                           CLONE_NEWIPC | CLONE_NEWUSER | CLONE_NEWPID |
@@ -95,6 +95,9 @@ std::vector<sock_filter> task_filter() {
   filter.allow_without(SYS_socket, 0, ~std::uint32_t{AF_UNIX});
   filter.allow_without(SYS_socketpair, 0, ~std::uint32_t{AF_UNIX});
   filter.allow_without(SYS_sendto, 5, ~0U);  // the length of an address
+  filter.allow_without(SYS_lseek, 2, SEEK_CUR);
+  for (const int call : {SYS_timer_create, SYS_timerfd_create, SYS_clock_nanosleep})
+    filter.allow_without(call, 0, CLOCK_REALTIME_ALARM & CLOCK_BOOTTIME_ALARM);
 
   // By ranges: the kernel runs a new filter once for each call, to fill its cache.
   std::bitset<kFchmodat2 + 2> harmless;

@@ -21,6 +21,10 @@ inline constexpr char kOwnProc[] = "/proc/.task";
 /// By this extended attribute of any file, the view tells init home's struct statfs. FUSE's own has
 /// neither type nor flags.
 inline constexpr char kFileSystemAttribute[] = "system.drover_statfs";
+/// By asking for these, init tells the view of calls that FUSE does not pass on: the thread whose
+/// ID follows the first asks for its offset in the file, or some thread is about to splice from it.
+inline constexpr char kOffsetAttribute[] = "system.drover_offset.";
+inline constexpr char kSpliceAttribute[] = "system.drover_splice";
 
 /// In a task's user namespace the job's ID and the throwaway one trade places.
 struct TaskIds {

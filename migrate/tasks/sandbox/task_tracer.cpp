@@ -14,6 +14,7 @@
 #include "common/process/proc_stat.h"
 #include "common/process/proc_status.h"
 #include "common/signal_set.h"
+#include "common/text.h"
 #include "migrate/tasks/sandbox/launcher.h"
 
 namespace drover::tasks {
@@ -76,10 +77,33 @@ bool may_have_shortened_write(pid_t thread, int signal) {
 }
 
 /// Its sender has no pid in the task's namespace (pid_namespaces(7)).
-bool is_signal_of_node(pid_t thread) {
-  siginfo_t info{};
-  return ::ptrace(PTRACE_GETSIGINFO, thread, 0, &info) == 0 && info.si_pid == 0 &&
+bool is_signal_of_node(const siginfo_t& info) {
+  return info.si_pid == 0 &&
          (info.si_code == SI_USER || info.si_code == SI_TKILL || info.si_code == SI_QUEUE);
+}
+
+/// It comes from a timer, or from a process that may have waited with a timeout. Those of init are
+/// home's, and SIGPIPE only looks as if a process had sent it.
+bool may_enforce_time_limit(const siginfo_t& info) {
+  const int signal = info.si_signo;
+  if (signal == 0 || default_action(signal) != DefaultAction::kTerminate || signal == SIGPIPE)
+    return false;
+  return signal == SIGALRM || info.si_code == SI_TIMER ||
+         (info.si_code == SI_USER && info.si_pid != 1);
+}
+
+/// Whether it is mkdir(1) with -p, and without -v, which would tell what it has found.
+bool makes_parents(pid_t process) {
+  const auto words = split_words(read_kernel_text(fmt::format("{}/{}/cmdline", kOwnProc, process)),
+                                 std::string_view("\0", 1));
+  const auto has_option = [&](char letter, std::string_view name) {
+    return std::ranges::any_of(words, [&](const std::string& word) {
+      return word == name || (word.starts_with('-') && !word.starts_with("--") &&
+                              word.find(letter) != std::string::npos);
+    });
+  };
+  return !words.empty() && (words[0] == "mkdir" || words[0].ends_with("/mkdir")) &&
+         has_option('p', "--parents") && !has_option('v', "--verbose");
 }
 
 }  // namespace
@@ -142,11 +166,9 @@ MaybeDiscard TaskTracer::take_stop(pid_t thread, int wait_status) {
   const int event = wait_status >> 16;
   int signal = event == 0 ? WSTOPSIG(wait_status) : 0;
   if (event == PTRACE_EVENT_SECCOMP) {
-    if (auto discard = calls_.take(thread)) return discard;
+    if (auto discard = take_call(thread)) return discard;
   } else if (event == PTRACE_EVENT_EXEC) {
-    if (const Status shown = processor_.show_to(thread); !shown)
-      return discard_for(has_executed_ ? wire::CALL : wire::NODE, shown.error().message());
-    has_executed_ = true;
+    if (auto discard = take_exec(thread)) return discard;
   } else if (event != 0 && event <= PTRACE_EVENT_CLONE) {
     if (++threads_ > kPidsOfTask) return discard_for(wire::SIZE, "it has too many threads");
   } else if (event == PTRACE_EVENT_STOP) {
@@ -158,7 +180,11 @@ MaybeDiscard TaskTracer::take_stop(pid_t thread, int wait_status) {
   } else if (signal == SIGILL && processor_.differs()) {
     return discard_for(wire::NODE, "it uses an instruction that the node's CPU lacks");
   } else if (signal != 0) {
-    if (is_signal_of_node(thread)) return discard_for(wire::NODE, "it was signaled on the node");
+    siginfo_t info{};
+    const bool is_known = ::ptrace(PTRACE_GETSIGINFO, thread, 0, &info) == 0;
+    if (is_known && is_signal_of_node(info))
+      return discard_for(wire::NODE, "it was signaled on the node");
+    if (may_enforce_time_limit(info)) tell_of_timeout();
     if (may_have_shortened_write(thread, signal))
       return discard_for(wire::SIGNAL, "an ignored signal has interrupted a write");
     hide_interruption(thread);
@@ -167,21 +193,45 @@ MaybeDiscard TaskTracer::take_stop(pid_t thread, int wait_status) {
   return std::nullopt;
 }
 
-// A failure may be the node's or the view's, so only one after a signal from home is believed.
+MaybeDiscard TaskTracer::take_call(pid_t thread) {
+  const bool led_group = calls_.leads_group();
+  MaybeDiscard discard = calls_.take(thread);
+  if (calls_.leads_group() != led_group) {
+    wire::FromInit message;
+    message.set_leads_group(true);
+    send_local(server_, message);
+  }
+  return discard;
+}
+
+MaybeDiscard TaskTracer::take_exec(pid_t process) {
+  if (const Status shown = processor_.show_to(process); !shown)
+    return discard_for(has_executed_ ? wire::CALL : wire::NODE, shown.error().message());
+  has_executed_ = true;
+  calls_.forget(process);
+  if (makes_parents(process)) {
+    wire::FromInit message;
+    message.set_makes_parents(process);
+    send_local(server_, message);
+  }
+  return std::nullopt;
+}
+
+// A crash may be the node's or the view's doing, and is to leave its core at home. Whether an exit
+// status is believed is up to home (holder/failures.h).
 MaybeDiscard TaskTracer::take_end(pid_t thread, int wait_status) {
   const int signal = WIFSIGNALED(wait_status) ? WTERMSIG(wait_status) : 0;
   const bool is_first = thread == start_.pid();
-  const bool is_doubted = is_first && signals_ == 0;
   --threads_;
+  calls_.forget(thread);
   if (is_first) wait_status_ = wait_status;
-  if (signal != 0 && (is_doubted || default_action(signal) == DefaultAction::kCore ||
-                      (signal == SIGKILL && !calls_.has_killed())))
+  if (signal != 0 &&
+      ((is_first && signals_ == 0) || default_action(signal) == DefaultAction::kCore ||
+       (signal == SIGKILL && !calls_.has_killed())))
     return discard_for(wire::STATUS, fmt::format("a process was killed by signal {}", signal));
   if (!has_executed_)
     return discard_for(wire::STATUS, Error(WEXITSTATUS(wait_status), "it cannot start").message());
-  if (is_doubted && wait_status != 0)
-    return discard_for(wire::STATUS,
-                       fmt::format("it has exited with status {}", WEXITSTATUS(wait_status)));
+  if (signal == SIGKILL) tell_of_timeout();
   return std::nullopt;
 }
 
@@ -190,16 +240,19 @@ MaybeDiscard TaskTracer::deliver(const wire::Signal& signal) {
   const bool is_unclear = signal.target() == wire::Signal::UNKNOWN && task_processes().size() > 1;
   if (terminates && (is_unclear || !has_executed_))
     return discard_for(wire::SIGNAL, "it was signaled as it began");
-  const pid_t group = start_.group() == start_.pid() ? start_.pid() : 0;
-  // The first process may have left the group, which the held one has not.
-  if (signal.target() != wire::Signal::GROUP || ::getpgid(start_.pid()) != std::max(group, 1))
-    ::kill(start_.pid(), signal.number());
-  if (signal.target() == wire::Signal::GROUP) ::kill(-group, signal.number());
+  const pid_t group = calls_.leads_group() ? start_.pid() : 0;
+  ::kill(signal.target() == wire::Signal::GROUP ? -group : start_.pid(), signal.number());
   signals_ += terminates ? 1 : 0;
   return std::nullopt;
 }
 
-wire::Sample TaskTracer::sample() {
+void TaskTracer::tell_of_timeout() {
+  wire::FromInit message;
+  message.set_timed_out(true);
+  send_local(server_, message);
+}
+
+wire::Sample TaskTracer::sample() const {
   wire::Sample sample;
   sample.set_began_ns(now_ns(CLOCK_REALTIME));
   std::uint64_t cpu_ns = reaped_cpu_ns(), pages = 0;
@@ -215,6 +268,7 @@ wire::Sample TaskTracer::sample() {
     is_runnable = is_runnable || stat->state() == 'R';
   }
   sample.set_cpu_ns(cpu_ns);
+  sample.set_traced_calls(calls_.count());
   sample.set_rss_bytes(pages * ::getpagesize());
   sample.set_is_runnable(is_runnable || std::ranges::any_of(processes, has_runnable_thread));
   return sample;

@@ -15,6 +15,7 @@
 #include "migrate/tasks/sandbox/call_filter.h"
 #include "migrate/tasks/sandbox/first_process.h"
 #include "migrate/tasks/sandbox/launcher.h"
+#include "migrate/tasks/stamps.h"
 #include "remote-syscall/table/syscall_table.h"
 
 namespace drover::tasks {
@@ -29,6 +30,7 @@ wire::Discard uses_socket() { return discard_for(wire::CALL, "it uses a socket")
 
 MaybeDiscard TracedCalls::take(pid_t thread) {
   thread_ = thread;
+  ++count_;
   unsigned long message = 0;
   if (::ptrace(PTRACE_GETEVENTMSG, thread, 0, &message) < 0 ||
       ::ptrace(PTRACE_GETREGS, thread, 0, &registers_) < 0)
@@ -69,7 +71,21 @@ TracedCalls::Verdict TracedCalls::judge() {
       if (thread_ != start_.pid()) return Runs{};
       break;
     case SYS_setpgid:
-      return about_process(is_own(first) ? second : first);
+      return judge_group(static_cast<pid_t>(first), static_cast<pid_t>(second));
+    case SYS_lseek:
+      return announce_offset();
+    case SYS_sendfile:
+      return announce_splice(second);
+    case SYS_splice:
+    case SYS_copy_file_range:
+      return announce_splice(first);
+    case SYS_timer_create:
+    case SYS_timerfd_create:
+    case SYS_clock_nanosleep:  // at home it may have CAP_WAKE_ALARM
+      if (const auto clock = static_cast<clockid_t>(first);
+          clock != CLOCK_REALTIME_ALARM && clock != CLOCK_BOOTTIME_ALARM)
+        return Runs{};
+      break;
     case SYS_kill:
       return judge_kill();
     case SYS_tkill:
@@ -129,6 +145,49 @@ TracedCalls::Verdict TracedCalls::judge_kill() {
   return about_process(target == 0 ? ::getpgid(thread_) : std::abs(target));
 }
 
+/// The held process follows the first into a group of its own, where others can signal it.
+TracedCalls::Verdict TracedCalls::judge_group(pid_t process, pid_t group) {
+  if (process == 0 ? !is_first_process() : process != start_.pid())
+    return about_process(is_own(process) ? group : process);
+  if (group != 0 && group != start_.pid())
+    return discard_for(wire::PROCESS, "it joins another process group");
+  leads_group_ = true;
+  return Runs{};
+}
+
+/// As they start, Python and Perl ask for the offsets of descriptors 0, 1 and 2 in turn, some
+/// twice.
+bool TracedCalls::probes_standard_streams(int fd) {
+  constexpr int kMostOfOne = 2;
+  Probe& probe = probes_[thread_];
+  const bool repeats = fd == probe.fd && probe.times < kMostOfOne;
+  if (fd > STDERR_FILENO || (fd != probe.fd + 1 && !repeats)) return false;
+  probe = {fd, repeats ? probe.times + 1 : 1};
+  return true;
+}
+
+/// The link of a descriptor has its access mode (proc_pid_fd(5)).
+TracedCalls::Verdict TracedCalls::announce_offset() {
+  if (probes_standard_streams(static_cast<int>(registers_.rdi))) return Runs{};
+  const std::string path = path_of_descriptor(registers_.rdi);
+  if (struct stat link{}; ::lstat(path.c_str(), &link) < 0 || (link.st_mode & S_IWUSR) == 0)
+    return Runs{};
+  ::getxattr(path.c_str(), (kOffsetAttribute + std::to_string(thread_)).c_str(), nullptr, 0);
+  return Runs{};
+}
+
+/// The view answers by giving the file a size, which the kernel learns from the stat(2).
+TracedCalls::Verdict TracedCalls::announce_splice(std::uint64_t source) const {
+  const std::string path = path_of_descriptor(source);
+  std::array<char, sizeof "/proc"> head{};
+  const ssize_t size = ::readlink(path.c_str(), head.data(), head.size());
+  if (size <= 0 || !is_kernel_path({head.data(), static_cast<std::size_t>(size)})) return Runs{};
+  struct stat status {};
+  ::getxattr(path.c_str(), kSpliceAttribute, nullptr, 0);
+  ::stat(path.c_str(), &status);
+  return Runs{};
+}
+
 /// Where the node cannot grant home's limit, the task is told home's, and may not change it.
 TracedCalls::Verdict TracedCalls::judge_limit(std::uint64_t resource, std::uint64_t new_at,
                                               std::uint64_t old_at) {
@@ -144,21 +203,22 @@ TracedCalls::Verdict TracedCalls::judge_limit(std::uint64_t resource, std::uint6
 /// FUSE hears only of locks on regular files.
 TracedCalls::Verdict TracedCalls::judge_lock() const {
   struct stat status {};
-  if (::stat(path_of_descriptor().c_str(), &status) == 0 && S_ISREG(status.st_mode)) return Runs{};
+  if (::stat(path_of_descriptor(registers_.rdi).c_str(), &status) == 0 && S_ISREG(status.st_mode))
+    return Runs{};
   return discard_for(wire::FILE, "it locks a directory, pipe or device");
 }
 
 /// What is not in the view, such as a pipe, is of the same kind as at home.
 TracedCalls::Verdict TracedCalls::tell_file_system() const {
   struct statfs system {};
-  if (::getxattr(path_of_descriptor().c_str(), kFileSystemAttribute, &system, sizeof system) < 0)
+  if (::getxattr(path_of_descriptor(registers_.rdi).c_str(), kFileSystemAttribute, &system,
+                 sizeof system) < 0)
     return Runs{};
   return write(registers_.rsi, packed(system));
 }
 
 TracedCalls::Verdict TracedCalls::tell_parent() const {
-  const bool is_first = ::syscall(SYS_tgkill, start_.pid(), thread_, 0) == 0;
-  return is_first ? Verdict(long{start_.parent()}) : Runs{};
+  return is_first_process() ? Verdict(long{start_.parent()}) : Runs{};
 }
 
 /// The kernel sorts them by their IDs on the node.
@@ -183,9 +243,12 @@ bool TracedCalls::is_own(pid_t pid) const {
   return pid > kInitPid && ::getpgid(pid) >= 0;
 }
 
-/// Of the first argument.
-std::string TracedCalls::path_of_descriptor() const {
-  return fmt::format("{}/{}/fd/{}", kOwnProc, thread_, static_cast<int>(registers_.rdi));
+bool TracedCalls::is_first_process() const {
+  return ::syscall(SYS_tgkill, start_.pid(), thread_, 0) == 0;
+}
+
+std::string TracedCalls::path_of_descriptor(std::uint64_t fd) const {
+  return fmt::format("{}/{}/fd/{}", kOwnProc, thread_, static_cast<int>(fd));
 }
 
 /// As much as is mapped.

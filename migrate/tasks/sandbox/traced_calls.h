@@ -4,6 +4,7 @@
 
 #include <sys/user.h>
 
+#include <map>
 #include <variant>
 
 #include "migrate/tasks/task.h"
@@ -17,17 +18,30 @@ class TracedCalls {
 
   /// Of a thread in a seccomp stop, which the caller resumes.
   MaybeDiscard take(pid_t thread);
+  /// That thread has executed a program, or has ended.
+  void forget(pid_t thread) { probes_.erase(thread); }
   /// Then a process may die of SIGKILL without the node's doing.
   bool has_killed() const { return has_killed_; }
+  /// Whether the first process leads a process group.
+  bool leads_group() const { return leads_group_; }
+  std::uint64_t count() const { return count_; }
 
  private:
   struct Runs {};
+  /// How far a program has got in asking for the offsets of its standard streams.
+  struct Probe {
+    int fd = -1, times = 0;
+  };
   /// The number is a result in place of the kernel's.
   using Verdict = std::variant<Runs, long, wire::Discard>;
 
   Verdict judge();
   Verdict about_process(std::uint64_t pid) const;
   Verdict judge_kill();
+  Verdict judge_group(pid_t process, pid_t group);
+  bool probes_standard_streams(int fd);
+  Verdict announce_offset();
+  Verdict announce_splice(std::uint64_t source) const;
   Verdict judge_limit(std::uint64_t resource, std::uint64_t new_at, std::uint64_t old_at);
   Verdict judge_lock() const;
   Verdict tell_file_system() const;
@@ -35,13 +49,16 @@ class TracedCalls {
   Verdict tell_groups() const;
   Verdict tell_relative(std::uint64_t pid, pid_t (*ask)(pid_t), pid_t at_home) const;
   bool is_own(pid_t pid) const;
-  std::string path_of_descriptor() const;
+  bool is_first_process() const;
+  std::string path_of_descriptor(std::uint64_t fd) const;
   std::string read(std::uint64_t address, std::size_t bytes) const;
   Verdict write(std::uint64_t address, const std::string& bytes, long result = 0) const;
 
   const wire::Start& start_;
   pid_t last_pid_;
-  bool has_killed_ = false;
+  bool has_killed_ = false, leads_group_ = start_.group() == start_.pid();
+  std::uint64_t count_ = 0;
+  std::map<pid_t, Probe> probes_;  // by thread
   pid_t thread_ = 0;
   user_regs_struct registers_{};
 };

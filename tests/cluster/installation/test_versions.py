@@ -9,7 +9,7 @@ from lab import wait_until
 from numbered_job import NumberedJob
 
 CONF = "/etc/drover/drover.conf"
-NEWEST = 6
+NEWEST = 7
 
 
 def restart(lab, node, newest):

@@ -11,44 +11,70 @@ class JobProcessesTest : public testing::Test {
  protected:
   static constexpr pid_t kDriver = 10;
 
-  JobProcessesTest() {
-    control::AddJob job;
-    job.set_mode(control::AUTO);
-    processes_.add(std::make_shared<control::AddJob>(job), kDriver, "driver");
-  }
+  JobProcessesTest() { begin("xargs"); }
 
+  void begin(const std::string& command, control::Mode mode = control::AUTO) {
+    control::AddJob job;
+    job.set_mode(mode);
+    for (const char* parent : {"make", "xargs", "parallel"}) job.add_parents(parent);
+    processes_.add(std::make_shared<control::AddJob>(job), kDriver, "mosrun");
+    execute(kDriver, command);
+  }
+  std::optional<Candidate> execute(pid_t pid, const std::string& command) {
+    return processes_.take({ProcessEvent::Kind::kExec, pid, 0, now_ns_, command});
+  }
   std::optional<Candidate> start(const std::string& command, pid_t parent = kDriver) {
     processes_.take({ProcessEvent::Kind::kFork, ++last_, parent, ++now_ns_});
-    return processes_.take({ProcessEvent::Kind::kExec, last_, 0, now_ns_, command});
+    return execute(last_, command);
   }
 
   TaskKinds kinds_;
-  JobProcesses processes_{kinds_, [](pid_t) { return std::string(); }};
+  std::string arguments_;
+  JobProcesses processes_{kinds_, [this](pid_t) { return arguments_; }};
   pid_t last_ = kDriver;
   std::int64_t now_ns_ = 0;
 };
 
-TEST_F(JobProcessesTest, TheChildOfTheFirstOfABurstTakesItsPlace) {
-  EXPECT_FALSE(start("sh"));
-  const pid_t first = last_;
-  const auto second = start("sh");
-  ASSERT_TRUE(second);
-  processes_.note_start(*second);
-  EXPECT_TRUE(start("gcc", first));
+TEST_F(JobProcessesTest, OnlyChildrenOfListedProgramsAreCandidatesAndSoIsTheFirst) {
+  EXPECT_TRUE(start("sh"));
+  const pid_t script = last_;
+  for (int i = 0; i < 3; ++i) EXPECT_FALSE(start("gcc", script));
+  EXPECT_FALSE(execute(script, "gcc")) << "it has run already";
+}
+
+TEST_F(JobProcessesTest, AListedProgramStaysAsAParentOfTasks) {
+  EXPECT_FALSE(start("make"));
+  EXPECT_EQ(start("gcc", last_)->parent_command, "make");
+}
+
+TEST_F(JobProcessesTest, ADriverOfTheUsersOwnNeedsAll) {
+  begin("python3");
+  for (int i = 0; i < 3; ++i) EXPECT_FALSE(start("solver"));
+  begin("python3", control::ALL);
+  EXPECT_TRUE(start("solver"));
+}
+
+TEST_F(JobProcessesTest, AScriptKeepsItsNameThroughEnvButAWrapperDoesNot) {
+  using namespace std::string_literals;
+  begin("parallel");
+  arguments_ = "perl\0/usr/bin/parallel\0-j8\0"s;
+  execute(kDriver, "perl");
+  EXPECT_TRUE(start("bash"));
+  begin("make");
+  arguments_ = "python3\0build.py\0"s;
+  execute(kDriver, "python3");
+  EXPECT_FALSE(start("bash"));
 }
 
 TEST_F(JobProcessesTest, AScriptThatStaysDoesNotCrowdItsOwnPrograms) {
-  start("cat");
   const auto script = start("configure");
-  processes_.note_ordinary(*script, TaskKind{}, /*is_nested=*/false);
-  EXPECT_EQ(processes_.ordinary_beside(*start("other")), 2);
-  Candidate compiler = *script;
-  compiler.parent = script->pid;
-  EXPECT_EQ(processes_.ordinary_beside(compiler), 0);
+  processes_.note_ordinary(script->pid, TaskKind{});
+  EXPECT_EQ(processes_.ordinary_beside(*start("other")), 1);
+  start("make", script->pid);
+  EXPECT_EQ(processes_.ordinary_beside(*start("gcc", last_)), 0);
 }
 
 TEST_F(JobProcessesTest, BriefProgramsAreLeftAloneUntilOneLasts) {
-  start("cat");
   int stopped = 0;
   for (int i = 0; i < 500; ++i) {
     stopped += start("sed") ? 1 : 0;

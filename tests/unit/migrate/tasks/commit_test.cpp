@@ -1,0 +1,106 @@
+// What another process does in the middle of a commit is here an effect that the facts do not
+// expect.
+#include "migrate/tasks/agent/commit.h"
+
+#include "migrate/tasks/host/change_log.h"
+#include "migrate/tasks/stamps.h"
+#include "tests/unit/migrate/tasks/task_directory.h"
+
+namespace drover::commit_test {
+namespace {
+
+using namespace tasks;
+using wire::Effect;
+
+class CommitTest : public task_directory::TaskDirectoryTest {
+ protected:
+  Effect& add(Effect::Kind kind, const std::string& name, std::uint64_t number = 0) {
+    return *log_.add_effects() = path_effect(kind, name.empty() ? "" : path(name), number);
+  }
+  Effect& add_append(const std::string& name, const std::string& text) {
+    const std::uint64_t file = log_.effects_size() + 1;
+    add(Effect::OPEN, name).set_file(file);
+    Effect& write = add(Effect::WRITE, "", status_of(name).st_size);
+    write.set_file(file);
+    write.set_data(text);
+    write.set_appends(true);
+    return write;
+  }
+  /// The task relies on it now.
+  void rely_on(const std::string& name, wire::Fact::Kind kind = wire::Fact::WHOLE) {
+    const struct stat status = status_of(name);
+    wire::Fact& fact = *log_.add_facts();
+    fact.set_kind(kind);
+    fact.set_path(path(name));
+    fact.set_value(kind == wire::Fact::WHOLE ? status_stamp(status) : content_stamp(status));
+    fact.set_number(status.st_ino);
+    fact.set_effects_before(log_.effects_size());
+  }
+
+  wire::Log log_;
+};
+
+TEST_F(CommitTest, AnInputMayGoOnceTheTaskIsDoneWithIt) {
+  put("in", "1");
+  add(Effect::MKDIR, "begun", 0700);
+  rely_on("in");
+  add(Effect::UNLINK, "in");
+  add(Effect::MKDIR, "more", 0700);
+  EXPECT_EQ(commit(log_), "committed");
+}
+
+TEST_F(CommitTest, AnInputThatChangesBeforeItsUseFailsTheTask) {
+  put("in", "1");
+  add_append("in", "2");
+  rely_on("in");
+  EXPECT_EQ(commit(log_), "failed");
+}
+
+TEST_F(CommitTest, AnOpenInputMayLoseItsNameButNotItsContent) {
+  put("in", "1");
+  add(Effect::UNLINK, "in");
+  rely_on("in", wire::Fact::CONTENT);
+  EXPECT_EQ(commit(std::exchange(log_, {})), "committed");
+  put("in", "1");
+  add_append("in", "2");
+  rely_on("in", wire::Fact::CONTENT);
+  EXPECT_EQ(commit(log_), "failed");
+}
+
+TEST_F(CommitTest, OnlyMkdirWithParentsIsContentWithAnothersDirectory) {
+  add(Effect::MKDIR, "out", 0700);
+  add(Effect::MKDIR, "out", 0700).set_if_exists(Effect::KEEP);
+  EXPECT_EQ(commit(std::exchange(log_, {})), "committed");
+  add(Effect::MKDIR, "lock", 0700);
+  add(Effect::MKDIR, "lock", 0700);
+  EXPECT_EQ(commit(log_), "failed");
+}
+
+TEST_F(CommitTest, AFailureBeforeTheFirstChangeIsADiscard) {
+  put("old", "1");
+  add(Effect::OPEN, "old").set_file(1);
+  add(Effect::MKDIR, "old", 0700);
+  EXPECT_EQ(commit(log_), "discarded");
+}
+
+TEST_F(CommitTest, AnAppendLandsBehindAnothersUnlessItsOffsetWasTold) {
+  put("log", "1");
+  add_append("log", "2");
+  Effect& second = add_append("log", "3");
+  EXPECT_EQ(commit(log_), "committed");
+  EXPECT_EQ(get("log"), "123");
+  second.set_is_offset_told(true);
+  EXPECT_EQ(commit(log_), "failed");
+}
+
+TEST_F(CommitTest, AMalformedLogChangesNothing) {
+  put("in", "1");
+  add(Effect::UNLINK, "in");
+  rely_on("in");
+  log_.mutable_facts(0)->set_effects_before(2);
+  EXPECT_EQ(commit(log_), "discarded");
+  EXPECT_EQ(get("in"), "1");
+}
+
+}  // namespace
+}  // namespace drover::commit_test
