@@ -234,10 +234,14 @@ std::size_t check_moves(const Options& options, const std::vector<std::string>& 
   const auto heard_by = std::chrono::steady_clock::now() + kHeardBy;
   std::size_t untested = 0;
   for (std::size_t i = 0; i < nodes.size(); ++i) {
-    const auto& [outcome, unprotected_why] = trials[i];
+    const auto& [outcome, unprotected_why, task] = trials[i];
     if (!unprotected_why.empty())
       std::printf("note: a test process was not protected on %s: %s\n", nodes[i].c_str(),
                   printable(unprotected_why).c_str());
+    // That is no fault: jobs are moved instead.
+    if (!task)
+      std::printf("note: a test task did not run on %s: %s\n", nodes[i].c_str(),
+                  printable(task.error().message()).c_str());
     if (outcome) continue;
     const std::string why = printable(outcome.error().message());
     if (outcome.error().kind == ErrorKind::kNodeRefused &&

@@ -25,6 +25,8 @@ constexpr std::chrono::seconds kTrialStepPatience{30};
 constexpr std::chrono::seconds kProtectedWithin{2};
 constexpr std::chrono::milliseconds kAskAgainAfter{50};
 constexpr std::size_t kTrialsAtOnce = 8;
+/// Without real-time scheduling, taskd misses a few in a hundred.
+constexpr int kExecsToCatch = 5;
 
 /// It is a new program, because our own memory holds the node's keys.
 class TrialJob {
@@ -37,7 +39,9 @@ class TrialJob {
     if (pid_ > 0) ::kill(pid_, SIGKILL);
   }
 
-  Status start();
+  /// `words`: the arguments of mosrun, for a program that copies lines.
+  Status start(std::vector<std::string> words);
+  Status check_task() const;
   Status move_to(const std::string& node) const;
   std::string why_unprotected() const;
 
@@ -49,13 +53,12 @@ class TrialJob {
   OwnedFd streams_;
 };
 
-Status TrialJob::start() {
+Status TrialJob::start(std::vector<std::string> words) {
   DROVER_TRY(const std::string directory, own_program_directory());
   // Opened now: the directory may be closed to that user.
   const OwnedFd mosrun(::open((directory + "/mosrun").c_str(), O_PATH | O_CLOEXEC));
   if (!mosrun) return errno_error(directory + "/mosrun");
-  const std::vector<std::string> words = {"mosrun", "--run-dir", options_.text("run-dir"), "-l",
-                                          "cat"};
+  words.insert(words.begin(), {"mosrun", "--run-dir", options_.text("run-dir"), "-l"});
   const std::vector<std::string> variables = {"PATH=/usr/bin:/bin"};
   const std::vector<char*> arguments = exec_pointers(words), environment = exec_pointers(variables);
   std::array<int, 2> ends{};
@@ -102,6 +105,20 @@ std::string TrialJob::why_unprotected() const {
   }
 }
 
+Status TrialJob::check_task() const {
+  local::Request request;
+  request.mutable_list_processes()->set_pid(pid_);
+  request.mutable_list_processes()->set_report(true);
+  for (int execs = 1;; ++execs) {
+    DROVER_TRY(const local::Reply reply, ask(options_, kMigrated, request));
+    const local::JobReport& report = reply.processes().report();
+    if (report.tasks().discards_size() > 0) return refusal(report.tasks().discards(0).why());
+    if (report.has_tasks()) return {};
+    if (execs == kExecsToCatch) return refusal(report.no_tasks_why());
+    DROVER_CHECK(copy_line());
+  }
+}
+
 Status TrialJob::copy_line() const {
   constexpr std::string_view kLine = "mosctl check\n";
   ::send(streams_.get(), kLine.data(), kLine.size(), MSG_NOSIGNAL);  // the answer tells
@@ -114,16 +131,23 @@ Status TrialJob::copy_line() const {
   return unexpected_state("it printed: " + plain_words(answer.substr(0, answer.find('\n'))));
 }
 
+Status try_task(const Options& options, const std::string& node) {
+  TrialJob job(options);
+  DROVER_CHECK(job.start({"--tasks=all", "-r", node, "sh", "-c",
+                          R"(while read -r line; do /bin/true; echo "$line"; done)"}));
+  return job.check_task();
+}
+
 TrialMove try_move(const Options& options, const std::string& node) {
   TrialJob job(options);
-  if (const Status started = job.start(); !started)
+  if (const Status started = job.start({"cat"}); !started)
     return {started.error().within("a test process could not be started for it"), ""};
   if (const Status moved = job.move_to(node); !moved)
     return {moved.error().within("a test process could not move there"), ""};
   const std::string unprotected_why = job.why_unprotected();
   if (const Status moved = job.move_to("home"); !moved)
     return {moved.error().within("a test process could not come home from there"), ""};
-  return {{}, unprotected_why};
+  return {{}, unprotected_why, try_task(options, node)};
 }
 
 }  // namespace
