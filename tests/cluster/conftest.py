@@ -126,15 +126,16 @@ def pytest_collection_modifyitems(config, items):
     first = {}
     for item in items:
         first.setdefault((item.path, item.cls, getattr(item, "originalname", item.name)), item)
-    kept = set(first.values())
+    kept = {*first.values(), *(item for item in items if item.get_closest_marker("all_parameters"))}
     left_out = [item for item in items if item not in kept]
-    items[:] = first.values()
+    items[:] = [item for item in items if item in kept]
     config.hook.pytest_deselected(items=left_out)
 
 
 def pytest_configure(config):
     config.addinivalue_line("markers", "gate: with the others of this mark, touches everything once; "
                                        "every change has to pass it")
+    config.addinivalue_line("markers", "all_parameters: --first-parameters leaves none of them out")
     config.addinivalue_line("markers", "slow: takes minutes, or adds little to a test without it")
     config.addinivalue_line("markers", "alone: needs the CPUs for itself, so no test runs beside it")
     config.addinivalue_line("markers", "unsanitized: a sanitizer would spoil its clock, timing or use of memory")

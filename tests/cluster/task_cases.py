@@ -23,8 +23,9 @@ TOOLS = "/home/tools"
 PATH = f"{TOOLS}:/usr/lib/drover:/usr/bin:/bin"
 WITH_TASKS = "mosrun --tasks=all"
 COMMITTED, DISCARDED, FAILED = "committed", "discarded", "failed"
-SOME_COMMITTED = "some committed"  # of tasks that conflict with each other
-EITHER = "either"  # only the result counts
+SOME_COMMITTED, SOME_DISCARDED = "some committed", "some discarded"  # of tasks that meet each other
+NO_TASK = "no task"  # its program does not qualify
+Expected = str | tuple[str, ...]  # of all its tasks, or of each in their order
 
 # Only what `$run` starts is a job. `each COUNT AT_ONCE SCRIPT` gives the script its number as $0.
 PRELUDE = """
@@ -33,6 +34,8 @@ one() { child task -c "$@"; }
 in_perl() { one 'exec perl -e "$0"' "$1"; }
 each() { seq "$1" | $run xargs -P"$2" -n1 task -c "$3"; }
 """
+# `burn SECONDS` uses so much CPU time.
+BURN = "#!/usr/bin/perl\nuntil ((times)[0] >= $ARGV[0]) { $x++ for 1 .. 20000 }\n"
 TREE = r"""find . -mindepth 1 \( -type d -printf '%p %M %U:%G\n' -o -printf '%p %M %U:%G %n %s %l\n' \) | sort
 find . -type f -exec cksum {} + | sort -k3"""
 # Computes until the file `go` exists, under a name that a test can wait for.
@@ -71,12 +74,12 @@ class TaskLog:
 @dataclass(frozen=True)
 class Case:
     script: str
-    expected: str
+    expected: Expected
     as_root: str  # prepares the directory
     user: int
 
 
-def case(name: str, expected: str, script: str, *, as_root: str = "", user: int = USER) -> Any:
+def case(name: str, expected: Expected, script: str, *, as_root: str = "", user: int = USER) -> Any:
     return pytest.param(Case(script, expected, as_root, user), id=name)
 
 
@@ -86,6 +89,7 @@ class TaskLab:
     def __init__(self, make_lab: Callable[..., Lab], nodes: int = 2, **options: Any) -> None:
         self.lab = make_lab(nodes, loadd=True, **options)
         self.lab.exec("n1", ["sh", "-ec", f"mkdir {TOOLS}; cp /bin/sh {TOOLS}/task; cp /bin/sh {TOOLS}/spin"])
+        self.lab.exec("n1", ["install", "/dev/stdin", f"{TOOLS}/burn"], input=BURN)
         self.log = TaskLog(self.lab)
         self.wait_for_nodes()
 
@@ -130,26 +134,33 @@ class TaskLab:
         wait_until(lambda: not any(self.lab.processes(node, ["task", "spin"]) for node in self.lab.nodes),
                    timeout=30, what="no process of the task is left", every=0.1)
 
-    def compare(self, script: str, expected: str, *, as_root: str = "", user: int = USER,
+    def run(self, script: str, launcher: str = WITH_TASKS, as_root: str = "", user: int = USER,
+            meanwhile: Callable[[], object] = lambda: None) -> list[str]:
+        """In an empty directory."""
+        self.clear(as_root)
+        job = self.start(script, launcher, user)
+        meanwhile()
+        result = self.result(job)
+        assert not any(re.search("not found$|Syntax error|Traceback", line) for line in result), result
+        return result
+
+    def compare(self, script: str, expected: Expected, *, as_root: str = "", user: int = USER,
                 meanwhile: Callable[[], object] = lambda: None) -> list[str]:
         """The script does the same with tasks as without, and its tasks end as expected. Returns its result."""
-        def run(launcher: str) -> list[str]:
-            self.clear(as_root)
-            job = self.start(script, launcher, user)
-            meanwhile()
-            return self.result(job)
-
-        plain = run("")
-        assert not any(re.search("not found$|Syntax error|Traceback", line) for line in plain), plain
+        plain = self.run(script, "", as_root, user, meanwhile)
         for _ in range(RUNS_TO_CATCH):
-            assert_same(run(WITH_TASKS), plain, self.log)
-            if expected == EITHER or self.log.outcomes():
+            assert_same(self.run(script, WITH_TASKS, as_root, user, meanwhile), plain, self.log)
+            states = tuple(one.state for one in self.log.outcomes())
+            if expected == NO_TASK or len(states) >= (len(expected) if isinstance(expected, tuple) else 1):
                 break
-        states = {one.state for one in self.log.outcomes()}
-        if expected == SOME_COMMITTED:
-            assert COMMITTED in states, self.log.attempts()
-        elif expected != EITHER:
-            assert states == {expected}, self.log.attempts()
+        if expected in (SOME_COMMITTED, SOME_DISCARDED):
+            assert (COMMITTED if expected == SOME_COMMITTED else DISCARDED) in states, self.log.attempts()
+        elif expected == NO_TASK:
+            assert self.log.attempts() == [], self.log.attempts()
+        elif isinstance(expected, tuple):
+            assert states == expected, self.log.attempts()
+        else:
+            assert set(states) == {expected}, self.log.attempts()
         return plain
 
     def check(self, one: Case) -> None:

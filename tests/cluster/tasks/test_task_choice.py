@@ -62,21 +62,65 @@ def test_a_sibling_that_has_ended_extends_the_trial(office: TaskLab) -> None:
     assert {one.state for one in office.log.attempts()} == {COMMITTED}
 
 
-def test_a_driver_does_not_become_one_task(office: TaskLab) -> None:
-    for _ in range(2):
-        run(office, "seq 12 > list; $run sh -c 'perl ../burn 0.2 | xargs -a list -P4 -n1 perl ../burn 0.3 < list'")
-        assert len(office.log.outcomes("perl")) > 3
+def test_a_listed_program_does_not_become_one_task(office: TaskLab) -> None:
+    run(office, "seq 12 > list; echo list | $run xargs -I@ xargs -a @ -P4 -n1 perl ../burn 0.3")
+    assert len(office.log.outcomes("perl")) > 3 and not office.log.outcomes("xargs")
 
 
-def test_a_script_that_gives_its_programs_time_to_start_can_count_on_that(office: TaskLab) -> None:
-    sweep = """for p in 1 2 3; do echo $p > config; task -c "cat config; perl ../burn 1.5" & sleep 1; done; wait"""
-    assert run(office, f"$run sh -c '{sweep}'")[:3] == ["1", "2", "3"], office.log.attempts()
+@pytest.mark.gate
+def test_the_children_of_a_script_are_no_tasks(office: TaskLab) -> None:
+    sweep = """for $p (1 .. 3) { system "echo $p > config";
+        fork or exec "task", "-c", "cat config; perl ../burn 0.7"; select undef, undef, undef, 0.5 } 1 while wait > 0"""
+    assert run(office, f"$run perl -e '{sweep}'")[:3] == ["1", "2", "3"]
+    assert office.log.attempts() == []
+    assert "task-parents" in shown(office.lab, "mosstat", "--last")["tasks"]["none_why"]
 
 
-@pytest.mark.unsanitized  # tasks so brief would not pay
-def test_after_a_failure_its_siblings_run_only_once(office: TaskLab) -> None:
-    run(office, "each 30 3 'perl ../burn 0.1; [ $(($0 % 2)) = 0 -o $0 -lt 16 ]'")
-    assert 1 <= sum(one.state == DISCARDED for one in office.log.attempts()) <= 3
+def test_the_report_suggests_all_for_a_driver_of_the_users_own(lab: Callable[..., Lab]) -> None:
+    office = TaskLab(lab, report_cpus="1,8", conf=["task-parents = make"])
+    office.lab.exec("n1", ["mosctl", "tune", "freeze=60"])
+    run(office, "each 24 4 'exec perl ../burn 0.06'")
+    assert office.log.attempts() == []
+    assert "--tasks=all, if the commands of xargs" in office.lab.out("n1", ["mosstat", "--last"])
+    run(office, "each 12 1 'exec perl ../burn 0.06'")
+    assert "advice" not in shown(office.lab, "mosstat", "--last")["tasks"]
+
+
+def test_a_desktop_login_has_tasks_and_a_sandbox_is_told_why_not(office: TaskLab) -> None:
+    def run_under(options: str) -> None:
+        office.clear()
+        launcher = f"setpriv --reuid 1000 --regid 1000 --clear-groups {options} mosrun --tasks=all"
+        office.result(office.start("each 4 2 :", launcher, user=0))
+
+    run_under("--inh-caps +wake_alarm --ambient-caps +wake_alarm")
+    assert {one.state for one in office.log.outcomes()} == {COMMITTED}
+    run_under("--no-new-privs")
+    assert "none: task: it runs in a container or sandbox" in office.lab.out("n1", ["mosstat", "--last"])
+
+
+def test_a_time_limit_within_a_task_does_not_count_the_link(lab: Callable[..., Lab]) -> None:
+    office = TaskLab(lab, report_cpus="1,8", rtt=4)
+    script = """echo 'import asyncio, decimal, unittest, email.message, csv' > ../solve
+        each 2 2 'timeout 1.5 python3 ../solve && echo OK || echo TIMEOUT'"""
+    assert run(office, script, "mosrun --tasks=all")[:2] == ["OK", "OK"]
+    assert any("(timer)" in one.why for one in office.log.attempts())
+
+
+def test_a_node_is_not_sent_what_a_job_has_read_that_may_not_use_it(lab: Callable[..., Lab]) -> None:
+    def received(node: str) -> int:
+        return int(office.lab.out(node, ["sh", "-c", "cat /sys/class/net/*/statistics/rx_bytes | sort -n | tail -1"]))
+
+    office = TaskLab(lab, 4, report_cpus="1,8,8,8")
+    for node in "n3", "n4":
+        wait_until(lambda: office.lab.out("n1", ["mosbestnode", "-j", node], check=False) == node, 30, "it is open")
+    # Small parts of programs are sent along, and only of files that have not changed for a while.
+    programs = "for f in $(find /usr/bin -type f -size +20k -size -60k | sort | head -100); do head -c 1 $f; done"
+    used = {}
+    for node, script in ("n4", ":"), ("n2", programs), ("n3", ":"):
+        before = received(node)
+        run(office, f"each 3 1 '{script}' > /dev/null", f"mosrun --tasks=all -j {node}")
+        used[node] = received(node) - before
+    assert used["n3"] < used["n4"] + (used["n2"] - used["n4"]) / 10, used
 
 
 @pytest.mark.unsanitized  # moves of runs so brief would not pay
@@ -91,7 +135,7 @@ def test_brief_runs_that_stay_are_not_moved_for_the_long_runs_of_their_program(o
     run(office, failing.format(8))
     known = len(moves())
     run(office, failing.format(80))
-    # The first has no sibling and is not looked at, nor is one whose exec is missed.
+    # One whose exec is missed is not looked at.
     assert len(moves()) - known <= 3
 
 

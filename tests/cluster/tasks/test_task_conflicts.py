@@ -2,7 +2,7 @@
 
 import pytest
 
-from task_cases import COMMITTED, DISCARDED, EITHER, SOME_COMMITTED, SPIN, Case, TaskLab, case
+from task_cases import COMMITTED, DISCARDED, SOME_COMMITTED, SOME_DISCARDED, SPIN, Case, TaskLab, case
 
 SOURCES = "for i in 1 2 3 4 5 6; do echo \"int f$i(void) { return $i; }\" > $i.c; done; touch -d 2020-01-01 *.c\n"
 CASES = [
@@ -40,17 +40,18 @@ CASES = [
     case("queue", SOME_COMMITTED, """mkdir new done; (cd new; touch 1 2 3 4 5 6)
         each 4 4 'for f in new/*; do mv $f done 2>/dev/null && echo $f; done; true' | sort"""),
     case("input-removed-by-reader", COMMITTED, "touch $(seq 12); each 12 3 'xz -k $0; echo $0' | perl -nle unlink"),
-    case("flock", EITHER, """echo 0 > n; each 8 4 'flock lock sh -c "read n < n; echo \\$((n + 1)) > n"'; cat n"""),
-    case("flock-held-at-home", EITHER, "exec 5> lock; flock 5; one 'flock -n lock echo taken; true' 5>&-"),
+    case("flock", DISCARDED, """echo 0 > n; each 8 4 'flock lock sh -c "read n < n; echo \\$((n + 1)) > n"'; cat n"""),
+    case("flock-held-at-home", DISCARDED, "exec 5> lock; flock 5; one 'flock -n lock echo taken; true' 5>&-"),
     case("mkdir-lock", SOME_COMMITTED, """echo 0 > n
         add='until mkdir lock 2>/dev/null; do sleep 0.05; done; read n < n; echo $((n + 1)) > n; rmdir lock'
         for i in $(seq 40); do sh -c "$add"; sleep 0.03; done & each 40 1 "$add"; wait; cat n"""),
-    case("wait-for-each-other", EITHER, "each 2 2 'touch $0; until [ -e $((3 - $0)) ]; do sleep 0.1; done; echo met'"),
+    case("wait-for-each-other", SOME_DISCARDED,
+         "each 2 2 'touch $0; until [ -e $((3 - $0)) ]; do sleep 0.1; done; echo met'"),
     case("other-process", DISCARDED,
          """one "kill -0 $$ && echo alive; true"; one "test -d /proc/$$ && echo there; true" """),
     case("signal-to-parent", DISCARDED,
          """$run sh -c 'trap "echo told" USR1; task -c "kill -USR1 \\$PPID; true"; :'"""),
-    case("signal-to-own-group", EITHER,
+    case("signal-to-own-group", DISCARDED,
          """setsid -w $run sh -c 'trap "echo told" USR1; task -c "trap : USR1; kill -USR1 0"; :'"""),
     case("fifo", DISCARDED, "mkfifo p; cat p & one 'echo through > p'; wait"),
     case("orphan", DISCARDED, "one '(sleep 1; echo late) &' | cat"),
@@ -63,6 +64,7 @@ CASES = [
 ]
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("one", CASES)
 def test_same_as_without_tasks(task_lab: TaskLab, one: Case) -> None:
     task_lab.check(one)

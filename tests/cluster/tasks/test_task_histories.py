@@ -9,7 +9,7 @@ from collections import Counter
 import pytest
 
 from lab import ROOT
-from task_cases import COMMITTED, EITHER, FAILED, TOOLS, WORK, TaskLab
+from task_cases import COMMITTED, FAILED, TOOLS, WORK, TaskLab, assert_same
 
 FIRST_SEED, _, LAST_SEED = os.environ.get("DROVER_TASK_SEEDS", "1-3").partition("-")
 SEEDS = range(int(FIRST_SEED), int(LAST_SEED or FIRST_SEED) + 1)
@@ -32,9 +32,11 @@ def program(task_lab: TaskLab) -> None:
 def test_random_calls_do_the_same_in_a_task(task_lab: TaskLab, seed: int) -> None:
     states: Counter[str] = Counter()
     for number, left_out in enumerate(["", "link", "link", "link rename", "link rename"]):
-        task_lab.compare(f"""mkdir d; {CALLS} random before{seed}.{number} 80 link > /dev/null
+        script = f"""mkdir d; {CALLS} random before{seed}.{number} 80 link > /dev/null
             one '{CALLS} random {seed}.{number} 200 {left_out}'
-            find . -type f -mtime +1 -printf '%p %T@\\n' 2>&1 | sort""", EITHER)
+            find . -type f -mtime +1 -printf '%p %T@\\n' 2>&1 | sort"""
+        plain = task_lab.run(script, "")
+        assert_same(task_lab.run(script), plain, task_lab.log)
         states.update(one.state for one in task_lab.log.outcomes())
     assert states[COMMITTED], task_lab.log.attempts()
 

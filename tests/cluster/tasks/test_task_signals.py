@@ -5,7 +5,7 @@ from collections.abc import Callable
 import pytest
 
 from lab import wait_until
-from task_cases import COMMITTED, DISCARDED, EITHER, RUNS_TO_CATCH, SPIN, USER, WITH_TASKS, TaskLab
+from task_cases import COMMITTED, DISCARDED, RUNS_TO_CATCH, SPIN, USER, WITH_TASKS, TaskLab
 from terminal import Terminal
 
 FOREVER = "while :; do :; done"
@@ -62,12 +62,22 @@ def test_an_interrupted_make_leaves_no_unfinished_target(task_lab: TaskLab) -> N
 
 
 def test_sigkill_ends_the_task_on_its_node(task_lab: TaskLab) -> None:
-    task_lab.compare(in_own_group(f"exec {SPIN}"), EITHER, meanwhile=send(task_lab, "KILL"))
+    task_lab.compare(in_own_group(f"exec {SPIN}"), DISCARDED, meanwhile=send(task_lab, "KILL"))
     task_lab.wait_for_no_task()
 
 
 def test_timeout_around_a_task(task_lab: TaskLab) -> None:
     task_lab.compare(f"""$run timeout 2 task -c 'trap "echo best so far; exit" TERM; {FOREVER}' | cat""", COMMITTED)
+
+
+@pytest.mark.gate
+def test_the_group_that_a_task_makes_can_be_signaled(task_lab: TaskLab) -> None:
+    def kill_group() -> None:
+        task_lab.wait_for_spin()
+        task_lab.out("kill -TERM -$(pgrep -x task)")
+
+    task_lab.compare(f"""ln -s /usr/bin/timeout task; child ./task 60 sh -c '{SPIN}; echo late > answer' 2> /dev/null""",
+                     COMMITTED, meanwhile=kill_group)
 
 
 def test_timeout_inside_a_task(task_lab: TaskLab) -> None:
