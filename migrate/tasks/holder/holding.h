@@ -6,9 +6,9 @@
 #include <list>
 
 #include "migrate/tasks/holder/agents.h"
-#include "migrate/tasks/holder/failures.h"
 #include "migrate/tasks/holder/job_processes.h"
 #include "migrate/tasks/holder/task_placement.h"
+#include "migrate/tasks/kinds/failures.h"
 
 namespace drover::tasks {
 

@@ -8,8 +8,8 @@
 
 #include "migrate/process_events.h"
 #include "migrate/tasks/control.pb.h"
-#include "migrate/tasks/holder/brief_programs.h"
-#include "migrate/tasks/holder/task_kinds.h"
+#include "migrate/tasks/kinds/brief_programs.h"
+#include "migrate/tasks/kinds/task_kinds.h"
 
 namespace drover::tasks {
 

@@ -218,7 +218,7 @@ MaybeDiscard TaskTracer::take_exec(pid_t process) {
 }
 
 // A crash may be the node's or the view's doing, and is to leave its core at home. Whether an exit
-// status is believed is up to home (holder/failures.h).
+// status is believed is up to home (kinds/failures.h).
 MaybeDiscard TaskTracer::take_end(pid_t thread, int wait_status) {
   const int signal = WIFSIGNALED(wait_status) ? WTERMSIG(wait_status) : 0;
   const bool is_first = thread == start_.pid();

@@ -96,6 +96,7 @@ CASES = [
 
 
 @pytest.mark.gate
+@pytest.mark.all_parameters
 @pytest.mark.parametrize("one", CASES)
 def test_same_as_without_tasks(task_lab: TaskLab, one: Case) -> None:
     task_lab.check(one)

@@ -1,4 +1,4 @@
-#include "migrate/tasks/holder/failures.h"
+#include "migrate/tasks/kinds/failures.h"
 
 #include <gtest/gtest.h>
 #include <sys/wait.h>

@@ -1,4 +1,4 @@
-#include "migrate/tasks/holder/task_kinds.h"
+#include "migrate/tasks/kinds/task_kinds.h"
 
 #include <fmt/format.h>
 

@@ -8,7 +8,7 @@
 
 #include "common/process/pidfd.h"
 #include "migrate/tasks/control.pb.h"
-#include "migrate/tasks/holder/task_kinds.h"
+#include "migrate/tasks/kinds/task_kinds.h"
 
 namespace drover::tasks {
 
