@@ -132,7 +132,8 @@ Result<MaybeDiscard> Commit::run() {
 
 MaybeDiscard Commit::check() {
   if (auto discard = prepare()) return discard;
-  return check_facts();
+  if (auto discard = check_facts()) return discard;
+  return check_listings();
 }
 
 MaybeDiscard Commit::prepare() {
@@ -151,6 +152,7 @@ Result<MaybeDiscard> Commit::run_under_claims() {
   if (auto discard = claim()) return discard;
   if (auto discard = check_facts()) return discard;
   DROVER_CHECK(fault_point("agent.commit.checked"));
+  if (auto discard = check_listings()) return discard;
   bool has_left_trace = false;
   for (int index = 0;;) {
     if (const wire::Fact* const fact = overtaken_before(index)) {
@@ -209,9 +211,18 @@ MaybeDiscard Commit::check_room() const {
 MaybeDiscard Commit::check_facts() {
   for (const bool is_changeable : {false, true})
     for (const wire::Fact& fact : log_.facts())
-      if (fact.is_changeable() == is_changeable && !check_.holds(fact))
+      if (fact.is_changeable() == is_changeable && fact.kind() != wire::Fact::LISTING &&
+          !check_.holds(fact))
         stale_.push_back(fact.path());
   return stale_.empty() ? std::nullopt : conflict(std::string(stale_.front()));
+}
+
+// At the last moment at which the task can be discarded, and not again: most changes of a directory
+// are of no concern to those who list it, so they must not fail a commit.
+MaybeDiscard Commit::check_listings() {
+  for (const wire::Fact& fact : log_.facts())
+    if (fact.kind() == wire::Fact::LISTING && !check_.holds(fact)) return conflict(fact.path());
+  return std::nullopt;
 }
 
 /// A fact that the task has relied on after that many effects, and that no longer holds; or null.

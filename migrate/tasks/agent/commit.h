@@ -41,6 +41,7 @@ class Commit {
   MaybeDiscard claim();
   MaybeDiscard check_room() const;
   MaybeDiscard check_facts();
+  MaybeDiscard check_listings();
   const wire::Fact* overtaken_before(int index);
   int end_of_call(int index) const;
   Status apply(int index, int end);

@@ -78,7 +78,8 @@ std::optional<int> HeldTask::try_as_task() {
       const std::lock_guard other(holding_.processes_mutex);
       watch_second_run(std::nullopt, outcome.discard().why());
     }
-    account(node, outcome);
+    const bool recurs = !reasons.insert(outcome.discard().why()).second;
+    account(node, outcome, recurs);
     report(node, &outcome);
     if (!outcome.failure().empty()) return W_EXITCODE(kCommitFailedStatus, 0);
     if (!outcome.has_discard()) return outcome.wait_status();
@@ -86,17 +87,17 @@ std::optional<int> HeldTask::try_as_task() {
     is_nested_ = cause == wire::NESTED;
     if (cause != wire::SIGNAL) process_.postpone_signals(Clock::now() - began_);
     const bool may_pass = cause == wire::CONFLICT || cause == wire::NODE || cause == wire::TIMER;
-    if (!may_pass || process_.terminating_signals() > 0 ||
-        !reasons.insert(outcome.discard().why()).second)
-      break;
+    if (!may_pass || process_.terminating_signals() > 0 || recurs) break;
   }
   return std::nullopt;
 }
 
 /// With Holding::processes_mutex.
 Status HeldTask::check_kind() const {
-  if (!holding_.failures.allows(candidate_.job->outermost_job(), *kind_, Clock::now()))
+  if (!holding_.failures.allows(candidate_.job->outermost_job(), *kind_, Clock::now())) {
+    holding_.processes.forbid_tasks(candidate_.pid);
     return refusal("one of its kind has failed");
+  }
   if (candidate_.job->mode() == control::ALL || holding_.kinds.is_worth_trying(*kind_)) return {};
   return refusal("its kind has been too brief or too long, or was often discarded");
 }
@@ -263,6 +264,7 @@ void HeldTask::watch_second_run(std::optional<int> wait_status, const std::strin
   const auto due = Clock::now() + 4 * (Clock::now() - began_) + std::chrono::seconds(2);
   holding_.failures.begin(candidate_.pid,
                           {candidate_.job->outermost_job(), *kind_, wait_status, why, due});
+  holding_.processes.forbid_tasks(candidate_.pid);
   is_watched_ = true;
 }
 
@@ -297,13 +299,13 @@ wire::Outcome HeldTask::commit(LocalSocket& agent, const wire::Outcome& ended) {
   return verdict;
 }
 
-void HeldTask::account(const std::string& node, const wire::Outcome& outcome) {
+void HeldTask::account(const std::string& node, const wire::Outcome& outcome, bool recurs) {
   const std::lock_guard lock(holding_.mutex), other(holding_.processes_mutex);
   const bool has_node_failed = outcome.has_discard() && outcome.discard().cause() == wire::NODE;
   holding_.placement.end(node, has_node_failed, Clock::now());
   if (!holding_.waiting.empty()) holding_.waiting.front().notify_one();
   if (candidate_.job->mode() == control::AUTO)
-    holding_.kinds.add_task(*kind_, outcome, Clock::now() - began_);
+    holding_.kinds.add_task(*kind_, outcome, Clock::now() - began_, recurs);
 }
 
 /// Without an outcome it has started.

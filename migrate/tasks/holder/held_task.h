@@ -41,7 +41,7 @@ class HeldTask {
   MaybeDiscard judge_failure(LocalSocket& agent, int wait_status);
   void watch_second_run(std::optional<int> wait_status, const std::string& why);
   wire::Outcome commit(LocalSocket& agent, const wire::Outcome& ended);
-  void account(const std::string& node, const wire::Outcome& outcome);
+  void account(const std::string& node, const wire::Outcome& outcome, bool recurs);
   void report(const std::string& node, const wire::Outcome* outcome) const;
   wire::Start& start() { return *description_.order.mutable_start(); }
 

@@ -35,6 +35,7 @@ std::optional<Candidate> JobProcesses::take(const ProcessEvent& event) {
   child.job = parent->job;
   child.parent = event.parent;
   child.command = parent->command;
+  child.has_no_tasks = parent->has_no_tasks;
   return std::nullopt;
 }
 
@@ -64,6 +65,10 @@ void JobProcesses::note_ordinary(pid_t pid, std::optional<TaskKind> kind) {
   ++ordinary_[process->job->job()];
 }
 
+void JobProcesses::forbid_tasks(pid_t pid) {
+  if (Process* const process = find(pid)) process->has_no_tasks = true;
+}
+
 JobProcesses::Process* JobProcesses::find(pid_t pid) {
   const auto found = processes_.find(pid);
   return found == processes_.end() ? nullptr : &found->second;
@@ -76,7 +81,7 @@ std::optional<Candidate> JobProcesses::take_exec(const ProcessEvent& event, Proc
   const bool is_first = !std::exchange(process.has_executed, true);
   process.script = !is_first && is_parent_of_tasks(job, process.command) ? process.command : "";
   process.command = event.command;
-  if (!is_first) return std::nullopt;
+  if (!is_first || process.has_no_tasks) return std::nullopt;
   Candidate candidate{event.pid, process.parent, process.job, process.command, "", job.run_on()};
   if (event.pid == job.pid() && !job.first_on().empty()) {
     candidate.node = job.first_on();

@@ -38,6 +38,8 @@ class JobProcesses {
   int ordinary_beside(const Candidate& candidate) const;
   /// It runs in the ordinary way, and not merely as a parent of tasks.
   void note_ordinary(pid_t pid, std::optional<TaskKind> kind);
+  /// Nothing that it starts is a candidate: tasks may be why it, or one like it, has failed.
+  void forbid_tasks(pid_t pid);
 
  private:
   struct Process {
@@ -46,6 +48,7 @@ class JobProcesses {
     std::string command;
     std::string script;  // its former command, if that was one of the job's parents
     bool has_executed = false;
+    bool has_no_tasks = false;
     bool is_ordinary = false;      // a candidate that runs at home, or is moved
     std::optional<TaskKind> kind;  // of such a run, unless it was brief or missed
     std::int64_t began_ns = 0;

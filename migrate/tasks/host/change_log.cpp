@@ -64,6 +64,7 @@ void ChangeLog::add_output(std::uint32_t stream, std::string_view bytes) {
       outputs_.back().data().size() + bytes.size() > PIPE_BUF)
     outputs_.emplace_back().set_stream(stream);
   outputs_.back().mutable_data()->append(bytes);
+  printed_at_.insert(entries_.size());
   held_bytes_ += bytes.size();
 }
 
@@ -149,6 +150,34 @@ void ChangeLog::claim(const std::set<std::string>& passing) {
   });
 }
 
+// A lock holds no more than its owner's name, and is not private by its own wish, as what
+// mkstemp(3) and mkdtemp(3) make is.
+std::string ChangeLog::lock_around_output(const std::set<std::string>& passing,
+                                          mode_t umask) const {
+  constexpr std::uint64_t kMostLockBytes = 256;
+  constexpr mode_t kOthers = S_IRWXG | S_IRWXO;
+  std::map<std::string_view, std::size_t> held_since;
+  for (std::size_t place = 0; place < entries_.size() && !printed_at_.empty(); ++place) {
+    const Effect& effect = entries_[place].effect;
+    if (entries_[place].is_obsolete) continue;
+    const Effect::Kind kind = effect.kind();
+    const bool has_mode = kind == Effect::CREATE || kind == Effect::MKDIR;
+    const bool is_private =
+        has_mode && (effect.number() & kOthers) == 0 && (umask & kOthers) != kOthers;
+    if (kind == Effect::CREATE && files_.at(effect.file()).most_bytes > kMostLockBytes) {
+      for (std::string_view path = effect.path(); !path.empty(); path = directory_of(path))
+        held_since.erase(path);
+    } else if (has_mode || kind == Effect::SYMLINK || kind == Effect::LINK) {
+      if (!is_private && passing.contains(effect.path())) held_since[effect.path()] = place;
+    } else if (kind == Effect::UNLINK || kind == Effect::RMDIR) {
+      const auto held = held_since.extract(effect.path());
+      const auto printed = held ? printed_at_.upper_bound(held.mapped()) : printed_at_.end();
+      if (printed != printed_at_.end() && *printed <= place) return effect.path();
+    }
+  }
+  return "";
+}
+
 std::vector<std::uint32_t> ChangeLog::finish(wire::Log& log) {
   for (auto& [number, file] : files_) {
     copy_referred(file, 0, UINT64_MAX);
@@ -215,6 +244,7 @@ void ChangeLog::set_size(File& file, std::uint64_t size) {
   held_bytes_ -= file.bytes.size();
   file.begin = std::min(file.begin, size);
   file.bytes.resize(size - file.begin);
+  file.most_bytes = std::max(file.most_bytes, size);
   held_bytes_ += file.bytes.size();
 }
 

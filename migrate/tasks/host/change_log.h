@@ -24,6 +24,7 @@ class ChangeLog {
     std::string bytes;
     std::size_t opened_at = 0;           ///< in the log
     std::vector<std::size_t> referring;  ///< writes whose data is only in `bytes`
+    std::uint64_t most_bytes = 0;
     bool is_dropped = false;
     bool is_offset_told = false;  ///< the task has asked where an append has landed
   };
@@ -70,6 +71,8 @@ class ChangeLog {
   /// `passing`: names that were missing at home, and are again. They may be locks, so those that
   /// can be become claims, which home holds from before its check until the task's last removal.
   void claim(const std::set<std::string>& passing);
+  /// One of these that may be a lock, and during whose life the task has printed; or empty.
+  std::string lock_around_output(const std::set<std::string>& passing, mode_t umask) const;
   /// Moves claims, effects and output there. Gives for each place, the last included, how many of
   /// those effects come before it.
   std::vector<std::uint32_t> finish(wire::Log& log);
@@ -92,6 +95,7 @@ class ChangeLog {
   std::vector<Entry> entries_;
   std::size_t joinable_from_ = 0, obsolete_ = 0;
   std::vector<wire::Output> outputs_;
+  std::set<std::size_t> printed_at_;  // places
   std::map<std::uint64_t, File> files_;
   std::map<std::uint64_t, std::size_t> stamps_;  // the place of each directory's last
   std::set<std::uint64_t> told_streams_;

@@ -42,12 +42,8 @@ void Facts::note_use(Lookup& lookup) {
   lookup.used_at = log_.place();
 }
 
-// A task that lists a directory after it has made an entry there may be looking for rivals, who
-// must not miss each other. For any other it is enough that the listing is true when the commit
-// begins: most of a directory's changes are of no concern to those who list it.
 bool Facts::add_listing(const Inode& directory, std::shared_ptr<const wire::Answer> listing) {
   Listing& known = listings_.try_emplace(directory.id, Listing{&directory, listing}).first->second;
-  if (directory.has_changed_entries) known.used_at = log_.place();
   return known.answer == listing ||
          stamp_of(directory, *known.answer) == stamp_of(directory, *listing);
 }
@@ -70,14 +66,18 @@ bool Facts::is_listing_contradicted(const Inode& directory) const {
   return listing && stamp_of(directory, **listing) != stamp_of(directory, *known->second.answer);
 }
 
+std::set<std::string> Facts::passing() const {
+  std::set<std::string> paths;
+  for (const Lookup& lookup : lookups_)
+    if (lookup.found == nullptr && log_.has_touched(lookup.home->path()) &&
+        lookup.name.directory->children.at(lookup.name.name).inode == nullptr)
+      paths.insert(lookup.home->path());
+  return paths;
+}
+
 wire::Log Facts::finish(const std::deque<Inode>& inodes) {
   wire::Log log;
-  std::set<std::string> passing;
-  for (const auto& lookup : lookups_)
-    if (!lookup.found && lookup.name.directory->children.at(lookup.name.name).inode == nullptr)
-      passing.insert(lookup.home->path());
-  log_.claim(passing);
-
+  log_.claim(passing());
   for (const Inode& inode : inodes) {
     const ChangeLog::File* const written = log_.find(inode.id);
     if (written != nullptr && inode.is_temporary())
@@ -93,7 +93,6 @@ wire::Log Facts::finish(const std::deque<Inode>& inodes) {
     fact = listing.answer->is_settled() ? make_fact(wire::Fact::WHOLE, home.path(), home.stamp())
                                         : make_fact(wire::Fact::LISTING, home.path(),
                                                     stamp_of(*listing.directory, *listing.answer));
-    fact.set_effects_before(listing.used_at);
   }
   // By directory, which home then opens once.
   std::vector<const Lookup*> sorted;

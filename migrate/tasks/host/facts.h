@@ -49,6 +49,8 @@ class Facts {
   bool is_contradicted(const Lookup& lookup) const;
   bool is_listing_contradicted(const Inode& directory) const;
 
+  /// The names that were missing at home, and are again.
+  std::set<std::string> passing() const;
   /// Once, when the task has ended. Moves the log there, too.
   wire::Log finish(const std::deque<Inode>& inodes);
 
@@ -56,7 +58,6 @@ class Facts {
   struct Listing {
     const Inode* directory = nullptr;
     std::shared_ptr<const wire::Answer> answer;
-    std::size_t used_at = 0;
   };
 
   wire::Fact fact_of(const Lookup& lookup) const;

@@ -21,7 +21,7 @@ bool only_appends(unsigned flags) {
 int FileAccess::open(Inode& file, unsigned flags, bool has_created) {
   if (file.stream) {
     const std::uint64_t offset = view_.start().streams(*file.stream).offset();
-    if (streams_.emplace(*file.stream, Stream{offset}).second) return 0;
+    if (stream_offsets_.emplace(*file.stream, offset).second) return 0;
     return view_.refuse(wire::STREAM, kMisusesStream);
   }
   const bool reads = (flags & O_ACCMODE) != O_WRONLY;
@@ -39,9 +39,6 @@ int FileAccess::open(Inode& file, unsigned flags, bool has_created) {
   file.only_appended = file.only_appended && only_appends(flags);
   file.has_appended_since_open = false;
   ++file.opens;
-  ++opens_;
-  if (executes)
-    for (auto& [index, stream] : streams_) stream.writers.erase(caller_);
   return 0;
 }
 
@@ -116,16 +113,26 @@ int FileAccess::lock(Inode& file, std::uint64_t owner) {
   return 0;
 }
 
-void FileAccess::examine(Inode& file) {
+void FileAccess::examine(Inode& file, std::uint32_t thread) {
+  if (const auto excused = excused_.extract(thread); excused && excused.mapped() == &file) return;
   file.examine();
-  if (file.stream && has_written(streams_[*file.stream])) measured_streams_ |= 1ULL << *file.stream;
+  if (file.stream) measured_streams_ |= 1ULL << *file.stream;
+}
+
+// Until the task has written, the size that it is told is one that a slow start at home could have
+// shown, too.
+void FileAccess::expect_question(const Inode& file, std::uint32_t thread, Asker asker) {
+  const bool is_shared = file.stream || (file.only_appended && !file.is_examined);
+  if (is_shared && excused_.size() <= kPidsOfTask &&
+      (asker == Asker::kLibrary || (asker == Asker::kStartingProgram && !file.is_changed)))
+    excused_[thread] = &file;
 }
 
 // With O_APPEND, the offset after a write is free of races (write(2)).
 void FileAccess::tell_offset(Inode& file) {
   if (file.stream) {
     measured_streams_ |= 1ULL << *file.stream;
-    if (has_written(streams_[*file.stream])) view_.log().mark_stream_offset_told(*file.stream);
+    if (file.is_changed) view_.log().mark_stream_offset_told(*file.stream);
   } else if (file.has_appended_since_open) {
     view_.log().mark_offset_told(file.id);
   }
@@ -133,13 +140,8 @@ void FileAccess::tell_offset(Inode& file) {
 }
 
 std::uint64_t FileAccess::stream_offset(int index) const {
-  const auto found = streams_.find(index);
-  return found == streams_.end() ? 0 : found->second.offset;
-}
-
-/// Whether the caller's program has, perhaps by another thread.
-bool FileAccess::has_written(const Stream& stream) const {
-  return stream.writers.contains(caller_) || stream.written_at == opens_;
+  const auto found = stream_offsets_.find(index);
+  return found == stream_offsets_.end() ? 0 : found->second;
 }
 
 /// The kernel answers from its cache, so an open file may be read at any time.
@@ -165,11 +167,8 @@ int FileAccess::write_stream(Inode& file, std::uint64_t offset, std::string_view
   const bool is_appending = (view_.start().streams(*file.stream).flags() & O_APPEND) != 0;
   if (appends != is_appending || (!appends && offset != stream_offset(*file.stream)))
     return view_.refuse(wire::STREAM, kMisusesStream);
-  Stream& stream = streams_[*file.stream];
-  stream.writers.insert(caller_);
-  stream.written_at = opens_;
-  stream.offset = offset + bytes.size();
-  const std::int64_t now_ns = end_change(file, std::max(file.size(), stream.offset), 0, 0);
+  const std::uint64_t end = stream_offsets_[*file.stream] = offset + bytes.size();
+  const std::int64_t now_ns = end_change(file, std::max(file.size(), end), 0, 0);
   view_.log().write_stream(*file.stream, {offset, bytes, appends, now_ns});
   return 0;
 }

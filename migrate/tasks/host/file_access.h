@@ -17,8 +17,6 @@ class FileAccess {
   /// The open that `has_created` a file needs no permission.
   int open(Inode& file, unsigned flags, bool has_created);
   void release(Inode& file);
-  /// Whose calls follow.
-  void set_caller(std::uint32_t thread) { caller_ = thread; }
 
   int read(Inode& file, std::uint64_t offset, std::uint32_t size, std::string& into);
   int write(Inode& file, std::uint64_t offset, std::string_view bytes, bool appends);
@@ -28,9 +26,11 @@ class FileAccess {
   void sync(const Inode& inode);
   int lock(Inode& file, std::uint64_t owner);
 
-  /// The caller learns the file's size and times.
-  void examine(Inode& file);
-  /// The caller learns the offset of a descriptor that it has for writing.
+  /// That thread learns the file's size and times.
+  void examine(Inode& file, std::uint32_t thread);
+  /// It is about to, and perhaps not for their sake.
+  void expect_question(const Inode& file, std::uint32_t thread, Asker asker);
+  /// The task learns the offset of a descriptor that it has for writing.
   void tell_offset(Inode& file);
 
   /// Whether the program of the held process has been executed.
@@ -41,17 +41,6 @@ class FileAccess {
   std::uint64_t measured_streams() const { return measured_streams_; }
 
  private:
-  /// An inherited file that is written, as a rule by other processes too. Its size and offset are
-  /// facts, except where libraries ask by themselves, before their program has written: stdio for
-  /// the size of its buffer, and interpreters for the offsets of all standard streams. A program
-  /// that used those answers would have a race at home, too.
-  struct Stream {
-    std::uint64_t offset = 0;
-    std::set<std::uint32_t> writers{};          // threads, since their last exec
-    std::optional<std::uint64_t> written_at{};  // the count of opens at its last write
-  };
-
-  bool has_written(const Stream& stream) const;
   void note_reading(Inode& file);
   int check_program(const Inode& file);
   int write_stream(Inode& file, std::uint64_t offset, std::string_view bytes, bool appends);
@@ -62,9 +51,9 @@ class FileAccess {
   View& view_;
   std::uint64_t read_bytes_ = 0;
   bool has_executed_ = false;
-  std::uint32_t caller_ = 0;
-  std::uint64_t opens_ = 0, measured_streams_ = 0;
-  std::map<int, Stream> streams_;  // those that have been opened
+  std::uint64_t measured_streams_ = 0;
+  std::map<int, std::uint64_t> stream_offsets_;    // of those that have been opened
+  std::map<std::uint32_t, const Inode*> excused_;  // by thread: whose size it is not after
 };
 
 }  // namespace drover::tasks

@@ -56,7 +56,7 @@ void FuseServer::serve(ByteView request) {
     return;
   }
   reply_.clear();
-  files_.set_caller(caller_ = header.pid);
+  caller_ = header.pid;
   Inode* const inode = view_.inode(std::max<std::uint64_t>(header.nodeid, FUSE_ROOT_ID));
   const int error = inode != nullptr ? answer(header.opcode, *inode) : ESTALE;
   if (in_.failed()) view_.refuse(wire::NODE, "malformed FUSE request");
@@ -71,7 +71,7 @@ int FuseServer::answer(std::uint32_t operation, Inode& inode) {
       return initialize();
     case FUSE_GETATTR:
     case kFuseStatx:
-      files_.examine(inode);
+      files_.examine(inode, caller_);
       view_.settle_number(inode);
       return operation == kFuseStatx ? tell_with_birth(inode) : tell_attributes(inode);
     case FUSE_SETATTR:
@@ -413,10 +413,12 @@ int FuseServer::tell_extended(Inode& inode, bool lists) {
   std::string value;
   if (lists) {
     for (const wire::Attribute& attribute : all) value += attribute.name() + '\0';
-  } else if (name.starts_with(kOffsetAttribute)) {
-    const std::string_view thread = std::string_view(name).substr(sizeof kOffsetAttribute - 1);
-    files_.set_caller(parse_number<std::uint32_t>(thread).value_or(0));
+  } else if (name == kOffsetAttribute) {
     return files_.tell_offset(inode), ENODATA;
+  } else if (name.starts_with(kStatusAttribute) && name.size() > kStatusAttribute.size()) {
+    const auto thread = parse_number<std::uint32_t>(name.substr(kStatusAttribute.size() + 1));
+    files_.expect_question(inode, thread.value_or(0), Asker{name[kStatusAttribute.size()]});
+    return ENODATA;
   } else if (name == kSpliceAttribute) {
     return prepare_splice(inode);
   } else if (name == kFileSystemAttribute) {

@@ -8,6 +8,12 @@
 #include "common/clock.h"
 
 namespace drover::tasks {
+namespace {
+
+constexpr char kMayHaveTimedOut[] =
+    "a time limit may have expired while it waited for home's files";
+
+}  // namespace
 
 HostedTask::HostedTask(const Hosting& hosting, wire::Start start, TaskContact& contact)
     : hosting_(hosting), start_(std::move(start)), contact_(contact) {}
@@ -18,6 +24,7 @@ wire::Outcome HostedTask::run(wire::Log& log) {
   if (!view_.refusal()) serve();
   wire::Outcome outcome = outcome_.value_or(wire::Outcome());
   if (outcome.has_discard()) view_.refuse(outcome.discard().cause(), outcome.discard().why());
+  if (may_have_timed_out_ && !is_signaled_) view_.refuse(wire::TIMER, kMayHaveTimedOut);
   if (!files_.has_executed()) view_.refuse(wire::FILE, "its program has been replaced");
   if (!view_.refusal()) streams_.finish(files_, outcome);
   names_.finish();
@@ -48,6 +55,8 @@ Status HostedTask::launch() {
   return init_->send(encode_message(order), streams_.passed());
 }
 
+// poll(2) looks at the streams after the device, so what was printed before a request is seen with
+// it, and logged first.
 void HostedTask::serve() {
   enum { kInit, kDevice, kHome, kStreams };
   std::vector<pollfd> waits{
@@ -75,7 +84,7 @@ void HostedTask::serve_request() {
     fuse_.serve(std::span(request).first(size));
   else if (errno != EAGAIN && errno != ENOENT && errno != EINTR)
     view_.refuse(wire::NODE, errno_error("read /dev/fuse").message());
-  delay_.add(began, ViewDelay::Clock::now());
+  note_delay(began);
   served_ns_ = now_ns(CLOCK_REALTIME);
 }
 
@@ -93,7 +102,7 @@ void HostedTask::hear_init() {
   else if (message->has_makes_parents())
     names_.note_making_parents(message->makes_parents());
   else if (message->timed_out() && !is_signaled_ && delay_.is_large(ViewDelay::Clock::now()))
-    view_.refuse(wire::TIMER, "a time limit has expired after waits for home's files");
+    view_.refuse(wire::TIMER, kMayHaveTimedOut);
   else if (!fds.empty())
     device_ = std::move(fds.front());
 }
@@ -120,7 +129,13 @@ void HostedTask::hear_home() {
 void HostedTask::take_hints(const wire::Stale& stale) {
   const auto began = ViewDelay::Clock::now();
   view_.take_hints(stale);
-  delay_.add(began, ViewDelay::Clock::now());
+  note_delay(began);
+}
+
+void HostedTask::note_delay(ViewDelay::Clock::time_point since) {
+  const auto now = ViewDelay::Clock::now();
+  delay_.add(since, now);
+  gross_delay_.add(since, now);
 }
 
 // A thread that waits for this one looks asleep.
@@ -135,6 +150,11 @@ void HostedTask::judge(const wire::Sample& sample) {
     view_.refuse(wire::SIZE, "it does little but search directories");
   if (!is_signaled_ && sample.traced_calls() > kFreeTracedCalls + sample.cpu_ns() / kNsOfTracedCall)
     view_.refuse(wire::CALL, "it makes many system calls that are slow in a task");
+  // It goes on until it has fetched what it needs, so that its next attempt is not held up.
+  const bool is_held_up = gross_delay_.is_large(ViewDelay::Clock::now());
+  if (may_have_timed_out_ && !is_held_up && !is_signaled_)
+    view_.refuse(wire::TIMER, kMayHaveTimedOut);
+  may_have_timed_out_ = may_have_timed_out_ || (is_held_up && sample.has_timed_wait());
   if (sample.cpu_ns() > start_.most_cpu_ns() * (is_signaled_ ? 2 : 1))
     view_.refuse(wire::TIME, fmt::format("it needs over {} s of CPU time",
                                          start_.most_cpu_ns() / 1'000'000'000));

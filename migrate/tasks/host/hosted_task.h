@@ -48,6 +48,7 @@ class HostedTask {
   void hear_init();
   void hear_home();
   void take_hints(const wire::Stale& stale);
+  void note_delay(ViewDelay::Clock::time_point since);
   void judge(const wire::Sample& sample);
   FuseServer::Device fuse_device();
 
@@ -63,7 +64,12 @@ class HostedTask {
   std::optional<LocalSocket> init_;
   std::optional<wire::Outcome> outcome_;
   std::int64_t served_ns_ = 0;  // by the wall clock, like samples
-  ViewDelay delay_;
+  /// For a limit that has expired: one that leaves less to spare is missed on a busy home, too.
+  ViewDelay delay_{10, std::chrono::milliseconds(10)};
+  /// For a wait with a timeout, of which it is not known whether it expires. Java and Go always
+  /// have some.
+  ViewDelay gross_delay_{2, std::chrono::milliseconds(50)};
+  bool may_have_timed_out_ = false;
   int idle_samples_ = 0;
   bool is_signaled_ = false;
 };

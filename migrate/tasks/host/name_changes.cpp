@@ -69,11 +69,12 @@ void NameChanges::note_opened(const Inode::Name& name, unsigned flags) {
   Lookup* const lookup = View::lookup_of(*name.directory, name.name);
   Inode& file = *view_.find(*name.directory, name.name);
   file.is_emptied = (flags & O_TRUNC) != 0;
-  if (lookup == nullptr || lookup->created != &file || !lookup->is_first_use() ||
-      (flags & O_EXCL) != 0 || (flags & (O_TRUNC | O_APPEND)) == 0)
-    return;
-  lookup->blind = file.is_emptied ? Lookup::Blind::kTruncated : Lookup::Blind::kAppendedTo;
-  if (file.is_emptied)
+  if ((flags & O_EXCL) != 0 || (flags & (O_TRUNC | O_APPEND)) == 0) return;
+  const bool is_blind = lookup != nullptr && lookup->created == &file && lookup->is_first_use();
+  if (is_blind)
+    lookup->blind = file.is_emptied ? Lookup::Blind::kTruncated : Lookup::Blind::kAppendedTo;
+  // Another process may have been quicker to make a new directory, and to write there.
+  if (file.is_emptied && (is_blind || name.directory->is_new))
     view_.log().set_if_exists(view_.log().find(file.id)->opened_at, wire::Effect::EMPTY);
 }
 

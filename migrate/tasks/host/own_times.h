@@ -32,21 +32,41 @@ class OwnTimes {
       if (std::ranges::binary_search(issued_, in_ns(time))) told_.insert(in_ns(time));
   }
 
+  /// Of a file of home's that the task has met.
+  void note_foreign(const struct stat& status) {
+    for (const timespec& time : {status.st_atim, status.st_mtim, status.st_ctim})
+      if (time.tv_sec >= began_ns_ / 1'000'000'000 && time.tv_sec <= UINT32_MAX)
+        foreign_.insert(in_ns(time));
+  }
+
   /// What a time that the task sets stands for. A copy that has been a floating-point number may be
   /// rounded either way, and then cut to microseconds.
   wire::FileTime meaning_of(const timespec& time) const {
     const auto own = told_.lower_bound(in_ns(time) - kStepNs / 2);
     if (own != told_.end() && *own <= in_ns(time) + kStepNs)
       return file_time(wire::FileTime::COPIED, *own);
-    return file_time(wire::FileTime::CHOSEN, in_ns(time));
+    if (!is_of_clock(time)) return file_time(wire::FileTime::CHOSEN, in_ns(time));
+    const std::int64_t ahead_ns = offset_ns_ + now_ns(CLOCK_MONOTONIC) - now_ns(CLOCK_REALTIME);
+    return file_time(wire::FileTime::COPIED, std::max<std::int64_t>(in_ns(time) + ahead_ns, 0));
   }
 
  private:
   static constexpr std::int64_t kStepNs = 1000;
 
+  /// Java and Node.js touch a file by setting what the clock has just told them, in milliseconds. A
+  /// whole second would lie in the past at home as well.
+  bool is_of_clock(const timespec& time) const {
+    constexpr std::int64_t kRoundingNs = 1'000'000;
+    const auto foreign = foreign_.lower_bound(in_ns(time) - kRoundingNs);
+    return time.tv_nsec != 0 && in_ns(time) >= began_ns_ &&
+           in_ns(time) <= now_ns(CLOCK_REALTIME) + kRoundingNs &&
+           (foreign == foreign_.end() || *foreign > in_ns(time) + kRoundingNs);
+  }
+
+  const std::int64_t began_ns_ = now_ns(CLOCK_REALTIME);
   std::int64_t offset_ns_;
   std::vector<std::int64_t> issued_;
-  std::set<std::int64_t> told_;
+  std::set<std::int64_t> told_, foreign_;
 };
 
 }  // namespace drover::tasks

@@ -94,7 +94,22 @@ void TaskStreams::finish(const FileAccess& files, wire::Outcome& outcome) {
     if (stream.kind() == Stream::OUTPUT_FILE && (stream.flags() & O_APPEND) == 0 &&
         outcome.positions(index) != files.stream_offset(index))
       view_.refuse(wire::STREAM, "it seeks in an inherited file");
+    if (((outcome.measured() >> index) & 1) != 0 && is_written_through_another(index, files))
+      view_.refuse(wire::STREAM, "it asks for the size of a file that it has inherited twice");
   }
+}
+
+/// As after `>> log 2>> log`: the view has a file for each.
+bool TaskStreams::is_written_through_another(int index, const FileAccess& files) const {
+  const wire::FileId id = id_of_file(unpacked<struct stat>(ends_[index].stream->status()));
+  for (int other = 0; other < std::ssize(ends_); ++other) {
+    const Stream& stream = *ends_[other].stream;
+    if (other != index && stream.kind() == Stream::OUTPUT_FILE &&
+        is_file(id, unpacked<struct stat>(stream.status())) &&
+        files.stream_offset(other) != stream.offset())
+      return true;
+  }
+  return false;
 }
 
 Status TaskStreams::open_stream(Stream& stream, Ends& ends) {

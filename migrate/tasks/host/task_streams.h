@@ -37,6 +37,7 @@ class TaskStreams {
     std::uint64_t printed_bytes = 0;
   };
 
+  bool is_written_through_another(int index, const FileAccess& files) const;
   Status open_stream(wire::Stream& stream, Ends& ends);
   static Status open_pipe(Ends& ends);
   static Status open_socket(Ends& ends);

@@ -199,6 +199,10 @@ wire::Log View::finish() {
   for (const Inode& inode : inodes_)
     if (inode.is_listed && numbers_.contains({inode.status.st_ino, false}))
       refuse(wire::FILE, inode.path() + kSharesNumber);
+  // Output comes after the commit, when no lock keeps that of others out of it any more.
+  if (const std::string lock = log_.lock_around_output(facts_.passing(), start_.umask());
+      !lock.empty())
+    refuse(wire::STREAM, "it prints while it holds " + lock + ", which may be a lock");
   return facts_.finish(inodes_);
 }
 
@@ -236,6 +240,7 @@ Inode* View::adopt(Inode& directory, const std::string& name,
   if (inode == nullptr) {
     inode = &add(&directory, name, status);
     inode->home = file;
+    times_.note_foreign(status);
     inode->target = file->name().data();
     inode->is_examined = !S_ISREG(status.st_mode) || file->name().write_error() != 0;
     if (is_of_kernel(file->path())) inode->status.st_ino = spare_number(*inode);

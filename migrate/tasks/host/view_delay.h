@@ -9,24 +9,24 @@ namespace drover::tasks {
 class ViewDelay {
  public:
   using Clock = std::chrono::steady_clock;
-  /// Large is over a tenth of any period that lasts until now, and 10 ms more: a limit that
-  /// leaves less to spare is missed on a busy home, too.
-  static constexpr int kShareDivisor = 10;
-  static constexpr std::chrono::milliseconds kLeast{10};
+
+  /// Large is, of any period that lasts until now, `least` more than one part in `parts`.
+  ViewDelay(int parts, Clock::duration least) : parts_(parts), least_(least) {}
 
   /// The task has waited for the view during that time.
   void add(Clock::time_point from, Clock::time_point until) {
-    excess_ = excess_at(from) + (until - from) - (until - from) / kShareDivisor;
+    excess_ = excess_at(from) + (until - from) - (until - from) / parts_;
     until_ = until;
   }
-  bool is_large(Clock::time_point now) const { return excess_at(now) > kLeast; }
+  bool is_large(Clock::time_point now) const { return excess_at(now) > least_; }
 
  private:
   Clock::duration excess_at(Clock::time_point now) const {
-    return std::max(excess_ - (now - until_) / kShareDivisor, Clock::duration::zero());
+    return std::max(excess_ - (now - until_) / parts_, Clock::duration::zero());
   }
 
-  Clock::duration excess_{0};
+  int parts_;
+  Clock::duration least_, excess_{0};
   Clock::time_point until_;
 };
 

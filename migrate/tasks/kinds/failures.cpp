@@ -16,10 +16,13 @@ bool Failures::allows(const std::string& job, const TaskKind& kind, Clock::time_
 Failures::Verdict Failures::judge(const std::string& job, const TaskKind& kind, int wait_status,
                                   Clock::time_point now) const {
   if (is_known(job, kind, wait_status)) return Verdict::kCommit;
-  for (const auto& [pid, run] : running_)
-    if (run.kind.command == kind.command && run.job == job && run.wait_status == wait_status &&
-        now <= run.due && !is_known(job, kind, kUnsteady))
+  int of_program = 0;
+  for (const auto& [pid, run] : running_) {
+    if (run.job != job || run.wait_status != wait_status || now > run.due) continue;
+    of_program += run.kind.program == kind.program ? 1 : 0;
+    if ((run.kind.command == kind.command || of_program > 1) && !is_known(job, kind, kUnsteady))
       return Verdict::kWait;
+  }
   return Verdict::kRunAgain;
 }
 

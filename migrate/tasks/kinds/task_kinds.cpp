@@ -53,7 +53,8 @@ Seconds TaskKinds::cpu_limit(const TaskKind& kind, bool is_recipe) const {
   return is_recipe ? kLongest : std::min(kLongest, kProbation + find(kind).longest * kSpread);
 }
 
-void TaskKinds::add_task(const TaskKind& kind, const wire::Outcome& outcome, Seconds elapsed) {
+void TaskKinds::add_task(const TaskKind& kind, const wire::Outcome& outcome, Seconds elapsed,
+                         bool recurs) {
   const Seconds used = std::min(kLongest, Seconds(static_cast<double>(outcome.cpu_ns()) / 1e9));
   const Seconds cost = kCostOfTask + std::min(elapsed, kCostOfByte * outcome.bytes());
   const wire::Cause cause = outcome.discard().cause();
@@ -70,7 +71,7 @@ void TaskKinds::add_task(const TaskKind& kind, const wire::Outcome& outcome, Sec
       account->is_long = true;
     } else if (cause == wire::STATUS) {  // Failures lets that happen only once in a job
       account->balance -= cost;
-    } else if (cause == wire::CONFLICT || cause == wire::TIMER) {
+    } else if ((cause == wire::CONFLICT || cause == wire::TIMER) && !recurs) {
       account->balance -= cost + used * kShareOfConflict;
     } else {
       account->balance -= cost + (cause == wire::IDLE ? std::max(used, elapsed) : used);

@@ -44,7 +44,9 @@ class TaskKinds {
   /// The recipes of a build are expected to be short.
   Seconds cpu_limit(const TaskKind& kind, bool is_recipe) const;
 
-  void add_task(const TaskKind& kind, const wire::Outcome& outcome, Seconds elapsed);
+  /// `recurs`: an earlier attempt of its process was discarded for the same reason.
+  void add_task(const TaskKind& kind, const wire::Outcome& outcome, Seconds elapsed,
+                bool recurs = false);
   /// One that was no task, or was discarded, has ended.
   void add_ordinary_run(const TaskKind& kind, Seconds elapsed);
 

@@ -27,16 +27,16 @@ constexpr int kHarmlessCalls[] = {
     // sockets that are connected
     SYS_recvfrom, SYS_recvmsg, SYS_getsockopt, SYS_setsockopt, SYS_getsockname, SYS_getpeername,
     // the view
-    SYS_open, SYS_openat, SYS_openat2, SYS_creat, SYS_stat, SYS_lstat, SYS_fstat, SYS_newfstatat,
-    SYS_statx, SYS_access, SYS_faccessat, SYS_faccessat2, SYS_readlink, SYS_readlinkat,
-    SYS_getdents, SYS_getdents64, SYS_getcwd, SYS_chdir, SYS_fchdir, SYS_mkdir, SYS_mkdirat,
-    SYS_rmdir, SYS_mknod, SYS_mknodat, SYS_unlink, SYS_unlinkat, SYS_rename, SYS_renameat,
-    SYS_renameat2, SYS_link, SYS_linkat, SYS_symlink, SYS_symlinkat, SYS_chmod, SYS_fchmod,
-    SYS_fchmodat, kFchmodat2, SYS_chown, SYS_fchown, SYS_lchown, SYS_fchownat, SYS_utime,
-    SYS_utimes, SYS_futimesat, SYS_utimensat, SYS_truncate, SYS_ftruncate, SYS_fallocate, SYS_fsync,
-    SYS_fdatasync, SYS_sync_file_range, SYS_fadvise64, SYS_readahead, SYS_umask, SYS_getxattr,
-    SYS_lgetxattr, SYS_fgetxattr, SYS_listxattr, SYS_llistxattr, SYS_flistxattr, SYS_setxattr,
-    SYS_lsetxattr, SYS_fsetxattr, SYS_removexattr, SYS_lremovexattr, SYS_fremovexattr,
+    SYS_open, SYS_openat, SYS_openat2, SYS_creat, SYS_stat, SYS_lstat, SYS_access, SYS_faccessat,
+    SYS_faccessat2, SYS_readlink, SYS_readlinkat, SYS_getdents, SYS_getdents64, SYS_getcwd,
+    SYS_chdir, SYS_fchdir, SYS_mkdir, SYS_mkdirat, SYS_rmdir, SYS_mknod, SYS_mknodat, SYS_unlink,
+    SYS_unlinkat, SYS_rename, SYS_renameat, SYS_renameat2, SYS_link, SYS_linkat, SYS_symlink,
+    SYS_symlinkat, SYS_chmod, SYS_fchmod, SYS_fchmodat, kFchmodat2, SYS_chown, SYS_fchown,
+    SYS_lchown, SYS_fchownat, SYS_utime, SYS_utimes, SYS_futimesat, SYS_utimensat, SYS_truncate,
+    SYS_ftruncate, SYS_fallocate, SYS_fsync, SYS_fdatasync, SYS_sync_file_range, SYS_fadvise64,
+    SYS_readahead, SYS_umask, SYS_getxattr, SYS_lgetxattr, SYS_fgetxattr, SYS_listxattr,
+    SYS_llistxattr, SYS_flistxattr, SYS_setxattr, SYS_lsetxattr, SYS_fsetxattr, SYS_removexattr,
+    SYS_lremovexattr, SYS_fremovexattr,
     // memory
     SYS_brk, SYS_mmap, SYS_munmap, SYS_mremap, SYS_mprotect, SYS_madvise, SYS_msync, SYS_mincore,
     SYS_mlock, SYS_munlock, SYS_membarrier, SYS_mbind, SYS_get_mempolicy, SYS_pkey_alloc,
@@ -70,9 +70,12 @@ class FilterCode {
   }
   /// Allows the call if the lower half of that argument has none of the bits.
   void allow_without(int call, std::uint32_t argument, std::uint32_t bits) {
+    allow_if(call, argument, BPF_JSET, bits, false);
+  }
+  void allow_if(int call, std::uint32_t argument, int test, std::uint32_t value, bool result) {
     jump(BPF_JEQ, call, 0, 4);
     load(offsetof(seccomp_data, args) + argument * sizeof(std::uint64_t));
-    jump(BPF_JSET, bits, 1, 0);
+    jump(test, value, result ? 0 : 1, result ? 1 : 0);
     give(SECCOMP_RET_ALLOW);
     give(SECCOMP_RET_TRACE);
   }
@@ -96,6 +99,8 @@ std::vector<sock_filter> task_filter() {
   filter.allow_without(SYS_socketpair, 0, ~std::uint32_t{AF_UNIX});
   filter.allow_without(SYS_sendto, 5, ~0U);  // the length of an address
   filter.allow_without(SYS_lseek, 2, SEEK_CUR);
+  for (const int call : {SYS_fstat, SYS_newfstatat, SYS_statx})
+    filter.allow_if(call, 0, BPF_JGT, STDERR_FILENO, true);
   for (const int call : {SYS_timer_create, SYS_timerfd_create, SYS_clock_nanosleep})
     filter.allow_without(call, 0, CLOCK_REALTIME_ALARM & CLOCK_BOOTTIME_ALARM);
 

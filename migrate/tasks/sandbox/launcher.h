@@ -9,6 +9,7 @@
 #include <array>
 #include <cstdint>
 #include <string>
+#include <string_view>
 
 #include "common/local/socket.h"
 #include "common/process/time/clock_offsets.h"
@@ -21,10 +22,18 @@ inline constexpr char kOwnProc[] = "/proc/.task";
 /// By this extended attribute of any file, the view tells init home's struct statfs. FUSE's own has
 /// neither type nor flags.
 inline constexpr char kFileSystemAttribute[] = "system.drover_statfs";
-/// By asking for these, init tells the view of calls that FUSE does not pass on: the thread whose
-/// ID follows the first asks for its offset in the file, or some thread is about to splice from it.
-inline constexpr char kOffsetAttribute[] = "system.drover_offset.";
+/// By asking for these, init tells the view what FUSE does not pass on: a thread asks for its
+/// offset in the file, or is about to splice from it.
+inline constexpr char kOffsetAttribute[] = "system.drover_offset";
 inline constexpr char kSpliceAttribute[] = "system.drover_splice";
+/// Likewise that it is about to ask for the file's status. An Asker and the thread's ID follow.
+inline constexpr std::string_view kStatusAttribute = "system.drover_status.";
+enum class Asker : char {
+  kProgram = 'p',
+  kStartingProgram =
+      's',  ///< for the first time, as cat(1) and grep(1) do to compare it with their input
+  kLibrary = 'l',
+};
 
 /// In a task's user namespace the job's ID and the throwaway one trade places.
 struct TaskIds {

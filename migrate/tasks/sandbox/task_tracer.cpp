@@ -10,41 +10,14 @@
 #include <algorithm>
 #include <climits>
 
-#include "common/clock.h"
-#include "common/process/proc_stat.h"
 #include "common/process/proc_status.h"
 #include "common/signal_set.h"
 #include "common/text.h"
 #include "migrate/tasks/sandbox/launcher.h"
+#include "migrate/tasks/sandbox/task_threads.h"
 
 namespace drover::tasks {
 namespace {
-
-/// Without init.
-std::vector<pid_t> task_processes() {
-  auto pids = numbered_entries(kOwnProc);
-  if (!pids) return {};
-  std::erase(*pids, 1);
-  return *std::move(pids);
-}
-
-bool has_runnable_thread(pid_t process) {
-  const std::string directory = fmt::format("{}/{}/task", kOwnProc, process);
-  const auto threads = numbered_entries(directory);
-  return !threads || std::ranges::any_of(*threads, [&](pid_t thread) {
-    const auto stat = ProcStat::read(thread, directory);
-    return !stat || (stat->state() != 'S' && stat->state() != 'Z');
-  });
-}
-
-std::uint64_t reaped_cpu_ns() {
-  rusage used{};
-  ::getrusage(RUSAGE_CHILDREN, &used);
-  const std::chrono::nanoseconds time =
-      std::chrono::seconds(used.ru_utime.tv_sec + used.ru_stime.tv_sec) +
-      std::chrono::microseconds(used.ru_utime.tv_usec + used.ru_stime.tv_usec);
-  return time.count();
-}
 
 /// A traced thread is woken even by a signal that it ignores, and these calls then fail (ptrace(2),
 /// "BUGS"). With the kernel's ERESTARTNOHAND they do so only if a handler runs.
@@ -92,18 +65,16 @@ bool may_enforce_time_limit(const siginfo_t& info) {
          (info.si_code == SI_USER && info.si_pid != 1);
 }
 
-/// Whether it is mkdir(1) with -p, and without -v, which would tell what it has found.
+/// Whether it is mkdir(1) with -p, or install(1), which makes directories in no other way.
 bool makes_parents(pid_t process) {
   const auto words = split_words(read_kernel_text(fmt::format("{}/{}/cmdline", kOwnProc, process)),
                                  std::string_view("\0", 1));
-  const auto has_option = [&](char letter, std::string_view name) {
-    return std::ranges::any_of(words, [&](const std::string& word) {
-      return word == name || (word.starts_with('-') && !word.starts_with("--") &&
-                              word.find(letter) != std::string::npos);
-    });
-  };
-  return !words.empty() && (words[0] == "mkdir" || words[0].ends_with("/mkdir")) &&
-         has_option('p', "--parents") && !has_option('v', "--verbose");
+  const std::string program = words.empty() ? "" : words[0].substr(words[0].rfind('/') + 1);
+  return program == "install" ||
+         (program == "mkdir" && std::ranges::any_of(words, [](const std::string& word) {
+            return word == "--parents" || (word.starts_with('-') && !word.starts_with("--") &&
+                                           word.find('p') != std::string::npos);
+          }));
 }
 
 }  // namespace
@@ -145,7 +116,7 @@ MaybeDiscard TaskTracer::follow() {
     }
     if (Clock::now() >= due) {
       wire::FromInit message;
-      *message.mutable_sample() = sample();
+      (*message.mutable_sample() = sample_threads()).set_traced_calls(calls_.count());
       send_local(server_, message);
       due = Clock::now() + kSamplePeriod;
       late_samples += wait_status_ ? 1 : 0;
@@ -250,28 +221,6 @@ void TaskTracer::tell_of_timeout() {
   wire::FromInit message;
   message.set_timed_out(true);
   send_local(server_, message);
-}
-
-wire::Sample TaskTracer::sample() const {
-  wire::Sample sample;
-  sample.set_began_ns(now_ns(CLOCK_REALTIME));
-  std::uint64_t cpu_ns = reaped_cpu_ns(), pages = 0;
-  bool is_runnable = false;
-  const std::vector<pid_t> processes = task_processes();
-  for (const pid_t pid : processes) {
-    const auto stat = ProcStat::read(pid, kOwnProc);
-    if (!stat) continue;
-    for (const auto ticks : {ProcStat::kUserTicks, ProcStat::kSystemTicks,
-                             ProcStat::kChildrenUserTicks, ProcStat::kChildrenSystemTicks})
-      cpu_ns += stat->nanoseconds(ticks);
-    pages += (*stat)[ProcStat::kResidentPages];
-    is_runnable = is_runnable || stat->state() == 'R';
-  }
-  sample.set_cpu_ns(cpu_ns);
-  sample.set_traced_calls(calls_.count());
-  sample.set_rss_bytes(pages * ::getpagesize());
-  sample.set_is_runnable(is_runnable || std::ranges::any_of(processes, has_runnable_thread));
-  return sample;
 }
 
 }  // namespace drover::tasks

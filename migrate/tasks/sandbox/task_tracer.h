@@ -26,7 +26,6 @@ class TaskTracer {
   MaybeDiscard take_stop(pid_t thread, int wait_status);
   MaybeDiscard take_end(pid_t thread, int wait_status);
   MaybeDiscard deliver(const wire::Signal& signal);
-  wire::Sample sample() const;
   MaybeDiscard take_call(pid_t thread);
   MaybeDiscard take_exec(pid_t process);
   void tell_of_timeout();

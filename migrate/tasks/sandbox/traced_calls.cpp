@@ -74,6 +74,10 @@ TracedCalls::Verdict TracedCalls::judge() {
       return judge_group(static_cast<pid_t>(first), static_cast<pid_t>(second));
     case SYS_lseek:
       return announce_offset();
+    case SYS_fstat:
+    case SYS_newfstatat:
+    case SYS_statx:
+      return announce_status();
     case SYS_sendfile:
       return announce_splice(second);
     case SYS_splice:
@@ -155,25 +159,23 @@ TracedCalls::Verdict TracedCalls::judge_group(pid_t process, pid_t group) {
   return Runs{};
 }
 
-/// As they start, Python and Perl ask for the offsets of descriptors 0, 1 and 2 in turn, some
-/// twice.
-bool TracedCalls::probes_standard_streams(int fd) {
-  constexpr int kMostOfOne = 2;
-  Probe& probe = probes_[thread_];
-  const bool repeats = fd == probe.fd && probe.times < kMostOfOne;
-  if (fd > STDERR_FILENO || (fd != probe.fd + 1 && !repeats)) return false;
-  probe = {fd, repeats ? probe.times + 1 : 1};
-  return true;
+TracedCalls::Verdict TracedCalls::announce_offset() {
+  if (!questions_.is_probe_of_offset(thread_, static_cast<int>(registers_.rdi)))
+    announce_if_written(kOffsetAttribute);
+  return Runs{};
 }
 
-/// The link of a descriptor has its access mode (proc_pid_fd(5)).
-TracedCalls::Verdict TracedCalls::announce_offset() {
-  if (probes_standard_streams(static_cast<int>(registers_.rdi))) return Runs{};
-  const std::string path = path_of_descriptor(registers_.rdi);
-  if (struct stat link{}; ::lstat(path.c_str(), &link) < 0 || (link.st_mode & S_IWUSR) == 0)
-    return Runs{};
-  ::getxattr(path.c_str(), (kOffsetAttribute + std::to_string(thread_)).c_str(), nullptr, 0);
+TracedCalls::Verdict TracedCalls::announce_status() {
+  if (const Asker asker = questions_.asker_of_status(thread_, registers_); asker != Asker::kProgram)
+    announce_if_written(fmt::format("{}{}{}", kStatusAttribute, static_cast<char>(asker), thread_));
   return Runs{};
+}
+
+/// Of the first argument. The link of a descriptor has its access mode (proc_pid_fd(5)).
+void TracedCalls::announce_if_written(const std::string& attribute) const {
+  const std::string path = path_of_descriptor(registers_.rdi);
+  if (struct stat link{}; ::lstat(path.c_str(), &link) == 0 && (link.st_mode & S_IWUSR) != 0)
+    ::getxattr(path.c_str(), attribute.c_str(), nullptr, 0);
 }
 
 /// The view answers by giving the file a size, which the kernel learns from the stat(2).

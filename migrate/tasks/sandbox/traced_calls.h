@@ -4,9 +4,9 @@
 
 #include <sys/user.h>
 
-#include <map>
 #include <variant>
 
+#include "migrate/tasks/sandbox/library_questions.h"
 #include "migrate/tasks/task.h"
 
 namespace drover::tasks {
@@ -19,7 +19,7 @@ class TracedCalls {
   /// Of a thread in a seccomp stop, which the caller resumes.
   MaybeDiscard take(pid_t thread);
   /// That thread has executed a program, or has ended.
-  void forget(pid_t thread) { probes_.erase(thread); }
+  void forget(pid_t thread) { questions_.forget(thread); }
   /// Then a process may die of SIGKILL without the node's doing.
   bool has_killed() const { return has_killed_; }
   /// Whether the first process leads a process group.
@@ -28,10 +28,6 @@ class TracedCalls {
 
  private:
   struct Runs {};
-  /// How far a program has got in asking for the offsets of its standard streams.
-  struct Probe {
-    int fd = -1, times = 0;
-  };
   /// The number is a result in place of the kernel's.
   using Verdict = std::variant<Runs, long, wire::Discard>;
 
@@ -39,8 +35,9 @@ class TracedCalls {
   Verdict about_process(std::uint64_t pid) const;
   Verdict judge_kill();
   Verdict judge_group(pid_t process, pid_t group);
-  bool probes_standard_streams(int fd);
   Verdict announce_offset();
+  Verdict announce_status();
+  void announce_if_written(const std::string& attribute) const;
   Verdict announce_splice(std::uint64_t source) const;
   Verdict judge_limit(std::uint64_t resource, std::uint64_t new_at, std::uint64_t old_at);
   Verdict judge_lock() const;
@@ -58,7 +55,7 @@ class TracedCalls {
   pid_t last_pid_;
   bool has_killed_ = false, leads_group_ = start_.group() == start_.pid();
   std::uint64_t count_ = 0;
-  std::map<pid_t, Probe> probes_;  // by thread
+  LibraryQuestions questions_;
   pid_t thread_ = 0;
   user_regs_struct registers_{};
 };

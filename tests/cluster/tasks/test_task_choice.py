@@ -98,10 +98,14 @@ def test_a_desktop_login_has_tasks_and_a_sandbox_is_told_why_not(office: TaskLab
     assert "none: task: it runs in a container or sandbox" in office.lab.out("n1", ["mosstat", "--last"])
 
 
-def test_a_time_limit_within_a_task_does_not_count_the_link(lab: Callable[..., Lab]) -> None:
+@pytest.mark.parametrize("grade", [
+    "timeout 1.5 python3 ../solve > /dev/null && echo OK",
+    "python3 ../solve | bash -c \"read -t 1.5 && echo OK; cat\"",
+], ids=["signal", "wait"])
+def test_a_time_limit_within_a_task_does_not_count_the_link(lab: Callable[..., Lab], grade: str) -> None:
     office = TaskLab(lab, report_cpus="1,8", rtt=4)
-    script = """echo 'import asyncio, decimal, unittest, email.message, csv' > ../solve
-        each 2 2 'timeout 1.5 python3 ../solve && echo OK || echo TIMEOUT'"""
+    script = f"""echo 'import asyncio, decimal, unittest, email.message, csv; print()' > ../solve
+        each 2 2 '{grade}; true'"""
     assert run(office, script, "mosrun --tasks=all")[:2] == ["OK", "OK"]
     assert any("(timer)" in one.why for one in office.log.attempts())
 

@@ -36,7 +36,20 @@ CASES = [
     case("offset-in-inherited-file", SOME_COMMITTED, ADD + LATE.format(other="echo other >> pack") +
          "late one 'python3 -IS ../add 1 inherited; burn 0.6' 3>> pack | look_up"),
     case("interpreters-share-an-output-file", COMMITTED, """echo 'print("line")' > ../say
-        each 8 4 'echo first; python3 -IS ../say; perl -le "print 1"; cat ../say' > out; sort -o out out"""),
+        each 8 4 'cat ../say; python3 -IS ../say; perl -le "print 1"' > out; sort -o out out"""),
+    case("stdio-shares-files", COMMITTED, """echo > log; seq 99 > in
+        each 8 4 'echo first >&2; wc -l < in; cksum in >> log; burn 0.05' > out 2>&1; sort -o out out"""),
+    case("size-of-inherited-file", SOME_COMMITTED, """echo > log
+        each 1 1 'echo record; stat -Lc %s /dev/fd/3 3>&1 >> sizes; burn 0.6' >> log &
+        [ -z "$run" ] && wait || sleep 0.3; size=$(stat -c %s log); echo other >> log; wait
+        [ $(cat sizes) = $((size == 1 ? 14 : 8)) ] && rm log sizes"""),
+    case("offset-in-a-file-inherited-twice", DISCARDED, """echo > log
+        in_perl 'syswrite STDERR, "a"; syswrite STDOUT, "b"; print sysseek STDOUT, 0, 1' >> log 2>> log"""),
+    case("output-under-a-lock", DISCARDED, "one 'mkdir lock; echo alone; rmdir lock' | cat"),
+    case("output-beside-temporary-files", COMMITTED,
+         "one 't=$(mktemp -d); seq 999 > scratch; echo busy; rm -r $t scratch' | cat"),
+    case("time-from-the-clock", COMMITTED, """one 'echo > old; echo > stamp; burn 0.05
+        touch -d $(date +@%s.%N) stamp; echo > new'; ls -t"""),
     case("consumer-removes-inputs", COMMITTED, """for i in $(seq 12); do seq 99999 > in$i; done; ls in* |
         $run xargs -n4 -P3 task -c 'for f; do gzip -n1 < $f > $f.gz && echo $f; done' - | perl -nle unlink"""),
     case("directory-swapped-in", COMMITTED, """mkdir out; one '[ -x out/run ] ||

@@ -57,7 +57,11 @@ TEST_F(FailuresTest, ASecondRunThatDiffersEndsTheTasksOfItsKindAndIsTold) {
 }
 
 TEST_F(FailuresTest, WhatTwoCommandsShowHoldsForTheirProgram) {
-  for (const char* file : {"a", "b"}) end(begin(solver(file), kSatisfiable, 10));
+  const pid_t first = begin(solver("a"), kSatisfiable, 10),
+              second = begin(solver("b"), kSatisfiable, 10);
+  EXPECT_EQ(failures_.judge("job", solver("c"), kSatisfiable, now_), kWait);
+  end(first);
+  end(second);
   EXPECT_EQ(failures_.judge("job", solver("c"), kSatisfiable, now_), kCommit);
   for (const char* file : {"a", "b"}) end(begin(solver(file), kUnsatisfiable, 0));
   EXPECT_FALSE(failures_.allows("job", solver("c"), now_));

@@ -105,7 +105,7 @@ TEST_F(ViewTest, AListingAfterOwnChangesIsNotSpoiledByThem) {
 TEST_F(ViewTest, OverwritingWithoutReadingIsNoConflict) {
   put("old", "at first");
   for (const char* name : {"old", "new"}) {
-    files_.examine(write(name, kOverwrite, "task"));
+    files_.examine(write(name, kOverwrite, "task"), 2);
     put(name, "another process");
     EXPECT_FALSE(hint(path(name)));
   }
@@ -181,7 +181,7 @@ TEST_F(ViewTest, FilesAndDirectoriesGetTheTimeOfTheCommitInTheirOrder) {
     if (i % 3 == 0)
       make_directory(order.back());
     else
-      files_.examine(write(order.back(), kOverwrite, "1"));
+      files_.examine(write(order.back(), kOverwrite, "1"), 2);
   }
   const std::string around =
       "../" + std::filesystem::path(directory_).filename().string() + "-time";
@@ -235,7 +235,7 @@ TEST_F(ViewTest, FilesKeepTheirInodeNumbersOrTheTaskIsDiscarded) {
 
 TEST(ViewDelay, IsLargeOnlySoonAfterWaitsForTheView) {
   using namespace std::chrono_literals;
-  ViewDelay delay;
+  ViewDelay delay(10, 10ms);
   auto now = ViewDelay::Clock::now();
   for (int i = 0; i < 1000; ++i, now += 20ms) delay.add(now, now + 1ms);
   EXPECT_FALSE(delay.is_large(now));
