@@ -105,13 +105,24 @@ def test_a_lock_is_held_during_the_commit(task_lab: TaskLab) -> None:
 @pytest.mark.parametrize("script, at_home", [
     ("one ': > a; [ -e b ] || echo task won'", "touch b"),
     ("one 'set -C; : > a; echo task > b'", "set -C; echo home > b"),
-    ("echo 1 > b; one 'read n < b; echo $n > a'", "echo 2 > b"),
+    ("echo 1 > b; one ': > c; read n < b; echo $n > a'", "echo 2 > b"),
     ("echo 1 > b; one ': > a; read n < b; echo $n$n > b'", "echo 2 >> b"),
 ], ids=["missing-name", "name-taken", "input", "updated-file"])
 def test_an_overtaken_commit_fails_and_names_the_file(task_lab: TaskLab, script: str, at_home: str) -> None:
     job = in_its_commit(task_lab, script)
     task_lab.out(at_home)
     assert_fails(task_lab, job, "b")
+
+
+@pytest.mark.parametrize("script, at_home", [
+    ("echo 1 > b; one 'read n < b; echo $n > a; echo done > c'", "rm b"),
+    ("one ': > a; mkdir -p b/d; echo > b/d/c'", "mkdir -p b/d; touch b/d/c"),
+    ("one ': > a; echo > b; ls'", "touch other"),
+], ids=["input-removed", "mkdir-p", "other-name"])
+def test_a_commit_outlasts_what_is_no_change_of_its_data(task_lab: TaskLab, script: str, at_home: str) -> None:
+    job = in_its_commit(task_lab, script)
+    task_lab.out(at_home)
+    assert (job.communicate(timeout=60)[1], job.returncode) == ("", 0), task_lab.log.attempts()
 
 
 def test_a_commit_that_runs_out_of_disk_names_the_file(task_lab: TaskLab) -> None:
