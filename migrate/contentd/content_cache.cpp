@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <utility>
 #include <vector>
 
 #include "common/clock.h"
@@ -60,12 +61,6 @@ void remove_if_abandoned(int directory, const std::string& name) {
 std::string private_scope(const std::string& home, std::uint32_t uid) {
   return "u" + std::to_string(uid) + "-" + home;
 }
-
-struct ContentCache::Stored {
-  std::int64_t used_ns;
-  std::uint64_t size;
-  std::string name;
-};
 
 Result<ContentCache> ContentCache::open(const std::string& directory, std::uint64_t limit_bytes) {
   const std::string what = "cache " + directory;
@@ -199,24 +194,33 @@ void ContentCache::for_each_file(Each each) const {
 
 void ContentCache::count() {
   used_ = 0;
-  for_each_file([&](const Stored& stored) { used_ += stored.size; });
+  oldest_last_.clear();
+  for_each_file([&](Stored stored) {
+    used_ += stored.size;
+    oldest_last_.push_back(std::move(stored));
+  });
+  std::ranges::sort(oldest_last_, std::greater{}, &Stored::used_ns);
 }
 
+// A count looks at every file, so one serves until all that it has found is gone or was used again.
+// What was stored or used since is younger than any of those.
 void ContentCache::make_room(std::uint64_t bytes) {
-  const auto fits = [&] { return used_ + bytes <= limit_; };
-  if (fits()) return;
-  // Another program may have changed the cache since we counted.
-  std::vector<Stored> all;
-  for_each_file([&](Stored stored) { all.push_back(std::move(stored)); });
-  used_ = 0;
-  for (const Stored& stored : all) used_ += stored.size;
-  std::sort(all.begin(), all.end(),
-            [](const Stored& a, const Stored& b) { return a.used_ns < b.used_ns; });
-  for (const Stored& stored : all) {
-    if (fits()) return;
-    if (unlinkat(directory_.get(), stored.name.c_str(), 0) < 0 && errno != ENOENT) continue;
-    verified_.erase(stored.name);
-    used_ -= stored.size;
+  for (bool has_counted = false; used_ + bytes > limit_;) {
+    if (oldest_last_.empty()) {
+      if (std::exchange(has_counted, true)) return;
+      count();
+      continue;
+    }
+    const Stored stored = std::move(oldest_last_.back());
+    oldest_last_.pop_back();
+    struct stat status {};
+    if (fstatat(directory_.get(), stored.name.c_str(), &status, AT_SYMLINK_NOFOLLOW) != 0) {
+      oldest_last_.clear();  // another program has changed the cache
+    } else if (in_ns(status.st_mtim) == stored.used_ns &&
+               unlinkat(directory_.get(), stored.name.c_str(), 0) == 0) {
+      verified_.erase(stored.name);
+      used_ -= stored.size;
+    }
   }
 }
 

@@ -20,6 +20,7 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <vector>
 
 #include "common/owned_fd.h"
 #include "common/result.h"
@@ -62,7 +63,11 @@ class ContentCache {
     std::int64_t modified_ns = 0, changed_ns = 0;
     bool operator==(const Stamp&) const = default;
   };
-  struct Stored;
+  struct Stored {
+    std::int64_t used_ns = 0;
+    std::uint64_t size = 0;
+    std::string name;
+  };
 
   ContentCache(OwnedFd directory, std::uint64_t limit)
       : directory_(std::move(directory)), limit_(limit) {}
@@ -83,6 +88,7 @@ class ContentCache {
   std::uint64_t used_ = 0;
   std::uint64_t filling_ = 0;  ///< bytes announced by unfinished fillings
   std::map<std::string, Stamp> verified_;
+  std::vector<Stored> oldest_last_;  ///< as they were at the last count
 };
 
 /// A content on its way into the cache. Must not outlive it.

@@ -3,6 +3,7 @@
 #include <fcntl.h>
 #include <gtest/gtest.h>
 #include <sched.h>
+#include <sys/inotify.h>
 #include <sys/mman.h>
 #include <sys/mount.h>
 #include <sys/resource.h>
@@ -310,6 +311,22 @@ TEST_F(ContentCacheTest, removes_what_was_used_longest_ago_to_stay_under_the_lim
   ASSERT_TRUE(put_into(cache, some_bytes(900'000, 11)));
   EXPECT_EQ(stored_bytes(), 900'000u);
   EXPECT_TRUE(read_all(**mapped) == contents[0]) << "removed but still in use";
+}
+
+TEST_F(ContentCacheTest, a_full_cache_is_not_listed_anew_for_each_content) {
+  constexpr unsigned kFiles = 100, kSize = 100;
+  ContentCache cache = open(std::uint64_t{kFiles} * kSize);
+  for (unsigned i = 0; i < kFiles; ++i) ASSERT_TRUE(put_into(cache, some_bytes(kSize, i)));
+  const OwnedFd events(inotify_init1(IN_NONBLOCK | IN_CLOEXEC));
+  ASSERT_GE(inotify_add_watch(events.get(), directory_.c_str(), IN_ACCESS), 0);
+  unsigned listings = 0;
+  for (unsigned i = kFiles; i < 3 * kFiles; ++i) {
+    ASSERT_TRUE(put_into(cache, some_bytes(kSize, i)));
+    std::array<char, 4096> room{};
+    listings += read(events.get(), room.data(), room.size()) > 0 ? 1 : 0;
+  }
+  EXPECT_LE(listings, 3U);
+  EXPECT_EQ(files(), kFiles);
 }
 
 TEST_F(ContentCacheTest, removes_nothing_for_what_is_not_whole_or_false) {
