@@ -30,11 +30,31 @@ constexpr std::uint64_t kRecordOffset = sizeof kReturningCode;
 constexpr std::uint64_t kWayBackOffset = 2;
 constexpr std::uint64_t kSize = kRecordOffset + sizeof(Record);
 
+struct VdsoImage {
+  ForeignRange range;
+  Bytes bytes;
+};
+
+/// To read a process's mappings takes as long as they are many, and each of its threads may need a
+/// call. So its vDSO is first looked for where the last one was.
+Result<VdsoImage> find_vdso_image(const ForeignMemory& memory, std::optional<ForeignRange> known) {
+  thread_local VdsoImage last;
+  if (!known && !last.bytes.empty()) {
+    Bytes now(last.bytes.size());
+    if (memory.read(last.range.start, now) && now == last.bytes) return last;
+  }
+  DROVER_TRY(const ForeignRange range,
+             known ? Result<ForeignRange>(*known) : vdso_of(memory.pid()));
+  Bytes bytes(range.size());
+  DROVER_CHECK(memory.read(range.start, bytes));
+  last = {range, std::move(bytes)};
+  return last;
+}
+
 Result<ForeignAddress> find_room(const ForeignMemory& memory, std::optional<ForeignRange> known) {
   constexpr std::uint64_t kAlignment = 16;
-  DROVER_TRY(const ForeignRange vdso, known ? Result<ForeignRange>(*known) : vdso_of(memory.pid()));
-  Bytes image(vdso.size());
-  DROVER_CHECK(memory.read(vdso.start, image));
+  DROVER_TRY(const VdsoImage found, find_vdso_image(memory, known));
+  const auto& [vdso, image] = found;
   DROVER_TRY(const std::uint64_t loaded, loaded_size(image));
   const std::uint64_t offset = (loaded + kAlignment - 1) / kAlignment * kAlignment;
   if (offset + kSize > vdso.size())

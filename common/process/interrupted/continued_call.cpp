@@ -38,6 +38,19 @@ static_assert(sizeof(Head) <= kPageSize);
 
 constexpr ForeignRange range_of(ForeignAddress mapping) { return {mapping, mapping + kSize}; }
 
+bool has_magic(const ForeignMemory& memory, ForeignAddress at) {
+  const auto magic = memory.read_record<std::array<char, 16>>(at);
+  return magic && *magic == kMagic;
+}
+
+/// Those that were last found or made, and are still there. To read a process's mappings takes as
+/// long as they are many, and each of its threads may be in a call.
+std::vector<ForeignAddress>& known_mappings(const ForeignMemory& memory) {
+  thread_local std::vector<ForeignAddress> known;
+  std::erase_if(known, [&](ForeignAddress at) { return !has_magic(memory, at); });
+  return known;
+}
+
 Result<std::vector<ForeignAddress>> find_mappings(const ForeignMemory& memory) {
   DROVER_TRY(const std::string maps,
              read_proc_file("/proc/" + std::to_string(memory.pid()) + "/maps"));
@@ -49,8 +62,7 @@ Result<std::vector<ForeignAddress>> find_mappings(const ForeignMemory& memory) {
                            area.range.size() % kSize == 0;
     if (!like_ours) continue;
     for (ForeignAddress at = area.range.start; at < area.range.end; at = at + kSize) {
-      const auto magic = memory.read_record<std::array<char, 16>>(at);
-      if (!magic || *magic != kMagic) break;
+      if (!has_magic(memory, at)) break;
       found.push_back(at);
     }
   }
@@ -87,29 +99,41 @@ std::optional<std::size_t> choose_page(const Head& head, std::uint64_t thread,
   return own < kPagesOfThread && unused ? unused : own >= kPagesOfThread ? oldest : std::nullopt;
 }
 
+/// In the first of the mappings that has one for it.
+Result<std::optional<ContinuationPage>> take_page(const ForeignMemory& memory,
+                                                  const std::vector<ForeignAddress>& mappings,
+                                                  std::uint64_t thread, std::uint64_t stack) {
+  for (const ForeignAddress mapping : mappings) {
+    DROVER_TRY(Head head, memory.read_record<Head>(mapping));
+    const auto page = choose_page(head, thread, stack);
+    if (!page) continue;
+    head.pages[*page] = {thread, stack, ++head.used};
+    DROVER_CHECK(memory.write_record(mapping, head));
+    return std::optional(ContinuationPage{mapping + (1 + *page) * kPageSize, false});
+  }
+  return std::optional<ContinuationPage>();
+}
+
 }  // namespace
 
 Result<ContinuationPage> continuation_page(pid_t tid, const Registers& registers,
                                            const ForeignMemory& memory, Injection& injection) {
+  DROVER_TRY(const bool in_use, is_continued(registers, memory));
+  if (in_use) return ContinuationPage{ForeignAddress(registers.rip / kPageSize * kPageSize), true};
   const auto thread = static_cast<std::uint64_t>(tid);
-  DROVER_TRY(std::vector<ForeignAddress> mappings, find_mappings(memory));
-  const ForeignAddress at(registers.rip);
-  for (const ForeignAddress mapping : mappings) {
-    if (range_of(mapping).contains(at)) return ContinuationPage{at - at.value() % kPageSize, true};
+  std::vector<ForeignAddress>& mappings = known_mappings(memory);
+  DROVER_TRY(auto page, take_page(memory, mappings, thread, registers.rsp));
+  if (!page) {
+    DROVER_TRY(mappings, find_mappings(memory));
+    DROVER_TRY(page, take_page(memory, mappings, thread, registers.rsp));
   }
-  for (std::size_t i = 0; i < kMostMappings; ++i) {
-    if (i == mappings.size()) {
-      DROVER_TRY(const ForeignAddress made, make_mapping(memory, injection));
-      mappings.push_back(made);
-    }
-    DROVER_TRY(Head head, memory.read_record<Head>(mappings[i]));
-    const auto page = choose_page(head, thread, registers.rsp);
-    if (!page) continue;
-    head.pages[*page] = {thread, registers.rsp, ++head.used};
-    DROVER_CHECK(memory.write_record(mappings[i], head));
-    return ContinuationPage{mappings[i] + (1 + *page) * kPageSize, false};
+  if (!page && mappings.size() < kMostMappings) {
+    DROVER_TRY(const ForeignAddress made, make_mapping(memory, injection));
+    mappings.push_back(made);
+    DROVER_TRY(page, take_page(memory, {made}, thread, registers.rsp));
   }
-  return unmovable("too many threads with continued system calls");
+  if (!page) return unmovable("too many threads with continued system calls");
+  return *page;
 }
 
 Registers in_continued_call(const Registers& arguments, const ContinuationPage& page,
@@ -129,10 +153,18 @@ std::chrono::nanoseconds bounded(const timespec& time) {
 }
 
 Result<bool> is_continued(const Registers& registers, const ForeignMemory& memory) {
-  DROVER_TRY(const auto mappings, find_mappings(memory));
-  return std::ranges::any_of(mappings, [&](ForeignAddress mapping) {
+  const auto is_in = [&](ForeignAddress mapping) {
     return range_of(mapping).contains(ForeignAddress(registers.rip));
-  });
+  };
+  std::vector<ForeignAddress>& mappings = known_mappings(memory);
+  if (std::ranges::any_of(mappings, is_in)) return true;
+  // The code of each page begins with it, and hardly any other page does.
+  constexpr std::uint16_t kSyscallOpcode = 0x050f;
+  const auto first =
+      memory.read_record<std::uint16_t>(ForeignAddress(registers.rip / kPageSize * kPageSize));
+  if (first && *first != kSyscallOpcode) return false;
+  DROVER_TRY(mappings, find_mappings(memory));
+  return std::ranges::any_of(mappings, is_in);
 }
 
 }  // namespace drover

@@ -1,7 +1,11 @@
 #include "common/process/interrupted/continued_call.h"
 
+#include <sys/mman.h>
+
 #include <set>
 
+#include "common/kernel_file.h"
+#include "common/process/proc_status.h"
 #include "tests/unit/traced_child.h"
 
 namespace drover::continued_call_test {
@@ -29,6 +33,31 @@ TEST(ContinuedCall, OfEveryThreadHasAPageThatIsItsOwn) {
   const auto again = continuation_page(kThreads, *registers, child.memory(), *injection);
   ASSERT_TRUE(again);
   EXPECT_TRUE(pages.contains(again->start.value()));
+}
+
+TEST(ContinuedCall, TheMappingsAreNotReadAnewForEachThread) {
+  constexpr pid_t kThreads = 100;
+  TracedChild child([] {
+    for (int i = 0; i < 4000; ++i)
+      static_cast<void>(mmap(nullptr, kPageSize, i % 2, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0));
+    return pause();
+  });
+  child.await_sleep();
+  child.seize();
+  child.interrupt();
+  const auto bytes_read = [] {
+    return ProcStatus(read_kernel_text("/proc/thread-self/io")).decimal("rchar").value_or(0);
+  };
+  const std::size_t of_maps =
+      read_kernel_text("/proc/" + std::to_string(child.pid()) + "/maps").size();
+  const std::uint64_t before = bytes_read();
+  for (pid_t tid = 1; tid <= kThreads; ++tid) {
+    const auto registers = child.thread().registers();
+    auto injection = Injection::returning(child.thread(), child.memory());
+    ASSERT_TRUE(registers && injection);
+    ASSERT_TRUE(continuation_page(tid, *registers, child.memory(), *injection));
+  }
+  EXPECT_LT(bytes_read() - before, kThreads / 10 * of_maps);
 }
 
 }  // namespace drover::continued_call_test
