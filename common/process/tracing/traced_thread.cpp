@@ -7,6 +7,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <array>
 #include <cstdlib>
 #include <string_view>
@@ -246,7 +247,17 @@ Result<std::vector<siginfo_t>> TracedThread::queued_signals(std::uint32_t flags)
     if (n < 0) return errno_error(with_tid("read the pending signals of", tid_));
     all.insert(all.end(), some.begin(), some.begin() + n);
     if (n < kAtOnce) return all;
+    keep_alive();
   }
+}
+
+bool TracedThread::may_have_queued_signals() const {
+  return std::ranges::any_of(std::array{0U, unsigned{PTRACE_PEEKSIGINFO_SHARED}},
+                             [this](unsigned flags) {
+                               siginfo_t first{};
+                               __ptrace_peeksiginfo_args from{0, flags, 1};
+                               return ptrace(PTRACE_PEEKSIGINFO, tid_, &from, &first) != 0;
+                             });
 }
 
 Result<siginfo_t> TracedThread::signal_info() const {
@@ -373,8 +384,7 @@ Result<bool> fault_waits(pid_t tid) {
                                  signal_bit(SIGTRAP) | signal_bit(SIGFPE) | signal_bit(SIGSYS);
   // Usually it is stopped and no signal is queued, which is far cheaper to ask than /proc.
   const TracedThread thread = TracedThread::born_traced(tid);
-  const auto own = thread.own_pending_signals(), shared = thread.shared_pending_signals();
-  if (own && own->empty() && shared && shared->empty()) return false;
+  if (!thread.may_have_queued_signals()) return false;
   DROVER_TRY(const SignalMask pending, pending_signals(tid));
   if ((pending & kFaults) == 0) return false;
   DROVER_TRY(const SignalMask mask, blocked_signals(tid));

@@ -113,6 +113,9 @@ class TracedThread {
   Result<std::vector<siginfo_t>> own_pending_signals() const { return queued_signals(0); }
   /// Those that wait for the process.
   Result<std::vector<siginfo_t>> shared_pending_signals() const;
+  /// False if both queues are empty. To read them takes quadratic time: the kernel walks a queue
+  /// anew for each entry (ptrace_peek_siginfo in kernel/ptrace.c).
+  bool may_have_queued_signals() const;
   Result<siginfo_t> signal_info() const;
   /// At the delivery of `signal`: whether it is a SIGSTOP to pid 1 from its own namespace. That
   /// arrives only because the thread is traced (sig_ignored() in the kernel's kernel/signal.c).

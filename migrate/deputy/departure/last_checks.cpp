@@ -5,12 +5,15 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
+#include "common/process/inner_ids.h"
 #include "common/process/proc_status.h"
 #include "common/process/threads/robust_list.h"
 #include "common/process/threads/thread_list.h"
 #include "common/process/user_namespace.h"
 #include "migrate/image/image.h"
 #include "migrate/process_status.h"
+#include "remote-syscall/cpu_clock_id.h"
+#include "remote-syscall/home/timers/timers_of_process.h"
 
 namespace drover {
 namespace {
@@ -55,6 +58,26 @@ Status check_running_threads(pid_t pid) {
     if (tid == pid) continue;
     const Status shares = check_shares_files(pid, tid);
     if (!shares && is_alive(tid) && is_alive(pid)) return shares.error();
+  }
+  return {};
+}
+
+// The kernel counts only the signals and timers of the user.
+Status check_signal_queues(pid_t pid) {
+  constexpr std::uint64_t kMostQueued = 8192;
+  const auto status = ProcStatus::read(pid);
+  if (!status || status->decimal("SigQ").value_or(0) <= kMostQueued) return {};
+  SignalMask pending = 0;
+  DROVER_TRY(const auto tids, threads_of(pid));
+  for (const pid_t tid : tids)
+    if (const auto its = pending_signals(tid)) pending |= *its;
+  const auto timers = timers_of(pid);
+  if (!timers) return {};  // they stay the kernel's
+  const pid_t inner_pid = InnerIds::of(pid).pid;
+  for (const ListedTimer& timer : *timers) {
+    if (timer.signal >= 1 && timer.signal <= kSignalCount &&
+        (pending & signal_bit(timer.signal)) != 0 && own_cpu_clock(timer.clock, inner_pid, 0))
+      return unmovable("it has too many pending signals, one of which may be a CPU-time timer's");
   }
   return {};
 }

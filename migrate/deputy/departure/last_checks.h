@@ -20,6 +20,10 @@ Status check_may_leave(const std::list<LeavingThread>& threads, const order::Out
 /// What of that can be told while it runs, before anything is paid for the move.
 Status check_running_threads(pid_t pid);
 
+/// If the signal of a CPU-time timer may be pending, the queues have to be read while the process
+/// stands still. The kernel takes quadratic time for that, so they must not be long.
+Status check_signal_queues(pid_t pid);
+
 /// /proc does not show whether a container's root protects its memory.
 Status check_dumpable_in_container(Injection& injection, pid_t pid);
 

@@ -150,6 +150,7 @@ Status Outbound::send_in_advance() {
   DROVER_TRY(auto areas, read_memory_areas(pid_));
   DROVER_TRY(vdso_, find_vdso(areas));  // first: what fails after it may fail for an execve
   DROVER_CHECK(check_running_threads(pid_));
+  DROVER_CHECK(check_signal_queues(pid_));
   DROVER_CHECK(check_memory(areas));
   DROVER_CHECK(send_identity());
   DROVER_CHECK(contents_.send_ahead(areas, [this]() -> Result<std::vector<MemoryArea>> {

@@ -61,9 +61,7 @@ std::optional<SemaphoreState> HomeSemaphores::read_asked(const HollowThread& thr
   const auto again = process_->memory->read_record<SemaphoreState>(at);
   if (!state || !again || *state != *again) return std::nullopt;
   // A signal that was sent before a post is handled before the post is seen.
-  const auto own = thread.thread().own_pending_signals();
-  const auto shared = thread.thread().shared_pending_signals();
-  return own && shared && own->empty() && shared->empty() ? std::optional(*state) : std::nullopt;
+  return thread.thread().may_have_queued_signals() ? std::nullopt : std::optional(*state);
 }
 
 }  // namespace drover

@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <cstring>
+#include <deque>
 #include <span>
 
 #include "common/process/memory/memory_map.h"
@@ -159,8 +160,11 @@ Status ReturnedSignals::take_out(Injection& injection, Kind& kind) const {
   keep_found(kind, kind.others, taken);
   auto& others = kind.others.signals;
   for (const Sent& signal : taken) {
-    const auto earlier = std::ranges::find_if(
-        others, [&](const Sent& other) { return are_of_one_timer(other.info, signal.info); });
+    const auto is_earlier = [&](const Sent& other) {
+      return are_of_one_timer(other.info, signal.info);
+    };
+    const auto earlier =
+        signal.info.si_code == SI_TIMER ? std::ranges::find_if(others, is_earlier) : others.end();
     if (earlier == others.end()) {
       others.push_back(signal);
     } else {
@@ -174,7 +178,8 @@ Status ReturnedSignals::take_out(Injection& injection, Kind& kind) const {
 /// there are now: a timer may send again what is taken from it, faster than we take it.
 Result<std::vector<ReturnedSignals::Sent>> ReturnedSignals::take(Injection& injection,
                                                                  const Kind& kind) const {
-  DROVER_TRY(auto waiting, pending(kind));
+  DROVER_TRY(const auto listed, pending(kind));
+  std::deque waiting(listed.begin(), listed.end());  // they come in this order, as a rule
   const std::size_t all = waiting.size();
   std::vector<Sent> taken;
   for (std::size_t from = 0; from < all; from += kMostInARow) {

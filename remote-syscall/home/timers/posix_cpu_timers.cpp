@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <ranges>
 #include <set>
 
 #include "common/log.h"
@@ -62,63 +63,98 @@ Status PosixCpuTimers::adopt(InjectedTimerCalls& p) {
   if (!list)
     log_warn("cannot list the timers of process {}: {}", clocks_.pid(), list.error().message());
   const std::vector<ListedTimer> listed = list ? *std::move(list) : std::vector<ListedTimer>();
-  SignalMask sent = 0;
-  for (const ListedTimer& one : listed) sent |= bit_of_timer(one.signal);
-  DROVER_TRY(const std::set<int> pending, pending_timers(threads_, sent));
-  std::erase_if(timers_, [&](const auto& known) {
-    return std::ranges::find(listed, known.first, &ListedTimer::id) == listed.end();
-  });
+  std::map<int, PosixTimer> known = std::exchange(timers_, {});
   for (const ListedTimer& one : listed) {
     const auto clock = own_cpu_clock(one.clock, clocks_.inner_pid(), 0);
-    if (!clock) continue;
-    const auto [known, is_new] = timers_.try_emplace(one.id);
-    PosixTimer& timer = known->second;
-    if (is_new) {
-      timer = {*clock, one.notify, one.signal, InnerIds::of(one.target).tid};
-      // Of the thread that has made it, which is not said.
-      constexpr int kPerThread = 4;
-      if ((one.clock & kPerThread) != 0 && clock->thread == 0) timer.clock.thread = kNoSuchTimer;
-    }
-    DROVER_CHECK(pending.contains(one.id) ? take_over_pending(p, one.id, timer)
-                                          : take_over(p, one.id, timer));
+    if (!clock || timers_.insert(known.extract(one.id)).inserted) continue;
+    PosixTimer& timer =
+        timers_[one.id] = {*clock, one.notify, one.signal, InnerIds::of(one.target).tid};
+    // Of the thread that has made it, which is not said.
+    constexpr int kPerThread = 4;
+    if ((one.clock & kPerThread) != 0 && clock->thread == 0) timer.clock.thread = kNoSuchTimer;
   }
-  std::erase_if(timers_,
-                [](const auto& known) { return known.second.clock.thread == kNoSuchTimer; });
+  // Each step for all timers, for to see which are pending takes a look at all threads.
+  DROVER_TRY(const std::vector<Running> running, read_running(p));
+  DROVER_TRY(const std::vector<Running> disarmed, disarm(p, running));
+  DROVER_CHECK(take_over(p, disarmed));
+  std::erase_if(timers_, [](const auto& one) { return one.second.clock.thread == kNoSuchTimer; });
   return {};
 }
 
-// One whose thread has ended can be asked, but not be set. One whose thread is not known P keeps:
-// of what that uses away it knows nothing, so it never expires too early.
-Status PosixCpuTimers::take_over(InjectedTimerCalls& p, int id, PosixTimer& timer) {
-  timer.in_p = timer.to_rest = timer.taken_unseen = false;
-  DROVER_TRY(const std::int64_t overrun, p.get_overrun(id));
-  // Not by the call that disarms it: older kernels leave out an expiry there that is due.
-  DROVER_TRY(const TimerSetting left, p.get_timer(id));
-  // It may have expired by what P has used since the others were taken over, and until it rests.
-  DROVER_TRY(std::set<int> pending, pending_timers(threads_, bit_of_timer(timer.signal)));
-  if (pending.contains(id)) return take_over_pending(p, id, timer);
-  if (timer.clock.thread == kNoSuchTimer) {
-    DROVER_TRY(timer.clock.thread, thread_of(p, id));
+Result<std::set<int>> PosixCpuTimers::pending_ids() const {
+  SignalMask sent = 0;
+  for (const auto& [id, timer] : timers_) sent |= bit_of_timer(timer.signal);
+  return pending_timers(threads_, sent);
+}
+
+/// Takes over those whose signals are pending, and gives the others.
+Result<std::vector<PosixCpuTimers::Running>> PosixCpuTimers::read_running(InjectedTimerCalls& p) {
+  DROVER_TRY(const std::set<int> pending, pending_ids());
+  std::vector<Running> running;
+  for (auto& [id, timer] : timers_) {
+    if (pending.contains(id)) {
+      DROVER_CHECK(take_over_pending(p, id, timer));
+      continue;
+    }
+    timer.in_p = timer.to_rest = timer.taken_unseen = false;
+    DROVER_TRY(const std::int64_t overrun, p.get_overrun(id));
+    // Not by the call that disarms it: older kernels leave out an expiry there that is due.
+    DROVER_TRY(const TimerSetting left, p.get_timer(id));
+    running.push_back({id, static_cast<int>(overrun), left});
   }
-  Status rests = p.set_timer(id, 0, {});
-  if (!rests && rests.error().code != ESRCH) return rests;
-  if (!rests) {
-    timer.timer.disarm();
-    return {};
+  return running;
+}
+
+/// Gives those that P's kernel does not run any more. One whose thread has ended can be asked, but
+/// not be set.
+Result<std::vector<PosixCpuTimers::Running>> PosixCpuTimers::disarm(
+    InjectedTimerCalls& p, const std::vector<Running>& running) {
+  if (running.empty()) return running;
+  // One may have expired by what P has used since it was read, and until it rests.
+  DROVER_TRY(const std::set<int> pending, pending_ids());
+  std::optional<ThreadsByRuntime> others;
+  std::vector<Running> disarmed;
+  for (const Running& one : running) {
+    PosixTimer& timer = timers_.at(one.id);
+    if (pending.contains(one.id)) {
+      DROVER_CHECK(take_over_pending(p, one.id, timer));
+      continue;
+    }
+    if (timer.clock.thread == kNoSuchTimer) {
+      if (!others) others = other_threads();
+      DROVER_TRY(timer.clock.thread, thread_of(p, one.id, *others));
+    }
+    const Status rests = p.set_timer(one.id, 0, {});
+    if (!rests && rests.error().code != ESRCH) return rests.error();
+    if (rests)
+      disarmed.push_back(one);
+    else
+      timer.timer.disarm();
   }
+  return disarmed;
+}
+
+// One whose thread is not known P keeps: of what that uses away it knows nothing, so it never
+// expires too early.
+Status PosixCpuTimers::take_over(InjectedTimerCalls& p, const std::vector<Running>& disarmed) {
+  if (disarmed.empty()) return {};
   // Since 6.13 the kernel forgets the signal of a timer that was set meanwhile
   // (__posixtimer_deliver_signal), unless that expires again.
-  DROVER_TRY(pending, pending_timers(threads_, bit_of_timer(timer.signal)));
-  const bool expired = pending.contains(id);
-  if (timer.clock.thread == kNoSuchTimer) {
-    return expired ? p.set_timer(id, TIMER_ABSTIME, {kLongAgo, left.interval})
-                   : p.set_timer(id, 0, left);
+  DROVER_TRY(const std::set<int> expired, pending_ids());
+  Now now(clocks_);
+  for (const auto& [id, overrun, left] : disarmed) {
+    PosixTimer& timer = timers_.at(id);
+    if (timer.clock.thread == kNoSuchTimer) {
+      DROVER_CHECK(expired.contains(id) ? p.set_timer(id, TIMER_ABSTIME, {kLongAgo, left.interval})
+                                        : p.set_timer(id, 0, left));
+      continue;
+    }
+    timer.timer.take_over(now.both(timer.clock), left, std::max(overrun, timer.timer.overrun()));
+    if (!expired.contains(id)) continue;
+    timer.timer.fired();
+    DROVER_CHECK(p.set_timer(id, TIMER_ABSTIME, {kLongAgo, 0}));
   }
-  timer.timer.take_over(Now(clocks_).both(timer.clock), left,
-                        std::max(static_cast<int>(overrun), timer.timer.overrun()));
-  if (!expired) return {};
-  timer.timer.fired();
-  return p.set_timer(id, TIMER_ABSTIME, {kLongAgo, 0});
+  return {};
 }
 
 // Whose it is cannot be found out without setting it.
@@ -134,37 +170,36 @@ Status PosixCpuTimers::take_over_pending(InjectedTimerCalls& p, int id, PosixTim
   return {};
 }
 
-// By what its clock shows: what is left until a moment far away. All threads stand still, but for
-// the one that is asked.
-Result<std::int32_t> PosixCpuTimers::thread_of(InjectedTimerCalls& p, int id) const {
+/// All but the one that is asked, which stand still.
+PosixCpuTimers::ThreadsByRuntime PosixCpuTimers::other_threads() const {
+  ThreadsByRuntime others;
+  for (const HollowThread& thread : threads_ | std::views::drop(1)) {
+    if (const auto used = cpu_time_of_thread(clocks_.pid(), thread.tid()))
+      others.emplace(used->runtime, thread.inner_tid());
+  }
+  return others;
+}
+
+// By what its clock shows: what is left until a moment far away.
+Result<std::int32_t> PosixCpuTimers::thread_of(InjectedTimerCalls& p, int id,
+                                               const ThreadsByRuntime& others) const {
   constexpr std::uint64_t kFarAway = 1ULL << 61;
-  std::map<std::int32_t, std::uint64_t> before;
-  const auto read_all = [&](std::map<std::int32_t, std::uint64_t>& all) -> Status {
-    DROVER_TRY(const auto tids, threads_of(clocks_.pid()));
-    for (const pid_t tid : tids) {
-      if (const auto used = cpu_time_of_thread(clocks_.pid(), tid)) all[tid] = used->runtime;
-    }
-    return {};
+  const auto used_by_asked = [this] {
+    const auto used = cpu_time_of_thread(clocks_.pid(), clocks_.pid());
+    return used ? used->runtime : 0;
   };
-  DROVER_CHECK(read_all(before));
+  const std::uint64_t before = used_by_asked();
   const Status set = p.set_timer(id, TIMER_ABSTIME, {kFarAway, 0});
   if (!set && set.error().code != ESRCH) return set.error();
   if (!set) return kEnded;
   DROVER_TRY(const TimerSetting left, p.get_timer(id));
   const std::uint64_t shown = kFarAway - left.value;
-  std::map<std::int32_t, std::uint64_t> after;
-  DROVER_CHECK(read_all(after));
-  for (const auto& [tid, used] : before) {
-    if (used == shown && after[tid] == shown) return InnerIds::of(tid).tid;
-  }
-  const auto asked = static_cast<std::int32_t>(clocks_.pid());
-  return before[asked] <= shown && shown <= after[asked] ? clocks_.inner_pid() : kNoSuchTimer;
+  if (const auto other = others.find(shown); other != others.end()) return other->second;
+  return before <= shown && shown <= used_by_asked() ? clocks_.inner_pid() : kNoSuchTimer;
 }
 
 Status PosixCpuTimers::give_back(InjectedTimerCalls& p, Now& now) {
-  SignalMask sent = 0;
-  for (const auto& [id, timer] : timers_) sent |= bit_of_timer(timer.signal);
-  DROVER_TRY(const std::set<int> pending, pending_timers(threads_, sent));
+  DROVER_TRY(const std::set<int> pending, pending_ids());
   for (auto& [id, timer] : timers_) {
     DROVER_CHECK(give_back(p, now, id, timer, pending.contains(id)));
   }

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <map>
+#include <set>
 #include <vector>
 
 #include "remote-syscall/home/hollow/hollow_thread.h"
@@ -54,10 +55,23 @@ class PosixCpuTimers {
     bool taken_unseen = false;
   };
 
+  /// A timer as P's kernel has had it.
+  struct Running {
+    int id = 0;
+    int overrun = 0;
+    TimerSetting left;
+  };
+  using ThreadsByRuntime = std::map<std::uint64_t, std::int32_t>;
+
   PosixTimer* find(std::uint64_t id);
-  Status take_over(InjectedTimerCalls& p, int id, PosixTimer& timer);
+  Result<std::set<int>> pending_ids() const;
+  Result<std::vector<Running>> read_running(InjectedTimerCalls& p);
+  Result<std::vector<Running>> disarm(InjectedTimerCalls& p, const std::vector<Running>& running);
+  Status take_over(InjectedTimerCalls& p, const std::vector<Running>& disarmed);
   Status take_over_pending(InjectedTimerCalls& p, int id, PosixTimer& timer);
-  Result<std::int32_t> thread_of(InjectedTimerCalls& p, int id) const;
+  ThreadsByRuntime other_threads() const;
+  Result<std::int32_t> thread_of(InjectedTimerCalls& p, int id,
+                                 const ThreadsByRuntime& others) const;
   static Status give_back(InjectedTimerCalls& p, Now& now, int id, PosixTimer& timer, bool pending);
   void after_create(const CallRequest& request, std::int32_t tid, ByteView data);
   void tell_overruns(const CallRequest& request, std::span<std::byte> data);
