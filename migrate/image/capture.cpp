@@ -9,6 +9,7 @@
 #include <cstring>
 #include <ctime>
 
+#include "common/kernel_file.h"
 #include "common/process/proc_stat.h"
 #include "common/process/threads/rseq.h"
 #include "migrate/image/foreign_vdso.h"
@@ -153,25 +154,34 @@ std::uint32_t area_flags(const MemoryArea& area) {
 }
 
 std::vector<MemoryArea> without(std::vector<MemoryArea> areas, ForeignRange range) {
+  return without(std::move(areas), PageSet(range));
+}
+
+std::vector<MemoryArea> without(std::vector<MemoryArea> areas, const PageSet& pages) {
   std::vector<MemoryArea> rest;
+  rest.reserve(areas.size());
   for (MemoryArea& area : areas) {
-    if (!area.range.overlaps(range)) {
+    if (!pages.overlaps(area.range)) {
       rest.push_back(std::move(area));
       continue;
     }
-    if (area.range.start < range.start) {
-      MemoryArea below = area;
-      below.range.end = range.start;
-      rest.push_back(std::move(below));
-    }
-    if (range.end < area.range.end) {
-      MemoryArea above = std::move(area);
-      if (above.file_backed()) above.file_offset += range.end - above.range.start;
-      above.range.start = range.end;
-      rest.push_back(std::move(above));
+    for (const ForeignRange& left : pages.gaps(area.range)) {
+      MemoryArea& part = rest.emplace_back(area);
+      part.range = left;
+      if (part.file_backed()) part.file_offset += left.start - area.range.start;
     }
   }
   return rest;
+}
+
+// Another node may have no more than the kernel's default.
+std::size_t room_for_areas(std::size_t count) {
+  constexpr std::uint64_t kDefaultLimit = 65530;
+  // For scratch, continued calls, and areas that are split for a moment.
+  constexpr std::uint64_t kOwnAreas = 256;
+  const std::uint64_t limit = std::min(
+      kDefaultLimit, read_kernel_number("/proc/sys/vm/max_map_count").value_or(kDefaultLimit));
+  return limit - std::min(limit, count + kOwnAreas);
 }
 
 Result<Bytes> read_vdso(const ForeignMemory& memory, ForeignRange vdso) {
@@ -197,6 +207,8 @@ bool is_written_back(const MemoryArea& area) {
 }
 
 Status check_areas_can_move(const std::vector<MemoryArea>& areas) {
+  if (room_for_areas(areas.size()) == 0)
+    return unmovable("it has too many memory mappings (" + std::to_string(areas.size()) + ")");
   for (const MemoryArea& area : areas) {
     if (area.special()) continue;
     if (const char* why = why_unmovable(area)) {

@@ -1,6 +1,7 @@
 // Taking the image of a process at home: what it has mapped, what makes up its threads.
 #pragma once
 
+#include <algorithm>
 #include <ctime>
 #include <functional>
 #include <map>
@@ -14,6 +15,7 @@
 #include "common/process/memory/foreign_memory.h"
 #include "common/process/memory/memory_map.h"
 #include "common/process/memory/page_map.h"
+#include "common/process/memory/page_set.h"
 #include "common/sha256.h"
 #include "migrate/image/image.h"
 #include "migrate/image/known_digests.h"
@@ -24,13 +26,29 @@ namespace drover {
 /// The same areas with `range` cut out of them: our own mapping is nobody's business, even
 /// where the kernel has merged it with one of the program's.
 std::vector<MemoryArea> without(std::vector<MemoryArea> areas, ForeignRange range);
+/// The same for many ranges, in one pass over the areas.
+std::vector<MemoryArea> without(std::vector<MemoryArea> areas, const PageSet& pages);
+
+/// Those of `areas`, which are in order, that overlap `range`.
+template <class Areas>
+auto overlapping(Areas& areas, ForeignRange range) {
+  const auto first = std::ranges::partition_point(
+      areas, [&](const auto& area) { return area.range.end <= range.start; });
+  const auto last = std::ranges::partition_point(
+      first, areas.end(), [&](const auto& area) { return area.range.start < range.end; });
+  return std::span(first, last);
+}
+
+/// How many areas a process that has `count` of them can be given besides, on any node. At
+/// vm.max_map_count the kernel refuses to move, split and make mappings, and so to undo a move.
+std::size_t room_for_areas(std::size_t count);
 
 /// Shared writable memory that travels as a copy and is written back at homecoming: what nobody
 /// else has (shared_memory.h), and the counters of a Java machine (/tmp/hsperfdata_USER/PID),
 /// which it only writes, and jstat(1) shows.
 bool is_written_back(const MemoryArea& area);
 
-/// Says in words why memory of this kind cannot move, or succeeds.
+/// Says in words why memory of this kind, or in so many areas, cannot move; or succeeds.
 Status check_areas_can_move(const std::vector<MemoryArea>& areas);
 
 /// The vDSO as the kernel made it, whatever a returning call has left in it.
@@ -82,15 +100,25 @@ class HomeContents {
   /// The content is not what its digest says: `take_up` takes its mapping up anew.
   void forget(std::uint32_t index);
   /// The same for all of a file.
-  void forget_file(std::uint64_t device, std::uint64_t inode) { by_file_.erase({device, inode}); }
+  void forget_file(std::uint64_t device, std::uint64_t inode);
 
   /// Pages that were the process's own when its content was read, so that the content does not
   /// hold what the file has there, and that are its own no longer: they are to be sent as well.
   std::vector<ForeignRange> holes_now_clean(const std::vector<MemoryArea>& areas,
                                             const PageMap& pages) const;
   const std::vector<Content>& all() const { return contents_; }
+  /// The first one with this digest.
+  std::optional<std::uint32_t> index_of(const Sha256Digest& key) const;
 
  private:
+  /// The contents of a file by their offsets in it. None lies within another, so the last one that
+  /// begins at or before an offset reaches furthest.
+  using ByOffset = std::map<std::uint64_t, std::uint32_t>;
+  struct FileContents {
+    ByOffset whole;  // those without holes, which serve any mapping
+    /// By the address that the start of the file has in the mapping that they were taken from.
+    std::map<std::uint64_t, ByOffset> by_origin;
+  };
   using FileId = std::tuple<std::uint64_t, std::uint64_t>;  // device, inode
   /// Where a content is read.
   struct Source {
@@ -114,13 +142,18 @@ class HomeContents {
                                          const std::function<bool()>& may_open) const;
   bool has_changed(std::uint32_t index, const std::optional<struct stat>& file,
                    const ForeignMemory& memory);
+  void add(const Content& content, Source source);
+  void enter(ByOffset& list, std::uint32_t index) const;
+  std::optional<Place> find_in(const ByOffset& list, const MemoryArea& area) const;
   Result<ForeignRange> mapping_now(pid_t pid, std::uint32_t index) const;
   Result<Content> describe_vdso(const MemoryArea& area, const ForeignMemory& memory);
 
   const KnownDigests* known_ = nullptr;
   std::vector<Content> contents_;
   std::vector<Source> sources_;  // of each
-  std::multimap<FileId, std::uint32_t> by_file_;
+  std::map<FileId, FileContents> by_file_;
+  std::map<Sha256Digest, std::uint32_t> by_key_;
+  mutable std::vector<MemoryArea> mappings_;  // as mapping_now() has last read them
   Bytes vdso_;
   std::uint32_t vdso_index_ = 0;
 };

@@ -36,6 +36,16 @@ std::optional<FilePart> part_of(const MemoryArea& area, const std::optional<stru
   return FilePart::of(*file, area.file_offset, area.range.size());
 }
 
+std::span<const ForeignRange> holes_in(const std::vector<ForeignRange>& holes, ForeignRange range) {
+  return {std::ranges::upper_bound(holes, range.start, {}, &ForeignRange::end),
+          std::ranges::lower_bound(holes, range.end, {}, &ForeignRange::start)};
+}
+
+/// Where the start of its file would be, modulo 2^64. That is the same for all parts of a mapping.
+std::uint64_t origin_of(ForeignRange mapping, std::uint64_t file_offset) {
+  return mapping.start.value() - file_offset;
+}
+
 /// What is asked once for the mappings of a file that follow each other, as those of a library do.
 class FileFacts {
  public:
@@ -167,8 +177,7 @@ Status HomeContents::Source::read(const ForeignMemory& memory, std::uint64_t off
     }
     return {};
   };
-  for (const ForeignRange& hole : holes) {
-    if (!hole.overlaps(range)) continue;
+  for (const ForeignRange& hole : holes_in(holes, range)) {
     DROVER_CHECK(clean_up_to(std::max(at, std::min(hole.start, range.end))));
     at = std::max(at, std::min(hole.end, range.end));
   }
@@ -253,6 +262,7 @@ Result<Content> HomeContents::describe_vdso(const MemoryArea& area, const Foreig
   content.size = content.mapped_size = vdso_.size();
   content.path = area.name;
   content.is_public = 1;
+  by_key_.emplace(content.key, vdso_index_);
   contents_.push_back(content);
   sources_.push_back({area.range});
   return content;
@@ -270,6 +280,7 @@ Result<std::vector<Content>> HomeContents::take_up(const std::vector<MemoryArea>
       DROVER_TRY(fresh.emplace_back(), describe_vdso(area, memory));
     }
     if (!area.file_backed() || area.special() || area.stays_home || is_written_back(area)) continue;
+    keep_alive();
     if (!file || !file->are_of(area)) file.emplace(memory.pid(), area);
     // The program may have seen the change: it must not get the old bytes back.
     auto place = find(area);
@@ -297,29 +308,54 @@ Result<std::vector<Content>> HomeContents::take_up(const std::vector<MemoryArea>
     // What looked like the end of the file may be that the process has changed its mapping.
     // Then it is taken up when the process stands still.
     if (content.size < content.mapped_size && !source.ends_at(memory, content.size)) continue;
-    by_file_.emplace(FileId{content.device, content.inode},
-                     static_cast<std::uint32_t>(contents_.size()));
-    contents_.push_back(content);
-    sources_.push_back(std::move(source));
+    add(content, std::move(source));
     fresh.push_back(std::move(content));
   }
   return fresh;
 }
 
+void HomeContents::add(const Content& content, Source source) {
+  const auto index = static_cast<std::uint32_t>(contents_.size());
+  contents_.push_back(content);
+  by_key_.emplace(content.key, index);
+  FileContents& file = by_file_[{content.device, content.inode}];
+  enter(file.by_origin[origin_of(source.mapping, content.file_offset)], index);
+  if (source.holes.empty()) enter(file.whole, index);
+  sources_.push_back(std::move(source));
+}
+
+/// It lies within none of the list, and stands in for those that lie within it.
+void HomeContents::enter(ByOffset& list, std::uint32_t index) const {
+  const auto end_of = [this](std::uint32_t one) {
+    return contents_[one].file_offset + contents_[one].mapped_size;
+  };
+  auto next = list.lower_bound(contents_[index].file_offset);
+  while (next != list.end() && end_of(next->second) <= end_of(index)) next = list.erase(next);
+  list.emplace_hint(next, contents_[index].file_offset, index);
+}
+
 std::optional<HomeContents::Place> HomeContents::find(const MemoryArea& area) const {
-  const auto [begin, end] = by_file_.equal_range(FileId{area.device, area.inode});
-  for (auto it = begin; it != end; ++it) {
-    const Content& c = contents_[it->second];
-    if (area.file_offset < c.file_offset ||
-        area.file_offset + area.range.size() > c.file_offset + c.mapped_size) {
-      continue;
-    }
-    const Place place{it->second, area.file_offset - c.file_offset};
-    const Source& source = sources_[it->second];
-    const bool same_mapping = source.mapping.start + place.offset == area.range.start;
-    if (same_mapping || source.holes.empty()) return place;
-  }
-  return std::nullopt;
+  const auto file = by_file_.find({area.device, area.inode});
+  if (file == by_file_.end()) return std::nullopt;
+  const auto& [whole, by_origin] = file->second;
+  const auto own = by_origin.find(origin_of(area.range, area.file_offset));
+  const auto place = own != by_origin.end() ? find_in(own->second, area) : std::nullopt;
+  return place ? place : find_in(whole, area);
+}
+
+std::optional<HomeContents::Place> HomeContents::find_in(const ByOffset& list,
+                                                         const MemoryArea& area) const {
+  const auto next = list.upper_bound(area.file_offset);
+  if (next == list.begin()) return std::nullopt;
+  const auto [start, index] = *std::prev(next);
+  const Place place{index, area.file_offset - start};
+  if (place.offset + area.range.size() > contents_[index].mapped_size) return std::nullopt;
+  return place;
+}
+
+std::optional<std::uint32_t> HomeContents::index_of(const Sha256Digest& key) const {
+  const auto found = by_key_.find(key);
+  return found == by_key_.end() ? std::nullopt : std::optional(found->second);
 }
 
 Status HomeContents::read(const ForeignMemory& memory, std::uint32_t index, std::uint64_t offset,
@@ -342,11 +378,16 @@ Status HomeContents::read_hollow(const ForeignMemory& memory, std::uint32_t inde
 
 /// The one in which a content begins: it may have been split or joined since it was taken up.
 Result<ForeignRange> HomeContents::mapping_now(pid_t pid, std::uint32_t index) const {
-  DROVER_TRY(const auto areas, read_mappings(pid));
-  for (const MemoryArea& area : areas)
-    if (area.range.contains(sources_[index].mapping.start) && area.inode == contents_[index].inode)
-      return area.range;
-  return sources_[index].mapping;
+  const ForeignRange was = sources_[index].mapping;
+  const auto as_last_read = [&]() -> std::optional<ForeignRange> {
+    for (const MemoryArea& area : overlapping(mappings_, {was.start, was.start + kPageSize}))
+      if (area.inode == contents_[index].inode) return area.range;
+    return std::nullopt;
+  };
+  // A link in map_files has the name of its mapping's exact range.
+  if (const auto known = as_last_read(); known && MappedFile::status_of(pid, *known)) return *known;
+  DROVER_TRY(mappings_, read_mappings(pid));
+  return as_last_read().value_or(was);
 }
 
 std::optional<SettledContent> HomeContents::open_settled(pid_t pid, std::uint32_t index) const {
@@ -364,8 +405,18 @@ std::optional<SettledContent> HomeContents::open_settled(pid_t pid, std::uint32_
 }
 
 void HomeContents::forget(std::uint32_t index) {
-  std::erase_if(by_file_, [&](const auto& entry) { return entry.second == index; });
+  const Content& content = contents_[index];
+  FileContents& file = by_file_[{content.device, content.inode}];
+  const std::uint64_t origin = origin_of(sources_[index].mapping, content.file_offset);
+  for (ByOffset* list : {&file.whole, &file.by_origin[origin]}) {
+    const auto entry = list->find(content.file_offset);
+    if (entry != list->end() && entry->second == index) list->erase(entry);
+  }
   if (known_ != nullptr && sources_[index].part) known_->forget(*sources_[index].part);
+}
+
+void HomeContents::forget_file(std::uint64_t device, std::uint64_t inode) {
+  by_file_.erase({device, inode});
 }
 
 std::vector<ForeignRange> HomeContents::holes_now_clean(const std::vector<MemoryArea>& areas,
@@ -374,8 +425,7 @@ std::vector<ForeignRange> HomeContents::holes_now_clean(const std::vector<Memory
   for (const MemoryArea& area : areas) {
     const auto place = area.shared ? std::nullopt : find(area);
     if (!place) continue;
-    for (const ForeignRange& hole : sources_[place->index].holes) {
-      if (!area.range.overlaps(hole)) continue;
+    for (const ForeignRange& hole : holes_in(sources_[place->index].holes, area.range)) {
       const ForeignRange part{std::max(hole.start, area.range.start),
                               std::min(hole.end, area.range.end)};
       const auto own = pages.pages_with_own_content(part);

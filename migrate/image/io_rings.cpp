@@ -7,6 +7,7 @@
 #include <map>
 #include <thread>
 
+#include "common/keepalive.h"
 #include "common/process/proc_stat.h"
 #include "common/process/proc_status.h"
 #include "common/process/threads/thread_list.h"
@@ -65,6 +66,7 @@ bool are_rings_of_libuv(const RingUses& rings) {
 /// By what the kernel shows of them: io_uring_show_fdinfo() in its io_uring/fdinfo.c.
 bool are_rings_idle(pid_t pid, RingUses rings) {
   for (const int fd : open_descriptors(pid, SIZE_MAX).value_or(std::vector<int>())) {
+    keep_alive();
     const auto text = read_proc_file(fmt::format("/proc/{}/fdinfo/{}", pid, fd));
     if (!text) continue;  // closed by a process that runs
     const ProcStatus info(*text);

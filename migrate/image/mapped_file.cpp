@@ -13,6 +13,8 @@
 #include <filesystem>
 #include <fstream>
 
+#include "common/keepalive.h"
+
 namespace drover {
 
 std::string mapped_file_link(pid_t pid, ForeignRange mapping) {
@@ -82,6 +84,7 @@ bool holds_file_lease(pid_t pid) {
   std::error_code error;
   for (std::filesystem::directory_iterator at(fmt::format("/proc/{}/fdinfo", pid), error), end;
        !error && at != end; at.increment(error)) {
+    keep_alive();
     const auto info = read_proc_file(at->path().string());
     if (info && info->find(" LEASE ") != std::string::npos) return true;
   }

@@ -36,6 +36,14 @@ PageSet ranges_of(const std::vector<MemoryArea>& areas) {
   return all;
 }
 
+/// Leaves no more than `most`, in order: those with the most pages.
+void keep_largest(std::vector<MemoryArea>& areas, std::size_t most) {
+  if (areas.size() <= most) return;
+  std::ranges::stable_sort(areas, std::greater{}, &MemoryArea::resident);
+  areas.resize(most);
+  std::ranges::sort(areas, {}, [](const MemoryArea& area) { return area.range.start; });
+}
+
 }  // namespace
 
 bool PreCopy::can_take(const MemoryArea& area) {
@@ -49,6 +57,13 @@ std::uint64_t PreCopy::bytes_of(const std::vector<MemoryArea>& areas) {
   std::uint64_t bytes = 0;
   for (const MemoryArea& area : areas) bytes += can_take(area) ? area.resident : 0;
   return bytes;
+}
+
+std::size_t PreCopy::most_areas(std::size_t count) {
+  // Each costs a dozen calls in the pause: more than a few pages do.
+  constexpr std::size_t kMostAreas = 4096;
+  // The other half is for what is set aside of forked memory.
+  return std::min(kMostAreas, room_for_areas(count) / 2);
 }
 
 Result<Pace> PreCopy::step() {
@@ -76,7 +91,7 @@ Result<PageSet> PreCopy::complete(const std::vector<MemoryArea>& areas, const La
     return !is_taken(area.range) &&
            (tracker.is_soft_dirty() ? staged_.overlaps(area.range) : tracker.has_registered(area));
   });
-  choose_areas(tracked);
+  choose_areas(tracked, most_areas(areas.size()));
   DROVER_TRY(const PageStates states, process_.tracker->finish(*process_.pages, ranges_));
   DROVER_CHECK(announce(states));
   while (!queue_.empty()) {
@@ -131,7 +146,7 @@ Status PreCopy::begin_round() {
   Result<PageStates> states = PageStates();
   DROVER_CHECK(process_.while_stopped([&]() -> Status {
     DROVER_TRY(const auto now, read_mappings(pid));
-    choose_areas(with_flags_of(now, process_.areas));
+    choose_areas(with_flags_of(now, process_.areas), most_areas(now.size()));
     states = process_.tracker->restart(*process_.pages, ranges_);
     return {};
   }));
@@ -151,17 +166,19 @@ Status PreCopy::begin_round() {
   return {};
 }
 
-void PreCopy::choose_areas(const std::vector<MemoryArea>& all) {
+void PreCopy::choose_areas(const std::vector<MemoryArea>& all, std::size_t most) {
   const PageSet taken = ranges_of(all);
-  std::vector<MemoryArea> areas = all;
-  for (const ForeignRange& range : process_.left_out) areas = without(std::move(areas), range);
-  areas_.clear();
-  ranges_.clear();
-  for (const MemoryArea& area : areas) {
+  std::vector<MemoryArea> areas = without(all, PageSet(process_.left_out));
+  std::erase_if(areas, [&](const MemoryArea& area) {
     const bool is_sparse =
         process_.tracker->is_soft_dirty() &&
         area.range.size() > kQuicklyScanned + kMostReservedPerByte * area.resident;
-    if (!can_take(area) || is_sparse || taken.overlaps(Stage::place_of(area.range))) continue;
+    return !can_take(area) || is_sparse || taken.overlaps(Stage::place_of(area.range));
+  });
+  keep_largest(areas, most);
+  areas_.clear();
+  ranges_.clear();
+  for (const MemoryArea& area : areas) {
     areas_.push_back({.range = area.range, .flags = area_flags(area) & Stage::kFlags});
     ranges_.push_back(area.range);
     staged_.add(area.range);
@@ -208,7 +225,9 @@ void PreCopy::look_for_rewritten() {
   if (process_.tracker->is_soft_dirty()) {
     const auto mappings = read_mappings(process_.memory->pid());
     std::erase_if(ranges, [&](const ForeignRange& range) {
-      return !mappings || std::ranges::count(*mappings, range, &MemoryArea::range) == 0;
+      if (!mappings) return true;
+      const auto now = overlapping(*mappings, range);
+      return now.empty() || now.front().range != range;
     });
   }
   const auto written = process_.tracker->peek(*process_.pages, ranges);

@@ -44,6 +44,9 @@ class PreCopy {
   static bool can_take(const MemoryArea& area);
   /// How much of these areas, from smaps, would be pre-copied.
   static std::uint64_t bytes_of(const std::vector<MemoryArea>& areas);
+  /// How many of a process's `count` areas are pre-copied at most: each is mapped twice for a
+  /// while, at both ends.
+  static std::size_t most_areas(std::size_t count);
 
   /// `held`: what the receiver has of the process already. `channel` and `sender` outlive this.
   PreCopy(RunningProcess process, SecureChannel& channel, PageSender& sender, PageDigests held)
@@ -78,7 +81,7 @@ class PreCopy {
   Result<Pace> end_round();
   bool renew_hints();
   Status begin_round();
-  void choose_areas(const std::vector<MemoryArea>& all);
+  void choose_areas(const std::vector<MemoryArea>& all, std::size_t most);
   Status announce(const PageStates& states);
   Status withdraw(const Error& why);
   void look_for_rewritten();

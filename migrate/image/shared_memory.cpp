@@ -7,6 +7,7 @@
 #include <sys/sysmacros.h>
 
 #include <algorithm>
+#include <cstdlib>
 #include <filesystem>
 
 #include "common/keepalive.h"
@@ -21,18 +22,19 @@ namespace {
 /// count.
 constexpr std::uint64_t kMostToMove = 1 << 30;
 
-/// As a line of maps has it, between blanks.
-std::string file_of(const MemoryArea& area) {
-  return fmt::format(" {:02x}:{:02x} {} ", major(area.device), minor(area.device), area.inode);
-}
-
-/// Two views of the same memory would be two memories elsewhere.
-bool is_mapped_twice(const MemoryArea& area, const std::vector<MemoryArea>& areas) {
-  return std::ranges::any_of(areas, [&](const MemoryArea& other) {
-    return &other != &area && other.inode == area.inode && other.device == area.device &&
-           other.file_offset < area.file_offset + area.range.size() &&
-           area.file_offset < other.file_offset + other.range.size();
-  });
+/// The inodes of which a part is mapped twice. Two views of the same memory would be two memories
+/// elsewhere.
+std::vector<std::uint64_t> mapped_twice(std::vector<MemoryArea> areas) {
+  std::ranges::sort(areas, {},
+                    [](const MemoryArea& a) { return std::pair(a.inode, a.file_offset); });
+  std::vector<std::uint64_t> inodes;
+  for (std::size_t i = 1; i < areas.size(); ++i) {
+    const MemoryArea& before = areas[i - 1];
+    if (areas[i].inode == before.inode &&
+        areas[i].file_offset < before.file_offset + before.range.size())
+      inodes.push_back(before.inode);
+  }
+  return inodes;
 }
 
 /// Of the file system in which the kernel keeps shared memory that has no name (mm/shmem.c): what
@@ -47,21 +49,29 @@ std::optional<std::uint64_t> device_of_unnamed() {
 /// Whether a file can also be had by a descriptor.
 bool is_memfd(const MemoryArea& area) { return area.name != "/dev/zero"; }
 
-/// Whether the process has a descriptor of the file.
-Result<bool> has_descriptor(pid_t pid, const MemoryArea& area) {
+/// Adds the inodes on that device that the process has mapped.
+Status add_mapped(pid_t pid, std::uint64_t device, std::vector<std::uint64_t>& inodes) {
+  DROVER_TRY(const std::string maps, read_proc_file(fmt::format("/proc/{}/maps", pid)));
+  const std::string shown = fmt::format(" {:02x}:{:02x} ", major(device), minor(device));
+  for (auto at = maps.find(shown); at != std::string::npos; at = maps.find(shown, at + 1))
+    inodes.push_back(std::strtoull(&maps[at + shown.size()], nullptr, 10));
+  return {};
+}
+
+/// The same for those of which it has a descriptor.
+Status add_opened(pid_t pid, std::uint64_t device, std::vector<std::uint64_t>& inodes) {
   std::error_code error;
   const std::string path = fmt::format("/proc/{}/fd", pid);
   for (std::filesystem::directory_iterator at(path, error), end; !error && at != end;
        at.increment(error)) {
+    keep_alive();
     // Without asking a file server: that may be the very process that stands still for its move.
     struct statx st {};
     if (statx(AT_FDCWD, at->path().c_str(), AT_STATX_DONT_SYNC, STATX_INO, &st) == 0 &&
-        makedev(st.stx_dev_major, st.stx_dev_minor) == area.device && st.stx_ino == area.inode)
-      return true;
+        makedev(st.stx_dev_major, st.stx_dev_minor) == device)
+      inodes.push_back(st.stx_ino);
   }
-  if (error && error.value() != ENOENT && error.value() != ESRCH)
-    return Error{error.value(), "read " + path};
-  return false;
+  return error ? Status(Error{error.value(), "read " + path}) : Status{};
 }
 
 }  // namespace
@@ -99,8 +109,9 @@ Status OthersWithMemory::mark(std::vector<MemoryArea>& areas) {
 }
 
 Result<std::optional<Error>> OthersWithMemory::look_for(const std::vector<MemoryArea>& areas) {
+  for (const std::uint64_t inode : mapped_twice(areas)) shared_.insert(inode);
+  const Sought sought{areas.front().device, std::ranges::any_of(areas, is_memfd)};
   for (const MemoryArea& area : areas) {
-    if (is_mapped_twice(area, areas)) shared_.insert(area.inode);
     if (inodes_.insert(area.inode).second) without_.clear();  // it was not looked for
   }
   DROVER_TRY(const auto processes, glance_at_processes());
@@ -108,37 +119,25 @@ Result<std::optional<Error>> OthersWithMemory::look_for(const std::vector<Memory
   for (const ProcessGlance& other : processes) {
     keep_alive();
     if (without_.contains({other.pid, other.start_ticks})) continue;
-    if (!look_at(other.pid, areas, unknown)) without_.emplace(other.pid, other.start_ticks);
+    if (!look_at(other.pid, sought, unknown)) without_.emplace(other.pid, other.start_ticks);
   }
   return unknown;
 }
 
 /// Whether it has any of them, or may have.
-bool OthersWithMemory::look_at(pid_t other, const std::vector<MemoryArea>& areas,
-                               std::optional<Error>& unknown) {
+bool OthersWithMemory::look_at(pid_t other, Sought sought, std::optional<Error>& unknown) {
   bool has_any = false;
-  const auto failed = [&](const Error& error) {
-    if (error.code == ENOENT || error.code == ESRCH) return;  // it has ended
-    unknown = error;
+  const auto note = [&](const Status& read) {
+    if (read || read.error().code == ENOENT || read.error().code == ESRCH) return;  // it has ended
+    unknown = read.error();
     has_any = true;
   };
-  std::string maps;
-  if (other != pid_) {
-    auto read = read_proc_file(fmt::format("/proc/{}/maps", other));
-    if (read)
-      maps = *std::move(read);
-    else
-      failed(read.error());
-  }
-  for (const MemoryArea& area : areas) {
-    bool has = maps.find(file_of(area)) != std::string::npos;
-    if (!has && is_memfd(area)) {
-      const auto descriptor = has_descriptor(other, area);
-      if (!descriptor) failed(descriptor.error());
-      has = descriptor && *descriptor;
-    }
-    if (!has) continue;
-    shared_.insert(area.inode);
+  std::vector<std::uint64_t> its;
+  if (other != pid_) note(add_mapped(other, sought.device, its));
+  if (sought.has_memfd) note(add_opened(other, sought.device, its));
+  for (const std::uint64_t inode : its) {
+    if (!inodes_.contains(inode)) continue;
+    shared_.insert(inode);
     has_any = true;
   }
   return has_any;

@@ -41,9 +41,13 @@ class OthersWithMemory {
 
  private:
   using Process = std::pair<pid_t, std::uint64_t>;  // and when it began
+  struct Sought {
+    std::uint64_t device = 0;  // that all such memory is on
+    bool has_memfd = false;
+  };
   /// Gives why not all could be looked at, if so.
   Result<std::optional<Error>> look_for(const std::vector<MemoryArea>& areas);
-  bool look_at(pid_t other, const std::vector<MemoryArea>& areas, std::optional<Error>& unknown);
+  bool look_at(pid_t other, Sought sought, std::optional<Error>& unknown);
 
   pid_t pid_;
   std::set<std::uint64_t> inodes_;  // that were looked for

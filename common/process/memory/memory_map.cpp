@@ -8,6 +8,8 @@
 #include <charconv>
 #include <optional>
 
+#include "common/keepalive.h"
+
 namespace drover {
 
 namespace {
@@ -177,6 +179,7 @@ Result<std::vector<MemoryArea>> parse_smaps(std::string_view text, Overlaps over
       DROVER_CHECK(make_way_for(area->range, "smaps", overlaps, areas));
       areas.push_back(std::move(*area));
       flags_seen = false;
+      keep_alive();
     } else if (areas.empty() || line.find(':') == std::string_view::npos) {
       return bad_map_line("smaps", line);
     } else if (line.starts_with(kVmFlags)) {

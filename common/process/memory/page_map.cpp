@@ -4,6 +4,8 @@
 
 #include <algorithm>
 
+#include "common/keepalive.h"
+
 namespace drover {
 
 namespace {
@@ -172,6 +174,7 @@ Status PageMap::scan(uapi::PageMapScan query, Take take) const {
     const int n = ioctl(file_.get(), uapi::kPageMapScan, &query);
     if (n < 0 && errno == EINTR) continue;
     if (n < 0) return errno_error("pagemap: PAGEMAP_SCAN");
+    keep_alive();
     for (const uapi::PageRegion& region : std::span(regions).first(static_cast<std::size_t>(n)))
       take({ForeignAddress(region.start), ForeignAddress(region.end)}, region.categories);
     if (static_cast<std::size_t>(n) < regions.size()) break;
@@ -191,6 +194,7 @@ Status PageMap::read_entries(ForeignRange range, Take take) const {
                             static_cast<off_t>(at.value() / kPageSize * sizeof(std::uint64_t)));
     if (n < 0 && errno == EINTR) continue;
     if (n < 0) return errno_error("pagemap: read");
+    keep_alive();
     // Nothing more means the end of the address space (or of the process).
     if (n < static_cast<ssize_t>(sizeof(std::uint64_t))) break;
     const std::size_t got = static_cast<std::size_t>(n) / sizeof(std::uint64_t);

@@ -17,11 +17,12 @@ Status TrackedMemory::begin(Injection& injection) {
 Status TrackedMemory::sort_out(std::vector<MemoryArea>& areas) {
   PageSet taken;
   for (const MemoryArea& area : areas) taken.add(area.range);
+  const std::size_t most = PreCopy::most_areas(areas.size());
   for (MemoryArea& area : areas) {
     if (!tracker_ || !tracker_->has_registered(area)) continue;
     area.flags.userfault = false;
-    if (PreCopy::can_take(area) && !taken.overlaps(Stage::place_of(area.range)) &&
-        !area.range.overlaps(process_.kept_pages))
+    if (ranges_.size() < most && PreCopy::can_take(area) &&
+        !taken.overlaps(Stage::place_of(area.range)) && !area.range.overlaps(process_.kept_pages))
       ranges_.push_back(area.range);
     else
       DROVER_CHECK(tracker_->release(area.range));

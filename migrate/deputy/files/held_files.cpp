@@ -310,17 +310,20 @@ Status HeldFiles::make_way(Injection& injection, const Layout& layout) {
     if (area.kind != AreaKind::kContent) continue;
     reach[area.content] = std::max(reach[area.content], area.content_offset + area.range.size());
   }
+  PageSet taken;
   for (auto& [index, held] : held_) {
     const std::uint64_t size = std::max(held.place.size(), reach[index]);
     const auto behind = std::ranges::partition_point(
         layout.areas, [&, from = held.place.start](const Area& a) { return a.range.end < from; });
     const bool in_the_way = behind != layout.areas.end() && behind->range.start <= held.place.end;
     if (!in_the_way && size == held.place.size()) continue;
-    DROVER_TRY(const auto have, read_memory_areas(memory_->pid()));
-    std::vector<ForeignRange> taken;
-    for (const MemoryArea& area : have) taken.push_back(area.range);
-    for (const Area& area : layout.areas) taken.push_back(area.range);
-    const ForeignAddress to = first_gap(std::move(taken), size);
+    if (taken.empty()) {
+      DROVER_TRY(const auto have, read_mappings(memory_->pid()));
+      for (const MemoryArea& area : have) taken.add(area.range);
+      for (const Area& area : layout.areas) taken.add(area.range);
+    }
+    const ForeignAddress to = first_gap(taken.ranges(), size);
+    taken.add({to, to + size});
     DROVER_CHECK(injection.call("mremap", SYS_mremap,
                                 {held.place.start.value(), held.place.size(), size,
                                  MREMAP_MAYMOVE | MREMAP_FIXED, to.value()}));

@@ -14,6 +14,7 @@
 #include <utility>
 
 #include "common/clock.h"
+#include "common/keepalive.h"
 #include "migrate/image/capture.h"
 #include "migrate/image/mapped_file.h"
 #include "remote-syscall/home/files/cached_status.h"
@@ -118,6 +119,7 @@ Status MappedWatch::add(const std::vector<MemoryArea>& areas) {
     const bool is_code = !area.shared && code.contains(numbers_in_maps(area));
     if (is_code && !code_seen.insert(numbers_in_maps(area)).second) continue;
     DROVER_CHECK(add_area(area, is_code, [&] { return !leased.may_have(area); }));
+    keep_alive();
   }
   return check_no_writers();
 }
@@ -186,7 +188,7 @@ void MappedWatch::drop(FileNumbers file) {
 
 void MappedWatch::forget(const File& file) {
   unopened_.forget(numbers_in(file.seen));
-  if (file.watch >= 0) inotify_rm_watch(events_.get(), file.watch);
+  if (watches_.erase(file.watch) > 0) inotify_rm_watch(events_.get(), file.watch);
 }
 
 /// Null if it is a file server's that cannot change.
@@ -255,7 +257,10 @@ Status MappedWatch::watch_openers(File& file) {
     file.watch = inotify_add_watch(events_.get(), own_link_to(file.handle).c_str(),
                                    IN_OPEN | IN_MODIFY | IN_CLOSE_WRITE);
   }
-  if (file.watch >= 0) return {};
+  if (file.watch >= 0) {
+    watches_.insert(file.watch);
+    return {};
+  }
   file.was_searched = false;
   to_search_.clear();
   return errno_error("inotify: watch the mapped file " + file.name);
@@ -339,16 +344,13 @@ bool MappedWatch::has_new_writer(bool may_wait) {
 
 /// Notes that a file has been opened.
 bool MappedWatch::has_events_of_writer() {
-  const auto is_watched = [this](int watch) {
-    return std::ranges::any_of(files_, [&](const auto& f) { return f.second.watch == watch; });
-  };
   std::array<inotify_event, 64> events{};  // those of files have no names
   for (ssize_t got = sizeof events; got == sizeof events;) {
     got = read(events_.get(), events.data(), sizeof events);
     for (ssize_t i = 0; i < got / static_cast<ssize_t>(sizeof(inotify_event)); ++i) {
       const inotify_event& event = events.at(static_cast<std::size_t>(i));
       if ((event.mask & IN_Q_OVERFLOW) != 0) return true;
-      if (!is_watched(event.wd)) continue;
+      if (!watches_.contains(event.wd)) continue;
       if ((event.mask & (IN_MODIFY | IN_CLOSE_WRITE)) != 0) return true;
       if ((event.mask & IN_OPEN) == 0) continue;
       was_opened_ = true;

@@ -113,6 +113,7 @@ class MappedWatch {
   std::optional<WrittenFiles> written_;  // at the last search
   std::int64_t search_began_ns_ = 0;     // by the wall clock
   OwnedFd events_;                       // none until it is needed: a user has few
+  std::set<int> watches_;                // of all files
   bool was_opened_ = false;
   std::optional<Clock::time_point> search_again_;
   Clock::time_point began_ = Clock::now();

@@ -188,13 +188,12 @@ void Homecoming::find_held_pages() {
 
 // What only P knows of an area would be lost with its mapping.
 bool Homecoming::may_replace(const Area& area) const {
-  const auto has_more = [&](const MemoryArea& had) {
-    return had.range.overlaps(area.range) &&
-           (had.flags.mergeable || had.flags.random || had.flags.sequential ||
-            had.name.starts_with("[anon:"));
+  const auto has_more = [](const MemoryArea& had) {
+    return had.flags.mergeable || had.flags.random || had.flags.sequential ||
+           had.name.starts_with("[anon:");
   };
   return !area.range.overlaps(process_->kept_pages) && !process_->kin.has_part_in(area.range) &&
-         std::ranges::none_of(areas_of_p_, has_more);
+         std::ranges::none_of(overlapping(areas_of_p_, area.range), has_more);
 }
 
 // The view makes small pages of all that it is given (UFFDIO_COPY).
@@ -217,6 +216,9 @@ Status Homecoming::stage_huge_areas(const Layout& layout, const Stage& pre_copie
   if (!has_room_for_stage()) return {};
   std::erase_if(round.areas, [&](const Area& a) { return !may_replace(a); });
   // If there is no place for them, they come as small pages.
+  const std::size_t taken = layout.areas.size() + process_->kin.places().size() +
+                            process_->held.places().size() + pre_copied.places().size();
+  round.areas.resize(std::min(round.areas.size(), room_for_areas(taken)));
   if (!huge_.begin_round(round, [this](const auto& use) { return served_.borrow_thread(use); }))
     return {};
   for (const Area& area : round.areas) of_huge_.add(area.range);

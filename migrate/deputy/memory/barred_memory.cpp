@@ -23,16 +23,13 @@ Result<bool> is_over_data_limit(pid_t pid) {
 
 /// Leaves out those that the kernel refuses: one may be sealed (mseal(2)).
 Status protect_each(const TracedThread& leader, const Scratch& scratch, const ForeignMemory& memory,
-                    std::span<const ForeignRange> ranges, std::uint64_t protection) {
-  constexpr std::size_t kInARow = 64;
-  if (ranges.empty()) return {};
+                    std::span<const InjectedCall> calls) {
+  if (calls.empty()) return {};
   DROVER_TRY(Injection injection, Injection::trapping(leader, scratch));
-  while (!ranges.empty()) {
-    std::vector<InjectedCall> calls;
-    for (const ForeignRange& range : ranges.first(std::min(ranges.size(), kInARow)))
-      calls.push_back(call_to_allow(range, protection));
-    DROVER_TRY(const CallsMade made, injection.call_while_good(memory, calls));
-    ranges = ranges.subspan(std::min(made.good + 1, calls.size()));
+  while (!calls.empty()) {
+    const auto row = calls.first(std::min(calls.size(), kMostCallsInRow));
+    DROVER_CHECK(injection.call_each(memory, {row.begin(), row.end()}));
+    calls = calls.subspan(row.size());
   }
   return injection.end();
 }
@@ -48,22 +45,19 @@ Status BarredMemory::bar(const TracedThread& leader, const Scratch& scratch,
     return !is_dropped(area) || area.flags.userfault || area.flags.sealed ||
            (area.protection & PROT_WRITE) == 0;
   });
-  for (const ForeignRange& range : but) areas = without(std::move(areas), range);
-  std::vector<ForeignRange> ranges;
-  for (const MemoryArea& area : without(std::move(areas), scratch.range())) {
-    ranges.push_back(area.range);
-    barred_[area.protection].push_back(area.range);
-  }
-  return protect_each(leader, scratch, memory, ranges, PROT_NONE);
+  PageSet left_open(but);
+  left_open.add(scratch.range());
+  std::vector<InjectedCall> calls;
+  for (const MemoryArea& area : without(std::move(areas), left_open))
+    calls.push_back(note_barred(area));
+  return protect_each(leader, scratch, memory, calls);
 }
 
 Status BarredMemory::bar_polled_rings(const HollowThread& leader, const ForeignMemory& memory,
                                       const std::vector<MemoryArea>& areas) {
   std::vector<InjectedCall> calls;
   for (const MemoryArea& ring : polled_rings(areas)) {
-    if (ring.protection == PROT_NONE) continue;
-    calls.push_back(call_to_allow(ring.range, PROT_NONE));
-    barred_[ring.protection].push_back(ring.range);
+    if (ring.protection != PROT_NONE) calls.push_back(note_barred(ring));
   }
   if (calls.empty()) return {};
   return inject(leader, [&](Injection& injection) { return injection.call_all(memory, calls); });
@@ -71,29 +65,38 @@ Status BarredMemory::bar_polled_rings(const HollowThread& leader, const ForeignM
 
 Status BarredMemory::open(const TracedThread& leader, const Scratch& scratch,
                           const ForeignMemory& memory) {
-  for (const auto& [protection, ranges] : std::exchange(barred_, {}))
-    DROVER_CHECK(
-        protect_each(leader, scratch, memory, ranges, static_cast<std::uint64_t>(protection)));
-  return {};
+  std::vector<InjectedCall> calls;
+  for (const auto& [start, barred] : std::exchange(barred_, {}))
+    calls.push_back(call_to_allow(barred.range, barred.protection));
+  return protect_each(leader, scratch, memory, calls);
 }
 
 std::vector<InjectedCall> BarredMemory::hold_until_filled(Layout& layout) {
   std::vector<InjectedCall> calls;
   for (Area& area : layout.areas) {
-    if (area.kind != AreaKind::kContent || (area.flags & Area::kWasShared) != 0 ||
-        std::erase(barred_[static_cast<int>(area.protection)], area.range) == 0)
+    if (area.kind != AreaKind::kContent || (area.flags & Area::kWasShared) != 0) continue;
+    const auto found = barred_.find(area.range.start);
+    if (found == barred_.end() || found->second.range != area.range ||
+        found->second.protection != area.protection)
       continue;
+    barred_.erase(found);
     calls.push_back(call_to_allow(area.range, std::exchange(area.protection, PROT_NONE)));
   }
   return calls;
 }
 
 int BarredMemory::protection_of(const MemoryArea& area) const {
-  for (const auto& [protection, ranges] : barred_) {
-    if (std::ranges::any_of(ranges, [&](ForeignRange r) { return r.contains(area.range.start); }))
-      return protection;
-  }
-  return area.protection;
+  const auto next = barred_.upper_bound(area.range.start);
+  if (next == barred_.begin()) return area.protection;
+  const Barred& last = std::prev(next)->second;
+  return last.range.contains(area.range.start) ? static_cast<int>(last.protection)
+                                               : area.protection;
+}
+
+/// Gives the call that bars it.
+InjectedCall BarredMemory::note_barred(const MemoryArea& area) {
+  barred_[area.range.start] = {area.range, static_cast<std::uint64_t>(area.protection)};
+  return call_to_allow(area.range, PROT_NONE);
 }
 
 }  // namespace drover

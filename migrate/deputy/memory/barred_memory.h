@@ -34,7 +34,14 @@ class BarredMemory {
   int protection_of(const MemoryArea& area) const;
 
  private:
-  std::map<int, std::vector<ForeignRange>> barred_;  // by the protection that they had
+  struct Barred {
+    ForeignRange range;
+    std::uint64_t protection = 0;  // that it had
+  };
+
+  InjectedCall note_barred(const MemoryArea& area);
+
+  std::map<ForeignAddress, Barred> barred_;  // by their starts
 };
 
 }  // namespace drover

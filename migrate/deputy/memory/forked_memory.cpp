@@ -10,6 +10,7 @@
 #include "common/process/limits.h"
 #include "migrate/deputy/memory/hollow_process.h"
 #include "migrate/image/area_mapping.h"
+#include "migrate/image/capture.h"
 #include "migrate/image/stage.h"
 
 namespace drover {
@@ -54,7 +55,10 @@ Result<ForkedMemory> ForkedMemory::set_aside(Injection& injection, const Foreign
   DROVER_TRY(const MemoryLimits limits, memory_limits_of(memory.pid()));
   if (limits.address_space.hard != Limit::kNone || limits.data.hard != Limit::kNone) return kin;
   ForeignAddress place = free_place(areas);
+  // The other half is for what is pre-copied.
+  const std::size_t room = room_for_areas(areas.size()) / 2;
   for (const MemoryArea& area : areas) {
+    if (kin.parts_.size() == room) break;
     if (!is_of_kin(area) || area.range.overlaps(own) || area.range.overlaps(kept)) continue;
     const std::uint64_t size = area.range.size();
     if (staged.overlaps(Stage::place_of({place, place + size}))) continue;
@@ -86,11 +90,11 @@ std::vector<ForeignRange> ForkedMemory::places() const {
 }
 
 bool ForkedMemory::has_part_in(ForeignRange range) const {
-  return std::ranges::any_of(parts_, [&](const Part& part) { return part.range.overlaps(range); });
+  return !overlapping(parts_, range).empty();
 }
 
 bool ForkedMemory::has_all_of(ForeignRange range) const {
-  return std::ranges::any_of(parts_, [&](const Part& part) {
+  return std::ranges::any_of(overlapping(parts_, range), [&](const Part& part) {
     return part.range.contains(range.start) && range.end <= part.range.end;
   });
 }
@@ -109,7 +113,7 @@ PageSet ForkedMemory::held_pages(const PageMap& pages) const {
 }
 
 Status ForkedMemory::read(ForeignAddress at, std::span<std::byte> into) const {
-  for (const Part& part : parts_) {
+  for (const Part& part : overlapping(parts_, {at, at + into.size()})) {
     if (into.empty() || !part.range.contains(at)) continue;
     const auto some = into.first(std::min<std::uint64_t>(into.size(), part.range.end - at));
     DROVER_CHECK(memory_->read_unpinned(part.at + (at - part.range.start), some));
@@ -123,20 +127,21 @@ Status ForkedMemory::read(ForeignAddress at, std::span<std::byte> into) const {
 Status ForkedMemory::fit(Injection& injection, const std::vector<Area>& areas,
                          const SameBacking& same_backing) {
   std::vector<Part> fitting;
+  const std::size_t room = room_for_areas(areas.size()) / 2;
   for (Part& part : parts_) {
-    const auto area = std::ranges::find_if(areas, [&](const Area& a) {
+    const auto there = overlapping(areas, part.range);
+    const auto area = std::ranges::find_if(there, [&](const Area& a) {
       return a.range.start == part.range.start && a.range.end >= part.range.end &&
              same_backing(part.was, a) && a.protection_key() == 0 &&
              (a.flags & (Area::kWasShared | Area::kDroppable)) == 0;
     });
-    const bool in_the_way =
-        std::ranges::any_of(areas, [&](const Area& a) { return a.range.overlaps(part.place()); });
+    const bool in_the_way = fitting.size() == room || !overlapping(areas, part.place()).empty();
     std::int64_t at = static_cast<std::int64_t>(part.at.value());
-    if (area != areas.end() && !in_the_way && area->range.end > part.range.end) {
+    if (area != there.end() && !in_the_way && area->range.end > part.range.end) {
       DROVER_TRY(at, injection.raw(SYS_mremap,
                                    {part.at.value(), part.range.size(), area->range.size(), 0}));
     }
-    if (area == areas.end() || in_the_way || at < 0) {
+    if (area == there.end() || in_the_way || at < 0) {
       DROVER_CHECK(unmap(injection, part.place()));
       continue;
     }
@@ -151,8 +156,8 @@ Status ForkedMemory::fit(Injection& injection, const std::vector<Area>& areas,
 
 Status ForkedMemory::take(ForeignAddress at, ByteView pages, const WritePages& write) {
   while (!pages.empty()) {
-    const auto next =
-        std::ranges::find_if(parts_, [&](const Part& part) { return part.range.end > at; });
+    const auto next = std::ranges::partition_point(
+        parts_, [&](const Part& part) { return part.range.end <= at; });
     const bool is_here = next != parts_.end() && next->range.contains(at);
     std::uint64_t size = pages.size();
     if (next != parts_.end()) {
@@ -190,7 +195,7 @@ Status ForkedMemory::take_part(Part& part, ForeignAddress at, ByteView pages,
 }
 
 void ForkedMemory::keep(ForeignRange pages) {
-  for (Part& part : parts_)
+  for (Part& part : overlapping(parts_, pages))
     if (part.range.contains(pages.start)) note_taken(part, pages);
 }
 

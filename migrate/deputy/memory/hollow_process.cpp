@@ -96,8 +96,10 @@ bool is_dropped(const MemoryArea& area) {
 
 MemoryDrop::MemoryDrop(std::vector<MemoryArea> areas, const Scratch& scratch, ForeignRange kept,
                        const std::vector<ForeignRange>& aside) {
-  for (const ForeignRange& place : aside) areas = without(std::move(areas), place);
-  for (const MemoryArea& area : without(without(std::move(areas), scratch.range()), kept))
+  PageSet staying(aside);
+  staying.add(scratch.range());
+  staying.add(kept);
+  for (const MemoryArea& area : without(std::move(areas), staying))
     if (is_dropped(area)) add(area);
   std::ranges::reverse(pieces_);
 }
@@ -167,9 +169,10 @@ Result<std::vector<MemoryArea>> HomeRebuild::all_areas() const {
 Result<std::vector<MemoryArea>> HomeRebuild::areas() const {
   DROVER_TRY(auto all, all_areas());
   std::erase_if(all, [](const MemoryArea& a) { return a.special(); });
-  for (const ForeignRange& place : kin_->places()) all = without(std::move(all), place);
-  for (const ForeignRange& place : held_->places()) all = without(std::move(all), place);
-  return as_without_view(without(std::move(all), thread_->scratch().range()));
+  PageSet ours(kin_->places());
+  ours.add(PageSet(held_->places()));
+  ours.add(thread_->scratch().range());
+  return as_without_view(without(std::move(all), ours));
 }
 
 HomeRebuild::~HomeRebuild() {

@@ -7,6 +7,7 @@
 #include <algorithm>
 
 #include "migrate/deputy/memory/hollow_process.h"
+#include "migrate/image/capture.h"
 
 namespace drover {
 namespace {
@@ -32,9 +33,7 @@ ForeignRange spare_room(const Scratch& scratch, std::size_t thread) {
 
 /// The heap is brk's, which finds it again only as it was.
 bool is_wanted(const MemoryArea& area, const Layout& layout) {
-  return area.name == "[heap]" || std::ranges::any_of(layout.areas, [&](const Area& want) {
-           return want.range.overlaps(area.range);
-         });
+  return area.name == "[heap]" || !overlapping(layout.areas, area.range).empty();
 }
 
 }  // namespace
@@ -67,14 +66,14 @@ Status LiftedLimits::set(Injection& injection, const MemoryLimits& limits) const
 Status LiftedLimits::cut_down(Injection& injection, const Layout& layout,
                               const std::vector<ForeignRange>& kept) {
   cut_down_ = true;
+  const PageSet staying(kept);
   const Scratch& scratch = thread_->scratch();
   for (std::size_t i = 0; i < scratch.threads(); ++i) {
     DROVER_CHECK(unmap(injection, spare_room(scratch, i)));
   }
   DROVER_TRY(auto areas, read_memory_areas(memory_->pid()));
   for (const MemoryArea& area : without(std::move(areas), scratch.range())) {
-    const auto is_in_it = [&](ForeignRange range) { return range.overlaps(area.range); };
-    if (area.special() || std::ranges::any_of(kept, is_in_it) || is_wanted(area, layout)) continue;
+    if (area.special() || staying.overlaps(area.range) || is_wanted(area, layout)) continue;
     DROVER_CHECK(unmap(injection, area.range));
   }
   return {};

@@ -131,13 +131,10 @@ Result<Bytes> ReplayTarget::read_content(const Sha256Digest& digest, std::uint64
     return Bytes(part.begin(), part.end());
   }
   Bytes bytes;
-  const std::vector<Content>& left_with = process_.contents.all();
-  if (const auto found = std::ranges::find(left_with, digest, &Content::key);
-      found != left_with.end()) {
-    bytes.resize(size_within(found->size, offset, most));
-    const auto index = static_cast<std::uint32_t>(found - left_with.begin());
+  if (const auto index = process_.contents.index_of(digest)) {
+    bytes.resize(size_within(process_.contents.all()[*index].size, offset, most));
     if (!bytes.empty())
-      DROVER_CHECK(process_.contents.read_hollow(process_.memory, index, offset, bytes));
+      DROVER_CHECK(process_.contents.read_hollow(process_.memory, *index, offset, bytes));
   } else if (const auto place = process_.held.place_of(digest)) {
     bytes.resize(size_within(place->size(), offset, most));
     DROVER_CHECK(process_.memory.read(place->start + offset, bytes));

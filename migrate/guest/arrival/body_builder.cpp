@@ -22,6 +22,7 @@
 #include "migrate/guest/code/saved_states.h"
 #include "migrate/guest/code/vdso_stand_in.h"
 #include "migrate/image/area_mapping.h"
+#include "migrate/image/capture.h"
 #include "migrate/image/guard_regions.h"
 #include "migrate/image/protection_keys.h"
 #include "migrate/image/registrations.h"
@@ -43,15 +44,11 @@ ForeignRange find_hole(const Layout& layout, const std::vector<MemoryArea>& own,
   for (const Area& a : layout.areas) taken.push_back(a.range);
   for (const SpecialArea& s : layout.specials) taken.push_back(s.range);
   for (const MemoryArea& m : own) taken.push_back(m.range);
+  std::ranges::sort(taken, {}, &ForeignRange::start);
   ForeignAddress at(1ULL << 32);
-  for (bool moved = true; moved;) {
-    moved = false;
-    for (const ForeignRange& t : taken) {
-      if (t.overlaps({at, at + size})) {
-        at = ForeignAddress((t.end.value() + kHoleAlignment) / kHoleAlignment * kHoleAlignment);
-        moved = true;
-      }
-    }
+  for (const ForeignRange& t : taken) {
+    if (t.overlaps({at, at + size}))
+      at = ForeignAddress((t.end.value() + kHoleAlignment) / kHoleAlignment * kHoleAlignment);
   }
   return {at, at + size};
 }
@@ -278,9 +275,8 @@ Status BodyBuilder::note_mappings(const Layout& layout) {
   body_.note_file_mappings(now);
   for (const Area& area : layout.areas) {
     if (area.kind != AreaKind::kContent) continue;
-    for (const MemoryArea& m : now) {
-      if (m.range.contains(area.range.start)) mapped_.add(m.device, m.inode, area.content);
-    }
+    for (const MemoryArea& m : overlapping(now, {area.range.start, area.range.start + kPageSize}))
+      mapped_.add(m.device, m.inode, area.content);
   }
   return {};
 }

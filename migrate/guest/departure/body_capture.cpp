@@ -55,7 +55,10 @@ std::vector<MemoryArea> with_locks(const std::vector<MemoryArea>& areas,
       if (rest.file_backed()) rest.file_offset += end - rest.range.start;
       rest.range.start = end;
     };
-    for (const ForeignRange& range : locked) {
+    const std::span near(
+        std::ranges::upper_bound(locked, rest.range.start, {}, &ForeignRange::end),
+        std::ranges::lower_bound(locked, rest.range.end, {}, &ForeignRange::start));
+    for (const ForeignRange& range : near) {
       if (rest.special() || !range.overlaps(rest.range)) continue;
       // A stack that is locked to its top, as by mlockall(2), is so in what it grows by.
       const bool has_grown = rest.flags.grows_down && range.end == rest.range.end;

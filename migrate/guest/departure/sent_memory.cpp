@@ -6,6 +6,7 @@
 #include <algorithm>
 
 #include "common/process/memory/huge_pages.h"
+#include "migrate/image/capture.h"
 
 namespace drover {
 
@@ -19,8 +20,7 @@ Status SentMemory::free_below(ForeignAddress piece, std::size_t bytes) {
                           ForeignAddress(piece.value() / kHugePageSize * kHugePageSize)};
   freed_up_to_ = sent.end;
   DROVER_TRY(Injection injection, Injection::trapping(body_.leader().thread, body_.scratch));
-  for (const Area& area : layout_.areas) {
-    if (!area.range.overlaps(sent)) continue;
+  for (const Area& area : overlapping(layout_.areas, sent)) {
     const ForeignRange part{std::max(area.range.start, sent.start),
                             std::min(area.range.end, sent.end)};
     // Home notices if too much stays.

@@ -13,6 +13,7 @@
 #include <array>
 #include <cstdlib>
 
+#include "common/keepalive.h"
 #include "common/local/socket.h"
 #include "common/process/injection/taken_descriptor.h"
 #include "common/process/memory/userfaultfd.h"
@@ -30,6 +31,12 @@ constexpr std::size_t kMostCalls = 64;
 constexpr std::array<std::byte, kPageSize> kNoPage{};
 
 uffdio_range range_of(ForeignRange range) { return {range.start.value(), range.size()}; }
+
+/// Of `ranges`, which are in order.
+std::optional<ForeignRange> range_at(const std::vector<ForeignRange>& ranges, ForeignAddress at) {
+  const auto range = std::ranges::upper_bound(ranges, at, {}, &ForeignRange::end);
+  return range != ranges.end() && range->contains(at) ? std::optional(*range) : std::nullopt;
+}
 
 /// Descriptors that a process has for a moment. None of them is of a file: closing one gives up no
 /// lock of the program's (fcntl(2)).
@@ -125,8 +132,7 @@ Status MemoryView::read_leaving(ForeignAddress at, std::span<std::byte> into,
     if (done == into.size()) return {};
     const ForeignRange page{at + done, at + done + kPageSize};
     DROVER_TRY(const auto own, pages.pages_with_own_content(page));
-    const bool is_covered =
-        std::ranges::any_of(covered_, [&](ForeignRange range) { return range.overlaps(page); });
+    const bool is_covered = range_at(covered_, page.start).has_value();
     if (!is_covered || !own.empty()) return Error{EFAULT, "read a page of the process"};
     std::ranges::copy(kNoPage, into.subspan(done).begin());
     at = page.end;
@@ -142,11 +148,13 @@ Status MemoryView::cover(const std::vector<ForeignRange>& but) {
 
 void MemoryView::cover(const std::vector<MemoryArea>& areas, const std::vector<ForeignRange>& but) {
   covered_.clear();
+  const PageSet left_out(but);
   for (const MemoryArea& area : areas) {
     // Locked memory is filled as soon as it is there, by the process itself.
     const bool private_memory = area.anonymous() && !area.shared && !area.flags.hugetlb;
     if (!private_memory || area.flags.locked || area.range.overlaps(scratch_.range())) continue;
-    if (std::ranges::any_of(but, [&](ForeignRange r) { return r.overlaps(area.range); })) continue;
+    if (left_out.overlaps(area.range)) continue;
+    keep_alive();
     uffdio_register wanted{};
     wanted.range = range_of(area.range);
     wanted.mode = UFFDIO_REGISTER_MODE_MISSING | UFFDIO_REGISTER_MODE_WP;
@@ -205,11 +213,10 @@ Status MemoryView::ask(ForeignAddress page) {
   if (channel_ == nullptr || user_only_ || channel_->protocol() < kFirstWithMemory) return {};
   for (const auto& [first, range] : asked_)
     if (range.contains(page)) return {};
-  const auto area = std::ranges::find_if(
-      covered_, [&](const ForeignRange& range) { return range.contains(page); });
+  const auto area = range_at(covered_, page);
   ForeignAddress end = page + kPageSize;
   const std::uint64_t most = kMostMemoryAsked - kPageSize;
-  if (area != covered_.end()) end = end + std::min(area->end - end, most);
+  if (area) end = end + std::min(area->end - end, most);
   const auto next = shown_.lower_bound(page);
   if (next != shown_.end()) end = std::min(end, std::max(next->first, page + kPageSize));
   return ask_for({page, end});

@@ -72,6 +72,30 @@ TEST(Capture, SealedMemoryStays) {
   EXPECT_NE(movable.error().message().find("sealed"), std::string::npos);
 }
 
+TEST(Capture, AProcessStaysIfItsAreasLeaveNoRoomForOurs) {
+  const std::size_t room = room_for_areas(0);
+  EXPECT_TRUE(check_areas_can_move(std::vector<MemoryArea>(room - 1)));
+  EXPECT_FALSE(check_areas_can_move(std::vector<MemoryArea>(room)));
+  EXPECT_EQ(room_for_areas(2 * room), 0U);
+}
+
+TEST(Capture, WhatIsLeftOfAnAreaKeepsItsPlaceInTheFile) {
+  const auto pages = [](std::uint64_t first, std::uint64_t end) {
+    return ForeignRange{ForeignAddress(first * kPageSize), ForeignAddress(end * kPageSize)};
+  };
+  MemoryArea area;
+  area.range = pages(10, 20);
+  area.inode = 7;
+  area.file_offset = kPageSize;
+  const auto rest =
+      without({area}, PageSet(std::vector{pages(8, 11), pages(13, 15), pages(19, 20)}));
+  ASSERT_EQ(rest.size(), 2U);
+  EXPECT_EQ(rest[0].range, pages(11, 13));
+  EXPECT_EQ(rest[0].file_offset, 2 * kPageSize);
+  EXPECT_EQ(rest[1].range, pages(15, 19));
+  EXPECT_EQ(rest[1].file_offset, 6 * kPageSize);
+}
+
 TEST(Capture, OfSharedFilesOnlyTheCountersOfAJavaMachineAreWrittenBack) {
   MemoryArea area;
   area.shared = area.flags.may_write = true;
