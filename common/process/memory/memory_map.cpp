@@ -149,6 +149,20 @@ Status make_way_for(ForeignRange next, const char* file, Overlaps overlaps,
   return {};
 }
 
+/// As read_proc_file, with keep_alive(): smaps has a kilobyte for each area.
+Result<std::string> read_long_file(pid_t pid, const char* name) {
+  const std::string path = "/proc/" + std::to_string(pid) + "/" + name;
+  const OwnedFd file(open(path.c_str(), O_RDONLY | O_CLOEXEC));
+  if (!file) return errno_error("open " + path);
+  std::array<char, 16 << 10> piece{};
+  for (std::string text;; keep_alive()) {
+    const ssize_t n = read(file.get(), piece.data(), piece.size());
+    if (n == 0) return text;
+    if (n < 0 && errno != EINTR) return errno_error("read " + path);
+    if (n > 0) text.append(piece.data(), static_cast<std::size_t>(n));
+  }
+}
+
 }  // namespace
 
 bool MemoryArea::special() const {
@@ -160,6 +174,7 @@ Result<std::vector<MemoryArea>> parse_maps(std::string_view text, Overlaps overl
   std::vector<MemoryArea> areas;
   while (!text.empty()) {
     const std::string_view line = next_line(text);
+    keep_alive();
     std::optional<MemoryArea> area = parse_header(line);
     if (!area) return bad_map_line("maps", line);
     DROVER_CHECK(make_way_for(area->range, "maps", overlaps, areas));
@@ -219,12 +234,12 @@ Result<ForeignRange> vdso_of(pid_t pid) {
 }
 
 Result<std::vector<MemoryArea>> read_memory_areas(pid_t pid) {
-  DROVER_TRY(const std::string smaps, read_proc_file("/proc/" + std::to_string(pid) + "/smaps"));
+  DROVER_TRY(const std::string smaps, read_long_file(pid, "smaps"));
   return parse_smaps(smaps, Overlaps::kLaterWins);
 }
 
 Result<std::vector<MemoryArea>> read_mappings(pid_t pid) {
-  DROVER_TRY(const std::string maps, read_proc_file("/proc/" + std::to_string(pid) + "/maps"));
+  DROVER_TRY(const std::string maps, read_long_file(pid, "maps"));
   return parse_maps(maps, Overlaps::kLaterWins);
 }
 
