@@ -5,7 +5,6 @@
 #include <unistd.h>
 
 #include <algorithm>
-#include <ranges>
 #include <set>
 
 #include "common/log.h"
@@ -173,7 +172,8 @@ Status PosixCpuTimers::take_over_pending(InjectedTimerCalls& p, int id, PosixTim
 /// All but the one that is asked, which stand still.
 PosixCpuTimers::ThreadsByRuntime PosixCpuTimers::other_threads() const {
   ThreadsByRuntime others;
-  for (const HollowThread& thread : threads_ | std::views::drop(1)) {
+  for (const HollowThread& thread : threads_) {
+    if (&thread == &threads_.front()) continue;
     if (const auto used = cpu_time_of_thread(clocks_.pid(), thread.tid()))
       others.emplace(used->runtime, thread.inner_tid());
   }
