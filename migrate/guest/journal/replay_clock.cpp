@@ -53,10 +53,26 @@ void ReplayClock::work_until(std::int64_t time) {
       std::max(now_ + (is_published_ ? worked_ns / kSlowest : 0), std::min(time, now_ + worked_ns));
 }
 
+// The marks of a crowded node take more CPU time than they had, and that counts. What was used
+// before the last step or frame does not: it may have been other work, on a slower CPU.
+void ReplayClock::postpone(JournalEntry& mark) {
+  const auto recorded_ns = static_cast<std::int64_t>(mark.key);
+  const std::int64_t done_ns = used_ns_ - recorded_ns_ - surplus_at_step_ns_;
+  const std::int64_t left_ns = std::clamp<std::int64_t>(recorded_ns - done_ns, 0, recorded_ns);
+  mark.key = static_cast<std::uint64_t>(left_ns);
+  recorded_ns_ = std::min(recorded_ns_ + recorded_ns - left_ns, INT64_MAX / 4);
+  used_at_entry_ns_ = used_ns_;
+  unspent_ns_ = 0;
+  skip_to(mark.value - left_ns);
+  marked_ = std::min(now_, mark.value);
+}
+
 void ReplayClock::note_taken(const JournalEntry& entry) {
   used_at_entry_ns_ = used_ns_;
-  if (entry.is_step() || entry.kind == JournalEntry::Kind::kFrame)
+  if (entry.is_step() || entry.kind == JournalEntry::Kind::kFrame) {
     known_ = std::max(known_, marked_);
+    surplus_at_step_ns_ = used_ns_ - recorded_ns_;
+  }
   if (entry.kind != JournalEntry::Kind::kTime) return;
   marked_ = entry.value;
   skip_to(marked_);
@@ -67,10 +83,6 @@ void ReplayClock::note_taken(const JournalEntry& entry) {
 }
 
 bool ReplayClock::is_behind() const { return used_ns_ > ample_cpu_ns(recorded_ns_); }
-
-bool ReplayClock::may_have_worked_up_to(const JournalEntry& mark) const {
-  return ample_cpu_ns(used_ns_) - recorded_ns_ >= static_cast<std::int64_t>(mark.key);
-}
 
 bool ReplayClock::has_skipped_work() const {
   constexpr int kMostSpeedup = 4;

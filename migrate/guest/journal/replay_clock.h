@@ -44,12 +44,13 @@ class ReplayClock {
   void work_until(std::int64_t time);
   /// For time that no work has to fill.
   void skip_to(std::int64_t time) { now_ = std::max(now_, time); }
+  /// A step is taken before this, the next mark. Only the time that the lost body has not worked
+  /// in passes now; the mark keeps the CPU time that is still to be used.
+  void postpone(JournalEntry& mark);
   /// To be called for each entry.
   void note_taken(const JournalEntry& entry);
   /// Whether the body has used far more CPU time than the lost one had by now.
   bool is_behind() const;
-  /// Whether a faster CPU may by now have done what the lost body had at this, the next mark.
-  bool may_have_worked_up_to(const JournalEntry& mark) const;
   /// Whether it has used far less than even a much faster CPU would need.
   bool has_skipped_work() const;
   /// What the lost one had used by the last mark.
@@ -82,7 +83,8 @@ class ReplayClock {
   std::int64_t used_ns_;
   std::int64_t unspent_ns_ = 0;
   std::int64_t used_at_entry_ns_;
-  std::int64_t recorded_ns_;  // CPU time, by the marks so far
+  std::int64_t recorded_ns_;             // CPU time, by the marks so far
+  std::int64_t surplus_at_step_ns_ = 0;  // used beyond that, at the last step or frame
 };
 
 }  // namespace drover

@@ -114,7 +114,7 @@ std::int64_t ReplayScheduler::horizon() const {
 // A child before its exec has the node's time, and is soon over.
 Result<bool> ReplayScheduler::pass_time() {
   clock_.note_cpu(cpu_ns_of(body_));
-  if (is_at_mark() && is_step_overdue()) clock_.skip_to(next().value);
+  if (is_at_mark() && take_step_early()) return true;
   const bool has_come = is_at_mark() && (clock_.work_towards(next()) || threads_.run_child() ||
                                          !body_.vdso_hooks.has_clocks());
   const std::int64_t until = horizon();
@@ -126,6 +126,30 @@ Result<bool> ReplayScheduler::pass_time() {
              }));
   if (has_come && !has_expired) journal_.take();
   return has_come || has_expired;
+}
+
+// A thread comes to its step early if the lost body's CPU was slower or shared. If it were held,
+// the others would get ahead of it, and it would find work done that was not.
+//
+// The work of the marks is postponed, and not left out. So it is done before all that may end it: a
+// reading, a timeout, a frame from home, or the commit.
+bool ReplayScheduler::take_step_early() {
+  if (clock_.is_published() || !threads_.timers().empty()) return false;
+  const auto& entries = journal_.entries();
+  const auto step = std::ranges::find_if(entries, [](const JournalEntry& entry) {
+    return entry.is_step() || entry.kind == JournalEntry::Kind::kFrame;
+  });
+  if (step == entries.end() || !step->is_step()) return false;
+  const WaitingCall* const call = threads_.call_of(step->tid);
+  // The thread has left out its own readings before the step.
+  const auto is_awaited = [&](const JournalEntry& entry) {
+    return entry.is_reading() && entry.tid != step->tid;
+  };
+  if (call == nullptr || call->kind != WaitingCall::kOfFiles || call->digest != step->key ||
+      std::any_of(entries.begin(), step, is_awaited))
+    return false;
+  journal_.postpone_marks(step - entries.begin());
+  return true;
 }
 
 // One that has gone by way of home does so again.
@@ -238,22 +262,6 @@ void ReplayScheduler::skip_readings() {
   while (!journal_.entries().empty() && next().is_reading() && next().tid == tid &&
          threads_.call_of(tid) == nullptr && (skips_time_of_day || !reads_time_of_day(next())))
     journal_.take();
-}
-
-// A thread comes to its step early if the lost body's CPU was slower or shared. If it were held,
-// the others would get ahead of it, and it would find work done that was not.
-bool ReplayScheduler::is_step_overdue() const {
-  // A time limit must not come nearer without the work that it limits.
-  if (threads_.may_have_time_limit() || clock_.is_published() ||
-      !clock_.may_have_worked_up_to(next()))
-    return false;
-  const auto& entries = journal_.entries();
-  const auto step = std::ranges::find_if(entries, [](const JournalEntry& entry) {
-    return entry.is_step() || entry.kind == JournalEntry::Kind::kFrame;
-  });
-  if (step == entries.end() || !step->is_step()) return false;
-  const WaitingCall* const call = threads_.call_of(step->tid);
-  return call != nullptr && call->kind == WaitingCall::kOfFiles && call->digest == step->key;
 }
 
 // A thread whose time is up may have had to wait for a CPU, and another one got a lock first. Its

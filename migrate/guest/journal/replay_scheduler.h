@@ -35,6 +35,7 @@ class ReplayScheduler {
   using TimerTest = std::function<bool(std::int32_t tid, const ReplayTimer& timer)>;
 
   Result<bool> pass_time();
+  bool take_step_early();
   Result<bool> send_signals();
   Result<bool> skip_towards_mark();
   Result<bool> let_other_thread_step(bool against_its_own);
@@ -44,7 +45,6 @@ class ReplayScheduler {
   Result<bool> overrun();
   void skip_readings();
 
-  bool is_step_overdue() const;
   bool wakes_later(std::int32_t tid, const ReplayTimer& timer) const;
   bool can_answer(std::int32_t tid, const WaitingCall& call);
   Turn turn_of(std::int32_t tid, const WaitingCall& call) const;

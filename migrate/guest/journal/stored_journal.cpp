@@ -154,6 +154,24 @@ JournalEntry StoredJournal::take() {
   return entry;
 }
 
+void StoredJournal::postpone_marks(std::ptrdiff_t index) {
+  const auto is_mark = [](const JournalEntry& entry) {
+    return entry.kind == JournalEntry::Kind::kTime;
+  };
+  const auto end = entries_.begin() + index + 1;
+  JournalEntry merged{JournalEntry::Kind::kTime};
+  for (auto at = entries_.begin(); at != end; ++at) {
+    if (!is_mark(*at)) continue;
+    discount(*at);
+    merged.key = std::min<std::uint64_t>(merged.key + at->key, INT64_MAX / 4);
+    merged.value = at->value;
+    if (!at->data.empty()) merged.data = at->data;
+  }
+  clock_.postpone(merged);
+  const auto behind = entries_.erase(std::remove_if(entries_.begin(), end, is_mark), end);
+  count(*entries_.insert(behind, std::move(merged)));
+}
+
 const JournalEntry* StoredJournal::nearest_reading(std::uint64_t key) const {
   for (const JournalEntry& entry : entries_)
     if (entry.kind == JournalEntry::Kind::kReading && entry.key == key) return &entry;

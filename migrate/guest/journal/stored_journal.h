@@ -25,6 +25,9 @@ class StoredJournal {
   /// The next ones.
   const std::deque<JournalEntry>& entries() const { return entries_; }
   JournalEntry take();
+  /// The next entry is a mark. It and the others before the entry at that index become one, behind
+  /// that entry.
+  void postpone_marks(std::ptrdiff_t index);
   /// Whether one that is_step() may be left.
   bool has_steps() const { return steps_ > 0 || fetched_ < size_; }
   /// The next kReading with this key, or else the last that was taken; null if there is none.

@@ -17,11 +17,6 @@ bool is_same_call(const Registers& r, const seccomp_data& call) {
          CallArguments{r.rdi, r.rsi, r.rdx, r.r10, r.r8, r.r9} == notified_arguments(call);
 }
 
-bool sets_alarm(int call) {
-  return call == SYS_alarm || call == SYS_setitimer || call == SYS_timer_settime ||
-         call == SYS_timerfd_settime;
-}
-
 bool waits_untimed(const ThreadSupervisor& thread) {
   return thread.parts().untimed.is_under_way() && !thread.state().gone();
 }
@@ -130,7 +125,6 @@ Result<bool> WaitingThreads::dispatch(std::int32_t tid) {
     DROVER_CHECK(publish_time());
   }
   if (!call.mapped().is_reading()) last_call_ = call.mapped().notification.data.nr;
-  has_set_alarm_ = has_set_alarm_ || sets_alarm(last_call_);
   DROVER_CHECK(supervisor_.dispatch(call.mapped().notification));
   return true;
 }
@@ -224,12 +218,6 @@ bool WaitingThreads::are_all_asleep() const {
          std::ranges::all_of(supervisor_.threads(),
                              [this](const auto& thread) { return is_asleep(thread); }) &&
          poll(&listener, 1, 0) == 0 && cpu_ns_of(body_) == used_ns;
-}
-
-bool WaitingThreads::may_have_time_limit() {
-  return has_set_alarm_ || !timers().empty() ||
-         std::ranges::any_of(supervisor_.threads(),
-                             [](const auto& thread) { return thread.state().depends_on_home(); });
 }
 
 bool WaitingThreads::run_child() const {

@@ -76,8 +76,6 @@ class WaitingThreads {
   bool is_asleep(std::int32_t tid) const;
   /// Whether only the replay can wake any.
   bool are_all_asleep() const;
-  /// Whether an alarm, a timeout or a reply from home may be what ends the work of any.
-  bool may_have_time_limit();
   bool run_child() const;
   /// For the log: the last that was dispatched, other than a reading.
   int last_call() const { return last_call_; }
@@ -100,7 +98,6 @@ class WaitingThreads {
   std::map<std::int32_t, ReplayClock::Deadline> at_home_;  // of their latest calls
   std::int64_t published_ = 0;
   int last_call_ = -1;
-  bool has_set_alarm_ = false;
 };
 
 }  // namespace drover

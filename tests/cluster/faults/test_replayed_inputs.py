@@ -5,6 +5,7 @@ import signal
 import time
 from collections.abc import Iterator
 from pathlib import Path
+from typing import BinaryIO
 
 import pytest
 
@@ -87,14 +88,22 @@ print(late)"""))
     assert finish_recovered(job) == "0\n"
 
 
+def memory_of(faults: FaultLab, program: str) -> BinaryIO:
+    [(body, _)] = faults.lab.processes("n2", [program])
+    return open(f"/proc/{body}/mem", "r+b")
+
+
 def steps_of_replayed_worker(faults: FaultLab, case: str) -> int:
     """It makes 100 in the time that the lost body's main thread has spent between its calls."""
     job = FedJob(faults.lab, shell(f"{PROGRAMS}/paced_worker {case}"))
     address = int(job.ask())
-    [(body, _)] = faults.lab.processes("n2", ["paced_worker"])
-    with open(f"/proc/{body}/mem", "r+b") as memory:
+    with memory_of(faults, "paced_worker") as memory:
         os.pwrite(memory.fileno(), bytes([True]), address)
-    assert job.ask() == "over"
+        job.feed()
+        wait_until(lambda: os.pread(memory.fileno(), 1, address + 1)[0], timeout=60, what="it has made its calls")
+    if case == "signal":
+        faults.lab.exec("n1", ["kill", "-ALRM", job.pid])
+    assert job.line() == "over"
     faults.kill("n2", "guest")
     return int(finish_recovered(job))
 
@@ -104,7 +113,7 @@ def test_a_worker_does_not_get_ahead_by_the_time_that_the_lost_node_has_cost(fau
     assert steps_of_replayed_worker(faults, node) < 50
 
 
-@pytest.mark.parametrize("limit", ["alarm", "timeout", "command"])
+@pytest.mark.parametrize("limit", ["alarm", "older-alarm", "timerfd", "signal", "deadline", "input", "timeout"])
 def test_earlier_work_of_a_replay_does_not_count_towards_a_time_limit(faults: FaultLab, limit: str) -> None:
     assert steps_of_replayed_worker(faults, limit) > 50
 

@@ -31,6 +31,19 @@ TEST(ReplayClock, DoesNotWorkForAsLongAsTheProcessWasStopped) {
   EXPECT_LT(work_for(mark(kStart + 3'600'000 * kMs, 500 * kMs)), 1100 * kMs);
 }
 
+TEST(ReplayClock, KeepsTheWorkOfAPostponedMarkButNotItsIdleTime) {
+  ReplayClock clock(kStart, kDistances);
+  clock.note_cpu(900 * kMs);
+  clock.note_taken({JournalEntry::Kind::kAnswer});
+  std::int64_t used = 1000 * kMs;
+  clock.note_cpu(used);
+  JournalEntry next = mark(kStart + 4000 * kMs, 500 * kMs);
+  clock.postpone(next);
+  EXPECT_EQ(clock.now(), kStart + 3600 * kMs);
+  while (!clock.work_towards(next)) clock.note_cpu(used += kMs);
+  EXPECT_EQ(used, 1400 * kMs);
+}
+
 TEST(ReplayClock, RepeatsTheReadingsOfASingleThreadAlthoughTheClockWasSetBack) {
   ReplayClock clock(kStart, kDistances);
   for (const std::int64_t ms : {7, 9, 2})
