@@ -82,12 +82,16 @@ struct JournalEntry {
     /// they have changed. All in nanoseconds.
     kTime,
     kSleepEnd,     ///< after a snapshot: the thread's first call is a sleep until `value`
-    kInstruction,  ///< BodyJournal::settle_instruction(); key: the site
+    kInstruction,  ///< BodyJournal::settle_instruction(); key: the site, or a CounterSample
     kPoll,  ///< as kAnswer, in place of the thread's last request and reply; key: PollCall::key()
     kBriefMask,  ///< BodyJournal::note_brief_mask(); key: the mask in P
     kAccess,     ///< as the kRequest of an access, but executed on the node; data: MemoryAccessed
     kLast = kAccess,
   };
+  /// Keys of a kInstruction that tells the time stamp counter at the mark before it, and whether
+  /// the body's readings of that are recorded. No code has these addresses, so a node that does not
+  /// know them never uses the entry.
+  enum CounterSample : std::uint8_t { kOfRecordedCounter, kOfUnrecordedCounter };
   /// What happens so long after a mark gets a new one.
   static constexpr std::int64_t kMarkPeriodNs = 1'000'000;
 
@@ -106,6 +110,9 @@ struct JournalEntry {
   bool is_step() const {
     return kind == Kind::kRequest || kind == Kind::kAnswer || kind == Kind::kMappedAgain ||
            kind == Kind::kUnmapped || kind == Kind::kAccess || (kind == Kind::kPoll && value != 0);
+  }
+  bool is_counter_sample() const {
+    return kind == Kind::kInstruction && key <= kOfUnrecordedCounter;
   }
   /// What a kRequest has in its data, if that is a T.
   template <class T>

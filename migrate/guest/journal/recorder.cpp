@@ -64,8 +64,7 @@ Status JournalRecorder::send_all() {
   const bool has_steps = probes_.has_other_steps();
   if (has_steps && body_.threads.size() > 1) note_doubt(Doubt::kThreads);
   if (has_steps && !body_.vdso_hooks.has_clocks()) note_doubt(Doubt::kClocks);
-  // Who polls RDTSC may limit its work by that, and would not do it again. Snapshots keep that
-  // short.
+  // A replay fails if it polls RDTSC beyond what was recorded, even without a step.
   const InstructionTraps& traps = body_.instruction_traps;
   const bool polls_counter = !traps.are_set() && !traps.has_rested() &&
                              body_.vdso_hooks.has_clocks() && body_.threads.size() == 1;
@@ -82,6 +81,7 @@ JournalHead JournalRecorder::begin_anew() {
   probes_ = {};
   head_.doubt = Doubt::kNone;
   distances_ = {};
+  counter_sampled_ns_.reset();
   marked_cpu_ns_ = cpu_ns_of(body_);
   if (records_time()) add_mark();
   return head_;
@@ -229,6 +229,18 @@ void JournalRecorder::add_mark() {
     mark.data = encode_record(now);
   }
   mark.encode(entries_);
+  add_counter_sample();
+}
+
+void JournalRecorder::add_counter_sample() {
+  constexpr std::int64_t kPeriodNs = 10'000'000;
+  const bool is_recorded = body_.instruction_traps.are_set();
+  if (counter_sampled_ns_ && (is_recorded || marked_ns_ - *counter_sampled_ns_ < kPeriodNs)) return;
+  counter_sampled_ns_ = marked_ns_;
+  JournalEntry{Kind::kInstruction, 0,
+               is_recorded ? JournalEntry::kOfRecordedCounter : JournalEntry::kOfUnrecordedCounter,
+               static_cast<std::int64_t>(__builtin_ia32_rdtsc())}
+      .encode(entries_);
 }
 
 // A replay may take less, and the program's CPU clocks are not to step back after it.

@@ -56,6 +56,7 @@ class JournalRecorder final : public BodyJournal, public FrameTap {
   void add(const JournalEntry& entry);
   void search_generated_code();
   void add_mark();
+  void add_counter_sample();
   void add_cpu_accounts();
 
   Body& body_;
@@ -68,6 +69,7 @@ class JournalRecorder final : public BodyJournal, public FrameTap {
   bool may_mark_ = true;  // the entries of one call or frame stay together
   std::int64_t marked_ns_ = 0;
   std::int64_t marked_cpu_ns_;
+  std::optional<std::int64_t> counter_sampled_ns_;  // since the last snapshot
   std::int64_t searched_cpu_ns_ = 0;
   ClockDistances distances_{};            // as they were recorded last
   Bytes request_data_;                    // of the last call that had to go home

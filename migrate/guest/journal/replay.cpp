@@ -80,7 +80,7 @@ Status Replay::run(BodySupervisor& supervisor, const OwnedFd& children, const Si
     const bool is_over = journal_.entries().empty();
     // The program's clocks are the node's from now on, and must not step back.
     if (is_over && clock_.now() + ClockPage::kLeadNs <= now_in_body(body_, CLOCK_MONOTONIC))
-      return check_work_done();
+      return {};
     if (is_over) std::this_thread::sleep_for(kLongLook);
     Status outcome = is_over ? Status{} : take_turn(children);
     if (outcome) outcome = check_limits();
@@ -88,13 +88,6 @@ Status Replay::run(BodySupervisor& supervisor, const OwnedFd& children, const Si
     log_divergence();
     return outcome;
   }
-}
-
-// The node's time stamp counter ends a search at once that the lost body has spent its time on.
-Status Replay::check_work_done() {
-  clock_.note_cpu(cpu_ns_of(body_));
-  const bool has_unrecorded_counter = answers_.has_drawn() && !clock_.is_published();
-  return has_unrecorded_counter && clock_.has_skipped_work() ? diverged() : Status{};
 }
 
 // A snapshot of version 5 may claim a later time than its first reading.
@@ -110,8 +103,10 @@ Status Replay::start() {
   const ClockDistances distances = recorded.value_or(clock_distances(body_));
   clock_ = ReplayClock(body_.image_time_ns, distances);
   clock_ = ReplayClock(std::min(clock_.now(), scheduler_->horizon()), distances, cpu_ns_of(body_));
-  if (body_.vdso_hooks.has_clocks())
+  if (body_.vdso_hooks.has_clocks()) {
     DROVER_CHECK(body_.vdso_hooks.read_clocks_from(body_.memory, ClockPage::in(body_.scratch)));
+    if (journal_.has_marks()) DROVER_CHECK(body_.instruction_traps.trap_counter_in_replay(body_));
+  }
   return supervisor_->run();
 }
 

@@ -44,7 +44,6 @@ class Replay {
   Status feed_frame(const JournalEntry& entry);
   void insert_probes();
   Status check_limits();
-  Status check_work_done();
   bool is_stuck();
   void log_divergence();
 
@@ -55,7 +54,7 @@ class Replay {
   BodySupervisor* supervisor_ = nullptr;
   ReplayClock clock_;
   StoredJournal journal_{home_, order_, clock_};
-  ReplayedAnswers answers_{body_, journal_, clock_};
+  ReplayedAnswers answers_{body_, files_, journal_, clock_};
   std::optional<WaitingThreads> threads_;
   std::optional<ReplayScheduler> scheduler_;
   std::map<std::int32_t, CpuAccount> cpu_;  // as in the entries

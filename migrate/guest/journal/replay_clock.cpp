@@ -84,11 +84,6 @@ void ReplayClock::note_taken(const JournalEntry& entry) {
 
 bool ReplayClock::is_behind() const { return used_ns_ > ample_cpu_ns(recorded_ns_); }
 
-bool ReplayClock::has_skipped_work() const {
-  constexpr int kMostSpeedup = 4;
-  return recorded_ns_ > kMostSpeedup * used_ns_ + 10 * kTickNs;
-}
-
 std::int64_t ReplayClock::read(clockid_t clock, std::optional<std::int64_t> recorded) {
   const std::int64_t distance = distances_.at(clock);
   if (is_published_ || !recorded) {

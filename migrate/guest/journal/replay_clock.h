@@ -51,8 +51,6 @@ class ReplayClock {
   void note_taken(const JournalEntry& entry);
   /// Whether the body has used far more CPU time than the lost one had by now.
   bool is_behind() const;
-  /// Whether it has used far less than even a much faster CPU would need.
-  bool has_skipped_work() const;
   /// What the lost one had used by the last mark.
   std::int64_t recorded_ns() const { return recorded_ns_; }
   /// CPU time since the last entry.

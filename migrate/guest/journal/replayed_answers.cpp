@@ -43,6 +43,18 @@ std::uint64_t ReplayedAnswers::settle_instruction(ForeignAddress site, std::uint
   return recorded.value_or(fresh);
 }
 
+Result<std::uint64_t> ReplayedAnswers::settle_counter(const BodyThread& thread, ForeignAddress site,
+                                                      std::uint64_t fresh) {
+  if (const auto recorded = journal_.take_instruction(site)) {
+    counter_.note_recorded(*recorded);
+    return *recorded;
+  }
+  has_drawn_ = true;
+  // The vDSO needs the node's counter, and without marks there is no work to be repeated.
+  if (!body_.vdso_hooks.has_clocks() || !journal_.has_marks()) return fresh;
+  return counter_.read(thread, site, fresh);
+}
+
 Status ReplayedAnswers::settle_cpu_time(const BodyThread& thread, Bytes& data) {
   if (!is_next(Kind::kCpuTimeReply, thread) ||
       journal_.entries().front().data.size() != data.size())

@@ -3,6 +3,7 @@
 // home.
 #pragma once
 
+#include "migrate/guest/journal/replayed_counter.h"
 #include "migrate/guest/journal/stored_journal.h"
 #include "migrate/journal/digests.h"
 
@@ -22,8 +23,8 @@ class ReplayedAnswers final : public BodyJournal, public FrameTap {
   };
 
   /// All outlive this.
-  ReplayedAnswers(const Body& body, StoredJournal& journal, ReplayClock& clock)
-      : body_(body), journal_(journal), clock_(clock) {}
+  ReplayedAnswers(Body& body, const MappedAway& files, StoredJournal& journal, ReplayClock& clock)
+      : body_(body), journal_(journal), clock_(clock), counter_(body, files, journal, clock) {}
 
   /// Those that have not been compared with the journal yet, in order.
   std::list<Request>& requests() { return requests_; }
@@ -32,14 +33,16 @@ class ReplayedAnswers final : public BodyJournal, public FrameTap {
   std::size_t requests_of(std::int32_t tid) const;
   /// While there is one, it answers calls in place of the journal.
   void answer_by(Execute execute) { instead_ = std::move(execute); }
-  /// Whether an instruction has had a result that the journal lacks.
-  bool has_drawn() const { return has_drawn_; }
+  ReplayedCounter& counter() { return counter_; }
 
   bool is_replay() const override { return true; }
   Result<ShortAnswer> answer(const HeldCall& call, const Execute& execute) override;
   std::int64_t read_clock(const BodyThread& thread, clockid_t clock, std::uint64_t site,
                           std::int64_t now_ns) override;
   std::uint64_t settle_instruction(ForeignAddress site, std::uint64_t fresh) override;
+  Result<std::uint64_t> settle_counter(const BodyThread& thread, ForeignAddress site,
+                                       std::uint64_t fresh) override;
+  bool has_drawn() const override { return has_drawn_; }
   Status settle_cpu_time(const BodyThread& thread, Bytes& data) override;
   bool maps_again(const BodyThread& thread, bool may) override;
   bool sleeps_at_home(const HeldCall& call) const override;
@@ -57,6 +60,7 @@ class ReplayedAnswers final : public BodyJournal, public FrameTap {
   const Body& body_;
   StoredJournal& journal_;
   ReplayClock& clock_;
+  ReplayedCounter counter_;
   std::list<Request> requests_;
   std::deque<Bytes> content_asks_;
   Execute instead_;

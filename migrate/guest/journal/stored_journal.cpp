@@ -31,6 +31,11 @@ void StoredJournal::add(JournalEntry entry) {
   constexpr std::size_t kMostThreads = 4096;
   if (entry.kind == Kind::kProbeEnd) return set_probe_aside(entry.tid);
   if (entry.kind == Kind::kOwnSignal) return;
+  if (entry.kind == Kind::kTime) last_mark_ns_ = entry.value;
+  if (entry.is_counter_sample()) {
+    is_counter_recorded_ = entry.key == JournalEntry::kOfRecordedCounter;
+    return counter_.add(last_mark_ns_, static_cast<std::uint64_t>(entry.value));
+  }
   if (entry.kind == Kind::kPoll && !remove_poll_call(entry.tid)) return;
   if (entry.kind == Kind::kBriefMask && in_brief_mask_.size() < kMostThreads)
     in_brief_mask_.insert(entry.tid);
@@ -143,6 +148,7 @@ JournalEntry StoredJournal::take() {
   discount(entry);
   ++taken_;
   clock_.note_taken(entry);
+  counter_.forget_before(clock_.now());
   constexpr std::size_t kMostInstructions = 1 << 20;
   if (entry.kind == JournalEntry::Kind::kInstruction && instructions_.size() < kMostInstructions)
     instructions_.push_back({entry.kind, 0, entry.key, entry.value});

@@ -7,6 +7,7 @@
 #include <set>
 
 #include "common/net/secure_channel.h"
+#include "migrate/guest/journal/counter_samples.h"
 #include "migrate/guest/journal/entry_times.h"
 #include "migrate/guest/journal/replay_clock.h"
 #include "migrate/journal/messages.h"
@@ -42,6 +43,9 @@ class StoredJournal {
   Result<bool> reassign_call(std::int32_t tid);
   /// The next result of the instruction at that address. These have no place in the order.
   std::optional<std::uint64_t> take_instruction(ForeignAddress site);
+  CounterSamples& counter() { return counter_; }
+  /// Whether the lost body is known to have made no reading of the counter that was not recorded.
+  bool has_all_counter_readings() const { return is_counter_recorded_ && fetched_ >= size_; }
   /// Whether the next poll with this key, by whichever thread, has found nothing.
   bool finds_nothing(std::uint64_t poll_key) const;
   /// Leaves out the polls that were under way at the loss, and have found nothing since.
@@ -86,6 +90,9 @@ class StoredJournal {
   std::set<std::uint64_t> empty_at_end_;  // keys of polls
   std::set<std::int32_t> in_brief_mask_;  // threads, as far as entries have been fetched
   std::deque<JournalEntry> instructions_;
+  CounterSamples counter_;
+  bool is_counter_recorded_ = false;  // by the last sample that was fetched
+  std::int64_t last_mark_ns_ = 0;     // that was fetched
   bool has_marks_ = false;
   std::uint64_t fetched_ = 0;
   Bytes incomplete_;  // an entry's beginning

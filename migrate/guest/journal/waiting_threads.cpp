@@ -86,6 +86,7 @@ Status WaitingThreads::receive() {
   at_home_.erase(tid);
   const CallDecision decision = caller->decide(call->data);
   if (decision.is_journaled()) {
+    answers_.counter().note_wait(tid);
     WaitingCall& waiting = calls_[tid] = describe(*call, decision, caller->thread());
     if (const auto timeout = timeout_at_home(body_, call->data);
         timeout && (timeout->until || !was_begun))
@@ -101,6 +102,7 @@ Status WaitingThreads::receive() {
   const auto timeout =
       may_wait && body_.vdso_hooks.has_clocks() ? timeout_of_call(body_, call->data) : std::nullopt;
   if (!timeout) return supervisor_.dispatch(*call);
+  answers_.counter().note_wait(tid);
   const std::int64_t due = set_timer(tid, *timeout, was_begun).deadline.due;
   return wait_untimed(*caller, *call,
                       [this, due] { return std::chrono::nanoseconds(due - clock_.now()); });

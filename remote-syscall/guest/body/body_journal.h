@@ -52,6 +52,13 @@ class BodyJournal {
                                   std::int64_t now_ns) = 0;
   /// The result of the instruction at `site` (InstructionTraps), which would be `fresh` now.
   virtual std::uint64_t settle_instruction(ForeignAddress site, std::uint64_t fresh) = 0;
+  /// The same for RDTSC and RDTSCP. A replay may fail at one.
+  virtual Result<std::uint64_t> settle_counter(const BodyThread& /*thread*/, ForeignAddress site,
+                                               std::uint64_t fresh) {
+    return settle_instruction(site, fresh);
+  }
+  /// Whether a replayed instruction has had a result that the journal lacks.
+  virtual bool has_drawn() const { return false; }
   /// The data of a reply to which the body's CPU time has been added.
   virtual Status settle_cpu_time(const BodyThread& thread, Bytes& data) = 0;
   /// Whether an mmap(2) is made as a part of the last one (LastMapping). `may`: it could be now.

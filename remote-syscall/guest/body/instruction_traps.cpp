@@ -30,20 +30,22 @@ bool set_debug_register(pid_t tid, std::size_t index, std::uint64_t value) {
          0;
 }
 
-Status set_tsc_mode(const Body& body, std::uint64_t mode) {
-  DROVER_TRY(Injection injection, Injection::trapping(body.leader().thread, body.scratch));
+// The mode is a flag of the thread (TIF_NOTSC in the kernel's arch/x86/kernel/process.c), which a
+// new one inherits.
+Status set_tsc_mode(const Body& body, const BodyThread& thread, std::uint64_t mode) {
+  DROVER_TRY(Injection injection, Injection::trapping(thread.thread, body.scratch));
   DROVER_CHECK(injection.call("prctl(PR_SET_TSC)", SYS_prctl, {PR_SET_TSC, mode}));
   return injection.end();
 }
 
 /// Whether it is RDTSC or RDTSCP. `settle` says what becomes of a new value.
 template <class Settle>
-bool emulate_counter(const TrappedCode& code, Registers& r, Settle settle) {
+Result<bool> emulate_counter(const TrappedCode& code, Registers& r, Settle settle) {
   const bool tells_cpu = code[1] == 0x01 && code[2] == 0xf9;
   if (code[0] != 0x0f || (code[1] != 0x31 && !tells_cpu)) return false;
   unsigned cpu = 0;
-  const std::uint64_t count =
-      settle(tells_cpu ? __builtin_ia32_rdtscp(&cpu) : __builtin_ia32_rdtsc());
+  DROVER_TRY(const std::uint64_t count,
+             settle(tells_cpu ? __builtin_ia32_rdtscp(&cpu) : __builtin_ia32_rdtsc()));
   r.rax = count & UINT32_MAX;
   r.rdx = count >> 32;
   if (tells_cpu) r.rcx = cpu;
@@ -76,7 +78,7 @@ bool emulate_random(const TrappedCode& code, Registers& r, Settle settle) {
 }  // namespace
 
 Status InstructionTraps::set(const Body& body, std::vector<RandomSite> sites) {
-  if (!are_set_) DROVER_CHECK(set_tsc_mode(body, PR_TSC_SIGSEGV));
+  if (!are_set_) DROVER_CHECK(set_tsc_mode(body, body.leader(), PR_TSC_SIGSEGV));
   are_set_ = has_all_sites_ = true;
   sites_.clear();
   add(body, sites);
@@ -97,35 +99,53 @@ void InstructionTraps::add(const Body& body, const std::vector<RandomSite>& site
 
 Status InstructionTraps::remove(const Body& body) {
   if (!are_set_) return {};
-  DROVER_CHECK(set_tsc_mode(body, PR_TSC_ENABLE));
+  if (!replays_counter(body)) DROVER_CHECK(set_tsc_mode(body, body.leader(), PR_TSC_ENABLE));
   are_set_ = false;
   sites_.clear();
   set_breakpoints(body);
   return {};
 }
 
-Result<bool> InstructionTraps::take(const Body& body, const siginfo_t& info) {
-  const bool is_breakpoint = info.si_signo == SIGTRAP && info.si_code == TRAP_HWBKPT;
-  if (!are_set_ || (!is_breakpoint && (info.si_signo != SIGSEGV || info.si_code != SI_KERNEL)))
-    return false;
-  const TracedThread& thread = body.leader().thread;
-  DROVER_TRY(Registers r, thread.registers());
+Status InstructionTraps::trap_counter_in_replay(const Body& body) {
+  were_in_replay_ = true;
+  for (const BodyThread& thread : body.threads)
+    DROVER_CHECK(set_tsc_mode(body, thread, PR_TSC_SIGSEGV));
+  return {};
+}
+
+Result<bool> InstructionTraps::take(const Body& body, const BodyThread& thread,
+                                    const siginfo_t& info) {
+  const bool is_breakpoint = are_set_ && info.si_signo == SIGTRAP && info.si_code == TRAP_HWBKPT;
+  const bool is_fault =
+      (are_set_ || were_in_replay_) && info.si_signo == SIGSEGV && info.si_code == SI_KERNEL;
+  if (!is_breakpoint && !is_fault) return false;
+  DROVER_TRY(Registers r, thread.thread.registers());
+  const ForeignAddress site(r.rip);
   TrappedCode code{};
-  static_cast<void>(
-      body.memory.read_some(ForeignAddress(r.rip), std::as_writable_bytes(std::span(code))));
-  bool is_repeated = false;
-  const auto settle = [&, site = ForeignAddress(r.rip)](std::uint64_t fresh) {
-    const std::uint64_t value = body.journal->settle_instruction(site, fresh);
-    is_repeated = value != fresh;
-    return value;
+  static_cast<void>(body.memory.read_some(site, std::as_writable_bytes(std::span(code))));
+  const auto draw = [&](std::uint64_t fresh) {
+    return body.journal->settle_instruction(site, fresh);
   };
-  if (is_breakpoint ? emulate_random(code, r, settle) : emulate_counter(code, r, settle)) {
-    DROVER_CHECK(thread.set_registers(r));
-  } else if (!is_breakpoint) {  // else other code has been mapped there, which the CPU executes now
-    return false;
-  }
-  DROVER_CHECK(count_trap(body, is_repeated));
+  const auto read = [&](std::uint64_t fresh) { return read_counter(body, thread, site, fresh); };
+  DROVER_TRY(const bool is_emulated,
+             is_breakpoint ? emulate_random(code, r, draw) : emulate_counter(code, r, read));
+  // Under a breakpoint other code may have been mapped, which the CPU executes now.
+  if (!is_emulated && !is_breakpoint) return false;
+  if (is_emulated) DROVER_CHECK(thread.thread.set_registers(r));
+  if (are_set_) DROVER_CHECK(count_trap(body));
   return true;
+}
+
+Result<std::uint64_t> InstructionTraps::read_counter(const Body& body, const BodyThread& thread,
+                                                     ForeignAddress site,
+                                                     std::uint64_t fresh) const {
+  if (are_set_ || replays_counter(body)) return body.journal->settle_counter(thread, site, fresh);
+  DROVER_CHECK(set_tsc_mode(body, thread, PR_TSC_ENABLE));
+  return fresh;
+}
+
+bool InstructionTraps::replays_counter(const Body& body) const {
+  return were_in_replay_ && body.journal->is_replay() && body.vdso_hooks.has_clocks();
 }
 
 // The first on a node waits for an RCU grace period (kernel/events/core.c, account_event).
@@ -138,9 +158,11 @@ bool InstructionTraps::set_breakpoints(const Body& body) const {
   return set_debug_register(body.pid, kDebugControl, enabled);
 }
 
-// A replay does not wait where the program has, so it repeats them faster.
-Status InstructionTraps::count_trap(const Body& body, bool is_repeated) {
-  if (body.vdso_hooks.has_clocks() && (is_repeated || budget_.admit())) return {};
+// A replay does not wait where the program has, so it repeats them faster. Once it has had a result
+// that the journal lacks, no later one is to be recorded: the next replay would get that instead.
+Status InstructionTraps::count_trap(const Body& body) {
+  if (body.journal->has_drawn()) return remove(body);
+  if (body.vdso_hooks.has_clocks() && (body.journal->is_replay() || budget_.admit())) return {};
   budget_.rest();
   return remove(body);
 }

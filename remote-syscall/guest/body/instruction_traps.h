@@ -1,5 +1,6 @@
 // Makes RDTSC, RDTSCP, RDRAND and RDSEED stop a protected body, so that their results are in its
-// journal. Only a body with one thread has them: with several, no replay is promised anyway.
+// journal. Only a body with one thread has them: with several, no replay is promised anyway. In a
+// replay the first two stop every thread, since the node's counter is not the lost node's.
 //
 // The first two fault by PR_SET_TSC(2const). The others cannot be made to, and to patch bytes that
 // only look like them would damage the program. So they get the CPU's breakpoints (Intel SDM
@@ -15,6 +16,7 @@
 namespace drover {
 
 struct Body;
+struct BodyThread;
 
 /// Where RDRAND or RDSEED seems to begin.
 struct RandomSite {
@@ -34,6 +36,9 @@ class InstructionTraps {
   void note_unsearched_code() { has_all_sites_ = false; }
   /// Before a second thread is made, and when the vDSO reads the clocks again.
   Status remove(const Body& body);
+  /// The counter stops all threads until the commit, whatever is removed, and those that they make.
+  /// Not all can be stopped then, so each is released at its next reading.
+  Status trap_counter_in_replay(const Body& body);
 
   bool are_set() const { return are_set_; }
   /// Whether they are set, and there are breakpoints enough.
@@ -41,14 +46,18 @@ class InstructionTraps {
   bool has_rested() const { return budget_.has_rested(); }
 
   /// Whether the signal is of a trap. Then the thread can go on without it.
-  Result<bool> take(const Body& body, const siginfo_t& info);
+  Result<bool> take(const Body& body, const BodyThread& thread, const siginfo_t& info);
 
  private:
   bool set_breakpoints(const Body& body) const;
-  Status count_trap(const Body& body, bool is_repeated);
+  Result<std::uint64_t> read_counter(const Body& body, const BodyThread& thread,
+                                     ForeignAddress site, std::uint64_t fresh) const;
+  bool replays_counter(const Body& body) const;
+  Status count_trap(const Body& body);
 
   bool are_set_ = false;
   bool has_all_sites_ = true;
+  bool were_in_replay_ = false;  // so the counter may stop a thread although they are not set
   std::vector<RandomSite> sites_;
   // A trap takes some 20 us.
   ReadingBudget budget_{500, 2000};

@@ -90,7 +90,7 @@ Status StopHandler::on_signal_stop(int signal) {
   const TracedThread& thread = thread_.thread;
   DROVER_TRY(const siginfo_t info, thread.signal_info());
   if (access_.is_cause_of(info)) return access_.begin();
-  DROVER_TRY(const bool is_trap, body_.instruction_traps.take(body_, info));
+  DROVER_TRY(const bool is_trap, body_.instruction_traps.take(body_, thread_, info));
   if (is_trap) return on_cpu_fault(CpuFault::kEmulated, signal);
   DROVER_TRY(const CpuFault fault, take_cpu_fault(body_.home_cpu, body_.memory, thread, info));
   if (fault != CpuFault::kNone) return on_cpu_fault(fault, signal);

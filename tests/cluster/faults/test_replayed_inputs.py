@@ -25,6 +25,11 @@ SEARCHES = {
     "timer-thread": "threading.Timer(6, stop).start()\nwhile not over: work(30)",
     "sleeping-thread": "threading.Thread(target=lambda: stop(time.sleep(6))).start()\nwhile not over: work(30)",
 }
+POLLS_COUNTER = "it reads the time stamp counter (RDTSC) too often for its work to be repeated"
+SPIN = """int spin(void) {
+  for (unsigned long began = __builtin_ia32_rdtsc(); __builtin_ia32_rdtsc() - began < 1 << 26;) continue;
+  return 1;
+}"""
 GO = """package main
 import ("fmt"; "os"; "time")
 var kept []byte
@@ -158,23 +163,70 @@ def test_what_it_gets_without_its_home_is_recorded(faults: FaultLab, sources: li
     assert int(finish_recovered(job)) == sum(numbers) % 2 ** 64
 
 
-@pytest.mark.parametrize("source", ["rdtsc", pytest.param("rdrand", marks=NEEDS_RDRAND)])
-def test_what_it_gets_too_often_is_not_promised_and_never_wrong(faults: FaultLab, source: str) -> None:
+@pytest.mark.parametrize("source, why", [("rdtsc", POLLS_COUNTER),
+                                         pytest.param("rdrand", "it did not repeat what it had done",
+                                                      marks=NEEDS_RDRAND)], ids=["rdtsc", "rdrand"])
+def test_what_it_gets_too_often_is_not_promised_and_never_wrong(faults: FaultLab, source: str, why: str) -> None:
     job = FedJob(faults.lab, shell(f"{PROGRAMS}/inputs"))
     assert job.ask(f"many {source}")
     job.await_listed(protected=False)
     faults.kill("n2", "guest")
     status, output, error = job.finish()
-    assert status != 0 and output == "" and "it did not repeat what it had done (it may use RDTSC" in error
+    assert status != 0 and output == "" and f"{why} (it may use RDTSC" in error
 
 
-@pytest.mark.alone
-def test_a_search_that_rdtsc_limits_does_not_go_on_without_its_work(faults: FaultLab) -> None:
-    job = FedJob(faults.lab, shell(f"{PROGRAMS}/inputs"))
-    assert job.ask("search") == "done"
+def search_by_counter(faults: FaultLab, case: str, rounds_per_step: int) -> tuple[FedJob, int]:
+    """Its node is lost when it has ended. Also gives its steps."""
+    job = FedJob(faults.lab, shell(f"{PROGRAMS}/counter_search {case} {rounds_per_step}"))
+    address = int(job.ask())
+    with memory_of(faults, "counter_search") as memory:
+        steps = int.from_bytes(os.pread(memory.fileno(), 8, address), "little")
     faults.kill("n2", "guest")
+    return job, steps
+
+
+@pytest.mark.parametrize("case", ["alone", "thread", "clocks"])
+def test_a_search_that_polls_rdtsc_does_not_go_on_without_its_work(faults: FaultLab, case: str) -> None:
+    """On a crowded node a single thread polls slowly enough for all of that to be recorded."""
+    job, steps = search_by_counter(faults, case, 100)
     status, output, error = job.finish()
-    assert status != 0 and output == "" and "it did not repeat what it had done (it may use RDTSC" in error
+    assert output == f"{steps}\n" if status == 0 else output == "" and POLLS_COUNTER in error, output + error
+
+
+@pytest.mark.parametrize("case", ["alone", "thread", "clocks"])
+def test_a_search_that_seldom_reads_rdtsc_does_its_lost_work_again(faults: FaultLab, case: str) -> None:
+    job, steps = search_by_counter(faults, case, 10_000_000)
+    assert int(finish_recovered(job)) > steps / 2 > 2
+
+
+def mark_as_lost(faults: FaultLab, job: FedJob) -> None:
+    """Sets a flag of `inputs` that a replay will not find set."""
+    with memory_of(faults, "inputs") as memory:
+        os.pwrite(memory.fileno(), bytes([True]), int(job.ask("flag")))
+
+
+def test_a_replay_may_read_rdtsc_beyond_a_journal_that_has_all_readings(faults: FaultLab) -> None:
+    """As one on a faster CPU does."""
+    job = FedJob(faults.lab, shell(f"{PROGRAMS}/inputs"))
+    mark_as_lost(faults, job)
+    assert job.ask("ahead") == "1"
+    job.await_listed(protected=True)
+    faults.kill("n2", "guest")
+    finish_recovered(job)
+
+
+@pytest.mark.parametrize("library", ["libomp.so.5", "libscipy_openblas64_.so"])
+def test_the_idle_threads_of_a_runtime_may_poll_rdtsc(faults: FaultLab, library: str) -> None:
+    faults.lab.exec("n1", ["gcc", "-shared", "-xc", "-", "-o", f"/tmp/{library}"], input=SPIN)
+    job = FedJob(faults.lab, python(f"""
+import ctypes, threading
+spin = ctypes.CDLL("/tmp/{library}").spin
+threading.Thread(target=threading.Event().wait, daemon=True).start()
+for _ in sys.stdin:
+    print(spin())"""))
+    assert job.ask() == "1"
+    faults.kill("n2", "guest")
+    finish_recovered(job)
 
 
 @NEEDS_RDRAND
@@ -200,6 +252,7 @@ def test_polling_that_cannot_be_recorded_is_noticed(faults: FaultLab, source: st
 @pytest.mark.slow
 def test_a_recovery_that_goes_astray_ends(faults: FaultLab) -> None:
     job = FedJob(faults.lab, shell(f"{PROGRAMS}/inputs"))
+    mark_as_lost(faults, job)
     assert job.ask("astray") == "1"
     wait_until(lambda: job.listed()["away_s"] > 5, timeout=20, every=0.5)
     faults.kill("n2", "guest")

@@ -12,6 +12,7 @@
 #include <unistd.h>
 
 static volatile unsigned long handled;
+static volatile char is_lost;  // is set from outside, so not in a replay
 
 static void count(int signal) { handled += signal; }
 
@@ -54,28 +55,16 @@ __attribute__((noinline)) static unsigned long rdrand(void) {
   return drawn;
 }
 
-// Never returns in a replay that comes some seconds later: only its first readings are recorded.
+// In a replay it gets a value that is not recorded, and never returns.
 static unsigned long go_astray(void) {
-  unsigned long last = __builtin_ia32_rdtsc();
-  for (int i = 0; i < 30000; ++i) {
-    const unsigned long now = __builtin_ia32_rdtsc();
-    if (now - last > 1UL << 32)
-      for (;;) ++handled;
-    last = now;
-  }
+  if (!is_lost) handled = __builtin_ia32_rdtsc();
+  while (!is_lost) ++handled;
   return 1;
 }
 
-// For some seconds.
-static unsigned long search_by_rdtsc(void) {
-  unsigned long steps = 0;
-  for (const unsigned long end = __builtin_ia32_rdtsc() + (1UL << 33);
-       __builtin_ia32_rdtsc() < end;)
-    ++steps;
-  puts("done");
-  fflush(stdout);
-  getchar();
-  return steps;
+static unsigned long read_ahead_of_journal(void) {
+  for (int i = 0; i < 1000 && !is_lost; ++i) __asm__ volatile("rdtsc" : : : "rax", "rdx");
+  return 1;
 }
 
 static unsigned long generated_rdrand(void) {
@@ -93,7 +82,8 @@ static unsigned long input(const char* line) {
   while (strcmp(line, "endless clock\n") == 0) raw_clock();
   if (strcmp(line, "vdso\n") == 0) return vdso_random();
   if (strcmp(line, "astray\n") == 0) return go_astray();
-  if (strcmp(line, "search\n") == 0) return search_by_rdtsc();
+  if (strcmp(line, "ahead\n") == 0) return read_ahead_of_journal();
+  if (strcmp(line, "flag\n") == 0) return (unsigned long)&is_lost;
   if (strcmp(line, "generated\n") == 0) return generated_rdrand();
   if (strcmp(line, "waits\n") == 0) return time_of_waits();
   if (strcmp(line, "rdtsc\n") == 0) return __builtin_ia32_rdtsc();

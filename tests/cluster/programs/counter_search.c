@@ -1,0 +1,80 @@
+// counter_search CASE ROUNDS: after a line of input, computes for a second, and then makes steps of
+// so many rounds until the time stamp counter says that about two more are over.
+//
+// Then it prints the address of the number of its steps, and at the end of its input that number.
+// The reading at which the search begins can be recorded. The case says what follows it:
+//
+//   alone   nothing
+//   thread  a second thread is made, and searches
+//   clocks  so many readings of a clock that they are no longer recorded
+#include <pthread.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <time.h>
+
+static long rounds_per_step;
+static unsigned long began;
+static volatile unsigned long steps;
+static pthread_barrier_t turn;
+
+static void compute(long rounds) {
+  static volatile unsigned long result;
+  unsigned long value = result;
+  for (long i = 0; i < rounds; ++i) value = value * value + 1;
+  result = value;
+}
+
+static void search(void) {
+  for (; __builtin_ia32_rdtsc() - began < 1UL << 32; ++steps) compute(rounds_per_step);
+}
+
+// This would take minutes if the counter still stopped the thread after a recovery.
+static void poll_counter(void) {
+  for (int i = 0; i < 10000000; ++i) __asm__ volatile("rdtsc" : : : "rax", "rdx");
+}
+
+static void* help(void* unused) {
+  search();
+  pthread_barrier_wait(&turn);
+  pthread_barrier_wait(&turn);
+  poll_counter();
+  return unused;
+}
+
+int main(int argc, char** argv) {
+  if (argc != 3) return 2;
+  const int has_thread = strcmp(argv[1], "thread") == 0;
+  rounds_per_step = strtol(argv[2], NULL, 10);
+  setlinebuf(stdout);
+  pthread_barrier_init(&turn, NULL, 2);
+  // What stops a thread for the replay is to leave this as it is.
+  sigset_t blocked;
+  sigfillset(&blocked);
+  sigprocmask(SIG_BLOCK, &blocked, NULL);
+  getchar();
+
+  compute(600000000);
+  began = __builtin_ia32_rdtsc();
+  for (int i = 0; i < 20000 && strcmp(argv[1], "clocks") == 0; ++i)
+    clock_gettime(CLOCK_MONOTONIC, &(struct timespec){0});
+  pthread_t thread = 0;
+  if (has_thread) {
+    pthread_create(&thread, NULL, help, NULL);
+    pthread_barrier_wait(&turn);
+  } else {
+    search();
+  }
+  printf("%lu\n", (unsigned long)&steps);
+  getchar();
+
+  if (has_thread) {
+    pthread_barrier_wait(&turn);
+    pthread_join(thread, NULL);
+  }
+  poll_counter();
+  sigprocmask(SIG_BLOCK, NULL, &blocked);
+  printf("%lu\n", steps);
+  return !sigismember(&blocked, SIGSEGV);
+}
