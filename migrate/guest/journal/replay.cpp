@@ -193,6 +193,10 @@ Result<bool> Replay::step() {
       if (is_too_early(next)) return false;
       DROVER_CHECK(feed_frame(journal_.take()));
       return true;
+    case Kind::kInstruction:
+      if (awaits_instruction()) return false;
+      journal_.take();
+      return true;
     case Kind::kUnmapped: {
       DROVER_TRY(const ContentWant unmapped, ContentWant::decode(next.data));
       if (!files_.release_if_unmapped(unmapped.indices)) return false;
@@ -291,13 +295,18 @@ Status Replay::apply(const JournalEntry& entry) {
     }
     case Kind::kProbeBegin:
     case Kind::kBriefMask:
-    case Kind::kInstruction:
       return {};
     case Kind::kDeclaredAnew:
       return supervisor_->declare_anew();
     default:
       return diverged();
   }
+}
+
+// Time stands still for a thread that is slower than the lost one. Otherwise a search that begins
+// with a recorded reading of the counter would find its time used up by the work before it.
+bool Replay::awaits_instruction() const {
+  return body_.instruction_traps.are_set() && !threads_->is_asleep(body_.leader().home_tid);
 }
 
 // A signal that has met a running thread comes after as long as it did. Or a program that computes

@@ -40,6 +40,7 @@ class Replay {
   Result<bool> look_for_stall();
 
   Status apply(const JournalEntry& entry);
+  bool awaits_instruction() const;
   bool is_too_early(const JournalEntry& frame) const;
   Status feed_frame(const JournalEntry& entry);
   void insert_probes();

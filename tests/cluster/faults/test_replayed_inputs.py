@@ -180,6 +180,8 @@ def search_by_counter(faults: FaultLab, case: str, rounds_per_step: int) -> tupl
     job = FedJob(faults.lab, shell(f"{PROGRAMS}/counter_search {case} {rounds_per_step}"))
     address = int(job.ask())
     with memory_of(faults, "counter_search") as memory:
+        os.pwrite(memory.fileno(), bytes([1]), address)
+        assert job.ask() == "over"
         steps = int.from_bytes(os.pread(memory.fileno(), 8, address), "little")
     faults.kill("n2", "guest")
     return job, steps

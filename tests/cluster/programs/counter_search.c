@@ -1,7 +1,11 @@
-// counter_search CASE ROUNDS: after a line of input, computes for a second, and then makes steps of
-// so many rounds until the time stamp counter says that about two more are over.
+// counter_search CASE ROUNDS: computes for a second, and then makes steps of so many rounds until
+// the time stamp counter says that about two more are over. At the end of its input it prints their
+// number.
 //
-// Then it prints the address of the number of its steps, and at the end of its input that number.
+// It answers the first line with the address of that number, and begins at the second. If the
+// number is not 0 by then, as in a body but not in its replay, it computes less first, as on a
+// faster CPU.
+//
 // The reading at which the search begins can be recorded. The case says what follows it:
 //
 //   alone   nothing
@@ -54,8 +58,11 @@ int main(int argc, char** argv) {
   sigfillset(&blocked);
   sigprocmask(SIG_BLOCK, &blocked, NULL);
   getchar();
+  printf("%lu\n", (unsigned long)&steps);
+  getchar();
 
-  compute(600000000);
+  compute(steps == 0 ? 1500000000 : 300000000);
+  steps = 0;
   began = __builtin_ia32_rdtsc();
   for (int i = 0; i < 20000 && strcmp(argv[1], "clocks") == 0; ++i)
     clock_gettime(CLOCK_MONOTONIC, &(struct timespec){0});
@@ -66,7 +73,7 @@ int main(int argc, char** argv) {
   } else {
     search();
   }
-  printf("%lu\n", (unsigned long)&steps);
+  puts("over");
   getchar();
 
   if (has_thread) {
