@@ -22,6 +22,7 @@ namespace {
 
 constexpr std::uint32_t kRegularFile = 1;  // REG of fdinfo.proto
 constexpr std::uint32_t kGhostFile = 1;    // GHOST of remap-file-path.proto
+constexpr std::uint32_t kDeadTask = 2;     // COMPEL_TASK_DEAD of task-state.h
 
 template <class Record>
 struct Image {
@@ -116,8 +117,8 @@ class Adapter {
   Adapter(const Checkpoint& checkpoint, const std::string& into)
       : checkpoint_(checkpoint), into_(into) {}
 
-  Result<pid_t> run(const std::vector<StreamUse>& streams,
-                    const std::map<std::string, std::string>& programs);
+  Result<JobPids> run(const std::vector<StreamUse>& streams,
+                      const std::map<std::string, std::string>& programs);
 
  private:
   Status adapt_part(const std::string& name);
@@ -126,6 +127,7 @@ class Adapter {
   Status replace_streams(const std::vector<StreamUse>& streams, Image<criu::File>& files);
   void name_external(Image<criu::File>& files) const;
   Status relocate_deleted(Image<criu::File>& files);
+  Result<JobPids> read_pids() const;
   std::vector<std::string> parts(std::string_view prefix) const;
 
   template <class Record>
@@ -139,8 +141,8 @@ class Adapter {
   std::set<std::string> written_;
 };
 
-Result<pid_t> Adapter::run(const std::vector<StreamUse>& streams,
-                           const std::map<std::string, std::string>& programs) {
+Result<JobPids> Adapter::run(const std::vector<StreamUse>& streams,
+                             const std::map<std::string, std::string>& programs) {
   DROVER_TRY(auto files, read<criu::File>("files.img"));
   DROVER_CHECK(replace_streams(streams, files));
   name_external(files);
@@ -148,8 +150,7 @@ Result<pid_t> Adapter::run(const std::vector<StreamUse>& streams,
   DROVER_CHECK(relocate_deleted(files));
   DROVER_CHECK(write(files));
   for (const std::string& name : parts("")) DROVER_CHECK(adapt_part(name));
-  DROVER_TRY(const auto tree, read<criu::TreeEntry>("pstree.img"));
-  return first_of_free_pids(tree.records);
+  return read_pids();
 }
 
 // A job has no terminals but its streams.
@@ -251,6 +252,18 @@ Status Adapter::relocate_deleted(Image<criu::File>& files) {
   return {};
 }
 
+Result<JobPids> Adapter::read_pids() const {
+  DROVER_TRY(const auto tree, read<criu::TreeEntry>("pstree.img"));
+  JobPids pids{{}, first_of_free_pids(tree.records)};
+  for (const criu::TreeEntry& process : tree.records) {
+    DROVER_TRY(const auto cores, read<criu::Core>(fmt::format("core-{}.img", process.pid())));
+    for (const criu::Core& core : cores.records)
+      if (core.task().state() != kDeadTask)
+        pids.living.push_back(static_cast<pid_t>(process.pid()));
+  }
+  return pids;
+}
+
 std::vector<std::string> Adapter::parts(std::string_view prefix) const {
   std::vector<std::string> names;
   for (const Part& part : checkpoint_.manifest.parts())
@@ -286,9 +299,9 @@ Result<NamedFile> Adapter::create(const std::string& name) {
 
 std::string stream_key(unsigned stream) { return "drover-stream-" + std::to_string(stream); }
 
-Result<pid_t> adapt_images(const Checkpoint& checkpoint, const std::vector<StreamUse>& streams,
-                           const std::map<std::string, std::string>& programs,
-                           const std::string& into) {
+Result<JobPids> adapt_images(const Checkpoint& checkpoint, const std::vector<StreamUse>& streams,
+                             const std::map<std::string, std::string>& programs,
+                             const std::string& into) {
   return Adapter(checkpoint, into).run(streams, programs);
 }
 

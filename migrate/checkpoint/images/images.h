@@ -29,10 +29,15 @@ inline constexpr std::size_t kLargestImage = std::size_t{256} << 20;
 /// Under this key CRIU is to be handed that stream.
 std::string stream_key(unsigned stream);
 
-/// Fills the empty directory `into`. Gives a pid from which on some hundred are not the job's.
-/// `programs`: provide_programs.
-Result<pid_t> adapt_images(const Checkpoint& checkpoint, const std::vector<StreamUse>& streams,
-                           const std::map<std::string, std::string>& programs,
-                           const std::string& into);
+/// As the job knows them.
+struct JobPids {
+  std::vector<pid_t> living;  ///< its processes, but for those that are restored as zombies
+  pid_t first_free = 0;       ///< from which on some hundred are not the job's
+};
+
+/// Fills the empty directory `into`. `programs`: provide_programs.
+Result<JobPids> adapt_images(const Checkpoint& checkpoint, const std::vector<StreamUse>& streams,
+                             const std::map<std::string, std::string>& programs,
+                             const std::string& into);
 
 }  // namespace drover::checkpoint

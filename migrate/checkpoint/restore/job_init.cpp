@@ -25,7 +25,6 @@
 #include "migrate/checkpoint/rights/capabilities.h"
 #include "migrate/checkpoint/rights/namespaces.h"
 #include "migrate/process_status.h"
-#include "migrate/process_tree.h"
 
 namespace drover::checkpoint {
 namespace {
@@ -42,11 +41,6 @@ void let_go_of_streams() {
   for (const int stream : {STDIN_FILENO, STDOUT_FILENO, STDERR_FILENO}) ::dup2(null.get(), stream);
 }
 
-bool is_living(pid_t pid) {
-  const auto process = read_process(pid);
-  return process && process->state != 'Z';
-}
-
 class JobInit {
  public:
   JobInit(const InitSettings& settings, const Checkpoint& checkpoint, LocalSocket& mosrun)
@@ -56,22 +50,25 @@ class JobInit {
   void serve();
 
  private:
+  enum class Phase : std::uint8_t { kForking, kRestored, kRunning };
+
   Status ask_to_run(pid_t root);
+  bool has_lost_a_process() const;
   bool reap();
 
   const InitSettings& settings_;
   const Checkpoint& checkpoint_;
   LocalSocket& mosrun_;
   OwnedFd outer_proc_;
-  pid_t root_ = 0;           // until it has ended
-  std::vector<pid_t> held_;  // restored, but not running yet
+  pid_t root_ = 0;  // until it has ended
+  Phase phase_ = Phase::kForking;
 };
 
 // CRIU cannot dump a process whose session leader is outside of its pid namespace.
 Status JobInit::restore() {
   outer_proc_.reset(::open("/proc", O_PATH | O_DIRECTORY | O_CLOEXEC));
   if (!outer_proc_ || ::setsid() < 0) return errno_error("start the job's init process");
-  DROVER_CHECK(furnish_namespaces(settings_.free_pid));
+  DROVER_CHECK(furnish_namespaces(settings_.pids.first_free));
   DROVER_TRY(const NamedFile images, NamedFile::open(settings_.images, O_PATH | O_DIRECTORY));
   CriuRun run{settings_.criu, images.fd.get()};
   criu::Request request;
@@ -89,15 +86,13 @@ Status JobInit::restore() {
     inherited.set_fd(streams[stream].get());
   }
   run.notified = [this](const criu::Notification& step, criu::Options&) {
-    if (step.script() == "pre-resume") held_.clear();
+    if (step.script() == "pre-resume") phase_ = Phase::kRunning;
     return step.script() == "post-restore" ? ask_to_run(step.pid()) : Status{};
   };
   // In its last steps CRIU waits for ever for a process that has been killed (criu/cr-restore.c,
   // restore_root_task).
   run.check = [this] {
-    return std::ranges::all_of(held_, is_living)
-               ? Status{}
-               : process_gone("the job was killed during its restart");
+    return has_lost_a_process() ? process_gone("the job was killed during its restart") : Status{};
   };
   DROVER_CHECK(run_criu(run, request));
   // No shell knows of it any more that could continue it.
@@ -110,9 +105,7 @@ Status JobInit::restore() {
 // The fdinfo of a pidfd has the pid that the process has for the /proc through which it is read.
 Status JobInit::ask_to_run(pid_t root) {
   root_ = root;
-  held_ = {root};
-  for (const ProcessGlance& process : glance_at_trees({root}))
-    if (is_living(process.pid)) held_.push_back(process.pid);
+  phase_ = Phase::kRestored;
   // Only now: had CRIU failed, the next restart would have needed the old logs.
   DROVER_CHECK(ChangeLogs(parent_path(checkpoint_.path))
                    .begin(checkpoint_.manifest.change_log(), settings_.next_log));
@@ -128,6 +121,15 @@ Status JobInit::ask_to_run(pid_t root) {
   DROVER_CHECK(mosrun_.send(encode_message(event)));
   DROVER_TRY(const auto answer, mosrun_.receive(kForever));
   return answer ? Status{} : unreachable("mosrun has given up");
+}
+
+// The images say which processes there must be: a list made from /proc would lack one that has
+// just been killed, or could not tell it from a zombie of the job's.
+bool JobInit::has_lost_a_process() const {
+  return phase_ != Phase::kRunning && std::ranges::any_of(settings_.pids.living, [this](pid_t pid) {
+           const auto process = read_process(pid);
+           return process ? process->state == 'Z' : phase_ == Phase::kRestored;
+         });
 }
 
 // The job's process group has no terminal that could stop it.

@@ -9,6 +9,7 @@
 #include "common/local/socket.h"
 #include "common/result.h"
 #include "migrate/checkpoint/changes/change_log.h"
+#include "migrate/checkpoint/images/images.h"
 #include "migrate/checkpoint/store/store.h"
 
 namespace drover::checkpoint {
@@ -16,7 +17,7 @@ namespace drover::checkpoint {
 struct InitSettings {
   std::string criu;
   std::string images;     ///< the store's draft, with adapted images
-  pid_t free_pid = 0;     ///< from which on CRIU's own processes are in nobody's way
+  JobPids pids;           ///< of those images
   ChangeRecord next_log;  ///< of the RollbackPlan
 };
 

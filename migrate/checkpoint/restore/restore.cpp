@@ -120,11 +120,11 @@ Status restore_job(const restart::Order& order, LocalSocket& mosrun) {
   DROVER_TRY(const auto programs, provide_programs(checkpoint, checked.files));
   const std::vector<StreamUse> streams = streams_to_replace(manifest);
   DROVER_TRY(const std::string images, store.begin_draft());
-  DROVER_TRY(const pid_t free_pid, adapt_images(checkpoint, streams, programs, images));
+  DROVER_TRY(const JobPids pids, adapt_images(checkpoint, streams, programs, images));
   DROVER_CHECK(make_namespaces({manifest.monotonic_ns(), manifest.boottime_ns()}));
   DROVER_CHECK(roll_back(order, checkpoint, checked, streams));
   if (lacks_input(manifest) && !order.force()) DROVER_CHECK(make_input_fail(order, manifest));
-  return run_job_init({order.criu(), images, free_pid, checked.files.next_log}, checkpoint,
+  return run_job_init({order.criu(), images, pids, checked.files.next_log}, checkpoint,
                       std::move(store), mosrun);
 }
 
