@@ -23,6 +23,8 @@ void add_watched(const ChangeRecord& record, std::int64_t began_ns, Changes& cha
     changes.watched_since_ns.try_emplace(hash, began_ns);
   for (const std::uint64_t hash : record.watched_from_now())
     changes.watched_since_ns.try_emplace(hash, record.until_ns() + kSearchTurnNs);
+  for (const RenamedWatch& watch : record.renamed_watches())
+    changes.watched_since_ns.try_emplace(watch.key(), watch.since_ns());
 }
 
 /// After a crash a file may end with half a record, or with zeros, which are empty records.
@@ -36,6 +38,8 @@ bool add_change_log(std::string_view text, bool is_unbroken, Changes& changes) {
     if (!is_first && record.until_ns() == 0) break;
     changes.outputs.insert(record.outputs().begin(), record.outputs().end());
     for (const Change& change : record.changes()) changes.add(change);
+    for (const ChangedDirectory& directory : record.changed_directories())
+      changes.changed_directories.emplace(directory.path(), directory.handle());
     changes.unwatched.insert(record.unwatched().begin(), record.unwatched().end());
     changes.unused_pipes.insert(record.watched_pipes().begin(), record.watched_pipes().end());
     for (const std::uint64_t pipe : record.used_pipes()) changes.unused_pipes.erase(pipe);

@@ -29,6 +29,8 @@ struct PathChanges {
 /// What the logs from one on say together.
 struct Changes {
   std::map<std::string, PathChanges> paths;
+  /// By the job: their paths and handles, as in ChangedDirectory.
+  std::set<std::pair<std::string, std::string>> changed_directories;
   std::set<std::string> shared_directories;  ///< in which others have changed something
   std::set<std::string> outputs;             ///< as in the ChangeRecord
   std::set<std::string> unwatched;           ///< directories

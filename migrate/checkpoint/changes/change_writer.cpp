@@ -48,6 +48,14 @@ void ChangeWriter::add_own(const std::string& path, Change::Kind kind) {
   kinds |= kUnwatchedDirectory;
 }
 
+void ChangeWriter::add_own_directory(const std::string& path, const std::string& handle) {
+  if (directories_.size() >= kMostPaths) return next_.set_lost(true);
+  if (handle.empty() || !directories_.insert(hash_of_path(path + handle)).second) return;
+  ChangedDirectory& directory = *next_.add_changed_directories();
+  directory.set_path(path);
+  directory.set_handle(handle);
+}
+
 void ChangeWriter::add_others(const std::string& path, const PathHashes& hashes) {
   if (is_known(hashes[0]) || is_within_own(hashes)) return add(path, Change::BY_OTHERS);
   const std::size_t directory = hashes[1];

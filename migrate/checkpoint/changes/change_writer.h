@@ -7,6 +7,7 @@
 #include <future>
 #include <string>
 #include <unordered_map>
+#include <unordered_set>
 #include <vector>
 
 #include "migrate/checkpoint/changes/change_log.h"
@@ -23,6 +24,8 @@ class ChangeWriter {
   ChangeWriter(NamedFile log, const ChangeRecord& first);
 
   void add_own(const std::string& path, Change::Kind kind);
+  /// That of a change of the job's, as in ChangedDirectory.
+  void add_own_directory(const std::string& path, const std::string& handle);
   void add_others(const std::string& path, const PathHashes& hashes);
   /// For all else that the next record is to say.
   ChangeRecord& next() { return next_; }
@@ -48,6 +51,7 @@ class ChangeWriter {
   // Paths are kept as hashes: hundreds of jobs may each know of a large tree.
   std::vector<std::size_t> known_;                   // to the checkpoint; sorted
   std::unordered_map<std::size_t, unsigned> kinds_;  // that were written, as bits
+  std::unordered_set<std::size_t> directories_;      // likewise, with their handles
   std::size_t unrelated_ = 0;
   ChangeRecord next_;
   bool has_failed_ = false;

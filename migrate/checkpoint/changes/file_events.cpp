@@ -13,6 +13,7 @@
 #include <array>
 #include <thread>
 
+#include "common/clock.h"
 #include "migrate/checkpoint/changes/file_handle.h"
 #include "migrate/checkpoint/files/paths.h"
 #include "migrate/checkpoint/rights/capabilities.h"
@@ -112,7 +113,7 @@ Result<FileEvents> FileEvents::open() {
   return events;
 }
 
-bool FileEvents::watch_directory(const std::string& path, bool is_new) {
+bool FileEvents::watch_directory(const std::string& path, Origin origin) {
   const OwnedFd directory = open_watched(path);
   struct stat status {};
   if (!directory || ::fstat(directory.get(), &status) < 0) return false;
@@ -121,29 +122,29 @@ bool FileEvents::watch_directory(const std::string& path, bool is_new) {
   if (!mount_points_.contains(device) && !marked_.contains(device)) watch_mount(path);
   if (directories_.size() >= prune_at_) {
     std::erase_if(directories_,
-                  [](const auto& one) { return handle_of(one.second) != one.first.second; });
+                  [](const auto& one) { return handle_of(one.second.path) != one.first.second; });
     searched_.clear();
     prune_at_ = directories_.size() + kMostSearched;
   }
-  const std::string handle = handle_of(path);
-  const bool is_known = !handle.empty() && directories_.size() < kMostDirectories;
-  if (is_known) directories_[{device, handle}] = found_[{device, handle}] = path;
-  if (mount_points_.contains(device)) return true;
+  const DirectoryId id{device, handle_of(path)};
+  const bool is_known = !id.second.empty() && directories_.size() < kMostDirectories;
+  const bool is_whole = mount_points_.contains(device);
   // Before the mark: another machine may replace the directory at any time.
-  const std::uint64_t key = directory_key(path);
-  OwnedFd& group = marked_[device];
-  if (!group) group = open_fanotify_for_names();
-  if (is_known &&
-      ::fanotify_mark(group.get(), FAN_MARK_ADD, kNameEvents | kWriteEvents | FAN_EVENT_ON_CHILD,
-                      directory.get(), nullptr) == 0) {
-    watched_.add(path, key, is_new);
-    return true;
+  const std::uint64_t key = is_whole ? 0 : directory_key(path);
+  if (!is_whole && !mark_directory(directory, device, is_known) && !watch_by_inotify(path))
+    return false;
+  KnownDirectory known{path, origin == Origin::kMade ? 0 : now_ns(CLOCK_REALTIME)};
+  if (is_known) {
+    if (const auto before = directories_.find(id); before != directories_.end())
+      known.watched_ns = std::min(known.watched_ns, before->second.watched_ns);
+    directories_[id] = known;
+    found_[id] = path;
   }
-  directories_.erase({device, handle});
-  if (!std::exchange(has_tried_inotify_, true))
-    if (auto opened = InotifyEvents::open()) inotify_ = *std::move(opened);
-  if (!inotify_ || !inotify_->watch(path)) return false;
-  watched_.add(path, key, is_new);
+  if (is_whole) return true;
+  if (origin == Origin::kFound)
+    watched_.add(path, key);
+  else
+    watched_.add_named(path, key, known.watched_ns);
   return true;
 }
 
@@ -155,7 +156,7 @@ void FileEvents::watch_around(const std::string& path) {
                                status.st_uid == ::geteuid() && marked_.contains(status.st_dev);
        top = parent_path(top)) {
     if (searched_.emplace(status.st_dev, top + handle_of(top)).second)
-      watch_tree(top, left, /*is_new=*/false);
+      watch_tree(top, left, Origin::kFound);
     highest = top;
   }
   // The search from its mount point may not get there.
@@ -172,12 +173,14 @@ FileEvents::Batch FileEvents::take() {
   });
   // One that has two names, by a bind mount, keeps the one that a job knows.
   searches_.take_turn([this](const std::string& path, bool is_users) {
-    if (!is_marked_by_other_name(path)) return watch_found(path, is_users, /*is_new=*/false);
-    watched_.add(path, directory_key(path), /*is_new=*/false);
+    if (!is_marked_by_other_name(path)) return watch_found(path, is_users, Origin::kFound);
+    watched_.add(path, directory_key(path));
     return true;
   });
   found_.clear();
   readable_.clear();
+  made_.clear();
+  is_made_one_moving_ = false;
   Batch batch;
   read_fanotify(writes_, batch, [&](const auto& event, auto) { add_write(event, batch); });
   const auto writes = std::ssize(batch.events);
@@ -232,6 +235,21 @@ bool FileEvents::watch_mount(const std::string& path) {
   return true;
 }
 
+/// `is_known`: its handle, by which the events name it, will be in directories_.
+bool FileEvents::mark_directory(const OwnedFd& directory, dev_t device, bool is_known) {
+  OwnedFd& group = marked_[device];
+  if (!group) group = open_fanotify_for_names();
+  return is_known &&
+         ::fanotify_mark(group.get(), FAN_MARK_ADD, kNameEvents | kWriteEvents | FAN_EVENT_ON_CHILD,
+                         directory.get(), nullptr) == 0;
+}
+
+bool FileEvents::watch_by_inotify(const std::string& path) {
+  if (!std::exchange(has_tried_inotify_, true))
+    if (auto opened = InotifyEvents::open()) inotify_ = *std::move(opened);
+  return inotify_ && inotify_->watch(path);
+}
+
 void FileEvents::search_later(const std::string& top) {
   const OwnedFd directory = open_watched(top);
   struct stat status {};
@@ -241,22 +259,22 @@ void FileEvents::search_later(const std::string& top) {
     searches_.add(top, status.st_dev, is_shared_file_system(system.f_type));
 }
 
-void FileEvents::watch_tree(const std::string& top, std::size_t& left, bool is_new) {
+void FileEvents::watch_tree(const std::string& top, std::size_t& left, Origin origin) {
   DirectorySearch search(top, left);
   const DirectorySearch::Visit visit = [&](const std::string& path, bool is_users) {
-    return watch_found(path, is_users, is_new);
+    return watch_found(path, is_users, origin);
   };
   while (search.step(visit)) {
   }
-  if (is_new && search.is_cut_short()) searches_.note_gap(top);
+  if (origin != Origin::kFound && search.is_cut_short()) searches_.note_gap(top);
   left = search.entries_left();
 }
 
 // Those of others are marked for what is made in them for the user, but must leave room.
-bool FileEvents::watch_found(const std::string& path, bool is_users, bool is_new) {
+bool FileEvents::watch_found(const std::string& path, bool is_users, Origin origin) {
   const bool is_half_full =
       directories_.size() >= kMostDirectories / 2 || (inotify_ && inotify_->is_half_full());
-  if ((is_users || !is_half_full) && watch_directory(path, is_new)) return true;
+  if ((is_users || !is_half_full) && watch_directory(path, origin)) return true;
   if (!open_watched(path)) return false;
   searches_.note_gap(path);
   if (is_users) searches_.note_left_out(path);
@@ -268,8 +286,8 @@ bool FileEvents::is_marked_by_other_name(const std::string& path) const {
   struct stat status {};
   if (::lstat(path.c_str(), &status) < 0) return false;
   const auto known = directories_.find({status.st_dev, handle_of(path)});
-  return known != directories_.end() && known->second != path &&
-         handle_of(known->second) == known->first.second;
+  return known != directories_.end() && known->second.path != path &&
+         handle_of(known->second.path) == known->first.second;
 }
 
 // The descriptor may be of any user's file, and is used for nothing but its name.
@@ -301,28 +319,39 @@ void FileEvents::add_named(const fanotify_event_metadata& event, std::string_vie
   const std::string_view name = info.data() + handle.size();
   const auto [directory, is_new] = found_.try_emplace({device, handle});
   if (is_new) directory->second = find_directory(device, handle);
-  // If the directory is gone, that is an event in its parent.
-  if (!directory->second.empty())
-    add_change(
-        {event.pid, directory->second, std::string(name), static_cast<std::uint32_t>(event.mask)},
-        is_whole, batch);
+  // In a file system that is watched as a whole, a directory without a name has been removed.
+  if (!directory->second.empty() || !is_whole)
+    add_change({event.pid, directory->second, std::string(name),
+                static_cast<std::uint32_t>(event.mask), handle},
+               is_whole, batch);
 }
 
 void FileEvents::add_change(const InotifyEvents::Event& event, bool is_whole, Batch& batch) {
   const Change::Kind kind = kind_of_events(event.mask);
   const bool is_directory = (event.mask & FAN_ONDIR) != 0;
-  if ((is_directory && kind < Change::CREATED) || !may_name(event.directory)) return;
-  batch.events.push_back({event.pid, child_path(event.directory, event.name), kind});
-  if (!is_directory || is_whole) return;
-  watched_.remove(batch.events.back().path);
+  if (is_directory && kind < Change::CREATED) return;
+  if (event.directory.empty()) return batch.events.push_back({event.pid, "", kind, event.handle});
+  if (!may_name(event.directory)) return;
+  batch.events.push_back({event.pid, child_path(event.directory, event.name), kind, event.handle});
+  if (is_directory && !is_whole) follow_directory(batch.events.back().path, event.mask);
+}
+
+// Programs fill a new directory and rename it sooner than we can mark it. It is new all the same.
+void FileEvents::follow_directory(const std::string& path, std::uint32_t mask) {
+  const Change::Kind kind = kind_of_events(mask);
+  const bool is_made = kind == Change::CREATED || is_made_one_moving_;
+  if (kind == Change::CREATED) made_.insert(path);
+  if ((mask & FAN_MOVED_FROM) != 0) is_made_one_moving_ = made_.contains(path);
+  watched_.remove(path);
   if (std::size_t left = kMostSearched; kind != Change::REMOVED)
-    watch_tree(batch.events.back().path, left, /*is_new=*/true);
+    watch_tree(path, left, is_made ? Origin::kMade : Origin::kRenamed);
 }
 
 // A mount point is opened each time: a descriptor would keep it from being unmounted.
 std::string FileEvents::find_directory(dev_t device, const std::string& handle) const {
   const auto known = directories_.find({device, handle});
-  if (known != directories_.end() && handle_of(known->second) == handle) return known->second;
+  if (known != directories_.end() && handle_of(known->second.path) == handle)
+    return known->second.path;
   const auto points = mount_points_.find(device);
   if (points == mount_points_.end()) return "";
   HandleSpace space;

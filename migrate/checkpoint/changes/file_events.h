@@ -33,17 +33,21 @@ namespace drover::checkpoint {
 
 struct FileEvent {
   pid_t pid = 0;
+  /// Empty if its directory has lost the name that we know, as when another machine renames it.
   std::string path;
   Change::Kind kind = Change::TOUCHED;
+  std::string directory_handle{};  ///< empty if it is not known
 };
 
 class FileEvents {
  public:
   static Result<FileEvents> open();
 
+  /// How we have learnt of a directory. One that is renamed may have been unwatched until then.
+  enum class Origin : std::uint8_t { kFound, kMade, kRenamed };
+
   /// False if changes to the names in it cannot be noticed.
-  /// `is_new`: as for WatchedDirectories.
-  bool watch_directory(const std::string& path, bool is_new = false);
+  bool watch_directory(const std::string& path, Origin origin = Origin::kFound);
   /// Where directories are marked one by one: also those that are near it, and the user's.
   void watch_around(const std::string& path);
 
@@ -69,17 +73,24 @@ class FileEvents {
 
   void probe_mounts();
   bool watch_mount(const std::string& path);
+  bool mark_directory(const OwnedFd& directory, dev_t device, bool is_known);
+  bool watch_by_inotify(const std::string& path);
   void search_later(const std::string& top);
-  bool watch_found(const std::string& path, bool is_users, bool is_new);
+  bool watch_found(const std::string& path, bool is_users, Origin origin);
   bool is_marked_by_other_name(const std::string& path) const;
-  void watch_tree(const std::string& top, std::size_t& left, bool is_new);
+  void watch_tree(const std::string& top, std::size_t& left, Origin origin);
   void add_write(const fanotify_event_metadata& event, Batch& batch);
   void add_named(const fanotify_event_metadata& event, std::string_view info, dev_t device,
                  Batch& batch);
   void add_change(const InotifyEvents::Event& event, bool is_whole, Batch& batch);
+  void follow_directory(const std::string& path, std::uint32_t mask);
   std::string find_directory(dev_t device, const std::string& handle) const;
   bool may_name(const std::string& directory);
 
+  struct KnownDirectory {
+    std::string path;             // where it was last seen
+    std::int64_t watched_ns = 0;  // since when; 0: since it was made
+  };
   using DirectoryId = std::pair<dev_t, std::string>;  // with its handle
   std::map<std::string, std::future<void>> probes_;   // of mounts that are yet to be watched
   OwnedFd mount_table_;
@@ -89,16 +100,18 @@ class FileEvents {
   std::map<dev_t, OwnedFd> marked_;
   std::map<dev_t, std::vector<std::string>> mount_points_;  // of those in whole_
   std::map<std::string, dev_t, std::less<>> devices_;       // likewise, by f_fsid
-  std::map<DirectoryId, std::string> directories_;          // where they were last seen
+  std::map<DirectoryId, KnownDirectory> directories_;
   std::set<DirectoryId> searched_;  // by watch_around; what is new in them is marked as it comes
   std::optional<InotifyEvents> inotify_;
   bool has_tried_inotify_ = false;
   SearchQueue searches_;
   WatchedDirectories watched_;
   std::size_t prune_at_ = kMostSearched;
-  // These two hold for one batch.
+  // These hold for one batch.
   std::map<DirectoryId, std::string> found_;
   std::map<std::string, bool> readable_;
+  std::set<std::string> made_;       // directories
+  bool is_made_one_moving_ = false;  // between the two events of its rename
 };
 
 }  // namespace drover::checkpoint

@@ -268,8 +268,12 @@ void FileWatcher::add_event(const FileEvent& event) {
   const WatchedJob* const owner = found == owners_.end() ? nullptr : found->second;
   if (event.pid == ::getpid() || (found != owners_.end() && owner == nullptr)) return;
   const pid_t served = deputies_.contains(event.pid) ? deputies_.at(event.pid) : 0;
-  if (owner != nullptr && served == 0) owner->log->add_own(event.path, event.kind);
-  if (event.kind == Change::TOUCHED) return;
+  const bool is_named = !event.path.empty();
+  if (owner != nullptr && served == 0) {
+    owner->log->add_own_directory(is_named ? parent_path(event.path) : "", event.directory_handle);
+    if (is_named) owner->log->add_own(event.path, event.kind);
+  }
+  if (!is_named || event.kind == Change::TOUCHED) return;
   const PathHashes hashes = hashes_upwards(event.path);
   for (const WatchedJob& job : jobs_)
     if (&job != owner && served != job.request.pid() && event.pid != job.request.mosrun_pid())

@@ -7,6 +7,7 @@
 #include <sys/sysmacros.h>
 
 #include "common/kernel_file.h"
+#include "migrate/checkpoint/changes/file_handle.h"
 
 namespace drover::checkpoint {
 namespace {
@@ -50,7 +51,7 @@ bool InotifyEvents::watch(const std::string& path) {
       inotify_.get(), path.c_str(),
       kInotifyChanges | IN_ONLYDIR | IN_DONT_FOLLOW | IN_EXCL_UNLINK | IN_MASK_ADD);
   if (watch < 0) return false;
-  directories_[watch] = {path, inode};
+  directories_[watch] = {path, inode, handle_of(path)};
   watches_[inode] = watch;
   return true;
 }
@@ -62,8 +63,7 @@ bool InotifyEvents::knows_by_other_name(const std::string& path) const {
   return known != path && inode_at(known) == watch->first;
 }
 
-// An event is queued before its signal, so sources are read first. If a directory has lost its
-// name, that is an event in its parent.
+// An event is queued before its signal, so sources are read first.
 std::vector<InotifyEvents::Event> InotifyEvents::take(bool& lost) {
   bool has_overflowed = false;
   auto sources = sources_.take(has_overflowed);
@@ -82,11 +82,11 @@ std::vector<InotifyEvents::Event> InotifyEvents::take(bool& lost) {
     if (name.empty() || !directories_.contains(watch)) continue;
     const Directory& directory = directories_.at(watch);
     if (!has_name.contains(watch)) has_name[watch] = inode_at(directory.path) == directory.inode;
-    if (!has_name[watch]) continue;
     const bool is_of_write = mask == IN_CREATE || (mask & (IN_MODIFY | IN_CLOSE_WRITE)) != 0;
     for (const pid_t pid : is_of_write ? std::set{sources[nth].pid} : authors(sources, nth))
       if (given.emplace(pid, watch, mask, name).second)
-        events.push_back({pid, directory.path, name, mask});
+        events.push_back(
+            {pid, has_name[watch] ? directory.path : "", name, mask, directory.handle});
   }
   if (!sources.empty()) last_source_ = sources.back();
   return events;

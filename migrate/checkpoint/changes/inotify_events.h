@@ -22,9 +22,10 @@ class InotifyEvents {
  public:
   struct Event {
     pid_t pid = 0;
-    std::string directory;
+    std::string directory;  ///< empty if it has lost the name under which it was watched
     std::string name;
     std::uint32_t mask = 0;  ///< whose bits are those of fanotify
+    std::string handle;      ///< of the directory
   };
 
   /// One for each thread at most.
@@ -47,6 +48,7 @@ class InotifyEvents {
   struct Directory {
     std::string path;
     Inode inode;
+    std::string handle;
   };
   struct Queued {
     int watch = -1;

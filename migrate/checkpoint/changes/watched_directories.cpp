@@ -19,10 +19,19 @@ std::uint64_t directory_key(const std::string& path) {
   return stable_hash(is_shared_directory(path) ? path + handle_of(path) : path);
 }
 
-void WatchedDirectories::add(const std::string& path, std::uint64_t key, bool is_new) {
+void WatchedDirectories::add(const std::string& path, std::uint64_t key) {
   if (all_.size() >= kMostKept) return;
-  if (std::exchange(all_[stable_hash(path)], key) != key || is_new)
-    (is_new ? new_ : found_).push_back(key);
+  if (std::exchange(all_[stable_hash(path)], key) != key) found_.push_back(key);
+}
+
+void WatchedDirectories::add_named(const std::string& path, std::uint64_t key,
+                                   std::int64_t since_ns) {
+  if (all_.size() >= kMostKept) return;
+  all_[stable_hash(path)] = key;
+  if (since_ns == 0) return new_.push_back(key);
+  RenamedWatch& watch = renamed_.emplace_back();
+  watch.set_key(key);
+  watch.set_since_ns(since_ns);
 }
 
 void WatchedDirectories::remove(const std::string& path) { all_.erase(stable_hash(path)); }
@@ -38,13 +47,15 @@ void WatchedDirectories::tell(const std::set<std::string>& partly_watched, Told&
   } else {
     next.mutable_watched()->Add(new_.begin(), new_.end());
     next.mutable_watched_from_now()->Add(found_.begin(), found_.end());
+    next.mutable_renamed_watches()->Add(renamed_.begin(), renamed_.end());
   }
-  told.directories += is_first ? all_.size() : new_.size() + found_.size();
+  told.directories += is_first ? all_.size() : new_.size() + found_.size() + renamed_.size();
 }
 
 void WatchedDirectories::end_round() {
   new_.clear();
   found_.clear();
+  renamed_.clear();
 }
 
 }  // namespace drover::checkpoint

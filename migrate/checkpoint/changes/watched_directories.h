@@ -21,8 +21,11 @@ class WatchedDirectories {
   /// In all, and in one log. Those beyond count as unwatched.
   static constexpr std::size_t kMostKept = 1'000'000;
 
-  /// `is_new`: it has only just got that name, so nothing in it was missed.
-  void add(const std::string& path, std::uint64_t key, bool is_new);
+  /// One that a search has found.
+  void add(const std::string& path, std::uint64_t key);
+  /// One that has just got that name. Nothing in it was missed after `since_ns`, by the wall clock;
+  /// 0 if it was watched since it was made.
+  void add_named(const std::string& path, std::uint64_t key, std::int64_t since_ns);
   void remove(const std::string& path);
 
   /// What one log has.
@@ -40,6 +43,7 @@ class WatchedDirectories {
   // Of this round.
   std::vector<std::uint64_t> new_;
   std::vector<std::uint64_t> found_;
+  std::vector<RenamedWatch> renamed_;
 };
 
 }  // namespace drover::checkpoint

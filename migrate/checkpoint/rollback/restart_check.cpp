@@ -11,6 +11,7 @@
 #include "common/foreign_words.h"
 #include "migrate/checkpoint/files/paths.h"
 #include "migrate/checkpoint/rollback/authorship.h"
+#include "migrate/checkpoint/rollback/renamed_directories.h"
 #include "migrate/checkpoint/rollback/unwatched_changes.h"
 #include "migrate/checkpoint/store/outside_pipes.h"
 
@@ -100,7 +101,10 @@ Result<CheckedRestart> check_restart(const restart::Order& order, const Checkpoi
   if (std::string copied = copy_obstacle(manifest, order.directory()); !copied.empty())
     obstacles.insert(obstacles.begin(), std::move(copied));
   std::ranges::copy(checked.files.obstacles, std::back_inserter(obstacles));
-  DROVER_TRY(const auto unwatched, find_unwatched_changes(manifest, changes, checked.files));
+  const RenamedDirectories renamed = find_renamed_directories(manifest, changes, checked.files);
+  std::ranges::copy(renamed.obstacles, std::back_inserter(obstacles));
+  DROVER_TRY(const auto unwatched,
+             find_unwatched_changes(manifest, changes, checked.files, renamed.missing));
   std::ranges::copy(unwatched.obstacles, std::back_inserter(obstacles));
   std::ranges::copy(unwatched.notes, std::back_inserter(checked.notes));
   if (obstacles.empty()) return checked;

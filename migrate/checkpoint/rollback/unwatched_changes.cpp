@@ -14,16 +14,18 @@
 
 #include "common/local/socket.h"
 #include "migrate/checkpoint/changes/directory_search.h"
+#include "migrate/checkpoint/changes/file_handle.h"
 #include "migrate/checkpoint/changes/watched_directories.h"
 #include "migrate/checkpoint/files/paths.h"
 #include "migrate/checkpoint/rollback/authorship.h"
+#include "migrate/checkpoint/rollback/renamed_directories.h"
 #include "migrate/checkpoint/store/closed_files.h"
 
 namespace drover::checkpoint {
 namespace {
 
 /// The first byte of a packet from the searching process. A path follows.
-enum class Finding : char { kObstacle, kDoubt, kSearched };
+enum class Finding : char { kObstacle, kRenamed, kDoubt, kSearched };
 
 /// The same through every mount of a file, until it changes. Empty if it is missing or has hard
 /// links. Two mounts of an NFS export may be two devices (nfs(5), "sharecache"), so there the ctime
@@ -41,7 +43,7 @@ std::string identity_across_mounts(const std::string& path) {
 class UnwatchedSearch {
  public:
   UnwatchedSearch(const Manifest& manifest, const Changes& changes, const RollbackPlan& plan,
-                  LocalSocket& parent);
+                  const std::set<std::string>& renamed, LocalSocket& parent);
   void run();
 
  private:
@@ -51,6 +53,7 @@ class UnwatchedSearch {
   void tell(Finding finding, const std::string& path);
 
   const Changes& changes_;
+  const std::set<std::string>& renamed_;
   LocalSocket& parent_;
   std::int64_t began_ns_;  // an earlier restart has changed files before its log began
   std::int64_t ended_ns_;
@@ -60,8 +63,10 @@ class UnwatchedSearch {
 };
 
 UnwatchedSearch::UnwatchedSearch(const Manifest& manifest, const Changes& changes,
-                                 const RollbackPlan& plan, LocalSocket& parent)
+                                 const RollbackPlan& plan, const std::set<std::string>& renamed,
+                                 LocalSocket& parent)
     : changes_(changes),
+      renamed_(renamed),
       parent_(parent),
       began_ns_(std::max(manifest.taken_ns(), changes.from_ns)),
       ended_ns_(Authorship(manifest, changes, own_boot_ns()).ended_ns()),
@@ -96,6 +101,8 @@ void UnwatchedSearch::run() {
 }
 
 void UnwatchedSearch::examine_directory(const std::string& directory) {
+  if (!renamed_.empty() && renamed_.contains(handle_of(directory)))
+    tell(Finding::kRenamed, directory);
   const auto watched = changes_.watched_since_ns.find(directory_key(directory));
   const std::int64_t since_ns =
       watched == changes_.watched_since_ns.end() ? INT64_MAX : watched->second;
@@ -159,6 +166,7 @@ UnwatchedChanges collect_findings(LocalSocket& searcher, std::set<std::string> u
                            packet->data.size() - 1);
     if (finding == Finding::kSearched) unsearched.erase(path);
     if (finding == Finding::kDoubt && ++doubts <= kMostNamedDoubts) named.push_back(path);
+    if (finding == Finding::kRenamed) found.obstacles.push_back(renamed_obstacle(path));
     if (finding == Finding::kObstacle)
       found.obstacles.push_back(path + " was not watched and has changed, perhaps by the job");
   }
@@ -180,6 +188,7 @@ UnwatchedChanges collect_findings(LocalSocket& searcher, std::set<std::string> u
 // In a process of its own: only SIGKILL ends a wait for a file server (nfs(5), "intr").
 Result<UnwatchedChanges> find_unwatched_changes(const Manifest& manifest, const Changes& changes,
                                                 const RollbackPlan& plan,
+                                                const std::set<std::string>& renamed,
                                                 std::chrono::milliseconds patience) {
   if (changes.partly_watched.empty()) return UnwatchedChanges{};
   DROVER_TRY(auto sockets, LocalSocket::pair());
@@ -187,7 +196,7 @@ Result<UnwatchedChanges> find_unwatched_changes(const Manifest& manifest, const 
   if (child < 0) return errno_error("fork");
   if (LocalSocket its_end = std::move(sockets.second); child == 0) {
     ::prctl(PR_SET_PDEATHSIG, SIGKILL);
-    UnwatchedSearch(manifest, changes, plan, its_end).run();
+    UnwatchedSearch(manifest, changes, plan, renamed, its_end).run();
     ::_exit(0);
   }
   UnwatchedChanges found = collect_findings(sockets.first, changes.partly_watched, patience);

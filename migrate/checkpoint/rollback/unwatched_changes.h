@@ -22,9 +22,10 @@ struct UnwatchedChanges {
 /// A file server may have a billion files, or be down. A note says where the search has ended.
 inline constexpr std::chrono::seconds kUnwatchedPatience{60};
 
-/// Those that `plan` does not deal with. The caller has one thread.
+/// Those that `plan` does not deal with. `renamed`: RenamedDirectories::missing. The caller has one
+/// thread.
 Result<UnwatchedChanges> find_unwatched_changes(
     const Manifest& manifest, const Changes& changes, const RollbackPlan& plan,
-    std::chrono::milliseconds patience = kUnwatchedPatience);
+    const std::set<std::string>& renamed, std::chrono::milliseconds patience = kUnwatchedPatience);
 
 }  // namespace drover::checkpoint

@@ -41,13 +41,14 @@ def far(desk: Desk, request: pytest.FixtureRequest, tmp_path: Any) -> str:
     return f"{top}/data/shared/far"
 
 
-def crash_after(desk: Desk, change: str) -> None:
+def crash_after(desk: Desk, change: str, meanwhile: str = ":") -> None:
     desk.write("job", JOB.replace("CHANGE", change))
     job = desk.start("exec mosrun -C ckpt python3 job")
     desk.await_text("at1", "here")
     desk.checkpoint()
     desk.run("touch go1")
     desk.await_text("at2", "here")
+    desk.run(meanwhile)
     desk.kill(job)
     desk.run("touch go2")
 
@@ -95,6 +96,22 @@ def test_one_in_an_unwatched_directory_of_another_user_is_named(desk: Desk, far:
     desk.lab.exec("n1", ["chown", "root:", directory])
     crash_after(desk, f"os.truncate('{directory}/cut', 1)")
     assert f"{directory}/cut was not watched and has changed" in desk.refused("mosrun -R ckpt")
+
+
+@pytest.mark.parametrize("far", ["btrfs"], indirect=True)
+def test_a_rename_does_not_hide_that_a_directory_was_unwatched(desk: Desk, far: str) -> None:
+    own = beyond(desk, far, "root")
+    crash_after(desk, f"os.truncate('{own}/queue/task', 1)", meanwhile=f"mv {own}/queue {far}/queue")
+    assert f"{far}/queue/task was not watched and has changed" in desk.refused("mosrun -R ckpt")
+
+
+@pytest.mark.parametrize("far", ["btrfs"], indirect=True)
+def test_a_job_restarts_beside_directories_that_others_have_renamed(desk: Desk, far: str) -> None:
+    beyond(desk, far, "root")
+    desk.run(f"mkdir {far}/old")
+    crash_after(desk, "", meanwhile=f"cd {far}; echo 1 > old/file; mv old older; python3 -c \"import os;"
+                "os.mkdir('draft'); open('draft/file', 'x'); os.rename('draft', 'done')\"")
+    assert "not watched" not in desk.run("mosrun -R ckpt").stderr
 
 
 @pytest.mark.parametrize("far", ["btrfs"], indirect=True)

@@ -1,5 +1,6 @@
 """A restart undoes what the job has done to files since its checkpoint, or names what stands in the way."""
 
+import os
 import subprocess
 from typing import Any
 
@@ -199,6 +200,35 @@ def test_input_that_came_after_the_checkpoint_and_was_used_up_is_missed(desk: De
     go_to_second_pause(desk)
     desk.kill(job)
     assert refusal(desk) == f"{desk.path}/task was created by another process, and changed by the job{HINT}"
+
+
+def await_logged(desk: Desk, path: str) -> None:
+    wait_until(lambda: desk.run(f"grep -qF {path} ckpt/checkpoint.changes/1", check=False).returncode == 0,
+               what=f"the log has {path}")
+
+
+@pytest.mark.parametrize("where", ["data", "../far"])
+def test_a_change_in_a_directory_that_was_renamed_away_and_back_is_named(any_desk: Desk, where: str) -> None:
+    """The checkpoint knows only the first."""
+    desk = any_desk
+    desk.run(f"mkdir -p {where}/here/below; echo 0 > {where}/here/below/rows")
+    job = start(desk, f"pause 1; echo 1 >> $(echo {where}/*/below/rows); pause 2")
+    desk.checkpoint()
+    desk.run(f"mv {where}/here {where}/away")
+    go_to_second_pause(desk)
+    await_logged(desk, "away/below/rows")
+    desk.run(f"mv {where}/away {where}/here")
+    desk.kill(job)
+    desk.run("touch go2")
+    below = os.path.normpath(f"{desk.path}/{where}/here/below")
+    assert refusal(desk) == f"{below} was changed by the job under another name{HINT}"
+
+
+def test_directories_that_the_job_has_renamed_or_others_have_removed_are_no_obstacle(any_desk: Desk) -> None:
+    any_desk.run("mkdir data ../far; echo 0 > data/rows")
+    crash(any_desk, "pause 1; echo 1 >> data/rows; mv data away; echo 2 >> away/rows; mv away data;"
+          "mkdir draft; echo 3 >> draft/rows; mv draft done; echo 4 > ../far/note || :; pause 2")
+    assert any_desk.out("rm -r ../far; mosrun -R ckpt && cat data/rows done/rows").split() == ["0", "1", "2", "3"]
 
 
 def test_a_restarted_job_is_watched_too(any_desk: Desk) -> None:
