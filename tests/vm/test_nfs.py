@@ -1,6 +1,7 @@
 """A home directory on NFS, in which root has no rights, and which others change behind the client's back."""
 
 import json
+from collections.abc import Callable
 from typing import Any
 
 import pytest
@@ -174,7 +175,8 @@ def await_watched(home: Any, directory: str) -> None:
     wait_for(lambda: int(home.out(count)) >= 3, f"{directory} is watched")
 
 
-def start_with_checkpoint(home: Any, work: str, changes: str, *changed: str, before: str = ":") -> tuple[Any, str]:
+def start_with_checkpoint(home: Any, work: str, changes: str, *changed: str,
+                          before: Callable[[], Any] = lambda: None) -> tuple[Any, str]:
     """A job that has made `changes` since its checkpoint, and its pid. It ends once there is a file go2.
     `before`: what another process does between the checkpoint and the changes."""
     script = f"pause() {{ echo $$ >at$1; until [ -e go$1 ]; do sleep 1; done; }}; pause 1; {changes}; pause 2"
@@ -187,9 +189,16 @@ def start_with_checkpoint(home: Any, work: str, changes: str, *changed: str, bef
         await_watched(home, directory)
     if changed:
         home.run(checkpoint, user="anna")  # one at which the first search is over
-    home.run(f"{before} && touch {work}/go1", user="anna")
+    before()
+    home.run(f"touch {work}/go1", user="anna")
     wait_for(lambda: home.out(f"cat {work}/at2", user="anna", check=False), "it has made its changes")
     return job, pid
+
+
+def restart_after_kill(home: Any, job: Any, pid: str, work: str) -> Any:
+    home.run(f"kill -9 {pid}")
+    job.wait(60)
+    return home.run(f"cd {work}; touch go2; setsid mosrun -R ckpt", user="anna", check=False)
 
 
 def test_directories_can_be_removed_beside_a_job_with_checkpoints(home: Any) -> None:
@@ -221,9 +230,49 @@ def test_a_restart_does_not_repeat_a_change_in_a_directory_that_the_server_has_m
     rows = f"/home/{spool}/{name}/rows"
     home.run(f"mkdir {work} /home/{spool} /home/{spool}/replaced", user="anna")
     job, pid = start_with_checkpoint(home, work, f"echo 1 >>{rows}", work, f"/home/{spool}/replaced",
-                                     before=f"cd /export/{spool} && rmdir replaced && mkdir {name}")
-    home.run(f"kill -9 {pid}")
-    job.wait(60)
-    done = home.run(f"cd {work}; touch go2; setsid mosrun -R ckpt", user="anna", check=False)
+                                     before=lambda: home.run(f"cd /export/{spool} && rmdir replaced && mkdir {name}",
+                                                             user="anna"))
+    done = restart_after_kill(home, job, pid, work)
     assert home.out(f"cat {rows}", user="anna") == "1"
     assert done.returncode == 0 or f"/{spool}/{name}/rows was not watched and has changed" in done.stderr
+
+
+def test_a_restart_names_a_directory_that_the_server_has_renamed_away_and_back(home: Any) -> None:
+    work, spool = "/cached/anna/back", "anna/spool-back"
+    home.run(f"mkdir -p {work} /home/{spool}/here", user="anna")
+    job, pid = start_with_checkpoint(home, work, f"echo 1 >>/home/{spool}/away/rows", work,
+                                     f"/home/{spool}/here",
+                                     before=lambda: home.run(f"cd /export/{spool} && mv here away"))
+    wait_for(lambda: home.out(f"grep -l {work}/at2 {work}/ckpt/checkpoint.changes/*", user="anna", check=False),
+             "the watcher has caught up")
+    home.run(f"mv /export/{spool}/away /export/{spool}/here")
+    done = restart_after_kill(home, job, pid, work)
+    assert done.returncode == 1 and f"/{spool}/here was changed by the job under another name" in done.stderr
+
+
+def test_a_rename_at_home_does_not_hide_a_change_in_a_directory_that_the_server_has_made(home: Any) -> None:
+    work, spool = "/cached/anna/hidden", "anna/spool-hidden"
+    rows = f"/home/{spool}/new/rows"
+    home.run(f"mkdir {work} /home/{spool}", user="anna")
+    job, pid = start_with_checkpoint(home, work, f"echo 1 >>{rows}", work, f"/home/{spool}",
+                                     before=lambda: home.run(f"mkdir /export/{spool}/new", user="anna"))
+    home.run(f"cd /home/{spool}; mv new away; mv away new", user="anna")
+    done = restart_after_kill(home, job, pid, work)
+    assert home.out(f"cat {rows}", user="anna") == "1"
+    assert done.returncode == 0 or f"/{spool}/new/rows was not watched and has changed" in done.stderr
+
+
+def test_a_server_whose_clock_lags_hides_no_change(home: Any, network: Any) -> None:
+    filer = network.machine("filer", kernel="6.1-nfs")
+    network.up(filer)
+    filer.run(SERVER.replace("127.0.0.1", home.address))
+    filer.run(f"date -s @{int(home.out('date +%s')) - 3600}; install -d -o anna /export/anna/spool")
+    home.run(f"mkdir /lagging; mount -t nfs4 -o vers=4.2,addr={filer.address},clientaddr={home.address} "
+             f"{filer.address}:/ /lagging")
+    work, rows = "/tmp/lagging", "/lagging/anna/spool/new/rows"
+    home.run(f"mkdir {work}", user="anna")
+    job, pid = start_with_checkpoint(home, work, f"echo 1 >>{rows}",
+                                     before=lambda: filer.run("mkdir /export/anna/spool/new", user="anna"))
+    done = restart_after_kill(home, job, pid, work)
+    assert home.out(f"cat {rows}", user="anna") == "1"
+    assert done.returncode == 0 or "/spool/new/rows was not watched and has changed" in done.stderr

@@ -247,6 +247,8 @@ Status Dump::on_dumped() {
   const std::string mark = store_.directory() + "/" + std::string(kCheckpointMark) +
                            std::to_string(manifest_.taken_ns());
   if (::mknod(mark.c_str(), S_IFREG | 0600, 0) < 0) return errno_error(mark);
+  if (struct stat made{}; ::lstat(mark.c_str(), &made) == 0)
+    manifest_.set_taken_file_ns(in_ns(made.st_ctim));
   ::unlink(mark.c_str());
   // CRIU kills the job when we return.
   return order_.stop() ? commit() : Status{};

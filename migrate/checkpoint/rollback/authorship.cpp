@@ -39,9 +39,11 @@ std::int64_t own_boot_ns() {
   return std::max(now - now_ns(CLOCK_BOOTTIME), is_dated ? in_ns(proc.st_ctim) : 0);
 }
 
-Authorship::Authorship(const Manifest& manifest, const Changes& changes, std::int64_t boot_ns)
+Authorship::Authorship(const Manifest& manifest, const Changes& changes, ServerClocks& clocks,
+                       std::int64_t boot_ns)
     : manifest_(manifest),
       changes_(changes),
+      clocks_(clocks),
       has_rebooted_(!changes.is_complete && changes.host == own_host_name() &&
                     boot_ns > changes.until_ns),
       ended_ns_(changes.is_complete ? changes.until_ns
@@ -54,7 +56,7 @@ Author Authorship::of(const FileHistory& file) const {
   // A write through a mapping is logged only when that ends.
   const bool may_be_mapped = !changes_.is_complete && file.then != nullptr && file.then->closed() &&
                              file.exists && S_ISREG(file.now.st_mode) && !file.logged.by_others &&
-                             in_ns(file.now.st_ctim) <= ended_ns_;
+                             !has_changed_after_end(file.path, file.now);
   if (!file.is_in_jobs_directory)
     return may_be_mapped || may_be_unlogged(file) ? guess(file) : Author::kOthers;
   if (!is_changed_by_others(file))
@@ -72,9 +74,9 @@ bool Authorship::may_be_unlogged(const FileHistory& file) const {
   if (!has_gap(directory)) return false;
   struct stat dated = file.now;
   if (!file.exists && ::stat(directory.c_str(), &dated) < 0) return false;
-  return latest_ns(dated.st_ctim) >=
-             (is_watched(directory) ? changes_.until_ns : manifest_.taken_ns()) &&
-         (!file.exists || file.was_open() || in_ns(dated.st_ctim) <= ended_ns_);
+  const TimeRange changed = clocks_.changed(file.exists ? file.path : directory, dated);
+  return changed.latest_ns >= (is_watched(directory) ? changes_.until_ns : manifest_.taken_ns()) &&
+         (!file.exists || file.was_open() || changed.earliest_ns <= ended_ns_);
 }
 
 // Of another machine we cannot tell when it crashed.
@@ -103,7 +105,8 @@ bool Authorship::is_changed_by_others(const FileHistory& file) const {
   }
   if (file.logged.by_others) return true;
   if (!file.exists || S_ISDIR(file.now.st_mode)) return false;
-  return std::min(in_ns(file.now.st_mtim), in_ns(file.now.st_ctim)) > ended_ns_ ||
+  return (has_changed_after_end(file.path, file.now) &&
+          clocks_.modified(file.path, file.now).earliest_ns > ended_ns_) ||
          ((file.then != nullptr || file.logged.by_job) && may_have_arrived(file));
 }
 
@@ -120,7 +123,7 @@ bool Authorship::has_gained_only_messages(const FileHistory& file) const {
 // After the job's end, with an old mtime, as by mv(1) or cp -p. The ctime says nothing if the
 // checkpoints have been copied too, or if a restart that failed has put the file back.
 bool Authorship::may_have_arrived(const FileHistory& file) const {
-  return file.exists && in_ns(file.now.st_ctim) > ended_ns_ &&
+  return file.exists && has_changed_after_end(file.path, file.now) &&
          birth_ns(manifest_.directory()) <= ended_ns_ &&
          (file.then == nullptr || file.then->modified_ns() != in_ns(file.now.st_mtim));
 }
@@ -136,9 +139,13 @@ Author Authorship::guess(const FileHistory& file) const {
   if (::stat(directory.c_str(), &parent) < 0 || (parent.st_mode & S_ISVTX) != 0 ||
       (file.then == nullptr && file.now.st_uid != ::geteuid()))
     return Author::kOthers;
-  const bool is_dated = file.exists || in_ns(parent.st_ctim) <= ended_ns_;
+  const bool is_dated = file.exists || !has_changed_after_end(directory, parent);
   const bool was_alone = is_watched(directory) && !changes_.shared_directories.contains(directory);
   return has_rebooted_ && is_dated && was_alone ? Author::kJob : Author::kUnknown;
+}
+
+bool Authorship::has_changed_after_end(const std::string& path, const struct stat& status) const {
+  return clocks_.changed(path, status).earliest_ns > ended_ns_;
 }
 
 bool Authorship::is_watched(const std::string& directory) const {

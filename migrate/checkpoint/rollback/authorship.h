@@ -9,6 +9,7 @@
 
 #include "migrate/checkpoint/changes/change_log.h"
 #include "migrate/checkpoint/manifest.pb.h"
+#include "migrate/checkpoint/rollback/server_clocks.h"
 
 namespace drover::checkpoint {
 
@@ -36,8 +37,9 @@ std::int64_t own_boot_ns();
 
 class Authorship {
  public:
-  /// Both outlive this.
-  Authorship(const Manifest& manifest, const Changes& changes, std::int64_t boot_ns);
+  /// The first three outlive this.
+  Authorship(const Manifest& manifest, const Changes& changes, ServerClocks& clocks,
+             std::int64_t boot_ns);
 
   Author of(const FileHistory& file) const;
   /// Whether the job may have changed something in it that the log does not have.
@@ -53,10 +55,12 @@ class Authorship {
   bool has_gained_only_messages(const FileHistory& file) const;
   bool may_have_arrived(const FileHistory& file) const;
   Author guess(const FileHistory& file) const;
+  bool has_changed_after_end(const std::string& path, const struct stat& status) const;
   bool is_watched(const std::string& directory) const;
 
   const Manifest& manifest_;
   const Changes& changes_;
+  ServerClocks& clocks_;
   bool has_rebooted_;      // since the log broke off
   std::int64_t ended_ns_;  // by then the job ran no more
 };

@@ -95,7 +95,8 @@ Result<CheckedRestart> check_restart(const restart::Order& order, const Checkpoi
   const Manifest& manifest = checkpoint.manifest;
   DROVER_TRY(Changes changes, changes_since(manifest, order.directory()));
   add_new_outputs(manifest, changes);
-  CheckedRestart checked{plan_rollback(manifest, changes, own_boot_ns())};
+  ServerClocks clocks(manifest, order.directory());
+  CheckedRestart checked{plan_rollback(manifest, changes, clocks, own_boot_ns())};
   checked.notes = notes_on(manifest, checked.files);
   std::vector<std::string> obstacles = pipe_obstacles(manifest, changes, !order.lost_on().empty());
   if (std::string copied = copy_obstacle(manifest, order.directory()); !copied.empty())
@@ -104,7 +105,7 @@ Result<CheckedRestart> check_restart(const restart::Order& order, const Checkpoi
   const RenamedDirectories renamed = find_renamed_directories(manifest, changes, checked.files);
   std::ranges::copy(renamed.obstacles, std::back_inserter(obstacles));
   DROVER_TRY(const auto unwatched,
-             find_unwatched_changes(manifest, changes, checked.files, renamed.missing));
+             find_unwatched_changes(manifest, changes, checked.files, renamed.missing, clocks));
   std::ranges::copy(unwatched.obstacles, std::back_inserter(obstacles));
   std::ranges::copy(unwatched.notes, std::back_inserter(checked.notes));
   if (obstacles.empty()) return checked;

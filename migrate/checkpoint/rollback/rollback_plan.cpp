@@ -56,8 +56,12 @@ bool may_change_name(const std::string& path) {
 
 class RollbackPlanner {
  public:
-  RollbackPlanner(const Manifest& manifest, const Changes& changes, std::int64_t boot_ns)
-      : manifest_(manifest), changes_(changes), authorship_(manifest, changes, boot_ns) {}
+  RollbackPlanner(const Manifest& manifest, const Changes& changes, ServerClocks& clocks,
+                  std::int64_t boot_ns)
+      : manifest_(manifest),
+        changes_(changes),
+        clocks_(clocks),
+        authorship_(manifest, changes, clocks, boot_ns) {}
 
   RollbackPlan run();
 
@@ -79,6 +83,7 @@ class RollbackPlanner {
 
   const Manifest& manifest_;
   const Changes& changes_;
+  ServerClocks& clocks_;
   const Authorship authorship_;
   std::map<std::string, const JobFile*> paths_;  // to look at; entries are added on the way
   std::set<std::string> jobs_directories_;       // FileHistory::is_in_jobs_directory
@@ -214,7 +219,8 @@ void RollbackPlanner::plan_new(const FileHistory& file) {
   if (!was_absent(file.path)) {
     // It was only opened, as a lock file is.
     if (!logged.written && !logged.is_renamed() &&
-        (file.now.st_size == 0 || latest_ns(file.now.st_ctim) < manifest_.taken_ns()))
+        (file.now.st_size == 0 ||
+         clocks_.changed(file.path, file.now).latest_ns < manifest_.taken_ns()))
       return;
     return object(file, std::string(file.exists ? " was written" : " was removed") +
                             " by the job, and the checkpoint has no copy");
@@ -294,8 +300,9 @@ void RollbackPlanner::object(const FileHistory& file, const std::string& why) {
 
 }  // namespace
 
-RollbackPlan plan_rollback(const Manifest& manifest, const Changes& changes, std::int64_t boot_ns) {
-  return RollbackPlanner(manifest, changes, boot_ns).run();
+RollbackPlan plan_rollback(const Manifest& manifest, const Changes& changes, ServerClocks& clocks,
+                           std::int64_t boot_ns) {
+  return RollbackPlanner(manifest, changes, clocks, boot_ns).run();
 }
 
 }  // namespace drover::checkpoint

@@ -9,6 +9,7 @@
 
 #include "migrate/checkpoint/changes/change_log.h"
 #include "migrate/checkpoint/manifest.pb.h"
+#include "migrate/checkpoint/rollback/server_clocks.h"
 
 namespace drover::checkpoint {
 
@@ -38,7 +39,8 @@ struct RollbackPlan {
   ChangeRecord next_log;
 };
 
-/// Changes nothing. `manifest` outlives the result. `boot_ns`: own_boot_ns.
-RollbackPlan plan_rollback(const Manifest& manifest, const Changes& changes, std::int64_t boot_ns);
+/// Changes none of the job's files. `manifest` outlives the result. `boot_ns`: own_boot_ns.
+RollbackPlan plan_rollback(const Manifest& manifest, const Changes& changes, ServerClocks& clocks,
+                           std::int64_t boot_ns);
 
 }  // namespace drover::checkpoint

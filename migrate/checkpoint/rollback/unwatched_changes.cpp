@@ -43,7 +43,7 @@ std::string identity_across_mounts(const std::string& path) {
 class UnwatchedSearch {
  public:
   UnwatchedSearch(const Manifest& manifest, const Changes& changes, const RollbackPlan& plan,
-                  const std::set<std::string>& renamed, LocalSocket& parent);
+                  const std::set<std::string>& renamed, ServerClocks& clocks, LocalSocket& parent);
   void run();
 
  private:
@@ -54,6 +54,7 @@ class UnwatchedSearch {
 
   const Changes& changes_;
   const std::set<std::string>& renamed_;
+  ServerClocks& clocks_;
   LocalSocket& parent_;
   std::int64_t began_ns_;  // an earlier restart has changed files before its log began
   std::int64_t ended_ns_;
@@ -64,12 +65,13 @@ class UnwatchedSearch {
 
 UnwatchedSearch::UnwatchedSearch(const Manifest& manifest, const Changes& changes,
                                  const RollbackPlan& plan, const std::set<std::string>& renamed,
-                                 LocalSocket& parent)
+                                 ServerClocks& clocks, LocalSocket& parent)
     : changes_(changes),
       renamed_(renamed),
+      clocks_(clocks),
       parent_(parent),
       began_ns_(std::max(manifest.taken_ns(), changes.from_ns)),
-      ended_ns_(Authorship(manifest, changes, own_boot_ns()).ended_ns()),
+      ended_ns_(Authorship(manifest, changes, clocks, own_boot_ns()).ended_ns()),
       planned_(changes.outputs) {
   planned_.insert(manifest.directory());
   for (const RollbackStep& step : plan.steps) planned_.insert(step.path);
@@ -118,17 +120,25 @@ void UnwatchedSearch::examine_directory(const std::string& directory) {
 // which can be long after another machine has made it.
 void UnwatchedSearch::examine(const std::string& path, const struct stat& status,
                               std::int64_t watched_ns) {
-  if (latest_ns(status.st_ctim) < began_ns_ || planned_.contains(path) ||
-      is_checkpoint_entry(path) || birth_ns(path) > ended_ns_)
-    return;
-  if (in_ns(status.st_ctim) > watched_ns && !is_shared_directory(parent_path(path))) return;
   const bool is_users = status.st_uid == ::geteuid();
+  // No clock is read for what the job cannot have changed. The group's bits are an ACL's mask.
+  if (!is_users && ::geteuid() != 0 && (status.st_mode & (S_IWGRP | S_IWOTH)) == 0) return;
+  const TimeRange changed = clocks_.changed(path, status);
+  if (changed.latest_ns < began_ns_ || planned_.contains(path) || is_checkpoint_entry(path) ||
+      birth_ns(path) + clocks_.lag(path, status).least_ns > ended_ns_)
+    return;
+  if (changed.earliest_ns > watched_ns && !is_shared_directory(parent_path(path))) return;
   if (!is_users && ::access(path.c_str(), W_OK) < 0) return;
   if (is_planned_through_another_mount(path, status.st_ino)) return;
   const bool is_hidden =
       (S_ISDIR(status.st_mode) ? path : parent_path(path)).find("/.") != std::string::npos;
+  // An attempt that was refused may have read the clock in this directory, and left only its mtime.
+  const TimeRange modified = clocks_.modified(path, status);
+  const bool is_dated_by_mtime = S_ISDIR(status.st_mode) && modified.latest_ns >= began_ns_;
   const bool is_likely =
-      is_users && !is_hidden && in_ns(status.st_ctim) <= std::min(watched_ns, ended_ns_);
+      is_users && !is_hidden &&
+      (is_dated_by_mtime ? std::min(modified.earliest_ns, changed.earliest_ns)
+                         : changed.earliest_ns) <= std::min(watched_ns, ended_ns_);
   tell(is_likely ? Finding::kObstacle : Finding::kDoubt, path);
 }
 
@@ -189,6 +199,7 @@ UnwatchedChanges collect_findings(LocalSocket& searcher, std::set<std::string> u
 Result<UnwatchedChanges> find_unwatched_changes(const Manifest& manifest, const Changes& changes,
                                                 const RollbackPlan& plan,
                                                 const std::set<std::string>& renamed,
+                                                ServerClocks& clocks,
                                                 std::chrono::milliseconds patience) {
   if (changes.partly_watched.empty()) return UnwatchedChanges{};
   DROVER_TRY(auto sockets, LocalSocket::pair());
@@ -196,7 +207,7 @@ Result<UnwatchedChanges> find_unwatched_changes(const Manifest& manifest, const 
   if (child < 0) return errno_error("fork");
   if (LocalSocket its_end = std::move(sockets.second); child == 0) {
     ::prctl(PR_SET_PDEATHSIG, SIGKILL);
-    UnwatchedSearch(manifest, changes, plan, renamed, its_end).run();
+    UnwatchedSearch(manifest, changes, plan, renamed, clocks, its_end).run();
     ::_exit(0);
   }
   UnwatchedChanges found = collect_findings(sockets.first, changes.partly_watched, patience);

@@ -26,6 +26,7 @@ inline constexpr std::chrono::seconds kUnwatchedPatience{60};
 /// thread.
 Result<UnwatchedChanges> find_unwatched_changes(
     const Manifest& manifest, const Changes& changes, const RollbackPlan& plan,
-    const std::set<std::string>& renamed, std::chrono::milliseconds patience = kUnwatchedPatience);
+    const std::set<std::string>& renamed, ServerClocks& clocks,
+    std::chrono::milliseconds patience = kUnwatchedPatience);
 
 }  // namespace drover::checkpoint

@@ -19,6 +19,7 @@
 #include "migrate/checkpoint/images/criu_limits.h"
 #include "migrate/checkpoint/restore/restore.h"
 #include "migrate/checkpoint/rollback/file_rollback.h"
+#include "migrate/checkpoint/rollback/unwatched_changes.h"
 #include "migrate/checkpoint/store/file_records.h"
 #include "migrate/checkpoint/store/store.h"
 #include "tests/unit/common_cpus.h"
@@ -27,8 +28,12 @@ namespace drover::checkpoint::checkpoint_test {
 namespace {
 
 namespace fs = std::filesystem;
+using ::testing::Contains;
 using ::testing::ElementsAre;
+using ::testing::Field;
 using ::testing::HasSubstr;
+using ::testing::IsEmpty;
+using ::testing::StartsWith;
 
 using Contents = std::optional<std::string>;
 
@@ -78,7 +83,8 @@ class Checkpoints : public ::testing::Test {
     Changes none;
     none.is_complete = true;
     none.until_ns = INT64_MAX;
-    const RollbackPlan plan = plan_rollback(checkpoint.manifest, none, /*boot_ns=*/0);
+    ServerClocks clocks(checkpoint.manifest, top_);
+    const RollbackPlan plan = plan_rollback(checkpoint.manifest, none, clocks, /*boot_ns=*/0);
     if (!plan.obstacles.empty()) return refusal(plan.obstacles.front());
     return roll_back_files(checkpoint, plan, kept());
   }
@@ -198,6 +204,76 @@ TEST_F(Checkpoints, AChangeLogThatIsCutShortSaysHowFarItGoes) {
       EXPECT_EQ(changes.is_complete, size == whole.size()) << size;
       EXPECT_EQ(std::ssize(changes.paths), changes.until_ns) << size;
     }
+}
+
+/// The files of the test are on a server whose clock is an hour behind home's, or ahead of it.
+class ServerClock : public Checkpoints, public ::testing::WithParamInterface<std::int64_t> {
+ protected:
+  void SetUp() override {
+    Checkpoints::SetUp();
+    ASSERT_TRUE(fs::create_directory(spool()));
+    manifest_.set_directory(top_);
+    manifest_.set_taken_ns(home_now_ns() - kSecondNs);
+    changes_.until_ns = manifest_.taken_ns();
+    changes_.host = own_host_name();
+  }
+  static std::int64_t home_now_ns() { return now_ns(CLOCK_REALTIME) + GetParam(); }
+  std::string spool() const { return top_ + "/spool"; }
+  ServerClocks clocks() const {
+    struct stat status {};
+    EXPECT_EQ(::stat(top_.c_str(), &status), 0);
+    return {manifest_, top_, {{status.st_dev, {GetParam(), GetParam()}}}};
+  }
+  std::vector<std::string> unwatched_obstacles() {
+    changes_.partly_watched = {spool()};
+    changes_.is_complete = true;
+    changes_.until_ns = home_now_ns();
+    ServerClocks server = clocks();
+    const auto found = find_unwatched_changes(manifest_, changes_, {}, {}, server);
+    return found ? found->obstacles : std::vector{found.error().message()};
+  }
+
+  static constexpr std::int64_t kSecondNs = 1'000'000'000;
+  Manifest manifest_;
+  Changes changes_;
+};
+INSTANTIATE_TEST_SUITE_P(Lag, ServerClock,
+                         ::testing::Values(3'600'000'000'000, -3'600'000'000'000));
+
+TEST_P(ServerClock, HidesNoChangeInAnUnwatchedDirectory) {
+  put(spool() + "/rows", "1");
+  EXPECT_THAT(unwatched_obstacles(), Contains(StartsWith(spool() + "/rows was not watched")));
+}
+
+TEST_P(ServerClock, MakesNoChangeBeforeTheCheckpointAnObstacle) {
+  put(spool() + "/rows", "1");
+  manifest_.set_taken_ns(home_now_ns() + 3 * kSecondNs);
+  EXPECT_THAT(unwatched_obstacles(), IsEmpty());
+}
+
+TEST_P(ServerClock, HidesNoChangeOfTheMomentsBeforeACrash) {
+  JobFile& file = *manifest_.add_files();
+  file.set_path(spool() + "/rows");
+  file.set_closed(true);
+  file.set_own(true);
+  file.set_sha256(PrefixDigest().finish());
+  put(file.path(), "1");
+  ServerClocks server = clocks();
+  const RollbackPlan plan = plan_rollback(manifest_, changes_, server, home_now_ns() + kSecondNs);
+  EXPECT_THAT(plan.steps,
+              ElementsAre(Field(&RollbackStep::action, RollbackStep::Action::kCutBack)));
+}
+
+TEST_F(Checkpoints, ReadingAClockLeavesADirectorysNamesAndMtime) {
+  const std::string directory = top_ + "/spool";
+  ASSERT_TRUE(fs::create_directory(directory));
+  const auto modified = fs::last_write_time(directory) - std::chrono::hours(1);
+  fs::last_write_time(directory, modified);
+  const ClockLag lag = measure_clock_lag(directory).value_or(ClockLag{1, -1});
+  EXPECT_LE(lag.least_ns, 0);
+  EXPECT_GE(lag.most_ns, 0);
+  EXPECT_TRUE(fs::is_empty(directory));
+  EXPECT_TRUE(fs::last_write_time(directory) == modified);
 }
 
 TEST_F(Checkpoints, ADumpWithTilesOfAmxIsRefused) {
