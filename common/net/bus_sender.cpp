@@ -18,8 +18,12 @@ bool Sender::send_queued() {
     members = shared_.members;
     for (const auto& [node, queue] : shared_.outgoing) waiting.push_back(node);
   }
-  for (auto& [node, peer] : dialled_)  // a queue may have expired
-    if (!std::binary_search(waiting.begin(), waiting.end(), node)) peer.stuck_since = {};
+  for (auto& [node, peer] : dialled_) {
+    if (std::binary_search(waiting.begin(), waiting.end(), node)) continue;
+    // Its queue may have expired.
+    peer.stuck_since = {};
+    while (peer.attempts.size() > 1) peer.attempts.pop_front();
+  }
   bool stuck = false;
   for (const std::string& node : waiting) {
     const Member* member = members->active(node);
@@ -32,38 +36,34 @@ bool Sender::send_queued() {
   return stuck;
 }
 
-void Sender::heard_from(const std::string& node, std::string_view ip, std::string_view connection) {
+void Sender::heard_from(const std::string& node, std::string_view ip) {
   constexpr std::string_view kMappedIpv4 = "::ffff:";
   if (ip.starts_with(kMappedIpv4)) ip.remove_prefix(kMappedIpv4.size());
   heard_from_[node] = ip;
-  if (std::exchange(heard_by_[node], connection) != connection && dialled_.contains(node))
-    dialled_.at(node).patience = kFirstRedial;
 }
 
 void Sender::disconnect(const std::string& node) {
-  const auto peer = dialled_.extract(node);
-  if (peer && peer.mapped().socket) peer.mapped().socket.set(zmq::sockopt::linger, 0);
+  if (const auto peer = dialled_.extract(node))
+    for (Attempt& attempt : peer.mapped().attempts) attempt.socket.set(zmq::sockopt::linger, 0);
 }
 
 void Sender::add_poll_items(std::vector<zmq::pollitem_t>& items) {
   items.push_back({nullptr, names_.poll_fd(), ZMQ_POLLIN, 0});
   // Idle connections are polled too: a socket that nobody looks at does not reconnect.
   for (auto& [node, peer] : dialled_) {
-    if (!peer.socket) continue;
     const short sending = peer.stuck_since == Clock::time_point{} ? 0 : ZMQ_POLLOUT;
-    items.push_back({peer.socket.handle(), 0, static_cast<short>(ZMQ_POLLIN | sending), 0});
+    for (Attempt& attempt : peer.attempts)
+      items.push_back({attempt.socket.handle(), 0, static_cast<short>(ZMQ_POLLIN | sending), 0});
   }
 }
 
 void Sender::on_polled(std::span<const zmq::pollitem_t> items) {
   if (items[0].revents) names_.clear_poll_fd();
   auto item = items.begin() + 1;
-  for (auto& [node, peer] : dialled_) {
-    if (!peer.socket) continue;
-    // Nobody has anything to say on this connection: who does loses it.
-    if (item->revents & ZMQ_POLLIN) peer.socket.close();
-    ++item;
-  }
+  // Nobody has anything to say on these connections: who does loses it.
+  for (auto& [node, peer] : dialled_)
+    for (auto attempt = peer.attempts.begin(); attempt != peer.attempts.end(); ++item)
+      attempt = (item->revents & ZMQ_POLLIN) != 0 ? peer.attempts.erase(attempt) : attempt + 1;
 }
 
 void Sender::drop_expired(Clock::time_point now) {
@@ -89,25 +89,21 @@ void Sender::close_idle(Clock::time_point now) {
                 [&](const auto& entry) { return now - entry.second.last_used > plane_.idle; });
 }
 
-/// Connects if need be, and connects anew, to the node's next address, if the queue has been
-/// stuck: a connection refused by CURVE is never retried by ZeroMQ itself.
+/// Connects if need be, and also tries the node's next address, or its only one again, if the queue
+/// has been stuck: a connection refused by CURVE is never retried by ZeroMQ itself.
 void Sender::tend(Dialled& peer, const Member& member, Clock::time_point now) {
   if (peer.stuck_since == Clock::time_point{}) peer.stuck_since = now;
   peer.last_used = now;
   const std::string found_at = found()[member.name];
   const bool has_moved = std::exchange(peer.found_at, found_at) != found_at && !found_at.empty() &&
-                         found_at != peer.endpoint.ip;
+                         (peer.attempts.empty() || found_at != peer.attempts.back().endpoint.ip);
   if (has_moved) peer.next_address = 0;
-  const bool current = peer.socket && peer.key == member.keys.*plane_.key && !has_moved;
+  if (has_moved || peer.key != member.keys.*plane_.key) peer.attempts.clear();
   const auto stuck = now - peer.stuck_since;
-  // A name's other addresses are a guess, at which a node that has been down must not be awaited.
-  if (current && stuck < (peer.endpoint.first_of_host ? peer.patience : kFirstRedial)) return;
-  if (!current) peer.socket.close();
-  const auto endpoints = endpoints_of(member, /*keeps_order=*/stuck < kFirstRedial);
+  if (!peer.attempts.empty() && stuck < kBetweenAttempts) return;
+  const auto endpoints = endpoints_of(member, /*keeps_order=*/stuck < kBetweenAttempts);
   if (endpoints.empty()) return;
-  if (current && peer.endpoint.first_of_host)
-    peer.patience = std::min(2 * peer.patience, milliseconds(plane_.message_life));
-  // One address at a time: two connections would not keep the order of messages.
+  if (peer.attempts.size() == kMostAttempts) peer.attempts.pop_front();
   dial(peer, member, endpoints[peer.next_address++ % endpoints.size()]);
   peer.stuck_since = now;
 }
@@ -148,32 +144,42 @@ void Sender::dial(Dialled& peer, const Member& member, const BusEndpoint& endpoi
   socket.set(zmq::sockopt::curve_publickey, zmq_view(keys_.public_key()));
   socket.set(zmq::sockopt::curve_secretkey, zmq_view(keys_.secret()));
   socket.connect(endpoint.text());
-  peer.endpoint = endpoint;
   peer.key = member.keys.*plane_.key;
-  peer.socket = std::move(socket);
+  peer.attempts.push_back({std::move(socket), endpoint});
 }
 
 void Sender::flush(const std::string& node, Dialled& peer) {
-  if (!peer.socket) return;
   const std::lock_guard lock(shared_.mutex);
   if (shared_.distrusted.count(node)) return;
   const auto found = shared_.outgoing.find(node);
   if (found == shared_.outgoing.end()) return;
   Queue& queue = found->second;
   for (; !queue.items.empty(); queue.pop()) {
-    if (!peer.socket.send(zmq_view(queue.items.front().payload), zmq::send_flags::dontwait)) break;
-    if (peer.endpoint.is_listed)
+    if (!hand_over(peer, queue.items.front().payload)) break;
+    BusEndpoint& endpoint = peer.attempts.front().endpoint;
+    if (endpoint.is_listed)
       shared_.found.erase(node);
     else
-      shared_.found[node] = peer.endpoint.ip;
-    if (!std::exchange(peer.endpoint.first_of_host, true) && peer.endpoint.is_listed)
-      names_.prefer(peer.endpoint.host, peer.endpoint.ip);
-    peer.patience = kFirstRedial;
+      shared_.found[node] = endpoint.ip;
+    if (!std::exchange(endpoint.first_of_host, true) && endpoint.is_listed)
+      names_.prefer(endpoint.host, endpoint.ip);
     peer.stuck_since = Clock::now();
   }
   if (!queue.items.empty()) return;
   peer.stuck_since = {};
   shared_.outgoing.erase(found);
+}
+
+/// Leaves only the attempt that takes it: two connections would not keep the order of messages.
+bool Sender::hand_over(Dialled& peer, ByteView message) {
+  const auto winner = std::ranges::find_if(peer.attempts, [&](Attempt& attempt) {
+    return attempt.socket.send(zmq_view(message), zmq::send_flags::dontwait).has_value();
+  });
+  if (winner == peer.attempts.end()) return false;
+  std::iter_swap(peer.attempts.begin(), winner);
+  for (; peer.attempts.size() > 1; peer.attempts.pop_back())
+    peer.attempts.back().socket.set(zmq::sockopt::linger, 0);
+  return true;
 }
 
 FoundAddresses Sender::found() const {

@@ -109,7 +109,7 @@ class ControlBus::Core {
   void apply_distrust();
   void answer_zap();
   void take_incoming();
-  void take_one(std::string_view connection, zmq::message_t& message);
+  void take_one(zmq::message_t& message);
 
   const Plane& plane_;
   const CurveKeys keys_;
@@ -238,7 +238,8 @@ ControlBus::Core::~Core() {
 }
 
 void ControlBus::Core::start() {
-  context_.set(zmq::ctxopt::max_sockets, static_cast<int>(kMaxMembers) + 16);
+  context_.set(zmq::ctxopt::max_sockets,
+               static_cast<int>(kMaxMembers * bus::Sender::kMostAttempts) + 16);
   zap_ = zmq::socket_t(context_, zmq::socket_type::rep);
   zap_.set(zmq::sockopt::linger, 0);
   zap_.bind(kZapEndpoint);
@@ -372,11 +373,11 @@ void ControlBus::Core::take_incoming() {
     const bool well_formed = !payload.more();
     for (bool more = payload.more(); more; more = surplus.more())
       if (!router_.recv(surplus, zmq::recv_flags::dontwait)) break;
-    if (well_formed) take_one(first.to_string_view(), payload);
+    if (well_formed) take_one(payload);
   }
 }
 
-void ControlBus::Core::take_one(std::string_view connection, zmq::message_t& message) {
+void ControlBus::Core::take_one(zmq::message_t& message) {
   const char* from = zmq_msg_gets(message.handle(), "User-Id");  // by our ZAP answer only
   if (from == nullptr || message.size() > plane_.max_message_bytes) return;
   const auto* data = static_cast<const std::byte*>(message.data());
@@ -384,7 +385,7 @@ void ControlBus::Core::take_one(std::string_view connection, zmq::message_t& mes
   const std::lock_guard lock(shared_.mutex);
   if (!shared_.members->active(taken.from) || shared_.distrusted.count(taken.from)) return;
   if (const char* ip = zmq_msg_gets(message.handle(), "Peer-Address"))
-    sender_.heard_from(taken.from, ip, connection);
+    sender_.heard_from(taken.from, ip);
   bus::Waiting& waiting = shared_.waiting[taken.from];
   if (!plane_.has_room(waiting.messages, waiting.bytes, taken.payload.size())) {
     if (!waiting.said)

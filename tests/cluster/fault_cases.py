@@ -333,8 +333,7 @@ def observe(fault_lab, case):
         seen.hit = seen.hit or hit in log.read_text()
         seen.stderr = job.error
         heal(fault_lab, case)
-    # After a cut, the daemons' connections take seconds to come back.
-    return clean_up(fault_lab, seen, case.action == "node killed" or case.action.startswith("cut"))
+    return clean_up(fault_lab, seen, case.action == "node killed")
 
 
 def was_recovered(lab: Lab, pid: int) -> bool:
@@ -368,7 +367,7 @@ def settle(job, mover, began):
     return "hangs" if job.alive() else "lost"
 
 
-def clean_up(fault_lab, seen, new_lab):
+def clean_up(fault_lab, seen, new_lab=False):
     try:
         wait_until(lambda: not fault_lab.leftovers(), timeout=35, what="nothing left")
     except TimeoutError:

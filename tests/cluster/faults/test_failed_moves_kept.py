@@ -59,7 +59,7 @@ def observe_kept(fault_lab, case):
     finally:
         seen.hit = hit in fault_lab.log(case.node).read_text()
         heal(fault_lab, case)
-    return clean_up(fault_lab, seen, new_lab=case.action == "cut")
+    return clean_up(fault_lab, seen)
 
 
 def settle(fault_lab, job, case, deadline):

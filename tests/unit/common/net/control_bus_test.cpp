@@ -170,6 +170,8 @@ class Proxy {
   const std::string& recorded() const { return recorded_; }
   /// Sends what the client says next twice.
   void repeat_next() { repeat_ = true; }
+  /// The first connection is held up until a second one comes, which is never answered.
+  void pass_only_the_first_and_late() { is_late_ = true; }
   /// Whether the byte at flip_at has been changed and passed on within `timeout`.
   bool has_flipped(std::chrono::milliseconds timeout) {
     return flipped_.get_future().wait_for(timeout) == std::future_status::ready;
@@ -185,8 +187,11 @@ class Proxy {
     while (!stop_) {
       if (::poll(&item, 1, 20) <= 0) continue;
       const OwnedFd client(::accept4(listener_.get(), nullptr, nullptr, SOCK_CLOEXEC));
+      while (is_late_ && !stop_ && ::poll(&item, 1, 20) <= 0) {
+      }
       const OwnedFd server = tcp_to(target_);
       pass(client, server);
+      if (is_late_) return;
     }
   }
   void pass(const OwnedFd& client, const OwnedFd& server) {
@@ -220,6 +225,7 @@ class Proxy {
   OwnedFd listener_;
   std::atomic<bool> stop_ = false;
   std::atomic<bool> repeat_ = false;
+  std::atomic<bool> is_late_ = false;
   std::promise<void> flipped_;
   std::string recorded_;
   std::thread thread_;
@@ -597,26 +603,27 @@ TEST_F(ControlBusTest, ThreadsMaySendAndReceiveAtOnce) {
   EXPECT_EQ(received, 4 * kEach);
 }
 
-// The third attempt is after 4.5 s. The fourth would be after the message has expired.
-TEST_F(ControlBusTest, ANodeThatIsHeardAgainIsSoonDialledAgain) {
-  // At the address that its messages come from, so that no second one is tried.
-  Node n4{"n4"};
-  n4.bus.emplace(*ControlBus::open(n4.keys, members(), "127.0.0.1", 0));
-  ASSERT_TRUE(list_.add({"n4", n4.keys.public_keys(), "lab", {{"127.0.0.1", 1, n4.bus->port()}}}));
+// A node has 5 s to answer a question (Questions::kPatience).
+TEST_F(ControlBusTest, ANodeThatIsBackIsNotAwaitedAtItsDeadAddress) {
+  NodeKeyLine line = n2_.line();
+  line.addresses.insert(line.addresses.begin(), {host(), 1, free_port()});
+  ASSERT_TRUE(list_.add(line));
   n1_.open(members());
-  const auto greet = [&] {
-    n4.bus->set_membership(members());
-    ASSERT_TRUE(n4.bus->send("n1", as_bytes("hello")));
-    n1_.expect("n4", "hello");
-  };
-  greet();
-  Membership without_n1 = list_;
-  ASSERT_TRUE(without_n1.revoke("n1"));
-  n4.bus->set_membership(std::make_shared<const Membership>(without_n1));
-  ASSERT_TRUE(n1_.bus->send("n4", as_bytes("waiting")));
-  n4.expect_nothing(5200ms);
-  greet();
-  n4.expect("n1", "waiting");
+  ASSERT_TRUE(n1_.bus->send("n2", as_bytes("waiting")));
+  std::this_thread::sleep_for(5s);  // until the dead address has its second turn
+  n2_.open(members());
+  n2_.expect("n1", "waiting");
+}
+
+TEST_F(ControlBusTest, ASlowHandshakeOutlastsTheNextAttempt) {
+  Proxy proxy(n2_.port);
+  proxy.pass_only_the_first_and_late();
+  NodeKeyLine line = n2_.line();
+  line.addresses = {{host(), 1, proxy.port()}};
+  ASSERT_TRUE(list_.add(line));
+  open_all();
+  ASSERT_TRUE(n1_.bus->send("n2", as_bytes("slowly")));
+  n2_.expect("n1", "slowly");
 }
 
 }  // namespace
