@@ -239,7 +239,7 @@ def test_a_restart_does_not_repeat_a_change_in_a_directory_that_the_server_has_m
 
 def test_a_restart_names_a_directory_that_the_server_has_renamed_away_and_back(home: Any) -> None:
     work, spool = "/cached/anna/back", "anna/spool-back"
-    home.run(f"mkdir -p {work} /home/{spool}/here", user="anna")
+    home.run(f"mkdir {work} /home/{spool} /home/{spool}/here", user="anna")
     job, pid = start_with_checkpoint(home, work, f"echo 1 >>/home/{spool}/away/rows", work,
                                      f"/home/{spool}/here",
                                      before=lambda: home.run(f"cd /export/{spool} && mv here away"))

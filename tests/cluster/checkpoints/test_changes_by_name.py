@@ -106,6 +106,28 @@ def test_a_rename_does_not_hide_that_a_directory_was_unwatched(desk: Desk, far: 
 
 
 @pytest.mark.parametrize("far", ["btrfs"], indirect=True)
+def test_a_directory_that_had_no_known_name_at_a_change_is_found(desk: Desk, far: str) -> None:
+    """The watcher reads the event after the rename, as it does if another machine has renamed the directory."""
+    def signal_watcher(signal: str) -> None:
+        desk.lab.exec("n1", ["sh", "-c", f"kill -{signal} $(pgrep -x file-watcher)"])
+
+    beyond(desk, far, "root")
+    desk.run(f"mkdir {far}/here")
+    desk.write("job", JOB.replace("CHANGE", f"os.mkdir('{far}/here/lock')"))
+    job = desk.start("exec mosrun -C ckpt python3 job")
+    desk.await_text("at1", "here")
+    desk.checkpoint()
+    signal_watcher("STOP")
+    desk.run("touch go1")
+    desk.await_text("at2", "here")
+    desk.run(f"mv {far}/here {far}/away")
+    signal_watcher("CONT")
+    desk.run(f"until grep -q /at2 ckpt/checkpoint.changes/1; do sleep 0.02; done; mv {far}/away {far}/here")
+    desk.kill(job)
+    assert f"{far}/here was changed by the job under another name" in desk.refused("touch go2; mosrun -R ckpt")
+
+
+@pytest.mark.parametrize("far", ["btrfs"], indirect=True)
 def test_a_job_restarts_beside_directories_that_others_have_renamed(desk: Desk, far: str) -> None:
     beyond(desk, far, "root")
     desk.run(f"mkdir {far}/old")

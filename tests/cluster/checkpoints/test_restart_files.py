@@ -202,11 +202,6 @@ def test_input_that_came_after_the_checkpoint_and_was_used_up_is_missed(desk: De
     assert refusal(desk) == f"{desk.path}/task was created by another process, and changed by the job{HINT}"
 
 
-def await_logged(desk: Desk, path: str) -> None:
-    wait_until(lambda: desk.run(f"grep -qF {path} ckpt/checkpoint.changes/1", check=False).returncode == 0,
-               what=f"the log has {path}")
-
-
 @pytest.mark.parametrize("where", ["data", "../far"])
 def test_a_change_in_a_directory_that_was_renamed_away_and_back_is_named(any_desk: Desk, where: str) -> None:
     """The checkpoint knows only the first."""
