@@ -266,7 +266,8 @@ def test_a_server_whose_clock_lags_hides_no_change(home: Any, network: Any) -> N
     filer = network.machine("filer", kernel="6.1-nfs")
     network.up(filer)
     filer.run(SERVER.replace("127.0.0.1", home.address))
-    filer.run(f"date -s @{int(home.out('date +%s')) - 3600}; install -d -o anna /export/anna/spool")
+    filer.run(f"date -s @{int(home.out('date +%s')) - 3600}")
+    filer.run("mkdir /export/anna/spool", user="anna")
     home.run(f"mkdir /lagging; mount -t nfs4 -o vers=4.2,addr={filer.address},clientaddr={home.address} "
              f"{filer.address}:/ /lagging")
     work, rows = "/tmp/lagging", "/lagging/anna/spool/new/rows"
