@@ -181,6 +181,13 @@ def packages_section(run: Run, _whole: bool) -> None:
         run.section("packages", lambda: python_tests("packages", 7200, ["tests/packages", "-rP"]))
 
 
+def task_suites_section(run: Run, _whole: bool) -> None:
+    """Test suites that others wrote, each test a task."""
+    if run.check("task-suites-setup", command(3600, "tests/task_suites/prepare", str(BUILD / "task-suites"))):
+        run.section("task-suites", lambda: python_tests(
+            "task-suites", 6 * 3600, ["tests/task_suites", "-n", str(JOBS), f"--basetemp={LOGS}/task-suites"]))
+
+
 def systems_section(run: Run, _whole: bool) -> None:
     """Drover's own packages and mosctl deploy, on throw-away systems of other releases of Debian."""
     release = releases.RELEASES[-1]
@@ -249,6 +256,7 @@ SECTIONS: dict[str, Callable[[Run, bool], None]] = {
     "runtimes": runtimes_section,
     "suites": suites_section,
     "packages": packages_section,
+    "task-suites": task_suites_section,
     "systems": systems_section,
     "model": model_section,
     "asan": asan_section,

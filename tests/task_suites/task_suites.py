@@ -1,0 +1,51 @@
+"""The suites that tests/task_suites/prepare has built: their tests, how one is run, and what it says."""
+
+import os
+import re
+from collections.abc import Callable
+from dataclasses import dataclass
+from pathlib import Path
+
+from lab import BIN
+
+BUILT = BIN.parent / "task-suites"
+EVERY = int(os.environ.get("DROVER_TASK_SUITES_EVERY", "1"))
+NOTHING = "(?!)"
+TAP = r"(?:not )?ok |1\.\.\d"
+
+
+@dataclass(frozen=True)
+class Suite:
+    name: str
+    find: Callable[[Path], list[str]]
+    script: str  # runs the test $1 in an empty directory, with BUILT at /srv
+    assertion: str  # matches the lines that give the result of one
+    varying: str = NOTHING  # matches what differs in them from run to run
+
+    def tests(self) -> list[str]:
+        return sorted(self.find(BUILT / self.name))[::EVERY] if (BUILT / self.name / "built").exists() else []
+
+    def verdict(self, output: str) -> list[str]:
+        lines = re.findall(f"^(?:{self.assertion}|wait status \\d+$).*", output, re.M)
+        return [re.sub(self.varying, "*", line) for line in lines]
+
+
+def files(directory: str, pattern: str) -> Callable[[Path], list[str]]:
+    return lambda top: [str(path.relative_to(top / directory)) for path in (top / directory).glob(pattern)]
+
+
+SUITES = [
+    Suite("make", files("tests/scripts", "*/*"),
+          """ln -s /srv/make/tests/scripts .; export PERL5LIB=/srv/make/tests
+          exec perl /srv/make/tests/run_make_tests.pl -debug -srcdir /srv/make -make /usr/bin/make "$1" """,
+          r"Comparing output|.*(?:passed\)|N/A)$"),
+    # Its names are random, and it quotes inode numbers and times.
+    Suite("pjdfstest", files("tests", "*/*.t"), 'exec sh "/srv/pjdfstest/tests/$1"', TAP,
+          r"[0-9a-f/]{32,}x?|\d{6,}"),
+    # Its tests say only how they have ended.
+    Suite("coreutils", lambda top: (top / "test-names").read_text().split(),
+          'ln -s /srv/coreutils/* .; exec sh run-test "$1"', NOTHING),
+    Suite("git", files("t", "t[0-9]*.sh"),
+          """export TEST_OUTPUT_DIRECTORY=$PWD; cd /srv/git/t
+          exec sh "$1" --no-bin-wrappers --no-chain-lint""", TAP),
+]
