@@ -44,7 +44,7 @@ SUITES = [
           r"[0-9a-f/]{32,}x?|\d{6,}"),
     # Its tests say only how they have ended.
     Suite("coreutils", lambda top: (top / "test-names").read_text().split(),
-          'ln -s /srv/coreutils/* .; exec sh run-test "$1"', NOTHING),
+          'ln -s /srv/coreutils/src .; mkdir -p "${1%/*}"; exec sh /srv/coreutils/run-test "$1"', NOTHING),
     Suite("git", files("t", "t[0-9]*.sh"),
           """export TEST_OUTPUT_DIRECTORY=$PWD; cd /srv/git/t
           exec sh "$1" --no-bin-wrappers --no-chain-lint""", TAP),
