@@ -12,11 +12,11 @@ def pytest_terminal_summary(terminalreporter: Any) -> None:
             for outcome in ("passed", "failed", "skipped") for report in terminalreporter.getreports(outcome)]
     for suite in sorted({run["suite"] for run in runs if "suite" in run}):
         own = [run for run in runs if run.get("suite") == suite]
-        committed = [run for run in own if "verdict" in run]
+        committed = [run for run in own if "lines" in run]
         terminalreporter.write_line(
             f"{suite}: {len(own)} tests, {sum(run['failed'] for run in own)} failed, {len(committed)} committed "
-            f"({100 * len(committed) // len(own)} %); these have {sum(run['assertions'] for run in committed)} "
-            f"assertions, and {sum(run['verdict'] == 'wait status 0' for run in committed)} end well at home")
+            f"({100 * len(committed) // len(own)} %), of which {sum(run['is_skipped'] for run in committed)} skip "
+            f"themselves; {sum(run['lines'] for run in committed)} results compared")
         reasons = Counter(re.sub(r"/(?:mnt|tmp)\b.*", "FILE", run["outcome"])
                           for run in own if run.get("outcome", "").startswith("discarded"))
         for reason, count in reasons.most_common(COMMONEST):

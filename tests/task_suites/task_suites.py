@@ -20,6 +20,7 @@ class Suite:
     find: Callable[[Path], list[str]]
     script: str  # runs the test $1 in an empty directory, with BUILT at /srv
     assertion: str  # matches the lines that give the result of one
+    skipped: str  # matches the output of a test that has found nothing to test
     varying: str = NOTHING  # matches what differs in them from run to run
 
     def tests(self) -> list[str]:
@@ -38,14 +39,15 @@ SUITES = [
     Suite("make", files("tests/scripts", "*/*"),
           """ln -s /srv/make/tests/scripts .; export PERL5LIB=/srv/make/tests
           exec perl /srv/make/tests/run_make_tests.pl -debug -srcdir /srv/make -make /usr/bin/make "$1" """,
-          r"Comparing output|.*(?:passed\)|N/A)$"),
+          r"Comparing output|.*(?:passed\)|N/A)$", "N/A$"),
     # Its names are random, and it quotes inode numbers and times.
-    Suite("pjdfstest", files("tests", "*/*.t"), 'exec sh "/srv/pjdfstest/tests/$1"', TAP,
+    Suite("pjdfstest", files("tests", "*/*.t"), 'exec sh "/srv/pjdfstest/tests/$1"', TAP, r"\A1\.\.1\nok 1$",
           r"[0-9a-f/]{32,}x?|\d{6,}"),
     # Its tests say only how they have ended.
     Suite("coreutils", lambda top: (top / "test-names").read_text().split(),
-          'ln -s /srv/coreutils/src .; mkdir -p "${1%/*}"; exec sh /srv/coreutils/run-test "$1"', NOTHING),
+          'ln -s /srv/coreutils/src .; mkdir -p "${1%/*}"; exec sh /srv/coreutils/run-test "$1"',
+          NOTHING, f"^wait status {77 << 8}$"),
     Suite("git", files("t", "t[0-9]*.sh"),
           """export TEST_OUTPUT_DIRECTORY=$PWD; cd /srv/git/t
-          exec sh "$1" --no-bin-wrappers --no-chain-lint""", TAP),
+          exec sh "$1" --no-bin-wrappers --no-chain-lint""", TAP, r"^1\.\.0 # SKIP"),
 ]

@@ -1,6 +1,8 @@
 """A test that others wrote says the same as a task as it says at home."""
 
 import os
+import re
+import signal
 import subprocess
 import tempfile
 from collections.abc import Callable, Iterator
@@ -25,6 +27,8 @@ system @test;
 print "\nwait status $?\n";
 """
 NO_DEVICE = 0
+AS_TASK = ["mosrun", *ON_N2]
+WITH_SIGNALS_SHOWN = ["strace", "-f", "-e", "trace=none"]
 
 
 class SuiteLab:
@@ -39,27 +43,27 @@ class SuiteLab:
         self.file_system = tasks.lab.out("n1", ["findmnt", "-no", "FSTYPE", "/mnt"]).upper()
 
     def run(self, suite: Suite, test: str, launcher: list[str]) -> str:
-        """What the test has printed; nothing if it was to be a task, and has not been committed."""
+        """What the test and its launcher have printed. A test that was to be a task says nothing unless committed."""
         top = Path(tempfile.mkdtemp(dir=self.scratch))
         (top / "test").mkdir()
         for directory in (top, top / "test"):
             directory.chmod(0o755)
             os.chown(directory, USER, USER)
         on_node = f"/mnt/{top.name}"
-        self.tasks.lab.exec("n1", [
+        device = top.stat().st_dev if launcher == AS_TASK else NO_DEVICE
+        done = self.tasks.lab.exec("n1", [
             "env", "-i", "--default-signal", "-C", on_node, "PATH=/usr/lib/drover:/usr/bin:/bin", "HOME=/home/user",
             f"FILE_SYSTEM={self.file_system}", *launcher, "sh", "-c", '"$@"; exit $?', "sh",
-            "perl", "-e", WRAPPER, top.stat().st_dev if launcher else NO_DEVICE, "sh", "-c", suite.script, "sh", test],
-            user=USER, timeout=SECONDS)
+            "perl", "-e", WRAPPER, device, "sh", "-c", suite.script, "sh", test], user=USER, timeout=SECONDS)
         output = (top / "output").read_text(errors="replace") if (top / "output").exists() else ""
         # Some leave trees too deep for Python.
         subprocess.run(["rm", "-rf", top], check=True)
-        return output.replace(on_node, "/mnt/TOP")
+        return output.replace(on_node, "/mnt/TOP") + done.stderr
 
     def run_as_task(self, suite: Suite, test: str) -> tuple[Outcome, str]:
         self.tasks.log.forget()
         for _ in range(RUNS_TO_CATCH):
-            output = self.run(suite, test, ["mosrun", *ON_N2])
+            output = self.run(suite, test, AS_TASK)
             if attempts := self.tasks.log.attempts():
                 return attempts[-1], output
         raise AssertionError("it has not become a task")
@@ -81,13 +85,18 @@ def test_a_task_says_the_same(lab: SuiteLab, suite: Suite, test: str, tmp_path: 
     outcome, as_task = lab.run_as_task(suite, test)
     record_property("outcome", outcome.state + outcome.why)
     if outcome.state == DISCARDED:
+        # A crash is the one failure that the wrapper cannot carry home.
+        if outcome.why.startswith(" (status)"):
+            assert "killed by signal" in outcome.why, outcome
+            name = signal.Signals(int(outcome.why.split()[-1])).name
+            assert f"+++ killed by {name}" in lab.run(suite, test, WITH_SIGNALS_SHOWN), outcome
         return
     assert outcome.state == COMMITTED, outcome
     plain = lab.run(suite, test, [])
     verdict = suite.verdict(plain)
     assert len(verdict) > 1 or suite.assertion == NOTHING, f"it has not run: {plain}"
-    record_property("verdict", verdict[-1])
-    record_property("assertions", len(verdict) - 1)
+    record_property("lines", len(verdict))
+    record_property("is_skipped", bool(re.search(suite.skipped, plain, re.M)))
     (tmp_path / "task").write_text(as_task)
     (tmp_path / "plain").write_text(plain)
     if suite.verdict(as_task) != verdict and suite.verdict(lab.run(suite, test, [])) != verdict:
