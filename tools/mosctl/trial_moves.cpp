@@ -112,9 +112,10 @@ Status TrialJob::check_task() const {
   for (int execs = 1;; ++execs) {
     DROVER_TRY(const local::Reply reply, ask(options_, kMigrated, request));
     const local::JobReport& report = reply.processes().report();
-    if (report.tasks().discards_size() > 0) return refusal(report.tasks().discards(0).why());
-    if (report.has_tasks()) return {};
-    if (execs == kExecsToCatch) return refusal(report.no_tasks_why());
+    if (report.tasks().committed() > 0) return {};
+    if (execs == kExecsToCatch)
+      return refusal(report.tasks().discards().empty() ? report.no_tasks_why()
+                                                       : report.tasks().discards(0).why());
     DROVER_CHECK(copy_line());
   }
 }

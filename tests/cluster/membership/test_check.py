@@ -156,7 +156,8 @@ def test_a_node_on_which_moves_fail(three: Lab, step: str, says: str) -> None:
 def test_a_blocked_node_is_no_problem_but_is_not_called_tested(three: Lab) -> None:
     three.exec("n2", ["mosctl", "block"])
     three.exec("n1", ["mosctl", "bring"])
-    note, verdict = three.out("n1", ["mosctl", "check"]).splitlines()
+    note, about_tasks, verdict = three.out("n1", ["mosctl", "check"]).splitlines()
+    assert about_tasks == "note: a test task did not run on n3: this node's jobs stay at home (mosctl stay)"
     assert note.startswith("note: n2: ") and "is blocked" in note
     assert verdict == "no problems found on n1 and 2 other nodes, but 1 took no test process"
 
