@@ -15,8 +15,9 @@ CASES = [
     case("name-too-long", DISCARDED, "one 'touch $(printf %0256d 1); true'"),
     case("hard-link", COMMITTED, "echo 1 > f; ln f g; one 'echo 2 >> f; cat g'"),
     case("hard-link-read", COMMITTED, "echo 1 > f; ln f g; one '[ f -ef g ] && stat -c %h f; tar c f g | wc -c'"),
-    case("hard-link-changed", COMMITTED, "echo 1 > f; ln f g; one 'ls g; chmod 600 f; stat -c %a g'; "
-                                      "one 'stat -c %h g; rm f; stat -c %h g'"),
+    case("hard-link-changed", COMMITTED,
+         "echo 1 > f; ln f g; one 'ls g; chmod 600 f; stat -c %a g'; "
+         "one 'stat -c %h g; rm f; stat -c %h g'"),
     case("hard-link-made", COMMITTED, "one 'echo 1 > f; ln f g; echo 2 >> g; cat f; stat -c %h f'"),
     case("directory-renamed", DISCARDED,
          "mkdir -p a/b; echo 1 > a/b/f; one 'cd a/b; mv ../../a ../../c; cat f; pwd -P'"),
@@ -45,7 +46,8 @@ CASES = [
          as_root=SMALL),
     case("stale-pwd", COMMITTED, "$run perl -e '$ENV{PWD} .= q(/m); system qw(task -c pwd)'", as_root=SMALL),
     case("sparse", (COMMITTED, DISCARDED), "one 'truncate -s 64M f; echo end >> f'; du -m f; one 'cp f g'; du -m g"),
-    case("holes", COMMITTED, """one 'truncate -s 128K f; stat -c %b f; dd if=/bin/sh of=f bs=5K seek=9 count=1 status=none
+    case("holes", COMMITTED, """one 'truncate -s 128K f; stat -c %b f
+        dd if=/bin/sh of=f bs=5K seek=9 count=1 status=none
         stat -c %b f; truncate -s 46K f; stat -c %b f; fallocate -l 80K f; stat -c %b f'"""),
     case("large", COMMITTED, "seq 2000000 > f; one 'tac f > g; tail -c 9 f'"),
     case("new-program", COMMITTED, "one 'cp /bin/echo e; ./e a; echo ./e b > s; ./s; chmod +x s; ./s'"),

@@ -76,8 +76,8 @@ def test_the_group_that_a_task_makes_can_be_signaled(task_lab: TaskLab) -> None:
         task_lab.wait_for_spin()
         task_lab.out("kill -TERM -$(pgrep -x task)")
 
-    task_lab.compare(f"""ln -s /usr/bin/timeout task; child ./task 60 sh -c '{SPIN}; echo late > answer' 2> /dev/null""",
-                     COMMITTED, meanwhile=kill_group)
+    script = f"ln -s /usr/bin/timeout task; child ./task 60 sh -c '{SPIN}; echo late > answer' 2> /dev/null"
+    task_lab.compare(script, COMMITTED, meanwhile=kill_group)
 
 
 def test_timeout_inside_a_task(task_lab: TaskLab) -> None:
