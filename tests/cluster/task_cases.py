@@ -151,7 +151,10 @@ class TaskLab:
         for _ in range(RUNS_TO_CATCH):
             assert_same(self.run(script, WITH_TASKS, as_root, user, meanwhile), plain, self.log)
             states = tuple(one.state for one in self.log.outcomes())
-            if expected == NO_TASK or len(states) >= (len(expected) if isinstance(expected, tuple) else 1):
+            is_caught = len(states) >= (len(expected) if isinstance(expected, tuple) else 1)
+            # The files of the next run have other numbers.
+            has_collided = any("has the inode number of" in one.why for one in self.log.outcomes())
+            if expected == NO_TASK or (is_caught and not has_collided):
                 break
         if expected in (SOME_COMMITTED, SOME_DISCARDED):
             assert (COMMITTED if expected == SOME_COMMITTED else DISCARDED) in states, self.log.attempts()

@@ -49,7 +49,7 @@ CASES = [
     case("output-beside-temporary-files", COMMITTED,
          "one 't=$(mktemp -d); seq 999 > scratch; echo busy; rm -r $t scratch' | cat"),
     case("time-from-the-clock", COMMITTED, """one 'echo > old; echo > stamp; burn 0.05
-        touch -d $(date +@%s.%N) stamp; echo > new'; ls -t"""),
+        touch -d $(date +@%s.%N) stamp; burn 0.05; echo > new'; ls -t"""),
     case("consumer-removes-inputs", COMMITTED, """for i in $(seq 12); do seq 99999 > in$i; done; ls in* |
         $run xargs -n4 -P3 task -c 'for f; do gzip -n1 < $f > $f.gz && echo $f; done' - | perl -nle unlink"""),
     case("directory-swapped-in", COMMITTED, """mkdir out; one '[ -x out/run ] ||
@@ -66,8 +66,8 @@ CASES = [
     case("git-sees-a-clean-tree", COMMITTED, """cd $(mktemp -d); seq 300 | xargs touch -d yesterday
         git init -q 2> /dev/null; git add .; git -c user.name=u -c user.email=u@example.org commit -qm first
         one 'git diff-index --quiet HEAD && echo clean'; rm -rf $PWD"""),
-    case("listing", SOME_COMMITTED, LATE.format(other="mkdir runs/first") +
-         """mkdir runs; late one 'mkdir runs/after-$(ls runs | wc -l); burn 0.6'"""),
+    case("listing", SOME_COMMITTED, LATE.format(other="mkdir runs/$(ls runs | wc -l)-other") +
+         "mkdir runs; late one 'mkdir runs/$(ls runs | wc -l)-task; burn 0.6'; ls runs | cut -c1; rm -r runs"),
     case("proc-file-spliced", COMMITTED, """cat > ../copy <<'E'
 import os, shutil
 shutil.copyfile("/proc/filesystems", "a")
