@@ -132,6 +132,7 @@ Result<std::optional<Stop>> TracedThread::poll_until(std::chrono::steady_clock::
     Result<std::optional<Stop>> stop = poll();
     if (!stop || *stop || std::chrono::steady_clock::now() >= deadline) {
       if (taken) raise(SIGCHLD);
+      keep_alive();  // hundreds of threads may each stop at once, many times
       return stop;
     }
     if (sigtimedwait(&blocked.child(), nullptr, &kPause) == SIGCHLD) {

@@ -40,6 +40,7 @@ Status freeze_all(std::list<LeavingThread>& threads, pid_t pid, const ForeignMem
     for (auto thread = std::next(threads.begin(), held); thread != threads.end();) {
       DROVER_TRY(const bool there, thread->freeze_outside(vdso));
       thread = there ? std::next(thread) : threads.erase(thread);
+      keep_alive();
     }
     if (threads.empty() || threads.front().tid() != pid)
       return process_gone("the process has exited");
