@@ -18,7 +18,7 @@ class TaskDirectoryTest : public testing::Test {
     std::string name = "/tmp/drover-task-XXXXXX";
     directory_ = std::filesystem::canonical(::mkdtemp(name.data()));
   }
-  ~TaskDirectoryTest() override {
+  void TearDown() override {
     std::filesystem::remove_all(directory_);
     ::umask(umask_);
   }
