@@ -56,11 +56,7 @@ Result<ShortAnswer> WriteCollector::answer_write(const HeldCall& call, Credit& c
   if (granted.kind != WriteTargetKind::kNull && !collect(head, credit)) return ShortAnswer();
 
   if (granted.kind != WriteTargetKind::kNull) DROVER_CHECK(shortcuts_.on_own_write(granted.inode));
-  credit.written = Clock::now();
-  // A close on the node puts a file's time back, which must not make it older than this one.
-  if (granted.kind == WriteTargetKind::kRegular) openers_.clear();
-  for (auto& [fd, other] : credits_)
-    if (&other != &credit && granted.kind == WriteTargetKind::kRegular) other.may_close = false;
+  if (granted.kind == WriteTargetKind::kRegular) credit.written = Clock::now();
   if (credit.position && head.offset == WriteHead::kAtPosition)
     *credit.position += static_cast<std::int64_t>(head.size);
   // From the main loop, when the thread has its answer and computes again.
@@ -85,12 +81,10 @@ Result<ShortAnswer> WriteCollector::answer_seek(const CallArguments& arguments, 
 }
 
 Result<ShortAnswer> WriteCollector::answer_close(int fd) {
-  const Credit credit = credits_.extract(fd).mapped();
+  closed_ = credits_.extract(fd).mapped();
   forwarded_writes_.erase(fd);
-  closed_ = {credit.granted.id, static_cast<std::uint64_t>((credit.written - credit.arrived) /
-                                                           std::chrono::nanoseconds(1))};
   if (!due_) due_ = latest_due_ = Clock::now() + kBatchDelay;
-  DROVER_CHECK(shortcuts_.on_own_write(credit.granted.inode));
+  DROVER_CHECK(shortcuts_.on_own_write(closed_->granted.inode));
   return ShortAnswer(0);
 }
 
@@ -134,12 +128,14 @@ Status WriteCollector::flush() {
                                                     : channel_.send_soon(type(kind), head, rest);
   };
   due_.reset();
+  if (!batch_.empty() && channel_.protocol() >= kFirstWithWriteTimes) add_times();
   const auto closed = std::exchange(closed_, std::nullopt);
   Status sent;
   if (!batch_.empty())
     sent = send(FrameType::kWrites, encode_record(batches_sent_++), batch_, !closed);
   batch_.clear();
-  return sent && closed ? send(FrameType::kCloseNewFile, encode_record(*closed), {}, true) : sent;
+  if (!sent || !closed) return sent;
+  return send(FrameType::kCloseNewFile, encode_record(NewFileClosed{closed->granted.id}), {}, true);
 }
 
 Result<bool> WriteCollector::on_frame(const Frame& frame) {
@@ -207,6 +203,21 @@ bool WriteCollector::collect(const WriteHead& head, Credit& credit) {
   return true;
 }
 
+void WriteCollector::add_times() {
+  std::vector<Credit*> written;
+  for (auto& [fd, credit] : credits_)
+    if (credit.written) written.push_back(&credit);
+  if (closed_ && closed_->written) written.push_back(&*closed_);
+  std::ranges::sort(written, {}, &Credit::written);
+  for (Credit* const credit : written) {
+    const std::int64_t after_ns =
+        (*std::exchange(credit->written, {}) - credit->arrived) / std::chrono::nanoseconds(1);
+    const WriteHead head{credit->granted.id, WriteHead::kTime, sizeof after_ns};
+    for (const Bytes& part : {encode_record(head), encode_record(after_ns)})
+      batch_.insert(batch_.end(), part.begin(), part.end());
+  }
+}
+
 // No write is split, so that with O_APPEND nothing of others comes into its middle. In a pipe the
 // same holds only up to PIPE_BUF (pipe(7)).
 bool WriteCollector::joins_last(const WriteHead& head, WriteTargetKind kind) const {
@@ -268,11 +279,11 @@ Status WriteCollector::on_credit(const CreditGranted& granted) {
                                        [](const auto& entry) { return entry.second.granted.id; });
   if (found == credits_.end()) return {};
   if (granted.limit_bytes == 0) return give_back(found->first);
+  if (found->second.granted.limit_bytes == 0) found->second.arrived = Clock::now();
   found->second.granted = granted;
   return {};
 }
 
-// The program's filters might deny the call by which P sets the time of a file.
 Status WriteCollector::on_new_file(const NewFile& file) {
   DROVER_CHECK(give_back(file.fd));
   if (openers_.erase(file.tid) == 0 || uses_locks_ || credits_.size() >= kMostCredits) {
@@ -280,24 +291,24 @@ Status WriteCollector::on_new_file(const NewFile& file) {
                          encode_record(CreditReturned{file.credit.id}));
   }
   Credit& credit = credits_[file.fd] = {.granted = file.credit};
-  credit.arrived = credit.written = Clock::now();
-  credit.may_close = file.appends == 0 && body_.own_filters.empty();
+  credit.arrived = Clock::now();
+  credit.may_close = file.appends == 0;
   if (file.appends == 0) credit.position = 0;
   return {};
 }
 
 Status WriteCollector::on_recall() {
+  DROVER_CHECK(shortcuts_.flush_before_message());
   credits_.clear();
   forwarded_writes_.clear();
-  DROVER_CHECK(shortcuts_.flush_before_message());
   return channel_.send(type(FrameType::kReturnCredit), encode_record(CreditReturned{}));
 }
 
 Status WriteCollector::give_back(int fd) {
-  const auto credit = credits_.extract(fd);
-  if (!credit) return {};
-  if (credit.mapped().used_bytes > 0) forwarded_writes_.erase(fd);
+  if (!credits_.contains(fd)) return {};
   DROVER_CHECK(shortcuts_.flush_before_message());
+  const auto credit = credits_.extract(fd);
+  if (credit.mapped().used_bytes > 0) forwarded_writes_.erase(fd);
   return channel_.send_soon(type(FrameType::kReturnCredit),
                             encode_record(CreditReturned{credit.mapped().granted.id}));
 }

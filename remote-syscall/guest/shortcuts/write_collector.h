@@ -37,7 +37,7 @@ class WriteCollector final : public Shortcut {
     std::optional<std::int64_t> position = {};
     bool may_close = false;
     Clock::time_point arrived = {};
-    Clock::time_point written = {};
+    std::optional<Clock::time_point> written = {};  // of a regular file: last, in this batch
   };
   /// In the body, laid out as a struct iovec.
   struct Buffer {
@@ -54,6 +54,7 @@ class WriteCollector final : public Shortcut {
   std::uint64_t find_buffers(const HeldCall& call, std::uint64_t most_bytes);
   /// False: the buffers cannot be read, and the batch is as it was.
   bool collect(const WriteHead& head, Credit& credit);
+  void add_times();
   bool joins_last(const WriteHead& head, WriteTargetKind kind) const;
   std::uint64_t bytes_left(const Credit& credit) const;
   void count_against_pipes(const HeldCall& call);
@@ -76,7 +77,7 @@ class WriteCollector final : public Shortcut {
   Bytes batch_;
   WriteHead last_;                       // of the batch, unless that is empty
   std::size_t last_at_ = 0;              // where it stands there
-  std::optional<NewFileClosed> closed_;  // after the batch
+  std::optional<Credit> closed_;  // after the batch
   std::set<std::int32_t> openers_;       // threads whose credit for a new file would still hold
   std::uint64_t batches_sent_ = 0;
   std::optional<Clock::time_point> due_;

@@ -111,22 +111,13 @@ Status HomeOutputs::make(std::span<const FileStep> steps, Injection& injection,
 }
 
 // Closing the last descriptor may wait for the disk.
-Status HomeOutputs::close(int fd, std::optional<timespec> mtime, Injection& injection,
-                          const Scratch& scratch) {
+Status HomeOutputs::close(int fd, Injection& injection) {
   files_.forget(fd);
-  const auto number = static_cast<std::uint64_t>(fd);
-  std::vector<InjectedCall> calls;
-  if (mtime) {
-    const std::array<timespec, 2> times{{{0, UTIME_OMIT}, *mtime}};
-    DROVER_CHECK(memory_.write_record(scratch.data(), times));
-    calls.push_back({"utimensat", SYS_utimensat, {number, 0, scratch.data().value(), 0}});
-  }
-  calls.push_back({"close", SYS_close, {number}});
   injection.wait_without_limit();
   waiting_ = true;
-  const auto results = injection.call_each(memory_, calls);
+  const auto closed = injection.raw(SYS_close, {static_cast<std::uint64_t>(fd)});
   waiting_ = false;
-  return results ? Status{} : results.error();
+  return closed ? Status{} : closed.error();
 }
 
 std::optional<EmptyFile> HomeOutputs::describe(int fd) {

@@ -62,8 +62,6 @@ Status serve_read(HomeProcess& process, HomeThreadGroup& threads, const ReadAske
   return {};
 }
 
-// The program may have read its clock since, so the file gets the time at which it was written on
-// the node.
 Status close_new_file(HomeProcess& process, HomeThreadGroup& threads, const NewFileClosed& closed) {
   const auto file = process.writes.close_new_file(closed);
   if (process.ending) return {};
@@ -72,8 +70,7 @@ Status close_new_file(HomeProcess& process, HomeThreadGroup& threads, const NewF
   DROVER_TRY(HollowThread* const thread, stop_idle_thread(process, threads));
   if (thread == nullptr) return {};
   DROVER_TRY(Injection injection, Injection::trapping(thread->thread(), thread->scratch()));
-  const auto mtime = file->is_backdated ? std::optional(file->status.st_mtim) : std::nullopt;
-  DROVER_CHECK(process.ahead->outputs.close(file->fd, mtime, injection, thread->scratch()));
+  DROVER_CHECK(process.ahead->outputs.close(file->fd, injection));
   return injection.end();
 }
 

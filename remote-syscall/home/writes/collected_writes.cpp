@@ -33,8 +33,12 @@ Status CollectedWrites::on_ask(const CreditAsked& asked, const Asker& asker,
   const std::uint64_t limit = must_fit ? pipe_room_.of(asked.fd, target->duplicate, asker.files)
                                        : credit_window_bytes(target->kind);
   const CreditGranted granted{asked.id, limit, target->device, target->inode, target->kind};
-  if (limit > 0)
-    credits_[asked.id] = {.target = std::move(target), .limit_bytes = limit, .must_fit = must_fit};
+  if (limit > 0) {
+    credits_[asked.id] = {.target = std::move(target),
+                          .limit_bytes = limit,
+                          .must_fit = must_fit,
+                          .granted_ns = now_ns(CLOCK_MONOTONIC)};
+  }
   return send_credit(granted, channel);
 }
 
@@ -56,29 +60,19 @@ Status CollectedWrites::offer(int fd, std::int32_t tid, HomeFiles& files, Secure
                      fd,
                      (fcntl(target->duplicate.get(), F_GETFL) & O_APPEND) != 0 ? 1U : 0U};
   credits_[file.credit.id] = {
-      .target = std::move(target), .limit_bytes = limit, .offered_ns = now_ns(CLOCK_REALTIME)};
+      .target = std::move(target), .limit_bytes = limit, .granted_ns = now_ns(CLOCK_MONOTONIC)};
   return channel.send_soon(type(FrameType::kNewFile), encode_record(file));
 }
 
-// The time is never later than the node's was, nor before anything that the process has learned.
 std::optional<CollectedWrites::ClosedFile> CollectedWrites::close_new_file(
     const NewFileClosed& closed) {
-  constexpr std::uint64_t kLongestNs = INT64_MAX / 2;
   const auto credit = credits_.extract(closed.id);
   if (!credit) return std::nullopt;
   offers_in_vain_ = 0;
   WriteTarget& target = *credit.mapped().target;
   target.was_closed_on_node = true;
   ClosedFile file{target.fd_in_p};
-  const std::int64_t written_ns = std::max(
-      last_news_ns_, credit.mapped().offered_ns +
-                         static_cast<std::int64_t>(std::min(closed.written_after_ns, kLongestNs)));
-  const timespec written{written_ns / std::nano::den, written_ns % std::nano::den};
-  timespec& mtime = file.status.st_mtim;
-  file.is_backdated =
-      fstat(target.duplicate.get(), &file.status) == 0 &&
-      std::pair(written.tv_sec, written.tv_nsec) < std::pair(mtime.tv_sec, mtime.tv_nsec);
-  if (file.is_backdated) mtime = written;
+  fstat(target.duplicate.get(), &file.status);
   return file;
 }
 
@@ -90,11 +84,18 @@ Status CollectedWrites::on_batch(const Frame& frame) {
     const auto found = credits_.find(head.credit);
     if (found == credits_.end()) return malformed("collected writes without credit");
     Credit& credit = found->second;
-    if (credit.offered_ns != 0) offers_in_vain_ = 0;
+    if (head.credit >= kFirstCreditOfNewFile) offers_in_vain_ = 0;
     credit.used_bytes += cost_of_write(head.size);
     if (credit.used_bytes > credit.limit_bytes)
       return malformed("collected writes exceed their credit");
     writes.push_back({credit.target, head.offset, Bytes(data.begin(), data.end())});
+  }
+  for (const auto& [id, after_ns] : batch.times) {
+    const auto found = credits_.find(id);
+    if (found == credits_.end()) return malformed("collected writes without credit");
+    if (writes.empty()) break;
+    writes.push_back(
+        {found->second.target, WriteHead::kTime, {}, time_of_write(found->second, after_ns)});
   }
   ++batches_;
   if (!writes.empty()) writer_.add(std::move(writes));
@@ -189,6 +190,16 @@ void CollectedWrites::end() {
   unwritten_ = {};
   credits_.clear();
   recalls_ = 0;
+}
+
+/// By our wall clock. It is never later than the write was, since the credit took a moment to reach
+/// the node; nor is it before anything that the process has learned.
+std::int64_t CollectedWrites::time_of_write(const Credit& credit, std::uint64_t after_ns) const {
+  const std::int64_t now = now_ns(CLOCK_REALTIME);
+  const auto credits_age_ns =
+      static_cast<std::uint64_t>(now_ns(CLOCK_MONOTONIC) - credit.granted_ns);
+  const std::uint64_t age_ns = credits_age_ns - std::min(credits_age_ns, after_ns);
+  return std::max(last_news_ns_, now - static_cast<std::int64_t>(age_ns));
 }
 
 // In steps of a quarter of the window at least, so that not every batch costs a look at the disk.

@@ -45,7 +45,6 @@ class CollectedWrites {
   struct ClosedFile {
     int fd = -1;
     struct stat status {};
-    bool is_backdated = false;  ///< it is still to get the mtime of `status`
   };
   /// Ends such a credit, whose descriptor is to be closed; nothing if there is none.
   std::optional<ClosedFile> close_new_file(const NewFileClosed& closed);
@@ -94,9 +93,10 @@ class CollectedWrites {
     std::uint64_t used_bytes = 0;
     bool revoked = false;  // what is on its way still counts
     bool must_fit = false;
-    std::int64_t offered_ns = 0;  // by the wall clock
+    std::int64_t granted_ns = 0;  // by the monotonic clock
   };
 
+  std::int64_t time_of_write(const Credit& credit, std::uint64_t after_ns) const;
   Status raise_limit(CreditId id, Credit& credit, SecureChannel& channel);
   Status revoke_if(const std::function<bool(const WriteTarget&)>& is_over, SecureChannel& channel);
   bool await_writer(std::chrono::milliseconds patience);

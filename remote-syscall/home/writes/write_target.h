@@ -32,6 +32,9 @@ struct WriteTarget {
   std::atomic<int> error = 0;  ///< of the first that failed; the rest are not tried
   std::atomic<std::int64_t> size_at_error = 0;  ///< of the file
 
+  /// Only for that thread: the file's mtime before the writes that are still to get their time.
+  std::optional<std::int64_t> earlier_mtime_ns;
+
   bool is_closed = false;           ///< by the program, after that error
   bool was_closed_on_node = false;  ///< so no call can tell the program of an error
 

@@ -137,6 +137,17 @@ def test_a_closed_file_is_not_newer_than_the_clock_nor_older_than_one_before_it(
         assert job.ask(f"{{({steps}) and {mtime('a')} <= {mtime('b')} for _ in range(30)}}") == "{True}"
 
 
+@pytest.mark.parametrize("flags", ["0", "os.O_APPEND"])
+def test_neither_is_one_that_stays_open(three: Lab, flags: str) -> None:
+    job = start(three)
+    job.ask(f"(a := made('a', {flags})), (b := made('b'))")
+    written = "(time.time_ns(), os.write(a, b'x'), os.write(b, b'x'), time.time_ns(), spin(0.02))"
+    tick = "10_000_000"
+    in_order = f"t[0] - {tick} <= os.fstat(a).st_mtime_ns <= os.fstat(b).st_mtime_ns <= t[3]"
+    assert job.ask(f"{{{in_order} for t in ({written} for _ in range(30))}}") == "{True}"
+    assert served(job, "write")[0] <= 3, "but for the answers"
+
+
 def test_a_program_that_has_just_been_written_can_be_executed(three: Lab) -> None:
     job = start(three)
     assert job.ask("{make('run', b'#!/bin/sh\\n', b'exit 7') or subprocess.call('./run') for _ in range(20)}") == "{7}"
