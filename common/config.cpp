@@ -130,6 +130,8 @@ const std::vector<OptionSpec>& key_table() {
        "processes that may be moved although not started by mosrun"},
       {"freezable-guests", 0, kYesNo, "yes|no", "no",
        "let the kernel suspend with guests at any time; if unset, yes in a Xen DomU"},
+      {"use-own-files", 0, kYesNo, "yes|no", "yes",
+       "give guests this node's files in /usr where they equal those of their home"},
       {"cache-size-mb", 0, kNumber, "MB", "4096", "maximum size of the file cache", 1, 1U << 30},
       {"spool-size-mb", 0, kNumber, "MB", "16384",
        "maximum size of the spool; 0 turns protection off", 0, 1U << 30},

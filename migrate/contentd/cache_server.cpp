@@ -5,15 +5,17 @@
 #include <sys/stat.h>
 
 #include <algorithm>
+#include <climits>
 
 #include "common/keepalive.h"
 #include "common/log.h"
+#include "migrate/contentd/system_files.h"
 
 namespace drover {
 
 namespace {
 
-enum Operation : std::uint8_t { kFind = 1, kAdopt = 2, kClaim = 3, kPeek = 4 };
+enum Operation : std::uint8_t { kFind = 1, kAdopt = 2, kClaim = 3, kPeek = 4, kOpenOwn = 5 };
 enum Outcome : std::uint8_t { kNothing = 0, kHere = 1, kFailed = 2, kClaimed = 3 };
 
 /// How long a guest waits, with its home waiting for it: contents can travel instead.
@@ -59,7 +61,9 @@ Bytes encode_answer(const Result<std::optional<OwnedFd>>& result) {
 
 Status send_answer(LocalSocket& client, const std::string& scope,
                    const Result<std::optional<OwnedFd>>& result) {
-  if (!result) log_info("cache: for {}: {}", scope, result.error().message());
+  // Guests also offer the node's own files, which may differ from their home's.
+  if (!result && result.error().code != EBADMSG)
+    log_info("cache: for {}: {}", scope, result.error().message());
   const int fd = result && *result ? (**result).get() : -1;
   return client.send(encode_answer(result), std::span(&fd, fd >= 0 ? 1 : 0), kClientPatience);
 }
@@ -118,6 +122,7 @@ struct CacheServer::Request {
   Sharing sharing = Sharing::kPrivate;
   ContentKey key{};
   OwnedFd contents;  ///< of kAdopt
+  std::string path;  ///< of kOpenOwn
 
   std::string scope_for(const Client& client) const {
     return sharing == Sharing::kPublic ? kPublicScope : client.scope;
@@ -130,9 +135,10 @@ struct CacheServer::Request {
     request.operation = in.number<std::uint8_t>();
     request.sharing = in.number<Sharing>();
     request.key = in.record<ContentKey>();
+    if (request.operation == kOpenOwn) request.path = in.text();
     DROVER_CHECK(in.finish("request"));
     const bool adopt = request.operation == kAdopt;
-    if (request.operation < kFind || request.operation > kPeek ||
+    if (request.operation < kFind || request.operation > kOpenOwn ||
         request.sharing > Sharing::kPublic || packet.fds.size() != (adopt ? 1 : 0)) {
       return malformed("malformed request");
     }
@@ -148,6 +154,11 @@ Status CacheServer::answer_next(Client& client) {
   if (!request) {
     log_warn("cache: client of {} dropped: {}", client.scope, request.error().message());
     return request.error();
+  }
+  if (request->operation == kOpenOwn) {
+    OwnedFd own = offers_own_ ? open_system_file(request->path) : OwnedFd();
+    return send_answer(client.socket, client.scope,
+                       own ? std::optional(std::move(own)) : std::nullopt);
   }
   const auto result = request->operation == kAdopt
                           ? begin_adoption(client, *request)
@@ -278,6 +289,11 @@ bool CacheClient::is_claimed(Sharing sharing, const ContentKey& key) {
   return ask(kPeek, sharing, key, nullptr).is_claimed;
 }
 
+OwnedFd CacheClient::open_own(const std::string& path) {
+  if (path.size() >= PATH_MAX) return {};
+  return ask(kOpenOwn, Sharing::kPublic, {}, nullptr, 0, path).file.value_or(OwnedFd());
+}
+
 Result<std::unique_ptr<Filling>> CacheClient::fill(Sharing sharing, const ContentKey& key,
                                                    std::uint64_t size) {
   DROVER_TRY(OwnedFd memory, make_memory_file(size));
@@ -286,7 +302,8 @@ Result<std::unique_ptr<Filling>> CacheClient::fill(Sharing sharing, const Conten
 }
 
 CacheClient::Answer CacheClient::ask(std::uint8_t operation, Sharing sharing, const ContentKey& key,
-                                     const OwnedFd* contents, std::uint64_t size) {
+                                     const OwnedFd* contents, std::uint64_t size,
+                                     std::string_view path) {
   if (!server_) return {};
   // After a lost or late answer the next one would be taken for another question's.
   const auto give_up = [&](Error error) {
@@ -298,6 +315,7 @@ CacheClient::Answer CacheClient::ask(std::uint8_t operation, Sharing sharing, co
   request.number(operation);
   request.number(sharing);
   request.record(key);
+  if (operation == kOpenOwn) request.text(path);
   const int fd = contents ? contents->get() : -1;
   if (auto sent = server_->send(request.data(), std::span(&fd, contents ? 1 : 0)); !sent) {
     return give_up(sent.error());

@@ -23,7 +23,9 @@ namespace drover {
 /// that it keeps to itself.
 class CacheServer {
  public:
-  explicit CacheServer(ContentCache cache) : cache_(std::move(cache)) {}
+  /// `offers_own`: guests may read the node's own files (system_files.h).
+  explicit CacheServer(ContentCache cache, bool offers_own = false)
+      : cache_(std::move(cache)), offers_own_(offers_own) {}
 
   /// Serves a guest from now on. Its private contents are those of `scope` (private_scope); a
   /// guest cannot name another.
@@ -68,6 +70,7 @@ class CacheServer {
   Status serve_ready(std::chrono::milliseconds timeout, LocalSocket* control, bool& control_open);
 
   ContentCache cache_;
+  bool offers_own_;
   std::vector<Client> clients_;
   Bytes piece_;
 };
@@ -88,6 +91,7 @@ class CacheClient : public ContentStore {
   /// Lasts until the content has been offered to the cache, or this is gone.
   Claim claim(Sharing sharing, const ContentKey& key) override;
   bool is_claimed(Sharing sharing, const ContentKey& key) override;
+  OwnedFd open_own(const std::string& path) override;
 
   /// The last thing that kept the cache from being used, or nothing.
   const std::optional<Error>& trouble() const { return trouble_; }
@@ -99,7 +103,7 @@ class CacheClient : public ContentStore {
     bool is_claimed = false;  ///< by another guest
   };
   Answer ask(std::uint8_t operation, Sharing sharing, const ContentKey& key,
-             const OwnedFd* contents, std::uint64_t size = 0);
+             const OwnedFd* contents, std::uint64_t size = 0, std::string_view path = {});
 
   std::optional<LocalSocket> server_;  ///< nothing once it has failed
   MemoryStore memory_;

@@ -6,6 +6,7 @@
 #include <map>
 #include <memory>
 #include <optional>
+#include <string>
 
 #include "common/owned_fd.h"
 #include "common/result.h"
@@ -54,6 +55,8 @@ class ContentStore {
   virtual Claim claim(Sharing /*sharing*/, const ContentKey& /*key*/) { return Claim::kOurs; }
   /// Whether another one has done so. Takes no claim.
   virtual bool is_claimed(Sharing /*sharing*/, const ContentKey& /*key*/) { return false; }
+  /// The node's own file of that name, if it offers that (system_files.h). It may have any content.
+  virtual OwnedFd open_own(const std::string& /*path*/) { return {}; }
 };
 
 /// Keeps contents in sealed memory files (memfd_create(2)), for as long as this program runs.

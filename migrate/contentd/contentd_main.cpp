@@ -24,7 +24,7 @@ namespace {
 constexpr int kControl = 3;
 
 /// migrated's one packet has the channel's key, the borrower's socket and the cache's.
-Status lend() {
+Status lend(bool may_compress) {
   alarm(kLongestLoan.count());
   prctl(PR_SET_NAME, "contentd-lend");
   // OpenSSL reads its configuration, and may load providers and open devices, on first use.
@@ -39,7 +39,7 @@ Status lend() {
       SecureChannel borrower,
       SecureChannel::open(std::move(order->fds[0]), ChannelRole::kAcceptor, key, kLenderPatience));
   CacheClient cache{LocalSocket(std::move(order->fds[1]))};
-  return lend_contents(borrower, cache);
+  return lend_contents(borrower, cache, may_compress);
 }
 
 void allow_all_descriptors() {
@@ -57,14 +57,17 @@ int main(int argc, char** argv) {
   using namespace drover;
   log_init("contentd", LogLevel::kInfo);
   prctl(PR_SET_DUMPABLE, 0);
-  if (argc == 2 && std::string_view(argv[1]) == "--lend") {
+  const bool may_compress = argc == 3 && std::string_view(argv[2]) == "--compress";
+  if ((argc == 2 || may_compress) && std::string_view(argv[1]) == "--lend") {
     // The borrower logs a failure. A sanitizer's exit handler would need what the filter denies.
-    _exit(lend() ? 0 : 1);
+    _exit(lend(may_compress) ? 0 : 1);
   }
+  const bool offers_own = argc == 4 && std::string_view(argv[3]) == "--own-files";
   std::uint64_t limit = 0;
-  const std::string_view size = argc == 3 ? argv[2] : "";
+  const std::string_view size = argc == 3 || offers_own ? argv[2] : "";
   if (std::from_chars(size.data(), size.data() + size.size(), limit).ec != std::errc{}) {
-    std::cerr << "contentd: internal program, started by migrated as: contentd DIRECTORY BYTES\n";
+    std::cerr << "contentd: internal program, started by migrated as: "
+                 "contentd DIRECTORY BYTES [--own-files]\n";
     return 2;
   }
   allow_all_descriptors();
@@ -79,7 +82,7 @@ int main(int argc, char** argv) {
     log_error("{}", cache.error().message());
     return 1;
   }
-  CacheServer server(*std::move(cache));
+  CacheServer server(*std::move(cache), offers_own);
   if (const Status served = server.run(LocalSocket(OwnedFd(kControl))); !served) {
     log_error("{}", served.error().message());
     return 1;

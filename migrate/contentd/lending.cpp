@@ -6,6 +6,7 @@
 
 #include "common/keepalive.h"
 #include "common/net/pacer.h"
+#include "migrate/compression.h"
 #include "remote-syscall/body_messages.h"
 
 namespace drover {
@@ -34,22 +35,26 @@ Result<std::optional<OwnedFd>> await_content(SecureChannel& borrower, ContentSto
   }
 }
 
-Status send_lent(SecureChannel& borrower, const OwnedFd& file) {
+Status send_lent(SecureChannel& borrower, const OwnedFd& file, bool may_compress) {
   Pacer pacer(borrower);
   Bytes piece(kLentPieceBytes);
   for (off_t at = 0;;) {
     const ssize_t size = pread(file.get(), piece.data(), piece.size(), at);
     if (size <= 0) return size == 0 ? Status{} : errno_error("read file content");
     pacer.await_room();
-    DROVER_CHECK(borrower.send(type(FrameType::kContent),
-                               std::span(piece).first(static_cast<std::size_t>(size))));
+    const ByteView plain = std::span(piece).first(static_cast<std::size_t>(size));
+    const auto packed = may_compress && is_link_the_limit(borrower.poll_fd())
+                            ? compress_piece(plain)
+                            : std::nullopt;
+    DROVER_CHECK(packed ? borrower.send(type(FrameType::kPages), *packed)
+                        : borrower.send(type(FrameType::kContent), plain));
     at += size;
   }
 }
 
 }  // namespace
 
-Status lend_contents(SecureChannel& borrower, ContentStore& store) {
+Status lend_contents(SecureChannel& borrower, ContentStore& store, bool may_compress) {
   for (const auto began = Clock::now();;) {
     const auto frame = borrower.receive_within(kLongestLoan);
     if (!frame) return borrower.peer_closed() ? Status{} : frame.error();
@@ -57,7 +62,8 @@ Status lend_contents(SecureChannel& borrower, ContentStore& store) {
     DROVER_TRY(const auto wanted,
                decode_record<WantedContent>(frame->payload, "request for content"));
     DROVER_TRY(const auto file, await_content(borrower, store, wanted, began));
-    DROVER_CHECK(file ? send_lent(borrower, *file) : borrower.send(type(FrameType::kFailed), {}));
+    DROVER_CHECK(file ? send_lent(borrower, *file, may_compress)
+                      : borrower.send(type(FrameType::kFailed), {}));
   }
 }
 
@@ -70,13 +76,17 @@ Result<bool> borrow_content(SecureChannel& lender, const WantedContent& wanted, 
   for (std::uint64_t taken = 0; taken < size;) {
     keep_alive();
     DROVER_CHECK(may_wait());
-    DROVER_TRY(const Frame frame, lender.receive_within(kLenderPatience));
+    DROVER_TRY(Frame frame, lender.receive_within(kLenderPatience));
     if (frame.type == type(FrameType::kFailed)) return false;
     if (frame.type == type(FrameType::kHeartbeat)) {
       if (Clock::now() < due) continue;
       return Error{ETIMEDOUT, "wait for the other node to get them"};
     }
-    if (frame.type != type(FrameType::kContent)) return malformed("unexpected message");
+    if (frame.type == type(FrameType::kPages)) {
+      DROVER_TRY(frame.payload, decompress_piece(frame.payload, kLentPieceBytes));
+    } else if (frame.type != type(FrameType::kContent)) {
+      return malformed("unexpected message");
+    }
     DROVER_CHECK(filling->write(taken, frame.payload));
     taken += frame.payload.size();
   }

@@ -1,6 +1,6 @@
 // Contents from another node's cache instead of from home (docs/protocol.md, "What home sends only
 // once"). The borrower asks by kBorrow; the lender answers with kContent pieces or with kFailed,
-// and says kHeartbeat while the content is still on its way to it.
+// and says kHeartbeat while the content is still on its way to it. A compressed piece is a kPages.
 #pragma once
 
 #include <chrono>
@@ -26,8 +26,8 @@ inline constexpr std::chrono::seconds kLongestLoan{60};
 /// Is called again and again during a wait, which its error ends.
 using MayWait = std::function<Status()>;
 
-/// Answers until the borrower closes the channel.
-Status lend_contents(SecureChannel& borrower, ContentStore& store);
+/// Answers until the borrower closes the channel. `may_compress`: it knows compressed pieces.
+Status lend_contents(SecureChannel& borrower, ContentStore& store, bool may_compress = false);
 
 /// Puts the content, of `size` bytes, into the store, which verifies it. False if the lender lacks
 /// it.

@@ -3,29 +3,45 @@
 #include <algorithm>
 #include <utility>
 
+#include "migrate/compression.h"
 #include "migrate/lease.h"
+#include "remote-syscall/file_mapping.h"
 
 namespace drover {
 namespace {
 
 /// Small, so that there is a sign of life in time on a slow link.
 constexpr std::uint64_t kTransferPiece = 128 << 10;
+constexpr std::size_t kMostPackedBytes =
+    std::max<std::size_t>(kTransferPiece, ContentAsked::kMostSize);
 constexpr std::chrono::seconds kAnswerTimeout{20};
 /// Of a receiver that gets the contents from others meanwhile.
 constexpr int kMostHeartbeats = 100;
 
 }  // namespace
 
+Status send_content_piece(SecureChannel& channel, std::uint32_t index, std::uint64_t offset,
+                          ByteView data) {
+  const bool pays =
+      channel.protocol() >= kFirstWithCompressedContents && is_link_the_limit(channel.poll_fd());
+  const std::optional<Bytes> packed = pays ? compress_piece(data) : std::nullopt;
+  const ContentPiece head{index, packed ? 1U : 0U, offset};
+  return channel.send(type(FrameType::kContent), encode_record(head),
+                      packed ? ByteView(*packed) : data);
+}
+
 Result<ReceivedPiece> parse_content_piece(const std::vector<Content>& contents, ByteView payload) {
   WireReader r(payload);
   const auto head = r.record<ContentPiece>();
-  const ByteView data = r.raw(r.remaining());
-  if (r.failed() || head.zero != 0 || head.index >= contents.size() ||
-      head.offset > contents[head.index].size ||
+  const ByteView rest = r.raw(r.remaining());
+  if (r.failed() || head.is_compressed > 1) return malformed("content: malformed message");
+  DROVER_TRY(Bytes data, head.is_compressed != 0 ? decompress_piece(rest, kMostPackedBytes)
+                                                 : Bytes(rest.begin(), rest.end()));
+  if (head.index >= contents.size() || head.offset > contents[head.index].size ||
       data.size() > contents[head.index].size - head.offset) {
     return malformed("content: malformed message");
   }
-  return ReceivedPiece{head.index, head.offset, data};
+  return ReceivedPiece{head.index, head.offset, std::move(data)};
 }
 
 Result<ContentSender> ContentSender::offer(SecureChannel& channel, std::uint32_t first_index,
@@ -45,12 +61,11 @@ Result<ContentSender> ContentSender::offer(SecureChannel& channel, std::uint32_t
 Result<std::uint64_t> ContentSender::step() {
   if (awaits_answer()) DROVER_CHECK(take_answer());
   if (wanted_.empty()) return std::uint64_t{0};
-  const ContentPiece head{wanted_.front(), 0, offset_};
-  const std::uint64_t size = sizes_[head.index - first_index_];
+  const std::uint32_t index = wanted_.front();
+  const std::uint64_t size = sizes_[index - first_index_];
   piece_.resize(std::min(kTransferPiece, size - offset_));
-  DROVER_CHECK(read_(head.index, offset_, piece_));
-  DROVER_CHECK(
-      channel_->send(type(FrameType::kContent), std::as_bytes(std::span(&head, 1)), piece_));
+  DROVER_CHECK(read_(index, offset_, piece_));
+  DROVER_CHECK(send_content_piece(*channel_, index, offset_, piece_));
   offset_ += piece_.size();
   if (offset_ == size) {
     wanted_.pop_front();

@@ -22,8 +22,12 @@ using ContentReader =
 struct ReceivedPiece {
   std::uint32_t index = 0;
   std::uint64_t offset = 0;
-  ByteView data;  ///< of the payload
+  Bytes data;
 };
+
+/// Sends a kContent frame, compressed while the link is the limit.
+Status send_content_piece(SecureChannel& channel, std::uint32_t index, std::uint64_t offset,
+                          ByteView data);
 
 /// Reads a kContent frame. Refuses a piece that does not lie in one of `contents`.
 Result<ReceivedPiece> parse_content_piece(const std::vector<Content>& contents, ByteView payload);

@@ -97,7 +97,7 @@ struct ImageSent {
 /// Head of a kContent frame; the bytes follow.
 struct ContentPiece {
   std::uint32_t index = 0;
-  std::uint32_t zero = 0;
+  std::uint32_t is_compressed = 0;  ///< since version 7, as migrate/compression.h has it
   std::uint64_t offset = 0;
 };
 

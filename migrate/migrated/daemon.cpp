@@ -144,7 +144,7 @@ Status Daemon::open_parts() {
   DROVER_TRY(journal_, Journal::open(*loop_, settings_));
   handshake_.emplace(context_, *dialler_, *peers_, *questions_);
   open_moves();
-  tasks_.emplace(context_, *children_, jobs_, *descendants_, *handshake_, *journal_);
+  tasks_.emplace(context_, *children_, jobs_, *descendants_, *handshake_, *questions_, *journal_);
   peer_requests_.emplace(*peers_, jobs_, *places_, *deputies_, *recalls_);
   journal_timer_ = loop_->every(Journal::kPeriod, [this] { count(); });
   starts_.emplace(*loop_, jobs_, *moves_, *tasks_, descendants_->execs());

@@ -4,23 +4,32 @@
 
 #include <thread>
 
+#include "migrate/compression.h"
+
 namespace drover::tasks {
+namespace {
+
+constexpr std::uint16_t kPlainFrame = 1, kCompressedFrame = 2;
+
+}  // namespace
 
 Result<SecureChannel> Link::handshake(OwnedFd socket, ChannelRole role, const std::string& key) {
   if (key.size() != sizeof(ChannelKey)) return malformed("invalid channel key");
   return SecureChannel::open(std::move(socket), role, unpacked<ChannelKey>(key), kSilence);
 }
 
-Link::Link(SecureChannel channel) : channel_(std::move(channel)) {
+Link::Link(SecureChannel channel, End end) : end_(end), channel_(std::move(channel)) {
   channel_.send_without_waiting();
 }
 
 void Link::send(const google::protobuf::MessageLite& message) {
-  constexpr std::uint16_t kOnlyFrameType = 1;
-  const Bytes bytes = encode_message(message);
+  const Bytes plain = encode_message(message);
+  const auto packed = is_worth_compressing(plain.size()) ? compress_piece(plain) : std::nullopt;
   const std::lock_guard lock(mutex_);
   const std::uint64_t received = channel_.bytes_received();
-  if (const Status sent = channel_.send(kOnlyFrameType, bytes); !sent) return close(sent.error());
+  const Status sent =
+      packed ? channel_.send(kCompressedFrame, *packed) : channel_.send(kPlainFrame, plain);
+  if (!sent) return close(sent.error());
   // Neither shows in the poll that the receiver is in.
   if (channel_.unsent() != 0 || channel_.bytes_received() != received) wake_.put({});
 }
@@ -58,11 +67,26 @@ Error Link::run(const std::function<Status(ByteView)>& take, const std::function
     if (!frame) close(frame.error());
     if (!frame || !*frame) continue;
     silence = {};
-    const Bytes& payload = (*frame)->payload;
-    const Status taken =
-        payload.size() > kMostMessageBytes ? malformed("message too long") : take(payload);
-    if (!taken) close(taken.error());
+    if (const Status taken = unpack(**frame, take); !taken) close(taken.error());
   }
+}
+
+bool Link::is_slow() {
+  const std::lock_guard lock(mutex_);
+  return is_link_slow(channel_.poll_fd());
+}
+
+bool Link::is_worth_compressing(std::size_t bytes) {
+  if (end_ == End::kNode || bytes < kSmallMessageBytes) return true;
+  const std::lock_guard lock(mutex_);
+  return is_link_the_limit(channel_.poll_fd());
+}
+
+Status Link::unpack(const Frame& frame, const std::function<Status(ByteView)>& take) {
+  if (frame.payload.size() > kMostMessageBytes) return malformed("message too long");
+  if (frame.type != kCompressedFrame) return take(frame.payload);
+  DROVER_TRY(const Bytes plain, decompress_piece(frame.payload, kMostMessageBytes));
+  return take(plain);
 }
 
 Result<std::optional<Frame>> Link::receive_or_wait() {

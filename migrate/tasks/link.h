@@ -17,12 +17,16 @@ class Link {
  public:
   /// Parsing multiplies a message's size by up to sixty.
   static constexpr std::size_t kMostMessageBytes = 2 << 20;
+  /// Below this they are always compressed: most such are about names, and shrink to a fifth.
+  static constexpr std::size_t kSmallMessageBytes = 64 << 10;
   static constexpr std::chrono::seconds kHeartbeat{1};
   /// A peer that is silent for so long is lost.
   static constexpr std::chrono::seconds kSilence{8};
 
   static Result<SecureChannel> handshake(OwnedFd socket, ChannelRole role, const std::string& key);
-  explicit Link(SecureChannel channel);
+  /// Large messages from home are compressed only while the link is the limit, to spare its CPU.
+  enum class End : bool { kHome, kNode };
+  Link(SecureChannel channel, End end);
 
   /// Does not wait. A failure ends `run`.
   void send(const google::protobuf::MessageLite& message);
@@ -31,6 +35,8 @@ class Link {
   /// Ends `run`.
   void close(Error why);
   bool is_open() const { return is_open_; }
+  /// As is_link_slow.
+  bool is_slow();
 
   /// Receives until the link ends or `take` fails, and says why. Calls `tick` with each heartbeat.
   Error run(const std::function<Status(ByteView)>& take, const std::function<void()>& tick);
@@ -38,7 +44,11 @@ class Link {
  private:
   Result<std::optional<Frame>> receive_or_wait();
 
-  std::mutex mutex_;
+  bool is_worth_compressing(std::size_t bytes);
+  static Status unpack(const Frame& frame, const std::function<Status(ByteView)>& take);
+
+  const End end_;
+  std::mutex mutex_;  // for the channel
   SecureChannel channel_;
   Mailbox<Status> wake_;  // an error: the link has ended
   std::atomic<bool> is_open_ = true;

@@ -6,8 +6,9 @@
 
 #include <cstdint>
 #include <string_view>
+#include <utility>
 
-#include "migrate/tasks/task.pb.h"
+#include "migrate/tasks/task.h"
 
 namespace drover::tasks {
 
@@ -20,6 +21,11 @@ std::uint64_t content_stamp(const struct stat& status);
 std::uint64_t status_stamp(const struct stat& status, std::string_view target = {});
 /// That of a directory is the sum over its entries. `type`: as in struct dirent.
 std::uint64_t listing_stamp(std::string_view name, std::uint32_t type);
+
+/// For Answer::names. Two names may have the same.
+inline std::uint32_t name_hash(std::string_view name) {
+  return static_cast<std::uint32_t>(checksum(name));
+}
 
 /// Whether a fact about a name is true of what is there: null if nothing is. `target`: of a
 /// symbolic link. `user`: the task's.
@@ -44,6 +50,22 @@ inline bool may_be_program(std::string_view path, const struct stat& status) {
 inline bool is_software(std::string_view path, const struct stat& status) {
   return is_within(path, "/usr") || may_be_program(path, status);
 }
+/// The entries of a map or set whose keys begin with `prefix`, which ends with a slash or a zero.
+template <class Sorted>
+auto with_prefix(Sorted& sorted, const std::string& prefix) {
+  std::string behind = prefix;
+  ++behind.back();
+  return std::pair(sorted.lower_bound(prefix), sorted.lower_bound(behind));
+}
+template <class Sorted>
+void erase_with_prefix(Sorted& sorted, const std::string& prefix) {
+  const auto entries = with_prefix(sorted, prefix);
+  sorted.erase(entries.first, entries.second);
+}
+inline std::uint64_t parts_in(const struct stat& status) {
+  return (static_cast<std::uint64_t>(status.st_size) + kPartBytes - 1) / kPartBytes;
+}
+inline std::string_view name_of(std::string_view path) { return path.substr(path.rfind('/') + 1); }
 inline std::string_view directory_of(std::string_view path) {
   return path.substr(0, path.rfind('/'));
 }

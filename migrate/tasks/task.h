@@ -89,6 +89,16 @@ inline std::optional<std::string_view> variable_of(const wire::Start& start,
   return std::nullopt;
 }
 
+inline wire::Question question_about(wire::Question::Kind kind, std::string_view path,
+                                     std::uint64_t stamp = 0, std::uint64_t part = 0) {
+  wire::Question question;
+  question.set_kind(kind);
+  question.set_path(std::string(path));
+  question.set_stamp(stamp);
+  question.set_part(part);
+  return question;
+}
+
 /// Tells questions apart. It begins with the path and a zero.
 inline std::string key_of(const wire::Question& question) {
   if (question.kind() == wire::Question::NAME) return question.path() + '\0';

@@ -21,6 +21,9 @@ PATH = "/usr/lib/drover:/usr/bin:/bin"
 # Debian's source of GNU awk, which is under the GPL.
 GAWK = "pool/main/g/gawk/gawk_5.2.1.orig.tar.xz"
 GAWK_SHA256 = "2337a0283b180ec1b9c727973a34781c6478b3ae9bcbdcca0a4dc49861d75a65"
+# And of RE2, under the BSD license.
+RE2 = "pool/main/r/re2/re2_20220601+dfsg.orig.tar.xz"
+RE2_SHA256 = "3bc61251da3b0b97be40a8a127818c517c62516e4eda11fc901d29496663df54"
 
 # On nodes of a lab. The first prints a key, which the second reads.
 SSH_CLIENT = f"""[ -e /run/key ] || ssh-keygen -q -t ed25519 -N '' -f /run/key
@@ -54,6 +57,13 @@ def cpu_seconds(lab, node):
     return int(re.search(r"usage_usec (\d+)", (groups / "cpu.stat").read_text())[1]) / 1e6
 
 
+def link_bytes(lab: Lab) -> tuple[int, int]:
+    """What n1 has sent and received, with all headers."""
+    lines = Path(f"/proc/{lab.status()['n1']['init']}/net/dev").read_text().splitlines()[2:]
+    counts = [rest.split() for name, rest in (line.split(":") for line in lines) if name.strip() != "lo"]
+    return sum(int(one[8]) for one in counts), sum(int(one[0]) for one in counts)
+
+
 def idle_cpus(lab, node, seconds=3):
     """What the daemons of a node use while there is no job."""
     wait_for_idle(lab)
@@ -74,19 +84,24 @@ def sources_of_cases(with_gawk):
         yield sources
 
 
-def fetch_gawk(sources):
-    """From the repository that this machine's packages come from, into sources/unpacked and /configured."""
-    archive = ROOT / "build" / "bench" / Path(GAWK).name
+def unpack_source(name: str, sha256: str, tree: Path) -> None:
+    """From the repository that this machine's packages come from."""
+    archive = ROOT / "build" / "bench" / Path(name).name
     if not archive.exists():
         archive.parent.mkdir(parents=True, exist_ok=True)
         repository = subprocess.check_output(
             ["apt-get", "indextargets", "--format", "$(REPO_URI)", "Created-By: Packages", "Label: Debian"],
             text=True).split()[0]
-        subprocess.run(["/usr/lib/apt/apt-helper", "download-file", repository + GAWK, archive,
-                        f"SHA256:{GAWK_SHA256}"], check=True, capture_output=True)
+        subprocess.run(["/usr/lib/apt/apt-helper", "download-file", repository + name, archive,
+                        f"SHA256:{sha256}"], check=True, capture_output=True)
+    tree.mkdir()
+    subprocess.run(["tar", "-xf", archive, "-C", tree, "--strip-components=1", "--no-same-owner"], check=True)
+
+
+def fetch_gawk(sources):
+    """Into sources/unpacked and /configured."""
     for tree in sources / "unpacked", sources / "configured":
-        tree.mkdir()
-        subprocess.run(["tar", "-xf", archive, "-C", tree, "--strip-components=1", "--no-same-owner"], check=True)
+        unpack_source(GAWK, GAWK_SHA256, tree)
     subprocess.run(["./configure"], cwd=sources / "configured", env={"PATH": PATH}, check=True, capture_output=True)
 
 
@@ -108,9 +123,10 @@ def add_office_options(parser: argparse.ArgumentParser) -> None:
 class Office(Lab):
     """A lab on whose n1 the workloads run."""
 
-    def __init__(self, nodes, cpus, sources, options, programs=None, report_cpus=None):
+    def __init__(self, nodes, cpus, sources, options, programs=None, report_cpus=None, usr=None):
         super().__init__(nodes, cpus=cpus, rtt=options.rtt, rate=options.rate, loadd=True, mask=[sources],
-                         trees=False, bin=programs, pin=isinstance(cpus, float) and cpus < 1, report_cpus=report_cpus)
+                         trees=False, bin=programs, pin=isinstance(cpus, float) and cpus < 1, report_cpus=report_cpus,
+                         usr=usr)
         self.sources = sources
         # For Podman.
         self.exec("n1", ["sh", "-c", f"""getent passwd {USER} || useradd -u {USER} anna
@@ -128,20 +144,27 @@ class Office(Lab):
         """Runs a workload in an empty directory. Returns its figures, and what it printed."""
         self.make_work_directory()
         known = {move["id"] for move in self.moves()}
-        used, began = cpu_seconds(self, "n1"), time.monotonic()
+        crossed, used, began = link_bytes(self), cpu_seconds(self, "n1"), time.monotonic()
         printed = self.out("n1", self.command_of(name, *launcher, path=path), user=USER, timeout=900)
         figures = {"seconds": time.monotonic() - began, "home_cpu_s": cpu_seconds(self, "n1") - used}
+        figures["mb_out"], figures["mb_in"] = ((now - old) / 1e6 for now, old in zip(link_bytes(self), crossed))
         if "mosrun" in launcher:
             figures.update(sum_up([move for move in self.moves() if move["id"] not in known]))
         return figures, printed
 
-    def run_with_distcc(self, name):
+    def run_with_distcc(self, name, mode=""):
+        """`mode`: "lzo" or "pump"."""
         others = self.nodes[1:]
         for node in others:
             if not self.processes(node, ["distccd"]):
                 self.exec(node, ["distccd", "--daemon", "--user", "nobody", "--allow", "10.77.0.1", "--jobs", 2])
-        hosts = " ".join(f"{node}/2" for node in [*others, "localhost"])
-        return self.run(name, f"DISTCC_HOSTS={hosts}", "DISTCC_DIR=/var/tmp/work", path=f"/usr/lib/distcc:{PATH}")
+        flags = {"": "", "lzo": ",lzo", "pump": ",cpp,lzo"}[mode]
+        hosts = " ".join([*(f"{node}/2{flags}" for node in others), "localhost/2"])
+        path = f"/usr/lib/distcc:{PATH}"
+        # distcc-pump puts /usr/bin in front.
+        pump = ["distcc-pump", "env", f"PATH={path}"] if mode == "pump" else []
+        figures, printed = self.run(name, f"DISTCC_HOSTS={hosts}", "DISTCC_DIR=/var/tmp/work", *pump, path=path)
+        return figures, re.sub(r"^_+(Using|Shutting down) distcc-pump.*\n?", "", printed, flags=re.M).strip()
 
     def run_with_gnu_parallel(self, name: str) -> tuple[dict[str, float], str]:
         key = self.out("n1", ["sh", "-ec", SSH_CLIENT])

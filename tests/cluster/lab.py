@@ -100,7 +100,8 @@ class Lab:
     """
 
     def __init__(self, nodes, *, mask=(), cpus=None, rate=None, rtt=None, conf=(), daemons=True,
-                 bin=None, bin_of=None, name=None, trees=True, loadd=False, report_cpus=None, memory=None, pin=False):
+                 bin=None, bin_of=None, name=None, trees=True, loadd=False, report_cpus=None, memory=None, pin=False,
+                 usr=None):
         self.name = name or new_name()
         self.nodes = [f"n{i}" for i in range(1, nodes + 1)]
         self._popens = []
@@ -108,7 +109,7 @@ class Lab:
         self._sealed: set[str] = set()
         args = ["up", nodes, "--bin", bin or BIN, *(["--pin"] if pin else [])]
         for option, value in (("--cpus", cpus), ("--rate", rate), ("--rtt", rtt), ("--report-cpus", report_cpus),
-                              ("--memory", memory)):
+                              ("--memory", memory), ("--usr", usr)):
             if value is not None:
                 args += [option, value]
         for directory in [*mask, *(_own_trees() if trees else [])]:

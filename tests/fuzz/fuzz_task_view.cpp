@@ -14,7 +14,7 @@ namespace {
 
 constexpr TaskIds kIds{2000, 1000, 1000};
 
-Result<wire::Answer> answer_as_home(const wire::Question& question) {
+wire::Answer answer_as_home(const wire::Question& question) {
   constexpr std::array<mode_t, 4> kTypes{0, S_IFREG, S_IFLNK, S_IFDIR};  // "proc" is a directory
   const std::string& path = question.path();
   const mode_t type = path.empty() ? S_IFDIR : kTypes[path.back() & 3];
@@ -41,7 +41,8 @@ void check_reply(std::string_view header, std::string_view body) {
 
 extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size) {
   constexpr std::size_t kLongestFixedPart = sizeof(fuse_setattr_in);
-  HomeFiles home(answer_as_home, nullptr);
+  HomeFiles home([](const auto& question, const auto& take) { take(answer_as_home(question)); },
+                 nullptr, {});
   const wire::Start start;
   View view(home, start, kIds);
   FileAccess files(view);

@@ -37,6 +37,7 @@ po::options_description options_of(const std::string& verb) {
     add("rtt", po::value<double>());
     add("rate", po::value<double>());
     add("mask", po::value<std::vector<std::string>>());
+    add("usr", po::value<std::string>());
     add("bin", po::value<std::string>());
     add("bin-of", po::value<std::vector<std::string>>());
     add("conf", po::value<std::vector<std::string>>());
@@ -150,6 +151,10 @@ Result<LabSpec> lab_spec(const po::variables_map& values, const std::string& cou
   if (given(values, "mask")) {
     DROVER_TRY(spec.masks, canonical_dirs(values["mask"].as<std::vector<std::string>>(), "mask"));
   }
+  if (given(values, "usr")) {
+    DROVER_TRY(const auto dirs, canonical_dirs({values["usr"].as<std::string>()}, "usr"));
+    spec.other_usr = dirs.front();
+  }
   const std::string bin = given(values, "bin") ? values["bin"].as<std::string>() : own_dir();
   DROVER_TRY(auto bins, canonical_dirs({bin}, "bin"));
   spec.bin = bins.front();
@@ -245,6 +250,7 @@ std::string usage() {
   moslab up N [--cpus A,B,..] [--rtt MS] [--rate MBIT] [--mask DIR]... [--bin DIR]
               [--bin-of NODE=DIR]... [--conf 'KEY = VALUE']... [--no-daemons]
               [--no-loadd] [--report-cpus A,B,..] [--memory A,B,..] [--pin]
+              [--usr DIR]
   moslab exec NODE [--user UID] [--system] -- COMMAND [ARG...]
   moslab cut NODE NODE        drop all traffic between two nodes
   moslab heal [NODE NODE]     undo one cut, or all
@@ -262,6 +268,7 @@ std::string usage() {
   --rtt        milliseconds added to every round trip
   --rate       bandwidth of every node's link in Mbit/s, in each direction
   --mask       a directory that is empty on every node but n1
+  --usr        files that take the place of those in /usr on every node but n1
   --bin        the programs, /usr/lib/drover on every node (default: moslab's own directory)
   --bin-of     different programs for one node, for example another version
   --conf       a line for every node's /etc/drover/drover.conf

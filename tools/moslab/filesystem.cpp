@@ -251,6 +251,8 @@ Status enter_new_root(const Lab& lab, int index) {
   const auto extra = disk_mounts(read_kernel_text("/proc/self/mountinfo"));
   DROVER_CHECK(mount_overlay("/", disk, "upper", root));
   for (const std::string& path : extra) DROVER_CHECK(show_host_dir(root, disk, path));
+  if (index != 1 && !lab.spec.other_usr.empty())
+    DROVER_CHECK(mount_overlay(lab.spec.other_usr + ":/usr", disk, "other-usr", root + "/usr"));
   DROVER_CHECK(mount_volatile(root, lab.hierarchies));
   DROVER_CHECK(mount_masks(lab.spec, index, root, disk));
   DROVER_CHECK(bind_read_only(lab.spec.bin_of(index), root + kNodeBin));

@@ -44,6 +44,7 @@ json to_json(const Lab& lab) {
           {"reported_cpus", spec.reported_cpus},
           {"memory_mb", spec.memory_mb},
           {"pinned_to", spec.pinned_to},
+          {"other_usr", spec.other_usr},
           {"rtt_ms", spec.rtt_ms},
           {"masks", spec.masks},
           {"rate_mbit", spec.rate_mbit},
@@ -76,7 +77,8 @@ Lab lab_from(const json& from) {
               from.value("loadd", false),
               from.value("reported_cpus", std::vector<double>()),
               from.value("memory_mb", std::vector<double>()),
-              from.value("pinned_to", std::vector<int>())};
+              from.value("pinned_to", std::vector<int>()),
+              from.value("other_usr", std::string())};
   for (const json& h : from.at("hierarchies"))
     lab.hierarchies.push_back({h.at("mount"), h.at("controllers"), h.at("base")});
   lab.switch_process = process_from(from.at("switch"));

@@ -31,6 +31,7 @@ struct LabSpec {
   std::vector<double> reported_cpus = {};  ///< per node; empty: what each has
   std::vector<double> memory_mb = {};      ///< per node; empty: no limit
   std::vector<int> pinned_to = {};         ///< per node, a CPU of the machine; empty: all use any
+  std::string other_usr = {};              ///< host directory laid over /usr on all nodes but n1
 
   const std::string& bin_of(int index) const {
     const auto own = bins.find(index);

@@ -13,6 +13,7 @@
 #include "common/process/limits.h"
 #include "migrate/deputy/files/file_writers.h"
 #include "migrate/image/area_mapping.h"
+#include "migrate/image/content_transfer.h"
 #include "migrate/image/mapping_bypass.h"
 #include "remote-syscall/vfork_messages.h"
 
@@ -235,9 +236,8 @@ Status HeldFiles::send_piece(const Frame& frame, SecureChannel& guest) {
   }
   if (memory_->replaced()) return {};  // it may be of a program that is not its user's to read
   if (asked.offset + asked.size == held.content.size) drop_pages_later(held.place);
-  const ContentPiece head{asked.index, 0, asked.offset};
   keep_alive();
-  return guest.send(type(FrameType::kContent), std::as_bytes(std::span(&head, 1)), piece);
+  return send_content_piece(guest, asked.index, asked.offset, piece);
 }
 
 // The target of a hop may name one that its source has given up.

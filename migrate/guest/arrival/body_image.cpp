@@ -66,6 +66,7 @@ void Arrival::spare_home(const ContentOffer& offer, SecureChannel& home) {
     return {};
   };
   contents_.await_others(offer, may_wait);
+  contents_.take_own_copies(offer, may_wait);
   if (const Status got = dial_lender_ ? contents_.borrow(offer, dial_lender_, may_wait) : Status{};
       !got)
     log_info("cannot take file contents from another node: {}", got.error().message());

@@ -88,13 +88,14 @@ Status MappedAway::on_piece(ByteView payload) {
   if (!is_coming(index)) return {};
   Bytes piece(payload.begin(), payload.end());
   std::memcpy(piece.data(), &head, sizeof head);
-  return go_on(index, [&](Coming& coming) {
+  return go_on(index, [&](Coming& coming) -> Status {
     if (coming.timed && coming.timed->offset == head.offset) {
       answered_ = coming.timed->when;
       coming.timed.reset();
     }
-    coming.taken += reader.remaining();
-    return coming.receiver.on_piece(piece);
+    DROVER_TRY(const std::uint64_t size, coming.receiver.on_piece(piece));
+    coming.taken += size;
+    return {};
   });
 }
 
@@ -127,6 +128,7 @@ Status MappedAway::look_for(Coming& coming) {
   if (!content_with(coming.content.key)) {
     if (bytes_in_memory_ > kMostMappedBytes || in_memory_.size() > kMostMappedContents)
       return refusal("too much mapped content outside the node's cache");
+    coming.receiver.take_own_copies({0, {coming.content}}, [] { return Status{}; });
     DROVER_TRY(const ContentWant want, coming.receiver.on_offer({0, {coming.content}}));
     if (!want.indices.empty()) return {};
   }

@@ -2,6 +2,8 @@
 
 #include <utility>
 
+#include "migrate/contentd/system_files.h"
+
 namespace drover {
 
 OwnedFd CachedContents::find(const Sha256Digest& digest) {
@@ -9,9 +11,16 @@ OwnedFd CachedContents::find(const Sha256Digest& digest) {
   return found && *found ? **std::move(found) : OwnedFd();
 }
 
+OwnedFd CachedContents::find_own(const Sha256Digest& digest, const std::string& path,
+                                 std::uint64_t size) {
+  if (in_memory_ == kMostInMemory) return {};
+  OwnedFd file = take_own_copy(store_, Sharing::kPrivate, digest, {path, 0, size});
+  if (file && is_memory_file(file)) ++in_memory_;
+  return file;
+}
+
 // What is not stored is sent again the next time.
 void CachedContents::store(const Sha256Digest& digest, ByteView content) {
-  constexpr std::size_t kMostInMemory = 64;
   if (in_memory_ == kMostInMemory || find(digest)) return;
   auto filling = store_.fill(Sharing::kPrivate, digest, content.size());
   if (!filling || !(*filling)->write(0, content)) return;

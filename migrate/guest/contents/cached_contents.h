@@ -14,9 +14,13 @@ class CachedContents final : public ContentSource {
   explicit CachedContents(ContentStore& store) : store_(store) {}
 
   OwnedFd find(const Sha256Digest& digest) override;
+  OwnedFd find_own(const Sha256Digest& digest, const std::string& path,
+                   std::uint64_t size) override;
   void store(const Sha256Digest& digest, ByteView content) override;
 
  private:
+  static constexpr std::size_t kMostInMemory = 64;
+
   ContentStore& store_;
   std::size_t in_memory_ = 0;  // of the store, which keeps for good what no cache has taken
 };

@@ -11,6 +11,7 @@
 
 #include "common/keepalive.h"
 #include "common/log.h"
+#include "migrate/contentd/system_files.h"
 #include "migrate/image/content_transfer.h"
 
 namespace drover {
@@ -102,6 +103,16 @@ void ContentReceiver::await_others(const ContentOffer& offer, const MayWait& may
   }
 }
 
+void ContentReceiver::take_own_copies(const ContentOffer& offer, const MayWait& may_wait) {
+  for (const Content& content : offer.contents) {
+    if (content.size == 0 || !is_system_path(content.path)) continue;
+    if (!may_wait()) return;
+    if (const auto found = store_->find(sharing_of(content), content.key); found && !*found)
+      take_own_copy(*store_, sharing_of(content), content.key,
+                    {content.path, content.file_offset, content.size});
+  }
+}
+
 Status ContentReceiver::borrow(const ContentOffer& offer, DialLender& dial,
                                const MayWait& may_wait) {
   constexpr std::uint64_t kWorthDialling = 16 << 20;
@@ -144,7 +155,7 @@ Result<OwnedFd> ContentReceiver::at_hand(const Content& content) {
   return *std::move(found);
 }
 
-Status ContentReceiver::on_piece(ByteView payload) {
+Result<std::uint64_t> ContentReceiver::on_piece(ByteView payload) {
   DROVER_TRY(const ReceivedPiece piece, parse_content_piece(contents_.all, payload));
   const auto found = incoming_.find(piece.index);
   if (found == incoming_.end()) return malformed("content: data received for a complete file");
@@ -155,7 +166,8 @@ Status ContentReceiver::on_piece(ByteView payload) {
   }
   DROVER_CHECK(incoming.filling->write(piece.offset, piece.data));
   incoming.taken += piece.data.size();
-  return incoming.taken == size ? finish(piece.index) : Status{};
+  if (incoming.taken == size) DROVER_CHECK(finish(piece.index));
+  return piece.data.size();
 }
 
 Status ContentReceiver::finish(std::uint32_t index) {

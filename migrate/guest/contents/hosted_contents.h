@@ -36,13 +36,15 @@ class ContentReceiver {
   /// To be called before `on_offer`, so that bodies that arrive together share one transfer: waits
   /// for those of the contents that are on their way for another one.
   void await_others(const ContentOffer& offer, const MayWait& may_wait);
-  /// Between the two: takes the large ones that the store lacks from another node, as far as that
+  /// Between the two: takes what the store lacks from the node's own files, where they are equal.
+  void take_own_copies(const ContentOffer& offer, const MayWait& may_wait);
+  /// After that: takes the large ones that the store lacks from another node, as far as that
   /// has them. After an error, too, the rest is wanted from the sender. A ticket is good for one
   /// connection, so `dial` is empty once it has been used.
   using DialLender = std::function<Result<SecureChannel>(std::chrono::milliseconds patience)>;
   Status borrow(const ContentOffer& offer, DialLender& dial, const MayWait& may_wait);
-  /// A piece of what is wanted.
-  Status on_piece(ByteView payload);
+  /// A piece of what is wanted. Gives its size.
+  Result<std::uint64_t> on_piece(ByteView payload);
   /// Whether the content is here, whole and verified. One that changed while it was being sent
   /// is not; home offers it again.
   bool usable(std::uint32_t index) const;

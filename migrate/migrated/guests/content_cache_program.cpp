@@ -34,7 +34,7 @@ Status ContentKeeper::start() {
   if (now < not_before_) return try_again("contentd exited a moment ago");
   not_before_ = now + kPause;
   const DaemonSettings& s = context_.settings;
-  DROVER_TRY(keeper_, spawn_content_keeper(s.spawn, s.cache_dir, s.cache_bytes));
+  DROVER_TRY(keeper_, spawn_content_keeper(s.spawn, s.cache_dir, s.cache_bytes, s.use_own_files));
   children_.expect(keeper_->pid, [this](int) {
     log_warn("content cache: contentd has exited; it will be restarted for the next guest");
     keeper_.reset();

@@ -135,27 +135,12 @@ void RemotePlaces::finish(Request& request, Result<PlaceChannel> channel) {
   request.ready(std::move(request.place));
 }
 
-/// Gives RemotePlace::lender. The lender is not waited for: it may be gone.
+/// Gives RemotePlace::lender.
 std::string RemotePlaces::arrange_loan(const Request& request) {
   const Job& job = *request.job;
   if (request.is_hop || request.replay_bytes || request.place.protocol < kFirstWithSharing)
     return {};
-  const auto node =
-      lenders_.lender_for(job.uid, job.command, request.node, EventLoop::Clock::now());
-  const Member* const member = node ? context_.membership->active(*node) : nullptr;
-  if (member == nullptr || !check_move_target(context_, *node)) return {};
-  HopOrder lender{format_data_address(member->addresses.front()),
-                  random_ticket(),
-                  {},
-                  job.epoch,
-                  request.place.protocol};
-  if (getentropy(lender.key.data(), lender.key.size()) != 0) return {};
-  peer::PeerMessage message;
-  message.mutable_lend()->set_uid(job.uid);
-  message.mutable_lend()->set_ticket(to_field(lender.ticket));
-  message.mutable_lend()->set_key(to_field(lender.key));
-  questions_.tell(*node, std::move(message));
-  return to_field(lender.encode());
+  return loans_.arrange({job.uid, job.command, request.node, job.epoch, request.place.protocol});
 }
 
 /// False if it has been given up while one of its steps was under way.

@@ -10,7 +10,7 @@
 #include <vector>
 
 #include "migrate/migrated/jobs/jobs.h"
-#include "migrate/migrated/moves/lender_tree.h"
+#include "migrate/migrated/moves/loan_broker.h"
 #include "migrate/migrated/moves/place_handshake.h"
 #include "migrate/migrated/peers/questions.h"
 #include "migrate/move_reason.h"
@@ -84,7 +84,7 @@ class RemotePlaces {
   JobRegistry& jobs_;
   PlaceHandshake& handshake_;
   Questions& questions_;
-  LenderTree lenders_;
+  LoanBroker loans_{context_, questions_};
   std::set<std::string> take_at_exec_;
   std::map<std::string, RequestPtr> requests_;  // by job
   std::vector<RequestPtr> waiting_;

@@ -123,6 +123,7 @@ Options daemon_options() {
                           "freezable-guests",
                           "cache-dir",
                           "cache-size-mb",
+                          "use-own-files",
                           "spool-dir",
                           "spool-size-mb",
                           "log-level",
@@ -186,6 +187,7 @@ Result<DaemonSettings> daemon_settings(const Options& options) {
   s.freezable_guests =
       options.given("freezable-guests") ? options.yes("freezable-guests") : runs_in_xen_domu();
   s.cache_dir = options.text("cache-dir");
+  s.use_own_files = options.yes("use-own-files");
   s.cache_bytes = static_cast<std::uint64_t>(options.number("cache-size-mb")) << 20;
   s.spool_dir = options.given("spool-dir") ? options.text("spool-dir") : s.state_dir + "/spool";
   s.spool_bytes = static_cast<std::uint64_t>(options.number("spool-size-mb")) << 20;

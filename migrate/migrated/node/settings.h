@@ -57,6 +57,7 @@ struct DaemonSettings {
   bool freezable_guests = false;
   std::string cache_dir;
   std::uint64_t cache_bytes = 0;
+  bool use_own_files = false;
   std::string spool_dir;
   std::uint64_t spool_bytes = 0;
   std::string no_spool_why;  ///< empty if there is a spool

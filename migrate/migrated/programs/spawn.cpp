@@ -323,10 +323,12 @@ Result<Spawned> spawn_task_host(const SpawnSettings& settings,
   return start(launch);
 }
 
-Result<Spawned> spawn_taskd(const SpawnSettings& settings, const std::string& run_dir) {
+Result<Spawned> spawn_taskd(const SpawnSettings& settings, const std::string& run_dir,
+                            const std::string& state_dir) {
   Launch launch = launch_of(settings, "taskd");
   launch.join = deputy_join_files(::getpid());
   launch.arguments.push_back(run_dir);
+  launch.arguments.push_back(state_dir);
   launch.take_identity = [] { return Status{}; };
   return start(launch);
 }
@@ -350,20 +352,22 @@ Status make_deputies_file(const SpawnSettings& settings, const std::string& path
   return {};
 }
 
-Result<Spawned> spawn_content_lender(const SpawnSettings& settings, uid_t uid) {
+Result<Spawned> spawn_content_lender(const SpawnSettings& settings, uid_t uid, bool may_compress) {
   Launch launch = launch_of(settings, "contentd");
   launch.arguments.emplace_back("--lend");
+  if (may_compress) launch.arguments.emplace_back("--compress");
   launch.take_identity = [uid] { return become({uid, uid}); };
   return start(launch, SpawnWait::kNone);
 }
 
 Result<Spawned> spawn_content_keeper(const SpawnSettings& settings, const std::string& directory,
-                                     std::uint64_t limit_bytes) {
+                                     std::uint64_t limit_bytes, bool offers_own_files) {
   DROVER_TRY(const Ids user, deputy_ids(settings));
   DROVER_CHECK(make_directory_of(user, directory));  // it may have been removed meanwhile
   Launch launch = launch_of(settings, "contentd");
   launch.arguments.push_back(directory);
   launch.arguments.push_back(std::to_string(limit_bytes));
+  if (offers_own_files) launch.arguments.emplace_back("--own-files");
   launch.take_identity = [user] { return become(user); };
   return start(launch);
 }

@@ -57,7 +57,8 @@ Result<Spawned> spawn_task_host(const SpawnSettings& settings,
                                 const std::vector<std::string>& join);
 
 /// Starts `taskd RUN_DIR` as root, in the deputies' control group.
-Result<Spawned> spawn_taskd(const SpawnSettings& settings, const std::string& run_dir);
+Result<Spawned> spawn_taskd(const SpawnSettings& settings, const std::string& run_dir,
+                            const std::string& state_dir);
 
 /// Starts `checkpointer` as root. It becomes the job's user by itself: before the exec that user
 /// could stop it, with our descriptors open and us waiting.
@@ -73,8 +74,8 @@ Status make_deputies_file(const SpawnSettings& settings, const std::string& path
 /// Starts `contentd`, the keeper of the content cache, as settings.deputy_user and without any
 /// capability.
 Result<Spawned> spawn_content_keeper(const SpawnSettings& settings, const std::string& directory,
-                                     std::uint64_t limit_bytes);
+                                     std::uint64_t limit_bytes, bool offers_own_files);
 /// Starts `contentd --lend` under a throwaway uid, which owns nothing.
-Result<Spawned> spawn_content_lender(const SpawnSettings& settings, uid_t uid);
+Result<Spawned> spawn_content_lender(const SpawnSettings& settings, uid_t uid, bool may_compress);
 
 }  // namespace drover

@@ -13,11 +13,13 @@
 namespace drover {
 
 JobTasks::JobTasks(NodeContext& context, Children& children, JobRegistry& jobs,
-                   DescendantWatch& descendants, PlaceHandshake& handshake, Journal& journal)
+                   DescendantWatch& descendants, PlaceHandshake& handshake, Questions& questions,
+                   Journal& journal)
     : context_(context),
       jobs_(jobs),
       descendants_(descendants),
       handshake_(handshake),
+      loans_(context, questions),
       running_(jobs, journal),
       taskd_(context, children,
              {.told = [this](const tasks::control::Event& event) { take(event); },
@@ -171,6 +173,7 @@ void JobTasks::open_channel(const tasks::control::WantChannel& wanted) {
     channel.set_request(wanted.request());
     if (place) {
       channel.set_key(place->key);
+      channel.set_lender(loans_.arrange({wanted.uid(), "", wanted.node(), 1, kFirstWithTasks}));
       return taskd_.send(order, std::move(place->socket));
     }
     channel.set_error(place.error().message());

@@ -10,6 +10,7 @@
 
 #include "migrate/migrated/jobs/awaited_jobs.h"
 #include "migrate/migrated/jobs/descendant_watch.h"
+#include "migrate/migrated/moves/loan_broker.h"
 #include "migrate/migrated/moves/place_handshake.h"
 #include "migrate/migrated/tasks/running_tasks.h"
 #include "migrate/migrated/tasks/taskd_link.h"
@@ -20,7 +21,8 @@ class JobTasks {
  public:
   /// All outlive this.
   JobTasks(NodeContext& context, Children& children, JobRegistry& jobs,
-           DescendantWatch& descendants, PlaceHandshake& handshake, Journal& journal);
+           DescendantWatch& descendants, PlaceHandshake& handshake, Questions& questions,
+           Journal& journal);
   JobTasks(const JobTasks&) = delete;
   JobTasks& operator=(const JobTasks&) = delete;
 
@@ -74,6 +76,7 @@ class JobTasks {
   JobRegistry& jobs_;
   DescendantWatch& descendants_;
   PlaceHandshake& handshake_;
+  LoanBroker loans_;
   RunningTasks running_;
   TaskdLink taskd_;
   EventLoop::Hold restart_;

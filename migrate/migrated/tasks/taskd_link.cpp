@@ -11,7 +11,8 @@
 namespace drover {
 
 Status TaskdLink::start() {
-  DROVER_TRY(Spawned spawned, spawn_taskd(context_.settings.spawn, context_.settings.run_dir));
+  DROVER_TRY(Spawned spawned, spawn_taskd(context_.settings.spawn, context_.settings.run_dir,
+                                          context_.settings.state_dir));
   DROVER_TRY(watch_, context_.loop.watch(spawned.socket.fd(), EPOLLIN, [this](std::uint32_t ready) {
     if ((ready & EPOLLOUT) != 0) flush();
     catch_up();

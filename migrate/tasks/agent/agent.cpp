@@ -25,6 +25,7 @@ wire::Outcome summary_of(const wire::Outcome& outcome) {
   summary.set_wait_status(outcome.wait_status());
   summary.set_cpu_ns(outcome.cpu_ns());
   summary.set_bytes(outcome.bytes());
+  summary.set_round_trips(outcome.round_trips());
   summary.set_signals(outcome.signals());
   return summary;
 }
@@ -71,6 +72,7 @@ wire::Outcome Agent::serve(LocalSocket& holder, wire::AgentOrder& order, std::ve
                      running.error().message());
   wire::Outcome outcome = await_outcome(holder, *running);
   const wire::Log& log = running->task->log;
+  if (!outcome.has_discard()) history_.note(UseHistory::Keys::of(order), log);
   // A failure on stale facts says nothing about the program.
   if (!outcome.has_discard() && outcome.wait_status() != 0) check(log, *streams, outcome);
   if (outcome.has_discard()) return summary_of(outcome);
@@ -92,17 +94,13 @@ wire::Outcome Agent::serve(LocalSocket& holder, wire::AgentOrder& order, std::ve
 Result<Agent::Running> Agent::send(LocalSocket& holder, const wire::AgentOrder& order) {
   std::unique_lock nodes(nodes_mutex_);
   Node& node = nodes_[order.node()];
-  if (histories_.size() >= kMostHistories && !histories_.contains(order.job_nodes()))
-    histories_.clear();
-  auto& known = histories_[order.job_nodes()];
-  const auto history = known ? known : known = std::make_shared<QuestionHistory>();
   nodes.unlock();
   const std::uint64_t failures = node.failures;
   std::unique_lock turn(node.connecting, std::defer_lock);
   while (!turn.try_lock_until(std::chrono::system_clock::now() + std::chrono::milliseconds(100)))
     if (pollfd wait{holder.fd(), POLLIN, 0}; ::poll(&wait, 1, 0) > 0) return interrupted_start();
   if (node.failures != failures) return *node.error;
-  if (auto task = node.link ? node.link->start(order.start(), history) : nullptr)
+  if (auto task = node.link ? node.link->start(order) : nullptr)
     return Running{node.link, std::move(task)};
   const auto link = connect(holder);
   if (!link) {
@@ -112,8 +110,8 @@ Result<Agent::Running> Agent::send(LocalSocket& holder, const wire::AgentOrder& 
   }
   nodes.lock();
   node.link = *link;
-  if (auto task = node.link->start(order.start(), history))
-    return Running{node.link, std::move(task)};
+  nodes.unlock();
+  if (auto task = node.link->start(order)) return Running{node.link, std::move(task)};
   return unreachable("its node has hung up");
 }
 
@@ -127,8 +125,13 @@ Result<std::shared_ptr<NodeLink>> Agent::connect(LocalSocket& holder) {
   if (!answer || fds.empty()) return interrupted_start();
   DROVER_TRY(auto channel,
              Link::handshake(std::move(fds[0]), ChannelRole::kDialler, answer->channel_key()));
-  auto link = std::make_shared<NodeLink>(std::move(channel), files_, hints_);
-  if (!links_.start([link] { link->run(); })) return Error{EAGAIN, "start a thread"};
+  auto link =
+      std::make_shared<NodeLink>(std::move(channel), answer->lender(), files_, hints_, history_);
+  if (!links_.start([this, link] {
+        link->run();
+        history_.save();
+      }))
+    return Error{EAGAIN, "start a thread"};
   return link;
 }
 
@@ -154,7 +157,7 @@ wire::Outcome Agent::await_outcome(LocalSocket& holder, const Running& running) 
 
 /// This and the next put a discard into `outcome`.
 void Agent::check(const wire::Log& log, const InheritedStreams& streams, wire::Outcome& outcome) {
-  const std::lock_guard lock(commit_mutex_);
+  const CommitTurns::Turn turn(turns_, log);
   CommitClock clock(last_file_time_ns_);
   Commit commit(log, outcome, streams, clock);
   if (const MaybeDiscard discard = commit.check()) *outcome.mutable_discard() = *discard;
@@ -163,13 +166,14 @@ void Agent::check(const wire::Log& log, const InheritedStreams& streams, wire::O
 
 Status Agent::commit(const wire::Log& log, const InheritedStreams& streams,
                      wire::Outcome& outcome) {
-  std::unique_lock lock(commit_mutex_);
+  std::optional<CommitTurns::Turn> turn(std::in_place, turns_, log);
   CommitClock clock(last_file_time_ns_);
   Commit commit(log, outcome, streams, clock);
+  commit.step_aside_by([&](const auto& wait) { return turn->step_aside(wait); });
   DROVER_TRY(const MaybeDiscard discard, commit.run());
   if (discard) *outcome.mutable_discard() = *discard;
   send_hints(commit.stale_paths());
-  lock.unlock();
+  turn.reset();
   CommitClock::await(clock.due_ns());
   return {};
 }

@@ -2,6 +2,7 @@
 // that user's rights and no others.
 #pragma once
 
+#include "migrate/tasks/agent/commit_turns.h"
 #include "migrate/tasks/agent/inherited_streams.h"
 #include "migrate/tasks/agent/node_link.h"
 #include "migrate/tasks/threads.h"
@@ -10,12 +11,13 @@ namespace drover::tasks {
 
 class Agent {
  public:
+  /// `history`: as for UseHistory.
+  explicit Agent(OwnedFd history) : history_(std::move(history)) {}
+
   /// Until taskd hangs up, and the commits that have begun are complete.
   void run(LocalSocket taskd);
 
  private:
-  static constexpr std::size_t kMostHistories = 8;
-
   struct Node {
     std::timed_mutex connecting;
     std::shared_ptr<NodeLink> link;  // under nodes_mutex_
@@ -38,12 +40,11 @@ class Agent {
 
   ChangeHints hints_;
   FileServer files_{hints_};
-  std::mutex nodes_mutex_;  // for the next two
+  UseHistory history_;
+  std::mutex nodes_mutex_;  // for the next
   std::map<std::string, Node> nodes_;
-  /// By AgentOrder::job_nodes: a node is sent only what a job that may use it has read.
-  std::map<std::string, std::shared_ptr<QuestionHistory>> histories_;
-  std::mutex commit_mutex_;  // for the user's files, and the next
-  std::int64_t last_file_time_ns_ = 0;
+  CommitTurns turns_;
+  std::int64_t last_file_time_ns_ = 0;  // for who has the turn
   DetachedThreads tasks_, links_;
 };
 

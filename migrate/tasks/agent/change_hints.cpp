@@ -29,6 +29,24 @@ bool ChangeHints::watch_directory(const std::string& path) {
   return watch(path);
 }
 
+bool ChangeHints::watch_new_names(Node node, const std::string& directory) {
+  const std::lock_guard lock(mutex_);
+  Told& told = told_[node];
+  if (told.directories.size() >= kMostNames || !watch(directory)) return false;
+  told.directories.insert(directory + "/");
+  return true;
+}
+
+bool ChangeHints::knows_name(Node node, const std::string& path) {
+  const std::lock_guard lock(mutex_);
+  return told_[node].names.contains(path);
+}
+
+bool ChangeHints::knows_names(Node node, const std::string& directory) {
+  const std::lock_guard lock(mutex_);
+  return told_[node].directories.contains(directory + "/");
+}
+
 void ChangeHints::add_stale(const std::string& path) {
   const std::lock_guard lock(mutex_);
   for (auto& [node, told] : told_) told.add_stale(path);
@@ -38,7 +56,7 @@ std::optional<wire::Stale> ChangeHints::take(Node node) {
   const std::lock_guard lock(mutex_);
   read_events();
   Told& told = told_[node];
-  if (told.stale.paths().empty() && !told.stale.all()) return std::nullopt;
+  if (!told.has_news()) return std::nullopt;
   told.stale_bytes = 0;
   return std::exchange(told.stale, {});
 }
@@ -53,6 +71,10 @@ void ChangeHints::Told::add_stale(const std::string& path) {
   stale.add_paths(path);
   stale_bytes += path.size() + 1;
   if (stale_bytes > kMostStaleBytes) forget_all();
+}
+
+bool ChangeHints::Told::has_news() const {
+  return !stale.paths().empty() || stale.all() || !stale.busy_directories().empty();
 }
 
 void ChangeHints::Told::forget_all() {
@@ -88,6 +110,7 @@ void ChangeHints::read_events() {
       if (watched == directories_.end()) continue;
       const std::string path =
           watched->second + (event.len > 0 ? "/" + std::string(event.name) : "");
+      if ((event.mask & (IN_CREATE | IN_MOVED_TO)) != 0) note_new_name(watched->second, path);
       note_change(path);
       if ((event.mask & kEntryEvents) != 0) note_change(watched->second);
       if ((event.mask & (kEntryEvents | IN_IGNORED)) != 0) note_new_tree(path);
@@ -100,6 +123,19 @@ void ChangeHints::note_change(const std::string& path) {
     if (told.names.erase(path) > 0) told.add_stale(path);
 }
 
+/// A directory such as /tmp may get names faster than they are worth telling.
+void ChangeHints::note_new_name(const std::string& directory, const std::string& path) {
+  for (auto& [node, told] : told_) {
+    const auto known = told.directories.find(directory + "/");
+    if (known == told.directories.end() || told.names.contains(path)) continue;
+    told.add_stale(path);
+    if (told.stale_bytes < kMostStaleBytes / 4) continue;
+    told.stale.add_busy_directories(directory);
+    told.stale_bytes += directory.size() + 1;
+    told.directories.erase(known);
+  }
+}
+
 /// If that was a watched directory, the paths below it now lead elsewhere.
 void ChangeHints::note_new_tree(const std::string& path) {
   const std::string prefix = path + "/";
@@ -110,7 +146,11 @@ void ChangeHints::note_new_tree(const std::string& path) {
     directories_.erase(at->second);
   }
   if (watches_.size() == before) return;
-  for (auto& [node, told] : told_) told.add_stale(prefix);
+  for (auto& [node, told] : told_) {
+    erase_with_prefix(told.directories, prefix);
+    erase_with_prefix(told.names, prefix);
+    told.add_stale(prefix);
+  }
 }
 
 }  // namespace drover::tasks

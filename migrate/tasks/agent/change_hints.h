@@ -23,6 +23,12 @@ class ChangeHints {
   bool watch_name(Node node, const std::string& path);
   /// Likewise for the times and entries of a directory whose name is watched.
   bool watch_directory(const std::string& path);
+  /// To be called before the node is told which names a directory has, so that it hears of new
+  /// ones.
+  bool watch_new_names(Node node, const std::string& directory);
+  /// Whether the node has been told that, and not of a change since.
+  bool knows_name(Node node, const std::string& path);
+  bool knows_names(Node node, const std::string& directory);
   /// A check has found it changed.
   void add_stale(const std::string& path);
   /// What has changed until now; nothing if nothing has.
@@ -32,16 +38,19 @@ class ChangeHints {
  private:
   struct Told {
     std::set<std::string> names;
+    std::set<std::string> directories;  // each ends with a slash
     wire::Stale stale;
     std::size_t stale_bytes = 0;
 
     void add_stale(const std::string& path);
+    bool has_news() const;
     void forget_all();
   };
 
   bool watch(const std::string& directory);
   void read_events();
   void note_change(const std::string& path);
+  void note_new_name(const std::string& directory, const std::string& path);
   void note_new_tree(const std::string& path);
 
   std::mutex mutex_;

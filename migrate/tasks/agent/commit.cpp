@@ -85,8 +85,6 @@ bool change_name(const Effect& effect, CommitClock& clock) {
       return ::rmdir(path) == 0;
     case Effect::CHMOD:
       return ::chmod(path, effect.number()) == 0;
-    case Effect::SYNC:
-      return ::fsync(open_exactly(effect.path(), O_RDONLY).get()) == 0;
     case Effect::SET_TIMES:
       return ::utimensat(AT_FDCWD, path, clock.times_of(effect).data(), AT_SYMLINK_NOFOLLOW) == 0;
     default:
@@ -254,6 +252,7 @@ int Commit::end_of_call(int index) const {
 Status Commit::apply(int index, int end) {
   const Effect& effect = log_.effects(end - 1);
   const bool is_stream = effect.kind() == Effect::OUTPUT;
+  if (effect.kind() == Effect::SYNC) DROVER_CHECK(sync(index));
   if (!is_stream && !is_about_file(effect)) return apply_to_name(effect);
   File* const file = is_stream ? nullptr : &files_.at(effect.file());
   if (!is_stream && !apply_to_file(log_.effects(index), *file)) return errno_error(file->path);
@@ -263,6 +262,34 @@ Status Commit::apply(int index, int end) {
   if (!is_stream && &effect == file->last && ::close(file->fd.release()) < 0)
     return errno_error(file->path);
   return {};
+}
+
+Status Commit::sync(int index) {
+  const Effect& effect = log_.effects(index);
+  const File* const file = is_about_file(effect) ? &files_.at(effect.file()) : nullptr;
+  const OwnedFd named = file == nullptr ? open_exactly(effect.path(), O_RDONLY) : OwnedFd();
+  const auto wait = [fd = file != nullptr ? file->fd.get() : named.get()] {
+    return ::fsync(fd) == 0;
+  };
+  if (may_step_aside(index) ? step_aside_(wait) : wait()) return {};
+  return errno_error(file != nullptr ? file->path : effect.path());
+}
+
+/// Not if another commit could take what this one has checked and still needs: its input, the
+/// place of its output, or room on the disk.
+bool Commit::may_step_aside(int index) const {
+  constexpr std::size_t kMostBytesLeft = 64 << 10;
+  constexpr int kMostEffectsLeft = 256;
+  if (!step_aside_ || outcome_.measured() != 0 || streams_.is_input_taken(outcome_) ||
+      log_.effects_size() - index > kMostEffectsLeft)
+    return false;
+  std::size_t bytes = 0;
+  for (; index < log_.effects_size(); ++index) {
+    const Effect& effect = log_.effects(index);
+    bytes += effect.kind() == Effect::ALLOCATE ? effect.number() : effect.data().size();
+    if (effect.is_offset_told() || bytes > kMostBytesLeft) return false;
+  }
+  return true;
 }
 
 Status Commit::apply_to_name(const Effect& effect) {
@@ -297,7 +324,7 @@ bool Commit::apply_to_file(const Effect& effect, File& file) {
       return ::fallocate(fd, 0, 0, size) == 0 ||
              (errno == EOPNOTSUPP && ::ftruncate(fd, size) == 0);
     case Effect::SYNC:
-      return ::fsync(fd) == 0;
+      return true;
     default:
       if (std::exchange(file.appends, effect.appends()) != effect.appends() &&
           ::fcntl(fd, F_SETFL, file.appends ? O_APPEND : 0) < 0)

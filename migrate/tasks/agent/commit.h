@@ -2,6 +2,7 @@
 // (docs/tasks.md, "The commit"). The caller lets only one run at a time, and has a umask of 0.
 #pragma once
 
+#include <functional>
 #include <map>
 #include <set>
 
@@ -20,6 +21,10 @@ class Commit {
   Commit(const wire::Log& log, const wire::Outcome& outcome, const InheritedStreams& streams,
          CommitClock& clock)
       : log_(log), outcome_(outcome), streams_(streams), clock_(clock) {}
+
+  /// Has a wait for the disk made while other commits run.
+  using StepAside = std::function<bool(const std::function<bool()>& wait)>;
+  void step_aside_by(StepAside step_aside) { step_aside_ = std::move(step_aside); }
 
   /// A discard has left no effect. An error, which names the file, has left some.
   Result<MaybeDiscard> run();
@@ -45,6 +50,8 @@ class Commit {
   const wire::Fact* overtaken_before(int index);
   int end_of_call(int index) const;
   Status apply(int index, int end);
+  Status sync(int index);
+  bool may_step_aside(int index) const;
   Status apply_to_name(const wire::Effect& effect);
   static bool apply_to_file(const wire::Effect& effect, File& file);
   Status write(int fd, const std::string& name, int index, int end) const;
@@ -54,6 +61,7 @@ class Commit {
   const wire::Outcome& outcome_;
   const InheritedStreams& streams_;
   CommitClock& clock_;
+  StepAside step_aside_;
   std::set<std::string> claimed_, unreleased_;
   FactCheck check_{log_, claimed_};
   std::map<std::uint64_t, File> files_;

@@ -10,6 +10,7 @@
 
 #include "common/clock.h"
 #include "common/text.h"
+#include "migrate/contentd/system_files.h"
 #include "migrate/shared_file_systems.h"
 #include "migrate/tasks/agent/local_files.h"
 #include "migrate/tasks/stamps.h"
@@ -94,6 +95,11 @@ Status answer_file_system(const std::string& path, wire::Answer& answer) {
   return {};
 }
 
+void put_error(const Error& error, wire::Answer& answer) {
+  answer.clear_data();
+  answer.set_error(error.code != 0 ? error.code : EIO);
+}
+
 }  // namespace
 
 FileServer::FileServer(ChangeHints& hints) : hints_(hints) {
@@ -102,6 +108,7 @@ FileServer::FileServer(ChangeHints& hints) : hints_(hints) {
 
 wire::Answer FileServer::answer(ChangeHints::Node node, const wire::Question& question) const {
   wire::Answer answer;
+  std::uint64_t hashed_bytes = 0;
   const Status answered = [&]() -> Status {
     if (!is_valid_path(question.path())) return Error{EINVAL, "path"};
     switch (question.kind()) {
@@ -113,13 +120,23 @@ wire::Answer FileServer::answer(ChangeHints::Node node, const wire::Question& qu
         return answer_kernel_file(question.path(), answer);
       case wire::Question::FILE_SYSTEM:
         return answer_file_system(question.path(), answer);
+      case wire::Question::NAMES:
+        return tell_names(node, question.path(), answer);
+      case wire::Question::PART:
+        return read(question, Giving::kCheaper, answer, hashed_bytes);
       default:
-        return read(question, answer);
+        return read(question, Giving::kData, answer, hashed_bytes);
     }
   }();
-  if (answered) return answer;
-  answer.clear_data();
-  answer.set_error(answered.error().code != 0 ? answered.error().code : EIO);
+  if (!answered) put_error(answered.error(), answer);
+  return answer;
+}
+
+wire::Answer FileServer::key_of_part(const wire::Question& question,
+                                     std::uint64_t& hashed_bytes) const {
+  wire::Answer answer;
+  const Status answered = read(question, Giving::kKey, answer, hashed_bytes);
+  if (!answered) put_error(answered.error(), answer);
   return answer;
 }
 
@@ -159,30 +176,59 @@ Status FileServer::look_up(ChangeHints::Node node, const std::string& path,
   return is_kernels ? Status{} : add_attributes(path.empty() ? "/" : path, answer);
 }
 
-// A key costs a second round trip if the node lacks the part.
-Status FileServer::read(const wire::Question& question, wire::Answer& answer) const {
-  constexpr off_t kWorthCachingBytes = 64 << 10;
-  const OwnedFd file = open_exactly(question.path(), O_RDONLY);
+// A file system that ignores case or hides names finds more than it lists. The check before the
+// commit notices that.
+Status FileServer::tell_names(ChangeHints::Node node, const std::string& path,
+                              wire::Answer& answer) const {
+  const OwnedFd directory = open_exactly(path, O_PATH | O_DIRECTORY);
+  struct statfs system {};
+  if (::fstatfs(directory.get(), &system) < 0 ||
+      std::ranges::count(kLocalFileSystems, system.f_type) == 0 ||
+      ::faccessat(directory.get(), "", R_OK | X_OK, AT_EMPTY_PATH | AT_EACCESS) < 0 ||
+      !hints_.watch_new_names(node, path))
+    return Error{EOPNOTSUPP, path};
+  DROVER_TRY(const auto entries, list_directory(path));
+  for (const wire::Entry& entry : entries) answer.add_names(name_hash(entry.name()));
+  return {};
+}
+
+// A key costs a second round trip if the node lacks the part, and hashing costs more than sending
+// once. So it is given for what the node is likely to have.
+Status FileServer::read(const wire::Question& question, Giving giving, wire::Answer& answer,
+                        std::uint64_t& hashed_bytes) const {
+  constexpr off_t kWorthRoundTripBytes = 32 << 10;
+  const std::string& path = question.path();
+  const OwnedFd file = open_exactly(path, O_RDONLY);
   struct stat status {};
   const auto is_as_asked = [&] {
     return ::fstat(file.get(), &status) == 0 && S_ISREG(status.st_mode) &&
            status_stamp(status) == question.stamp();
   };
-  if (!file) return errno_error(question.path());
-  if (!is_as_asked()) return Error{ESTALE, question.path()};
+  if (!file) return errno_error(path);
+  if (!is_as_asked()) return Error{ESTALE, path};
   const FilePart part = FilePart::of(status, question.part() * kPartBytes, kPartBytes);
   std::optional<PartDigest> digest = digests_.find(part);
   answer.set_is_settled(digest || digests_.watch(file, part));
-  // Hashing costs more than sending once.
-  answer.set_is_software(is_software(question.path(), status));
-  const bool gives_key = question.kind() == wire::Question::PART && answer.is_settled() &&
-                         answer.is_software() && status.st_size >= kWorthCachingBytes;
+  const bool is_likely_there =
+      digest || is_system_path(path) || (answer.is_settled() && is_software(path, status));
+  const bool gives_key = giving == Giving::kKey || (giving == Giving::kCheaper && is_likely_there &&
+                                                    status.st_size >= kWorthRoundTripBytes);
+  std::unique_lock turn(hashing_[(status.st_ino + question.part()) % hashing_.size()],
+                        std::defer_lock);
+  if (gives_key && !digest && answer.is_settled()) {
+    turn.lock();
+    digest = digests_.find(part);
+  }
   if (!gives_key || !digest) {
     DROVER_TRY(*answer.mutable_data(), read_part(file, question.part(), status.st_size));
-    if (!is_as_asked()) return Error{ESTALE, question.path()};
+    if (!is_as_asked()) return Error{ESTALE, path};
   }
   if (!gives_key) return {};
-  if (!digest) digests_.remember(part, *(digest = {sha256(as_bytes(answer.data()))}));
+  if (!digest) {
+    digest = {sha256(as_bytes(answer.data()))};
+    hashed_bytes += answer.data().size();
+    if (answer.is_settled()) digests_.remember(part, *digest);
+  }
   answer.clear_data();
   answer.set_key(packed(digest->key));
   return {};

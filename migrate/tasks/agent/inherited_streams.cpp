@@ -211,6 +211,16 @@ MaybeDiscard InheritedStreams::check(const wire::Log& log, const wire::Outcome& 
   return std::nullopt;
 }
 
+bool InheritedStreams::is_input_taken(const wire::Outcome& outcome) const {
+  for (int i = 0; i < start_->streams_size(); ++i) {
+    const Stream& stream = start_->streams(i);
+    if ((stream.kind() == Stream::BY_NAME || stream.kind() == Stream::INPUT_PIPE) &&
+        outcome.positions(i) != stream.offset())
+      return true;
+  }
+  return false;
+}
+
 Status InheritedStreams::consume_input(const wire::Outcome& outcome) const {
   for (int i = 0; i < start_->streams_size(); ++i) {
     const Stream& stream = start_->streams(i);

@@ -18,6 +18,8 @@ class InheritedStreams {
   /// files is still so, and its other output is still read.
   MaybeDiscard check(const wire::Log& log, const wire::Outcome& outcome) const;
   Status consume_input(const wire::Outcome& outcome) const;
+  /// Whether that has anything to do.
+  bool is_input_taken(const wire::Outcome& outcome) const;
 
   const wire::Stream& stream(std::uint64_t index) const {
     return start_->streams(static_cast<int>(index));

@@ -1,20 +1,8 @@
 #include "migrate/tasks/agent/node_link.h"
 
 #include "common/clock.h"
-#include "migrate/tasks/stamps.h"
 
 namespace drover::tasks {
-namespace {
-
-/// Whether a node can keep the answer until it is needed. No file of data is read unasked.
-bool may_be_foreseen(const wire::Question& question, const wire::Answer& answer) {
-  if (question.kind() == wire::Question::NAME)
-    return answer.is_watched() && (answer.error() == 0 || answer.error() == ENOENT);
-  return question.kind() == wire::Question::PART && answer.error() == 0 && answer.is_settled() &&
-         answer.is_software();
-}
-
-}  // namespace
 
 bool SentTask::add(wire::Log& piece) {
   const std::uint64_t entries =
@@ -38,13 +26,19 @@ void SentTask::end(wire::Outcome outcome) {
   news.put(std::move(message));
 }
 
-NodeLink::NodeLink(SecureChannel channel, const FileServer& files, ChangeHints& hints)
-    : link_(std::move(channel)), files_(files), hints_(hints) {
+NodeLink::NodeLink(SecureChannel channel, const std::string& lender, const FileServer& files,
+                   ChangeHints& hints, UseHistory& history)
+    : link_(std::move(channel), Link::End::kHome),
+      files_(files),
+      hints_(hints),
+      foresight_(files, hints, history, id(),
+                 [this](const auto& message) { link_.send(message); }) {
   wire::ToHost message;
   wire::Hello& hello = *message.mutable_hello();
   hello.mutable_groups()->Resize(::getgroups(0, nullptr), 0);
   hello.mutable_groups()->Truncate(
       std::max(::getgroups(hello.groups_size(), hello.mutable_groups()->mutable_data()), 0));
+  hello.set_lender(lender);
   hello.set_monotonic_ns(now_ns(CLOCK_MONOTONIC));
   hello.set_boottime_ns(now_ns(CLOCK_BOOTTIME));
   link_.send(message);
@@ -60,18 +54,21 @@ void NodeLink::run() {
     task->end(discarded(wire::NODE, why));
 }
 
-std::shared_ptr<SentTask> NodeLink::start(const wire::Start& start,
-                                          const std::shared_ptr<QuestionHistory>& history) {
+// What has changed is told before what is foreseen, which it would else take away again.
+std::shared_ptr<SentTask> NodeLink::start(const wire::AgentOrder& order) {
   auto task = std::make_shared<SentTask>();
-  const std::lock_guard lock(mutex_);
+  std::unique_lock lock(mutex_);
   if (!link_.is_open() || task->news.fd() < 0) return nullptr;
-  history_ = last_number_ == 0 || history_ == history ? history : nullptr;
   tasks_[task->number = ++last_number_] = task;
   idle_ = {};
   send_stale();
+  lock.unlock();
+  foresight_.prepare(UseHistory::Keys::of(order));
+  lock.lock();
+  if (!link_.is_open()) hints_.remove(id());
   wire::ToHost message;
   message.set_number(task->number);
-  (*message.mutable_start() = start).set_now_ns(now_ns(CLOCK_REALTIME));
+  (*message.mutable_start() = order.start()).set_now_ns(now_ns(CLOCK_REALTIME));
   link_.send(message);
   return task;
 }
@@ -114,27 +111,9 @@ Status NodeLink::take(ByteView bytes) {
 
 void NodeLink::answer(std::uint64_t number, const wire::Question& question) {
   wire::ToHost reply;
-  const wire::Answer& answer = *reply.mutable_answer() = files_.answer(id(), question);
-  const bool is_of_software = answer.is_software() || is_within(question.path(), "/usr");
-  std::unique_lock lock(mutex_);
-  const std::shared_ptr<QuestionHistory> history = history_;
-  lock.unlock();
-  const auto expected = history && may_be_foreseen(question, answer)
-                            ? history->take(question, is_of_software, covered_)
-                            : std::vector<wire::Question>();
-  std::size_t bytes = 0;
-  for (const wire::Question& next : expected) {
-    wire::Foreseen foreseen;
-    *foreseen.mutable_question() = next;
-    if (!may_be_foreseen(next, *foreseen.mutable_answer() = files_.answer(id(), next))) continue;
-    bytes += foreseen.ByteSizeLong();
-    *reply.add_foreseen() = std::move(foreseen);
-    if (bytes < kPartBytes) continue;
-    wire::ToHost piece;
-    piece.mutable_foreseen()->Swap(reply.mutable_foreseen());
-    link_.send(piece);
-    bytes = 0;
-  }
+  wire::Answer& answer = *reply.mutable_answer() = files_.answer(id(), question);
+  if (question.kind() == wire::Question::PART) answer.set_is_link_slow(link_.is_slow());
+  foresight_.follow(question, answer);
   reply.set_number(number);
   link_.send(reply);
 }

@@ -3,8 +3,7 @@
 
 #include <memory>
 
-#include "migrate/tasks/agent/file_server.h"
-#include "migrate/tasks/agent/question_history.h"
+#include "migrate/tasks/agent/foresight.h"
 #include "migrate/tasks/link.h"
 
 namespace drover::tasks {
@@ -40,15 +39,16 @@ class NodeLink {
   /// Without tasks. The host is a guest on its node, and takes up room there.
   static constexpr std::chrono::seconds kIdleLife{10};
 
-  NodeLink(SecureChannel channel, const FileServer& files, ChangeHints& hints);
+  /// `lender`: as in Hello.
+  NodeLink(SecureChannel channel, const std::string& lender, const FileServer& files,
+           ChangeHints& hints, UseHistory& history);
 
   /// In a thread of its own, until the link ends. Its tasks are then discarded.
   void run();
   void close(const std::string& why) { link_.close(refusal(why)); }
 
-  /// Null if the link has ended. `history`: of the jobs that may use the same nodes as the task's.
-  std::shared_ptr<SentTask> start(const wire::Start& start,
-                                  const std::shared_ptr<QuestionHistory>& history);
+  /// Null if the link has ended.
+  std::shared_ptr<SentTask> start(const wire::AgentOrder& order);
   void pass_on(const SentTask& task, wire::ToHost message);
   void abandon(const SentTask& task);
   /// Tells the node what has changed.
@@ -64,10 +64,8 @@ class NodeLink {
   Link link_;
   const FileServer& files_;
   ChangeHints& hints_;
-  QuestionHistory::Covered covered_;  // for the receiving thread
-  std::mutex mutex_;                  // for the rest
-  /// Null once its tasks have had different ones, since a question does not tell whose it is.
-  std::shared_ptr<QuestionHistory> history_;
+  Foresight foresight_;
+  std::mutex mutex_;  // for the rest
   std::map<std::uint64_t, std::shared_ptr<SentTask>> tasks_;
   std::uint64_t last_number_ = 0;
   std::chrono::seconds idle_{0};

@@ -1,5 +1,6 @@
 // task-agent: serves the tasks of one user. Started by taskd, as root, with its socket as
-// descriptor 3; not by people.
+// descriptor 3 and its user's history as 4; not by people.
+#include <fcntl.h>
 #include <grp.h>
 
 #include <csignal>
@@ -22,6 +23,8 @@ int main(int argc, char** argv) {
         << "task-agent: internal program, started by taskd as: task-agent UID GID [GROUP...]\n";
     return 2;
   }
+  constexpr int kHistory = tasks::UseHistory::kDescriptor;
+  OwnedFd history(::fcntl(kHistory, F_GETFD) < 0 ? -1 : kHistory);
   log_init("task-agent", LogLevel::kInfo);
   sigset_t all;  // a commit is not to be cut short
   ::sigfillset(&all);
@@ -34,5 +37,5 @@ int main(int argc, char** argv) {
     return 1;
   }
   constexpr int kTaskd = 3;
-  tasks::Agent().run(LocalSocket(OwnedFd(kTaskd)));
+  tasks::Agent(std::move(history)).run(LocalSocket(OwnedFd(kTaskd)));
 }

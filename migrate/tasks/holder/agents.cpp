@@ -5,8 +5,10 @@
 #include <spawn.h>
 #include <sys/wait.h>
 
+#include "common/durable_file.h"
 #include "common/text.h"
 #include "migrate/tasks/agent/local_files.h"
+#include "migrate/tasks/agent/use_history.h"
 #include "migrate/tasks/stamps.h"
 
 namespace drover::tasks {
@@ -56,10 +58,13 @@ Result<LocalSocket> Agents::spawn(const std::vector<id_t>& ids) {
   for (const id_t id : ids) words.push_back(std::to_string(id));
   const std::string program =
       std::string(directory_of(link_target(AT_FDCWD, "/proc/self/exe"))) + "/" + words[0];
+  const OwnedFd history = open_history(ids[0]);
   posix_spawn_file_actions_t actions;
   ::posix_spawn_file_actions_init(&actions);
   ::posix_spawn_file_actions_adddup2(&actions, ends.second.fd(), kItsSocket);
-  ::posix_spawn_file_actions_addclosefrom_np(&actions, kItsSocket + 1);
+  if (history) ::posix_spawn_file_actions_adddup2(&actions, history.get(), UseHistory::kDescriptor);
+  ::posix_spawn_file_actions_addclosefrom_np(&actions,
+                                             (history ? UseHistory::kDescriptor : kItsSocket) + 1);
   pid_t pid = 0;
   const int error =
       ::posix_spawn(&pid, program.c_str(), &actions, nullptr, exec_pointers(words).data(), environ);
@@ -67,6 +72,14 @@ Result<LocalSocket> Agents::spawn(const std::vector<id_t>& ids) {
   if (error != 0) return Error{error, program};
   children_.push_back(pid);
   return std::move(ends.first);
+}
+
+/// Not valid if that fails: the agent then remembers nothing beyond its life.
+OwnedFd Agents::open_history(uid_t uid) const {
+  const std::string directory = state_dir_ + "/task-uses";
+  if (state_dir_.empty() || !make_private_directory(directory)) return {};
+  return OwnedFd(::open((directory + "/" + std::to_string(uid)).c_str(),
+                        O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC, S_IRUSR | S_IWUSR));
 }
 
 }  // namespace drover::tasks

@@ -14,6 +14,9 @@ class Agents {
   /// After its last task has begun. It knows the digests of the programs that the user runs.
   static constexpr std::chrono::minutes kLife{10};
 
+  /// `state_dir`: for what the agents remember; empty for nowhere.
+  explicit Agents(std::string state_dir) : state_dir_(std::move(state_dir)) {}
+
   /// Gives the socket on which the agent speaks about that task.
   Result<LocalSocket> hand_over(const Description& task);
   /// Those to all nodes if it is empty.
@@ -29,8 +32,10 @@ class Agents {
 
   Result<std::shared_ptr<LocalSocket>> socket_of(const std::vector<id_t>& ids);
   Result<LocalSocket> spawn(const std::vector<id_t>& ids);
+  OwnedFd open_history(uid_t uid) const;
 
-  std::mutex mutex_;
+  const std::string state_dir_;
+  std::mutex mutex_;  // for the rest
   std::map<std::vector<id_t>, Agent> agents_;
   std::vector<pid_t> children_;
 };

@@ -113,6 +113,7 @@ Status HeldTask::describe() {
   DROVER_TRY(description_, describe_process(process_.process(), candidate_.job->uid()));
   std::string& nodes = *description_.order.mutable_job_nodes() = candidate_.job->run_on();
   for (const std::string& node : candidate_.job->only_nodes()) nodes += " " + node;
+  description_.order.set_kind(kind_->program);
   start().set_is_recipe(is_recipe_);
   if (is_recipe_) *start().mutable_build_tool() = executable_of(candidate_.parent);
   return {};
@@ -318,7 +319,7 @@ void HeldTask::report(const std::string& node, const wire::Outcome* outcome) con
   task.set_command(candidate_.command);
   task.set_node(node);
   if (outcome != nullptr) {
-    std::string words = "committed";
+    std::string words = fmt::format("committed after {} round trips", outcome->round_trips());
     task.set_state(control::Task::COMMITTED);
     if (!outcome->failure().empty()) {
       task.set_state(control::Task::FAILED);

@@ -13,7 +13,8 @@
 namespace drover::tasks {
 
 struct Holding {
-  explicit Holding(LocalSocket socket) : migrated(std::move(socket)) {}
+  Holding(LocalSocket socket, std::string state_dir)
+      : migrated(std::move(socket)), agents(std::move(state_dir)) {}
 
   LocalSocket migrated;  ///< any thread sends
   Agents agents;

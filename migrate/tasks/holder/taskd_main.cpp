@@ -52,14 +52,15 @@ void pass_channel(Holding& holding, const control::Channel& channel,
   if (!agent) return;
   wire::ToAgent message;
   fds.empty() ? message.set_channel_error(channel.error()) : message.set_channel_key(channel.key());
+  message.set_lender(channel.lender());
   const int socket = fds.empty() ? -1 : fds[0].get();
   static_cast<void>(
       agent->send(encode_message(message), {&socket, fds.empty() ? 0U : 1U}, kNoWait));
 }
 
-Status serve(LocalSocket migrated, const std::string& run_dir) {
+Status serve(LocalSocket migrated, const std::string& run_dir, const std::string& state_dir) {
   DROVER_TRY(auto events, ProcessEvents::open());
-  Holding holding(std::move(migrated));
+  Holding holding(std::move(migrated), state_dir);
   ExecCatcher catcher(holding, std::move(events));
   bool knows_nodes = false;
   for (auto tended = Clock::now();;) {
@@ -90,8 +91,8 @@ Status serve(LocalSocket migrated, const std::string& run_dir) {
 int main(int argc, char** argv) {
   using namespace drover;
   if (answer_version("taskd", argc, argv)) return 0;
-  if (argc != 2) {
-    std::cerr << "taskd: internal program, started by migrated as: taskd RUN-DIR\n";
+  if (argc != 2 && argc != 3) {
+    std::cerr << "taskd: internal program, started by migrated as: taskd RUN-DIR [STATE-DIR]\n";
     return 2;
   }
   log_init("taskd", LogLevel::kInfo);
@@ -100,7 +101,8 @@ int main(int argc, char** argv) {
   take_daemon_priority();
   tasks::allow_many_descriptors();
   constexpr int kMigratedSocket = 3;
-  const Status served = tasks::serve(LocalSocket(OwnedFd(kMigratedSocket)), argv[1]);
+  const Status served =
+      tasks::serve(LocalSocket(OwnedFd(kMigratedSocket)), argv[1], argc == 3 ? argv[2] : "");
   if (!served) log_warn("no tasks: {}", served.error().message());
   return served ? 0 : 1;
 }

@@ -128,6 +128,10 @@ void Facts::add_facts_of(const Lookup& lookup, wire::Log& log) {
   wire::Fact& fact = *log.add_facts() = fact_of(lookup);
   fact.set_is_changeable(lookup.is_changeable);
   fact.set_is_changed(log_.has_touched(home.path()));
+  if (const Inode* const found = lookup.found) {
+    fact.mutable_read_parts()->Assign(found->use.parts.begin(), found->use.parts.end());
+    fact.set_is_listed(found->is_listed);
+  }
   if (fact.kind() == wire::Fact::REPLACEABLE || !is_checked_again(lookup)) return;
   fact.set_effects_before(lookup.used_at);
   const Inode* const file = lookup.found;

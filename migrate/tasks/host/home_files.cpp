@@ -1,43 +1,29 @@
 #include "migrate/tasks/host/home_files.h"
 
+#include <algorithm>
+
 #include "migrate/tasks/stamps.h"
 
 namespace drover::tasks {
-namespace {
 
-template <class Value>
-void erase_with_prefix(std::map<std::string, Value>& map, const std::string& prefix) {
-  for (auto at = map.lower_bound(prefix); at != map.end() && at->first.starts_with(prefix);)
-    at = map.erase(at);
-}
-
-}  // namespace
+HomeFile::HomeFile(HomeFiles& files, std::string path)
+    : files_(files),
+      path_(std::move(path)),
+      parts_(files.supply_, path_, status_,
+             [this](std::size_t bytes) { files_.count(*this, bytes); }) {}
 
 std::uint64_t HomeFile::stamp() const { return status_stamp(status_, name_.data()); }
 
 Result<std::string> HomeFile::read(std::uint64_t offset, std::uint64_t size, Use& use) {
-  const auto end = static_cast<std::uint64_t>(status_.st_size);
-  if (offset >= end || size == 0) return std::string();
-  std::string bytes(std::min(size, end - offset), '\0');
-  const std::lock_guard lock(mutex_);
-  for (std::uint64_t part = offset / kPartBytes; part * kPartBytes < offset + bytes.size(); ++part)
-    DROVER_CHECK(need_part(part, use));
-  if (::pread(content_.get(), bytes.data(), bytes.size(), offset) != std::ssize(bytes))
-    return errno_error("read a cached file");
+  auto bytes = parts_.read(offset, size, use);
+  if (!bytes) forget();
   return bytes;
 }
 
-// Of a large library, a program that merely loads it touches a few pages.
 const OwnedFd* HomeFile::whole(Use& use) {
-  constexpr unsigned kUsersInDemand = 3, kShareInDemand = 4;
-  const std::lock_guard lock(mutex_);
-  const std::uint64_t parts = (status_.st_size + kPartBytes - 1) / kPartBytes;
-  if (++users_ < kUsersInDemand || parts_.size() * kShareInDemand < parts) return nullptr;
-  for (std::uint64_t part = 0; part < parts; ++part)
-    if (!need_part(part, use)) return nullptr;
-  if (sealed_) return &sealed_;
-  auto sealed = seal_memory_file(OwnedFd(::dup(content_.get())));
-  return sealed ? &(sealed_ = *std::move(sealed)) : nullptr;
+  const auto content = parts_.whole(use);
+  if (!content) forget();
+  return content ? *content : nullptr;
 }
 
 Result<std::shared_ptr<const wire::Answer>> HomeFile::list() {
@@ -77,119 +63,90 @@ Status HomeFile::look_up() {
   return {};
 }
 
-Result<wire::Answer> HomeFile::ask(wire::Question::Kind kind, std::uint64_t part) {
-  wire::Question question;
-  question.set_kind(kind);
-  question.set_path(path_);
-  question.set_stamp(stamp());
-  question.set_part(part);
-  DROVER_TRY(wire::Answer answer, files_.ask(question));
+Result<wire::Answer> HomeFile::ask(wire::Question::Kind kind) {
+  wire::Answer answer = files_.answers_.ask(question_about(kind, path_, stamp()));
   if (answer.error() == 0 || (kind == wire::Question::NAME && answer.error() == ENOENT))
     return answer;
-  wire::Stale stale;
-  stale.add_paths(path_);
-  files_.forget(stale);
+  forget();
   return Error{answer.error(), path_};
 }
 
-Status HomeFile::need_part(std::uint64_t part, Use& use) {
-  if (!parts_.contains(part)) {
-    if (!content_) {
-      DROVER_TRY(content_, make_memory_file(status_.st_size));
-      ++files_.contents_;
-    }
-    DROVER_TRY(const wire::Answer answer, fetch_part(part, use));
-    const std::string& data = answer.data();
-    if (data.size() != std::min(kPartBytes, status_.st_size - part * kPartBytes))
-      return Error{ESTALE, path_};
-    if (::pwrite(content_.get(), data.data(), data.size(), part * kPartBytes) != std::ssize(data))
-      return errno_error("cache " + path_);
-    files_.content_bytes_ += data.size();
-    parts_[part] = answer.is_settled() ? std::nullopt : std::optional(checksum(data));
-  }
-  if (const auto sum = parts_[part]) use.unsettled_parts[part] = *sum;
-  return {};
-}
-
-Result<wire::Answer> HomeFile::fetch_part(std::uint64_t part, Use& use) {
-  DROVER_TRY(wire::Answer answer, ask(wire::Question::PART, part));
-  if (!answer.key().empty()) {
-    const auto key = unpacked<ContentKey>(answer.key());
-    if (auto data = files_.load(key)) {
-      answer.set_data(*std::move(data));
-      return answer;
-    }
-    DROVER_TRY(answer, ask(wire::Question::PART_DATA, part));
-    files_.keep(key, answer.data());
-  }
-  use.fetched_bytes += answer.data().size();
-  return answer;
+void HomeFile::forget() {
+  wire::Stale stale;
+  stale.add_paths(path_);
+  files_.forget(stale);
 }
 
 // The entry is there while home is asked, so that others wait for the same answer, and word of a
 // change that crosses the answer finds something to remove.
 Result<std::shared_ptr<HomeFile>> HomeFiles::find(const std::string& path) {
   std::unique_lock lock(mutex_);
-  if (names_.size() > kMostNames || contents_ > kMostContents || content_bytes_ > kMostContentBytes)
-    clear();
+  make_room();
+  const auto known = names_.find(path);
+  if (known != names_.end() && known->second->is_known_ && !known->second->name().is_watched())
+    drop(known, std::next(known));
   std::shared_ptr<HomeFile>& entry = names_[path];
-  if (!entry || (entry->is_known_ && !entry->name().is_watched()))
-    entry = std::make_shared<HomeFile>(*this, path);
+  if (!entry) entry = std::make_shared<HomeFile>(*this, path);
+  entry->used_at_ = ++uses_;
   std::shared_ptr<HomeFile> file = entry;
   lock.unlock();
   DROVER_CHECK(file->look_up());
   return file;
 }
 
-void HomeFiles::learn(wire::Foreseen foreseen) {
-  const std::lock_guard lock(mutex_);
-  if (foreseen_bytes_ > kMostForeseenBytes) foreseen_.clear();
-  if (foreseen_.empty()) foreseen_bytes_ = 0;
-  foreseen_bytes_ += foreseen.ByteSizeLong() + sizeof foreseen;
-  foreseen_[key_of(foreseen.question())] = std::move(*foreseen.mutable_answer());
+void HomeFiles::prefetch(const wire::Question& part) {
+  supply_.await_room_ahead();
+  const auto file = find(part.path());
+  if (file && S_ISREG((*file)->status().st_mode) && (*file)->stamp() == part.stamp())
+    (*file)->parts_.prefetch(part.part());
 }
 
 void HomeFiles::forget(const wire::Stale& stale) {
   const std::lock_guard lock(mutex_);
-  if (stale.all()) clear();
+  answers_.forget(stale);
+  if (stale.all()) drop(names_.begin(), names_.end());
   for (const std::string& path : stale.paths()) {
-    names_.erase(path);
-    if (path.ends_with('/')) erase_with_prefix(names_, path);
-    erase_with_prefix(foreseen_, path.ends_with('/') ? path : path + '\0');
+    const auto [from, to] =
+        path.ends_with('/') ? with_prefix(names_, path) : names_.equal_range(path);
+    drop(from, to);
   }
 }
 
-Result<wire::Answer> HomeFiles::ask(const wire::Question& question) {
-  std::unique_lock lock(mutex_);
-  if (auto known = foreseen_.extract(key_of(question))) return std::move(known.mapped());
-  lock.unlock();
-  return ask_(question);
+void HomeFiles::count(HomeFile& file, std::size_t bytes) {
+  const std::lock_guard lock(mutex_);
+  if (file.is_dropped_) return;
+  if (file.content_bytes_ == 0) ++contents_;
+  file.content_bytes_ += bytes;
+  content_bytes_ += bytes;
 }
 
-std::optional<std::string> HomeFiles::load(const ContentKey& key) {
-  const std::lock_guard lock(store_mutex_);
-  if (store_ == nullptr) return std::nullopt;
-  const auto file = store_->find(Sharing::kPrivate, key);
-  if (!file || !*file) return std::nullopt;
-  std::string data(kPartBytes, '\0');
-  data.resize(std::max<ssize_t>(::pread((*file)->get(), data.data(), data.size(), 0), 0));
-  return data;
+/// Tasks that use them keep them.
+void HomeFiles::drop(Names::iterator from, Names::iterator to) {
+  for (; from != to; from = names_.erase(from)) {
+    HomeFile& file = *from->second;
+    file.is_dropped_ = true;
+    if (file.content_bytes_ > 0) --contents_;
+    content_bytes_ -= file.content_bytes_;
+  }
 }
 
-// What the cache does not take, its client would hold in memory for good.
-void HomeFiles::keep(const ContentKey& key, const std::string& data) {
-  const std::lock_guard lock(store_mutex_);
-  if (store_ == nullptr || is_store_full_) return;
-  const auto filling = store_->fill(Sharing::kPrivate, key, data.size());
-  if (!filling || !(*filling)->write(0, as_bytes(data))) return;
-  const auto kept = (*filling)->finish();
-  is_store_full_ = kept && is_memory_file(*kept);
-}
-
-void HomeFiles::clear() {
-  names_.clear();
-  foreseen_.clear();
-  contents_ = content_bytes_ = 0;
+// A quarter at a time, so that the names are seldom sorted.
+void HomeFiles::make_room() {
+  if (names_.size() <= limits_.names && contents_ <= limits_.contents &&
+      content_bytes_ <= limits_.content_bytes)
+    return;
+  const auto is_over = [](std::uint64_t held, std::uint64_t most) {
+    return held > most - most / 4;
+  };
+  std::vector<Names::iterator> by_age;
+  for (auto at = names_.begin(); at != names_.end(); ++at) by_age.push_back(at);
+  std::ranges::sort(by_age, {}, [](Names::iterator at) { return at->second->used_at_; });
+  for (const Names::iterator at : by_age) {
+    const bool has_too_much =
+        is_over(contents_, limits_.contents) || is_over(content_bytes_, limits_.content_bytes);
+    if (is_over(names_.size(), limits_.names) || (has_too_much && at->second->content_bytes_ > 0))
+      drop(at, std::next(at));
+  }
 }
 
 }  // namespace drover::tasks

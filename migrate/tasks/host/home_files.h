@@ -8,8 +8,7 @@
 #include <memory>
 #include <mutex>
 
-#include "migrate/contentd/content_store.h"
-#include "migrate/tasks/task.h"
+#include "migrate/tasks/host/file_parts.h"
 
 namespace drover::tasks {
 
@@ -18,21 +17,16 @@ class HomeFiles;
 /// One name, as it was at one time, and what has been fetched of its content.
 class HomeFile {
  public:
-  HomeFile(HomeFiles& files, std::string path) : files_(files), path_(std::move(path)) {}
+  HomeFile(HomeFiles& files, std::string path);
 
   const std::string& path() const { return path_; }
   const wire::Answer& name() const { return name_; }
   const struct stat& status() const { return status_; }
   std::uint64_t stamp() const;
 
-  /// What one task has been given of the content.
-  struct Use {
-    std::map<std::uint64_t, std::uint64_t> unsettled_parts;  ///< their checksums
-    std::uint64_t fetched_bytes = 0;
-  };
-  /// Less at the end of the file. ESTALE if that has changed.
+  /// These are as in FileParts.
+  using Use = FileParts::Use;
   Result<std::string> read(std::uint64_t offset, std::uint64_t size, Use& use);
-  /// All of the content as a sealed memory file, once it is in demand; else null.
   const OwnedFd* whole(Use& use);
 
   /// Of a directory. A settled one is kept.
@@ -45,60 +39,60 @@ class HomeFile {
  private:
   friend class HomeFiles;
   Status look_up();
-  Result<wire::Answer> ask(wire::Question::Kind kind, std::uint64_t part = 0);
-  Status need_part(std::uint64_t part, Use& use);
-  Result<wire::Answer> fetch_part(std::uint64_t part, Use& use);
+  Result<wire::Answer> ask(wire::Question::Kind kind);
+  void forget();
 
   HomeFiles& files_;
   const std::string path_;
-  std::mutex mutex_;
   std::atomic<bool> is_known_ = false;
   wire::Answer name_;
   struct stat status_ {};
-  OwnedFd content_, sealed_;
-  std::map<std::uint64_t, std::optional<std::uint64_t>> parts_;  // a checksum if it is unsettled
-  unsigned users_ = 0;
+  FileParts parts_;
+  std::mutex mutex_;  // for the first look, and the next two
   std::shared_ptr<const wire::Answer> listing_;
   std::optional<std::string> constant_;  // of the kernel: content, or struct statfs of a directory
+  // These are under the mutex of `files_`.
+  std::uint64_t used_at_ = 0, content_bytes_ = 0;
+  bool is_dropped_ = false;
 };
 
 class HomeFiles {
  public:
-  /// Beyond any of these all is forgotten.
-  static constexpr std::size_t kMostNames = 200'000;
-  static constexpr std::size_t kMostContents = 8000;
-  static constexpr std::size_t kMostContentBytes = 768 << 20;
-  /// Of answers that have come unasked and are not used yet. Beyond, those are forgotten.
-  static constexpr std::size_t kMostForeseenBytes = 64 << 20;
+  /// Beyond any of these, what has gone unused for longest is forgotten.
+  struct Limits {
+    std::size_t names = 200'000, contents = 8000, content_bytes = 768 << 20;
+  };
 
-  using Ask = std::function<Result<wire::Answer>(const wire::Question&)>;
   /// `store`: for contents that outlast this program, or null.
-  HomeFiles(Ask ask, ContentStore* store) : ask_(std::move(ask)), store_(store) {}
+  HomeFiles(HomeAnswers::Post post, ContentStore* store, const Limits& limits)
+      : answers_(std::move(post)), supply_(answers_, store), limits_(limits) {}
 
   /// Also of a name that is missing.
   Result<std::shared_ptr<HomeFile>> find(const std::string& path);
-  /// Keeps the answer for when it is asked. Waits for no question.
-  void learn(wire::Foreseen foreseen);
-  /// A path that ends with a slash stands for all below it.
+  /// Has a part come that a task is about to read. Waits only while the link is full.
+  void prefetch(const wire::Question& part);
+  /// These two are as in HomeAnswers, and wait for no question.
+  void learn(wire::Foreseen foreseen) { answers_.learn(std::move(foreseen)); }
   void forget(const wire::Stale& stale);
+
+  PartBorrower& borrower() { return supply_.borrower(); }
   std::uint64_t content_bytes() const { return content_bytes_; }
 
  private:
   friend class HomeFile;
-  Result<wire::Answer> ask(const wire::Question& question);
-  std::optional<std::string> load(const ContentKey& key);
-  void keep(const ContentKey& key, const std::string& data);
-  void clear();
+  using Names = std::map<std::string, std::shared_ptr<HomeFile>>;
 
-  Ask ask_;
-  std::mutex mutex_;
-  std::map<std::string, std::shared_ptr<HomeFile>> names_;
-  std::map<std::string, wire::Answer> foreseen_;  // by key_of
-  std::size_t foreseen_bytes_ = 0;                // since it was last empty
-  std::atomic<std::uint64_t> contents_ = 0, content_bytes_ = 0;
-  std::mutex store_mutex_;
-  ContentStore* store_;
-  bool is_store_full_ = false;
+  void count(HomeFile& file, std::size_t bytes);
+  void drop(Names::iterator from, Names::iterator to);
+  void make_room();
+
+  HomeAnswers answers_;
+  PartSupply supply_;
+  const Limits limits_;
+  std::mutex mutex_;  // for the rest
+  Names names_;
+  std::uint64_t uses_ = 0, contents_ = 0;
+  std::atomic<std::uint64_t> content_bytes_ = 0;
 };
 
 }  // namespace drover::tasks

@@ -40,6 +40,7 @@ wire::Outcome HostedTask::run(wire::Log& log) {
   }
   outcome.set_cpu_ns(std::max<std::uint64_t>(outcome.cpu_ns(), contact_.cpu_ns));
   outcome.set_bytes(view_.fetched_bytes() + written);
+  outcome.set_round_trips(HomeAnswers::round_trips());
   return outcome;
 }
 

@@ -28,11 +28,10 @@ Status run_server(Launcher launcher) {
   std::optional<CacheClient> cache;
   if (fds.size() > 2) cache.emplace(LocalSocket(std::move(fds[2])));
   DROVER_TRY(auto channel, Link::handshake(std::move(fds[0]), ChannelRole::kAcceptor, body.key()));
-  TaskHost host(std::move(channel), launcher, ids,
+  TaskHost host(std::move(channel), ControlLine(std::move(control)), launcher, ids,
                 is_same_processor(at_home, CpuidTable::own()) ? "" : body.cpuid(),
                 cache ? &*cache : nullptr);
-  ControlLine migrated(std::move(control));
-  const Error end = host.run(migrated);
+  const Error end = host.run();
   if (end.kind == ErrorKind::kMalformed) log_warn("{}: {}", body.home(), end.message());
   ::_exit(0);
 }

@@ -3,25 +3,33 @@
 #include <algorithm>
 
 #include "common/clock.h"
+#include "migrate/guest/link/hop_channel.h"
 #include "migrate/guest_status.h"
 #include "migrate/order.pb.h"
 
 namespace drover::tasks {
 
-TaskHost::TaskHost(SecureChannel channel, Launcher& launcher, const TaskIds& ids, std::string cpuid,
-                   ContentStore* store)
-    : link_(std::move(channel)),
-      files_(std::bind_front(&TaskHost::ask, this), store),
+TaskHost::TaskHost(SecureChannel channel, ControlLine migrated, Launcher& launcher,
+                   const TaskIds& ids, std::string cpuid, ContentStore* store)
+    : link_(std::move(channel), Link::End::kNode),
+      migrated_(std::move(migrated)),
+      files_(std::bind_front(&TaskHost::post, this), store, {}),
       hosting_{files_, launcher, ids, std::move(cpuid)} {}
 
-Error TaskHost::run(ControlLine& migrated) {
-  return link_.run(std::bind_front(&TaskHost::take, this), [&] { report(migrated); });
+Error TaskHost::run() {
+  return link_.run(std::bind_front(&TaskHost::take, this), [this] { report(); });
 }
 
 Status TaskHost::take(ByteView bytes) {
   DROVER_TRY(auto message, decode_message<wire::ToHost>(bytes, "home"));
   if (message.has_hello()) return greet(message.hello());
-  for (wire::Foreseen& foreseen : *message.mutable_foreseen()) files_.learn(std::move(foreseen));
+  for (wire::Foreseen& foreseen : *message.mutable_foreseen()) {
+    if (foreseen.is_expected() && expected_.size() < kMostExpectedParts)
+      expected_.push_back(foreseen.question());
+    files_.learn(std::move(foreseen));
+  }
+  if (message.has_answer())
+    return take_answer(message.number(), std::move(*message.mutable_answer()));
   if (message.has_stale()) files_.forget(message.stale());
   const std::lock_guard lock(mutex_);
   if (message.has_stale())
@@ -30,10 +38,7 @@ Status TaskHost::take(ByteView bytes) {
   if (message.has_start()) {
     if (!is_greeted_ || task != tasks_.end()) return malformed("unexpected task");
     start(message.number(), message.start());
-  } else if (message.has_answer()) {
-    auto question = questions_.extract(message.number());
-    if (!question) return malformed("unexpected answer");
-    question.mapped().set_value(std::move(*message.mutable_answer()));
+    prefetch_expected();
   } else if ((message.has_signal() || message.has_abandon() || message.has_most_cpu_ns()) &&
              task != tasks_.end()) {
     task->second.orders.put(std::move(message));
@@ -46,6 +51,12 @@ Status TaskHost::greet(const wire::Hello& hello) {
   TaskSurroundings surroundings;
   if (std::exchange(is_greeted_, true) || hello.groups_size() > std::ssize(surroundings.groups))
     return malformed("unexpected greeting");
+  if (!hello.lender().empty()) {
+    constexpr std::chrono::milliseconds kToConnect{1000};
+    DROVER_TRY(const HopOrder lender, HopOrder::decode(as_bytes(hello.lender())));
+    files_.borrower().reach_lender_by(
+        [this, lender] { return dial_lender(migrated_, lender, kToConnect); });
+  }
   surroundings.group_count = hello.groups_size();
   std::ranges::copy(hello.groups(), surroundings.groups.begin());
   DROVER_TRY(surroundings.clocks, ClockOffsets::own());
@@ -105,18 +116,35 @@ void TaskHost::send_result(std::uint64_t number, wire::Log& log, const wire::Out
   link_.send(message);
 }
 
-Result<wire::Answer> TaskHost::ask(const wire::Question& question) {
+void TaskHost::post(const wire::Question& question, HomeAnswers::Take take) {
   wire::ToHome message;
   *message.mutable_question() = question;
   std::unique_lock lock(mutex_);
   message.set_number(++last_question_);
-  std::future<wire::Answer> answer = questions_[last_question_].get_future();
+  questions_[last_question_] = std::move(take);
   lock.unlock();
   link_.send(message);
-  return answer.get();
 }
 
-void TaskHost::report(ControlLine& migrated) {
+Status TaskHost::take_answer(std::uint64_t number, wire::Answer answer) {
+  std::unique_lock lock(mutex_);
+  auto question = questions_.extract(number);
+  lock.unlock();
+  if (!question) return malformed("unexpected answer");
+  question.mapped()(std::move(answer));
+  return {};
+}
+
+void TaskHost::prefetch_expected() {
+  for (wire::Question& part : std::exchange(expected_, {})) {
+    prefetcher_.add([this, part = std::move(part)] {
+      if (const std::lock_guard lock(mutex_); tasks_.empty()) return;
+      files_.prefetch(part);
+    });
+  }
+}
+
+void TaskHost::report() {
   order::GuestEvent event;
   order::GuestState& state = *event.mutable_state();
   state.set_state(std::string(guest_status_word(GuestStatus::kRunning)));
@@ -127,7 +155,7 @@ void TaskHost::report(ControlLine& migrated) {
     state.set_cpu_ns(state.cpu_ns() + task.cpu_ns);
     state.set_rss_bytes(state.rss_bytes() + task.memory_bytes);
   }
-  migrated.say_again(event);
+  migrated_.say_again(event);
 }
 
 }  // namespace drover::tasks

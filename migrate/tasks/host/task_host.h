@@ -1,8 +1,6 @@
 // The server of task-host: runs the tasks of one user of one home, for as long as its link lasts.
 #pragma once
 
-#include <future>
-
 #include "migrate/control_line.h"
 #include "migrate/tasks/host/hosted_task.h"
 #include "migrate/tasks/link.h"
@@ -13,30 +11,37 @@ namespace drover::tasks {
 class TaskHost {
  public:
   static constexpr std::size_t kMostTasks = 2048;
+  /// Further ones are fetched when they are read.
+  static constexpr std::size_t kMostExpectedParts = 20'000;
 
   /// `cpuid`: as in ToInit. `store` may be null.
-  TaskHost(SecureChannel channel, Launcher& launcher, const TaskIds& ids, std::string cpuid,
-           ContentStore* store);
+  TaskHost(SecureChannel channel, ControlLine migrated, Launcher& launcher, const TaskIds& ids,
+           std::string cpuid, ContentStore* store);
 
   /// Says why it has ended. Threads may be left, so the program has to exit without destroying it.
-  Error run(ControlLine& migrated);
+  Error run();
 
  private:
   Status take(ByteView bytes);
   Status greet(const wire::Hello& hello);
   void start(std::uint64_t number, const wire::Start& start);
   void send_result(std::uint64_t number, wire::Log& log, const wire::Outcome& outcome);
-  Result<wire::Answer> ask(const wire::Question& question);
-  void report(ControlLine& migrated);
+  void post(const wire::Question& question, HomeAnswers::Take take);
+  Status take_answer(std::uint64_t number, wire::Answer answer);
+  void prefetch_expected();
+  void report();
 
   Link link_;
+  ControlLine migrated_;
   HomeFiles files_;
   Hosting hosting_;
   bool is_greeted_ = false;
   DetachedThreads threads_;
-  std::mutex mutex_;
+  std::vector<wire::Question> expected_;  // parts for the next task; the receiving thread's
+  WorkQueue prefetcher_{kMostExpectedParts};
+  std::mutex mutex_;  // for the rest
   std::map<std::uint64_t, TaskContact> tasks_;
-  std::map<std::uint64_t, std::promise<wire::Answer>> questions_;
+  std::map<std::uint64_t, HomeAnswers::Take> questions_;
   std::uint64_t last_question_ = 0;
   std::uint64_t ended_cpu_ns_ = 0;
 };

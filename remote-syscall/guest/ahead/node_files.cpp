@@ -33,6 +33,8 @@ ShortAnswer NodeFiles::open(const std::shared_ptr<HeldAnswer>& held, bool close_
   File file;
   if (answer.digest && !answer.content) {
     file.cached = contents_.find(*answer.digest);
+    if (!file.cached && !held->lacks_content)
+      file.cached = contents_.find_own(*answer.digest, answer.lookup.path, answer.content_size);
     held->lacks_content = !file.cached;
     if (held->lacks_content) return std::nullopt;
   } else if (answer.digest && !std::exchange(held->was_stored, true)) {

@@ -75,10 +75,10 @@ class WriteCollector final : public Shortcut {
   bool uses_locks_ = false;
   std::vector<Buffer> buffers_;
   Bytes batch_;
-  WriteHead last_;                       // of the batch, unless that is empty
-  std::size_t last_at_ = 0;              // where it stands there
-  std::optional<Credit> closed_;  // after the batch
-  std::set<std::int32_t> openers_;       // threads whose credit for a new file would still hold
+  WriteHead last_;                  // of the batch, unless that is empty
+  std::size_t last_at_ = 0;         // where it stands there
+  std::optional<Credit> closed_;    // after the batch
+  std::set<std::int32_t> openers_;  // threads whose credit for a new file would still hold
   std::uint64_t batches_sent_ = 0;
   std::optional<Clock::time_point> due_;
   Clock::time_point latest_due_;

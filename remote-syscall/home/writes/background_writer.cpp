@@ -29,7 +29,7 @@ bool enlarge_pipe(int fd) { return fcntl(fd, F_SETPIPE_SZ, 2L * fcntl(fd, F_GETP
 std::int64_t mtime_of(const WriteTarget& target) {
   struct stat status {};
   fstat(target.duplicate.get(), &status);
-  return in_ns(status.st_mtim);
+  return drover::in_ns(status.st_mtim);
 }
 
 /// Leaves in a write what is behind the bytes that are `done`. The file's offset is moved to where

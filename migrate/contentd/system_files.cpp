@@ -1,0 +1,53 @@
+#include "migrate/contentd/system_files.h"
+
+#include <fcntl.h>
+#include <linux/openat2.h>
+#include <sys/stat.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+#include <algorithm>
+
+#include "common/foreign_address.h"
+#include "common/keepalive.h"
+
+namespace drover {
+
+OwnedFd open_system_file(const std::string& path) {
+  if (!is_system_path(path) || path.find('\0') != std::string::npos) return {};
+  const OwnedFd top(open(std::string(kSystemDirectory).c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC));
+  const open_how how{.flags = O_RDONLY | O_NONBLOCK | O_NOCTTY | O_CLOEXEC,
+                     .mode = 0,
+                     .resolve = RESOLVE_BENEATH | RESOLVE_NO_SYMLINKS | RESOLVE_NO_XDEV};
+  OwnedFd file(static_cast<int>(
+      syscall(SYS_openat2, top.get(), path.c_str() + kSystemDirectory.size(), &how, sizeof how)));
+  struct stat status {};
+  const bool is_public =
+      fstat(file.get(), &status) == 0 && S_ISREG(status.st_mode) && (status.st_mode & S_IROTH) != 0;
+  return is_public ? std::move(file) : OwnedFd();
+}
+
+OwnedFd take_own_copy(ContentStore& store, Sharing sharing, const ContentKey& key,
+                      const SystemPart& part) {
+  constexpr std::uint64_t kCopiedAtOnce = 1 << 20;
+  const OwnedFd file = is_system_path(part.path) ? store.open_own(part.path) : OwnedFd();
+  struct stat status {};
+  if (!file || fstat(file.get(), &status) != 0) return {};
+  const auto file_size = static_cast<std::uint64_t>(status.st_size);
+  if (part.offset >= file_size || part.size >= file_size - part.offset + kPageSize) return {};
+  auto filling = store.fill(sharing, key, part.size);
+  if (!filling) return {};
+  const std::uint64_t size = std::min(part.size, file_size - part.offset);
+  Bytes piece;
+  for (std::uint64_t done = 0; done < size; done += piece.size(), keep_alive()) {
+    piece.resize(std::min(kCopiedAtOnce, size - done));
+    if (pread(file.get(), piece.data(), piece.size(), static_cast<off_t>(part.offset + done)) !=
+            std::ssize(piece) ||
+        !(*filling)->write(done, piece))
+      return {};
+  }
+  auto copy = (*filling)->finish();
+  return copy ? *std::move(copy) : OwnedFd();
+}
+
+}  // namespace drover

@@ -1,0 +1,66 @@
+// Sends one node the answers that it is likely to ask for next. Each costs home a tenth of a round
+// trip. A content is only named by its key: the node fetches what it lacks. Any thread may use it.
+//
+// Of files that others may not read, it tells only what the job's tasks have used, and hashes of
+// the names in directories in which one has missed a name.
+#pragma once
+
+#include <chrono>
+#include <unordered_set>
+
+#include "migrate/tasks/agent/file_server.h"
+#include "migrate/tasks/agent/use_history.h"
+
+namespace drover::tasks {
+
+class Foresight {
+ public:
+  /// Of a directory of the system whose entries are all told when one is asked for.
+  static constexpr std::size_t kMostGuessedEntries = 1024;
+  /// So many keys of a large file are told at a time.
+  static constexpr std::uint64_t kPartsInGroup = 32;
+  /// For all guesses together. What tasks have read before has no limit.
+  static constexpr std::uint64_t kMostGuessedBytes = 256 << 20;
+
+  using Send = std::function<void(const wire::ToHost&)>;
+  /// The first three outlive it.
+  Foresight(const FileServer& files, ChangeHints& hints, UseHistory& history,
+            ChangeHints::Node node, Send send)
+      : files_(files), hints_(hints), history_(history), node_(node), send_(std::move(send)) {}
+
+  /// Before a task is sent.
+  void prepare(const UseHistory::Keys& keys);
+  /// Before this answer is sent.
+  void follow(const wire::Question& question, const wire::Answer& answer);
+
+ private:
+  using Clock = std::chrono::steady_clock;
+
+  void offer_use(const wire::Use& use);
+  void follow_name(const std::string& path, const wire::Answer& name, int links_left);
+  void guess_entries(const std::string& directory);
+  void guess_small_contents(const std::string& directory);
+  void guess_keys(const std::string& path, const struct stat& status, std::uint64_t part);
+  std::vector<std::string> entries_to_guess(const std::string& directory, std::string_view purpose);
+  wire::Answer offer_name(const std::string& path);
+  void offer_names(const std::string& directory);
+  void offer_key(const wire::Question& part, bool is_expected);
+  bool is_new(std::string_view what);
+  void add(const wire::Question& question, wire::Answer answer, bool is_expected = false);
+  void flush();
+
+  const FileServer& files_;
+  ChangeHints& hints_;
+  UseHistory& history_;
+  const ChangeHints::Node node_;
+  const Send send_;
+  std::mutex mutex_;  // for the rest
+  UseHistory::Offered offered_;
+  std::unordered_set<std::uint64_t> covered_;  // checksums of what the node has asked or been sent
+  std::uint64_t guessed_bytes_ = 0;
+  Clock::time_point deadline_;  // of guesses, which may have to wait for a disk
+  wire::ToHost unsent_;
+  std::size_t unsent_bytes_ = 0;
+};
+
+}  // namespace drover::tasks
