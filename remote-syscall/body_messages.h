@@ -117,8 +117,8 @@ enum class FrameType : std::uint16_t {
   kStored,         // deputy: the answer: the bytes, as far as it has them
 
   // Since version 5: what home sends only once.
-  kOfferPages = 160,  // deputy of version 5: pages that the node may have; ignored
-  kWantPages,         // guest: the answer; kPages follow
+  kOfferPages = 160,  // deputy: FamilyOffer; one of version 5 is ignored
+  kWantPages,         // guest: the answer, after any kHeldPages
   kHasPages,          // guest of version 5: the answer if its node has them
   kLender,            // deputy: before the image: where to borrow contents: HopOrder
   kBorrow,            // guest to lender: WantedContent (migrate/contentd/lending.h)

@@ -15,8 +15,16 @@ namespace drover {
 
 namespace {
 
-enum Operation : std::uint8_t { kFind = 1, kAdopt = 2, kClaim = 3, kPeek = 4, kOpenOwn = 5 };
-enum Outcome : std::uint8_t { kNothing = 0, kHere = 1, kFailed = 2, kClaimed = 3 };
+enum Operation : std::uint8_t {
+  kFind = 1,
+  kAdopt = 2,
+  kClaim = 3,
+  kPeek = 4,
+  kOpenOwn = 5,
+  kFindFamily = 6,
+  kKeepFamily = 7
+};
+enum Outcome : std::uint8_t { kNothing = 0, kHere = 1, kFailed = 2, kClaimed = 3, kGranted = 4 };
 
 /// How long a guest waits, with its home waiting for it: contents can travel instead.
 constexpr std::chrono::seconds kServerPatience{3};
@@ -86,8 +94,15 @@ Status CacheServer::serve(std::chrono::milliseconds timeout) {
 }
 
 Status CacheServer::run(LocalSocket control) {
-  for (bool control_open = true; control_open;)
-    DROVER_CHECK(serve_ready(kForever, &control, control_open));
+  constexpr std::chrono::milliseconds kExpiryPeriod{250};
+  FamilyMemories::Clock::time_point due;
+  for (bool control_open = true; control_open;) {
+    DROVER_CHECK(serve_ready(families_.empty() ? kForever : kExpiryPeriod, &control, control_open));
+    const auto now = FamilyMemories::Clock::now();
+    if (families_.empty() || now < due) continue;
+    families_.expire(now, memory_left_on_node());
+    due = now + kExpiryPeriod;
+  }
   return {};
 }
 
@@ -121,8 +136,9 @@ struct CacheServer::Request {
   std::uint8_t operation = 0;
   Sharing sharing = Sharing::kPrivate;
   ContentKey key{};
-  OwnedFd contents;  ///< of kAdopt
-  std::string path;  ///< of kOpenOwn
+  OwnedFd contents;        ///< of kAdopt and kKeepFamily
+  std::uint64_t size = 0;  ///< of kFindFamily
+  std::string path;        ///< of kOpenOwn
 
   std::string scope_for(const Client& client) const {
     return sharing == Sharing::kPublic ? kPublicScope : client.scope;
@@ -135,10 +151,11 @@ struct CacheServer::Request {
     request.operation = in.number<std::uint8_t>();
     request.sharing = in.number<Sharing>();
     request.key = in.record<ContentKey>();
+    if (request.operation == kFindFamily) request.size = in.number<std::uint64_t>();
     if (request.operation == kOpenOwn) request.path = in.text();
     DROVER_CHECK(in.finish("request"));
-    const bool adopt = request.operation == kAdopt;
-    if (request.operation < kFind || request.operation > kOpenOwn ||
+    const bool adopt = request.operation == kAdopt || request.operation == kKeepFamily;
+    if (request.operation < kFind || request.operation > kKeepFamily ||
         request.sharing > Sharing::kPublic || packet.fds.size() != (adopt ? 1 : 0)) {
       return malformed("malformed request");
     }
@@ -155,6 +172,7 @@ Status CacheServer::answer_next(Client& client) {
     log_warn("cache: client of {} dropped: {}", client.scope, request.error().message());
     return request.error();
   }
+  if (request->operation >= kFindFamily) return answer_about_family(client, *request);
   if (request->operation == kOpenOwn) {
     OwnedFd own = offers_own_ ? open_system_file(request->path) : OwnedFd();
     return send_answer(client.socket, client.scope,
@@ -174,6 +192,26 @@ Status CacheServer::answer_next(Client& client) {
       client.claims.insert(name);
   }
   return send_answer(client.socket, client.scope, result);
+}
+
+// Nothing is verified: a sibling's home compares each page with its own.
+Status CacheServer::answer_about_family(Client& client, Request& request) {
+  const std::string name = claim_name("family/" + client.scope, request.key);
+  Outcome outcome = kNothing;
+  if (request.operation == kKeepFamily) {
+    DROVER_TRY(const std::uint64_t size, sealed_size(request.contents));
+    if (client.claims.erase(name) > 0 && families_.has_room(size, memory_left_on_node()))
+      families_.keep(name, std::move(request.contents), size, FamilyMemories::Clock::now());
+  } else if (OwnedFd memory = families_.find(name)) {
+    return send_answer(client.socket, client.scope, std::optional(std::move(memory)));
+  } else if (is_claimed_by_other(client, name)) {
+    outcome = kClaimed;
+  } else if (client.claims.size() < kMostClaims &&
+             families_.has_room(request.size, memory_left_on_node())) {
+    client.claims.insert(name);
+    outcome = kGranted;
+  }
+  return client.socket.send(Bytes{std::byte{outcome}}, {}, kClientPatience);
 }
 
 /// Gives the content if another guest has been faster.
@@ -289,6 +327,17 @@ bool CacheClient::is_claimed(Sharing sharing, const ContentKey& key) {
   return ask(kPeek, sharing, key, nullptr).is_claimed;
 }
 
+FamilyFound CacheClient::find_family(const ContentKey& family, std::uint64_t size) {
+  Answer answer = ask(kFindFamily, Sharing::kPrivate, family, nullptr, size);
+  if (answer.file) return {*std::move(answer.file)};
+  if (answer.is_claimed) return {{}, Claim::kAnothers};
+  return {{}, answer.is_granted ? Claim::kOurs : Claim::kNobodys};
+}
+
+void CacheClient::keep_family(const ContentKey& family, const OwnedFd& memory) {
+  ask(kKeepFamily, Sharing::kPrivate, family, &memory);
+}
+
 OwnedFd CacheClient::open_own(const std::string& path) {
   if (path.size() >= PATH_MAX) return {};
   return ask(kOpenOwn, Sharing::kPublic, {}, nullptr, 0, path).file.value_or(OwnedFd());
@@ -315,6 +364,7 @@ CacheClient::Answer CacheClient::ask(std::uint8_t operation, Sharing sharing, co
   request.number(operation);
   request.number(sharing);
   request.record(key);
+  if (operation == kFindFamily) request.number(std::exchange(size, 0));
   if (operation == kOpenOwn) request.text(path);
   const int fd = contents ? contents->get() : -1;
   if (auto sent = server_->send(request.data(), std::span(&fd, contents ? 1 : 0)); !sent) {
@@ -335,7 +385,7 @@ CacheClient::Answer CacheClient::ask(std::uint8_t operation, Sharing sharing, co
     trouble_ = Error{code, "cache: " + in.text()};
     return {};
   }
-  if (outcome != kHere) return {std::nullopt, outcome == kClaimed};
+  if (outcome != kHere) return {std::nullopt, outcome == kClaimed, outcome == kGranted};
   if ((*packet)->fds.size() != 1) return give_up(malformed("malformed reply"));
   return {std::move((*packet)->fds[0])};
 }

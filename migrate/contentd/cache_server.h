@@ -13,6 +13,7 @@
 #include "common/result.h"
 #include "migrate/contentd/content_cache.h"
 #include "migrate/contentd/content_store.h"
+#include "migrate/contentd/family_memories.h"
 
 namespace drover {
 
@@ -61,6 +62,7 @@ class CacheServer {
   struct Request;
   /// Failure means that the client is to be dropped.
   Status answer_next(Client& client);
+  Status answer_about_family(Client& client, Request& request);
   Result<std::optional<OwnedFd>> begin_adoption(Client& client, Request& request);
   void advance_adoption();
   Result<std::optional<OwnedFd>> copy_piece(Adoption& adoption);
@@ -71,6 +73,7 @@ class CacheServer {
 
   ContentCache cache_;
   bool offers_own_;
+  FamilyMemories families_;
   std::vector<Client> clients_;
   Bytes piece_;
 };
@@ -91,6 +94,8 @@ class CacheClient : public ContentStore {
   /// Lasts until the content has been offered to the cache, or this is gone.
   Claim claim(Sharing sharing, const ContentKey& key) override;
   bool is_claimed(Sharing sharing, const ContentKey& key) override;
+  FamilyFound find_family(const ContentKey& family, std::uint64_t size) override;
+  void keep_family(const ContentKey& family, const OwnedFd& memory) override;
   OwnedFd open_own(const std::string& path) override;
 
   /// The last thing that kept the cache from being used, or nothing.
@@ -101,6 +106,7 @@ class CacheClient : public ContentStore {
   struct Answer {
     std::optional<OwnedFd> file;
     bool is_claimed = false;  ///< by another guest
+    bool is_granted = false;  ///< the claim to a family's memory
   };
   Answer ask(std::uint8_t operation, Sharing sharing, const ContentKey& key,
              const OwnedFd* contents, std::uint64_t size = 0, std::string_view path = {});

@@ -43,6 +43,12 @@ enum class Claim : std::uint8_t {
   kNobodys,   ///< it is here
 };
 
+/// What a node has of the memory of a family of forked processes.
+struct FamilyFound {
+  OwnedFd memory;                 ///< if it is here
+  Claim claim = Claim::kNobodys;  ///< else: who is to bring it
+};
+
 class ContentStore {
  public:
   virtual ~ContentStore() = default;
@@ -55,6 +61,12 @@ class ContentStore {
   virtual Claim claim(Sharing /*sharing*/, const ContentKey& /*key*/) { return Claim::kOurs; }
   /// Whether another one has done so. Takes no claim.
   virtual bool is_claimed(Sharing /*sharing*/, const ContentKey& /*key*/) { return false; }
+  /// As in family_memories.h. The caller gets the claim only if there is room for `size` bytes.
+  virtual FamilyFound find_family(const ContentKey& /*family*/, std::uint64_t /*size*/) {
+    return {};
+  }
+  /// Ends the claim. `memory` is sealed.
+  virtual void keep_family(const ContentKey& /*family*/, const OwnedFd& /*memory*/) {}
   /// The node's own file of that name, if it offers that (system_files.h). It may have any content.
   virtual OwnedFd open_own(const std::string& /*path*/) { return {}; }
 };

@@ -52,6 +52,7 @@ Status ImageReceiver::take_pages(ByteView payload) {
   if (!layout_ && stage_.areas().empty()) return malformed("pages received before the layout");
   const auto write = [this](ForeignAddress at, ByteView pages) {
     if (layout_) return sink_->write(at, pages);
+    sink_->note_staged(at, pages);
     held_.remove({at, at + pages.size()});
     return stage_.write(at, pages);
   };

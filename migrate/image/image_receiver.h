@@ -25,6 +25,8 @@ class ImageSink {
   /// Gives it these areas, and the pages of `stage`. `held`: those that came from `read_held`.
   virtual Status lay_out(const Layout& layout, Stage& stage, const PageSet& held) = 0;
   virtual Status write(ForeignAddress at, ByteView pages) = 0;
+  /// These have come in a round.
+  virtual void note_staged(ForeignAddress /*at*/, ByteView /*pages*/) {}
 };
 
 class ImageReceiver {

@@ -187,6 +187,8 @@ void PreCopy::choose_areas(const std::vector<MemoryArea>& all, std::size_t most)
 }
 
 Status PreCopy::announce(const PageStates& states) {
+  // What the process has written since is its own, and not worth hashing.
+  if (rounds_ > 0 && process_.on_held_pages) held_.clear();
   const PageSet never_sent = states.own - current_;
   queue_ = states.written;
   queue_.add(never_sent);
@@ -322,6 +324,7 @@ Status PreCopy::send_changed(ForeignAddress at, ByteView pages) {
     } else if (*run == Has::kHeld) {
       filled_.add(range);
       sender_->count_as_saved(range.size());
+      if (process_.on_held_pages) process_.on_held_pages(at, pages.first(range.size()));
       DROVER_CHECK(channel_->send_soon(type(FrameType::kSamePages), encode_same_pages(range)));
     } else {
       DROVER_CHECK(send_pages(at, pages.first(range.size())));

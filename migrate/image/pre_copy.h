@@ -36,6 +36,8 @@ struct RunningProcess {
   /// Calls its argument while no thread of the process runs.
   std::function<Status(const std::function<Status()>&)> while_stopped;
   bool others_may_write = false;
+  /// Only if what the receiver holds is a sibling's: is shown the pages that are not sent for that.
+  std::function<void(ForeignAddress, ByteView)> on_held_pages = {};
 };
 
 class PreCopy {

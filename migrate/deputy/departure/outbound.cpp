@@ -20,6 +20,7 @@
 #include "common/sha256.h"
 #include "migrate/deputy/stopping/clones.h"
 #include "migrate/deputy/stopping/loader_wait.h"
+#include "migrate/image/family_offer.h"
 #include "migrate/image/guard_regions.h"
 #include "migrate/image/io_rings.h"
 #include "migrate/image/protection_keys.h"
@@ -178,13 +179,21 @@ Status Outbound::pre_copy(const std::vector<MemoryArea>& areas) {
   DROVER_CHECK(while_stopped([this] { return make_tracker(); }));
   if (tracked_.tracker() == nullptr) return {};
   DROVER_TRY(const MemoryFields fields, read_memory_fields(pid_));
+  PageDigests held;
+  if (const auto offer = family_offer_of(pid_, areas);
+      offer && link_.channel().protocol() >= kFirstWithFamilies) {
+    DROVER_TRY(held, offer_family(link_.channel(), *offer,
+                                  [this] { return hooks_.meanwhile(sender_.transfer()); }));
+  }
   sender_.pre_copy({.memory = &process_->memory,
                     .pages = &*process_->pages,
                     .tracker = tracked_.tracker(),
                     .areas = areas,
                     .left_out = {argument_pages(fields)},
                     .while_stopped = [this](const auto& work) { return while_stopped(work); },
-                    .others_may_write = !order_.keep_memory()});
+                    .others_may_write = !order_.keep_memory(),
+                    .on_held_pages = hooks_.on_held_pages},
+                   std::move(held));
   for (;;) {
     const auto pace = sender_.iterate();
     if (!pace) return sender_.explain(pace.error());

@@ -37,6 +37,8 @@ class Outbound {
     std::function<void(const std::function<void()>&)> as_tracer;
     /// Called often while the image is sent. An error cancels the move.
     std::function<Status(const TransferFigures&)> meanwhile;
+    /// These pages are part of the image, but the node takes them from a sibling's.
+    std::function<void(ForeignAddress, ByteView)> on_held_pages;
   };
 
   /// `link` is open. `order` outlives this, and `digests` the process that `make` gives.

@@ -30,6 +30,9 @@ class Protection {
   /// The process may get a content that is not among home's frames.
   void pin(const Sha256Digest& digest, std::uint64_t size, const PinnedContents::Read& read);
 
+  /// The stored image must not depend on what the node has from a sibling.
+  void add_unsent(ForeignAddress at, ByteView pages) { stored_.add_unsent(at, pages); }
+
   /// Orders a snapshot if one is due and `may_order`. `bytes`: of its memory, as its node has
   /// reported.
   void tend(bool may_order, std::uint64_t bytes, std::chrono::nanoseconds cpu_away);

@@ -73,6 +73,10 @@ Status StoredProcess::check_whole() const {
   return is_in_bundle_ ? refusal("the end of its journal is missing") : Status{};
 }
 
+void StoredProcess::add_unsent(ForeignAddress at, ByteView pages) {
+  add_to_next(type(FrameType::kPages), encode_record(PagesHead{at.value()}), pages);
+}
+
 FrameTap::Sending StoredProcess::on_send(std::uint16_t frame_type, ByteView head, ByteView body) {
   if (frame_type == type(FrameType::kMemoryWritten)) drop(kAccessedByOthers);
   if (is_kept_by_home(frame_type)) {
@@ -108,7 +112,8 @@ void StoredProcess::on_receive(Frame& frame) {
 
 void StoredProcess::keep_leaving(std::uint16_t frame_type, ByteView head, ByteView body) {
   if (frame_type == type(FrameType::kIdentity)) identity_.assign(head.begin(), head.end());
-  if (is_of_image(frame_type)) add_to_next(frame_type, head, body);
+  if (is_of_image(frame_type) && frame_type != type(FrameType::kSamePages))
+    add_to_next(frame_type, head, body);
   if (frame_type != type(FrameType::kImageEnd) || !next_) return;
   image_ = std::exchange(next_, {});
   image_->whole_bytes = image_->frames->size();

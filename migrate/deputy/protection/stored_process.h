@@ -68,6 +68,9 @@ class StoredProcess final : public FrameTap {
   const Spool& sent() const { return sent_; }
   const JournalHead& head() const { return head_; }
 
+  /// Pages of the leaving process for which a kSamePages is sent.
+  void add_unsent(ForeignAddress at, ByteView pages);
+
   Sending on_send(std::uint16_t frame_type, ByteView head, ByteView body) override;
   /// Frames of the journal and of snapshots become an empty kJournal, which means nothing.
   void on_receive(Frame& frame) override;

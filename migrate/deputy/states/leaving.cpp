@@ -53,7 +53,10 @@ class LeavingHome final : public DeputyState {
     DROVER_TRY(ReadFilters filters, deputy_.await_filters());
     Outbound outbound(order, deputy_.home().name,
                       {[this](const auto& work) { deputy_.as_tracer(work); },
-                       [this](const auto& figures) { return on_progress(figures); }},
+                       [this](const auto& figures) { return on_progress(figures); },
+                       [this](ForeignAddress at, ByteView pages) {
+                         if (deputy_.protection()) deputy_.protection()->add_unsent(at, pages);
+                       }},
                       link_, deputy_.home().digests);
     outbound.expect_filters(std::move(filters));
     if (early_stop_) outbound.take_over(*early_stop_);

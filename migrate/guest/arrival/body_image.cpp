@@ -23,7 +23,18 @@ Result<bool> Arrival::on_frame(const Frame& frame, SecureChannel& channel) {
     case FrameType::kOfferContent:
       DROVER_CHECK(on_content_offer(frame.payload, channel));
       return false;
+    case FrameType::kRound:
+      family_.end_round();
+      break;
+    case FrameType::kLayout:
+      family_.end_round();
+      family_.release();
+      break;
     case FrameType::kOfferPages:
+      if (channel.protocol() >= kFirstWithFamilies && !is_hop_) {
+        DROVER_TRY(const auto offer, decode_record<FamilyOffer>(frame.payload, "offer of pages"));
+        DROVER_CHECK(family_.on_offer(offer, channel));
+      }
       DROVER_CHECK(channel.send(type(FrameType::kWantPages), {}));
       return false;
     case FrameType::kContent:
@@ -116,10 +127,6 @@ Result<Bytes> Arrival::foreign_vdso() {
   DROVER_CHECK(read_hosted_content(contents.files[index], 0, vdso));
   // Of the same build, but made for another CPU: ours does.
   return vdso_build(vdso) == own_vdso_build_ ? Bytes() : vdso;
-}
-
-Status Arrival::read_held(ForeignAddress /*at*/, std::span<std::byte> /*into*/) {
-  return malformed("unexpected unchanged pages in the image");
 }
 
 Status Arrival::lay_out(const Layout& layout, Stage& stage, const PageSet& /*held*/) {

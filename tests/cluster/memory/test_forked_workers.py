@@ -7,6 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from fed_job import USER, python
+from files.test_sent_once import sent_by
 from installation.test_released import OLD
 from lab import Lab
 
@@ -54,6 +55,27 @@ def test_they_leave_together_and_survive_that_node(lab: Callable[..., Lab], pre_
     workers.leave_together()
     workers.check()
     two.kill("n2")
+    workers.check()
+
+
+def test_their_common_pages_cross_the_link_once(lab: Callable[..., Lab]) -> None:
+    two = lab(2)
+    workers = Workers(two)
+    before = sent_by(two, "n1")
+    workers.leave_together()
+    assert 21 < sent_by(two, "n1") - before < 2 * 21
+    workers.check()
+    for pid in workers.sums:
+        two.exec("n1", ["mosmigrate", pid, "home"])
+    workers.check()
+
+
+def test_a_node_with_little_memory_keeps_none_for_them(lab: Callable[..., Lab]) -> None:
+    two = lab(2, memory="1000,220")
+    workers = Workers(two)
+    before = sent_by(two, "n1")
+    workers.leave_together()
+    assert sent_by(two, "n1") - before > 3 * 21
     workers.check()
 
 
