@@ -76,10 +76,13 @@ bool Link::is_slow() {
   return is_link_slow(channel_.poll_fd());
 }
 
+// Parts are often asked for one by one. A link that lets bursts through looks fast for each of them.
 bool Link::is_worth_compressing(std::size_t bytes) {
   if (end_ == End::kNode || bytes < kSmallMessageBytes) return true;
   const std::lock_guard lock(mutex_);
-  return is_link_the_limit(channel_.poll_fd());
+  const auto now = std::chrono::steady_clock::now();
+  if (is_link_the_limit(channel_.poll_fd())) was_limit_at_ = now;
+  return now < was_limit_at_ + kHeartbeat;
 }
 
 Status Link::unpack(const Frame& frame, const std::function<Status(ByteView)>& take) {

@@ -48,8 +48,9 @@ class Link {
   static Status unpack(const Frame& frame, const std::function<Status(ByteView)>& take);
 
   const End end_;
-  std::mutex mutex_;  // for the channel
+  std::mutex mutex_;  // for the next two
   SecureChannel channel_;
+  std::chrono::steady_clock::time_point was_limit_at_;
   Mailbox<Status> wake_;  // an error: the link has ended
   std::atomic<bool> is_open_ = true;
 };

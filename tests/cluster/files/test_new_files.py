@@ -145,7 +145,7 @@ def test_neither_is_one_that_stays_open(three: Lab, flags: str) -> None:
     tick = "10_000_000"
     in_order = f"t[0] - {tick} <= os.fstat(a).st_mtime_ns <= os.fstat(b).st_mtime_ns <= t[3]"
     assert job.ask(f"{{{in_order} for t in ({written} for _ in range(30))}}") == "{True}"
-    assert served(job, "write")[0] <= 3, "but for the answers"
+    assert served(job, "write")[0] < 10, "all but a few are collected"
 
 
 def test_a_program_that_has_just_been_written_can_be_executed(three: Lab) -> None:

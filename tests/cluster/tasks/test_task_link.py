@@ -40,7 +40,7 @@ def restart_home(office: TaskLab) -> None:
 
 def with_source(office: TaskLab) -> str:
     office.clear()
-    office.lab.write("n1", f"{WORK}/a.cpp", SOURCE)
+    office.lab.write("n1", f"{WORK}/a.cpp", SOURCE, "666")
     return office.out("run=; " + COMPILE + "; rm a.o")
 
 
