@@ -76,7 +76,8 @@ bool Link::is_slow() {
   return is_link_slow(channel_.poll_fd());
 }
 
-// Parts are often asked for one by one. A link that lets bursts through looks fast for each of them.
+// Parts are often asked for one by one. A link that lets bursts through looks fast for each of
+// them.
 bool Link::is_worth_compressing(std::size_t bytes) {
   if (end_ == End::kNode || bytes < kSmallMessageBytes) return true;
   const std::lock_guard lock(mutex_);

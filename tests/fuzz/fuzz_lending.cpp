@@ -18,7 +18,7 @@ namespace {
 constexpr ChannelKey kKey{std::byte{1}};
 constexpr std::chrono::seconds kHandshake{5};
 constexpr std::array kTypes = {FrameType::kContent, FrameType::kHeartbeat, FrameType::kFailed,
-                               FrameType::kBorrow};
+                               FrameType::kBorrow, FrameType::kPages};
 
 void require(bool held) {
   if (!held) std::abort();

@@ -8,8 +8,9 @@
 #include <cstdlib>
 #include <filesystem>
 
+#include "migrate/compression.h"
 #include "migrate/tasks/agent/commit.h"
-#include "migrate/tasks/agent/file_server.h"
+#include "migrate/tasks/agent/foresight.h"
 
 using namespace drover;
 using namespace drover::tasks;
@@ -48,11 +49,16 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
   static ChangeHints hints;
   static const FileServer files(hints);
   const ByteView input = std::as_bytes(std::span(data, size));
+  if (const auto plain = decompress_piece(input, kPartBytes)) require(plain->size() <= kPartBytes);
   const auto question = decode_message<wire::Question>(input, "node");
   const auto log = decode_message<wire::Log>(input, "node");
   if (!question && !log) return 0;
   const EmptyRoot root;
-  if (question) files.answer(1, *question);
+  UseHistory history{OwnedFd()};
+  Foresight foresight(files, hints, history, 1, [](const wire::ToHost&) {});
+  if (question) foresight.follow(*question, files.answer(1, *question));
+  if (log) history.note({1, 2}, *log);
+  foresight.prepare({1, 2});
   hints.remove(1);
   if (!log) return 0;
   wire::Start start;

@@ -43,6 +43,12 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
   constexpr std::size_t kLongestFixedPart = sizeof(fuse_setattr_in);
   HomeFiles home([](const auto& question, const auto& take) { take(answer_as_home(question)); },
                  nullptr, {});
+  if (const auto told =
+          decode_message<wire::ToHost>(std::as_bytes(std::span(data, size)), "home")) {
+    for (const wire::Foreseen& foreseen : told->foreseen()) home.learn(foreseen);
+    for (const wire::Foreseen& foreseen : told->foreseen()) home.prefetch(foreseen.question());
+    home.forget(told->stale());
+  }
   const wire::Start start;
   View view(home, start, kIds);
   FileAccess files(view);

@@ -114,10 +114,9 @@ def test_a_node_is_not_sent_what_a_job_has_read_that_may_not_use_it(lab: Callabl
     def received(node: str) -> int:
         return int(office.lab.out(node, ["sh", "-c", "cat /sys/class/net/*/statistics/rx_bytes | sort -n | tail -1"]))
 
-    office = TaskLab(lab, 4, report_cpus="1,8,8,8")
+    office = TaskLab(lab, 4, report_cpus="1,8,8,8", conf=["use-own-files = no"])
     for node in "n3", "n4":
         wait_until(lambda: office.lab.out("n1", ["mosbestnode", "-j", node], check=False) == node, 30, "it is open")
-    # Small parts of programs are sent along, and only of files that have not changed for a while.
     programs = "for f in $(find /usr/bin -type f -size +20k -size -60k | sort | head -100); do head -c 1 $f; done"
     used = {}
     for node, script in ("n4", ":"), ("n2", programs), ("n3", ":"):
