@@ -69,9 +69,7 @@ Bytes encode_answer(const Result<std::optional<OwnedFd>>& result) {
 
 Status send_answer(LocalSocket& client, const std::string& scope,
                    const Result<std::optional<OwnedFd>>& result) {
-  // Guests also offer the node's own files, which may differ from their home's.
-  if (!result && result.error().code != EBADMSG)
-    log_info("cache: for {}: {}", scope, result.error().message());
+  if (!result) log_info("cache: for {}: {}", scope, result.error().message());
   const int fd = result && *result ? (**result).get() : -1;
   return client.send(encode_answer(result), std::span(&fd, fd >= 0 ? 1 : 0), kClientPatience);
 }
@@ -200,7 +198,8 @@ Status CacheServer::answer_about_family(Client& client, Request& request) {
   Outcome outcome = kNothing;
   if (request.operation == kKeepFamily) {
     DROVER_TRY(const std::uint64_t size, sealed_size(request.contents));
-    if (client.claims.erase(name) > 0 && families_.has_room(size, memory_left_on_node()))
+    if (client.claims.erase(name) > 0 && size > 0 &&
+        families_.has_room(size, memory_left_on_node()))
       families_.keep(name, std::move(request.contents), size, FamilyMemories::Clock::now());
   } else if (OwnedFd memory = families_.find(name)) {
     return send_answer(client.socket, client.scope, std::optional(std::move(memory)));

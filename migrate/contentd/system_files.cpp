@@ -22,8 +22,8 @@ OwnedFd open_system_file(const std::string& path) {
   OwnedFd file(static_cast<int>(
       syscall(SYS_openat2, top.get(), path.c_str() + kSystemDirectory.size(), &how, sizeof how)));
   struct stat status {};
-  const bool is_public =
-      fstat(file.get(), &status) == 0 && S_ISREG(status.st_mode) && (status.st_mode & S_IROTH) != 0;
+  const bool is_public = fstat(file.get(), &status) == 0 && S_ISREG(status.st_mode) &&
+                         status.st_uid == 0 && (status.st_mode & S_IROTH) != 0;
   return is_public ? std::move(file) : OwnedFd();
 }
 
@@ -39,13 +39,18 @@ OwnedFd take_own_copy(ContentStore& store, Sharing sharing, const ContentKey& ke
   if (!filling) return {};
   const std::uint64_t size = std::min(part.size, file_size - part.offset);
   Bytes piece;
+  Sha256 hash;
   for (std::uint64_t done = 0; done < size; done += piece.size(), keep_alive()) {
     piece.resize(std::min(kCopiedAtOnce, size - done));
     if (pread(file.get(), piece.data(), piece.size(), static_cast<off_t>(part.offset + done)) !=
             std::ssize(piece) ||
         !(*filling)->write(done, piece))
       return {};
+    hash.update(piece);
   }
+  // The store would notice that, too, but it would end our claim and charge us.
+  hash.update(Bytes(part.size - size));
+  if (hash.finish() != key) return {};
   auto copy = (*filling)->finish();
   return copy ? *std::move(copy) : OwnedFd();
 }

@@ -13,8 +13,8 @@ inline constexpr std::string_view kSystemDirectory = "/usr/";
 
 inline bool is_system_path(std::string_view path) { return path.starts_with(kSystemDirectory); }
 
-/// For contentd, which has no privileges: opens a regular file that anybody may read. The way to it
-/// stays on the mount of /usr and has no symbolic link (openat2(2)). Not valid otherwise.
+/// For contentd, which has no privileges: opens a regular file of root's that anybody may read. The
+/// way to it stays on the mount of /usr and has no symbolic link (openat2(2)). Not valid otherwise.
 OwnedFd open_system_file(const std::string& path);
 
 /// Where home has a content. Beyond the end of the file it is zeros.

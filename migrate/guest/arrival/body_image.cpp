@@ -27,8 +27,7 @@ Result<bool> Arrival::on_frame(const Frame& frame, SecureChannel& channel) {
       family_.end_round();
       break;
     case FrameType::kLayout:
-      family_.end_round();
-      family_.release();
+      family_.end();
       break;
     case FrameType::kOfferPages:
       if (channel.protocol() >= kFirstWithFamilies && !is_hop_) {

@@ -58,12 +58,16 @@ void FamilyPages::note(ForeignAddress at, ByteView pages) {
 }
 
 void FamilyPages::end_round() {
-  if (!is_first_ || written_ == 0) return;
-  if (ftruncate(memory_.get(), static_cast<off_t>(written_)) == 0) {
+  if (written_ > 0) end();
+}
+
+// An empty copy ends the claim, too.
+void FamilyPages::end() {
+  if (is_first_ && ftruncate(memory_.get(), static_cast<off_t>(written_)) == 0) {
     if (const auto sealed = seal_memory_file(std::move(memory_)))
       store_->keep_family(offer_.family, *sealed);
   }
-  release();
+  *this = FamilyPages(*store_);
 }
 
 // A page that came twice counts as it came first.

@@ -21,10 +21,10 @@ class FamilyPages {
 
   /// These have come from home.
   void note(ForeignAddress at, ByteView pages);
-  /// A round, or the layout, has begun.
+  /// A round has begun.
   void end_round();
-  /// No more is read.
-  void release() { *this = FamilyPages(*store_); }
+  /// The layout has come: no more is noted or read.
+  void end();
 
  private:
   Status tell_digests(SecureChannel& home);

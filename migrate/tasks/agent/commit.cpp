@@ -283,6 +283,9 @@ bool Commit::may_step_aside(int index) const {
   if (!step_aside_ || outcome_.measured() != 0 || streams_.is_input_taken(outcome_) ||
       log_.effects_size() - index > kMostEffectsLeft)
     return false;
+  // A file's ctime changes with any of its names, of which only one is known.
+  for (auto later = checked_again_.upper_bound(index); later != checked_again_.end(); ++later)
+    if (later->second->kind() == wire::Fact::WHOLE) return false;
   std::size_t bytes = 0;
   for (; index < log_.effects_size(); ++index) {
     const Effect& effect = log_.effects(index);

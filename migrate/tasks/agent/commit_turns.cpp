@@ -1,6 +1,7 @@
 #include "migrate/tasks/agent/commit_turns.h"
 
 #include <algorithm>
+#include <climits>
 
 #include "migrate/tasks/stamps.h"
 
@@ -13,7 +14,7 @@ using wire::Effect;
 bool has_one_within(const std::set<std::string_view>& paths,
                     const std::set<std::string_view>& others) {
   return std::ranges::any_of(paths, [&](std::string_view path) {
-    for (; path.starts_with('/'); path = directory_of(path))
+    for (path = path.substr(0, PATH_MAX); path.starts_with('/'); path = directory_of(path))
       if (others.contains(path)) return true;
     return false;
   });
@@ -47,14 +48,18 @@ const CommitTurns::Turn::Footprint& CommitTurns::Turn::footprint() {
   Footprint& made = footprint_.emplace();
   for (const Effect& claim : log_.claims()) made.changed.insert(claim.path());
   for (const Effect& effect : log_.effects()) {
+    made.writes_inherited = made.writes_inherited || effect.kind() == Effect::OUTPUT;
     if (effect.path().empty() || effect.kind() == Effect::STAMP) continue;
     (effect.kind() == Effect::SYNC ? made.relied_on : made.changed).insert(effect.path());
     if (effect.kind() == Effect::LINK || effect.kind() == Effect::RENAME)
       made.changed.insert(effect.data());
     made.changes_in_place = made.changes_in_place || effect.kind() == Effect::OPEN;
   }
-  for (const wire::Fact& fact : log_.facts())
-    if (fact.effects_before() > 0) made.relied_on.insert(fact.path());
+  for (const wire::Fact& fact : log_.facts()) {
+    if (fact.effects_before() == 0) continue;
+    made.relied_on.insert(fact.path());
+    made.relies_on_content = true;
+  }
   return made;
 }
 
@@ -64,7 +69,8 @@ bool CommitTurns::Turn::could_disturb(Turn& other) {
   const auto overtakes = [](const Footprint& one, const Footprint& second) {
     return has_one_within(second.changed, one.changed) ||
            has_one_within(second.relied_on, one.changed) ||
-           (one.changes_in_place && (second.changes_in_place || !second.relied_on.empty()));
+           (one.changes_in_place && second.changes_in_place) ||
+           ((one.changes_in_place || one.writes_inherited) && second.relies_on_content);
   };
   return overtakes(ours, theirs) || overtakes(theirs, ours) ||
          std::ranges::any_of(log_.facts(), [&](const wire::Fact& fact) {

@@ -28,7 +28,7 @@ class CommitTurns {
     struct Footprint {
       Paths changed;
       Paths relied_on;  // after its first change
-      bool changes_in_place = false;
+      bool changes_in_place = false, writes_inherited = false, relies_on_content = false;
     };
 
     const Footprint& footprint();

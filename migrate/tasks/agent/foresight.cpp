@@ -11,7 +11,7 @@ namespace {
 
 using wire::Question;
 
-constexpr std::chrono::milliseconds kLongestGuess{500};
+constexpr std::chrono::milliseconds kLongestGuess{500}, kLongestPreparation{3000};
 constexpr std::size_t kMostCovered = 1'000'000;
 
 bool is_public(const struct stat& status) {
@@ -24,20 +24,27 @@ bool is_in_system(std::string_view path) { return is_within(path, "/usr"); }
 
 void Foresight::prepare(const UseHistory::Keys& keys) {
   const std::lock_guard lock(mutex_);
+  deadline_ = Clock::now() + kLongestPreparation;
   // Each task needs these, and has no fact about them.
   for (const char* const path : {"", "/proc"})
     if (is_new(std::string("start") + path)) offer_name(path);
-  for (const wire::Use& use : history_.expected(keys, offered_)) offer_use(use);
+  const UseHistory::Expected expected = history_.expected(keys, offered_);
+  std::uint64_t data_bytes = 0;
+  for (const wire::Use& use : expected.of_kind) offer_use(use, /*is_of_command=*/false, data_bytes);
+  for (const wire::Use& use : expected.of_command)
+    offer_use(use, /*is_of_command=*/true, data_bytes);
   flush();
 }
 
+// The caller also sends the heartbeats, so it does not wait long for a `prepare`.
 void Foresight::follow(const Question& question, const wire::Answer& answer) {
   const std::string& path = question.path();
   const bool is_name = question.kind() == Question::NAME;
   if ((!is_name && question.kind() != Question::PART) || !is_valid_path(path) ||
       is_kernel_path(path))
     return;
-  const std::lock_guard lock(mutex_);
+  const std::unique_lock lock(mutex_, std::chrono::system_clock::now() + kLongestGuess);
+  if (!lock) return;
   deadline_ = Clock::now() + kLongestGuess;
   is_new(key_of(question));
   const std::string directory(directory_of(path));
@@ -53,9 +60,19 @@ void Foresight::follow(const Question& question, const wire::Answer& answer) {
   flush();
 }
 
+void Foresight::drop_outdated(wire::ToHost& message) {
+  auto& all = *message.mutable_foreseen();
+  const auto is_outdated = [this](const wire::Foreseen& one) {
+    const Question& question = one.question();
+    return (question.kind() == Question::NAME && !hints_.knows_name(node_, question.path())) ||
+           (question.kind() == Question::NAMES && !hints_.knows_names(node_, question.path()));
+  };
+  all.erase(std::remove_if(all.begin(), all.end(), is_outdated), all.end());
+}
+
 // A large file that has changed is on no node, and to hash it would only cost time.
-void Foresight::offer_use(const wire::Use& use) {
-  if (!is_valid_path(use.path()) || is_kernel_path(use.path())) return;
+void Foresight::offer_use(const wire::Use& use, bool is_of_command, std::uint64_t& data_bytes) {
+  if (Clock::now() > deadline_ || !is_valid_path(use.path()) || is_kernel_path(use.path())) return;
   if (use.has_missed()) return offer_names(use.path());
   const wire::Answer name = offer_name(use.path());
   const auto status = unpacked<struct stat>(name.status());
@@ -70,9 +87,14 @@ void Foresight::offer_use(const wire::Use& use) {
   constexpr std::uint64_t kMostPartsOfChanged = 16;
   if (!S_ISREG(status.st_mode) || (stamp != use.stamp() && parts_in(status) > kMostPartsOfChanged))
     return;
-  for (const std::uint32_t part : use.parts())
-    if (part < parts_in(status))
-      offer_key(question_about(Question::PART, use.path(), stamp, part), /*is_expected=*/true);
+  const bool is_data = !is_software(use.path(), status);
+  for (const std::uint32_t part : use.parts()) {
+    const bool is_expected = !is_data || data_bytes < kMostExpectedDataBytes;
+    if (part >= parts_in(status) || Clock::now() > deadline_ || (!is_expected && !is_of_command))
+      return;
+    if (is_data) data_bytes += std::min<std::uint64_t>(kPartBytes, status.st_size);
+    offer_key(question_about(Question::PART, use.path(), stamp, part), is_expected);
+  }
 }
 
 /// Who looks up a link of the system follows it, and who looks up one of its files reads it.

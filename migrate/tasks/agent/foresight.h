@@ -19,10 +19,15 @@ class Foresight {
   static constexpr std::size_t kMostGuessedEntries = 1024;
   /// So many keys of a large file are told at a time.
   static constexpr std::uint64_t kPartsInGroup = 32;
-  /// For all guesses together. What tasks have read before has no limit.
+  /// For all guesses together.
   static constexpr std::uint64_t kMostGuessedBytes = 256 << 20;
 
-  using Send = std::function<void(const wire::ToHost&)>;
+  /// That is not about software, in what a kind is expected to read. Each task may need only a
+  /// part.
+  static constexpr std::uint64_t kMostExpectedDataBytes = 32 << 20;
+
+  /// Has to call `drop_outdated`, and to send the rest, with no hint in between.
+  using Send = std::function<void(wire::ToHost)>;
   /// The first three outlive it.
   Foresight(const FileServer& files, ChangeHints& hints, UseHistory& history,
             ChangeHints::Node node, Send send)
@@ -32,11 +37,14 @@ class Foresight {
   void prepare(const UseHistory::Keys& keys);
   /// Before this answer is sent.
   void follow(const wire::Question& question, const wire::Answer& answer);
+  /// Leaves out the names that have changed since they were looked up. The node would keep them,
+  /// and hear of no further change.
+  void drop_outdated(wire::ToHost& message);
 
  private:
   using Clock = std::chrono::steady_clock;
 
-  void offer_use(const wire::Use& use);
+  void offer_use(const wire::Use& use, bool is_of_command, std::uint64_t& data_bytes);
   void follow_name(const std::string& path, const wire::Answer& name, int links_left);
   void guess_entries(const std::string& directory);
   void guess_small_contents(const std::string& directory);
@@ -54,11 +62,11 @@ class Foresight {
   UseHistory& history_;
   const ChangeHints::Node node_;
   const Send send_;
-  std::mutex mutex_;  // for the rest
+  std::timed_mutex mutex_;  // for the rest
   UseHistory::Offered offered_;
   std::unordered_set<std::uint64_t> covered_;  // checksums of what the node has asked or been sent
   std::uint64_t guessed_bytes_ = 0;
-  Clock::time_point deadline_;  // of guesses, which may have to wait for a disk
+  Clock::time_point deadline_;  // of what is being done, which may have to wait for a disk
   wire::ToHost unsent_;
   std::size_t unsent_bytes_ = 0;
 };

@@ -7,7 +7,9 @@ namespace drover::tasks {
 bool SentTask::add(wire::Log& piece) {
   const std::uint64_t entries =
       piece.facts_size() + piece.claims_size() + piece.effects_size() + piece.outputs_size();
-  const std::uint64_t bytes = piece.ByteSizeLong() + entries * sizeof(wire::Effect);
+  std::uint64_t bytes = piece.ByteSizeLong() + entries * sizeof(wire::Effect);
+  for (const wire::Fact& fact : piece.facts())
+    bytes += fact.read_parts().size() * sizeof(std::uint32_t);
   entries_ += entries;
   bytes_ += bytes;
   if ((bytes_of_all_ += bytes) > kMostBytesOfAll || bytes_ > kMostLogBytes ||
@@ -31,8 +33,7 @@ NodeLink::NodeLink(SecureChannel channel, const std::string& lender, const FileS
     : link_(std::move(channel), Link::End::kHome),
       files_(files),
       hints_(hints),
-      foresight_(files, hints, history, id(),
-                 [this](const auto& message) { link_.send(message); }) {
+      foresight_(files, hints, history, id(), std::bind_front(&NodeLink::send_foreseen, this)) {
   wire::ToHost message;
   wire::Hello& hello = *message.mutable_hello();
   hello.mutable_groups()->Resize(::getgroups(0, nullptr), 0);
@@ -116,6 +117,12 @@ void NodeLink::answer(std::uint64_t number, const wire::Question& question) {
   foresight_.follow(question, answer);
   reply.set_number(number);
   link_.send(reply);
+}
+
+void NodeLink::send_foreseen(wire::ToHost message) {
+  const std::lock_guard lock(mutex_);
+  foresight_.drop_outdated(message);
+  link_.send(message);
 }
 
 void NodeLink::tick() {

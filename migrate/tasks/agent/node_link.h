@@ -57,6 +57,7 @@ class NodeLink {
  private:
   Status take(ByteView bytes);
   void answer(std::uint64_t number, const wire::Question& question);
+  void send_foreseen(wire::ToHost message);
   void tick();
   void send_stale();
   ChangeHints::Node id() const { return reinterpret_cast<ChangeHints::Node>(this); }

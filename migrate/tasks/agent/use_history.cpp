@@ -76,18 +76,17 @@ UseHistory::UseHistory(OwnedFd file) : file_(std::move(file)) {
   trim();
 }
 
-// A kind comes first: it has the programs, which are needed before their input.
-std::vector<wire::Use> UseHistory::expected(const Keys& keys, Offered& offered) {
+UseHistory::Expected UseHistory::expected(const Keys& keys, Offered& offered) {
   const std::lock_guard lock(mutex_);
-  std::vector<wire::Use> uses;
+  Expected uses;
   if (const auto kind = by_key_.find(keys.kind); kind != by_key_.end()) {
     const auto& all = kind->second->stored.uses();
     if (offered.size() > by_key_.size()) offered.clear();
     const int known = std::exchange(offered[keys.kind], all.size());
-    uses.assign(all.begin() + (known <= all.size() ? known : 0), all.end());
+    uses.of_kind.assign(all.begin() + (known <= all.size() ? known : 0), all.end());
   }
   if (const auto command = by_key_.find(keys.command); command != by_key_.end())
-    std::ranges::copy(command->second->stored.uses(), std::back_inserter(uses));
+    std::ranges::copy(command->second->stored.uses(), std::back_inserter(uses.of_command));
   return uses;
 }
 

@@ -38,7 +38,10 @@ class UseHistory {
   explicit UseHistory(OwnedFd file);
 
   /// What the task is likely to use, less what the node has been offered for its kind.
-  std::vector<wire::Use> expected(const Keys& keys, Offered& offered);
+  struct Expected {
+    std::vector<wire::Use> of_kind, of_command;
+  };
+  Expected expected(const Keys& keys, Offered& offered);
   /// A task has ended with these facts.
   void note(const Keys& keys, const wire::Log& log);
   /// Into the file, if anything has been noted. A failure loses only the history.

@@ -29,6 +29,7 @@ void HomeAnswers::learn(wire::Foreseen foreseen) {
   const std::lock_guard lock(mutex_);
   if (foreseen.question().kind() == wire::Question::NAMES) {
     const std::string& directory = foreseen.question().path();
+    if (complete_.size() >= kMostCompleteDirectories) complete_.clear();
     complete_.insert(directory + "/");
     for (const std::uint32_t name : foreseen.answer().names()) add_present(directory, name);
     return;
@@ -63,7 +64,7 @@ std::uint64_t& HomeAnswers::round_trips() {
 }
 
 void HomeAnswers::add_present(std::string_view directory, std::uint32_t name) {
-  if (present_.size() + complete_.size() >= kMostPresentNames) {
+  if (present_.size() >= kMostPresentNames) {
     present_.clear();
     complete_.clear();
   }

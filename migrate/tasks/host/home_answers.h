@@ -17,7 +17,7 @@ class HomeAnswers {
   /// Of answers that have come unasked and are not used yet. Beyond, those are forgotten.
   static constexpr std::size_t kMostForeseenBytes = 64 << 20;
   /// That are known to exist. Beyond, home is asked for missing names again.
-  static constexpr std::size_t kMostPresentNames = 1'000'000;
+  static constexpr std::size_t kMostPresentNames = 1'000'000, kMostCompleteDirectories = 50'000;
 
   /// Gets the answer once, in any thread, and must not wait.
   using Take = std::function<void(wire::Answer)>;

@@ -1,6 +1,7 @@
 #include "migrate/tasks/host/task_host.h"
 
 #include <algorithm>
+#include <climits>
 
 #include "common/clock.h"
 #include "migrate/guest/link/hop_channel.h"
@@ -24,6 +25,7 @@ Status TaskHost::take(ByteView bytes) {
   DROVER_TRY(auto message, decode_message<wire::ToHost>(bytes, "home"));
   if (message.has_hello()) return greet(message.hello());
   for (wire::Foreseen& foreseen : *message.mutable_foreseen()) {
+    if (foreseen.question().path().size() >= PATH_MAX) return malformed("path too long");
     if (foreseen.is_expected() && expected_.size() < kMostExpectedParts)
       expected_.push_back(foreseen.question());
     files_.learn(std::move(foreseen));
@@ -54,8 +56,11 @@ Status TaskHost::greet(const wire::Hello& hello) {
   if (!hello.lender().empty()) {
     constexpr std::chrono::milliseconds kToConnect{1000};
     DROVER_TRY(const HopOrder lender, HopOrder::decode(as_bytes(hello.lender())));
-    files_.borrower().reach_lender_by(
-        [this, lender] { return dial_lender(migrated_, lender, kToConnect); });
+    // The borrower has a thread of its own.
+    files_.borrower().reach_lender_by([socket = migrated_.fd(), lender, kToConnect] {
+      ControlLine migrated{LocalSocket(OwnedFd(::dup(socket)))};
+      return dial_lender(migrated, lender, kToConnect);
+    });
   }
   surroundings.group_count = hello.groups_size();
   std::ranges::copy(hello.groups(), surroundings.groups.begin());

@@ -70,6 +70,7 @@ class BackgroundWriter::Queue {
   int write_all(const Write& write, std::size_t& done) const;
 
   std::chrono::steady_clock::time_point enlarge_at_;
+  std::uint64_t pipe_writes_ = 0;
   std::int64_t last_mtime_ns_ = 0;  // of any file: a later write gets no earlier one
 };
 
@@ -156,7 +157,11 @@ void BackgroundWriter::Queue::make(Write write) {
     target.settled_bytes += cost_of_write(0);
     return;
   }
-  if (target.kind == WriteTargetKind::kRegular && !target.earlier_mtime_ns)
+  // The reader of a pipe may have seen or changed the file since.
+  if (target.kind == WriteTargetKind::kPipe)
+    ++pipe_writes_;
+  else if (std::exchange(target.pipe_writes_before, pipe_writes_) != pipe_writes_ ||
+           !target.earlier_mtime_ns)
     target.earlier_mtime_ns = mtime_of(target);
   std::size_t done = 0;
   const bool is_tried = target.error == 0;

@@ -90,12 +90,16 @@ Status CollectedWrites::on_batch(const Frame& frame) {
       return malformed("collected writes exceed their credit");
     writes.push_back({credit.target, head.offset, Bytes(data.begin(), data.end())});
   }
+  // Right behind the file's last write: the next one may tell another process to change the file.
   for (const auto& [id, after_ns] : batch.times) {
     const auto found = credits_.find(id);
     if (found == credits_.end()) return malformed("collected writes without credit");
-    if (writes.empty()) break;
-    writes.push_back(
-        {found->second.target, WriteHead::kTime, {}, time_of_write(found->second, after_ns)});
+    const Credit& credit = found->second;
+    const auto last = std::ranges::find(writes.rbegin(), writes.rend(), credit.target,
+                                        &BackgroundWriter::Write::target);
+    if (last != writes.rend())
+      writes.insert(last.base(),
+                    {credit.target, WriteHead::kTime, {}, time_of_write(credit, after_ns)});
   }
   ++batches_;
   if (!writes.empty()) writer_.add(std::move(writes));

@@ -34,6 +34,7 @@ struct WriteTarget {
 
   /// Only for that thread: the file's mtime before the writes that are still to get their time.
   std::optional<std::int64_t> earlier_mtime_ns;
+  std::uint64_t pipe_writes_before = 0;  ///< that it had made by then
 
   bool is_closed = false;           ///< by the program, after that error
   bool was_closed_on_node = false;  ///< so no call can tell the program of an error

@@ -20,7 +20,9 @@ class NodeAndHome : public task_directory::TaskDirectoryTest {
     foresight_.follow(question, answer);
     take(answer);
   }
-  void hear(const wire::ToHost& message) {
+  void hear(wire::ToHost message) {
+    std::exchange(before_sending_, [] {})();
+    foresight_.drop_outdated(message);
     for (const wire::Foreseen& foreseen : message.foreseen()) node_.learn(foreseen);
   }
   void take_hints() {
@@ -34,6 +36,7 @@ class NodeAndHome : public task_directory::TaskDirectoryTest {
   int questions() { return std::exchange(questions_, 0); }
 
   int questions_ = 0;
+  std::function<void()> before_sending_ = [] {};
   ChangeHints hints_;
   FileServer server_{hints_};
   UseHistory history_{OwnedFd()};
@@ -71,6 +74,21 @@ TEST_F(NodeAndHome, WhatExistsIsKnownAfterEachHint) {
     EXPECT_EQ(exists(asked.substr(0, 1)) && exists(asked), std::filesystem::exists(path(asked)))
         << step;
   }
+}
+
+TEST_F(NodeAndHome, AnAnswerThatAHintHasOvertakenIsNotSent) {
+  std::filesystem::create_directory(path("d"));
+  wire::Log log;
+  wire::Fact& fact = *log.add_facts();
+  fact.set_path(path("d"));
+  fact.set_value(1);
+  history_.note({1, 2}, log);
+  before_sending_ = [this] {
+    std::filesystem::create_directory(path("d/new"));
+    take_hints();
+  };
+  foresight_.prepare({1, 2});
+  EXPECT_EQ((*node_.find(path("d")))->stamp(), status_stamp(status_of("d")));
 }
 
 TEST_F(NodeAndHome, ABusyDirectoryIsAskedAboutAgainAndCostsNothingElse) {

@@ -24,8 +24,9 @@ wire::Log log_of(const Paths& paths) {
 Paths expected(UseHistory& history, const UseHistory::Keys& keys,
                UseHistory::Offered offered = {}) {
   Paths paths;
-  for (const wire::Use& use : history.expected(keys, offered))
-    paths.push_back(use.path() + (use.has_missed() ? "/?" : ""));
+  const auto [of_kind, of_command] = history.expected(keys, offered);
+  for (const auto& uses : {of_kind, of_command})
+    for (const wire::Use& use : uses) paths.push_back(use.path() + (use.has_missed() ? "/?" : ""));
   return paths;
 }
 
