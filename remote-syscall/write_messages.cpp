@@ -36,11 +36,6 @@ Result<WriteBatch> WriteBatch::decode(ByteView payload) {
   batch.number = r.number<std::uint64_t>();
   while (r.remaining() > 0 && !r.failed()) {
     const auto head = r.record<WriteHead>();
-    if (head.offset == WriteHead::kTime && head.size == sizeof(Time::after_ns) &&
-        batch.times.size() < kMostCredits) {
-      batch.times.push_back({head.credit, r.number<std::uint64_t>()});
-      continue;
-    }
     const bool may_seek = head.credit >= kFirstCreditOfNewFile && head.offset >= 0;
     if ((head.size == 0 && !may_seek) || head.offset < WriteHead::kAtPosition ||
         head.offset > kMostCollectedOffset) {

@@ -15,7 +15,7 @@ namespace drover {
 using CreditId = std::uint64_t;
 /// Home does the same with those of new files, from here on.
 inline constexpr CreditId kFirstCreditOfNewFile = CreditId{1} << 63;
-inline constexpr std::uint32_t kFirstWithNewFiles = 7, kFirstWithWriteTimes = 7;
+inline constexpr std::uint32_t kFirstWithNewFiles = 7;
 
 /// Descriptors that have credit at a time. Home holds up to two of its own for each.
 inline constexpr std::size_t kMostCredits = 16;
@@ -67,7 +67,7 @@ struct NewFile {
   static Result<NewFile> decode(ByteView data);
 };
 
-/// kCloseNewFile: as kReturnCredit, and P closes the descriptor.
+/// kCloseNewFile: as kReturnCredit, before the call that closes the descriptor.
 struct NewFileClosed {
   CreditId id = 0;
 };
@@ -85,8 +85,6 @@ struct CreditReturned {
 struct WriteHead {
   /// Instead of an offset: as write(2), not pwrite(2).
   static constexpr std::int64_t kAtPosition = -1;
-  /// Likewise, since version 7: this is no write, and its bytes are a WriteBatch::Time::after_ns.
-  static constexpr std::int64_t kTime = -2;
 
   CreditId credit = 0;
   std::int64_t offset = kAtPosition;
@@ -102,18 +100,11 @@ struct WriteBatch {
     WriteHead head;
     ByteView data;  ///< in the frame
   };
-  /// When the batch's last write to a regular file was made.
-  struct Time {
-    CreditId credit = 0;
-    std::uint64_t after_ns = 0;  ///< since the credit first arrived
-  };
 
   std::uint64_t number = 0;
   std::vector<Write> writes;
-  std::vector<Time> times;  ///< the earliest first
 
-  /// An error for a misplaced empty write, an offset out of range, more times than there can be
-  /// credits, or a batch of over 2 MiB.
+  /// An error for a misplaced empty write, an offset out of range, or a batch of over 2 MiB.
   static Result<WriteBatch> decode(ByteView payload);
 };
 

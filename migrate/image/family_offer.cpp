@@ -2,6 +2,7 @@
 
 #include "common/keepalive.h"
 #include "migrate/process_status.h"
+#include "migrate/process_tree.h"
 
 namespace drover {
 
@@ -12,7 +13,7 @@ std::optional<FamilyOffer> family_offer_of(pid_t pid, const std::vector<MemoryAr
   if (bytes > FamilyOffer::kMostBytes || shared < bytes / 2) return std::nullopt;
   const auto process = read_process(pid);
   const auto parent = process ? read_process(process->parent) : process;
-  if (!parent) return std::nullopt;
+  if (!parent || children_of(parent->pid).size() < 2) return std::nullopt;
   const std::array<std::uint64_t, 2> name{static_cast<std::uint64_t>(parent->pid),
                                           parent->start_ticks};
   return FamilyOffer{sha256(std::as_bytes(std::span(name))), bytes};

@@ -17,7 +17,8 @@ struct FamilyOffer {
   std::uint64_t bytes = 0;  ///< that will be pre-copied
 };
 
-/// Nothing unless the process shares most of that with relatives. `areas`: from smaps.
+/// Nothing unless the process has a sibling, and shares most of that with relatives. `areas`: from
+/// smaps.
 std::optional<FamilyOffer> family_offer_of(pid_t pid, const std::vector<MemoryArea>& areas);
 
 /// Gives what the node has. It may first wait for a sibling that is arriving.

@@ -38,7 +38,7 @@ void read_outcome(ByteView bytes) {
 void read_writes(ByteView bytes) {
   const auto batch = WriteBatch::decode(bytes);
   if (!batch) return;
-  std::uint64_t cost = batch->times.size() * cost_of_write(sizeof(std::uint64_t));
+  std::uint64_t cost = 0;
   for (const auto& [head, data] : batch->writes) {
     require(data.size() == head.size && head.offset <= kMostCollectedOffset);
     require(!data.empty() || (head.credit >= kFirstCreditOfNewFile && head.offset >= 0));

@@ -97,11 +97,15 @@ void Foresight::offer_use(const wire::Use& use, bool is_of_command, std::uint64_
   }
 }
 
-/// Who looks up a link of the system follows it, and who looks up one of its files reads it.
+/// Who looks up a link of the system follows it, and who looks up one of its files mostly reads it.
 void Foresight::follow_name(const std::string& path, const wire::Answer& name, int links_left) {
   const auto status = unpacked<struct stat>(name.status());
   if (name.error() != 0 || !is_public(status)) return;
-  if (S_ISREG(status.st_mode) && is_in_system(path)) guess_keys(path, status, 0);
+  if (S_ISREG(status.st_mode) && is_in_system(path) && parts_in(status) <= kPartsInGroup / 2 &&
+      bytes_of_looked_up_ < kMostBytesOfLookedUp) {
+    bytes_of_looked_up_ += static_cast<std::uint64_t>(status.st_size);
+    guess_keys(path, status, 0);
+  }
   if (!S_ISLNK(status.st_mode) || links_left == 0) return;
   const std::string target =
       (std::filesystem::path(path).parent_path() / name.data()).lexically_normal();

@@ -21,6 +21,8 @@ class Foresight {
   static constexpr std::uint64_t kPartsInGroup = 32;
   /// For all guesses together.
   static constexpr std::uint64_t kMostGuessedBytes = 256 << 20;
+  /// Of these, for files that have only been looked up: enough for the libraries of a compiler.
+  static constexpr std::uint64_t kMostBytesOfLookedUp = 16 << 20;
 
   /// That is not about software, in what a kind is expected to read. Each task may need only a
   /// part.
@@ -65,7 +67,7 @@ class Foresight {
   std::timed_mutex mutex_;  // for the rest
   UseHistory::Offered offered_;
   std::unordered_set<std::uint64_t> covered_;  // checksums of what the node has asked or been sent
-  std::uint64_t guessed_bytes_ = 0;
+  std::uint64_t guessed_bytes_ = 0, bytes_of_looked_up_ = 0;
   Clock::time_point deadline_;  // of what is being done, which may have to wait for a disk
   wire::ToHost unsent_;
   std::size_t unsent_bytes_ = 0;

@@ -35,12 +35,8 @@ Result<ShortAnswer> WriteCollector::answer(const HeldCall& call) {
   if (found == credits_.end() || found->second.granted.limit_bytes == 0) return ShortAnswer();
   Credit& credit = found->second;
   const bool seeks = call.number == SYS_lseek && credit.position;
-  const bool closes = call.number == SYS_close && credit.may_close;
-  if (!seeks && !closes && !call.has(CallFlag::kCollectable)) return ShortAnswer();
-  if (closed_) DROVER_CHECK(shortcuts_.flush());
-  return seeks    ? answer_seek(call.arguments, credit)
-         : closes ? answer_close(found->first)
-                  : answer_write(call, credit);
+  if (seeks) return answer_seek(call.arguments, credit);
+  return call.has(CallFlag::kCollectable) ? answer_write(call, credit) : ShortAnswer();
 }
 
 Result<ShortAnswer> WriteCollector::answer_write(const HeldCall& call, Credit& credit) {
@@ -56,7 +52,6 @@ Result<ShortAnswer> WriteCollector::answer_write(const HeldCall& call, Credit& c
   if (granted.kind != WriteTargetKind::kNull && !collect(head, credit)) return ShortAnswer();
 
   if (granted.kind != WriteTargetKind::kNull) DROVER_CHECK(shortcuts_.on_own_write(granted.inode));
-  if (granted.kind == WriteTargetKind::kRegular) credit.written = Clock::now();
   if (credit.position && head.offset == WriteHead::kAtPosition)
     *credit.position += static_cast<std::int64_t>(head.size);
   // From the main loop, when the thread has its answer and computes again.
@@ -80,14 +75,6 @@ Result<ShortAnswer> WriteCollector::answer_seek(const CallArguments& arguments, 
   return ShortAnswer(to);
 }
 
-Result<ShortAnswer> WriteCollector::answer_close(int fd) {
-  closed_ = credits_.extract(fd).mapped();
-  forwarded_writes_.erase(fd);
-  if (!due_) due_ = latest_due_ = Clock::now() + kBatchDelay;
-  DROVER_CHECK(shortcuts_.on_own_write(closed_->granted.inode));
-  return ShortAnswer(0);
-}
-
 // An argument that only looks like the descriptor costs a round trip, and nothing else.
 void WriteCollector::disown_for(const HeldCall& call) {
   const bool may_share_any = call.has(CallFlag::kSendsFds) || call.number == SYS_pidfd_getfd ||
@@ -96,9 +83,7 @@ void WriteCollector::disown_for(const HeldCall& call) {
   const auto arguments = std::span(call.arguments).first(syscall_row(call.number).arity);
   for (auto& [fd, credit] : credits_) {
     const auto is_it = [fd = fd](std::uint64_t one) { return static_cast<int>(one) == fd; };
-    if (!may_share_any && std::ranges::none_of(arguments, is_it)) continue;
-    credit.may_close = false;
-    credit.position.reset();
+    if (may_share_any || std::ranges::any_of(arguments, is_it)) credit.position.reset();
   }
 }
 
@@ -117,25 +102,20 @@ Status WriteCollector::before_forwarding(const HeldCall& call) {
   if (call.has(CallFlag::kChangesFirstFd | CallFlag::kChangesSecondFd)) {
     const auto fd = static_cast<int>(a[call.has(CallFlag::kChangesFirstFd) ? 0 : 1]);
     forwarded_writes_.erase(fd);
-    DROVER_CHECK(give_back(fd));
+    DROVER_CHECK(give_back(fd, call.number == SYS_close));
   }
-  return batch_.empty() && !closed_ ? Status{} : shortcuts_.flush_before_message();
+  return batch_.empty() ? Status{} : shortcuts_.flush_before_message();
 }
 
 Status WriteCollector::flush() {
-  const auto send = [this](FrameType kind, ByteView head, ByteView rest, bool is_last) {
-    return is_last && !shortcuts_.message_follows() ? channel_.send(type(kind), head, rest)
-                                                    : channel_.send_soon(type(kind), head, rest);
-  };
   due_.reset();
-  if (!batch_.empty() && channel_.protocol() >= kFirstWithWriteTimes) add_times();
-  const auto closed = std::exchange(closed_, std::nullopt);
-  Status sent;
-  if (!batch_.empty())
-    sent = send(FrameType::kWrites, encode_record(batches_sent_++), batch_, !closed);
+  if (batch_.empty()) return {};
+  const Bytes number = encode_record(batches_sent_++);
+  Status sent = shortcuts_.message_follows()
+                    ? channel_.send_soon(type(FrameType::kWrites), number, batch_)
+                    : channel_.send(type(FrameType::kWrites), number, batch_);
   batch_.clear();
-  if (!sent || !closed) return sent;
-  return send(FrameType::kCloseNewFile, encode_record(NewFileClosed{closed->granted.id}), {}, true);
+  return sent;
 }
 
 Result<bool> WriteCollector::on_frame(const Frame& frame) {
@@ -203,21 +183,6 @@ bool WriteCollector::collect(const WriteHead& head, Credit& credit) {
   return true;
 }
 
-void WriteCollector::add_times() {
-  std::vector<Credit*> written;
-  for (auto& [fd, credit] : credits_)
-    if (credit.written) written.push_back(&credit);
-  if (closed_ && closed_->written) written.push_back(&*closed_);
-  std::ranges::sort(written, {}, &Credit::written);
-  for (Credit* const credit : written) {
-    const std::int64_t after_ns =
-        (*std::exchange(credit->written, {}) - credit->arrived) / std::chrono::nanoseconds(1);
-    const WriteHead head{credit->granted.id, WriteHead::kTime, sizeof after_ns};
-    for (const Bytes& part : {encode_record(head), encode_record(after_ns)})
-      batch_.insert(batch_.end(), part.begin(), part.end());
-  }
-}
-
 // No write is split, so that with O_APPEND nothing of others comes into its middle. In a pipe the
 // same holds only up to PIPE_BUF (pipe(7)).
 bool WriteCollector::joins_last(const WriteHead& head, WriteTargetKind kind) const {
@@ -279,7 +244,6 @@ Status WriteCollector::on_credit(const CreditGranted& granted) {
                                        [](const auto& entry) { return entry.second.granted.id; });
   if (found == credits_.end()) return {};
   if (granted.limit_bytes == 0) return give_back(found->first);
-  if (found->second.granted.limit_bytes == 0) found->second.arrived = Clock::now();
   found->second.granted = granted;
   return {};
 }
@@ -291,26 +255,26 @@ Status WriteCollector::on_new_file(const NewFile& file) {
                          encode_record(CreditReturned{file.credit.id}));
   }
   Credit& credit = credits_[file.fd] = {.granted = file.credit};
-  credit.arrived = Clock::now();
-  credit.may_close = file.appends == 0;
   if (file.appends == 0) credit.position = 0;
   return {};
 }
 
 Status WriteCollector::on_recall() {
-  DROVER_CHECK(shortcuts_.flush_before_message());
   credits_.clear();
   forwarded_writes_.clear();
+  DROVER_CHECK(shortcuts_.flush_before_message());
   return channel_.send(type(FrameType::kReturnCredit), encode_record(CreditReturned{}));
 }
 
-Status WriteCollector::give_back(int fd) {
-  if (!credits_.contains(fd)) return {};
-  DROVER_CHECK(shortcuts_.flush_before_message());
+Status WriteCollector::give_back(int fd, bool is_closed) {
   const auto credit = credits_.extract(fd);
+  if (!credit) return {};
   if (credit.mapped().used_bytes > 0) forwarded_writes_.erase(fd);
-  return channel_.send_soon(type(FrameType::kReturnCredit),
-                            encode_record(CreditReturned{credit.mapped().granted.id}));
+  DROVER_CHECK(shortcuts_.flush_before_message());
+  const CreditId id = credit.mapped().granted.id;
+  if (is_closed && id >= kFirstCreditOfNewFile && credit.mapped().used_bytes > 0)
+    return channel_.send_soon(type(FrameType::kCloseNewFile), encode_record(NewFileClosed{id}));
+  return channel_.send_soon(type(FrameType::kReturnCredit), encode_record(CreditReturned{id}));
 }
 
 Status WriteCollector::give_back_all() {

@@ -1,6 +1,9 @@
 // Answers write(2), writev(2) and pwrite(2) at once on descriptors for which home has granted
 // credit, and sends their bytes home in batches (docs/protocol.md, "Collected writes"). Of a new
-// file it also answers lseek(2) and close(2).
+// file it also answers lseek(2).
+//
+// close(2) always waits. Else the file's mtime would be later than a clock that the program reads
+// next, or, if put back, earlier than a copy that another process has made without the last bytes.
 #pragma once
 
 #include <map>
@@ -33,11 +36,8 @@ class WriteCollector final : public Shortcut {
     std::uint64_t used_bytes = 0;
     bool must_fit = false;          // as in CreditAsked
     std::uint64_t other_bytes = 0;  // that other calls may have put into its pipe, if so
-    /// These are for a new file, until home has a call that uses or duplicates its descriptor.
+    /// Of a new file, until home has a call that uses or duplicates its descriptor.
     std::optional<std::int64_t> position = {};
-    bool may_close = false;
-    Clock::time_point arrived = {};
-    std::optional<Clock::time_point> written = {};  // of a regular file: last, in this batch
   };
   /// In the body, laid out as a struct iovec.
   struct Buffer {
@@ -47,14 +47,12 @@ class WriteCollector final : public Shortcut {
 
   Result<ShortAnswer> answer_write(const HeldCall& call, Credit& credit);
   Result<ShortAnswer> answer_seek(const CallArguments& arguments, Credit& credit);
-  Result<ShortAnswer> answer_close(int fd);
   void disown_for(const HeldCall& call);
   Status on_new_file(const NewFile& file);
   /// The size of the call's buffers, which are put into `buffers_`; 0 if it is to go home.
   std::uint64_t find_buffers(const HeldCall& call, std::uint64_t most_bytes);
   /// False: the buffers cannot be read, and the batch is as it was.
   bool collect(const WriteHead& head, Credit& credit);
-  void add_times();
   bool joins_last(const WriteHead& head, WriteTargetKind kind) const;
   std::uint64_t bytes_left(const Credit& credit) const;
   void count_against_pipes(const HeldCall& call);
@@ -63,7 +61,7 @@ class WriteCollector final : public Shortcut {
   Status on_credit(const CreditGranted& granted);
   Status on_recall();
   /// Ends the credit of a descriptor, if it has any. The message leaves with the next one.
-  Status give_back(int fd);
+  Status give_back(int fd, bool is_closed = false);
   Status give_back_all();
 
   const Body& body_;
@@ -77,7 +75,6 @@ class WriteCollector final : public Shortcut {
   Bytes batch_;
   WriteHead last_;                  // of the batch, unless that is empty
   std::size_t last_at_ = 0;         // where it stands there
-  std::optional<Credit> closed_;    // after the batch
   std::set<std::int32_t> openers_;  // threads whose credit for a new file would still hold
   std::uint64_t batches_sent_ = 0;
   std::optional<Clock::time_point> due_;

@@ -110,16 +110,6 @@ Status HomeOutputs::make(std::span<const FileStep> steps, Injection& injection,
   return {};
 }
 
-// Closing the last descriptor may wait for the disk.
-Status HomeOutputs::close(int fd, Injection& injection) {
-  files_.forget(fd);
-  injection.wait_without_limit();
-  waiting_ = true;
-  const auto closed = injection.raw(SYS_close, {static_cast<std::uint64_t>(fd)});
-  waiting_ = false;
-  return closed ? Status{} : closed.error();
-}
-
 std::optional<EmptyFile> HomeOutputs::describe(int fd) {
   const HomeFile* const duplicate = fd >= kStandardStreams ? files_.readable(fd) : nullptr;
   EmptyFile file{.fd = fd};

@@ -31,8 +31,6 @@ class HomeOutputs {
   std::optional<int> new_file() const { return new_file_; }
   /// Makes steps of the kinds kRedirect and kTouch, by a thread that is stopped.
   Status make(std::span<const FileStep> steps, Injection& injection, const Scratch& scratch);
-  /// Closes a descriptor in the same way.
-  Status close(int fd, Injection& injection);
   /// P is making them, which takes long if a file system is frozen.
   bool is_waiting() const { return waiting_; }
 

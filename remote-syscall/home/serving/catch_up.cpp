@@ -62,18 +62,6 @@ Status serve_read(HomeProcess& process, HomeThreadGroup& threads, const ReadAske
   return {};
 }
 
-Status close_new_file(HomeProcess& process, HomeThreadGroup& threads, const NewFileClosed& closed) {
-  const auto file = process.writes.close_new_file(closed);
-  if (process.ending) return {};
-  if (!file || !process.ahead) return malformed("close of a file without credit");
-  process.ahead->lookups.note_written(file->status);
-  DROVER_TRY(HollowThread* const thread, stop_idle_thread(process, threads));
-  if (thread == nullptr) return {};
-  DROVER_TRY(Injection injection, Injection::trapping(thread->thread(), thread->scratch()));
-  DROVER_CHECK(process.ahead->outputs.close(file->fd, injection));
-  return injection.end();
-}
-
 Status catch_up(HomeProcess& process, HomeThreadGroup& threads, const CatchUp& message) {
   if (!process.ahead)
     return message.steps.empty() ? Status{} : malformed("catch-up: nothing was answered ahead");

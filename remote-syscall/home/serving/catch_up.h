@@ -7,8 +7,6 @@ namespace drover {
 
 /// Sends what is asked for of a file that is read ahead, or refuses.
 Status serve_read(HomeProcess& process, HomeThreadGroup& threads, const ReadAsked& asked);
-/// Has P close the descriptor of a credit, whose writes have been made.
-Status close_new_file(HomeProcess& process, HomeThreadGroup& threads, const NewFileClosed& closed);
 /// Gives P the descriptors and offsets that the program has.
 Status catch_up(HomeProcess& process, HomeThreadGroup& threads, const CatchUp& message);
 

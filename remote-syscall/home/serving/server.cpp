@@ -64,10 +64,6 @@ Status HomeServer::serve(const Frame& frame) {
       DROVER_TRY(HomeThread* const reader, threads_.find(m.tid));
       return reader->dispatcher().on_front_read(m);
     }
-    case FrameType::kCloseNewFile: {
-      DROVER_TRY(const auto m, decode_record<NewFileClosed>(frame.payload, "close"));
-      return close_new_file(process_, threads_, m);
-    }
     case FrameType::kMask: {
       DROVER_TRY(const auto m, decode_record<MaskMessage>(frame.payload, "mask"));
       DROVER_TRY(HomeThread* const changed, threads_.find(m.tid));

@@ -148,16 +148,7 @@ bool WriteBarrier::is_due(const Frame& frame, std::chrono::milliseconds patience
   return process_.recalling || may_overtake_writes(frame) || writes_.await_written(patience);
 }
 
-// Or it might remove its input, or rename the file over an older one.
-bool WriteBarrier::kill_if_loss_is_unnoticed() {
-  if (process_.ending || !writes_.unwritten().is_unnoticed()) return false;
-  writes_.end();
-  kill(process_.memory->pid(), SIGKILL);
-  return process_.ending = true;
-}
-
 Status WriteBarrier::serve_in_turn(const Frame& frame) {
-  if (kill_if_loss_is_unnoticed()) return {};
   SecureChannel& channel = *process_.channel;
   DROVER_CHECK(writes_.notice_failures(channel));
   switch (static_cast<FrameType>(frame.type)) {
@@ -173,6 +164,12 @@ Status WriteBarrier::serve_in_turn(const Frame& frame) {
       return writes_.top_up(channel);
     case FrameType::kReturnCredit:
       return writes_.on_return(frame);
+    case FrameType::kCloseNewFile: {
+      DROVER_TRY(const auto closed, decode_record<NewFileClosed>(frame.payload, "close"));
+      const std::optional<struct stat> file = writes_.close_new_file(closed);
+      if (file && process_.ahead) process_.ahead->lookups.note_written(*file);
+      return {};
+    }
     case FrameType::kAskCredit: {
       DROVER_TRY(const auto asked, decode_record<CreditAsked>(frame.payload, "credit request"));
       const bool may_have = process_.may_take_shortcuts() && !process_.recalling &&
@@ -182,9 +179,7 @@ Status WriteBarrier::serve_in_turn(const Frame& frame) {
                             channel);
     }
     default:
-      DROVER_CHECK(serve_(frame));
-      kill_if_loss_is_unnoticed();
-      return {};
+      return serve_(frame);
   }
 }
 

@@ -39,7 +39,6 @@ class WriteBarrier {
 
  private:
   bool is_due(const Frame& frame, std::chrono::milliseconds patience);
-  bool kill_if_loss_is_unnoticed();
   Status serve_in_turn(const Frame& frame);
 
   HomeProcess& process_;

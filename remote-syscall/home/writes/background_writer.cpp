@@ -6,17 +6,12 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include <algorithm>
-#include <array>
 #include <condition_variable>
 #include <csignal>
 #include <iterator>
 #include <mutex>
 #include <system_error>
 #include <utility>
-
-#include "common/clock.h"
-#include "common/process/user_thread.h"
 
 namespace drover {
 namespace {
@@ -25,12 +20,6 @@ namespace {
 constexpr std::chrono::milliseconds kFullPipePatience{20};
 
 bool enlarge_pipe(int fd) { return fcntl(fd, F_SETPIPE_SZ, 2L * fcntl(fd, F_GETPIPE_SZ)) > 0; }
-
-std::int64_t mtime_of(const WriteTarget& target) {
-  struct stat status {};
-  fstat(target.duplicate.get(), &status);
-  return drover::in_ns(status.st_mtim);
-}
 
 /// Leaves in a write what is behind the bytes that are `done`. The file's offset is moved to where
 /// the program takes it to be.
@@ -65,34 +54,25 @@ class BackgroundWriter::Queue {
 
  private:
   void make(Write write);
-  void put_time_back(WriteTarget& target, std::int64_t made_ns);
   /// 0, or an errno. `done` counts the bytes.
   int write_all(const Write& write, std::size_t& done) const;
 
   std::chrono::steady_clock::time_point enlarge_at_;
-  std::uint64_t pipe_writes_ = 0;
-  std::int64_t last_mtime_ns_ = 0;  // of any file: a later write gets no earlier one
 };
 
 bool BackgroundWriter::start() {
   if (queue_) return true;
   auto queue = std::make_shared<Queue>();
-  user_thread::run([&] {
-    sigset_t all, before;
-    sigfillset(&all);
-    pthread_sigmask(SIG_SETMASK, &all, &before);
-    try {
-      thread_ = std::thread([queue, name = name_] {
-        prctl(PR_SET_NAME, name.c_str(), 0, 0, 0);
-        queue->run();
-      });
-      queue_ = std::move(queue);
-    } catch (const std::system_error&) {
-      queue_ = nullptr;
-    }
-    pthread_sigmask(SIG_SETMASK, &before, nullptr);
-  });
-  return queue_ != nullptr;
+  try {
+    thread_ = std::thread([queue, name = name_] {
+      prctl(PR_SET_NAME, name.c_str(), 0, 0, 0);
+      queue->run();
+    });
+  } catch (const std::system_error&) {
+    return false;
+  }
+  queue_ = std::move(queue);
+  return true;
 }
 
 void BackgroundWriter::stop() {
@@ -150,19 +130,12 @@ void BackgroundWriter::Queue::run() {
 
 void BackgroundWriter::Queue::make(Write write) {
   WriteTarget& target = *write.target;
-  if (write.offset == WriteHead::kTime) return put_time_back(target, write.made_ns);
   if (write.data.empty()) {
     // Also after a failure: what is set aside needs its offset.
     lseek(target.duplicate.get(), write.offset, SEEK_SET);
     target.settled_bytes += cost_of_write(0);
     return;
   }
-  // The reader of a pipe may have seen or changed the file since.
-  if (target.kind == WriteTargetKind::kPipe)
-    ++pipe_writes_;
-  else if (std::exchange(target.pipe_writes_before, pipe_writes_) != pipe_writes_ ||
-           !target.earlier_mtime_ns)
-    target.earlier_mtime_ns = mtime_of(target);
   std::size_t done = 0;
   const bool is_tried = target.error == 0;
   const int error = is_tried ? write_all(write, done) : target.error.load();
@@ -178,20 +151,6 @@ void BackgroundWriter::Queue::make(Write write) {
     failures.push_back(std::move(write));
   }
   if (is_tried) wake_deputy();
-}
-
-// Another process may have written the file since then. A time that is in the future was chosen.
-void BackgroundWriter::Queue::put_time_back(WriteTarget& target, std::int64_t made_ns) {
-  const std::optional<std::int64_t> earlier_ns = std::exchange(target.earlier_mtime_ns, {});
-  if (!earlier_ns) return;
-  const std::int64_t given_ns = mtime_of(target);
-  const std::int64_t wanted_ns =
-      std::max({made_ns, last_mtime_ns_, *earlier_ns <= given_ns ? *earlier_ns + 1 : 0});
-  const std::array<timespec, 2> times{
-      {{0, UTIME_OMIT}, {wanted_ns / std::nano::den, wanted_ns % std::nano::den}}};
-  const bool is_put_back =
-      wanted_ns < given_ns && futimens(target.duplicate.get(), times.data()) == 0;
-  last_mtime_ns_ = is_put_back ? wanted_ns : given_ns;
 }
 
 // Up to PIPE_BUF bytes go into a pipe as a whole or not at all, blocking or not (pipe(7)).

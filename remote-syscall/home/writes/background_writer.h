@@ -4,9 +4,6 @@
 // A pipe that stays full for a moment is enlarged (F_SETPIPE_SZ in fcntl(2)). The program has been
 // told that its bytes are in there, and its reader may be waiting for what it does next, such as
 // handling a signal. Only if the pipe cannot grow do the bytes wait for the reader.
-//
-// The program may have read its clock since a write, so a file's mtime is put back to when that was
-// made. Only the owner may do so (utimensat(2)), so the thread has the user's file system IDs.
 #pragma once
 
 #include <chrono>
@@ -25,8 +22,6 @@ class BackgroundWriter {
     std::shared_ptr<WriteTarget> target;
     std::int64_t offset = WriteHead::kAtPosition;
     Bytes data;
-    /// With WriteHead::kTime: when the program made the target's last write, by the wall clock.
-    std::int64_t made_ns = 0;
   };
 
   /// With the pid of the process, the thread's name. It tells the file watcher whose writes these
@@ -39,7 +34,8 @@ class BackgroundWriter {
   BackgroundWriter& operator=(const BackgroundWriter&) = delete;
   ~BackgroundWriter() { stop(); }
 
-  /// Starts the thread unless it runs: whether it does. It blocks all signals.
+  /// Starts the thread unless it runs: whether it does. It has the caller's signal mask, which
+  /// must block SIGPIPE and SIGXFSZ.
   bool start();
   /// Drops what has not been written. Does not wait for a write that is under way.
   void stop();

@@ -6,7 +6,6 @@
 #include <algorithm>
 #include <utility>
 
-#include "common/clock.h"
 #include "remote-syscall/body_messages.h"
 
 namespace drover {
@@ -33,12 +32,8 @@ Status CollectedWrites::on_ask(const CreditAsked& asked, const Asker& asker,
   const std::uint64_t limit = must_fit ? pipe_room_.of(asked.fd, target->duplicate, asker.files)
                                        : credit_window_bytes(target->kind);
   const CreditGranted granted{asked.id, limit, target->device, target->inode, target->kind};
-  if (limit > 0) {
-    credits_[asked.id] = {.target = std::move(target),
-                          .limit_bytes = limit,
-                          .must_fit = must_fit,
-                          .granted_ns = now_ns(CLOCK_MONOTONIC)};
-  }
+  if (limit > 0)
+    credits_[asked.id] = {.target = std::move(target), .limit_bytes = limit, .must_fit = must_fit};
   return send_credit(granted, channel);
 }
 
@@ -59,21 +54,15 @@ Status CollectedWrites::offer(int fd, std::int32_t tid, HomeFiles& files, Secure
                      tid,
                      fd,
                      (fcntl(target->duplicate.get(), F_GETFL) & O_APPEND) != 0 ? 1U : 0U};
-  credits_[file.credit.id] = {
-      .target = std::move(target), .limit_bytes = limit, .granted_ns = now_ns(CLOCK_MONOTONIC)};
+  credits_[file.credit.id] = {.target = std::move(target), .limit_bytes = limit};
   return channel.send_soon(type(FrameType::kNewFile), encode_record(file));
 }
 
-std::optional<CollectedWrites::ClosedFile> CollectedWrites::close_new_file(
-    const NewFileClosed& closed) {
+std::optional<struct stat> CollectedWrites::close_new_file(const NewFileClosed& closed) {
   const auto credit = credits_.extract(closed.id);
-  if (!credit) return std::nullopt;
-  offers_in_vain_ = 0;
-  WriteTarget& target = *credit.mapped().target;
-  target.was_closed_on_node = true;
-  ClosedFile file{target.fd_in_p};
-  fstat(target.duplicate.get(), &file.status);
-  return file;
+  struct stat status {};
+  if (!credit || fstat(credit.mapped().target->duplicate.get(), &status) != 0) return std::nullopt;
+  return status;
 }
 
 Status CollectedWrites::on_batch(const Frame& frame) {
@@ -89,17 +78,6 @@ Status CollectedWrites::on_batch(const Frame& frame) {
     if (credit.used_bytes > credit.limit_bytes)
       return malformed("collected writes exceed their credit");
     writes.push_back({credit.target, head.offset, Bytes(data.begin(), data.end())});
-  }
-  // Right behind the file's last write: the next one may tell another process to change the file.
-  for (const auto& [id, after_ns] : batch.times) {
-    const auto found = credits_.find(id);
-    if (found == credits_.end()) return malformed("collected writes without credit");
-    const Credit& credit = found->second;
-    const auto last = std::ranges::find(writes.rbegin(), writes.rend(), credit.target,
-                                        &BackgroundWriter::Write::target);
-    if (last != writes.rend())
-      writes.insert(last.base(),
-                    {credit.target, WriteHead::kTime, {}, time_of_write(credit, after_ns)});
   }
   ++batches_;
   if (!writes.empty()) writer_.add(std::move(writes));
@@ -128,7 +106,6 @@ Status CollectedWrites::notice_failures(SecureChannel& channel) {
 }
 
 Status CollectedWrites::check_credit(SecureChannel& channel) {
-  last_news_ns_ = now_ns(CLOCK_REALTIME);
   retry();
   return revoke_if(&WriteTarget::may_fail, channel);
 }
@@ -194,16 +171,6 @@ void CollectedWrites::end() {
   unwritten_ = {};
   credits_.clear();
   recalls_ = 0;
-}
-
-/// By our wall clock. It is never later than the write was, since the credit took a moment to reach
-/// the node; nor is it before anything that the process has learned.
-std::int64_t CollectedWrites::time_of_write(const Credit& credit, std::uint64_t after_ns) const {
-  const std::int64_t now = now_ns(CLOCK_REALTIME);
-  const auto credits_age_ns =
-      static_cast<std::uint64_t>(now_ns(CLOCK_MONOTONIC) - credit.granted_ns);
-  const std::uint64_t age_ns = credits_age_ns - std::min(credits_age_ns, after_ns);
-  return std::max(last_news_ns_, now - static_cast<std::int64_t>(age_ns));
 }
 
 // In steps of a quarter of the window at least, so that not every batch costs a look at the disk.

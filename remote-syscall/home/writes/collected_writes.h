@@ -42,12 +42,8 @@ class CollectedWrites {
   Status on_ask(const CreditAsked& asked, const Asker& asker, SecureChannel& channel);
   /// Sends a kNewFile, if the descriptor is fit for credit. The thread's reply has to follow.
   Status offer(int fd, std::int32_t tid, HomeFiles& files, SecureChannel& channel);
-  struct ClosedFile {
-    int fd = -1;
-    struct stat status {};
-  };
-  /// Ends such a credit, whose descriptor is to be closed; nothing if there is none.
-  std::optional<ClosedFile> close_new_file(const NewFileClosed& closed);
+  /// Ends such a credit, whose writes have been made, and gives the status of its file.
+  std::optional<struct stat> close_new_file(const NewFileClosed& closed);
   /// Takes a kWrites, and begins to write. An error, and nothing of it is written, if it is not the
   /// next one or exceeds its credit.
   Status on_batch(const Frame& frame);
@@ -93,10 +89,8 @@ class CollectedWrites {
     std::uint64_t used_bytes = 0;
     bool revoked = false;  // what is on its way still counts
     bool must_fit = false;
-    std::int64_t granted_ns = 0;  // by the monotonic clock
   };
 
-  std::int64_t time_of_write(const Credit& credit, std::uint64_t after_ns) const;
   Status raise_limit(CreditId id, Credit& credit, SecureChannel& channel);
   Status revoke_if(const std::function<bool(const WriteTarget&)>& is_over, SecureChannel& channel);
   bool await_writer(std::chrono::milliseconds patience);
@@ -107,8 +101,7 @@ class CollectedWrites {
   TellUser tell_user_;
   std::map<CreditId, Credit> credits_;
   CreditId next_offered_ = kFirstCreditOfNewFile;
-  int offers_in_vain_ = 0;         // in a row, also those that were left out for that
-  std::int64_t last_news_ns_ = 0;  // by the wall clock
+  int offers_in_vain_ = 0;  // in a row, also those that were left out for that
   std::uint64_t batches_ = 0;
   int recalls_ = 0;
   UnwrittenOutput unwritten_;

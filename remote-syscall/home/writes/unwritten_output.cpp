@@ -43,11 +43,6 @@ std::optional<Error> UnwrittenOutput::loss() const {
                                  std::to_string(target.fd_in_p) + " failed"};
 }
 
-bool UnwrittenOutput::is_unnoticed() const {
-  return std::ranges::any_of(writes_,
-                             [](const auto& write) { return write.target->was_closed_on_node; });
-}
-
 int UnwrittenOutput::error_of(const CallRequest& request) const {
   return request.has(CallFlag::kReportsWriteError) ? error_on(request.arguments[0]) : 0;
 }

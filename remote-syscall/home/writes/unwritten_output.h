@@ -21,8 +21,6 @@ class UnwrittenOutput {
 
   /// Why bytes are missing, if any are.
   std::optional<Error> loss() const;
-  /// Whether the program has been told that a file with missing bytes was closed without an error.
-  bool is_unnoticed() const;
   /// The errno with which a call fails unexecuted because of that, or 0.
   int error_of(const CallRequest& request) const;
   /// What the program is told of a call that has come to `result`: close(2) closes, and then fails.

@@ -32,12 +32,7 @@ struct WriteTarget {
   std::atomic<int> error = 0;  ///< of the first that failed; the rest are not tried
   std::atomic<std::int64_t> size_at_error = 0;  ///< of the file
 
-  /// Only for that thread: the file's mtime before the writes that are still to get their time.
-  std::optional<std::int64_t> earlier_mtime_ns;
-  std::uint64_t pipe_writes_before = 0;  ///< that it had made by then
-
-  bool is_closed = false;           ///< by the program, after that error
-  bool was_closed_on_node = false;  ///< so no call can tell the program of an error
+  bool is_closed = false;  ///< by the program, after that error
 
   /// Whether it is a pipe that nobody has open for reading, or a file on a disk that is nearly
   /// full.

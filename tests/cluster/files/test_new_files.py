@@ -1,4 +1,4 @@
-"""A file that a process makes while away costs it one round trip, and is what it would be at home.
+"""A file that a process makes while away costs it two round trips, and is what it would be at home.
 
 DROVER_FILE_SEEDS=FIRST-LAST runs other seeds."""
 
@@ -71,11 +71,11 @@ def served(job: FedJob, *names: str) -> list[int]:
 
 
 @pytest.mark.gate
-def test_a_new_file_costs_one_round_trip(three: Lab) -> None:
+def test_only_the_open_and_close_of_a_new_file_wait(three: Lab) -> None:
     job = start(three)
     assert job.ask("{make(str(n), b'....', b'rest', 0, b'head') for n in range(100)}") == "{None}"
     opens, writes, seeks, closes = served(job, "openat", "write", "lseek", "close")
-    assert (opens, seeks, closes) == (100, 0, 0) and writes <= 2, "but for the answer"
+    assert (opens, seeks, closes) == (100, 0, 100) and writes <= 2, "but for the answer"
     assert job.ask("{content(str(n)) for n in range(100)}, made('next')") == "({b'headrest'}, 3)"
     assert job.finish() == (0, "", "")
 
@@ -84,7 +84,7 @@ def test_and_one_more_to_read_it(three: Lab) -> None:
     job = start(three)
     assert job.ask("{make(str(n), b'text') or content(str(n)) for n in range(100)}") == "{b'text'}"
     opens, closes = served(job, "openat", "close")
-    assert opens == 200 and closes == 0
+    assert opens == 200 and closes == 100
     assert job.finish() == (0, "", "")
 
 
@@ -98,10 +98,10 @@ def test_a_file_that_was_opened_on_the_node_is_closed_there_unless_it_is_locked(
 
 
 @pytest.mark.parametrize("options, conf", [(["--sync"], []), ([], ["newest-protocol = 6"])], ids=["sync", "older"])
-def test_without_that_shortcut_close_waits(lab: Callable[..., Lab], options: list[str], conf: list[str]) -> None:
+def test_without_that_shortcut_each_write_waits(lab: Callable[..., Lab], options: list[str], conf: list[str]) -> None:
     job = start(lab(2, conf=conf), *options)
     job.ask("[make(str(n), b'text') for n in range(20)]")
-    assert served(job, "close") == [20]
+    assert served(job, "write")[0] >= 20
 
 
 @pytest.mark.parametrize("seed", range(FIRST, LAST + 1))
@@ -116,12 +116,12 @@ def test_random_calls_give_what_they_give_at_home(three: Lab, seed: int) -> None
     assert job.finish() == (0, "", "")
 
 
-def test_a_replay_neither_repeats_nor_drops_a_close(lab: Callable[..., Lab]) -> None:
+def test_a_replay_neither_repeats_nor_drops_a_write(lab: Callable[..., Lab]) -> None:
     nodes, line = lab(3), "wander(1, 40000)"
     expected = nodes.out("n1", [*EVALUATES, nodes.out("n1", ["mktemp", "-d"], user=USER)], user=USER, input=line)
     job = start(nodes)
     job.feed(line + "\n")
-    wait_until(lambda: job.listed()["calls"].get("close", {}).get("answered_away"), what="it closes on the node")
+    wait_until(lambda: job.listed()["calls"].get("lseek", {}).get("answered_away"), what="it seeks on the node")
     nodes.kill("n2")
     assert job.line() == expected.split()[1]
     assert job.listed()["recoveries"] == 1
@@ -137,15 +137,15 @@ def test_a_closed_file_is_not_newer_than_the_clock_nor_older_than_one_before_it(
         assert job.ask(f"{{({steps}) and {mtime('a')} <= {mtime('b')} for _ in range(30)}}") == "{True}"
 
 
-@pytest.mark.parametrize("flags", ["0", "os.O_APPEND"])
-def test_neither_is_one_that_stays_open(three: Lab, flags: str) -> None:
+def test_nor_is_it_older_than_a_copy_that_lacks_its_bytes(three: Lab) -> None:
     job = start(three)
-    job.ask(f"(a := made('a', {flags})), (b := made('b'))")
-    written = "(time.time_ns(), os.write(a, b'x'), os.write(b, b'x'), time.time_ns(), spin(0.02))"
-    tick = "10_000_000"
-    in_order = f"t[0] - {tick} <= os.fstat(a).st_mtime_ns <= os.fstat(b).st_mtime_ns <= t[3]"
-    assert job.ask(f"{{{in_order} for t in ({written} for _ in range(30))}}") == "{True}"
-    assert served(job, "write")[0] < 10, "all but a few are collected"
+    deputy = three.out("n1", ["awk", "/TracerPid/ {print $2}", f"/proc/{job.pid}/status"])
+    # The deputy stands still, so the write is made on the node long before it gets home.
+    assert job.ask("(fd := made('new')), print('spins'), spin(1), os.write(fd, b'new'), os.close(fd)") == "spins"
+    here = f"cd /proc/{job.pid}/cwd"
+    three.exec("n1", ["sh", "-c", f"kill -STOP {deputy}; sleep 1.2; {here}; cp new copy; sleep 0.1; kill -CONT {deputy}"])
+    job.line()
+    assert three.out("n1", ["sh", "-c", f"{here}; cp -u new copy; cat copy"]) == "new"
 
 
 def test_a_program_that_has_just_been_written_can_be_executed(three: Lab) -> None:
@@ -162,7 +162,7 @@ def test_others_see_the_close_while_the_process_computes(three: Lab) -> None:
     assert job.finish()[0] == 128 + signal.SIGTERM
 
 
-def test_a_file_that_was_closed_with_bytes_missing_replaces_nothing(three: Lab) -> None:
+def test_a_file_with_bytes_missing_replaces_nothing(three: Lab) -> None:
     three.exec("n1", ["sh", "-ec", "mkdir /tmp/small; mount -t tmpfs -o size=40m small /tmp/small"])
     job = start(three, directory="/tmp/small")
     job.ask("make('result', b'old')")
@@ -174,4 +174,4 @@ def test_a_file_that_was_closed_with_bytes_missing_replaces_nothing(three: Lab) 
                                   f"kill -CONT {deputy}"])
     status, _, error = job.finish()
     assert three.read("n1", "/tmp/small/result") == "old"
-    assert status == 128 + signal.SIGKILL and "output is lost" in error and "No space left" in error, error
+    assert status == 1 and "OSError" in error and "No space left" in error, error

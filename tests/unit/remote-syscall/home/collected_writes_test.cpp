@@ -4,13 +4,10 @@
 
 #include <fcntl.h>
 #include <gtest/gtest.h>
-#include <poll.h>
 #include <sys/socket.h>
 
 #include <future>
-#include <thread>
 
-#include "common/clock.h"
 #include "remote-syscall/body_messages.h"
 
 namespace drover::collected_writes_test {
@@ -78,29 +75,6 @@ TEST_F(CollectedWritesTest, ABatchIsNeitherRepeatedNorSkipped) {
   EXPECT_FALSE(send(2, 1, "c"));
   EXPECT_TRUE(send(1, 1, "b"));
   EXPECT_EQ(written(), "ab");
-}
-
-TEST_F(CollectedWritesTest, AFileHasItsTimeBeforeTheNextWriteTellsOfIt) {
-  const OwnedFd file(open("/var/tmp", O_TMPFILE | O_RDWR | O_CLOEXEC, 0600));
-  ASSERT_GT(ask(1, file), 0U);
-  ASSERT_GT(ask(2, writer_), 0U);
-  const std::int64_t made_ns = now_ns(CLOCK_REALTIME);
-  std::this_thread::sleep_for(30ms);
-  WireWriter w;
-  w.number(std::uint64_t{0});
-  // The second is more than the pipe holds, so it takes a while.
-  for (const auto& [id, size] : {std::pair<CreditId, std::size_t>(1, 1), {2, 200'000}}) {
-    w.record(WriteHead{.credit = id, .size = size});
-    w.raw(Bytes(size));
-  }
-  w.record(WriteHead{1, WriteHead::kTime, sizeof(std::uint64_t)});
-  w.number(std::uint64_t{0});
-  ASSERT_TRUE(writes_.on_batch({type(FrameType::kWrites), w.take()}));
-  pollfd told{reader_.get(), POLLIN, 0};
-  ASSERT_EQ(poll(&told, 1, 20'000), 1);
-  struct stat status {};
-  fstat(file.get(), &status);
-  EXPECT_LE(drover::in_ns(status.st_mtim), made_ns);
 }
 
 TEST_F(CollectedWritesTest, TheReadingEndOfAPipeGetsNoCredit) {
