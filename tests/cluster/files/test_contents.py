@@ -8,13 +8,14 @@ import pytest
 from lab import Lab, wait_until
 
 CACHE = "/var/cache/drover"
+NO_OWN_FILES = ["use-own-files = no"]
 # Its mapped files are some MB; what it holds itself is less.
 PROGRAM = "import time\nfor i in range(10**6): time.sleep(0.02); print(i, flush=True)"
 
 
 @pytest.fixture
 def lab():
-    with Lab(3) as made:
+    with Lab(3, conf=NO_OWN_FILES) as made:
         yield made
 
 
@@ -105,7 +106,7 @@ def test_a_cache_that_cannot_be_made_costs_nothing(lab):
 
 
 def test_moves_at_the_same_time_share_one_transfer():
-    with Lab(2, rate=100) as lab:
+    with Lab(2, rate=100, conf=NO_OWN_FILES) as lab:
         jobs = [Job(lab) for _ in range(4)]
         with ThreadPoolExecutor(len(jobs)) as pool:
             moved = sorted(pool.map(lambda job: job.move("n2"), jobs))
