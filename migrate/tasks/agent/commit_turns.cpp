@@ -45,7 +45,7 @@ bool CommitTurns::Turn::step_aside(const std::function<bool()>& wait) {
 
 const CommitTurns::Turn::Footprint& CommitTurns::Turn::footprint() {
   if (footprint_) return *footprint_;
-  Footprint& made = footprint_.emplace();
+  Footprint& made = footprint_.emplace(Footprint());
   for (const Effect& claim : log_.claims()) made.changed.insert(claim.path());
   for (const Effect& effect : log_.effects()) {
     made.writes_inherited = made.writes_inherited || effect.kind() == Effect::OUTPUT;

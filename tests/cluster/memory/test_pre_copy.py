@@ -101,7 +101,8 @@ def check_itself(cluster, count, *arguments):
         script = f"kill -STOP {writer}; mosmigrate {pid} {target}; kill -CONT {writer}"
         return cluster.exec("n1", ["sh", "-c", script]).stderr
     refusals = "".join(move(target) for target in ["n2", "n3", "home"] * (count // 3) if job.poll() is None)
-    assert job.communicate(timeout=30) == ("0 wrong\n", "")
+    output, errors = job.communicate(timeout=30)
+    assert (output, errors) == ("0 wrong\n", ""), errors + refusals
     assert all(ASK_AGAIN.search(line) for line in refusals.splitlines()), refusals
     return [move for move in moves(cluster, count) if move["rounds"] > 0]
 
