@@ -164,7 +164,7 @@ class Office(Lab):
         # distcc-pump puts /usr/bin in front.
         pump = ["distcc-pump", "env", f"PATH={path}"] if mode == "pump" else []
         figures, printed = self.run(name, f"DISTCC_HOSTS={hosts}", "DISTCC_DIR=/var/tmp/work", *pump, path=path)
-        return figures, re.sub(r"^_+(Using|Shutting down) distcc-pump.*\n?", "", printed, flags=re.M).strip()
+        return figures, re.sub(r"^_{10}.*distcc.*\n?", "", printed, flags=re.M).strip()
 
     def run_with_gnu_parallel(self, name: str) -> tuple[dict[str, float], str]:
         key = self.out("n1", ["sh", "-ec", SSH_CLIENT])
