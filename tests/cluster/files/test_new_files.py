@@ -143,7 +143,8 @@ def test_nor_is_it_older_than_a_copy_that_lacks_its_bytes(three: Lab) -> None:
     # The deputy stands still, so the write is made on the node long before it gets home.
     assert job.ask("(fd := made('new')), print('spins'), spin(1), os.write(fd, b'new'), os.close(fd)") == "spins"
     here = f"cd /proc/{job.pid}/cwd"
-    three.exec("n1", ["sh", "-c", f"kill -STOP {deputy}; sleep 1.2; {here}; cp new copy; sleep 0.1; kill -CONT {deputy}"])
+    three.exec("n1", ["sh", "-c", f"kill -STOP {deputy}; sleep 1.2; {here}; cp new copy; sleep 0.1;"
+                                  f"kill -CONT {deputy}"])
     job.line()
     assert three.out("n1", ["sh", "-c", f"{here}; cp -u new copy; cat copy"]) == "new"
 

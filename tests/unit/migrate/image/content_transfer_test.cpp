@@ -44,7 +44,7 @@ class Transfer : public testing::Test {
       while (taken < kSize) {
         const auto piece = receiver_->receive_within(5s);
         if (!piece) break;
-        taken += piece->payload.size() - sizeof(ContentPiece);
+        taken += parse_content_piece(one(), piece->payload)->data.size();
       }
       return taken;
     });

@@ -269,7 +269,8 @@ TEST(ContentPieceMessage, LiesInsideItsContent) {
   EXPECT_EQ(piece_words({1, 0, size}, 1), "content: malformed message");
   EXPECT_EQ(piece_words({1, 0, size + 1}, 0), "content: malformed message");
   EXPECT_EQ(piece_words({1, 0, UINT64_MAX}, 2), "content: malformed message");
-  EXPECT_EQ(piece_words({1, 1, 0}, 1), "content: malformed message");
+  EXPECT_EQ(piece_words({1, 2, 0}, 1), "content: malformed message");
+  EXPECT_EQ(piece_words({1, 1, 0}, 1), "compressed data of an invalid size");
   EXPECT_FALSE(parse_content_piece({some_content()}, Bytes(sizeof(ContentPiece) - 1)).ok());
 }
 
