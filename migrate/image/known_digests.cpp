@@ -17,6 +17,7 @@
 #include <utility>
 
 #include "common/clock.h"
+#include "common/file_systems.h"
 #include "common/keepalive.h"
 #include "common/kernel_file.h"
 #include "migrate/process_status.h"
@@ -211,19 +212,11 @@ bool KnownDigests::watch(const OwnedFd& file, const FilePart& part) const {
       fstatfs(file.get(), &system) != 0) {
     return false;
   }
-  switch (system.f_type) {
-    case EXT4_SUPER_MAGIC:
-    case XFS_SUPER_MAGIC:
-    case BTRFS_SUPER_MAGIC:
-      return (major(part.device) != LOOP_MAJOR || is_on_root_mount(file)) && write_back(file, part);
-    case OVERLAYFS_SUPER_MAGIC:
-      return is_settled_on_overlay(file, part);
-    case SQUASHFS_MAGIC:
-    case EROFS_SUPER_MAGIC_V1:
-      return major(part.device) == LOOP_MAJOR && scope_of(part) != 0;
-    default:
-      return false;
-  }
+  if (file_systems::has(system.f_type, file_systems::kCtimeTellsChanges))
+    return (major(part.device) != LOOP_MAJOR || is_on_root_mount(file)) && write_back(file, part);
+  if (system.f_type == OVERLAYFS_SUPER_MAGIC) return is_settled_on_overlay(file, part);
+  return file_systems::has(system.f_type, file_systems::kImageByKernel) &&
+         major(part.device) == LOOP_MAJOR && scope_of(part) != 0;
 }
 
 void KnownDigests::remember(const FilePart& part, const PartDigest& digest) const {

@@ -1,20 +1,16 @@
 #include "migrate/image/mapping_bypass.h"
 
-#include <linux/magic.h>
 #include <sys/vfs.h>
 
-#include <algorithm>
-
+#include "common/file_systems.h"
 #include "migrate/image/mapped_file.h"
 
 namespace drover {
 
 bool reads_like_its_mappings(const OwnedFd& file) {
-  constexpr std::int64_t kPlain[] = {EXT4_SUPER_MAGIC,    XFS_SUPER_MAGIC, BTRFS_SUPER_MAGIC,
-                                     F2FS_SUPER_MAGIC,    TMPFS_MAGIC,     SQUASHFS_MAGIC,
-                                     EROFS_SUPER_MAGIC_V1};
   struct statfs system {};
-  return fstatfs(file.get(), &system) == 0 && std::ranges::count(kPlain, system.f_type) > 0;
+  return fstatfs(file.get(), &system) == 0 &&
+         file_systems::has(system.f_type, file_systems::kReadsLikeMappings);
 }
 
 bool read_bypassing(pid_t pid, ForeignRange mapping, std::uint64_t inode, std::uint64_t file_offset,

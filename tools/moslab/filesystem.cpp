@@ -15,6 +15,7 @@
 #include <set>
 #include <sstream>
 
+#include "common/file_systems.h"
 #include "common/kernel_file.h"
 
 namespace drover::moslab {
@@ -205,7 +206,6 @@ bool is_private(const std::string& path) {
 }
 
 std::vector<std::string> disk_mounts(const std::string& mountinfo) {
-  static const std::set<std::string> types = {"ext2", "ext3", "ext4", "xfs", "btrfs", "f2fs"};
   std::set<std::string> found;  // sorted, so that an outer mount comes before those inside it
   std::istringstream lines(mountinfo);
   for (std::string line; std::getline(lines, line);) {
@@ -216,7 +216,8 @@ std::vector<std::string> disk_mounts(const std::string& mountinfo) {
     }
     fields >> type;
     // A name with a blank or the like is written with a backslash; such mounts are left out.
-    const bool usable = types.count(type) && mount != "/" && mount.find('\\') == std::string::npos;
+    const bool usable = file_systems::has(type, file_systems::kWritesBack) && mount != "/" &&
+                        mount.find('\\') == std::string::npos;
     if (usable && !is_private(mount)) found.insert(mount);
   }
   return {found.begin(), found.end()};

@@ -14,10 +14,10 @@
 #include <thread>
 
 #include "common/clock.h"
+#include "common/file_systems.h"
 #include "migrate/checkpoint/changes/file_handle.h"
 #include "migrate/checkpoint/files/paths.h"
 #include "migrate/checkpoint/rights/capabilities.h"
-#include "migrate/shared_file_systems.h"
 
 namespace drover::checkpoint {
 namespace {
@@ -256,7 +256,7 @@ void FileEvents::search_later(const std::string& top) {
   struct statfs system {};
   if (directory && ::fstat(directory.get(), &status) == 0 &&
       ::fstatfs(directory.get(), &system) == 0)
-    searches_.add(top, status.st_dev, is_shared_file_system(system.f_type));
+    searches_.add(top, status.st_dev, file_systems::is_shared(system.f_type));
 }
 
 void FileEvents::watch_tree(const std::string& top, std::size_t& left, Origin origin) {

@@ -4,15 +4,15 @@
 
 #include <utility>
 
+#include "common/file_systems.h"
 #include "migrate/checkpoint/changes/file_handle.h"
 #include "migrate/checkpoint/files/paths.h"
-#include "migrate/shared_file_systems.h"
 
 namespace drover::checkpoint {
 
 bool is_shared_directory(const std::string& path) {
   struct statfs system {};
-  return ::statfs(path.c_str(), &system) == 0 && is_shared_file_system(system.f_type);
+  return ::statfs(path.c_str(), &system) == 0 && file_systems::is_shared(system.f_type);
 }
 
 std::uint64_t directory_key(const std::string& path) {

@@ -5,6 +5,7 @@
 
 #include <algorithm>
 
+#include "common/file_systems.h"
 #include "migrate/migrated/guests/admission.h"
 #include "migrate/migrated/programs/spawn_cgroup.h"
 
@@ -16,7 +17,7 @@ constexpr std::uint64_t kMemoryPerSpoolByte = 16;
 bool may_be_in_memory(const std::string& directory) {
   struct statfs found {};
   if (::statfs(directory.c_str(), &found) != 0) return false;
-  return found.f_type == TMPFS_MAGIC || found.f_type == RAMFS_MAGIC ||
+  return file_systems::has(found.f_type, file_systems::kInMemory) ||
          found.f_type == OVERLAYFS_SUPER_MAGIC;
 }
 

@@ -9,26 +9,21 @@
 #include <algorithm>
 
 #include "common/clock.h"
+#include "common/file_systems.h"
 #include "common/text.h"
 #include "migrate/contentd/system_files.h"
-#include "migrate/shared_file_systems.h"
 #include "migrate/tasks/agent/local_files.h"
 #include "migrate/tasks/stamps.h"
 
 namespace drover::tasks {
 namespace {
 
-constexpr long kZfsMagic = 0x2fc12fc1;
-constexpr std::array<long, 7> kLocalFileSystems{
-    EXT4_SUPER_MAGIC, XFS_SUPER_MAGIC,       BTRFS_SUPER_MAGIC, F2FS_SUPER_MAGIC,
-    TMPFS_MAGIC,      OVERLAYFS_SUPER_MAGIC, kZfsMagic};
-
 bool changes_as_in_posix(long type) {
-  return std::ranges::count(kLocalFileSystems, type) > 0 || is_shared_file_system(type);
+  return file_systems::has(type, file_systems::kLocalPosix) || file_systems::is_shared(type);
 }
 
 bool may_change_without_event(long type) {
-  return is_shared_file_system(type) || type == FUSE_SUPER_MAGIC;
+  return file_systems::is_shared(type) || type == FUSE_SUPER_MAGIC;
 }
 
 /// /proc/mounts is a link into /proc/self, which for a task would be its own.
@@ -183,7 +178,7 @@ Status FileServer::tell_names(ChangeHints::Node node, const std::string& path,
   const OwnedFd directory = open_exactly(path, O_PATH | O_DIRECTORY);
   struct statfs system {};
   if (::fstatfs(directory.get(), &system) < 0 ||
-      std::ranges::count(kLocalFileSystems, system.f_type) == 0 ||
+      !file_systems::has(system.f_type, file_systems::kLocalPosix) ||
       ::faccessat(directory.get(), "", R_OK | X_OK, AT_EMPTY_PATH | AT_EACCESS) < 0 ||
       !hints_.watch_new_names(node, path))
     return Error{EOPNOTSUPP, path};

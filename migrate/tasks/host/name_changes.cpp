@@ -8,7 +8,7 @@
 #include <cstdio>
 
 #include "common/clock.h"
-#include "migrate/shared_file_systems.h"
+#include "common/file_systems.h"
 #include "migrate/tasks/stamps.h"
 
 namespace drover::tasks {
@@ -90,7 +90,7 @@ int NameChanges::create_unnamed(Inode& directory, mode_t mode, Inode*& file) {
   const auto system = directory.home->file_system();
   if (!system) return view_.refuse(system.error());
   if (const auto type = unpacked<struct statfs>(*system).f_type;
-      is_shared_file_system(type) || type == OVERLAYFS_SUPER_MAGIC)
+      file_systems::is_shared(type) || type == OVERLAYFS_SUPER_MAGIC)
     return view_.refuse(wire::FILE, "it makes an unnamed file in " + directory.path());
   file = &view_.add_new(directory, "", S_IFREG | (mode & ACCESSPERMS));
   wire::Effect effect = path_effect(wire::Effect::CREATE, "");

@@ -2,7 +2,6 @@
 
 #include <fcntl.h>
 #include <linux/kcmp.h>
-#include <linux/magic.h>
 #include <sys/stat.h>
 #include <sys/statfs.h>
 #include <sys/syscall.h>
@@ -12,20 +11,14 @@
 #include <cerrno>
 #include <string>
 
+#include "common/file_systems.h"
 #include "remote-syscall/home/files/cached_status.h"
 
 namespace drover {
 namespace {
 
 constexpr std::size_t kMostFiles = 64;
-constexpr long kXfs = 0x58465342;         // XFS_SUPER_MAGIC
 constexpr std::uint64_t kStatSize = 144;  // of the kernel's struct stat
-
-/// For files on no mount that P sees, as a memfd.
-bool is_local(long type) {
-  return type == EXT4_SUPER_MAGIC || type == kXfs || type == BTRFS_SUPER_MAGIC ||
-         type == F2FS_SUPER_MAGIC || type == TMPFS_MAGIC || type == OVERLAYFS_SUPER_MAGIC;
-}
 
 /// Whether nothing is behind a position: a read was not cut short by what was not in memory.
 bool ends_at(int fd, off_t position) {
@@ -172,9 +165,10 @@ std::optional<HomeFiles::File> HomeFiles::inspect(int fd) {
   const bool fits = flags >= 0 && (flags & (O_DIRECT | O_PATH)) == 0 && duplicate.read_status(st) &&
                     S_ISREG(st.st_mode) && st.st_ino == seen.stx_ino &&
                     (is_remote || fstatfs(duplicate.get(), &fs) == 0) &&
-                    (kind != MountTable::Kind::kUnknown || is_local(fs.f_type));
+                    (kind != MountTable::Kind::kUnknown ||
+                     file_systems::has(fs.f_type, file_systems::kLocalUnmounted));
   if (!fits || !is_still(fd, duplicate.fd())) return File{};
-  return File{std::move(duplicate), fs.f_type == TMPFS_MAGIC || fs.f_type == RAMFS_MAGIC};
+  return File{std::move(duplicate), file_systems::has(fs.f_type, file_systems::kInMemory)};
 }
 
 // Another process may share P's table of descriptors, and change it.

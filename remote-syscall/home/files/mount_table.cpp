@@ -5,32 +5,18 @@
 
 #include <algorithm>
 #include <cstdlib>
-#include <span>
 #include <sstream>
 #include <string>
 #include <string_view>
 
+#include "common/file_systems.h"
 #include "common/process/memory/memory_map.h"
 
 namespace drover {
 namespace {
 
-constexpr std::string_view kOnDisks[] = {"ext2", "ext3", "ext4", "xfs", "btrfs", "f2fs"};
-// A store through a mapping need not show in their times, or they cannot be written.
-constexpr std::string_view kOtherLocal[] = {"tmpfs",    "ramfs",    "overlay", "zfs",
-                                            "ecryptfs", "squashfs", "erofs",   "rootfs"};
-constexpr std::string_view kOthersWithoutServer[] = {"bcachefs", "jfs",      "reiserfs", "nilfs2",
-                                                     "vfat",     "exfat",    "ntfs3",    "iso9660",
-                                                     "udf",      "devtmpfs", "hugetlbfs"};
-constexpr std::string_view kOfClusters[] = {"ocfs2", "gfs2", "ceph"};
-constexpr std::string_view kImagesByFuse[] = {"fuse.squashfuse", "fuse.squashfuse_ll",
-                                              "fuse.erofsfuse"};
 constexpr std::string_view kStrictNfsOptions[] = {",noac,", ",acregmin=0,", ",acdirmin=0,",
                                                   ",lookupcache="};
-
-bool is_among(std::span<const std::string_view> types, std::string_view type) {
-  return std::ranges::find(types, type) != types.end();
-}
 
 }  // namespace
 
@@ -49,17 +35,17 @@ std::uint64_t MountTable::refresh() {
     const std::string_view rest = std::string_view(line).substr(dash + 3);
     const std::string_view type = rest.substr(0, rest.find(' '));
     Mount& mount = mounts_[std::strtoull(line.c_str(), nullptr, 10)];
-    mount.writes_back = is_among(kOnDisks, type);
-    const bool is_local = mount.writes_back || is_among(kOtherLocal, type);
-    mount.kind = is_local ? Kind::kLocal : Kind::kOther;
+    mount.writes_back = file_systems::has(type, file_systems::kWritesBack);
+    mount.kind = file_systems::has(type, file_systems::kLocal) ? Kind::kLocal : Kind::kOther;
     const auto is_set = [&](std::string_view option) { return rest.find(option) != rest.npos; };
-    if ((type == "nfs" || type == "nfs4") && std::ranges::none_of(kStrictNfsOptions, is_set))
+    if (file_systems::has(type, file_systems::kNfs) &&
+        std::ranges::none_of(kStrictNfsOptions, is_set))
       mount.kind = Kind::kNfs;
-    if (is_among(kOfClusters, type)) mount.kind = Kind::kCluster;
+    if (file_systems::has(type, file_systems::kCluster)) mount.kind = Kind::kCluster;
     const std::size_t device = line.find(' ', line.find(' ') + 1) + 1;
     mount.device = line.substr(device, line.find(' ', device) - device);
-    mount.has_server = !is_local && !is_among(kOthersWithoutServer, type);
-    mount.is_image = is_among(kImagesByFuse, type);
+    mount.has_server = !file_systems::has(type, file_systems::kNoServer);
+    mount.is_image = file_systems::has(type, file_systems::kImageByFuse);
   }
   return ++generation_;
 }

@@ -20,6 +20,7 @@
 #include <filesystem>
 
 #include "common/cgroup.h"
+#include "common/file_systems.h"
 #include "common/process/limits.h"
 #include "common/process/memory/memory_map.h"
 #include "common/process/pidfd.h"
@@ -156,8 +157,8 @@ bool WriteTargets::open_regular(WriteTarget& target, HomeFiles& files) {
   return (st.st_mode & (S_ISUID | S_ISGID)) == 0 && (fs.f_flags & ST_SYNCHRONOUS) == 0 &&
          std::max(st.st_size, position_of(fd)) <= kMostCollectedOffset &&
          !enforces_quotas(target.duplicate) && !limits_own_file_size() &&
-         !is_limited_by(fs.f_type == TMPFS_MAGIC || fs.f_type == RAMFS_MAGIC ? "memory.max"
-                                                                             : "io.max");
+         !is_limited_by(file_systems::has(fs.f_type, file_systems::kInMemory) ? "memory.max"
+                                                                              : "io.max");
 }
 
 // The deputy may open anything: so by its own duplicate, which nobody can replace, and only if
