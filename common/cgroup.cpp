@@ -5,33 +5,18 @@
 
 #include "common/freezer_watch.h"
 #include "common/kernel_file.h"
+#include "common/mountinfo.h"
 #include "common/text.h"
 
 namespace drover {
 namespace {
 
-struct CgroupMount {
-  std::string root;
-  std::string point;
-  bool unified = false;
-  std::vector<std::string> options;
-};
-
-/// A line of proc_pid_mountinfo(5): "36 35 98:0 ROOT POINT opts optional... - TYPE SOURCE OPTS".
-bool parse_mount(const std::string& line, CgroupMount& mount) {
-  const std::size_t dash = line.find(" - ");
-  if (dash == std::string::npos) return false;
-  const auto before = split_fields(std::string_view(line).substr(0, dash), " ");
-  const auto after = split_fields(std::string_view(line).substr(dash + 3), " ");
-  if (before.size() < 5 || after.size() < 3) return false;
-  mount = {before[3], before[4], after[0] == "cgroup2", split_fields(after[2], ",")};
-  return after[0] == "cgroup" || after[0] == "cgroup2";
-}
-
-bool carries(const CgroupMount& mount, const std::string& controllers) {
-  if (controllers.empty() || mount.unified) return controllers.empty() && mount.unified;
+bool carries(const MountInfo& mount, const std::string& controllers) {
+  if (controllers.empty()) return mount.type == "cgroup2";
+  if (mount.type != "cgroup") return false;
+  const auto options = split_fields(mount.super_options, ",");
   return std::ranges::all_of(split_fields(controllers, ","), [&](const std::string& name) {
-    return std::ranges::find(mount.options, name) != mount.options.end();
+    return std::ranges::find(options, name) != options.end();
   });
 }
 
@@ -108,10 +93,7 @@ void FreezerWatch::look_up(pid_t pid) {
 }
 
 std::vector<CgroupDirectory> parse_cgroups(std::string_view cgroup, std::string_view mountinfo) {
-  std::vector<CgroupMount> mounts;
-  for (const std::string& line : split_fields(mountinfo, "\n"))
-    if (CgroupMount mount; parse_mount(line, mount)) mounts.push_back(std::move(mount));
-
+  const std::vector<MountInfo> mounts = parse_mountinfo(mountinfo);
   std::vector<CgroupDirectory> found;
   for (const std::string& line : split_fields(cgroup, "\n")) {
     const std::size_t first = line.find(':');
@@ -120,7 +102,7 @@ std::vector<CgroupDirectory> parse_cgroups(std::string_view cgroup, std::string_
     const std::string controllers = line.substr(first + 1, second - first - 1);
     std::string path = line.substr(second + 1);
     const auto mount =
-        std::ranges::find_if(mounts, [&](const CgroupMount& m) { return carries(m, controllers); });
+        std::ranges::find_if(mounts, [&](const MountInfo& m) { return carries(m, controllers); });
     if (mount == mounts.end()) continue;
     if (mount->root != "/") {
       if (!path.starts_with(mount->root)) continue;

@@ -10,10 +10,10 @@
 #include <csignal>
 #include <filesystem>
 #include <set>
-#include <sstream>
 #include <thread>
 
 #include "common/kernel_file.h"
+#include "common/mountinfo.h"
 #include "common/text.h"
 
 namespace drover::moslab {
@@ -156,14 +156,7 @@ Status remove_below(const std::string& dir) {
 std::vector<Hierarchy> parse_hierarchies(const std::string& mountinfo, const std::string& own) {
   std::vector<Hierarchy> found;
   std::set<std::string> seen;
-  for (const std::string& line : split_words(mountinfo, "\n")) {
-    // ID PARENT MAJ:MIN ROOT MOUNTPOINT OPTIONS [FIELDS...] - TYPE SOURCE SUPEROPTIONS
-    std::istringstream fields(line);
-    std::string skip, root, mount, type, source, options;
-    fields >> skip >> skip >> skip >> root >> mount;
-    while (fields >> skip && skip != "-") {
-    }
-    fields >> type >> source >> options;
+  for (const auto& [id, device, root, mount, type, options] : parse_mountinfo(mountinfo)) {
     if (type == "cgroup2" && seen.insert("").second) {
       found.push_back({mount, "", mount});
     } else if (type == "cgroup") {

@@ -13,10 +13,10 @@
 #include <filesystem>
 #include <fstream>
 #include <set>
-#include <sstream>
 
 #include "common/file_systems.h"
 #include "common/kernel_file.h"
+#include "common/mountinfo.h"
 
 namespace drover::moslab {
 namespace {
@@ -207,18 +207,12 @@ bool is_private(const std::string& path) {
 
 std::vector<std::string> disk_mounts(const std::string& mountinfo) {
   std::set<std::string> found;  // sorted, so that an outer mount comes before those inside it
-  std::istringstream lines(mountinfo);
-  for (std::string line; std::getline(lines, line);) {
-    std::istringstream fields(line);
-    std::string skip, mount, type;
-    fields >> skip >> skip >> skip >> skip >> mount;
-    while (fields >> skip && skip != "-") {
-    }
-    fields >> type;
-    // A name with a blank or the like is written with a backslash; such mounts are left out.
-    const bool usable = file_systems::has(type, file_systems::kWritesBack) && mount != "/" &&
-                        mount.find('\\') == std::string::npos;
-    if (usable && !is_private(mount)) found.insert(mount);
+  for (const MountInfo& mount : parse_mountinfo(mountinfo)) {
+    // Mounts with a blank or the like in their names are left out.
+    const bool usable = file_systems::has(mount.type, file_systems::kWritesBack) &&
+                        mount.point != "/" &&
+                        mount.point.find_first_of(" \t\n\\") == std::string::npos;
+    if (usable && !is_private(mount.point)) found.insert(mount.point);
   }
   return {found.begin(), found.end()};
 }

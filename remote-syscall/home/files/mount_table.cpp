@@ -4,12 +4,11 @@
 #include <poll.h>
 
 #include <algorithm>
-#include <cstdlib>
-#include <sstream>
 #include <string>
 #include <string_view>
 
 #include "common/file_systems.h"
+#include "common/mountinfo.h"
 #include "common/process/memory/memory_map.h"
 
 namespace drover {
@@ -20,7 +19,6 @@ constexpr std::string_view kStrictNfsOptions[] = {",noac,", ",acregmin=0,", ",ac
 
 }  // namespace
 
-// Lines are "ID PARENT DEVICE ROOT POINT OPTIONS ... - TYPE ...".
 std::uint64_t MountTable::refresh() {
   pollfd changed{file_.get(), POLLPRI, 0};
   if (file_ && poll(&changed, 1, 0) == 0) return generation_;
@@ -28,22 +26,19 @@ std::uint64_t MountTable::refresh() {
   if (!file_) file_.reset(open(path.c_str(), O_RDONLY | O_CLOEXEC));
   const auto mounts = read_proc_file(path);
   mounts_.clear();
-  std::istringstream lines(mounts ? *mounts : "");
-  for (std::string line; std::getline(lines, line);) {
-    const std::size_t dash = line.find(" - ");
-    if (dash == std::string::npos) continue;
-    const std::string_view rest = std::string_view(line).substr(dash + 3);
-    const std::string_view type = rest.substr(0, rest.find(' '));
-    Mount& mount = mounts_[std::strtoull(line.c_str(), nullptr, 10)];
+  for (const MountInfo& info : parse_mountinfo(mounts ? *mounts : "")) {
+    const std::string& type = info.type;
+    Mount& mount = mounts_[info.id];
     mount.writes_back = file_systems::has(type, file_systems::kWritesBack);
     mount.kind = file_systems::has(type, file_systems::kLocal) ? Kind::kLocal : Kind::kOther;
-    const auto is_set = [&](std::string_view option) { return rest.find(option) != rest.npos; };
+    const auto is_set = [&](std::string_view option) {
+      return info.super_options.find(option) != std::string::npos;
+    };
     if (file_systems::has(type, file_systems::kNfs) &&
         std::ranges::none_of(kStrictNfsOptions, is_set))
       mount.kind = Kind::kNfs;
     if (file_systems::has(type, file_systems::kCluster)) mount.kind = Kind::kCluster;
-    const std::size_t device = line.find(' ', line.find(' ') + 1) + 1;
-    mount.device = line.substr(device, line.find(' ', device) - device);
+    mount.device = info.device;
     mount.has_server = !file_systems::has(type, file_systems::kNoServer);
     mount.is_image = file_systems::has(type, file_systems::kImageByFuse);
   }
