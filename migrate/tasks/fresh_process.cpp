@@ -2,7 +2,6 @@
 
 #include <elf.h>
 #include <sys/ptrace.h>
-#include <sys/user.h>
 #include <sys/wait.h>
 
 #include <csignal>
@@ -22,7 +21,7 @@ Result<int> FreshProcess::await_stop() const {
 
 Status FreshProcess::run_to_call_stop() {
   for (;;) {
-    if (::ptrace(PTRACE_SYSCALL, pid_, 0, 0) < 0) return errno_error("ptrace");
+    if (!thread().resume_to_syscall()) return errno_error("ptrace");
     DROVER_TRY(const int stop, await_stop());
     if (stop == (SIGTRAP | 0x80)) return {};
     if (stop < NSIG) signals_.push_back(stop);
@@ -30,32 +29,30 @@ Status FreshProcess::run_to_call_stop() {
 }
 
 Result<long> FreshProcess::call(long number, const Arguments& arguments) {
-  user_regs_struct before{}, after{};
-  if (::ptrace(PTRACE_GETREGS, pid_, 0, &before) < 0) return errno_error("ptrace");
-  errno = 0;
-  const long code = ::ptrace(PTRACE_PEEKTEXT, pid_, before.rip, 0);
-  if (errno != 0) return errno_error("ptrace");
+  Registers before{}, after{};
+  if (!thread().read_registers(before)) return errno_error("ptrace");
+  const auto code = thread().peek(ForeignAddress(before.rip));
+  if (!code) return errno_error("ptrace");
   DROVER_CHECK(aim_at_call(number, arguments));
   DROVER_CHECK(run_to_call_stop());
   DROVER_CHECK(run_to_call_stop());
-  if (::ptrace(PTRACE_GETREGS, pid_, 0, &after) < 0 ||
-      ::ptrace(PTRACE_POKETEXT, pid_, before.rip, code) < 0 ||
-      ::ptrace(PTRACE_SETREGS, pid_, 0, &before) < 0)
+  if (!thread().read_registers(after) || !thread().poke(ForeignAddress(before.rip), *code) ||
+      !thread().set_registers(before))
     return errno_error("ptrace");
   return static_cast<long>(after.rax);
 }
 
 Status FreshProcess::aim_at_call(long number, const Arguments& arguments) const {
   constexpr long kSyscallInstruction = 0x050f;
-  user_regs_struct registers{};
-  if (::ptrace(PTRACE_GETREGS, pid_, 0, &registers) < 0) return errno_error("ptrace");
+  Registers registers{};
+  if (!thread().read_registers(registers)) return errno_error("ptrace");
   registers.rax = number;
   registers.rdi = arguments[0];
   registers.rsi = arguments[1];
   registers.rdx = arguments[2];
   registers.r10 = arguments[3];
-  if (::ptrace(PTRACE_POKETEXT, pid_, registers.rip, kSyscallInstruction) < 0 ||
-      ::ptrace(PTRACE_SETREGS, pid_, 0, &registers) < 0)
+  if (!thread().poke(ForeignAddress(registers.rip), kSyscallInstruction) ||
+      !thread().set_registers(registers))
     return errno_error("ptrace");
   return {};
 }
@@ -64,8 +61,7 @@ Result<std::vector<int>> FreshProcess::pending_signals() const {
   std::vector<int> signals;
   std::array<siginfo_t, 16> infos;
   for (const std::uint32_t queue : {0U, std::uint32_t{PTRACE_PEEKSIGINFO_SHARED}}) {
-    const __ptrace_peeksiginfo_args wanted{0, queue, infos.size()};
-    const long count = ::ptrace(PTRACE_PEEKSIGINFO, pid_, &wanted, infos.data());
+    const long count = thread().peek_signals(queue, 0, infos);
     if (count < 0) return process_gone("it has been killed");
     for (long i = 0; i < count; ++i) signals.push_back(infos[i].si_signo);
   }

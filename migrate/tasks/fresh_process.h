@@ -11,7 +11,7 @@
 #include <utility>
 #include <vector>
 
-#include "common/result.h"
+#include "common/process/tracing/traced_thread.h"
 
 namespace drover::tasks {
 
@@ -22,6 +22,7 @@ class FreshProcess {
   /// The calling thread traces it, with PTRACE_O_TRACESYSGOOD.
   explicit FreshProcess(pid_t pid) : pid_(pid) {}
   pid_t pid() const { return pid_; }
+  TracedThread thread() const { return TracedThread::born_traced(pid_); }
 
   /// Waits until it has stopped. Gives the signal, with a PTRACE_EVENT in the next byte.
   Result<int> await_stop() const;

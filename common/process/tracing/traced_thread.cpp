@@ -7,7 +7,6 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include <algorithm>
 #include <array>
 #include <cstdlib>
 #include <string_view>
@@ -106,12 +105,9 @@ Stop Stop::from_wait_status(int status) {
   return stop;
 }
 
-Status TracedThread::request(int what, const char* name, std::uintptr_t address,
-                             std::uintptr_t data) const {
-  if (ptrace(static_cast<__ptrace_request>(what), tid_, reinterpret_cast<void*>(address),
-             reinterpret_cast<void*>(data)) < 0) {
+Status TracedThread::request(int what, const char* name, std::uintptr_t address, auto data) const {
+  if (ptrace(static_cast<__ptrace_request>(what), tid_, address, std::uintptr_t(data)) < 0)
     return errno_error(with_tid(name, tid_));
-  }
   return {};
 }
 
@@ -208,45 +204,60 @@ Result<std::optional<Stop>> TracedThread::poll() const {
 
 Result<Registers> TracedThread::registers() const {
   Registers r{};
-  DROVER_CHECK(
-      request(PTRACE_GETREGS, "get registers of", 0, reinterpret_cast<std::uintptr_t>(&r)));
+  DROVER_CHECK(read_registers(r));
   // To the kernel the number of a call is an int (do_syscall_64), whatever stands above that.
   r.orig_rax = static_cast<std::uint64_t>(std::int64_t{static_cast<std::int32_t>(r.orig_rax)});
   return r;
 }
 
+Status TracedThread::read_registers(Registers& r) const {
+  return request(PTRACE_GETREGS, "get registers of", 0, &r);
+}
+
 Status TracedThread::set_registers(const Registers& r) const {
-  return request(PTRACE_SETREGS, "set registers of", 0, reinterpret_cast<std::uintptr_t>(&r));
+  return request(PTRACE_SETREGS, "set registers of", 0, &r);
+}
+
+Result<long> TracedThread::peek(ForeignAddress address) const {
+  errno = 0;
+  const long word = ptrace(PTRACE_PEEKTEXT, tid_, address.value(), nullptr);
+  return errno == 0 ? Result<long>(word) : errno_error(with_tid("read the memory of", tid_));
+}
+
+Status TracedThread::poke(ForeignAddress address, long word) const {
+  return request(PTRACE_POKETEXT, "write the memory of", address.value(), word);
 }
 
 Result<Bytes> TracedThread::extended_state() const {
   std::array<std::byte, StateFormat::kMostSize> state;
   iovec io{state.data(), state.size()};
-  DROVER_CHECK(request(PTRACE_GETREGSET, "get extended state of", set_of_extended_state(),
-                       reinterpret_cast<std::uintptr_t>(&io)));
+  DROVER_CHECK(request(PTRACE_GETREGSET, "get extended state of", set_of_extended_state(), &io));
   return Bytes(state.data(), state.data() + io.iov_len);
 }
 
 Status TracedThread::set_extended_state(ByteView state) const {
   iovec io{const_cast<std::byte*>(state.data()), state.size()};
-  return request(PTRACE_SETREGSET, "set extended state of", set_of_extended_state(),
-                 reinterpret_cast<std::uintptr_t>(&io));
+  return request(PTRACE_SETREGSET, "set extended state of", set_of_extended_state(), &io);
 }
 
 Result<SignalMask> TracedThread::signal_mask() const {
   SignalMask mask = 0;
-  DROVER_CHECK(request(kGetSignalMask, "get signal mask of", sizeof mask,
-                       reinterpret_cast<std::uintptr_t>(&mask)));
+  DROVER_CHECK(request(kGetSignalMask, "get signal mask of", sizeof mask, &mask));
   return mask;
 }
 
 Status TracedThread::set_signal_mask(SignalMask mask) const {
-  return request(kSetSignalMask, "set signal mask of", sizeof mask,
-                 reinterpret_cast<std::uintptr_t>(&mask));
+  return request(kSetSignalMask, "set signal mask of", sizeof mask, &mask);
 }
 
 Result<std::vector<siginfo_t>> TracedThread::shared_pending_signals() const {
   return queued_signals(PTRACE_PEEKSIGINFO_SHARED);
+}
+
+long TracedThread::peek_signals(std::uint32_t flags, std::uint64_t first,
+                                std::span<siginfo_t> into) const {
+  __ptrace_peeksiginfo_args from{first, flags, static_cast<std::int32_t>(into.size())};
+  return ptrace(PTRACE_PEEKSIGINFO, tid_, &from, into.data());
 }
 
 Result<std::vector<siginfo_t>> TracedThread::queued_signals(std::uint32_t flags) const {
@@ -254,8 +265,7 @@ Result<std::vector<siginfo_t>> TracedThread::queued_signals(std::uint32_t flags)
   std::vector<siginfo_t> all;
   for (;;) {
     std::array<siginfo_t, kAtOnce> some{};
-    __ptrace_peeksiginfo_args from{all.size(), flags, kAtOnce};
-    const long n = ptrace(PTRACE_PEEKSIGINFO, tid_, &from, some.data());
+    const long n = peek_signals(flags, all.size(), some);
     if (n < 0) return errno_error(with_tid("read the pending signals of", tid_));
     all.insert(all.end(), some.begin(), some.begin() + n);
     if (n < kAtOnce) return all;
@@ -264,30 +274,23 @@ Result<std::vector<siginfo_t>> TracedThread::queued_signals(std::uint32_t flags)
 }
 
 bool TracedThread::may_have_queued_signals() const {
-  return std::ranges::any_of(std::array{0U, unsigned{PTRACE_PEEKSIGINFO_SHARED}},
-                             [this](unsigned flags) {
-                               siginfo_t first{};
-                               __ptrace_peeksiginfo_args from{0, flags, 1};
-                               return ptrace(PTRACE_PEEKSIGINFO, tid_, &from, &first) != 0;
-                             });
+  std::array<siginfo_t, 1> first{};
+  return peek_signals(0, 0, first) != 0 || peek_signals(PTRACE_PEEKSIGINFO_SHARED, 0, first) != 0;
 }
 
 Result<siginfo_t> TracedThread::signal_info() const {
   siginfo_t info{};
-  DROVER_CHECK(request(PTRACE_GETSIGINFO, "get signal information of", 0,
-                       reinterpret_cast<std::uintptr_t>(&info)));
+  DROVER_CHECK(request(PTRACE_GETSIGINFO, "get signal information of", 0, &info));
   return info;
 }
 
 Status TracedThread::set_signal_info(const siginfo_t& info) const {
-  return request(PTRACE_SETSIGINFO, "set signal information of", 0,
-                 reinterpret_cast<std::uintptr_t>(&info));
+  return request(PTRACE_SETSIGINFO, "set signal information of", 0, &info);
 }
 
 Result<RseqRegistration> TracedThread::rseq() const {
   RseqRegistration r;
-  const Status told = request(kGetRseqConfiguration, "get rseq registration of", sizeof r,
-                              reinterpret_cast<std::uintptr_t>(&r));
+  const Status told = request(kGetRseqConfiguration, "get rseq registration of", sizeof r, &r);
   if (!told && told.error().code == EIO)
     return refusal("this kernel does not report restartable sequences (rseq)");
   if (!told) return told.error();
@@ -296,8 +299,7 @@ Result<RseqRegistration> TracedThread::rseq() const {
 
 Result<unsigned long> TracedThread::event_message() const {
   unsigned long message = 0;
-  DROVER_CHECK(request(PTRACE_GETEVENTMSG, "PTRACE_GETEVENTMSG", 0,
-                       reinterpret_cast<std::uintptr_t>(&message)));
+  DROVER_CHECK(request(PTRACE_GETEVENTMSG, "PTRACE_GETEVENTMSG", 0, &message));
   return message;
 }
 
@@ -312,13 +314,12 @@ bool TracedThread::is_void_stop(int signal) const {
   return info && info->si_code <= 0 && info->si_pid != 0;
 }
 
-Status TracedThread::resume(int signal) const {
-  if (is_void_stop(signal)) signal = 0;
-  return request(PTRACE_CONT, "resume", 0, static_cast<std::uintptr_t>(signal));
+Status TracedThread::resume_with(int signal) const {
+  return request(PTRACE_CONT, "resume", 0, signal);
 }
 
 Status TracedThread::resume_to_syscall(int signal) const {
-  return request(PTRACE_SYSCALL, "resume", 0, static_cast<std::uintptr_t>(signal));
+  return request(PTRACE_SYSCALL, "resume", 0, signal);
 }
 
 Result<bool> TracedThread::begins_call() const {
@@ -349,7 +350,7 @@ Result<std::optional<Stop>> TracedThread::go_on_in_call() const {
 }
 
 Status TracedThread::step(int signal) const {
-  return request(PTRACE_SINGLESTEP, "step", 0, static_cast<std::uintptr_t>(signal));
+  return request(PTRACE_SINGLESTEP, "step", 0, signal);
 }
 
 Status TracedThread::resume_without_calls() const { return request(PTRACE_SYSEMU, "resume", 0, 0); }
@@ -360,9 +361,7 @@ Status TracedThread::step_without_calls() const {
 
 Status TracedThread::listen() const { return request(PTRACE_LISTEN, "listen to", 0, 0); }
 
-Status TracedThread::detach(int signal) {
-  return request(PTRACE_DETACH, "detach from", 0, static_cast<std::uintptr_t>(signal));
-}
+Status TracedThread::detach(int signal) { return request(PTRACE_DETACH, "detach from", 0, signal); }
 
 Status TracedThread::detach_at(const Stop& stop) {
   if (stop.gone()) return {};

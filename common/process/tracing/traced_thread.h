@@ -1,4 +1,4 @@
-// One thread under ptrace(2), seized, never attached.
+// One thread under ptrace(2), seized, never attached. A request that fails leaves errno set.
 #pragma once
 
 #include <sys/types.h>
@@ -80,9 +80,9 @@ class TracedThread {
  public:
   TracedThread() = default;
 
-  /// PTRACE_SEIZE: the thread goes on running. `options` are PTRACE_O_ bits.
-  /// A thread that one of ours has made under PTRACE_O_TRACECLONE.
+  /// A thread that is traced already, such as one that was made under PTRACE_O_TRACECLONE.
   static TracedThread born_traced(pid_t tid) { return TracedThread(tid); }
+  /// PTRACE_SEIZE: the thread goes on running. `options` are PTRACE_O_ bits.
   static Result<TracedThread> seize(pid_t tid, unsigned long options);
 
   pid_t tid() const { return tid_; }
@@ -103,7 +103,12 @@ class TracedThread {
 
   /// The following need the thread stopped.
   Result<Registers> registers() const;
+  /// Unlike `registers`, this leaves the upper half of orig_rax as the kernel reports it.
+  Status read_registers(Registers& registers) const;
   Status set_registers(const Registers& registers) const;
+  /// These read and write one word of its memory, even where it may not write itself.
+  Result<long> peek(ForeignAddress address) const;
+  Status poke(ForeignAddress address, long word) const;
   /// The whole extended state, in this machine's format (extended_state.h).
   Result<Bytes> extended_state() const;
   Status set_extended_state(ByteView state) const;
@@ -113,6 +118,8 @@ class TracedThread {
   Result<std::vector<siginfo_t>> own_pending_signals() const { return queued_signals(0); }
   /// Those that wait for the process.
   Result<std::vector<siginfo_t>> shared_pending_signals() const;
+  /// Reads one queue from entry `first` on, by one request. Gives their number, or -1 with errno.
+  long peek_signals(std::uint32_t flags, std::uint64_t first, std::span<siginfo_t> into) const;
   /// False if both queues are empty. To read them takes quadratic time: the kernel walks a queue
   /// anew for each entry (ptrace_peek_siginfo in kernel/ptrace.c).
   bool may_have_queued_signals() const;
@@ -127,7 +134,9 @@ class TracedThread {
   Status set_options(unsigned long options) const;
 
   /// Lets it run, delivering `signal` unless that is 0 or a void stop.
-  Status resume(int signal = 0) const;
+  Status resume(int signal = 0) const { return resume_with(is_void_stop(signal) ? 0 : signal); }
+  /// Lets it run, delivering `signal` if not 0, even if that is a void stop.
+  Status resume_with(int signal) const;
   /// Lets it run to the next syscall stop, delivering `signal` if not 0.
   Status resume_to_syscall(int signal = 0) const;
   Status step(int signal = 0) const;
@@ -159,7 +168,7 @@ class TracedThread {
   Result<Stop> wait_patiently(const std::function<Result<std::optional<Stop>>()>& look) const;
   Error does_not_stop() const;
   Result<std::vector<siginfo_t>> queued_signals(std::uint32_t flags) const;
-  Status request(int what, const char* name, std::uintptr_t address, std::uintptr_t data) const;
+  Status request(int what, const char* name, std::uintptr_t address, auto data) const;
 
   pid_t tid_ = -1;
 };

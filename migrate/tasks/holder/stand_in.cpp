@@ -4,7 +4,6 @@
 #include <sys/prctl.h>
 #include <sys/ptrace.h>
 #include <sys/syscall.h>
-#include <sys/user.h>
 #include <sys/wait.h>
 
 #include <algorithm>
@@ -28,14 +27,14 @@ bool would_die(pid_t pid, int signal) {
 }
 
 /// Below its stack pointer, with a zero after it. Gives the address.
-std::uint64_t put_on_stack(pid_t pid, std::string text) {
+std::uint64_t put_on_stack(const TracedThread& thread, std::string text) {
   text.resize((text.size() / sizeof(long) + 1) * sizeof(long));
-  user_regs_struct registers{};
-  ::ptrace(PTRACE_GETREGS, pid, 0, &registers);
-  const std::uint64_t address = registers.rsp - text.size();
+  Registers registers{};
+  static_cast<void>(thread.read_registers(registers));
+  const ForeignAddress address(registers.rsp - text.size());
   for (std::size_t at = 0; at < text.size(); at += sizeof(long))
-    ::ptrace(PTRACE_POKEDATA, pid, address + at, unpacked<long>(text.substr(at, sizeof(long))));
-  return address;
+    static_cast<void>(thread.poke(address + at, unpacked<long>(text.substr(at, sizeof(long)))));
+  return address.value();
 }
 
 }  // namespace
@@ -47,9 +46,9 @@ std::optional<StandIn> StandIn::seize(pid_t pid) {
   const auto stat = ProcStat::read(pid);
   if (!stat || (stat->state() != 'R' && stat->state() != 'D') ||
       (*stat)[ProcStat::kResidentPages] > kMostFreshPages ||
-      ::ptrace(PTRACE_SEIZE, pid, 0, PTRACE_O_TRACESYSGOOD) < 0)
+      !TracedThread::seize(pid, PTRACE_O_TRACESYSGOOD))
     return std::nullopt;
-  ::ptrace(PTRACE_INTERRUPT, pid, 0, 0);
+  static_cast<void>(TracedThread::born_traced(pid).interrupt());
   return StandIn(pid);
 }
 
@@ -58,10 +57,10 @@ bool StandIn::is_fresh() {
   constexpr unsigned kSegmentOf64Bits = 0x33;
   const auto stop = process_.await_stop();
   if (stop && *stop < NSIG) stop_signal_ = *stop;
-  user_regs_struct at{};
+  Registers at{};
   return stop && *stop == (SIGTRAP | PTRACE_EVENT_STOP << 8) &&
-         ::ptrace(PTRACE_GETREGS, process_.pid(), 0, &at) == 0 && at.orig_rax == SYS_execve &&
-         at.rax == 0 && at.cs == kSegmentOf64Bits;
+         process_.thread().read_registers(at) && at.orig_rax == SYS_execve && at.rax == 0 &&
+         at.cs == kSegmentOf64Bits;
 }
 
 // It inherits the options of that moment, and so dies with this thread. It has no exit signal.
@@ -72,7 +71,7 @@ Status StandIn::add_witness() {
   DROVER_CHECK(witness_.emplace(static_cast<pid_t>(pid)).await_stop());
   die_with_tracer(true);
   const auto named =
-      witness_->call(SYS_prctl, {PR_SET_NAME, put_on_stack(witness_->pid(), "drover-signals")});
+      witness_->call(SYS_prctl, {PR_SET_NAME, put_on_stack(witness_->thread(), "drover-signals")});
   is_intact_ = named.ok();
   die_with_tracer(!is_intact_);
   return named ? Status{} : named.error();
@@ -137,7 +136,7 @@ Status StandIn::begin_commit() {
 }
 
 void StandIn::complain(const std::string& line) {
-  const std::uint64_t address = put_on_stack(process_.pid(), line);
+  const std::uint64_t address = put_on_stack(process_.thread(), line);
   static_cast<void>(process_.call(SYS_write, {STDERR_FILENO, address, line.size()}));
 }
 
@@ -161,7 +160,7 @@ void StandIn::release() {
   for (const int signal : signals)
     if (signal == SIGCONT ? !is_stopped : !is_continued || !stops_by_default(signal))
       ::kill(process_.pid(), signal);
-  ::ptrace(PTRACE_DETACH, process_.pid(), 0, stop_signal_);
+  static_cast<void>(process_.thread().detach(stop_signal_));
   if (postponed) send_postponed(*postponed);
 }
 
@@ -183,12 +182,11 @@ void StandIn::send_postponed(const Pidfd& process) const {
 void StandIn::end_with(int wait_status) {
   constexpr int kShellsOffset = 128;
   const int signal = WTERMSIG(wait_status) < NSIG ? WTERMSIG(wait_status) : SIGKILL;
-  const std::uint64_t blocked = ~(signal == 0 ? 0 : std::uint64_t{1} << (signal - 1));
   const std::uint64_t status = signal == 0 ? WEXITSTATUS(wait_status) : kShellsOffset + signal;
   if (!process_.aim_at_call(SYS_exit_group, {status})) return;
-  ::ptrace(PTRACE_SETSIGMASK, process_.pid(), sizeof blocked, &blocked);
+  static_cast<void>(process_.thread().set_signal_mask(~(signal == 0 ? 0 : signal_bit(signal))));
   if (signal != 0) ::kill(process_.pid(), signal);
-  ::ptrace(PTRACE_DETACH, process_.pid(), 0, 0);
+  static_cast<void>(process_.thread().detach());
 }
 
 /// It must not run on with our instruction in its code.
@@ -210,8 +208,8 @@ Status StandIn::remove_witness() {
 }
 
 void StandIn::die_with_tracer(bool dies) const {
-  ::ptrace(PTRACE_SETOPTIONS, process_.pid(), 0,
-           PTRACE_O_TRACESYSGOOD | (dies ? PTRACE_O_EXITKILL : 0));
+  static_cast<void>(
+      process_.thread().set_options(PTRACE_O_TRACESYSGOOD | (dies ? PTRACE_O_EXITKILL : 0)));
 }
 
 }  // namespace drover::tasks

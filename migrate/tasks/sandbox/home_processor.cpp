@@ -5,9 +5,7 @@
 #include <dlfcn.h>
 #include <sched.h>
 #include <sys/auxv.h>
-#include <sys/ptrace.h>
 #include <sys/syscall.h>
-#include <sys/user.h>
 
 #include <csignal>
 
@@ -72,12 +70,13 @@ Status HomeProcessor::show_to(pid_t process) const {
 
 bool HomeProcessor::answer_cpuid(pid_t thread) const {
   constexpr std::uint16_t kCpuidInstruction = 0xa20f;
-  siginfo_t info{};
-  user_regs_struct registers{};
-  if (!cpuid_ || ::ptrace(PTRACE_GETSIGINFO, thread, 0, &info) < 0 || info.si_code != SI_KERNEL ||
-      ::ptrace(PTRACE_GETREGS, thread, 0, &registers) < 0 ||
-      (::ptrace(PTRACE_PEEKTEXT, thread, registers.rip, 0) & UINT16_MAX) != kCpuidInstruction)
-    return false;
+  if (!cpuid_) return false;
+  const auto traced = TracedThread::born_traced(thread);
+  const auto info = traced.signal_info();
+  Registers registers{};
+  if (!info || info->si_code != SI_KERNEL || !traced.read_registers(registers)) return false;
+  const auto code = traced.peek(ForeignAddress(registers.rip));
+  if (!code || (*code & UINT16_MAX) != kCpuidInstruction) return false;
   const auto leaf = static_cast<std::uint32_t>(registers.rax);
   const auto subleaf = static_cast<std::uint32_t>(registers.rcx);
   CpuidAnswer answer = cpuid_->answer(leaf, subleaf);
@@ -91,7 +90,7 @@ bool HomeProcessor::answer_cpuid(pid_t thread) const {
   registers.rcx = answer.ecx;
   registers.rdx = answer.edx;
   registers.rip += sizeof kCpuidInstruction;
-  return ::ptrace(PTRACE_SETREGS, thread, 0, &registers) == 0;
+  return traced.set_registers(registers).ok();
 }
 
 Status HomeProcessor::hide_cpu_number(pid_t process) const {
@@ -103,12 +102,11 @@ Status HomeProcessor::hide_cpu_number(pid_t process) const {
       "\x48\x85\xff\x74\x06\xc7\x07"s +  // if (%rdi) *%rdi = the number
       packed(*cpu_number_) +
       "\xc3\xcc\xcc\xcc";  // ret
-  const std::uint64_t function =
-      FreshProcess(process).auxiliary_value(kOwnProc, AT_SYSINFO_EHDR) + kGetcpuOffset;
+  const FreshProcess fresh(process);
+  const ForeignAddress function(fresh.auxiliary_value(kOwnProc, AT_SYSINFO_EHDR) + kGetcpuOffset);
   for (std::size_t at = 0; at < code.size(); at += sizeof(long)) {
     const auto word = unpacked<long>(code.substr(at, sizeof(long)));
-    if (::ptrace(PTRACE_POKETEXT, process, function + at, word) < 0)
-      return errno_error("write to the vDSO");
+    if (!fresh.thread().poke(function + at, word)) return errno_error("write to the vDSO");
   }
   return {};
 }

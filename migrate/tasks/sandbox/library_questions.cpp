@@ -1,12 +1,12 @@
 #include "migrate/tasks/sandbox/library_questions.h"
 
 #include <fmt/format.h>
-#include <sys/ptrace.h>
 #include <unistd.h>
 
 #include <utility>
 
 #include "common/kernel_file.h"
+#include "common/process/tracing/traced_thread.h"
 #include "common/text.h"
 
 namespace drover::tasks {
@@ -15,7 +15,8 @@ namespace {
 /// glibc's fstat has no frame, so the top of the stack is where it returns to. That is in the C
 /// library if stdio wants the size for a buffer (_IO_file_doallocate in libio/filedoalloc.c).
 bool returns_to_c_library(pid_t thread, const user_regs_struct& registers) {
-  const std::uint64_t caller = ::ptrace(PTRACE_PEEKDATA, thread, registers.rsp, 0);
+  const auto top = TracedThread::born_traced(thread).peek(ForeignAddress(registers.rsp));
+  const std::uint64_t caller = top ? *top : -1;
   const std::string maps = read_kernel_text(fmt::format("{}/{}/maps", kOwnProc, thread));
   for (const std::string& line : split_words(maps, "\n")) {
     if (!line.ends_with("/libc.so.6") && line.find("/libc-2.") == std::string::npos) continue;

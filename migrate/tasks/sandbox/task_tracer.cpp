@@ -11,6 +11,7 @@
 #include <climits>
 
 #include "common/process/proc_status.h"
+#include "common/process/tracing/traced_thread.h"
 #include "common/signal_set.h"
 #include "common/text.h"
 #include "migrate/tasks/sandbox/launcher.h"
@@ -21,28 +22,26 @@ namespace {
 
 /// A traced thread is woken even by a signal that it ignores, and these calls then fail (ptrace(2),
 /// "BUGS"). With the kernel's ERESTARTNOHAND they do so only if a handler runs.
-void hide_interruption(pid_t thread) {
-  constexpr long kRestartUnlessHandled = -514;
+void hide_interruption(const TracedThread& thread) {
   constexpr std::array<unsigned long long, 4> kWaits{SYS_epoll_wait, SYS_epoll_pwait,
                                                      SYS_epoll_pwait2, SYS_rt_sigtimedwait};
-  user_regs_struct registers{};
-  if (::ptrace(PTRACE_GETREGS, thread, 0, &registers) < 0 ||
-      static_cast<long>(registers.rax) != -EINTR ||
+  Registers registers{};
+  if (!thread.read_registers(registers) || static_cast<long>(registers.rax) != -EINTR ||
       std::ranges::count(kWaits, registers.orig_rax) == 0)
     return;
-  registers.rax = kRestartUnlessHandled;
-  ::ptrace(PTRACE_SETREGS, thread, 0, &registers);
+  registers.rax = kErestartnohand;
+  static_cast<void>(thread.set_registers(registers));
 }
 
 /// In the same way, such a signal cuts short a write to a pipe.
-bool may_have_shortened_write(pid_t thread, int signal) {
-  user_regs_struct registers{};
-  if (::ptrace(PTRACE_GETREGS, thread, 0, &registers) < 0) return false;
+bool may_have_shortened_write(const TracedThread& thread, int signal) {
+  Registers registers{};
+  if (!thread.read_registers(registers)) return false;
   const bool is_short = registers.orig_rax == SYS_write && registers.rax < registers.rdx;
   const bool may_be =
       registers.orig_rax == SYS_writev && static_cast<long>(registers.rax) >= PIPE_BUF;
   if (!is_short && !may_be) return false;
-  const auto status = ProcStatus::read(thread, kOwnProc);
+  const auto status = ProcStatus::read(thread.tid(), kOwnProc);
   const auto has = [&](const char* set) {
     return status && ((status->hexadecimal(set).value_or(0) >> (signal - 1)) & 1) != 0;
   };
@@ -83,7 +82,7 @@ Status TaskTracer::seize(pid_t first) {
   constexpr long kOptions = PTRACE_O_TRACESYSGOOD | PTRACE_O_TRACESECCOMP | PTRACE_O_TRACEEXEC |
                             PTRACE_O_TRACEFORK | PTRACE_O_TRACEVFORK | PTRACE_O_TRACECLONE |
                             PTRACE_O_EXITKILL;
-  if (::ptrace(PTRACE_SEIZE, first, 0, kOptions) < 0) return errno_error("ptrace");
+  if (!TracedThread::seize(first, kOptions)) return errno_error("ptrace");
   return {};
 }
 
@@ -134,6 +133,7 @@ MaybeDiscard TaskTracer::follow() {
 }
 
 MaybeDiscard TaskTracer::take_stop(pid_t thread, int wait_status) {
+  const auto traced = TracedThread::born_traced(thread);
   const int event = wait_status >> 16;
   int signal = event == 0 ? WSTOPSIG(wait_status) : 0;
   if (event == PTRACE_EVENT_SECCOMP) {
@@ -145,22 +145,21 @@ MaybeDiscard TaskTracer::take_stop(pid_t thread, int wait_status) {
   } else if (event == PTRACE_EVENT_STOP) {
     if (WSTOPSIG(wait_status) != SIGTRAP)
       return discard_for(wire::SIGNAL, "one of its processes has been stopped");
-    hide_interruption(thread);
+    hide_interruption(traced);
   } else if (signal == SIGSEGV && processor_.answer_cpuid(thread)) {
     signal = 0;
   } else if (signal == SIGILL && processor_.differs()) {
     return discard_for(wire::NODE, "it uses an instruction that the node's CPU lacks");
   } else if (signal != 0) {
-    siginfo_t info{};
-    const bool is_known = ::ptrace(PTRACE_GETSIGINFO, thread, 0, &info) == 0;
-    if (is_known && is_signal_of_node(info))
+    const auto info = traced.signal_info();
+    if (info && is_signal_of_node(*info))
       return discard_for(wire::NODE, "it was signaled on the node");
-    if (may_enforce_time_limit(info)) tell_of_timeout();
-    if (may_have_shortened_write(thread, signal))
+    if (info && may_enforce_time_limit(*info)) tell_of_timeout();
+    if (may_have_shortened_write(traced, signal))
       return discard_for(wire::SIGNAL, "an ignored signal has interrupted a write");
-    hide_interruption(thread);
+    hide_interruption(traced);
   }
-  ::ptrace(PTRACE_CONT, thread, 0, signal);
+  static_cast<void>(traced.resume_with(signal));
   return std::nullopt;
 }
 

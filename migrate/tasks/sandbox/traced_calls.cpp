@@ -2,7 +2,6 @@
 
 #include <fmt/format.h>
 #include <sched.h>
-#include <sys/ptrace.h>
 #include <sys/socket.h>
 #include <sys/statfs.h>
 #include <sys/syscall.h>
@@ -12,6 +11,7 @@
 #include <algorithm>
 #include <csignal>
 
+#include "common/process/tracing/traced_thread.h"
 #include "migrate/tasks/sandbox/call_filter.h"
 #include "migrate/tasks/sandbox/first_process.h"
 #include "migrate/tasks/sandbox/launcher.h"
@@ -31,17 +31,16 @@ wire::Discard uses_socket() { return discard_for(wire::CALL, "it uses a socket")
 MaybeDiscard TracedCalls::take(pid_t thread) {
   thread_ = thread;
   ++count_;
-  unsigned long message = 0;
-  if (::ptrace(PTRACE_GETEVENTMSG, thread, 0, &message) < 0 ||
-      ::ptrace(PTRACE_GETREGS, thread, 0, &registers_) < 0)
-    return std::nullopt;  // it has been killed
-  if (message == kOtherArchitecture) return discard_for(wire::CALL, "it runs a 32-bit program");
+  const auto traced = TracedThread::born_traced(thread);
+  const auto message = traced.event_message();
+  if (!message || !traced.read_registers(registers_)) return std::nullopt;  // it has been killed
+  if (*message == kOtherArchitecture) return discard_for(wire::CALL, "it runs a 32-bit program");
   const Verdict verdict = judge();
   if (const auto* discard = std::get_if<wire::Discard>(&verdict)) return *discard;
   if (const long* result = std::get_if<long>(&verdict)) {
     registers_.orig_rax = ~0ULL;
     registers_.rax = *result;
-    ::ptrace(PTRACE_SETREGS, thread, 0, &registers_);
+    static_cast<void>(traced.set_registers(registers_));
   }
   return std::nullopt;
 }
