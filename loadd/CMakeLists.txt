@@ -1,5 +1,7 @@
 file(GLOB with_libvirt CONFIGURE_DEPENDS RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} vmbalanced/*.cpp)
 drover_library(drover-loadd EXCEPT ${with_libvirt})
+# <linux/tcp.h> clashes with the <netinet/tcp.h> that libnl includes.
+set_source_files_properties(sensors/tcp_links.cpp PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 target_link_libraries(drover-loadd PUBLIC drover-common drover-kernel-accounting PRIVATE PkgConfig::NL)
 drover_program(loadd loadd_main.cpp drover-loadd)
 

@@ -3,6 +3,8 @@
 #include <sys/prctl.h>
 
 #include <algorithm>
+#include <cerrno>
+#include <csignal>
 #include <random>
 #include <set>
 #include <utility>
@@ -31,6 +33,9 @@ std::uint64_t random_seed() {
   return (std::uint64_t{device()} << 32) | device();
 }
 
+/// Signal 0 only asks (kill(2)), and EPERM means that the process exists.
+bool process_exists(pid_t pid) { return ::kill(pid, 0) == 0 || errno != ESRCH; }
+
 }  // namespace
 
 Result<std::unique_ptr<LoadDaemon>> LoadDaemon::open(const LoaddSettings& settings) {
@@ -47,12 +52,9 @@ LoadDaemon::LoadDaemon(const LoaddSettings& settings, std::unique_ptr<EventLoop>
       loop_(std::move(loop)),
       sensors_(std::move(sensors)),
       calls_(*loop_, settings_.run_dir),
-      balancer_({settings_.node, settings_.send_zones}, {}, random_seed()),
+      scheduler_({settings_.node, settings_.send_zones}, {}, random_seed(), process_exists),
       queue_(*loop_, StartQueue(settings_.node, random_seed()), balancer_,
-             [this] {
-               const bool able = status_ && port_ && !port_->gossip().fenced();
-               return able ? nodes_to_choose() : std::vector<KnownNode>();
-             }),
+             [this] { return status_ ? nodes_if_member() : std::vector<KnownNode>(); }),
       metrics_(settings_.node) {}
 
 Status LoadDaemon::start() {
@@ -66,9 +68,9 @@ Status LoadDaemon::start() {
                  [this](const PeerCredentials& who, const local::Request& request,
                         LocalServer::Answer answer) { asked(who, request, std::move(answer)); },
                  [this](const PeerCredentials& who) { queue_.caller_gone(who.pid); }));
-  program_store_.open(settings_.state_dir + "/programs", programs_);
+  program_store_.open(settings_.state_dir + "/programs", scheduler_.records());
   program_timer_ =
-      loop_->every(std::chrono::minutes(1), [this] { program_store_.save(programs_); });
+      loop_->every(std::chrono::minutes(1), [this] { program_store_.save(scheduler_.records()); });
   DROVER_CHECK(become_user(settings_.user));
   // The keys of this node's gossip will be in this memory.
   ::prctl(PR_SET_DUMPABLE, 0, 0, 0, 0);
@@ -81,7 +83,7 @@ Status LoadDaemon::start() {
 Status LoadDaemon::run() {
   log_info("node {} measures load with {}", settings_.node, sensors_->source());
   Status ran = loop_->run();
-  program_store_.save(programs_);
+  program_store_.save(scheduler_.records());
   return ran;
 }
 
@@ -169,7 +171,7 @@ void LoadDaemon::beat() {
   else
     log_warn("load: {}", load.error().message());
   if (status_ && status_->speed() > 0) load_.speed = status_->speed();
-  balancer_.costs().set_home_speed(load_.speed);
+  measure_links();
   metrics_.load(own_vector());
   // One that is slow is not asked again before it has answered.
   if (asking_) return;
@@ -179,6 +181,19 @@ void LoadDaemon::beat() {
   calls_.ask(
       status, [this](const Result<MigratedCalls::Replies>& replies) { heard_status(replies); },
       kSoon);
+}
+
+// Without jobs only the round trips are of interest, and those change seldom.
+void LoadDaemon::measure_links() {
+  constexpr std::uint64_t kBeatsWhileIdle = 5;
+  if (!port_ || (scheduler_.jobs().empty() && beats_ % kBeatsWhileIdle != 0)) return;
+  const auto connections = list_tcp_connections();
+  if (connections)
+    balancer_.costs().take_links(
+        Clock::now(), links_.sample(Clock::now(), *connections, port_->names_by_address()));
+  else if (!std::exchange(has_warned_of_links_, true))
+    log_warn("cannot measure the links to other nodes: {}; see bandwidth in mosctl tune",
+             connections.error().message());
 }
 
 void LoadDaemon::heard_status(const Result<MigratedCalls::Replies>& replies) {
@@ -221,27 +236,18 @@ local::JobList LoadDaemon::merged(const MigratedCalls::Replies& replies) {
 void LoadDaemon::heard_jobs(const MigratedCalls::Replies& replies) {
   const local::JobList all = merged(replies);
   last_list_ = Clock::now();
-  forget_ended();
   adoptable_.Clear();
   for (const local::Job& job : all.jobs())
     if (job.job().empty() && job.adopted()) *adoptable_.add_jobs() = job;
-  balancer_.costs().take_calls(Clock::now(), all);
-  balancer_.accounts().update(Clock::now(), all);
-  jobs_ = watch_.update(Clock::now(), all);
-  if (programs_.update(all, exits_.follow(all))) jobs_have_started();
-  for (JobFigures& job : jobs_) complete(job);
+  const std::vector<KnownNode> nodes = nodes_if_member();
+  const auto period = scheduler_.take_period(last_list_, all, exits_.follow(all), nodes);
+  if (period.has_new_process) jobs_have_started();
   if (Clock::now() - last_started_ > kLooksOn) looks_.reset();
   if (load_.runnable <= std::max(load_.cpus, 2.0)) pace_.renew();
   await_starts();
   await_execs();
-  if (!port_ || port_->gossip().fenced()) return;
-  place_as_asked(all, jobs_, Asked::kNode);
-  place_jobs();
-  place_as_asked(all, jobs_, Asked::kBest);
-}
-
-void LoadDaemon::complete(JobFigures& job) {
-  programs_.complete(job, balancer_.accounts().expected_round_trips(job.pid));
+  for (const MoveOrder& move : period.orders) order(move);
+  if (!nodes.empty()) tell_of_period(nodes);
 }
 
 /// Whatever this node hears of the others: its guests' homes may be reached where their loadd is
@@ -332,16 +338,14 @@ void LoadDaemon::heard_host(const std::string& from, std::uint64_t host) {
     host_.learn(Clock::now(), host);
 }
 
-void LoadDaemon::place_jobs() {
+void LoadDaemon::tell_of_period(const std::vector<KnownNode>& nodes) {
   const auto now = Clock::now();
-  const std::vector<KnownNode> nodes = nodes_to_choose();
   metrics_.others(nodes);
   tell_cpus(nodes);
   tell_addresses();
-  for (const MoveOrder& move : balancer_.decide(now, nodes, jobs_)) order(move);
-  if (!jobs_.empty()) {
+  if (!scheduler_.jobs().empty()) {
     local::Request request;
-    *request.mutable_tell_placement() = balancer_.placement(now, nodes, jobs_);
+    *request.mutable_tell_placement() = balancer_.placement(now, nodes, scheduler_.jobs());
     calls_.ask(
         request, [](const auto&) {}, kSoon);  // an older migrated refuses it
   }
@@ -363,6 +367,10 @@ std::vector<KnownNode> LoadDaemon::nodes_to_choose() const {
   return nodes;
 }
 
+std::vector<KnownNode> LoadDaemon::nodes_if_member() const {
+  return port_ && !port_->gossip().fenced() ? nodes_to_choose() : std::vector<KnownNode>();
+}
+
 /// All, or of thousands those that were heard last and those that have own jobs.
 std::vector<KnownNode> LoadDaemon::some_nodes() const {
   const Gossip& gossip = port_->gossip();
@@ -370,39 +378,42 @@ std::vector<KnownNode> LoadDaemon::some_nodes() const {
   const GossipTime now = GossipPort::now();
   std::vector<KnownNode> nodes = gossip.freshest(kFewNodes, now);
   std::set<std::string> missing = {settings_.node};
-  for (const JobFigures& job : jobs_) missing.insert(job.where);
+  for (const JobFigures& job : scheduler_.jobs()) missing.insert(job.where);
   for (const KnownNode& node : nodes) missing.erase(node.vector.node);
   for (const std::string& name : missing)
     if (auto node = gossip.node(name, now)) nodes.push_back(*std::move(node));
   return nodes;
 }
 
-void LoadDaemon::order(const MoveOrder& move, bool at_exec) {
+void LoadDaemon::order(const MoveOrder& move) {
   log_info("process {} to {}: {}", move.pid, move.target, move.reason);
-  metrics_.decided(move.target == "home" ? PlacementDecision::kComeHome : PlacementDecision::kMove);
   local::Request request;
+  if (move.cancels) {
+    request.mutable_cancel_move()->set_pid(move.pid);
+    // The answer to the move tells what has become of it.
+    return calls_.ask(
+        request, [](const auto&) {}, kSoon);
+  }
+  metrics_.decided(move.target == "home" ? PlacementDecision::kComeHome : PlacementDecision::kMove);
   local::MigrateJob& wanted = *request.mutable_migrate_job();
   wanted.set_pid(move.pid);
   wanted.set_target(move.target);
   wanted.set_reason(move.reason);
-  wanted.set_at_exec(at_exec);
+  wanted.set_at_exec(move.at_exec);
   wanted.set_at_once(move.at_once);
   calls_.ask(
       request,
-      [this, move, at_exec](const Result<MigratedCalls::Replies>& moved) {
+      [this, move](const Result<MigratedCalls::Replies>& moved) {
         if (!moved) {
           log_info("process {} not moved: {}", move.pid, moved.error().message());
           metrics_.decided(PlacementDecision::kMoveFailed);
-        } else if (const local::Migrated& made = moved->front().migrated();
-                   made.from() == settings_.node && made.to() != settings_.node) {
-          balancer_.costs().left_home(Clock::now(), made, balancer_.settings(),
-                                      at_exec || move.at_once);
-          jobs_have_started();  // its siblings may be waiting for its first figures
+          return scheduler_.move_ended(Clock::now(), move, moved.error());
         }
-        if (moved) balancer_.accounts().arrived(move.pid, moved->front().migrated());
-        if (moved) programs_.placed(move.pid);
-        if (moved) pace_.renew();
-        balancer_.move_ended(Clock::now(), move.pid, moved ? Status() : Status(moved.error()));
+        const local::Migrated& made = moved->front().migrated();
+        // Its siblings may be waiting for room on the link.
+        if (made.from() == settings_.node) jobs_have_started();
+        pace_.renew();
+        scheduler_.move_ended(Clock::now(), move, made);
       },
       kForMoves);
 }

@@ -17,14 +17,13 @@
 #include "loadd/loadd_metrics.h"
 #include "loadd/migrated_calls.h"
 #include "loadd/physical_host.h"
-#include "loadd/placement/balancer.h"
 #include "loadd/placement/guest_eviction.h"
-#include "loadd/placement/job_watch.h"
 #include "loadd/placement/look_pace.h"
-#include "loadd/placement/program_history.h"
 #include "loadd/program_store.h"
 #include "loadd/queue_server.h"
+#include "loadd/scheduler.h"
 #include "loadd/sensors/sensors.h"
+#include "loadd/sensors/tcp_links.h"
 #include "loadd/settings.h"
 
 namespace drover {
@@ -70,15 +69,17 @@ class LoadDaemon {
   void beat();
   void heard_status(const Result<MigratedCalls::Replies>& replies);
   void heard_jobs(const MigratedCalls::Replies& replies);
-  void complete(JobFigures& job);
-  void place_jobs();
+  void measure_links();
+  void tell_of_period(const std::vector<KnownNode>& nodes);
   void relieve_node();
   void tell_addresses();
   void tell_cpus(const std::vector<KnownNode>& nodes);
   local::Request list_request() const;
   std::vector<KnownNode> nodes_to_choose() const;
   std::vector<KnownNode> some_nodes() const;
-  void order(const MoveOrder& move, bool at_exec = false);
+  /// Empty while this node may not decide.
+  std::vector<KnownNode> nodes_if_member() const;
+  void order(const MoveOrder& move);
 
   // Between the periods (daemon_starts.cpp).
   void look_for_started();
@@ -87,12 +88,6 @@ class LoadDaemon {
   void glance_at_jobs(local::JobList list);
   void await_execs();
   void place_executed(const local::JobList& list);
-  /// By mosrun -r, which comes before the balancer, or by -b, which needs its view of the jobs.
-  enum class Asked : bool { kNode, kBest };
-  void place_as_asked(const local::JobList& list, const std::vector<JobFigures>& jobs, Asked asked);
-  void place_as_asked(const local::Job& job, const JobFigures& figures,
-                      const std::vector<KnownNode>& nodes, bool at_exec);
-  void forget_ended();
 
   // What is asked (daemon_answers.cpp).
   using Replies = LocalServer::Replies;
@@ -100,6 +95,7 @@ class LoadDaemon {
   Result<Replies> list_nodes() const;
   Result<Replies> best_node(const PeerCredentials& who, const local::BestNode& request);
   Result<Replies> explain(const PeerCredentials& who, pid_t pid) const;
+  Result<Replies> take_slots(const PeerCredentials& who, const local::TakeSlots& request);
   Result<Replies> tune(const PeerCredentials& who, const local::Tune& request);
   Result<Replies> join_anew(const PeerCredentials& who);
   local::Node describe(const KnownNode& node) const;
@@ -116,13 +112,13 @@ class LoadDaemon {
   std::string membership_stamp_;
   PhysicalHost host_;
   EventLoop::Hold host_timer_;
-  JobWatch watch_;
   JobExits exits_;
-  ProgramHistory programs_;
+  TcpLinks links_;
+  bool has_warned_of_links_ = false;
   ProgramStore program_store_;
   EventLoop::Hold program_timer_;
-  std::vector<JobFigures> jobs_;
-  Balancer balancer_;
+  Scheduler scheduler_;
+  Balancer& balancer_ = scheduler_.balancer();
   GuestEviction eviction_;
   QueueServer queue_;
   LoaddMetrics metrics_;

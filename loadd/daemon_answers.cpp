@@ -29,6 +29,8 @@ void LoadDaemon::asked(const PeerCredentials& who, const local::Request& request
       return answer(queue_.list(who));
     case local::Request::kExplainJob:
       return answer(explain(who, request.explain_job().pid()));
+    case local::Request::kTakeSlots:
+      return answer(take_slots(who, request.take_slots()));
     case local::Request::kTune:
       return answer(tune(who, request.tune()));
     case local::Request::kClearFence:
@@ -109,14 +111,44 @@ Result<LocalServer::Replies> LoadDaemon::best_node(const PeerCredentials& who,
 Result<LocalServer::Replies> LoadDaemon::explain(const PeerCredentials& who, pid_t pid) const {
   DROVER_CHECK(joined());
   const auto known = nodes_to_choose();
-  const auto job = std::ranges::find(jobs_, pid, &JobFigures::pid);
+  const std::vector<JobFigures>& jobs = scheduler_.jobs();
+  const auto job = std::ranges::find(jobs, pid, &JobFigures::pid);
   if (::kill(pid, 0) < 0 && errno == ESRCH) return process_gone("no such process");
   // To those who may not ask, a job that is not theirs and no job at all look the same.
-  if (job == jobs_.end() || (who.uid != 0 && who.uid != job->uid))
+  if (job == jobs.end() || (who.uid != 0 && who.uid != job->uid))
     return denied("not one of your jobs, or started less than a second ago");
   local::Reply reply;
-  *reply.mutable_explanation() = balancer_.explain(Clock::now(), known, jobs_, pid);
+  *reply.mutable_explanation() = balancer_.explain(Clock::now(), known, jobs, pid);
   return one(std::move(reply));
+}
+
+// A packet is closed when it is half full, so that any one more entry fits.
+Result<LocalServer::Replies> LoadDaemon::take_slots(const PeerCredentials& who,
+                                                    const local::TakeSlots& request) {
+  if (who.uid != 0) return Error{EPERM, "only root can place tasks"};
+  DROVER_CHECK(joined());
+  local::Slots slots = scheduler_.take_slots(Clock::now(), request, nodes_if_member());
+  Replies replies(1);
+  std::size_t bytes = 0;
+  const auto with_room_for = [&](std::size_t more) -> local::Slots& {
+    if ((bytes += more) > kMaxPacketBytes / 2) {
+      replies.emplace_back();
+      bytes = more;
+    }
+    return *replies.back().mutable_slots();
+  };
+  for (local::Slots::Node& node : *slots.mutable_nodes())
+    with_room_for(node.ByteSizeLong()).add_nodes()->Swap(&node);
+  for (const auto& [job, threads] : slots.jobs())
+    (*with_room_for(job.size() + 2 * threads.ByteSizeLong()).mutable_jobs())[job] = threads;
+  if (request.wants_records())
+    for (const auto& [key, record] : scheduler_.records().all())
+      if (record.has_task())
+        *with_room_for(record.ByteSizeLong()).mutable_records()->add_records() = record;
+  slots.clear_nodes();
+  slots.clear_jobs();
+  with_room_for(slots.ByteSizeLong()).MergeFrom(slots);
+  return replies;
 }
 
 Result<LocalServer::Replies> LoadDaemon::tune(const PeerCredentials& who,

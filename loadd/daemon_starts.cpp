@@ -1,7 +1,5 @@
 // What loadd does between two periods, for programs that jobs have just started.
 #include <algorithm>
-#include <cerrno>
-#include <csignal>
 #include <set>
 #include <utility>
 
@@ -10,13 +8,6 @@
 
 namespace drover {
 namespace {
-
-/// CPU seconds after which a program does not only wait for others that it has started.
-constexpr double kStartIsAtWork = 0.05;
-/// And after which it is a job like any other.
-constexpr double kStartIsOver = 1;
-
-bool has_place_by_user(const local::Job& job) { return !job.run_on().empty() || job.best(); }
 
 /// There are tasks, and all other processes are parents.
 bool has_only_tasks_at_work(const local::JobList& list) {
@@ -75,24 +66,17 @@ void LoadDaemon::glance_at_jobs(local::JobList list) {
   for (const local::Job& job : adoptable_.jobs())
     if (!listed.contains(job.pid())) *list.add_jobs() = job;
   last_list_ = Clock::now();
-  forget_ended();
-  balancer_.accounts().update(Clock::now(), list);
-  programs_.update(list, exits_.follow(list));
-  await_execs();
-  if (!port_ || port_->gossip().fenced()) return;
-  std::vector<JobFigures> jobs = watch_.glance(Clock::now(), list);
-  for (JobFigures& job : jobs) complete(job);
-  place_as_asked(list, jobs, Asked::kNode);
-  for (const MoveOrder& move : balancer_.decide_for_started(Clock::now(), nodes_to_choose(), jobs))
+  for (const MoveOrder& move :
+       scheduler_.take_glance(last_list_, list, exits_.follow(list), nodes_if_member()))
     order(move);
-  place_as_asked(list, jobs, Asked::kBest);
+  await_execs();
   queue_.start_soon();
 }
 
 /// Asks anew if other programs are of interest now. migrated tells of no others: a configure script
 /// executes thousands.
 void LoadDaemon::await_execs() {
-  std::vector<ProgramHistory::Program> programs = programs_.placed_at_exec();
+  std::vector<ProgramHistory::Program> programs = scheduler_.placed_at_exec();
   if (programs == awaited_) return;
   local::Request request;
   local::AwaitExec& await = *request.mutable_await_exec();
@@ -116,64 +100,8 @@ void LoadDaemon::await_execs() {
 void LoadDaemon::place_executed(const local::JobList& list) {
   if (list.jobs().empty() || !port_ || port_->gossip().fenced()) return;
   jobs_have_started();
-  forget_ended();
-  const std::vector<KnownNode> nodes = nodes_to_choose();
-  for (const local::Job& job : list.jobs()) {
-    programs_.executed(job);
-    balancer_.accounts().update(Clock::now(), job);
-    if (!programs_.is_placed_at_exec(job.pid())) continue;
-    JobFigures figures = figures_of(job);
-    complete(figures);
-    if (!figures.at_home || !figures.settled || figures.is_brief) continue;
-    if (has_place_by_user(job))
-      place_as_asked(job, figures, nodes, /*at_exec=*/true);
-    else if (const auto move = balancer_.place_at_exec(Clock::now(), nodes, figures))
-      order(*move, /*at_exec=*/true);
-  }
-}
-
-/// Programs that jobs have just begun go where their user has said for all that the job starts.
-void LoadDaemon::place_as_asked(const local::JobList& list, const std::vector<JobFigures>& jobs,
-                                Asked asked) {
-  std::vector<KnownNode> nodes;
-  for (const local::Job& job : list.jobs()) {
-    const ProgramHistory::Run run = programs_.run_of(job.pid());
-    const bool named = !job.run_on().empty();
-    const bool at_work =
-        run.used >= kStartIsAtWork || (named && programs_.is_placed_at_exec(job.pid()));
-    if (!has_place_by_user(job) || named != (asked == Asked::kNode) || run.placed || !at_work ||
-        job.is_brief() || job_status_named(job.state()) != JobStatus::kHome)
-      continue;
-    if (nodes.empty()) nodes = nodes_to_choose();
-    JobFigures figures = *std::ranges::find(jobs, job.pid(), &JobFigures::pid);
-    figures.promised = figures.lived + balancer_.settings().horizon;
-    place_as_asked(job, figures, nodes, /*at_exec=*/false);
-  }
-}
-
-void LoadDaemon::place_as_asked(const local::Job& job, const JobFigures& figures,
-                                const std::vector<KnownNode>& nodes, bool at_exec) {
-  const ProgramHistory::Run run = programs_.run_of(job.pid());
-  if (run.placed) return;
-  const bool best = job.run_on().empty();
-  std::optional<std::string> target;
-  if (!best || !at_exec)
-    target = balancer_.place_started(Clock::now(), nodes, figures, job.run_on());
-  else if (const auto move = balancer_.place_at_exec(Clock::now(), nodes, figures))
-    target = move->target;
-  // With -b it may be waiting for its calls to calm down. With -r it is tried until it is there.
-  if (best && (target || run.used > kStartIsOver)) programs_.placed(job.pid());
-  if (!target) return;
-  order({job.pid(), *target,
-         best ? "inherited from the job (mosrun -b)" : "inherited from the job (mosrun -r)"},
-        at_exec);
-}
-
-/// The next program of a build is executed within milliseconds of the last one's end, and is to get
-/// its place. Signal 0 only asks (kill(2)); EPERM means that the process exists.
-void LoadDaemon::forget_ended() {
-  balancer_.forget_ended(Clock::now(),
-                         [](pid_t pid) { return ::kill(pid, 0) == 0 || errno != ESRCH; });
+  for (const MoveOrder& move : scheduler_.take_execs(Clock::now(), list, nodes_to_choose()))
+    order(move);
 }
 
 }  // namespace drover

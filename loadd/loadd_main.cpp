@@ -10,6 +10,7 @@
 #include "loadd/daemon.h"
 #include "loadd/simulation/gossip_simulation.h"
 #include "loadd/simulation/jobs.h"
+#include "loadd/simulation/replay.h"
 
 namespace drover {
 namespace {
@@ -56,6 +57,8 @@ int run(int argc, char** argv) {
   options.parse_or_exit(argc, argv);
   if (options.given("simulate")) return print(simulate(options));
   if (options.given("simulate-jobs")) return print(simulate_placement(options));
+  if (options.given("replay"))
+    return print(replay_trace(options.text("replay"), options.operands(), options.number("seed")));
   const auto level = parse_log_level(options.text("log-level"));
   if (!level) {
     std::fprintf(stderr, "loadd: log-level: %s\n", level.error().message().c_str());

@@ -4,6 +4,7 @@
 
 #include <chrono>
 #include <cstdint>
+#include <map>
 #include <string>
 #include <string_view>
 
@@ -51,7 +52,17 @@ struct Load {
   double swapping = 0;            ///< pages a second in and out
   double slow_cpus = 0;           ///< of `cpus`: second threads of cores, and efficiency cores
   double slow_worth = 0;          ///< what each of these adds to the speed, 0 to 1
+  double owner_cpus = 0;  ///< that its own work has used; other nodes are not told, and have 0
 };
+
+/// What the link from this node to another has done in one period.
+struct LinkSample {
+  double bytes_per_second = 0;  ///< that have arrived there
+  bool is_full = false;         ///< it would have carried more if it could
+  double round_trip = 0;        ///< the least, in seconds; 0 if it is not known
+};
+/// By the other node's name.
+using LinkSamples = std::map<std::string, LinkSample>;
 
 /// Of a physical host's name or a VM's UUID; 0 if that is empty.
 std::uint64_t id_of_name(std::string_view name);

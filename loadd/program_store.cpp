@@ -3,33 +3,78 @@
 #include <fcntl.h>
 #include <unistd.h>
 
+#include <array>
+
 #include "common/durable_file.h"
+#include "common/local/messages.h"
 #include "common/log.h"
 #include "common/sha256.h"
 
 namespace drover {
+namespace {
 
-void ProgramStore::open(const std::string& path, ProgramHistory& history) {
-  constexpr std::size_t kMostBytes = 1 << 20;
+constexpr std::uint32_t kStoredFormat = 3;
+
+/// The releases with protocols 5 and 6 have stored a uid, a name and 15 doubles for each program.
+Result<local::ProgramRecords> read_format_2(WireReader& reader) {
+  local::ProgramRecords all;
+  while (reader.remaining() > 0 && !reader.failed()) {
+    local::ProgramRecord& record = *all.add_records();
+    local::ProgramRecord::AsProcess& past = *record.mutable_process();
+    past.set_uid(reader.number<uid_t>());
+    past.set_name(std::string(reader.text(reader.remaining())));
+    const auto fields = reader.record<std::array<double, 15>>();
+    record.set_key(ProgramKey::program_of(past.uid(), past.name()));
+    past.set_seconds(fields[0]);
+    past.set_seconds_of_long(fields[1]);
+    record.set_last_change(static_cast<std::uint64_t>(fields[2]));
+    past.set_has_left(fields[3] != 0);
+    past.set_busy(fields[4]);
+    past.set_in_kernel(fields[5] != 0);
+    past.set_runs_to_wait(static_cast<std::uint32_t>(fields[6]));
+    past.set_memory_bytes(static_cast<std::uint64_t>(fields[7]));
+  }
+  DROVER_CHECK(reader.finish("history of programs"));
+  return all;
+}
+
+Result<local::ProgramRecords> read_stored_records(ByteView file) {
+  WireReader outer(file);
+  const auto digest = outer.record<Sha256Digest>();
+  const ByteView rest = outer.raw(outer.remaining());
+  if (digest != sha256(rest)) return malformed("damaged");
+  WireReader reader(rest);
+  const auto format = reader.number<std::uint32_t>();
+  if (format == 2) return read_format_2(reader);
+  if (format != kStoredFormat) return malformed("unknown format");
+  return decode_message<local::ProgramRecords>(reader.raw(reader.remaining()), "programs");
+}
+
+}  // namespace
+
+void ProgramStore::open(const std::string& path, ProgramRecords& records) {
+  constexpr std::size_t kMostBytes = 16 << 20;
   path_ = path;
-  saved_ = history.encode();
   file_.reset(::open(path.c_str(), O_WRONLY | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600));
   const auto text = file_ ? read_small_file(path, kMostBytes) : errno_error(path);
   if (!text) return log_warn("cannot load the history of programs: {}", text.error().message());
-  WireReader reader(as_bytes(*text));
-  const auto digest = reader.record<Sha256Digest>();
-  const ByteView encoded = reader.raw(reader.remaining());
-  if (!text->empty() && (digest != sha256(encoded) || !history.restore(encoded)))
-    log_warn("{}: damaged or of another version; ignoring it", path);
+  if (text->empty()) return;
+  const auto stored = read_stored_records(as_bytes(*text));
+  if (!stored) return log_warn("{}: damaged or of another version; ignoring it", path);
+  records.add_missing(*stored);
+  saved_changes_ = records.changes();
 }
 
-void ProgramStore::save(const ProgramHistory& history) {
-  Bytes encoded = history.encode();
-  if (!file_ || encoded == saved_) return;
-  saved_ = std::move(encoded);
+void ProgramStore::save(const ProgramRecords& records) {
+  if (!file_ || std::exchange(saved_changes_, records.changes()) == records.changes()) return;
+  local::ProgramRecords stored;
+  for (const auto& [key, record] : records.all()) *stored.add_records() = record;
+  WireWriter rest;
+  rest.number(kStoredFormat);
+  rest.raw(encode_message(stored));
   WireWriter all;
-  all.raw(sha256(saved_));
-  all.raw(saved_);
+  all.raw(sha256(rest.data()));
+  all.raw(rest.data());
   const auto size = std::ssize(all.data());
   errno = ENOSPC;  // of a short write
   if (::pwrite(file_.get(), all.data().data(), all.data().size(), 0) != size ||

@@ -19,6 +19,8 @@ Options loadd_options() {
             "simulate the gossip of N nodes; NAME=VALUE changes a setting", 2, kMaxMembers})
       .add({"simulate-jobs", 0, OptionKind::kText, "SCENARIO", "",
             "simulate job placement; 'list' prints the scenarios"})
+      .add({"replay", 0, OptionKind::kText, "FILE", "",
+            "simulate the placement of a recorded workload; NAME=VALUE changes a setting"})
       .add({"seed", 0, OptionKind::kNumber, "N", "1", "random seed for a simulation"})
       .operands(0, SIZE_MAX)
       .require_file();

@@ -385,7 +385,7 @@ void ControlBus::Core::take_one(zmq::message_t& message) {
   const std::lock_guard lock(shared_.mutex);
   if (!shared_.members->active(taken.from) || shared_.distrusted.count(taken.from)) return;
   if (const char* ip = zmq_msg_gets(message.handle(), "Peer-Address"))
-    sender_.heard_from(taken.from, ip);
+    sender_.heard_from(taken.from, taken.address = ip);
   bus::Waiting& waiting = shared_.waiting[taken.from];
   if (!plane_.has_room(waiting.messages, waiting.bytes, taken.payload.size())) {
     if (!waiting.said)

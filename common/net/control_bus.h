@@ -53,6 +53,7 @@ std::vector<NodeAddress> addresses_of(const Member& member, const FoundAddresses
 struct BusMessage {
   std::string from;  ///< the authenticated name of the sender
   Bytes payload;
+  std::string address{};  ///< from which it has come, in figures; empty if that is not known
 };
 
 /// Messages of one node arrive in the order sent, at most once; those under way when a

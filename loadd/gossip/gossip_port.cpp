@@ -57,6 +57,17 @@ GossipPort::GossipPort(EventLoop& loop, const GossipSettings& settings, const Id
 
 GossipPort::~GossipPort() { gossip_.leave(now()); }
 
+std::map<std::string, std::string> GossipPort::names_by_address() const {
+  std::map<std::string, std::string> names;
+  for (const Member& member : gossip_.members().list().members()) {
+    if (member.revoked || member.name == gossip_.name()) continue;
+    for (const NodeAddress& address : member.addresses) names[address.host] = member.name;
+    if (const auto heard = heard_at_.find(member.name); heard != heard_at_.end())
+      names[heard->second] = member.name;
+  }
+  return names;
+}
+
 void GossipPort::speak() {
   const GossipTime time = now();
   gossip_.say(callbacks_.measure(), time);
@@ -66,8 +77,10 @@ void GossipPort::speak() {
 }
 
 void GossipPort::listen() {
-  while (const auto message = bus_.receive())
+  while (const auto message = bus_.receive()) {
+    heard_at_[message->from] = message->address;
     gossip_.received(message->from, message->payload, now());
+  }
   if (!gossip_.fenced() || fence_said_) return;
   fence_said_ = true;
   log_error(

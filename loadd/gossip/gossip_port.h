@@ -47,6 +47,8 @@ class GossipPort final : private GossipOutside {
   /// administrator's, of another cluster, or no newer than the one in force.
   Status set_membership(const std::string& file);
   FoundAddresses found_addresses() const { return bus_.found(); }
+  /// The names of the other nodes, by the IP addresses that they are listed with or heard from.
+  std::map<std::string, std::string> names_by_address() const;
 
   std::vector<KnownNode> nodes() const { return gossip_.nodes(now()); }
   const Gossip& gossip() const { return gossip_; }
@@ -73,6 +75,7 @@ class GossipPort final : private GossipOutside {
   ControlBus bus_;
   Callbacks callbacks_;
   Gossip gossip_;
+  std::map<std::string, std::string> heard_at_;  // addresses, by name
   bool fence_said_ = false;
   EventLoop::Hold timer_;
   EventLoop::Hold watch_;

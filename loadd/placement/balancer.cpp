@@ -6,6 +6,7 @@
 #include <unordered_set>
 #include <utility>
 
+#include "common/placement/task_slots.h"
 #include "common/protocol.h"
 #include "loadd/placement/balancer_state.h"
 #include "loadd/placement/round.h"
@@ -54,7 +55,10 @@ void Balancer::set_levels(CpuLevel own, CpuLevel usual) {
 }
 
 MeasuredCosts& Balancer::costs() { return state_->costs; }
-StayAccounts& Balancer::accounts() { return state_->accounts; }
+
+void Balancer::take_tasks(const google::protobuf::Map<std::string, std::uint32_t>& tasks) {
+  state_->view.take_tasks(tasks);
+}
 
 std::vector<MoveOrder> Balancer::decide(TimePoint now, const std::vector<KnownNode>& nodes,
                                         const std::vector<JobFigures>& jobs) {
@@ -85,7 +89,15 @@ std::vector<MoveOrder> Balancer::State::decide(TimePoint now, const std::vector<
   budget.update(nodes, alive);
   std::erase_if(orders, [&](const auto& order) { return !alive.contains(order.first); });
 
+  if (std::ranges::none_of(jobs, &JobFigures::is_task)) task_load = {};
+  moved_load = {};
   Chooser chooser = this->chooser(nodes);
+  for (const JobFigures& job : jobs) {
+    const Place* const place = chooser.find(view.place_of(job));
+    if (place == nullptr || place->home || job.is_task) continue;
+    moved_load.add(link_use(*place, view.demand(job)));
+    chooser.costs().reroute(view.demand(job), *place);
+  }
   // What the nodes say is older than the choice of a place at the start.
   const auto is_unheard = [&](const JobFigures& job) {
     return !job.at_home && job.promised > 0 && job.since_move.value_or(kUnheardFor) < kUnheardFor;
@@ -94,27 +106,63 @@ std::vector<MoveOrder> Balancer::State::decide(TimePoint now, const std::vector<
     return (job.best && job.watched < settings.settle) ||
            view.placed_by_user(now, job, settings.settle);
   };
+  const double period = is_between_rounds ? 0 : settings.balance_period;
   std::vector<MovableJob> departures;
   for (const JobFigures& job : jobs)
     if (job.settled && !job.never_automatic && !job.is_brief && !orders.contains(job.pid) &&
-        (!is_between_rounds || is_judged_between_rounds(job) ||
-         !accounts.why_losing(job.pid).empty()))
+        (!is_between_rounds || is_judged_between_rounds(job) || !job.why_losing.empty()))
       if (Place* place = chooser.find(view.place_of(job)))
-        departures.push_back(
-            {&job, place, demand_of(job), needs(now, job), was_placed(job), is_unheard(job)});
-  if (!is_between_rounds) note_misplaced(departures, chooser);
-  if (!is_between_rounds) note_speeds(chooser);
+        departures.push_back({&job, place, demand_of(job, chooser), needs(now, job),
+                              was_placed(job), is_unheard(job), misplaced_for(job.pid) + period});
 
   std::vector<MoveOrder> planned;
+  if (!is_between_rounds) planned = cancel_held_up(now, chooser, jobs);
   for (const PlannedMove& move :
-       plan_moves(settings, chooser, mean_age(nodes), departures, budget, accounts, random)) {
-    const std::string& target = move.target->name;
-    view.ordered(now, *move.job, target);
-    note_order(now, *move.job, target);
+       plan_moves(settings, chooser, mean_age(nodes), departures, budget, random)) {
+    const JobFigures& job = *move.job;
+    view.ordered(job, move.target->name);
+    note_order(now, job, *chooser.find(job.where), *move.target);
+    orders[job.pid].may_cancel = move.is_for_gain && job.where == home.name;
     planned.push_back(
-        {move.job->pid, move.target->home ? "home" : target, move.reason, move.at_once});
+        {job.pid, move.target->home ? "home" : move.target->name, move.reason, move.at_once});
+  }
+  if (is_between_rounds) return planned;
+  // A period in which it was well placed makes up for one in which it was not.
+  misplaced.clear();
+  for (const MovableJob& job : departures) {
+    const double before = job.misplaced - period;
+    const double seconds = before + (job.is_misplaced ? (*job.is_misplaced ? period : -period) : 0);
+    if (seconds > 0 && !orders.contains(job.job->pid)) misplaced[job.job->pid] = seconds;
   }
   return planned;
+}
+
+std::vector<MoveOrder> Balancer::State::cancel_held_up(TimePoint now, Chooser& chooser,
+                                                       const std::vector<JobFigures>& jobs) {
+  std::vector<MoveOrder> cancelled;
+  Place* const own = chooser.find(home.name);
+  const std::chrono::duration<double> measured_after(2 * settings.balance_period);
+  for (const JobFigures& job : jobs) {
+    const auto found = orders.find(job.pid);
+    if (own == nullptr || found == orders.end() || !found->second.may_cancel) continue;
+    Ordered& order = found->second;
+    Place* const target = chooser.find(order.target);
+    const Demand demand = demand_of(job, chooser);
+    if (target == nullptr || !target->tariff.is_link_full || now - order.when < measured_after ||
+        own->owner + 1 > std::max(1.0, own->cpus) ||
+        chooser.is_cheaper({own,
+                            chooser.costs().to_add(*own, demand),
+                            {target, chooser.costs().to_keep(*target, demand)}}))
+      continue;
+    order.may_cancel = false;
+    order.is_cancelled = true;
+    chooser.move(demand, *target, *own);
+    cancelled.push_back({.pid = job.pid,
+                         .target = "home",
+                         .reason = "its move waits for the link, and home has a CPU free",
+                         .cancels = true});
+  }
+  return cancelled;
 }
 
 std::optional<MoveOrder> Balancer::place_at_exec(TimePoint now, const std::vector<KnownNode>& nodes,
@@ -125,60 +173,88 @@ std::optional<MoveOrder> Balancer::place_at_exec(TimePoint now, const std::vecto
   Chooser chooser = s.chooser(nodes);
   const Place* const home = chooser.find(s.home.name);
   if (home == nullptr || !s.may_order(job.pid)) return std::nullopt;
-  Place rest = *home;
-  take_away(rest, s.view.demand(job));
-  // Of home's other load one thread may be the short commands that its script has run before it.
-  // The deputies are part of that load, but show in it only seconds later.
-  const double others = s.view.others_at_home();
+  Place rest = s.home_at_exec(*home, s.view.demand(job).threads);
+  // The deputies of a burst show in home's load only seconds later.
   const double each = std::min(kMostForServing, home->tariff.move_cpu.fixed / job.promised);
-  rest.owner = std::max(0.0, rest.owner - others) +
-               std::max({0.0, others - 1, each * s.view.threads_away()});
+  rest.owner += each * s.view.threads_away();
+  rest.serving = 0;
   const Place* const target = s.better_than_home(now, chooser, rest, job);
-  if (target == nullptr) return std::nullopt;
-  const double stake = target->tariff.move_cpu.of(job.at_stake());
-  if (!job.best && !s.accounts.why_not(job.pid, stake).empty()) return std::nullopt;
-  s.accounts.begin(job.pid, stake);
-  s.view.ordered(now, job, target->name);
-  s.note_order(now, job, target->name);
-  return MoveOrder{job.pid, target->name,
-                   fmt::format("at exec: its program usually takes {:.1f} s of CPU time",
-                               job.promised - job.lived)};
+  if (target == nullptr || (!job.best && !job.why_in_debt.empty())) return std::nullopt;
+  s.view.ordered(job, target->name);
+  s.note_order(now, job, *home, *target);
+  return MoveOrder{.pid = job.pid,
+                   .target = target->name,
+                   .reason = fmt::format("at exec: its program usually takes {:.1f} s of CPU time",
+                                         job.promised - job.lived),
+                   .at_exec = true};
+}
+
+// One thread of home's other load may be the short commands that a script has run before it.
+Place Balancer::State::home_at_exec(Place place, double threads_of_jobs) const {
+  place.owner = std::max(0.0, place.owner - threads_of_jobs - std::min(1.0, view.others_at_home()));
+  return place;
+}
+
+// A node that its owner needs would discard the task, so there it costs more than anywhere.
+local::Slots Balancer::slots(TimePoint now, const std::vector<KnownNode>& nodes,
+                             const LinkLoad& tasks) {
+  constexpr double kMostSlots = 1024, kCostIfNeeded = 1e6;
+  State& s = *state_;
+  s.task_load = tasks;
+  s.view.update(now, nodes);
+  Chooser chooser = s.chooser(nodes);
+  local::Slots slots;
+  slots.set_hysteresis(s.settings.hysteresis);
+  *slots.mutable_moved() = s.moved_load.to_message();
+  s.view.describe_jobs(slots);
+  double at_home = 0;
+  for (const auto& [job, threads] : slots.jobs()) at_home += threads.at_home();
+  auto ours = s.view.tasks();
+  // Tasks are measured in seconds of CPUs like home's.
+  const Place* const home = chooser.find(s.home.name);
+  const double home_speed = home == nullptr ? 1 : home->speed * (s.home.spare ? kSpared : 1);
+  for (std::size_t i = 0; i < nodes.size(); ++i) {
+    const Place& now_there = chooser.places()[i];
+    Place place = now_there.home ? s.home_at_exec(now_there, at_home) : now_there;
+    take_away(place, {place.home ? 0 : ours[place.name]});
+    local::Slots::Node& out = place.home ? *slots.mutable_home() : *slots.add_nodes();
+    out.set_name(place.name);
+    out.set_is_open(place.why_not.empty() && why_too_old(place, s.home.usual_level).empty() &&
+                    nodes[i].vector.speaks.newest >= kFirstWithTasks);
+    out.set_cpus(place.cpus);
+    if (place.total_bytes > 0) out.set_free_bytes(nodes[i].vector.load.free_bytes);
+    out.set_seconds_per_byte(place.tariff.transfer.per_byte);
+    out.set_round_trip_s(place.tariff.round_trip);
+    for (; out.costs_size() < std::min(most_tasks(place.cpus), kMostSlots); add(place, {})) {
+      const bool is_needed = !place.home && owner_needs(place.cpus, place.owner, place.guests + 1);
+      const double cost = chooser.costs().to_add(place, {}) * home_speed;
+      out.add_costs(static_cast<float>(cost * (is_needed ? kCostIfNeeded : 1)));
+    }
+  }
+  return slots;
 }
 
 bool Balancer::State::may_order(pid_t pid) const {
   return !orders.contains(pid) && !budget.is_full();
 }
 
-void Balancer::State::note_order(TimePoint now, const JobFigures& job, const std::string& target) {
-  orders[job.pid] = {job.uid, target};
-  budget.begin(now, job.pid, job.where, job.carried());
+void Balancer::State::note_order(TimePoint now, const JobFigures& job, const Place& from,
+                                 const Place& target) {
+  orders[job.pid] = {job.uid, target.name, now};
+  budget.begin(job.pid, from.name, link_seconds(job, from, target));
+  moved_load.add(link_use(target, view.demand(job)));
 }
 
-void Balancer::State::note_speeds(Chooser& chooser) {
-  if (const Place* const own = chooser.find(home.name))
-    for (const Place& place : chooser.places())
-      accounts.set_speed(place.name, place.speed / own->speed);
-}
-
-// Reports are noisy, so one period without a cheaper node takes only a part away.
-void Balancer::State::note_misplaced(const std::vector<MovableJob>& jobs, Chooser& chooser) {
-  constexpr double kKeptPart = 0.9;
-  misplaced.clear();
-  for (const MovableJob& job : jobs) {
-    if (settings.horizon_is_set || job.job->carried() < Demand::kLeastMisplacedBytes) continue;
-    const auto best = chooser.best(job.demand, job.needs, job.place, nullptr);
-    const double here = chooser.costs().to_keep(*job.place, job.demand);
-    const double before = job.demand.misplaced_seconds;
-    const bool lasts = best && best->cost <= here * (1 - settings.hysteresis);
-    misplaced[job.job->pid] = lasts ? before + settings.balance_period : kKeptPart * before;
-  }
-}
-
-Demand Balancer::State::demand_of(const JobFigures& job) const {
+Demand Balancer::State::demand_of(const JobFigures& job, Chooser& chooser) const {
   Demand demand = view.demand(job);
-  if (const auto found = misplaced.find(job.pid); found != misplaced.end())
-    demand.misplaced_seconds = found->second;
+  if (const Place* const place = chooser.find(view.place_of(job)))
+    demand.link_use = link_use(*place, demand);
   return demand;
+}
+
+double Balancer::State::misplaced_for(pid_t pid) const {
+  const auto found = misplaced.find(pid);
+  return found == misplaced.end() ? 0 : found->second;
 }
 
 const Place* Balancer::State::better_than_home(TimePoint now, Chooser& chooser,
@@ -202,36 +278,33 @@ std::optional<std::string> Balancer::place_started(TimePoint now,
   const Place* const home = chooser.find(s.home.name);
   if (home == nullptr) return std::nullopt;
   const Needs needs = s.needs(now, job);
-  std::string target;
+  const Place* target = nullptr;
   if (!run_on.empty()) {
-    const Place* const named = chooser.find(run_on);
-    if (named == nullptr || !named->why_not.empty() || !needs.refused(*named).empty())
+    target = chooser.find(run_on);  // it will be seen to be there by its user's word
+    if (target == nullptr || !target->why_not.empty() || !needs.refused(*target).empty())
       return std::nullopt;
-    target = run_on;  // it will be seen to be there by its user's word
   } else {
     Place without = *home;
     take_away(without, s.view.demand(job));
-    const Place* const better = s.better_than_home(now, chooser, without, job);
-    if (better == nullptr) return std::nullopt;
-    target = better->name;
-    s.view.ordered(now, job, target);
+    target = s.better_than_home(now, chooser, without, job);
+    if (target == nullptr) return std::nullopt;
+    s.view.ordered(job, target->name);
   }
-  s.note_order(now, job, target);
-  return target;
+  s.note_order(now, job, *home, *target);
+  return target->name;
 }
 
 void Balancer::move_ended(TimePoint now, pid_t pid, const Status& outcome) {
   State& s = *state_;
   const auto order = s.orders.find(pid);
   if (order == s.orders.end()) return;
-  const auto& [uid, target] = order->second;
+  const State::Ordered& made = order->second;
   if (outcome)
-    s.refusals.accepted(pid, uid, target);
-  else
-    s.refusals.refused(now, pid, uid, target, outcome.error(), s.settings.refusal_rest);
-  if (!outcome) s.accounts.failed(pid, outcome.error());
+    s.refusals.accepted(pid, made.uid, made.target);
+  else if (!made.is_cancelled)
+    s.refusals.refused(now, pid, made.uid, made.target, outcome.error(), s.settings.refusal_rest);
   s.view.ended(now, pid, outcome.ok());
-  s.budget.end(now, pid, outcome.ok());
+  s.budget.end(pid);
   s.orders.erase(order);
 }
 
@@ -284,7 +357,9 @@ Chooser Balancer::State::chooser(const std::vector<KnownNode>& nodes) const {
                                            : why_closed(home, own->vector, nodes[i], settings);
     places[i].home_keeps_jobs = own == nodes.end() || (own->vector.stay && !places[i].home);
   }
-  return {settings, std::move(places)};
+  LinkLoad link = moved_load;
+  link += task_load;
+  return {settings, std::move(places), link};
 }
 
 Needs Balancer::State::needs(TimePoint now, const JobFigures& job) const {

@@ -16,7 +16,6 @@
 #include "loadd/placement/measured_costs.h"
 #include "loadd/placement/open_nodes.h"
 #include "loadd/placement/settings.h"
-#include "loadd/placement/stay_accounts.h"
 
 namespace drover {
 
@@ -26,6 +25,8 @@ struct MoveOrder {
   std::string target;    ///< a node's name, or "home"
   std::string reason;    ///< in a few words, for the history
   bool at_once = false;  ///< it is not to run on its node while its memory is sent
+  bool at_exec = false;
+  bool cancels = false;  ///< instead, the move that is under way is to be given up
 };
 
 /// What a process that does not run yet asks for.
@@ -77,8 +78,10 @@ class Balancer {
 
   /// Where it is told what moves and calls have cost.
   MeasuredCosts& costs();
-  /// And what stays have gained.
-  StayAccounts& accounts();
+  /// As in LoadView.
+  void take_tasks(const google::protobuf::Map<std::string, std::uint32_t>& tasks);
+  /// What each further task would cost on each node. `tasks`: the link's load by those that run.
+  local::Slots slots(TimePoint now, const std::vector<KnownNode>& nodes, const LinkLoad& tasks);
 
   /// How an ordered move ended. One that was refused is not tried again at once.
   void move_ended(TimePoint now, pid_t pid, const Status& outcome);

@@ -23,10 +23,13 @@ struct Balancer::State {
   struct Ordered {
     uid_t uid;
     std::string target;
+    TimePoint when;
+    bool may_cancel = false;  ///< it leaves home only for what it would gain
+    bool is_cancelled = false;
   };
 
   State(HomeNode home_node, PlacementSettings tuned, std::uint64_t seed)
-      : home(std::move(home_node)), settings(tuned), view(home.name), random(seed) {}
+      : home(std::move(home_node)), settings(tuned), view(home.name, settings), random(seed) {}
 
   /// Compares the nodes as they are known now.
   Chooser chooser(const std::vector<KnownNode>& nodes) const;
@@ -38,12 +41,15 @@ struct Balancer::State {
   /// pays.
   const Place* better_than_home(TimePoint now, Chooser& chooser, const Place& at_home,
                                 const JobFigures& job);
-  /// These two once in each period.
-  void note_speeds(Chooser& chooser);
-  void note_misplaced(const std::vector<MovableJob>& jobs, Chooser& chooser);
-  Demand demand_of(const JobFigures& job) const;
+  /// Gives up moves that wait for the link while home has a CPU free.
+  std::vector<MoveOrder> cancel_held_up(TimePoint now, Chooser& chooser,
+                                        const std::vector<JobFigures>& jobs);
+  /// Home as it is for a program that has just been executed, which it does not have yet.
+  Place home_at_exec(Place place, double threads_of_jobs) const;
+  Demand demand_of(const JobFigures& job, Chooser& chooser) const;
+  double misplaced_for(pid_t pid) const;
   bool may_order(pid_t pid) const;
-  void note_order(TimePoint now, const JobFigures& job, const std::string& target);
+  void note_order(TimePoint now, const JobFigures& job, const Place& from, const Place& target);
   Result<std::string> choose(TimePoint now, const std::vector<KnownNode>& nodes,
                              const WantedPlace& wanted, bool only_free);
   /// Why the job, which is `here`, stays or goes, in a sentence without its subject.
@@ -56,12 +62,12 @@ struct Balancer::State {
   Refusals refusals;
   std::unordered_map<pid_t, Ordered> orders;  ///< that have not ended
   MoveBudget budget{settings};
-  std::unordered_map<pid_t, double> misplaced;  ///< Demand::misplaced_seconds, of large jobs
+  std::unordered_map<pid_t, double> misplaced;  ///< as in Chooser::Step
+  LinkLoad moved_load, task_load;
   /// By user, the nodes that lack an instruction of one of the jobs. What is about to start is
   /// likely to be the same program, and would leave such a node free for the next, and the next.
   std::map<uid_t, std::set<std::string>> unfit_nodes;
   MeasuredCosts costs;
-  StayAccounts accounts;
   std::mt19937_64 random;
 };
 

@@ -9,36 +9,25 @@ namespace drover {
 
 namespace {
 
-/// Right after a move the next one has to gain so many times more than later.
-constexpr double kUnsettled = 5;
+/// Pre-copy leaves at most this share of the memory to be sent while the job stands still.
+constexpr double kPausedShare = 0.25;
 
-/// The payback is for errors, above all in how long a process will run. So much of it is left where
-/// earlier runs of its program tell that, or its own last stays.
-constexpr double kDoubtIfKnown = 0.2;
-
-/// CPU seconds for which it is expected to run on: until it has taken as long as programs of its
-/// name do, or as long again as it has run beyond that.
+/// CPU seconds for which it is expected to run on: until it has taken as long as its program does,
+/// or as long again as it has run beyond that (Harchol-Balter and Downey, 1997). Runs differ in
+/// length, so one that has reached the mean is not taken to be at its end.
 double cpu_time_left(const JobFigures& job) {
-  constexpr double kLeastPart = 0.25;
-  return std::max(std::abs(job.promised - job.lived), kLeastPart * job.lived);
+  return std::max(std::abs(job.promised - job.lived), job.lived / 4);
 }
 
 const Place& far_end(const Chooser::Step& step) {
   return step.to.place->home ? *step.from : *step.to.place;
 }
 
-/// It mostly waits for its calls while home has a CPU free: to bring it back cannot be a mistake.
-bool waits_for_idle_home(const Chooser::Step& step) {
-  constexpr double kServing = 0.5;  // threads
-  const Place& to = *step.to.place;
-  return to.home && step.for_calls > step.here / 2 && to.owner + kServing < std::max(1.0, to.cpus);
-}
-
 /// Seconds of a move for which the job still runs. Only nodes with shortcuts can pre-copy.
 double running_time(const JobFigures& job, const Chooser::Step& step) {
   const Place& node = far_end(step);
   if (!node.shortcuts) return 0;
-  return (1 - node.tariff.paused_share) * node.tariff.transfer.per_byte * job.carried();
+  return (1 - kPausedShare) * node.tariff.transfer.per_byte * job.carried();
 }
 
 }  // namespace
@@ -49,14 +38,20 @@ std::string why_too_old(const Place& place, CpuLevel level) {
                      cpu_level_name(level));
 }
 
-Chooser::Chooser(const PlacementSettings& settings, std::vector<Place> places)
-    : settings_(settings), places_(std::move(places)), costs_(settings, places_) {
+Chooser::Chooser(const PlacementSettings& settings, std::vector<Place> places, LinkLoad link)
+    : settings_(settings), places_(std::move(places)), costs_(settings, places_, link) {
   for (std::size_t i = 0; i < places_.size(); ++i) index_.emplace(places_[i].name, i);
 }
 
 Place* Chooser::find(const std::string& name) {
   const auto found = index_.find(name);
   return found == index_.end() ? nullptr : &places_[found->second];
+}
+
+void Chooser::move(const Demand& demand, Place& from, Place& to) {
+  take_away(from, demand);
+  add(to, demand);
+  costs_.reroute(demand, to);
 }
 
 std::string Chooser::why_not(const Place& place, const Needs& needs) const {
@@ -100,6 +95,14 @@ std::optional<Chooser::Choice> Chooser::best(const Demand& demand, const Needs& 
   return able[std::uniform_int_distribution<std::size_t>(0, able.size() - 1)(*random)];
 }
 
+Chooser::Step Chooser::step(const Place& from, const Demand& demand, Choice to) const {
+  return {&from, costs_.to_keep(from, demand), to, costs_.of_calls(from, demand)};
+}
+
+bool Chooser::is_cheaper(const Step& step) const {
+  return step.to.cost <= step.here * (1 - settings_.hysteresis);
+}
+
 bool Chooser::comes_back(const JobFigures& job, const Step& step) {
   const Place& to = *step.to.place;
   if (to.home || (to.shortcuts && job.may_spawn_away)) return false;
@@ -116,36 +119,31 @@ double Chooser::cost_of_move(const JobFigures& job, const Step& step) {
   return step.from->home && comes_back(job, step) ? 2 * one_way : one_way;
 }
 
+// The moves that spread a pool are one decision. The last of them gains little by itself, but
+// without it the pool would wait for its slowest worker.
+double Chooser::gain_per_second(const Step& step) {
+  return step.from->speed * (step.here - (step.follows_siblings ? 0 : step.to.cost));
+}
+
 double Chooser::gain(const JobFigures& job, const Demand& demand, const Step& step) const {
   double left = comes_back(job, step) ? job.stay.value_or(0) : cpu_time_left(job);
   // Forwarded calls add to its CPU time, so that of earlier runs does not tell that it is nearly
   // done.
-  if (waits_for_idle_home(step)) left = std::max(left, job.lived);
+  if (step.for_calls > step.here / 2) left = std::max(left, job.lived);
   // Until its memory has been sent, it runs where it is.
-  const double before = running_time(job, step) * demand.threads / std::max(1.0, step.here);
-  // An imbalance, too, is expected to last as long again.
-  const double horizon = std::max(settings_.horizon, demand.misplaced_seconds);
-  const double work = std::clamp(left * step.from->speed - before, 0.0, horizon * demand.threads);
-  return work * (step.here - step.to.cost);
-}
-
-double Chooser::wanted_gain(const JobFigures& job, const Step& step) const {
-  // Nobody else wants the CPU time that this move takes, unlike that of the moves that were
-  // measured.
-  if (waits_for_idle_home(step)) {
-    return std::min(far_end(step).tariff.transfer.of(job.carried()),
-                    settings_.freeze + job.carried() / (settings_.bandwidth * 1e6));
-  }
-  double times = settings_.payback;
-  if (job.promised > job.lived || job.was_forced_home) times = 1 + (times - 1) * kDoubtIfKnown;
-  if (job.since_move && *job.since_move < settings_.settle && !job.was_forced_home)
-    times *= 1 + (kUnsettled - 1) * (1 - *job.since_move / settings_.settle);
-  return times * cost_of_move(job, step);
+  left -= running_time(job, step) * demand.threads / std::max(1.0, step.here * step.from->speed);
+  // A job that has been placed stays until it has lost what a move costs.
+  const bool is_placed =
+      !step.from->home ||
+      (!job.was_forced_home && job.since_move.value_or(settings_.settle) < settings_.settle);
+  const double horizon = is_placed ? step.misplaced / std::max(1.0, step.to.cost * step.from->speed)
+                                   : std::max(settings_.horizon, step.misplaced);
+  const double most = settings_.horizon_is_set ? std::min(horizon, settings_.horizon) : horizon;
+  return std::clamp(left, 0.0, most * demand.threads) * gain_per_second(step);
 }
 
 bool Chooser::pays(const JobFigures& job, const Demand& demand, const Step& step) const {
-  if (step.to.cost > step.here * (1 - settings_.hysteresis)) return false;
-  return gain(job, demand, step) > wanted_gain(job, step);
+  return is_cheaper(step) && gain(job, demand, step) > settings_.payback * cost_of_move(job, step);
 }
 
 }  // namespace drover

@@ -32,15 +32,18 @@ std::string why_too_old(const Place& place, CpuLevel level);
 /// the next.
 class Chooser {
  public:
-  Chooser(const PlacementSettings& settings, std::vector<Place> places);
+  Chooser(const PlacementSettings& settings, std::vector<Place> places, LinkLoad link);
   Chooser(const Chooser&) = delete;
   Chooser& operator=(const Chooser&) = delete;
 
   std::vector<Place>& places() { return places_; }
   const std::vector<Place>& places() const { return places_; }
   const CostModel& costs() const { return costs_; }
+  CostModel& costs() { return costs_; }
   /// Nothing if there is no such node.
   Place* find(const std::string& name);
+  /// From now on the process counts as being at `to`.
+  void move(const Demand& demand, Place& from, Place& to);
 
   /// Why the process cannot go there; empty if it can.
   std::string why_not(const Place& place, const Needs& needs) const;
@@ -57,20 +60,26 @@ class Chooser {
   std::optional<Choice> best(const Demand& demand, const Needs& needs, const Place* but,
                              std::mt19937_64* random);
 
-  /// A move that is thought of: from where the process costs `here`.
+  /// A move that is thought of.
   struct Step {
     const Place* from;
-    double here;
+    double here;  ///< what the process costs there
     Choice to;
     double for_calls = 0;  ///< of `here`
+    /// Seconds for which another place has been cheaper. That is expected to last as long again.
+    double misplaced = 0;
+    bool follows_siblings = false;  ///< one has left home, and it is to leave, too
   };
+  Step step(const Place& from, const Demand& demand, Choice to) const;
+  /// Whether the target is cheaper by more than the errors of the estimates.
+  bool is_cheaper(const Step& step) const;
   /// Seconds that moving it costs, itself and others; also back, if it will need home again.
   static double cost_of_move(const JobFigures& job, const Step& step);
-  /// Seconds that it has to gain by a move: more than that costs, and right after another yet more.
-  double wanted_gain(const JobFigures& job, const Step& step) const;
   /// Seconds that it would gain by it, in the time for which it is expected to run on there.
   double gain(const JobFigures& job, const Demand& demand, const Step& step) const;
-  /// Whether that is worth a move.
+  /// Seconds that it would gain for each second of its CPU time.
+  static double gain_per_second(const Step& step);
+  /// Whether the move is to be made. This decides at an exec as it does later.
   bool pays(const JobFigures& job, const Demand& demand, const Step& step) const;
   /// Whether it is expected to need home again before it ends.
   static bool comes_back(const JobFigures& job, const Step& step);

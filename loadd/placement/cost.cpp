@@ -27,13 +27,17 @@ constexpr double kShortcutOnNode = 8e-6;
 constexpr double kShortcutAtHome = 5e-6;
 /// Seconds of home's CPU for a byte that is read ahead or written behind.
 constexpr double kStreamedAtHome = 3.5e-9;
-/// The job computes meanwhile: it waits for this part of the time that the link takes.
-constexpr double kStreamWaitedFor = 0.5;
 
 /// Threads that run all the time, as far as a mean of them can tell.
 constexpr double kAtWork = 0.5;
 
 }  // namespace
+
+double link_use(const Place& place, const Demand& demand) {
+  if (place.home) return 0;
+  return demand.file_bytes * place.tariff.transfer.per_byte * demand.threads *
+         std::min(1.0, place.cpus);
+}
 
 void add(Place& place, const Demand& demand) {
   (place.home ? place.owner : place.guests) += demand.threads;
@@ -47,9 +51,9 @@ void take_away(Place& place, const Demand& demand) {
 }
 
 double time_share(const Place& place, double threads) {
-  // An owner's own work comes first: its guests share what it leaves.
-  const double room =
-      place.home ? place.cpus : std::max(place.cpus - place.owner, place.cpus * place.guest_share);
+  // An owner's work comes before that of guests, and so does serving before home's jobs.
+  const double room = std::max(place.cpus - (place.home ? place.serving : place.owner),
+                               place.cpus * place.guest_share);
   return (1 - place.steal) / std::max(1.0, threads / room);
 }
 
@@ -68,8 +72,9 @@ bool is_short_of_memory(double free_bytes, double total_bytes, const PlacementSe
   return free_bytes < settings.memory_reserve * total_bytes / 2;
 }
 
-CostModel::CostModel(const PlacementSettings& settings, const std::vector<Place>& places)
-    : settings_(settings) {
+CostModel::CostModel(const PlacementSettings& settings, const std::vector<Place>& places,
+                     LinkLoad link)
+    : settings_(settings), link_(link) {
   for (const Place& place : places) {
     if (place.believed) scale_ = std::max(scale_, slowness(place, place.rivals()));
     if (place.home) home_ = &place;
@@ -77,9 +82,13 @@ CostModel::CostModel(const PlacementSettings& settings, const std::vector<Place>
 }
 
 double CostModel::to_add(const Place& place, const Demand& demand) const {
-  const double relief = place.home ? demand.served * place.tariff.call_cpu : 0;
-  return of_cpu(place, std::max(0.0, place.rivals() - relief), demand.threads) +
-         of_calls(place, demand) + of_memory(place, demand);
+  if (place.home && demand.served > 0) {
+    Place relieved = place;
+    relieved.serving = std::max(0.0, place.serving - demand.served);
+    return of_cpu(relieved, place.rivals(), demand.threads) + of_memory(place, demand);
+  }
+  return of_cpu(place, place.rivals(), demand.threads) + of_calls(place, demand) +
+         of_memory(place, demand);
 }
 
 double CostModel::of_cpu(const Place& place, double rivals, double threads) const {
@@ -98,10 +107,22 @@ double CostModel::of_calls(const Place& place, const Demand& demand) const {
     return wait / place.speed + at_home * crowded;
   };
   const double round_trip = cost(place.tariff.call, place.tariff.call_cpu);
-  if (!place.shortcuts) return std::max(demand.calls, demand.file_calls) * round_trip;
-  const double byte = cost(kStreamWaitedFor * place.tariff.transfer.per_byte, kStreamedAtHome);
-  return demand.calls * round_trip + demand.file_bytes * byte +
+  const double for_bytes = of_link(place, demand) + demand.file_bytes * cost(0, kStreamedAtHome);
+  if (!place.shortcuts) return for_bytes + std::max(demand.calls, demand.file_calls) * round_trip;
+  return for_bytes + demand.calls * round_trip +
          demand.file_calls * cost(kShortcutOnNode, kShortcutAtHome);
+}
+
+double CostModel::of_link(const Place& place, const Demand& demand) const {
+  if (place.home) return 0;
+  LinkLoad others = link_;
+  others.remove(demand.link_use);
+  return others.cost(demand.file_bytes * place.tariff.transfer.per_byte) / place.speed;
+}
+
+void CostModel::reroute(const Demand& demand, const Place& to) {
+  link_.remove(demand.link_use);
+  link_.add(link_use(to, demand));
 }
 
 double CostModel::of_memory(const Place& place, const Demand& demand) const {

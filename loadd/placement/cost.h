@@ -5,12 +5,17 @@
 #include <string>
 #include <vector>
 
+#include "common/placement/link_load.h"
 #include "loadd/node_vector.h"
 #include "loadd/placement/settings.h"
 
 namespace drover {
 
 inline constexpr double kMegabyte = 1e6;
+/// CPUs that are in use differ by no more than this factor, whatever a node says.
+inline constexpr double kMostFaster = 4;
+/// Home uses so much for each second of a deputy: its daemons and network stack work, too.
+inline constexpr double kHomePerDeputy = 1.25;
 
 /// Seconds, for a move that carries so many bytes.
 struct MoveTime {
@@ -23,8 +28,8 @@ struct MoveTime {
 /// What it takes to have a job on a node that is not its home (measured_costs.h).
 struct Tariff {
   MoveTime transfer;
-  /// Of the time that its bytes take: the job stands still for so much. 1 without pre-copy.
-  double paused_share = 0.25;
+  double round_trip = 0;  ///< seconds; 0 if it is not known
+  bool is_link_full = false;
   MoveTime move_cpu{0.03, 3e-9};  ///< of home
   double call = 0;                ///< seconds that a job waits for one
   double call_cpu = 0.1e-3;       ///< seconds of home's CPU for one
@@ -41,9 +46,11 @@ struct Place {
   double guest_share = drover::guest_share(kDefaultGuestWeight);
   CpuLevel level = CpuLevel::kV4;  ///< the highest if it is not known
   double steal = 0;                ///< share of the CPU time that the host takes from it
-  double owner = 0;                ///< threads of its own work
-  double guests = 0;               ///< threads of other nodes' jobs
-  double neighbours = 0;           ///< threads for a CPU on the other virtual machines of its host
+  double owner = 0;                ///< whole threads of its own work
+  double guests = 0;               ///< whole threads of other nodes' jobs
+  double light_load = 0;           ///< beyond those: too little to count as one more
+  double serving = 0;     ///< CPUs that home uses for what is away, and for jobs that mostly wait
+  double neighbours = 0;  ///< threads for a CPU on the other virtual machines of its host
   double free_bytes = 0;
   double total_bytes = 0;
   std::string why_not;   ///< why no job goes there; empty if they may
@@ -56,7 +63,9 @@ struct Place {
   /// Threads that a job of ours shares the CPUs with on equal terms.
   double rivals() const { return home ? owner : guests; }
   /// Capacity in reference CPUs.
-  double capacity() const { return whole_cpus(cpus) * speed * (1 - steal); }
+  double capacity() const {
+    return whole_cpus(std::max(cpus - serving, cpus * guest_share)) * speed * (1 - steal);
+  }
   /// What so many busy CPUs are worth: the kernel uses the slow ones last.
   double whole_cpus(double busy) const {
     return busy - std::max(0.0, busy - (cpus - slow_cpus)) * (1 - slow_worth);
@@ -65,16 +74,17 @@ struct Place {
 
 /// What a process asks of a node.
 struct Demand {
-  double threads = 1;  ///< that want a CPU
-  double calls = 0;    ///< round trips home for each CPU second
-  double memory = 0;   ///< bytes
-  double served =
-      0;  ///< calls a second that home executes for it now: work that it would take along
+  double threads = 1;     ///< that want a CPU
+  double calls = 0;       ///< round trips home for each CPU second
+  double memory = 0;      ///< bytes
+  double served = 0;      ///< CPUs that home uses for it now
   double file_calls = 0;  ///< for each CPU second; round trips, too, on a node without shortcuts
-  double file_bytes = 0;  ///< that these read and write
-  double misplaced_seconds = 0;  ///< for which another node has been cheaper for it
-  static constexpr double kLeastMisplacedBytes = 256e6;  ///< of a process for which that is counted
+  double file_bytes = 0;  ///< that cross the link for each CPU second
+  double link_use = 0;    ///< what it adds to the LinkLoad where it is now
 };
+
+/// What the process adds to the LinkLoad while it is there.
+double link_use(const Place& place, const Demand& demand);
 
 /// The node with and without the process.
 void add(Place& place, const Demand& demand);
@@ -100,8 +110,9 @@ bool is_short_of_memory(double free_bytes, double total_bytes, const PlacementSe
 class CostModel {
  public:
   /// `places`, which stay where they are: the cost of one is relative to the greatest load of all,
-  /// and to home's.
-  CostModel(const PlacementSettings& settings, const std::vector<Place>& places);
+  /// and to home's. `link`: the load of all that is away.
+  CostModel(const PlacementSettings& settings, const std::vector<Place>& places,
+            LinkLoad link = {});
 
   /// Of a process that is not on the node yet.
   double to_add(const Place& place, const Demand& demand) const;
@@ -112,6 +123,11 @@ class CostModel {
   /// The part that is for its calls: it waits for them, and others for the CPU that they take at
   /// home.
   double of_calls(const Place& place, const Demand& demand) const;
+  /// The part of `of_calls` that is for the link.
+  double of_link(const Place& place, const Demand& demand) const;
+
+  /// A process is to go there, and uses the link from there.
+  void reroute(const Demand& demand, const Place& to);
 
  private:
   double of_cpu(const Place& place, double rivals, double threads) const;
@@ -120,6 +136,7 @@ class CostModel {
 
   const PlacementSettings& settings_;
   const Place* home_ = nullptr;
+  LinkLoad link_;
   double scale_ = 4;
 };
 

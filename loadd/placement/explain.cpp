@@ -2,6 +2,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <cmath>
 
 #include "loadd/placement/balancer_state.h"
 
@@ -40,6 +41,60 @@ std::string comparison(Place here, const Place& there, const Demand& demand) {
          time_in_words(here, demand, here.speed);
 }
 
+double megabytes_a_second(const Place& place) {
+  return 1 / (place.tariff.transfer.per_byte * kMegabyte);
+}
+
+std::string why_not_cheaper(const Demand& demand, const Chooser::Step& step,
+                            const CostModel& costs) {
+  const Place &here = *step.from, &there = *step.to.place;
+  const double for_link = costs.of_link(there, demand), for_calls = costs.of_calls(there, demand);
+  if (for_calls > step.to.cost / 2 && for_link > for_calls / 2)
+    return fmt::format(
+        "it would wait for the link: it needs {:.1f} MB for each CPU second, and all that is away "
+        "shares {:.1f} MB/s",
+        demand.file_bytes / kMegabyte, megabytes_a_second(there));
+  const std::string compared = comparison(here, there, demand);
+  if (for_calls > step.to.cost / 2)
+    return "it makes many system calls, which would be forwarded home: " + compared;
+  if (here.home && demand.threads > std::max(here.cpus, 1.0) && demand.threads > here.owner - 1 &&
+      there.cpus <= here.cpus)
+    return "no other node is better, and its threads can only move together: " + compared;
+  return (step.to.cost >= step.here ? "no other node is better: "
+                                    : "no other node is sufficiently better: ") +
+         compared;
+}
+
+std::string why_not_yet(const JobFigures& job, const Demand& demand, const Chooser::Step& step,
+                        const PlacementSettings& settings) {
+  if (Chooser::comes_back(job, step))
+    return fmt::format(
+        "it would return home after {:.2f} s of CPU time: it executes programs, or makes system "
+        "calls that can only run at home",
+        job.stay.value_or(0));
+  const double needed =
+      settings.payback * Chooser::cost_of_move(job, step) / Chooser::gain_per_second(step);
+  if (needed / demand.threads > std::max(settings.horizon, step.misplaced))
+    return fmt::format(
+        "copying its {:.0f} MB pays off only if the imbalance lasts {:.0f} s{}",
+        job.carried() / kMegabyte, needed / demand.threads,
+        settings.horizon_is_set ? ", which is beyond the horizon (mosctl tune)" : "");
+  if (needed < std::abs(job.promised - job.lived) && !step.from->home)
+    return fmt::format("{} has been better only for {:.0f} s", step.to.place->name, step.misplaced);
+  const double transfer = link_seconds(job, *step.from, *step.to.place);
+  const double work =
+      step.to.place->tariff.move_cpu.of(job.carried()) * step.here * step.from->speed;
+  if (step.from->home && transfer > work)
+    return fmt::format("its {:.0f} MB would need the link for {:.1f} s, at {:.1f} MB/s",
+                       job.carried() / kMegabyte, transfer, megabytes_a_second(*step.to.place));
+  if (job.promised > job.lived)
+    return fmt::format(
+        "it is expected to end within {:.1f} s of CPU time; a move pays off with {:.1f} s",
+        job.promised - job.lived, needed);
+  return fmt::format("it has used {:.1f} s of CPU time; a move pays off after {:.1f} s", job.lived,
+                     job.promised + needed);
+}
+
 }  // namespace
 
 local::Explanation Balancer::explain(TimePoint now, const std::vector<KnownNode>& nodes,
@@ -52,7 +107,7 @@ local::Explanation Balancer::explain(TimePoint now, const std::vector<KnownNode>
     return out;
   }
   Chooser chooser = s.chooser(nodes);
-  const Demand demand = s.demand_of(*job);
+  const Demand demand = s.demand_of(*job, chooser);
   const Needs needs = s.needs(now, *job);
   const std::string where = s.view.place_of(*job);
   const Place* here = chooser.find(where);
@@ -81,8 +136,7 @@ local::Explanation Balancer::explain(TimePoint now, const std::vector<KnownNode>
 
 local::TellPlacement Balancer::placement(TimePoint now, const std::vector<KnownNode>& nodes,
                                          const std::vector<JobFigures>& jobs) const {
-  constexpr std::size_t kMostStays = 256, kMostBytesOfWhy = 500;
-  constexpr double kCrowdedBeyond = 0.5;  // threads
+  constexpr std::size_t kMostStays = 256;
   const State& s = *state_;
   local::TellPlacement out;
   Chooser chooser = s.chooser(nodes);
@@ -95,16 +149,16 @@ local::TellPlacement Balancer::placement(TimePoint now, const std::vector<KnownN
     (*out.mutable_speeds())[place.name] = place.speed / home->speed * place.whole_cpus(busy) / busy;
     (*out.mutable_cpus_by_node())[place.name] = place.cpus;
   }
-  if (home->owner < std::max(home->cpus, 1.0) + kCrowdedBeyond) return out;
+  if (home->owner <= std::round(std::max(home->cpus, 1.0))) return out;
   out.set_crowded(true);
   for (const JobFigures& job : jobs) {
     if (job.where != home->name || out.stays().size() == kMostStays) continue;
-    const Demand demand = s.demand_of(job);
-    if (demand.threads < s.settings.least_cpu) continue;
+    const Demand demand = s.demand_of(job, chooser);
+    if (demand.threads == 0) continue;
     const std::string verdict = s.verdict(now, job, demand, s.needs(now, job), chooser, &*home);
-    (*out.mutable_stays())[job.pid] = verdict.starts_with("stays")
-                                          ? verdict.substr(verdict.find(": ") + 2, kMostBytesOfWhy)
-                                          : "it is waiting for its move";
+    (*out.mutable_stays())[job.pid] =
+        verdict.starts_with("stays") ? verdict.substr(verdict.find(": ") + 2, kMostBytesOfReason)
+                                     : "it is waiting for its move";
   }
   return out;
 }
@@ -123,52 +177,20 @@ std::string Balancer::State::verdict(TimePoint now, const JobFigures& job, const
   if (here->draining && !here->home)
     return "leaves " + here->name + ", which is sending its guests away";
   if (!here->believed) return stays + "the load information for that node is stale";
-  if (here->home && demand.threads < settings.least_cpu)
-    return stays + fmt::format("it uses little CPU time ({:.2f} of what is available to it)",
-                               demand.threads);
+  if (demand.threads == 0)
+    return stays + fmt::format("it uses little CPU time ({:.2f} of a CPU)", job.cpus);
   const auto best = chooser.best(demand, needs, here, nullptr);
   if (!best) return stays + "no other node can take it: " + chooser.why_none(needs, here);
   if (view.placed_by_user(now, job, settings.settle))
     return stays + fmt::format("it was moved there manually less than {:g} s ago", settings.settle);
-  const double cost = chooser.costs().to_keep(*here, demand);
-  const std::string compared = comparison(*here, *best->place, demand);
-  if (best->cost > cost * (1 - settings.hysteresis)) {
-    if (chooser.costs().of_calls(*best->place, demand) > best->cost / 2)
-      return stays + "it makes many system calls, which would be forwarded home: " + compared;
-    if (here->home && demand.threads > std::max(here->cpus, 1.0) &&
-        demand.threads > here->owner - 1 && best->place->cpus <= here->cpus)
-      return stays + "no other node is better, and its threads can only move together: " + compared;
-    return stays +
-           (best->cost >= cost ? "no other node is better: "
-                               : "no other node is sufficiently better: ") +
-           compared;
-  }
-  const Chooser::Step step{here, cost, *best, chooser.costs().of_calls(*here, demand)};
-  if (!chooser.pays(job, demand, step)) {
-    if (demand.threads < settings.least_cpu) return stays + "it uses little CPU time";
-    if (Chooser::comes_back(job, step))
-      return stays + fmt::format(
-                         "it would return home after {:.2f} s of CPU time: it executes programs, "
-                         "or makes system calls that can only run at home",
-                         job.stay.value_or(0));
-    // It is expected to run on for as long as it has, up to the horizon.
-    const double from = chooser.wanted_gain(job, step) / (cost - best->cost);
-    const double needed =
-        settings.payback * Chooser::cost_of_move(job, step) / (cost - best->cost) / demand.threads;
-    if (needed > std::max(settings.horizon, demand.misplaced_seconds))
-      return stays +
-             fmt::format("copying its {:.0f} MB pays off only if the imbalance lasts {:.0f} s{}",
-                         job.carried() / 1e6, needed,
-                         settings.horizon_is_set || job.carried() < Demand::kLeastMisplacedBytes
-                             ? ", which is beyond the horizon (mosctl tune)"
-                             : "");
-    return stays + fmt::format("it has used {:.1f} s of CPU time; a move pays off after {:.1f} s",
-                               job.lived, job.promised + from / here->speed);
-  }
-  const std::string debt =
-      accounts.why_not(job.pid, best->place->tariff.move_cpu.of(job.at_stake()));
-  if (here->home && !debt.empty()) return stays + debt;
-  return fmt::format("is about to move to {}: {}", best->place->name, compared);
+  Chooser::Step step = chooser.step(*here, demand, *best);
+  step.misplaced = misplaced_for(job.pid);
+  step.follows_siblings = here->home && job.has_sibling_away;
+  if (!chooser.is_cheaper(step)) return stays + why_not_cheaper(demand, step, chooser.costs());
+  if (here->home && !job.why_in_debt.empty()) return stays + job.why_in_debt;
+  if (!chooser.pays(job, demand, step)) return stays + why_not_yet(job, demand, step, settings);
+  return fmt::format("is about to move to {}: {}", best->place->name,
+                     comparison(*here, *best->place, demand));
 }
 
 }  // namespace drover

@@ -2,8 +2,10 @@
 
 #include <algorithm>
 #include <string_view>
+#include <utility>
 
 #include "common/local/states.h"
+#include "common/placement/program_records.h"
 #include "loadd/placement/run_watch.h"
 
 namespace drover {
@@ -15,9 +17,6 @@ constexpr std::chrono::seconds kRateWindow{3};
 
 /// A process that does nothing but call home is counted as using this much of a CPU.
 constexpr double kLeastCpus = 0.02;
-
-/// Weight of the newest count of calls: a program's start, which calls a lot, is soon forgotten.
-constexpr double kNewCalls = 0.3;
 
 /// CPU seconds for which a job at home is believed to call as much as it did away, at least.
 constexpr double kCallsKeptFor = 300;
@@ -37,6 +36,7 @@ JobFigures figures_of(const local::Job& job) {
   JobFigures out;
   out.pid = job.pid();
   out.uid = job.uid();
+  out.job = job.root_job();
   out.where = job.where();
   out.at_home = job.where() == job.home();
   out.settled = settled(job_status_named(job.state()));
@@ -69,16 +69,14 @@ std::vector<JobFigures> JobWatch::update(TimePoint now, const local::JobList& li
       figures.push_back(std::move(out));
       continue;
     }
-    History history{{}, 0, now};
+    History history{{}, now};
     if (const auto before = histories_.find(out.pid); before != histories_.end())
       history = std::move(before->second);
     measure(out, history, {now, out.lived});
-    if (!out.at_home) {
-      const double calls =
-          job.calls_per_second() * (1 - learning_share(job)) / std::max(out.cpus, kLeastCpus);
-      history.calls += kNewCalls * (calls - history.calls);
-      history.lived_away = out.lived;
-    }
+    if (out.at_home)
+      history.away.reset();
+    else
+      history.take_away(job, out, in_seconds(now - last_.value_or(now)));
     history.complete(out, now);
     histories.emplace(out.pid, std::move(history));
     figures.push_back(std::move(out));
@@ -99,18 +97,37 @@ std::vector<JobFigures> JobWatch::glance(TimePoint now, const local::JobList& li
   return figures;
 }
 
-// Calls are only counted while it is away. At home it keeps the name that it has made itself until
-// it has run as long again; then that fades, for programs have phases.
+// The first figures of a stay include its move, so only those after them count.
+void JobWatch::History::take_away(const local::Job& told, const JobFigures& job, double passed) {
+  const auto follow = [](double& mean, double latest) { mean += kLatestWeight * (latest - mean); };
+  const Away latest{told.moves(), static_cast<double>(told.link_bytes()),
+                    static_cast<double>(told.deputy_cpu_ns() + told.cpu_home_ns()) * kNanoseconds};
+  const std::optional<Away> before = std::exchange(away, latest);
+  follow(cpus, job.cpus);
+  follow(calls, told.calls_per_second() * (1 - learning_share(told)));
+  lived_away = job.lived;
+  if (!before || before->moves != latest.moves || passed <= 0 || !job.settled ||
+      job.since_move.value_or(2 * passed) < 2 * passed)
+    return;
+  follow(link_bytes, std::max(0.0, latest.link_bytes - before->link_bytes) / passed);
+  follow(served, std::max(0.0, latest.at_home - before->at_home) / passed);
+}
+
+// Calls are only counted while it is away. At home it is believed to make as many until it has run
+// as long again. Then that fades, since programs have phases.
 void JobWatch::History::complete(JobFigures& job, TimePoint now) const {
   const double kept_until = lived_away + std::max(lived_away, kCallsKeptFor);
-  job.calls = job.lived > kept_until ? calls * kept_until / job.lived : calls;
+  const double share = kept_until / std::max(job.lived, kept_until) / std::max(cpus, kLeastCpus);
+  job.calls = calls * share;
+  job.file_bytes = link_bytes * share;
+  job.served = job.at_home ? 0 : served;
   job.watched = in_seconds(now - since);
 }
 
 void JobWatch::measure(JobFigures& job, History& history, const Sample& sample) const {
   // CPU time that goes back is another process's of the same pid.
   if (!history.samples.empty() && sample.cpu_seconds < history.samples.back().cpu_seconds)
-    history = {{}, 0, sample.when};
+    history = {{}, sample.when};
   auto& samples = history.samples;
   while (samples.size() > 1 && samples[1].when + kRateWindow <= sample.when) samples.pop_front();
   samples.push_back(sample);

@@ -16,11 +16,16 @@
 
 namespace drover {
 
+/// A reason is cut to so many bytes where it is stored or passed on.
+inline constexpr std::size_t kMostBytesOfReason = 500;
+
 /// One of this node's jobs, as placement sees it.
 struct JobFigures {
   pid_t pid = 0;
   uid_t uid = 0;
-  std::string where;  ///< the node that it runs on, this one's name if at home
+  std::string job;            ///< the ID of the job that it belongs to, or empty
+  std::uint64_t program = 0;  ///< as in ProgramKey; 0 if that is not known
+  std::string where;          ///< the node that it runs on, this one's name if at home
   bool at_home = false;
   bool settled = true;         ///< at home or away: not on its way, held or lost
   bool is_task = false;        ///< nothing is known of what it uses until it ends
@@ -32,7 +37,8 @@ struct JobFigures {
   double promised = 0;         ///< CPU seconds that its program takes as a rule, or 0
   double calls = 0;            ///< round trips home for a CPU second, made or expected
   double file_calls = 0;       ///< for a CPU second, that a node with shortcuts answers itself
-  double file_bytes = 0;       ///< that these read and write, as far as is known
+  double file_bytes = 0;       ///< that cross the link for a CPU second, or would
+  double served = 0;           ///< CPUs that home uses for it while it is away
   std::uint64_t memory = 0;    ///< bytes that it has
   std::uint64_t of_files = 0;  ///< of these, those that a node may have in its cache
   std::uint64_t lacking = 0;   ///< of its files, those that a node is expected not to have
@@ -51,12 +57,14 @@ struct JobFigures {
   std::optional<double> stay;
   /// That is only for its children, which a node with shortcuts may well let it start from there.
   bool may_spawn_away = false;
-  bool shares_files = false;  ///< siblings will follow it, and find them on the node
+  bool has_sibling_away = false;
+  double siblings = 1;      ///< with itself: those that would need the same files on a node
+  std::string why_in_debt;  ///< why its account keeps it at home; empty if it does not
+  std::string why_losing;   ///< why its stay is to end; empty unless home loses by it
 
-  /// Bytes that a move has to carry, and the part of them that this process has to earn.
-  double at_stake() const { return static_cast<double>(memory - of_files + lacking); }
+  /// Bytes that a move has to carry, with its share of the files that the node lacks.
   double carried() const {
-    return at_stake() - (shares_files ? static_cast<double>(lacking) / 2 : 0);
+    return static_cast<double>(memory - of_files) + static_cast<double>(lacking) / siblings;
   }
 };
 
@@ -79,12 +87,21 @@ class JobWatch {
     TimePoint when;
     double cpu_seconds;
   };
+  /// The counters of a job that is away.
+  struct Away {
+    std::uint64_t moves = 0;
+    double link_bytes = 0;
+    double at_home = 0;  ///< CPU seconds of its deputies and its hollow process
+  };
   struct History {
     std::deque<Sample> samples;
-    double calls = 0;
-    TimePoint since;        ///< when it was first seen
-    double lived_away = 0;  ///< CPU seconds that it had used when it was last seen away
+    TimePoint since;  ///< when it was first seen
+    std::optional<Away> away{};
+    // These are means of what it did in a second, when it was last away.
+    double cpus = 0, calls = 0, link_bytes = 0, served = 0;
+    double lived_away = 0;  ///< CPU seconds that it had used by then
 
+    void take_away(const local::Job& told, const JobFigures& job, double passed);
     void complete(JobFigures& job, TimePoint now) const;
   };
 

@@ -2,8 +2,10 @@
 
 #include <algorithm>
 #include <cmath>
-#include <limits>
+#include <map>
 #include <utility>
+
+#include "common/placement/program_records.h"
 
 namespace drover {
 
@@ -15,9 +17,6 @@ using std::chrono::seconds;
 /// A vector's loads are means over the second before it was made, and the moment at which a job
 /// came or went is known to a part of a second.
 constexpr milliseconds kBlur{1300};
-
-/// After so long even unsure vectors are better than the last sure one.
-constexpr seconds kMostUnsure{5};
 
 /// A reservation whose process has not been seen by then has been given up.
 constexpr seconds kReservation{5};
@@ -31,15 +30,16 @@ constexpr seconds kNewcomer{2};
 /// So soon after its reservation a process may still be waiting for the daemons.
 constexpr milliseconds kStarting{100};
 
-/// Changes of load below this are taken for noise, and followed slowly.
-constexpr double kStep = 0.5;
-constexpr double kFollow = 0.3;
-
-/// A process that uses this part of the time that a thread can get there is taken for one that
-/// would always run. Between the two nothing changes.
-constexpr double kBusy = 0.6;
-constexpr double kTolerance = 0.4;
+/// A count changes when the load differs from it by more. That is over half a thread, so that a
+/// load between two counts does not flip it.
+constexpr double kStep = 0.6;
+/// A job's count of threads changes after so many periods, which its CPU time is measured over.
 constexpr int kDoubts = 3;
+
+/// Home uses one CPU to serve the tasks that keep so many busy (tests/bench/tasks).
+constexpr double kCpusServedByOne = 25;
+/// A node counts the tasks of a user as a guest until their channel has been idle for so long.
+constexpr seconds kChannelLife{10};
 
 /// A node whose memory fills up is seen as it will be after so many seconds, in which a job can
 /// leave; but not with less than a quarter of what is free: programs that start grow for a moment.
@@ -60,15 +60,8 @@ constexpr double kForgivenIn = 120;
 constexpr double kAwake = 0.02;
 constexpr double kManyCalls = 500;
 
-/// Another node's CPUs are not taken for more than so many times as fast as ours.
-constexpr double kMostFaster = 4;
-
 double within(double value, double least, double most) {
   return std::isfinite(value) ? std::clamp(value, least, most) : least;
-}
-
-void follow(double& value, double latest) {
-  value += (std::abs(latest - value) > kStep ? 1 : kFollow) * (latest - value);
 }
 
 /// The loads of a vector, within reason.
@@ -135,6 +128,7 @@ void LoadView::update(TimePoint now, const std::vector<KnownNode>& nodes,
   // What a thread got is known first: it tells what the jobs wanted.
   for (const KnownNode& known : nodes) take_share(now, known);
   take_jobs(now, jobs);
+  take_serving(jobs);
   check_promises(now, jobs);
   update(now, nodes);
 }
@@ -146,7 +140,22 @@ void LoadView::glance(TimePoint now, const std::vector<KnownNode>& nodes,
 }
 
 void LoadView::update(TimePoint now, const std::vector<KnownNode>& nodes) {
-  for (const KnownNode& known : nodes) take_vector(now, known, nodes_[known.vector.node]);
+  std::vector<const KnownNode*> fresh;
+  for (const KnownNode& known : nodes) {
+    const NodeVector& vector = known.vector;
+    Node& node = nodes_[vector.node];
+    std::erase_if(node.reservations,
+                  [&](const Reservation& r) { return r.when + kReservation < now; });
+    if (node.known && vector.sequence == node.sequence && vector.incarnation == node.incarnation)
+      continue;
+    take_memory(now - known.age, vector.load, node);
+    node.sequence = vector.sequence;
+    node.incarnation = vector.incarnation;
+    fresh.push_back(&known);
+  }
+  auto ours = ours_in_vectors(fresh);
+  for (const KnownNode* known : fresh)
+    take_threads(known->vector, ours[known->vector.node], nodes_[known->vector.node]);
   if (nodes_.size() <= 2 * nodes.size() + 16) return;
   std::erase_if(nodes_, [&](const auto& entry) {
     return std::ranges::none_of(
@@ -161,98 +170,98 @@ void LoadView::take_share(TimePoint now, const KnownNode& known) {
   const auto [owner, guests] = threads(known.vector.load);
   Place place = machine(known, home_);
   place.owner = owner;
-  const double of_cpu = time_share(place, place.home ? owner : guests);
-  shares.push_back({now - known.age, known.vector.sequence, of_cpu});
+  double of_cpu = time_share(place, place.home ? owner : guests);
+  // A container or VM may have far less than its CPUs. Its busy jobs would then seem to sleep.
+  const double used = known.vector.load.owner_cpus;
+  const bool falls_short = used > 0 && used < kKept * of_cpu * owner;
+  if (falls_short) of_cpu = used / owner;
+  shares.push_back({now - known.age, known.vector.sequence, of_cpu, falls_short});
   while (shares.size() > kShares) shares.pop_front();
 }
 
-void LoadView::take_vector(TimePoint now, const KnownNode& known, Node& node) const {
-  const NodeVector& vector = known.vector;
-  std::erase_if(node.reservations,
-                [&](const Reservation& r) { return r.when + kReservation < now; });
-  if (node.known && vector.sequence == node.sequence && vector.incarnation == node.incarnation)
-    return;
-  const TimePoint made = now - known.age;
-  // Free memory is not a mean: a vector made afterwards has it all.
-  while (!node.arrivals.empty() && node.arrivals.front().when <= made) node.arrivals.pop_front();
-
-  take_memory(made, vector.load, node);
-  take_threads(made, vector, node);
-  node.known = true;
-  node.sequence = vector.sequence;
-  node.incarnation = vector.incarnation;
-}
-
-double& LoadView::beside_ours(const std::string& name, Node& node) const {
-  return name == home_ ? node.owner : node.guests;
-}
-
-/// Tells our jobs from the rest.
-void LoadView::take_threads(TimePoint made, const NodeVector& vector, Node& node) const {
-  const bool home = vector.node == home_;
-  const auto [owner, guests] = threads(vector.load);
-  const bool sure = !node.known || (node.reservations.empty() && !under_way(vector.node) &&
-                                    (!node.changed || *node.changed + kBlur < made));
-  double& beside = beside_ours(vector.node, node);
-  double& other_kind = home ? node.guests : node.owner;
-  const double rest = std::max(0.0, (home ? owner : guests) - node.present - past_load(made, node));
-  const double said = home ? guests : owner;
-  if (!node.known) {
-    beside = node.rest = rest;
-    other_kind = said;
-  }
-  // Daemons at work for a moment, as when a guest arrives or one of ours leaves, are no owner who
-  // has come back: what is more than before counts when it has been said twice.
-  const auto lasting = [](double latest, double before, double believed) {
-    return std::min(latest, std::max(before, believed));
+// A job stands still while it moves, and the move itself is work at both ends.
+std::unordered_map<std::string, LoadView::Ours> LoadView::ours_in_vectors(
+    const std::vector<const KnownNode*>& fresh) {
+  std::unordered_map<std::string, Ours> all;
+  if (fresh.empty()) return all;
+  const auto share_of_span = [](auto time) {
+    return std::clamp(std::chrono::duration<double>(time) / kShareSpan, 0.0, 1.0);
   };
-  follow(other_kind, lasting(said, std::exchange(node.said, said), other_kind));
-  node.least_rest = std::min(node.least_rest, rest);
-  if (sure || node.sure + kMostUnsure < made) {
-    // Elsewhere it is guests and no daemons, and homes that saw them late would crowd there.
-    const double at_home = sure ? lasting(rest, node.rest, beside) : node.least_rest;
-    follow(beside, home ? at_home : rest);
-    node.sure = made;
-    node.least_rest = std::numeric_limits<double>::infinity();
-  }
-  // At the end of a build jobs come and go, and its linker is not to leave for load that is over.
-  if (home) beside = std::min(beside, rest + unseen_at_home(made));
-  node.rest = rest;
-}
-
-/// Threads of our jobs that count as present, but have not run for all the time of a vector.
-double LoadView::unseen_at_home(TimePoint made) const {
-  double threads = 0;
   for (const auto& [pid, job] : jobs_) {
-    if (job.where != home_) continue;
-    const double there = std::chrono::duration<double>(made - job.arrived) / kShareSpan;
-    threads += job.demand.threads * (orders_.contains(pid) ? 1 : 1 - std::clamp(there, 0.0, 1.0));
+    Ours& ours = all[job.where];
+    ours.most += std::max(job.demand.threads, job.measured);
+    ours.bodies += job.is_task || job.arrived > nodes_[job.where].made ? 0 : 1;
+    if (!orders_.contains(pid))
+      ours.least += job.demand.threads * share_of_span(nodes_[job.where].made - job.arrived);
   }
-  return threads;
+  for (const auto& [pid, order] : orders_) {
+    all[order.from].most += 1;
+    all[order.target].most += std::max(1.0, order.demand.threads);
+  }
+  for (const KnownNode* known : fresh) {
+    Node& node = nodes_[known->vector.node];
+    Ours& ours = all[known->vector.node];
+    std::erase_if(node.past, [&](const PastLoad& past) { return past.until + kBlur < node.made; });
+    for (const PastLoad& past : node.past)
+      ours.most +=
+          past.threads * share_of_span(std::min(past.until, node.made) -
+                                       std::max(past.from - kShareSpan, node.made - kBlur));
+    ours.most += static_cast<double>(node.reservations.size()) + node.unlisted_tasks;
+    if (node.last_task && node.made < *node.last_task + kChannelLife) ours.bodies += 1;
+  }
+  return all;
 }
 
-/// The threads that jobs which have ended since contribute to a vector.
-double LoadView::past_load(TimePoint made, Node& node) {
-  while (!node.past.empty() && node.past.front().until + kBlur < made) node.past.pop_front();
-  double threads = 0;
-  for (const PastLoad& past : node.past) {
-    const auto overlap = std::min(past.until, made) - std::max(past.from, made - kBlur);
-    threads += past.threads * std::clamp(std::chrono::duration<double>(overlap).count(), 0.0, 1.0);
+void LoadView::take_threads(const NodeVector& vector, const Ours& ours, Node& node) const {
+  const auto [owner, guests] = threads(vector.load);
+  const bool twice = std::exchange(node.known, true);
+  if (vector.node == home_) {
+    // What serves waits for a CPU like any thread, so it shows as more load than it uses.
+    const double serving = serving_now_ / (node.shares.empty() ? 1 : node.shares.back().of_cpu);
+    node.owner.take(owner - ours.most - serving, owner - ours.least - serving, twice);
+    node.guests.take(guests, guests, twice);
+    return;
   }
-  return threads;
+  node.owner.take(owner, owner, twice);
+  // Guests of other homes count at once, or homes that saw them late would crowd there.
+  if (vector.guests > ours.bodies)
+    node.guests.take(guests - ours.most, guests - ours.least, /*twice=*/false);
+  else
+    node.guests = {};
 }
 
-/// Whether one of ours is on its way from or to there: that is work, too, and soon over.
-bool LoadView::under_way(const std::string& node) const {
-  return std::ranges::any_of(orders_, [&](const auto& entry) {
-    return entry.second.from == node || entry.second.target == node;
-  });
+void LoadView::Count::take(double least, double most, bool twice) {
+  const double before = std::exchange(last_least, least);
+  if (twice) least = std::min(least, before);
+  if (least > threads + kStep)
+    threads = std::round(least);
+  else if (most < threads - kStep)
+    threads = std::max(0.0, std::round(most));
+  light = std::max(0.0, least - threads);
+}
+
+// This depends on the placement, so it is followed slowly. But it ends with its cause.
+void LoadView::take_serving(const std::vector<JobFigures>& jobs) {
+  double waiting = 0;
+  serving_now_ = 0;
+  for (const JobFigures& job : jobs) {
+    serving_now_ += job.served;
+    const std::deque<Share>& shares = nodes_[job.where].shares;
+    if (job.is_task && job.where != home_ && !shares.empty())
+      serving_now_ += shares.back().of_cpu / kCpusServedByOne;
+    if (job.where == home_ && jobs_.at(job.pid).demand.threads == 0) waiting += job.cpus;
+  }
+  const double latest = serving_now_ + waiting;
+  serving_ = latest > 0 ? serving_ + kLatestWeight * (latest - serving_) : 0;
 }
 
 void LoadView::take_memory(TimePoint made, const Load& load, Node& node) {
+  // Free memory is not a mean: a vector made afterwards has it all.
+  while (!node.arrivals.empty() && node.arrivals.front().when <= made) node.arrivals.pop_front();
   const auto free = static_cast<double>(load.free_bytes);
   const double span = std::chrono::duration<double>(made - node.made).count();
-  if (node.known && span > 0) node.filling += kFollow * ((node.free - free) / span - node.filling);
+  if (node.known && span > 0)
+    node.filling += kLatestWeight * ((node.free - free) / span - node.filling);
   node.free = free;
   node.made = made;
 }
@@ -262,10 +271,11 @@ void LoadView::take_jobs(TimePoint now, const std::vector<JobFigures>& jobs) {
   latest.reserve(jobs.size());
   reserved_.clear();  // of those that have expired
   for (auto& [name, node] : nodes_) {
-    node.own = node.present = 0;
+    node.own = node.unlisted_tasks = 0;
     for (const Reservation& reservation : node.reservations)
       if (reservation.pid != 0) reserved_[reservation.pid] = name;
   }
+  const std::vector<double> measured = measure(now, jobs);
   for (const JobFigures& job : jobs) {
     const auto before = jobs_.find(job.pid);
     const bool fresh = before == jobs_.end();
@@ -275,8 +285,8 @@ void LoadView::take_jobs(TimePoint now, const std::vector<JobFigures>& jobs) {
     const Claim claim = claim_reservation(now, job, has_come);
     if (has_come || claim.taken) {
       // Not by our order, which would have been counted when it ended.
-      if (!fresh) changed(now, known.where, -known.demand.memory);
-      changed(now, job.where, fresh ? 0 : bytes);
+      if (!fresh) left(now, known);
+      if (!fresh) note_memory(now, job.where, bytes);
       // Whoever asks for the best node is sent there by us, and jobs come home by themselves.
       const bool just_moved = job.since_move && *job.since_move < kJustMoved;
       known.by_user = (!fresh || just_moved) && !claim.taken && job.where != home_;
@@ -293,20 +303,20 @@ void LoadView::take_jobs(TimePoint now, const std::vector<JobFigures>& jobs) {
     known.demand.calls = job.calls;
     known.demand.file_calls = job.file_calls;
     known.demand.file_bytes = job.file_bytes;
-    if (job.span > 0) known.demand.served = job.where == home_ ? 0 : job.calls * job.cpus;
+    if (job.span > 0) known.demand.served = job.served;
+    if (job.span > 0) known.measured = measured[static_cast<std::size_t>(&job - jobs.data())];
+    known.job = job.job;
+    known.is_task = job.is_task;
+    if (job.is_task) nodes_[job.where].last_task = now;
     estimate(now, job, known);
-    // Of one that has just come its CPU time tells little yet.
-    if (job.working && job.at_home && job.settled && now - known.arrived < kNewcomer)
-      known.demand.threads = *job.working ? std::max(known.demand.threads, 1.0) : job.cpus;
     if (job.where == home_) known.busy = std::max(known.busy, known.demand.threads);
     known.counted = !claim.awaited;
     if (known.counted) nodes_[place_of(job)].own += known.demand.threads;
-    nodes_[job.where].present += known.demand.threads;
     latest.emplace(job.pid, std::move(known));
   }
   for (const auto& [pid, known] : jobs_)
     if (!latest.contains(pid)) {
-      changed(now, known.where, -known.demand.memory);
+      left(now, known);
       orders_.erase(pid);
     }
   jobs_ = std::move(latest);
@@ -355,7 +365,7 @@ void LoadView::check_promises(TimePoint now, const std::vector<JobFigures>& jobs
     const Known& known = jobs_.at(job.pid);
     const bool settled =
         job.span > 0 && now - known.arrived >= std::chrono::duration<double>(job.span + 1);
-    if (!settled || orders_.contains(job.pid) || known.busy < kBusy || job.cpus < kAwake ||
+    if (!settled || orders_.contains(job.pid) || known.busy == 0 || job.cpus < kAwake ||
         job.calls > kManyCalls)
       continue;
     Found& there = found[job.where];
@@ -364,7 +374,8 @@ void LoadView::check_promises(TimePoint now, const std::vector<JobFigures>& jobs
     there.cpus += job.cpus;
   }
   const auto at_home = found.find(home_);
-  const bool all_are_slow = at_home != found.end() && at_home->second.best < kKept;
+  const bool all_are_slow = (at_home != found.end() && at_home->second.best < kKept) ||
+                            std::ranges::any_of(nodes_[home_].shares, &Share::falls_short);
   const double passed = std::chrono::duration<double>(now - std::exchange(checked_, now)).count();
   for (auto& [name, node] : nodes_) {
     if (node.shown && (*node.shown *= std::exp2(passed / kForgivenIn)) > kMostCpus)
@@ -377,38 +388,55 @@ void LoadView::check_promises(TimePoint now, const std::vector<JobFigures>& jobs
   }
 }
 
-/// How many threads it has that would always run, from the CPU time that it got where others want
-/// some as well.
+// Siblings at work are one sample, or noise would make equal workers unequal. One that differs from
+// their mean by more than a factor of two does other work.
+std::vector<double> LoadView::measure(TimePoint now, const std::vector<JobFigures>& jobs) const {
+  std::vector<double> all;
+  std::map<std::pair<std::string_view, std::uint64_t>, std::pair<double, double>> sums;
+  for (const JobFigures& job : jobs) {
+    const double threads = job.span > 0 ? threads_of(now, job) : 0;
+    all.push_back(job.threads > 0 ? std::min<double>(threads, job.threads) : threads);
+    if (job.program == 0 || all.back() < settings_.least_cpu) continue;
+    auto& [sum, count] = sums[{job.job, job.program}];
+    sum += all.back();
+    ++count;
+  }
+  for (std::size_t i = 0; i < jobs.size(); ++i) {
+    const auto found = sums.find({jobs[i].job, jobs[i].program});
+    if (found == sums.end() || all[i] < settings_.least_cpu) continue;
+    const double mean = found->second.first / found->second.second;
+    if (all[i] < 2 * mean && mean < 2 * all[i]) all[i] = mean;
+  }
+  return all;
+}
+
+/// Counts the threads that it has at work, from the CPU time that it got where others want some as
+/// well. One that is away is at work as long as it computes or calls home at all, since it may be
+/// waiting for nothing but its calls.
 void LoadView::estimate(TimePoint now, const JobFigures& job, Known& known) {
-  if (job.is_task) known.demand.threads = job.at_home ? 0 : 1;  // one that idles is discarded
-  if (job.span <= 0) return;
   double& believed = known.demand.threads;
-  if (nodes_[job.where].shown && known.busy >= kBusy && job.cpus >= kAwake) {
+  if (job.is_task) believed = job.at_home ? 0 : 1;  // one that idles is discarded
+  const double whole = std::max(1.0, std::round(known.measured));
+  // The CPU time of one that has just come tells little yet.
+  if (job.working && job.at_home && job.settled && now - known.arrived < kNewcomer) {
+    believed =
+        *job.working || known.measured >= settings_.least_cpu ? std::max(believed, whole) : 0;
+    return;
+  }
+  if (job.span <= 0) return;
+  if (nodes_[job.where].shown && known.busy > 0 && job.cpus >= kAwake) {
     believed = known.busy;  // that it gets little is the node's fault
     return;
   }
-  double threads = threads_of(now, job);
-  if (job.threads > 0) threads = std::min<double>(threads, job.threads);
-  // It stands still while it moves: that it got less CPU time than before tells nothing.
-  const bool stood_still =
-      orders_.contains(job.pid) || (job.since_move && *job.since_move < job.span + 1);
-  if (stood_still && threads < believed) return;
-  const bool settling = now - known.arrived < std::chrono::duration<double>(job.span + 1);
-  const bool fits = std::abs(threads - believed) <= kTolerance * std::max(1.0, believed);
-  if (believed >= kBusy && (fits || settling || ++known.doubts < kDoubts)) {
-    if (fits) known.doubts = 0;
-    return;
-  }
-  known.doubts = 0;
-  const double latest = threads < kBusy ? threads : std::max(1.0, std::round(threads));
-  if (std::abs(latest - believed) > kStep) changed(now, job.where, 0);
-  if (!settling) {
-    // What all want together is known from the vectors, once this one is in them: what it does not
-    // want, others do.
-    double& beside = beside_ours(job.where, nodes_[job.where]);
-    beside = std::max(0.0, beside + believed - latest);
-  }
-  believed = latest;
+  const bool is_awake = job.cpus >= kAwake || job.calls >= kManyCalls;
+  const bool is_at_work = known.measured >= settings_.least_cpu || (job.where != home_ && is_awake);
+  const double latest = is_at_work ? whole : 0;
+  // It stands still while it moves, and the share that it gets has changed with its place.
+  const bool is_settling = orders_.contains(job.pid) ||
+                           now - known.arrived < std::chrono::duration<double>(job.span + 1);
+  const bool fits = latest > 0 && std::abs(known.measured - believed) <= kStep * believed;
+  known.doubts = fits || is_settling ? 0 : known.doubts + 1;
+  if (believed == 0 || known.doubts >= kDoubts) believed = latest;
 }
 
 /// The CPU time that it got, over what a thread could get there meanwhile.
@@ -428,10 +456,40 @@ double LoadView::threads_of(TimePoint now, const JobFigures& job) const {
   return count == 0 ? job.cpus : job.cpus * count / sum;
 }
 
-void LoadView::changed(TimePoint now, const std::string& name, double bytes) {
-  Node& node = nodes_[name];
-  node.changed = now;
-  if (bytes != 0) node.arrivals.push_back({now, bytes});
+void LoadView::left(TimePoint now, const Known& known) {
+  nodes_[known.where].past.push_back({known.arrived, now, known.demand.threads});
+  note_memory(now, known.where, -known.demand.memory);
+}
+
+void LoadView::note_memory(TimePoint now, const std::string& node, double bytes) {
+  if (bytes != 0) nodes_[node].arrivals.push_back({now, bytes});
+}
+
+void LoadView::take_tasks(const google::protobuf::Map<std::string, std::uint32_t>& tasks) {
+  for (auto& [name, node] : nodes_) node.unlisted_tasks = 0;
+  auto listed = this->tasks();
+  for (const auto& [name, count] : tasks)
+    nodes_[name].unlisted_tasks = std::max(0.0, count - listed[name]);
+}
+
+std::unordered_map<std::string, double> LoadView::tasks() const {
+  std::unordered_map<std::string, double> counts;
+  for (const auto& [name, node] : nodes_) counts[name] = node.unlisted_tasks;
+  for (const auto& [pid, job] : jobs_)
+    if (job.is_task && job.counted) counts[job.where] += job.demand.threads;
+  return counts;
+}
+
+void LoadView::describe_jobs(local::Slots& slots) const {
+  for (const auto& [pid, job] : jobs_) {
+    if (job.is_task || !job.counted || job.demand.threads == 0) continue;
+    local::Slots::Threads& threads = (*slots.mutable_jobs())[job.job];
+    const auto order = orders_.find(pid);
+    if ((order != orders_.end() ? order->second.target : job.where) == home_)
+      threads.set_at_home(threads.at_home() + static_cast<std::uint32_t>(job.demand.threads));
+    else
+      threads.set_away(threads.away() + 1);
+  }
 }
 
 void LoadView::started(TimePoint now, const JobFigures& job) {
@@ -439,13 +497,12 @@ void LoadView::started(TimePoint now, const JobFigures& job) {
   if (jobs_.contains(job.pid)) release(now, job.pid);
   Demand wanted = demand(job);
   wanted.threads = 1;
-  jobs_[job.pid] = {.where = home_, .demand = wanted, .arrived = now, .counted = true, .busy = 1};
+  jobs_[job.pid] = {
+      .where = home_, .demand = wanted, .arrived = now, .counted = true, .busy = 1, .job = job.job};
   nodes_[home_].own += 1;
-  nodes_[home_].present += 1;
-  changed(now, home_, 0);
 }
 
-void LoadView::ordered(TimePoint now, const JobFigures& job, const std::string& target) {
+void LoadView::ordered(const JobFigures& job, const std::string& target) {
   const Demand wanted = demand(job);
   cancel_reservation(job.pid);
   const auto known = jobs_.find(job.pid);
@@ -453,8 +510,6 @@ void LoadView::ordered(TimePoint now, const JobFigures& job, const std::string& 
     nodes_[place_of(job)].own -= wanted.threads;
   orders_[job.pid] = {job.where, target, wanted};
   nodes_[target].own += wanted.threads;
-  changed(now, job.where, 0);
-  changed(now, target, 0);
 }
 
 void LoadView::ended(TimePoint now, pid_t pid, bool moved) {
@@ -462,8 +517,10 @@ void LoadView::ended(TimePoint now, pid_t pid, bool moved) {
   if (found == orders_.end()) return;
   const Order order = std::move(found->second);
   orders_.erase(found);
-  changed(now, order.from, moved ? -order.demand.memory : 0);
-  changed(now, order.target, moved ? order.demand.memory : 0);
+  for (const std::string& node : {order.from, order.target})
+    nodes_[node].past.push_back({now - kBlur, now, 1 + order.demand.threads});
+  note_memory(now, order.from, moved ? -order.demand.memory : 0);
+  note_memory(now, order.target, moved ? order.demand.memory : 0);
   if (const auto job = jobs_.find(pid); moved && job != jobs_.end()) {
     job->second.where = order.target;
     job->second.arrived = now;
@@ -479,7 +536,6 @@ void LoadView::ended(TimePoint now, pid_t pid, bool moved) {
 void LoadView::reserve(TimePoint now, const std::string& node, std::uint64_t memory, pid_t pid) {
   nodes_[node].reservations.push_back({now, static_cast<double>(memory), pid});
   if (pid != 0) reserved_[pid] = node;
-  changed(now, node, 0);
 }
 
 void LoadView::release(TimePoint now, pid_t pid) {
@@ -492,10 +548,7 @@ void LoadView::release(TimePoint now, pid_t pid) {
   const auto order = orders_.extract(pid);
   if (known.counted)
     nodes_[order ? order.mapped().target : known.where].own -= known.demand.threads;
-  Node& node = nodes_[known.where];
-  node.present = std::max(0.0, node.present - known.demand.threads);
-  if (!reservation) node.past.push_back({known.arrived, now, known.demand.threads});
-  changed(now, known.where, -known.demand.memory);
+  left(now, known);
 }
 
 void LoadView::release_ended(TimePoint now, const std::function<bool(pid_t)>& exists) {
@@ -512,13 +565,14 @@ Demand LoadView::demand(const JobFigures& job) const {
 
 double LoadView::others_at_home() const {
   const auto home = nodes_.find(home_);
-  return home == nodes_.end() ? 0 : home->second.owner;
+  return home == nodes_.end() ? 0 : home->second.owner.threads;
 }
 
 double LoadView::threads_away() const {
   double threads = 0;
-  for (const auto& [name, node] : nodes_)
-    if (name != home_) threads += node.own;
+  for (const auto& [pid, job] : jobs_)
+    if (!job.is_task && (job.where != home_ || orders_.contains(pid)))
+      threads += job.demand.threads;
   return threads;
 }
 
@@ -544,13 +598,16 @@ std::vector<Place> LoadView::places(const std::vector<KnownNode>& nodes) const {
     if (const auto found = nodes_.find(place.name); found != nodes_.end()) {
       const Node& node = found->second;
       place.speed = std::min(place.speed, fastest);
-      const double unproven = node.shown ? std::max(0.0, place.cpus - node.owner - *node.shown) : 0;
+      const double unproven =
+          node.shown ? std::max(0.0, place.cpus - node.owner.threads - *node.shown) : 0;
       place.cpus -= unproven;
       place.slow_cpus = std::max(0.0, place.slow_cpus - unproven);
-      place.owner = node.owner;
-      place.guests = node.guests;
+      place.owner = node.owner.threads;
+      place.guests = node.guests.threads;
+      place.light_load = node.owner.light + node.guests.light;
+      place.serving = place.home ? serving_ : 0;
       (place.home ? place.owner : place.guests) +=
-          node.own + static_cast<double>(node.reservations.size());
+          node.own + node.unlisted_tasks + static_cast<double>(node.reservations.size());
       place.free_bytes -=
           std::clamp(node.filling * kAhead, 0.0, kMostTaken * std::max(0.0, place.free_bytes));
       for (const Arrival& arrival : node.arrivals) place.free_bytes -= arrival.bytes;

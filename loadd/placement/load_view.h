@@ -18,15 +18,17 @@
 
 namespace drover {
 
-/// Keeps the loads of all nodes in two parts: that of this node's own jobs, of which it knows where
-/// they are at any moment, and that of everything else, which the nodes' vectors tell. A vector
-/// that was made while own jobs came or went says nothing sure about the rest: the last sure one
-/// stands, unless home's leaves no room for it.
+/// Counts the load of each node in whole threads, and in two parts. It knows at any moment where
+/// this node's own jobs are. The rest is told by the nodes' vectors, and its count changes only
+/// when a vector cannot be explained by our jobs. Shares of CPU time are noisy and depend on the
+/// placement itself, so decisions by them would never come to rest.
 class LoadView {
  public:
   using TimePoint = std::chrono::steady_clock::time_point;
 
-  explicit LoadView(std::string home) : home_(std::move(home)) {}
+  /// `settings` outlive this.
+  LoadView(std::string home, const PlacementSettings& settings)
+      : home_(std::move(home)), settings_(settings) {}
 
   /// Takes new vectors and the jobs as they are now.
   void update(TimePoint now, const std::vector<KnownNode>& nodes,
@@ -37,10 +39,12 @@ class LoadView {
   /// Takes new vectors only.
   void update(TimePoint now, const std::vector<KnownNode>& nodes);
 
+  /// So many tasks run on each node now, between two lists of jobs.
+  void take_tasks(const google::protobuf::Map<std::string, std::uint32_t>& tasks);
   /// A process at home has begun to compute, between two lists of jobs.
   void started(TimePoint now, const JobFigures& job);
   /// A job has been ordered to `target`: it counts as being there.
-  void ordered(TimePoint now, const JobFigures& job, const std::string& target);
+  void ordered(const JobFigures& job, const std::string& target);
   /// The move has ended: the job is there, or still where it was.
   void ended(TimePoint now, pid_t pid, bool moved);
   /// A process is about to start there. Counts until it appears there, or for some seconds.
@@ -51,7 +55,7 @@ class LoadView {
   /// The same for all that count as load, and do not exist.
   void release_ended(TimePoint now, const std::function<bool(pid_t)>& exists);
 
-  /// What the job asks of a node. Threads are whole if it used all the time that it could get.
+  /// What the job asks of a node. A job that mostly sleeps has no threads.
   Demand demand(const JobFigures& job) const;
 
   /// Where the job is or, if it is on its way by our order, will be.
@@ -62,8 +66,12 @@ class LoadView {
 
   /// Threads at home that are no job's, as far as the lists tell.
   double others_at_home() const;
-  /// Threads of our jobs on other nodes.
+  /// Threads of our processes that have been moved, or are on their way.
   double threads_away() const;
+  /// How many of our tasks count in each node's load.
+  std::unordered_map<std::string, double> tasks() const;
+  /// Says where the threads of each job are that are no tasks.
+  void describe_jobs(local::Slots& slots) const;
 
   /// Everything but why_not, in the order of `nodes`.
   std::vector<Place> places(const std::vector<KnownNode>& nodes) const;
@@ -90,24 +98,36 @@ class LoadView {
     TimePoint when;
     std::uint64_t sequence;  ///< of the vector that tells it
     double of_cpu;
+    bool falls_short;  ///< the node has said that it gets less than its CPUs promise
+  };
+  /// Threads that are not ours.
+  struct Count {
+    double threads = 0;
+    double light = 0;  ///< beyond those
+    double last_least = 0;
+
+    /// A vector has shown that there are between `least` and `most`. `twice`: the count rises only
+    /// if the vector before agrees, since daemons that work for a moment are no load.
+    void take(double least, double most, bool twice);
+  };
+  /// What our jobs can have contributed to a vector.
+  struct Ours {
+    double least = 0;
+    double most = 0;
+    double bodies = 0;  ///< as in NodeVector::guests
   };
   struct Node {
     std::uint64_t incarnation = 0;
     std::uint64_t sequence = 0;
-    bool known = false;     ///< the next five are
-    double owner = 0;       ///< threads of its own work but our jobs
-    double guests = 0;      ///< threads of guests but our jobs
-    double said = 0;        ///< of these two, that which is not our jobs' kind, in the last vector
-    double rest = 0;        ///< the other one in the last vector
-    double least_rest = 0;  ///< and in those since a sure one
+    bool known = false;
+    Count owner, guests;
     std::deque<Share> shares;
-    double own = 0;                    ///< threads of our jobs that are there, or will be
-    double present = 0;                ///< threads of our jobs that are there
-    TimePoint made;                    ///< the last vector
-    TimePoint sure;                    ///< when the last vector was made that told the rest apart
-    std::optional<TimePoint> changed;  ///< when one of ours last came or went
-    double free = 0;                   ///< bytes, as last said
-    double filling = 0;                ///< bytes a second by which they become fewer
+    double own = 0;             ///< threads of our jobs that are there, or will be
+    double unlisted_tasks = 0;  ///< that have started since the last list
+    std::optional<TimePoint> last_task;
+    TimePoint made;      ///< the last vector
+    double free = 0;     ///< bytes, as last said
+    double filling = 0;  ///< bytes a second by which they become fewer
     std::deque<Arrival> arrivals;
     std::vector<Reservation> reservations;
     std::deque<PastLoad> past;
@@ -120,6 +140,9 @@ class LoadView {
     TimePoint arrived;
     bool counted = false;  ///< in `own`: it is not, while a place elsewhere is reserved for it
     double busy = 0;       ///< threads that always ran when it came there, or the most at home
+    double measured = 0;   ///< the threads that its CPU time tells of, not rounded
+    bool is_task = false;
+    std::string job{};
     bool by_user = false;  ///< it was moved there by somebody else than us
     int doubts = 0;        ///< times in a row that its CPU time did not fit to its threads
   };
@@ -130,13 +153,9 @@ class LoadView {
   };
 
   void take_share(TimePoint now, const KnownNode& known);
-  bool under_way(const std::string& node) const;
-  /// Load of the kind that our jobs are there, but not theirs: own work at home, guests elsewhere.
-  double& beside_ours(const std::string& name, Node& node) const;
-  void take_vector(TimePoint now, const KnownNode& known, Node& node) const;
-  void take_threads(TimePoint made, const NodeVector& vector, Node& node) const;
-  double unseen_at_home(TimePoint made) const;
-  static double past_load(TimePoint made, Node& node);
+  std::unordered_map<std::string, Ours> ours_in_vectors(const std::vector<const KnownNode*>& fresh);
+  void take_threads(const NodeVector& vector, const Ours& ours, Node& node) const;
+  void take_serving(const std::vector<JobFigures>& jobs);
   static void take_memory(TimePoint made, const Load& load, Node& node);
   void take_jobs(TimePoint now, const std::vector<JobFigures>& jobs);
   /// `awaited`: it has a reservation of its own, and has not come there yet.
@@ -147,13 +166,20 @@ class LoadView {
   Claim claim_reservation(TimePoint now, const JobFigures& job, bool has_come);
   /// Removes the reservation of this process, if it has one.
   std::optional<Reservation> cancel_reservation(pid_t pid);
+  /// The threads that each job's CPU time tells of, in the order of `jobs`.
+  std::vector<double> measure(TimePoint now, const std::vector<JobFigures>& jobs) const;
   void estimate(TimePoint now, const JobFigures& job, Known& known);
   double threads_of(TimePoint now, const JobFigures& job) const;
   void check_promises(TimePoint now, const std::vector<JobFigures>& jobs);
-  void changed(TimePoint now, const std::string& node, double bytes);
+  /// The job is no longer where `known` says.
+  void left(TimePoint now, const Known& known);
+  void note_memory(TimePoint now, const std::string& node, double bytes);
 
   std::string home_;
-  TimePoint checked_;  ///< last, whether nodes keep their promises
+  const PlacementSettings& settings_;
+  double serving_ = 0;      ///< as in Place
+  double serving_now_ = 0;  ///< the same in the last period alone, without jobs at home
+  TimePoint checked_;       ///< last, whether nodes keep their promises
   std::unordered_map<std::string, Node> nodes_;
   std::unordered_map<pid_t, Known> jobs_;
   std::unordered_map<pid_t, Order> orders_;

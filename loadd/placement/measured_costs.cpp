@@ -4,82 +4,83 @@
 #include <utility>
 
 #include "common/local/states.h"
+#include "common/placement/program_records.h"
 
 namespace drover {
 namespace {
 
-constexpr double kNewMeasurement = 0.3;
-/// What a deputy has used when its process has left is not all: migrated and P have worked for the
-/// move, too, and the deputy has yet to end.
-constexpr double kHomePerDeputy = 1.5;
-/// Than expected: a pause that may have been for files is believed only if it comes again.
-constexpr double kMostLongerAtOnce = 1.5;
-/// The next job may write its memory faster than those before.
-constexpr double kLeastPausedShare = 0.05;
-/// So many calls at least outweigh what a deputy does besides.
+/// So many calls outweigh the heartbeats of a deputy in the longest measurement.
 constexpr std::uint64_t kCallsToMeasure = 300;
 constexpr std::chrono::seconds kLongestMeasurement{5};
+/// A move asks for a place, connects, shakes hands, offers its files, and commits in two steps.
+constexpr double kRoundTripsOfMove = 8;
+/// A move begins with so much on its way (Pacer). A distant node is not expected to take more.
+constexpr double kFirstWindowBytes = 128 << 10;
+/// A link that carries less is broken for the moment, and not slow.
+constexpr double kLeastBytesPerSecond = 100e3;
 
 double seconds_of(std::uint64_t ns) { return static_cast<double>(ns) / 1e9; }
 
-/// One hiccup does not make it more than a few times as much.
+/// One hiccup counts as an order of magnitude at most.
 double followed(double mean, double latest) {
-  constexpr double kMostAtOnce = 10;
-  return mean + kNewMeasurement * (std::clamp(latest, 0.0, kMostAtOnce * mean) - mean);
-}
-
-/// A move tells of the part that is the greater one for its size.
-MoveTime followed(MoveTime time, double bytes, double seconds) {
-  const double for_bytes = bytes * time.per_byte;
-  if (for_bytes <= time.fixed)
-    time.fixed = followed(time.fixed, std::max(seconds - for_bytes, seconds / 2));
-  else
-    time.per_byte = followed(time.per_byte, std::max(seconds - time.fixed, seconds / 2) / bytes);
-  return time;
+  return mean + kLatestWeight * (std::clamp(latest, 0.0, 10 * mean) - mean);
 }
 
 }  // namespace
 
-void MeasuredCosts::left_home(TimePoint now, const local::Migrated& move,
-                              const PlacementSettings& settings, bool at_once) {
-  const Tariff before = of(move.to(), settings);
-  const auto pages =
+// Links that are full at the same time most likely share home's end, so each of them could carry
+// what all have together.
+void MeasuredCosts::take_links(TimePoint now, const LinkSamples& samples) {
+  double by_all = 0, by_full = 0;
+  int full = 0;
+  for (const auto& [node, sample] : samples) {
+    by_all += sample.bytes_per_second;
+    by_full += sample.is_full ? sample.bytes_per_second : 0;
+    full += sample.is_full ? 1 : 0;
+  }
+  // A slower period may be one of lost packets, so it lowers a limit only in part.
+  const auto take = [&](std::optional<Measured<double>>& limit, bool is_full, double carried) {
+    if (limit && limit->when + kRemembered < now) limit.reset();
+    if (is_full) limit = {limit ? followed(limit->value, by_full) : by_full, now};
+    if (limit) limit->value = std::max({limit->value, carried, kLeastBytesPerSecond});
+  };
+  take(own_limit_, full > 1, by_all);
+  most_carried_ = std::max(most_carried_, by_all);
+  for (const auto& [node, sample] : samples) links_[node];
+  for (auto& [node, link] : links_) {
+    const auto found = samples.find(node);
+    const LinkSample sample = found != samples.end() ? found->second : LinkSample();
+    take(link.limit, sample.is_full, sample.is_full ? by_full : sample.bytes_per_second);
+    link.is_full = sample.is_full;
+    if (sample.round_trip > 0) link.round_trip = sample.round_trip;
+  }
+}
+
+// A move tells of the part of its cost that is the greater one for its size.
+void MeasuredCosts::left_home(TimePoint now, const local::Migrated& move) {
+  if (move.home_cpu_ns() == 0) return;
+  const auto bytes =
       static_cast<double>(move.bytes() - std::min(move.bytes(), move.content_bytes()));
-  double pause = seconds_of(move.freeze_ns());
-  if (at_once) pause = std::min(pause, kMostLongerAtOnce * before.transfer.of(pages));
-  Link link{before.transfer, before.paused_share};
-  const bool is_large = pages * link.transfer.per_byte > link.transfer.fixed;
-  if (move.rounds() == 0) {
-    link.transfer = followed(link.transfer, pages, pause);
-  } else {
-    if (is_large)
-      link.transfer.per_byte =
-          followed(link.transfer.per_byte,
-                   (seconds_of(move.duration_ns()) - seconds_of(move.content_ns())) / pages);
-    if (pause < link.transfer.fixed) link.transfer.fixed = followed(link.transfer.fixed, pause);
-  }
-  if (is_large && !at_once) {
-    const double share = (pause - link.transfer.fixed) / (pages * link.transfer.per_byte);
-    link.paused_share = followed(link.paused_share, std::clamp(share, kLeastPausedShare, 1.0));
-  }
-  links_[move.to()] = {link, now};
-  if (move.home_cpu_ns() > 0)
-    move_cpu_ = {followed(before.move_cpu, pages, kHomePerDeputy * seconds_of(move.home_cpu_ns())),
-                 now};
+  const double seconds = kHomePerDeputy * seconds_of(move.home_cpu_ns());
+  MoveTime cpu = move_cpu();
+  if (bytes * cpu.per_byte <= cpu.fixed)
+    cpu.fixed = followed(cpu.fixed, std::max(seconds - bytes * cpu.per_byte, seconds / 2));
+  else
+    cpu.per_byte = followed(cpu.per_byte, std::max(seconds - cpu.fixed, seconds / 2) / bytes);
+  move_cpu_ = {cpu, now};
 }
 
 void MeasuredCosts::take_calls(TimePoint now, const local::JobList& list) {
   std::unordered_map<pid_t, Served> served;
   for (const local::Job& job : list.jobs()) {
     if (job_status_named(job.state()) != JobStatus::kAway || job.deputy_cpu_ns() == 0) continue;
-    if (job.round_trip_ns() > 0) round_trips_[job.where()] = {seconds_of(job.round_trip_ns()), now};
     Served latest{job.moves(), 0, job.deputy_cpu_ns() + job.cpu_home_ns(), now};
     for (const local::CallCount& call : job.calls()) latest.calls += call.served();
     const auto known = served_.find(job.pid());
     const bool same_stay = known != served_.end() && known->second.moves == latest.moves &&
                            known->second.cpu_ns <= latest.cpu_ns;
     if (same_stay && latest.calls < known->second.calls + kCallsToMeasure) {
-      // Who waits for a busy home makes few calls a second, and those are the dear ones.
+      // A job that waits for a busy home makes few calls a second, and those are the dear ones.
       if (now - known->second.when < kLongestMeasurement) latest = known->second;
     } else if (same_stay) {
       const double each = seconds_of(latest.cpu_ns - known->second.cpu_ns) /
@@ -89,37 +90,39 @@ void MeasuredCosts::take_calls(TimePoint now, const local::JobList& list) {
     served[job.pid()] = latest;
   }
   served_ = std::move(served);
-  const auto is_old = [&](const auto& measured) { return measured.when + kRemembered < now; };
-  std::erase_if(links_, [&](const auto& entry) { return is_old(entry.second); });
-  std::erase_if(round_trips_, [&](const auto& entry) { return is_old(entry.second); });
-  if (move_cpu_ && is_old(*move_cpu_)) move_cpu_.reset();
-  if (call_cpu_ && is_old(*call_cpu_)) call_cpu_.reset();
-}
-
-void MeasuredCosts::set_home_speed(double speed) {
-  constexpr double kLeast = 0.25;
-  home_speed_ = std::clamp(speed, kLeast, 1.0);
+  if (move_cpu_ && move_cpu_->when + kRemembered < now) move_cpu_.reset();
+  if (call_cpu_ && call_cpu_->when + kRemembered < now) call_cpu_.reset();
 }
 
 Tariff MeasuredCosts::of(const std::string& node, const PlacementSettings& settings) const {
+  const auto found = links_.find(node);
+  const Link link = found != links_.end() ? found->second : Link();
+  double rate = settings.bandwidth * kMegabyte;
+  if (link.round_trip > 0) rate = std::min(rate, kFirstWindowBytes / link.round_trip);
+  rate = std::max(rate, most_carried_);
+  if (own_limit_) rate = own_limit_->value;
+  if (link.limit) rate = link.limit->value;
+  if (settings.bandwidth_is_set) rate = settings.bandwidth * kMegabyte;
   Tariff tariff;
-  tariff.transfer = {settings.freeze, 1 / (settings.bandwidth * 1e6)};
-  tariff.call = settings.call_cost / 1000;
-  tariff.move_cpu = {tariff.move_cpu.fixed / home_speed_, tariff.move_cpu.per_byte / home_speed_};
-  if (move_cpu_) tariff.move_cpu = move_cpu_->value;
+  tariff.round_trip = link.round_trip;
+  tariff.is_link_full = link.is_full;
+  tariff.transfer = {
+      settings.freeze + (settings.freeze_is_set ? 0 : kRoundTripsOfMove * link.round_trip),
+      1 / rate};
+  tariff.move_cpu = move_cpu();
   if (call_cpu_) tariff.call_cpu = call_cpu_->value;
-  if (const auto measured = links_.find(node); measured != links_.end()) {
-    if (!settings.freeze_is_set) tariff.transfer.fixed = measured->second.value.transfer.fixed;
-    if (!settings.bandwidth_is_set)
-      tariff.transfer.per_byte = measured->second.value.transfer.per_byte;
-    tariff.paused_share = measured->second.value.paused_share;
-  }
   // The guest has about as much to do for a call as home has.
-  if (const auto trip = round_trips_.find(node);
-      trip != round_trips_.end() && !settings.call_cost_is_set)
-    tariff.call = trip->second.value + 2 * tariff.call_cpu;
+  tariff.call = link.round_trip > 0 && !settings.call_cost_is_set
+                    ? link.round_trip + 2 * tariff.call_cpu
+                    : settings.call_cost / 1000;
   tariff.call_cpu = std::min(tariff.call_cpu, tariff.call);
   return tariff;
+}
+
+MoveTime MeasuredCosts::move_cpu() const {
+  const double speed = std::clamp(home_speed_, 1 / kMostFaster, 1.0);
+  const MoveTime assumed = Tariff().move_cpu;
+  return move_cpu_ ? move_cpu_->value : MoveTime{assumed.fixed / speed, assumed.per_byte / speed};
 }
 
 }  // namespace drover

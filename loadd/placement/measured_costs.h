@@ -1,4 +1,5 @@
-// What moves and calls have cost lately: on the link to each node, and of home's CPU.
+// The model of the links to other nodes, and of what moves and calls cost home's CPU. Moves, calls
+// and tasks are all priced by it.
 #pragma once
 
 #include <sys/types.h>
@@ -19,21 +20,19 @@ class MeasuredCosts {
  public:
   using TimePoint = std::chrono::steady_clock::time_point;
 
-  /// A measurement that has kept everything at home is not renewed: so it is forgotten.
+  /// A measurement that has kept everything at home is never renewed, so it is forgotten.
   static constexpr std::chrono::minutes kRemembered{5};
 
-  /// A job has gone from home to another node. `at_once`: it was to stand still from the start,
-  /// and has perhaps done so for a crowded home, or for the files that another move was bringing.
-  void left_home(TimePoint now, const local::Migrated& move, const PlacementSettings& settings,
-                 bool at_once = false);
-  /// Takes what those of migrated's list that are away tell of their calls.
+  void take_links(TimePoint now, const LinkSamples& samples);
+  /// A job has gone from home to another node.
+  void left_home(TimePoint now, const local::Migrated& move);
+  /// Takes what the jobs that are away tell of their calls, and forgets what is old.
   void take_calls(TimePoint now, const local::JobList& list);
-
-  /// Of jobs on that node, as of the last call of the two above. What an administrator has set, or
-  /// nobody has measured, is that of `settings`.
-  Tariff of(const std::string& node, const PlacementSettings& settings) const;
   /// Until a move has been measured, a slow CPU is expected to need longer for one.
-  void set_home_speed(double speed);
+  void set_home_speed(double speed) { home_speed_ = speed; }
+
+  /// What an administrator has set, or nobody has measured, is taken from `settings`.
+  Tariff of(const std::string& node, const PlacementSettings& settings) const;
 
  private:
   template <class T>
@@ -41,12 +40,12 @@ class MeasuredCosts {
     T value;
     TimePoint when;
   };
-  /// As in Tariff.
   struct Link {
-    MoveTime transfer;
-    double paused_share = 1;
+    std::optional<Measured<double>> limit;  ///< bytes a second that it carried when it was full
+    double round_trip = 0;
+    bool is_full = false;
   };
-  /// Of a job's stay on a node.
+  /// The counters of a job that is away.
   struct Served {
     std::uint64_t moves = 0;
     std::uint64_t calls = 0;
@@ -54,8 +53,11 @@ class MeasuredCosts {
     TimePoint when;
   };
 
-  std::unordered_map<std::string, Measured<Link>> links_;
-  std::unordered_map<std::string, Measured<double>> round_trips_;  ///< seconds
+  MoveTime move_cpu() const;
+
+  std::unordered_map<std::string, Link> links_;
+  std::optional<Measured<double>> own_limit_;  ///< likewise, of home's end of all links
+  double most_carried_ = 0;                    ///< bytes a second, by all links together
   std::optional<Measured<MoveTime>> move_cpu_;
   std::optional<Measured<double>> call_cpu_;  ///< seconds
   std::unordered_map<pid_t, Served> served_;

@@ -1,10 +1,9 @@
-// How many moves may be under way: by the size of the cluster, and by what the link of the node
-// that they leave has been seen to carry. Moves that leave a node share its link evenly.
+// How many moves may be under way: by the size of the cluster, and by the link of the node that
+// they leave. Moves that leave a node share its link evenly.
 #pragma once
 
 #include <sys/types.h>
 
-#include <chrono>
 #include <map>
 #include <string>
 #include <unordered_set>
@@ -17,8 +16,6 @@ namespace drover {
 
 class MoveBudget {
  public:
-  using TimePoint = std::chrono::steady_clock::time_point;
-
   /// `settings` outlive this.
   explicit MoveBudget(const PlacementSettings& settings) : settings_(settings) {}
 
@@ -26,28 +23,26 @@ class MoveBudget {
   void update(const std::vector<KnownNode>& nodes, const std::unordered_set<pid_t>& jobs);
 
   bool is_full() const;
-  /// Whether the link of `from` has room. A small move need not wait for large ones.
-  bool admits(const std::string& from, double bytes) const;
+  /// Whether the link of `from` has room for a move that needs it for so many seconds. A small move
+  /// need not wait for large ones.
+  bool admits(const std::string& from, double seconds) const;
 
-  /// In the copy that a decision has.
-  void plan(pid_t pid, const std::string& from, double bytes) { begin({}, pid, from, bytes); }
-  void begin(TimePoint now, pid_t pid, const std::string& from, double bytes);
-  void end(TimePoint now, pid_t pid, bool has_moved);
+  /// `is_planned`: it is one of the decision that is being made, on a copy of this.
+  void begin(pid_t pid, const std::string& from, double seconds, bool is_planned = false) {
+    moves_[pid] = {from, seconds, is_planned};
+  }
+  void end(pid_t pid) { moves_.erase(pid); }
 
  private:
   struct Move {
-    TimePoint began;
     std::string from;
-    double bytes = 0;
-    double beside = 0;  // of moves on the same link that have ended since
+    double seconds = 0;
+    bool is_planned = false;
   };
-
-  double bytes_per_second(const std::string& from) const;
 
   const PlacementSettings& settings_;
   double cpus_ = 0;  // of the cluster
   std::map<pid_t, Move> moves_;
-  std::map<std::string, double> rates_;
 };
 
 }  // namespace drover

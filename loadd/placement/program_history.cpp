@@ -1,7 +1,6 @@
 #include "loadd/placement/program_history.h"
 
 #include <algorithm>
-#include <bit>
 #include <set>
 
 #include "common/local/states.h"
@@ -16,13 +15,11 @@ constexpr double kSecondsPerNs = 1e-9;
 /// A process's CPU time is put together from home's and its guest's, and may go back by so much.
 constexpr double kJitter = 0.1;
 
-/// Weight of the last run: what a program is used for changes.
-constexpr double kLastRun = 0.3;
-
 /// CPU seconds. A shorter program costs its two nodes about as much to move as to run.
 constexpr double kLeastPlacedAtExec = 0.1;
 constexpr double kMostlyBusy = 0.5;
-constexpr int kRunsAfterFutileStay = 20;
+/// One futile stay in so many runs is within the share that is risked.
+constexpr auto kRunsAfterFutileStay = static_cast<std::uint32_t>(1 / kRiskedShare);
 
 /// To serve imports costs home about as much as to run them: between the lookups libraries are
 /// mapped, which ends each batch of answers. A program that imports for so many CPU seconds does
@@ -30,12 +27,9 @@ constexpr int kRunsAfterFutileStay = 20;
 constexpr double kLongImports = 0.15;
 constexpr double kCallsWhenImporting = 20'000;
 
-/// CPU seconds. Beyond that a run's own time tells enough.
-constexpr double kMostBySiblings = 3;
-
-constexpr std::uint32_t kStoredFormat = 2;
-/// At the end of each of its programs. They are written as 0.
-constexpr int kUnusedFields = 7;
+/// Siblings all began together, so they may all end together. Their time counts in full for a small
+/// move, and for a dearer one by the share that is risked. These are CPU seconds.
+constexpr double kSmallMove = 0.3, kMostBySiblings = 3;
 
 /// Is no program of anybody's: it asks where the one is to start that it then becomes.
 constexpr char kLauncher[] = "mosrun";
@@ -47,13 +41,28 @@ double cpu_seconds_of(const local::Job& job) {
   return static_cast<double>(job.cpu_home_ns() + job.cpu_away_ns()) * kSecondsPerNs;
 }
 
+/// CPU seconds in all, of a run that has taken `used` so far.
+double expected_length(const local::ProgramRecord::AsProcess& past, double used) {
+  return used < kLeastPlacedAtExec ? past.seconds()
+                                   : std::max(past.seconds(), past.seconds_of_long());
+}
+
+bool leaves_at_exec(const local::ProgramRecord::AsProcess& past) {
+  return past.seconds() >= kLeastPlacedAtExec && past.busy() >= kMostlyBusy && !past.in_kernel() &&
+         past.runs_to_wait() == 0;
+}
+
+/// A mean of 0 has no value yet.
+double with_latest(double mean, double latest) {
+  return mean + (mean == 0 ? 1 : kLatestWeight) * (latest - mean);
+}
+
 }  // namespace
 
 bool ProgramHistory::update(const local::JobList& list,
                             std::span<const KernelAccounting::Exit> exits) {
   for (auto& [pid, process] : processes_) process.seen = false;
-  away_.clear();
-  importing_.clear();
+  siblings_.clear();
   std::set<pid_t> parents;
   for (const local::Job& job : list.jobs()) {
     if (job_status_named(job.state()) == JobStatus::kEnded)
@@ -71,10 +80,11 @@ bool ProgramHistory::update(const local::JobList& list,
   for (const pid_t pid : parents)
     if (const auto parent = processes_.find(pid); parent != processes_.end())
       parent->second.run.started_child();
-  outlasting_.clear();
-  for (const auto& [pid, process] : processes_)
-    if (const double time = outlasting_time(process); time > 0)
-      outlasting_[process.program] += time;
+  for (const auto& [pid, process] : processes_) {
+    const double time = outlasting_time(process);
+    siblings_[process.key].outlasting += time > 0 ? 1 : 0;
+    siblings_[process.key].outlasting_time += time;
+  }
   first_ = false;
   return !parents.empty();
 }
@@ -109,9 +119,9 @@ void ProgramHistory::take_exit(const KernelAccounting::Exit& exit) {
 
 // Not only when the run ends: a build starts the next ones meanwhile.
 void ProgramHistory::note_homecoming(const Process& process) {
-  const auto past = past_.find(process.program);
-  if (past != past_.end() && process.run.needed_home_to_start())
-    past->second.runs_to_wait = kRunsAfterFutileStay;
+  if (past_of(process.key) == nullptr || !process.run.needed_home_to_start()) return;
+  records_.change(process.key).mutable_process()->set_runs_to_wait(kRunsAfterFutileStay);
+  at_exec_.reset();
 }
 
 bool ProgramHistory::take(const local::Job& job) {
@@ -146,25 +156,25 @@ bool ProgramHistory::take(const local::Job& job) {
   note_homecoming(process);
   process.synchronous = job.synchronous() || !job.slow_file().empty();
   process.most_memory = std::max(process.most_memory, job.rss_bytes());
-  if (process.is_away) away_.insert(process.program);
-  if (process.run.imported_until() > kLongImports) importing_.insert(process.program);
+  if (process.is_away) siblings_[process.key].is_away = true;
+  if (process.run.imported_until() > kLongImports) siblings_[process.key].is_importing = true;
   return is_new;
 }
 
 ProgramHistory::Process ProgramHistory::begun(const local::Job& job, bool is_new,
                                               bool placed) const {
-  Program program(job.uid(), job.command());
-  const Past* const past = past_of(program);
-  const RunWatch run(job, is_new, past != nullptr && past->is_placed_at_exec());
-  return {std::move(program), run, 0, placed};
+  const std::uint64_t key = ProgramKey::program_of(job.uid(), job.command());
+  const Past* const past = past_of(key);
+  const RunWatch run(job, is_new, past != nullptr && leaves_at_exec(*past));
+  return {{job.uid(), job.command()}, key, run, 0, placed};
 }
 
 ProgramHistory::Run ProgramHistory::run_of(pid_t pid) const {
   const auto found = processes_.find(pid);
   if (found == processes_.end()) return {};
   const Process& process = found->second;
-  const auto past = past_.find(process.program);
-  return {process.run.used(), past == past_.end() ? 0 : past->second.mean,
+  const Past* const past = past_of(process.key);
+  return {process.run.used(), past == nullptr ? 0 : past->seconds(),
           process.placed || process.has_left || process.program.second == kLauncher};
 }
 
@@ -172,15 +182,17 @@ void ProgramHistory::complete(JobFigures& job, double round_trips) const {
   const auto found = processes_.find(job.pid);
   if (found == processes_.end()) return;
   const Process& process = found->second;
-  const Past* const past = past_of(process.program);
+  const Past* const past = past_of(process.key);
   // Only a program that is known to compute leaves before its run has shown its own calls.
-  if (past != nullptr && (process.run.calls() || past->is_placed_at_exec()))
-    job.promised = past->expected(process.run.used()) + process.cpu - process.run.used();
+  if (past != nullptr && (process.run.calls() || leaves_at_exec(*past)))
+    job.promised = expected_length(*past, process.run.used()) + process.cpu - process.run.used();
   if (past != nullptr && job.at_home && job.promised > job.lived)
-    job.room = std::max(job.room, past->memory);
+    job.room = std::max(job.room, past->memory_bytes());
   complete_calls(job, process, past, round_trips);
   complete_by_siblings(job, process);
-  if (process.has_left || (past != nullptr && past->has_left) || away_.contains(process.program))
+  job.program = process.key;
+  job.has_sibling_away = siblings_of(process).is_away;
+  if (process.has_left || (past != nullptr && past->has_left()) || job.has_sibling_away)
     job.lacking = 0;
   job.may_spawn_away = process.run.may_spawn_away() && !process.synchronous;
   job.working = process.run.working();
@@ -189,23 +201,21 @@ void ProgramHistory::complete(JobFigures& job, double round_trips) const {
 }
 
 double ProgramHistory::outlasting_time(const Process& process) const {
-  const Past* const past = past_of(process.program);
+  const Past* const past = past_of(process.key);
   const bool outlasts =
-      past == nullptr || process.run.used() > 2 * past->expected(process.run.used());
+      past == nullptr || process.run.used() > 2 * expected_length(*past, process.run.used());
   return outlasts && (process.run.working() || process.is_away) ? process.run.used() : 0;
 }
 
 // Where runs have computed for some time between them and none has ended, each is expected to last
 // that long, as a single one is. They also share the cost of sending their files.
 void ProgramHistory::complete_by_siblings(JobFigures& job, const Process& process) const {
-  const auto all = outlasting_.find(process.program);
-  if (all == outlasting_.end() || !job.at_home || !process.run.calls() ||
-      outlasting_time(process) == 0)
-    return;
-  const double left = std::min(all->second, kMostBySiblings);
-  if (left < 2 * job.lived) return;
-  job.promised = std::max(job.promised, job.lived + left);
-  job.shares_files = true;
+  if (!job.at_home || !process.run.calls() || outlasting_time(process) == 0) return;
+  const Siblings all = siblings_of(process);
+  job.siblings = std::max(all.outlasting, 1);
+  const double left = std::clamp(kRiskedShare * all.outlasting_time,
+                                 std::min(all.outlasting_time, kSmallMove), kMostBySiblings);
+  if (left > job.lived) job.promised = std::max(job.promised, job.lived + left);
 }
 
 void ProgramHistory::complete_calls(JobFigures& job, const Process& process, const Past* past,
@@ -213,9 +223,10 @@ void ProgramHistory::complete_calls(JobFigures& job, const Process& process, con
   CallRates rates;
   if (job.at_home) {
     const auto own = process.run.calls();
-    const bool in_kernel = past != nullptr && past->in_kernel;
+    const bool in_kernel = past != nullptr && past->in_kernel();
     rates = own.value_or(in_kernel ? CallRates::kInKernel : CallRates::kStarting);
-    if (process.run.is_importing(importing_.contains(process.program)))
+    if (!own && past != nullptr) rates.bytes = past->bytes();
+    if (process.run.is_importing(siblings_of(process).is_importing))
       rates.round_trips = std::max(rates.round_trips, kCallsWhenImporting);
     // Those of its siblings may all have been at their start, which this one has behind it.
     if (own) round_trips = std::min(round_trips, own->on_files);
@@ -224,100 +235,44 @@ void ProgramHistory::complete_calls(JobFigures& job, const Process& process, con
   } else {
     rates = process.run.calls_away().value_or(CallRates());
   }
-  if (process.synchronous) {
+  if (process.synchronous)
     job.calls = std::max(job.calls, rates.on_files);
-  } else {
+  else
     job.file_calls = rates.on_files;
-    job.file_bytes = rates.bytes;
-  }
+  // An earlier stay may have shown more, such as its snapshots.
+  job.file_bytes = std::max(job.file_bytes, rates.bytes);
 }
 
-const ProgramHistory::Past* ProgramHistory::past_of(const Program& program) const {
-  const auto past = past_.find(program);
-  return past == past_.end() ? nullptr : &past->second;
+/// Null until a run has ended.
+const ProgramHistory::Past* ProgramHistory::past_of(std::uint64_t key) const {
+  const local::ProgramRecord* const record = records_.find(key);
+  return record != nullptr && record->process().has_name() ? &record->process() : nullptr;
 }
 
-std::vector<ProgramHistory::Program> ProgramHistory::placed_at_exec() const {
-  std::vector<Program> programs;
-  for (const auto& [program, past] : past_)
-    if (past.is_placed_at_exec()) programs.push_back(program);
+ProgramHistory::Siblings ProgramHistory::siblings_of(const Process& process) const {
+  const auto found = siblings_.find(process.key);
+  return found == siblings_.end() ? Siblings() : found->second;
+}
+
+const std::vector<ProgramHistory::Program>& ProgramHistory::placed_at_exec() const {
+  constexpr std::size_t kMostInRequest = 1000;
+  if (at_exec_) return *at_exec_;
+  std::vector<const local::ProgramRecord*> latest;
+  for (const auto& [key, record] : records_.all())
+    if (leaves_at_exec(record.process())) latest.push_back(&record);
+  std::ranges::sort(latest, std::greater(), &local::ProgramRecord::last_change);
+  latest.resize(std::min(latest.size(), kMostInRequest));
+  std::vector<Program>& programs = at_exec_.emplace();
+  for (const local::ProgramRecord* record : latest)
+    programs.emplace_back(record->process().uid(), record->process().name());
+  std::ranges::sort(programs);
   return programs;
 }
 
 bool ProgramHistory::is_placed_at_exec(pid_t pid) const {
   const auto found = processes_.find(pid);
-  const Past* const past = found == processes_.end() ? nullptr : past_of(found->second.program);
-  return past != nullptr && past->is_placed_at_exec();
-}
-
-double ProgramHistory::Past::expected(double used) const {
-  return used < kLeastPlacedAtExec ? mean : std::max(mean, mean_of_long);
-}
-
-bool ProgramHistory::Past::is_placed_at_exec() const {
-  return mean >= kLeastPlacedAtExec && busy >= kMostlyBusy && !in_kernel && runs_to_wait == 0;
-}
-
-void ProgramHistory::Past::take_time(const Process& process, bool is_first) {
-  const double took = process.run.used();
-  const auto follow = [&](double& value, bool is_unknown) {
-    // A guest tells once a second what its process has used: one that ended there took longer.
-    if (!process.is_away || process.is_final || took > value)
-      value += (is_unknown ? 1 : kLastRun) * (took - value);
-  };
-  follow(mean, is_first);
-  if (took >= kLeastPlacedAtExec) follow(mean_of_long, mean_of_long == 0);
-}
-
-void ProgramHistory::Past::take_needs(const Process& process) {
-  const RunWatch& run = process.run;
-  if (const auto share = run.busy()) busy = busy > 0 ? busy + kLastRun * (*share - busy) : *share;
-  if (process.most_memory > 0) memory = process.most_memory;
-  runs_to_wait =
-      run.imported_until() > kLongImports ? kRunsAfterFutileStay : std::max(runs_to_wait - 1, 0);
-  if (run.calls_away())
-    in_kernel = false;
-  else if (!process.has_left && run.used() >= kLeastPlacedAtExec)
-    in_kernel = run.mostly_makes_calls();
-}
-
-void ProgramHistory::Past::visit_fields(auto& past, const auto& visit) {
-  const auto each = [&](auto&... fields) { (visit(fields), ...); };
-  each(past.mean, past.mean_of_long, past.last, past.has_left, past.busy, past.in_kernel,
-       past.runs_to_wait, past.memory);
-  for (int i = 0; i < kUnusedFields; ++i) {
-    double unused = 0;
-    visit(unused);
-  }
-}
-
-Bytes ProgramHistory::encode() const {
-  WireWriter writer;
-  writer.number(kStoredFormat);
-  for (const auto& [program, past] : past_) {
-    writer.number(program.first);
-    writer.text(program.second);
-    Past::visit_fields(past, [&](auto field) {
-      writer.number(std::bit_cast<std::uint64_t>(static_cast<double>(field)));
-    });
-  }
-  return writer.take();
-}
-
-Status ProgramHistory::restore(ByteView encoded) {
-  WireReader reader(encoded);
-  if (reader.number<std::uint32_t>() != kStoredFormat) return malformed("unknown format");
-  std::map<Program, Past> all;
-  while (reader.remaining() > 0 && !reader.failed() && all.size() < kMostPrograms) {
-    const auto uid = reader.number<uid_t>();
-    Past& past = all[{uid, std::string(reader.text(encoded.size()))}];
-    Past::visit_fields(past,
-                       [&]<class T>(T& field) { field = static_cast<T>(reader.record<double>()); });
-    ends_ = std::max(ends_, past.last);
-  }
-  DROVER_CHECK(reader.finish("history of programs"));
-  past_ = std::move(all);
-  return {};
+  const Past* const past = found == processes_.end() ? nullptr : past_of(found->second.key);
+  return past != nullptr && leaves_at_exec(*past);
 }
 
 void ProgramHistory::placed(pid_t pid) {
@@ -326,15 +281,32 @@ void ProgramHistory::placed(pid_t pid) {
 }
 
 void ProgramHistory::ended(const Process& process) {
-  const auto [entry, is_first] = past_.try_emplace(process.program);
-  Past& past = entry->second;
-  past.take_time(process, is_first);
-  past.take_needs(process);
-  past.last = ++ends_;
-  past.has_left = past.has_left || process.has_left || process.run.was_forced_home();
-  if (past_.size() <= kMostPrograms) return;
-  past_.erase(
-      std::ranges::min_element(past_, {}, [](const auto& other) { return other.second.last; }));
+  Past& past = *records_.change(process.key).mutable_process();
+  const bool left_at_exec = leaves_at_exec(past);
+  const RunWatch& run = process.run;
+  const double took = run.used();
+  // A guest tells once a second what its process has used, so one that ended there took longer.
+  const bool is_exact = !process.is_away || process.is_final;
+  if (is_exact || took > past.seconds())
+    past.set_seconds(past.seconds() +
+                     (past.has_name() ? kLatestWeight : 1) * (took - past.seconds()));
+  if (took >= kLeastPlacedAtExec && (is_exact || took > past.seconds_of_long()))
+    past.set_seconds_of_long(with_latest(past.seconds_of_long(), took));
+  past.set_uid(process.program.first);
+  past.set_name(process.program.second);
+  if (const auto share = run.busy()) past.set_busy(with_latest(past.busy(), *share));
+  if (process.most_memory > 0) past.set_memory_bytes(process.most_memory);
+  past.set_runs_to_wait(run.imported_until() > kLongImports
+                            ? kRunsAfterFutileStay
+                            : std::max(past.runs_to_wait(), 1U) - 1);
+  if (run.calls_away()) {
+    past.set_in_kernel(false);
+  } else if (!process.has_left && took >= kLeastPlacedAtExec) {
+    past.set_in_kernel(run.mostly_makes_calls());
+    past.set_bytes(with_latest(past.bytes(), run.bytes_per_second()));
+  }
+  past.set_has_left(past.has_left() || process.has_left || run.was_forced_home());
+  if (left_at_exec != leaves_at_exec(past)) at_exec_.reset();
 }
 
 }  // namespace drover

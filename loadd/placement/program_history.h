@@ -15,7 +15,7 @@
 #include <vector>
 
 #include "common/local/local.pb.h"
-#include "common/wire.h"
+#include "common/placement/program_records.h"
 #include "kmod/client/kernel_accounting.h"
 #include "loadd/placement/job_watch.h"
 #include "loadd/placement/run_watch.h"
@@ -25,6 +25,9 @@ namespace drover {
 class ProgramHistory {
  public:
   using Program = std::pair<uid_t, std::string>;
+
+  /// `records` outlive this.
+  explicit ProgramHistory(ProgramRecords& records) : records_(records) {}
 
   /// A program that a process runs.
   struct Run {
@@ -41,7 +44,7 @@ class ProgramHistory {
   void executed(const local::Job& job);
   /// The programs that are worth a decision as soon as they are executed: their runs have computed
   /// for several times what a move costs, and have not needed home at once.
-  std::vector<Program> placed_at_exec() const;
+  const std::vector<Program>& placed_at_exec() const;
   bool is_placed_at_exec(pid_t pid) const;
 
   /// What a process of the last list runs.
@@ -52,16 +55,10 @@ class ProgramHistory {
   /// Its start is done with: it has been moved, or stays for now.
   void placed(pid_t pid);
 
-  /// What it knows of runs that have ended, for `restore` after a restart.
-  Bytes encode() const;
-  Status restore(ByteView encoded);
-
-  /// Of so many programs at most something is remembered.
-  static constexpr std::size_t kMostPrograms = 1000;
-
  private:
   struct Process {
     Program program;
+    std::uint64_t key = 0;
     RunWatch run;
     double cpu = 0;  ///< seconds, of all its programs
     bool placed = false;
@@ -72,24 +69,14 @@ class ProgramHistory {
     bool is_final = false;  ///< it has ended, and its figures are the last
     std::uint64_t most_memory = 0;
   };
-  struct Past {
-    double mean = 0;
-    /// Without the brief runs, such as those by which a build asks a compiler for its version.
-    double mean_of_long = 0;
-    std::uint64_t last = 0;    ///< when it last ended, counted in ends
-    bool has_left = false;     ///< nodes have its files
-    double busy = 0;           ///< mean of RunWatch::busy
-    bool in_kernel = false;    ///< the last run that stayed at home mostly made calls
-    int runs_to_wait = 0;      ///< after one that was forced home at once, or imported for long
-    std::uint64_t memory = 0;  ///< the most that the last run had
-
-    /// Those that are stored, in order. Each is a double there.
-    static void visit_fields(auto& past, const auto& visit);
-    /// CPU seconds in all, of a run that has taken `used` so far.
-    double expected(double used) const;
-    bool is_placed_at_exec() const;
-    void take_time(const Process& process, bool is_first);
-    void take_needs(const Process& process);
+  using Past = local::ProgramRecord::AsProcess;
+  /// The present runs of a program, which count as one sample of it.
+  struct Siblings {
+    bool is_away = false;       ///< one is, so that a node has their files
+    bool is_importing = false;  ///< one has imported modules for long
+    /// Those that are at work and have outlasted what the record tells, and their CPU seconds.
+    int outlasting = 0;
+    double outlasting_time = 0;
   };
 
   /// Whether the process is a new one.
@@ -101,17 +88,16 @@ class ProgramHistory {
                       double round_trips) const;
   double outlasting_time(const Process& process) const;
   void complete_by_siblings(JobFigures& job, const Process& process) const;
-  const Past* past_of(const Program& program) const;
+  const Past* past_of(std::uint64_t key) const;
   Process begun(const local::Job& job, bool is_new, bool placed) const;
   void ended(const Process& process);
+  Siblings siblings_of(const Process& process) const;
 
   std::unordered_map<pid_t, Process> processes_;
-  std::map<Program, Past> past_;
-  std::set<Program> away_;       ///< of which a run is, so that a node has their files
-  std::set<Program> importing_;  ///< of which a present run has imported modules for long
-  /// CPU seconds of the runs that are at work, and have outlasted what their program's past tells.
-  std::map<Program, double> outlasting_;
-  std::uint64_t ends_ = 0;
+  ProgramRecords& records_;
+  std::unordered_map<std::uint64_t, Siblings> siblings_;
+  /// What `placed_at_exec` gives. It is made anew when a record has changed.
+  mutable std::optional<std::vector<Program>> at_exec_;
   bool first_ = true;
 };
 

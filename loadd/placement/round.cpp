@@ -34,13 +34,12 @@ constexpr Demand kAnyJob{1, 0, 0};
 
 class Round {
  public:
-  Round(const PlacementSettings& settings, Chooser& chooser, const std::vector<MovableJob>& jobs,
-        MoveBudget budget, StayAccounts& accounts, std::mt19937_64& random)
+  Round(const PlacementSettings& settings, Chooser& chooser, std::vector<MovableJob>& jobs,
+        MoveBudget budget, std::mt19937_64& random)
       : settings_(settings),
         chooser_(chooser),
         jobs_(jobs),
         budget_(std::move(budget)),
-        accounts_(accounts),
         random_(random) {}
 
   void leave_draining();
@@ -51,37 +50,32 @@ class Round {
   std::vector<PlannedMove> moves;
 
  private:
-  struct Hope {
-    const MovableJob* job;
+  struct Candidate {
+    MovableJob* job;
     double gain;
   };
 
-  std::vector<Hope> hopes() const;
+  std::vector<Candidate> candidates() const;
   std::unordered_map<const Place*, int> fair_shares(std::chrono::duration<double> vectors_age);
   double even_load() const;
   Chooser::Choice cheapest(const Place* but) const;
-  void consider(const MovableJob& job, int& allowed);
+  Chooser::Step step_of(const MovableJob& job, Chooser::Choice to) const;
+  void consider(MovableJob& job, int& allowed);
   const MovableJob* best_to_leave(const Place& place, double missing) const;
-  bool has_budget(const MovableJob& job) const;
-  void move(const MovableJob& job, Place& target, std::string reason);
+  /// False if there is no budget for it.
+  bool move(const MovableJob& job, Place& target, std::string reason);
 
   const PlacementSettings& settings_;
   Chooser& chooser_;
-  const std::vector<MovableJob>& jobs_;
+  std::vector<MovableJob>& jobs_;
   MoveBudget budget_;  // with the moves that are planned
-  StayAccounts& accounts_;
   std::mt19937_64& random_;
   std::unordered_set<const MovableJob*> gone_;
+  std::unordered_set<std::uint64_t> spreading_;  // programs of which a run is to leave home
 };
 
 bool owner_is_back(const Place& place) {
   return !place.home && owner_needs(place.cpus, place.owner, place.guests);
-}
-
-/// Waiting for home slows it down more than its node does.
-bool calls_home_a_lot(const Place& from, const Demand& demand) {
-  return !from.home &&
-         demand.calls * from.tariff.call / from.speed > slowness(from, from.guests) / 2;
 }
 
 /// By the part of the cost that makes most of the difference.
@@ -90,6 +84,8 @@ std::string reason_to_leave(const MovableJob& job, const Chooser::Step& step,
   const Place& from = *step.from;
   const Place& to = *step.to.place;
   const double half = (step.here - step.to.cost) / 2;
+  if (costs.of_link(from, job.demand) - costs.of_link(to, job.demand) > half)
+    return "it waits for the link to " + from.name;
   if (costs.of_calls(from, job.demand) - costs.of_calls(to, job.demand) > half)
     return to.home ? "many of its system calls are forwarded home"
                    : to.name + " is closer to its home";
@@ -109,8 +105,7 @@ std::string reason_to_leave(const MovableJob& job, const Chooser::Step& step,
 
 void Round::leave_draining() {
   for (const MovableJob& job : jobs_) {
-    if (!job.place->draining || job.place->home) continue;
-    if (!has_budget(job)) continue;
+    if (!job.place->draining || job.place->home || budget_.is_full()) continue;
     const auto best = chooser_.best(job.demand, job.needs, job.place, &random_);
     // Home takes its own back whatever it has to do, unless it has just failed to.
     Place* target = best ? best->place : nullptr;
@@ -133,9 +128,9 @@ void Round::relieve_memory() {
     if (!is_short_of_memory(free, place.total_bytes, settings_)) continue;
     while (place.free_bytes < wanted) {
       const MovableJob* job = best_to_leave(place, wanted - place.free_bytes);
-      if (job == nullptr || !has_budget(*job)) break;
+      if (job == nullptr) break;
       const auto best = chooser_.best(job->demand, job->needs, &place, &random_);
-      move(*job, *best->place, place.name + " is short of memory");
+      if (!move(*job, *best->place, place.name + " is short of memory")) break;
     }
   }
 }
@@ -161,49 +156,37 @@ void Round::end_losing_stays() {
   if (home == chooser_.places().end()) return;
   for (const MovableJob& job : jobs_) {
     if (job.place->home || job.placed_by_user || gone_.contains(&job)) continue;
-    std::string why = accounts_.why_losing(job.job->pid);
-    if (!why.empty() && has_budget(job) && chooser_.why_not(*home, job.needs).empty())
-      move(job, *home, std::move(why));
+    if (!job.job->why_losing.empty() && chooser_.why_not(*home, job.needs).empty())
+      move(job, *home, job.job->why_losing);
   }
 }
 
 void Round::balance(std::chrono::duration<double> vectors_age) {
-  std::vector<Hope> hoping = hopes();
-  std::ranges::sort(hoping, std::greater{}, &Hope::gain);
+  std::vector<Candidate> best_first = candidates();
+  std::ranges::sort(best_first, std::greater{}, &Candidate::gain);
+  best_first.resize(std::min(best_first.size(), kMostCompared));
   auto allowed = fair_shares(vectors_age);
-  std::size_t compared = 0;
-  for (const Hope& hope : hoping) {
-    if (budget_.is_full() || compared >= kMostCompared) return;
-    if (!has_budget(*hope.job)) continue;
-    int& left = allowed[hope.job->place];
-    // Nobody else sends jobs home, and one that calls home gains by that however little load it is.
-    if (left <= 0 && !calls_home_a_lot(*hope.job->place, hope.job->demand)) continue;
-    ++compared;
-    consider(*hope.job, left);
-  }
+  for (const Candidate& candidate : best_first)
+    if (!budget_.is_full()) consider(*candidate.job, allowed[candidate.job->place]);
 }
 
-/// The jobs that would gain by being on the cheapest node, if they had no special needs.
-std::vector<Round::Hope> Round::hopes() const {
-  std::vector<Hope> hopes;
-  const Place* home = nullptr;
-  for (const Place& place : chooser_.places())
-    if (place.home) home = &place;
-  const Chooser::Choice from_home = cheapest(home);
+/// The jobs for which the cheapest node would be cheaper, if they had no special needs.
+std::vector<Round::Candidate> Round::candidates() const {
+  std::vector<Candidate> found;
+  const auto home = std::ranges::find_if(chooser_.places(), &Place::home);
+  const Chooser::Choice from_home = cheapest(home != chooser_.places().end() ? &*home : nullptr);
   const Chooser::Choice from_elsewhere = cheapest(nullptr);
-  for (const MovableJob& job : jobs_) {
-    if (gone_.contains(&job) || !job.place->believed) continue;
-    if (job.place->home && job.demand.threads < settings_.least_cpu) continue;
+  for (MovableJob& job : jobs_) {
+    if (gone_.contains(&job) || !job.place->believed || job.demand.threads == 0) continue;
+    if (job.place->home && !job.job->why_in_debt.empty()) continue;
     if ((job.placed_by_user || job.is_unheard) && !owner_is_back(*job.place)) continue;
-    const Chooser::Step step{job.place, chooser_.costs().to_keep(*job.place, job.demand),
-                             job.place->home ? from_home : from_elsewhere,
-                             chooser_.costs().of_calls(*job.place, job.demand)};
-    if (step.to.place == nullptr) continue;
-    const double gain = chooser_.gain(*job.job, job.demand, step);
-    if (!chooser_.pays(*job.job, job.demand, step)) continue;
-    hopes.push_back({&job, gain - Chooser::cost_of_move(*job.job, step)});
+    const Chooser::Step step = step_of(job, job.place->home ? from_home : from_elsewhere);
+    if (step.to.place == nullptr || !chooser_.is_cheaper(step)) continue;
+    job.is_misplaced.reset();
+    found.push_back(
+        {&job, chooser_.gain(*job.job, job.demand, step) - Chooser::cost_of_move(*job.job, step)});
   }
-  return hopes;
+  return found;
 }
 
 /// How many jobs of ours may leave each node now. Others see the same idle nodes as we do, and have
@@ -270,54 +253,64 @@ Chooser::Choice Round::cheapest(const Place* but) const {
   return least;
 }
 
-void Round::consider(const MovableJob& job, int& allowed) {
-  const double here = chooser_.costs().to_keep(*job.place, job.demand);
+Chooser::Step Round::step_of(const MovableJob& job, Chooser::Choice to) const {
+  Chooser::Step step = chooser_.step(*job.place, job.demand, to);
+  step.misplaced = job.misplaced;
+  step.follows_siblings =
+      job.place->home && (job.job->has_sibling_away || spreading_.contains(job.job->program));
+  return step;
+}
+
+void Round::consider(MovableJob& job, int& allowed) {
   const auto best = chooser_.best(job.demand, job.needs, job.place, &random_);
+  job.is_misplaced = false;
   if (!best) return;
-  const Chooser::Step step{job.place, here, *best,
-                           chooser_.costs().of_calls(*job.place, job.demand)};
+  const Chooser::Step step = step_of(job, *best);
+  job.is_misplaced = chooser_.is_cheaper(step);
   if (!chooser_.pays(*job.job, job.demand, step)) return;
-  // Who waits most of its time would wait elsewhere, too.
-  const bool waits = job.demand.threads < settings_.least_cpu && !owner_is_back(*job.place);
-  if (!best->place->home && (allowed <= 0 || waits)) return;
-  const double stake = best->place->tariff.move_cpu.of(job.job->at_stake());
-  if (job.place->home && !accounts_.why_not(job.job->pid, stake).empty()) return;
-  move(job, *best->place, reason_to_leave(job, step, chooser_.costs()));
+  // Nobody else sends jobs home, so only the way to another node is shared with other homes.
+  const double stayed = job.job->since_move.value_or(settings_.settle);
+  const bool is_settling = !job.place->home && !owner_is_back(*job.place) &&
+                           stayed < settings_.settle && job.misplaced < settings_.settle - stayed;
+  if (!best->place->home && (allowed <= 0 || is_settling)) return;
+  if (!move(job, *best->place, reason_to_leave(job, step, chooser_.costs()))) return;
+  moves.back().is_for_gain = true;
+  if (job.place->home && job.job->program != 0) spreading_.insert(job.job->program);
   --allowed;
 }
 
-bool Round::has_budget(const MovableJob& job) const {
-  return !budget_.is_full() && budget_.admits(job.place->name, job.job->carried());
-}
-
-void Round::move(const MovableJob& job, Place& target, std::string reason) {
-  const Place& from = *job.place;
+bool Round::move(const MovableJob& job, Place& target, std::string reason) {
+  Place& from = *job.place;
+  const double seconds = link_seconds(*job.job, from, target);
+  if (budget_.is_full() || !budget_.admits(from.name, seconds)) return false;
   // On a crowded home others use the CPU during a pause, and rounds would take it from them.
-  const bool at_once =
-      from.home ? from.owner >= from.cpus + 1 &&
-                      target.tariff.transfer.per_byte * job.job->carried() <= kHarmlessPause
-                : from.draining || owner_is_back(from) ||
-                      is_short_of_memory(from.free_bytes, from.total_bytes, settings_);
+  const bool at_once = from.home
+                           ? from.owner >= from.cpus + 1 && seconds <= kHarmlessPause
+                           : from.draining || owner_is_back(from) ||
+                                 is_short_of_memory(from.free_bytes, from.total_bytes, settings_);
   moves.push_back({job.job, &target, std::move(reason), at_once});
   gone_.insert(&job);
-  if (from.home) accounts_.begin(job.job->pid, target.tariff.move_cpu.of(job.job->at_stake()));
-  take_away(*job.place, job.demand);
-  add(target, job.demand);
-  budget_.plan(job.job->pid, from.name, job.job->carried());
+  chooser_.move(job.demand, from, target);
+  budget_.begin(job.job->pid, from.name, seconds, /*is_planned=*/true);
+  return true;
 }
 
 }  // namespace
 
 std::vector<PlannedMove> plan_moves(const PlacementSettings& settings, Chooser& chooser,
                                     std::chrono::duration<double> vectors_age,
-                                    const std::vector<MovableJob>& jobs, const MoveBudget& budget,
-                                    StayAccounts& accounts, std::mt19937_64& random) {
-  Round round(settings, chooser, jobs, budget, accounts, random);
+                                    std::vector<MovableJob>& jobs, const MoveBudget& budget,
+                                    std::mt19937_64& random) {
+  Round round(settings, chooser, jobs, budget, random);
   round.leave_draining();
   round.relieve_memory();
   round.end_losing_stays();
   round.balance(vectors_age);
   return std::move(round.moves);
+}
+
+double link_seconds(const JobFigures& job, const Place& from, const Place& to) {
+  return (to.home ? from : to).tariff.transfer.per_byte * job.carried();
 }
 
 std::chrono::duration<double> mean_age(const std::vector<KnownNode>& nodes) {
@@ -332,7 +325,7 @@ std::chrono::duration<double> mean_age(const std::vector<KnownNode>& nodes) {
 }
 
 bool has_room(const Place& place, const PlacementSettings& settings) {
-  const double threads = place.owner + place.guests + 1;
+  const double threads = place.owner + place.guests + place.light_load + place.serving + 1;
   return threads <= std::max(1.0, std::floor(place.cpus + 0.01)) + settings.queue_load;
 }
 

@@ -179,6 +179,10 @@ bool RunWatch::mostly_makes_calls() const {
   return latest_.system - began_.system - for_faults > kMostlySystem * used();
 }
 
+double RunWatch::bytes_per_second() const {
+  return static_cast<double>(latest_.bytes - std::min(began_.bytes, latest_.bytes)) / used();
+}
+
 std::optional<double> RunWatch::busy() const {
   return looks_ > 0 ? std::optional(static_cast<double>(busy_looks_) / looks_) : std::nullopt;
 }

@@ -51,6 +51,8 @@ class RunWatch {
   bool is_importing(bool others_import) const;
   /// Over all its time at home.
   bool mostly_makes_calls() const;
+  /// What it has read and written in all its time at home, for each CPU second.
+  double bytes_per_second() const;
   /// The share of the looks at home at which it wanted a CPU; nothing without one.
   std::optional<double> busy() const;
   /// How long it could be away before it needs home again; nothing if it has never needed it.

@@ -19,7 +19,7 @@ struct PlacementSettings {
   double moves_at_once = 16;
   double bandwidth = 100;
   double freeze = 0.1;
-  double payback = 2;
+  double payback = 1;
   double call_cost = 0.15;
   double settle = 10;
   double memory_reserve = 0.08;

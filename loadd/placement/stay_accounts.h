@@ -17,7 +17,9 @@
 #include <unordered_map>
 
 #include "common/local/local.pb.h"
+#include "common/placement/program_records.h"
 #include "common/result.h"
+#include "loadd/placement/job_watch.h"
 
 namespace drover {
 
@@ -25,50 +27,42 @@ class StayAccounts {
  public:
   using TimePoint = std::chrono::steady_clock::time_point;
 
-  /// A program of a job may lose so much, and this share of its CPU time at home.
-  static constexpr double kAllowance = 0.2, kAllowedShare = 0.04;
-  /// So many stays need no credit.
-  static constexpr int kTrials = 2;
-  /// Of what a new job inherits from the last one that has run its program.
+  /// A process may lose so much before it is in debt, which is a small move and its way back.
+  static constexpr double kAllowance = 0.2;
+  /// A name such as python3 stands for many programs, so a new job inherits a debt of a second at
+  /// most, and that halves in this time.
   static constexpr std::chrono::minutes kHalfLife{10};
-  static constexpr std::size_t kMostPrograms = 1000;
 
-  /// Of one of that node's CPUs, to one of home's.
+  /// `records` outlive this.
+  explicit StayAccounts(ProgramRecords& records) : records_(records) {}
+
+  /// The speed of that node's CPUs, in those of home.
   void set_speed(const std::string& node, double speed) { speeds_[node] = speed; }
   /// Takes migrated's list: a process that is not in it has ended.
   void update(TimePoint now, const local::JobList& list);
   /// Takes one process between two lists.
   void update(TimePoint now, const local::Job& job);
 
-  /// Why a process is not to leave home by a move that is expected to cost so much; empty if it
-  /// may, as does one that was in no list.
-  std::string why_not(pid_t pid, double cost) const;
-  /// That move is ordered.
-  void begin(pid_t pid, double cost);
-  /// It has ended.
+  /// The process is ordered to leave home.
+  void begin(pid_t pid);
   void arrived(pid_t pid, const local::Migrated& move);
   void failed(pid_t pid, const Error& why);
 
-  /// Why a process is to come home; empty unless to serve it costs more than to run it.
-  std::string why_losing(pid_t pid) const;
+  /// Says whether it is in debt, and whether its stay loses.
+  void complete(JobFigures& job) const;
   /// For a CPU second, as its siblings have made them away.
   double expected_round_trips(pid_t pid) const;
 
  private:
-  using Program = std::pair<uid_t, std::string>;
-
-  /// Of a program in a job.
+  /// The siblings of one program in one job share an account.
   struct Account {
-    Program program;
-    double balance = 0;  ///< of the stays that have ended, with the allowance
-    double pending = 0;  ///< of the others
-    int unproven = 0;    ///< those that have not earned their move yet
-    double opening = 0;
+    std::uint64_t program = 0;
+    double balance = kAllowance;  ///< of the stays that have ended
+    double pending = 0;           ///< what the others have gained so far
     double round_trips = 0;
-    double work = 0;  ///< in which those were made, and the allowance, by which they fade
+    double work = 0;  ///< in which those were made, and the credit by which they fade
     std::set<std::string> supplied{};  ///< nodes that have been sent its files
     std::string obstacle{};            ///< why the last move has failed
-    bool has_settled = false;          ///< a stay, since the last list
     /// What stays have lost while their processes were starting. It is waived, once, when one has
     /// used `started_after`: imports and set-up say nothing of the work that follows.
     double lost_starting = 0;
@@ -87,19 +81,17 @@ class StayAccounts {
     static Counters of(TimePoint now, const local::Job& job);
   };
   struct Stay {
-    double move = 0;  ///< expected, until it has arrived
-    double paid = 0;
-    double work = 0;
-    double excused = 0;    ///< of `paid`: what later stays will not have to
-    double for_files = 0;  ///< at most so much more, once the move shows in `paid`
-    /// Since serving it last cost less than it did.
-    double paid_lately = 0;
-    double work_lately = 0;
-    double bytes = 0;  ///< of its memory
+    double gain = 0;     ///< without the move from home
+    double leaving = 0;  ///< what that has cost
+    /// No more of that counts, since the node keeps the files that it has been sent.
+    std::optional<double> without_files{};
+    double lost_lately = 0;  ///< since serving it last cost less than it did
+    double way_back = kAllowance / 2;
     bool is_ordered = false;
+    bool has_arrived = false;
 
-    double gain() const;
-    bool is_losing() const;
+    double net() const { return gain - std::min(leaving, without_files.value_or(leaving)); }
+    bool is_losing() const { return lost_lately > way_back; }
   };
   struct Process {
     std::shared_ptr<Account> account;
@@ -108,24 +100,19 @@ class StayAccounts {
     std::optional<Stay> stay{};
     bool is_listed = true;
   };
-  struct Closing {
-    double balance = 0;
-    std::string obstacle;
-    TimePoint when;
-  };
 
-  std::shared_ptr<Account> account_of(TimePoint now, const local::Job& job);
+  std::shared_ptr<Account> account_of(const local::Job& job);
   void count(Process& process, const local::Job& job, const Counters& latest);
-  void allow(Process& process, double loss);
-  static void settle(Process& process);
-  void sum_up(TimePoint now);
+  void credit(Process& process, double amount);
+  void settle(Process& process);
+  void fade(TimePoint now);
   Stay* ordered_stay(pid_t pid);
 
+  ProgramRecords& records_;
   std::unordered_map<pid_t, Process> processes_;
-  std::map<std::pair<std::string, Program>, std::shared_ptr<Account>> accounts_;  // by the job's ID
-  std::map<Program, double> savings_;  // of all its accounts, beyond what they open with
-  std::map<Program, Closing> closings_;
+  std::map<std::pair<std::string, std::uint64_t>, std::shared_ptr<Account>> accounts_;  // by job
   std::unordered_map<std::string, double> speeds_;
+  std::optional<TimePoint> faded_;
 };
 
 }  // namespace drover

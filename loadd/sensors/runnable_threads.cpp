@@ -61,6 +61,7 @@ RunnableThreads::Average RunnableThreads::told_apart(double all, double running,
   // The owner's work comes first. If it has hardly run, it was others who waited: guests that have
   // ended since, or daemons.
   const double owner_ran = std::max(0.0, running - guests_ran - share(daemons.ran));
+  average.owner_cpus = owner_ran;
   if (owner_ran < kHardly * running)
     average.all = std::min(average.all, average.guests + owner_ran);
   return average;

@@ -23,7 +23,8 @@ class RunnableThreads {
  public:
   struct Average {
     double all = 0;
-    double guests = 0;  ///< of these, those of other nodes' jobs
+    double guests = 0;      ///< of these, those of other nodes' jobs
+    double owner_cpus = 0;  ///< that the others have used
   };
 
   RunnableThreads(const KernelFiles& files, const NodeCgroups& cgroups);

@@ -145,6 +145,7 @@ Status Sensors::Parts::measure_cpus(std::chrono::nanoseconds passed, Load& load)
   const RunnableThreads::Average average = threads.measure(passed, use, waited);
   load.runnable = average.all;
   load.guests = average.guests;
+  load.owner_cpus = average.owner_cpus;
   return {};
 }
 

@@ -59,7 +59,9 @@ struct JobCluster::Home {
 
   Balancer balancer;
   JobWatch watch;
-  ProgramHistory programs;
+  ProgramRecords records;
+  ProgramHistory programs{records};
+  LinkSamples links;  // since its last decision
   std::vector<std::size_t> jobs;
 };
 
@@ -126,10 +128,12 @@ void JobCluster::share_cpus() {
   for (std::size_t i = 0; i < nodes_.size(); ++i) {
     own[i] = nodes_[i].owner;
     loads_[i].memory = nodes_[i].owner_memory;
+    loads_[i].bodies = 0;
   }
   for (const Job& job : jobs_) {
     if (!job.runs()) continue;
     loads_[job.where].memory += job.memory_now();
+    loads_[job.where].bodies += job.where == job.home ? 0 : 1;
     if (job.frozen <= 0) (job.where == job.home ? own : guests)[job.where] += 1;
   }
   for (std::size_t i = 0; i < nodes_.size(); ++i) {
@@ -179,10 +183,6 @@ void JobCluster::send(std::size_t number_of_job, std::size_t target, std::string
   job.target = target;
   job.to_carry = job.memory_now();
   job.reason = std::move(reason);
-  job.sent_at = now();
-  job.figures.set_to(name(target));
-  job.figures.set_bytes(static_cast<std::uint64_t>(job.to_carry));
-  job.figures.set_rounds(1);
 }
 
 /// A node's link is shared by the moves that leave it.
@@ -195,9 +195,11 @@ void JobCluster::carry() {
     if (!job.moving() || !reached(job.where, job.target)) continue;
     const double rate = world_.link * kMegabyte / leaving[job.where];
     if (job.to_carry > 0) {
+      if (job.where == job.home)
+        homes_[job.home]->links[name(job.target)].bytes_per_second +=
+            std::min(job.to_carry, rate * kStep);
       job.to_carry = std::max(0.0, job.to_carry - rate * kStep);
       if (job.to_carry == 0) job.frozen = world_.freeze + kWritten * job.memory_now() / rate;
-      job.figures.set_freeze_ns(static_cast<std::uint64_t>(job.frozen * 1e9));
       continue;
     }
     job.frozen -= kStep;
@@ -207,9 +209,6 @@ void JobCluster::carry() {
     moves_.push_back({now() + kStep, i, job.where, job.target, job.reason});
     Balancer& balancer = homes_[job.home]->balancer;
     job.last_move = now() + kStep;
-    job.figures.set_duration_ns(static_cast<std::uint64_t>((job.last_move - job.sent_at) * 1e9));
-    if (job.where == job.home)
-      balancer.costs().left_home(clock(), job.figures, balancer.settings());
     job.where = job.target;
     balancer.move_ended(clock(), pid(i), {});
   }
@@ -232,6 +231,7 @@ NodeVector JobCluster::measure(std::size_t node) {
   vector.load.total_bytes = static_cast<std::uint64_t>(machine.memory);
   vector.load.free_bytes =
       static_cast<std::uint64_t>(std::max(0.0, machine.memory - loads_[node].memory));
+  vector.guests = loads_[node].bodies;
   vector.stay = machine.stay;
   vector.block = machine.block;
   vector.draining = machine.draining;
@@ -249,6 +249,7 @@ void JobCluster::decide(std::size_t node) {
   }
   if (figures.empty()) return;
   const auto known = gossips_->known_to(node);
+  home.balancer.costs().take_links(clock(), std::exchange(home.links, {}));
   for (const MoveOrder& order : home.balancer.decide(clock(), known, figures)) {
     const auto job = static_cast<std::size_t>(order.pid) - 1;
     if (!world_.moves) {

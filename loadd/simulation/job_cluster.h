@@ -63,14 +63,12 @@ class JobCluster {
     double done = 0;      ///< CPU seconds of the reference machine
     double cpu_home = 0;  ///< CPU seconds
     double cpu_away = 0;
-    double ended = -1;        ///< seconds; negative: not yet
-    double last_move = -1;    ///< seconds; negative: none
-    std::size_t target = 0;   ///< while it is moved
-    double to_carry = -1;     ///< bytes; negative: it is not moved
-    double frozen = 0;        ///< seconds to go
-    std::string reason;       ///< of its move
-    double sent_at = 0;       ///< seconds
-    local::Migrated figures;  ///< of that, as migrated would tell them
+    double ended = -1;       ///< seconds; negative: not yet
+    double last_move = -1;   ///< seconds; negative: none
+    std::size_t target = 0;  ///< while it is moved
+    double to_carry = -1;    ///< bytes; negative: it is not moved
+    double frozen = 0;       ///< seconds to go
+    std::string reason;      ///< of its move
     bool started = false;
 
     bool runs() const { return started && ended < 0; }
@@ -114,7 +112,8 @@ class JobCluster {
   struct Load {
     std::deque<double> own;  ///< threads, over the last second
     std::deque<double> guests;
-    double memory = 0;  ///< bytes in use
+    double memory = 0;         ///< bytes in use
+    std::uint32_t bodies = 0;  ///< of other nodes' jobs
   };
 
   static pid_t pid(std::size_t job) { return static_cast<pid_t>(job + 1); }

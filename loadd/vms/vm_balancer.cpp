@@ -183,8 +183,9 @@ bool VmBalancer::has_lasted(const Round& round, const Candidate& candidate) cons
   if (candidate.from->draining) return true;
   const std::chrono::duration<double> copying(demand_of_vm(*candidate.vm).memory / kMegabyte /
                                               round.settings.bandwidth);
+  // What the VM changes meanwhile is copied again, which may take as long once more.
   const seconds needed =
-      std::max(imbalance_, std::chrono::ceil<seconds>(round.settings.payback * copying));
+      std::max(imbalance_, std::chrono::ceil<seconds>(2 * round.settings.payback * copying));
   const seconds left = needed - hosts_.at(candidate.from->name).unbalanced_for;
   if (left <= seconds(0)) return true;
   candidate.vm->set_note(fmt::format("should move to {} if the imbalance lasts for {} s more",

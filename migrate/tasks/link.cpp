@@ -25,6 +25,8 @@ Link::Link(SecureChannel channel, End end) : end_(end), channel_(std::move(chann
 void Link::send(const google::protobuf::MessageLite& message) {
   const Bytes plain = encode_message(message);
   const auto packed = is_worth_compressing(plain.size()) ? compress_piece(plain) : std::nullopt;
+  plain_bytes_ += plain.size();
+  wire_bytes_ += packed ? packed->size() : plain.size();
   const std::lock_guard lock(mutex_);
   const std::uint64_t received = channel_.bytes_received();
   const Status sent =
@@ -76,6 +78,14 @@ bool Link::is_slow() {
   return is_link_slow(channel_.poll_fd());
 }
 
+// A node may say any number, but no task has more than this.
+std::uint64_t Link::on_wire(std::uint64_t bytes) const {
+  constexpr std::uint64_t kMostBytes = 1ULL << 40;
+  const double share = static_cast<double>(wire_bytes_) / static_cast<double>(plain_bytes_);
+  return static_cast<std::uint64_t>(static_cast<double>(std::min(bytes, kMostBytes)) *
+                                    std::min(share, 1.0));
+}
+
 // Parts are often asked for one by one. A link that lets bursts through looks fast for each of
 // them.
 bool Link::is_worth_compressing(std::size_t bytes) {
@@ -88,8 +98,13 @@ bool Link::is_worth_compressing(std::size_t bytes) {
 
 Status Link::unpack(const Frame& frame, const std::function<Status(ByteView)>& take) {
   if (frame.payload.size() > kMostMessageBytes) return malformed("message too long");
-  if (frame.type != kCompressedFrame) return take(frame.payload);
+  wire_bytes_ += frame.payload.size();
+  if (frame.type != kCompressedFrame) {
+    plain_bytes_ += frame.payload.size();
+    return take(frame.payload);
+  }
   DROVER_TRY(const Bytes plain, decompress_piece(frame.payload, kMostMessageBytes));
+  plain_bytes_ += plain.size();
   return take(plain);
 }
 

@@ -37,6 +37,8 @@ class Link {
   bool is_open() const { return is_open_; }
   /// As is_link_slow.
   bool is_slow();
+  /// What so many bytes of messages have come to on the wire, on average.
+  std::uint64_t on_wire(std::uint64_t bytes) const;
 
   /// Receives until the link ends or `take` fails, and says why. Calls `tick` with each heartbeat.
   Error run(const std::function<Status(ByteView)>& take, const std::function<void()>& tick);
@@ -45,7 +47,7 @@ class Link {
   Result<std::optional<Frame>> receive_or_wait();
 
   bool is_worth_compressing(std::size_t bytes);
-  static Status unpack(const Frame& frame, const std::function<Status(ByteView)>& take);
+  Status unpack(const Frame& frame, const std::function<Status(ByteView)>& take);
 
   const End end_;
   std::mutex mutex_;  // for the next two
@@ -53,6 +55,7 @@ class Link {
   std::chrono::steady_clock::time_point was_limit_at_;
   Mailbox<Status> wake_;  // an error: the link has ended
   std::atomic<bool> is_open_ = true;
+  std::atomic<std::uint64_t> plain_bytes_ = 1, wire_bytes_ = 1;  // both ways
 };
 
 }  // namespace drover::tasks

@@ -27,6 +27,10 @@ class SupervisorLink {
   Status open(OwnedFd socket, const std::string& key, std::uint32_t protocol, pid_t pid);
   bool is_open() const { return channel_.has_value(); }
   SecureChannel& channel() { return *channel_; }
+  /// By the present channel, both ways.
+  std::uint64_t carried_bytes() const {
+    return channel_ ? channel_->bytes_sent() + channel_->bytes_received() : 0;
+  }
   LinkClock& clock() const { return *clock_; }
   std::string_view job() const { return job_; }
   const std::string& node() const { return node_; }

@@ -1,6 +1,7 @@
 #include "migrate/migrated/jobs/alone_estimate.h"
 
 #include <algorithm>
+#include <cmath>
 #include <utility>
 
 namespace drover {
@@ -13,26 +14,76 @@ constexpr double kWidestBounds = 1.35;
 /// A shell or a pool's parent, with less than this of a worker's CPU time, occupies no CPU.
 constexpr double kLeastOfBusiest = 0.1;
 
+/// Tasks that have run for less of a window have changed nothing that the estimate would show.
+constexpr double kLeastForTasks = 0.1;
+/// A task may wait for a reader of its output for days. What it did before these is not counted.
+constexpr std::size_t kMostOpenWindows = 1000;
+
+double seconds_between(AloneEstimate::Clock::time_point from,
+                       AloneEstimate::Clock::time_point until) {
+  return std::max(std::chrono::duration<double>(until - from).count(), 0.0);
+}
+
 }  // namespace
 
+void AloneEstimate::Window::add(const std::string& node, pid_t pid, const Work& more) {
+  Work& sum = work[node][pid];
+  sum = {sum.cpu_s + more.cpu_s, std::max(sum.threads, more.threads), more.speed, more.node_cpus,
+         sum.overhead_s + more.overhead_s};
+}
+
 void AloneEstimate::add(const std::string& node, pid_t pid, const Work& work) {
-  Work& sum = window_[node][pid];
-  sum = {sum.cpu_s + work.cpu_s, std::max(sum.threads, work.threads), work.speed, work.node_cpus,
-         sum.overhead_s + work.overhead_s};
+  windows_.back().add(node, pid, work);
+}
+
+void AloneEstimate::begin_task(pid_t pid, Clock::time_point now) {
+  if (free_lanes_.empty()) free_lanes_.insert(-1 - static_cast<pid_t>(tasks_.size()));
+  const pid_t lane = *free_lanes_.rbegin();
+  if (tasks_.try_emplace(pid, Task{now, lane}).second) free_lanes_.erase(lane);
+}
+
+void AloneEstimate::end_task(pid_t pid, const std::string& node, const Work& work,
+                             Clock::time_point now) {
+  const auto ended = tasks_.extract(pid);
+  if (!ended) return;
+  const auto& [began, lane] = ended.mapped();
+  free_lanes_.insert(lane);
+  const double length_s = seconds_between(began, now);
+  Clock::time_point until = now;
+  for (auto window = windows_.rbegin(); window != windows_.rend() && until > began; ++window) {
+    const double part_s = seconds_between(std::max(began, window->began), until);
+    Work part = work;
+    part.cpu_s *= part_s / length_s;
+    part.threads = std::max(1.0, std::round(work.cpu_s / length_s));
+    if (part.cpu_s > 0) window->add(node, lane, part);
+    window->task_s += part_s;
+    until = std::min(until, window->began);
+  }
 }
 
 void AloneEstimate::advance(Clock::time_point now, double home_cpus) {
   home_cpus_ = home_cpus;
   if (is_away_) last_away_ = now;
-  if (!is_away_ || now - window_began_ >= kEstimateWindow) close_window(now);
-  is_away_ = false;
+  const bool goes_on = std::exchange(is_away_, false) || !tasks_.empty();
+  if (!goes_on || now - windows_.back().began >= kEstimateWindow) windows_.push_back({now});
+  Clock::time_point oldest = now;
+  for (const auto& [pid, task] : tasks_) oldest = std::min(oldest, task.began);
+  while (windows_.size() > 1 && (windows_[1].began <= oldest || windows_.size() > kMostOpenWindows))
+    close_first_window(windows_[1].began);
+}
+
+bool AloneEstimate::has_been_away() const {
+  return away_s_ > 0 || std::ranges::any_of(windows_, [](const Window& window) {
+           return window.was_away || window.task_s > 0;
+         });
 }
 
 std::optional<double> AloneEstimate::seconds(double elapsed_s, Clock::time_point end) const {
   // What it has left behind has worked on, and cannot be told from the rest.
   if (last_away_ > end + kEstimateWindow) return std::nullopt;
   AloneEstimate whole = *this;
-  whole.close_window(std::max(end, window_began_));
+  while (!whole.windows_.empty())
+    whole.close_first_window(whole.windows_.size() > 1 ? whole.windows_[1].began : end);
   const double at_home_s = std::max(elapsed_s - whole.away_s_, 0.0);
   const double least = at_home_s + whole.least_s_;
   const double most = std::max(least, at_home_s + whole.work_s_ + std::max(whole.idle_s_, 0.0));
@@ -40,11 +91,12 @@ std::optional<double> AloneEstimate::seconds(double elapsed_s, Clock::time_point
   return 2 * least * most / (least + most);
 }
 
-void AloneEstimate::close_window(Clock::time_point now) {
-  const double length_s =
-      std::chrono::duration<double>(now - std::exchange(window_began_, now)).count();
-  const auto window = std::exchange(window_, {});
-  if (!std::exchange(was_away_, false)) return;
+void AloneEstimate::close_first_window(Clock::time_point end) {
+  const Window first = std::move(windows_.front());
+  windows_.pop_front();
+  const double length_s = seconds_between(first.began, end);
+  if (!first.was_away && first.task_s <= kLeastForTasks * length_s) return;
+  const auto& window = first.work;
   double cpu_s = 0, work_s = 0, sure_s = 0, busiest_s = 0, longest_s = 0;
   for (const auto& [node, processes] : window) {
     for (const auto& [pid, work] : processes) {

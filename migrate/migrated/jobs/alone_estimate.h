@@ -11,8 +11,10 @@
 
 #include <chrono>
 #include <cstdint>
+#include <deque>
 #include <map>
 #include <optional>
+#include <set>
 #include <string>
 
 namespace drover {
@@ -29,27 +31,46 @@ class AloneEstimate {
     double overhead_s = 0;  ///< of `cpu_s`, at most: what it would not have used at home
   };
 
-  explicit AloneEstimate(Clock::time_point began) : window_began_(began), last_away_(began) {}
+  explicit AloneEstimate(Clock::time_point began) : windows_{{began}}, last_away_(began) {}
 
   void add(const std::string& node, pid_t pid, const Work& work);
   /// Since the last `advance`, a process has been away, moving or paused.
-  void note_absence() { was_away_ = is_away_ = true; }
-  /// All work until `now` has been added. `home_cpus`: that the job could use there.
+  void note_absence() { windows_.back().was_away = is_away_ = true; }
+  void begin_task(pid_t pid, Clock::time_point now);
+  /// A task tells its work only at its end. That is taken to be spread evenly over its time.
+  void end_task(pid_t pid, const std::string& node, const Work& work, Clock::time_point now);
+  /// All other work until `now` has been added. `home_cpus`: that the job could use there.
   void advance(Clock::time_point now, double home_cpus);
 
-  bool has_been_away() const { return was_away_ || away_s_ > 0; }
+  bool has_been_away() const;
   /// Of a job that has taken `elapsed_s` until `end`. Within 15 % of both bounds, or nothing.
   std::optional<double> seconds(double elapsed_s, Clock::time_point end) const;
 
  private:
-  void close_window(Clock::time_point now);
+  struct Window {
+    Clock::time_point began;
+    std::map<std::string, std::map<pid_t, Work>> work{};
+    bool was_away = false;
+    double task_s = 0;  // the sum of the times for which tasks ran in it
 
-  Clock::time_point window_began_, last_away_;
-  std::map<std::string, std::map<pid_t, Work>> window_;
-  bool was_away_ = false;  // in this window
+    void add(const std::string& node, pid_t pid, const Work& more);
+  };
+  /// Tasks that follow each other count as one process, whose ID is that of their lane.
+  struct Task {
+    Clock::time_point began;
+    pid_t lane = 0;
+  };
+
+  void close_first_window(Clock::time_point end);
+
+  /// The last one is the present one. Earlier ones are kept while a task of their time runs.
+  std::deque<Window> windows_;
+  std::map<pid_t, Task> tasks_;
+  std::set<pid_t> free_lanes_;
+  Clock::time_point last_away_;
   bool is_away_ = false;
   double home_cpus_ = 1;
-  // Of the closed windows with an absence:
+  // These are sums over the closed windows that had an absence.
   double away_s_ = 0, least_s_ = 0, work_s_ = 0, idle_s_ = 0;
 };
 

@@ -61,10 +61,13 @@ void JobUsage::add_move(const local::Move& move) {
     totals_.set_moves(totals_.moves() + 1);
 }
 
-void JobUsage::add_task(const local::TaskRun& task, const std::string& command) {
+void JobUsage::add_task(pid_t pid, const local::TaskRun& task, const std::string& command,
+                        const local::TellPlacement& cluster) {
   tasks_.add(task, command);
-  if (task.state() == local::TaskRun::COMMITTED)
-    (*totals_.mutable_cpu_ns())[task.node()] += task.cpu_ns();
+  if (task.state() == local::TaskRun::RUNNING) return estimate_.begin_task(pid, Clock::now());
+  const std::uint64_t cpu_ns = task.state() == local::TaskRun::COMMITTED ? task.cpu_ns() : 0;
+  if (task.state() == local::TaskRun::COMMITTED) (*totals_.mutable_cpu_ns())[task.node()] += cpu_ns;
+  estimate_.end_task(pid, task.node(), work_on(task.node(), cluster, cpu_ns, 1), Clock::now());
 }
 
 void JobUsage::sample(const Sample& sample, const std::string& home,
@@ -158,8 +161,7 @@ Result<double> JobUsage::seconds_alone(const local::TellPlacement& cluster, doub
                                        Clock::time_point end) const {
   if (!is_whole_) return refusal("migrated was restarted while the job ran");
   if (totals_.has_losses()) return refusal("the job has lost a process");
-  // Neither when a task has computed is known, nor how many CPUs it could have used.
-  if (!tasks_.empty()) return refusal("part of the job ran as tasks");
+  if (tasks_.any_runs()) return refusal("its tasks tell their CPU time when they end");
   AloneEstimate estimate = estimate_;
   add_unsampled_to(estimate, cluster);
   if (!estimate.has_been_away()) return elapsed_s;

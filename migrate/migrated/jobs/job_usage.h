@@ -49,7 +49,8 @@ class JobUsage {
   /// A move, a failed one, a recovery or a loss, as the history has it.
   void add_move(const local::Move& move);
   /// A task of the program `command` has started or ended.
-  void add_task(const local::TaskRun& task, const std::string& command);
+  void add_task(pid_t pid, const local::TaskRun& task, const std::string& command,
+                const local::TellPlacement& cluster);
   TaskTally& tasks() { return tasks_; }
   void raise_peak(std::uint64_t bytes) { peak_bytes_ = std::max(peak_bytes_, bytes); }
   void sample(const Sample& sample, const std::string& home, const local::TellPlacement& cluster);

@@ -84,7 +84,7 @@ struct JobCounters {
   std::uint64_t deputy_cpu_ns = 0;
   /// These are the present deputy's alone.
   std::uint64_t supervisor_cpu_ns = 0;
-  std::uint64_t round_trip_ns = 0;
+  std::uint64_t link_bytes = 0;
 
   JobCounters& operator+=(const JobCounters& other);
   std::uint64_t served() const;
@@ -217,6 +217,8 @@ class JobRegistry {
   /// `read`: instead of the registry's own.
   std::vector<Descendant> descendants(const std::function<bool(const Job&)>& wanted,
                                       const ReadProcess& read = {}) const;
+  /// What loadd has last told of the nodes, and of the processes that stay at home.
+  local::TellPlacement& placement() { return placement_; }
   Lineage& lineage() { return lineage_; }
   const Lineage& lineage() const { return lineage_; }
   /// The record that a process has, or null.
@@ -258,6 +260,7 @@ class JobRegistry {
   std::map<std::string, std::shared_ptr<Job>> jobs_;
   std::map<pid_t, std::string> by_pid_;
   std::deque<Ended> ended_;
+  local::TellPlacement placement_;
   Lineage lineage_;
 };
 

@@ -47,7 +47,7 @@ void take_counters(Job& job, const order::Counters& told) {
   counters.charged_cpu_ns = told.charged_cpu_ns();
   counters.deputy_cpu_ns = told.deputy_cpu_ns();
   counters.supervisor_cpu_ns = told.supervisor_cpu_ns();
-  counters.round_trip_ns = told.round_trip_ns();
+  counters.link_bytes = told.link_bytes();
   counters.recoveries = told.recoveries();
   counters.snapshots = told.snapshots();
   job.is_protected = told.is_protected();

@@ -108,6 +108,16 @@ std::optional<local::MoveProgress> Moves::progress(const Job& job) const {
 void Moves::cancel(const Job& job) {
   if (const auto deferred = deferred_.extract(job.id))
     return deferred.mapped().done(refusal("the move was cancelled"));
+  cancel_under_way(job);
+}
+
+void Moves::cancel_automatic(const Job& job) {
+  const Move* const move = find(job);
+  if (move && move->kind == JobState::kLeaving && move->reason.cause() == MoveCause::kAutomatic)
+    cancel_under_way(job);
+}
+
+void Moves::cancel_under_way(const Job& job) {
   Move* const move = find(job);
   if (!move) return;
   if (!move->ordered) return fail(job, refusal("the move was cancelled"));

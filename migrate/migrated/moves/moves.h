@@ -66,6 +66,9 @@ class Moves {
   // These do nothing if the job has no move.
   /// The move fails, unless it has gone too far.
   void cancel(const Job& job);
+  /// The same of a move from home that nobody has asked for. One that waits behind it is left
+  /// alone.
+  void cancel_automatic(const Job& job);
   /// The job's node is not to have it any more.
   void hurry(const Job& job);
   /// Gives up the place, and returns the job to the state that it had.
@@ -116,6 +119,7 @@ class Moves {
   };
 
   Move* find(const Job& job);
+  void cancel_under_way(const Job& job);
   void begin(Move wanted);
   Status recall(Move& move);
   void request_place(Move& move);

@@ -141,7 +141,10 @@ void JobListing::await_exec(const PeerCredentials& who, const local::AwaitExec& 
     std::vector<local::Job> executed;
     for (const pid_t pid : pids)
       if (auto job = describe_member(pid)) executed.push_back(*std::move(job));
-    answer(in_packets(executed));
+    LocalServer::Replies replies = in_packets(executed);
+    if (const auto tasks = tasks_.running().by_node(); !tasks.empty())
+      replies.emplace_back().mutable_jobs()->mutable_tasks()->insert(tasks.begin(), tasks.end());
+    answer(std::move(replies));
   };
   descendants_.execs().await(std::move(programs), tell);
 }
@@ -232,7 +235,7 @@ local::Job JobListing::describe(const Job& job, const ProcessStatus* process) co
   for (std::string& node : returns_.unfit_nodes(job, out.command()))
     out.add_unfit_nodes(std::move(node));
   out.set_deputy_cpu_ns(counters.deputy_cpu_ns);
-  out.set_round_trip_ns(job.now.round_trip_ns);
+  out.set_link_bytes(job.now.link_bytes);
   if (job.away()) out.set_rss_bytes(job.away_rss_bytes);
   out.set_failed_moves(counters.failed_moves);
   out.set_cpu_away_ns(counters.remote_cpu_ns);

@@ -164,7 +164,12 @@ std::string JobReports::why_it_stays(const ProcessStatus& process,
     return "it was forced home by a call that only works there";
   const auto told = placement_.stays().find(process.pid);
   if (told != placement_.stays().end()) return told->second;
-  return member.has_record() && job.moves > 0 ? "it had come home from another node" : kTooBrief;
+  if (member.has_record() && job.moves > 0) return "it had come home from another node";
+  // loadd gives its reason for each busy process of a crowded home, a period after it has seen it.
+  constexpr std::chrono::seconds kSeenByLoaddAfter{2};
+  if (std::chrono::nanoseconds(now_ns(CLOCK_REALTIME) - member.began_ns) < kSeenByLoaddAfter)
+    return kTooBrief;
+  return "it was using little CPU time, or had just begun to use more";
 }
 
 void JobReports::give_notice(JobRoot& root, const JobUsage::Process& stuck) const {

@@ -31,7 +31,7 @@ class JobReports {
 
   const DaemonSettings& settings_;
   JobRegistry& jobs_;
-  local::TellPlacement placement_;
+  local::TellPlacement& placement_ = jobs_.placement();
   EventLoop::Clock::time_point
       told_at_{};  // or when there last were no jobs, and so nothing to tell
   PeakMemory peaks_;

@@ -219,9 +219,12 @@ void JobRequests::migrate_task(const PeerCredentials& who, const local::MigrateJ
 Result<LocalServer::Replies> JobRequests::cancel_move(const PeerCredentials& who, pid_t pid) {
   const auto known = resolver_.attributes_of(pid);
   const std::optional<uid_t> owner = known ? std::optional(known->owner) : std::nullopt;
-  DROVER_CHECK(permissions_.check_process(who, Verb::kMigrateJob, pid, owner));
+  const bool automatic = permissions_.caller(who, owner) == Caller::kLoadd;
+  const Verb verb = automatic ? Verb::kMoveAutomatically : Verb::kMigrateJob;
+  DROVER_CHECK(permissions_.check_process(who, verb, pid, owner));
   DROVER_TRY(const ProcessStatus process, read_process(pid));
-  if (const JobPtr job = jobs_.find_process(process)) moves_.cancel(*job);
+  if (const JobPtr job = jobs_.find_process(process))
+    automatic ? moves_.cancel_automatic(*job) : moves_.cancel(*job);
   return done_reply();
 }
 

@@ -48,6 +48,12 @@ void RunningTasks::discard_all() {
   }
 }
 
+std::map<std::string, std::uint32_t> RunningTasks::by_node() const {
+  std::map<std::string, std::uint32_t> counts;
+  for (const auto& [pid, task] : running_) ++counts[task.run.node()];
+  return counts;
+}
+
 void RunningTasks::add_to(Remaining& remaining) const {
   for (const auto& [pid, task] : running_) {
     remaining.moving = true;
@@ -65,7 +71,8 @@ void RunningTasks::started(const tasks::control::Task& event) {
   task.job = member != nullptr ? lineage.job_of(*member) : jobs_.find(event.job());
   lineage.note_task(task.member, task.run);
   if (!task.job) return;
-  for (JobUsage* usage : task.job->usages()) usage->add_task(task.run, event.command());
+  for (JobUsage* usage : task.job->usages())
+    usage->add_task(event.pid(), task.run, event.command(), jobs_.placement());
 }
 
 void RunningTasks::ended(const tasks::control::Task& event) {
@@ -88,7 +95,8 @@ void RunningTasks::ended(const tasks::control::Task& event) {
   else if (event.state() == Told::DISCARDED)
     log_debug("task {} on {} discarded: {}", event.pid(), run.node(), run.why());
   if (!job) return;
-  for (JobUsage* usage : job->usages()) usage->add_task(run, event.command());
+  for (JobUsage* usage : job->usages())
+    usage->add_task(event.pid(), run, event.command(), jobs_.placement());
   if (const JobPtr record = jobs_.find(job->id)) record->task_cpu_ns += run.cpu_ns();
   if (event.is_second_run_watched()) await_second_run(event, job);
 }

@@ -26,6 +26,7 @@ class RunningTasks {
   void discard_all();
 
   bool contains(pid_t pid) const { return running_.contains(pid); }
+  std::map<std::string, std::uint32_t> by_node() const;
   void add_to(Remaining& remaining) const;
 
   /// Of the reason for a discard, which is remembered for thousands of processes.

@@ -104,6 +104,19 @@ Status NodeLink::take(ByteView bytes) {
     if (!std::exchange(task->second->leads_group, true)) task->second->news.put(news);
     return {};
   }
+  if (message.has_progress()) {
+    const auto now = std::chrono::steady_clock::now();
+    if (now < task->second->progress_due) return {};
+    task->second->progress_due = now + std::chrono::milliseconds(Link::kHeartbeat) / 2;
+    wire::ToHolder news;
+    news.mutable_progress()->set_cpu_ns(message.progress().cpu_ns());
+    news.mutable_progress()->set_waited_ns(message.progress().waited_ns());
+    news.mutable_progress()->set_bytes(link_.on_wire(message.progress().bytes()));
+    task->second->news.put(news);
+    return {};
+  }
+  if (message.has_outcome())
+    message.mutable_outcome()->set_link_bytes(link_.on_wire(message.outcome().bytes()));
   task->second->end(message.has_outcome() ? message.outcome()
                                           : discarded(wire::SIZE, "it writes too much"));
   tasks_.erase(task);

@@ -25,9 +25,11 @@ class SentTask {
 
   std::uint64_t number = 0;
   wire::Log log;  ///< the link's until the outcome has come
-  /// `leads_group` at most once, and at last `ended`.
+  /// `leads_group` at most once, `progress` at most twice a heartbeat, and at last `ended`.
   Mailbox<wire::ToHolder> news;
-  bool leads_group = false;  ///< the link's
+  /// These two belong to the link.
+  bool leads_group = false;
+  std::chrono::steady_clock::time_point progress_due;
 
  private:
   static inline std::atomic<std::uint64_t> bytes_of_all_ = 0;

@@ -31,6 +31,35 @@ std::string cause_word(wire::Cause cause) {
   return word;
 }
 
+/// Nothing if the end tells nothing of the program. `recurs`: an earlier attempt of its process
+/// was discarded for the same reason.
+std::optional<TaskAccounts::End> end_of(const wire::Outcome& outcome, bool recurs) {
+  using End = TaskAccounts::End;
+  if (!outcome.has_discard()) return End::kCommitted;
+  switch (outcome.discard().cause()) {
+    case wire::NODE:
+    case wire::RECALLED:
+      return std::nullopt;
+    case wire::CONFLICT:
+    case wire::TIMER:
+      return recurs ? End::kUnfit : End::kConflict;
+    case wire::STATUS:
+      return End::kFailed;
+    case wire::LINK:
+      return End::kLink;
+    case wire::TIME:
+      return End::kTooLong;
+    case wire::NESTED:
+      return End::kNested;
+    case wire::IDLE:
+      return End::kIdle;
+    default:
+      return End::kUnfit;
+  }
+}
+
+double seconds_in(std::uint64_t ns) { return static_cast<double>(ns) / 1e9; }
+
 }  // namespace
 
 void HeldTask::run() {
@@ -41,6 +70,7 @@ void HeldTask::run() {
     const std::lock_guard lock(holding_.mutex), other(holding_.processes_mutex);
     holding_.held.erase(candidate_.pid);
     if (!wait_status && !is_nested_) holding_.processes.note_ordinary(candidate_.pid, kind_);
+    if (!wait_status && is_nested_) holding_.processes.note_nested(candidate_.pid, kind_);
     if (!wait_status && kind_ && holding_.kinds.is_brief(*kind_)) event.set_brief(candidate_.pid);
   }
   if (event.has_brief()) send_local(holding_.migrated, event);
@@ -55,8 +85,7 @@ bool HeldTask::is_build_tool(const std::string& command) {
 
 /// Gives the wait status of a task that has taken effect.
 std::optional<int> HeldTask::try_as_task() {
-  kind_ = TaskKind::of(candidate_.job->uid(), candidate_.parent_command, candidate_.command,
-                       arguments_of(candidate_.pid));
+  kind_ = ProgramKey::of(candidate_.job->uid(), candidate_.command, arguments_of(candidate_.pid));
   std::unique_lock lock(holding_.processes_mutex);
   Status may = check_kind();
   is_nested_ = !may && holding_.kinds.is_nested(*kind_);
@@ -64,13 +93,9 @@ std::optional<int> HeldTask::try_as_task() {
   if (may) may = describe();
   if (!may) return decline(may.error()), std::nullopt;
   for (std::set<std::string> reasons; reasons.size() < kMostAttempts;) {
-    const std::string node = take_place(/*is_retry=*/!reasons.empty());
-    if (node.empty()) {
-      decline(refusal(candidate_.node.empty()
-                          ? "no node that takes tasks had more CPU time to offer than home"
-                          : candidate_.node + " has no room, or has just refused or lost a task"));
-      break;
-    }
+    const auto place = take_place(/*is_retry=*/!reasons.empty());
+    if (!place) return decline(place.error()), std::nullopt;
+    const std::string& node = *place;
     began_ = Clock::now();
     report(node, nullptr);
     const wire::Outcome outcome = attempt(node);
@@ -79,7 +104,7 @@ std::optional<int> HeldTask::try_as_task() {
       watch_second_run(std::nullopt, outcome.discard().why());
     }
     const bool recurs = !reasons.insert(outcome.discard().why()).second;
-    account(node, outcome, recurs);
+    account(outcome, recurs);
     report(node, &outcome);
     if (!outcome.failure().empty()) return W_EXITCODE(kCommitFailedStatus, 0);
     if (!outcome.has_discard()) return outcome.wait_status();
@@ -102,7 +127,7 @@ Status HeldTask::check_kind() const {
   return refusal("its kind has been too brief or too long, or was often discarded");
 }
 
-/// Likewise.
+/// With Holding::processes_mutex.
 std::uint64_t HeldTask::cpu_limit_ns() const {
   const bool is_trusted = is_recipe_ || candidate_.job->mode() == control::ALL;
   return holding_.kinds.cpu_limit(*kind_, is_trusted) / std::chrono::nanoseconds(1);
@@ -130,21 +155,33 @@ void HeldTask::decline(const Error& why) const {
   send_local(holding_.migrated, event);
 }
 
-/// Empty if it is to stay.
-std::string HeldTask::take_place(bool is_retry) {
+/// With Holding::processes_mutex.
+TaskWish HeldTask::wish() const {
+  const control::AddJob& job = *candidate_.job;
+  return {job.job(),
+          {job.only_nodes().begin(), job.only_nodes().end()},
+          candidate_.node,
+          job.mode() == control::ALL,
+          job.memory_bytes(),
+          holding_.processes.ordinary_beside(candidate_),
+          holding_.processes.ordinary_of_others(candidate_)};
+}
+
+/// An error says why it is to stay.
+Result<std::string> HeldTask::take_place(bool is_retry) {
   std::unique_lock lock(holding_.mutex);
   const auto& recalled = holding_.held[candidate_.pid];
   const auto turn = holding_.waiting.emplace(holding_.waiting.end());
-  TaskPlacement::Choice choice;
+  TaskSlots::Choice choice;
+  TaskDemand demand;
   for (;; turn->wait_for(lock, kLookPeriod)) {
     const auto signals = process_.process().pending_signals();
     const std::lock_guard other(holding_.processes_mutex);
     choice = {};
+    demand = holding_.kinds.demand(*kind_);
     if (signals && signals->empty() && !recalled && !holding_.is_ending &&
         (is_retry || check_kind()))
-      choice =
-          holding_.placement.choose(*candidate_.job, candidate_.node,
-                                    holding_.processes.ordinary_beside(candidate_), Clock::now());
+      choice = holding_.slots.choose(wish(), demand, Clock::now());
     if (choice.is_pending) continue;
     start().set_most_cpu_ns(cpu_limit_ns());
     // At once, or all of a burst would find home idle.
@@ -153,8 +190,13 @@ std::string HeldTask::take_place(bool is_retry) {
     break;
   }
   holding_.waiting.erase(turn);
-  if (choice.node.empty()) return "";
-  holding_.placement.begin(choice.node);
+  if (choice.is_for_link)
+    return refusal("it would wait for the link longer than for a CPU at home");
+  if (choice.node.empty())
+    return refusal(candidate_.node.empty()
+                       ? "no node that takes tasks had more CPU time to offer than home"
+                       : candidate_.node + " has no room, or has just refused or lost a task");
+  holding_.slots.begin(candidate_.pid, choice.node, demand);
   start().set_first_child_pid(pids_for_task(holding_.started_tasks++, candidate_.pid));
   return choice.node;
 }
@@ -182,6 +224,10 @@ wire::Outcome HeldTask::attempt(const std::string& node) {
       if (const Status led = process_.lead_group(); !led)
         return discarded(wire::PROCESS, led.error().message());
       start().set_group(candidate_.pid);
+      continue;
+    }
+    if (message && message->has_progress()) {
+      if (auto outcome = judge_progress(message->progress())) return *std::move(outcome);
       continue;
     }
     if (message && message->has_ended()) return commit(*agent, message->ended());
@@ -217,6 +263,24 @@ MaybeDiscard HeldTask::look(LocalSocket& agent) {
   const Status added =
       !is_recipe_ && Clock::now() - began_ >= kWitnessAfter ? process_.add_witness() : Status{};
   return added ? MaybeDiscard() : discard_for(wire::SIGNAL, added.error().message());
+}
+
+/// Gives a discard if the task is better off at home. A signal's handler would be lost by that.
+std::optional<wire::Outcome> HeldTask::judge_progress(const wire::Progress& progress) {
+  if (process_.terminating_signals() > 0) return std::nullopt;
+  const std::lock_guard lock(holding_.mutex), other(holding_.processes_mutex);
+  if (!holding_.slots.has_lost(candidate_.pid, wish(),
+                               {seconds_in(progress.cpu_ns()), seconds_in(progress.waited_ns()),
+                                static_cast<double>(progress.bytes())}))
+    return std::nullopt;
+  // The tasks that are judged next must see both its places as they will be.
+  holding_.slots.end(candidate_.pid, /*has_node_failed=*/false, Clock::now());
+  holding_.processes.note_ordinary(candidate_.pid, kind_);
+  wire::Outcome outcome =
+      discarded(wire::LINK, "it waits for the link longer than for a CPU at home");
+  outcome.set_cpu_ns(progress.cpu_ns());
+  outcome.set_link_bytes(progress.bytes());
+  return outcome;
 }
 
 /// Others of its kind may have ended meanwhile.
@@ -300,13 +364,16 @@ wire::Outcome HeldTask::commit(LocalSocket& agent, const wire::Outcome& ended) {
   return verdict;
 }
 
-void HeldTask::account(const std::string& node, const wire::Outcome& outcome, bool recurs) {
+void HeldTask::account(const wire::Outcome& outcome, bool recurs) {
   const std::lock_guard lock(holding_.mutex), other(holding_.processes_mutex);
   const bool has_node_failed = outcome.has_discard() && outcome.discard().cause() == wire::NODE;
-  holding_.placement.end(node, has_node_failed, Clock::now());
+  holding_.slots.end(candidate_.pid, has_node_failed, Clock::now());
   if (!holding_.waiting.empty()) holding_.waiting.front().notify_one();
-  if (candidate_.job->mode() == control::AUTO)
-    holding_.kinds.add_task(*kind_, outcome, Clock::now() - began_, recurs);
+  const auto end = end_of(outcome, recurs);
+  if (!end || candidate_.job->mode() != control::AUTO) return;
+  holding_.kinds.add_task(
+      *kind_, {*end, TaskAccounts::Seconds(seconds_in(outcome.cpu_ns())), Clock::now() - began_,
+               static_cast<double>(outcome.bytes()), static_cast<double>(outcome.link_bytes())});
 }
 
 /// Without an outcome it has started.

@@ -32,23 +32,25 @@ class HeldTask {
   void decline(const Error& why) const;
   std::uint64_t cpu_limit_ns() const;
   Status describe();
-  std::string take_place(bool is_retry);
+  TaskWish wish() const;
+  Result<std::string> take_place(bool is_retry);
   wire::Outcome attempt(const std::string& node);
   std::chrono::milliseconds time_to_next_look() const;
   MaybeDiscard look(LocalSocket& agent);
+  std::optional<wire::Outcome> judge_progress(const wire::Progress& progress);
   void raise_limit(LocalSocket& agent);
   void request_channel(const std::string& node, const std::shared_ptr<LocalSocket>& agent);
   MaybeDiscard judge_failure(LocalSocket& agent, int wait_status);
   void watch_second_run(std::optional<int> wait_status, const std::string& why);
   wire::Outcome commit(LocalSocket& agent, const wire::Outcome& ended);
-  void account(const std::string& node, const wire::Outcome& outcome, bool recurs);
+  void account(const wire::Outcome& outcome, bool recurs);
   void report(const std::string& node, const wire::Outcome* outcome) const;
   wire::Start& start() { return *description_.order.mutable_start(); }
 
   Holding& holding_;
   Candidate candidate_;
   StandIn process_;
-  std::optional<TaskKind> kind_;
+  std::optional<ProgramKey> kind_;
   Description description_;
   const bool is_recipe_ = is_build_tool(candidate_.parent_command);
   bool is_nested_ = false, is_sent_ = false, is_watched_ = false;

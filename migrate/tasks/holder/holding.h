@@ -5,9 +5,9 @@
 #include <condition_variable>
 #include <list>
 
+#include "common/placement/task_slots.h"
 #include "migrate/tasks/holder/agents.h"
 #include "migrate/tasks/holder/job_processes.h"
-#include "migrate/tasks/holder/task_placement.h"
 #include "migrate/tasks/kinds/failures.h"
 
 namespace drover::tasks {
@@ -20,15 +20,17 @@ struct Holding {
   Agents agents;
   std::atomic<bool> is_ending = false;
 
-  /// For the next three. A catch waits for it, so it is never held during a system call that waits.
+  /// Guards `records`, `kinds`, `failures` and `processes`. A catch waits for it, so it is never
+  /// held during a system call that waits.
   std::mutex processes_mutex;
-  TaskKinds kinds;
+  ProgramRecords records;
+  TaskAccounts kinds{records};
   Failures failures;
   JobProcesses processes{kinds, arguments_of};
 
-  /// For the rest; to be locked before the other.
+  /// Guards all members below. It is locked before `processes_mutex`.
   std::mutex mutex;
-  TaskPlacement placement;
+  TaskSlots slots;
   std::list<std::condition_variable> waiting;        ///< for room on a node, the oldest first
   std::map<pid_t, std::optional<std::string>> held;  ///< why it is recalled, if it is
   /// Requests for channels, with the sockets of the tasks whose agents wait for them.

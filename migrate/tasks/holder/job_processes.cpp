@@ -57,12 +57,28 @@ int JobProcesses::ordinary_beside(const Candidate& candidate) const {
   return std::max(others, 0);
 }
 
-void JobProcesses::note_ordinary(pid_t pid, std::optional<TaskKind> kind) {
+void JobProcesses::note_ordinary(pid_t pid, std::optional<ProgramKey> kind) {
   Process* const process = find(pid);
   if (process == nullptr || std::exchange(process->is_ordinary, true)) return;
   process->kind = kind;
   process->began_ns = now_ns(CLOCK_REALTIME);
   ++ordinary_[process->job->job()];
+  ordinary_by_start_.emplace(process->began_ns, pid);
+}
+
+int JobProcesses::ordinary_of_others(const Candidate& candidate) const {
+  constexpr std::int64_t kLatelyNs = 2'000'000'000;
+  const auto first = ordinary_by_start_.lower_bound({now_ns(CLOCK_REALTIME) - kLatelyNs, 0});
+  return static_cast<int>(std::count_if(first, ordinary_by_start_.end(), [&](const auto& one) {
+    return processes_.at(one.second).job->outermost_job() != candidate.job->outermost_job();
+  }));
+}
+
+void JobProcesses::note_nested(pid_t pid, std::optional<ProgramKey> kind) {
+  Process* const process = find(pid);
+  if (process == nullptr || process->is_ordinary) return;
+  process->kind = kind;
+  process->began_ns = now_ns(CLOCK_REALTIME);
 }
 
 void JobProcesses::forbid_tasks(pid_t pid) {
@@ -112,6 +128,7 @@ const std::string& JobProcesses::command_of(pid_t pid, Process& process) {
 void JobProcesses::remove(pid_t pid, std::int64_t ended_ns) {
   Process* const process = find(pid);
   if (process == nullptr) return;
+  ordinary_by_start_.erase({process->began_ns, pid});
   if (process->run) brief_.end(*process->run, ended_ns);
   if (process->is_ordinary && --ordinary_[process->job->job()] == 0)
     ordinary_.erase(process->job->job());

@@ -5,11 +5,12 @@
 #include <functional>
 #include <map>
 #include <memory>
+#include <set>
 
+#include "common/placement/task_accounts.h"
 #include "migrate/process_events.h"
 #include "migrate/tasks/control.pb.h"
 #include "migrate/tasks/kinds/brief_programs.h"
-#include "migrate/tasks/kinds/task_kinds.h"
 
 namespace drover::tasks {
 
@@ -25,7 +26,7 @@ class JobProcesses {
   /// Gives a process's command line.
   using Arguments = std::function<std::string(pid_t)>;
 
-  JobProcesses(TaskKinds& kinds, Arguments arguments)
+  JobProcesses(TaskAccounts& kinds, Arguments arguments)
       : kinds_(kinds), arguments_(std::move(arguments)) {}
 
   void add(const std::shared_ptr<const control::AddJob>& job, pid_t pid,
@@ -36,8 +37,12 @@ class JobProcesses {
 
   /// How many processes like this one run in the ordinary way. Its ancestors wait for it.
   int ordinary_beside(const Candidate& candidate) const;
+  /// How many of other jobs have begun to do so in the last two seconds, and still do.
+  int ordinary_of_others(const Candidate& candidate) const;
   /// It runs in the ordinary way, and not merely as a parent of tasks.
-  void note_ordinary(pid_t pid, std::optional<TaskKind> kind);
+  void note_ordinary(pid_t pid, std::optional<ProgramKey> kind);
+  /// It runs as a parent of tasks. Its time repays its debt, since the command may change.
+  void note_nested(pid_t pid, std::optional<ProgramKey> kind);
   /// Nothing that it starts is a candidate: tasks may be why it, or one like it, has failed.
   void forbid_tasks(pid_t pid);
 
@@ -49,8 +54,8 @@ class JobProcesses {
     std::string script;  // its former command, if that was one of the job's parents
     bool has_executed = false;
     bool has_no_tasks = false;
-    bool is_ordinary = false;      // a candidate that runs at home, or is moved
-    std::optional<TaskKind> kind;  // of such a run, unless it was brief or missed
+    bool is_ordinary = false;        // a candidate that runs at home, or is moved
+    std::optional<ProgramKey> kind;  // of such a run, unless it was brief or missed
     std::int64_t began_ns = 0;
     std::optional<BriefPrograms::Run> run;
   };
@@ -60,11 +65,12 @@ class JobProcesses {
   const std::string& command_of(pid_t pid, Process& process);
   void remove(pid_t pid, std::int64_t ended_ns);
 
-  TaskKinds& kinds_;
+  TaskAccounts& kinds_;
   Arguments arguments_;
   BriefPrograms brief_;
   std::map<pid_t, Process> processes_;
   std::map<std::string, int> ordinary_;  // how many, by job
+  std::set<std::pair<std::int64_t, pid_t>> ordinary_by_start_;
 };
 
 }  // namespace drover::tasks

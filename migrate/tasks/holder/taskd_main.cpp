@@ -21,21 +21,54 @@ constexpr std::chrono::milliseconds kTendPeriod{1000};
 /// For loadd: a new job waits meanwhile.
 constexpr std::chrono::milliseconds kLoaddPatience{300};
 
-/// False if loadd does not say: then no node is known, unless it is only slow.
-bool update_nodes(Holding& holding, const std::string& run_dir) {
-  local::Request request;
-  request.mutable_list_nodes();
-  std::vector<local::Node> nodes;
-  if (auto loadd = LocalClient::connect(run_dir, kLoadd)) {
-    const auto replies = loadd->ask(request, kLoaddPatience);
-    if (!replies) return false;
-    for (const local::Reply& reply : *replies)
-      nodes.insert(nodes.end(), reply.nodes().nodes().begin(), reply.nodes().nodes().end());
+/// Takes slots from loadd, and hands in what has been learned of programs.
+class SlotSupply {
+ public:
+  SlotSupply(Holding& holding, std::string run_dir)
+      : holding_(holding), run_dir_(std::move(run_dir)) {}
+
+  /// False if loadd does not answer. Then no node is known, unless it is only slow.
+  bool renew() {
+    local::Slots slots;
+    if (auto loadd = LocalClient::connect(run_dir_, kLoadd)) {
+      const local::Request asked = request();
+      const auto replies = loadd->ask(asked, kLoaddPatience);
+      if (!replies) {
+        const std::lock_guard lock(holding_.processes_mutex);
+        holding_.records.put_back(asked.take_slots().learned());
+        return false;
+      }
+      for (const local::Reply& reply : *replies) slots.MergeFrom(reply.slots());
+      has_records_ = true;
+    }
+    const bool has_nodes = slots.has_home();
+    const std::lock_guard lock(holding_.mutex), other(holding_.processes_mutex);
+    holding_.records.add_missing(slots.records());
+    slots.clear_records();
+    holding_.slots.update(std::move(slots));
+    return has_nodes;
   }
-  const std::lock_guard lock(holding.mutex);
-  holding.placement.update(nodes);
-  return !nodes.empty();
-}
+
+  bool has_news() {
+    const std::lock_guard lock(holding_.processes_mutex);
+    return holding_.records.has_changed();
+  }
+
+ private:
+  local::Request request() {
+    local::Request request;
+    local::TakeSlots& take = *request.mutable_take_slots();
+    take.set_wants_records(!has_records_);
+    const std::lock_guard lock(holding_.mutex), other(holding_.processes_mutex);
+    *take.mutable_learned() = holding_.records.take_changed();
+    *take.mutable_tasks() = holding_.slots.link_load().to_message();
+    return request;
+  }
+
+  Holding& holding_;
+  std::string run_dir_;
+  bool has_records_ = false;
+};
 
 void recall(Holding& holding, const control::Recall& order) {
   if (order.pid() == 0) holding.agents.close_links(order.node());
@@ -62,11 +95,12 @@ Status serve(LocalSocket migrated, const std::string& run_dir, const std::string
   DROVER_TRY(auto events, ProcessEvents::open());
   Holding holding(std::move(migrated), state_dir);
   ExecCatcher catcher(holding, std::move(events));
+  SlotSupply supply(holding, run_dir);
   bool knows_nodes = false;
   for (auto tended = Clock::now();;) {
     if (Clock::now() - tended >= kTendPeriod) {
       holding.agents.tend();
-      knows_nodes = catcher.tend() && update_nodes(holding, run_dir);
+      knows_nodes = (catcher.tend() || supply.has_news()) && supply.renew();
       tended = Clock::now();
     }
     if (pollfd wait{holding.migrated.fd(), POLLIN, 0}; ::poll(&wait, 1, kTendPeriod.count()) <= 0)
@@ -77,7 +111,7 @@ Status serve(LocalSocket migrated, const std::string& run_dir, const std::string
     if (order->has_recall()) recall(holding, order->recall());
     if (order->has_channel()) pass_channel(holding, order->channel(), fds);
     if (!order->has_add_job()) continue;
-    if (!std::exchange(knows_nodes, true)) update_nodes(holding, run_dir);
+    if (!std::exchange(knows_nodes, true)) supply.renew();
     catcher.add_job(order->add_job());
     control::Event answer;
     answer.set_job_added(order->add_job().pid());

@@ -40,6 +40,8 @@ wire::Outcome HostedTask::run(wire::Log& log) {
   }
   outcome.set_cpu_ns(std::max<std::uint64_t>(outcome.cpu_ns(), contact_.cpu_ns));
   outcome.set_bytes(view_.fetched_bytes() + written);
+  contact_.cpu_ns = outcome.cpu_ns();
+  contact_.bytes = outcome.bytes();
   outcome.set_round_trips(HomeAnswers::round_trips());
   return outcome;
 }
@@ -81,10 +83,12 @@ void HostedTask::serve_request() {
   std::array<std::byte, FuseServer::kMostTransfer + 4096> request;
   const auto began = ViewDelay::Clock::now();
   const ssize_t size = ::read(device_.get(), request.data(), request.size());
+  contact_.waits.begin();
   if (size > 0)
     fuse_.serve(std::span(request).first(size));
   else if (errno != EAGAIN && errno != ENOENT && errno != EINTR)
     view_.refuse(wire::NODE, errno_error("read /dev/fuse").message());
+  contact_.waits.end();
   note_delay(began);
   served_ns_ = now_ns(CLOCK_REALTIME);
 }
@@ -143,6 +147,8 @@ void HostedTask::note_delay(ViewDelay::Clock::time_point since) {
 void HostedTask::judge(const wire::Sample& sample) {
   contact_.cpu_ns = std::max<std::uint64_t>(contact_.cpu_ns, sample.cpu_ns());
   contact_.memory_bytes = sample.rss_bytes() + view_.log().held_bytes();
+  if (contact_.waits.total_ns() > static_cast<std::int64_t>(sample.cpu_ns()))
+    contact_.bytes = view_.fetched_bytes();
   const bool is_idle = !sample.is_runnable() && served_ns_ < sample.began_ns();
   idle_samples_ = std::max(idle_samples_ + (is_idle ? 1 : -1), 0);
   if (idle_samples_ >= (is_signaled_ ? kMostIdleSamplesAtEnd : kMostIdleSamples))

@@ -3,6 +3,7 @@
 
 #include "migrate/tasks/host/fuse_server.h"
 #include "migrate/tasks/host/task_streams.h"
+#include "migrate/tasks/host/task_waits.h"
 #include "migrate/tasks/host/view_delay.h"
 #include "migrate/tasks/mailbox.h"
 
@@ -20,6 +21,10 @@ struct Hosting {
 struct TaskContact {
   Mailbox<wire::ToHost> orders;
   std::atomic<std::uint64_t> cpu_ns = 0, memory_bytes = 0;
+  std::atomic<std::uint64_t> bytes = 0;  ///< as in Outcome
+  std::atomic<bool> is_abandoned = false;
+  TaskWaits waits;
+  wire::Progress last_progress;         ///< belongs to the link's thread
   std::function<void()> tell_of_group;  ///< sends ToHome::leads_group
 };
 

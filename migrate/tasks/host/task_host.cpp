@@ -43,6 +43,7 @@ Status TaskHost::take(ByteView bytes) {
     prefetch_expected();
   } else if ((message.has_signal() || message.has_abandon() || message.has_most_cpu_ns()) &&
              task != tasks_.end()) {
+    if (message.has_abandon()) task->second.is_abandoned = true;
     task->second.orders.put(std::move(message));
   }
   return {};
@@ -85,7 +86,9 @@ void TaskHost::start(std::uint64_t number, const wire::Start& start) {
     wire::Log log;
     HostedTask task(hosting_, std::move(start), contact);
     const wire::Outcome outcome = task.run(log);
-    send_result(number, log, outcome);
+    contact.waits.begin();
+    send_log(number, log, contact);
+    if (!contact.is_abandoned) send_outcome(number, outcome);
     const std::lock_guard lock(mutex_);
     ended_cpu_ns_ += outcome.cpu_ns();
     tasks_.erase(number);
@@ -93,16 +96,16 @@ void TaskHost::start(std::uint64_t number, const wire::Start& start) {
   if (tasks_.size() <= kMostTasks && contact.orders.fd() >= 0 && threads_.start(std::move(work)))
     return;
   tasks_.erase(number);
-  wire::Log none;
-  send_result(number, none, discarded(wire::NODE, "it has too many tasks"));
+  send_outcome(number, discarded(wire::NODE, "it has too many tasks"));
 }
 
-void TaskHost::send_result(std::uint64_t number, wire::Log& log, const wire::Outcome& outcome) {
+void TaskHost::send_log(std::uint64_t number, wire::Log& log, const TaskContact& contact) {
   wire::ToHome message;
   message.set_number(number);
   std::size_t bytes = 0;
   const auto send_all = [&](auto& entries, auto add) {
     for (auto& entry : entries) {
+      if (contact.is_abandoned) return;
       bytes += entry.ByteSizeLong();
       *(message.mutable_log()->*add)() = std::move(entry);
       if (bytes < kPartBytes) continue;
@@ -117,6 +120,11 @@ void TaskHost::send_result(std::uint64_t number, wire::Log& log, const wire::Out
   send_all(*log.mutable_effects(), &wire::Log::add_effects);
   send_all(*log.mutable_outputs(), &wire::Log::add_outputs);
   if (message.has_log()) link_.send(message);
+}
+
+void TaskHost::send_outcome(std::uint64_t number, const wire::Outcome& outcome) {
+  wire::ToHome message;
+  message.set_number(number);
   *message.mutable_outcome() = outcome;
   link_.send(message);
 }
@@ -156,11 +164,25 @@ void TaskHost::report() {
   const std::lock_guard lock(mutex_);
   state.set_cpu_ns(ended_cpu_ns_);
   state.set_rss_bytes(files_.content_bytes());
-  for (const auto& [number, task] : tasks_) {
+  for (auto& [number, task] : tasks_) {
+    report_waits(number, task);
     state.set_cpu_ns(state.cpu_ns() + task.cpu_ns);
     state.set_rss_bytes(state.rss_bytes() + task.memory_bytes);
   }
   migrated_.say_again(event);
+}
+
+// On a crowded node the view's own work takes a while, too, but hardly half of the time.
+void TaskHost::report_waits(std::uint64_t number, TaskContact& task) {
+  constexpr std::uint64_t kLeastWaitNs = std::chrono::nanoseconds(Link::kHeartbeat).count() / 2;
+  wire::ToHome message;
+  message.set_number(number);
+  wire::Progress& progress = *message.mutable_progress();
+  progress.set_cpu_ns(task.cpu_ns);
+  progress.set_waited_ns(task.waits.total_ns());
+  progress.set_bytes(task.bytes);
+  const wire::Progress before = std::exchange(task.last_progress, progress);
+  if (progress.waited_ns() > before.waited_ns() + kLeastWaitNs) link_.send(message);
 }
 
 }  // namespace drover::tasks

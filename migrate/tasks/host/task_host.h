@@ -25,11 +25,13 @@ class TaskHost {
   Status take(ByteView bytes);
   Status greet(const wire::Hello& hello);
   void start(std::uint64_t number, const wire::Start& start);
-  void send_result(std::uint64_t number, wire::Log& log, const wire::Outcome& outcome);
+  void send_log(std::uint64_t number, wire::Log& log, const TaskContact& contact);
+  void send_outcome(std::uint64_t number, const wire::Outcome& outcome);
   void post(const wire::Question& question, HomeAnswers::Take take);
   Status take_answer(std::uint64_t number, wire::Answer answer);
   void prefetch_expected();
   void report();
+  void report_waits(std::uint64_t number, TaskContact& task);
 
   Link link_;
   ControlLine migrated_;

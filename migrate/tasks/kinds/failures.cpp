@@ -7,13 +7,13 @@
 
 namespace drover::tasks {
 
-bool Failures::allows(const std::string& job, const TaskKind& kind, Clock::time_point now) const {
+bool Failures::allows(const std::string& job, const ProgramKey& kind, Clock::time_point now) const {
   for (const auto& [pid, run] : running_)
     if (run.kind.command == kind.command && run.job == job && now > run.due) return false;
   return !is_known(job, kind, kUnsteady);
 }
 
-Failures::Verdict Failures::judge(const std::string& job, const TaskKind& kind, int wait_status,
+Failures::Verdict Failures::judge(const std::string& job, const ProgramKey& kind, int wait_status,
                                   Clock::time_point now) const {
   if (is_known(job, kind, wait_status)) return Verdict::kCommit;
   int of_program = 0;
@@ -51,14 +51,14 @@ std::optional<control::SecondRun> Failures::end(pid_t pid) {
   return result;
 }
 
-bool Failures::is_known(const std::string& job, const TaskKind& kind, int finding) const {
+bool Failures::is_known(const std::string& job, const ProgramKey& kind, int finding) const {
   const auto of_program = findings_.find({job, kind.program, finding});
   return findings_.contains({job, kind.command, finding}) ||
          (of_program != findings_.end() && of_program->second > 1);
 }
 
 void Failures::learn(const SecondRun& run, int finding) {
-  if (findings_.size() >= TaskKinds::kMostKinds) findings_.clear();
+  if (findings_.size() >= kMostFindings) findings_.clear();
   if (findings_.try_emplace({run.job, run.kind.command, finding}, 1).second)
     ++findings_[{run.job, run.kind.program, finding}];
 }

@@ -6,9 +6,13 @@
 // words may be the names of its files.
 #pragma once
 
+#include <chrono>
+#include <map>
+#include <optional>
+
+#include "common/placement/program_key.h"
 #include "common/process/pidfd.h"
 #include "migrate/tasks/control.pb.h"
-#include "migrate/tasks/kinds/task_kinds.h"
 
 namespace drover::tasks {
 
@@ -19,7 +23,7 @@ class Failures {
 
   struct SecondRun {
     std::string job;
-    TaskKind kind;
+    ProgramKey kind;
     std::optional<int> wait_status;  ///< of the task; nothing if something in it has crashed
     std::string why;                 ///< it was discarded
     /// Until then, others that fail alike wait for it. Later the kind has no tasks while it lasts.
@@ -27,8 +31,8 @@ class Failures {
     Pidfd process{};
   };
 
-  bool allows(const std::string& job, const TaskKind& kind, Clock::time_point now) const;
-  Verdict judge(const std::string& job, const TaskKind& kind, int wait_status,
+  bool allows(const std::string& job, const ProgramKey& kind, Clock::time_point now) const;
+  Verdict judge(const std::string& job, const ProgramKey& kind, int wait_status,
                 Clock::time_point now) const;
   void begin(pid_t pid, SecondRun run);
   /// A process is exiting. Nothing if it is no second run.
@@ -36,8 +40,9 @@ class Failures {
 
  private:
   static constexpr int kUnsteady = -1;
+  static constexpr std::size_t kMostFindings = 50'000;
 
-  bool is_known(const std::string& job, const TaskKind& kind, int finding) const;
+  bool is_known(const std::string& job, const ProgramKey& kind, int finding) const;
   void learn(const SecondRun& run, int finding);
 
   std::map<pid_t, SecondRun> running_;

@@ -44,7 +44,6 @@ def test_a_running_task_is_shown_on_both_nodes(two: Lab) -> None:
     report = shown(two, "mosstat", "--last")
     assert (report["processes"], report["tasks"]["committed"], report["failed_moves"]) == (2, 1, 0)
     assert report["cpu_s"]["n2"] == report["tasks"]["cpu_s"]["n2"] > 0.1
-    assert report["alone_s"] is None
     assert metric(two, "drover_tasks_running") == 0
 
 

@@ -69,6 +69,8 @@ class BalancerTest : public ::testing::Test {
       known.vector.sequence++;
       known.vector.load.runnable = owner + guests;
       known.vector.load.guests = guests;
+      known.vector.guests = static_cast<std::uint32_t>(
+          others_[name] + (name == "n1" ? 0 : std::ranges::count(jobs_, name, &JobFigures::where)));
       const double cpus = known.vector.load.cpus;
       for (JobFigures& job : jobs_) {
         if (job.where != name) continue;
@@ -121,6 +123,12 @@ class BalancerTest : public ::testing::Test {
     const auto order = balancer_.place_at_exec(now_, nodes_, started);
     if (order) started.where = order->target;
     return order ? order->target : "";
+  }
+
+  /// The links to all nodes have been full at so many megabytes a second together.
+  void fill_links(double megabytes) {
+    const LinkSample third{megabytes * kMb / 3, true};
+    balancer_.costs().take_links(now_, {{"n2", third}, {"n3", third}, {"n4", third}});
   }
 
   JobFigures& figures(pid_t pid) { return *std::ranges::find(jobs_, pid, &JobFigures::pid); }

@@ -56,19 +56,11 @@ TEST_F(BalancerTest, WhatWaitsForAnIdleHomeReturnsWithoutSettling) {
   linker.lived = 0.2;
   linker.calls = 30'000;
   linker.since_move = 3;
-  owner_["n1"] = 1;
-  EXPECT_EQ(settle(15), 0);
-  owner_["n1"] = 0;
-  settle(3);
+  settle(2);
   EXPECT_EQ(linker.where, "n1");
 }
 
 TEST_F(BalancerTest, ALinkerThatWaitsForAnIdleHomeReturnsAlthoughItsUsualTimeIsUp) {
-  local::Migrated from_crowded_home;
-  from_crowded_home.set_to("n2");
-  from_crowded_home.set_bytes(30 * kMb);
-  from_crowded_home.set_freeze_ns(4'000'000'000);
-  balancer_.costs().left_home(now_, from_crowded_home, balancer_.settings(), /*at_once=*/false);
   JobFigures& linker = job("n2");
   linker.lived = linker.promised = 0.25;
   linker.calls = 30'000;
@@ -91,7 +83,7 @@ TEST_F(BalancerTest, LoadThatHasEndedAtHomeIsForgottenWhileJobsComeAndGo) {
 TEST_F(BalancerTest, AJobThatHasJustStartedDoesNotHideTheLoadOfOthers) {
   owner_["n1"] = 2;
   settle(3);
-  LoadView view("n1");
+  LoadView view("n1", balancer_.settings());
   view.update(now_, nodes_, {});
   measure();
   view.started(now_, job("n1"));

@@ -135,13 +135,7 @@ TEST_F(BalancerTest, HoweverCrowdedHomeIsNobodyLeavesWhoseMoveOrCallsCostItMoreT
 TEST_F(BalancerTest, ALinkThatHasBeenSlowKeepsLargeJobsAtHomeUnlessItsBandwidthIsSet) {
   jobs("n1", 2);
   for (JobFigures& job : jobs_) job.memory = 500 * kMb;
-  local::Migrated slow;
-  slow.set_bytes(100 * kMb);
-  slow.set_freeze_ns(100'000'000'000);
-  for (const char* name : {"n2", "n3", "n4", "n2", "n3", "n4", "n2", "n3", "n4"}) {
-    slow.set_to(name);
-    balancer_.costs().left_home(now_, slow, balancer_.settings());
-  }
+  fill_links(0.3);
   EXPECT_EQ(settle(5), 0);
   ASSERT_TRUE(tune(balancer_.settings(), "bandwidth", 100));
   EXPECT_EQ(settle(5), 1);

@@ -13,11 +13,12 @@ class MeasuredCostsTest : public testing::Test {
     local::Job& job = *list.add_jobs();
     job.set_state("away");
     job.set_where("n2");
-    job.set_round_trip_ns(1'000'000);
+    costs_.take_links(now_, {{"n2", {.round_trip = 1e-3}}});
     job.set_deputy_cpu_ns(50'000'000 + calls * 200'000);
     job.add_calls()->set_served(calls);
     costs_.take_calls(now_, list);
   }
+  double rate_to(const std::string& node) const { return 1e-6 / of(node).transfer.per_byte; }
   Tariff of(const std::string& node) const { return costs_.of(node, settings_); }
 
   MeasuredCosts costs_;
@@ -40,50 +41,34 @@ TEST_F(MeasuredCostsTest, FewCallsASecondAreMeasuredOverSeveral) {
   EXPECT_NEAR(of("n2").call_cpu, 0.2e-3, 1e-6);
 }
 
-TEST_F(MeasuredCostsTest, PreCopiedMovesTellThePauseAndTheTransferApart) {
-  const auto move_gigabytes = [&](std::uint64_t rounds, std::uint64_t freeze_ns) {
-    local::Migrated move;
-    move.set_to("n2");
-    move.set_bytes(1'000'000'000);
-    move.set_rounds(rounds);
-    move.set_freeze_ns(freeze_ns);
-    move.set_duration_ns(20'000'000'000);
-    for (int i = 0; i < 30; ++i) costs_.left_home(now_, move, settings_);
-  };
-  move_gigabytes(5, 30'000'000);
-  EXPECT_NEAR(of("n2").transfer.of(1e9), 20, 0.1);
-  EXPECT_LT(of("n2").paused_share, 0.1);
-  move_gigabytes(0, 20'000'000'000);
-  EXPECT_NEAR(of("n2").transfer.of(1e9), 20, 0.1);
-  EXPECT_GT(of("n2").paused_share, 0.9);
+TEST_F(MeasuredCostsTest, LinksThatAreFullTogetherShareHomesEndUntilThatIsForgotten) {
+  costs_.take_links(now_, {{"n2", {2e6, false}}});
+  EXPECT_DOUBLE_EQ(rate_to("n2"), settings_.bandwidth);
+  costs_.take_links(now_, {{"n2", {2e6, true}}, {"n3", {4e6, true}}});
+  for (const char* node : {"n2", "n3", "n4"}) EXPECT_DOUBLE_EQ(rate_to(node), 6) << node;
+  EXPECT_TRUE(of("n2").is_link_full);
+  costs_.take_links(now_ + 2 * MeasuredCosts::kRemembered, {});
+  EXPECT_FALSE(of("n2").is_link_full);
+  EXPECT_DOUBLE_EQ(rate_to("n2"), settings_.bandwidth);
 }
 
-TEST_F(MeasuredCostsTest, TheWaitForBorrowedFilesTellsNothingOfTheLink) {
-  local::Migrated move;
-  move.set_to("n2");
-  move.set_bytes(100'000'000);
-  move.set_rounds(2);
-  move.set_duration_ns(13'000'000'000);
-  move.set_content_ns(12'000'000'000);
-  costs_.left_home(now_, move, settings_);
-  EXPECT_NEAR(of("n2").transfer.of(1e9), 10, 0.2);
+TEST_F(MeasuredCostsTest, OneSlowNodeDoesNotMakeOthersSlow) {
+  costs_.take_links(now_, {{"wireless", {3e6, true}}});
+  costs_.take_links(now_, {});
+  EXPECT_DOUBLE_EQ(rate_to("wireless"), 3);
+  EXPECT_DOUBLE_EQ(rate_to("n3"), settings_.bandwidth);
 }
 
-TEST_F(MeasuredCostsTest, SmallAndLargeMovesTellWhatAnyTakesUntilThatIsForgotten) {
+TEST_F(MeasuredCostsTest, SmallAndLargeMovesTellWhatAnyCostsUntilThatIsForgotten) {
   const Tariff assumed = of("n2");
   for (int i = 0; i < 60; ++i) {
     local::Migrated move;
-    move.set_to("n2");
     move.set_bytes(i % 2 == 0 ? 1'000'000 : 500'000'000);
-    move.set_freeze_ns(400'000'000 + move.bytes() * 50);
     move.set_home_cpu_ns(60'000'000 + move.bytes() * 2);
-    costs_.left_home(now_, move, settings_);
+    costs_.left_home(now_, move);
   }
-  EXPECT_NEAR(of("n2").transfer.of(1e8), 5.4, 0.1);
-  EXPECT_NEAR(of("n3").move_cpu.of(1e8), 1.5 * 0.26, 0.01);
-  EXPECT_DOUBLE_EQ(of("n3").transfer.of(1e8), assumed.transfer.of(1e8));
+  EXPECT_NEAR(of("n3").move_cpu.of(1e8), kHomePerDeputy * 0.26, 0.01);
   costs_.take_calls(now_ + 2 * MeasuredCosts::kRemembered, {});
-  EXPECT_DOUBLE_EQ(of("n2").transfer.of(1e8), assumed.transfer.of(1e8));
   EXPECT_DOUBLE_EQ(of("n2").move_cpu.of(1e8), assumed.move_cpu.of(1e8));
 }
 

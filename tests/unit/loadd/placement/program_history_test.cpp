@@ -5,7 +5,11 @@
 
 #include <bit>
 #include <cmath>
+#include <fstream>
 
+#include "common/local/messages.h"
+#include "common/placement/task_accounts.h"
+#include "common/sha256.h"
 #include "loadd/program_store.h"
 
 namespace drover::program_history_test {
@@ -31,6 +35,7 @@ class ProgramHistoryTest : public ::testing::Test {
     unsigned faults = 0;
   };
   ProgramHistoryTest() { update({}); }
+  ~ProgramHistoryTest() override { unlink(path_.c_str()); }
 
   void update(const std::vector<Process>& processes,
               const std::vector<KernelAccounting::Exit>& exits = {}) {
@@ -89,7 +94,9 @@ class ProgramHistoryTest : public ::testing::Test {
   }
   bool placed(pid_t pid) const { return history_.run_of(pid).placed; }
 
-  ProgramHistory history_;
+  ProgramRecords records_;
+  ProgramHistory history_{records_};
+  const std::string path_ = testing::TempDir() + "programs." + std::to_string(getpid());
 };
 
 TEST_F(ProgramHistoryTest, LearnsNothingFromATaskAndPlacesItAfterADiscard) {
@@ -369,14 +376,6 @@ TEST_F(ProgramHistoryTest, UsersProgramsOfOneNameAreDifferentOnes) {
   EXPECT_EQ(expected(2), 0);
 }
 
-TEST_F(ProgramHistoryTest, OnlySoManyProgramsAreRemembered) {
-  const int last = static_cast<int>(ProgramHistory::kMostPrograms);
-  for (int i = 0; i <= last; ++i) update({{i + 1, std::to_string(i), 2}});
-  update({{1, "0", 0}, {2, std::to_string(last), 0}});
-  EXPECT_EQ(expected(1), 0);
-  EXPECT_DOUBLE_EQ(expected(2), 2);
-}
-
 TEST_F(ProgramHistoryTest, SiblingsThatComputeAreEvidenceForEachOtherUntilOneEnds) {
   std::vector<Process> all;
   for (int pid = 1; pid <= 8; ++pid)
@@ -405,7 +404,11 @@ TEST_F(ProgramHistoryTest, ItReadsWhatTheReleaseWithProtocol5HasStored) {
          {2., 2., 1., 1., 1., 0., 0., 5e7, 3., 90., 80., 70., HUGE_VAL, 1., 0.})
       stored.number(std::bit_cast<std::uint64_t>(field));
   }
-  ASSERT_TRUE(history_.restore(stored.data()));
+  WireWriter file;
+  file.raw(sha256(stored.data()));
+  file.raw(stored.data());
+  std::ofstream(path_) << to_field(file.data());
+  ProgramStore().open(path_, records_);
   EXPECT_EQ(placed_at_exec(), (std::vector<std::string>{"as", "cc1"}));
   update({{1, "cc1", 0}});
   EXPECT_EQ(expected(1), 2);
@@ -413,22 +416,21 @@ TEST_F(ProgramHistoryTest, ItReadsWhatTheReleaseWithProtocol5HasStored) {
 }
 
 TEST_F(ProgramHistoryTest, ItOutlastsARestartUnlessItsFileIsDamaged) {
-  const std::string path = testing::TempDir() + "programs." + std::to_string(getpid());
-  const auto restarted = [&] {
-    ProgramHistory next;
-    ProgramStore().open(path, next);
-    return next;
-  };
   ProgramStore store;
-  store.open(path, history_);
+  store.open(path_, records_);
   run_at_home("cc1\n\xff", 2);
-  store.save(history_);
-  EXPECT_EQ(restarted().placed_at_exec(),
+  const ProgramKey key = ProgramKey::of(1000, "cc1\n\xff", "");
+  TaskAccounts(records_).add_task(key, {TaskAccounts::End::kTooLong});
+  store.save(records_);
+
+  ProgramRecords restored, damaged;
+  ProgramStore().open(path_, restored);
+  EXPECT_EQ(ProgramHistory(restored).placed_at_exec(),
             (std::vector<ProgramHistory::Program>{{1000, "cc1\n\xff"}}));
-  EXPECT_EQ(restarted().encode(), history_.encode());
-  ASSERT_EQ(truncate(path.c_str(), 70), 0);
-  EXPECT_TRUE(restarted().placed_at_exec().empty());
-  unlink(path.c_str());
+  EXPECT_FALSE(TaskAccounts(restored).is_worth_trying(key));
+  ASSERT_EQ(truncate(path_.c_str(), 70), 0);
+  ProgramStore().open(path_, damaged);
+  EXPECT_TRUE(damaged.all().empty());
 }
 
 }  // namespace

@@ -33,7 +33,13 @@ class StayAccountsTest : public ::testing::Test {
   }
   local::Job& worker(pid_t pid) { return *list_.mutable_jobs(pid - 1); }
   void tell() { accounts_.update(now_ += std::chrono::milliseconds(200), list_); }
-  bool may_leave(pid_t pid) const { return accounts_.why_not(pid, kMove).empty(); }
+  JobFigures figures(pid_t pid) const {
+    JobFigures job;
+    job.pid = pid;
+    accounts_.complete(job);
+    return job;
+  }
+  bool may_leave(pid_t pid) const { return figures(pid).why_in_debt.empty(); }
 
   void compute(pid_t pid, double seconds, double of_deputy = 0) {
     local::Job& job = worker(pid);
@@ -53,55 +59,31 @@ class StayAccountsTest : public ::testing::Test {
     local::Migrated made;
     made.set_to("n2");
     made.set_home_cpu_ns(ns(kMove));
-    made.set_content_ns(ns(for_files));
-    accounts_.begin(pid, kMove);
+    accounts_.begin(pid);
     accounts_.arrived(pid, made);
     move(pid, "n2", kMove + for_files);
   }
   void come_home(pid_t pid) { move(pid, "", kMove); }
 
-  StayAccounts accounts_;
+  ProgramRecords records_;
+  StayAccounts accounts_{records_};
   local::JobList list_;
   StayAccounts::TimePoint now_;
 };
 
-TEST_F(StayAccountsTest, TwoSiblingsAreTriedAndTheOthersFollowWhenTheyGain) {
-  for (const pid_t pid : {1, 2}) {
+TEST_F(StayAccountsTest, NoSiblingWaitsForAnothersTrial) {
+  for (pid_t pid = 1; pid <= 8; ++pid) {
     EXPECT_TRUE(may_leave(pid));
     leave(pid);
   }
-  EXPECT_THAT(accounts_.why_not(3, kMove), HasSubstr("being tried"));
-  for (const pid_t pid : {1, 2}) compute(pid, 1, 0.05);
-  for (pid_t pid = 3; pid <= 8; ++pid) {
-    EXPECT_TRUE(may_leave(pid));
-    accounts_.begin(pid, kMove);
-  }
-}
-
-TEST_F(StayAccountsTest, AnExpensiveMoveIsSavedUpForAndTriedAlone) {
-  EXPECT_THAT(accounts_.why_not(1, 2), HasSubstr("copying its memory"));
-  for (pid_t pid = 1; pid <= 8; ++pid) compute(pid, 5);
-  EXPECT_EQ(accounts_.why_not(1, 2), "");
-  accounts_.begin(1, 2);
-  EXPECT_THAT(accounts_.why_not(2, 0.5), HasSubstr("being tried"));
-}
-
-TEST_F(StayAccountsTest, JobsOfOneProgramSaveTogetherAndALongRunNeedNot) {
-  local::Job& other = *list_.add_jobs() = worker(1);
-  other.set_pid(9);
-  other.set_root_job("other");
-  compute(9, 40);
-  EXPECT_EQ(accounts_.why_not(1, 2), "");
-  EXPECT_NE(accounts_.why_not(1, 100), "");
-  EXPECT_EQ(accounts_.why_not(9, 100), "");
 }
 
 TEST_F(StayAccountsTest, AStayThatBeginsToLoseEndsAndIsNotRepeatedAtOnce) {
   leave(1);
   compute(1, 100, 1);
-  EXPECT_EQ(accounts_.why_losing(1), "");
+  EXPECT_EQ(figures(1).why_losing, "");
   compute(1, 0.1, 0.4);
-  EXPECT_THAT(accounts_.why_losing(1), HasSubstr("0.50 s of CPU time for 0.10 s"));
+  EXPECT_THAT(figures(1).why_losing, HasSubstr("0.40 s of CPU time"));
   come_home(1);
   EXPECT_FALSE(may_leave(1));
   EXPECT_TRUE(may_leave(2));
@@ -128,7 +110,7 @@ TEST_F(StayAccountsTest, NeitherASleeperNorASnapshotNorAFastNodeIsALoss) {
   compute(2, 0.5, 4);
   accounts_.set_speed("n2", 3);
   compute(3, 1, 2);
-  for (const pid_t pid : {1, 2, 3}) EXPECT_EQ(accounts_.why_losing(pid), "") << pid;
+  for (const pid_t pid : {1, 2, 3}) EXPECT_EQ(figures(pid).why_losing, "") << pid;
 }
 
 TEST_F(StayAccountsTest, ALongSleepLeavesNoDebt) {
@@ -144,7 +126,7 @@ TEST_F(StayAccountsTest, AHopIsNoReasonToComeHome) {
   compute(1, 1, 20);
   worker(1).set_rss_bytes(0);
   move(1, "n3", 1);
-  EXPECT_EQ(accounts_.why_losing(1), "");
+  EXPECT_EQ(figures(1).why_losing, "");
 }
 
 TEST_F(StayAccountsTest, FilesAreALossOnlyIfANodeGetsThemAgain) {
@@ -157,12 +139,12 @@ TEST_F(StayAccountsTest, FilesAreALossOnlyIfANodeGetsThemAgain) {
 }
 
 TEST_F(StayAccountsTest, AnObstacleIsRememberedForTheProgramUntilThatIsOld) {
-  accounts_.begin(1, kMove);
+  accounts_.begin(1);
   accounts_.failed(1, refusal("it has an io_uring"));
   compute(1, 0, 3);
-  EXPECT_THAT(accounts_.why_not(2, kMove), HasSubstr("it has an io_uring"));
+  EXPECT_THAT(figures(2).why_in_debt, HasSubstr("it has an io_uring"));
   start_job("second");
-  EXPECT_THAT(accounts_.why_not(1, kMove), HasSubstr("it has an io_uring"));
+  EXPECT_THAT(figures(1).why_in_debt, HasSubstr("it has an io_uring"));
   now_ += 3 * StayAccounts::kHalfLife;
   start_job("third");
   EXPECT_TRUE(may_leave(1));
@@ -176,8 +158,6 @@ TEST_F(StayAccountsTest, TheWorkOfARunThatEndsAwayCountsAndItsRoundTripsOnlyInIt
   EXPECT_NEAR(accounts_.expected_round_trips(2), 9000, 500);
   start_job("second");
   EXPECT_EQ(accounts_.expected_round_trips(2), 0);
-  for (pid_t pid = 1; pid <= 4; ++pid) accounts_.begin(pid, kMove);
-  EXPECT_TRUE(may_leave(5));
 }
 
 TEST_F(StayAccountsTest, HoweverEagerItsProcessesAreAHopelessJobLosesOnlyItsShare) {
@@ -187,7 +167,7 @@ TEST_F(StayAccountsTest, HoweverEagerItsProcessesAreAHopelessJobLosesOnlyItsShar
     const bool is_away = !worker(pid).where().empty();
     if (!is_away && may_leave(pid))
       leave(pid);
-    else if (is_away && (dice() % 3 == 0 || !accounts_.why_losing(pid).empty()))
+    else if (is_away && (dice() % 3 == 0 || !figures(pid).why_losing.empty()))
       come_home(pid);
     else
       compute(pid, is_away ? 0.02 : 0.2, is_away ? 0.15 : 0);
@@ -197,8 +177,8 @@ TEST_F(StayAccountsTest, HoweverEagerItsProcessesAreAHopelessJobLosesOnlyItsShar
     at_home += static_cast<double>(job.cpu_home_ns());
     lost += static_cast<double>(job.deputy_cpu_ns() - job.cpu_away_ns());
   }
-  EXPECT_LT(lost / at_home, StayAccounts::kAllowedShare);
-  EXPECT_GT(lost / at_home, StayAccounts::kAllowedShare / 2) << "it goes on trying";
+  EXPECT_LT(lost / at_home, kRiskedShare);
+  EXPECT_GT(lost / at_home, kRiskedShare / 2) << "it goes on trying";
 }
 
 }  // namespace

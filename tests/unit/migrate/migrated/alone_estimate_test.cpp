@@ -17,6 +17,13 @@ class AloneEstimates : public testing::Test {
       estimate_.advance(now_ += std::chrono::seconds(1), home_cpus);
     }
   }
+  /// So many tasks run at once, each for so many seconds on a CPU of its own.
+  void run_tasks(int count, int seconds, double home_cpus) {
+    for (pid_t pid = 1; pid <= count; ++pid) estimate_.begin_task(pid, now_);
+    pass(seconds, 0, {}, home_cpus);
+    for (pid_t pid = 1; pid <= count; ++pid)
+      estimate_.end_task(pid, "n2", {.cpu_s = 1.0 * seconds, .node_cpus = 16}, now_);
+  }
   /// 0 if there is none.
   double alone_s() const { return estimate_.seconds(elapsed_s_, now_).value_or(0); }
 
@@ -30,6 +37,18 @@ TEST_F(AloneEstimates, TimeAtHomeCountsAsItIsAndSpreadWorkByHomesCpus) {
   pass(7, 0, {});
   pass(10, 8, {.cpu_s = 1}, 2);
   EXPECT_NEAR(alone_s(), 47, 0.01);
+}
+
+TEST_F(AloneEstimates, TasksCountWhenTheyRanAndNotWhenTheyEnded) {
+  run_tasks(8, 20, 2);
+  for (int i = 0; i < 10; ++i) run_tasks(1, 1, 2);
+  EXPECT_NEAR(alone_s(), 90, 5);
+}
+
+TEST_F(AloneEstimates, ATaskOfNoLengthChangesNothing) {
+  run_tasks(1, 0, 1);
+  pass(3, 0, {});
+  EXPECT_NEAR(alone_s(), 3, 0.01);
 }
 
 TEST_F(AloneEstimates, OneProcessCannotUseMoreCpusOfHome) {

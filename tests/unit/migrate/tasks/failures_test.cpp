@@ -11,14 +11,14 @@ using enum Failures::Verdict;
 
 constexpr int kSatisfiable = W_EXITCODE(10, 0), kUnsatisfiable = W_EXITCODE(20, 0);
 
-TaskKind solver(const std::string& file) {
-  return TaskKind::of(1000, "xargs", "solve", "solve " + file);
+ProgramKey solver(const std::string& file) {
+  return ProgramKey::of(1000, "solve", "solve " + file);
 }
 
 class FailuresTest : public testing::Test {
  protected:
   /// Gives the process, which is a zombie.
-  pid_t begin(const TaskKind& kind, std::optional<int> as_task, int exit_status) {
+  pid_t begin(const ProgramKey& kind, std::optional<int> as_task, int exit_status) {
     const pid_t pid = ::fork();
     if (pid == 0) ::_exit(exit_status);
     siginfo_t info{};
@@ -34,7 +34,7 @@ class FailuresTest : public testing::Test {
 
   Failures failures_;
   Failures::Clock::time_point now_;
-  const TaskKind kind_ = solver("a");
+  const ProgramKey kind_ = solver("a");
 };
 
 TEST_F(FailuresTest, AStatusThatTheSecondRunRepeatsIsOrdinaryInThatJob) {

@@ -28,7 +28,8 @@ class JobProcessesTest : public testing::Test {
     return execute(last_, command);
   }
 
-  TaskKinds kinds_;
+  ProgramRecords records_;
+  TaskAccounts kinds_{records_};
   std::string arguments_;
   JobProcesses processes_{kinds_, [this](pid_t) { return arguments_; }};
   pid_t last_ = kDriver;
@@ -68,7 +69,7 @@ TEST_F(JobProcessesTest, AScriptKeepsItsNameThroughEnvButAWrapperDoesNot) {
 
 TEST_F(JobProcessesTest, AScriptThatStaysDoesNotCrowdItsOwnPrograms) {
   const auto script = start("configure");
-  processes_.note_ordinary(script->pid, TaskKind{});
+  processes_.note_ordinary(script->pid, ProgramKey{});
   EXPECT_EQ(processes_.ordinary_beside(*start("other")), 1);
   start("make", script->pid);
   EXPECT_EQ(processes_.ordinary_beside(*start("gcc", last_)), 0);

@@ -1,0 +1,90 @@
+// Where a task goes, and whether it stays there. loadd says ahead what each further task would
+// cost on each node, and the next exec takes the cheapest slot that is free. Nothing here waits or
+// reads a clock, so the simulation runs it, too.
+#pragma once
+
+#include <sys/types.h>
+
+#include <chrono>
+#include <map>
+#include <string>
+#include <vector>
+
+#include "common/placement/link_load.h"
+#include "common/placement/task_accounts.h"
+
+namespace drover {
+
+/// Beyond so many on a node, tasks wait for each other, as under make -j without a number.
+constexpr double most_tasks(double cpus) { return 4 * cpus + 8; }
+
+/// Says which tasks a job has, and where they may go.
+struct TaskWish {
+  std::string job;
+  std::vector<std::string> only_nodes{};  ///< empty: any
+  std::string node{};                     ///< that it is meant for, or empty
+  bool must_leave = false;
+  std::uint64_t memory_bytes = 0;
+  int at_home = 0;        ///< how many others of the job have stayed at their execs, and still run
+  int others_lately = 0;  ///< the same of other jobs, too lately for loadd to know
+};
+
+class TaskSlots {
+ public:
+  using Clock = std::chrono::steady_clock;
+  /// A node must have so much memory free for each task, unless the job says more.
+  static constexpr std::uint64_t kBytesOfTask = 256 << 20;
+  /// A node that has failed or refused gets none for a time that doubles with each further failure.
+  static constexpr std::chrono::seconds kFirstRest{2}, kLongestRest{120};
+
+  struct Choice {
+    std::string node;          ///< empty: none
+    bool is_pending = false;   ///< one will have room when a task has ended
+    bool is_for_link = false;  ///< it would have a node but for the link
+  };
+  /// What a node says of a task that mostly waits. All is since its start.
+  struct Progress {
+    double cpu_seconds = 0;
+    double waited_seconds = 0;
+    double link_bytes = 0;  ///< of the user's files
+  };
+
+  void update(local::Slots slots);
+  Choice choose(const TaskWish& wish, const TaskDemand& demand, Clock::time_point now) const;
+
+  void begin(pid_t task, const std::string& node, const TaskDemand& demand);
+  /// Whether the task is to be discarded and run at home: since home became the better place, it
+  /// has waited for as long as it would take to do its work again.
+  bool has_lost(pid_t task, const TaskWish& wish, const Progress& progress);
+  void end(pid_t task, bool has_node_failed, Clock::time_point now);
+
+  const LinkLoad& link_load() const { return link_load_; }
+
+ private:
+  struct Node {
+    local::Slots::Node said;  // without a name if loadd does not know it
+    int tasks = 0;
+    Clock::time_point rests_until;
+    std::chrono::seconds rest{0};
+
+    bool has_room(std::uint64_t bytes) const;
+    double wear() const;
+  };
+  struct Task {
+    std::string node;
+    double link_use = 0;
+    double waited_seconds = 0;
+    double lost_seconds = 0;
+  };
+
+  bool may_take(const TaskWish& wish, const std::string& name, const Node& node) const;
+  int threads_at_home(const TaskWish& wish) const;
+  double cost_of_link(const Node& node, const TaskDemand& demand) const;
+
+  local::Slots slots_;  // without its nodes
+  std::map<std::string, Node> nodes_;
+  std::map<pid_t, Task> tasks_;
+  LinkLoad link_load_;  // of `tasks_`
+};
+
+}  // namespace drover

@@ -1,0 +1,100 @@
+"""Tasks and moves are placed by one model of the nodes and the link, and by one record of each program."""
+
+import json
+import subprocess
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+
+from fed_job import USER
+from lab import Lab
+from spreading import Cluster, wait_until
+
+pytestmark = pytest.mark.alone
+
+WORK = "/var/tmp/work"
+BURN = "until ((times)[0] > 0.2) { $x++ for 1 .. 1e5 }"
+# Two processes have 30 MB that do not compress. They compute until their input ends.
+LARGE = """
+import os, select
+os.fork()
+ballast = os.urandom(30 << 20)
+while not select.select([0], [], [], 0)[0]: sum(range(1000000))
+"""
+
+
+def with_work_directory(lab: Lab) -> Lab:
+    Cluster(lab)
+    lab.exec("n1", ["install", "-d", "-o", USER, WORK])
+    return lab
+
+
+def run(lab: Lab, script: str, *words: str) -> str:
+    return str(lab.out("n1", ["env", "-C", WORK, "sh", "-ec", script, *words], user=USER, timeout=200))
+
+
+def last_report(lab: Lab) -> Any:
+    return json.loads(lab.out("n1", ["mosstat", "--last", "--json"], user=USER))
+
+
+@pytest.mark.gate
+def test_tasks_that_wait_for_the_link_come_back_and_the_report_says_so(lab: Callable[..., Lab]) -> None:
+    slow = with_work_directory(lab(2, cpus=0.8, rate=8, report_cpus="1,4", loadd=True))
+    # The link would need two minutes for those of the node.
+    run(slow, "for name in a b c d; do head -c 40M /dev/urandom > $name; done")
+    sums = run(slow, "ls | mosrun xargs -P4 -n1 sha512sum | sort")
+    report = last_report(slow)
+    assert sums == run(slow, "sha512sum * | sort")
+    assert [discard["cause"] for discard in report["tasks"]["discards"]] == ["link"], report
+    assert report["tasks"]["committed"] == 0
+
+
+@pytest.mark.gate
+def test_tasks_leave_a_spared_home(lab: Callable[..., Lab]) -> None:
+    two = with_work_directory(lab(2, cpus=0.8, report_cpus="8,8", loadd=True, conf=["speed = 100"]))
+    script = 'seq 8 | mosrun xargs -P4 -n1 perl -e "$0"'
+    run(two, script, BURN)
+    assert last_report(two)["tasks"]["committed"] == 0
+    two.exec("n1", ["mosctl", "spare"])
+    wait_until(lambda: run(two, script, BURN) or last_report(two)["tasks"]["committed"] >= 4, 30, "tasks")
+
+
+def test_a_build_of_tasks_gets_an_estimate(lab: Callable[..., Lab]) -> None:
+    equal = with_work_directory(lab(3, cpus=0.25, loadd=True, conf=["speed = 1000"]))
+    run(equal, 'seq 36 | mosrun xargs -P6 -n1 perl -e "$0"', BURN)
+    report = last_report(equal)
+    assert report["tasks"]["committed"] > 12
+    assert report["alone_s"] == pytest.approx(sum(report["cpu_s"].values()) / 0.25, rel=0.25)
+
+
+def test_what_tasks_have_shown_outlasts_a_restart_of_both_daemons(lab: Callable[..., Lab]) -> None:
+    two = with_work_directory(lab(2, cpus=0.8, report_cpus="1,4", loadd=True))
+    sleepers = "echo 1 1 1 1 | mosrun xargs -P4 -n1 sleep"
+    run(two, sleepers)
+    assert last_report(two)["tasks"]["discarded"] > 0
+    run(two, "mosrun sleep 2")  # taskd hands in what it has learned each second
+    two.exec("n1", ["pkill", "-TERM", "-x", "loadd"])
+    wait_until(lambda: not two.processes("n1", ["loadd"]), 30, "loadd has exited")
+    two.stop_daemon("n1", "TERM")
+    two.start_daemon("n1")
+    two.exec("n1", ["sh", "-c", "loadd </dev/null >>/var/log/drover/loadd.log 2>&1 &"])
+    Cluster(two)
+    run(two, sleepers)
+    assert "often discarded" in last_report(two)["tasks"]["none_why"]
+
+
+def test_a_move_that_waits_for_the_link_is_given_up_when_home_has_a_cpu_free(lab: Callable[..., Lab]) -> None:
+    cluster = Cluster(lab(2, cpus=0.8, rate=2, loadd=True))
+    slow = cluster.lab
+    job = slow.popen("n1", ["mosrun", "python3", "-c", LARGE], user=USER, stdin=subprocess.PIPE)
+
+    def in_state(state: str) -> list[int]:
+        return [one["pid"] for one in json.loads(slow.out("n1", ["mosps", "--json"])) if one["state"] == state]
+
+    leaving, = wait_until(lambda: in_state("leaving"), 60, "one is leaving")
+    slow.exec("n1", ["kill", "-STOP", *in_state("home")])
+    wait_until(lambda: leaving in in_state("home"), 30, "it stays, which is long before it could have arrived")
+    assert "waits for the link" in slow.read("n1", "/var/log/drover/loadd.log")
+    slow.exec("n1", ["pkill", "-CONT", "-x", "python3"])
+    assert job.communicate("", timeout=60) == ("", "")
