@@ -153,6 +153,7 @@ order::DeputyEvent DeputyReports::counters() const {
   order::DeputyEvent event;
   order::Counters& counters = *event.mutable_counters();
   counters.set_deputy_cpu_ns(now_ns(CLOCK_PROCESS_CPUTIME_ID));
+  if (link_.is_open()) counters.set_round_trip_ns(least_round_trip(link_.to_poll().fd).count());
   counters.set_link_bytes(link_.carried_bytes());
   counters.set_moves(moves_);
   counters.set_failed_moves(failed_moves_);
