@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "common/placement/program_records.h"
+#include "loadd/placement/reported_places.h"
 
 namespace drover {
 
@@ -30,9 +31,6 @@ constexpr seconds kNewcomer{2};
 /// So soon after its reservation a process may still be waiting for the daemons.
 constexpr milliseconds kStarting{100};
 
-/// A count changes when the load differs from it by more. That is over half a thread, so that a
-/// load between two counts does not flip it.
-constexpr double kStep = 0.6;
 /// A job's count of threads changes after so many periods, which its CPU time is measured over.
 constexpr int kDoubts = 3;
 
@@ -40,11 +38,6 @@ constexpr int kDoubts = 3;
 constexpr double kCpusServedByOne = 25;
 /// A node counts the tasks of a user as a guest until their channel has been idle for so long.
 constexpr seconds kChannelLife{10};
-
-/// A node whose memory fills up is seen as it will be after so many seconds, in which a job can
-/// leave; but not with less than a quarter of what is free: programs that start grow for a moment.
-constexpr double kAhead = 10;
-constexpr double kMostTaken = 0.75;
 
 /// As many vectors are remembered as a job's CPU time is measured over, about. Each tells of the
 /// second before it was made.
@@ -59,67 +52,6 @@ constexpr double kForgivenIn = 120;
 /// Who uses less sleeps, and who calls home more often waits for the answers: they tell nothing.
 constexpr double kAwake = 0.02;
 constexpr double kManyCalls = 500;
-
-double within(double value, double least, double most) {
-  return std::isfinite(value) ? std::clamp(value, least, most) : least;
-}
-
-/// The loads of a vector, within reason.
-struct Threads {
-  double owner;
-  double guests;
-};
-Threads threads(const Load& load) {
-  const double all = within(load.runnable, 0, 1e6);
-  const double guests = within(load.guests, 0, all);
-  return {all - guests, guests};
-}
-
-Place machine(const KnownNode& known, const std::string& home) {
-  const Load& load = known.vector.load;
-  Place place;
-  place.name = known.vector.node;
-  place.home = place.name == home;
-  place.cpus = within(load.cpus, 0.01, kMostCpus);
-  place.speed = within(load.speed, 1 / kMostSpeed, kMostSpeed);
-  place.slow_cpus = within(load.slow_cpus, 0, place.cpus);
-  place.slow_worth = within(load.slow_worth, 0, 1);
-  place.guest_share = guest_share(known.vector.guest_weight);
-  if (const CpuProfile& cpu = known.vector.machine.cpu; cpu.known())
-    place.level = cpu_level_of(cpu.features);
-  place.steal = within(load.steal, 0, 0.95);
-  place.free_bytes = static_cast<double>(load.free_bytes);
-  place.total_bytes = static_cast<double>(load.total_bytes);
-  place.draining = known.vector.draining;
-  return place;
-}
-
-/// What the busiest virtual machine of a host sees of steal, an idle one would see with our jobs.
-void share_hosts(const std::vector<KnownNode>& nodes, std::vector<Place>& places) {
-  struct Host {
-    double steal = 0;
-    double threads = 0;
-    double cpus = 0;
-    int machines = 0;
-  };
-  std::unordered_map<std::uint64_t, Host> hosts;
-  for (std::size_t i = 0; i < nodes.size(); ++i) {
-    if (nodes[i].vector.machine.physical_host == 0) continue;
-    Host& host = hosts[nodes[i].vector.machine.physical_host];
-    host.steal = std::max(host.steal, places[i].steal);
-    host.threads += places[i].owner + places[i].guests;
-    host.cpus += places[i].cpus;
-    ++host.machines;
-  }
-  for (std::size_t i = 0; i < nodes.size(); ++i) {
-    const auto host = hosts.find(nodes[i].vector.machine.physical_host);
-    if (host == hosts.end() || host->second.machines < 2) continue;
-    Place& place = places[i];
-    place.steal = host->second.steal;
-    place.neighbours = std::max(0.0, host->second.threads - place.owner - place.guests) /
-                       (host->second.cpus - place.cpus);
-  }
-}
 
 }  // namespace
 
@@ -148,7 +80,8 @@ void LoadView::update(TimePoint now, const std::vector<KnownNode>& nodes) {
                   [&](const Reservation& r) { return r.when + kReservation < now; });
     if (node.known && vector.sequence == node.sequence && vector.incarnation == node.incarnation)
       continue;
-    take_memory(now - known.age, vector.load, node);
+    node.made = now - known.age;
+    node.memory.take(node.made, static_cast<double>(vector.load.free_bytes));
     node.sequence = vector.sequence;
     node.incarnation = vector.incarnation;
     fresh.push_back(&known);
@@ -167,8 +100,8 @@ void LoadView::update(TimePoint now, const std::vector<KnownNode>& nodes) {
 void LoadView::take_share(TimePoint now, const KnownNode& known) {
   std::deque<Share>& shares = nodes_[known.vector.node].shares;
   if (!shares.empty() && shares.back().sequence == known.vector.sequence) return;
-  const auto [owner, guests] = threads(known.vector.load);
-  Place place = machine(known, home_);
+  const auto [owner, guests] = reported_threads(known.vector.load);
+  Place place = reported_place(known, home_);
   place.owner = owner;
   double of_cpu = time_share(place, place.home ? owner : guests);
   // A container or VM may have far less than its CPUs. Its busy jobs would then seem to sleep.
@@ -213,7 +146,7 @@ std::unordered_map<std::string, LoadView::Ours> LoadView::ours_in_vectors(
 }
 
 void LoadView::take_threads(const NodeVector& vector, const Ours& ours, Node& node) const {
-  const auto [owner, guests] = threads(vector.load);
+  const auto [owner, guests] = reported_threads(vector.load);
   const bool twice = std::exchange(node.known, true);
   if (vector.node == home_) {
     // What serves waits for a CPU like any thread, so it shows as more load than it uses.
@@ -230,16 +163,6 @@ void LoadView::take_threads(const NodeVector& vector, const Ours& ours, Node& no
     node.guests = {};
 }
 
-void LoadView::Count::take(double least, double most, bool twice) {
-  const double before = std::exchange(last_least, least);
-  if (twice) least = std::min(least, before);
-  if (least > threads + kStep)
-    threads = std::round(least);
-  else if (most < threads - kStep)
-    threads = std::max(0.0, std::round(most));
-  light = std::max(0.0, least - threads);
-}
-
 // This depends on the placement, so it is followed slowly. But it ends with its cause.
 void LoadView::take_serving(const std::vector<JobFigures>& jobs) {
   double waiting = 0;
@@ -253,17 +176,6 @@ void LoadView::take_serving(const std::vector<JobFigures>& jobs) {
   }
   const double latest = serving_now_ + waiting;
   serving_ = latest > 0 ? serving_ + kLatestWeight * (latest - serving_) : 0;
-}
-
-void LoadView::take_memory(TimePoint made, const Load& load, Node& node) {
-  // Free memory is not a mean: a vector made afterwards has it all.
-  while (!node.arrivals.empty() && node.arrivals.front().when <= made) node.arrivals.pop_front();
-  const auto free = static_cast<double>(load.free_bytes);
-  const double span = std::chrono::duration<double>(made - node.made).count();
-  if (node.known && span > 0)
-    node.filling += kLatestWeight * ((node.free - free) / span - node.filling);
-  node.free = free;
-  node.made = made;
 }
 
 void LoadView::take_jobs(TimePoint now, const std::vector<JobFigures>& jobs) {
@@ -434,7 +346,8 @@ void LoadView::estimate(TimePoint now, const JobFigures& job, Known& known) {
   // It stands still while it moves, and the share that it gets has changed with its place.
   const bool is_settling = orders_.contains(job.pid) ||
                            now - known.arrived < std::chrono::duration<double>(job.span + 1);
-  const bool fits = latest > 0 && std::abs(known.measured - believed) <= kStep * believed;
+  const bool fits =
+      latest > 0 && std::abs(known.measured - believed) <= ThreadCount::kStep * believed;
   known.doubts = fits || is_settling ? 0 : known.doubts + 1;
   if (believed == 0 || known.doubts >= kDoubts) believed = latest;
 }
@@ -462,7 +375,7 @@ void LoadView::left(TimePoint now, const Known& known) {
 }
 
 void LoadView::note_memory(TimePoint now, const std::string& node, double bytes) {
-  if (bytes != 0) nodes_[node].arrivals.push_back({now, bytes});
+  nodes_[node].memory.note_arrival(now, bytes);
 }
 
 void LoadView::take_tasks(const google::protobuf::Map<std::string, std::uint32_t>& tasks) {
@@ -592,9 +505,10 @@ std::vector<Place> LoadView::places(const std::vector<KnownNode>& nodes) const {
   places.reserve(nodes.size());
   const auto own = std::ranges::find(
       nodes, home_, [](const KnownNode& known) -> const auto& { return known.vector.node; });
-  const double fastest = own == nodes.end() ? kMostSpeed : kMostFaster * machine(*own, home_).speed;
+  const double fastest =
+      own == nodes.end() ? kMostSpeed : kMostFaster * reported_place(*own, home_).speed;
   for (const KnownNode& known : nodes) {
-    Place place = machine(known, home_);
+    Place place = reported_place(known, home_);
     if (const auto found = nodes_.find(place.name); found != nodes_.end()) {
       const Node& node = found->second;
       place.speed = std::min(place.speed, fastest);
@@ -608,9 +522,7 @@ std::vector<Place> LoadView::places(const std::vector<KnownNode>& nodes) const {
       place.serving = place.home ? serving_ : 0;
       (place.home ? place.owner : place.guests) +=
           node.own + node.unlisted_tasks + static_cast<double>(node.reservations.size());
-      place.free_bytes -=
-          std::clamp(node.filling * kAhead, 0.0, kMostTaken * std::max(0.0, place.free_bytes));
-      for (const Arrival& arrival : node.arrivals) place.free_bytes -= arrival.bytes;
+      place.free_bytes -= node.memory.coming(place.free_bytes);
       for (const Reservation& reservation : node.reservations)
         place.free_bytes -= reservation.bytes;
     }

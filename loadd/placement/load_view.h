@@ -15,6 +15,8 @@
 #include "loadd/node_vector.h"
 #include "loadd/placement/cost.h"
 #include "loadd/placement/job_watch.h"
+#include "loadd/placement/memory_trend.h"
+#include "loadd/placement/thread_count.h"
 
 namespace drover {
 
@@ -77,11 +79,6 @@ class LoadView {
   std::vector<Place> places(const std::vector<KnownNode>& nodes) const;
 
  private:
-  /// Memory that came (or went, if negative) and that a vector made before does not show.
-  struct Arrival {
-    TimePoint when;
-    double bytes;
-  };
   struct Reservation {
     TimePoint when;
     double bytes;
@@ -100,16 +97,6 @@ class LoadView {
     double of_cpu;
     bool falls_short;  ///< the node has said that it gets less than its CPUs promise
   };
-  /// Threads that are not ours.
-  struct Count {
-    double threads = 0;
-    double light = 0;  ///< beyond those
-    double last_least = 0;
-
-    /// A vector has shown that there are between `least` and `most`. `twice`: the count rises only
-    /// if the vector before agrees, since daemons that work for a moment are no load.
-    void take(double least, double most, bool twice);
-  };
   /// What our jobs can have contributed to a vector.
   struct Ours {
     double least = 0;
@@ -120,15 +107,13 @@ class LoadView {
     std::uint64_t incarnation = 0;
     std::uint64_t sequence = 0;
     bool known = false;
-    Count owner, guests;
+    ThreadCount owner, guests;
     std::deque<Share> shares;
     double own = 0;             ///< threads of our jobs that are there, or will be
     double unlisted_tasks = 0;  ///< that have started since the last list
     std::optional<TimePoint> last_task;
-    TimePoint made;      ///< the last vector
-    double free = 0;     ///< bytes, as last said
-    double filling = 0;  ///< bytes a second by which they become fewer
-    std::deque<Arrival> arrivals;
+    TimePoint made;  ///< the last vector
+    MemoryTrend memory;
     std::vector<Reservation> reservations;
     std::deque<PastLoad> past;
     std::optional<double> shown;  ///< CPUs that our jobs got there when they got less than promised
@@ -156,7 +141,6 @@ class LoadView {
   std::unordered_map<std::string, Ours> ours_in_vectors(const std::vector<const KnownNode*>& fresh);
   void take_threads(const NodeVector& vector, const Ours& ours, Node& node) const;
   void take_serving(const std::vector<JobFigures>& jobs);
-  static void take_memory(TimePoint made, const Load& load, Node& node);
   void take_jobs(TimePoint now, const std::vector<JobFigures>& jobs);
   /// `awaited`: it has a reservation of its own, and has not come there yet.
   struct Claim {
