@@ -35,7 +35,7 @@ class ProgramHistoryTest : public ::testing::Test {
     unsigned faults = 0;
   };
   ProgramHistoryTest() { update({}); }
-  ~ProgramHistoryTest() override { unlink(path_.c_str()); }
+  void TearDown() override { unlink(path_.c_str()); }
 
   void update(const std::vector<Process>& processes,
               const std::vector<KernelAccounting::Exit>& exits = {}) {
