@@ -137,21 +137,26 @@ std::vector<MoveOrder> Balancer::State::decide(TimePoint now, const std::vector<
   return planned;
 }
 
+// A pool that leaves home without any work is waiting for each of these moves, so then all are
+// given up. Those that still pay at the link's rate are ordered again.
 std::vector<MoveOrder> Balancer::State::cancel_held_up(TimePoint now, Chooser& chooser,
                                                        const std::vector<JobFigures>& jobs) {
   std::vector<MoveOrder> cancelled;
   Place* const own = chooser.find(home.name);
+  if (own == nullptr) return cancelled;
+  const Place before = *own;
+  const Place& judged = before.owner == 0 ? before : *own;
   const std::chrono::duration<double> measured_after(2 * settings.balance_period);
   for (const JobFigures& job : jobs) {
     const auto found = orders.find(job.pid);
-    if (own == nullptr || found == orders.end() || !found->second.may_cancel) continue;
+    if (found == orders.end() || !found->second.may_cancel) continue;
     Ordered& order = found->second;
     Place* const target = chooser.find(order.target);
     const Demand demand = demand_of(job, chooser);
     if (target == nullptr || !target->tariff.is_link_full || now - order.when < measured_after ||
-        own->owner + 1 > std::max(1.0, own->cpus) ||
-        chooser.is_cheaper({own,
-                            chooser.costs().to_add(*own, demand),
+        judged.owner + 1 > std::max(1.0, judged.cpus) ||
+        chooser.is_cheaper({&judged,
+                            chooser.costs().to_add(judged, demand),
                             {target, chooser.costs().to_keep(*target, demand)}}))
       continue;
     order.may_cancel = false;

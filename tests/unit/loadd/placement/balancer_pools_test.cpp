@@ -90,16 +90,17 @@ TEST_F(PoolTest, NoMoreReadersLeaveThanTheLinkServesAndTheOthersSayWhy) {
               HasSubstr("it would wait for the link: it needs 60.0 MB for each CPU second"));
 }
 
-TEST_F(PoolTest, AMoveThatWaitsForTheLinkIsCancelledWhenHomeHasACpuFree) {
-  pool(2, 60);
+TEST_F(PoolTest, MovesThatWaitForTheLinkAreCancelledTogetherWhenHomeHasACpuFree) {
+  pool(4, 60);
   const std::vector<MoveOrder> ordered = decide();
-  ASSERT_EQ(ordered.size(), 1U);
+  ASSERT_EQ(ordered.size(), 3U);
   fill_links(1);
   for (int second = 0; second < 5; ++second) EXPECT_TRUE(decide().empty());
-  std::erase_if(jobs_, [&](const JobFigures& worker) { return worker.pid != ordered[0].pid; });
+  std::erase_if(jobs_, [&](const JobFigures& worker) {
+    return std::ranges::count(ordered, worker.pid, &MoveOrder::pid) == 0;
+  });
   const std::vector<MoveOrder> cancelled = decide();
-  ASSERT_EQ(cancelled.size(), 1U);
-  EXPECT_TRUE(cancelled[0].cancels);
+  EXPECT_EQ(std::ranges::count_if(cancelled, &MoveOrder::cancels), 3);
   EXPECT_TRUE(decide().empty());
 }
 
