@@ -47,9 +47,10 @@ void Link::close(Error why) {
   if (is_open_.exchange(false)) wake_.put(std::move(why));
 }
 
-Error Link::run(const std::function<Status(ByteView)>& take, const std::function<void()>& tick) {
+Error Link::run(const std::function<Status(ByteView)>& take, const std::function<void()>& tick,
+                const std::function<void()>& look) {
   using Clock = std::chrono::steady_clock;
-  auto next_tick = Clock::now();
+  auto next_tick = Clock::now(), next_look = next_tick;
   // Counted in heartbeats, since this thread may itself have stood still.
   for (std::chrono::seconds silence{0};;) {
     for (const Status& status : wake_.take()) {
@@ -65,7 +66,12 @@ Error Link::run(const std::function<Status(ByteView)>& take, const std::function
       send(wire::ToHost());
       tick();
     }
-    const auto frame = receive_or_wait();
+    if (look && Clock::now() >= next_look) {
+      next_look = Clock::now() + kProgressPeriod;
+      look();
+    }
+    const auto frame =
+        receive_or_wait(look ? kProgressPeriod : std::chrono::milliseconds(kHeartbeat) / 2);
     if (!frame) close(frame.error());
     if (!frame || !*frame) continue;
     silence = {};
@@ -108,14 +114,14 @@ Status Link::unpack(const Frame& frame, const std::function<Status(ByteView)>& t
   return take(plain);
 }
 
-Result<std::optional<Frame>> Link::receive_or_wait() {
+Result<std::optional<Frame>> Link::receive_or_wait(std::chrono::milliseconds patience) {
   std::unique_lock lock(mutex_);
   auto frame = channel_.receive();
   if (!frame || *frame) return frame;
   std::array<pollfd, 2> waits{
       {{channel_.poll_fd(), channel_.poll_events(), 0}, {wake_.fd(), POLLIN, 0}}};
   lock.unlock();
-  ::poll(waits.data(), waits.size(), std::chrono::milliseconds(kHeartbeat).count() / 2);
+  ::poll(waits.data(), waits.size(), static_cast<int>(patience.count()));
   return frame;
 }
 

@@ -20,6 +20,8 @@ class Link {
   /// Below this they are always compressed: most such are about names, and shrink to a fifth.
   static constexpr std::size_t kSmallMessageBytes = 64 << 10;
   static constexpr std::chrono::seconds kHeartbeat{1};
+  /// A task that waits for the link says so this often, since a CPU at home may be idle meanwhile.
+  static constexpr std::chrono::milliseconds kProgressPeriod{200};
   /// A peer that is silent for so long is lost.
   static constexpr std::chrono::seconds kSilence{8};
 
@@ -40,11 +42,13 @@ class Link {
   /// What so many bytes of messages have come to on the wire, on average.
   std::uint64_t on_wire(std::uint64_t bytes) const;
 
-  /// Receives until the link ends or `take` fails, and says why. Calls `tick` with each heartbeat.
-  Error run(const std::function<Status(ByteView)>& take, const std::function<void()>& tick);
+  /// Receives until the link ends or `take` fails, and says why. Calls `tick` with each heartbeat,
+  /// and `look`, if there is one, each kProgressPeriod.
+  Error run(const std::function<Status(ByteView)>& take, const std::function<void()>& tick,
+            const std::function<void()>& look = {});
 
  private:
-  Result<std::optional<Frame>> receive_or_wait();
+  Result<std::optional<Frame>> receive_or_wait(std::chrono::milliseconds patience);
 
   bool is_worth_compressing(std::size_t bytes);
   Status unpack(const Frame& frame, const std::function<Status(ByteView)>& take);

@@ -107,7 +107,7 @@ Status NodeLink::take(ByteView bytes) {
   if (message.has_progress()) {
     const auto now = std::chrono::steady_clock::now();
     if (now < task->second->progress_due) return {};
-    task->second->progress_due = now + std::chrono::milliseconds(Link::kHeartbeat) / 2;
+    task->second->progress_due = now + Link::kProgressPeriod / 2;
     wire::ToHolder news;
     news.mutable_progress()->set_cpu_ns(message.progress().cpu_ns());
     news.mutable_progress()->set_waited_ns(message.progress().waited_ns());

@@ -265,16 +265,16 @@ MaybeDiscard HeldTask::look(LocalSocket& agent) {
   return added ? MaybeDiscard() : discard_for(wire::SIGNAL, added.error().message());
 }
 
-/// Gives a discard if the task is better off at home.
+/// The task mostly waits for the link. Gives a discard if it is better off at home.
 std::optional<wire::Outcome> HeldTask::judge_progress(const wire::Progress& progress) {
+  // Its files would appear long after its job was interrupted, and overwrite what was done since.
+  if (process_.is_interrupted())
+    return discarded(wire::SIGNAL, "it was interrupted, and waits for the link");
   const std::lock_guard lock(holding_.mutex), other(holding_.processes_mutex);
   if (!holding_.slots.has_lost(candidate_.pid, wish(),
                                {seconds_in(progress.cpu_ns()), seconds_in(progress.waited_ns()),
                                 static_cast<double>(progress.bytes())}))
     return std::nullopt;
-  // Its files would appear long after its job was interrupted, and overwrite what was done since.
-  if (process_.terminating_signals() > 0)
-    return discarded(wire::SIGNAL, "it was signaled, and waits for the link");
   // The tasks that are judged next must see both its places as they will be.
   holding_.slots.end(candidate_.pid, /*has_node_failed=*/false, Clock::now());
   holding_.processes.note_ordinary(candidate_.pid, kind_);

@@ -116,6 +116,12 @@ std::uint32_t StandIn::terminating_signals() const {
   return std::ranges::count_if(taken_, terminates_by_default, &wire::Signal::number);
 }
 
+bool StandIn::is_interrupted() const {
+  return std::ranges::any_of(taken_, [](const wire::Signal& signal) {
+    return std::ranges::count(std::array{SIGHUP, SIGINT, SIGQUIT, SIGTERM}, signal.number()) > 0;
+  });
+}
+
 std::optional<int> StandIn::fatal_signal(const wire::Start& start) const {
   const auto pending = process_.pending_signals();
   if (!pending) return SIGKILL;

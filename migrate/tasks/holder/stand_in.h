@@ -36,6 +36,8 @@ class StandIn {
   Result<std::vector<wire::Signal>> take_signals();
   /// Of those that were taken: how many would terminate a process.
   std::uint32_t terminating_signals() const;
+  /// Whether one of those is among the signals by which a job is told to end.
+  bool is_interrupted() const;
   /// One that waits and would terminate it; SIGKILL if it is dead.
   std::optional<int> fatal_signal(const wire::Start& start) const;
 

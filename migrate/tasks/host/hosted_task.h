@@ -1,6 +1,8 @@
 // One task on its node, from its start to its log. It is served by a thread of its own.
 #pragma once
 
+#include <deque>
+
 #include "migrate/tasks/host/fuse_server.h"
 #include "migrate/tasks/host/task_streams.h"
 #include "migrate/tasks/host/task_waits.h"
@@ -24,7 +26,8 @@ struct TaskContact {
   std::atomic<std::uint64_t> bytes = 0;  ///< as in Outcome
   std::atomic<bool> is_abandoned = false;
   TaskWaits waits;
-  wire::Progress last_progress;         ///< belongs to the link's thread
+  std::deque<std::uint64_t> waited_at_looks{
+      0};                               ///< of the last second; belongs to the link's thread
   std::function<void()> tell_of_group;  ///< sends ToHome::leads_group
 };
 

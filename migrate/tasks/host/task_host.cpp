@@ -18,7 +18,8 @@ TaskHost::TaskHost(SecureChannel channel, ControlLine migrated, Launcher& launch
       hosting_{files_, launcher, ids, std::move(cpuid)} {}
 
 Error TaskHost::run() {
-  return link_.run(std::bind_front(&TaskHost::take, this), [this] { report(); });
+  return link_.run(
+      std::bind_front(&TaskHost::take, this), [this] { report(); }, [this] { report_waits(); });
 }
 
 Status TaskHost::take(ByteView bytes) {
@@ -165,24 +166,30 @@ void TaskHost::report() {
   state.set_cpu_ns(ended_cpu_ns_);
   state.set_rss_bytes(files_.content_bytes());
   for (auto& [number, task] : tasks_) {
-    report_waits(number, task);
     state.set_cpu_ns(state.cpu_ns() + task.cpu_ns);
     state.set_rss_bytes(state.rss_bytes() + task.memory_bytes);
   }
   migrated_.say_again(event);
 }
 
-// On a crowded node the view's own work takes a while, too, but hardly half of the time.
-void TaskHost::report_waits(std::uint64_t number, TaskContact& task) {
+// On a crowded node the view's own work takes a while, too, but hardly half of a whole second.
+void TaskHost::report_waits() {
   constexpr std::uint64_t kLeastWaitNs = std::chrono::nanoseconds(Link::kHeartbeat).count() / 2;
-  wire::ToHome message;
-  message.set_number(number);
-  wire::Progress& progress = *message.mutable_progress();
-  progress.set_cpu_ns(task.cpu_ns);
-  progress.set_waited_ns(task.waits.total_ns());
-  progress.set_bytes(task.bytes);
-  const wire::Progress before = std::exchange(task.last_progress, progress);
-  if (progress.waited_ns() > before.waited_ns() + kLeastWaitNs) link_.send(message);
+  constexpr std::size_t kLooksInSecond = Link::kHeartbeat / Link::kProgressPeriod;
+  const std::lock_guard lock(mutex_);
+  for (auto& [number, task] : tasks_) {
+    std::deque<std::uint64_t>& waited = task.waited_at_looks;
+    waited.push_back(task.waits.total_ns());
+    if (waited.size() > kLooksInSecond + 1) waited.pop_front();
+    if (waited.back() <= waited.front() + kLeastWaitNs) continue;
+    wire::ToHome message;
+    message.set_number(number);
+    wire::Progress& progress = *message.mutable_progress();
+    progress.set_cpu_ns(task.cpu_ns);
+    progress.set_waited_ns(waited.back());
+    progress.set_bytes(task.bytes);
+    link_.send(message);
+  }
 }
 
 }  // namespace drover::tasks

@@ -31,7 +31,7 @@ class TaskHost {
   Status take_answer(std::uint64_t number, wire::Answer answer);
   void prefetch_expected();
   void report();
-  void report_waits(std::uint64_t number, TaskContact& task);
+  void report_waits();
 
   Link link_;
   ControlLine migrated_;

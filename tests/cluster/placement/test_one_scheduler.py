@@ -50,12 +50,14 @@ def test_tasks_that_wait_for_the_link_come_back_and_the_report_says_so(lab: Call
     assert report["tasks"]["committed"] == 0
 
 
-def test_an_interrupted_task_does_not_go_on_sending_its_files(lab: Callable[..., Lab]) -> None:
+@pytest.mark.parametrize("option, tasks_away", [("", 2), ("--tasks=all", 3)])
+def test_an_interrupted_task_does_not_go_on_sending_its_files(lab: Callable[..., Lab], option: str,
+                                                              tasks_away: int) -> None:
     slow = with_work_directory(lab(2, cpus=0.8, rate=8, report_cpus="1,4", loadd=True))
     command = 'trap "head -c 20M /dev/urandom > $0; exit 1" TERM; while :; do :; done'
-    run(slow, 'echo a b c | timeout 1.5 mosrun xargs -P3 -n1 sh -c "$0" >/dev/null 2>&1 || true', command)
+    run(slow, f'echo a b c | timeout 1.5 mosrun {option} xargs -P3 -n1 sh -c "$0" >/dev/null 2>&1 || true', command)
     tasks = wait_until(lambda: (now := last_report(slow)["tasks"])["running"] == 0 and now, 100, "the tasks end")
-    assert (tasks["committed"], tasks["discarded"]) == (0, 2), tasks
+    assert (tasks["committed"], tasks["discarded"]) == (0, tasks_away), tasks
 
 
 @pytest.mark.gate
