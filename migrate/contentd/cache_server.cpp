@@ -22,7 +22,8 @@ enum Operation : std::uint8_t {
   kPeek = 4,
   kOpenOwn = 5,
   kFindFamily = 6,
-  kKeepFamily = 7
+  kKeepFamily = 7,
+  kCopyOwn = 8
 };
 enum Outcome : std::uint8_t { kNothing = 0, kHere = 1, kFailed = 2, kClaimed = 3, kGranted = 4 };
 
@@ -72,6 +73,10 @@ Status send_answer(LocalSocket& client, const std::string& scope,
   if (!result) log_info("cache: for {}: {}", scope, result.error().message());
   const int fd = result && *result ? (**result).get() : -1;
   return client.send(encode_answer(result), std::span(&fd, fd >= 0 ? 1 : 0), kClientPatience);
+}
+
+std::uint64_t room_on_disk(std::uint64_t size) {
+  return std::max((size + kPassBlock - 1) / kPassBlock, std::uint64_t{1}) * kPassBlock;
 }
 
 std::string claim_name(const std::string& scope, const ContentKey& key) {
@@ -134,9 +139,8 @@ struct CacheServer::Request {
   std::uint8_t operation = 0;
   Sharing sharing = Sharing::kPrivate;
   ContentKey key{};
-  OwnedFd contents;        ///< of kAdopt and kKeepFamily
-  std::uint64_t size = 0;  ///< of kFindFamily
-  std::string path;        ///< of kOpenOwn
+  OwnedFd contents;  ///< of kAdopt and kKeepFamily
+  SystemPart part;   ///< of kCopyOwn; kFindFamily has its size, and kOpenOwn its path
 
   std::string scope_for(const Client& client) const {
     return sharing == Sharing::kPublic ? kPublicScope : client.scope;
@@ -149,11 +153,13 @@ struct CacheServer::Request {
     request.operation = in.number<std::uint8_t>();
     request.sharing = in.number<Sharing>();
     request.key = in.record<ContentKey>();
-    if (request.operation == kFindFamily) request.size = in.number<std::uint64_t>();
-    if (request.operation == kOpenOwn) request.path = in.text();
+    const bool is_copy = request.operation == kCopyOwn;
+    if (is_copy || request.operation == kFindFamily) request.part.size = in.number<std::uint64_t>();
+    if (is_copy || request.operation == kOpenOwn) request.part.path = in.text();
+    if (is_copy) request.part.offset = in.number<std::uint64_t>();
     DROVER_CHECK(in.finish("request"));
     const bool adopt = request.operation == kAdopt || request.operation == kKeepFamily;
-    if (request.operation < kFind || request.operation > kKeepFamily ||
+    if (request.operation < kFind || request.operation > kCopyOwn ||
         request.sharing > Sharing::kPublic || packet.fds.size() != (adopt ? 1 : 0)) {
       return malformed("malformed request");
     }
@@ -170,14 +176,19 @@ Status CacheServer::answer_next(Client& client) {
     log_warn("cache: client of {} dropped: {}", client.scope, request.error().message());
     return request.error();
   }
-  if (request->operation >= kFindFamily) return answer_about_family(client, *request);
+  if (request->operation == kFindFamily || request->operation == kKeepFamily)
+    return answer_about_family(client, *request);
+  if (request->operation == kCopyOwn) {
+    const auto result = adopt_own(client, *request);
+    return client.adoption ? Status{} : send_answer(client.socket, client.scope, result);
+  }
   if (request->operation == kOpenOwn) {
-    OwnedFd own = offers_own_ ? open_system_file(request->path) : OwnedFd();
+    OwnedFd own = offers_own_ ? open_system_file(request->part.path) : OwnedFd();
     return send_answer(client.socket, client.scope,
                        own ? std::optional(std::move(own)) : std::nullopt);
   }
   const auto result = request->operation == kAdopt
-                          ? begin_adoption(client, *request)
+                          ? adopt_offered(client, *request)
                           : cache_.find(request->scope_for(client), request->key);
   if (client.adoption) return {};
   const bool is_here = result && *result;
@@ -206,26 +217,48 @@ Status CacheServer::answer_about_family(Client& client, Request& request) {
   } else if (is_claimed_by_other(client, name)) {
     outcome = kClaimed;
   } else if (client.claims.size() < kMostClaims &&
-             families_.has_room(request.size, memory_left_on_node())) {
+             families_.has_room(request.part.size, memory_left_on_node())) {
     client.claims.insert(name);
     outcome = kGranted;
   }
   return client.socket.send(Bytes{std::byte{outcome}}, {}, kClientPatience);
 }
 
-/// Gives the content if another guest has been faster.
-Result<std::optional<OwnedFd>> CacheServer::begin_adoption(Client& client, Request& request) {
-  const std::string scope = request.scope_for(client);
+Result<std::optional<OwnedFd>> CacheServer::adopt_offered(Client& client, Request& request) {
   DROVER_TRY(const std::uint64_t size, sealed_size(request.contents));
-  DROVER_TRY(auto present, cache_.find(scope, request.key));
+  return begin_adoption(client, {.scope = request.scope_for(client),
+                                 .key = request.key,
+                                 .contents = std::move(request.contents),
+                                 .size = size,
+                                 .available = size});
+}
+
+// A guest whose home has another system pays for the comparisons itself once it has had its share.
+Result<std::optional<OwnedFd>> CacheServer::adopt_own(Client& client, const Request& request) {
+  OwnedFd file = offers_own_ ? open_system_file(request.part.path) : OwnedFd();
+  const auto available = bytes_in_file(file, request.part);
+  if (!available) return std::optional<OwnedFd>();
+  if (client.differing_bytes > cache_.limit_bytes() / kGuestsThatFillTheCache)
+    return Error{EDQUOT, "this guest has had too many files compared"};
+  return begin_adoption(client, {.scope = request.scope_for(client),
+                                 .key = request.key,
+                                 .contents = std::move(file),
+                                 .size = request.part.size,
+                                 .is_own = true,
+                                 .offset = request.part.offset,
+                                 .available = *available});
+}
+
+/// Gives the content if another guest has been faster.
+Result<std::optional<OwnedFd>> CacheServer::begin_adoption(Client& client, Adoption adoption) {
+  DROVER_TRY(auto present, cache_.find(adoption.scope, adoption.key));
   if (present) return present;
-  if (size > cache_.limit_bytes()) return Error{EFBIG, "content is larger than the cache"};
-  DROVER_CHECK(charge(client, size));
-  DROVER_TRY(auto filling, cache_.fill(scope, request.key, size));
-  // A second copy in memory would be of no use: the guest has one.
-  if (filling->in_memory()) return Error{ENOSPC, "store content"};
-  client.adoption = std::make_unique<Adoption>(
-      Adoption{scope, request.key, std::move(request.contents), size, std::move(filling)});
+  if (adoption.size > cache_.limit_bytes()) return Error{EFBIG, "content is larger than the cache"};
+  DROVER_CHECK(charge(client, adoption.size));
+  DROVER_TRY(adoption.filling, cache_.fill(adoption.scope, adoption.key, adoption.size));
+  // A second copy in memory would be of no use: the guest has one, or makes one.
+  if (adoption.filling->in_memory()) return Error{ENOSPC, "store content"};
+  client.adoption = std::make_unique<Adoption>(std::move(adoption));
   return present;
 }
 
@@ -235,10 +268,17 @@ void CacheServer::advance_adoption() {
     return one.adoption ? one.adoption->size - one.adoption->copied : UINT64_MAX;
   });
   if (client == clients_.end() || !client->adoption) return;
-  const auto result = copy_piece(*client->adoption);
+  auto result = copy_piece(*client->adoption);
   if (result && !*result) return;
-  end_claims(*client, claim_name(client->adoption->scope, client->adoption->key), result.ok());
-  client->adoption.reset();
+  const auto adoption = std::move(client->adoption);
+  // After a file of the node has failed, the guest goes on to fetch the content.
+  if (result || !adoption->is_own)
+    end_claims(*client, claim_name(adoption->scope, adoption->key), result.ok());
+  if (adoption->is_own && !result && result.error().code == EBADMSG) {
+    client->offered_bytes -= room_on_disk(adoption->size);
+    client->differing_bytes += room_on_disk(adoption->size);
+    result = std::optional<OwnedFd>();
+  }
   if (!send_answer(client->socket, client->scope, result)) clients_.erase(client);
 }
 
@@ -247,8 +287,12 @@ Result<std::optional<OwnedFd>> CacheServer::copy_piece(Adoption& adoption) {
   DROVER_TRY(auto present, cache_.find(adoption.scope, adoption.key));
   if (present) return present;
   piece_.resize(std::min<std::uint64_t>(kCachePiece, adoption.size - adoption.copied));
-  if (pread(adoption.contents.get(), piece_.data(), piece_.size(),
-            static_cast<off_t>(adoption.copied)) != std::ssize(piece_))
+  const std::uint64_t stored = std::min<std::uint64_t>(
+      piece_.size(), adoption.available - std::min(adoption.available, adoption.copied));
+  std::ranges::fill(std::span(piece_).subspan(stored), std::byte{0});
+  errno = EIO;  // of a short read
+  if (pread(adoption.contents.get(), piece_.data(), stored,
+            static_cast<off_t>(adoption.offset + adoption.copied)) != static_cast<ssize_t>(stored))
     return errno_error("read offered content");
   DROVER_CHECK(adoption.filling->write(adoption.copied, piece_));
   if (adoption.filling->in_memory()) return Error{ENOSPC, "store content"};
@@ -272,8 +316,7 @@ bool CacheServer::is_claimed_by_other(const Client& client, const std::string& n
 /// What turns out to be false is charged as well: it has cost as much.
 Status CacheServer::charge(Client& client, std::uint64_t size) const {
   const std::uint64_t share = cache_.limit_bytes() / kGuestsThatFillTheCache;
-  const std::uint64_t on_disk =
-      std::max((size + kPassBlock - 1) / kPassBlock, std::uint64_t{1}) * kPassBlock;
+  const std::uint64_t on_disk = room_on_disk(size);
   if (on_disk > share - client.offered_bytes) {
     return Error{EDQUOT, "this guest has used up its cache quota"};
   }
@@ -296,7 +339,7 @@ class CacheClient::OfferedFilling : public Filling {
   Status write(std::uint64_t offset, ByteView data) override { return memory_.write(offset, data); }
   Result<OwnedFd> finish() override {
     DROVER_TRY(OwnedFd file, seal_memory_file(memory_.take()));
-    if (auto cached = client_.ask(kAdopt, sharing_, key_, &file, memory_.size()).file)
+    if (auto cached = client_.ask(kAdopt, sharing_, key_, &file, {{}, 0, memory_.size()}).file)
       return *std::move(cached);
     DROVER_CHECK(verify_file(file, memory_.size(), key_));
     client_.memory_.keep(key_, file);
@@ -327,7 +370,7 @@ bool CacheClient::is_claimed(Sharing sharing, const ContentKey& key) {
 }
 
 FamilyFound CacheClient::find_family(const ContentKey& family, std::uint64_t size) {
-  Answer answer = ask(kFindFamily, Sharing::kPrivate, family, nullptr, size);
+  Answer answer = ask(kFindFamily, Sharing::kPrivate, family, nullptr, {{}, 0, size});
   if (answer.file) return {*std::move(answer.file)};
   if (answer.is_claimed) return {{}, Claim::kAnothers};
   return {{}, answer.is_granted ? Claim::kOurs : Claim::kNobodys};
@@ -339,7 +382,14 @@ void CacheClient::keep_family(const ContentKey& family, const OwnedFd& memory) {
 
 OwnedFd CacheClient::open_own(const std::string& path) {
   if (path.size() >= PATH_MAX) return {};
-  return ask(kOpenOwn, Sharing::kPublic, {}, nullptr, 0, path).file.value_or(OwnedFd());
+  return ask(kOpenOwn, Sharing::kPublic, {}, nullptr, {path}).file.value_or(OwnedFd());
+}
+
+std::optional<OwnedFd> CacheClient::copy_own(Sharing sharing, const ContentKey& key,
+                                             const SystemPart& part) {
+  if (part.path.size() >= PATH_MAX) return OwnedFd();
+  Answer answer = ask(kCopyOwn, sharing, key, nullptr, part);
+  return answer.is_nothing ? std::optional(OwnedFd()) : std::move(answer.file);
 }
 
 Result<std::unique_ptr<Filling>> CacheClient::fill(Sharing sharing, const ContentKey& key,
@@ -350,8 +400,7 @@ Result<std::unique_ptr<Filling>> CacheClient::fill(Sharing sharing, const Conten
 }
 
 CacheClient::Answer CacheClient::ask(std::uint8_t operation, Sharing sharing, const ContentKey& key,
-                                     const OwnedFd* contents, std::uint64_t size,
-                                     std::string_view path) {
+                                     const OwnedFd* contents, const SystemPart& part) {
   if (!server_) return {};
   // After a lost or late answer the next one would be taken for another question's.
   const auto give_up = [&](Error error) {
@@ -363,13 +412,15 @@ CacheClient::Answer CacheClient::ask(std::uint8_t operation, Sharing sharing, co
   request.number(operation);
   request.number(sharing);
   request.record(key);
-  if (operation == kFindFamily) request.number(std::exchange(size, 0));
-  if (operation == kOpenOwn) request.text(path);
+  if (operation == kCopyOwn || operation == kFindFamily) request.number(part.size);
+  if (operation == kCopyOwn || operation == kOpenOwn) request.text(part.path);
+  if (operation == kCopyOwn) request.number(part.offset);
   const int fd = contents ? contents->get() : -1;
   if (auto sent = server_->send(request.data(), std::span(&fd, contents ? 1 : 0)); !sent) {
     return give_up(sent.error());
   }
-  for (std::uint64_t seconds = size / kSlowAdoptionBytesPerSecond; seconds > 0; --seconds) {
+  const std::uint64_t copied = operation == kFindFamily ? 0 : part.size;
+  for (std::uint64_t seconds = copied / kSlowAdoptionBytesPerSecond; seconds > 0; --seconds) {
     pollfd answered{server_->fd(), POLLIN, 0};
     if (poll(&answered, 1, std::milli::den) > 0) break;
     keep_alive();
@@ -384,7 +435,8 @@ CacheClient::Answer CacheClient::ask(std::uint8_t operation, Sharing sharing, co
     trouble_ = Error{code, "cache: " + in.text()};
     return {};
   }
-  if (outcome != kHere) return {std::nullopt, outcome == kClaimed, outcome == kGranted};
+  if (outcome != kHere)
+    return {std::nullopt, outcome == kClaimed, outcome == kGranted, outcome == kNothing};
   if ((*packet)->fds.size() != 1) return give_up(malformed("malformed reply"));
   return {std::move((*packet)->fds[0])};
 }

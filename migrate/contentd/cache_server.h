@@ -48,13 +48,17 @@ class CacheServer {
     ContentKey key{};
     OwnedFd contents;
     std::uint64_t size = 0;
-    std::unique_ptr<ContentCache::CacheFilling> filling;
+    bool is_own = false;          ///< `contents` is a file of the node, which may well differ
+    std::uint64_t offset = 0;     ///< in `contents`
+    std::uint64_t available = 0;  ///< from there on; the rest is zeros
+    std::unique_ptr<ContentCache::CacheFilling> filling{};
     std::uint64_t copied = 0;
   };
   struct Client {
     LocalSocket socket;
     std::string scope;
     std::uint64_t offered_bytes = 0;    ///< of contents that were new, as the disk counts them
+    std::uint64_t differing_bytes = 0;  ///< of the node's own files that were copied in vain
     std::set<std::string> claims = {};  ///< SCOPE/SHA256 of contents that it is about to put in
     bool dropped = false;
     std::unique_ptr<Adoption> adoption = {};  ///< for whose end it waits
@@ -63,7 +67,9 @@ class CacheServer {
   /// Failure means that the client is to be dropped.
   Status answer_next(Client& client);
   Status answer_about_family(Client& client, Request& request);
-  Result<std::optional<OwnedFd>> begin_adoption(Client& client, Request& request);
+  Result<std::optional<OwnedFd>> adopt_offered(Client& client, Request& request);
+  Result<std::optional<OwnedFd>> adopt_own(Client& client, const Request& request);
+  Result<std::optional<OwnedFd>> begin_adoption(Client& client, Adoption adoption);
   void advance_adoption();
   Result<std::optional<OwnedFd>> copy_piece(Adoption& adoption);
   void end_claims(const Client& client, const std::string& name, bool is_here);
@@ -97,6 +103,8 @@ class CacheClient : public ContentStore {
   FamilyFound find_family(const ContentKey& family, std::uint64_t size) override;
   void keep_family(const ContentKey& family, const OwnedFd& memory) override;
   OwnedFd open_own(const std::string& path) override;
+  std::optional<OwnedFd> copy_own(Sharing sharing, const ContentKey& key,
+                                  const SystemPart& part) override;
 
   /// The last thing that kept the cache from being used, or nothing.
   const std::optional<Error>& trouble() const { return trouble_; }
@@ -107,9 +115,10 @@ class CacheClient : public ContentStore {
     std::optional<OwnedFd> file;
     bool is_claimed = false;  ///< by another guest
     bool is_granted = false;  ///< the claim to a family's memory
+    bool is_nothing = false;  ///< the server has said so
   };
   Answer ask(std::uint8_t operation, Sharing sharing, const ContentKey& key,
-             const OwnedFd* contents, std::uint64_t size = 0, std::string_view path = {});
+             const OwnedFd* contents, const SystemPart& part = {});
 
   std::optional<LocalSocket> server_;  ///< nothing once it has failed
   MemoryStore memory_;

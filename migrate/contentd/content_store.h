@@ -49,6 +49,13 @@ struct FamilyFound {
   Claim claim = Claim::kNobodys;  ///< else: who is to bring it
 };
 
+/// Where home has a content. Beyond the end of the file it is zeros.
+struct SystemPart {
+  std::string path;
+  std::uint64_t offset = 0;
+  std::uint64_t size = 0;
+};
+
 class ContentStore {
  public:
   virtual ~ContentStore() = default;
@@ -69,6 +76,13 @@ class ContentStore {
   virtual void keep_family(const ContentKey& /*family*/, const OwnedFd& /*memory*/) {}
   /// The node's own file of that name, if it offers that (system_files.h). It may have any content.
   virtual OwnedFd open_own(const std::string& /*path*/) { return {}; }
+  /// Has the node's cache copy a part of that file, which spares the caller a copy and a hash.
+  /// Gives the cache's file, one that is not valid if the node has other bytes there, or nothing if
+  /// the cache cannot take it.
+  virtual std::optional<OwnedFd> copy_own(Sharing /*sharing*/, const ContentKey& /*key*/,
+                                          const SystemPart& /*part*/) {
+    return std::nullopt;
+  }
 };
 
 /// Keeps contents in sealed memory files (memfd_create(2)), for as long as this program runs.

@@ -27,17 +27,26 @@ OwnedFd open_system_file(const std::string& path) {
   return is_public ? std::move(file) : OwnedFd();
 }
 
+std::optional<std::uint64_t> bytes_in_file(const OwnedFd& file, const SystemPart& part) {
+  struct stat status {};
+  if (!file || fstat(file.get(), &status) != 0) return std::nullopt;
+  const auto file_size = static_cast<std::uint64_t>(status.st_size);
+  if (part.offset >= file_size || part.size >= file_size - part.offset + kPageSize)
+    return std::nullopt;
+  return std::min(part.size, file_size - part.offset);
+}
+
 OwnedFd take_own_copy(ContentStore& store, Sharing sharing, const ContentKey& key,
                       const SystemPart& part) {
   constexpr std::uint64_t kCopiedAtOnce = 1 << 20;
-  const OwnedFd file = is_system_path(part.path) ? store.open_own(part.path) : OwnedFd();
-  struct stat status {};
-  if (!file || fstat(file.get(), &status) != 0) return {};
-  const auto file_size = static_cast<std::uint64_t>(status.st_size);
-  if (part.offset >= file_size || part.size >= file_size - part.offset + kPageSize) return {};
+  if (!is_system_path(part.path)) return {};
+  if (auto cached = store.copy_own(sharing, key, part)) return *std::move(cached);
+  const OwnedFd file = store.open_own(part.path);
+  const auto in_file = bytes_in_file(file, part);
+  if (!in_file) return {};
   auto filling = store.fill(sharing, key, part.size);
   if (!filling) return {};
-  const std::uint64_t size = std::min(part.size, file_size - part.offset);
+  const std::uint64_t size = *in_file;
   Bytes piece;
   Sha256 hash;
   for (std::uint64_t done = 0; done < size; done += piece.size(), keep_alive()) {

@@ -17,12 +17,8 @@ inline bool is_system_path(std::string_view path) { return path.starts_with(kSys
 /// way to it stays on the mount of /usr and has no symbolic link (openat2(2)). Not valid otherwise.
 OwnedFd open_system_file(const std::string& path);
 
-/// Where home has a content. Beyond the end of the file it is zeros.
-struct SystemPart {
-  std::string path;
-  std::uint64_t offset = 0;
-  std::uint64_t size = 0;
-};
+/// How many bytes of the part the file has. Nothing unless that is all but the rest of a page.
+std::optional<std::uint64_t> bytes_in_file(const OwnedFd& file, const SystemPart& part);
 
 /// Puts the node's file into the store, if it has that content there. It is copied, since root may
 /// change it. Gives the store's file, or one that is not valid.

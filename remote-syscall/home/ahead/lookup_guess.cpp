@@ -52,12 +52,14 @@ std::vector<Lookup> LookupGuess::after(const Lookup& lookup) const {
 std::vector<std::size_t> LookupGuess::most_similar(const Lookup& lookup) const {
   std::vector<std::size_t> models;
   std::pair<std::size_t, bool> best{};
+  const std::string_view extension = extension_of(lookup.path);
   for (std::size_t i = recent_.size(); i-- > 0;) {
     const Lookup& other = recent_[i];
     if (other.kind != lookup.kind || other.flags != lookup.flags ||
-        extension_of(other.path) != extension_of(lookup.path))
+        !other.path.ends_with(extension))
       continue;
     const std::size_t common = common_directories(other.path, lookup.path);
+    if (common < best.first || extension_of(other.path) != extension) continue;
     const std::pair nearness(common, other.path.find('/', common) == std::string::npos);
     if (nearness > best) models.clear();
     best = std::max(best, nearness);

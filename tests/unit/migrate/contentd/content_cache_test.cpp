@@ -20,7 +20,9 @@
 #include <random>
 #include <thread>
 
+#include "common/foreign_address.h"
 #include "migrate/contentd/cache_server.h"
+#include "migrate/contentd/system_files.h"
 
 namespace drover::content_cache_test {
 namespace {
@@ -469,7 +471,7 @@ class CacheServerTest : public ContentCacheTest {
     keeper_ = fork();
     if (keeper_ == 0) {
       ends->first.release().reset();
-      CacheServer server(open(limit));
+      CacheServer server(open(limit), /*offers_own=*/true);
       const Status status = server.run(std::move(ends->second));
       _exit(status ? 0 : 1);
     }
@@ -671,6 +673,42 @@ TEST_F(CacheServerTest, a_guest_puts_in_its_share_and_no_more) {
   ASSERT_TRUE(put_through(other, Sharing::kPublic, second));
   EXPECT_FALSE(other.trouble());
   EXPECT_TRUE(finds(other, Sharing::kPublic, first));
+}
+
+class OwnCopyTest : public CacheServerTest {
+ protected:
+  OwnCopyTest() {
+    pages_ = read_all(open_system_file(kPath));
+    pages_.erase(pages_.begin(), pages_.begin() + kPageSize);
+    pages_.resize((pages_.size() / kPageSize + (pages_.size() % kPageSize > 0 ? 1 : 0)) *
+                  kPageSize);
+  }
+  OwnedFd take(CacheClient& client, const ContentKey& key) {
+    return take_own_copy(client, Sharing::kPublic, key, {kPath, kPageSize, pages_.size()});
+  }
+
+  static constexpr const char* kPath = "/usr/bin/perl";
+  Bytes pages_;  // as they are mapped, from the second one on
+};
+
+TEST_F(OwnCopyTest, a_file_that_differs_costs_neither_the_claim_nor_the_share) {
+  start(6 * pages_.size());
+  CacheClient first(connect(private_scope("n1", 1))), second(connect(private_scope("n1", 1)));
+  const ContentKey other = key_of(some_bytes(1));
+  ASSERT_EQ(first.claim(Sharing::kPublic, other), Claim::kOurs);
+  EXPECT_FALSE(take(first, other));
+  EXPECT_TRUE(second.is_claimed(Sharing::kPublic, other));
+  EXPECT_TRUE(read_all(take(first, key_of(pages_))) == pages_);
+  EXPECT_FALSE(first.trouble());
+  EXPECT_TRUE(finds(second, Sharing::kPublic, pages_));
+}
+
+TEST_F(OwnCopyTest, a_guest_copies_for_itself_what_the_cache_does_not_take) {
+  start(kPageSize);
+  CacheClient client(connect(private_scope("n1", 1)));
+  EXPECT_FALSE(take(client, key_of(some_bytes(1))));
+  const OwnedFd copy = take(client, key_of(pages_));
+  EXPECT_TRUE(is_memory_file(copy) && read_all(copy) == pages_);
 }
 
 TEST_F(CacheServerTest, many_small_contents_count_as_the_blocks_that_they_take) {
