@@ -60,6 +60,7 @@ void LoadView::update(TimePoint now, const std::vector<KnownNode>& nodes,
   // What a thread got is known first: it tells what the jobs wanted.
   for (const KnownNode& known : nodes) take_share(now, known);
   take_jobs(now, jobs);
+  count_siblings_alike(now, jobs);
   take_serving(jobs);
   check_promises(now, jobs);
   update(now, nodes);
@@ -122,7 +123,9 @@ std::unordered_map<std::string, LoadView::Ours> LoadView::ours_in_vectors(
   };
   for (const auto& [pid, job] : jobs_) {
     Ours& ours = all[job.where];
-    ours.most += std::max(job.demand.threads, job.measured);
+    ours.most += std::max({job.demand.threads, job.measured, job.most_threads});
+    // The first calls of a stay, and the copies for its protection, keep its deputy busy.
+    if (job.is_new_away) all[home_].most += 1;
     ours.bodies += job.is_task || job.arrived > nodes_[job.where].made ? 0 : 1;
     if (!orders_.contains(pid))
       ours.least += job.demand.threads * share_of_span(nodes_[job.where].made - job.arrived);
@@ -221,6 +224,11 @@ void LoadView::take_jobs(TimePoint now, const std::vector<JobFigures>& jobs) {
     known.is_task = job.is_task;
     if (job.is_task) nodes_[job.where].last_task = now;
     estimate(now, job, known);
+    known.is_new_away = job.where != home_ && !job.is_task && is_settling(now, job, known);
+    // Threads that work in bursts queue up, so there are more of them than their CPU time tells.
+    const double in_bursts = is_settling(now, job, known) ? job.threads : 2 * known.measured;
+    const bool has_several = job.threads > 1 && known.demand.threads > 0 && !job.is_task;
+    known.most_threads = has_several ? std::min<double>(job.threads, in_bursts) : 0;
     if (job.where == home_) known.busy = std::max(known.busy, known.demand.threads);
     known.counted = !claim.awaited;
     if (known.counted) nodes_[place_of(job)].own += known.demand.threads;
@@ -275,9 +283,7 @@ void LoadView::check_promises(TimePoint now, const std::vector<JobFigures>& jobs
   std::unordered_map<std::string, Found> found;
   for (const JobFigures& job : jobs) {
     const Known& known = jobs_.at(job.pid);
-    const bool settled =
-        job.span > 0 && now - known.arrived >= std::chrono::duration<double>(job.span + 1);
-    if (!settled || orders_.contains(job.pid) || known.busy == 0 || job.cpus < kAwake ||
+    if (job.span <= 0 || is_settling(now, job, known) || known.busy == 0 || job.cpus < kAwake ||
         job.calls > kManyCalls)
       continue;
     Found& there = found[job.where];
@@ -329,6 +335,13 @@ void LoadView::estimate(TimePoint now, const JobFigures& job, Known& known) {
   double& believed = known.demand.threads;
   if (job.is_task) believed = job.at_home ? 0 : 1;  // one that idles is discarded
   const double whole = std::max(1.0, std::round(known.measured));
+  // The parent of a pool has just been busy starting it, and now waits.
+  const bool has_rested = job.lived == std::exchange(known.lived, job.lived);
+  if (has_rested && job.working == false && job.at_home && job.settled &&
+      !orders_.contains(job.pid) && is_settling(now, job, known)) {
+    believed = 0;
+    return;
+  }
   // The CPU time of one that has just come tells little yet.
   if (job.working && job.at_home && job.settled && now - known.arrived < kNewcomer) {
     believed =
@@ -343,13 +356,48 @@ void LoadView::estimate(TimePoint now, const JobFigures& job, Known& known) {
   const bool is_awake = job.cpus >= kAwake || job.calls >= kManyCalls;
   const bool is_at_work = known.measured >= settings_.least_cpu || (job.where != home_ && is_awake);
   const double latest = is_at_work ? whole : 0;
-  // It stands still while it moves, and the share that it gets has changed with its place.
-  const bool is_settling = orders_.contains(job.pid) ||
-                           now - known.arrived < std::chrono::duration<double>(job.span + 1);
   const bool fits =
       latest > 0 && std::abs(known.measured - believed) <= ThreadCount::kStep * believed;
-  known.doubts = fits || is_settling ? 0 : known.doubts + 1;
+  known.doubts = fits || is_settling(now, job, known) ? 0 : known.doubts + 1;
   if (believed == 0 || known.doubts >= kDoubts) believed = latest;
+}
+
+/// It stands still while it moves, and the share that it gets has changed with its place.
+bool LoadView::is_settling(TimePoint now, const JobFigures& job, const Known& known) const {
+  return orders_.contains(job.pid) ||
+         now - known.arrived < std::chrono::duration<double>(job.span + 1);
+}
+
+// Runtimes start threads to compile and to collect garbage, in bursts. Counted one by one, workers
+// that have left before such a phase would look lighter than those at home, and draw them after
+// them. One with far more or fewer threads than the others does other work.
+void LoadView::count_siblings_alike(TimePoint now, const std::vector<JobFigures>& jobs) {
+  std::map<std::pair<std::string_view, std::uint64_t>, std::vector<const JobFigures*>> pools;
+  for (const JobFigures& job : jobs)
+    if (job.program != 0 && job.threads > 1 && !job.is_task && demand(job).threads > 0)
+      pools[{job.job, job.program}].push_back(&job);
+  for (auto& [name, workers] : pools) {
+    std::ranges::sort(workers, {}, &JobFigures::threads);
+    const double median = workers[workers.size() / 2]->threads;
+    std::erase_if(workers, [&](const JobFigures* job) {
+      return std::abs(job->threads - median) > median / 3;
+    });
+    double sum = 0, count = 0;
+    for (const JobFigures* job : workers) {
+      if (is_settling(now, *job, jobs_.at(job->pid))) continue;
+      sum += demand(*job).threads;
+      ++count;
+    }
+    if (count == 0) continue;
+    const double threads = std::round(sum / count);
+    for (const JobFigures* job : workers) {
+      Known& known = jobs_.at(job->pid);
+      if (known.counted) nodes_[place_of(*job)].own += threads - known.demand.threads;
+      known.demand.threads = threads;
+      if (const auto order = orders_.find(job->pid); order != orders_.end())
+        order->second.demand.threads = threads;
+    }
+  }
 }
 
 /// The CPU time that it got, over what a thread could get there meanwhile.

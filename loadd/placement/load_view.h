@@ -123,9 +123,12 @@ class LoadView {
     std::string where;
     Demand demand;
     TimePoint arrived;
-    bool counted = false;  ///< in `own`: it is not, while a place elsewhere is reserved for it
-    double busy = 0;       ///< threads that always ran when it came there, or the most at home
-    double measured = 0;   ///< the threads that its CPU time tells of, not rounded
+    bool counted = false;      ///< in `own`: it is not, while a place elsewhere is reserved for it
+    double busy = 0;           ///< threads that always ran when it came there, or the most at home
+    double measured = 0;       ///< the threads that its CPU time tells of, not rounded
+    double most_threads = 0;   ///< that a vector may have found running, if it has several
+    double lived = -1;         ///< its CPU time in the last list
+    bool is_new_away = false;  ///< what serving it takes has not been measured yet
     bool is_task = false;
     std::string job{};
     bool by_user = false;  ///< it was moved there by somebody else than us
@@ -153,6 +156,8 @@ class LoadView {
   /// The threads that each job's CPU time tells of, in the order of `jobs`.
   std::vector<double> measure(TimePoint now, const std::vector<JobFigures>& jobs) const;
   void estimate(TimePoint now, const JobFigures& job, Known& known);
+  bool is_settling(TimePoint now, const JobFigures& job, const Known& known) const;
+  void count_siblings_alike(TimePoint now, const std::vector<JobFigures>& jobs);
   double threads_of(TimePoint now, const JobFigures& job) const;
   void check_promises(TimePoint now, const std::vector<JobFigures>& jobs);
   /// The job is no longer where `known` says.

@@ -64,6 +64,41 @@ TEST_F(PoolTest, WorkersThatOftenWaitForTheirQueueAreLeftAlone) {
   EXPECT_EQ(moves, 0);
 }
 
+TEST_F(PoolTest, WorkersThatStartThreadsWhileOthersAreOnTheirWayDoNotFollowThem) {
+  pool(8, 60);
+  for (JobFigures& worker : jobs_) worker.threads = 10;
+  const std::vector<MoveOrder> orders = decide();
+  ASSERT_EQ(orders.size(), 6U);
+  for (const JobFigures& worker : jobs_) wants_[worker.pid] = 3;
+  for (int second = 0; second < 12; ++second) ASSERT_TRUE(decide().empty()) << second;
+  for (const MoveOrder& order : orders) {
+    balancer_.move_ended(now_, order.pid, {});
+    figures(order.pid).where = order.target;
+  }
+  EXPECT_EQ(settle(60), 0);
+}
+
+TEST_F(PoolTest, DeputiesThatAreBusyJustAfterTheMovesSendNoMoreAway) {
+  pool(8, 60);
+  ASSERT_EQ(settle(1), 6);
+  owner_["n1"] = 3;
+  EXPECT_EQ(settle(3), 0);
+  owner_["n1"] = 0;
+  EXPECT_EQ(settle(30), 0);
+}
+
+TEST_F(PoolTest, AParentThatHasStartedItsWorkersAndWaitsTakesNoPlace) {
+  pool(1, 0.02);
+  jobs_.front().at_home = true;
+  jobs_.front().working = true;
+  ASSERT_TRUE(decide().empty());
+  jobs_.front().working = false;
+  wants_[jobs_.front().pid] = 0.5;  // its mean lags
+  pool(8, 1);
+  EXPECT_EQ(settle(1), 6);
+  EXPECT_EQ(spread(), (std::vector{3, 2, 2, 2}));
+}
+
 TEST_F(PoolTest, WorkersOfAHomeThatGetsAFifthOfItsCpusAreNotTakenForSleepers) {
   pool(8, 60);
   measure();
