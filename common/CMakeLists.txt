@@ -10,6 +10,12 @@ target_compile_options(drover-client PRIVATE ${DROVER_WITHOUT_LIBFMT} ${DROVER_L
 target_link_libraries(drover-client PRIVATE Boost::headers)
 target_include_directories(drover-client SYSTEM PUBLIC ${Protobuf_INCLUDE_DIRS})
 
+add_custom_target(drover-build-id BYPRODUCTS build_id.cpp WORKING_DIRECTORY ${CMAKE_SOURCE_DIR}
+  COMMAND ${CMAKE_COMMAND} -DOUTPUT=${CMAKE_CURRENT_BINARY_DIR}/build_id.cpp -P common/build_id.cmake)
+add_dependencies(drover-client drover-build-id)
+target_sources(drover-client PRIVATE ${CMAKE_CURRENT_BINARY_DIR}/build_id.cpp)
+set_source_files_properties(${CMAKE_CURRENT_BINARY_DIR}/build_id.cpp PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
+
 drover_library(drover-common EXCEPT ${client} ${messages})
 # Each of these has a Record, and the code that reads it, of its own.
 set_source_files_properties(process/interrupted/interrupted_sleep.cpp process/injection/returning_call.cpp

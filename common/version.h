@@ -1,13 +1,19 @@
 // Drover's version. Its number is in the top CMakeLists.txt, and nowhere else.
 #pragma once
 
+#include <cstdint>
 #include <cstdio>
 #include <string_view>
 
 namespace drover {
 
+/// Tells two builds of one version apart. It is the beginning of the commit's name, or of a digest
+/// of the sources if they are no commit's (build_id.cmake).
+std::uint32_t build_id();
+
+// Scripts take the last word for the version.
 inline void print_version(const char* program) {
-  std::printf("%s (Drover) %s\n", program, DROVER_VERSION);
+  std::printf("%s (Drover, build %08x) %s\n", program, build_id(), DROVER_VERSION);
 }
 
 /// For a helper, which has no Options: prints the version if that is what was asked for.

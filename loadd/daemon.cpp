@@ -9,11 +9,13 @@
 #include <set>
 #include <utility>
 
+#include "common/clock.h"
 #include "common/durable_file.h"
 #include "common/local/client.h"
 #include "common/local/messages.h"
 #include "common/local/vm_status.h"
 #include "common/log.h"
+#include "common/version.h"
 #include "loadd/privileges.h"
 
 namespace drover {
@@ -298,6 +300,8 @@ void LoadDaemon::tell_cpus(const std::vector<KnownNode>& nodes) {
 NodeVector LoadDaemon::own_vector() const {
   NodeVector own;
   own.version = DROVER_VERSION;
+  own.build = build_id();
+  own.clock_ms = wall_clock_ms();
   own.load = load_;
   own.machine = sensors_->machine();
   own.machine.cpu = cpu_;
@@ -306,7 +310,7 @@ NodeVector LoadDaemon::own_vector() const {
   own.least_running = queue_.queue().least_running();
   if (!status_) {
     // Whoever cannot reach its migrated takes no guests.
-    own.stay = own.block = true;
+    own.stay = own.block = own.lacks_migrated = true;
     return own;
   }
   own.guests = status_->guests();
@@ -314,6 +318,9 @@ NodeVector LoadDaemon::own_vector() const {
   own.stay = status_->stay();
   own.block = status_->blocked();
   own.draining = status_->draining();
+  own.is_full = status_->is_full();
+  own.has_unfit_kernel = status_->no_time_namespaces() || !status_->kernel_objection().empty();
+  for (const std::string& zone : status_->guest_zones()) own.guest_zones |= zone_bits(zone);
   if (status_->guest_weight() > 0) own.guest_weight = status_->guest_weight();
   for (const local::NodeProtocol& spoken : status_->protocols())
     if (spoken.node() == settings_.node) own.speaks = {spoken.oldest(), spoken.newest()};
@@ -341,6 +348,7 @@ void LoadDaemon::heard_host(const std::string& from, std::uint64_t host) {
 void LoadDaemon::tell_of_period(const std::vector<KnownNode>& nodes) {
   const auto now = Clock::now();
   metrics_.others(nodes);
+  objections_.take_clocks(nodes, wall_clock_ms());
   tell_cpus(nodes);
   tell_addresses();
   if (!scheduler_.jobs().empty()) {

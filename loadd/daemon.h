@@ -16,6 +16,7 @@
 #include "loadd/job_exits.h"
 #include "loadd/loadd_metrics.h"
 #include "loadd/migrated_calls.h"
+#include "loadd/node_objections.h"
 #include "loadd/physical_host.h"
 #include "loadd/placement/guest_eviction.h"
 #include "loadd/placement/look_pace.h"
@@ -122,6 +123,7 @@ class LoadDaemon {
   GuestEviction eviction_;
   QueueServer queue_;
   LoaddMetrics metrics_;
+  NodeObjections objections_;
   Load load_;
   std::uint64_t beats_ = 0;                  ///< measurements
   std::optional<local::NodeStatus> status_;  // as migrated last said; nothing while it is silent

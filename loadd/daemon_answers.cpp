@@ -49,12 +49,16 @@ Result<LocalServer::Replies> LoadDaemon::list_nodes() const {
   DROVER_CHECK(joined());
   const auto known = port_->nodes();
   const std::vector<std::string> why_not = balancer_.why_not(known);
+  const auto own = std::ranges::find(
+      known, settings_.node, [](const KnownNode& node) -> const auto& { return node.vector.node; });
+  const double memory_reserve = balancer_.settings().memory_reserve;
   Replies replies(1);
   for (std::size_t i = 0; i < known.size(); ++i) {
     if (replies.back().nodes().nodes_size() >= kNodesInOneReply) replies.emplace_back();
     local::Node& out = *replies.back().mutable_nodes()->add_nodes();
     out = describe(known[i]);
-    out.set_why_not(why_not[i]);
+    const bool is_open = why_not[i].empty() && !out.self() && own != known.end();
+    out.set_why_not(is_open ? objections_.of(known[i], own->zone, memory_reserve) : why_not[i]);
   }
   replies.front().mutable_nodes()->set_load_source(std::string(sensors_->source()));
   return replies;
@@ -90,6 +94,7 @@ local::Node LoadDaemon::describe(const KnownNode& node) const {
   out.set_cpu(to_field(said.machine.cpu.encode()));
   out.set_newest_protocol(said.speaks.newest);
   out.set_version(said.version);
+  out.set_build(said.build);
   return out;
 }
 

@@ -13,6 +13,11 @@ std::uint64_t id_of_name(std::string_view name) {
   return id;
 }
 
+std::uint32_t zone_bits(std::string_view zone) {
+  const std::uint64_t id = id_of_name(zone);
+  return 1U << id % 32 | 1U << (id >> 8) % 32 | 1U << (id >> 16) % 32;
+}
+
 std::string_view virtualization_name(Virtualization kind) {
   switch (kind) {
     case Virtualization::kNone:

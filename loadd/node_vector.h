@@ -67,6 +67,10 @@ using LinkSamples = std::map<std::string, LinkSample>;
 /// Of a physical host's name or a VM's UUID; 0 if that is empty.
 std::uint64_t id_of_name(std::string_view name);
 
+/// Three bits for a zone's name, so that a set of zones fits into a word (a Bloom filter). One
+/// whose bits are not all there is certainly not in the set.
+std::uint32_t zone_bits(std::string_view zone);
+
 /// What does not change while a node is up, unless it is a VM that migrates.
 struct Machine {
   Virtualization virtualization = Virtualization::kNone;
@@ -94,6 +98,13 @@ struct NodeVector {
   ProtocolRange speaks{};
   std::uint32_t guest_weight = kDefaultGuestWeight;
   std::string version{};  ///< of its loadd, cut to 16 bytes
+  // Since version 7. Each is 0 or false if it is not known.
+  std::uint32_t build = 0;
+  std::int64_t clock_ms = 0;      ///< its wall clock
+  std::uint32_t guest_zones = 0;  ///< the zone_bits of all that it accepts
+  bool is_full = false;           ///< it has max-guests
+  bool has_unfit_kernel = false;  ///< this and the next say why it has `block`
+  bool lacks_migrated = false;
 };
 
 /// What this node knows of another, for placement and for tools.

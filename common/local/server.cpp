@@ -37,6 +37,9 @@ Result<local::Request> parse_local_request(ByteView data) {
     case Case::kLockJob:
       if (request.lock_job().pid() <= 0) return invalid_input("not a process id");
       break;
+    case Case::kRelayOrder:
+      DROVER_CHECK(check_target(request.relay_order().node()));
+      break;
     case Case::kExplainJob:
       if (request.explain_job().pid() <= 0) return invalid_input("not a process id");
       break;

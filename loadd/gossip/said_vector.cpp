@@ -17,8 +17,18 @@ constexpr double kLoadStep = 1.0 / 16;
 constexpr double kShareStep = 1.0 / 255;
 constexpr double kSwapStep = 16;
 constexpr std::uint64_t kMiB = 1 << 20;
+constexpr std::int64_t kLatestClockMs = std::int64_t{1} << 48;
 
-enum Flag : std::uint8_t { kStay = 1, kBlock = 2, kDraining = 4, kHasLeft = 8, kIsFenced = 16 };
+enum Flag : std::uint8_t {
+  kStay = 1,
+  kBlock = 2,
+  kDraining = 4,
+  kHasLeft = 8,
+  kIsFenced = 16,
+  kIsFull = 32,
+  kHasUnfitKernel = 64,
+  kLacksMigrated = 128
+};
 
 /// `value` in steps, rounded and cut to what fits; NaN is 0.
 template <class T>
@@ -36,7 +46,9 @@ T cut(std::uint64_t value) {
 std::uint8_t flags_of(const NodeVector& vector, Parting parting) {
   return static_cast<std::uint8_t>(
       (vector.stay ? kStay : 0) | (vector.block ? kBlock : 0) | (vector.draining ? kDraining : 0) |
-      (parting == Parting::kLeft ? kHasLeft : 0) | (parting == Parting::kFenced ? kIsFenced : 0));
+      (vector.is_full ? kIsFull : 0) | (vector.has_unfit_kernel ? kHasUnfitKernel : 0) |
+      (vector.lacks_migrated ? kLacksMigrated : 0) | (parting == Parting::kLeft ? kHasLeft : 0) |
+      (parting == Parting::kFenced ? kIsFenced : 0));
 }
 
 Parting parting_of(std::uint8_t flags) {
@@ -95,7 +107,10 @@ Bytes encode_vector(const NodeVector& vector, GossipId id, Parting parting) {
   w.number(static_cast<std::uint8_t>(cpu.size()));
   w.raw(cpu);
   write_word(w, vector.version.substr(0, kMaxVersionLength));
-  if (machine.vm != 0) w.number(machine.vm);
+  w.number(machine.vm);
+  w.number(vector.build);
+  w.number(vector.clock_ms);
+  w.number(vector.guest_zones);
   return w.take();
 }
 
@@ -124,6 +139,9 @@ NodeVector decode_vector(const SaidVector& said) {
   vector.stay = flags & kStay;
   vector.block = flags & kBlock;
   vector.draining = flags & kDraining;
+  vector.is_full = (flags & kIsFull) != 0;
+  vector.has_unfit_kernel = (flags & kHasUnfitKernel) != 0;
+  vector.lacks_migrated = (flags & kLacksMigrated) != 0;
   Load& load = vector.load;
   load.cpus = std::clamp(r.number<std::uint16_t>() * kCpuStep, kCpuStep, kMostCpus);
   load.speed = std::clamp(r.number<std::uint16_t>() * kSpeedStep, kSpeedStep, kMostSpeed);
@@ -156,6 +174,9 @@ NodeVector decode_vector(const SaidVector& said) {
   vector.version = read_word(r, kMaxVersionLength);
   if (vector.version.empty()) vector.version = kUnsaidVersion;
   machine.vm = r.number<std::uint64_t>();
+  vector.build = r.number<std::uint32_t>();
+  vector.clock_ms = std::clamp<std::int64_t>(r.number<std::int64_t>(), 0, kLatestClockMs);
+  vector.guest_zones = r.number<std::uint32_t>();
   return vector;
 }
 

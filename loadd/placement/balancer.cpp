@@ -47,6 +47,7 @@ Balancer::Balancer(Balancer&&) noexcept = default;
 Balancer& Balancer::operator=(Balancer&&) noexcept = default;
 
 PlacementSettings& Balancer::settings() { return state_->settings; }
+const PlacementSettings& Balancer::settings() const { return state_->settings; }
 void Balancer::spare_home(bool spare) { state_->home.spare = spare; }
 
 void Balancer::set_levels(CpuLevel own, CpuLevel usual) {

@@ -117,6 +117,7 @@ class Balancer {
   std::vector<std::string> why_not(const std::vector<KnownNode>& nodes) const;
 
   PlacementSettings& settings();
+  const PlacementSettings& settings() const;
   /// Whether this node's jobs are to go wherever possible.
   void spare_home(bool spare);
   /// That of this node's CPU, and that at which mosrun starts jobs by default.

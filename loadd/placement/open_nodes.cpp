@@ -38,6 +38,8 @@ std::string why_closed(const HomeNode& home, const NodeVector& own, const KnownN
     return fmt::format("last responded {:.0f} s ago",
                        std::chrono::duration<double>(node.age).count());
   if (node.vector.draining) return "is sending its guests away";
+  if (node.vector.lacks_migrated) return "does not accept guests: its migrated is not running";
+  if (node.vector.has_unfit_kernel) return "does not accept guests: its kernel cannot run them";
   if (node.vector.block) return "is blocked: it does not accept guests";
   const auto spoken = common_protocols(own.speaks, node.vector.speaks);
   if (!spoken) return "speaks only " + in_words(node.vector.speaks);

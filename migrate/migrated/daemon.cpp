@@ -138,6 +138,8 @@ Status Daemon::open_parts() {
   DROVER_TRY(questions_,
              Questions::create(*loop_, *bus_, settings_.speaks,
                                [this](const std::string& from, const peer::PeerMessage& message) {
+                                 if (message.has_order())
+                                   return std::optional(orders_->take(from, message.order()));
                                  return peer_requests_->dispatch(from, message);
                                }));
   places_.emplace(context_, *children_, *dialler_, *peers_, *questions_, *guest_records_);
@@ -224,10 +226,11 @@ Status Daemon::open_local_socket() {
   status_requests_.emplace(context_, debug_, permissions_, *membership_, *questions_, jobs_,
                            journal_->history(), *places_, *recalls_);
   loadd_requests_.emplace(context_, permissions_, *membership_, *job_reports_);
-  const LocalHandlers handlers{permissions_,      *descendants_,         *tasks_,
-                               *job_requests_,    *checkpoint_requests_, *job_listing_,
-                               *process_listing_, *policy_requests_,     *status_requests_,
-                               *loadd_requests_,  journal_->history()};
+  orders_.emplace(context_, permissions_, *questions_, *policy_requests_, *status_requests_);
+  const LocalHandlers handlers{
+      permissions_,          *descendants_,    *tasks_,           *job_requests_,
+      *checkpoint_requests_, *job_listing_,    *process_listing_, *policy_requests_,
+      *status_requests_,     *loadd_requests_, *orders_,          journal_->history()};
   DROVER_TRY(local_, LocalServer::open(*loop_, local_socket_path(settings_.run_dir, kMigrated),
                                        std::bind_front(dispatch_request, handlers),
                                        [this](const PeerCredentials& who) {

@@ -117,6 +117,7 @@ class Daemon {
   std::optional<PolicyRequests> policy_requests_;
   std::optional<StatusRequests> status_requests_;
   std::optional<LoaddRequests> loadd_requests_;
+  std::optional<NodeOrders> orders_;
   std::unique_ptr<LocalServer> local_;
 
   DaemonSignals signals_;

@@ -15,7 +15,7 @@ _drover_options() {
 _drover() {
   local word=${COMP_WORDS[COMP_CWORD]} before=${COMP_WORDS[COMP_CWORD - 1]} words=
   case $before in
-    -r | --run-on | -j | --only | revoke | check) words=$(_drover_nodes) ;;
+    -r | --run-on | -j | --only | revoke | check | status | drain | open | block | noblock | expel | bring) words=$(_drover_nodes) ;;
     deploy | --remove) words="$(_drover_nodes) $(compgen -A hostname)" ;;
     --why | --trace | lock | unlock | explain | checkpoint) words=$(_drover_jobs) ;;
     -u | --user) words=$(compgen -u) ;;
@@ -24,7 +24,7 @@ _drover() {
     --tasks) words='off auto all' ;;
     --sort) words='name load memory guests speed' ;;
     mosctl) words='status check stay nostay spare nospare block noblock expel bring lock unlock explain speed tune unfence
-      checkpoint debug nodebug nodes init deploy invite join revoke key add' ;;
+      demo drain open checkpoint debug nodebug nodes init deploy invite join revoke key add' ;;
     mosmigrate | mosps | --pid) words=$(_drover_jobs) ;;
     *) [ "$1" = mosmigrate ] && [ "$COMP_CWORD" = 2 ] && words="home balance $(_drover_nodes)" ;;
   esac

@@ -24,6 +24,9 @@ Status print_nodes(const Options& options);
 // What is wrong with this node, and between it and the others (check.cpp).
 Status check(const Options& options);
 
+// Shows that work spreads (demo.cpp).
+Status demo(const Options& options);
+
 // Signing a node in from afar (invite.cpp, join.cpp).
 Status invite(const Options& options);
 Status join(const Options& options);
@@ -31,7 +34,7 @@ Status join(const Options& options);
 // Installing, upgrading and removing nodes through ssh (deploy/).
 Status deploy(const Options& options);
 
-// What this node does (status.cpp, policy.cpp).
+// What this node, or those that are named, do (status.cpp, policy.cpp).
 Status print_status(const Options& options);
 Status stay(const Options& options);
 Status nostay(const Options& options);
@@ -41,6 +44,8 @@ Status block(const Options& options);
 Status noblock(const Options& options);
 Status expel(const Options& options);
 Status bring(const Options& options);
+Status drain(const Options& options);
+Status reopen(const Options& options);
 Status lock(const Options& options);
 Status unlock(const Options& options);
 Status debug(const Options& options);

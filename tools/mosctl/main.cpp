@@ -10,7 +10,10 @@ namespace {
 
 constexpr char kUsage[] =
     "[options] COMMAND\n"
-    "       mosctl status [--json]        show this node and its view of the others\n"
+    "       mosctl status [--json] [NODE] show a node, and this one's view of all\n"
+    "       mosctl demo                   show in seconds that work spreads\n"
+    "       mosctl drain | open [NODE...] expel and bring | undo. Like these,\n"
+    "                                     the next five lines can name other nodes\n"
     "       mosctl stay | nostay          do not send this node's jobs away | undo\n"
     "       mosctl spare | nospare        send jobs away whenever possible | undo\n"
     "       mosctl block | noblock        do not accept guests | undo\n"
@@ -61,16 +64,19 @@ struct Command {
 };
 
 constexpr Command kCommands[] = {
-    {"status", 0, 0, print_status},
+    {"status", 0, 1, print_status},
+    {"demo", 0, 0, demo},
+    {"drain", 0, SIZE_MAX, drain},
+    {"open", 0, SIZE_MAX, reopen},
     {"check", 0, SIZE_MAX, check},
-    {"stay", 0, 0, stay},
-    {"nostay", 0, 0, nostay},
-    {"spare", 0, 0, spare},
-    {"nospare", 0, 0, nospare},
-    {"block", 0, 0, block},
-    {"noblock", 0, 0, noblock},
-    {"expel", 0, 0, expel},
-    {"bring", 0, 0, bring},
+    {"stay", 0, SIZE_MAX, stay},
+    {"nostay", 0, SIZE_MAX, nostay},
+    {"spare", 0, SIZE_MAX, spare},
+    {"nospare", 0, SIZE_MAX, nospare},
+    {"block", 0, SIZE_MAX, block},
+    {"noblock", 0, SIZE_MAX, noblock},
+    {"expel", 0, SIZE_MAX, expel},
+    {"bring", 0, SIZE_MAX, bring},
     {"lock", 1, 1, lock},
     {"unlock", 1, 1, unlock},
     {"explain", 1, 1, explain},
@@ -85,13 +91,14 @@ constexpr Command kCommands[] = {
     {"revoke", 1, 1, revoke},
     {"key", 0, 0, print_key},
     {"add", 1, 1, add},
-    {"debug", 0, 0, debug},
-    {"nodebug", 0, 0, nodebug},
+    {"debug", 0, SIZE_MAX, debug},
+    {"nodebug", 0, SIZE_MAX, nodebug},
     {"checkpoint", 1, 1, checkpoint},
 };
 
 const char* wanted(const Command& command) {
   if (command.most == 0) return "takes no operand";
+  if (command.least == 0) return "takes at most one operand";
   if (command.most == SIZE_MAX) return "takes one or more operands";
   return command.least == command.most ? "takes one operand" : "takes one or two operands";
 }

@@ -48,6 +48,12 @@ std::optional<std::string> version_of(const Member& member, const Healths& healt
   return printable(health->second.version());
 }
 
+std::optional<std::string> build_of(const Member& member, const Healths& healths) {
+  const auto health = healths.find(member.name);
+  if (health == healths.end() || member.revoked || health->second.build() == 0) return std::nullopt;
+  return fmt::format("{:08x}", health->second.build());
+}
+
 /// "12 s ago".
 std::string written_age(const local::Node& node) {
   const std::uint64_t seconds = node.age_ms() / 1000;
@@ -64,6 +70,7 @@ void show_json(const Membership& list, const Protocols& protocols, const Healths
     const auto health = healths.find(member.name);
     const bool heard = health != healths.end() && !member.revoked && is_heard(health->second);
     const auto version = version_of(member, healths);
+    const auto build = build_of(member, healths);
     Json addresses = Json::array();
     for (const NodeAddress& address : member.addresses)
       addresses.push_back({{"host", address.host},
@@ -80,7 +87,8 @@ void show_json(const Membership& list, const Protocols& protocols, const Healths
                                       ? Json(nullptr)
                                       : Json{spoken->second.oldest, spoken->second.newest}},
                      {"fingerprint", fingerprint(member.keys)},
-                     {"version", version ? Json(*version) : Json(nullptr)}});
+                     {"version", version ? Json(*version) : Json(nullptr)},
+                     {"build", build ? Json(*build) : Json(nullptr)}});
   }
   print_json({{"cluster", list.cluster()}, {"serial", list.serial()}, {"nodes", std::move(nodes)}});
 }
@@ -104,8 +112,8 @@ std::string written(const std::string& node, const Protocols& protocols) {
 }
 
 void show_table(const Membership& list, const Protocols& protocols, const Healths& healths) {
-  std::vector<Row> rows = {
-      {"NAME", "ZONE", "ADDRESS", "STATE", "HEARD", "LOAD", "PROTOCOL", "FINGERPRINT", "VERSION"}};
+  std::vector<Row> rows = {{"NAME", "ZONE", "ADDRESS", "STATE", "HEARD", "LOAD", "PROTOCOL",
+                            "FINGERPRINT", "VERSION", "BUILD"}};
   for (const Member& member : list.members()) {
     const auto health = healths.find(member.name);
     const bool known = health != healths.end() && !member.revoked;
@@ -117,7 +125,8 @@ void show_table(const Membership& list, const Protocols& protocols, const Health
                             : "-",
                     present ? fmt::format("{:.2f}", sane(health->second.load())) : "-",
                     written(member.name, protocols), fingerprint(member.keys),
-                    version_of(member, healths).value_or("?")});
+                    version_of(member, healths).value_or("?"),
+                    build_of(member, healths).value_or("?")});
   }
   print_table(rows, 4, FirstColumn::kName);
 }

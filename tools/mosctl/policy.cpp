@@ -1,42 +1,30 @@
-// mosctl stay, nostay, spare, nospare, block, noblock, expel, bring, lock, unlock, unfence: what
-// may come and go. mosctl debug, nodebug: what is logged of it.
+// mosctl stay, nostay, spare, nospare, block, noblock, expel, bring, drain, open, lock, unlock,
+// unfence: what may come and go. mosctl debug, nodebug: what is logged of it.
+#include <fmt/format.h>
 #include <unistd.h>
 
+#include <future>
+#include <thread>
+
+#include "common/local/vm_status.h"
 #include "common/text.h"
 #include "tools/mosctl/commands.h"
+#include "tools/mosctl/orders.h"
 #include "tools/mosctl/vm_drain.h"
 
 namespace drover::mosctl {
 namespace {
 
-Status order(const Options& options, const local::Request& request,
+Status order(const OrderedNode& node, const local::Request& request,
              std::chrono::milliseconds patience = LocalClient::kPatience) {
-  DROVER_CHECK(ask(options, kMigrated, request, patience));
+  DROVER_CHECK(node.ask(request, patience));
   return {};
 }
 
-Status set_stay(const Options& options, bool stay) {
+Status set_policy(const Options& options, void (local::SetPolicy::*set)(bool), bool value) {
   local::Request request;
-  request.mutable_set_policy()->set_stay(stay);
-  return order(options, request);
-}
-
-Status set_block(const Options& options, bool block) {
-  local::Request request;
-  request.mutable_set_policy()->set_block(block);
-  return order(options, request);
-}
-
-Status set_spare(const Options& options, bool spare) {
-  local::Request request;
-  request.mutable_set_policy()->set_spare(spare);
-  return order(options, request);
-}
-
-Status set_debug(const Options& options, bool debug) {
-  local::Request request;
-  request.mutable_set_policy()->set_debug(debug);
-  return order(options, request);
+  (request.mutable_set_policy()->*set)(value);
+  return for_named_nodes(options, [&](const OrderedNode& node) { return order(node, request); });
 }
 
 Status set_locked(const Options& options, bool locked) {
@@ -44,36 +32,85 @@ Status set_locked(const Options& options, bool locked) {
   local::Request request;
   request.mutable_lock_job()->set_pid(pid);
   request.mutable_lock_job()->set_locked(locked);
-  if (const Status done = order(options, request); !done)
+  if (const auto done = ask(options, kMigrated, request); !done)
     return done.error().within(std::to_string(pid));
   return {};
 }
 
-}  // namespace
-
-Status stay(const Options& options) { return set_stay(options, true); }
-Status nostay(const Options& options) { return set_stay(options, false); }
-Status spare(const Options& options) { return set_spare(options, true); }
-Status nospare(const Options& options) { return set_spare(options, false); }
-Status block(const Options& options) { return set_block(options, true); }
-Status noblock(const Options& options) { return set_block(options, false); }
-Status debug(const Options& options) { return set_debug(options, true); }
-Status nodebug(const Options& options) { return set_debug(options, false); }
+/// As await_vm_drain, for another node.
+Status await_vms_of(const OrderedNode& node) {
+  using Clock = std::chrono::steady_clock;
+  constexpr auto kLongestPause = 6 * kVmPeriod;
+  local::Request request;
+  request.mutable_status();
+  std::uint32_t before = 0;
+  for (auto moved_at = Clock::now();; std::this_thread::sleep_for(std::chrono::seconds(1))) {
+    DROVER_TRY(const local::Reply reply, node.ask(request));
+    const std::uint32_t vms = reply.status().vms();
+    if (vms == 0) return {};
+    if (std::exchange(before, vms) != vms || reply.status().is_vm_moving()) moved_at = Clock::now();
+    if (Clock::now() - moved_at > kLongestPause)
+      return refusal(fmt::format("{}: {} of its VMs stay: see mosmon --vms", node.name(), vms));
+  }
+}
 
 // These two are answered when everybody has moved, however long that takes.
-Status expel(const Options& options) {
+Status expel_from(const Options& options, const OrderedNode& node) {
   local::Request request;
   request.mutable_expel();
-  const Status guests = order(options, request, kForever);
-  if (!guests && ::geteuid() != 0) return guests.error();
-  const Status vms = await_vm_drain(options);
+  const Status guests = order(node, request, kForever);
+  if (!guests && (::geteuid() != 0 || !node.is_local())) return guests.error();
+  const Status vms = node.is_local() ? await_vm_drain(options) : await_vms_of(node);
   return guests ? vms : guests;
 }
 
-Status bring(const Options& options) {
+Status bring_to(const OrderedNode& node) {
   local::Request request;
   request.mutable_bring();
-  return order(options, request, kForever);
+  return order(node, request, kForever);
+}
+
+}  // namespace
+
+using local::SetPolicy;
+Status stay(const Options& options) { return set_policy(options, &SetPolicy::set_stay, true); }
+Status nostay(const Options& options) { return set_policy(options, &SetPolicy::set_stay, false); }
+Status spare(const Options& options) { return set_policy(options, &SetPolicy::set_spare, true); }
+Status nospare(const Options& options) { return set_policy(options, &SetPolicy::set_spare, false); }
+Status block(const Options& options) { return set_policy(options, &SetPolicy::set_block, true); }
+Status noblock(const Options& options) { return set_policy(options, &SetPolicy::set_block, false); }
+Status debug(const Options& options) { return set_policy(options, &SetPolicy::set_debug, true); }
+Status nodebug(const Options& options) { return set_policy(options, &SetPolicy::set_debug, false); }
+
+Status expel(const Options& options) {
+  return for_named_nodes(options, std::bind_front(expel_from, std::cref(options)));
+}
+
+Status bring(const Options& options) { return for_named_nodes(options, bring_to); }
+
+// Both at once, since the guests may have to make room for the node's own jobs.
+Status drain(const Options& options) {
+  return for_named_nodes(options, [&](const OrderedNode& node) {
+    auto bringing = std::async(std::launch::async, bring_to, std::cref(node));
+    const Status expelled = expel_from(options, node);
+    const Status brought = bringing.get();
+    if (expelled || brought || expelled.error().message() == brought.error().message())
+      return expelled ? brought : expelled;
+    return Status(refusal(expelled.error().message() + "; " + brought.error().message()));
+  });
+}
+
+// A node that is spared refuses noblock unless it is draining, and has nothing to undo then.
+Status reopen(const Options& options) {
+  return for_named_nodes(options, [](const OrderedNode& node) -> Status {
+    local::Request request;
+    request.mutable_status();
+    DROVER_TRY(const local::Reply reply, node.ask(request));
+    request.mutable_set_policy()->set_stay(false);
+    if (!reply.status().spare() || reply.status().draining())
+      request.mutable_set_policy()->set_block(false);
+    return order(node, request);
+  });
 }
 
 // migrated begins the new term, in which loadd then joins.

@@ -3,8 +3,8 @@
 
 #include <cstdio>
 
-#include "common/kernel_features.h"
 #include "tools/mosctl/commands.h"
+#include "tools/mosctl/orders.h"
 #include "tools/node_json.h"
 #include "tools/table.h"
 
@@ -15,12 +15,13 @@ namespace {
 struct Picture {
   Result<local::NodeStatus> own;
   Result<std::vector<local::Reply>> known;
+  std::string other{};  ///< the node that `own` is of, unless it is this one
 
   const local::Node* self() const {
     if (known)
       for (const local::Reply& reply : *known)
         for (const local::Node& node : reply.nodes().nodes())
-          if (node.self()) return &node;
+          if (other.empty() ? node.self() : node.node() == other) return &node;
     return nullptr;
   }
 };
@@ -34,6 +35,7 @@ Json to_json(const local::NodeStatus& own) {
                {"jobs", own.jobs()},       {"jobs_away", own.jobs_away()},
                {"guests", own.guests()},   {"guest_cpu_s", own.guest_cpu_ns() / 1e9},
                {"warnings", warnings}};
+  if (own.build() != 0) json["build"] = fmt::format("{:08x}", own.build());
   if (own.debug()) json["debug"] = true;
   return json;
 }
@@ -44,7 +46,7 @@ void show_json(const Picture& picture) {
     Json nodes = Json::array();
     for (const local::Reply& reply : *picture.known)
       for (const local::Node& node : reply.nodes().nodes()) nodes.push_back(drover::to_json(node));
-    all["load_source"] = picture.known->front().nodes().load_source();
+    if (picture.other.empty()) all["load_source"] = picture.known->front().nodes().load_source();
     all["nodes"] = std::move(nodes);
   }
   print_json(all);
@@ -57,16 +59,18 @@ std::string policy_words(const local::NodeStatus& own) {
   if (own.draining()) return words + "guests are being sent away (expel)";
   if (own.no_time_namespaces())
     return words + "not accepting guests: this kernel has no time namespaces";
-  if (const auto objection = kernel_objection())
-    return words + "not accepting guests: this kernel " + *objection;
+  if (!own.kernel_objection().empty())
+    return words + "not accepting guests: this kernel " + printable(own.kernel_objection());
   if (own.spare()) return words + "not accepting guests";
   return words + (own.blocked() ? "not accepting guests (block)" : "accepting guests");
 }
 
 void show_own(const local::NodeStatus& own) {
-  std::printf("node    %s, zone %s, Drover %s\n", own.node().c_str(),
-              own.zone().empty() ? "unknown: not on the membership list" : own.zone().c_str(),
-              own.version().c_str());
+  const std::string build = own.build() != 0 ? fmt::format(", build {:08x}", own.build()) : "";
+  std::printf(
+      "node    %s, zone %s, Drover %s%s\n", printable(own.node()).c_str(),
+      own.zone().empty() ? "unknown: not on the membership list" : printable(own.zone()).c_str(),
+      printable(own.version()).c_str(), build.c_str());
   if (!own.trouble().empty()) std::printf("alone   %s\n", printable(own.trouble()).c_str());
   for (const std::string& warning : own.warnings())
     std::printf("warning %s\n", printable(warning).c_str());
@@ -77,8 +81,8 @@ void show_own(const local::NodeStatus& own) {
 }
 
 void show_load(const local::Node& self, const std::string& source) {
-  std::printf("load    %.2f on %g CPUs of speed %.2f, measured by %s\n", self.load(), self.cpus(),
-              self.speed(), source.c_str());
+  std::printf("load    %.2f on %g CPUs of speed %.2f%s\n", self.load(), self.cpus(), self.speed(),
+              self.self() ? (", measured by " + source).c_str() : "");
 }
 
 /// What a node has said that keeps jobs from coming or going.
@@ -122,7 +126,12 @@ void show_known(const std::vector<local::Reply>& known) {
 }  // namespace
 
 Status print_status(const Options& options) {
-  const Picture picture{ask_status(options), ask_nodes(options)};
+  DROVER_TRY(const std::vector<OrderedNode> named, OrderedNode::of_operands(options));
+  local::Request request;
+  request.mutable_status();
+  const auto reply = named.front().ask(request);
+  const Picture picture{reply ? Result<local::NodeStatus>(reply->status()) : reply.error(),
+                        ask_nodes(options), named.front().is_local() ? "" : named.front().name()};
   if (!picture.own && !picture.known) return picture.own.error();
   if (options.yes("json")) {
     show_json(picture);

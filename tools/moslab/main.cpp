@@ -7,6 +7,7 @@
 #include <string>
 #include <vector>
 
+#include "common/version.h"
 #include "tools/moslab/cli.h"
 #include "tools/moslab/commands.h"
 #include "tools/moslab/exec.h"
@@ -53,7 +54,7 @@ int main(const std::vector<std::string>& args) {
   auto command = parse_command_line(args);
   if (!command) return fail(command.error(), 2);
   if (command->verb == "help") return std::fputs(usage().c_str(), stdout) < 0;
-  if (command->verb == "version") return std::puts("moslab " DROVER_VERSION) < 0;
+  if (command->verb == "version") return print_version("moslab"), 0;
   if (geteuid() != 0) return fail(denied(command->verb + ": must be run as root"), 1);
 
   std::signal(SIGCHLD, SIG_DFL);  // a caller may have it ignored, and then there is no status

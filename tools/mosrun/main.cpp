@@ -193,6 +193,12 @@ int run_with_checkpoints(JobRequest request, const std::vector<std::string>& com
   return end_like(end.wait_status);
 }
 
+/// The first thing that a new user tries.
+bool asks_for_host_name(const std::vector<std::string>& command) {
+  const std::string program = command.empty() ? "" : command[0].substr(command[0].rfind('/') + 1);
+  return program == "hostname" || program == "uname";
+}
+
 int run(int argc, char** argv) {
   Options options = declare_options();
   options.parse_or_exit(argc, argv);
@@ -210,6 +216,9 @@ int run(int argc, char** argv) {
         stderr);
     request->never_automatic = options.given("script");
   }
+  if (!request->node.empty() && asks_for_host_name(options.operands()) &&
+      ::isatty(STDERR_FILENO) != 0)
+    say("a job sees its home's name on any node; mosctl demo shows that work spreads");
   const auto start = [&] {
     if (options.given("script")) return run_command_file(*request, *batch, own_program());
     if (request->checkpoint_dir.empty()) return become_job(*request, options.operands());

@@ -27,6 +27,7 @@ constexpr Rule kRules[] = {
   {Verb::kLockJob,           true,  true,  false, false, false, "lock this job"},
   {Verb::kCheckpointJob,     true,  true,  false, false, false, "checkpoint this job"},
   {Verb::kSetPolicy,         false, true,  false, false, false, "change this node's policy"},
+  {Verb::kRelayOrder,        false, true,  false, false, false, "give orders to other nodes"},
   {Verb::kCertifyLoadd,      false, false, true,  false, false, "act for this node"},
   {Verb::kOfferMembership,   false, false, true,  false, false, "offer a membership list"},
   {Verb::kTellCpus,          false, false, true,  false, false, "report the CPUs of other nodes"},
@@ -38,6 +39,7 @@ constexpr Rule kRules[] = {
   {Verb::kBodyState,         false, false, false, true,  false, "report on a remote process"},
   {Verb::kSendBack,          false, false, false, true,  false, "send a remote process back"},
   {Verb::kLend,              false, false, false, true,  false, "have file contents lent"},
+  {Verb::kBringOrder,        false, false, false, true,  false, "bring an order"},
   {Verb::kOpenChannel,       false, false, false, true,  false, "open a data channel"},
 };
 // clang-format on

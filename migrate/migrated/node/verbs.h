@@ -24,6 +24,7 @@ enum class Verb {
   kLockJob,            ///< say whether a job may be moved automatically
   kCheckpointJob,      ///< take a checkpoint of a job
   kSetPolicy,          ///< stay, block, expel, bring
+  kRelayOrder,         ///< pass the administrator's order on to another node
   kCertifyLoadd,       ///< be this node's voice in the gossip
   kOfferMembership,    ///< hand in a newer membership list
   kTellCpus,           ///< say what CPUs the other nodes have
@@ -35,6 +36,7 @@ enum class Verb {
   kBodyState,          ///< say how a body fares: its home listens only to the node it was sent to
   kSendBack,           ///< have a home take its body back, or say why it stays
   kLend,               ///< let another node read the contents of the calling node's jobs
+  kBringOrder,         ///< bring an order, which counts only with the administrator's signature
   kOpenChannel,        ///< present a ticket on the data port
 };
 inline constexpr Verb kAllVerbs[] = {
@@ -43,7 +45,7 @@ inline constexpr Verb kAllVerbs[] = {
     Verb::kCertifyLoadd, Verb::kOfferMembership,   Verb::kRelieveNode, Verb::kSeeMoves,
     Verb::kPrepareBody,  Verb::kReleaseBody,       Verb::kBodyState,   Verb::kSendBack,
     Verb::kOpenChannel,  Verb::kAwaitStart,        Verb::kTellCpus,    Verb::kCheckpointJob,
-    Verb::kLend,
+    Verb::kLend,         Verb::kRelayOrder,        Verb::kBringOrder,
 };
 
 enum class Caller {

@@ -1,5 +1,6 @@
 #include "migrate/migrated/peers/questions.h"
 
+#include "common/cluster/node_order.h"
 #include "common/cpu/cpuid_table.h"
 #include "common/foreign_words.h"
 #include "common/local/messages.h"
@@ -13,6 +14,7 @@ namespace {
 
 constexpr std::size_t kMostCpuWords = 256;
 constexpr std::size_t kMostWordsOfAnswer = 4096;
+constexpr std::size_t kMostReplyBytes = 32 << 10;
 
 Status check_job(const std::string& job) {
   if (!valid_job_id(job)) return malformed("malformed job id");
@@ -39,7 +41,7 @@ Status check_prepared(const peer::Prepared& prepared) {
 }
 
 bool is_answer(const peer::PeerMessage& message) {
-  return message.has_prepared() || message.has_refused();
+  return message.has_prepared() || message.has_order_state() || message.has_refused();
 }
 
 Error refused_by(const std::string& node, const peer::Refused& refused) {
@@ -91,6 +93,17 @@ Result<peer::PeerMessage> parse_peer_message(ByteView data, ProtocolRange speaks
       if (message.lend().ticket().size() != kTicketBytes ||
           message.lend().key().size() != sizeof(ChannelKey))
         good = malformed("malformed ticket or key");
+      break;
+    case Case::kOrder:
+      if (message.order().request().size() > kMostOrderBytes ||
+          (!message.order().request().empty() &&
+           message.order().signature().size() != sizeof(Ed25519Signature)))
+        good = malformed("malformed order");
+      break;
+    case Case::kOrderState:
+      if (message.order_state().challenge().size() != kTicketBytes ||
+          message.order_state().reply().size() > kMostReplyBytes)
+        good = malformed("malformed reply to an order");
       break;
     case Case::MESSAGE_NOT_SET:
       good = malformed("unknown message type");

@@ -40,6 +40,8 @@ void dispatch_request(const LocalHandlers& handlers, const PeerCredentials& who,
       return handlers.policy.expel(who, std::move(answer));
     case local::Request::kBring:
       return handlers.policy.bring(who, std::move(answer));
+    case local::Request::kRelayOrder:
+      return handlers.orders.relay(who, request.relay_order(), std::move(answer));
     case local::Request::kLockJob:
       return answer(handlers.jobs.lock_job(who, request.lock_job()));
     case local::Request::kCertifyLoadd:

@@ -9,6 +9,7 @@
 #include "migrate/migrated/requests/job_listing.h"
 #include "migrate/migrated/requests/job_requests.h"
 #include "migrate/migrated/requests/loadd_requests.h"
+#include "migrate/migrated/requests/node_orders.h"
 #include "migrate/migrated/requests/permissions.h"
 #include "migrate/migrated/requests/policy_requests.h"
 #include "migrate/migrated/requests/process_listing.h"
@@ -27,6 +28,7 @@ struct LocalHandlers {
   PolicyRequests& policy;
   StatusRequests& status;
   LoaddRequests& loadd;
+  NodeOrders& orders;
   MoveHistory& history;  ///< is told whose moves the caller may see
 };
 

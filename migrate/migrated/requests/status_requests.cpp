@@ -8,6 +8,7 @@
 
 #include "common/kernel_features.h"
 #include "common/local/messages.h"
+#include "common/version.h"
 #include "migrate/migrated/guests/admission.h"
 #include "migrate/migrated/node/node_policy.h"
 #include "migrate/migrated/programs/spawn_cgroup.h"
@@ -47,6 +48,10 @@ Result<LocalServer::Replies> StatusRequests::status(const PeerCredentials& who) 
   status.add_daemons(getpid());
   if (const auto keeper = places_.keeper_pid()) status.add_daemons(*keeper);
   status.set_version(DROVER_VERSION);
+  status.set_build(build_id());
+  for (const std::string& zone : context_.settings.guest_zones) status.add_guest_zones(zone);
+  status.set_is_full(places_.table().all().size() >= context_.settings.max_guests);
+  status.set_kernel_objection(kernel_objection().value_or(""));
   if (!context_.estranged.empty())
     status.set_trouble("this node " + context_.estranged + ": " + membership_.remedy_for_keys());
   if (!context_.policy.saved()) status.add_warnings(unsaved_warning(context_.policy));

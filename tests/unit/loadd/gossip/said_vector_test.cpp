@@ -26,6 +26,10 @@ NodeVector full_vector() {
   v.machine.cpu = cpu("zen4");
   v.machine.vm = 77;
   v.guest_weight = 50;
+  v.build = 0x1a2b3c4d;
+  v.clock_ms = 1'800'000'000'123;
+  v.guest_zones = 5;
+  v.is_full = true;
   v.guests = 3;
   v.jobs_away = 4;
   v.waiting = 2;
@@ -74,6 +78,9 @@ TEST(SaidVectorTest, SaysWhatTheNodeSaidInUnder250Bytes) {
   EXPECT_EQ(back.machine.cpu, v.machine.cpu);
   EXPECT_EQ(back.machine.vm, 77U);
   EXPECT_EQ(back.guest_weight, 50U);
+  EXPECT_EQ(std::tuple(back.build, back.clock_ms, back.guest_zones),
+            std::tuple(v.build, v.clock_ms, 5U));
+  EXPECT_TRUE(back.is_full && !back.has_unfit_kernel && !back.lacks_migrated);
   EXPECT_EQ(back.version, "10.20.30?and-muc");
 }
 
@@ -109,7 +116,7 @@ TEST(SaidVectorTest, AbsurdNumbersAreCut) {
 
 TEST(SaidVectorTest, WhatALaterVersionAddsIsPassedOver) {
   Bytes body = encode_vector(full_vector(), 7, Parting::kNone);
-  body.resize(body.size() + 20, std::byte{0xff});
+  body.resize(body.size() + 4, std::byte{0xff});
   const auto said = parse_vector(body, {});
   ASSERT_TRUE(said);
   EXPECT_EQ(decode_vector(**said).machine.kernel, full_vector().machine.kernel.substr(0, 32));

@@ -32,6 +32,8 @@ const std::map<Verb, std::set<Caller>> kPromised = {
     {Verb::kBodyState, {Caller::kRemoteNode}},
     {Verb::kSendBack, {Caller::kRemoteNode}},
     {Verb::kLend, {Caller::kRemoteNode}},
+    {Verb::kRelayOrder, {Caller::kLocalRoot}},
+    {Verb::kBringOrder, {Caller::kRemoteNode}},
     {Verb::kOpenChannel, {Caller::kRemoteNode}},
 };
 

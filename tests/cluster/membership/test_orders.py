@@ -1,0 +1,125 @@
+"""The administrator runs other nodes from the first one, and nobody else can."""
+
+import json
+import subprocess
+from collections.abc import Callable, Iterator
+from typing import Any
+
+import pytest
+
+from lab import Lab, wait_until
+from local_requests import CLIENT
+from numbered_job import NumberedJob
+
+USER = 1000
+# Stands between mosctl and migrated, and keeps the last request in /tmp/order.
+TAP = """
+import os, socket
+os.makedirs("/tmp/tap")
+os.symlink("/run/drover/loadd.sock", "/tmp/tap/loadd.sock")
+listener = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+listener.bind("/tmp/tap/migrated.sock")
+listener.listen()
+print(flush=True)
+for _ in "challenge", "order":
+    with listener.accept()[0] as client, socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as daemon:
+        request = client.recv(4096)
+        with open("/tmp/order", "wb") as kept:
+            kept.write(request)
+        daemon.connect("/run/drover/migrated.sock")
+        daemon.send(request)
+        client.send(daemon.recv(65536))
+"""
+
+
+@pytest.fixture(scope="module")
+def shared(module_lab: Callable[..., Lab]) -> Lab:
+    return module_lab(3, trees=False, loadd=True)
+
+
+@pytest.fixture
+def three(shared: Lab, request: pytest.FixtureRequest) -> Iterator[Lab]:
+    request.node.labs = [shared]
+    yield shared
+    shared.exec("n1", ["mosctl", "open", *shared.nodes])
+
+
+def status(lab: Lab, node: str) -> Any:
+    """As the node itself tells it."""
+    return json.loads(lab.out(node, ["mosctl", "--json", "status"], check=False))
+
+
+def refusal(lab: Lab, node: str, *words: str, user: int | None = None) -> str:
+    done = lab.exec(node, ["mosctl", *words], check=False, user=user)
+    assert done.returncode == 1 and done.stderr.count("\n") == 1, done
+    return str(done.stderr)
+
+
+@pytest.mark.gate
+def test_a_drain_empties_another_node_and_open_undoes_it(three: Lab) -> None:
+    guest, own = (NumberedJob(three, node=home, user=USER, options=["-l"]) for home in ("n1", "n2"))
+    guest.migrate("n2")
+    own.migrate("n3")
+    three.exec("n1", ["mosctl", "drain", "n2"])
+    there = status(three, "n2")
+    assert (there["guests"], there["jobs_away"], there["draining"], there["stay"]) == (0, 0, True, True)
+    shown = json.loads(three.out("n1", ["mosctl", "--json", "status", "n2"]))
+    assert (shown["node"], shown["jobs"], shown["draining"]) == ("n2", 1, True)
+    assert "guests are being sent away" in three.out("n1", ["mosctl", "status", "n2"])
+    assert not status(three, "n1")["block"]
+    three.exec("n1", ["mosctl", "open", "n2"])
+    guest.migrate("n2")
+    assert not status(three, "n2")["stay"]
+    guest.finish()
+    own.finish()
+
+
+@pytest.mark.gate
+def test_only_the_administrators_key_gives_orders(three: Lab) -> None:
+    assert "administrator's key" in refusal(three, "n1", "block", "n2", user=USER)
+    assert "run this on n1" in refusal(three, "n3", "status", "n2")
+    three.exec("n3", ["mosctl", "--admin-dir", "/tmp/own", "--members", "/tmp/list", "--admin-key", "/tmp/pub", "init"])
+    for command in "block", "status":
+        assert "n2 refuses the order" in refusal(three, "n3", "--admin-dir", "/tmp/own", command, "n2")
+    assert "n9: no such node" in refusal(three, "n1", "block", "n2", "n9")
+    assert not status(three, "n2")["block"]
+
+
+@pytest.mark.gate
+def test_an_order_works_once_and_on_one_node(three: Lab) -> None:
+    def repeat(node: str, order: bytes, user: int | None = None) -> bytes:
+        return bytes.fromhex(three.exec(node, ["python3", "-c", CLIENT], input=order, text=False, user=user).stdout.decode())
+
+    tap = three.popen("n1", ["python3", "-c", TAP], stdout=subprocess.PIPE)
+    tap.stdout.readline()
+    three.exec("n1", ["mosctl", "--run-dir", "/tmp/tap", "block", "n2"])
+    order = three.exec("n1", ["cat", "/tmp/order"], text=False).stdout
+    assert status(three, "n2")["block"]
+    three.exec("n1", ["mosctl", "noblock", "n2"])
+    assert b"refuses" not in repeat("n1", order)
+    assert b"not allowed" in repeat("n1", order, USER)
+    assert b"refuses" in repeat("n3", order)
+    assert b"refuses" in repeat("n1", order.replace(b"n2", b"n3", 1))
+    three.stop_daemon("n2", "TERM")
+    three.start_daemon("n2")
+    wait_until(lambda: b"refuses" in repeat("n1", order), 30, "n2 answers")
+    assert not any(status(three, node)["block"] for node in three.nodes)
+
+
+def test_orders_at_the_same_time_are_all_carried_out(three: Lab) -> None:
+    orders = [three.popen("n1", ["mosctl", command, "n2", "n3"]) for command in ["block", "stay"] * 4]
+    assert [order.wait(60) for order in orders] == [0] * len(orders)
+    assert [(now["block"], now["stay"]) for now in (status(three, "n2"), status(three, "n3"))] == [(True, True)] * 2
+
+
+def test_a_node_that_is_down_does_not_keep_the_order_from_the_others(three: Lab) -> None:
+    three.stop_daemon("n2", "TERM")
+    said = refusal(three, "n1", "block", "n2", "n3")
+    three.start_daemon("n2")
+    assert "n2" in said and status(three, "n3")["block"]
+
+
+def test_a_node_of_an_older_version_is_named(lab: Callable[..., Lab]) -> None:
+    old = lab(2, loadd=True, conf=["newest-protocol = 6"])
+    wait_until(lambda: [node["state"] for node in status(old, "n1").get("nodes", [])] == ["alive"] * 2, 30, "n2 is up")
+    wait_until(lambda: "older Drover" in old.exec("n1", ["mosctl", "status", "n2"], check=False).stderr, 30, "it is")
