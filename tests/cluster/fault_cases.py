@@ -18,7 +18,7 @@ from pathlib import Path
 from lab import BIN, Lab, ROOT, UNPROTECTED, wait_until
 from numbered_job import NumberedJob
 
-MATRIX = ROOT / "docs" / "fault-matrix.md"
+MATRIX = ROOT / "docs" / "internals" / "fault-matrix.md"
 
 PATIENCE = 25  # seconds after which a process that neither runs nor has ended counts as hung
 DEFAULT_LEASE = 60

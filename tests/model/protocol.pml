@@ -1,7 +1,7 @@
 /* The protocol by which a process moves: outbound, hop, homecoming, calls, and what goes wrong.
  *
  * One process, its deputy at home, and guests on two other nodes, 0 and 1. States and messages
- * have the names that docs/protocol.md says where to find in the code; test_protocol.py compares
+ * have the names that docs/internals/protocol.md says where to find in the code; test_protocol.py compares
  * messages and steps with it (a comment "step NAME" stands where the fault point NAME of
  * common/fault.h is passed).
  *

@@ -1,4 +1,4 @@
-/* How a protected process survives the loss of its body (docs/protection.md), for spin.
+/* How a protected process survives the loss of its body (docs/internals/protection.md), for spin.
  *
  * The program makes CALLS calls, each with an effect. Its argument, one bit, follows from the
  * signals that came before, so a replay needs the journal's order. Positions count frames.

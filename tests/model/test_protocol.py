@@ -1,4 +1,4 @@
-"""Moves and recoveries, checked in all of their runs within bounds by spin; see docs/protocol.md.
+"""Moves and recoveries, checked in all of their runs within bounds by spin; see docs/internals/protocol.md.
 
 Each model has to pass as it is, and every mutation of it, each a mistake that a program could make,
 has to be found. Its messages, states and steps are compared with those of the code. With DROVER_MODEL_ALL
@@ -341,6 +341,6 @@ def test_steps_are_those_of_the_code():
 
 
 def test_every_state_is_documented():
-    rows = re.findall(r"^\| `(\w+)` \| [^|]* \| [^|]* \|$", (ROOT / "docs/protocol.md").read_text(), re.M)
+    rows = re.findall(r"^\| `(\w+)` \| [^|]* \| [^|]* \|$", (ROOT / "docs/internals/protocol.md").read_text(), re.M)
     states = model_set("home") | deputy_states() | model_set("guest") | model_set("body")
     assert set(rows) == states

@@ -1,11 +1,11 @@
-"""Holds the tree against docs/architecture.md: its folders are layers, and the files that it names exist."""
+"""Holds the tree against docs/internals/architecture.md: its folders are layers, and the files that it names exist."""
 
 import re
 from pathlib import Path
 
 from workplace import ROOT, tracked
 
-PAGE = "docs/architecture.md"
+PAGE = "docs/internals/architecture.md"
 PRODUCT = ("*.cpp", "*.h", ":!tests", ":!kmod/mos_acct")
 
 

@@ -49,7 +49,7 @@ add_dependencies(programs example_config_file)
 file(GLOB docs CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/docs/*.md)
 install(FILES ${CMAKE_CURRENT_BINARY_DIR}/drover.conf ${CMAKE_SOURCE_DIR}/README.md ${docs}
         DESTINATION ${CMAKE_INSTALL_DOCDIR})
-foreach(folder plots prometheus grafana)
+foreach(folder internals plots prometheus grafana)
   install(DIRECTORY ${CMAKE_SOURCE_DIR}/docs/${folder} DESTINATION ${CMAKE_INSTALL_DOCDIR})
 endforeach()
 

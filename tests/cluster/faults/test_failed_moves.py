@@ -1,7 +1,7 @@
 """A failed move is no move: something goes wrong at every step of the protocol, one at a time.
 
 The steps are the ones that the programs list themselves; a step that no case reaches fails its
-test. What became of the process in each case is the table docs/fault-matrix.md; a run writes
+test. What became of the process in each case is the table docs/internals/fault-matrix.md; a run writes
 the table as observed into the build directory and compares the two.
 """
 

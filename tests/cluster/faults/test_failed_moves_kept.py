@@ -1,7 +1,7 @@
 """Where a move that goes wrong costs a body, it costs a process whose memory is kept
 (mosrun --keep-memory) no more than the work since it left.
 
-The steps are those at which the first table of docs/fault-matrix.md has a body lost, but for the
+The steps are those at which the first table of docs/internals/fault-matrix.md has a body lost, but for the
 death of its deputy, which ends P. A run writes the table as observed into the build directory and
 compares it with the document's.
 """

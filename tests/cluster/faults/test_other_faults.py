@@ -2,7 +2,7 @@
 a node. One representative step of each part of the protocol; the model of tests/model has them at
 every step.
 
-The second table of docs/fault-matrix.md says what becomes of the process; a run writes it as
+The second table of docs/internals/fault-matrix.md says what becomes of the process; a run writes it as
 observed into the build directory.
 """
 

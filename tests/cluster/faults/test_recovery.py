@@ -1,4 +1,4 @@
-"""A process goes on after the loss of its node, and no effect is repeated (docs/protection.md)."""
+"""A process goes on after the loss of its node, and no effect is repeated (docs/internals/protection.md)."""
 
 import functools
 import itertools

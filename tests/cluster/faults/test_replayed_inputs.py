@@ -1,4 +1,7 @@
-"""A replayed body has one clock, and gets the same from all that it can ask without its home (docs/protection.md)."""
+"""A replayed body has one clock, and gets the same from all that it can ask without its home.
+
+See docs/internals/protection.md.
+"""
 
 import ctypes
 import os

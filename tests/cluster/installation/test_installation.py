@@ -51,6 +51,7 @@ def test_everything_is_in_its_place(tmp_path):
     assert {path.name for path in module.iterdir()} >= {"Kbuild", "LICENSE", "Makefile", "main.c", "mos_acct.h"}
     assert "#data-port = 7471\n" in (usr / "share/doc/drover/drover.conf").read_text()
     assert (usr / "share/doc/drover/plots/scale.svg").exists()
+    assert (usr / "share/doc/drover/internals/protection.md").exists()
     assert "ExecStart=/usr/libexec/drover/migrated\n" in unit(usr, "migrated.service")
     hook = usr / "lib/NetworkManager/dispatcher.d/pre-down.d/drover"
     assert '"/usr/libexec/drover/sleep-watch"' in hook.read_text()

@@ -1,5 +1,6 @@
-// The cells of docs/fault-matrix.md that a deputy's states decide, with the real deputy and a real
-// process. Each runs in a process of its own: faults, signals and children are a whole program's.
+// The cells of docs/internals/fault-matrix.md that a deputy's states decide, with the real deputy
+// and a real process. Each runs in a process of its own: faults, signals and children are a whole
+// program's.
 #include <gtest/gtest.h>
 
 #include <set>

@@ -1,6 +1,6 @@
-// The cells of docs/fault-matrix.md that a guest's states, a replay or a recovery decide: with real
-// guests and bodies, and a real deputy that protects its process. While a link is cut, time passes
-// as fast as the deputy waits.
+// The cells of docs/internals/fault-matrix.md that a guest's states, a replay or a recovery decide:
+// with real guests and bodies, and a real deputy that protects its process. While a link is cut,
+// time passes as fast as the deputy waits.
 #include <gtest/gtest.h>
 #include <linux/filter.h>
 #include <sys/prctl.h>
