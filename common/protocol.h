@@ -1,5 +1,5 @@
 // The versions of what two nodes say to each other, on the data channel and on the control bus
-// (docs/protocol.md, "Versions").
+// (docs/internals/protocol.md, "Versions").
 #pragma once
 
 #include <algorithm>
@@ -33,12 +33,12 @@ inline constexpr std::uint32_t kFirstWithOtherCpus = 4;
 inline constexpr std::uint32_t kFirstWithCompression = 4;
 /// Memory, and the contents of a hop, are sent while the process runs (migrate/image/pre_copy.h).
 inline constexpr std::uint32_t kFirstWithPreCopy = 4;
-/// Shortcuts keep the order in which a kernel would have made the calls (docs/protocol.md, "Calls
-/// without a round trip").
+/// Shortcuts keep the order in which a kernel would have made the calls
+/// (docs/internals/protocol.md, "Calls without a round trip").
 inline constexpr std::uint32_t kFirstWithOrderedShortcuts = 5;
 /// A deputy sees to it that its process fits at home, and pauses one that cannot leave a full node.
 inline constexpr std::uint32_t kFirstWithEviction = 5;
-/// A process survives the loss of its node (docs/protection.md).
+/// A process survives the loss of its node (docs/internals/protection.md).
 inline constexpr std::uint32_t kFirstWithProtection = 5;
 /// Nodes lend each other contents.
 inline constexpr std::uint32_t kFirstWithSharing = 5;
@@ -46,7 +46,7 @@ inline constexpr std::uint32_t kFirstWithSharing = 5;
 inline constexpr std::uint32_t kFirstWithContainers = 5;
 /// A body whose lease has ended is stopped, and waits for its home.
 inline constexpr std::uint32_t kFirstWithStoppedBodies = 6;
-/// A journal has all that a body learns about time (docs/protection.md).
+/// A journal has all that a body learns about time (docs/internals/protection.md).
 inline constexpr std::uint32_t kFirstWithRecordedTime = 6;
 /// A host tells the nodes among its VMs where they run (loadd/physical_host.h).
 inline constexpr std::uint32_t kFirstWithHostNotices = 6;

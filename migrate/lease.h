@@ -1,5 +1,5 @@
 // How long the two ends of a body's data channel do without a word of each other
-// (docs/protocol.md).
+// (docs/internals/protocol.md).
 #pragma once
 
 #include <chrono>

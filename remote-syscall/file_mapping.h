@@ -1,6 +1,6 @@
-// mmap(2) of a file by a process that is away (docs/protocol.md, "Files that are mapped away").
-// P maps the file, so home decides rights and errors. The body maps a copy of what P's mapping
-// shows, which both ends know by its number among the contents of the process.
+// mmap(2) of a file by a process that is away (docs/internals/protocol.md, "Files that are mapped
+// away"). P maps the file, so home decides rights and errors. The body maps a copy of what P's
+// mapping shows, which both ends know by its number among the contents of the process.
 #pragma once
 
 #include <chrono>

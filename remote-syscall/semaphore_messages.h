@@ -1,4 +1,5 @@
-// The messages about POSIX semaphores in memory that stays home (docs/protocol.md, "Semaphores").
+// The messages about POSIX semaphores in memory that stays home (docs/internals/protocol.md,
+// "Semaphores").
 //
 // The layout and the algorithm are glibc's: nptl/sem_waitcommon.c and nptl/sem_post.c.
 #pragma once

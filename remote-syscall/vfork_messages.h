@@ -1,6 +1,6 @@
-// A child of vfork(2) whose parent is away (docs/protocol.md, "Starting programs"). Until its exec
-// or exit it has no memory of its own: the parent's thread in the body runs its code, and a real
-// child of P executes its calls.
+// A child of vfork(2) whose parent is away (docs/internals/protocol.md, "Starting programs"). Until
+// its exec or exit it has no memory of its own: the parent's thread in the body runs its code, and
+// a real child of P executes its calls.
 //
 // A child of fork(2) is served in the same way, but runs in a copy of the body. Its parent waits
 // all the same, and if it does not come to an exec, the fork is undone.

@@ -1,5 +1,5 @@
-// The messages about writes that are collected on the node and not waited for (docs/protocol.md,
-// "Collected writes").
+// The messages about writes that are collected on the node and not waited for
+// (docs/internals/protocol.md, "Collected writes").
 #pragma once
 
 #include <cstdint>

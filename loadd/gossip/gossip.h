@@ -1,7 +1,8 @@
 // Gossip: how every node learns what the others say about themselves, who is gone, and who belongs.
 //
 // Every period a node sends a few random others a window of the freshest vectors it has, its own
-// first; one of them answers with its own window. Docs: docs/gossip.md, with the rules and bounds.
+// first; one of them answers with its own window. Docs: docs/internals/gossip.md, with the rules
+// and bounds.
 //
 // This is the whole protocol without threads, sockets and clocks: the daemon (gossip_port.h) and
 // the simulator (loadd/simulation) run the same class.

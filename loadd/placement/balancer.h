@@ -39,7 +39,7 @@ struct WantedPlace {
 
 /// Decides for the jobs whose home this node is, wherever they run. It remembers what it has
 /// ordered until the nodes' vectors show it, so that the same room is not given away twice.
-/// docs/placement.md has the rules and their reasons.
+/// docs/internals/placement.md has the rules and their reasons.
 ///
 /// `nodes` has to have this node itself, with a fresh vector: its flags (stay), protocol and
 /// CPU features are taken from there.

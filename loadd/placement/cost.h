@@ -1,4 +1,4 @@
-// What it costs to have a process on a node (docs/placement.md, "The cost").
+// What it costs to have a process on a node (docs/internals/placement.md, "The cost").
 #pragma once
 
 #include <algorithm>

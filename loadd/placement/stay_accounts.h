@@ -1,5 +1,6 @@
-// What stays on other nodes have gained, and whether another one may be risked (docs/placement.md,
-// "Accounts"). Estimates choose the moves; these accounts bound what a wrong estimate can cost.
+// What stays on other nodes have gained, and whether another one may be risked
+// (docs/internals/placement.md, "The record of a program"). Estimates choose the moves; these
+// accounts bound what a wrong estimate can cost.
 //
 // A stay lasts from the order to leave home until the process is back or has ended, or the move has
 // failed. It earns the work that is done away, and pays all CPU time that home spends on it. All

@@ -30,11 +30,11 @@ struct SimulationSettings {
 /// `period_ms`, `patience_ms` and `burial_ms` are the gossip's.
 Status change_setting(SimulationSettings& settings, const std::string& word);
 
-/// What is measured, as in docs/gossip.md.
+/// What is measured, as in docs/internals/gossip.md.
 Result<nlohmann::json> simulate_gossip(const SimulationSettings& settings);
 
 /// The mean age in seconds that is to be expected of a vector after `seconds` in a cluster of so
-/// many nodes (docs/gossip.md, "How old news gets").
+/// many nodes (docs/internals/gossip.md, "How old news gets").
 double expected_age(std::size_t nodes, const GossipSettings& settings, double seconds);
 
 }  // namespace drover

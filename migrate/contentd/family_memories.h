@@ -1,5 +1,5 @@
 // The memory with which a forked process has arrived, kept for a moment for its siblings
-// (docs/protocol.md, "What home sends only once"). It is never written to a disk.
+// (docs/internals/protocol.md, "What home sends only once"). It is never written to a disk.
 #pragma once
 
 #include <chrono>

@@ -1,6 +1,7 @@
-// Contents from another node's cache instead of from home (docs/protocol.md, "What home sends only
-// once"). The borrower asks by kBorrow; the lender answers with kContent pieces or with kFailed,
-// and says kHeartbeat while the content is still on its way to it. A compressed piece is a kPages.
+// Contents from another node's cache instead of from home (docs/internals/protocol.md, "What home
+// sends only once"). The borrower asks by kBorrow; the lender answers with kContent pieces or with
+// kFailed, and says kHeartbeat while the content is still on its way to it. A compressed piece is a
+// kPages.
 #pragma once
 
 #include <chrono>

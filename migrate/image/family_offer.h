@@ -1,5 +1,5 @@
-// Asks a node which pages it has from a sibling of the process that is coming (docs/protocol.md,
-// "What home sends only once").
+// Asks a node which pages it has from a sibling of the process that is coming
+// (docs/internals/protocol.md, "What home sends only once").
 #pragma once
 
 #include "migrate/image/pre_copy.h"

@@ -1,4 +1,4 @@
-// What is said about a pre-copy (docs/protocol.md, "Pre-copy"). Since version 4.
+// What is said about a pre-copy (docs/internals/protocol.md, "Pre-copy"). Since version 4.
 #pragma once
 
 #include <array>

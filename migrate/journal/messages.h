@@ -1,5 +1,5 @@
-// The journal of a protected process, and what is said about it (docs/protection.md). Since
-// version 5.
+// The journal of a protected process, and what is said about it (docs/internals/protection.md).
+// Since version 5.
 #pragma once
 
 #include <optional>

@@ -1,5 +1,5 @@
 // A lookup: a call that only asks about a name, or opens it for reading. Calls that ask the same,
-// as stat(2) and newfstatat(2) do, are one lookup (docs/protocol.md, "Look-ahead").
+// as stat(2) and newfstatat(2) do, are one lookup (docs/internals/protocol.md, "Look-ahead").
 #pragma once
 
 #include <cstddef>

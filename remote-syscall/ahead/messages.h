@@ -1,4 +1,4 @@
-// The messages of look-ahead and read-ahead (docs/protocol.md, "Look-ahead").
+// The messages of look-ahead and read-ahead (docs/internals/protocol.md, "Look-ahead").
 #pragma once
 
 #include <chrono>

@@ -1,5 +1,5 @@
 // What home tells, right behind a reply, about descriptors that are open for writing
-// (docs/protocol.md, "Empty files and redirections").
+// (docs/internals/protocol.md, "Empty files and redirections").
 #pragma once
 
 #include <sys/stat.h>

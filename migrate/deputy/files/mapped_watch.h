@@ -1,5 +1,5 @@
-// Notices changes to the files of which a body has copies mapped (docs/protocol.md, "Changes to
-// mapped files").
+// Notices changes to the files of which a body has copies mapped (docs/internals/protocol.md,
+// "Changes to mapped files").
 //
 // write(2) and truncate(2) change a file's ctime and raise IN_MODIFY. A store through a shared
 // mapping raises no event (inotify(7), "Limitations"), and changes ctime only when it faults, and

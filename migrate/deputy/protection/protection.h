@@ -1,5 +1,5 @@
-// Keeps a process that is away recoverable (docs/protection.md): stores what passes on its link,
-// pins the files that it uses, and orders snapshots.
+// Keeps a process that is away recoverable (docs/internals/protection.md): stores what passes on
+// its link, pins the files that it uses, and orders snapshots.
 #pragma once
 
 #include "migrate/deputy/link/supervisor_link.h"

@@ -1,5 +1,5 @@
 // The directory in which all deputies of a node keep what they need to recover their processes, and
-// how they share it, and its disk, without a daemon (docs/protection.md, "The spool").
+// how they share it, and its disk, without a daemon (docs/internals/protection.md, "The spool").
 //
 // A file reserves room by its size, which runs ahead of what is written. Turns and holds are locks
 // on single bytes of one file (fcntl(2), F_OFD_SETLK), so they end with their holder.

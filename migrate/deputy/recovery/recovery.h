@@ -1,6 +1,6 @@
-// Gets a new body for a protected process whose node is silent or lost (docs/protection.md,
-// "Recovery"). A replay has no effect, so it runs while the old body is still waited for, and
-// whichever of the two is heard of first goes on.
+// Gets a new body for a protected process whose node is silent or lost
+// (docs/internals/protection.md, "Recovery"). A replay has no effect, so it runs while the old body
+// is still waited for, and whichever of the two is heard of first goes on.
 #pragma once
 
 #include <deque>

@@ -1,5 +1,5 @@
-// The states of a deputy (docs/protocol.md, "States"). Each owns what exists only while it lasts,
-// and returns the next one, as a task's do in gVisor (pkg/sentry/kernel/task_run.go).
+// The states of a deputy (docs/internals/protocol.md, "States"). Each owns what exists only while
+// it lasts, and returns the next one, as a task's do in gVisor (pkg/sentry/kernel/task_run.go).
 #pragma once
 
 #include "migrate/deputy/homecoming/image_bounds.h"

@@ -1,5 +1,5 @@
 // Frees a body's memory as it is sent to P on the same node, so that the two need room for only one
-// copy (docs/protection.md, "Recovery"). The body can never run again.
+// copy (docs/internals/protection.md, "Recovery"). The body can never run again.
 #pragma once
 
 #include "migrate/image/image.h"

@@ -1,5 +1,5 @@
 // The target of a hop passes the image on to home, as a snapshot, so that the process is protected
-// from the commit on (docs/protection.md, "Snapshots"). Its own uplink is idle meanwhile.
+// from the commit on (docs/internals/protection.md, "Snapshots"). Its own uplink is idle meanwhile.
 #pragma once
 
 #include "migrate/guest/arrival/body_image.h"

@@ -1,5 +1,5 @@
 // Writes the journal of a protected body, and sends it home with each frame that can change P
-// (docs/protection.md, "The journal").
+// (docs/internals/protection.md, "The journal").
 #pragma once
 
 #include <set>

@@ -1,4 +1,5 @@
-// Runs a new body from a stored image to the end of its journal (docs/protection.md, "Recovery").
+// Runs a new body from a stored image to the end of its journal (docs/internals/protection.md,
+// "Recovery").
 //
 // The supervisor handles calls and frames as ever. This gives them to it in the journal's order: a
 // thread's call waits until that thread's entry is the next.

@@ -1,5 +1,6 @@
-// The time of a replay (docs/protection.md, "Time in a replay"): all that the body reads of clocks,
-// and all of its timeouts, go by it. It advances as the body works, and never by the node's clock.
+// The time of a replay (docs/internals/protection.md, "Time in a replay"): all that the body reads
+// of clocks, and all of its timeouts, go by it. It advances as the body works, and never by the
+// node's clock.
 //
 // Times are nanoseconds of CLOCK_MONOTONIC, unless a clock is named.
 #pragma once

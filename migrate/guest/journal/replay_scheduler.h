@@ -1,5 +1,6 @@
 // What a replay does while the journal's next entry cannot be taken: it lets time pass, and gives
-// threads what they ask for beside the journal (docs/protection.md, "Threads in a replay").
+// threads what they ask for beside the journal (docs/internals/protection.md, "Threads in a
+// replay").
 //
 // Whatever it decides, the body sees one clock, and none of its timeouts comes early by that. The
 // order of the remedies serves to make the same execution as the recorded one, as far as possible.

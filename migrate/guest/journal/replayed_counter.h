@@ -1,5 +1,5 @@
-// What a replayed body gets for an RDTSC that was not recorded (docs/protection.md, "The time stamp
-// counter in a replay").
+// What a replayed body gets for an RDTSC that was not recorded (docs/internals/protection.md, "The
+// time stamp counter in a replay").
 //
 // The node's own counter would end a search at once that the lost body has spent its time on. So it
 // gets the lost node's, at the replay's time. But each reading stops the thread, and one that polls

@@ -1,4 +1,4 @@
-// Sends home the image of a protected body that stays where it is (docs/protection.md,
+// Sends home the image of a protected body that stays where it is (docs/internals/protection.md,
 // "Snapshots"). Calls at home are not disturbed: in the image, a thread that is in one is about to
 // make it.
 #pragma once

@@ -1,5 +1,5 @@
 // The lease of a body, as its guest keeps it: without a word of home's for so long, the body stops,
-// for then it may go on elsewhere (docs/protocol.md).
+// for then it may go on elsewhere (docs/internals/protocol.md).
 #pragma once
 
 #include <algorithm>

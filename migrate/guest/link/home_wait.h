@@ -1,5 +1,5 @@
-// What a guest does while its body is stopped at the end of its lease (docs/protocol.md, "Leases
-// and clocks").
+// What a guest does while its body is stopped at the end of its lease (docs/internals/protocol.md,
+// "Leases and clocks").
 //
 // CLOCK_MONOTONIC does not count the time in which a machine is suspended (clock_gettime(2)), and
 // the offsets of a time namespace are fixed once it has a process (time_namespaces(7)). So after a

@@ -1,5 +1,5 @@
-// The states of a guest (docs/protocol.md, "States"). As with a deputy's, each owns what exists
-// only while it lasts, and returns the next one.
+// The states of a guest (docs/internals/protocol.md, "States"). As with a deputy's, each owns what
+// exists only while it lasts, and returns the next one.
 #pragma once
 
 #include "migrate/debug_switch.h"

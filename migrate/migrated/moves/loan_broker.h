@@ -1,5 +1,5 @@
 // Home's side of a loan: tells a node that has a user's contents to lend them to another one
-// (docs/protocol.md, "What home sends only once").
+// (docs/internals/protocol.md, "What home sends only once").
 #pragma once
 
 #include <string>

@@ -1,4 +1,4 @@
-// How much the deputies of a node may store (docs/protection.md).
+// How much the deputies of a node may store (docs/internals/protection.md).
 //
 // statfs(2) of an overlay does not tell the type of its upper layer (fs/overlayfs/super.c,
 // ovl_statfs), which is a tmpfs on live systems and in moslab.

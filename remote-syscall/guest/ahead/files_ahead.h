@@ -1,5 +1,5 @@
-// The guest's side of look-ahead and read-ahead (docs/protocol.md, "Look-ahead"): uses what home
-// has answered ahead until the process gets news, or that is too old, and has P catch up.
+// The guest's side of look-ahead and read-ahead (docs/internals/protocol.md, "Look-ahead"): uses
+// what home has answered ahead until the process gets news, or that is too old, and has P catch up.
 #pragma once
 
 #include <cstdint>

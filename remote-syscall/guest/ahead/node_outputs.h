@@ -1,6 +1,6 @@
 // Calls on descriptors that are open for writing which change nothing for others: those on an empty
-// file, and switching a standard stream between files that stay open (docs/protocol.md, "Empty
-// files and redirections"). Look-ahead and read-ahead have only read-only descriptors.
+// file, and switching a standard stream between files that stay open (docs/internals/protocol.md,
+// "Empty files and redirections"). Look-ahead and read-ahead have only read-only descriptors.
 #pragma once
 
 #include <map>

@@ -1,6 +1,6 @@
-// Where the supervisor of a protected body meets its journal (docs/protection.md). What passes on
-// the channel, the journal sees there; this is for what is decided on the node. A recorder notes
-// it, and a replay decides it as it was noted.
+// Where the supervisor of a protected body meets its journal (docs/internals/protection.md). What
+// passes on the channel, the journal sees there; this is for what is decided on the node. A
+// recorder notes it, and a replay decides it as it was noted.
 #pragma once
 
 #include <ctime>

@@ -1,5 +1,5 @@
 // The reads by which a pool's worker takes an item from a pipe, under a lock that is a semaphore
-// (docs/protocol.md, "Semaphores").
+// (docs/internals/protocol.md, "Semaphores").
 //
 // Bytes cannot be put back into a pipe, so home only shows the first message, and takes it out when
 // it has been read here. Nobody else may read in between. That is so for a thread that reads a

@@ -1,6 +1,6 @@
 // Executes on the node some of glibc's instructions on a semaphore that stays home
-// (docs/protocol.md, "Semaphores"). The program's own code runs all the same, so it can be moved or
-// signaled at any instruction, and waits in a real futex(2).
+// (docs/internals/protocol.md, "Semaphores"). The program's own code runs all the same, so it can
+// be moved or signaled at any instruction, and waits in a real futex(2).
 //
 // Loads are answered from a copy that has come with the thread's last reply, as long as the process
 // has neither done nor learned anything since its request: it could have made them at that moment.

@@ -1,5 +1,5 @@
 // A part of the supervisor that answers some of a body's calls on the node, without a round trip
-// (docs/protocol.md, "Calls without a round trip").
+// (docs/internals/protocol.md, "Calls without a round trip").
 #pragma once
 
 #include <chrono>

@@ -1,5 +1,6 @@
-// Tokens that home has taken for waiters as it woke them (docs/protocol.md, "Semaphores"). The
-// waiter's load and exchange, which follow its futex(2) at once, are then executed on the node.
+// Tokens that home has taken for waiters as it woke them (docs/internals/protocol.md,
+// "Semaphores"). The waiter's load and exchange, which follow its futex(2) at once, are then
+// executed on the node.
 //
 // Only a signal or a move can come between them. Then the token is put back, and to others the
 // waiter has held it for a moment.

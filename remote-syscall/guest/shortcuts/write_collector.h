@@ -1,6 +1,6 @@
 // Answers write(2), writev(2) and pwrite(2) at once on descriptors for which home has granted
-// credit, and sends their bytes home in batches (docs/protocol.md, "Collected writes"). Of a new
-// file it also answers lseek(2).
+// credit, and sends their bytes home in batches (docs/internals/protocol.md, "Collected writes").
+// Of a new file it also answers lseek(2).
 //
 // close(2) always waits. Else the file's mtime would be later than a clock that the program reads
 // next, or, if put back, earlier than a copy that another process has made without the last bytes.

@@ -1,5 +1,6 @@
-// Home's side of look-ahead (docs/protocol.md, "Look-ahead"): answers a lookup together with those
-// that are likely to follow, and has P catch up with what the program has done with the answers.
+// Home's side of look-ahead (docs/internals/protocol.md, "Look-ahead"): answers a lookup together
+// with those that are likely to follow, and has P catch up with what the program has done with the
+// answers.
 #pragma once
 
 #include <cstdint>

@@ -1,5 +1,5 @@
-// Home's side of calls on empty files and of redirections (docs/protocol.md, "Empty files and
-// redirections").
+// Home's side of calls on empty files and of redirections (docs/internals/protocol.md, "Empty files
+// and redirections").
 //
 // A child may have the same file, and write to it at any time. So a truncation that was answered on
 // the node is not repeated: it counts as made while the file was empty, when all that it does is to

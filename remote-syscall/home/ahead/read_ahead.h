@@ -1,5 +1,6 @@
-// Home's side of read-ahead (docs/protocol.md, "Look-ahead"). It moves no offset: the guest tells
-// later how far the program has read. So nobody else may use the open file description meanwhile.
+// Home's side of read-ahead (docs/internals/protocol.md, "Look-ahead"). It moves no offset: the
+// guest tells later how far the program has read. So nobody else may use the open file description
+// meanwhile.
 #pragma once
 
 #include <chrono>

@@ -1,4 +1,4 @@
-// Home's side of the shortcuts on semaphores (docs/protocol.md, "Semaphores").
+// Home's side of the shortcuts on semaphores (docs/internals/protocol.md, "Semaphores").
 #pragma once
 
 #include <map>

@@ -1,6 +1,6 @@
-// Home's account of the writes that are collected on the node (docs/protocol.md, "Collected
-// writes"): the credit that it has granted, and what becomes of a write that fails all the same.
-// write_barrier.cpp keeps everything else behind them.
+// Home's account of the writes that are collected on the node (docs/internals/protocol.md,
+// "Collected writes"): the credit that it has granted, and what becomes of a write that fails all
+// the same. write_barrier.cpp keeps everything else behind them.
 #pragma once
 
 #include <sys/stat.h>

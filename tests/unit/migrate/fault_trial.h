@@ -1,5 +1,6 @@
-// What the tests of docs/fault-matrix.md without a lab have in common. Each cell runs in a process
-// of its own, which ends with `conclude`: faults, signals and children are a whole program's.
+// What the tests of docs/internals/fault-matrix.md without a lab have in common. Each cell runs in
+// a process of its own, which ends with `conclude`: faults, signals and children are a whole
+// program's.
 #pragma once
 
 #include <arpa/inet.h>
