@@ -2,11 +2,11 @@
 
 #include <algorithm>
 #include <cmath>
-#include <map>
 #include <utility>
 
 #include "common/placement/program_records.h"
 #include "loadd/placement/reported_places.h"
+#include "loadd/placement/siblings.h"
 
 namespace drover {
 
@@ -44,11 +44,6 @@ constexpr seconds kChannelLife{10};
 constexpr std::size_t kShares = 4;
 constexpr milliseconds kShareSpan{1000};
 
-/// A node whose jobs get less than this part of what it promises has fewer CPUs than it says, if
-/// that is seen so often in a row. What it has shown is believed, and twice as much after a while.
-constexpr double kKept = 0.6;
-constexpr int kBroken = 6;
-constexpr double kForgivenIn = 120;
 /// Who uses less sleeps, and who calls home more often waits for the answers: they tell nothing.
 constexpr double kAwake = 0.02;
 constexpr double kManyCalls = 500;
@@ -107,7 +102,7 @@ void LoadView::take_share(TimePoint now, const KnownNode& known) {
   double of_cpu = time_share(place, place.home ? owner : guests);
   // A container or VM may have far less than its CPUs. Its busy jobs would then seem to sleep.
   const double used = known.vector.load.owner_cpus;
-  const bool falls_short = used > 0 && used < kKept * of_cpu * owner;
+  const bool falls_short = used > 0 && used < Delivery::kKept * of_cpu * owner;
   if (falls_short) of_cpu = used / owner;
   shares.push_back({now - known.age, known.vector.sequence, of_cpu, falls_short});
   while (shares.size() > kShares) shares.pop_front();
@@ -271,60 +266,30 @@ std::optional<LoadView::Reservation> LoadView::cancel_reservation(pid_t pid) {
   return cancelled;
 }
 
-/// Finds the nodes that have said that they are free, and where none of the jobs that came for that
-/// gets its CPU time. One alone may have changed its ways. If those at home get none either, it is
-/// not the others' fault: nodes that are containers of one machine do not see what it does besides.
+// If the jobs at home get too little as well, it is not the others' fault: nodes that are
+// containers of one machine do not see what it does besides.
 void LoadView::check_promises(TimePoint now, const std::vector<JobFigures>& jobs) {
-  struct Found {
-    int jobs = 0;
-    double best = 0;
-    double cpus = 0;
-  };
-  std::unordered_map<std::string, Found> found;
+  std::unordered_map<std::string, Delivery> deliveries;
   for (const JobFigures& job : jobs) {
     const Known& known = jobs_.at(job.pid);
-    if (job.span <= 0 || is_settling(now, job, known) || known.busy == 0 || job.cpus < kAwake ||
-        job.calls > kManyCalls)
-      continue;
-    Found& there = found[job.where];
-    ++there.jobs;
-    there.best = std::max(there.best, threads_of(now, job) / known.busy);
-    there.cpus += job.cpus;
+    if (job.span > 0 && !is_settling(now, job, known) && known.busy > 0 && job.cpus >= kAwake &&
+        job.calls <= kManyCalls)
+      deliveries[job.where].add(threads_of(now, job) / known.busy, job.cpus);
   }
-  const auto at_home = found.find(home_);
-  const bool all_are_slow = (at_home != found.end() && at_home->second.best < kKept) ||
+  const bool all_are_slow = deliveries[home_].falls_short() ||
                             std::ranges::any_of(nodes_[home_].shares, &Share::falls_short);
   const double passed = std::chrono::duration<double>(now - std::exchange(checked_, now)).count();
-  for (auto& [name, node] : nodes_) {
-    if (node.shown && (*node.shown *= std::exp2(passed / kForgivenIn)) > kMostCpus)
-      node.shown.reset();
-    const auto there = found.find(name);
-    const bool broken = name != home_ && !all_are_slow && there != found.end() &&
-                        there->second.jobs > 1 && there->second.best < kKept;
-    node.broken = broken ? node.broken + 1 : 0;
-    if (node.broken >= kBroken) node.shown = there->second.cpus;
-  }
+  for (auto& [name, node] : nodes_)
+    node.promise.take(name == home_ || all_are_slow ? Delivery() : deliveries[name], passed);
 }
 
-// Siblings at work are one sample, or noise would make equal workers unequal. One that differs from
-// their mean by more than a factor of two does other work.
 std::vector<double> LoadView::measure(TimePoint now, const std::vector<JobFigures>& jobs) const {
   std::vector<double> all;
-  std::map<std::pair<std::string_view, std::uint64_t>, std::pair<double, double>> sums;
   for (const JobFigures& job : jobs) {
     const double threads = job.span > 0 ? threads_of(now, job) : 0;
     all.push_back(job.threads > 0 ? std::min<double>(threads, job.threads) : threads);
-    if (job.program == 0 || all.back() < settings_.least_cpu) continue;
-    auto& [sum, count] = sums[{job.job, job.program}];
-    sum += all.back();
-    ++count;
   }
-  for (std::size_t i = 0; i < jobs.size(); ++i) {
-    const auto found = sums.find({jobs[i].job, jobs[i].program});
-    if (found == sums.end() || all[i] < settings_.least_cpu) continue;
-    const double mean = found->second.first / found->second.second;
-    if (all[i] < 2 * mean && mean < 2 * all[i]) all[i] = mean;
-  }
+  average_siblings(jobs, settings_.least_cpu, all);
   return all;
 }
 
@@ -349,7 +314,7 @@ void LoadView::estimate(TimePoint now, const JobFigures& job, Known& known) {
     return;
   }
   if (job.span <= 0) return;
-  if (nodes_[job.where].shown && known.busy > 0 && job.cpus >= kAwake) {
+  if (nodes_[job.where].promise.shown() && known.busy > 0 && job.cpus >= kAwake) {
     believed = known.busy;  // that it gets little is the node's fault
     return;
   }
@@ -368,20 +333,13 @@ bool LoadView::is_settling(TimePoint now, const JobFigures& job, const Known& kn
          now - known.arrived < std::chrono::duration<double>(job.span + 1);
 }
 
-// Runtimes start threads to compile and to collect garbage, in bursts. Counted one by one, workers
-// that have left before such a phase would look lighter than those at home, and draw them after
-// them. One with far more or fewer threads than the others does other work.
+// Runtimes start threads to compile and to collect garbage, in bursts. Workers that have left
+// before such a phase would look lighter than those at home, and draw them after them.
 void LoadView::count_siblings_alike(TimePoint now, const std::vector<JobFigures>& jobs) {
-  std::map<std::pair<std::string_view, std::uint64_t>, std::vector<const JobFigures*>> pools;
+  std::vector<const JobFigures*> working;
   for (const JobFigures& job : jobs)
-    if (job.program != 0 && job.threads > 1 && !job.is_task && demand(job).threads > 0)
-      pools[{job.job, job.program}].push_back(&job);
-  for (auto& [name, workers] : pools) {
-    std::ranges::sort(workers, {}, &JobFigures::threads);
-    const double median = workers[workers.size() / 2]->threads;
-    std::erase_if(workers, [&](const JobFigures* job) {
-      return std::abs(job->threads - median) > median / 3;
-    });
+    if (!job.is_task && demand(job).threads > 0) working.push_back(&job);
+  for (const std::vector<const JobFigures*>& workers : threaded_pools(working)) {
     double sum = 0, count = 0;
     for (const JobFigures* job : workers) {
       if (is_settling(now, *job, jobs_.at(job->pid))) continue;
@@ -560,8 +518,8 @@ std::vector<Place> LoadView::places(const std::vector<KnownNode>& nodes) const {
     if (const auto found = nodes_.find(place.name); found != nodes_.end()) {
       const Node& node = found->second;
       place.speed = std::min(place.speed, fastest);
-      const double unproven =
-          node.shown ? std::max(0.0, place.cpus - node.owner.threads - *node.shown) : 0;
+      const double unproven = std::max(
+          0.0, place.cpus - node.owner.threads - node.promise.shown().value_or(place.cpus));
       place.cpus -= unproven;
       place.slow_cpus = std::max(0.0, place.slow_cpus - unproven);
       place.owner = node.owner.threads;

@@ -16,6 +16,7 @@
 #include "loadd/placement/cost.h"
 #include "loadd/placement/job_watch.h"
 #include "loadd/placement/memory_trend.h"
+#include "loadd/placement/promises.h"
 #include "loadd/placement/thread_count.h"
 
 namespace drover {
@@ -116,8 +117,7 @@ class LoadView {
     MemoryTrend memory;
     std::vector<Reservation> reservations;
     std::deque<PastLoad> past;
-    std::optional<double> shown;  ///< CPUs that our jobs got there when they got less than promised
-    int broken = 0;               ///< times in a row that they did
+    Promise promise;
   };
   struct Known {
     std::string where;
