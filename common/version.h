@@ -11,9 +11,9 @@ namespace drover {
 /// of the sources if they are no commit's (build_id.cmake).
 std::uint32_t build_id();
 
-// Scripts take the last word for the version.
+// Scripts take the third word for the version.
 inline void print_version(const char* program) {
-  std::printf("%s (Drover, build %08x) %s\n", program, build_id(), DROVER_VERSION);
+  std::printf("%s (Drover@%08x) %s\n", program, build_id(), DROVER_VERSION);
 }
 
 /// For a helper, which has no Options: prints the version if that is what was asked for.

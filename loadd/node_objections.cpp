@@ -17,15 +17,15 @@ void NodeObjections::take_clocks(const std::vector<KnownNode>& nodes, std::int64
     Skew& skew = skews[said.node] = skews_[said.node];
     if (std::exchange(skew.sequence, said.sequence) == said.sequence) continue;
     const std::int64_t ahead_ms = said.clock_ms + node.age.count() - now_ms;
-    if (ahead_ms >= -kMostSkew.count()) {
-      skew = {said.sequence, ahead_ms, 0, said.clock_ms + kTrustedMs};
+    if (std::abs(ahead_ms) <= kMostSkew.count()) {
+      skew = {said.sequence, 0, 0, said.clock_ms + kTrustedMs};
       continue;
     }
     // A clock that has been set back by more than that is not waited for.
     const std::int64_t left_ms = skew.trusted_until_ms - said.clock_ms;
-    const bool is_trusted = left_ms > 0 && left_ms <= kTrustedMs;
-    skew.late = std::min(skew.late + 1, kLeastLate);
-    skew.ahead_ms = skew.late == kLeastLate && !is_trusted ? ahead_ms : 0;
+    const bool is_trusted = ahead_ms < 0 && left_ms > 0 && left_ms <= kTrustedMs;
+    skew.differing = std::min(skew.differing + 1, kLeastVectors);
+    skew.ahead_ms = skew.differing == kLeastVectors && !is_trusted ? ahead_ms : 0;
   }
   skews_ = std::move(skews);
 }
@@ -36,7 +36,7 @@ std::string NodeObjections::of(const KnownNode& node, const std::string& zone,
   if (said.guest_zones != 0 && (said.guest_zones & zone_bits(zone)) != zone_bits(zone))
     return "does not accept guests from zone " + zone + " (guest-zones)";
   const auto skew = skews_.find(said.node);
-  if (skew != skews_.end() && std::abs(skew->second.ahead_ms) > kMostSkew.count())
+  if (skew != skews_.end() && skew->second.ahead_ms != 0)
     return fmt::format("its clock is {:.1f} s {} this node's",
                        static_cast<double>(std::abs(skew->second.ahead_ms)) / 1000,
                        skew->second.ahead_ms > 0 ? "ahead of" : "behind");

@@ -16,9 +16,10 @@ class NodeObjections {
  public:
   /// migrated refuses a move beyond this (kMostClockSkew).
   static constexpr std::chrono::milliseconds kMostSkew{500};
-  /// A vector that was late looks like one of a clock that is behind. So that is believed only of
-  /// several vectors, and if none has said otherwise for some time.
-  static constexpr int kLeastLate = 3;
+  /// The age of a vector is an estimate, so a difference is believed only of several in a row.
+  static constexpr int kLeastVectors = 3;
+  /// Late vectors look like those of a clock that is behind. So one that was right is believed to
+  /// stay so for some time.
   static constexpr std::chrono::seconds kTrustedFor{30};
 
   /// `now_ms`: this node's wall clock.
@@ -29,8 +30,8 @@ class NodeObjections {
  private:
   struct Skew {
     std::uint64_t sequence = 0;
-    std::int64_t ahead_ms = 0;          ///< at least
-    int late = 0;                       ///< vectors in a row that were behind
+    std::int64_t ahead_ms = 0;          ///< 0 unless it is believed
+    int differing = 0;                  ///< vectors in a row
     std::int64_t trusted_until_ms = 0;  ///< by its own clock
   };
 

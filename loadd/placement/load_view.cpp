@@ -336,21 +336,21 @@ bool LoadView::is_settling(TimePoint now, const JobFigures& job, const Known& kn
 // Runtimes start threads to compile and to collect garbage, in bursts. Workers that have left
 // before such a phase would look lighter than those at home, and draw them after them.
 void LoadView::count_siblings_alike(TimePoint now, const std::vector<JobFigures>& jobs) {
-  std::vector<const JobFigures*> working;
+  std::vector<Worker> working;
   for (const JobFigures& job : jobs)
-    if (!job.is_task && demand(job).threads > 0) working.push_back(&job);
-  for (const std::vector<const JobFigures*>& workers : threaded_pools(working)) {
+    if (!job.is_task && demand(job).threads > 0) working.push_back({&job, demand(job).threads});
+  for (const std::vector<Worker>& workers : threaded_pools(working)) {
     double sum = 0, count = 0;
-    for (const JobFigures* job : workers) {
+    for (const auto& [job, own] : workers) {
       if (is_settling(now, *job, jobs_.at(job->pid))) continue;
-      sum += demand(*job).threads;
+      sum += own;
       ++count;
     }
     if (count == 0) continue;
     const double threads = std::round(sum / count);
-    for (const JobFigures* job : workers) {
+    for (const auto& [job, own] : workers) {
       Known& known = jobs_.at(job->pid);
-      if (known.counted) nodes_[place_of(*job)].own += threads - known.demand.threads;
+      if (known.counted) nodes_[place_of(*job)].own += threads - own;
       known.demand.threads = threads;
       if (const auto order = orders_.find(job->pid); order != orders_.end())
         order->second.demand.threads = threads;

@@ -1,7 +1,6 @@
 #include "loadd/placement/siblings.h"
 
 #include <algorithm>
-#include <cmath>
 #include <map>
 #include <string_view>
 #include <utility>
@@ -12,6 +11,14 @@ namespace {
 using PoolName = std::pair<std::string_view, std::uint64_t>;
 
 PoolName pool_of(const JobFigures& job) { return {job.job, job.program}; }
+
+void keep_near_median(std::vector<Worker>& workers, double factor, double (*value)(const Worker&)) {
+  std::ranges::sort(workers, {}, value);
+  const double median = value(workers[workers.size() / 2]);
+  std::erase_if(workers, [&](const Worker& one) {
+    return value(one) > factor * median || factor * value(one) < median;
+  });
+}
 
 }  // namespace
 
@@ -32,18 +39,15 @@ void average_siblings(const std::vector<JobFigures>& jobs, double least,
   }
 }
 
-std::vector<std::vector<const JobFigures*>> threaded_pools(
-    const std::vector<const JobFigures*>& jobs) {
-  std::map<PoolName, std::vector<const JobFigures*>> by_name;
-  for (const JobFigures* job : jobs)
-    if (job->program != 0 && job->threads > 1) by_name[pool_of(*job)].push_back(job);
-  std::vector<std::vector<const JobFigures*>> pools;
+std::vector<std::vector<Worker>> threaded_pools(const std::vector<Worker>& all) {
+  std::map<PoolName, std::vector<Worker>> by_name;
+  for (const Worker& worker : all)
+    if (worker.job->program != 0 && worker.job->threads > 1)
+      by_name[pool_of(*worker.job)].push_back(worker);
+  std::vector<std::vector<Worker>> pools;
   for (auto& [name, workers] : by_name) {
-    std::ranges::sort(workers, {}, &JobFigures::threads);
-    const double median = workers[workers.size() / 2]->threads;
-    std::erase_if(workers, [&](const JobFigures* job) {
-      return std::abs(job->threads - median) > median / 3;
-    });
+    keep_near_median(workers, 1.5, [](const Worker& one) -> double { return one.job->threads; });
+    keep_near_median(workers, 4, [](const Worker& one) { return one.threads; });
     pools.push_back(std::move(workers));
   }
   return pools;

@@ -13,8 +13,14 @@ namespace drover {
 void average_siblings(const std::vector<JobFigures>& jobs, double least,
                       std::vector<double>& threads);
 
-/// The siblings among `jobs` that have several threads, and about as many as each other.
-std::vector<std::vector<const JobFigures*>> threaded_pools(
-    const std::vector<const JobFigures*>& jobs);
+/// A process at work, and the threads that it is believed to keep busy.
+struct Worker {
+  const JobFigures* job;
+  double threads;
+};
+
+/// The siblings that have several threads, about as many as each other, and keep a like number
+/// busy. Bursts of a runtime's threads make that differ by up to a factor of four.
+std::vector<std::vector<Worker>> threaded_pools(const std::vector<Worker>& all);
 
 }  // namespace drover

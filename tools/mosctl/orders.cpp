@@ -62,24 +62,31 @@ Result<local::OrderState> OrderedNode::relay(const std::string& request,
   return reply.order_state();
 }
 
-// Another order, or a restart of the node's migrated, uses up the challenge. All requests that can
-// be ordered may be made twice.
+// An order of somebody else may use up the challenge first. One that the node may have accepted is
+// never signed again: it would undo what has been ordered since.
 Result<std::string> OrderedNode::await_reply(const std::string& request) const {
   constexpr std::chrono::milliseconds kBetweenQuestions{200};
   constexpr int kMostChallenges = 16;
-  DROVER_TRY(local::OrderState challenged, relay({}, {}));
-  for (int challenges = 1; admin_; ++challenges) {
-    const NodeOrder order{cluster_, name_, challenged.challenge(), request};
-    DROVER_TRY(const Ed25519Signature signature, admin_->sign(order.signed_text()));
-    auto state = relay(request, to_field(signature));
-    for (; state && !state->has_reply(); state = relay(request, to_field(signature)))
-      std::this_thread::sleep_for(kBetweenQuestions);
-    if (state) return state->reply();
-    DROVER_TRY(challenged, relay({}, {}));
-    if (challenged.challenge() == order.challenge || challenges == kMostChallenges)
-      return state.error();
+  std::unique_lock turn(*challenge_mutex_);
+  DROVER_TRY(local::OrderState state, relay({}, {}));
+  std::string signature;
+  for (int challenges = 0; admin_ && (signature.empty() || state.is_refused()); ++challenges) {
+    const NodeOrder order{cluster_, name_, state.challenge(), request};
+    DROVER_TRY(const Ed25519Signature made, admin_->sign(order.signed_text()));
+    signature = to_field(made);
+    DROVER_TRY(state, relay(request, signature));
+    if (state.is_refused() &&
+        (state.challenge() == order.challenge || challenges == kMostChallenges))
+      return denied(name_ + " refuses the order: it does not know this key as the administrator's");
   }
-  return unexpected_state("no key to sign an order with");
+  turn.unlock();
+  while (!state.has_reply()) {
+    std::this_thread::sleep_for(kBetweenQuestions);
+    DROVER_TRY(state, relay(request, signature));
+    if (state.is_refused())
+      return try_again(name_ + ": its migrated has been restarted; try again");
+  }
+  return state.reply();
 }
 
 Status for_named_nodes(const Options& options,

@@ -3,6 +3,9 @@
 #pragma once
 
 #include <functional>
+#include <memory>
+#include <mutex>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -33,6 +36,8 @@ class OrderedNode {
   std::string name_;
   std::string cluster_;
   std::optional<Ed25519Key> admin_;
+  std::shared_ptr<std::mutex> challenge_mutex_ =
+      std::make_shared<std::mutex>();  // for the node's current one
 };
 
 /// Does `each` for those nodes, several at once. A failure does not keep it from the others; all

@@ -1,12 +1,10 @@
 // mosctl stay, nostay, spare, nospare, block, noblock, expel, bring, drain, open, lock, unlock,
 // unfence: what may come and go. mosctl debug, nodebug: what is logged of it.
-#include <fmt/format.h>
 #include <unistd.h>
 
 #include <future>
-#include <thread>
 
-#include "common/local/vm_status.h"
+#include "common/local/messages.h"
 #include "common/text.h"
 #include "tools/mosctl/commands.h"
 #include "tools/mosctl/orders.h"
@@ -37,21 +35,25 @@ Status set_locked(const Options& options, bool locked) {
   return {};
 }
 
-/// As await_vm_drain, for another node.
-Status await_vms_of(const OrderedNode& node) {
-  using Clock = std::chrono::steady_clock;
-  constexpr auto kLongestPause = 6 * kVmPeriod;
+/// As its migrated tells of them.
+Result<VmSource> vms_of(const OrderedNode& node) {
   local::Request request;
   request.mutable_status();
-  std::uint32_t before = 0;
-  for (auto moved_at = Clock::now();; std::this_thread::sleep_for(std::chrono::seconds(1))) {
-    DROVER_TRY(const local::Reply reply, node.ask(request));
-    const std::uint32_t vms = reply.status().vms();
-    if (vms == 0) return {};
-    if (std::exchange(before, vms) != vms || reply.status().is_vm_moving()) moved_at = Clock::now();
-    if (Clock::now() - moved_at > kLongestPause)
-      return refusal(fmt::format("{}: {} of its VMs stay: see mosmon --vms", node.name(), vms));
-  }
+  DROVER_TRY(const local::Reply first, node.ask(request));
+  return VmSource{first.status().balances_vms(), [&node, request]() -> Result<local::VmStatus> {
+                    DROVER_TRY(const local::Reply reply, node.ask(request));
+                    if (!reply.status().no_vm_status_why().empty())
+                      return unreachable(reply.status().no_vm_status_why());
+                    return decode_message<local::VmStatus>(field_bytes(reply.status().vm_status()),
+                                                           "its VMs");
+                  }};
+}
+
+Status await_vms_of(const Options& options, const OrderedNode& node) {
+  if (node.is_local()) return await_vm_drain(own_vms(options));
+  DROVER_TRY(const VmSource vms, vms_of(node));
+  const Status drained = await_vm_drain(vms);
+  return drained ? drained : drained.error().within(node.name());
 }
 
 // These two are answered when everybody has moved, however long that takes.
@@ -60,7 +62,7 @@ Status expel_from(const Options& options, const OrderedNode& node) {
   request.mutable_expel();
   const Status guests = order(node, request, kForever);
   if (!guests && (::geteuid() != 0 || !node.is_local())) return guests.error();
-  const Status vms = node.is_local() ? await_vm_drain(options) : await_vms_of(node);
+  const Status vms = await_vms_of(options, node);
   return guests ? vms : guests;
 }
 

@@ -130,6 +130,7 @@ Options daemon_options() {
                           "fault",
                           "allow-narrower-cpus"})
     options.use(key);
+  options.use("vm-balancing").use("vm-host");
   options.use("history-moves").use("migrated-metrics-port").operands(0, 0).require_file();
   return options;
 }
@@ -188,6 +189,11 @@ Result<DaemonSettings> daemon_settings(const Options& options) {
       options.given("freezable-guests") ? options.yes("freezable-guests") : runs_in_xen_domu();
   s.cache_dir = options.text("cache-dir");
   s.use_own_files = options.yes("use-own-files");
+  s.balances_vms = options.text("vm-balancing") == "on" &&
+                   std::ranges::any_of(split_words(options.text("vm-host"), "; \t"),
+                                       [&](const std::string& word) {
+                                         return ::strcasecmp(word.c_str(), s.node.c_str()) == 0;
+                                       });
   s.cache_bytes = static_cast<std::uint64_t>(options.number("cache-size-mb")) << 20;
   s.spool_dir = options.given("spool-dir") ? options.text("spool-dir") : s.state_dir + "/spool";
   s.spool_bytes = static_cast<std::uint64_t>(options.number("spool-size-mb")) << 20;

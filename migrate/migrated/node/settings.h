@@ -58,6 +58,7 @@ struct DaemonSettings {
   std::string cache_dir;
   std::uint64_t cache_bytes = 0;
   bool use_own_files = false;
+  bool balances_vms = false;  ///< vmbalanced is to drain this node, too
   std::string spool_dir;
   std::uint64_t spool_bytes = 0;
   std::string no_spool_why;  ///< empty if there is a spool

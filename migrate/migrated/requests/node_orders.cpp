@@ -23,6 +23,23 @@ std::string encoded_reply(const Result<LocalServer::Replies>& replies) {
   return refused.SerializeAsString();
 }
 
+/// What a drain goes by. The VMs that may be migrated come first, since not all may fit.
+local::VmStatus own_part_of(const local::VmStatus& all) {
+  constexpr std::size_t kMostBytes = 16 << 10;
+  local::VmStatus own = all;
+  own.clear_hosts();
+  own.clear_vms();
+  own.clear_moves();
+  if (!all.moves().empty()) own.add_moves()->set_id(all.moves().rbegin()->id());
+  for (const local::VmHost& host : all.hosts())
+    if (host.node() == all.node()) *own.add_hosts() = host;
+  for (const bool named : {true, false})
+    for (const local::Vm& vm : all.vms())
+      if (vm.host() == all.node() && vm.named() == named && own.ByteSizeLong() < kMostBytes)
+        *own.add_vms() = vm;
+  return own;
+}
+
 }  // namespace
 
 void NodeOrders::relay(const PeerCredentials& who, const local::RelayOrder& request,
@@ -39,6 +56,7 @@ void NodeOrders::relay(const PeerCredentials& who, const local::RelayOrder& requ
                      return answer(malformed("unexpected reply to an order"));
                    local::Reply reply;
                    reply.mutable_order_state()->set_challenge(told->order_state().challenge());
+                   reply.mutable_order_state()->set_is_refused(told->order_state().is_refused());
                    if (told->order_state().has_reply())
                      reply.mutable_order_state()->set_reply(told->order_state().reply());
                    answer(LocalServer::Replies{std::move(reply)});
@@ -57,7 +75,8 @@ peer::PeerMessage NodeOrders::take(const std::string& from, const peer::Order& o
       answer.mutable_refused()->set_why("refuses the order: " + taken.error().message());
       return answer;
     }
-    if (const auto& reply = (*taken)->reply) answer.mutable_order_state()->set_reply(*reply);
+    answer.mutable_order_state()->set_is_refused(*taken == nullptr);
+    if (*taken && (*taken)->reply) answer.mutable_order_state()->set_reply(*(*taken)->reply);
   }
   answer.mutable_order_state()->set_challenge(challenge_);
   return answer;
@@ -74,8 +93,11 @@ Result<std::shared_ptr<NodeOrders::Taken>> NodeOrders::accept(const std::string&
   const NodeOrder expected{context_.membership->cluster(), context_.settings.node, challenge_,
                            order.request()};
   if (!ed25519_verify(admin, expected.signed_text(),
-                      field_bytes(order.signature()).first<sizeof(Ed25519Signature)>()))
-    return denied("it is out of date, or not signed with the administrator's key");
+                      field_bytes(order.signature()).first<sizeof(Ed25519Signature)>())) {
+    log_info_about(from, "order from {} refused: it is out of date, or not the administrator's",
+                   from);
+    return std::shared_ptr<Taken>();
+  }
   renew_challenge();
   DROVER_TRY(const local::Request request, parse_local_request(field_bytes(order.request())));
   if (!request.has_status()) log_info("order of the administrator, from {}", from);
@@ -112,11 +134,11 @@ Result<LocalServer::Replies> NodeOrders::status() const {
   DROVER_TRY(LocalServer::Replies replies, status_.status(kAdministrator));
   local::NodeStatus& status = *replies.front().mutable_status();
   status.clear_protocols();
-  if (const auto vms = read_vm_status(context_.settings.run_dir)) {
-    status.set_is_vm_moving(vms->migrating());
-    status.set_vms(static_cast<std::uint32_t>(std::ranges::count_if(
-        vms->vms(), [&](const local::Vm& vm) { return vm.named() && vm.host() == vms->node(); })));
-  }
+  status.set_balances_vms(context_.settings.balances_vms);
+  if (auto vms = read_vm_status(context_.settings.run_dir))
+    status.set_vm_status(own_part_of(*vms).SerializeAsString());
+  else
+    status.set_no_vm_status_why(vms.error().message());
   return replies;
 }
 

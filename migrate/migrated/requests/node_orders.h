@@ -44,6 +44,7 @@ class NodeOrders {
     std::optional<std::string> reply{};
   };
 
+  /// Null if its signature does not fit.
   Result<std::shared_ptr<Taken>> accept(const std::string& from, const peer::Order& order);
   void carry_out(const local::Request& request, LocalServer::Answer answer);
   Result<LocalServer::Replies> status() const;

@@ -57,7 +57,7 @@ def test_mosctl_nodes_shows_the_version_of_each_node(two: Lab) -> None:
     assert [line_of(two, node)["VERSION"] for node in ("n1", "n2")] == [version, version]
     nodes = json.loads(two.out("n1", ["mosctl", "--json", "nodes"]))["nodes"]
     assert [node["version"] for node in nodes] == [version, version]
-    build, = re.findall(r"build ([0-9a-f]{8})\)", two.out("n2", ["loadd", "--version"]))
+    build, = re.findall(r"@([0-9a-f]{8})\)", two.out("n2", ["loadd", "--version"]))
     assert [node["build"] for node in nodes] == [build, line_of(two, "n2")["BUILD"]] == [build, build]
 
 

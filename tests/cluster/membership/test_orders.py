@@ -12,6 +12,8 @@ from local_requests import CLIENT
 from numbered_job import NumberedJob
 
 USER = 1000
+# The last field of an OrderState.
+IS_REFUSED = b"\x18\x01"
 # Stands between mosctl and migrated, and keeps the last request in /tmp/order.
 TAP = """
 import os, socket
@@ -88,7 +90,8 @@ def test_only_the_administrators_key_gives_orders(three: Lab) -> None:
 @pytest.mark.gate
 def test_an_order_works_once_and_on_one_node(three: Lab) -> None:
     def repeat(node: str, order: bytes, user: int | None = None) -> bytes:
-        return bytes.fromhex(three.exec(node, ["python3", "-c", CLIENT], input=order, text=False, user=user).stdout.decode())
+        done = three.exec(node, ["python3", "-c", CLIENT], input=order, text=False, user=user)
+        return bytes.fromhex(done.stdout.decode())
 
     tap = three.popen("n1", ["python3", "-c", TAP], stdout=subprocess.PIPE)
     tap.stdout.readline()
@@ -96,13 +99,13 @@ def test_an_order_works_once_and_on_one_node(three: Lab) -> None:
     order = three.exec("n1", ["cat", "/tmp/order"], text=False).stdout
     assert status(three, "n2")["block"]
     three.exec("n1", ["mosctl", "noblock", "n2"])
-    assert b"refuses" not in repeat("n1", order)
+    assert not repeat("n1", order).endswith(IS_REFUSED)
     assert b"not allowed" in repeat("n1", order, USER)
-    assert b"refuses" in repeat("n3", order)
-    assert b"refuses" in repeat("n1", order.replace(b"n2", b"n3", 1))
+    assert repeat("n3", order).endswith(IS_REFUSED)
+    assert repeat("n1", order.replace(b"n2", b"n3", 1)).endswith(IS_REFUSED)
     three.stop_daemon("n2", "TERM")
     three.start_daemon("n2")
-    wait_until(lambda: b"refuses" in repeat("n1", order), 30, "n2 answers")
+    wait_until(lambda: repeat("n1", order).endswith(IS_REFUSED), 30, "n2 answers")
     assert not any(status(three, node)["block"] for node in three.nodes)
 
 

@@ -26,8 +26,9 @@ class NodeObjectionsTest : public testing::Test {
   std::int64_t now_ms_ = 1'800'000'000'000;
 };
 
-TEST_F(NodeObjectionsTest, AClockThatIsAheadShowsAtOnce) {
+TEST_F(NodeObjectionsTest, AClockThatIsAheadShowsInAFewVectors) {
   EXPECT_EQ(after(5, 400), "");
+  EXPECT_EQ(after(2, 2000), "");
   EXPECT_EQ(after(1, 2000), "its clock is 2.0 s ahead of this node's");
   EXPECT_EQ(after(1, 0), "");
 }

@@ -5,6 +5,7 @@
 
 #include "common/placement/task_slots.h"
 #include "common/protocol.h"
+#include "loadd/placement/load_view.h"
 #include "tests/unit/loadd/placement/balancer_fixture.h"
 
 namespace drover::balancer_pools_test {
@@ -97,6 +98,19 @@ TEST_F(PoolTest, AParentThatHasStartedItsWorkersAndWaitsTakesNoPlace) {
   pool(8, 1);
   EXPECT_EQ(settle(1), 6);
   EXPECT_EQ(spread(), (std::vector{3, 2, 2, 2}));
+}
+
+TEST_F(PoolTest, ASiblingThatKeepsFarMoreThreadsBusyDoesNotMakeTheOthersLookHeavy) {
+  for (KnownNode& known : nodes_) known.vector.load.cpus = 16;
+  pool(4, 60);
+  for (JobFigures& worker : jobs_) worker.threads = 17;
+  wants_[jobs_.front().pid] = 16;
+  figures(101).where = figures(102).where = figures(103).where = "n2";
+  EXPECT_EQ(settle(30), 0);
+  LoadView view("n1", balancer_.settings());
+  for (int second = 0; second < 10; ++second, measure()) view.update(now_, nodes_, jobs_);
+  EXPECT_EQ(view.demand(figures(100)).threads, 16);
+  EXPECT_EQ(view.demand(figures(101)).threads, 1);
 }
 
 TEST_F(PoolTest, WorkersOfAHomeThatGetsAFifthOfItsCpusAreNotTakenForSleepers) {
