@@ -140,7 +140,8 @@ const std::vector<OptionSpec>& key_table() {
       // Virtual machines.
       {"vm-balancing", 0, kWord, "off|advise|on", "off", "whether vmbalanced migrates VMs"},
       {"vm-host", 0, kRules, "'NODE URI'", "", "a host of VMs, and the URI of its libvirt"},
-      {"vm", 0, kRules, "PATTERN", "", "names of VMs that may be migrated"},
+      {"vm", 0, kRules, "PATTERNS", "", "names of VMs that may be migrated"},
+      {"vm-shared-disk", 0, kRules, "PATTERNS", "", "disks of VMs that are the same on all hosts"},
       {"vm-imbalance-seconds", 0, kNumber, "S", "60",
        "how long an imbalance lasts before a VM is migrated", 10, 86400},
       {"vm-tunnel", 0, kYesNo, "yes|no", "yes", "send a VM's memory through libvirt's connection"},

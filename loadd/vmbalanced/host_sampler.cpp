@@ -7,6 +7,8 @@
 #include <cstdlib>
 #include <span>
 
+#include "loadd/vms/vm_disks.h"
+
 namespace drover {
 namespace {
 
@@ -21,9 +23,9 @@ std::string uuid_of(virDomain* domain) {
   return uuid.data();
 }
 
-Result<std::vector<libvirt::Domain>> active_domains(virConnect* connection) {
+Result<std::vector<libvirt::Domain>> all_domains(virConnect* connection) {
   virDomainPtr* list = nullptr;
-  const int count = virConnectListAllDomains(connection, &list, VIR_CONNECT_LIST_DOMAINS_ACTIVE);
+  const int count = virConnectListAllDomains(connection, &list, 0);
   if (count < 0) return libvirt::last_error();
   std::vector<libvirt::Domain> domains(list, list + count);
   std::free(list);
@@ -53,6 +55,18 @@ local::Vm describe_domain(virDomain* domain, const virDomainInfo& info, bool is_
   return vm;
 }
 
+/// Disks and media come and go while a VM runs, so this is asked each time.
+Status check_disks_of(virDomain* domain, const VmSettings& settings) {
+  char* const text = virDomainGetXMLDesc(domain, 0);
+  if (text == nullptr) return libvirt::last_error();
+  const std::string xml = text;
+  std::free(text);
+  return check_vm_disks(xml, settings);
+}
+
+/// A domain that is not active has none. Unlike its state, it is known without asking the host.
+bool has_domain_id(virDomain* domain) { return static_cast<int>(virDomainGetID(domain)) >= 0; }
+
 std::vector<virVcpuInfo> vcpus_of(virDomain* domain, int count) {
   std::vector<virVcpuInfo> vcpus(count);
   vcpus.resize(std::max(0, virDomainGetVcpus(domain, vcpus.data(), count, nullptr, 0)));
@@ -78,8 +92,12 @@ Result<HostSample> HostSampler::sample_connected() {
     DROVER_TRY(host.xen, xen_machine());
   }
   AllCounters latest = host.xen ? AllCounters() : waiting_times();
-  DROVER_TRY(const auto domains, active_domains(connection_.get()));
+  DROVER_TRY(const auto domains, all_domains(connection_.get()));
   for (const libvirt::Domain& domain : domains) {
+    if (!has_domain_id(domain.get())) {
+      host.inactive.emplace_back(virDomainGetName(domain.get()));
+      continue;
+    }
     virDomainInfo info{};
     if (virDomainGetInfo(domain.get(), &info) < 0) {
       if (virGetLastErrorCode() == VIR_ERR_NO_DOMAIN) continue;  // it has just left
@@ -91,10 +109,14 @@ Result<HostSample> HostSampler::sample_connected() {
     counters.used = static_cast<double>(info.cpuTime) * kNanosecond;
     if (host.xen && vm.running()) counters.vcpus = vcpus_of(domain.get(), info.nrVirtCpu);
     set_load(counters, vm);
-    if (host.xen && virDomainGetID(domain.get()) == 0)
+    if (host.xen && virDomainGetID(domain.get()) == 0) {
       host.xen->dom0_load = vm.cpu();  // it always runs while it is being asked
-    else
-      host.vms.push_back(std::move(vm));
+      continue;
+    }
+    if (settings_.names(vm.name()))
+      if (const Status shared = check_disks_of(domain.get(), settings_); !shared)
+        host.obstacles.emplace(vm.uuid(), shared.error());
+    host.vms.push_back(std::move(vm));
   }
   counters_ = std::move(latest);
   std::ranges::sort(host.vms, {}, &local::Vm::name);

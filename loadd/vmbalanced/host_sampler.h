@@ -17,9 +17,14 @@
 
 namespace drover {
 
+/// A host that takes longer is not responding.
+inline constexpr std::chrono::seconds kSampleTimeout{15};
+
 class HostSampler {
  public:
-  explicit HostSampler(std::string uri) : uri_(std::move(uri)) {}
+  /// `settings` have to outlive it.
+  HostSampler(std::string uri, const VmSettings& settings)
+      : uri_(std::move(uri)), settings_(settings) {}
 
   /// Loads are those since the last call; a VM that is new has none. Blocks, and connects if
   /// necessary. libvirt's protocol limits a host to 16,384 domains.
@@ -42,6 +47,7 @@ class HostSampler {
   void set_load(const Counters& latest, local::Vm& vm) const;
 
   std::string uri_;
+  const VmSettings& settings_;
   std::shared_ptr<virConnect> connection_;
   std::future<AllCounters> waiting_times_;  // valid between samples only if they are late
   AllCounters counters_;

@@ -1,6 +1,7 @@
 #include "loadd/vmbalanced/live_migration.h"
 
 #include <fmt/format.h>
+#include <libvirt/virterror.h>
 
 #include <future>
 #include <thread>
@@ -78,7 +79,10 @@ Status LiveMigration::run(const std::stop_token& stop) const {
   Status going;
   while (call.wait_for(std::chrono::seconds(1)) != std::future_status::ready) {
     if (going) going = stop.stop_requested() ? refusal(kInterrupted) : progress.check(domain.get());
-    if (!going) virDomainAbortJob(domain.get());  // it fails while the job has not begun
+    // It also fails while the job has not begun, and is then repeated.
+    if (!going && virDomainAbortJob(domain.get()) < 0 &&
+        virGetLastErrorCode() == VIR_ERR_NO_SUPPORT)
+      call.wait();
   }
   const Status migrated = call.get();
   return migrated ? finish() : find_outcome((going ? migrated : going).error());

@@ -9,6 +9,7 @@
 #include "common/foreign_words.h"
 #include "common/inherited_signals.h"
 #include "common/log.h"
+#include "loadd/vmbalanced/settings_check.h"
 #include "loadd/vmbalanced/vm_daemon.h"
 
 namespace drover {
@@ -23,6 +24,23 @@ Result<OwnedFd> become_only_instance(const std::string& run_dir) {
   return lock;
 }
 
+Result<VmMoveLog> open_move_log(const VmSettings& settings) {
+  return VmMoveLog::open(settings.state_dir + "/vm-moves");
+}
+
+Status check_and_exit(const Options& options) {
+  DROVER_TRY(const VmSettings settings, vm_settings(options));
+  if (settings.mode == VmSettings::Mode::kOff) return {};
+  DROVER_CHECK(open_move_log(settings));
+  ::unsetenv("SSH_AUTH_SOCK");  // the service has no agent
+  ::signal(SIGPIPE, SIG_IGN);
+  DROVER_CHECK(libvirt::initialize());
+  const std::vector<std::string> faults = check_vm_settings(settings);
+  for (const std::string& fault : faults) std::puts(plain_words(fault).c_str());
+  std::fflush(stdout);
+  std::_Exit(faults.empty() ? 0 : 1);  // threads may be blocked in libvirt
+}
+
 Status serve(const Options& options) {
   DROVER_TRY(const VmSettings settings, vm_settings(options));
   DROVER_TRY(const LogLevel level, parse_log_level(options.text("log-level")));
@@ -33,7 +51,7 @@ Status serve(const Options& options) {
     return {};
   }
   DROVER_TRY(const OwnedFd lock, become_only_instance(settings.run_dir));
-  DROVER_TRY(VmMoveLog log, VmMoveLog::open(settings.state_dir + "/vm-moves"));
+  DROVER_TRY(VmMoveLog log, open_move_log(settings));
   const sigset_t stop_signals = signal_set({SIGTERM, SIGINT, SIGHUP});
   reset_inherited_signals(stop_signals);
   ::signal(SIGPIPE, SIG_IGN);
@@ -49,7 +67,8 @@ Status serve(const Options& options) {
 int main(int argc, char** argv) {
   drover::Options options = drover::vm_options();
   options.parse_or_exit(argc, argv);
-  const drover::Status served = drover::serve(options);
+  const drover::Status served =
+      options.yes("check") ? drover::check_and_exit(options) : drover::serve(options);
   if (served) return 0;
   std::fprintf(stderr, "vmbalanced: %s\n", drover::plain_words(served.error().message()).c_str());
   return 1;

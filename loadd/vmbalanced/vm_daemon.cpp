@@ -13,14 +13,14 @@
 namespace drover {
 namespace {
 
-constexpr std::chrono::seconds kCancelTimeout{30}, kSampleTimeout{15};
+constexpr std::chrono::seconds kCancelTimeout{30};
 
 }  // namespace
 
 VmDaemon::VmDaemon(VmSettings settings, VmMoveLog log)
     : settings_(std::move(settings)), log_(std::move(log)), balancer_(settings_.imbalance) {
   for (const VmSettings::Host& host : settings_.hosts)
-    hosts_.push_back({host.node, HostSampler(host.uri)});
+    hosts_.push_back({host.node, HostSampler(host.uri, settings_)});
 }
 
 void VmDaemon::run(const sigset_t& stop_signals) {
@@ -44,8 +44,11 @@ void VmDaemon::run(const sigset_t& stop_signals) {
 // The end of a migration is taken first, so that no sample is older than the history.
 void VmDaemon::round() {
   collect_migration({});
+  if (migration_.valid() && balancer_.is_overdue(log_.history().under_way().uuid()))
+    abandon_migration();
   const Result<local::NodeList> nodes = ask_loadd();
   std::vector<HostView> hosts = view_hosts(nodes);
+  note_naming_mistake(hosts, settings_);
   log_.observe(hosts);
   const VmBalancer::WallTime now{std::chrono::milliseconds(wall_clock_ms())};
   const auto move = balancer_.decide(now, hosts, log_.history(), placement_);
@@ -56,7 +59,7 @@ void VmDaemon::round() {
         "to balance the hosts",
         move ? fmt::format("migrate a VM from {} to {}; see mosmon --vms", move->from(), move->to())
              : "");
-  } else if (move && leader == settings_.node) {
+  } else if (move && leader == settings_.node && !migration_.valid()) {
     log_.begin(*move);
     migration_ = std::async(std::launch::async, &LiveMigration::run, migration_under_way(),
                             stop_.get_token());
@@ -110,6 +113,16 @@ LiveMigration VmDaemon::migration_under_way() const {
 void VmDaemon::collect_migration(std::chrono::seconds timeout) {
   if (migration_.valid() && migration_.wait_for(timeout) == std::future_status::ready)
     log_.end(migration_.get());
+}
+
+// Xen cannot cancel it. If it succeeds after all, VmMoveLog::observe finds the VM on its new host.
+void VmDaemon::abandon_migration() {
+  std::exchange(stop_, std::stop_source()).request_stop();
+  abandoned_.remove_if([](const std::future<Status>& one) {
+    return one.wait_for(std::chrono::seconds(0)) == std::future_status::ready;
+  });
+  abandoned_.push_back(std::move(migration_));
+  log_.end(unreachable("it did not end in time"));
 }
 
 void VmDaemon::publish(const std::vector<HostView>& hosts, const std::string& leader) {

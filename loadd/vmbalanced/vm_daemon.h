@@ -34,6 +34,7 @@ class VmDaemon {
   Result<local::NodeList> ask_loadd();
   LiveMigration migration_under_way() const;
   void collect_migration(std::chrono::seconds timeout);
+  void abandon_migration();
   void publish(const std::vector<HostView>& hosts, const std::string& leader);
   /// Logs a condition when it begins or changes; an empty one has ended.
   void report(const std::string& subject, const std::string& condition);
@@ -45,6 +46,7 @@ class VmDaemon {
   std::list<Host> hosts_;
   std::stop_source stop_;
   std::future<Status> migration_;
+  std::list<std::future<Status>> abandoned_;  // to destroy one would wait for it
   std::map<std::string, std::string> reported_;
 };
 

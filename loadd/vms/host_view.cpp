@@ -59,7 +59,18 @@ Status take_figures(const Result<local::NodeList>& nodes, const Result<HostSampl
   return {};
 }
 
+bool has_match(const HostView& host, const std::string& pattern) {
+  const auto matches = [&](const std::string& name) { return matches_vm_pattern(pattern, name); };
+  return std::ranges::any_of(host.vms, matches, &local::Vm::name) ||
+         std::ranges::any_of(host.inactive, matches);
+}
+
 }  // namespace
+
+Status HostView::check_movable(const local::Vm& vm) const {
+  const auto obstacle = obstacles.find(vm.uuid());
+  return obstacle == obstacles.end() ? Status() : obstacle->second;
+}
 
 HostView view_host(const std::string& name, const Result<local::NodeList>& nodes,
                    const Result<HostSample>& sample, const VmSettings& settings) {
@@ -67,16 +78,40 @@ HostView view_host(const std::string& name, const Result<local::NodeList>& nodes
   host.place.name = name;
   host.place.home = true;
   host.is_listed = sample.ok();
-  if (sample) host.vms = sample->vms;
+  if (sample) {
+    host.vms = sample->vms;
+    host.inactive = sample->inactive;
+    host.obstacles = sample->obstacles;
+  }
   for (local::Vm& vm : host.vms) {
     vm.set_host(name);
     vm.set_named(settings.names(vm.name()));
+    if (vm.named() && sample->xen && settings.tunnel)
+      host.obstacles.emplace(vm.uuid(), refusal("Xen needs vm-tunnel = no: a tunnel can hang"));
   }
   const Status known = take_figures(nodes, sample, host);
   host.place.believed = known.ok();
   if (!known) host.place.why_not = known.error().message();
   if (host.place.draining) host.place.why_not = "it is draining";
   return host;
+}
+
+std::vector<std::string> naming_mistakes(const std::vector<HostView>& hosts,
+                                         const VmSettings& settings) {
+  if (settings.patterns.empty()) return {"the option vm is not set"};
+  std::vector<std::string> mistakes;
+  for (const std::string& pattern : settings.patterns)
+    if (std::ranges::none_of(hosts, [&](const HostView& host) { return has_match(host, pattern); }))
+      mistakes.push_back("vm = " + pattern + " matches no VM");
+  return mistakes;
+}
+
+void note_naming_mistake(std::vector<HostView>& hosts, const VmSettings& settings) {
+  const std::vector<std::string> mistakes = naming_mistakes(hosts, settings);
+  if (mistakes.empty()) return;
+  for (HostView& host : hosts)
+    for (local::Vm& vm : host.vms)
+      if (!vm.named()) vm.set_note("not named, and " + mistakes.front());
 }
 
 std::string leader_of(const VmSettings& settings, const local::NodeList& nodes) {

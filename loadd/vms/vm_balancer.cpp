@@ -61,6 +61,7 @@ std::optional<local::VmMove> VmBalancer::decide(WallTime now, std::vector<HostVi
                                                 const local::VmHistory& history,
                                                 const PlacementSettings& settings) {
   Round round{now, settings, places_of(hosts)};
+  time_migrations(hosts, history);
   survey(hosts, history, round);
   const std::uint64_t last_move = history.moves().empty() ? 0 : history.moves().rbegin()->id();
   const bool has_moved = std::exchange(last_move_, last_move) != last_move;
@@ -91,19 +92,41 @@ std::optional<local::VmMove> VmBalancer::decide(WallTime now, std::vector<HostVi
   return move;
 }
 
+bool VmBalancer::is_overdue(const std::string& uuid) const {
+  const auto found = migrations_.find(uuid);
+  if (found == migrations_.end()) return false;
+  const Migration& migration = found->second;
+  return migration.lasted > kOverdueAfter + seconds(migration.bytes / kOverdueBytesPerSecond);
+}
+
+void VmBalancer::time_migrations(const std::vector<HostView>& hosts,
+                                 const local::VmHistory& history) {
+  std::map<std::string, Migration> before = std::exchange(migrations_, {});
+  const auto carry_on = [&](const std::string& uuid) {
+    migrations_[uuid] = {before[uuid].lasted + kVmPeriod, before[uuid].bytes};
+  };
+  if (history.has_under_way()) carry_on(history.under_way().uuid());
+  for (const HostView& host : hosts)
+    for (const local::Vm& vm : host.vms) {
+      if (!vm.migrating() && !migrations_.contains(vm.uuid())) continue;
+      carry_on(vm.uuid());
+      migrations_[vm.uuid()].bytes = vm.memory_bytes();
+    }
+  is_migrating_ =
+      std::ranges::any_of(migrations_, [this](const auto& one) { return !is_overdue(one.first); });
+}
+
 void VmBalancer::survey(const std::vector<HostView>& hosts, const local::VmHistory& history,
                         Round& round) {
   for (const local::VmMove& move : history.moves()) {
     if (move.error().empty()) round.moves[move.uuid()].clear();
     round.moves[move.uuid()].push_back(&move);
   }
-  is_migrating_ = history.has_under_way();
   duplicate_.clear();
   for (const HostView& host : hosts) {
     double& promised = round.promised[host.place.name];
     for (const local::Vm& vm : host.vms) {
       if (++round.copies[vm.uuid()] > 1) duplicate_ = vm.name();
-      is_migrating_ = is_migrating_ || vm.migrating();
       promised += demand_of_vm(vm).memory;
     }
   }
@@ -115,7 +138,7 @@ auto VmBalancer::choose_from(const Round& round, HostView& host) const -> std::o
   std::optional<Candidate> best;
   for (local::Vm& vm : host.vms) {
     if (!vm.named()) continue;
-    const Result<Candidate> candidate = find_target(round, host.place, vm);
+    const Result<Candidate> candidate = find_target(round, host, vm);
     vm.set_note(candidate ? "another VM goes first" : candidate.error().message());
     if (!candidate) continue;
     if (!best || (host.place.draining ? vm.memory_bytes() > best->vm->memory_bytes()
@@ -125,11 +148,15 @@ auto VmBalancer::choose_from(const Round& round, HostView& host) const -> std::o
   return best;
 }
 
-auto VmBalancer::find_target(const Round& round, const Place& from, local::Vm& vm) const
+auto VmBalancer::find_target(const Round& round, const HostView& host, local::Vm& vm) const
     -> Result<Candidate> {
+  const Place& from = host.place;
+  if (is_overdue(vm.uuid()))
+    return refusal("libvirt's job on it does not end: see virsh domjobinfo");
   if (round.copies.at(vm.uuid()) > 1)
     return refusal(is_migrating_ ? "it is migrating" : "DUPLICATE: it is also on another host");
   if (!from.believed) return refusal(from.name + ": " + from.why_not);
+  DROVER_CHECK(host.check_movable(vm));
   if (!from.draining && !lacks_memory(from, round.settings)) {
     if (from.owner <= from.cpus) return refusal("its host has enough CPUs");
     if (!vm.running() || vm.load() < kLeastLoad) return refusal("it is idle");

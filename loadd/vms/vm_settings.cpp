@@ -20,6 +20,29 @@ std::vector<std::string> values_of(const Options& options, std::string_view key)
   return values;
 }
 
+/// Commas and semicolons separate them, but not behind a backslash; nor does the comma of web[1,2].
+std::vector<std::string> patterns_of(const Options& options, std::string_view key) {
+  std::vector<std::string> patterns(1);
+  for (std::string_view rest = options.text(key); !rest.empty();) {
+    std::size_t length = 1;
+    if (rest.starts_with("\\,") || rest.starts_with("\\;")) {
+      rest.remove_prefix(1);
+    } else if (rest[0] == ',' || rest[0] == ';') {
+      patterns.emplace_back();
+      rest.remove_prefix(1);
+      continue;
+    } else if (rest[0] == '[') {
+      const std::size_t end = rest.find_first_of("];");
+      if (end != std::string_view::npos && rest[end] == ']') length = end;
+    }
+    patterns.back() += rest.substr(0, length);
+    rest.remove_prefix(length);
+  }
+  for (std::string& pattern : patterns) pattern = std::string(trimmed(pattern, " \t"));
+  std::erase(patterns, "");
+  return patterns;
+}
+
 Status add_host(const std::string& line, std::vector<VmSettings::Host>& hosts) {
   std::vector<std::string> words = split_words(line);
   if (words.size() != 2 || words[1].find("://") == std::string::npos)
@@ -40,9 +63,13 @@ Status add_host(const std::string& line, std::vector<VmSettings::Host>& hosts) {
 }  // namespace
 
 bool VmSettings::names(const std::string& vm) const {
-  return std::ranges::any_of(patterns, [&](const std::string& pattern) {
-    return pattern == vm || ::fnmatch(pattern.c_str(), vm.c_str(), 0) == 0;
-  });
+  return std::ranges::any_of(
+      patterns, [&](const std::string& pattern) { return matches_vm_pattern(pattern, vm); });
+}
+
+bool VmSettings::shares(const std::string& disk) const {
+  return std::ranges::any_of(
+      shared_disks, [&](const std::string& pattern) { return matches_vm_pattern(pattern, disk); });
 }
 
 std::string VmSettings::uri_of(const std::string& host) const {
@@ -50,12 +77,18 @@ std::string VmSettings::uri_of(const std::string& host) const {
   return found == hosts.end() ? "" : found->uri;
 }
 
+bool matches_vm_pattern(const std::string& pattern, const std::string& name) {
+  return pattern == name || ::fnmatch(pattern.c_str(), name.c_str(), 0) == 0;
+}
+
 Options vm_options() {
   Options options("vmbalanced", "[options]",
                   "Live-migrate virtual machines from crowded or draining hosts, through libvirt.");
   for (const char* key : {"node-name", "state-dir", "run-dir", "vm-balancing", "vm-host", "vm",
-                          "vm-imbalance-seconds", "vm-tunnel", "log-level"})
+                          "vm-shared-disk", "vm-imbalance-seconds", "vm-tunnel", "log-level"})
     options.use(key);
+  options.add(
+      {"check", 0, OptionKind::kSwitch, "", "", "check the settings against the hosts, and exit"});
   options.require_file();
   return options;
 }
@@ -72,7 +105,8 @@ Result<VmSettings> vm_settings(const Options& options) {
       return added.error().within("vm-host");
   if (settings.mode != VmSettings::Mode::kOff && settings.hosts.empty())
     return invalid_input(options.source("vm-balancing") + ": requires vm-host");
-  settings.patterns = values_of(options, "vm");
+  settings.patterns = patterns_of(options, "vm");
+  settings.shared_disks = patterns_of(options, "vm-shared-disk");
   settings.imbalance = std::chrono::seconds(options.number("vm-imbalance-seconds"));
   settings.tunnel = options.yes("vm-tunnel");
   return settings;

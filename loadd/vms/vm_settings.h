@@ -23,15 +23,21 @@ struct VmSettings {
   std::string state_dir;
   Mode mode = Mode::kOff;
   std::vector<Host> hosts;
-  std::vector<std::string> patterns;  ///< of fnmatch(3)
-  std::chrono::seconds imbalance{0};  ///< how long one has to last
+  std::vector<std::string> patterns;      ///< of VMs' names
+  std::vector<std::string> shared_disks;  ///< patterns, too
+  std::chrono::seconds imbalance{0};      ///< how long one has to last
   bool tunnel = true;
 
   /// Whether the VM of this name may be migrated.
   bool names(const std::string& vm) const;
+  /// Whether the administrator has said that the disk of this name is the same on all hosts.
+  bool shares(const std::string& disk) const;
   /// Empty if that is no host.
   std::string uri_of(const std::string& host) const;
 };
+
+/// `pattern`: the name itself, or as for fnmatch(3).
+bool matches_vm_pattern(const std::string& pattern, const std::string& name);
 
 Options vm_options();
 /// Their values, once parsed.

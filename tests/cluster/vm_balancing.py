@@ -8,13 +8,16 @@ from xml.sax.saxutils import escape
 from lab import Lab, wait_until
 
 SIMULATED_HOSTS = [f"vm-host = {node} test:///etc/{node}.xml" for node in ("n1", "n2")]
+NAMESPACE = "xmlns:test='http://libvirt.org/schemas/domain/test/1.0'"
+SHUT_OFF = "<test:runstate>5</test:runstate>"
 
 
-def simulate_vms(lab: Lab, names: dict[str, list[str]]) -> None:
-    """For the vmbalanced of n1. `names`: of the VMs, by host."""
+def simulate_vms(lab: Lab, names: dict[str, list[str]], more: dict[str, str] | None = None) -> None:
+    """For the vmbalanced of n1. `names`: of the VMs, by host. `more`: XML, by a VM's name."""
     for host, vms in names.items():
-        domains = "".join(f"<domain type='test'><name>{escape(name)}</name><uuid>{uuid.uuid4()}</uuid>"
-                          "<memory>8192</memory><os><type>hvm</type></os></domain>" for name in vms)
+        domains = "".join(f"<domain type='test' {NAMESPACE}><name>{escape(name)}</name><uuid>{uuid.uuid4()}</uuid>"
+                          f"<memory>8192</memory><os><type>hvm</type></os>{(more or {}).get(name, '')}</domain>"
+                          for name in vms)
         lab.write("n1", f"/etc/{host}.xml", f"<node>{domains}</node>")
 
 

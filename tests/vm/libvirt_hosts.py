@@ -41,8 +41,10 @@ ip link set wire master eth0 up
 ip address add $address dev eth0
 [ -e /dev/net/tun ] || {{ mkdir -p /dev/net; mknod /dev/net/tun c 10 200; }}
 id libvirt-qemu || useradd --system --user-group libvirt-qemu
-as {ROOT}/tests/vm/programs/busy_bios.s -o /tmp/bios.o
-objcopy -O binary -j .text /tmp/bios.o /busy.bios
+for bios in busy disk; do
+  as {ROOT}/tests/vm/programs/${{bios}}_bios.s -o /tmp/bios.o
+  objcopy -O binary -j .text /tmp/bios.o /$bios.bios
+done
 libvirtd --listen </dev/null >/var/log/libvirtd.log 2>&1 &
 """
 

@@ -42,7 +42,8 @@ def test_domains_are_measured_and_one_is_advised_to_move(network: Network) -> No
     network.up(*hosts)
     with ThreadPoolExecutor() as both:
         list(both.map(start_libvirt, hosts))
-    found_cluster(hosts, ["vm = *", *(f"vm-host = {host.name} xen+tcp://{host.address}/system" for host in hosts)])
+    found_cluster(hosts, ["vm = *", "vm-tunnel = no",
+                          *(f"vm-host = {host.name} xen+tcp://{host.address}/system" for host in hosts)])
     # At their own priority and pace, the daemons leave an emulated Dom0 no time for libvirtd.
     for dom0 in hosts:
         dom0.run("mosctl tune balance-period=10; renice 0 $(pidof loadd migrated); xl vcpu-pin 0 0 0")

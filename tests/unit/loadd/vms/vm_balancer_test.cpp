@@ -46,7 +46,7 @@ struct Hosts {
   }
 
   HostView view(local::Node node) const {
-    HostSample sample;
+    HostSample sample = common;
     for (const local::Vm& vm : vms) {
       if (vm.host() != node.node()) continue;
       sample.vms.push_back(vm);
@@ -83,6 +83,7 @@ struct Hosts {
   VmSettings settings;
   local::NodeList nodes;
   std::vector<local::Vm> vms;
+  HostSample common;  ///< what all hosts report, beside their VMs
   std::string broken;
   local::VmHistory history;
   std::vector<HostView> views;
@@ -178,6 +179,49 @@ TEST(VmBalancer, WaitsForSomebodyElsesMigrationButNotForACopyThatIsLeftOver) {
   hosts.vms.back().set_migrating(false);
   EXPECT_EQ(hosts.run(1min), 1);
   EXPECT_EQ(hosts.balancer.duplicate(), "vm2");
+}
+
+TEST(VmBalancer, AMigrationThatHangsHoldsUpOthersOnlyUntilItIsOverdue) {
+  Hosts hosts(2);
+  hosts.start(1, 1, 6 * kGb);
+  hosts.start(1);
+  hosts.host(0).set_draining(true);
+  hosts.vms.front().set_migrating(true);
+  EXPECT_EQ(hosts.run(20min), 0);
+  EXPECT_EQ(hosts.run(1h), 1);
+  EXPECT_EQ(hosts.vms.back().host(), "h1");
+  EXPECT_THAT(hosts.first_note(), HasSubstr("does not end"));
+  hosts.vms.front().set_migrating(false);
+  EXPECT_EQ(hosts.run(5s), 1);
+}
+
+TEST(VmBalancer, ItsOwnMigrationBecomesOverdueEvenIfNoHostListsTheVm) {
+  Hosts hosts(2);
+  hosts.history.mutable_under_way()->set_uuid("vm1");
+  hosts.run(10min);
+  EXPECT_FALSE(hosts.balancer.is_overdue("vm1"));
+  hosts.run(5s);
+  EXPECT_TRUE(hosts.balancer.is_overdue("vm1"));
+}
+
+TEST(VmBalancer, NothingIsTunnelledUnderXen) {
+  Hosts hosts(2);
+  hosts.start(1);
+  hosts.common.xen = {.cpus = 2, .free_bytes = 60. * kGb, .total_bytes = 64. * kGb};
+  hosts.host(0).set_draining(true);
+  EXPECT_EQ(hosts.run(1h), 0);
+  EXPECT_THAT(hosts.first_note(), HasSubstr("vm-tunnel = no"));
+  hosts.settings.tunnel = false;
+  EXPECT_EQ(hosts.run(5s), 1);
+}
+
+TEST(VmBalancer, AVmWithAnObstacleStaysAndSaysWhy) {
+  Hosts hosts(2);
+  hosts.start(2);
+  hosts.common.obstacles.emplace("vm1", refusal("its disk is local"));
+  hosts.host(0).set_draining(true);
+  EXPECT_EQ(hosts.run(1h), 1);
+  EXPECT_EQ(hosts.first_note(), "its disk is local");
 }
 
 TEST(VmBalancer, DoesNotGiveAwayMemoryThatVmsHaveNotTouchedYet) {

@@ -1,0 +1,60 @@
+#include "loadd/vms/vm_disks.h"
+
+#include <gtest/gtest.h>
+
+namespace drover::vm_disks_test {
+
+/// Empty if the VM may move.
+std::string obstacle(const std::string& devices, const std::vector<std::string>& shared = {}) {
+  VmSettings settings;
+  settings.shared_disks = shared;
+  const Status checked =
+      check_vm_disks("<domain type='kvm'><devices>" + devices + "</devices></domain>", settings);
+  return checked ? "" : checked.error().message();
+}
+
+TEST(VmDisks, ThoseThatEachHostMayHaveItsOwnOfNeedTheAdministratorsWord) {
+  const std::pair<std::string, std::string> disks[] = {
+      {"/dev/vg/a", "<disk type='block'><source dev='/dev/vg/a'/></disk>"},
+      {"/nfs/a&b", "<disk type='file'><source file='/nfs/a&amp;b'/><backingStore/></disk>"},
+      {"pool/a", "<disk type='volume'><source pool='pool' volume='a'/></disk>"},
+      {"/a.iso", "<disk type='file' device='cdrom'><source file='/a.iso'/><readonly/></disk>"},
+      {"/srv", "<filesystem type='mount'><source dir='/srv'/></filesystem>"},
+      {"nvme", "<disk type='nvme'><source type='pci' namespace='1'/></disk>"},
+      {"rbd/a", "<disk type='network'><source protocol='rbd' name='rbd/a'/></disk>"},
+      {"nbd",
+       "<disk type='network'><source protocol='nbd'><host transport='unix' socket='/s'/>"
+       "</source></disk>"},
+      {"a",
+       "<disk type='network'><source protocol='nbd' name='a'><host name='localhost'/>"
+       "</source></disk>"},
+      {"/base",
+       "<disk type='file'><source file='/shared/a'/><backingStore type='file'>"
+       "<source file='/base'/></backingStore></disk>"},
+      {"/dev/data",
+       "<disk type='file'><source file='/shared/a'><dataStore type='block'>"
+       "<source dev='/dev/data'/></dataStore></source></disk>"}};
+  for (const auto& [name, xml] : disks) {
+    const std::string devices = "<disk type='file'><source file='/shared/b'/></disk>" + xml;
+    EXPECT_EQ(obstacle(devices, {"/shared/*"}),
+              "its disk " + name + " is not known to be shared: see vm-shared-disk");
+    EXPECT_EQ(obstacle(devices, {"/shared/*", name}), "");
+  }
+}
+
+TEST(VmDisks, ServersWorldWideNamesAndEmptyDrivesAreTheSameEverywhere) {
+  EXPECT_EQ(obstacle("<disk type='network'><source protocol='rbd' name='rbd/a'><host name='mon1'/>"
+                     "</source></disk>"
+                     "<disk type='block'><source dev='/dev/disk/by-id/wwn-0x600a0980'/></disk>"
+                     "<disk type='file' device='cdrom'/>"
+                     "<disk type='file' device='cdrom'><source index='3'/></disk>"
+                     "<serial type='dev'><source path='/dev/ttyS0'/></serial>"),
+            "");
+}
+
+TEST(VmDisks, ADescriptionThatCannotBeReadKeepsTheVm) {
+  for (const char* xml : {"", "<domain><devices><disk", "<domain/>"})
+    EXPECT_FALSE(check_vm_disks(xml, {})) << xml;
+}
+
+}  // namespace drover::vm_disks_test
