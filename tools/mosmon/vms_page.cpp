@@ -24,7 +24,7 @@ Row row_of(const local::Vm& vm) {
           vm.running() ? fmt::format("{:.2f}", vm.load()) : "paused",
           fmt::format("{:.2f}", vm.cpu()),
           size(vm.memory_bytes()),
-          vm.named() ? vm.note() : "not named by the option vm"};
+          vm.named() || !vm.note().empty() ? vm.note() : "not named by the option vm"};
 }
 
 void add_rows(const local::VmStatus& status, const std::string& filter, std::vector<Row>& rows) {
@@ -45,15 +45,27 @@ Page vms_page(const Cluster& cluster, const Choice& choice) {
     add_rows(*cluster.vms(), choice.filter, rows);
   else
     page.nothing = cluster.vms().error().message();
+  // The names are put in front when the width is known, so that a long one hides no column.
+  std::vector<std::string> names;
+  std::size_t longest = 0;
+  for (Row& row : rows) {
+    names.push_back(printable(std::exchange(row.front(), "")));
+    longest = std::max(longest, display_width(names.back()));
+  }
   const auto table = split_words(format_table(rows, 0, FirstColumn::kName), "\n");
+  const auto draw_row = [names, table, longest](Grid& grid, int y, std::size_t row) {
+    const int width = std::min(static_cast<int>(longest), grid.width() / 4);
+    const Style style = names[row].starts_with(' ') ? Style::kPlain : Style::kStrong;
+    grid.put(0, y, cut(names[row], width), style);
+    grid.put(width, y, cut(table[row], grid.width() - width), style);
+  };
   page.count = static_cast<int>(table.size()) - 1;
-  page.draw_heads = [heads = table.front()](Grid& grid, int y) {
-    grid.put(0, y, heads);
+  page.draw_heads = [draw_row](Grid& grid, int y) {
+    draw_row(grid, y, 0);
     grid.shade(y, Style::kTitle);
   };
-  page.draw_line = [table](Grid& grid, int y, int line) {
-    const std::string& text = table[static_cast<std::size_t>(line) + 1];
-    grid.put(0, y, cut(text, grid.width()), text.starts_with(' ') ? Style::kPlain : Style::kStrong);
+  page.draw_line = [draw_row](Grid& grid, int y, int line) {
+    draw_row(grid, y, static_cast<std::size_t>(line) + 1);
   };
   page.keys = "v nodes  p jobs  / filter";
   return page;
