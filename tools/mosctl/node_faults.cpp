@@ -27,6 +27,7 @@
 #include "tools/mosctl/commands.h"
 #include "tools/mosctl/invite_network.h"
 #include "tools/mosctl/probe.h"
+#include "tools/mosctl/vm_faults.h"
 
 namespace drover::mosctl {
 namespace {
@@ -258,6 +259,8 @@ std::vector<std::string> node_faults(const Options& options, const Membership* l
   FaultLines faults;
   const auto config = read_as_daemons(options, faults);
   if (!config) return {config.error().message()};
+  // vmbalanced would only repeat a value that has been refused.
+  if (faults.empty()) faults = vm_faults(options, list);
   for (const Error& objection : daemon_objections(*config)) faults.push_back(objection.message());
   check_users(*config, faults);
   check_side_ports(*config, faults);
