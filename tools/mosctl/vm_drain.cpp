@@ -55,17 +55,22 @@ Status report_unnamed_vms(const local::VmStatus& status) {
 
 }  // namespace
 
-Status await_vm_drain(const Options& options) {
+VmSource own_vms(const Options& options) {
+  return {options.text("vm-balancing") == "on" && is_vm_host(options),
+          [&options] { return read_vm_status(options.text("run-dir")); }};
+}
+
+Status await_vm_drain(const VmSource& source) {
   using Clock = std::chrono::steady_clock;
-  const Result<local::VmStatus> at_start = read_vm_status(options.text("run-dir"));
+  const Result<local::VmStatus> at_start = source.read();
   if (!at_start || !is_balanced_by(*at_start)) {
-    if (options.text("vm-balancing") != "on" || !is_vm_host(options)) return {};
+    if (!source.is_configured) return {};
     if (!at_start) return at_start.error();
     return refusal("vmbalanced runs with other settings, and does not drain this node: restart it");
   }
   std::uint64_t last_move = 0;
   for (auto moved_at = Clock::now();; std::this_thread::sleep_for(std::chrono::seconds(1))) {
-    DROVER_TRY(const local::VmStatus status, read_vm_status(options.text("run-dir")));
+    DROVER_TRY(const local::VmStatus status, source.read());
     const std::uint64_t move = last_move_of(status);
     if (std::exchange(last_move, move) != move || status.migrating()) moved_at = Clock::now();
     Status empty = check_no_named_vms(status);
