@@ -38,8 +38,8 @@ std::string without_lookalikes(std::string_view text) {
 }
 
 /// A value without its comment and its quotes. A quote counts where a word begins, so that an
-/// apostrophe is no quote.
-Result<std::string> value_of(std::string_view text) {
+/// apostrophe is no quote. Within quotes, `separators` get a backslash in front.
+Result<std::string> value_of(std::string_view text, std::string_view separators) {
   std::string value;
   char quote = 0;
   for (const char c : text) {
@@ -50,6 +50,8 @@ Result<std::string> value_of(std::string_view text) {
       quote = c;
     else if (c == quote)
       quote = 0;
+    else if (quote != 0 && separators.find(c) != std::string_view::npos)
+      value += {'\\', c};
     else
       value += c;
   }
@@ -67,7 +69,9 @@ Result<ConfigEntry> read_line(std::string_view line) {
                          ": not of the form key = value");
   ConfigEntry entry;
   for (const char c : key) entry.key += c >= 'A' && c <= 'Z' ? static_cast<char>(c - 'A' + 'a') : c;
-  auto value = value_of(trimmed(line.substr(sign + 1), kBlanks));
+  // The names of VMs and disks may have any character.
+  const bool has_patterns = entry.key == "vm" || entry.key == "vm-shared-disk";
+  auto value = value_of(trimmed(line.substr(sign + 1), kBlanks), has_patterns ? ",;" : "");
   if (!value) return value.error().within(plain_words(entry.key, 100));
   entry.value = *std::move(value);
   return entry;

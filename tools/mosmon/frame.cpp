@@ -182,6 +182,8 @@ void draw_node(Grid& grid, int y, const Lines& lines, const NodeRow& row, Bars b
   std::string words = condition(node);
   if (lines.condition > 20 && up && !node.why_not().empty())
     words += (words.empty() ? "" : ": ") + plain_words(node.why_not());
+  else if (up && !node.why_not().empty() && !node.block() && !node.draining())
+    words += words.empty() ? "closed" : " closed";
   grid.put(x, y, cut(words, lines.condition),
            node_health_named(node.state()) == NodeHealth::kAlive ? style : Style::kBad);
 }
@@ -235,7 +237,8 @@ constexpr std::string_view kHelp[] = {
     "LOAD running and runnable threads; SPEED relative to a reference machine;",
     "GUESTS processes of other nodes; AWAY own jobs running elsewhere.",
     "STATE stay: its jobs stay there; block: it does not accept guests;",
-    "      drains: its guests are leaving; suspect, dead: it is unreachable.",
+    "      drains: its guests are leaving; suspect, dead: it is unreachable;",
+    "      closed: this node's jobs cannot go there (mosctl status says why).",
 };
 
 Frame draw_help(int width, int height) {

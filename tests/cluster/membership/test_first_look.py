@@ -27,7 +27,8 @@ def restart_loadd(lab: Lab, variables: str) -> None:
 def check_shown(lab: Lab, reason: str) -> None:
     wait_until(lambda: re.search(reason, why_not(lab)), 30, reason, 0.2)
     assert re.search(rf"^n2 .* no: {reason}", lab.out("n1", ["mosctl", "status"], user=USER), re.M)
-    assert re.search(reason, lab.out("n1", ["env", "COLUMNS=200", "mosmon", "--once"], user=USER))
+    assert re.search(reason, lab.out("n1", ["env", "COLUMNS=320", "mosmon", "--once"], user=USER))
+    assert re.search("^n2 .* (closed|block)", lab.out("n1", ["env", "COLUMNS=80", "mosmon", "--once"], user=USER), re.M)
     assert lab.out("n1", ["mosnproc"], user=USER) == "1"
 
 

@@ -61,6 +61,22 @@ def test_a_drain_tells_of_the_vms_that_stay(hosts: Lab, names: str, status: int,
     assert vm_moves(hosts) == []
 
 
+def test_a_drain_from_another_node_fails_on_vms_that_stay_or_are_not_known(hosts: Lab) -> None:
+    hosts.exec("n2", ["sh", "-c", "printf 'vm-balancing = on\\nvm-host = n2 test:///default\\nvm = misspelt\\n' "
+                                  ">>/etc/drover/drover.conf"])
+    hosts.stop_daemon("n2", "TERM")
+    hosts.start_daemon("n2")
+
+    def drain() -> str:
+        done = hosts.exec("n1", ["mosctl", "drain", "n2"], check=False)
+        assert done.returncode == 1
+        return str(done.stderr)
+
+    wait_until(lambda: "n2: vmbalanced is not running" in drain(), timeout=30)
+    hosts.popen("n2", ["vmbalanced"])
+    wait_until(lambda: "n2: VM test is still here" in drain(), timeout=60, every=1)
+
+
 def test_a_drain_fails_if_vmbalanced_has_not_read_the_settings(hosts: Lab) -> None:
     config = configure(hosts, *SIMULATED_HOSTS, "vm = db")
     start_vmbalanced(hosts, config, "--vm-balancing=advise")

@@ -166,6 +166,12 @@ TEST_F(ConfigTest, QuotesKeepWhatIsInThem) {
   EXPECT_EQ(values->at("physical-host").value, "Anna's box");
 }
 
+TEST_F(ConfigTest, QuotesKeepTheNameOfAVmTogether) {
+  const auto values = parse_config("vm = \"a;b\", 'c,d'\n", "file");
+  ASSERT_TRUE(values) << values.error().message();
+  EXPECT_EQ(values->at("vm").value, R"(a\;b, c\,d)");
+}
+
 TEST_F(ConfigTest, SaysWhereAValueIsFrom) {
   write("zone = lab\n\nmax-guests = 3\n");
   Options options = daemon();
