@@ -14,10 +14,14 @@ set(CMAKE_RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/bin)
 # The sanitizers of the asan and tsan presets: "address,undefined" or "thread".
 set(DROVER_SANITIZE "" CACHE STRING "value for -fsanitize, or empty")
 option(DROVER_FUZZ "build the libFuzzer targets (needs clang++)" OFF)
+option(DROVER_WERROR "warnings are errors with every compiler, not only with Debian's gcc 12" OFF)
 
 add_compile_options(-Wall -Wextra)
-# The new warnings of a gcc that is newer than the tested ones are not to stop a user's build.
-if(NOT CMAKE_CXX_COMPILER_ID STREQUAL "GNU" OR CMAKE_CXX_COMPILER_VERSION VERSION_LESS 15)
+# Each compiler, and each distribution's defaults for it, has warnings of its own, which are not to stop a
+# user's build. CI's is known to have none.
+cmake_host_system_information(RESULT distribution QUERY DISTRIB_ID)
+if(DROVER_WERROR OR DROVER_FUZZ OR
+   "${distribution} ${CMAKE_CXX_COMPILER_ID} ${CMAKE_CXX_COMPILER_VERSION}" MATCHES "^debian GNU 12[.]")
   add_compile_options(-Werror)
 endif()
 add_compile_definitions(_GNU_SOURCE DROVER_VERSION="${PROJECT_VERSION}")
