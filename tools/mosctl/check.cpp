@@ -104,15 +104,19 @@ const Member* find_self(const Membership& list, const std::string& name, const N
 void check_own_addresses(const Options& options, const Member& self, const Prober& prober,
                          Faults& faults) {
   const std::set<std::string> own = own_addresses();
+  std::vector<std::string> hosts;
+  for (const NodeAddress& address : self.addresses) hosts.push_back(address.host);
   for (const NodeAddress& address : self.addresses) {
     for (const auto& [key, port] : {std::pair("data-port", address.data_port),
                                     std::pair("control-port", address.control_port)})
       if (options.port(key) != port)
         faults.add(
             self.name,
-            fmt::format("{} is {} in {} but {} on the membership list: make them match, or run {}",
-                        key, options.port(key), kDefaultConfigPath, port,
-                        how_to_change_address(self.name)));
+            fmt::format(
+                "{} is {} in {} but {} on the membership list: make them match, or run {} --{} {}",
+                key, options.port(key), kDefaultConfigPath, port,
+                how_to_change_address(self.name, fmt::to_string(fmt::join(hosts, ","))), key,
+                options.port(key)));
     // What its name means is for the others to look up; here it may be 127.0.1.1.
     const auto ip = look_up_soon(address.host);
     if (!ip || (is_loopback(*ip) && *ip != address.host) || (own.count(*ip) && !is_loopback(*ip)))
@@ -171,15 +175,16 @@ void explain_silence(const Options& options, std::chrono::steady_clock::time_poi
     const bool runs = node_health_named(node.state()) == NodeHealth::kAlive ||
                       node_health_named(node.state()) == NodeHealth::kSuspect;
     if (!only_silent(probed[i]) || !runs || milliseconds(node.age_ms()) > kHeardWithin) continue;
-    probed[i].faults = {
-        fmt::format("it is running, but does not respond at {}: check the firewalls; or, if that "
-                    "is the wrong network interface: {}",
-                    probed[i].silent_at, how_to_change_address(node.node()))};
+    probed[i].faults = {fmt::format(
+        "it is running, but does not respond at {}: check the firewalls for {}; or, if that "
+        "is the wrong address: {}",
+        probed[i].silent_at, ports_in_words(others[i]->addresses.front()),
+        how_to_change_address(node.node()))};
   }
 }
 
 /// Nodes that can be reached, and of which nothing is heard all the same.
-void check_heard(const Options& options, const std::string& self, std::vector<std::string> reached,
+void check_heard(const Options& options, const Member& self, std::vector<std::string> reached,
                  Faults& faults) {
   const auto deadline = std::chrono::steady_clock::now() + kHeardBy;
   auto heard = heard_nodes(options);
@@ -190,15 +195,17 @@ void check_heard(const Options& options, const std::string& self, std::vector<st
     std::this_thread::sleep_for(kListenAgain);
     heard = heard_nodes(options);
   }
-  reached.push_back(self);
+  reached.push_back(self.name);
   for (const std::string& node : reached)
     if (node_health_named(heard[node].state()) == NodeHealth::kFenced)
       faults.add(node,
                  "it is fenced because two nodes used its name: make sure that only one does, then "
                  "run mosctl unfence there");
-    else if (node != self && !is_heard(node))
+    else if (node != self.name && !is_heard(node))
       faults.add(node,
-                 "it is reachable from here, but cannot reach this node: run mosctl check there");
+                 fmt::format("it is reachable from here, but cannot reach this node: run mosctl "
+                             "check there; if a firewall here blocks {}, {}",
+                             ports_in_words(self.addresses.front()), how_to_open_ports(node)));
 }
 
 /// Whether it has a known reason to refuse guests. The news of a block may still be on its way.
@@ -350,7 +357,7 @@ Status check(const Options& options) {
     if (probed[i].faults.empty()) reached.push_back(others[i]->name);
   }
   check_clocks(name, others, probed, faults);
-  if (listens) check_heard(options, name, reached, faults);
+  if (listens) check_heard(options, *self, reached, faults);
   // A move would fail for what has been named already.
   std::vector<std::string> sound;
   for (std::size_t i = 0; i < others.size(); ++i) {

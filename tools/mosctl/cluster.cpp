@@ -5,6 +5,7 @@
 #include <cstdlib>
 #include <thread>
 
+#include "common/names.h"
 #include "tools/mosctl/cluster_files.h"
 #include "tools/mosctl/commands.h"
 #include "tools/mosctl/own_line.h"
@@ -37,6 +38,27 @@ Status start_services(const Options& options) {
     std::this_thread::sleep_for(kAskEvery);
   }
   std::puts("started migrated, loadd and drover-drain");
+  return {};
+}
+
+/// The list has the node's keys, so the node need not be asked for its key line.
+Status change_addresses(const Options& options, const std::string& name) {
+  DROVER_TRY(const std::vector<std::string> hosts, given_hosts(options));
+  const auto port = [&](const char* key, std::uint16_t listed) {
+    return options.on_command_line(key) ? options.port(key) : listed;
+  };
+  const auto change = [&](Membership& list) -> Status {
+    const Member* member = list.active(name);
+    if (member == nullptr) return invalid_input(name + ": not a member");
+    const NodeAddress& listed = member->addresses.front();
+    NodeKeyLine line{name, member->keys, member->zone, {}};
+    for (const std::string& host : hosts)
+      line.addresses.push_back(
+          {host, port("data-port", listed.data_port), port("control-port", listed.control_port)});
+    return list.add(line);
+  };
+  DROVER_TRY(const Membership list, change_list(options, change));
+  print_change(options, "changed", list, name);
   return {};
 }
 
@@ -82,7 +104,9 @@ Status init(const Options& options) {
 }
 
 Status add(const Options& options) {
-  DROVER_TRY(const NodeKeyLine line, parse_node_key(options.operands()[1]));
+  const std::string& operand = options.operands()[1];
+  if (options.given("address") && valid_name(operand)) return change_addresses(options, operand);
+  DROVER_TRY(const NodeKeyLine line, parse_node_key(operand));
   DROVER_TRY(const Membership list,
              change_list(options, [&](Membership& changed) { return changed.add(line); }));
   print_change(options, "added", list, line.name);

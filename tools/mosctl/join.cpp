@@ -91,6 +91,9 @@ Status join(const Options& options) {
   auto socket = connect_to(host, port, kJoinPatience);
   if (!socket && socket.error().code == ECONNREFUSED)
     return unreachable(host + ": no invitation is pending: it was used or has expired");
+  if (!socket && (socket.error().code == EHOSTUNREACH || socket.error().code == ETIMEDOUT))
+    return unreachable(socket.error().message() + ": it is down, or a firewall blocks TCP port " +
+                       std::to_string(port));
   if (!socket) return socket.error();
   // The address by which this node reaches the cluster is the one by which it is reached.
   DROVER_TRY(const NodeKeyLine self, own_line(options, local_address(socket->get())));

@@ -40,14 +40,7 @@ std::string address_of_an_interface() {
 }
 
 Result<std::vector<std::string>> own_hosts(const Options& options, std::string host) {
-  if (options.given("address")) {
-    const std::vector<std::string> hosts = options.names("address");
-    for (const std::string& host : hosts)
-      if (!valid_host(host)) return invalid_input("--address: " + host + ": invalid address");
-    if (hosts.empty() || hosts.size() > kMaxAddresses)
-      return invalid_input("--address: no address, or too many");
-    return hosts;
-  }
+  if (options.given("address")) return given_hosts(options);
   const std::string& bound = options.text("bind-address");
   if (bound != "0.0.0.0" && bound != "::") return std::vector{bound};
   if (host.empty()) host = address_towards_the_world();
@@ -67,6 +60,15 @@ std::string text_of(const sockaddr* address) {
     ::inet_ntop(AF_INET6, &reinterpret_cast<const sockaddr_in6*>(address)->sin6_addr, text,
                 sizeof text);
   return text;
+}
+
+Result<std::vector<std::string>> given_hosts(const Options& options) {
+  const std::vector<std::string> hosts = options.names("address");
+  for (const std::string& host : hosts)
+    if (!valid_host(host)) return invalid_input("--address: " + host + ": invalid address");
+  if (hosts.empty() || hosts.size() > kMaxAddresses)
+    return invalid_input("--address: no address, or too many");
+  return hosts;
 }
 
 Result<NodeKeyLine> own_line(const Options& options, const std::string& host) {

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <string>
+#include <vector>
 
 #include "common/cluster/identity.h"
 #include "common/config.h"
@@ -12,6 +13,9 @@ namespace drover::mosctl {
 
 /// An IPv4 or IPv6 address in figures.
 std::string text_of(const sockaddr* address);
+
+/// Those of --address.
+Result<std::vector<std::string>> given_hosts(const Options& options);
 
 /// The key line of this node; its keys are made if it has none. Its addresses are those of
 /// --address, or else the one it is bound to, or else `host`, or, if that is empty, the one of the

@@ -16,12 +16,14 @@
 #include "migrate/migrated/guests/admission.h"
 #include "migrate/migrated/peers/tickets.h"
 #include "tools/mosctl/invite_network.h"
+#include "tools/mosctl/ping.h"
 
 namespace drover::mosctl {
 namespace {
 
 /// So many nodes are looked at side by side.
 constexpr std::size_t kMostProbes = 200;
+constexpr std::chrono::seconds kPingPatience{1};
 
 /// The connections to migrated's data and control port and to loadd's.
 struct Ports {
@@ -51,12 +53,23 @@ Ports connect_ports(const std::string& ip, const NodeAddress& address) {
   return {data.get(), control.get(), gossip.get()};
 }
 
-std::vector<std::string> port_faults(const std::string& node, const std::string& ip,
-                                     const NodeAddress& address, const Ports& ports) {
-  if (ports.none(silent))
-    return {fmt::format(
-        "no response from {}: the node or its network is down; only if its address has changed: {}",
-        ip, how_to_change_address(node))};
+/// None of the ports has answered.
+void note_silence(const std::string& node, const std::string& ip, const NodeAddress& address,
+                  Probed& probed) {
+  if (answers_ping(ip, kPingPatience)) {
+    probed.faults.push_back(fmt::format("{} is up, but a firewall blocks {}: {}", ip,
+                                        ports_in_words(address), how_to_open_ports(node)));
+    return;
+  }
+  probed.silent_at = ip;
+  probed.faults.push_back(
+      fmt::format("no response from {}: the node or its network is down, or a firewall drops ping "
+                  "and {}; only if its address has changed: {}",
+                  ip, ports_in_words(address), how_to_change_address(node)));
+}
+
+std::vector<std::string> port_faults(const std::string& ip, const NodeAddress& address,
+                                     const Ports& ports) {
   if (ports.none(refused))
     return {"neither migrated nor loadd is running there: systemctl start migrated loadd"};
   std::vector<std::string> faults;
@@ -154,9 +167,8 @@ void probe_address(const Member& member, const NodeAddress& address, const Probe
     return;
   }
   auto [ip, ports] = find_ports(*ips, address);
-  if (ports.none(silent)) probed.silent_at = ip;
-  std::ranges::move(port_faults(member.name, ip, address, ports),
-                    std::back_inserter(probed.faults));
+  if (ports.none(silent)) return note_silence(member.name, ip, address, probed);
+  std::ranges::move(port_faults(ip, address, ports), std::back_inserter(probed.faults));
   if (ports.data) greet(member, ip, *std::move(ports.data), from, probed);
 }
 
@@ -169,8 +181,19 @@ Result<std::string> look_up_soon(const std::string& host) {
 
 bool is_loopback(const std::string& ip) { return ip.starts_with("127.") || ip == "::1"; }
 
-std::string how_to_change_address(const std::string& node) {
-  return fmt::format("mosctl add \"$(ssh {} mosctl --address ADDRESS key)\"", node);
+std::string how_to_change_address(const std::string& node, const std::string& address) {
+  return fmt::format("sudo mosctl add {} --address {}", node, address);
+}
+
+std::string how_to_open_ports(const std::string& node) {
+  return "open them between the nodes, or run mosctl deploy --open-ports " + node;
+}
+
+std::string ports_in_words(const NodeAddress& address) {
+  const std::uint16_t gossip = gossip_port(address.control_port);
+  if (address.data_port + 1 == address.control_port && address.control_port + 1 == gossip)
+    return fmt::format("TCP ports {}-{}", address.data_port, gossip);
+  return fmt::format("TCP ports {}, {} and {}", address.data_port, address.control_port, gossip);
 }
 
 std::string versions_fault(ProtocolRange theirs, ProtocolRange ours) {

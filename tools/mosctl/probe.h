@@ -28,7 +28,7 @@ struct Prober {
 
 struct Probed {
   std::vector<std::string> faults;  ///< one line each: what is wrong, and what to do
-  std::string silent_at;            ///< an address of its at which nothing answers
+  std::string silent_at;            ///< an address of its at which not even a ping is answered
   /// By how much its clock is ahead of this one's at the least, if it has said.
   std::optional<std::chrono::nanoseconds> clock_ahead;
 };
@@ -44,6 +44,12 @@ std::vector<Probed> probe_all(const std::vector<const Member*>& members, const P
 std::string versions_fault(ProtocolRange theirs, ProtocolRange ours);
 
 /// The command that changes a node's address in the list, for the administrator's machine.
-std::string how_to_change_address(const std::string& node);
+std::string how_to_change_address(const std::string& node, const std::string& address = "ADDRESS");
+
+/// The remedy for the firewalls between this node and `node`.
+std::string how_to_open_ports(const std::string& node);
+
+/// "TCP ports 7471-7473": all that a node listens at.
+std::string ports_in_words(const NodeAddress& address);
 
 }  // namespace drover::mosctl

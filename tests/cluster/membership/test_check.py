@@ -9,9 +9,9 @@ from lab import BIN, Lab, wait_until
 CONF = "/etc/drover/drover.conf"
 CLOCK_AHEAD = BIN.parent / "cluster" / "clock_ahead.so"
 REMEDY = "enable NTP: timedatectl set-ntp true"
-CHANGE = 'mosctl add "$(ssh {} mosctl --address ADDRESS key)"'
-WRONG_CARD = ("n3: it is running, but does not respond at {}: check the firewalls; or, if that is the wrong "
-              "network interface: " + CHANGE.format("n3"))
+CHANGE = "sudo mosctl add {} --address ADDRESS"
+WRONG_CARD = ("n3: it is running, but does not respond at {}: check the firewalls for TCP ports 7471-7473; or, if "
+              "that is the wrong address: " + CHANGE.format("n3"))
 
 
 def check(lab, node="n1"):
@@ -39,7 +39,7 @@ def start(lab, node, daemon, before=""):
 
 def change_address(lab, node, address):
     """As the fault's own remedy says."""
-    lab.exec("n1", ["mosctl", "add", lab.out(node, ["mosctl", "--address", address, "key"])])
+    lab.exec("n1", CHANGE.format(node).replace("ADDRESS", address).split()[1:])
 
 
 @pytest.mark.gate
@@ -60,8 +60,8 @@ def test_what_does_not_run_is_named_from_near_and_far(three):
     began = time.monotonic()
     assert check(three) == (1, [
         far[0],
-        "n3: no response from 10.77.0.3: the node or its network is down; only if its address has changed: "
-        + CHANGE.format("n3")])
+        "n3: no response from 10.77.0.3: the node or its network is down, or a firewall drops ping and TCP ports "
+        "7471-7473; only if its address has changed: " + CHANGE.format("n3")])
     assert time.monotonic() - began < 6
 
 
@@ -82,6 +82,24 @@ def test_addresses_that_lead_elsewhere(three):
     change_address(three, "n3", "10.77.0.3")
     change_address(three, "n2", "10.77.0.2")
     assert check(three) == (0, [])
+
+
+@pytest.mark.parametrize("verdict", ["reject with icmpx admin-prohibited", "drop"])
+def test_a_firewall_is_named_with_the_ports(three: Lab, verdict: str) -> None:
+    """The verdicts are the defaults of firewalld and of ufw."""
+    for node in three.nodes:
+        three.exec(node, ["nft", "add table inet f; add chain inet f i { type filter hook input priority 0; }; "
+                                 f"add rule inet f i iifname != lo tcp dport 7471-7473 {verdict}"])
+    assert check(three) == (1, [f"n{i}: 10.77.0.{i} is up, but a firewall blocks TCP ports 7471-7473: open them "
+                                f"between the nodes, or run mosctl deploy --open-ports n{i}" for i in (2, 3)])
+
+
+def test_only_a_member_is_given_another_address(lab: type[Lab]) -> None:
+    one = lab(1)
+    before = one.read("n1", "/etc/drover/members")
+    for node, address, why in ("n9", "n9", "n9: not a member"), ("n1", "a/b", "--address: a/b: invalid address"):
+        assert one.exec("n1", ["mosctl", "add", node, "--address", address], check=False).stderr == f"mosctl: {why}\n"
+    assert one.read("n1", "/etc/drover/members") == before
 
 
 def test_ports_and_keys_that_are_others_than_the_list_has(three):
