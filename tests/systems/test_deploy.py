@@ -17,7 +17,7 @@ DROP_IN = "/run/systemd/system/migrated.service.d"
 ACCIDENTS = {
     "no sshd": ("systemctl stop ssh", "systemctl start ssh", "Connection refused"),
     "no sudo": ("mv /etc/sudoers.d/anna /root", "mv /root/anna /etc/sudoers.d", "sudo wants a password"),
-    "full disk": ("mount -t tmpfs -o size=5m none /opt", "umount /opt", "cannot fill /opt/drover: tar: "),
+    "full disk": ("mount -t tmpfs -o size=5m none /opt", "umount /opt", "cannot fill /opt/drover: .*No space"),
     "other cluster": ("mkdir /etc/drover; echo drover-admin:v1:x >/etc/drover/admin.pub", "rm -r /etc/drover",
                       "it belongs to another cluster"),
     "name in use": ("hostname n1", "hostname n3", "another member has this name"),
@@ -77,32 +77,48 @@ def test_hosts_join_although_another_fails_and_a_job_spreads_to_them(systems: li
     job.wait(timeout=30)
 
 
-def test_passwords_are_asked_on_the_terminal_and_a_current_node_is_not_restarted(systems: list[System]) -> None:
-    first, *hosts = systems
-    password = "it's $ecret"
-    for host in hosts:
-        host.sh("sed -i 's/NOPASSWD/PASSWD/' /etc/sudoers.d/anna; chpasswd", input=f"anna:{password}\n")
-    hosts[0].anna("mv .ssh/authorized_keys .")
-    daemons = [host.sh("systemctl show -p MainPID migrated loadd") for host in hosts]
-    answers = {b"anna@n2's password: ": [password], b"Password for sudo on n": ["mistyped", password]}
+def deploy_on_terminal(first: System, dialogue: list[tuple[str, str]]) -> str:
+    """Deploys n2 and n3, which must ask just these questions. Returns all that is shown."""
     keyboard, terminal = os.openpty()
     # Only root can take the terminal from moslab's session.
     deploying = first.popen("setsid", "--wait", "--ctty", "runuser", "-u", "anna", "mosctl", "deploy", "n2", "n3",
                             stdin=terminal)
-    screen = b""
+    screen, answered, left = "", 0, list(dialogue)
     while deploying.poll() is None:
-        shown = os.read(keyboard, 4096) if select.select([keyboard], [], [], 0.2)[0] else b""
-        screen += shown
-        for prompt in filter(shown.__contains__, answers):
-            os.write(keyboard, answers[prompt].pop(0).encode() + b"\n")
+        screen += os.read(keyboard, 4096).decode() if select.select([keyboard], [], [], 0.2)[0] else ""
+        if screen[answered:].endswith((": ", "? ")):
+            question, answer = left.pop(0)
+            assert re.search(question, screen[answered:])
+            os.write(keyboard, answer.encode() + b"\n")
+            answered = len(screen)
     os.close(keyboard)
     os.close(terminal)
-    hosts[0].anna("mv authorized_keys .ssh")
-    for host in hosts:
-        host.sh("sed -i 's/PASSWD/NOPASSWD/' /etc/sudoers.d/anna")
     printed, errors = deploying.communicate()
-    assert (errors, printed.count("up to date")) == ("", 2)
-    assert not any(answers.values()) and password not in printed + screen.decode()
+    assert (errors, printed.count("up to date"), left) == ("", 2, [])
+    return printed + screen
+
+
+def test_one_password_is_asked_for_once_and_a_current_node_is_not_restarted(systems: list[System]) -> None:
+    first, *hosts = systems
+    password = " it's $ecret\\"
+    want_password = "sed -i 's/NOPASSWD/PASSWD/' /etc/sudoers.d/anna"
+    daemons = [host.sh("systemctl show -p MainPID migrated loadd") for host in hosts]
+    for system in systems:
+        system.sh("chpasswd", input=f"anna:{password}\n")
+    try:
+        first.anna("mv .ssh/id_ed25519 .")
+        for host in hosts:
+            host.sh(want_password)
+        shown = deploy_on_terminal(first, [("anna@n.'s password", "mistyped"), ("anna@n.'s password", password)])
+        first.sh(want_password)
+        first.anna("ssh-keygen -R n3")
+        shown += deploy_on_terminal(first, [("sudo on this machine", "mistyped"), ("sudo on this machine", password),
+                                            ("continue connecting", "yes")])
+    finally:
+        first.anna("mv id_ed25519 .ssh")
+        for system in systems:
+            system.sh("sed -i 's/ PASSWD/ NOPASSWD/' /etc/sudoers.d/anna")
+    assert password not in shown
     assert [host.sh("systemctl show -p MainPID migrated loadd") for host in hosts] == daemons
 
 

@@ -15,7 +15,6 @@ License: Apache-2.0 AND GPL-2.0-only AND LicenseRef-bundled
 ExclusiveArch: x86_64
 AutoReqProv: no
 Requires: bash coreutils findutils grep sed systemd util-linux
-Recommends: tar
 
 %description
 A program started with mosrun can move to any other node and back while it runs,

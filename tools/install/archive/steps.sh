@@ -17,6 +17,8 @@ users=(drover drover-loadd)
 state=(/etc/drover /var/lib/drover /var/cache/drover /var/log/drover /run/drover)
 config=/etc/drover/drover.conf
 keys=/var/lib/drover/keys
+admin_key=/var/lib/drover/admin/admin.key
+firewall_watch=drover-firewall.path
 saved_key=/var/lib/drover/key-line # so that a node can be revoked when its programs are gone
 export LC_ALL=C PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
 umask 022
@@ -44,12 +46,6 @@ lock() {
   restore_config # after a power loss
 }
 
-# require_cluster ADMIN-KEY-LINE
-require_cluster() {
-  [ ! -e /etc/drover/admin.pub ] || grep -qF -- "$1" /etc/drover/admin.pub ||
-    fail "it belongs to another cluster (/etc/drover/admin.pub)"
-}
-
 # Moves need PTRACE_GET_RSEQ_CONFIGURATION of Linux 5.13, and checkpoints SECCOMP_ADDFD_FLAG_SEND of 5.14.
 require_fit_system() {
   is_booted || fail "systemd is not running" || return 1
@@ -63,7 +59,7 @@ installed_version() { readlink $base/current || package_version; }
 begin() {
   local one paths=("$base/$1" "$base")
   version=$1 previous=$(readlink $base/current || true)
-  was_active=() was_disabled=() new_users=() new_paths=() is_started='' is_listed=''
+  was_active=() was_disabled=() new_users=() new_paths=() is_started='' is_listed='' has_opened='' has_left=''
   for one in "${node_units[@]}" drover-sleep vmbalanced; do
     if is_active "$one"; then was_active+=("$one"); fi
   done
@@ -82,8 +78,23 @@ has_tree() { [ -d "$base/$version" ]; }
 # copy_tree DIR
 copy_tree() { fill_tree cp -RP --preserve=timestamps "$1/." $base/partial; }
 
-# From a tar file on standard input.
-receive_tree() { fill_tree tar -xf - --no-same-owner --warning=no-timestamp -C $base/partial; }
+# From standard input, as tools/mosctl/deploy/archive.h describes it.
+receive_tree() { fill_tree unpack $base/partial; }
+
+unpack() {
+  local kind size name
+  while read -r kind size name; do
+    case $kind in
+      directory) mkdir "$1/$name" ;;
+      file) head -c "$size" >"$1/$name" ;;
+      program) head -c "$size" >"$1/$name" && chmod +x "$1/$name" ;;
+      link) ln -s -- "$(head -c "$size")" "$1/$name" ;;
+      end) return 0 ;;
+      *) break ;;
+    esac || return 1
+  done
+  fail "the copy is incomplete"
+}
 
 fill_tree() {
   local said
@@ -117,6 +128,7 @@ activate() (
 # Keeps the changes. What is left to do cannot spoil them.
 commit() {
   trap - EXIT
+  if [ -n "$has_left" ]; then forget_former_cluster; fi
   if has_package; then
     # A batch starts its lines by that path.
     if ! is_in_use /usr/libexec/drover mosrun && replace_package >/dev/null 2>&1; then
@@ -138,9 +150,11 @@ roll_back_unattended() {
 }
 
 roll_back() {
+  local status=0
   if [ -n "$is_started" ]; then
     "$base/$version/libexec/drover/stop-node" || return 1
   fi
+  if [ -n "$has_opened" ]; then close_ports || status=1; fi
   if [ ${#was_disabled[@]} != 0 ]; then systemctl --quiet disable "${was_disabled[@]}" 2>/dev/null; fi
   if [ "$(readlink $base/current)" != "$previous" ]; then
     switch_to "$previous" && restart_daemons || return 1
@@ -148,7 +162,9 @@ roll_back() {
   rm -rf $base/partial
   remove_users "${new_users[@]}"
   remove_new_paths
+  if [ -n "$has_left" ]; then rejoin_former_cluster || status=1; fi
   trap - EXIT
+  return $status
 }
 
 remove_new_paths() {
@@ -206,6 +222,19 @@ start_node() {
   await_daemons migrated loadd
 }
 
+# From now on they follow the membership list.
+open_ports() {
+  [ -e /etc/drover/members ] || fail "--open-ports: this node is not in a cluster" || return 1
+  is_enabled $firewall_watch || has_opened=yes
+  $base/current/libexec/drover/firewall open
+}
+
+# Without waiting for systemd to notice that the list has changed.
+update_ports() { ! is_enabled $firewall_watch || $base/current/libexec/drover/firewall update; }
+
+# An earlier release did not have the program.
+close_ports() { [ ! -e $base/current/libexec/drover/firewall ] || $base/current/libexec/drover/firewall close; }
+
 # check_node [NODE]: prints the notes of mosctl check, or fails with its first problem.
 # shellcheck disable=SC2120
 check_node() {
@@ -221,9 +250,21 @@ check_node() {
 
 # --- Removing
 
+# Without the administrator's key, the other members could be neither upgraded nor removed. The list is read
+# without mosctl, which may be gone: each member's "name" is on the line before its "revoked".
+require_no_dependent_members() {
+  local self others
+  [ -e $admin_key ] && [ -e /etc/drover/members ] || return 0
+  self=$({ key_line || cat $saved_key; } 2>/dev/null | cut -d : -f 3)
+  others=$(grep -B 1 '"revoked": false' /etc/drover/members | sed -n 's/^ *"name": "\(.*\)",$/\1/p' |
+    grep -vxF -- "$self" | paste -sd ' ')
+  [ -z "$others" ] || fail "not purged: other members need this node's administrator's key: first run" \
+    "'mosctl deploy --remove $others', or mosctl revoke for a node that is gone, or move ${admin_key%/*} to another node"
+}
+
 # Prints the node's key line, if it has one.
 existing_key() {
-  [ ! -e /var/lib/drover/admin/admin.key ] ||
+  [ ! -e $admin_key ] ||
     fail "it has the administrator's key: run $base/current/install --remove there" || return 1
   ! is_set 'members|admin-key|state-dir' || fail "$config moves its files: uninstall it there" || return 1
   key_line || cat $saved_key 2>/dev/null || true
@@ -236,6 +277,7 @@ uninstall() (
   if line=$(key_line); then echo "$line" >$saved_key || true; fi
   if [ -L $base/current ]; then
     if is_booted; then $base/current/libexec/drover/stop-node; fi
+    close_ports
     for unit in "${node_units[@]}" vmbalanced; do
       if is_enabled "$unit"; then systemctl --quiet disable "$unit"; fi
     done

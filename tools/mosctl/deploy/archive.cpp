@@ -1,27 +1,50 @@
 #include "tools/mosctl/deploy/archive.h"
 
+#include <fmt/format.h>
+#include <sys/stat.h>
+
+#include <filesystem>
+
 #include "common/durable_file.h"
 #include "migrate/migrated/programs/spawn.h"
-#include "tools/mosctl/deploy/coprocess.h"
 #include "tools/mosctl/deploy/shell_text.h"
 
 namespace drover::mosctl {
 namespace {
 
 constexpr std::size_t kMostScriptBytes = 1 << 20;
-constexpr std::chrono::minutes kPackWithin{10};
+constexpr std::size_t kMostPackedFileBytes = 1 << 30;
+
+Result<std::string> pack_entry(const std::filesystem::path& path, const std::string& name) {
+  const auto entry = [&](std::string_view kind, const std::string& bytes) {
+    return fmt::format("{} {} {}\n", kind, bytes.size(), name) + bytes;
+  };
+  struct stat status {};
+  if (::lstat(path.c_str(), &status) < 0) return errno_error(path.string());
+  if (name.find('\n') != std::string::npos) return refusal("a file's name has a line break");
+  if (S_ISDIR(status.st_mode)) return entry("directory", "");
+  if (S_ISLNK(status.st_mode)) {
+    std::error_code error;
+    const std::string target = std::filesystem::read_symlink(path, error);
+    if (error) return Error{error.value(), path};
+    return entry("link", target);
+  }
+  DROVER_TRY(const std::string bytes, read_small_file(path, kMostPackedFileBytes));
+  return entry((status.st_mode & S_IXUSR) != 0 ? "program" : "file", bytes);
+}
 
 Result<std::string> pack_directory(const std::string& directory) {
-  DROVER_TRY(const auto tar,
-             Coprocess::start({"sh", "-c", R"(tar -C "$0" -cf - . 2>/dev/null)", directory},
-                              Coprocess::Terminal::kNone));
-  const auto deadline = std::chrono::steady_clock::now() + kPackWithin;
+  const std::string failure = "this machine cannot pack " + directory;
   std::string packed;
-  auto part = tar->receive(deadline);
-  for (; part && !part->empty(); part = tar->receive(deadline)) packed += *part;
-  if (!part || !tar->finish())
-    return refusal("this machine cannot pack " + directory + " with tar");
-  return packed;
+  std::error_code error;
+  for (std::filesystem::recursive_directory_iterator one(directory, error), end;
+       !error && one != end; one.increment(error)) {
+    const auto entry = pack_entry(one->path(), one->path().lexically_relative(directory));
+    if (!entry) return entry.error().within(failure);
+    packed += *entry;
+  }
+  if (error) return Error{error.value(), failure};
+  return packed + "end\n";
 }
 
 }  // namespace

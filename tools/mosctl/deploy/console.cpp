@@ -42,7 +42,7 @@ Result<std::string> Console::ask_password(const std::string& prompt) {
   std::array<char, 4096> line{};  // the longest of a terminal (termios(3))
   const ssize_t size = ::read(terminal.get(), line.data(), line.size());
   ::tcsetattr(terminal.get(), TCSANOW, &modes);
-  if (size <= 0 || line.at(size - 1) != '\n') return denied("no password for sudo was given");
+  if (size <= 0 || line.at(size - 1) != '\n') return denied("no password was given");
   return std::string(line.data(), size - 1);
 }
 

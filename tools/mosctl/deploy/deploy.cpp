@@ -23,6 +23,8 @@ Result<std::vector<std::string>> hosts_to_deploy(const Options& options) {
                            "run-dir", "bind-address", "data-port", "control-port"})
     if (options.on_command_line(name))
       return invalid_input(fmt::format("--{}: cannot be used with deploy", name));
+  if (options.yes("remove") && options.yes("open-ports"))
+    return invalid_input("--open-ports: cannot be used with --remove");
   std::vector<std::string> hosts;
   std::set<std::string> seen;
   for (const std::string& host : std::span(options.operands()).subspan(1)) {

@@ -32,9 +32,9 @@ bool has_address_of(const Member& member, const NodeKeyLine& node, const RootShe
   });
 }
 
-bool is_listening(const Member& member) {
+bool is_listening(const std::vector<NodeAddress>& addresses) {
   constexpr std::chrono::seconds kPatience{3};
-  return std::ranges::any_of(member.addresses, [&](const NodeAddress& listed) {
+  return std::ranges::any_of(addresses, [&](const NodeAddress& listed) {
     return connect_to(listed.host, listed.data_port, kPatience).ok();
   });
 }
@@ -54,13 +54,16 @@ Result<std::unique_ptr<Deployment>> Deployment::prepare(const Options& options, 
              read_small_file(options.text("admin-key"), kMaxMembershipBytes));
   DROVER_CHECK(ask_status(options));
   DROVER_CHECK(ask_nodes(options));
-  DROVER_TRY(RootShell local, RootShell::open_local(console));
+  Password password;
+  DROVER_TRY(RootShell local, RootShell::open_local(console, password));
   DROVER_CHECK(local.run({"eval", archive.steps}));
   if (!local.run({"test", "-e", admin_key_path(options)}))
-    return refusal("deploy: must be run on the node that has " + admin_key_path(options));
+    return refusal("deploy: must be run on the node that has " + admin_key_path(options) +
+                   "; if that is lost, see --take-over in mosctl(1)");
   std::unique_ptr<Deployment> made(
       new Deployment(options, console, std::move(archive), std::move(local)));
   made->admin_key_line_ = last_line(admin_key);
+  made->password_ = password;
   return made;
 }
 
@@ -95,15 +98,22 @@ Result<std::string> Deployment::remove(const std::string& host) {
 }
 
 Result<RootShell> Deployment::enter(const std::string& host) {
-  auto shell = RootShell::open(host, console_, password_);
+  auto shell = RootShell::open(host, archive_.directory + "/libexec/drover/ssh-askpass", console_,
+                               password_);
   if (!shell && ::geteuid() == 0 && std::getenv("SUDO_USER") != nullptr)
     return unreachable(shell.error().message() +
                        " (without sudo, mosctl deploy uses your own ssh)");
   if (!shell) return shell;
   DROVER_CHECK(shell->run({"eval", archive_.steps}));
   DROVER_CHECK(shell->run({"lock"}));
-  DROVER_CHECK(shell->run({"require_cluster", admin_key_line_}));
-  return shell;
+  if (options_.yes("take-over")) return shell;
+  const auto ours = shell->run({"may_be_member", admin_key_line_});
+  if (ours) return shell;
+  if (ours.error().kind == ErrorKind::kUnreachable) return ours.error();
+  return refusal(fmt::format(
+      "it belongs to another cluster (/etc/drover/admin.pub); to take it from there: mosctl deploy "
+      "--take-over {}{}",
+      options_.yes("remove") ? "--remove " : "", host));
 }
 
 Status Deployment::copy_to(Target& target) {
@@ -119,12 +129,16 @@ Status Deployment::copy_to(Target& target) {
 
 Status Deployment::bring_up(Target& target) {
   RootShell& shell = target.shell;
+  if (options_.yes("take-over") && !shell.run({"may_be_member", admin_key_line_})) {
+    console_.report(target.host, "draining, to leave its cluster");
+    DROVER_CHECK(shell.run({"leave_cluster"}));
+  }
   console_.report(target.host, "starting");
   DROVER_TRY(const std::string key_line,
              shell.run({"prepare_key", options_.text("zone"), address_to_list(shell)}));
   DROVER_TRY(const NodeKeyLine node, parse_node_key(last_line(key_line)));
   DROVER_TRY(const std::optional<Member> member, member_for(node));
-  if (member && !shell.run({"is_active", "migrated"}) && is_listening(*member))
+  if (member && !shell.run({"is_active", "migrated"}) && is_listening(member->addresses))
     return refusal("it has the keys of " + node.name +
                    ", which is running: give a clone its own name, and remove its /var/lib/drover");
   DROVER_CHECK(shell.run({"activate"}));
@@ -132,7 +146,9 @@ Status Deployment::bring_up(Target& target) {
   DROVER_TRY(const std::string list,
              read_small_file(options_.text("members"), kMaxMembershipBytes));
   DROVER_CHECK(shell.run({"store_list", admin_key_line_}, list));
+  DROVER_CHECK(open_ports(target));
   DROVER_CHECK(shell.run({"start_node"}));
+  if (member) DROVER_CHECK(follow_address(target, *member, node));
   // What an old node finds wrong with itself, such as being drained, is not the upgrade's doing.
   if (!member) {
     DROVER_TRY(const std::string notes, shell.run({"check_node", node.name}));
@@ -153,6 +169,31 @@ Status Deployment::admit(Target& target, const NodeKeyLine& node) {
   return {};
 }
 
+Status Deployment::open_ports(Target& target) {
+  const bool is_asked = options_.yes("open-ports");
+  const std::string step = is_asked ? "open_ports" : "update_ports";
+  if (is_asked) console_.report(target.host, "opening the ports to the members");
+  DROVER_TRY(const std::string notes, target.shell.run({step}));
+  report_notes(target.host, notes);
+  // That this machine has no firewall is no news about the host.
+  if (const auto here = run_here({step}); !here) return here.error().within("on this machine");
+  return {};
+}
+
+/// ssh may have come by another network than the nodes use, so the list is left alone while it
+/// works.
+Status Deployment::follow_address(Target& target, const Member& member, const NodeKeyLine& node) {
+  if (is_listening(member.addresses) || !is_listening(node.addresses)) return {};
+  DROVER_CHECK(
+      mosctl_here("add", format_node_key({member.name, member.keys, member.zone, node.addresses})));
+  console_.report(target.host,
+                  fmt::format("listed at its new address {}, instead of {}",
+                              node.addresses.front().host, member.addresses.front().host));
+  if (const auto here = run_here({"update_ports"}); !here)
+    return here.error().within("on this machine");
+  return {};
+}
+
 Error Deployment::undo(Target& target, const Error& why) {
   const auto with = [&](const std::string& more) { return refusal(why.message() + "; " + more); };
   if (const auto undone = target.shell.run({"roll_back"}); !undone)
@@ -169,7 +210,7 @@ Error Deployment::undo(Target& target, const Error& why) {
 Result<std::string> Deployment::revoke(const NodeKeyLine& node, const RootShell& shell) {
   DROVER_TRY(const std::optional<Member> member, member_for(node));
   if (!member) return std::string("it was not on the membership list");
-  if (!has_address_of(*member, node, shell) || is_listening(*member))
+  if (!has_address_of(*member, node, shell) || is_listening(member->addresses))
     return fmt::format("{0} is listed elsewhere: unless this was a clone, run mosctl revoke {0}",
                        node.name);
   if (const auto revoked = mosctl_here("revoke", node.name); !revoked)

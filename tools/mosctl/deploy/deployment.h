@@ -37,6 +37,8 @@ class Deployment {
   Status copy_to(Target& target);
   Status bring_up(Target& target);
   Status admit(Target& target, const NodeKeyLine& node);
+  Status open_ports(Target& target);
+  Status follow_address(Target& target, const Member& member, const NodeKeyLine& node);
   Error undo(Target& target, const Error& why);
   Result<std::string> revoke(const NodeKeyLine& node, const RootShell& shell);
   Result<std::optional<Member>> member_for(const NodeKeyLine& node) const;
@@ -48,7 +50,7 @@ class Deployment {
   Console& console_;
   const Archive archive_;
   std::string admin_key_line_;
-  SudoPassword password_;
+  Password password_;
   std::mutex local_mutex_;
   RootShell local_;
   std::mutex one_at_a_time_;  // for restarts and drains of nodes that may have jobs

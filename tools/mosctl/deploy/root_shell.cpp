@@ -2,6 +2,9 @@
 
 #include <fmt/format.h>
 
+#include <cstdlib>
+#include <set>
+
 #include "common/foreign_words.h"
 #include "common/text.h"
 
@@ -18,31 +21,31 @@ std::string notice_command(std::string_view what) {
   return fmt::format(R"(printf '\n%s\n' "{}{}")", kNoticePrefix, what);
 }
 
-std::vector<std::string> ssh_command(const std::string& host, bool may_ask) {
+std::vector<std::string> ssh_command(const std::string& host, const std::string& command,
+                                     bool may_ask) {
   // A master connection that ssh left behind would keep our streams open.
   std::vector<std::string> words = split_words(
       "ssh -T -x -oConnectTimeout=15 -oServerAliveInterval=15 -oControlMaster=no "
       "-oRemoteCommand=none -oClearAllForwardings=yes");
   if (!may_ask) words.emplace_back("-oBatchMode=yes");
-  words.insert(words.end(), {"--", host, "bash --norc"});
+  words.insert(words.end(), {"--", host, command});
   return words;
 }
 
 }  // namespace
 
-Result<RootShell> RootShell::open_local(Console& console) {
-  DROVER_TRY(RootShell shell, connect({"bash", "--norc"}, Coprocess::Terminal::kNone));
-  SudoPassword password;
+Result<RootShell> RootShell::open_local(Console& console, Password& password) {
+  DROVER_TRY(RootShell shell, connect({"bash", "--norc"}));
   DROVER_CHECK(shell.become_root("this machine", console, password));
   return shell;
 }
 
-Result<RootShell> RootShell::open(const std::string& host, Console& console,
-                                  SudoPassword& password) {
-  auto shell = connect(ssh_command(host, false), Coprocess::Terminal::kNone);
+Result<RootShell> RootShell::open(const std::string& host, const std::string& askpass,
+                                  Console& console, Password& password) {
+  auto shell = connect(ssh_command(host, "bash --norc", false));
   if (!shell && Console::can_ask()) {
     const auto reserved = console.reserve();
-    shell = connect(ssh_command(host, true), Coprocess::Terminal::kShared);
+    shell = connect_with_questions(host, askpass, password);
   }
   if (shell) DROVER_CHECK(shell->become_root(host, console, password));
   return shell;
@@ -69,20 +72,51 @@ Result<std::string> RootShell::run(const std::vector<std::string>& words, std::s
                                         : plain_words(last_line(notice->output)));
 }
 
-Result<RootShell> RootShell::connect(const std::vector<std::string>& words,
-                                     Coprocess::Terminal terminal) {
+Result<RootShell> RootShell::connect(const std::vector<std::string>& words) {
   RootShell shell;
-  DROVER_TRY(shell.process_, Coprocess::start(words, terminal));
-  DROVER_TRY(
-      const ShellNotice hello,
-      shell.exchange({"exec 2>&1; ", notice_command("$SSH_CONNECTION"), "\n"}, kLoginWithin));
-  constexpr std::size_t kServerAddress = 2;  // ssh(1), "ENVIRONMENT"
-  const std::vector<std::string> fields = split_words(hello.what);
-  if (fields.size() > kServerAddress) shell.address_ = fields[kServerAddress];
+  DROVER_TRY(shell.process_, Coprocess::start(words, Coprocess::Terminal::kNone));
+  DROVER_CHECK(shell.greet());
   return shell;
 }
 
-Status RootShell::become_root(const std::string& where, Console& console, SudoPassword& password) {
+Result<RootShell> RootShell::connect_with_questions(const std::string& host,
+                                                    const std::string& askpass,
+                                                    Password& password) {
+  // askpass reads from the same stream as the shell, which is sent nothing before it has spoken.
+  std::vector<std::string> words = ssh_command(
+      host, fmt::format("echo; echo '{}connected'; exec bash --norc", kNoticePrefix), true);
+  // An ssh before 8.4 ignores these, and asks on the terminal.
+  if (std::getenv("SSH_ASKPASS_REQUIRE") == nullptr)
+    words.insert(words.begin(), {"env", "SSH_ASKPASS=" + askpass, "SSH_ASKPASS_REQUIRE=force"});
+  RootShell shell;
+  DROVER_TRY(shell.process_, Coprocess::start(words, Coprocess::Terminal::kShared));
+  DROVER_TRY(ShellNotice notice, shell.exchange({}, kLoginWithin));
+  constexpr std::string_view kLogin = "login ";
+  Password attempt = password;
+  // A prompt that comes again means a wrong password; a jump host has a prompt of its own.
+  std::set<std::string> answered;
+  while (notice.what.starts_with(kLogin)) {
+    const std::string prompt = notice.what.substr(kLogin.size());
+    if (!answered.insert(prompt).second || !attempt) {
+      DROVER_TRY(attempt, Console::ask_password(prompt + " "));
+    }
+    DROVER_TRY(notice, shell.exchange({*attempt, "\n"}, kLoginWithin));
+  }
+  password = attempt;
+  DROVER_CHECK(shell.greet());
+  return shell;
+}
+
+Status RootShell::greet() {
+  DROVER_TRY(const ShellNotice hello,
+             exchange({"exec 2>&1; ", notice_command("$SSH_CONNECTION"), "\n"}, kLoginWithin));
+  constexpr std::size_t kServerAddress = 2;  // ssh(1), "ENVIRONMENT"
+  const std::vector<std::string> fields = split_words(hello.what);
+  if (fields.size() > kServerAddress) address_ = fields[kServerAddress];
+  return {};
+}
+
+Status RootShell::become_root(const std::string& where, Console& console, Password& password) {
   // With -S, sudo prints its prompt on standard error, and only if it wants a password (sudo(8)).
   const std::string as_root = notice_command("root");
   const std::string line =
@@ -92,7 +126,7 @@ Status RootShell::become_root(const std::string& where, Console& console, SudoPa
   DROVER_TRY(ShellNotice notice, exchange({line}, kLoginWithin));
   if (notice.what == "root") return {};
   const auto reserved = console.reserve();
-  SudoPassword attempt = password;
+  Password attempt = password;
   for (int tries = 0; notice.what == "password" && tries < kMostPasswordTries; ++tries) {
     if (!attempt || tries > 0) {
       DROVER_TRY(attempt, Console::ask_password("Password for sudo on " + where + ": "));

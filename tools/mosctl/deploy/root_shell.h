@@ -16,15 +16,18 @@
 
 namespace drover::mosctl {
 
-/// The last one that sudo has accepted; it is tried before the user is asked. Used only while the
-/// console is reserved, so that a mistyped one counts against the user on one host alone.
-using SudoPassword = std::optional<std::string>;
+/// The last one that sshd or sudo has accepted, on any machine; it is tried before the user is
+/// asked. Used only while the console is reserved, so that a mistyped one counts against the user
+/// on one host alone.
+using Password = std::optional<std::string>;
 
 class RootShell {
  public:
-  static Result<RootShell> open_local(Console& console);
-  /// If ssh has questions, it asks them while the console is reserved.
-  static Result<RootShell> open(const std::string& host, Console& console, SudoPassword& password);
+  static Result<RootShell> open_local(Console& console, Password& password);
+  /// If ssh has questions, it asks them while the console is reserved, through the program
+  /// `askpass` (tools/install/ssh-askpass).
+  static Result<RootShell> open(const std::string& host, const std::string& askpass,
+                                Console& console, Password& password);
 
   /// Runs a command or function, and returns its output. Errors: kRefused with the last line of the
   /// output if it fails; kUnreachable, from then on, if the shell is lost. With `input`, it runs in
@@ -35,9 +38,11 @@ class RootShell {
   const std::string& address() const { return address_; }
 
  private:
-  static Result<RootShell> connect(const std::vector<std::string>& words,
-                                   Coprocess::Terminal terminal);
-  Status become_root(const std::string& where, Console& console, SudoPassword& password);
+  static Result<RootShell> connect(const std::vector<std::string>& words);
+  static Result<RootShell> connect_with_questions(const std::string& host,
+                                                  const std::string& askpass, Password& password);
+  Status greet();
+  Status become_root(const std::string& where, Console& console, Password& password);
   /// Sends the parts, and waits for the next notice.
   Result<ShellNotice> exchange(std::initializer_list<std::string_view> parts,
                                std::chrono::seconds patience);

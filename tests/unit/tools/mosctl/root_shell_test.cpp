@@ -10,11 +10,12 @@ class RootShellTest : public testing::Test {
  protected:
   void SetUp() override {
     if (::geteuid() != 0) GTEST_SKIP() << "it would run sudo";
-    shell_ = RootShell::open_local(console_);
+    shell_ = RootShell::open_local(console_, password_);
     ASSERT_TRUE(shell_) << shell_.error().message();
   }
 
   mosctl::Console console_;
+  mosctl::Password password_;
   Result<RootShell> shell_ = refusal("not open");
 };
 

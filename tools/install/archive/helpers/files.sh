@@ -6,7 +6,7 @@
 switch_to() {
   local old file unit enabled=()
   old=$(readlink $base/current || true)
-  for unit in "${node_units[@]}" vmbalanced; do
+  for unit in "${node_units[@]}" vmbalanced $firewall_watch; do
     if is_enabled "$unit"; then enabled+=("$unit"); fi
   done
   for file in $(comm -23 <(exports_of "$old") <(exports_of "$1")); do withdraw_file "$file" || return 1; done
