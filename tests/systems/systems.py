@@ -64,6 +64,13 @@ class System(SystemdNode):
         return {row[0] for row in rows if re.fullmatch(r"n\d", row[0]) and "revoked" not in row}
 
 
+def advised(message: str, pattern: str) -> str:
+    """The command in a message, to be run as it is printed."""
+    found = re.search(pattern, message, re.M)
+    assert found, message
+    return found[0]
+
+
 def version_of(tree: Path) -> str:
     return (tree / "VERSION").read_text().strip()
 
