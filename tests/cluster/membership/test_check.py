@@ -87,11 +87,16 @@ def test_addresses_that_lead_elsewhere(three):
 @pytest.mark.parametrize("verdict", ["reject with icmpx admin-prohibited", "drop"])
 def test_a_firewall_is_named_with_the_ports(three: Lab, verdict: str) -> None:
     """The verdicts are the defaults of firewalld and of ufw."""
+    addresses = {"n2": "10.77.0.2", "n3": "2001:db8::3"}
+    change_address(three, "n3", addresses["n3"])
     for node in three.nodes:
+        three.exec(node, ["sh", "-ec", "echo 0 >/proc/sys/net/ipv6/conf/eth0/disable_ipv6; "
+                                       f"ip address add 2001:db8::{node[1]}/64 dev eth0 nodad"])
         three.exec(node, ["nft", "add table inet f; add chain inet f i { type filter hook input priority 0; }; "
                                  f"add rule inet f i iifname != lo tcp dport 7471-7473 {verdict}"])
-    assert check(three) == (1, [f"n{i}: 10.77.0.{i} is up, but a firewall blocks TCP ports 7471-7473: open them "
-                                f"between the nodes, or run mosctl deploy --open-ports n{i}" for i in (2, 3)])
+    assert check(three) == (1, [f"{node}: {ip} is up, but a firewall blocks TCP ports 7471-7473: open them between "
+                                f"the nodes, or run mosctl deploy --open-ports {node}"
+                                for node, ip in addresses.items()])
 
 
 def test_only_a_member_is_given_another_address(lab: type[Lab]) -> None:
