@@ -43,7 +43,8 @@ class System(SystemdNode):
     def may_log_in_to(self, other: "System") -> None:
         self.anna("[ -e .ssh/id_ed25519 ] || ssh-keygen -q -t ed25519 -N '' -f .ssh/id_ed25519")
         other.anna("cat >>.ssh/authorized_keys", input=self.anna("cat .ssh/id_ed25519.pub").stdout)
-        self.anna("cat >>.ssh/known_hosts", input=f"{other.name} {other.sh('cat /etc/ssh/*ed25519_key.pub')}\n")
+        host_key = other.sh("cat /etc/ssh/ssh_host_ed25519_key.pub")
+        self.anna("cat >>.ssh/known_hosts", input=f"{other.name} {host_key}\n")
 
     def receive(self, path: Path, directory: str = "/root") -> str:
         """Copies a file or directory of this machine. Returns its path there."""

@@ -87,6 +87,7 @@ def deploy_on_terminal(first: System, dialogue: list[tuple[str, str]]) -> str:
     while deploying.poll() is None:
         screen += os.read(keyboard, 4096).decode() if select.select([keyboard], [], [], 0.2)[0] else ""
         if screen[answered:].endswith((": ", "? ")):
+            assert left, screen
             question, answer = left.pop(0)
             assert re.search(question, screen[answered:])
             os.write(keyboard, answer.encode() + b"\n")
@@ -111,14 +112,16 @@ def test_one_password_is_asked_for_once_and_a_current_node_is_not_restarted(syst
             host.sh(want_password)
         shown = deploy_on_terminal(first, [("anna@n.'s password", "mistyped"), ("anna@n.'s password", password)])
         first.sh(want_password)
-        first.anna("ssh-keygen -R n3")
+        first.anna("rm .ssh/known_hosts")
         shown += deploy_on_terminal(first, [("sudo on this machine", "mistyped"), ("sudo on this machine", password),
-                                            ("continue connecting", "yes")])
+                                            *[("continue connecting", "yes")] * 2])
+        first.anna("cp id_ed25519 .ssh && ssh-keygen -p -N 'for no host' -f .ssh/id_ed25519")
+        shown += deploy_on_terminal(first, [("sudo on this machine", password), *[("passphrase", "for no host")] * 2])
     finally:
         first.anna("mv id_ed25519 .ssh")
         for system in systems:
             system.sh("sed -i 's/ PASSWD/ NOPASSWD/' /etc/sudoers.d/anna")
-    assert password not in shown
+    assert password not in shown and "for no host" not in shown
     assert [host.sh("systemctl show -p MainPID migrated loadd") for host in hosts] == daemons
 
 
