@@ -96,7 +96,7 @@ def command(seconds: float, *arguments: str) -> Callable[[Path], int]:
 
 
 def build(log: Path) -> int:
-    return (run_logged(log, 300, ["cmake", "--preset", "release"]) or
+    return (run_logged(log, 300, ["cmake", "--preset", "release", "-DDROVER_WERROR=ON"]) or
             run_logged(log, 3600, ["cmake", "--build", "--preset", "release"]))
 
 

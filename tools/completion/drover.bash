@@ -16,7 +16,7 @@ _drover() {
   local word=${COMP_WORDS[COMP_CWORD]} before=${COMP_WORDS[COMP_CWORD - 1]} words=
   case $before in
     -r | --run-on | -j | --only | revoke | check | status | drain | open | block | noblock | expel | bring) words=$(_drover_nodes) ;;
-    deploy | --remove) words="$(_drover_nodes) $(compgen -A hostname)" ;;
+    deploy | --remove | --open-ports | --take-over) words="$(_drover_nodes) $(compgen -A hostname)" ;;
     --why | --trace | lock | unlock | explain | checkpoint) words=$(_drover_jobs) ;;
     -u | --user) words=$(compgen -u) ;;
     --on-loss) words='hold wait kill restart' ;;

@@ -34,7 +34,8 @@ constexpr char kUsage[] =
     "       mosctl join [HOST] TOKEN      join the cluster that invited this node\n"
     "       mosctl revoke NODE            exclude a node permanently\n"
     "       mosctl key                    print this node's key line, for mosctl add\n"
-    "       mosctl add NODE-KEY           add a node, or change its zone or addresses";
+    "       mosctl add NODE-KEY           add a node, or change its zone or addresses\n"
+    "       mosctl add NODE --address A   change a member's addresses";
 
 Options declare_options() {
   Options options("mosctl", kUsage, "Manage the cluster's membership and this node's policy.");
@@ -45,12 +46,16 @@ Options declare_options() {
   options.add({"admin-dir", 0, OptionKind::kText, "DIR", "/var/lib/drover/admin",
                "directory of the administrator's private key"});
   options.add({"address", 0, OptionKind::kText, "HOST[,HOST...]", "",
-               "this node's addresses, preferred first (key, init, join)"});
+               "a node's addresses, preferred first (key, init, join, add)"});
   options.add(
       {"minutes", 0, OptionKind::kNumber, "M", "10", "how long an invitation is valid", 1, 1440});
   options.add({"stop", 0, OptionKind::kSwitch, "", "", "end the job after its checkpoint"});
   options.add({"start", 0, OptionKind::kSwitch, "", "", "enable and start the services (init)"});
   options.add({"remove", 0, OptionKind::kSwitch, "", "", "drain, uninstall and revoke (deploy)"});
+  options.add({"open-ports", 0, OptionKind::kSwitch, "", "",
+               "open firewalld or ufw to the members (deploy)"});
+  options.add({"take-over", 0, OptionKind::kSwitch, "", "",
+               "take the hosts from another cluster (deploy)"});
   options.add({"json", 0, OptionKind::kSwitch, "", "", "print JSON"});
   options.operands(1, SIZE_MAX);
   return options;
