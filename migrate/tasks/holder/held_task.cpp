@@ -7,6 +7,7 @@
 #include <thread>
 
 #include "common/log.h"
+#include "common/placement/seconds.h"
 
 namespace drover::tasks {
 namespace {
@@ -57,8 +58,6 @@ std::optional<TaskAccounts::End> end_of(const wire::Outcome& outcome, bool recur
       return End::kUnfit;
   }
 }
-
-double seconds_in(std::uint64_t ns) { return static_cast<double>(ns) / 1e9; }
 
 }  // namespace
 
@@ -267,13 +266,18 @@ MaybeDiscard HeldTask::look(LocalSocket& agent) {
 
 /// The task mostly waits for the link. Gives a discard if it is better off at home.
 std::optional<wire::Outcome> HeldTask::judge_progress(const wire::Progress& progress) {
-  // Its files would appear long after its job was interrupted, and overwrite what was done since.
-  if (process_.is_interrupted())
-    return discarded(wire::SIGNAL, "it was interrupted, and waits for the link");
   const std::lock_guard lock(holding_.mutex), other(holding_.processes_mutex);
-  if (!holding_.slots.has_lost(candidate_.pid, wish(),
-                               {seconds_in(progress.cpu_ns()), seconds_in(progress.waited_ns()),
-                                static_cast<double>(progress.bytes())}))
+  // Its files would appear long after its job was interrupted, and overwrite what was done since.
+  // So would those of the programs that its handler starts.
+  if (progress.has_wait_status() && process_.is_interrupted()) {
+    if (!WIFSIGNALED(progress.wait_status())) process_.postpone_signals(Clock::now() - began_);
+    holding_.processes.forbid_tasks(candidate_.pid);
+    return discarded(wire::SIGNAL, "it was interrupted, and its changes wait for the link");
+  }
+  if (!holding_.slots.has_lost(
+          candidate_.pid, wish(),
+          {seconds_of_ns(progress.cpu_ns()), seconds_of_ns(progress.waited_ns()),
+           static_cast<double>(progress.bytes())}))
     return std::nullopt;
   // The tasks that are judged next must see both its places as they will be.
   holding_.slots.end(candidate_.pid, /*has_node_failed=*/false, Clock::now());
@@ -374,7 +378,7 @@ void HeldTask::account(const wire::Outcome& outcome, bool recurs) {
   const auto end = end_of(outcome, recurs);
   if (!end || candidate_.job->mode() != control::AUTO) return;
   holding_.kinds.add_task(
-      *kind_, {*end, TaskAccounts::Seconds(seconds_in(outcome.cpu_ns())), Clock::now() - began_,
+      *kind_, {*end, TaskAccounts::Seconds(seconds_of_ns(outcome.cpu_ns())), Clock::now() - began_,
                static_cast<double>(outcome.bytes()), static_cast<double>(outcome.link_bytes())});
 }
 

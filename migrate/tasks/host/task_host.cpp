@@ -87,6 +87,7 @@ void TaskHost::start(std::uint64_t number, const wire::Start& start) {
     wire::Log log;
     HostedTask task(hosting_, std::move(start), contact);
     const wire::Outcome outcome = task.run(log);
+    contact.wait_status = outcome.wait_status();
     contact.waits.begin();
     send_log(number, log, contact);
     if (!contact.is_abandoned) send_outcome(number, outcome);
@@ -188,6 +189,7 @@ void TaskHost::report_waits() {
     progress.set_cpu_ns(task.cpu_ns);
     progress.set_waited_ns(waited.back());
     progress.set_bytes(task.bytes);
+    if (const std::optional<int> status = task.wait_status) progress.set_wait_status(*status);
     link_.send(message);
   }
 }

@@ -60,6 +60,21 @@ def test_an_interrupted_task_does_not_go_on_sending_its_files(lab: Callable[...,
     assert (tasks["committed"], tasks["discarded"]) == (0, tasks_away), tasks
 
 
+@pytest.mark.parametrize("handler, work, result", [
+    ("told=yes", 'until [ "$told" ]; do :; done; head -c 20M /dev/urandom > $0', ["0", "20971520"]),
+    ("-", "head -c 20M /dev/urandom > $0; while :; do :; done", ["129"])], ids=["handled", "fatal"])
+def test_a_signal_has_its_usual_effect_on_a_task_that_waits_for_the_link(lab: Callable[..., Lab], handler: str,
+                                                                         work: str, result: list[str]) -> None:
+    slow = with_work_directory(lab(2, cpus=0.8, rate=8, report_cpus="1,4", loadd=True))
+    job = slow.popen("n1", ["env", "-C", WORK, "mosrun", "--tasks=all", "sh", "-c", 'bash -c "$0" out; echo $?',
+                            f"trap {handler} HUP; {work}"], user=USER)
+    wait_until(lambda: slow.exec("n2", ["ps", "-C", "bash", "-o", "times="], check=False).stdout.strip(" 0\n"), 20,
+               "it has computed away for a second")
+    slow.exec("n1", ["pkill", "-HUP", "-x", "bash"])
+    assert (job.communicate(timeout=60)[0] + run(slow, "find . -type f -printf %s")).split() == result
+    assert last_report(slow)["tasks"]["discarded"] == 1
+
+
 @pytest.mark.gate
 def test_tasks_leave_a_spared_home(lab: Callable[..., Lab]) -> None:
     two = with_work_directory(lab(2, cpus=0.8, report_cpus="8,8", loadd=True, conf=["speed = 100"]))
