@@ -8,9 +8,7 @@
 namespace drover {
 namespace {
 
-/// CPU seconds after which a program does not only wait for others that it has started.
-constexpr double kStartIsAtWork = 0.05;
-/// CPU seconds after which it is a job like any other.
+/// CPU seconds after which a program that a job has started is a job like any other.
 constexpr double kStartIsOver = 1;
 
 bool has_place_by_user(const local::Job& job) { return !job.run_on().empty() || job.best(); }
@@ -123,7 +121,7 @@ void Scheduler::place_as_asked(TimePoint now, const local::JobList& list,
     if (!has_place_by_user(job) || named != (asked == Asked::kNode)) continue;
     const ProgramHistory::Run run = programs_.run_of(job.pid());
     const bool at_work =
-        run.used >= kStartIsAtWork || (named && programs_.is_placed_at_exec(job.pid()));
+        run.used >= kHasShownItself || (named && programs_.is_placed_at_exec(job.pid()));
     if (run.placed || !at_work || job.is_brief() ||
         job_status_named(job.state()) != JobStatus::kHome)
       continue;

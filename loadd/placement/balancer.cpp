@@ -19,17 +19,12 @@ namespace {
 /// idle, and stay only if all others are that much busier.
 constexpr double kSpared = 4;
 
-/// A job of an unknown program is judged between two rounds from so many CPU seconds on, for so
-/// many seconds.
-constexpr double kHasShownItself = 0.05;
+/// A job of an unknown program is judged between two rounds for so many seconds.
 constexpr double kYoungFor = 3;
 
 /// Seconds after which a node has told how much a job has used there, and how large it has grown.
 /// Until then one that has left at its start looks cheap to move, and far from its end.
 constexpr double kUnheardFor = 2.5;
-
-/// Of a CPU at home, for each job that is away.
-constexpr double kMostForServing = 0.25;
 
 bool is_judged_between_rounds(const JobFigures& job) {
   if (!job.at_home || job.since_move) return job.at_home && job.was_forced_home;
@@ -179,11 +174,7 @@ std::optional<MoveOrder> Balancer::place_at_exec(TimePoint now, const std::vecto
   Chooser chooser = s.chooser(nodes);
   const Place* const home = chooser.find(s.home.name);
   if (home == nullptr || !s.may_order(job.pid)) return std::nullopt;
-  Place rest = s.home_at_exec(*home, s.view.demand(job).threads);
-  // The deputies of a burst show in home's load only seconds later.
-  const double each = std::min(kMostForServing, home->tariff.move_cpu.fixed / job.promised);
-  rest.owner += each * s.view.threads_away();
-  rest.serving = 0;
+  const Place rest = s.home_at_exec(*home, s.view.demand(job).threads);
   const Place* const target = s.better_than_home(now, chooser, rest, job);
   if (target == nullptr || (!job.best && !job.why_in_debt.empty())) return std::nullopt;
   s.view.ordered(job, target->name);
@@ -383,7 +374,6 @@ namespace {
 
 /// Of the nodes that are wanted, or of all.
 std::string why_none(const WantedPlace& wanted, Chooser& chooser, const Needs& needs) {
-  constexpr std::size_t kEnoughWords = 200;
   std::string why;
   const auto add = [&](const std::string& node, const std::string& reason) {
     if (why.size() < kEnoughWords) why += (why.empty() ? "" : ", ") + node + " " + reason;

@@ -69,7 +69,6 @@ std::string Chooser::why_not(const Place& place, const Needs& needs) const {
 }
 
 std::string Chooser::why_none(const Needs& needs, const Place* but) const {
-  constexpr std::size_t kEnoughWords = 200;
   std::string why;
   for (const Place& place : places_) {
     if (&place == but || why.size() >= kEnoughWords) continue;

@@ -28,6 +28,9 @@ struct Needs {
 /// Why a job of this level does not go there; empty if the CPU is good enough.
 std::string why_too_old(const Place& place, CpuLevel level);
 
+/// A list of reasons, one for each node, ends after so many bytes.
+inline constexpr std::size_t kEnoughWords = 200;
+
 /// Compares the nodes for processes, one after the other: what has been decided for one counts for
 /// the next.
 class Chooser {

@@ -6,6 +6,7 @@
 
 #include "common/local/states.h"
 #include "common/placement/program_records.h"
+#include "common/placement/seconds.h"
 #include "loadd/placement/run_watch.h"
 
 namespace drover {
@@ -15,17 +16,8 @@ namespace {
 /// Rates are over this long: long enough to be steady, short enough to see a change.
 constexpr std::chrono::seconds kRateWindow{3};
 
-/// A process that does nothing but call home is counted as using this much of a CPU.
-constexpr double kLeastCpus = 0.02;
-
 /// CPU seconds for which a job at home is believed to call as much as it did away, at least.
 constexpr double kCallsKeptFor = 300;
-
-constexpr double kNanoseconds = 1e-9;
-
-double in_seconds(std::chrono::steady_clock::duration span) {
-  return std::chrono::duration<double>(span).count();
-}
 
 /// Held by a node that is silent, lost, or on its way: nothing can be ordered.
 bool settled(JobStatus status) { return status == JobStatus::kHome || status == JobStatus::kAway; }
@@ -42,7 +34,7 @@ JobFigures figures_of(const local::Job& job) {
   out.settled = settled(job_status_named(job.state()));
   out.is_task = job_status_named(job.state()) == JobStatus::kTask;
   out.is_brief = job.is_brief();
-  out.lived = static_cast<double>(job.cpu_home_ns() + job.cpu_away_ns()) * kNanoseconds;
+  out.lived = seconds_of_ns(job.cpu_home_ns() + job.cpu_away_ns());
   out.threads = job.threads();
   out.memory = job.rss_bytes();
   out.of_files = std::min(job.rss_file_bytes(), out.memory);
@@ -76,7 +68,7 @@ std::vector<JobFigures> JobWatch::update(TimePoint now, const local::JobList& li
     if (out.at_home)
       history.away.reset();
     else
-      history.take_away(job, out, in_seconds(now - last_.value_or(now)));
+      history.take_away(job, out, seconds_of(now - last_.value_or(now)));
     history.complete(out, now);
     histories.emplace(out.pid, std::move(history));
     figures.push_back(std::move(out));
@@ -101,7 +93,7 @@ std::vector<JobFigures> JobWatch::glance(TimePoint now, const local::JobList& li
 void JobWatch::History::take_away(const local::Job& told, const JobFigures& job, double passed) {
   const auto follow = [](double& mean, double latest) { mean += kLatestWeight * (latest - mean); };
   const Away latest{told.moves(), static_cast<double>(told.link_bytes()),
-                    static_cast<double>(told.deputy_cpu_ns() + told.cpu_home_ns()) * kNanoseconds};
+                    seconds_of_ns(told.deputy_cpu_ns() + told.cpu_home_ns())};
   const std::optional<Away> before = std::exchange(away, latest);
   follow(cpus, job.cpus);
   follow(calls, told.calls_per_second() * (1 - learning_share(told)));
@@ -117,11 +109,11 @@ void JobWatch::History::take_away(const local::Job& told, const JobFigures& job,
 // as long again. Then that fades, since programs have phases.
 void JobWatch::History::complete(JobFigures& job, TimePoint now) const {
   const double kept_until = lived_away + std::max(lived_away, kCallsKeptFor);
-  const double share = kept_until / std::max(job.lived, kept_until) / std::max(cpus, kLeastCpus);
+  const double share = kept_until / std::max(job.lived, kept_until) / std::max(cpus, kAwake);
   job.calls = calls * share;
   job.file_bytes = link_bytes * share;
   job.served = job.at_home ? 0 : served;
-  job.watched = in_seconds(now - since);
+  job.watched = seconds_of(now - since);
 }
 
 void JobWatch::measure(JobFigures& job, History& history, const Sample& sample) const {
@@ -133,10 +125,10 @@ void JobWatch::measure(JobFigures& job, History& history, const Sample& sample) 
   samples.push_back(sample);
   double used = sample.cpu_seconds;
   if (samples.size() > 1) {
-    job.span = in_seconds(sample.when - samples.front().when);
+    job.span = seconds_of(sample.when - samples.front().when);
     used -= samples.front().cpu_seconds;
   } else if (last_) {
-    job.span = in_seconds(sample.when - *last_);
+    job.span = seconds_of(sample.when - *last_);
     used = std::min(used, job.span);  // it may have run before it was a job
   }
   if (job.span > 0) job.cpus = used / job.span;

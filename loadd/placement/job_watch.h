@@ -19,6 +19,11 @@ namespace drover {
 /// A reason is cut to so many bytes where it is stored or passed on.
 inline constexpr std::size_t kMostBytesOfReason = 500;
 
+/// A process that gets less of a CPU sleeps, or does nothing but call home.
+inline constexpr double kAwake = 0.02;
+/// After so many CPU seconds a program does not only wait for others that it has started.
+inline constexpr double kHasShownItself = 0.05;
+
 /// One of this node's jobs, as placement sees it.
 struct JobFigures {
   pid_t pid = 0;

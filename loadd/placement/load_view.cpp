@@ -19,22 +19,17 @@ using std::chrono::seconds;
 /// came or went is known to a part of a second.
 constexpr milliseconds kBlur{1300};
 
-/// A reservation whose process has not been seen by then has been given up.
-constexpr seconds kReservation{5};
-
 /// A job that is first seen away so many seconds after a move was sent there by its user (mosrun
 /// -r).
 constexpr double kJustMoved = 3;
 
+/// For so long after a job has come, its CPU time tells less than whether it can run.
 constexpr seconds kNewcomer{2};
-
-/// So soon after its reservation a process may still be waiting for the daemons.
-constexpr milliseconds kStarting{100};
 
 /// A job's count of threads changes after so many periods, which its CPU time is measured over.
 constexpr int kDoubts = 3;
 
-/// Home uses one CPU to serve the tasks that keep so many busy (tests/bench/tasks).
+/// Home uses one CPU to serve the tasks that keep so many busy (measured with builds).
 constexpr double kCpusServedByOne = 25;
 /// A node counts the tasks of a user as a guest until their channel has been idle for so long.
 constexpr seconds kChannelLife{10};
@@ -44,8 +39,7 @@ constexpr seconds kChannelLife{10};
 constexpr std::size_t kShares = 4;
 constexpr milliseconds kShareSpan{1000};
 
-/// Who uses less sleeps, and who calls home more often waits for the answers: they tell nothing.
-constexpr double kAwake = 0.02;
+/// A job that calls home more often waits for the answers, so its CPU time tells nothing.
 constexpr double kManyCalls = 500;
 
 }  // namespace
@@ -68,12 +62,11 @@ void LoadView::glance(TimePoint now, const std::vector<KnownNode>& nodes,
 }
 
 void LoadView::update(TimePoint now, const std::vector<KnownNode>& nodes) {
+  reservations_.expire(now);
   std::vector<const KnownNode*> fresh;
   for (const KnownNode& known : nodes) {
     const NodeVector& vector = known.vector;
     Node& node = nodes_[vector.node];
-    std::erase_if(node.reservations,
-                  [&](const Reservation& r) { return r.when + kReservation < now; });
     if (node.known && vector.sequence == node.sequence && vector.incarnation == node.incarnation)
       continue;
     node.made = now - known.age;
@@ -137,7 +130,8 @@ std::unordered_map<std::string, LoadView::Ours> LoadView::ours_in_vectors(
       ours.most +=
           past.threads * share_of_span(std::min(past.until, node.made) -
                                        std::max(past.from - kShareSpan, node.made - kBlur));
-    ours.most += static_cast<double>(node.reservations.size()) + node.unlisted_tasks;
+    ours.most +=
+        static_cast<double>(reservations_.on(known->vector.node).size()) + node.unlisted_tasks;
     if (node.last_task && node.made < *node.last_task + kChannelLife) ours.bodies += 1;
   }
   return all;
@@ -179,12 +173,7 @@ void LoadView::take_serving(const std::vector<JobFigures>& jobs) {
 void LoadView::take_jobs(TimePoint now, const std::vector<JobFigures>& jobs) {
   std::unordered_map<pid_t, Known> latest;
   latest.reserve(jobs.size());
-  reserved_.clear();  // of those that have expired
-  for (auto& [name, node] : nodes_) {
-    node.own = node.unlisted_tasks = 0;
-    for (const Reservation& reservation : node.reservations)
-      if (reservation.pid != 0) reserved_[reservation.pid] = name;
-  }
+  for (auto& [name, node] : nodes_) node.own = node.unlisted_tasks = 0;
   const std::vector<double> measured = measure(now, jobs);
   for (const JobFigures& job : jobs) {
     const auto before = jobs_.find(job.pid);
@@ -192,15 +181,16 @@ void LoadView::take_jobs(TimePoint now, const std::vector<JobFigures>& jobs) {
     Known known = fresh ? Known{job.where, {0, 0, 0}, now} : std::move(before->second);
     const auto bytes = static_cast<double>(job.memory);
     const bool has_come = fresh || known.where != job.where;
-    const Claim claim = claim_reservation(now, job, has_come);
-    if (has_come || claim.taken) {
+    const Reservations::Claim claim = reservations_.claim(now, job, has_come);
+    const bool was_reserved = claim == Reservations::Claim::kTaken;
+    if (has_come || was_reserved) {
       // Not by our order, which would have been counted when it ended.
       if (!fresh) left(now, known);
       if (!fresh) note_memory(now, job.where, bytes);
       // Whoever asks for the best node is sent there by us, and jobs come home by themselves.
       const bool just_moved = job.since_move && *job.since_move < kJustMoved;
-      known.by_user = (!fresh || just_moved) && !claim.taken && job.where != home_;
-      if (claim.taken) {
+      known.by_user = (!fresh || just_moved) && !was_reserved && job.where != home_;
+      if (was_reserved) {
         // It was sent there to compute. If that did not count at first, its load would be taken for
         // that of others, and it for one too many.
         known.demand.threads = std::max(known.demand.threads, 1.0);
@@ -225,7 +215,7 @@ void LoadView::take_jobs(TimePoint now, const std::vector<JobFigures>& jobs) {
     const bool has_several = job.threads > 1 && known.demand.threads > 0 && !job.is_task;
     known.most_threads = has_several ? std::min<double>(job.threads, in_bursts) : 0;
     if (job.where == home_) known.busy = std::max(known.busy, known.demand.threads);
-    known.counted = !claim.awaited;
+    known.counted = claim != Reservations::Claim::kAwaited;
     if (known.counted) nodes_[place_of(job)].own += known.demand.threads;
     latest.emplace(job.pid, std::move(known));
   }
@@ -235,35 +225,6 @@ void LoadView::take_jobs(TimePoint now, const std::vector<JobFigures>& jobs) {
       orders_.erase(pid);
     }
   jobs_ = std::move(latest);
-}
-
-/// A job's own reservation ends when it is at work there, or has had another move or a failed one.
-/// One without a pid ends when any job has come to its node.
-LoadView::Claim LoadView::claim_reservation(TimePoint now, const JobFigures& job, bool has_come) {
-  const auto own = reserved_.find(job.pid);
-  const bool named = own != reserved_.end();
-  if (!named && !has_come) return {};
-  auto& reservations = nodes_[named ? own->second : job.where].reservations;
-  const auto found = std::ranges::find(reservations, named ? job.pid : 0, &Reservation::pid);
-  if (found == reservations.end()) return {};
-  if (named) {
-    const bool there = own->second == job.where && now - found->when >= kStarting;
-    if (!there && !job.since_move) return {.awaited = true};
-    reserved_.erase(own);
-  }
-  reservations.erase(found);
-  return {.taken = true};
-}
-
-std::optional<LoadView::Reservation> LoadView::cancel_reservation(pid_t pid) {
-  const auto own = reserved_.extract(pid);
-  if (!own) return std::nullopt;
-  auto& reservations = nodes_[own.mapped()].reservations;
-  const auto found = std::ranges::find(reservations, pid, &Reservation::pid);
-  if (found == reservations.end()) return std::nullopt;
-  const Reservation cancelled = *found;
-  reservations.erase(found);
-  return cancelled;
 }
 
 // If the jobs at home get too little as well, it is not the others' fault: nodes that are
@@ -423,7 +384,7 @@ void LoadView::started(TimePoint now, const JobFigures& job) {
 
 void LoadView::ordered(const JobFigures& job, const std::string& target) {
   const Demand wanted = demand(job);
-  cancel_reservation(job.pid);
+  reservations_.cancel(job.pid);
   const auto known = jobs_.find(job.pid);
   if (known == jobs_.end() || std::exchange(known->second.counted, true))
     nodes_[place_of(job)].own -= wanted.threads;
@@ -453,13 +414,12 @@ void LoadView::ended(TimePoint now, pid_t pid, bool moved) {
 }
 
 void LoadView::reserve(TimePoint now, const std::string& node, std::uint64_t memory, pid_t pid) {
-  nodes_[node].reservations.push_back({now, static_cast<double>(memory), pid});
-  if (pid != 0) reserved_[pid] = node;
+  reservations_.add(node, {now, static_cast<double>(memory), pid});
 }
 
 void LoadView::release(TimePoint now, pid_t pid) {
   const auto job = jobs_.extract(pid);
-  const auto reservation = cancel_reservation(pid);
+  const auto reservation = reservations_.cancel(pid);
   // Too short to be seen at its place: it has run at home.
   if (reservation) nodes_[home_].past.push_back({reservation->when, now, 1});
   if (!job) return;
@@ -485,14 +445,6 @@ Demand LoadView::demand(const JobFigures& job) const {
 double LoadView::others_at_home() const {
   const auto home = nodes_.find(home_);
   return home == nodes_.end() ? 0 : home->second.owner.threads;
-}
-
-double LoadView::threads_away() const {
-  double threads = 0;
-  for (const auto& [pid, job] : jobs_)
-    if (!job.is_task && (job.where != home_ || orders_.contains(pid)))
-      threads += job.demand.threads;
-  return threads;
 }
 
 const std::string& LoadView::place_of(const JobFigures& job) const {
@@ -526,11 +478,11 @@ std::vector<Place> LoadView::places(const std::vector<KnownNode>& nodes) const {
       place.guests = node.guests.threads;
       place.light_load = node.owner.light + node.guests.light;
       place.serving = place.home ? serving_ : 0;
+      const auto reserved = reservations_.on(place.name);
       (place.home ? place.owner : place.guests) +=
-          node.own + node.unlisted_tasks + static_cast<double>(node.reservations.size());
+          node.own + node.unlisted_tasks + static_cast<double>(reserved.size());
       place.free_bytes -= node.memory.coming(place.free_bytes);
-      for (const Reservation& reservation : node.reservations)
-        place.free_bytes -= reservation.bytes;
+      for (const auto& reservation : reserved) place.free_bytes -= reservation.bytes;
     }
     places.push_back(std::move(place));
   }

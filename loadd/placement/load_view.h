@@ -17,6 +17,7 @@
 #include "loadd/placement/job_watch.h"
 #include "loadd/placement/memory_trend.h"
 #include "loadd/placement/promises.h"
+#include "loadd/placement/reservations.h"
 #include "loadd/placement/thread_count.h"
 
 namespace drover {
@@ -69,8 +70,6 @@ class LoadView {
 
   /// Threads at home that are no job's, as far as the lists tell.
   double others_at_home() const;
-  /// Threads of our processes that have been moved, or are on their way.
-  double threads_away() const;
   /// How many of our tasks count in each node's load.
   std::unordered_map<std::string, double> tasks() const;
   /// Says where the threads of each job are that are no tasks.
@@ -80,11 +79,6 @@ class LoadView {
   std::vector<Place> places(const std::vector<KnownNode>& nodes) const;
 
  private:
-  struct Reservation {
-    TimePoint when;
-    double bytes;
-    pid_t pid;
-  };
   /// Load of a job that has ended, which vectors made until a moment later still have in them.
   struct PastLoad {
     TimePoint from;
@@ -115,7 +109,6 @@ class LoadView {
     std::optional<TimePoint> last_task;
     TimePoint made;  ///< the last vector
     MemoryTrend memory;
-    std::vector<Reservation> reservations;
     std::deque<PastLoad> past;
     Promise promise;
   };
@@ -145,14 +138,6 @@ class LoadView {
   void take_threads(const NodeVector& vector, const Ours& ours, Node& node) const;
   void take_serving(const std::vector<JobFigures>& jobs);
   void take_jobs(TimePoint now, const std::vector<JobFigures>& jobs);
-  /// `awaited`: it has a reservation of its own, and has not come there yet.
-  struct Claim {
-    bool taken = false;
-    bool awaited = false;
-  };
-  Claim claim_reservation(TimePoint now, const JobFigures& job, bool has_come);
-  /// Removes the reservation of this process, if it has one.
-  std::optional<Reservation> cancel_reservation(pid_t pid);
   /// The threads that each job's CPU time tells of, in the order of `jobs`.
   std::vector<double> measure(TimePoint now, const std::vector<JobFigures>& jobs) const;
   void estimate(TimePoint now, const JobFigures& job, Known& known);
@@ -172,7 +157,7 @@ class LoadView {
   std::unordered_map<std::string, Node> nodes_;
   std::unordered_map<pid_t, Known> jobs_;
   std::unordered_map<pid_t, Order> orders_;
-  std::unordered_map<pid_t, std::string> reserved_;  ///< nodes, of reservations that have a pid
+  Reservations reservations_;
 };
 
 }  // namespace drover

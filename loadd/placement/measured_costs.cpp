@@ -5,6 +5,7 @@
 
 #include "common/local/states.h"
 #include "common/placement/program_records.h"
+#include "common/placement/seconds.h"
 
 namespace drover {
 namespace {
@@ -18,8 +19,6 @@ constexpr double kRoundTripsOfMove = 8;
 constexpr double kFirstWindowBytes = 128 << 10;
 /// A link that carries less is broken for the moment, and not slow.
 constexpr double kLeastBytesPerSecond = 100e3;
-
-double seconds_of(std::uint64_t ns) { return static_cast<double>(ns) / 1e9; }
 
 /// One hiccup counts as an order of magnitude at most.
 double followed(double mean, double latest) {
@@ -61,7 +60,7 @@ void MeasuredCosts::left_home(TimePoint now, const local::Migrated& move) {
   if (move.home_cpu_ns() == 0) return;
   const auto bytes =
       static_cast<double>(move.bytes() - std::min(move.bytes(), move.content_bytes()));
-  const double seconds = kHomePerDeputy * seconds_of(move.home_cpu_ns());
+  const double seconds = kHomePerDeputy * seconds_of_ns(move.home_cpu_ns());
   MoveTime cpu = move_cpu();
   if (bytes * cpu.per_byte <= cpu.fixed)
     cpu.fixed = followed(cpu.fixed, std::max(seconds - bytes * cpu.per_byte, seconds / 2));
@@ -83,7 +82,7 @@ void MeasuredCosts::take_calls(TimePoint now, const local::JobList& list) {
       // A job that waits for a busy home makes few calls a second, and those are the dear ones.
       if (now - known->second.when < kLongestMeasurement) latest = known->second;
     } else if (same_stay) {
-      const double each = seconds_of(latest.cpu_ns - known->second.cpu_ns) /
+      const double each = seconds_of_ns(latest.cpu_ns - known->second.cpu_ns) /
                           static_cast<double>(latest.calls - known->second.calls);
       call_cpu_ = {followed(call_cpu_ ? call_cpu_->value : Tariff().call_cpu, each), now};
     }

@@ -5,12 +5,11 @@
 
 #include "common/local/states.h"
 #include "common/log.h"
+#include "common/placement/seconds.h"
 
 namespace drover {
 
 namespace {
-
-constexpr double kSecondsPerNs = 1e-9;
 
 /// A process's CPU time is put together from home's and its guest's, and may go back by so much.
 constexpr double kJitter = 0.1;
@@ -38,7 +37,7 @@ constexpr char kLauncher[] = "mosrun";
 bool is_root(const local::Job& job) { return !job.job().empty(); }
 
 double cpu_seconds_of(const local::Job& job) {
-  return static_cast<double>(job.cpu_home_ns() + job.cpu_away_ns()) * kSecondsPerNs;
+  return seconds_of_ns(job.cpu_home_ns() + job.cpu_away_ns());
 }
 
 /// CPU seconds in all, of a run that has taken `used` so far.
@@ -113,8 +112,7 @@ void ProgramHistory::take_exit(const KernelAccounting::Exit& exit) {
   if (found == processes_.end()) return;
   Process& process = found->second;
   if (process.has_left || process.is_away || process.program.second != exit.command) return;
-  process.run.finish(static_cast<double>(exit.cpu_ns) * kSecondsPerNs,
-                     static_cast<double>(exit.system_ns) * kSecondsPerNs);
+  process.run.finish(seconds_of_ns(exit.cpu_ns), seconds_of_ns(exit.system_ns));
 }
 
 // Not only when the run ends: a build starts the next ones meanwhile.

@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "common/local/states.h"
+#include "common/placement/seconds.h"
 
 namespace drover {
 namespace {
@@ -67,10 +68,9 @@ double learning_share(const local::Job& job) {
 }
 
 RunWatch::Counters RunWatch::Counters::of(const local::Job& job) {
-  const auto seconds = [](std::uint64_t ns) { return static_cast<double>(ns) / 1e9; };
-  Counters counters{seconds(job.cpu_home_ns() + job.cpu_away_ns()), seconds(job.cpu_away_ns()),
-                    seconds(job.cpu_system_ns()), static_cast<double>(job.minor_faults()),
-                    job.reads_and_writes()};
+  Counters counters{seconds_of_ns(job.cpu_home_ns() + job.cpu_away_ns()),
+                    seconds_of_ns(job.cpu_away_ns()), seconds_of_ns(job.cpu_system_ns()),
+                    static_cast<double>(job.minor_faults()), job.reads_and_writes()};
   for (const local::CallCount& call : job.calls()) {
     counters.forced += call.forced_home();
     counters.served += call.served();

@@ -6,14 +6,13 @@
 #include <cmath>
 
 #include "common/local/states.h"
+#include "common/placement/seconds.h"
 #include "loadd/placement/cost.h"
 #include "loadd/placement/run_watch.h"
 
 namespace drover {
 namespace {
 
-/// Old gains are not to pay for a long phase of losses.
-constexpr double kMostSaved = 10;
 /// A stay that ends within so much of its process's CPU time was one of a start.
 constexpr double kLongestStart = 2;
 /// A deputy's heartbeats take less than this of a CPU. They are not to put a sleeper in debt.
@@ -22,8 +21,6 @@ constexpr double kIdleDeputy = 0.01;
 constexpr double kReturnCostPerByte = 10e-9;
 /// A lookup by which home learns what to send ahead, and which is not made again.
 constexpr double kLearnedLookup = 0.3e-3;
-
-double as_seconds(std::uint64_t ns) { return static_cast<double>(ns) / 1e9; }
 
 /// Counters begin anew when migrated does.
 double growth(double before, double now) { return std::max(0.0, now - before); }
@@ -86,7 +83,7 @@ void StayAccounts::arrived(pid_t pid, const local::Migrated& move) {
   account.obstacle.clear();
   stay->is_ordered = false;
   if (account.supplied.insert(move.to()).second)
-    stay->without_files = kHomePerDeputy * as_seconds(move.home_cpu_ns());
+    stay->without_files = kHomePerDeputy * seconds_of_ns(move.home_cpu_ns());
 }
 
 void StayAccounts::failed(pid_t pid, const Error& why) {
@@ -123,9 +120,9 @@ double StayAccounts::expected_round_trips(pid_t pid) const {
 StayAccounts::Counters StayAccounts::Counters::of(TimePoint now, const local::Job& job) {
   std::uint64_t served = 0;
   for (const local::CallCount& call : job.calls()) served += call.served();
-  return {as_seconds(job.cpu_home_ns()),
-          as_seconds(job.cpu_away_ns()),
-          as_seconds(job.deputy_cpu_ns()),
+  return {seconds_of_ns(job.cpu_home_ns()),
+          seconds_of_ns(job.cpu_away_ns()),
+          seconds_of_ns(job.deputy_cpu_ns()),
           static_cast<double>(served),
           job.moves(),
           job.where() != job.home(),
@@ -164,9 +161,7 @@ void StayAccounts::count(Process& process, const local::Job& job, const Counters
   const double round_trips = growth(before.round_trips, latest.round_trips);
   const double learned = round_trips * learning_share(job);
   const double used = growth(before.deputies, latest.deputies) + (was_served ? of_process : 0);
-  const double idle =
-      was_served ? kIdleDeputy * std::chrono::duration<double>(latest.when - before.when).count()
-                 : 0;
+  const double idle = was_served ? kIdleDeputy * seconds_of(latest.when - before.when) : 0;
   const double paid = growth(learned * kLearnedLookup, kHomePerDeputy * used) - idle;
   account.round_trips += round_trips - learned;
   account.work += away;
@@ -197,7 +192,7 @@ void StayAccounts::settle(Process& process) {
   const Stay stay = *process.stay;
   process.stay.reset();
   Account& account = *process.account;
-  account.balance = std::min(account.balance, kMostSaved) + stay.net();
+  account.balance += stay.net();
   process.balance = std::min(process.balance, kAllowance) + stay.net();
   if (stay.is_losing()) process.balance = std::min(process.balance, -stay.lost_lately);
   local::ProgramRecord::AsProcess& record = *records_.change(account.program).mutable_process();
