@@ -1,20 +1,26 @@
-"""What the drivers of the scripts in cases/ share: a lab that is an office network, and its nodes' CPU time."""
+"""A lab in which the scripts in cases/ run, and what they need."""
 
-import argparse
 import collections
 import contextlib
 import json
-import os
 import re
 import shutil
 import subprocess
 import sys
 import tempfile
 import time
+from collections.abc import Collection, Iterator
+from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 from benchlib import ROOT, Lab, wait_for_idle
 
+Figures = dict[str, Any]
+
+NODES = 4
+NODE_CPUS = 0.4
+LONGEST_RUN_SECONDS = 900
 CASES = Path(__file__).resolve().parent / "cases"
 USER = 1000
 PATH = "/usr/lib/drover:/usr/bin:/bin"
@@ -37,13 +43,27 @@ mkdir /run/sshd; useradd -m -p '*' peer; ssh-keygen -q -t ed25519 -N '' -f /run/
 /usr/sbin/sshd -f /dev/null -h /run/host-key -o AuthorizedKeysFile=/run/key.pub"""
 
 
-def check_packages(driver, cases, more=()):
+@dataclass(frozen=True)
+class Network:
+    rtt: float  # milliseconds
+    rate: float  # megabits a second
+    reported_cpus: int | None = None
+
+
+FAST = Network(0.3, 1000)
+# Four desktops of eight cores on a gigabit switch, twenty times slower.
+OFFICE = Network(0.3, 50, 2)
+FAR = Network(20, 10, 2)
+
+
+def check_packages(driver, cases):
     """Ends the program with one line if the cases cannot run."""
     needed = {package for name in cases
               for package in re.search(r"^# Needs: (.*)", (CASES / name).read_text(), re.M).group(1).split()}
+    needed |= {"distcc", "distcc-pump"} if {"gawk", "re2"} & set(cases) else set()
     listed = subprocess.run(["dpkg-query", "-W", "-f", "${db:Status-Abbrev}${Package}\n"],
                             capture_output=True, text=True, check=True).stdout
-    if missing := sorted({*needed, *more} - set(re.findall(r"^.i (.*)", listed, re.M))):
+    if missing := sorted(needed - set(re.findall(r"^.i (.*)", listed, re.M))):
         sys.exit(f"{driver}: packages are missing: apt-get install {' '.join(missing)}")
 
 
@@ -64,23 +84,19 @@ def link_bytes(lab: Lab) -> tuple[int, int]:
     return sum(int(one[8]) for one in counts), sum(int(one[0]) for one in counts)
 
 
-def idle_cpus(lab, node, seconds=3):
-    """What the daemons of a node use while there is no job."""
-    wait_for_idle(lab)
-    used, began = cpu_seconds(lab, node), time.monotonic()
-    time.sleep(seconds)
-    return (cpu_seconds(lab, node) - used) / (time.monotonic() - began)
-
-
 @contextlib.contextmanager
-def sources_of_cases(with_gawk):
+def sources_of_cases(cases: Collection[str]) -> Iterator[Path]:
     """A directory for Office."""
     with tempfile.TemporaryDirectory(prefix="drover-workloads-", dir="/var/tmp") as directory:
         sources = Path(directory)
         sources.chmod(0o755)
         shutil.copytree(CASES, sources / "cases")
-        if with_gawk:
-            fetch_gawk(sources)
+        if "gawk" in cases:
+            unpack_source(GAWK, GAWK_SHA256, sources / "configured")
+            subprocess.run(["./configure"], cwd=sources / "configured", env={"PATH": PATH}, check=True,
+                           capture_output=True)
+        if "re2" in cases:
+            unpack_source(RE2, RE2_SHA256, sources / "re2")
         yield sources
 
 
@@ -98,39 +114,14 @@ def unpack_source(name: str, sha256: str, tree: Path) -> None:
     subprocess.run(["tar", "-xf", archive, "-C", tree, "--strip-components=1", "--no-same-owner"], check=True)
 
 
-def fetch_gawk(sources):
-    """Into sources/unpacked and /configured."""
-    for tree in sources / "unpacked", sources / "configured":
-        unpack_source(GAWK, GAWK_SHA256, tree)
-    subprocess.run(["./configure"], cwd=sources / "configured", env={"PATH": PATH}, check=True, capture_output=True)
-
-
-def install_julia(sources: Path) -> None:
-    """Debian has none. Files that are still to be written to disk would be hashed for each move."""
-    if not shutil.which("micromamba"):
-        sys.exit("julia: micromamba is missing")
-    subprocess.run(["micromamba", "create", "-qy", "-p", sources / "julia", "-c", "conda-forge", "julia"],
-                   check=True, capture_output=True)
-    os.sync()
-
-
-def add_office_options(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--cpus", type=float, default=0.4, help="of each node")
-    parser.add_argument("--rtt", type=float, default=0.3, help="milliseconds")
-    parser.add_argument("--rate", type=float, default=1000, help="megabits a second")
-
-
 class Office(Lab):
     """A lab on whose n1 the workloads run."""
 
-    def __init__(self, nodes, cpus, sources, options, programs=None, report_cpus=None, usr=None):
-        super().__init__(nodes, cpus=cpus, rtt=options.rtt, rate=options.rate, loadd=True, mask=[sources],
-                         trees=False, bin=programs, pin=isinstance(cpus, float) and cpus < 1, report_cpus=report_cpus,
-                         usr=usr)
+    def __init__(self, sources: Path, network: Network, nodes: int = NODES, cpus: float | None = NODE_CPUS) -> None:
+        super().__init__(nodes, cpus=cpus, rtt=network.rtt, rate=network.rate, loadd=True, mask=[sources],
+                         trees=False, pin=cpus is not None and cpus < 1, report_cpus=network.reported_cpus)
         self.sources = sources
-        # For Podman.
-        self.exec("n1", ["sh", "-c", f"""getent passwd {USER} || useradd -u {USER} anna
-            echo $(id -nu {USER}):3000000:65536 | tee /etc/subuid /etc/subgid"""])
+        self.exec("n1", ["sh", "-c", f"getent passwd {USER} || useradd -u {USER} anna"])
 
     def make_work_directory(self) -> None:
         self.exec("n1", ["sh", "-c", f"rm -rf /var/tmp/work && install -d -o {USER} /var/tmp/work"])
@@ -145,20 +136,19 @@ class Office(Lab):
         self.make_work_directory()
         known = {move["id"] for move in self.moves()}
         crossed, used, began = link_bytes(self), cpu_seconds(self, "n1"), time.monotonic()
-        printed = self.out("n1", self.command_of(name, *launcher, path=path), user=USER, timeout=900)
-        figures = {"seconds": time.monotonic() - began, "home_cpu_s": cpu_seconds(self, "n1") - used}
+        printed = self.out("n1", self.command_of(name, *launcher, path=path), user=USER, timeout=LONGEST_RUN_SECONDS)
+        figures = {"case": name, "seconds": time.monotonic() - began, "home_cpu_s": cpu_seconds(self, "n1") - used}
         figures["mb_out"], figures["mb_in"] = ((now - old) / 1e6 for now, old in zip(link_bytes(self), crossed))
         if "mosrun" in launcher:
             figures.update(sum_up([move for move in self.moves() if move["id"] not in known]))
         return figures, printed
 
-    def run_with_distcc(self, name, mode=""):
-        """`mode`: "lzo" or "pump"."""
+    def run_with_distcc(self, name, mode):
         others = self.nodes[1:]
         for node in others:
             if not self.processes(node, ["distccd"]):
                 self.exec(node, ["distccd", "--daemon", "--user", "nobody", "--allow", "10.77.0.1", "--jobs", 2])
-        flags = {"": "", "lzo": ",lzo", "pump": ",cpp,lzo"}[mode]
+        flags = {"plain": "", "lzo": ",lzo", "pump": ",cpp,lzo"}[mode]
         hosts = " ".join([*(f"{node}/2{flags}" for node in others), "localhost/2"])
         path = f"/usr/lib/distcc:{PATH}"
         # distcc-pump puts /usr/bin in front.
@@ -180,6 +170,7 @@ def sum_up(moves):
     made = [move for move in moves if not move["error"]]
     homeward = [move["reason"] for move in made if move["to"] in ("home", "n1")]
     return {"moves": len(made), "failed_moves": len(moves) - len(made),
+            "failures": dict(collections.Counter(move["error"] for move in moves if move["error"])),
             "megabytes": sum(move["bytes"] for move in made) / 1e6,
             # Without the figures that the balancer's reasons end with.
             "homecomings": dict(collections.Counter(re.sub(r": \d.*", "", reason) for reason in homeward))}
