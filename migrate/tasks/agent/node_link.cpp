@@ -111,8 +111,8 @@ Status NodeLink::take(ByteView bytes) {
     wire::ToHolder news;
     news.mutable_progress()->set_cpu_ns(message.progress().cpu_ns());
     news.mutable_progress()->set_waited_ns(message.progress().waited_ns());
-    if (message.progress().has_wait_status())
-      news.mutable_progress()->set_wait_status(message.progress().wait_status());
+    if (message.progress().has_outlived_signals())
+      news.mutable_progress()->set_outlived_signals(message.progress().outlived_signals());
     news.mutable_progress()->set_bytes(link_.on_wire(message.progress().bytes()));
     task->second->news.put(news);
     return {};

@@ -268,10 +268,11 @@ MaybeDiscard HeldTask::look(LocalSocket& agent) {
 std::optional<wire::Outcome> HeldTask::judge_progress(const wire::Progress& progress) {
   const std::lock_guard lock(holding_.mutex), other(holding_.processes_mutex);
   // Its files would appear long after its job was interrupted, and overwrite what was done since.
-  // So would those of the programs that its handler starts.
-  if (progress.has_wait_status() && process_.is_interrupted()) {
-    if (!WIFSIGNALED(progress.wait_status())) process_.postpone_signals(Clock::now() - began_);
-    holding_.processes.forbid_tasks(candidate_.pid);
+  // So would those of the programs that its handler starts in a second run.
+  if (process_.is_interrupted()) holding_.processes.forbid_tasks(candidate_.pid);
+  if (process_.is_interrupted() && progress.has_outlived_signals()) {
+    if (progress.outlived_signals() == process_.terminating_signals())
+      process_.postpone_signals(Clock::now() - began_);
     return discarded(wire::SIGNAL, "it was interrupted, and its changes wait for the link");
   }
   if (!holding_.slots.has_lost(

@@ -25,7 +25,7 @@ struct TaskContact {
   std::atomic<std::uint64_t> cpu_ns = 0, memory_bytes = 0;
   std::atomic<std::uint64_t> bytes = 0;  ///< as in Outcome
   std::atomic<bool> is_abandoned = false;
-  std::atomic<std::optional<int>> wait_status;  ///< once it has ended
+  std::atomic<std::optional<std::uint32_t>> outlived_signals;  ///< as in Progress
   TaskWaits waits;
   std::deque<std::uint64_t> waited_at_looks{
       0};                               ///< of the last second; belongs to the link's thread

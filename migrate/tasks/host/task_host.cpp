@@ -87,7 +87,7 @@ void TaskHost::start(std::uint64_t number, const wire::Start& start) {
     wire::Log log;
     HostedTask task(hosting_, std::move(start), contact);
     const wire::Outcome outcome = task.run(log);
-    contact.wait_status = outcome.wait_status();
+    contact.outlived_signals = WIFSIGNALED(outcome.wait_status()) ? 0 : outcome.signals();
     contact.waits.begin();
     send_log(number, log, contact);
     if (!contact.is_abandoned) send_outcome(number, outcome);
@@ -189,7 +189,7 @@ void TaskHost::report_waits() {
     progress.set_cpu_ns(task.cpu_ns);
     progress.set_waited_ns(waited.back());
     progress.set_bytes(task.bytes);
-    if (const std::optional<int> status = task.wait_status) progress.set_wait_status(*status);
+    if (const auto count = task.outlived_signals.load()) progress.set_outlived_signals(*count);
     link_.send(message);
   }
 }
