@@ -114,6 +114,7 @@ double Chooser::cost_of_move(const JobFigures& job, const Step& step) {
   const Tariff& tariff = far_end(step).tariff;
   const double work = tariff.move_cpu.of(job.carried()) * step.from->speed;
   const double one_way = tariff.transfer.of(job.carried()) - running_time(job, step) +
+                         job.first_lookups * tariff.round_trip +
                          work * (step.here - step.for_calls + step.to.cost);
   return step.from->home && comes_back(job, step) ? 2 * one_way : one_way;
 }

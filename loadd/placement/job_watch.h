@@ -44,6 +44,7 @@ struct JobFigures {
   double file_calls = 0;       ///< for a CPU second, that a node with shortcuts answers itself
   double file_bytes = 0;       ///< that cross the link for a CPU second, or would
   double served = 0;           ///< CPUs that home uses for it while it is away
+  double first_lookups = 0;    ///< round trips that a move would add to its start
   std::uint64_t memory = 0;    ///< bytes that it has
   std::uint64_t of_files = 0;  ///< of these, those that a node may have in its cache
   std::uint64_t lacking = 0;   ///< of its files, those that a node is expected not to have

@@ -26,6 +26,11 @@ constexpr auto kRunsAfterFutileStay = static_cast<std::uint32_t>(1 / kRiskedShar
 constexpr double kLongImports = 0.15;
 constexpr double kCallsWhenImporting = 20'000;
 
+/// Until home has learned what a program looks up, it cannot send the answers ahead. A compiler
+/// then waits for about so many round trips, and later for 10 to 20. That is not held against a
+/// program of unknown length: the workers of a pool would grow while they wait, and never leave.
+constexpr double kRoundTripsToLearn = 270;
+
 /// Siblings all began together, so they may all end together. Their time counts in full for a small
 /// move, and for a dearer one by the share that is risked. These are CPU seconds.
 constexpr double kSmallMove = 0.3, kMostBySiblings = 3;
@@ -192,6 +197,8 @@ void ProgramHistory::complete(JobFigures& job, double round_trips) const {
   job.has_sibling_away = siblings_of(process).is_away;
   if (process.has_left || (past != nullptr && past->has_left()) || job.has_sibling_away)
     job.lacking = 0;
+  else if (past != nullptr && leaves_at_exec(*past) && process.run.is_starting())
+    job.first_lookups = std::min(job.file_calls, kRoundTripsToLearn);
   job.may_spawn_away = process.run.may_spawn_away() && !process.synchronous;
   job.working = process.run.working();
   job.stay = process.run.expected_stay();

@@ -131,6 +131,8 @@ void RunWatch::measure_calls() {
   mark_ = latest_;
 }
 
+bool RunWatch::is_starting() const { return used() < kStartingFor; }
+
 bool RunWatch::is_importing(bool others_import) const {
   return (others_import || imported_until_ > 0) && transfers_ > kTransfersWhenImporting &&
          used() < imported_until_ + std::clamp(imported_until_, kLeastImportGap, kMostImportGap);
@@ -158,7 +160,7 @@ void RunWatch::started_child() {
 std::optional<CallRates> RunWatch::calls() const {
   if (!transfers_) return std::nullopt;
   CallRates rates{0, *transfers_, bytes_};
-  if (used() < kStartingFor)
+  if (is_starting())
     rates.on_files += std::min(*transfers_ * (kCallsPerTransferWhenStarting - 1), kMostLookups);
   if (mostly_makes_calls() && used() < kTriedAfter) rates.round_trips = kCallsIfMostlySystem;
   return rates;

@@ -37,6 +37,7 @@ class RunWatch {
   void started_child();
 
   double used() const { return latest_.cpu - began_.cpu; }
+  bool is_starting() const;
   /// It wants a CPU now.
   bool working() const { return working_; }
   /// A guess at the calls that it would make away, by what it has done at home lately; nothing if

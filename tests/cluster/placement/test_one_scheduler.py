@@ -75,6 +75,29 @@ def test_a_signal_has_its_usual_effect_on_a_task_that_waits_for_the_link(lab: Ca
     assert last_report(slow)["tasks"]["discarded"] == 1
 
 
+def test_a_task_that_is_interrupted_while_it_sends_its_files_does_not_run_on(lab: Callable[..., Lab]) -> None:
+    def has_program() -> bool:
+        return slow.exec("n2", ["pgrep", "-x", "perl"], check=False).returncode == 0
+
+    slow = with_work_directory(lab(2, cpus=0.8, rate=8, report_cpus="1,4", loadd=True))
+    # With a busy home it does not come back for the link's sake.
+    for _ in range(4):
+        slow.popen("n1", ["sh", "-c", "while :; do :; done"])
+    job = slow.popen("n1", ["env", "-C", WORK, "mosrun", "--tasks=all", "sh", "-c", 'perl -e "$0"; echo $?',
+                            f"system 'head -c 20M /dev/urandom > out'; {BURN.replace('0.2', '1')}"], user=USER)
+    wait_until(has_program, 20, "it runs away", 0.05)
+    wait_until(lambda: not has_program(), 20, "it has ended there", 0.05)
+    slow.exec("n1", ["pkill", "-TERM", "-x", "perl"])
+    assert (job.communicate(timeout=60)[0], run(slow, "ls")) == ("143\n", "")
+
+
+def test_short_compiles_are_not_moved_to_learn_their_lookups_over_a_long_link(lab: Callable[..., Lab]) -> None:
+    far = with_work_directory(lab(2, cpus=0.8, rtt=30, rate=1000, report_cpus="1,4", loadd=True))
+    run(far, """echo '#include <iostream>' > a.cc
+        for at_once in 1 4; do seq 8 | mosrun --tasks=off xargs -P$at_once -I N g++ -O2 -c a.cc -o N.o; done""")
+    assert json.loads(far.out("n1", ["mosstat", "--json", "--moves", 100])) == []
+
+
 @pytest.mark.gate
 def test_tasks_leave_a_spared_home(lab: Callable[..., Lab]) -> None:
     two = with_work_directory(lab(2, cpus=0.8, report_cpus="8,8", loadd=True, conf=["speed = 100"]))
