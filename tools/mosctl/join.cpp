@@ -1,4 +1,7 @@
 // mosctl join: makes this node a member of the cluster that has invited it.
+#include <fmt/format.h>
+#include <fmt/ranges.h>
+
 #include <array>
 #include <cerrno>
 #include <cstdio>
@@ -66,16 +69,17 @@ Result<Membership> store(const Options& options, const NodeKeyLine& self, const 
   return list;
 }
 
-/// What is left to do.
-void print_next_steps(const Options& options) {
+/// What is left to do. The daemons of a former member still go by its old keys.
+void print_next_steps(const Options& options, bool was_member) {
   for (const char* key : {"node-name", "zone", "data-port", "control-port"})
     if (options.on_command_line(key))
       std::printf("add to %s: %s = %s\n", kDefaultConfigPath, key, options.text(key).c_str());
-  std::string missing;
+  std::vector<std::string_view> missing, running;
   for (const char* daemon : {kMigrated, kLoadd})
-    if (!LocalClient::connect(options.text("run-dir"), daemon))
-      missing += (missing.empty() ? "" : " and ") + std::string(daemon);
-  if (!missing.empty()) std::printf("now start %s\n", missing.c_str());
+    (LocalClient::connect(options.text("run-dir"), daemon) ? running : missing).push_back(daemon);
+  if (!missing.empty()) fmt::print("now start {}\n", fmt::join(missing, " and "));
+  if (!running.empty() && was_member)
+    fmt::print("now restart {}, for the new keys\n", fmt::join(running, " and "));
 }
 
 }  // namespace
@@ -109,7 +113,7 @@ Status join(const Options& options) {
                   });
   if (!asked) return asked.error().within(host);
   std::printf("%s is now a node of the cluster %s\n", self.name.c_str(), joined.c_str());
-  print_next_steps(options);
+  print_next_steps(options, /*was_member=*/admin.has_value());
   return {};
 }
 

@@ -1,6 +1,7 @@
 """Two nodes with the keys of one, as when a virtual machine is copied."""
 
 import json
+import re
 
 import pytest
 
@@ -33,5 +34,6 @@ def test_a_node_that_was_copied_is_fenced_until_there_is_one_of_it(lab):
     wait_for("fenced")
 
     lab.exec("n3", ["sh", "-c", STOP])
-    lab.exec("n2", ["mosctl", "unfence"])
+    faults = lab.exec("n1", ["mosctl", "check", "n2"], check=False).stdout
+    lab.exec("n2", re.search("n2: it is fenced .* run (.*) there", faults)[1].split())
     wait_for("alive")
