@@ -29,7 +29,7 @@ def agreeing(runs: Runs) -> Figures:
     printed = {way: text for way, (_, text) in runs.items()}
     if len(set(printed.values())) > 1:
         raise RuntimeError(f"the runs printed different results: {printed}")
-    if any(re.search("status [1-9]", text) for text in printed.values()):
+    if any(set(re.findall(r"status (\d+)", text)) != {"0"} for text in printed.values()):
         raise RuntimeError(f"the workload has failed: {printed}")
     return {way: figures for way, (figures, _) in runs.items()}
 

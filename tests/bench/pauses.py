@@ -35,11 +35,13 @@ def start(lab: Office, memory: tuple[int, int], *launcher: str) -> int:
 
 def longest_gap_ms(lab: Office, node: str, since: float) -> float:
     time.sleep(SETTLE_SECONDS)
-    gaps = [0.0]
+    gaps = []
     for line in lab.read(node, GAPS).split("\n"):
         with contextlib.suppress(ValueError):
             ended, gap = map(float, line.split())
             gaps += [gap] if ended > since else []
+    if not gaps:
+        raise RuntimeError("the program has noted no pause")
     return max(gaps)
 
 

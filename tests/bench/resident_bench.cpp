@@ -1,5 +1,5 @@
-// A process that holds memory, changes some of it steadily, and notes when it did not run: what
-// move moves. Every millisecond it asks for its parent (a forwarded call) and looks at the clock;
+// A process that holds memory, changes some of it steadily, and notes when it did not run.
+// Every millisecond it asks for its parent (a forwarded call) and looks at the clock;
 // each gap is a line on stdout: when it ended (seconds since the epoch), how long it was (ms).
 //
 // Usage: resident_bench MEGABYTES DIRTY_MEGABYTES_PER_SECOND [RESERVED_TERABYTES]

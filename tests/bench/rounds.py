@@ -7,6 +7,8 @@ from pathlib import Path
 
 from office import Figures
 
+INTERRUPTED = "interrupted"
+
 
 class Rounds:
     def __init__(self, directory: Path) -> None:
@@ -21,7 +23,7 @@ class Rounds:
         number, began = len(self.of(row)), time.monotonic()
         self.directory.mkdir(parents=True, exist_ok=True)
         path = self.directory / f"{row}.{number:03}.json"
-        self._write(path, {"machine": machine, "error": "interrupted"})
+        self._write(path, {"machine": machine, "error": INTERRUPTED})
         result: Figures
         try:
             result = {"figures": measure(number)}

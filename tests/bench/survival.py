@@ -36,14 +36,14 @@ def run(lab: Office, name: str, moments: list[float], dice: random.Random) -> Ru
     losses: list[str] = []
     while job.poll() is None and not losses:
         time.sleep(0.1)
-        if time.monotonic() - began > LONGEST_RUN_SECONDS:
-            raise RuntimeError(f"it hangs after the kills of {killed}\n{lab.daemon_logs()}")
         if len(killed) < len(moments) and time.monotonic() - began >= moments[len(killed)]:
             places = {one["where"] for one in json.loads(lab.out("n1", ["mosps", "--json"]))}
             if hosts := sorted(places - {"n1", *killed}):
                 killed.append(dice.choice(hosts))
                 lab.kill(killed[-1])
         losses = re.findall(r"the process was running on .*", log.read_text()[logged:])
+        if time.monotonic() - began > LONGEST_RUN_SECONDS:
+            losses.append(f"it hangs after the kills of {killed}")
     seconds = time.monotonic() - began
     if losses:  # a pool may wait for its worker for ever
         lab.exec("n1", ["pkill", "-KILL", "-u", USER], check=False)
@@ -55,6 +55,8 @@ def survival(name: str, sources: Path, number: int) -> Figures:
     dice = random.Random(f"{name} {number}")
     with Office(sources, FAST) as lab:
         unbroken = run(lab, name, [], dice)
+        if "status 0" not in unbroken.printed:
+            raise RuntimeError(f"the workload has failed: {unbroken.printed}")
         moments = [dice.uniform(0, unbroken.seconds) for _ in lab.nodes[1:2 if name in SINGLE else None]]
         done = run(lab, name, sorted(moments), dice)
     is_right = not done.losses and done.printed == unbroken.printed

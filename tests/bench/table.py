@@ -4,7 +4,7 @@ import contextlib
 import statistics
 
 from office import Figures
-from rounds import Rounds
+from rounds import INTERRUPTED, Rounds
 from rows import ROWS, SECTIONS, Column, Section, Summary
 
 WIDTH = max(len(section.columns) for section in SECTIONS)
@@ -41,7 +41,8 @@ def summary_cell(summary: Summary, column: Column, target: float | None, by_row:
     if target is None or not medians:
         return ""
     value = summary.of(medians)
-    is_met = value <= target if summary.is_upper else value >= target
+    has_failure = any(one.get("error", INTERRUPTED) != INTERRUPTED for rounds in by_row for one in rounds)
+    is_met = not has_failure and (value <= target if summary.is_upper else value >= target)
     return f"{value:.{column.digits}f} (target {target:g}{'' if is_met else ', missed'})"
 
 

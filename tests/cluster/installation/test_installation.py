@@ -50,7 +50,7 @@ def test_everything_is_in_its_place(tmp_path):
     assert f'PACKAGE_VERSION="{module.name.removeprefix("mos_acct-")}"' in (module / "dkms.conf").read_text()
     assert {path.name for path in module.iterdir()} >= {"Kbuild", "LICENSE", "Makefile", "main.c", "mos_acct.h"}
     assert "#data-port = 7471\n" in (usr / "share/doc/drover/drover.conf").read_text()
-    assert (usr / "share/doc/drover/plots/scale.svg").exists()
+    assert (usr / "share/doc/drover/plots/traffic.svg").exists()
     assert (usr / "share/doc/drover/internals/protection.md").exists()
     assert "ExecStart=/usr/libexec/drover/migrated\n" in unit(usr, "migrated.service")
     hook = usr / "lib/NetworkManager/dispatcher.d/pre-down.d/drover"
