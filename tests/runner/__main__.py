@@ -193,9 +193,11 @@ def systems_section(run: Run, _whole: bool) -> None:
     release = releases.RELEASES[-1]
     package = str(releases.package_of(release))
     if run.check("own-packages", command(1800, "tools/package")) and \
-            run.check(f"{release}-package", partial(releases.build_package, release)) and \
+            run.check(f"{release}-packages", partial(releases.build_packages, release)) and \
             run.check("systems-setup", command(3600, "tests/systems/prepare", str(BUILD / "systems"), package)):
-        run.section("systems", lambda: python_tests("systems", 3600, ["tests/systems"], RELEASED_PACKAGE=package))
+        run.section("systems", lambda: python_tests(
+            "systems", 3600, ["tests/systems"], RELEASED_PACKAGE=package,
+            RELEASED_ARCHIVE=str(releases.archive_of(release))))
 
 
 def model_section(run: Run, _whole: bool) -> None:

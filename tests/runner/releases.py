@@ -37,15 +37,20 @@ def package_of(release: str) -> Path:
     return programs_of(release).with_suffix(".deb")
 
 
-def build_package(release: str, log: Path) -> int:
-    """Builds a release's Debian package, by its own tools/package, unless it is there."""
-    if package_of(release).exists():
+def archive_of(release: str) -> Path:
+    return programs_of(release).with_suffix(".tar.gz")
+
+
+def build_packages(release: str, log: Path) -> int:
+    """Builds a release's Debian package and archive, by its own tools/package, unless they are there."""
+    if package_of(release).exists() and archive_of(release).exists():
         return 0
     tree = programs_of(release).with_suffix(".tree")
     status = (_check_out(release, tree, log) or
-              run_logged(log, 3600, [str(tree / "tools/package")], CCACHE_BASEDIR=str(tree)))
+              run_logged(log, 3600, [str(tree / "tools/package"), "deb", "archive"], CCACHE_BASEDIR=str(tree)))
     if status == 0:
         next(tree.glob("build/packages/drover_*.deb")).rename(package_of(release))
+        next(tree.glob("build/packages/drover-*.tar.gz")).rename(archive_of(release))
         shutil.rmtree(tree)
     return status
 
