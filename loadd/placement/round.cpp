@@ -12,6 +12,9 @@ namespace drover {
 
 namespace {
 
+/// Of the memory that a node is to keep free; it is short below a half.
+constexpr double kMostLead = 0.4;
+
 /// All nodes are compared for so many jobs in one round at most.
 constexpr std::size_t kMostCompared = 200;
 
@@ -116,7 +119,13 @@ void Round::relieve_memory() {
   for (Place& place : chooser_.places()) {
     if (!place.believed) continue;
     const double wanted = settings_.memory_reserve * place.total_bytes;
-    if (!is_short_of_memory(place.free_bytes, place.total_bytes, settings_)) continue;
+    // Memory goes on filling while a job is sent, so a large one leaves earlier; but never from a
+    // node that would take it.
+    double lead = 0;
+    for (const MovableJob& job : jobs_)
+      if (job.place == &place && !place.home) lead = std::max(lead, job.demand.memory / 4);
+    const double free = place.free_bytes - std::min(lead, kMostLead * wanted);
+    if (!is_short_of_memory(free, place.total_bytes, settings_)) continue;
     while (place.free_bytes < wanted) {
       const MovableJob* job = best_to_leave(place, wanted - place.free_bytes);
       if (job == nullptr) break;
