@@ -69,7 +69,7 @@ Result<Membership> store(const Options& options, const NodeKeyLine& self, const 
   return list;
 }
 
-/// What is left to do. The daemons of a former member still go by its old keys.
+/// What is left to do. A former member is not reached again until its daemons are restarted.
 void print_next_steps(const Options& options, bool was_member) {
   for (const char* key : {"node-name", "zone", "data-port", "control-port"})
     if (options.on_command_line(key))
