@@ -35,8 +35,10 @@ CASES = [
          "late one 'python3 -IS ../add 1 size; burn 0.6' | look_up"),
     case("offset-in-inherited-file", SOME_COMMITTED, ADD + LATE.format(other="echo other >> pack") +
          "late one 'python3 -IS ../add 1 inherited; burn 0.6' 3>> pack | look_up"),
+    # Without an option cat uses copy_file_range(2), which does not lock the offset: a plain run would lose lines.
     case("interpreters-share-an-output-file", COMMITTED, """echo 'print("line")' > ../say
-        each 8 4 'cat ../say; python3 -IS ../say; perl -le "print 1"' > out; sort -o out out"""),
+        each 8 4 'cat -s ../say; python3 -IS ../say; perl -le "print 1"' > out; sort -o out out"""),
+    case("copies-into-an-inherited-file", COMMITTED, "seq 9 > in; each 3 1 'echo $0; cat in' > out"),
     case("stdio-shares-files", COMMITTED, """echo > log; seq 99 > in
         each 8 4 'echo first >&2; wc -l < in; cksum in >> log; burn 0.05' > out 2>&1; sort -o out out"""),
     case("size-of-inherited-file", SOME_COMMITTED, """echo > log
