@@ -9,6 +9,7 @@
 #include <string>
 
 #include "common/owned_fd.h"
+#include "common/selinux.h"
 
 namespace drover {
 
@@ -35,6 +36,8 @@ inline std::optional<std::string> kernel_objection() {
   static const bool is_uml = is_user_mode_linux();
   if (is_uml) return "is User Mode Linux, which cannot restore CPU flags";
   if (!has_checkpoint_restore()) return "lacks CONFIG_CHECKPOINT_RESTORE";
+  if (const auto command = selinux::command_for_executable_memory())
+    return "forbids executable memory by SELinux: " + *command;
   return std::nullopt;
 }
 

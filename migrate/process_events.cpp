@@ -1,6 +1,7 @@
 #include "migrate/process_events.h"
 
 #include <linux/perf_event.h>
+#include <sched.h>
 #include <sys/epoll.h>
 #include <sys/ioctl.h>
 #include <sys/sysinfo.h>
@@ -55,11 +56,11 @@ void add_perf_record(std::span<const char> record, ProcessEvents::Batch& batch) 
 using PerfUse = PerfRing::Use;
 
 /// With kWake each record wakes who polls, with kRead none does.
-Result<PerfRing> open_dummy_event(int cpu, std::size_t pages, PerfUse use) {
+Result<PerfRing> open_dummy_event(int cpu, std::size_t pages, PerfUse use, bool is_enabled) {
   perf_event_attr attr{};
   attr.type = PERF_TYPE_SOFTWARE;
   attr.config = PERF_COUNT_SW_DUMMY;
-  attr.disabled = 1;
+  attr.disabled = is_enabled ? 0 : 1;
   attr.task = attr.comm = attr.comm_exec = 1;
   attr.watermark = 1;
   attr.wakeup_watermark = use == PerfUse::kWake ? 1 : 0;  // 0: half of the ring
@@ -69,6 +70,12 @@ Result<PerfRing> open_dummy_event(int cpu, std::size_t pages, PerfUse use) {
   attr.sample_type = PERF_SAMPLE_TIME;
   attr.clockid = CLOCK_REALTIME;
   return PerfRing::open(attr, -1, cpu, pages, use);
+}
+
+/// SELinux's reference policy lets a service open and read a perf event, but denies every ioctl(2).
+bool may_switch_events() {
+  const auto event = open_dummy_event(::sched_getcpu(), 1, PerfUse::kWake, false);
+  return !event || ::ioctl(event->fd(), PERF_EVENT_IOC_DISABLE, 0) == 0;
 }
 
 }  // namespace
@@ -118,12 +125,19 @@ Result<std::unique_ptr<ProcessEvents>> ProcessEvents::open() {
   return self;
 }
 
-ProcessEvents::ProcessEvents(OwnedFd epoll) : epoll_(std::move(epoll)) {}
+ProcessEvents::ProcessEvents(OwnedFd epoll)
+    : epoll_(std::move(epoll)), may_switch_(may_switch_events()) {}
 
 ProcessEvents::~ProcessEvents() = default;
 
 void ProcessEvents::record(bool on) {
-  for (const auto& [cpu, ring] : rings_) ring->record(on);
+  if (may_switch_) {
+    for (const auto& [cpu, ring] : rings_) ring->record(on);
+  } else if (on) {
+    add_missing_rings();
+  } else {
+    rings_.clear();
+  }
 }
 
 int ProcessEvents::fd_of(int cpu) const {
@@ -132,6 +146,7 @@ int ProcessEvents::fd_of(int cpu) const {
 }
 
 void ProcessEvents::wake(bool on) {
+  if (!may_switch_) return;
   for (const auto& [cpu, ring] : rings_) ring->wake(on);
 }
 
@@ -150,13 +165,17 @@ ProcessEvents::Batch ProcessEvents::take() {
 
 void ProcessEvents::follow_cpus() {
   std::erase_if(rings_, [](const auto& entry) { return !entry.second->has_run(); });
+  add_missing_rings();
+}
+
+void ProcessEvents::add_missing_rings() {
   for (int cpu = 0, cpus = ::get_nprocs_conf(); cpu < cpus; ++cpu)
-    if (!rings_.contains(cpu) && add_ring(cpu)) rings_.at(cpu)->record(true);
+    if (!rings_.contains(cpu) && add_ring(cpu) && may_switch_) rings_.at(cpu)->record(true);
 }
 
 Status ProcessEvents::add_ring(int cpu) {
-  DROVER_TRY(PerfRing waker, open_dummy_event(cpu, 1, PerfUse::kWake));
-  DROVER_TRY(PerfRing records, open_dummy_event(cpu, kRingPages, PerfUse::kRead));
+  DROVER_TRY(PerfRing waker, open_dummy_event(cpu, 1, PerfUse::kWake, !may_switch_));
+  DROVER_TRY(PerfRing records, open_dummy_event(cpu, kRingPages, PerfUse::kRead, !may_switch_));
   epoll_event wanted{EPOLLIN, {}};
   if (::epoll_ctl(epoll_.get(), EPOLL_CTL_ADD, waker.fd(), &wanted) < 0)
     return errno_error("epoll_ctl");

@@ -39,7 +39,7 @@ class ProcessEvents {
   static constexpr std::size_t kRingPages = 32;
 
   /// Needs CAP_PERFMON or CAP_SYS_ADMIN in the first user namespace. Nothing is recorded before
-  /// `record(true)`.
+  /// `record(true)`, unless events cannot be switched: then it records until `record(false)`.
   static Result<std::unique_ptr<ProcessEvents>> open();
   ~ProcessEvents();
 
@@ -69,9 +69,11 @@ class ProcessEvents {
   class Ring;
 
   explicit ProcessEvents(OwnedFd epoll);
+  void add_missing_rings();
   Status add_ring(int cpu);
 
   OwnedFd epoll_;
+  const bool may_switch_;  // else a ring records and wakes for as long as it exists
   std::map<int, std::unique_ptr<Ring>> rings_;  // by CPU
 };
 

@@ -5,11 +5,11 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from machines import ROOT, VM
+from machines import ROOT, VM, Machine
 
 PLACE = VM / "debian-13"
 DISK, KERNEL, INITRD = PLACE / "disk", PLACE / "vmlinuz", PLACE / "initrd.img"
-ARCHIVE_DISK = PLACE / "archive-disk"
+ARCHIVE_DISK, SELINUX_DISK = PLACE / "archive-disk", PLACE / "selinux-disk"
 SYSTEM = ["systemd-sysv", "udev", "dbus", "apparmor", "dkms", "linux-image-cloud-amd64",
           "linux-headers-cloud-amd64", "iproute2", "procps", "busybox-static"]
 # What guest/init does for other machines. The kernel's command line gives systemd the address.
@@ -19,6 +19,23 @@ ExecStart=busybox nc -ll -p 7 -e /serve
 Restart=always
 RestartSec=3
 """
+WITH_ARCHIVE = """apt-get -qy install --no-install-recommends libpam-systemd openssh-server systemd-timesyncd
+systemctl disable systemd-timesyncd; printf 'NTP=10.78.0.1\\nFallbackNTP=\\n' >>/etc/systemd/timesyncd.conf
+cd /root; tar -xf *.tar.gz; mkdir -p .ssh; cd .ssh
+ssh-keygen -t ed25519 -N '' -f id_ed25519; cp id_ed25519.pub authorized_keys
+echo "* $(cat /etc/ssh/ssh_host_ed25519_key.pub)" >known_hosts"""
+# The test's commands come through ssh, which gives them the context of a login.
+WITH_SELINUX = """apt-get -qy install --no-install-recommends selinux-policy-default
+sed -i s/^SELINUX=.*/SELINUX=enforcing/ /etc/selinux/config
+sed -i 's/^ExecStart=/&ssh localhost /' /etc/systemd/system/serve.service"""
+LABEL = "setfiles -F -e /dev -e /proc /etc/selinux/default/contexts/files/file_contexts /"
+
+
+def deploy(one: Machine, two: Machine) -> None:
+    """Makes a cluster of two machines that have the archive."""
+    one.run("/root/same_clock </dev/null >/dev/null 2>&1 &")
+    two.run(f"/root/same_clock {one.address}")
+    one.run(f"/root/drover-*/install --init && mosctl deploy {two.address}", timeout=600)
 
 
 def _run(*command: object) -> str:
@@ -63,17 +80,15 @@ def build(repository: str) -> None:
 
 
 def build_with_archive(repository: str) -> None:
-    """It is unpacked in /root. Root can log in from one machine to another."""
+    """It is unpacked in /root. Root can log in from one machine to another. NTP is off; its server would be the
+    first machine."""
     _run("tools/package", "archive")
     files = [*ROOT.glob("build/packages/*.tar.gz"), ROOT / "build/vm-programs/same_clock"]
-    _build_disk(ARCHIVE_DISK, repository, files,
-                """apt-get -qy install --no-install-recommends libpam-systemd openssh-server
-                   cd /root; tar -xf *.tar.gz; mkdir -p .ssh; cd .ssh
-                   ssh-keygen -t ed25519 -N '' -f id_ed25519; cp id_ed25519.pub authorized_keys
-                   echo "* $(cat /etc/ssh/ssh_host_ed25519_key.pub)" >known_hosts""")
+    _build_disk(ARCHIVE_DISK, repository, files, WITH_ARCHIVE)
+    _build_disk(SELINUX_DISK, repository, files, f"{WITH_ARCHIVE}\n{WITH_SELINUX}", last=LABEL)
 
 
-def _build_disk(disk: Path, repository: str, files: list[Path], script: str) -> None:
+def _build_disk(disk: Path, repository: str, files: list[Path], script: str, last: str = "") -> None:
     node = PLACE / "node"
     shutil.rmtree(node, ignore_errors=True)
     _run("cp", "-a", _system("bare", repository, SYSTEM), node)
@@ -86,7 +101,8 @@ def _build_disk(disk: Path, repository: str, files: list[Path], script: str) -> 
     (node / "etc/systemd/system/serve.service").write_text(UNIT)
     _inside(node, f"""apt-get -q update; {script}
                      useradd -m anna; rm /etc/hostname; chmod +x /serve
-                     systemctl add-wants multi-user.target serve""")
+                     systemctl add-wants multi-user.target serve
+                     {last}""")
     for file in (KERNEL, INITRD):
         shutil.copy(node / file.name, file)
     disk.unlink(missing_ok=True)

@@ -374,14 +374,14 @@ class Network:
         self._machines.append(made)
         return made
 
-    def installed(self, name, kernel, ramdisk, disk):
+    def installed(self, name, kernel, ramdisk, disk, options=""):
         """Starts a system with systemd from its disk, which stays as it is. It can be rebooted."""
         number = next(self._numbers)
         made = QemuMachine(name, number, kernel, 1024, 1, [
             "-cpu", QUICK_CPU, "-kernel", str(kernel), "-initrd", str(ramdisk),
             "-drive", f"file={disk},format=raw,if=virtio,snapshot=on", "-action", "reboot=reset,panic=shutdown",
             "-append", "console=ttyS0 loglevel=4 panic=-1 root=/dev/vda rw net.ifnames=0 "
-                       f"systemd.hostname={name} systemd.setenv=ADDRESS=10.78.0.{number}"])
+                       f"systemd.hostname={name} systemd.setenv=ADDRESS=10.78.0.{number} {options}"])
         made.disk = None
         self._machines.append(made)
         return made

@@ -80,7 +80,7 @@ wire::Outcome Agent::serve(LocalSocket& holder, wire::AgentOrder& order, std::ve
   if (!ask_to_commit(holder, outcome)) return discarded(wire::RECALLED, "it has been abandoned");
 
   const OutputWriter output(*streams, holder.fd());
-  Status done = commit(log, *streams, outcome);
+  Status done = commit(log, *streams, FileLabels(order.start().context()), outcome);
   if (done && !outcome.has_discard()) done = output.print(log);
   wire::Outcome verdict = summary_of(outcome);
   verdict.set_is_output_cut(!done && done.error().code == ECANCELED);
@@ -166,11 +166,12 @@ void Agent::check(const wire::Log& log, const InheritedStreams& streams, wire::O
 }
 
 Status Agent::commit(const wire::Log& log, const InheritedStreams& streams,
-                     wire::Outcome& outcome) {
+                     const FileLabels& labels, wire::Outcome& outcome) {
   std::optional<CommitTurns::Turn> turn(std::in_place, turns_, log);
   CommitClock clock(last_file_time_ns_);
   Commit commit(log, outcome, streams, clock);
   commit.step_aside_by([&](const auto& wait) { return turn->step_aside(wait); });
+  commit.label_by(labels);
   DROVER_TRY(const MaybeDiscard discard, commit.run());
   if (discard) *outcome.mutable_discard() = *discard;
   send_hints(commit.stale_paths());

@@ -3,6 +3,7 @@
 #pragma once
 
 #include "migrate/tasks/agent/commit_turns.h"
+#include "migrate/tasks/agent/file_labels.h"
 #include "migrate/tasks/agent/inherited_streams.h"
 #include "migrate/tasks/agent/node_link.h"
 #include "migrate/tasks/threads.h"
@@ -34,7 +35,8 @@ class Agent {
   Result<std::shared_ptr<NodeLink>> connect(LocalSocket& holder);
   static wire::Outcome await_outcome(LocalSocket& holder, const Running& running);
   void check(const wire::Log& log, const InheritedStreams& streams, wire::Outcome& outcome);
-  Status commit(const wire::Log& log, const InheritedStreams& streams, wire::Outcome& outcome);
+  Status commit(const wire::Log& log, const InheritedStreams& streams, const FileLabels& labels,
+                wire::Outcome& outcome);
   void send_hints(const std::vector<std::string>& stale_paths);
   void close_links(const std::string& node);
 

@@ -57,22 +57,29 @@ bool has_valid_times(const Effect& effect) {
 }
 
 /// False, with errno, if the name is taken or it fails.
-bool create_name(const Effect& effect) {
-  const char* const path = effect.path().c_str();
-  if (effect.kind() == Effect::MKDIR) return ::mkdir(path, effect.number()) == 0;
-  if (effect.kind() == Effect::SYMLINK) return ::symlink(effect.data().c_str(), path) == 0;
-  return open_exactly(effect.path(), O_WRONLY | O_CREAT | O_EXCL, effect.number()).valid();
+bool create_name(const Effect& effect, const FileLabels& labels) {
+  const std::string& path = effect.path();
+  if (effect.kind() == Effect::MKDIR)
+    return labels.create(path, S_IFDIR,
+                         [&] { return ::mkdir(path.c_str(), effect.number()) == 0; });
+  if (effect.kind() == Effect::SYMLINK)
+    return labels.create(path, S_IFLNK,
+                         [&] { return ::symlink(effect.data().c_str(), path.c_str()) == 0; });
+  return labels.create(path, S_IFREG, [&] {
+    return open_exactly(path, O_WRONLY | O_CREAT | O_EXCL, effect.number()).valid();
+  });
 }
 
 /// False, with errno, if it fails.
-bool change_name(const Effect& effect, CommitClock& clock) {
+bool change_name(const Effect& effect, CommitClock& clock, const FileLabels& labels) {
   const char *const path = effect.path().c_str(), *const other = effect.data().c_str();
   switch (effect.kind()) {
     case Effect::MKDIR:
-      return create_name(effect) || (errno == EEXIST && effect.if_exists() == Effect::KEEP &&
-                                     open_exactly(effect.path(), O_PATH | O_DIRECTORY));
+      return create_name(effect, labels) ||
+             (errno == EEXIST && effect.if_exists() == Effect::KEEP &&
+              open_exactly(effect.path(), O_PATH | O_DIRECTORY));
     case Effect::SYMLINK:
-      return create_name(effect);
+      return create_name(effect, labels);
     case Effect::LINK:
       return ::link(other, path) == 0;
     case Effect::RENAME:  // NFS takes no flags
@@ -120,6 +127,8 @@ Status check_log(const wire::Log& log) {
 Result<MaybeDiscard> Commit::run() {
   if (auto discard = prepare()) return discard;
   if (auto discard = check_room()) return discard;
+  if (!labels_.are_usable())
+    return MaybeDiscard(discard_for(wire::FILE, errno_error("SELinux label").message()));
   auto result = run_under_claims();
   // What is in a directory sorts behind it.
   for (auto path = unreleased_.rbegin(); path != unreleased_.rend(); ++path)
@@ -173,7 +182,7 @@ Result<MaybeDiscard> Commit::run_under_claims() {
 
 MaybeDiscard Commit::claim() {
   for (const Effect& claim : log_.claims()) {
-    if (!create_name(claim)) return conflict(claim.path());
+    if (!create_name(claim, labels_)) return conflict(claim.path());
     claimed_.insert(claim.path());
     unreleased_.insert(claim.path());
   }
@@ -300,14 +309,14 @@ Status Commit::apply_to_name(const Effect& effect) {
   // What cannot be removed yet is tried again at the end.
   if (effect.kind() == Effect::RELEASE && unreleased_.contains(path) && ::remove(path.c_str()) == 0)
     unreleased_.erase(path);
-  if (!change_name(effect, clock_)) return errno_error(path);
+  if (!change_name(effect, clock_, labels_)) return errno_error(path);
   if (effect.modified().origin() == wire::FileTime::NOW)
     clock_.settle(AT_FDCWD, path.empty() ? "/" : path.c_str(), effect.modified().ns());
   return {};
 }
 
 /// False, with errno, if it fails. For a write it only prepares the descriptor.
-bool Commit::apply_to_file(const Effect& effect, File& file) {
+bool Commit::apply_to_file(const Effect& effect, File& file) const {
   const int fd = file.fd.get();
   const auto size = static_cast<off_t>(effect.number());
   switch (effect.kind()) {
@@ -315,8 +324,10 @@ bool Commit::apply_to_file(const Effect& effect, File& file) {
       const int if_exists = effect.if_exists() == Effect::KEEP    ? 0
                             : effect.if_exists() == Effect::EMPTY ? O_TRUNC
                                                                   : O_EXCL;
-      file.fd = open_exactly(file.path, O_WRONLY | O_CREAT | if_exists, effect.number());
-      return file.fd.valid();
+      return labels_.create(file.path, S_IFREG, [&] {
+        file.fd = open_exactly(file.path, O_WRONLY | O_CREAT | if_exists, effect.number());
+        return file.fd.valid();
+      });
     }
     case Effect::OPEN:
       file.fd = open_exactly(file.path, O_WRONLY);

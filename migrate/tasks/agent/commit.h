@@ -8,6 +8,7 @@
 
 #include "migrate/tasks/agent/commit_clock.h"
 #include "migrate/tasks/agent/fact_check.h"
+#include "migrate/tasks/agent/file_labels.h"
 #include "migrate/tasks/agent/inherited_streams.h"
 
 namespace drover::tasks {
@@ -25,6 +26,7 @@ class Commit {
   /// Has a wait for the disk made while other commits run.
   using StepAside = std::function<bool(const std::function<bool()>& wait)>;
   void step_aside_by(StepAside step_aside) { step_aside_ = std::move(step_aside); }
+  void label_by(FileLabels labels) { labels_ = std::move(labels); }
 
   /// A discard has left no effect. An error, which names the file, has left some.
   Result<MaybeDiscard> run();
@@ -53,7 +55,7 @@ class Commit {
   Status sync(int index);
   bool may_step_aside(int index) const;
   Status apply_to_name(const wire::Effect& effect);
-  static bool apply_to_file(const wire::Effect& effect, File& file);
+  bool apply_to_file(const wire::Effect& effect, File& file) const;
   Status write(int fd, const std::string& name, int index, int end) const;
   MaybeDiscard conflict(const std::string& path);
 
@@ -62,6 +64,7 @@ class Commit {
   const InheritedStreams& streams_;
   CommitClock& clock_;
   StepAside step_aside_;
+  FileLabels labels_;
   std::set<std::string> claimed_, unreleased_;
   FactCheck check_{log_, claimed_};
   std::map<std::uint64_t, File> files_;

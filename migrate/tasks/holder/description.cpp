@@ -12,6 +12,7 @@
 
 #include "common/process/pidfd.h"
 #include "common/process/proc_status.h"
+#include "common/selinux.h"
 #include "migrate/process_status.h"
 #include "migrate/tasks/agent/local_files.h"
 
@@ -111,6 +112,10 @@ Status add_attributes(pid_t pid, const ProcStatus& status, wire::Start& start) {
   start.set_blocked_signals(status.hexadecimal("SigBlk").value_or(0));
   start.set_ignored_signals(status.hexadecimal("SigIgn").value_or(0));
   start.set_umask(parse_number(trimmed(status.line("Umask").value_or(""), " \t"), 8).value_or(0));
+  if (selinux::is_enabled()) {
+    DROVER_TRY(const std::string context, read_proc_file(proc_path(pid, "attr/current")));
+    start.set_context(context.substr(0, context.find('\0')));
+  }
   if (read_kernel_number(proc_path(pid, "personality")) != 0U)
     return refusal("it has a personality");
   if (::sched_getscheduler(pid) != SCHED_OTHER) return refusal("it has a scheduling policy");

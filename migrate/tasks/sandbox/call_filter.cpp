@@ -34,8 +34,7 @@ constexpr int kHarmlessCalls[] = {
     SYS_symlinkat, SYS_chmod, SYS_fchmod, SYS_fchmodat, kFchmodat2, SYS_chown, SYS_fchown,
     SYS_lchown, SYS_fchownat, SYS_utime, SYS_utimes, SYS_futimesat, SYS_utimensat, SYS_truncate,
     SYS_ftruncate, SYS_fallocate, SYS_fsync, SYS_fdatasync, SYS_sync_file_range, SYS_fadvise64,
-    SYS_readahead, SYS_umask, SYS_getxattr, SYS_lgetxattr, SYS_fgetxattr, SYS_listxattr,
-    SYS_llistxattr, SYS_flistxattr, SYS_setxattr, SYS_lsetxattr, SYS_fsetxattr, SYS_removexattr,
+    SYS_readahead, SYS_umask, SYS_listxattr, SYS_llistxattr, SYS_flistxattr, SYS_removexattr,
     SYS_lremovexattr, SYS_fremovexattr,
     // memory
     SYS_brk, SYS_mmap, SYS_munmap, SYS_mremap, SYS_mprotect, SYS_madvise, SYS_msync, SYS_mincore,
@@ -85,7 +84,7 @@ class FilterCode {
 
 }  // namespace
 
-std::vector<sock_filter> task_filter() {
+std::vector<sock_filter> task_filter(bool with_labels) {
   FilterCode filter;
   filter.load(offsetof(seccomp_data, arch));
   filter.jump(BPF_JEQ, AUDIT_ARCH_X86_64, 1, 0);
@@ -107,6 +106,9 @@ std::vector<sock_filter> task_filter() {
   // By ranges: the kernel runs a new filter once for each call, to fill its cache.
   std::bitset<kFchmodat2 + 2> harmless;
   for (const int call : kHarmlessCalls) harmless.set(call);
+  for (const int call :
+       {SYS_getxattr, SYS_lgetxattr, SYS_fgetxattr, SYS_setxattr, SYS_lsetxattr, SYS_fsetxattr})
+    harmless.set(call, !with_labels);
   for (std::uint32_t end = 1; end < harmless.size(); ++end) {
     if (harmless[end] == harmless[end - 1]) continue;
     filter.jump(BPF_JGE, end, 1, 0);

@@ -2,10 +2,12 @@
 
 #include <fcntl.h>
 #include <sys/syscall.h>
+#include <sys/xattr.h>
 
 #include <algorithm>
 #include <csignal>
 
+#include "common/selinux.h"
 #include "common/text.h"
 #include "migrate/tasks/sandbox/call_filter.h"
 
@@ -64,6 +66,9 @@ bool set_limits(const ResourceLimits& limits) {
   return true;
 }
 
+/// The node's /sys is out of reach here.
+bool has_node_labels() { return ::getxattr(kOwnProc, selinux::kLabelAttribute, nullptr, 0) > 0; }
+
 }  // namespace
 
 int become_first_process(LocalSocket& init) {
@@ -82,7 +87,8 @@ int become_first_process(LocalSocket& init) {
   const std::vector<std::string> words = original_arguments(*start);
   const std::vector<std::string> variables = zero_ended_words(start->environment());
   const std::vector<char*> arguments = exec_pointers(words), environment = exec_pointers(variables);
-  std::vector<sock_filter> filter = task_filter();  // the limits may leave no memory for it
+  // The limits may leave no memory for it.
+  std::vector<sock_filter> filter = task_filter(!start->context().empty() || has_node_labels());
   if (place_descriptors(*start, streams) && set_limits(unpacked<ResourceLimits>(start->limits())) &&
       install_filter(filter))
     ::execve(start->program().c_str(), arguments.data(), environment.data());

@@ -1,6 +1,7 @@
 #include "migrate/tasks/sandbox/traced_calls.h"
 
 #include <fmt/format.h>
+#include <linux/magic.h>
 #include <sched.h>
 #include <sys/socket.h>
 #include <sys/statfs.h>
@@ -9,9 +10,11 @@
 #include <sys/xattr.h>
 
 #include <algorithm>
+#include <climits>
 #include <csignal>
 
 #include "common/process/tracing/traced_thread.h"
+#include "common/selinux.h"
 #include "migrate/tasks/sandbox/call_filter.h"
 #include "migrate/tasks/sandbox/first_process.h"
 #include "migrate/tasks/sandbox/launcher.h"
@@ -120,9 +123,19 @@ TracedCalls::Verdict TracedCalls::judge() {
     case SYS_fstatfs:
       return tell_file_system();
     case SYS_statfs:  // libselinux looks for its file system; df(1) would see the view
+      if (!start_.context().empty() && is_string(first, selinux::kMountPoint))
+        return tell_selinux_file_system();
       if (const std::string path = read(first, 8); path.starts_with("/sys/") || path == "/selinux")
         return Runs{};
       break;
+    case SYS_getxattr:
+    case SYS_lgetxattr:
+    case SYS_fgetxattr:
+    case SYS_setxattr:
+    case SYS_lsetxattr:
+    case SYS_fsetxattr:
+      if (!is_string(second, selinux::kLabelAttribute)) return Runs{};
+      return discard_for(wire::FILE, "it uses the SELinux label of a file");
     case SYS_connect:  // the view sees a path, but not an abstract name
       if (read(second + sizeof(sa_family_t), 1).starts_with('/')) return Runs{};
       return uses_socket();
@@ -218,6 +231,17 @@ TracedCalls::Verdict TracedCalls::tell_file_system() const {
   return write(registers_.rsi, packed(system));
 }
 
+/// Else cp(1) and sed(1) would take SELinux to be disabled, and silently drop labels.
+TracedCalls::Verdict TracedCalls::tell_selinux_file_system() const {
+  constexpr long kFlagsAreValid = 0x20;  // ST_VALID in include/linux/statfs.h
+  struct statfs system {};
+  system.f_type = SELINUX_MAGIC;
+  system.f_bsize = system.f_frsize = ::getpagesize();
+  system.f_namelen = NAME_MAX;
+  system.f_flags = kFlagsAreValid;
+  return write(registers_.rsi, packed(system));
+}
+
 TracedCalls::Verdict TracedCalls::tell_parent() const {
   return is_first_process() ? Verdict(long{start_.parent()}) : Runs{};
 }
@@ -250,6 +274,10 @@ bool TracedCalls::is_first_process() const {
 
 std::string TracedCalls::path_of_descriptor(std::uint64_t fd) const {
   return fmt::format("{}/{}/fd/{}", kOwnProc, thread_, static_cast<int>(fd));
+}
+
+bool TracedCalls::is_string(std::uint64_t address, const std::string& text) const {
+  return read(address, text.size() + 1) == text + '\0';
 }
 
 /// As much as is mapped.

@@ -42,12 +42,14 @@ class TracedCalls {
   Verdict judge_limit(std::uint64_t resource, std::uint64_t new_at, std::uint64_t old_at);
   Verdict judge_lock() const;
   Verdict tell_file_system() const;
+  Verdict tell_selinux_file_system() const;
   Verdict tell_parent() const;
   Verdict tell_groups() const;
   Verdict tell_relative(std::uint64_t pid, pid_t (*ask)(pid_t), pid_t at_home) const;
   bool is_own(pid_t pid) const;
   bool is_first_process() const;
   std::string path_of_descriptor(std::uint64_t fd) const;
+  bool is_string(std::uint64_t address, const std::string& text) const;
   std::string read(std::uint64_t address, std::size_t bytes) const;
   Verdict write(std::uint64_t address, const std::string& bytes, long result = 0) const;
 

@@ -112,7 +112,7 @@ choose_libc() (
     choice=libc-system
   fi
   replace_link $choice "$lib/libc"
-  if command -v restorecon >/dev/null; then restorecon -R "$base/$version"; fi
+  relabel -R "$base/$version"
   "$base/$version/bin/mosctl" --version >/dev/null
 )
 

@@ -32,6 +32,7 @@ export_file() {
     /etc/apparmor.d/*) [ -e /etc/apparmor.d/abi/4.0 ] || return 0 ;;
   esac
   make_directory "${1%/*}" && cp -P --remove-destination "$base/current/exports$1" "$1~" && mv -T "$1~" "$1" || return 1
+  relabel "$1"
   if is_active_profile "$1"; then apparmor_parser --replace --skip-cache "$1"; fi
 }
 
@@ -44,8 +45,11 @@ withdraw_file() {
 is_active_profile() { [[ $1 = /etc/apparmor.d/* ]] && [ -e "$1" ] && aa-enabled --quiet 2>/dev/null; }
 
 make_directory() {
-  [ -d "$1/" ] || { make_directory "${1%/*}" && mkdir "$1" && echo "$1" >>$base/directories; }
+  [ -d "$1/" ] || { make_directory "${1%/*}" && mkdir "$1" && echo "$1" >>$base/directories && relabel "$1"; }
 }
+
+# Under SELinux a new file has the label of its directory, and systemd refuses a unit that is labelled as a library.
+relabel() { ! command -v restorecon >/dev/null || restorecon "$@" 9>&-; }
 
 replace_link() { ln -sfn "$1" "$2~" && mv -T "$2~" "$2"; }
 
