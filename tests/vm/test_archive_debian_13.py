@@ -1,29 +1,43 @@
 """The self-contained archive under Debian 13's own kernel, with AppArmor and Yama."""
 
 import json
+import re
 
 import pytest
 
 import debian_13
-from machines import Network
+from machines import Machine, Network
 from nodes import Job, wait_for
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(1200)]
 
 PROFILES = "/sys/kernel/security/apparmor/profiles"
 
 
-@pytest.mark.timeout(1200)
-def test_a_deployed_node_runs_guests_and_tasks_and_is_removed_with_its_profiles(network: Network) -> None:
+@pytest.fixture(scope="module")
+def nodes(network: Network) -> tuple[Machine, Machine]:
     one, two = (network.installed(name, debian_13.KERNEL, debian_13.INITRD, debian_13.ARCHIVE_DISK)
                 for name in ("one", "two"))
     network.up(one, two)
     for machine in one, two:
         machine.run("systemctl is-system-running --wait; sysctl kernel.yama.ptrace_scope=1")
-    one.run("/root/same_clock </dev/null >/dev/null 2>&1 &")
-    two.run(f"/root/same_clock {one.address}")
-    one.run(f"/root/drover-*/install --init && mosctl deploy {two.address}", timeout=600)
+    debian_13.deploy(one, two)
+    return one, two
 
+
+def test_the_advice_for_a_wrong_clock_helps(nodes: tuple[Machine, Machine]) -> None:
+    one, two = nodes
+    one.run("busybox ntpd -l")
+    two.run("date -s '+30 seconds'")
+    advice = re.search("^two: its clock .*: (timedatectl .*)", one.out("mosctl check", check=False), re.M)
+    assert advice
+    two.run(advice[1])
+    wait_for(lambda: one.run("mosctl check", check=False).returncode == 0, "the advice has helped")
+    two.run(f"timedatectl set-ntp false; /root/same_clock {one.address}")  # tasks need more than a first poll gives
+
+
+def test_a_deployed_node_runs_guests_and_tasks_and_is_removed_with_its_profiles(nodes: tuple[Machine, Machine]) -> None:
+    one, two = nodes
     job = Job(one, "--protect=off", every_ms=1000)
     job.move("two")
     assert two.out("cat /proc/$(pgrep -x numbers)/attr/current") == "drover-opt-guest (unconfined)"

@@ -140,7 +140,7 @@ std::string seconds(std::chrono::nanoseconds time) {
 /// Clocks that differ by too much for jobs to move. If all do, it is this node's that is wrong.
 void check_clocks(const std::string& self, const std::vector<const Member*>& others,
                   const std::vector<Probed>& probed, Faults& faults) {
-  constexpr char kRemedy[] = "enable NTP: timedatectl set-ntp true";
+  constexpr char kRemedy[] = "enable NTP (chrony or systemd-timesyncd): timedatectl set-ntp true";
   std::vector<std::size_t> wrong;
   std::size_t known = 0;
   for (std::size_t i = 0; i < probed.size(); ++i) {

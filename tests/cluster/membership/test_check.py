@@ -8,7 +8,7 @@ from lab import BIN, Lab, wait_until
 
 CONF = "/etc/drover/drover.conf"
 CLOCK_AHEAD = BIN.parent / "cluster" / "clock_ahead.so"
-REMEDY = "enable NTP: timedatectl set-ntp true"
+REMEDY = "enable NTP (chrony or systemd-timesyncd): timedatectl set-ntp true"
 CHANGE = "sudo mosctl add {} --address ADDRESS"
 WRONG_CARD = ("n3: it is running, but does not respond at {}: check the firewalls for TCP ports 7471-7473; or, if "
               "that is the wrong address: " + CHANGE.format("n3"))
