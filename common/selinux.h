@@ -16,10 +16,12 @@ inline constexpr char kLabelAttribute[] = "security.selinux";
 
 inline std::string path_of(const std::string& name) { return kMountPoint + ("/" + name); }
 
-/// Enforcing or not. It can be neither turned on nor off without a reboot.
+/// Enforcing or not. As for libselinux, it is not if its file system is read-only, as in a
+/// container. The classes come with a policy, which is loaded before any service starts.
 inline bool is_enabled() {
-  static const bool is_mounted = ::access(path_of("enforce").c_str(), F_OK) == 0;
-  return is_mounted;
+  static const bool has_policy = ::access(path_of("create").c_str(), W_OK) == 0 &&
+                                 ::access(path_of("class/file").c_str(), F_OK) == 0;
+  return has_policy;
 }
 
 /// Nothing if the policy has no such switch.

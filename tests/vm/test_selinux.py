@@ -17,7 +17,8 @@ PLACES = "~/work ~/.ssh /tmp/work"
 PREPARE = f"rm -rf {PLACES}; mkdir ~/work; cd ~/work; echo a >marked; chcon -t bin_t marked"
 RESULT = f"find {PLACES} -printf '%p %Z\\n' | sort; find . -type f -exec cksum {{}} + | sort"
 CREATES = "mkdir ~/.ssh /tmp/work d; seq 1000 | gzip >d/new; mv d/new d/f; ln -s f d/link; echo >/tmp/work/f"
-USES_LABELS = ["cp -a marked copy", "sed -i s/a/b/ marked", "ls -lZ --time-style=+ marked >list", "id >id"]
+USES_LABELS = ["cp -a marked copy", "sed -i s/a/b/ marked", "echo >new; ls -lZ --time-style=+ new >list", "id >id",
+               "/sbin/ldconfig -X -C /tmp/work/cache"]
 
 
 @pytest.fixture(scope="module")
@@ -51,7 +52,8 @@ def test_tasks_give_the_labels_of_a_plain_run(home: Machine) -> None:
 
 
 def test_a_moved_job_has_its_own_context_and_labels(home: Machine) -> None:
-    assert result(home, "mosrun --tasks=off -r two", CREATES, *USES_LABELS) == result(home, "", CREATES, *USES_LABELS)
+    script = "; ".join([CREATES, *USES_LABELS])
+    assert result(home, "mosrun --tasks=off -r two", script) == result(home, "", script)
     assert report(home)["moves"] > 0
 
 

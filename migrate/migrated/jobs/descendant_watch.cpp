@@ -40,6 +40,7 @@ DescendantWatch::DescendantWatch(EventLoop& loop, JobRegistry& jobs, RecordStore
       pause();
     }));
     events_ = std::move(events);
+    events_->record(false);
     return {};
   };
   if (const Status listens = listen(); !listens)

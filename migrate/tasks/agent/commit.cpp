@@ -127,8 +127,7 @@ Status check_log(const wire::Log& log) {
 Result<MaybeDiscard> Commit::run() {
   if (auto discard = prepare()) return discard;
   if (auto discard = check_room()) return discard;
-  if (!labels_.are_usable())
-    return MaybeDiscard(discard_for(wire::FILE, errno_error("SELinux label").message()));
+  if (auto discard = labels_.check(log_)) return discard;
   auto result = run_under_claims();
   // What is in a directory sorts behind it.
   for (auto path = unreleased_.rbegin(); path != unreleased_.rend(); ++path)

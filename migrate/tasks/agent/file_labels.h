@@ -8,21 +8,23 @@
 #include <functional>
 #include <string>
 
+#include "migrate/tasks/task.h"
+
 namespace drover::tasks {
 
 class FileLabels {
  public:
-  /// Of the task's process; empty without SELinux.
+  /// Of the task's first process; empty without SELinux.
   explicit FileLabels(std::string context = "") : context_(std::move(context)) {}
 
-  /// Whether the policy lets this process choose labels. False, with errno, if not.
-  bool are_usable() const;
+  /// A discard if labels cannot be chosen, or the task may have run a program in another context.
+  MaybeDiscard check(const wire::Log& log) const;
   /// Calls `make`, which creates `path` as S_IFREG, S_IFDIR or S_IFLNK. False, with errno, if it
   /// or the labeling fails.
   bool create(const std::string& path, mode_t type, const std::function<bool()>& make) const;
 
  private:
-  std::string label_for(const std::string& path, mode_t type) const;
+  std::string ask_policy(const char* kind, const std::string& label, std::string_view name) const;
 
   std::string context_;
 };

@@ -5,6 +5,7 @@
 
 #include <algorithm>
 
+#include "common/selinux.h"
 #include "common/text.h"
 #include "migrate/tasks/stamps.h"
 
@@ -413,6 +414,8 @@ int FuseServer::tell_extended(Inode& inode, bool lists) {
   std::string value;
   if (lists) {
     for (const wire::Attribute& attribute : all) value += attribute.name() + '\0';
+    if (inode.is_new && !view_.start().context().empty())
+      value += std::string(selinux::kLabelAttribute) + '\0';
   } else if (name == kOffsetAttribute) {
     return files_.tell_offset(inode), ENODATA;
   } else if (name.starts_with(kStatusAttribute) && name.size() > kStatusAttribute.size()) {

@@ -49,7 +49,7 @@ make_directory() {
 }
 
 # Under SELinux a new file has the label of its directory, and systemd refuses a unit that is labelled as a library.
-relabel() { ! command -v restorecon >/dev/null || restorecon "$@" 9>&-; }
+relabel() { if command -v restorecon >/dev/null; then restorecon "$@" 9>&- || true; fi; }
 
 replace_link() { ln -sfn "$1" "$2~" && mv -T "$2~" "$2"; }
 
