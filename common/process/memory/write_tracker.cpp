@@ -102,16 +102,21 @@ Result<PageStates> WriteTracker::restart(const PageMap& pages, Ranges areas) {
     if (write(clear_refs_.get(), "4", 1) != 1) return errno_error("clear the soft-dirty bits");
     return states;
   }
-  // Before Linux 6.13 a mapping that was moved has kept the marks of its pages.
-  PageSet untracked;
   for (const ForeignRange& area : areas) {
     DROVER_TRY(const bool tracked, pages.is_write_protectable(area.start));
-    if (!tracked) untracked.add(area);
     DROVER_CHECK(enroll(area, UFFDIO_REGISTER_MODE_WP));
+    if (!tracked) DROVER_CHECK(clear_marks(area));
   }
-  DROVER_TRY(PageStates states, collect(pages, areas));
-  states.written.add(states.own - (states.own - untracked));
-  return states;
+  return collect(pages, areas);
+}
+
+// mremap(2) ends a registration, but leaves pages marked as protected: those of the neighbors with
+// which the mapping merges, and before Linux 6.13 its own (mremap_userfaultfd_prep). A write then
+// makes such a page writable and keeps the mark, so PAGEMAP_SCAN would never protect it again.
+Status WriteTracker::clear_marks(ForeignRange range) const {
+  uffdio_writeprotect wanted{{range.start.value(), range.size()}, 0};
+  if (ioctl(faults_.get(), UFFDIO_WRITEPROTECT, &wanted) == 0) return {};
+  return errno_error("UFFDIO_WRITEPROTECT");
 }
 
 Result<PageStates> WriteTracker::finish(const PageMap& pages, Ranges areas) {

@@ -60,6 +60,7 @@ class WriteTracker {
 
   WriteTracker();
   Status enroll(ForeignRange range, std::uint64_t mode) const;
+  Status clear_marks(ForeignRange range) const;
   Result<PageStates> collect(const PageMap& pages, Ranges areas);
 
   OwnedFd faults_;
