@@ -339,7 +339,8 @@ class Dom0(QemuMachine):
 
     def migrate_domu(self, name):
         """Moves a PVH DomU into a new domain of this host while it runs. That takes its memory twice."""
-        self.run(f"xl migrate -s '' {name} 'xl migrate-receive'", timeout=3 * PATIENCE)
+        # Emulated twice, Drover's daemons use half of this one CPU, and their priority would starve the copy.
+        self.run(f"renice -n -10 $$; xl migrate -s '' {name} 'xl migrate-receive'", timeout=3 * PATIENCE)
 
 
 def initrd(name, kernel, more=()):
