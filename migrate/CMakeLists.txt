@@ -1,5 +1,5 @@
 drover_library(drover-migrate LESS_OPTIMIZED migrated checkpoint)
-target_link_libraries(drover-migrate PUBLIC drover-remote-syscall PkgConfig::ZSTD SQLite::SQLite3)
+target_link_libraries(drover-migrate PUBLIC drover-remote-syscall PkgConfig::ZSTD PkgConfig::SQLITE)
 
 file(GLOB_RECURSE mains CONFIGURE_DEPENDS *_main.cpp)
 foreach(main ${mains})

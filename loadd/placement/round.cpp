@@ -164,7 +164,7 @@ void Round::end_losing_stays() {
 void Round::balance(std::chrono::duration<double> vectors_age) {
   std::vector<Candidate> best_first = candidates();
   std::ranges::sort(best_first, std::greater{}, &Candidate::gain);
-  best_first.resize(std::min(best_first.size(), kMostCompared));
+  if (best_first.size() > kMostCompared) best_first.resize(kMostCompared);
   auto allowed = fair_shares(vectors_age);
   for (const Candidate& candidate : best_first)
     if (!budget_.is_full()) consider(*candidate.job, allowed[candidate.job->place]);

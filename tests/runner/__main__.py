@@ -200,6 +200,21 @@ def systems_section(run: Run, _whole: bool) -> None:
             RELEASED_ARCHIVE=str(releases.archive_of(release))))
 
 
+def compilers_section(run: Run, _whole: bool) -> None:
+    """Other compilers and libraries, with the checks that Fedora and Ubuntu turn on by default."""
+    fortify = "-D_FORTIFY_SOURCE=3"
+    steps = {
+        "build": f"CFLAGS={fortify} CXXFLAGS={fortify} cmake --preset release && cmake --build --preset release",
+        "unit": f"ctest --test-dir build/tests/unit --timeout 120 --output-on-failure -j {JOBS}",
+        "conformance": "DROVER_BIN=$PWD/build/bin DROVER_CONFORM_SEED=1 PYTHONPATH=tests/cluster "
+                       f"MOSLAB_TEST_PREFIX={LAB_PREFIX} pytest -p no:cacheprovider tests/conformance -m gate"}
+    for suite, compiler in ("trixie", "g++-13"), ("sid", "g++"):
+        inside = ["tests/compilers/inside", str(BUILD / "compilers" / suite), suite, compiler, "sh", "-c"]
+        for step, script in steps.items():
+            if not run.check(f"{suite}-{step}", command(3600, *inside, script)):
+                break
+
+
 def model_section(run: Run, _whole: bool) -> None:
     run.section("model", lambda: python_tests("model", 3600, ["tests/model"]))
 
@@ -260,6 +275,7 @@ SECTIONS: dict[str, Callable[[Run, bool], None]] = {
     "packages": packages_section,
     "task-suites": task_suites_section,
     "systems": systems_section,
+    "compilers": compilers_section,
     "model": model_section,
     "asan": asan_section,
     "tsan": tsan_section,

@@ -84,10 +84,7 @@ std::uint64_t word(T value) {
 
 template <class... T>
 CallArguments arguments_of(T... values) {
-  CallArguments arguments{};
-  std::size_t i = 0;
-  ((arguments[i++] = word(values)), ...);
-  return arguments;
+  return {word(values)...};
 }
 
 class MarshalTest : public ::testing::Test {
