@@ -18,7 +18,7 @@ static void part(int who, int round) {
     CHECK(seen(filled(block, size, (uint64_t)which)) == 1, "block %d in thread %d", which, who);
     CHECK(pwrite(fd, block, size, which * kBlock) == (ssize_t)size, "pwrite");
     struct stat st;
-    MUST(fstat(fd, &st));
+    MUST(fstatat(fd, "", &st, AT_EMPTY_PATH));
     CHECK(st.st_size == kBlock * kBlocks, "the size");
   }
   // At a common offset everyone gets blocks that nobody else gets.

@@ -326,7 +326,7 @@ TEST(SyscallTable, HasEveryNumberOfTheSystemsHeader) {
 }
 
 TEST(SyscallTable, HasEveryNumberUpToTheNewestKernelKnown) {
-  for (int number = 0; number <= 469; ++number) {
+  for (int number = 0; number <= 471; ++number) {
     const bool gap = 337 <= number && number <= 423;  // never given out on x86-64
     EXPECT_EQ(syscall_row(number).known(), !gap) << number;
   }
