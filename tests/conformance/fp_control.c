@@ -30,13 +30,14 @@ int main(int argc, char** argv) {
     set_mxcsr(mxcsr);
     set_x87(x87);
     pause_ms(6);
-    double first = one / three;
-    long double long_first = long_one / long_three;
+    // Volatile, or the compiler may divide after the control words have been reset.
+    volatile double first = one / three;
+    volatile long double long_first = long_one / long_three;
     // The division was inexact: that flag stays until somebody clears it.
     spin_ms(3);
     pause_ms(6);
-    double second = one / three;
-    long double long_second = long_one / long_three;
+    volatile double second = one / three;
+    volatile long double long_second = long_one / long_three;
     uint32_t mxcsr_after = get_mxcsr();
     uint16_t x87_after = get_x87();
     set_mxcsr(0x1f80);
