@@ -19,8 +19,9 @@ ExecStart=busybox nc -ll -p 7 -e /serve
 Restart=always
 RestartSec=3
 """
-WITH_ARCHIVE = """apt-get -qy install --no-install-recommends libpam-systemd openssh-server systemd-timesyncd
-systemctl disable systemd-timesyncd; printf 'NTP=10.78.0.1\\nFallbackNTP=\\n' >>/etc/systemd/timesyncd.conf
+WITH_ARCHIVE = """apt-get -qy install --no-install-recommends libpam-systemd openssh-server chrony
+systemctl disable chrony
+printf '%s\\n' 'server 10.78.0.1 iburst' 'makestep 1 3' 'local stratum 5' allow >/etc/chrony/chrony.conf
 cd /root; tar -xf *.tar.gz; mkdir -p .ssh; cd .ssh
 ssh-keygen -t ed25519 -N '' -f id_ed25519; cp id_ed25519.pub authorized_keys
 echo "* $(cat /etc/ssh/ssh_host_ed25519_key.pub)" >known_hosts"""

@@ -27,7 +27,7 @@ def nodes(network: Network) -> tuple[Machine, Machine]:
 
 def test_the_advice_for_a_wrong_clock_helps(nodes: tuple[Machine, Machine]) -> None:
     one, two = nodes
-    one.run("busybox ntpd -l")
+    one.run("timedatectl set-ntp true")
     two.run("date -s '+30 seconds'")
     advice = re.search("^two: its clock .*: (timedatectl .*)", one.out("mosctl check", check=False), re.M)
     assert advice
