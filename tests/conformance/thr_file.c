@@ -8,7 +8,7 @@ static int fd, shared;
 static atomic_int passed;
 
 static void part(int who, int round) {
-  uint64_t dice = (uint64_t)(round * kThreads + who + 1);
+  uint64_t dice = (uint64_t)round * kThreads + (uint64_t)who + 1;
   unsigned char block[kBlock];
   for (int i = 0; i < kReads; ++i) {
     // No thread's block is another one's to write.
