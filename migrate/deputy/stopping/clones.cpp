@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <set>
 #include <thread>
 
 #include "common/process/proc_stat.h"
@@ -56,18 +57,17 @@ bool waits_in_vfork(pid_t pid) {
   });
 }
 
-std::vector<pid_t> clone_candidates(pid_t pid, CloneSearch search) {
-  std::vector<pid_t> tasks;
-  // Also of a new program, for an exec does not end CLONE_FS.
-  if (const auto stat = ProcStat::read(pid))
-    tasks.push_back(static_cast<pid_t>((*stat)[ProcStat::kParent]));
+std::set<pid_t> clone_candidates(pid_t pid, CloneSearch search) {
+  std::set<pid_t> tasks;
   for (const pid_t other :
        search == CloneSearch::kFamily ? children_of(pid) : possible_clones(pid)) {
-    if (search == CloneSearch::kThreads && !has_one_thread(other))
-      std::ranges::copy(threads_or_none(other), std::back_inserter(tasks));
-    else
-      tasks.push_back(other);
+    // The possible clones of a new program include threads, each of which would list all again.
+    if (tasks.insert(other).second && search == CloneSearch::kThreads && !has_one_thread(other))
+      std::ranges::copy(threads_or_none(other), std::inserter(tasks, tasks.end()));
   }
+  // Also of a new program, for an exec does not end CLONE_FS.
+  if (const auto stat = ProcStat::read(pid))
+    tasks.insert(static_cast<pid_t>((*stat)[ProcStat::kParent]));
   return tasks;
 }
 

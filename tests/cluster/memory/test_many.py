@@ -65,6 +65,13 @@ def test_it_leaves_hops_and_comes_home(faults: FaultLab, name: str) -> None:
     check_tour(faults, start(faults, HOARDS[name]), ("n3", "home"))
 
 
+def test_the_threads_of_a_new_program_are_not_examined_in_pairs(faults: FaultLab) -> None:
+    job = start(faults, "sleepers=500")
+    reads = faults.lab.out("n1", ["sh", "-c", "sed -n 's/^syscr: //p' /proc/$(pgrep -nx deputy)/io"])
+    assert int(reads) < 500 * 500
+    check_tour(faults, job, ())
+
+
 @pytest.mark.parametrize("hoard, options", [
     pytest.param(HOARDS["areas"], ["--keep-memory"], id="kept"),
     pytest.param(f"{HOARDS['areas']} limit=1", [], id="limited"),
