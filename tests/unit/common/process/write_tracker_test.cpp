@@ -70,7 +70,7 @@ TEST_P(MovedParts, EachRoundFindsAllThatHasChanged) {
   auto injection = child_.returning();
   auto tracker = WriteTracker::over(*injection, child_.pid(), GetParam());
   ASSERT_TRUE(injection->end());
-  if (!tracker) GTEST_SKIP() << tracker.error().message();
+  ASSERT_TRUE(tracker) << tracker.error().message();
   const std::string path = "/proc/" + std::to_string(child_.pid()) + "/pagemap";
   const auto pages = PageMap::over(OwnedFd(::open(path.c_str(), O_RDONLY | O_CLOEXEC)));
   std::mt19937 random(1);  // NOLINT(cert-msc32-c,cert-msc51-cpp): the same in every run
