@@ -83,7 +83,8 @@ class Tidy:
         """Those that have findings; all, if the findings are in other files."""
         marks = [self._mark(unit) for unit in units]  # of what is checked, should it be edited meanwhile
         status, output = self._run(units[0]) if len(units) == 1 else self._run_joined(units)
-        if len(units) > 1 and "error: redefinition of" in output:
+        # Files that compile alone need not compile together: their names may clash.
+        if len(units) > 1 and "[clang-diagnostic-error]" in output:
             half = len(units) // 2
             return self.failures(units[:half]) + self.failures(units[half:])
         if status != 0:

@@ -41,9 +41,9 @@ class NodeAndHome : public task_directory::TaskDirectoryTest {
   FileServer server_{hints_};
   UseHistory history_{OwnedFd()};
   Foresight foresight_{server_, hints_, history_, 1, [this](const auto& one) { hear(one); }};
-  HomeFiles node_{[this](const auto& question, const auto& take) { post(question, take); },
-                  nullptr,
-                  {.contents = 8}};
+  tasks::HomeFiles node_{[this](const auto& question, const auto& take) { post(question, take); },
+                         nullptr,
+                         {.contents = 8}};
 };
 
 TEST_F(NodeAndHome, OneMissingNameTellsOfAllInItsDirectory) {

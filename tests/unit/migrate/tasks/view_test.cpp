@@ -63,13 +63,13 @@ class ViewTest : public task_directory::TaskDirectoryTest {
   ChangeHints hints_;
   FileServer server_{hints_};
   std::function<void(const wire::Question&, wire::Answer&)> alter_ = [](auto&, auto&) {};
-  HomeFiles home_{[this](const wire::Question& question, const HomeAnswers::Take& take) {
-                    wire::Answer answer = server_.answer(1, question);
-                    alter_(question, answer);
-                    take(answer);
-                  },
-                  nullptr,
-                  {}};
+  tasks::HomeFiles home_{[this](const wire::Question& question, const HomeAnswers::Take& take) {
+                           wire::Answer answer = server_.answer(1, question);
+                           alter_(question, answer);
+                           take(answer);
+                         },
+                         nullptr,
+                         {}};
   wire::Start start_ = [] {
     wire::Start start;
     start.set_now_ns(now_ns(CLOCK_REALTIME) - 5'000'000'000);
