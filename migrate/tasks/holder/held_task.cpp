@@ -267,10 +267,12 @@ MaybeDiscard HeldTask::look(LocalSocket& agent) {
 /// The task mostly waits for the link. Gives a discard if it is better off at home.
 std::optional<wire::Outcome> HeldTask::judge_progress(const wire::Progress& progress) {
   const std::lock_guard lock(holding_.mutex), other(holding_.processes_mutex);
-  // Its files would appear long after its job was interrupted, and overwrite what was done since.
-  // So would those of the programs that its handler starts in a second run.
-  if (process_.is_interrupted()) holding_.processes.forbid_tasks(candidate_.pid);
-  if (process_.is_interrupted() && progress.has_outlived_signals()) {
+  if (process_.is_interrupted()) {
+    // Its files would appear long after its job was interrupted, and overwrite what was done since.
+    // So would those of the programs that its handler starts in a second run.
+    holding_.processes.forbid_tasks(candidate_.pid);
+    // The signal may still be on its way, and a second run would go on after the interruption.
+    if (!progress.has_outlived_signals()) return std::nullopt;
     if (progress.outlived_signals() == process_.terminating_signals())
       process_.postpone_signals(Clock::now() - began_);
     return discarded(wire::SIGNAL, "it was interrupted, and its changes wait for the link");

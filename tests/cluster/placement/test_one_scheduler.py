@@ -60,6 +60,20 @@ def test_an_interrupted_task_does_not_go_on_sending_its_files(lab: Callable[...,
     assert (tasks["committed"], tasks["discarded"]) == (0, tasks_away), tasks
 
 
+def test_an_interrupted_task_does_not_start_anew_at_home_for_the_links_sake(lab: Callable[..., Lab]) -> None:
+    slow = with_work_directory(lab(2, cpus=0.8, rate=8, report_cpus="1,4", loadd=True))
+    run(slow, "head -c 5M /dev/urandom > input")
+    script = 'trap told=yes HUP; until [ "$told" ]; do :; done; cat input | wc -c'
+    job = slow.popen("n1", ["env", "-C", WORK, "sh", "-c", 'seq 2 | mosrun xargs -P2 -n1 bash -c "$0"', script],
+                     user=USER)
+    wait_until(lambda: slow.exec("n2", ["ps", "-C", "bash", "-o", "times="], check=False).stdout.strip(" 0\n"), 20,
+               "it has computed away for a second", 0.05)
+    slow.exec("n1", ["pkill", "-HUP", "-x", "bash"])
+    assert job.communicate(timeout=60)[0].split() == ["5242880"] * 2
+    tasks = last_report(slow)["tasks"]
+    assert "link" not in [discard["cause"] for discard in tasks["discards"]], tasks
+
+
 @pytest.mark.parametrize("handler, work, result", [
     ("told=yes", 'until [ "$told" ]; do :; done; head -c 20M /dev/urandom > $0', ["0", "20971520"]),
     ("-", "head -c 20M /dev/urandom > $0; while :; do :; done", ["129"])], ids=["handled", "fatal"])
