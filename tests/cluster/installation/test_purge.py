@@ -17,7 +17,9 @@ def test_the_administrators_key(lab: Callable[..., Lab], revoked: list[str], is_
     two.exec("n1", ["mosctl", "add", two.out("n2", ["mosctl", "key"])])
     for node in revoked:
         two.exec("n1", ["mosctl", "revoke", node])
-    said = two.out("n1", ["sh", "-s", "purge"], input=POSTRM)
-    left = two.exec("n1", ["find", "/var/lib/drover", "-name", "*.key"], check=False).stdout
-    assert left == ("" if is_last else "/var/lib/drover/admin/admin.key\n")
-    assert ("administrator's key" in said) != is_last
+    two.exec("n1", ["rm", "-f", "/opt/drover/current"])  # the node's root shows what this machine has installed
+    for _ in "purged", "installed and purged again":
+        said = two.out("n1", ["sh", "-s", "purge"], input=POSTRM)
+        left = two.exec("n1", ["find", "/var/lib/drover", "-name", "*.key"], check=False).stdout
+        assert left == ("" if is_last else "/var/lib/drover/admin/admin.key\n")
+        assert ("administrator's key" in said) != is_last
