@@ -117,8 +117,8 @@ void JobWatch::History::complete(JobFigures& job, TimePoint now) const {
 }
 
 void JobWatch::measure(JobFigures& job, History& history, const Sample& sample) const {
-  // CPU time that goes back is another process's of the same pid.
-  if (!history.samples.empty() && sample.cpu_seconds < history.samples.back().cpu_seconds)
+  if (!history.samples.empty() &&
+      is_another_process(history.samples.back().cpu_seconds, sample.cpu_seconds))
     history = {{}, sample.when};
   auto& samples = history.samples;
   while (samples.size() > 1 && samples[1].when + kRateWindow <= sample.when) samples.pop_front();
@@ -126,7 +126,7 @@ void JobWatch::measure(JobFigures& job, History& history, const Sample& sample) 
   double used = sample.cpu_seconds;
   if (samples.size() > 1) {
     job.span = seconds_of(sample.when - samples.front().when);
-    used -= samples.front().cpu_seconds;
+    used = std::max(0.0, used - samples.front().cpu_seconds);
   } else if (last_) {
     job.span = seconds_of(sample.when - *last_);
     used = std::min(used, job.span);  // it may have run before it was a job

@@ -24,6 +24,13 @@ inline constexpr double kAwake = 0.02;
 /// After so many CPU seconds a program does not only wait for others that it has started.
 inline constexpr double kHasShownItself = 0.05;
 
+/// By the CPU seconds that one pid has had at two looks. Those of one process are put together
+/// from home's and its guest's, and may go back a little.
+inline bool is_another_process(double cpu_before, double cpu_now) {
+  constexpr double kJitter = 0.1;
+  return cpu_now < cpu_before - kJitter;
+}
+
 /// One of this node's jobs, as placement sees it.
 struct JobFigures {
   pid_t pid = 0;

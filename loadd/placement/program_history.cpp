@@ -11,9 +11,6 @@ namespace drover {
 
 namespace {
 
-/// A process's CPU time is put together from home's and its guest's, and may go back by so much.
-constexpr double kJitter = 0.1;
-
 /// CPU seconds. A shorter program costs its two nodes about as much to move as to run.
 constexpr double kLeastPlacedAtExec = 0.1;
 constexpr double kMostlyBusy = 0.5;
@@ -136,9 +133,8 @@ bool ProgramHistory::take(const local::Job& job) {
     return false;
   }
   auto found = processes_.find(job.pid());
-  // CPU time that goes back is another process's of the same pid.
   const bool is_new =
-      found == processes_.end() || cpu_seconds_of(job) < found->second.cpu - kJitter;
+      found == processes_.end() || is_another_process(found->second.cpu, cpu_seconds_of(job));
   if (is_new) {
     if (found != processes_.end()) ended(found->second);
     // What ran before this loadd did is where somebody wanted it.

@@ -56,6 +56,15 @@ TEST_F(JobWatchTest, CallsAreRememberedAtHome) {
   EXPECT_NEAR(next(one(15, "n1")).calls, 2000, 10);
 }
 
+TEST_F(JobWatchTest, CpuTimeThatGoesBackALittleIsNoOtherProcess) {
+  for (int i = 0; i < 30; ++i) next(one(i * 0.5, "n2", 1000));
+  for (int i = 0; i < 5; ++i) {
+    const JobFigures job = next(one(14.45, "n1"));
+    EXPECT_NEAR(job.calls, 2000, 10);
+    EXPECT_GE(job.cpus, 0);
+  }
+}
+
 TEST_F(JobWatchTest, HowManyThreadsItHasIsKnownIfItIsSaid) {
   local::JobList list = one(1);
   EXPECT_EQ(next(list).threads, 0U);
