@@ -17,7 +17,9 @@ PLACES = "~/work ~/.ssh /tmp/work"
 PREPARE = f"rm -rf {PLACES}; mkdir ~/work; cd ~/work; echo a >marked; chcon -t bin_t marked"
 RESULT = f"find {PLACES} -printf '%p %Z\\n' | sort; find . -type f -exec cksum {{}} + | sort"
 CREATES = "mkdir ~/.ssh /tmp/work d; seq 1000 | gzip >d/new; mv d/new d/f; ln -s f d/link; echo >/tmp/work/f"
+CREATES += "; mkdir attr; echo >attr/current"
 USES_LABELS = ["cp -a marked copy", "sed -i s/a/b/ marked", "echo >new; ls -lZ --time-style=+ new >list", "id >id",
+               "cat /proc/self/attr/current >context", "cd /proc/$$; cat attr/current >~/work/relative",
                "/sbin/ldconfig -X -C /tmp/work/cache"]
 
 

@@ -221,9 +221,6 @@ Inode* View::find_own_process(const std::string& name) {
   const auto pid = parse_number<std::uint32_t>(name);
   if (!pid && name != "self" && name != "thread-self" && name != "net") return nullptr;
   if (name == "net") refuse(wire::FILE, "it reads /proc/net");
-  // By this name libselinux finds a thread's contexts (its procattr.c), which here are the node's.
-  if (name == "thread-self" && !start_.context().empty())
-    refuse(wire::PROCESS, "it may use its SELinux context");
   if (pid && std::cmp_not_equal(*pid, start_.pid()) &&
       *pid - start_.first_child_pid() > static_cast<std::uint32_t>(kPidsOfTask))
     refuse(wire::PROCESS, "it refers to another process");

@@ -27,15 +27,14 @@ constexpr int kHarmlessCalls[] = {
     // sockets that are connected
     SYS_recvfrom, SYS_recvmsg, SYS_getsockopt, SYS_setsockopt, SYS_getsockname, SYS_getpeername,
     // the view
-    SYS_open, SYS_openat, SYS_openat2, SYS_creat, SYS_stat, SYS_lstat, SYS_access, SYS_faccessat,
-    SYS_faccessat2, SYS_readlink, SYS_readlinkat, SYS_getdents, SYS_getdents64, SYS_getcwd,
-    SYS_chdir, SYS_fchdir, SYS_mkdir, SYS_mkdirat, SYS_rmdir, SYS_mknod, SYS_mknodat, SYS_unlink,
-    SYS_unlinkat, SYS_rename, SYS_renameat, SYS_renameat2, SYS_link, SYS_linkat, SYS_symlink,
-    SYS_symlinkat, SYS_chmod, SYS_fchmod, SYS_fchmodat, kFchmodat2, SYS_chown, SYS_fchown,
-    SYS_lchown, SYS_fchownat, SYS_utime, SYS_utimes, SYS_futimesat, SYS_utimensat, SYS_truncate,
-    SYS_ftruncate, SYS_fallocate, SYS_fsync, SYS_fdatasync, SYS_sync_file_range, SYS_fadvise64,
-    SYS_readahead, SYS_umask, SYS_listxattr, SYS_llistxattr, SYS_flistxattr, SYS_removexattr,
-    SYS_lremovexattr, SYS_fremovexattr,
+    SYS_stat, SYS_lstat, SYS_access, SYS_faccessat, SYS_faccessat2, SYS_readlink, SYS_readlinkat,
+    SYS_getdents, SYS_getdents64, SYS_getcwd, SYS_fchdir, SYS_mkdir, SYS_mkdirat, SYS_rmdir,
+    SYS_mknod, SYS_mknodat, SYS_unlink, SYS_unlinkat, SYS_rename, SYS_renameat, SYS_renameat2,
+    SYS_link, SYS_linkat, SYS_symlink, SYS_symlinkat, SYS_chmod, SYS_fchmod, SYS_fchmodat,
+    kFchmodat2, SYS_chown, SYS_fchown, SYS_lchown, SYS_fchownat, SYS_utime, SYS_utimes,
+    SYS_futimesat, SYS_utimensat, SYS_truncate, SYS_ftruncate, SYS_fallocate, SYS_fsync,
+    SYS_fdatasync, SYS_sync_file_range, SYS_fadvise64, SYS_readahead, SYS_umask, SYS_listxattr,
+    SYS_llistxattr, SYS_flistxattr, SYS_removexattr, SYS_lremovexattr, SYS_fremovexattr,
     // memory
     SYS_brk, SYS_mmap, SYS_munmap, SYS_mremap, SYS_mprotect, SYS_madvise, SYS_msync, SYS_mincore,
     SYS_mlock, SYS_munlock, SYS_membarrier, SYS_mbind, SYS_get_mempolicy, SYS_pkey_alloc,
@@ -54,6 +53,11 @@ constexpr int kHarmlessCalls[] = {
     SYS_timer_gettime, SYS_timer_getoverrun, SYS_timer_delete, SYS_timerfd_settime,
     SYS_timerfd_gettime, SYS_nanosleep, SYS_clock_gettime, SYS_clock_getres, SYS_gettimeofday,
     SYS_time};
+
+/// Under SELinux these can reach the label of a file or the context of a process.
+constexpr int kCallsForLabels[] = {SYS_getxattr,  SYS_lgetxattr, SYS_fgetxattr, SYS_setxattr,
+                                   SYS_lsetxattr, SYS_fsetxattr, SYS_open,      SYS_openat,
+                                   SYS_openat2,   SYS_creat,     SYS_chdir};
 
 constexpr std::uint32_t kEscapingClones = CLONE_NEWNS | CLONE_NEWCGROUP | CLONE_NEWUTS |
                                           CLONE_NEWIPC | CLONE_NEWUSER | CLONE_NEWPID |
@@ -106,9 +110,7 @@ std::vector<sock_filter> task_filter(bool with_labels) {
   // By ranges: the kernel runs a new filter once for each call, to fill its cache.
   std::bitset<kFchmodat2 + 2> harmless;
   for (const int call : kHarmlessCalls) harmless.set(call);
-  for (const int call :
-       {SYS_getxattr, SYS_lgetxattr, SYS_fgetxattr, SYS_setxattr, SYS_lsetxattr, SYS_fsetxattr})
-    harmless.set(call, !with_labels);
+  for (const int call : kCallsForLabels) harmless.set(call, !with_labels);
   for (std::uint32_t end = 1; end < harmless.size(); ++end) {
     if (harmless[end] == harmless[end - 1]) continue;
     filter.jump(BPF_JGE, end, 1, 0);

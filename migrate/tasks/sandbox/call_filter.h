@@ -13,7 +13,8 @@ namespace drover::tasks {
 /// The event message of a stop for a call of a 32-bit program.
 inline constexpr std::uint32_t kOtherArchitecture = 1;
 
-/// `with_labels`: home or the node has SELinux, which answers for a label without asking the view.
+/// `with_labels`: home or the node has SELinux, which answers for labels and contexts without
+/// asking the view.
 std::vector<sock_filter> task_filter(bool with_labels);
 /// False, with errno, if it fails.
 bool install_filter(std::vector<sock_filter>& code);

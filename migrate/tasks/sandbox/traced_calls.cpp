@@ -1,11 +1,13 @@
 #include "migrate/tasks/sandbox/traced_calls.h"
 
+#include <fcntl.h>
 #include <fmt/format.h>
 #include <linux/magic.h>
 #include <sched.h>
 #include <sys/socket.h>
 #include <sys/statfs.h>
 #include <sys/syscall.h>
+#include <sys/sysmacros.h>
 #include <sys/uio.h>
 #include <sys/xattr.h>
 
@@ -28,6 +30,13 @@ namespace {
 constexpr pid_t kInitPid = 1;
 
 wire::Discard uses_socket() { return discard_for(wire::CALL, "it uses a socket"); }
+
+/// Without a request for attributes, which the view would take for the task's (statx(2)).
+std::optional<dev_t> device_of(const std::string& path) {
+  struct statx status {};
+  if (::statx(AT_FDCWD, path.c_str(), AT_STATX_DONT_SYNC, 0, &status) < 0) return std::nullopt;
+  return makedev(status.stx_dev_major, status.stx_dev_minor);
+}
 
 }  // namespace
 
@@ -136,6 +145,13 @@ TracedCalls::Verdict TracedCalls::judge() {
     case SYS_fsetxattr:
       if (!is_string(second, selinux::kLabelAttribute)) return Runs{};
       return discard_for(wire::FILE, "it uses the SELinux label of a file");
+    case SYS_open:
+    case SYS_creat:
+    case SYS_chdir:
+      return judge_path(AT_FDCWD, first);
+    case SYS_openat:
+    case SYS_openat2:
+      return judge_path(static_cast<int>(first), second);
     case SYS_connect:  // the view sees a path, but not an abstract name
       if (read(second + sizeof(sa_family_t), 1).starts_with('/')) return Runs{};
       return uses_socket();
@@ -220,6 +236,20 @@ TracedCalls::Verdict TracedCalls::judge_lock() const {
   if (::stat(path_of_descriptor(registers_.rdi).c_str(), &status) == 0 && S_ISREG(status.st_mode))
     return Runs{};
   return discard_for(wire::FILE, "it locks a directory, pipe or device");
+}
+
+/// A process's directory `attr` has its SELinux contexts (proc_pid_attr(5)), which here are the
+/// node's. It is in a real proc file system, so the view does not hear of it.
+TracedCalls::Verdict TracedCalls::judge_path(int directory, std::uint64_t address) const {
+  std::string path = read(address, PATH_MAX);
+  path.resize(std::min(path.size(), path.find('\0')));
+  const std::size_t name = fmt::format("/{}/", path).rfind("/attr/");
+  if (name == std::string::npos) return Runs{};
+  const std::string start = path.starts_with('/')   ? ""
+                            : directory == AT_FDCWD ? fmt::format("{}/{}/cwd/", kOwnProc, thread_)
+                                                    : path_of_descriptor(directory) + "/";
+  if (device_of(start + path.substr(0, name)) != device_of(kOwnProc)) return Runs{};
+  return discard_for(wire::PROCESS, "it uses its SELinux context");
 }
 
 /// What is not in the view, such as a pipe, is of the same kind as at home.

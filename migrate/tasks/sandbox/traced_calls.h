@@ -41,6 +41,7 @@ class TracedCalls {
   Verdict announce_splice(std::uint64_t source) const;
   Verdict judge_limit(std::uint64_t resource, std::uint64_t new_at, std::uint64_t old_at);
   Verdict judge_lock() const;
+  Verdict judge_path(int directory, std::uint64_t address) const;
   Verdict tell_file_system() const;
   Verdict tell_selinux_file_system() const;
   Verdict tell_parent() const;
