@@ -7,8 +7,6 @@
 #include <cstdlib>
 #include <span>
 
-#include "loadd/vms/vm_disks.h"
-
 namespace drover {
 namespace {
 
@@ -40,7 +38,7 @@ bool is_paused_for_migration(virDomain* domain) {
           reason == VIR_DOMAIN_PAUSED_POSTCOPY);
 }
 
-// Under QEMU a guest decides how much of its balloon it takes back, and to ask for a job may block.
+// Under QEMU a guest decides how much of its balloon it takes back.
 local::Vm describe_domain(virDomain* domain, const virDomainInfo& info, bool is_xen) {
   local::Vm vm;
   vm.set_uuid(uuid_of(domain));
@@ -50,18 +48,7 @@ local::Vm describe_domain(virDomain* domain, const virDomainInfo& info, bool is_
   vm.set_memory_bytes((is_xen ? info.memory : info.maxMem) * kKibibyte);
   int autostart = 0;
   vm.set_autostart(virDomainGetAutostart(domain, &autostart) == 0 && autostart != 0);
-  if (is_xen || (!vm.running() && is_paused_for_migration(domain)))
-    vm.set_migrating(libvirt::has_job(domain));
   return vm;
-}
-
-/// Disks and media come and go while a VM runs, so this is asked each time.
-Status check_disks_of(virDomain* domain, const VmSettings& settings) {
-  char* const text = virDomainGetXMLDesc(domain, 0);
-  if (text == nullptr) return libvirt::last_error();
-  const std::string xml = text;
-  std::free(text);
-  return check_vm_disks(xml, settings);
 }
 
 /// A domain that is not active has none. Unlike its state, it is known without asking the host.
@@ -113,9 +100,10 @@ Result<HostSample> HostSampler::sample_connected() {
       host.xen->dom0_load = vm.cpu();  // it always runs while it is being asked
       continue;
     }
-    if (settings_.names(vm.name()))
-      if (const Status shared = check_disks_of(domain.get(), settings_); !shared)
-        host.obstacles.emplace(vm.uuid(), shared.error());
+    const bool may_migrate = host.xen || (!vm.running() && is_paused_for_migration(domain.get()));
+    const VmDetails::Answer details = details_.ask(domain.get(), vm.uuid(), may_migrate);
+    vm.set_migrating(details.has_job);
+    if (!details.disks) host.obstacles.emplace(vm.uuid(), details.disks.error());
     host.vms.push_back(std::move(vm));
   }
   counters_ = std::move(latest);

@@ -13,6 +13,7 @@
 #include <vector>
 
 #include "loadd/vmbalanced/libvirt.h"
+#include "loadd/vmbalanced/vm_details.h"
 #include "loadd/vms/host_view.h"
 
 namespace drover {
@@ -24,7 +25,7 @@ class HostSampler {
  public:
   /// `settings` have to outlive it.
   HostSampler(std::string uri, const VmSettings& settings)
-      : uri_(std::move(uri)), settings_(settings) {}
+      : uri_(std::move(uri)), details_(settings) {}
 
   /// Loads are those since the last call; a VM that is new has none. Blocks, and connects if
   /// necessary. libvirt's protocol limits a host to 16,384 domains.
@@ -47,7 +48,7 @@ class HostSampler {
   void set_load(const Counters& latest, local::Vm& vm) const;
 
   std::string uri_;
-  const VmSettings& settings_;
+  VmDetails details_;
   std::shared_ptr<virConnect> connection_;
   std::future<AllCounters> waiting_times_;  // valid between samples only if they are late
   AllCounters counters_;

@@ -103,7 +103,7 @@ void VmBalancer::time_migrations(const std::vector<HostView>& hosts,
                                  const local::VmHistory& history) {
   std::map<std::string, Migration> before = std::exchange(migrations_, {});
   const auto carry_on = [&](const std::string& uuid) {
-    migrations_[uuid] = {before[uuid].lasted + kVmPeriod, before[uuid].bytes};
+    migrations_[uuid] = {before[uuid].lasted + kVmPeriod, before[uuid].bytes, before[uuid].host};
   };
   if (history.has_under_way()) carry_on(history.under_way().uuid());
   for (const HostView& host : hosts)
@@ -111,9 +111,15 @@ void VmBalancer::time_migrations(const std::vector<HostView>& hosts,
       if (!vm.migrating() && !migrations_.contains(vm.uuid())) continue;
       carry_on(vm.uuid());
       migrations_[vm.uuid()].bytes = vm.memory_bytes();
+      migrations_[vm.uuid()].host = host.place.name;
     }
   is_migrating_ =
       std::ranges::any_of(migrations_, [this](const auto& one) { return !is_overdue(one.first); });
+  // A host that misses a sample must not give a migration that hangs all its time anew.
+  for (const HostView& host : hosts)
+    for (const auto& [uuid, migration] : before)
+      if (!host.is_listed && migration.host == host.place.name)
+        migrations_.emplace(uuid, migration);
 }
 
 void VmBalancer::survey(const std::vector<HostView>& hosts, const local::VmHistory& history,

@@ -58,6 +58,7 @@ class VmBalancer {
   struct Migration {
     std::chrono::seconds lasted{0};
     std::uint64_t bytes = 0;
+    std::string host;  ///< the last that has listed the VM
   };
 
   void time_migrations(const std::vector<HostView>& hosts, const local::VmHistory& history);

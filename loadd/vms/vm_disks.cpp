@@ -1,7 +1,13 @@
 #include "loadd/vms/vm_disks.h"
 
+#include <arpa/inet.h>
+
+#include <algorithm>
+#include <array>
+#include <boost/algorithm/string/predicate.hpp>
 #include <boost/property_tree/ptree.hpp>
 #include <boost/property_tree/xml_parser.hpp>
+#include <filesystem>
 #include <sstream>
 
 namespace drover {
@@ -16,13 +22,25 @@ std::string xml_attribute(const XmlElement& element, const std::string& name) {
   return element.get("<xmlattr>." + name, "");
 }
 
+bool is_own_host(const std::string& name) {
+  in_addr four{};
+  in6_addr six{};
+  if (::inet_pton(AF_INET6, name.c_str(), &six) == 1) {
+    if (!IN6_IS_ADDR_V4MAPPED(&six))
+      return IN6_IS_ADDR_LOOPBACK(&six) || IN6_IS_ADDR_UNSPECIFIED(&six);
+    four.s_addr = six.s6_addr32[3];
+  } else if (::inet_aton(name.c_str(), &four) == 0) {
+    return boost::icontains(name, "localhost") || boost::icontains(name, "loopback");
+  }
+  return four.s_addr == INADDR_ANY || ntohl(four.s_addr) >> IN_CLASSA_NSHIFT == IN_LOOPBACKNET;
+}
+
 /// A socket or a loopback address leads to another server on each host.
 bool is_on_server(const XmlElement& source) {
   for (const auto& [tag, host] : source) {
     if (tag != "host") continue;
     const std::string name = xml_attribute(host, "name");
-    if (name.empty() || name.starts_with("localhost") || name.starts_with("127.") || name == "::1")
-      return false;
+    if (name.empty() || is_own_host(name)) return false;
   }
   return source.count("host") > 0;
 }
@@ -37,14 +55,36 @@ std::string disk_name(const std::string& type, const XmlElement& source) {
   return type == "file" || type == "block" || type == "volume" ? "" : type;
 }
 
+Error not_shared(const std::string& name) {
+  return refusal("its disk " + name + " is not known to be shared: see vm-shared-disk");
+}
+
+/// libvirt passes these words on unread (https://libvirt.org/kbase/qemu-passthrough-security.html).
+Status check_command_line(const XmlElement& domain, const VmSettings& settings) {
+  constexpr char kName[] = "qemu:commandline";
+  constexpr std::array kOptions{"drive", "blockdev", "hda",   "hdb",    "hdc",   "hdd",
+                                "fda",   "fdb",      "cdrom", "pflash", "fsdev", "virtfs"};
+  const auto words = domain.get_child_optional(kName);
+  if (!words || settings.shares(kName)) return {};
+  for (const auto& [tag, word] : *words) {
+    const std::string value = xml_attribute(word, "value");
+    const std::size_t dashes = std::min(value.find_first_not_of('-'), value.size());
+    if (dashes > 0 && std::ranges::count(kOptions, value.substr(dashes)) > 0)
+      return not_shared(kName);
+  }
+  return {};
+}
+
 Status check_storage(const XmlElement& storage, const VmSettings& settings) {
   const auto source = storage.get_child_optional("source");
   if (!source) return {};
   const std::string type = xml_attribute(storage, "type");
-  const std::string name = disk_name(type, *source);
+  std::string name = disk_name(type, *source);
+  // libvirt appends the relative name of a backing file to its overlay's directory as it is.
+  if (name.find("/../") != std::string::npos) name = std::filesystem::path(name).lexically_normal();
   if (!name.empty() && !name.starts_with(kWorldWideNames) && !settings.shares(name) &&
       !(type == "network" && is_on_server(*source)))
-    return refusal("its disk " + name + " is not known to be shared: see vm-shared-disk");
+    return not_shared(name);
   for (const char* path : {"source.dataStore", "backingStore"})
     if (const auto below = storage.get_child_optional(path))
       DROVER_CHECK(check_storage(*below, settings));
@@ -60,6 +100,7 @@ Status check_vm_disks(const std::string& domain_xml, const VmSettings& settings)
     boost::property_tree::read_xml(text, document);
     for (const auto& [tag, device] : document.get_child("domain.devices"))
       if (tag == "disk" || tag == "filesystem") DROVER_CHECK(check_storage(device, settings));
+    DROVER_CHECK(check_command_line(document.get_child("domain"), settings));
   } catch (const boost::property_tree::ptree_error& error) {
     return malformed(std::string("its disks cannot be listed: ") + error.what());
   }

@@ -15,7 +15,7 @@ namespace drover {
 
 /// Fails, and names the disk, unless each disk, backing file and exported directory is on a server,
 /// is named by its World Wide Name, or is one of `settings.shared_disks`.
-/// `domain_xml`: of the running VM (https://libvirt.org/formatdomain.html).
+/// `domain_xml`: as in https://libvirt.org/formatdomain.html.
 Status check_vm_disks(const std::string& domain_xml, const VmSettings& settings);
 
 }  // namespace drover

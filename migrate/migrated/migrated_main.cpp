@@ -8,6 +8,7 @@
 
 #include "common/daemon_priority.h"
 #include "common/inherited_signals.h"
+#include "common/local/vm_hosts.h"
 #include "common/log.h"
 #include "migrate/migrated/daemon.h"
 
@@ -27,8 +28,13 @@ int run(int argc, char** argv) {
     std::fprintf(stderr, "migrated: log-level: %s\n", level.error().message().c_str());
     return 2;
   }
-  const auto settings = daemon_settings(options);
+  auto settings = daemon_settings(options);
   if (!settings) return fail(settings.error());
+  // Nobody restarts this daemon for the settings of vmbalanced.
+  settings->balances_vms = [&] {
+    Options now = daemon_options();
+    return balances_vms(now.parse(argc, argv) ? now : options);
+  };
   log_init("migrated", *level);
   log_set_node(settings->node);
   // For the steps of its own that tests make fail.

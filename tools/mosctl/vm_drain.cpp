@@ -2,11 +2,10 @@
 
 #include <fmt/format.h>
 
-#include <locale>
 #include <thread>
 
+#include "common/local/vm_hosts.h"
 #include "common/local/vm_status.h"
-#include "common/text.h"
 #include "tools/terminal_text.h"
 
 namespace drover::mosctl {
@@ -56,8 +55,7 @@ Status report_unnamed_vms(const local::VmStatus& status) {
 }  // namespace
 
 VmSource own_vms(const Options& options) {
-  return {options.text("vm-balancing") == "on" && is_vm_host(options),
-          [&options] { return read_vm_status(options.text("run-dir")); }};
+  return {balances_vms(options), [&options] { return read_vm_status(options.text("run-dir")); }};
 }
 
 Status await_vm_drain(const VmSource& source) {
@@ -77,20 +75,6 @@ Status await_vm_drain(const VmSource& source) {
     if (empty && is_up_to_date(status, *at_start)) return report_unnamed_vms(status);
     if (!empty && Clock::now() - moved_at > kLongestVmPause) return empty;
   }
-}
-
-std::vector<std::string> vm_host_names(const Options& options) {
-  std::vector<std::string> names;
-  for (std::string& line : split_words(options.text("vm-host"), ";")) {
-    for (char& letter : line) letter = std::tolower(letter, std::locale::classic());
-    if (const auto words = split_words(line); !words.empty()) names.push_back(words.front());
-  }
-  return names;
-}
-
-bool is_vm_host(const Options& options) {
-  const std::vector<std::string> hosts = vm_host_names(options);
-  return hosts.empty() || std::ranges::count(hosts, options.text("node-name")) > 0;
 }
 
 }  // namespace drover::mosctl

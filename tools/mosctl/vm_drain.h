@@ -2,8 +2,6 @@
 #pragma once
 
 #include <functional>
-#include <string>
-#include <vector>
 
 #include "common/config.h"
 #include "common/local/vms.pb.h"
@@ -23,10 +21,5 @@ VmSource own_vms(const Options& options);
 /// of `vm` may have meant. Returns at once unless this is a host with `vm-balancing = on`, by the
 /// configuration or by the vmbalanced that runs.
 Status await_vm_drain(const VmSource& source);
-
-/// The nodes that `vm-host` names.
-std::vector<std::string> vm_host_names(const Options& options);
-/// Also if `vm-host` is missing: any node may have been meant.
-bool is_vm_host(const Options& options);
 
 }  // namespace drover::mosctl

@@ -2,9 +2,9 @@
 
 #include <filesystem>
 
+#include "common/local/vm_hosts.h"
 #include "common/text.h"
 #include "tools/mosctl/deploy/coprocess.h"
-#include "tools/mosctl/vm_drain.h"
 #include "tools/terminal_text.h"
 
 namespace drover::mosctl {

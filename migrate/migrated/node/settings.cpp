@@ -1,7 +1,6 @@
 #include "migrate/migrated/node/settings.h"
 
 #include <pwd.h>
-#include <strings.h>
 
 #include <cstdio>
 #include <memory>
@@ -190,12 +189,6 @@ Result<DaemonSettings> daemon_settings(const Options& options) {
       options.given("freezable-guests") ? options.yes("freezable-guests") : runs_in_xen_domu();
   s.cache_dir = options.text("cache-dir");
   s.use_own_files = options.yes("use-own-files");
-  const auto vm_hosts = split_words(options.text("vm-host"), "; \t");
-  const auto is_own = [&](const std::string& word) {
-    return ::strcasecmp(word.c_str(), s.node.c_str()) == 0;
-  };
-  s.balances_vms = options.text("vm-balancing") == "on" &&
-                   (vm_hosts.empty() || std::ranges::any_of(vm_hosts, is_own));
   s.cache_bytes = static_cast<std::uint64_t>(options.number("cache-size-mb")) << 20;
   s.spool_dir = options.given("spool-dir") ? options.text("spool-dir") : s.state_dir + "/spool";
   s.spool_bytes = static_cast<std::uint64_t>(options.number("spool-size-mb")) << 20;

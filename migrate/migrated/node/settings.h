@@ -5,6 +5,7 @@
 
 #include <chrono>
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <optional>
 #include <string>
@@ -58,7 +59,8 @@ struct DaemonSettings {
   std::string cache_dir;
   std::uint64_t cache_bytes = 0;
   bool use_own_files = false;
-  bool balances_vms = false;  ///< vmbalanced is to drain this node, too
+  /// Whether vmbalanced is to drain this node, too, by the file as it is now.
+  std::function<bool()> balances_vms = [] { return false; };
   std::string spool_dir;
   std::uint64_t spool_bytes = 0;
   std::string no_spool_why;  ///< empty if there is a spool

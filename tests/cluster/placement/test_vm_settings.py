@@ -64,8 +64,6 @@ def test_a_drain_tells_of_the_vms_that_stay(hosts: Lab, names: str, status: int,
 def test_a_drain_from_another_node_fails_on_vms_that_stay_or_are_not_known(hosts: Lab) -> None:
     hosts.exec("n2", ["sh", "-c", "printf 'vm-balancing = on\\nvm-host = n2 test:///default\\nvm = misspelt\\n' "
                                   ">>/etc/drover/drover.conf"])
-    hosts.stop_daemon("n2", "TERM")
-    hosts.start_daemon("n2")
 
     def drain() -> str:
         done = hosts.exec("n1", ["mosctl", "drain", "n2"], check=False)

@@ -46,6 +46,7 @@ struct Hosts {
   }
 
   HostView view(local::Node node) const {
+    if (node.node() == silent) return view_host(silent, nodes, unreachable("silent"), settings);
     HostSample sample = common;
     for (const local::Vm& vm : vms) {
       if (vm.host() != node.node()) continue;
@@ -84,7 +85,7 @@ struct Hosts {
   local::NodeList nodes;
   std::vector<local::Vm> vms;
   HostSample common;  ///< what all hosts report, beside their VMs
-  std::string broken;
+  std::string broken, silent;
   local::VmHistory history;
   std::vector<HostView> views;
   VmBalancer balancer{60s};
@@ -193,6 +194,20 @@ TEST(VmBalancer, AMigrationThatHangsHoldsUpOthersOnlyUntilItIsOverdue) {
   EXPECT_THAT(hosts.first_note(), HasSubstr("does not end"));
   hosts.vms.front().set_migrating(false);
   EXPECT_EQ(hosts.run(5s), 1);
+}
+
+TEST(VmBalancer, AMissedSampleDoesNotGiveAMigrationItsTimeAnew) {
+  Hosts hosts(2);
+  hosts.start(1);
+  hosts.vms.front().set_migrating(true);
+  for (int i = 0; i < 4; ++i) {
+    hosts.silent = "h0";
+    hosts.run(5s);
+    EXPECT_FALSE(hosts.balancer.is_migrating());
+    hosts.silent = "";
+    hosts.run(5min);
+  }
+  EXPECT_TRUE(hosts.balancer.is_overdue("vm1"));
 }
 
 TEST(VmBalancer, ItsOwnMigrationBecomesOverdueEvenIfNoHostListsTheVm) {

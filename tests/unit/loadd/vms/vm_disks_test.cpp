@@ -31,6 +31,9 @@ TEST(VmDisks, ThoseThatEachHostMayHaveItsOwnOfNeedTheAdministratorsWord) {
       {"/base",
        "<disk type='file'><source file='/shared/a'/><backingStore type='file'>"
        "<source file='/base'/></backingStore></disk>"},
+      {"/local/base",
+       "<disk type='file'><source file='/shared/a'/><backingStore type='file'>"
+       "<source file='/shared/../local/base'/></backingStore></disk>"},
       {"/dev/data",
        "<disk type='file'><source file='/shared/a'><dataStore type='block'>"
        "<source dev='/dev/data'/></dataStore></source></disk>"}};
@@ -50,6 +53,31 @@ TEST(VmDisks, ServersWorldWideNamesAndEmptyDrivesAreTheSameEverywhere) {
                      "<disk type='file' device='cdrom'><source index='3'/></disk>"
                      "<serial type='dev'><source path='/dev/ttyS0'/></serial>"),
             "");
+}
+
+TEST(VmDisks, NoNameOfTheHostItselfIsAServer) {
+  const auto disk_on = [](const std::string& host) {
+    return "<disk type='network'><source protocol='nbd'><host name='" + host +
+           "'/></source></disk>";
+  };
+  for (const char* host : {"127.1.2.3", "0.0.0.0", "::", "0::1", "::ffff:127.0.0.1", "LOCALHOST",
+                           "ip6-localhost", "ip6-loopback"})
+    EXPECT_NE(obstacle(disk_on(host)), "") << host;
+  for (const char* host : {"10.0.0.1", "fd00::1", "::ffff:10.0.0.1", "store"})
+    EXPECT_EQ(obstacle(disk_on(host)), "") << host;
+}
+
+TEST(VmDisks, OneOnQemusCommandLineNeedsTheAdministratorsWord) {
+  const auto with = [](const std::string& option) {
+    return "<domain><devices/><qemu:commandline><qemu:arg value='" + option +
+           "'/><qemu:arg value='a'/></qemu:commandline></domain>";
+  };
+  VmSettings settings;
+  EXPECT_TRUE(check_vm_disks(with("-fw_cfg"), settings));
+  EXPECT_FALSE(check_vm_disks(with("-drive"), settings));
+  EXPECT_FALSE(check_vm_disks(with("--blockdev"), settings));
+  settings.shared_disks = {"qemu:commandline"};
+  EXPECT_TRUE(check_vm_disks(with("-drive"), settings));
 }
 
 TEST(VmDisks, ADescriptionThatCannotBeReadKeepsTheVm) {
