@@ -105,7 +105,9 @@ def test_for_a_purge_of_the_administrators_key_that_others_need(systems: list[Sy
     assert refused.returncode == 1 and all(map(first.is_active, UNITS))
     first.sh(f"{INSTALL} --remove")
     assert first.run(f"/root/{tree.name}/install", "--purge", check=False).stderr == refused.stderr
-    first.sh(f"/root/{tree.name}/install --init")
+    first.sh("mv /etc/drover/members /root")
+    assert "not purged" in first.run(f"/root/{tree.name}/install", "--purge", check=False).stderr
+    first.sh(f"mv /root/members /etc/drover && /root/{tree.name}/install --init")
     first.anna(advised(refused.stderr, "mosctl deploy --remove [^']*"))
     first.anna(f"sudo {INSTALL} --purge")
     assert [line for system in systems for line in system.inventory() if "drover" in line] == []

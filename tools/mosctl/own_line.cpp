@@ -39,6 +39,15 @@ std::string address_of_an_interface() {
   return found;
 }
 
+/// No name has a colon, or only digits and dots (RFC 1123, 2.1).
+bool is_name_or_address(const std::string& host) {
+  const bool has_colon = host.find(':') != std::string::npos;
+  if (!has_colon && host.find_first_not_of("0123456789.") != std::string::npos)
+    return valid_host(host);
+  in6_addr ignored{};
+  return ::inet_pton(has_colon ? AF_INET6 : AF_INET, host.c_str(), &ignored) == 1;
+}
+
 Result<std::vector<std::string>> own_hosts(const Options& options, std::string host) {
   if (options.given("address")) return given_hosts(options);
   const std::string& bound = options.text("bind-address");
@@ -65,7 +74,7 @@ std::string text_of(const sockaddr* address) {
 Result<std::vector<std::string>> given_hosts(const Options& options) {
   const std::vector<std::string> hosts = options.names("address");
   for (const std::string& host : hosts)
-    if (!valid_host(host)) return invalid_input("--address: " + host + ": invalid address");
+    if (!is_name_or_address(host)) return invalid_input("--address: " + host + ": invalid address");
   if (hosts.empty() || hosts.size() > kMaxAddresses)
     return invalid_input("--address: no address, or too many");
   return hosts;

@@ -116,10 +116,10 @@ void greet(const Member& member, const std::string& ip, OwnedFd socket, const Pr
     probed.faults.push_back(
         "it rejects this node's keys: membership lists differ, see mosctl nodes there");
   } else if (!progress) {
-    probed.faults.push_back(
-        fmt::format("the keys of the machine at {} do not match the membership list: mosctl revoke "
-                    "{}, then invite it again",
-                    ip, member.name));
+    probed.faults.push_back(fmt::format(
+        "the keys of the machine at {} do not match the membership list: if {} has lost its keys, "
+        "mosctl revoke {}, then invite it again; if its address has changed: {}",
+        ip, member.name, member.name, how_to_change_address(member.name)));
   } else if (!link->established()) {
     probed.faults.push_back("migrated is not responding there: systemctl restart migrated");
   } else if (link->greeting()) {

@@ -102,7 +102,8 @@ def test_a_firewall_is_named_with_the_ports(three: Lab, verdict: str) -> None:
 def test_only_a_member_is_given_another_address(lab: type[Lab]) -> None:
     one = lab(1)
     before = one.read("n1", "/etc/drover/members")
-    for node, address, why in ("n9", "n9", "n9: not a member"), ("n1", "a/b", "--address: a/b: invalid address"):
+    invalid = [("n1", one, f"--address: {one}: invalid address") for one in ("a/b", "10.0.0.1:7471", "10.0.0.300")]
+    for node, address, why in ("n9", "n9", "n9: not a member"), *invalid:
         assert one.exec("n1", ["mosctl", "add", node, "--address", address], check=False).stderr == f"mosctl: {why}\n"
     assert one.read("n1", "/etc/drover/members") == before
 

@@ -191,9 +191,14 @@ prepare_key() (
     ! is_set 'members|admin-key|state-dir' || fail "$config moves its files: use install, and mosctl invite"
     if [ "$1" != default ] && [ ! -e $config ]; then mkdir -p /etc/drover && echo "zone = $1" >$config; fi
   fi
-  if is_set bind-address; then set -- "$1"; fi
+  # ADDRESS is listed only if the node listens there. By default it does only on IPv4.
+  if ! is_bound_to ::; then
+    if [[ ${2-} = *:* ]] || { is_set bind-address && ! is_bound_to 0.0.0.0; }; then set -- "$1"; fi
+  fi
   "$base/$version/bin/mosctl" ${2:+--address "$2"} key
 )
+
+is_bound_to() { grep -Eqs "^\s*bind-address\s*=\s*['\"]?$1['\"]?\s*(#|$)" $config; }
 
 # Once the keys are on the membership list, roll_back keeps them: the name could not join again without.
 keep_keys() { is_listed=yes; }
@@ -205,12 +210,17 @@ store_list() (
   set -e
   mkdir -p /etc/drover
   [ -e /etc/drover/admin.pub ] || echo "$1" >/etc/drover/admin.pub
-  if [ ! -e /etc/drover/members ] || has_new_keys; then
-    cat >/etc/drover/members.new
-    mv /etc/drover/members{.new,}
-  fi
+  cat >/etc/drover/members.new
+  if [ ! -e /etc/drover/members ] || has_new_keys || misses_new_list; then mv /etc/drover/members{.new,}; fi
+  rm -f /etc/drover/members.new
   sync -f /etc/drover
 )
+
+# The firewall's rules keep out the list that tells of its sender's new address. While lists do arrive, a
+# newer one could be overwritten here.
+misses_new_list() { is_enabled $firewall_watch && has_older_list && sleep 5 && has_older_list; }
+has_older_list() { [ "$(serial_of /etc/drover/members)" -lt "$(serial_of /etc/drover/members.new)" ]; }
+serial_of() { sed -n 's/^ "serial": \([0-9]*\).*/\1/p' "$1"; }
 
 start_node() {
   local said units=(migrated loadd)
@@ -254,12 +264,18 @@ check_node() {
 # without mosctl, which may be gone: each member's "name" is on the line before its "revoked".
 require_no_dependent_members() {
   local self others
-  [ -e $admin_key ] && [ -e /etc/drover/members ] || return 0
+  [ -e $admin_key ] || return 0
+  if is_set members || { [ ! -e /etc/drover/members ] && [ -e ${admin_key%/*}/serial ]; }; then
+    fail "not purged: without /etc/drover/members it is not known whether other nodes need the administrator's key:" \
+      "move ${admin_key%/*} to another node, or remove it" || return 1
+  fi
+  [ -e /etc/drover/members ] || return 0
   self=$({ key_line || cat $saved_key; } 2>/dev/null | cut -d : -f 3)
   others=$(grep -B 1 '"revoked": false' /etc/drover/members | sed -n 's/^ *"name": "\(.*\)",$/\1/p' |
     grep -vxF -- "$self" | paste -sd ' ')
   [ -z "$others" ] || fail "not purged: other members need this node's administrator's key: first run" \
-    "'mosctl deploy --remove $others', or mosctl revoke for a node that is gone, or move ${admin_key%/*} to another node"
+    "'mosctl deploy --remove $others', or mosctl revoke for a node that is gone, or move ${admin_key%/*} to another node;" \
+    "if the key was stolen, remove that directory, and see --take-over in mosctl(1)"
 }
 
 # Prints the node's key line, if it has one.

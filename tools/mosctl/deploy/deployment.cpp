@@ -1,6 +1,5 @@
 #include "tools/mosctl/deploy/deployment.h"
 
-#include <arpa/inet.h>
 #include <fmt/format.h>
 
 #include <cstdlib>
@@ -15,11 +14,12 @@
 namespace drover::mosctl {
 namespace {
 
-/// Where ssh has reached a host the other nodes will too. By default, nodes listen only on IPv4.
+/// Where ssh has reached a host the other nodes will too. A link-local address is of no use to
+/// them.
 std::string address_to_list(const RootShell& shell) {
-  in_addr ignored{};
-  const bool is_ipv4 = ::inet_pton(AF_INET, shell.address().c_str(), &ignored) == 1;
-  return is_ipv4 && !is_loopback(shell.address()) ? shell.address() : "";
+  const std::string& address = shell.address();
+  return valid_host(address) && !is_loopback(address) && !address.starts_with("fe80:") ? address
+                                                                                       : "";
 }
 
 /// A clone has the name and keys of a member, but not its address.
@@ -139,8 +139,10 @@ Status Deployment::bring_up(Target& target) {
   DROVER_TRY(const NodeKeyLine node, parse_node_key(last_line(key_line)));
   DROVER_TRY(const std::optional<Member> member, member_for(node));
   if (member && !shell.run({"is_active", "migrated"}) && is_listening(member->addresses))
-    return refusal("it has the keys of " + node.name +
-                   ", which is running: give a clone its own name, and remove its /var/lib/drover");
+    return refusal(fmt::format(
+        "it has the keys of {0}, which is running: give a clone its own name, and remove its "
+        "/var/lib/drover; if it is {0}, and another node has its old address: {1}",
+        node.name, how_to_change_address(node.name, node.addresses.front().host)));
   DROVER_CHECK(shell.run({"activate"}));
   if (!member) DROVER_CHECK(admit(target, node));
   DROVER_TRY(const std::string list,
