@@ -23,7 +23,7 @@ def installed(module_lab: Callable[..., Lab]) -> SystemdNode:
     lab.stop_daemon("n2", "TERM")
     programs = ("migrated", "loadd", "guest", "deputy", "contentd", "mosctl", "mosps")
     lab.exec("n2", ["sh", "-c", 'mkdir -p "$0" && cp $(which "$@") "$0"', PROGRAMS, *programs])
-    for script in ("drain-node", "stop-node"):
+    for script in ("drain-node", "stop-node", "firewall"):
         lab.write("n2", f"{PROGRAMS}/{script}", (SOURCES / script).read_text(), "755")
     lab.write("n2", "/root/prerm", (SOURCES / "debian/drover.prerm").read_text(), "755")
     for name in (*UNITS, "drover-guests", "drover-deputies"):
