@@ -66,7 +66,7 @@ void ProgramStore::open(const std::string& path, ProgramRecords& records) {
 }
 
 void ProgramStore::save(const ProgramRecords& records) {
-  if (!file_ || std::exchange(saved_changes_, records.changes()) == records.changes()) return;
+  if (!file_ || saved_changes_ == records.changes()) return;
   local::ProgramRecords stored;
   for (const auto& [key, record] : records.all()) *stored.add_records() = record;
   WireWriter rest;
@@ -76,9 +76,15 @@ void ProgramStore::save(const ProgramRecords& records) {
   all.raw(sha256(rest.data()));
   all.raw(rest.data());
   const auto size = std::ssize(all.data());
-  errno = ENOSPC;  // of a short write
-  if (::pwrite(file_.get(), all.data().data(), all.data().size(), 0) != size ||
-      ::ftruncate(file_.get(), size) != 0)
+  // A write that ends halfway would ruin what is there. Some file systems cannot reserve space.
+  const bool has_room =
+      ::fallocate(file_.get(), FALLOC_FL_KEEP_SIZE, 0, size) == 0 || errno == EOPNOTSUPP;
+  if (has_room) errno = ENOSPC;  // of a short write
+  const bool is_saved = has_room &&
+                        ::pwrite(file_.get(), all.data().data(), all.data().size(), 0) == size &&
+                        ::ftruncate(file_.get(), size) == 0;
+  if (is_saved) saved_changes_ = records.changes();
+  if (!std::exchange(has_failed_, !is_saved) && !is_saved)
     log_warn("cannot save the history of programs: {}", errno_error(path_).message());
 }
 

@@ -15,13 +15,14 @@ class ProgramStore {
  public:
   /// Before loadd gives up its privileges. Failures are logged.
   void open(const std::string& path, ProgramRecords& records);
-  /// Does nothing unless a record has changed.
+  /// Does nothing unless a record has changed since the last time that it succeeded.
   void save(const ProgramRecords& records);
 
  private:
   std::string path_;
   OwnedFd file_;
   std::uint64_t saved_changes_ = 0;
+  bool has_failed_ = false;
 };
 
 }  // namespace drover

@@ -150,6 +150,20 @@ def test_the_administrators_policy_outlasts_a_sleep(laptop: Laptop, order: str) 
     assert laptop.policy() == before
 
 
+@pytest.mark.parametrize("room", ["size=4k", "nr_inodes=2"])
+def test_a_full_disk_neither_prevents_a_drain_nor_its_undoing(laptop: Laptop, room: str) -> None:
+    guest = Job(laptop.lab, "n1", "n2")
+    laptop.lab.exec("n2", ["mosctl", "block"])
+    laptop.node.run("sh", "-ec", f"mkdir -p /run/full; mount -t tmpfs -o {room} none /run/full; echo >/run/full/file")
+    drain = ("env", "STATE_DIRECTORY=/run/full", f"{PROGRAMS}/drain-node")
+    laptop.node.run(*drain)
+    assert laptop.status()["guests"] == 0
+    laptop.node.run(*drain, "undo")
+    laptop.node.run("umount", "/run/full")
+    assert laptop.policy() == {"block"}
+    guest.finish()
+
+
 def test_a_drained_node_stays_drained(laptop: Laptop) -> None:
     laptop.node.run("systemctl", "stop", "drover-drain")
     laptop.sleep()

@@ -1,11 +1,14 @@
 #include "loadd/placement/program_history.h"
 
 #include <gtest/gtest.h>
+#include <sched.h>
+#include <sys/mount.h>
 #include <unistd.h>
 
 #include <bit>
 #include <cmath>
 #include <fstream>
+#include <thread>
 
 #include "common/local/messages.h"
 #include "common/placement/task_accounts.h"
@@ -413,6 +416,31 @@ TEST_F(ProgramHistoryTest, ItReadsWhatTheReleaseWithProtocol5HasStored) {
   update({{1, "cc1", 0}});
   EXPECT_EQ(expected(1), 2);
   EXPECT_EQ(figures(1).room, 50'000'000U);
+}
+
+TEST_F(ProgramHistoryTest, AFullDiskLeavesWhatWasStoredUntilThereIsRoom) {
+  if (geteuid() != 0) GTEST_SKIP() << "needs root, to mount a small file system";
+  const auto stored_records = [](const std::string& path) {
+    ProgramRecords restored;
+    ProgramStore().open(path, restored);
+    return restored.all().size();
+  };
+  const auto fill_and_free = [&] {
+    ASSERT_EQ(unshare(CLONE_NEWNS), 0);
+    ASSERT_EQ(mount(nullptr, "/", nullptr, MS_REC | MS_PRIVATE, nullptr), 0);
+    ASSERT_EQ(mount("tmpfs", "/tmp", "tmpfs", 0, "size=4k"), 0);
+    ProgramStore store;
+    store.open("/tmp/programs", records_);
+    records_.change(1);
+    store.save(records_);
+    for (std::uint64_t key = 2; key <= 500; ++key) records_.change(key << 32);
+    store.save(records_);
+    EXPECT_EQ(stored_records("/tmp/programs"), 1U);
+    ASSERT_EQ(mount("tmpfs", "/tmp", "tmpfs", MS_REMOUNT, "size=1m"), 0);
+    store.save(records_);
+    EXPECT_EQ(stored_records("/tmp/programs"), 500U);
+  };
+  std::thread(fill_and_free).join();  // only that thread has the mounts
 }
 
 TEST_F(ProgramHistoryTest, ItOutlastsARestartUnlessItsFileIsDamaged) {
