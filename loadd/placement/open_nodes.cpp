@@ -19,6 +19,7 @@ std::chrono::duration<double> oldest(const PlacementSettings& settings) {
 std::string why_closed(const HomeNode& home, const NodeVector& own, const KnownNode& node,
                        const PlacementSettings& settings) {
   if (node.vector.node == home.name) return {};
+  if (own.lacks_migrated) return "this node's migrated is not running";
   if (own.stay) return "this node's jobs stay (mosctl stay)";
   if (std::ranges::find(home.send_zones, node.zone) == home.send_zones.end())
     return "is in zone " + node.zone + ", to which this node does not send jobs (send-zones)";

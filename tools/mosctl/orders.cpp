@@ -25,13 +25,12 @@ Result<std::vector<OrderedNode>> OrderedNode::of_operands(const Options& options
   if (nodes.size() == 1 && nodes.front().name_ == own) return nodes;
   DROVER_TRY(const Membership list, load_list(options));
   const auto healths = ask_healths(options);
-  for (const OrderedNode& node : nodes) {
+  for (OrderedNode& node : nodes) {
     if (list.active(node.name_) == nullptr)
       return invalid_input(node.name_ + ": no such node (see mosctl nodes)");
     const std::uint32_t newest =
         healths && healths->contains(node.name_) ? healths->at(node.name_).newest_protocol() : 0;
-    if (node.name_ != own && newest != 0 && newest < kFirstWithOrders)
-      return refusal(node.name_ + " runs an older Drover, which takes no orders: run mosctl there");
+    node.is_too_old_ = newest != 0 && newest < kFirstWithOrders;
   }
   DROVER_TRY(const Ed25519Key admin, load_admin_key(options));
   for (OrderedNode& node : nodes) {
@@ -44,6 +43,8 @@ Result<std::vector<OrderedNode>> OrderedNode::of_operands(const Options& options
 Result<local::Reply> OrderedNode::ask(const local::Request& request,
                                       std::chrono::milliseconds patience) const {
   if (is_local()) return mosctl::ask(*options_, kMigrated, request, patience);
+  if (is_too_old_)
+    return refusal(name_ + " runs an older Drover, which takes no orders: run mosctl there");
   DROVER_TRY(const std::string told, await_reply(request.SerializeAsString()));
   DROVER_TRY(auto reply, decode_message<local::Reply>(field_bytes(told), name_.c_str()));
   if (!reply.error().empty()) return reply_error(reply).within(name_);
@@ -66,6 +67,8 @@ Result<local::OrderState> OrderedNode::relay(const std::string& request,
 // never signed again: it would undo what has been ordered since.
 Result<std::string> OrderedNode::await_reply(const std::string& request) const {
   constexpr std::chrono::milliseconds kBetweenQuestions{200};
+  // The moves of a drain may fill the link.
+  constexpr std::chrono::seconds kLongestSilence{30};
   constexpr int kMostChallenges = 16;
   std::unique_lock turn(*challenge_mutex_);
   DROVER_TRY(local::OrderState state, relay({}, {}));
@@ -80,9 +83,14 @@ Result<std::string> OrderedNode::await_reply(const std::string& request) const {
       return denied(name_ + " refuses the order: it does not know this key as the administrator's");
   }
   turn.unlock();
-  while (!state.has_reply()) {
+  for (auto heard = std::chrono::steady_clock::now(); !state.has_reply();) {
     std::this_thread::sleep_for(kBetweenQuestions);
-    DROVER_TRY(state, relay(request, signature));
+    auto told = relay(request, signature);
+    if (!told && std::chrono::steady_clock::now() - heard < kLongestSilence) continue;
+    if (!told)
+      return told.error().within(name_ + " has taken the order, but its outcome is not known");
+    heard = std::chrono::steady_clock::now();
+    state = *std::move(told);
     if (state.is_refused())
       return try_again(name_ + ": its migrated has been restarted; try again");
   }

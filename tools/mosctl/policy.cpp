@@ -66,6 +66,18 @@ Status expel_from(const Options& options, const OrderedNode& node) {
   return guests ? vms : guests;
 }
 
+/// Not all nodes are emptied at once, and guests are not to go to one whose turn is yet to come.
+/// What fails here fails again, and is reported then.
+void block_if_several(const Options& options) {
+  if (options.operands().size() <= 2) return;
+  local::Request request;
+  request.mutable_set_policy()->set_block(true);
+  static_cast<void>(for_named_nodes(options, [&](const OrderedNode& node) {
+    static_cast<void>(order(node, request));
+    return Status();
+  }));
+}
+
 Status bring_to(const OrderedNode& node) {
   local::Request request;
   request.mutable_bring();
@@ -85,6 +97,7 @@ Status debug(const Options& options) { return set_policy(options, &SetPolicy::se
 Status nodebug(const Options& options) { return set_policy(options, &SetPolicy::set_debug, false); }
 
 Status expel(const Options& options) {
+  block_if_several(options);
   return for_named_nodes(options, std::bind_front(expel_from, std::cref(options)));
 }
 
@@ -92,6 +105,7 @@ Status bring(const Options& options) { return for_named_nodes(options, bring_to)
 
 // Both at once, since the guests may have to make room for the node's own jobs.
 Status drain(const Options& options) {
+  block_if_several(options);
   return for_named_nodes(options, [&](const OrderedNode& node) {
     auto bringing = std::async(std::launch::async, bring_to, std::cref(node));
     const Status expelled = expel_from(options, node);

@@ -2,6 +2,7 @@
 
 import json
 import subprocess
+import time
 from collections.abc import Callable, Iterator
 from typing import Any
 
@@ -122,7 +123,34 @@ def test_a_node_that_is_down_does_not_keep_the_order_from_the_others(three: Lab)
     assert "n2" in said and status(three, "n3")["block"]
 
 
+def test_a_drain_outlasts_a_restart_of_the_first_nodes_daemon(three: Lab) -> None:
+    guest = NumberedJob(three, node="n3", user=USER, options=["-l"])
+    guest.migrate("n2")
+    home = three.daemon("n3")
+    three.exec("n3", ["kill", "-STOP", home])
+    drain = three.popen("n1", ["mosctl", "drain", "n2"])
+    wait_until(lambda: (now := status(three, "n2"))["draining"] and now["stay"], 30, "it has the orders")
+    time.sleep(0.2)
+    three.stop_daemon("n1", "KILL")
+    time.sleep(0.5)
+    three.start_daemon("n1")
+    three.exec("n3", ["kill", "-CONT", home])
+    assert drain.wait(60) == 0
+    guest.finish()
+
+
+def test_several_nodes_are_drained_at_once(three: Lab) -> None:
+    guests = [NumberedJob(three, node="n1", user=USER, options=["-l"]) for _ in range(2)]
+    for guest, node in zip(guests, ["n2", "n3"]):
+        guest.migrate(node)
+    three.exec("n1", ["mosctl", "drain", "n2", "n3"])
+    assert status(three, "n1")["jobs_away"] == 0
+    for guest in guests:
+        guest.finish()
+
+
 def test_a_node_of_an_older_version_is_named(lab: Callable[..., Lab]) -> None:
     old = lab(2, loadd=True, conf=["newest-protocol = 6"])
     wait_until(lambda: [node["state"] for node in status(old, "n1").get("nodes", [])] == ["alive"] * 2, 30, "n2 is up")
     wait_until(lambda: "older Drover" in old.exec("n1", ["mosctl", "status", "n2"], check=False).stderr, 30, "it is")
+    assert "older Drover" in refusal(old, "n1", "block", "n2", "n1") and status(old, "n1")["block"]

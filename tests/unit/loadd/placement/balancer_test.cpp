@@ -510,6 +510,10 @@ TEST_F(BalancerTest, SaysFromWhenOnAMovePaysAndWhyNoNodeWillDo) {
   node("n1").vector.stay = true;
   EXPECT_EQ(balancer_.explain(now_, nodes_, jobs_, jobs_[1].pid).verdict(),
             "stays on n1: no other node can take it: this node's jobs stay (mosctl stay)");
+  node("n1").vector.lacks_migrated = true;
+  EXPECT_TRUE(balancer_.explain(now_, nodes_, jobs_, jobs_[1].pid)
+                  .verdict()
+                  .ends_with("migrated is not running"));
 }
 
 TEST_F(BalancerTest, ADeadNodeHasNoCostEvenIfTheJobIsThere) {
