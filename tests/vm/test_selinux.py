@@ -20,6 +20,7 @@ CREATES = "mkdir ~/.ssh /tmp/work d; seq 1000 | gzip >d/new; mv d/new d/f; ln -s
 CREATES += "; mkdir attr; echo >attr/current"
 USES_LABELS = ["cp -a marked copy", "sed -i s/a/b/ marked", "echo >new; ls -lZ --time-style=+ new >list", "id >id",
                "cat /proc/self/attr/current >context", "cd /proc/$$; cat attr/current >~/work/relative",
+               "read c </proc/self/task/$$/attr/current; echo $c >thread",
                "/sbin/ldconfig -X -C /tmp/work/cache"]
 
 

@@ -42,11 +42,12 @@ std::optional<dev_t> device_of(const std::string& path) {
 
 MaybeDiscard TracedCalls::take(pid_t thread) {
   thread_ = thread;
-  ++count_;
   const auto traced = TracedThread::born_traced(thread);
   const auto message = traced.event_message();
   if (!message || !traced.read_registers(registers_)) return std::nullopt;  // it has been killed
   if (*message == kOtherArchitecture) return discard_for(wire::CALL, "it runs a 32-bit program");
+  // A search of many directories is to be expected of a compiler, and is slow in the view anyway.
+  if (registers_.orig_rax != SYS_openat) ++count_;
   const Verdict verdict = judge();
   if (const auto* discard = std::get_if<wire::Discard>(&verdict)) return *discard;
   if (const long* result = std::get_if<long>(&verdict)) {
@@ -248,7 +249,10 @@ TracedCalls::Verdict TracedCalls::judge_path(int directory, std::uint64_t addres
   const std::string start = path.starts_with('/')   ? ""
                             : directory == AT_FDCWD ? fmt::format("{}/{}/cwd/", kOwnProc, thread_)
                                                     : path_of_descriptor(directory) + "/";
-  if (device_of(start + path.substr(0, name)) != device_of(kOwnProc)) return Runs{};
+  // Here `self` is this process, which does not have the task's threads.
+  const std::size_t self = path.find("self/task/");
+  path.resize(self < name ? self + std::size("self") : name);
+  if (device_of(start + path) != device_of(kOwnProc)) return Runs{};
   return discard_for(wire::PROCESS, "it uses its SELinux context");
 }
 
