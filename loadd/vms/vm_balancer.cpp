@@ -117,6 +117,8 @@ void VmBalancer::time_migrations(const std::vector<HostView>& hosts,
       std::ranges::any_of(migrations_, [this](const auto& one) { return !is_overdue(one.first); });
   // A host that misses a sample must not give a migration that hangs all its time anew.
   for (const HostView& host : hosts)
+    for (const local::Vm& vm : host.vms) before.erase(vm.uuid());
+  for (const HostView& host : hosts)
     for (const auto& [uuid, migration] : before)
       if (!host.is_listed && migration.host == host.place.name)
         migrations_.emplace(uuid, migration);

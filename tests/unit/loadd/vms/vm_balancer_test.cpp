@@ -208,6 +208,11 @@ TEST(VmBalancer, AMissedSampleDoesNotGiveAMigrationItsTimeAnew) {
     hosts.run(5min);
   }
   EXPECT_TRUE(hosts.balancer.is_overdue("vm1"));
+  hosts.silent = "h0";
+  hosts.vms.front().set_host("h1");
+  hosts.vms.front().set_migrating(false);
+  hosts.run(5s);
+  EXPECT_FALSE(hosts.balancer.is_overdue("vm1"));
 }
 
 TEST(VmBalancer, ItsOwnMigrationBecomesOverdueEvenIfNoHostListsTheVm) {
