@@ -13,12 +13,13 @@ namespace drover::tasks {
 namespace {
 
 /// For the descendants of the task with that count: numbers that no other task has, and that home
-/// does not give out soon. Each lap through the range is shifted against the one before.
+/// does not give out soon. Each lap through the range is shifted against the one before. The
+/// step is odd, since programs spread over files by the low bits of their pid, as ccache does.
 std::uint32_t pids_for_task(std::uint64_t count, pid_t own) {
   constexpr std::uint64_t kKernelsLimit = 4 << 20, kRange = kKernelsLimit / 4 - 37;
   const std::uint64_t opposite =
       own < static_cast<pid_t>(kKernelsLimit / 2) ? kKernelsLimit / 2 : 0;
-  return opposite + kKernelsLimit / 8 + count * kPidsOfTask % kRange;
+  return opposite + kKernelsLimit / 8 + count * (kPidsOfTask + 37) % kRange;
 }
 
 bool is_readable_within(const LocalSocket& socket, std::chrono::milliseconds time) {

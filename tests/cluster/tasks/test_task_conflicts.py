@@ -24,6 +24,7 @@ CASES = [
     case("rights-withdrawn", COMMITTED, """mkdir d; echo 1 > d/f
         for mode in 700 600 500 100; do chmod $mode d; one 'cat d/f; ls d; touch d/g; rm d/g; true'; done"""),
     case("pids", COMMITTED, """each 12 4 'echo > a.$$; sh -c "echo > b.\\$\\$"; true'; ls | wc -l; rm a.* b.*"""),
+    case("low-bits-of-pids", COMMITTED, """each 8 1 'sh -c "echo \\$((\\$\\$ % 256))"; true' | sort -u | wc -l"""),
     case("temporary-files", COMMITTED, "each 8 4 't=$(mktemp); echo $0 > $t; cp $t $0; rm $t'"),
     case("append", COMMITTED, ": > log; each 20 4 'echo $0 >> log'; sort -no log log"),
     case("append-creates", COMMITTED, "each 20 4 'echo $0 >> log'; sort -no log log"),
