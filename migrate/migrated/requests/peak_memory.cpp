@@ -16,8 +16,8 @@
 namespace drover {
 namespace {
 
-/// Measuring takes no more than this part of a CPU: the first while peaks grow by a tenth, else the
-/// second.
+/// Measuring takes no more than this part of a CPU: the first while a peak, or the resident
+/// size of its job, grows by a tenth of that peak; else the second.
 constexpr int kRestWhileGrowing = 50, kRestWhileSteady = 400;
 
 std::uint64_t proportional_bytes(const std::vector<PeakMemory::Process>& processes) {
@@ -54,25 +54,30 @@ void PeakMemory::add(const std::shared_ptr<JobRoot>& job, const std::vector<Proc
   }
   for (const auto& [node, bytes] : files) sum.bytes += bytes;
   job->usage.raise_peak(sum.bytes + largest);
-  if (sum.bytes + resident > job->usage.peak_bytes()) wanted_.push_back(std::move(sum));
+  sum.most_bytes = sum.bytes + resident;
+  if (sum.most_bytes <= job->usage.peak_bytes()) return;
+  const auto last =
+      std::ranges::find(last_.sums, job, [](const Sum& one) { return one.job.lock(); });
+  grows_ = grows_ || last == last_.sums.end() ||
+           sum.most_bytes > last->most_bytes + job->usage.peak_bytes() / 10;
+  wanted_.push_back(std::move(sum));
 }
 
 void PeakMemory::measure(double cpus) {
   std::vector<Sum> wanted = std::exchange(wanted_, {});
   if (measured_.valid()) {
     if (measured_.wait_for(Clock::duration::zero()) != std::future_status::ready) return;
-    const Measured measured = measured_.get();
-    bool grows = false;
-    for (const Sum& sum : measured.sums) {
+    last_ = measured_.get();
+    grows_ = false;
+    for (const Sum& sum : last_.sums) {
       const auto job = sum.job.lock();
       if (!job) continue;
-      grows = grows || sum.bytes > job->usage.peak_bytes() * 11 / 10;
+      grows_ = grows_ || sum.bytes > job->usage.peak_bytes() * 11 / 10;
       job->usage.raise_peak(sum.bytes);
     }
-    const double rest = (grows ? kRestWhileGrowing : kRestWhileSteady) / std::min(1.0, cpus);
-    rest_until_ = measured.when + static_cast<int>(rest) * measured.cpu_time;
   }
-  if (wanted.empty() || Clock::now() < rest_until_) return;
+  const double rest = (grows_ ? kRestWhileGrowing : kRestWhileSteady) / std::min(1.0, cpus);
+  if (wanted.empty() || Clock::now() < last_.when + static_cast<int>(rest) * last_.cpu_time) return;
   std::packaged_task<Measured()> task([sums = std::move(wanted)]() mutable {
     for (Sum& sum : sums) sum.bytes += proportional_bytes(sum.at_home);
     const std::chrono::nanoseconds used(now_ns(CLOCK_THREAD_CPUTIME_ID));

@@ -37,16 +37,18 @@ class PeakMemory {
     std::weak_ptr<JobRoot> job;
     std::vector<Process> at_home{};
     std::uint64_t bytes = 0;
+    std::uint64_t most_bytes = 0;  ///< if nothing were shared
   };
   struct Measured {
     std::vector<Sum> sums;
     Clock::time_point when;
-    std::chrono::nanoseconds cpu_time;
+    std::chrono::nanoseconds cpu_time{0};
   };
 
   std::vector<Sum> wanted_;
   std::future<Measured> measured_;
-  Clock::time_point rest_until_;
+  Measured last_;
+  bool grows_ = false;
 };
 
 }  // namespace drover
