@@ -69,7 +69,7 @@ def test_the_threads_of_a_new_program_are_not_examined_in_pairs(faults: FaultLab
     job = start(faults, "sleepers=500")
     reads = faults.lab.out("n1", ["sh", "-c", "sed -n 's/^syscr: //p' /proc/$(pgrep -nx deputy)/io"])
     assert int(reads) < 500 * 500
-    check_tour(faults, job, ())
+    check_tour(faults, job, ("home",))
 
 
 @pytest.mark.parametrize("hoard, options", [

@@ -105,13 +105,6 @@ def test_a_task_that_is_interrupted_while_it_sends_its_files_does_not_run_on(lab
     assert (job.communicate(timeout=60)[0], run(slow, "ls")) == ("143\n", "")
 
 
-def test_short_compiles_are_not_moved_to_learn_their_lookups_over_a_long_link(lab: Callable[..., Lab]) -> None:
-    far = with_work_directory(lab(2, cpus=0.8, rtt=30, rate=1000, report_cpus="1,4", loadd=True))
-    run(far, """echo '#include <iostream>' > a.cc
-        for at_once in 1 4; do seq 8 | mosrun --tasks=off xargs -P$at_once -I N g++ -O2 -c a.cc -o N.o; done""")
-    assert json.loads(far.out("n1", ["mosstat", "--json", "--moves", 100])) == []
-
-
 @pytest.mark.gate
 def test_tasks_leave_a_spared_home(lab: Callable[..., Lab]) -> None:
     two = with_work_directory(lab(2, cpus=0.8, report_cpus="8,8", loadd=True, conf=["speed = 100"]))

@@ -13,6 +13,7 @@
 #include "common/local/messages.h"
 #include "common/placement/task_accounts.h"
 #include "common/sha256.h"
+#include "loadd/placement/chooser.h"
 #include "loadd/program_store.h"
 
 namespace drover::program_history_test {
@@ -123,6 +124,23 @@ TEST_F(ProgramHistoryTest, ARunIsExpectedToTakeAsLongAsThoseBefore) {
   update({{2, "cc1plus", 0}, {3, "as", 0}});
   EXPECT_DOUBLE_EQ(expected(2), 3);
   EXPECT_EQ(expected(3), 0);
+}
+
+TEST_F(ProgramHistoryTest, OnlyTheFirstRunThatLeavesPaysTheRoundTripsOfItsLookups) {
+  const auto seconds_of_move = [&](pid_t pid, double round_trip) {
+    Place home, node;
+    home.home = true;
+    node.tariff.round_trip = round_trip;
+    return Chooser::cost_of_move(figures(pid), {&home, 1, {&node, 1}});
+  };
+  run_at_home("cc1", 0.5);
+  update({{2, "cc1", 0}, {3, "unknown", 0}});
+  EXPECT_GT(seconds_of_move(2, 0.03), 5);
+  EXPECT_LT(seconds_of_move(2, 0.0003), 0.5);
+  EXPECT_LT(seconds_of_move(3, 0.03), 0.5);
+  run_away("cc1", 0.5);
+  update({{4, "cc1", 0}});
+  EXPECT_LT(seconds_of_move(4, 0.03), 0.5);
 }
 
 TEST_F(ProgramHistoryTest, BriefRunsTellNothingOfOneThatHasOutlastedThem) {
