@@ -12,7 +12,7 @@ pytestmark = pytest.mark.timeout(600)
 
 def test_deploy_lists_the_address_at_which_ssh_has_reached_a_host(boot: Callable[..., list[System]],
                                                                   tree: Path) -> None:
-    first, host = boot("newest", "newest")
+    first, host = boot("firewalls", "newest")
     for number, system in enumerate([first, host], 1):
         system.sh(f"""set -e
             ip -4 address flush dev eth0
