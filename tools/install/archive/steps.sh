@@ -205,7 +205,7 @@ keep_keys() { is_listed=yes; }
 has_new_keys() { [[ " ${new_paths[*]} " = *" $keys "* ]]; }
 forget_keys() { is_listed='' && remove_new_paths; }
 
-# store_list ADMIN-KEY-LINE, with the list on standard input. A node that has one gets newer ones by gossip.
+# store_list ADMIN-KEY-LINE, with the list on standard input. A node that has one usually gets newer ones by gossip.
 store_list() (
   set -e
   mkdir -p /etc/drover
