@@ -34,11 +34,14 @@ constexpr ErrorKind error_kind_numbered(std::uint32_t number) {
   return known ? static_cast<ErrorKind>(number) : ErrorKind::kRefused;
 }
 
+/// Why a process stays or is refused (common/reason.h).
+enum class Reason : std::uint8_t;
+
 /// What failed and why. `code` is an errno value, or 0 when the kernel gave none. Nothing of it is
 /// inline: thousands of places pass an error on, and each would be compiled with a copy.
 struct Error {
   Error() = default;
-  Error(int code, std::string what, ErrorKind kind = ErrorKind::kSystem);
+  Error(int code, std::string what, ErrorKind kind = ErrorKind::kSystem, Reason reason = {});
   [[gnu::cold]] Error(const Error&);
   Error(Error&&) noexcept;
   Error& operator=(const Error&);
@@ -53,21 +56,22 @@ struct Error {
   int code = 0;
   std::string what;
   ErrorKind kind = ErrorKind::kSystem;
+  Reason reason{};
 };
 
 /// An error carrying the current errno.
 [[gnu::cold]] Error errno_error(std::string_view what);
 
 // Errors of our own, with no errno behind them: one function for each kind.
-[[gnu::cold]] Error refusal(std::string_view why);
+[[gnu::cold]] Error refusal(std::string_view why, Reason reason = {});
 [[gnu::cold]] Error invalid_input(std::string_view why);
 [[gnu::cold]] Error malformed(std::string_view why);
 [[gnu::cold]] Error denied(std::string_view why);
-[[gnu::cold]] Error unmovable(std::string_view why);
+[[gnu::cold]] Error unmovable(std::string_view why, Reason reason = {});
 [[gnu::cold]] Error try_again(std::string_view why);
 [[gnu::cold]] Error process_gone(std::string_view why);
 [[gnu::cold]] Error unreachable(std::string_view why);
-[[gnu::cold]] Error node_refusal(std::string_view why);
+[[gnu::cold]] Error node_refusal(std::string_view why, Reason reason = {});
 [[gnu::cold]] Error unexpected_state(std::string_view why);
 
 /// Throws std::logic_error: a Result was asked for what it does not hold.

@@ -3,6 +3,8 @@ drover_library(drover-loadd EXCEPT ${with_libvirt})
 # <linux/tcp.h> clashes with the <netinet/tcp.h> that libnl includes.
 set_source_files_properties(sensors/tcp_links.cpp PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 target_link_libraries(drover-loadd PUBLIC drover-common drover-kernel-accounting PRIVATE PkgConfig::NL)
+# In "condition ? quantity : 0" the quantity would silently become an int (placement/quantities.h).
+target_compile_options(drover-loadd PRIVATE -Wfloat-conversion)
 drover_program(loadd loadd_main.cpp drover-loadd)
 
 # Optional, and the only program that links libvirt.

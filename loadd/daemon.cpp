@@ -351,12 +351,13 @@ void LoadDaemon::tell_of_period(const std::vector<KnownNode>& nodes) {
   objections_.take_clocks(nodes, wall_clock_ms());
   tell_cpus(nodes);
   tell_addresses();
+  local::Request request;
   if (!scheduler_.jobs().empty()) {
-    local::Request request;
     *request.mutable_tell_placement() = balancer_.placement(now, nodes, scheduler_.jobs());
     calls_.ask(
         request, [](const auto&) {}, kSoon);  // an older migrated refuses it
   }
+  metrics_.staying(request.tell_placement());
   metrics_.queue(queue_.queue().size(), queue_.queue().longest_wait(now));
   queue_.start_soon();
 }
@@ -394,7 +395,7 @@ std::vector<KnownNode> LoadDaemon::some_nodes() const {
 }
 
 void LoadDaemon::order(const MoveOrder& move) {
-  log_info("process {} to {}: {}", move.pid, move.target, move.reason);
+  log_info("process {} to {}: {}", move.pid, move.target, move.why.words);
   local::Request request;
   if (move.cancels) {
     request.mutable_cancel_move()->set_pid(move.pid);
@@ -402,11 +403,12 @@ void LoadDaemon::order(const MoveOrder& move) {
     return calls_.ask(
         request, [](const auto&) {}, kSoon);
   }
-  metrics_.decided(move.target == "home" ? PlacementDecision::kComeHome : PlacementDecision::kMove);
+  metrics_.decided(move.target == "home" ? PlacementDecision::kComeHome : PlacementDecision::kMove,
+                   move.why.reason);
   local::MigrateJob& wanted = *request.mutable_migrate_job();
   wanted.set_pid(move.pid);
   wanted.set_target(move.target);
-  wanted.set_reason(move.reason);
+  wanted.set_reason(move.why.words);
   wanted.set_at_exec(move.at_exec);
   wanted.set_at_once(move.at_once);
   calls_.ask(
@@ -414,7 +416,7 @@ void LoadDaemon::order(const MoveOrder& move) {
       [this, move](const Result<MigratedCalls::Replies>& moved) {
         if (!moved) {
           log_info("process {} not moved: {}", move.pid, moved.error().message());
-          metrics_.decided(PlacementDecision::kMoveFailed);
+          metrics_.decided(PlacementDecision::kMoveFailed, Why::of(moved.error()).reason);
           return scheduler_.move_ended(Clock::now(), move, moved.error());
         }
         const local::Migrated& made = moved->front().migrated();

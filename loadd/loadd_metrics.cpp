@@ -47,6 +47,10 @@ std::vector<MetricSpec> loadd_metrics() {
       {"drover_decisions_total", kCounter,
        "Moves ordered by loadd, by decision: move, come_home; move_failed counts those that "
        "failed."},
+      {"drover_decision_reasons_total", kCounter,
+       "The same, by decision and by the code of its reason, or of the failure."},
+      {"drover_processes_staying", kGauge,
+       "Busy processes that stay on this node while it is crowded, by the code of the reason."},
       {"drover_queue_jobs", kGauge, "Programs waiting for a free node (mosrun -q)."},
       {"drover_queue_longest_wait_seconds", kGauge,
        "Longest time that a queued program has been waiting."},
@@ -100,8 +104,17 @@ void LoaddMetrics::queue(std::size_t waiting, std::chrono::milliseconds longest)
   metrics_.set("drover_queue_longest_wait_seconds", in_seconds(longest));
 }
 
-void LoaddMetrics::decided(PlacementDecision decision) {
+void LoaddMetrics::decided(PlacementDecision decision, Reason reason) {
   metrics_.add("drover_decisions_total", 1, {{"decision", name_of(decision)}});
+  metrics_.add("drover_decision_reasons_total", 1,
+               {{"decision", name_of(decision)}, {"reason", std::string(reason_name(reason))}});
+}
+
+void LoaddMetrics::staying(const local::TellPlacement& placement) {
+  for (auto& [code, count] : staying_) count = 0;
+  for (const auto& [pid, code] : placement.stay_codes()) ++staying_[code];
+  for (const auto& [code, count] : staying_)
+    metrics_.set("drover_processes_staying", count, {{"reason", code}});
 }
 
 }  // namespace drover

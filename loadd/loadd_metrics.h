@@ -4,12 +4,15 @@
 
 #include <chrono>
 #include <cstddef>
+#include <map>
 #include <memory>
 #include <span>
 #include <string>
 #include <vector>
 
+#include "common/local/local.pb.h"
 #include "common/metrics.h"
+#include "common/reason.h"
 #include "loadd/node_vector.h"
 
 namespace drover {
@@ -36,13 +39,16 @@ class LoaddMetrics {
   void others(std::span<const KnownNode> nodes);
   /// Programs that wait for a node (mosrun -q), and the longest wait of them.
   void queue(std::size_t waiting, std::chrono::milliseconds longest);
-  void decided(PlacementDecision decision);
+  void decided(PlacementDecision decision, Reason reason);
+  /// Takes the processes that stay on a crowded home now.
+  void staying(const local::TellPlacement& placement);
 
   std::string text() const { return metrics_.text(); }
 
  private:
   std::string node_;
   Metrics metrics_;
+  std::map<std::string, double> staying_;  // by each reason that there has ever been
   std::unique_ptr<MetricsServer> server_;
 };
 

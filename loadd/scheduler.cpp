@@ -8,8 +8,8 @@
 namespace drover {
 namespace {
 
-/// CPU seconds after which a program that a job has started is a job like any other.
-constexpr double kStartIsOver = 1;
+/// After this a program that a job has started is a job like any other.
+constexpr CpuSeconds kStartIsOver{1};
 
 bool has_place_by_user(const local::Job& job) { return !job.run_on().empty() || job.best(); }
 
@@ -126,7 +126,7 @@ void Scheduler::place_as_asked(TimePoint now, const local::JobList& list,
         job_status_named(job.state()) != JobStatus::kHome)
       continue;
     JobFigures figures = *std::ranges::find(jobs, job.pid(), &JobFigures::pid);
-    figures.promised = figures.lived + balancer_.settings().horizon;
+    figures.promised = figures.lived + CpuSeconds(balancer_.settings().horizon);
     if (const auto order = place_as_asked(now, job, figures, nodes, /*at_exec=*/false))
       orders.push_back(*order);
   }
@@ -146,11 +146,11 @@ std::optional<MoveOrder> Scheduler::place_as_asked(TimePoint now, const local::J
   // With -b it may be waiting for its calls to calm down. With -r it is tried until it is there.
   if (best && (target || run.used > kStartIsOver)) programs_.placed(job.pid());
   if (!target) return std::nullopt;
-  return MoveOrder{
-      .pid = job.pid(),
-      .target = *target,
-      .reason = best ? "inherited from the job (mosrun -b)" : "inherited from the job (mosrun -r)",
-      .at_exec = at_exec};
+  return MoveOrder{.pid = job.pid(),
+                   .target = *target,
+                   .why = {Reason::kInherited, best ? "inherited from the job (mosrun -b)"
+                                                    : "inherited from the job (mosrun -r)"},
+                   .at_exec = at_exec};
 }
 
 }  // namespace drover

@@ -1,6 +1,6 @@
 // All that places this node's work: it turns migrated's lists of jobs and the nodes' vectors into
 // orders for moves, and into slots for tasks. It neither waits nor reads a clock, so the daemon and
-// the replay of traces run the same one.
+// the simulation run the same one.
 //
 // The policy (docs/internals/placement.md has the numbers and their reasons):
 //
@@ -12,12 +12,14 @@
 // - Each process is decided by one function, whose rules are tried in this order
 //   (placement/decision.h):
 //     1. Tasks, brief programs, locked processes and those on their way are left alone.
-//     2. A process leaves a node that drains, and comes home from a stay that costs home more than
-//        it saves (placement/stay_accounts.h).
+//     2. A process leaves a node that drains or is short of memory, and comes home from a stay that
+//        costs home more than it saves (placement/stay_accounts.h).
 //     3. It stays if it sleeps, if no node can take it, or if it has just been placed.
 //     4. It stays unless another node is cheaper by `hysteresis`.
-//     5. It stays at home while it imports libraries, or while its account is in debt.
+//     5. It stays at home while it imports libraries, while it starts and is mostly in the kernel,
+//        or while its account is in debt.
 //     6. It moves if what it gains in its expected time covers the move.
+//   The rule that has decided is its Reason (common/reason.h), for reports and metrics too.
 // - Once a second a round takes the forced moves first, then relieves nodes that are short of
 //   memory, then makes the moves that gain most. It sends only this home's share to a node that
 //   other homes see too, and no more than the link carries (placement/round.h).

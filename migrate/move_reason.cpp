@@ -28,6 +28,12 @@ MoveReason MoveReason::instruction(std::string words) {
   return reason;
 }
 
+MoveReason MoveReason::lack_of_protection() {
+  MoveReason reason = forced("lack of protection");
+  reason.is_for_protection_ = true;
+  return reason;
+}
+
 MoveReason MoveReason::from_wire(std::string words) {
   return words == kAskedOnTheWire ? asked() : forced(std::move(words));
 }

@@ -28,6 +28,8 @@ class MoveReason {
   static MoveReason forced(std::string words) { return {MoveCause::kForced, std::move(words)}; }
   /// The same, if that was an instruction which its node's CPU lacks.
   static MoveReason instruction(std::string words);
+  /// Of a process with mosrun --protect=require that has none where it is.
+  static MoveReason lack_of_protection();
 
   /// From the `reason` of a Recall or a MoveEnded (order.proto). These have only words, and
   /// deputies and daemons of released versions tell the cause by them.
@@ -35,6 +37,7 @@ class MoveReason {
 
   MoveCause cause() const { return cause_; }
   bool is_instruction() const { return is_instruction_; }
+  bool is_for_protection() const { return is_for_protection_; }
   /// What is sent in those messages, stored in the history and shown in JSON.
   const std::string& words() const { return words_; }
 
@@ -44,6 +47,7 @@ class MoveReason {
   MoveCause cause_;
   std::string words_;
   bool is_instruction_ = false;
+  bool is_for_protection_ = false;
 };
 
 }  // namespace drover

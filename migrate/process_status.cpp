@@ -155,42 +155,58 @@ Status parse_process_stat(std::string_view text, ProcessStatus& process) {
   return {};
 }
 
-std::vector<std::string> objections_to_moving(const ProcessStatus& process, const MayLeave& allowed,
-                                              bool tracer_is_ours) {
-  std::vector<std::string> reasons;
-  if (process.state == 'Z' && process.threads > 1) return {"has a main thread that has exited"};
-  if (process.state == 'Z' || process.state == 'X') return {"has exited"};
-  if (process.kernel_thread) return {"is a kernel thread"};
-  if (const auto objection = kernel_objection()) return {"runs on a kernel that " + *objection};
+std::vector<Why> objections_to_moving(const ProcessStatus& process, const MayLeave& allowed,
+                                      bool tracer_is_ours) {
+  const auto only = [](Reason reason, std::string words) {
+    return std::vector{Why(reason, std::move(words))};
+  };
+  if (process.state == 'Z' && process.threads > 1)
+    return only(Reason::kUnmovable, "has a main thread that has exited");
+  if (process.state == 'Z' || process.state == 'X') return only(Reason::kExited, "has exited");
+  if (process.kernel_thread) return only(Reason::kUnmovable, "is a kernel thread");
+  if (const auto objection = kernel_objection())
+    return only(Reason::kNodeUnfit, "runs on a kernel that " + *objection);
+  std::vector<Why> reasons;
   const uid_t uid = process.uids[0];
   const auto differs = [](const auto& ids) {
     return ids[1] != ids[0] || ids[2] != ids[0] || ids[3] != ids[0];
   };
   if (differs(process.uids) || differs(process.gids))
-    reasons.push_back("runs with setuid or setgid privileges");
+    reasons.emplace_back(Reason::kPrivileged, "runs with setuid or setgid privileges");
   if (uid == 0 && !allowed.root)
-    reasons.push_back("runs as root, which this node does not allow (allow-root-jobs)");
+    reasons.emplace_back(Reason::kRoot,
+                         "runs as root, which this node does not allow (allow-root-jobs)");
   if (const auto capabilities = process.permitted_capabilities & ~kHarmlessCapabilities;
       uid != 0 && capabilities != 0 && !process.container_owner)
-    reasons.push_back(fmt::format("has capabilities ({:#x})", capabilities));
-  if (!process.dumpable) reasons.push_back("is not dumpable: it protects its memory");
+    reasons.emplace_back(Reason::kPrivileged,
+                         fmt::format("has capabilities ({:#x})", capabilities));
+  if (!process.dumpable)
+    reasons.emplace_back(Reason::kPrivileged, "is not dumpable: it protects its memory");
   const auto fits = [&](std::string_view pattern) {
     return fnmatch(std::string(pattern).c_str(), process.confinement.c_str(), 0) == 0;
   };
   if (!process.confinement.empty() && std::ranges::none_of(split_words(allowed.profiles), fits))
-    reasons.push_back("is confined by security profile " + process.confinement);
+    reasons.emplace_back(Reason::kConfined,
+                         "is confined by security profile " + process.confinement);
   if (process.tracer != 0 && !tracer_is_ours)
-    reasons.push_back(fmt::format("is traced by process {}", process.tracer));
-  if (process.seccomp == SECCOMP_MODE_STRICT) reasons.push_back("is in strict seccomp mode");
+    reasons.emplace_back(Reason::kTraced, fmt::format("is traced by process {}", process.tracer));
+  if (process.seccomp == SECCOMP_MODE_STRICT)
+    reasons.emplace_back(Reason::kSeccomp, "is in strict seccomp mode");
   return reasons;
 }
 
-std::vector<std::string> objections_to_checkpoints(ProcessStatus process) {
+std::vector<Why> objections_to_checkpoints(ProcessStatus process) {
   process.container_owner.reset();
   auto reasons = objections_to_moving(process, {.root = true}, /*tracer_is_ours=*/true);
-  if (process.seccomp == SECCOMP_MODE_FILTER) reasons.push_back("has its own seccomp filter");
-  if (process.nested_init) reasons.push_back("is the init process of a pid namespace");
+  if (process.seccomp == SECCOMP_MODE_FILTER)
+    reasons.emplace_back(Reason::kSeccomp, "has its own seccomp filter");
+  if (process.nested_init)
+    reasons.emplace_back(Reason::kUnmovable, "is the init process of a pid namespace");
   return reasons;
+}
+
+Error declined(const Why& objection) {
+  return objection.as_error(ErrorKind::kUnmovable).within("declined");
 }
 
 }  // namespace drover

@@ -11,6 +11,7 @@
 #include <string_view>
 #include <vector>
 
+#include "common/reason.h"
 #include "common/result.h"
 
 namespace drover {
@@ -79,11 +80,13 @@ struct MayLeave {
   std::string profiles{};  ///< of LSMs: patterns as for fnmatch(3), separated by blanks
 };
 
-/// What speaks against moving the process, one reason in words each; none if it may go.
+/// What speaks against moving the process, in words that lack their subject; none if it may go.
 /// `tracer_is_ours`: it is held by its deputy, which is no objection.
-std::vector<std::string> objections_to_moving(const ProcessStatus& process, const MayLeave& allowed,
-                                              bool tracer_is_ours);
+std::vector<Why> objections_to_moving(const ProcessStatus& process, const MayLeave& allowed,
+                                      bool tracer_is_ours);
 /// The same for a checkpoint, from which no confinement could be restored.
-std::vector<std::string> objections_to_checkpoints(ProcessStatus process);
+std::vector<Why> objections_to_checkpoints(ProcessStatus process);
+/// The refusal of a move for one of those.
+Error declined(const Why& objection);
 
 }  // namespace drover

@@ -17,11 +17,10 @@
 #include "common/config.h"
 #include "common/foreign_words.h"
 #include "common/local/client.h"
+#include "common/process/arguments.h"
 #include "common/text.h"
-#include "migrate/image/capture.h"
-#include "migrate/image/shared_memory.h"
+#include "migrate/image/memory_objection.h"
 #include "remote-syscall/table/syscall_table.h"
-#include "tools/arguments.h"
 #include "tools/explanation.h"
 #include "tools/table.h"
 
@@ -86,6 +85,7 @@ Json to_json(const local::Job& job, const Arguments& arguments) {
           {"arguments", arguments},
           {"never_automatic", job.never_automatic()},
           {"last_refusal", job.last_refusal()},
+          {"last_refusal_code", job.last_refusal_code()},
           {"discarded_why", job.discarded_why()},
           {"going_back", job.going_back()},
           {"wait_status", job.wait_status()},
@@ -239,12 +239,10 @@ Result<bool> show_list(LocalClient& client, const Options& options, const Select
 /// it takes longer the more there is, and only its owner has to wait for it here.
 void add_objections_of_memory(local::Job& job) {
   if (job.where() != job.home() || !job.reasons().empty()) return;
-  auto areas = read_memory_areas(job.pid());
-  if (!areas) return;  // it has just ended
-  Status can = check_areas_can_move(*areas);
-  if (can) can = OthersWithMemory(job.pid()).mark(*areas);
-  // Processes of other users can hardly have it.
-  if (!can && can.error().code != EACCES) job.add_reasons(can.error().message());
+  const Why why = objection_of_memory(job.pid());
+  if (why.empty()) return;
+  job.add_reasons(why.words);
+  job.add_reason_codes(why.code());
 }
 
 /// False if the process is not in the queue.
@@ -263,6 +261,7 @@ bool show_why_queued(const Options& options, pid_t pid) {
                   {"state", "queued"},
                   {"position", entry.position()},
                   {"reasons", Json::array()},
+                  {"reason_codes", Json::array()},
                   {"can_move", false},
                   {"verdict", verdict}});
     else
@@ -288,7 +287,10 @@ Status show_why(LocalClient& client, const Options& options) {
   if (options.yes("json")) {
     Json json = to_json(job, arguments_of({&job, 1}).front());
     json["reasons"] = std::vector<std::string>(job.reasons().begin(), job.reasons().end());
+    json["reason_codes"] =
+        std::vector<std::string>(job.reason_codes().begin(), job.reason_codes().end());
     json["can_move"] = can_move;
+    json["decision"] = place ? decision_as_json(*place) : Json();
     json["verdict"] = verdict;
     print_json(json);
     return {};

@@ -8,6 +8,7 @@
 
 #include "common/local/client_warnings.h"
 #include "common/local/messages.h"
+#include "common/reason.h"
 
 namespace drover {
 namespace {
@@ -32,7 +33,8 @@ std::string local_socket_path(const std::string& run_dir, const std::string& dae
 }
 
 Error reply_error(const local::Reply& reply) {
-  return {0, reply.error(), error_kind_numbered(reply.error_kind())};
+  return {0, reply.error(), error_kind_numbered(reply.error_kind()),
+          reason_named(reply.error_code())};
 }
 
 Result<LocalClient> LocalClient::connect(const std::string& run_dir, const std::string& daemon) {

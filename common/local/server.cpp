@@ -5,6 +5,7 @@
 #include "common/local/messages.h"
 #include "common/log.h"
 #include "common/names.h"
+#include "common/reason.h"
 
 namespace drover {
 namespace {
@@ -112,6 +113,7 @@ void LocalServer::answer(std::uint64_t id, Result<Replies> replies) {
     local::Reply refused;
     refused.set_error(replies.error().message());
     refused.set_error_kind(static_cast<std::uint32_t>(replies.error().kind));
+    refused.set_error_code(std::string(reason_name(replies.error().reason)));
     replies = Replies{std::move(refused)};
   }
   for (std::size_t i = 0; i < replies->size(); ++i) {

@@ -25,13 +25,13 @@ void TaskSlots::update(local::Slots slots) {
 
 TaskSlots::Choice TaskSlots::choose(const TaskWish& wish, const TaskDemand& demand,
                                     Clock::time_point now) const {
-  if (!wish.node.empty() && !nodes_.contains(wish.node)) return {wish.node};
+  if (!wish.node.empty() && !nodes_.contains(wish.node)) return {wish.node, Reason::kInherited};
   const bool must_leave = wish.must_leave || !wish.node.empty();
   const int at_home = threads_at_home(wish);
   const double enough = 1 - slots_.hysteresis();
   const double most = must_leave ? std::numeric_limits<double>::infinity()
                                  : cost_of_slot(slots_.home(), at_home) * enough;
-  Choice choice;
+  Choice choice{"", wish.node.empty() ? Reason::kNoBetterNode : Reason::kNodeBusy};
   bool has_full = false;
   std::vector<std::pair<double, const std::pair<const std::string, Node>*>> able;
   for (const auto& entry : nodes_) {
@@ -43,7 +43,7 @@ TaskSlots::Choice TaskSlots::choose(const TaskWish& wish, const TaskDemand& dema
     else if (const double cost = of_cpu + cost_of_link(node, demand); cost < most)
       able.emplace_back(cost, &entry);
     else if (of_cpu < most * enough)
-      choice.is_for_link = true;
+      choice.reason = Reason::kLinkBound;
   }
   if (able.empty()) {
     choice.is_pending = has_full && (must_leave || at_home + 1 > 4 * slots_.home().cpus());

@@ -12,6 +12,7 @@
 
 #include "common/placement/link_load.h"
 #include "common/placement/task_accounts.h"
+#include "common/reason.h"
 
 namespace drover {
 
@@ -38,9 +39,10 @@ class TaskSlots {
   static constexpr std::chrono::seconds kFirstRest{2}, kLongestRest{120};
 
   struct Choice {
-    std::string node;          ///< empty: none
-    bool is_pending = false;   ///< one will have room when a task has ended
-    bool is_for_link = false;  ///< it would have a node but for the link
+    std::string node;  ///< empty: none
+    /// Without a node: kLinkBound, kNodeBusy for the one that it is meant for, or kNoBetterNode.
+    Reason reason = Reason::kMoreCpuTime;
+    bool is_pending = false;  ///< one will have room when a task has ended
   };
   /// What a node says of a task that mostly waits. All is since its start.
   struct Progress {

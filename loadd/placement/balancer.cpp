@@ -1,7 +1,5 @@
 #include "loadd/placement/balancer.h"
 
-#include <fmt/format.h>
-
 #include <algorithm>
 #include <unordered_set>
 #include <utility>
@@ -9,6 +7,7 @@
 #include "common/placement/task_slots.h"
 #include "common/protocol.h"
 #include "loadd/placement/balancer_state.h"
+#include "loadd/placement/decision_text.h"
 #include "loadd/placement/round.h"
 
 namespace drover {
@@ -24,13 +23,13 @@ constexpr double kYoungFor = 3;
 
 /// Seconds after which a node has told how much a job has used there, and how large it has grown.
 /// Until then one that has left at its start looks cheap to move, and far from its end.
-constexpr double kUnheardFor = 2.5;
+constexpr Seconds kUnheardFor{2.5};
 
 bool is_judged_between_rounds(const JobFigures& job) {
   if (!job.at_home || job.since_move) return job.at_home && job.was_forced_home;
   return job.was_forced_home || job.promised > job.lived ||
-         (job.working.value_or(false) && job.lived >= kHasShownItself &&
-          std::max(job.watched, job.lived) < kYoungFor);
+         (job.working.value_or(false) && job.lived >= kHasShownItself && job.watched < kYoungFor &&
+          job.lived < kYoungFor);
 }
 
 }  // namespace
@@ -97,9 +96,9 @@ std::vector<MoveOrder> Balancer::State::decide(TimePoint now, const std::vector<
   const double period = is_between_rounds ? 0 : settings.balance_period;
   std::vector<JudgedJob> departures;
   for (const JobFigures& job : jobs) {
-    if (is_between_rounds && !is_judged_between_rounds(job) && job.why_losing.empty()) continue;
+    if (is_between_rounds && !is_judged_between_rounds(job) && !job.lost_lately) continue;
     JudgedJob judged{situation_of(now, job, chooser)};
-    judged.misplaced += period;
+    judged.misplaced += Seconds(period);
     if (!why_not_placed(judged)) departures.push_back(std::move(judged));
   }
 
@@ -112,7 +111,7 @@ std::vector<MoveOrder> Balancer::State::decide(TimePoint now, const std::vector<
     note_order(now, job, *chooser.find(job.where), *move.target);
     orders[job.pid].may_cancel = move.is_for_gain && job.where == home.name;
     planned.push_back(
-        {job.pid, move.target->home ? "home" : move.target->name, move.reason, move.at_once});
+        {job.pid, move.target->home ? "home" : move.target->name, move.why, move.at_once});
   }
   if (is_between_rounds) return planned;
   // A period in which it was well placed makes up for one in which it was not.
@@ -150,10 +149,11 @@ std::vector<MoveOrder> Balancer::State::cancel_held_up(TimePoint now, Chooser& c
     order.may_cancel = false;
     order.is_cancelled = true;
     chooser.move(demand, *target, *own);
-    cancelled.push_back({.pid = job.pid,
-                         .target = "home",
-                         .reason = "its move waits for the link, and home has a CPU free",
-                         .cancels = true});
+    cancelled.push_back(
+        {.pid = job.pid,
+         .target = "home",
+         .why = {Reason::kLinkTooSlow, "its move waits for the link, and home has a CPU free"},
+         .cancels = true});
   }
   return cancelled;
 }
@@ -171,11 +171,8 @@ std::optional<MoveOrder> Balancer::place_at_exec(TimePoint now, const std::vecto
   if (target == nullptr) return std::nullopt;
   s.view.ordered(job, target->name);
   s.note_order(now, job, *home, *target);
-  return MoveOrder{.pid = job.pid,
-                   .target = target->name,
-                   .reason = fmt::format("at exec: its program usually takes {:.1f} s of CPU time",
-                                         job.promised - job.lived),
-                   .at_exec = true};
+  return MoveOrder{
+      .pid = job.pid, .target = target->name, .why = why_at_exec(job), .at_exec = true};
 }
 
 // One thread of home's other load may be the short commands that a script has run before it.
@@ -252,7 +249,7 @@ MovableJob Balancer::State::situation_of(TimePoint now, const JobFigures& job,
   all.is_unheard =
       !job.at_home && job.promised > 0 && job.since_move.value_or(kUnheardFor) < kUnheardFor;
   all.follows_siblings = all.place != nullptr && all.place->home && job.has_sibling_away;
-  all.misplaced = misplaced_for(job.pid);
+  all.misplaced = Seconds(misplaced_for(job.pid));
   return all;
 }
 
@@ -263,8 +260,8 @@ double Balancer::State::misplaced_for(pid_t pid) const {
 
 const Place* Balancer::State::better_than_home(TimePoint now, Chooser& chooser, Place& at_home,
                                                const JobFigures& job) {
-  const Demand demand{1, job.calls,      static_cast<double>(job.memory),
-                      0, job.file_calls, job.file_bytes};
+  const Demand demand{1,  job.calls,      static_cast<double>(job.memory),
+                      {}, job.file_calls, job.file_bytes};
   const MovableJob starting{.job = &job,
                             .place = &at_home,
                             .demand = demand,
@@ -345,8 +342,8 @@ std::vector<std::string> Balancer::why_not(const std::vector<KnownNode>& nodes) 
   const Chooser chooser = state_->chooser(nodes);
   std::vector<std::string> reasons;
   for (const Place& place : chooser.places())
-    reasons.push_back(place.why_not.empty() ? why_too_old(place, state_->home.usual_level)
-                                            : place.why_not);
+    reasons.push_back(place.why_not.empty() ? why_too_old(place, state_->home.usual_level).words
+                                            : place.why_not.words);
   return reasons;
 }
 
@@ -361,8 +358,9 @@ Chooser Balancer::State::chooser(const std::vector<KnownNode>& nodes) const {
         own != nodes.end() && std::min(own->vector.speaks.newest, nodes[i].vector.speaks.newest) >=
                                   kFirstWithOrderedShortcuts;
     if (places[i].home && home.spare) places[i].speed /= kSpared;
-    places[i].why_not = own == nodes.end() ? "this node does not know its own load yet"
-                                           : why_closed(home, own->vector, nodes[i], settings);
+    places[i].why_not = own == nodes.end()
+                            ? Why(Reason::kStaleLoad, "this node does not know its own load yet")
+                            : why_closed(home, own->vector, nodes[i], settings);
     places[i].home_keeps_jobs = own == nodes.end() || (own->vector.stay && !places[i].home);
   }
   LinkLoad link = moved_load;
@@ -371,14 +369,15 @@ Chooser Balancer::State::chooser(const std::vector<KnownNode>& nodes) const {
 }
 
 Needs Balancer::State::needs(TimePoint now, const JobFigures& job) const {
-  return {static_cast<double>(std::max(job.memory, job.room)), &job.only_nodes,
-          [this, now, &job](const Place& place) -> std::string {
-            if (place.home) return refusals.why_not_home(now, job.pid, place.name);
-            if (std::ranges::find(job.unfit_nodes, place.name) != job.unfit_nodes.end())
-              return "has a CPU that lacks an instruction which the program uses";
-            return refusals.why_not(now, job.pid, job.uid, place.name);
-          },
-          job.level.value_or(home.level)};
+  return {
+      static_cast<double>(std::max(job.memory, job.room)), &job.only_nodes,
+      [this, now, &job](const Place& place) -> Why {
+        if (place.home) return refusals.why_not_home(now, job.pid, place.name);
+        if (std::ranges::find(job.unfit_nodes, place.name) != job.unfit_nodes.end())
+          return {Reason::kNodeUnfit, "has a CPU that lacks an instruction which the program uses"};
+        return refusals.why_not(now, job.pid, job.uid, place.name);
+      },
+      job.level.value_or(home.level)};
 }
 
 namespace {
@@ -391,10 +390,10 @@ std::string why_none(const WantedPlace& wanted, Chooser& chooser, const Needs& n
   };
   for (const std::string& name : wanted.only_nodes) {
     const Place* const place = chooser.find(name);
-    add(name, place ? chooser.why_not(*place, needs) : "is unknown");
+    add(name, place ? chooser.why_not(*place, needs).words : "is unknown");
   }
   if (wanted.only_nodes.size() == 1) return why;
-  return "no node can take it: " + (why.empty() ? chooser.why_none(needs, nullptr) : why);
+  return "no node can take it: " + (why.empty() ? chooser.why_none(needs, nullptr).words : why);
 }
 
 }  // namespace
@@ -403,14 +402,15 @@ Result<std::string> Balancer::State::choose(TimePoint now, const std::vector<Kno
                                             const WantedPlace& wanted, bool only_free) {
   view.update(now, nodes);
   Chooser chooser = this->chooser(nodes);
-  const Demand demand{1, 0, static_cast<double>(wanted.memory_bytes)};
+  const Demand demand{.memory = static_cast<double>(wanted.memory_bytes)};
   const auto unfit = unfit_nodes.find(wanted.uid);
   const Needs needs{demand.memory, &wanted.only_nodes,
-                    [&](const Place& place) -> std::string {
+                    [&](const Place& place) -> Why {
                       if (unfit != unfit_nodes.end() && unfit->second.contains(place.name))
-                        return "has a CPU that lacks an instruction which a running job uses";
+                        return {Reason::kNodeUnfit,
+                                "has a CPU that lacks an instruction which a running job uses"};
                       if (!only_free || has_room(place, settings)) return {};
-                      return "is busy";
+                      return {Reason::kNodeBusy, "is busy"};
                     },
                     wanted.level.value_or(home.usual_level)};
   const auto best = chooser.best(demand, needs, nullptr, &random);

@@ -23,7 +23,7 @@ namespace drover {
 struct MoveOrder {
   pid_t pid = 0;
   std::string target;    ///< a node's name, or "home"
-  std::string reason;    ///< in a few words, for the history
+  Why why;               ///< its words are for the history
   bool at_once = false;  ///< it is not to run on its node while its memory is sent
   bool at_exec = false;
   bool cancels = false;  ///< instead, the move that is under way is to be given up

@@ -32,10 +32,10 @@ double running_time(const JobFigures& job, const Chooser::Step& step) {
 
 }  // namespace
 
-std::string why_too_old(const Place& place, CpuLevel level) {
+Why why_too_old(const Place& place, CpuLevel level) {
   if (place.home || place.level >= level) return {};
-  return fmt::format("has an {} CPU, but jobs use {} (mosrun --cpu)", cpu_level_name(place.level),
-                     cpu_level_name(level));
+  return {Reason::kCpuLevel, fmt::format("has an {} CPU, but jobs use {} (mosrun --cpu)",
+                                         cpu_level_name(place.level), cpu_level_name(level))};
 }
 
 Chooser::Chooser(const PlacementSettings& settings, std::vector<Place> places, LinkLoad link)
@@ -54,29 +54,35 @@ void Chooser::move(const Demand& demand, Place& from, Place& to) {
   costs_.reroute(demand, to);
 }
 
-std::string Chooser::why_not(const Place& place, const Needs& needs) const {
+Why Chooser::why_not(const Place& place, const Needs& needs) const {
   if (!place.why_not.empty()) return place.why_not;
-  if (std::string why = why_too_old(place, needs.level); !why.empty()) return why;
+  if (Why why = why_too_old(place, needs.level); !why.empty()) return why;
   if (needs.only != nullptr && !needs.only->empty() &&
       std::ranges::find(*needs.only, place.name) == needs.only->end())
-    return "is not among the job's allowed nodes";
+    return {Reason::kNotAllowed, "is not among the job's allowed nodes"};
   if (place.free_bytes - needs.room < settings_.memory_reserve * place.total_bytes)
-    return fmt::format(
-        "has too little memory: {:.0f} MB free, {:.0f} MB needed and {:.0f} reserved",
-        std::max(0.0, place.free_bytes) / kMegabyte, needs.room / kMegabyte,
-        settings_.memory_reserve * place.total_bytes / kMegabyte);
-  return needs.refused ? needs.refused(place) : std::string();
+    return {
+        Reason::kNoMemory,
+        fmt::format("has too little memory: {:.0f} MB free, {:.0f} MB needed and {:.0f} reserved",
+                    std::max(0.0, place.free_bytes) / kMegabyte, needs.room / kMegabyte,
+                    settings_.memory_reserve * place.total_bytes / kMegabyte)};
+  return needs.refused ? needs.refused(place) : Why();
 }
 
-std::string Chooser::why_none(const Needs& needs, const Place* but) const {
-  std::string why;
+Why Chooser::why_none(const Needs& needs, const Place* but) const {
+  Why all;
+  bool is_of_process = false;
   for (const Place& place : places_) {
-    if (&place == but || why.size() >= kEnoughWords) continue;
-    std::string reason = why_not(place, needs);
-    if (place.home_keeps_jobs) return reason;
-    why += (why.empty() ? "" : ", ") + place.name + " " + reason;
+    const bool is_open = place.why_not.empty();
+    const bool decides = all.empty() || (is_open && !is_of_process);
+    if (&place == but || (all.words.size() >= kEnoughWords && !decides)) continue;
+    Why why = why_not(place, needs);
+    if (place.home_keeps_jobs) return why;
+    if (decides) all.reason = why.reason;
+    is_of_process = is_of_process || is_open;
+    all.words += (all.words.empty() ? "" : ", ") + place.name + " " + why.words;
   }
-  return why.empty() ? "there are no other nodes" : why;
+  return all.empty() ? Why(Reason::kNoNode, "there are no other nodes") : all;
 }
 
 std::optional<Chooser::Choice> Chooser::best(const Demand& demand, const Needs& needs,
@@ -110,13 +116,13 @@ bool Chooser::comes_back(const JobFigures& job, const Step& step) {
 
 // Both ends work for it, and about equally. Their costs are for a second of the reference machine.
 // That the job waits for its calls does not slow that work.
-double Chooser::cost_of_move(const JobFigures& job, const Step& step) {
+Seconds Chooser::cost_of_move(const JobFigures& job, const Step& step) {
   const Tariff& tariff = far_end(step).tariff;
   const double work = tariff.move_cpu.of(job.carried()) * step.from->speed;
   const double one_way = tariff.transfer.of(job.carried()) - running_time(job, step) +
                          job.first_lookups * tariff.round_trip +
                          work * (step.here - step.for_calls + step.to.cost);
-  return step.from->home && comes_back(job, step) ? 2 * one_way : one_way;
+  return Seconds(step.from->home && comes_back(job, step) ? 2 * one_way : one_way);
 }
 
 // The moves that spread a pool are one decision. The last of them gains little by itself, but
@@ -125,21 +131,21 @@ double Chooser::gain_per_second(const Step& step) {
   return step.from->speed * (step.here - (step.follows_siblings ? 0 : step.to.cost));
 }
 
-double Chooser::gain(const JobFigures& job, const Demand& demand, const Step& step) const {
-  double left = comes_back(job, step) ? job.stay.value_or(0) : cpu_time_left(job);
+Seconds Chooser::gain(const JobFigures& job, const Demand& demand, const Step& step) const {
+  double left = comes_back(job, step) ? job.stay.value_or(CpuSeconds()) : cpu_time_left(job);
   // Forwarded calls add to its CPU time, so that of earlier runs does not tell that it is nearly
   // done.
-  if (step.for_calls > step.here / 2) left = std::max(left, job.lived);
+  if (step.for_calls > step.here / 2) left = std::max<double>(left, job.lived);
   // Until its memory has been sent, it runs where it is.
   left -= running_time(job, step) * demand.threads / std::max(1.0, step.here * step.from->speed);
   // A job that has been placed stays until it has lost what a move costs.
   const bool is_placed =
-      !step.from->home ||
-      (!job.was_forced_home && job.since_move.value_or(settings_.settle) < settings_.settle);
+      !step.from->home || (!job.was_forced_home &&
+                           job.since_move.value_or(Seconds(settings_.settle)) < settings_.settle);
   const double horizon = is_placed ? step.misplaced / std::max(1.0, step.to.cost * step.from->speed)
-                                   : std::max(settings_.horizon, step.misplaced);
+                                   : std::max<double>(settings_.horizon, step.misplaced);
   const double most = settings_.horizon_is_set ? std::min(horizon, settings_.horizon) : horizon;
-  return std::clamp(left, 0.0, most * demand.threads) * gain_per_second(step);
+  return Seconds(std::clamp(left, 0.0, most * demand.threads) * gain_per_second(step));
 }
 
 bool Chooser::pays(const JobFigures& job, const Demand& demand, const Step& step) const {

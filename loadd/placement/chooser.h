@@ -19,14 +19,14 @@ namespace drover {
 
 /// What a process needs of a node beside what it costs there.
 struct Needs {
-  double room = 0;                                   ///< bytes
-  const std::vector<std::string>* only = nullptr;    ///< nodes; empty: any
-  std::function<std::string(const Place&)> refused;  ///< why a node does not take it now, or empty
-  CpuLevel level = CpuLevel::kV1;                    ///< of its CPU, at least
+  double room = 0;                                 ///< bytes
+  const std::vector<std::string>* only = nullptr;  ///< nodes; empty: any
+  std::function<Why(const Place&)> refused;        ///< why a node does not take it now, or empty
+  CpuLevel level = CpuLevel::kV1;                  ///< of its CPU, at least
 };
 
 /// Why a job of this level does not go there; empty if the CPU is good enough.
-std::string why_too_old(const Place& place, CpuLevel level);
+Why why_too_old(const Place& place, CpuLevel level);
 
 /// A list of reasons, one for each node, ends after so many bytes.
 inline constexpr std::size_t kEnoughWords = 200;
@@ -49,10 +49,11 @@ class Chooser {
   void move(const Demand& demand, Place& from, Place& to);
 
   /// Why the process cannot go there; empty if it can.
-  std::string why_not(const Place& place, const Needs& needs) const;
+  Why why_not(const Place& place, const Needs& needs) const;
 
   /// Why it can go nowhere but to `but`, in words that name the nodes, or say it once for all.
-  std::string why_none(const Needs& needs, const Place* but) const;
+  /// The reason is that of the first node which is open to other processes, if there is one.
+  Why why_none(const Needs& needs, const Place* but) const;
 
   struct Choice {
     Place* place = nullptr;
@@ -70,16 +71,16 @@ class Chooser {
     Choice to;
     double for_calls = 0;  ///< of `here`
     /// Seconds for which another place has been cheaper. That is expected to last as long again.
-    double misplaced = 0;
+    Seconds misplaced{};
     bool follows_siblings = false;  ///< one has left home, and it is to leave, too
   };
   Step step(const Place& from, const Demand& demand, Choice to) const;
   /// Whether the target is cheaper by more than the errors of the estimates.
   bool is_cheaper(const Step& step) const;
   /// Seconds that moving it costs, itself and others; also back, if it will need home again.
-  static double cost_of_move(const JobFigures& job, const Step& step);
+  static Seconds cost_of_move(const JobFigures& job, const Step& step);
   /// Seconds that it would gain by it, in the time for which it is expected to run on there.
-  double gain(const JobFigures& job, const Demand& demand, const Step& step) const;
+  Seconds gain(const JobFigures& job, const Demand& demand, const Step& step) const;
   /// Seconds that it would gain for each second of its CPU time.
   static double gain_per_second(const Step& step);
   /// Whether the move is to be made. This decides at an exec as it does later.

@@ -84,7 +84,7 @@ CostModel::CostModel(const PlacementSettings& settings, const std::vector<Place>
 double CostModel::to_add(const Place& place, const Demand& demand) const {
   if (place.home && demand.served > 0) {
     Place relieved = place;
-    relieved.serving = std::max(0.0, place.serving - demand.served);
+    relieved.serving = std::max(Cpus(), place.serving - demand.served);
     return of_cpu(relieved, place.rivals(), demand.threads) + of_memory(place, demand);
   }
   return of_cpu(place, place.rivals(), demand.threads) + of_calls(place, demand) +

@@ -6,7 +6,9 @@
 #include <vector>
 
 #include "common/placement/link_load.h"
+#include "common/reason.h"
 #include "loadd/node_vector.h"
+#include "loadd/placement/quantities.h"
 #include "loadd/placement/settings.h"
 
 namespace drover {
@@ -28,11 +30,11 @@ struct MoveTime {
 /// What it takes to have a job on a node that is not its home (measured_costs.h).
 struct Tariff {
   MoveTime transfer;
-  double round_trip = 0;  ///< seconds; 0 if it is not known
+  Seconds round_trip{};  ///< 0 if it is not known
   bool is_link_full = false;
   MoveTime move_cpu{0.03, 3e-9};  ///< of home
-  double call = 0;                ///< seconds that a job waits for one
-  double call_cpu = 0.1e-3;       ///< seconds of home's CPU for one
+  Seconds call{};                 ///< that a job waits for one
+  CpuSeconds call_cpu{0.1e-3};    ///< of home, for one
 };
 
 /// A node as placement sees it: loads as they will be when what is under way has arrived.
@@ -42,18 +44,18 @@ struct Place {
   double cpus = 1;       ///< that may be used
   double speed = 1;      ///< of one of them
   double slow_cpus = 0;  ///< of them, as in Load
-  double slow_worth = 0;
-  double guest_share = drover::guest_share(kDefaultGuestWeight);
+  Share slow_worth{};
+  Share guest_share{drover::guest_share(kDefaultGuestWeight)};
   CpuLevel level = CpuLevel::kV4;  ///< the highest if it is not known
-  double steal = 0;                ///< share of the CPU time that the host takes from it
+  Share steal{};                   ///< share of the CPU time that the host takes from it
   double owner = 0;                ///< whole threads of its own work
   double guests = 0;               ///< whole threads of other nodes' jobs
   double light_load = 0;           ///< beyond those: too little to count as one more
-  double serving = 0;     ///< CPUs that home uses for what is away, and for jobs that mostly wait
+  Cpus serving{};         ///< CPUs that home uses for what is away, and for jobs that mostly wait
   double neighbours = 0;  ///< threads for a CPU on the other virtual machines of its host
   double free_bytes = 0;
   double total_bytes = 0;
-  std::string why_not;   ///< why no job goes there; empty if they may
+  Why why_not;           ///< why no job goes there; empty if they may
   bool believed = true;  ///< the figures are fresh: jobs may be judged by them
   bool draining = false;
   bool home_keeps_jobs = false;  ///< why_not is about home, and so the same for all other nodes
@@ -74,13 +76,13 @@ struct Place {
 
 /// What a process asks of a node.
 struct Demand {
-  double threads = 1;     ///< that want a CPU
-  double calls = 0;       ///< round trips home for each CPU second
-  double memory = 0;      ///< bytes
-  double served = 0;      ///< CPUs that home uses for it now
-  double file_calls = 0;  ///< for each CPU second; round trips, too, on a node without shortcuts
-  double file_bytes = 0;  ///< that cross the link for each CPU second
-  double link_use = 0;    ///< what it adds to the LinkLoad where it is now
+  double threads = 1;         ///< that want a CPU
+  PerCpuSecond calls{};       ///< round trips home
+  double memory = 0;          ///< bytes
+  Cpus served{};              ///< CPUs that home uses for it now
+  PerCpuSecond file_calls{};  ///< round trips, too, on a node without shortcuts
+  PerCpuSecond file_bytes{};  ///< that cross the link
+  double link_use = 0;        ///< what it adds to the LinkLoad where it is now
 };
 
 /// What the process adds to the LinkLoad while it is there.

@@ -9,18 +9,22 @@ namespace {
 /// A smaller gain, in parts of a CPU, is not what a process has moved for.
 constexpr double kLeastPace = 0.01;
 
-/// Of a process that is away.
 std::optional<Decision> forced_move(const MovableJob& job, Chooser& chooser,
                                     const PlaceSearch& search) {
-  if (!job.place->draining && (job.placed_by_user || job.job->why_losing.empty()))
-    return std::nullopt;
+  const bool drains = !job.place->home && job.place->draining;
+  const bool loses = !job.place->home && !job.placed_by_user && job.job->lost_lately;
+  if (!drains && !loses && !job.frees_memory) return std::nullopt;
   const auto found = std::ranges::find_if(chooser.places(), &Place::home);
   Place* const home = found != chooser.places().end() ? &*found : nullptr;
-  if (job.place->draining) {
+  if (drains) {
     if (const auto best = search()) return Decision{Reason::kDraining, best->place};
     // Home takes its own back whatever it has to do, unless it has just failed to.
     const bool may_return = home != nullptr && job.needs.refused(*home).empty();
     return Decision{Reason::kDraining, may_return ? home : nullptr};
+  }
+  if (job.frees_memory) {
+    const auto best = search();
+    return Decision{Reason::kShortOfMemory, best ? best->place : nullptr};
   }
   if (home == nullptr || !chooser.why_not(*home, job.needs).empty()) return std::nullopt;
   return Decision{Reason::kLosingStay, home};
@@ -47,8 +51,9 @@ Reason why_not_cheaper(const Demand& demand, const Chooser::Step& step, const Co
 /// An account does not hold back what the user has asked for by mosrun -b.
 std::optional<Reason> why_kept_at_home(const MovableJob& job) {
   if (job.job->is_importing) return Reason::kImporting;
+  if (job.job->is_mostly_system) return Reason::kMostlySystem;
   const bool is_asked_for = job.is_starting && job.job->best;
-  if (!job.job->why_in_debt.empty() && !is_asked_for) return Reason::kInDebt;
+  if (job.job->debt && !is_asked_for) return Reason::kInDebt;
   return std::nullopt;
 }
 
@@ -57,7 +62,7 @@ Reason why_not_paying(const MovableJob& movable, const Chooser::Step& step,
   const JobFigures& job = *movable.job;
   if (Chooser::comes_back(job, step)) return Reason::kWouldReturn;
   const double needed = break_even(job, step, settings);
-  if (needed / movable.demand.threads > std::max(settings.horizon, step.misplaced))
+  if (needed / movable.demand.threads > std::max<double>(settings.horizon, step.misplaced))
     return Reason::kCopyTooLong;
   if (needed < std::abs(job.promised - job.lived) && !step.from->home)
     return Reason::kBetterTooBriefly;
@@ -71,7 +76,7 @@ Reason why_not_paying(const MovableJob& movable, const Chooser::Step& step,
 /// Soon after a move, only an imbalance that lasts sends a process on to a third node.
 bool is_settling(const MovableJob& job, const Chooser::Step& step,
                  const PlacementSettings& settings) {
-  const double stayed = job.job->since_move.value_or(settings.settle);
+  const double stayed = job.job->since_move.value_or(Seconds(settings.settle));
   return !job.place->home && !step.to.place->home && !owner_is_back(*job.place) &&
          stayed < settings.settle && job.misplaced < settings.settle - stayed;
 }
@@ -96,7 +101,7 @@ Decision decide_place(const MovableJob& job, Chooser& chooser, const PlacementSe
                       const PlaceSearch& search) {
   if (const auto reason = why_not_placed(job)) return {*reason};
   const Place& here = *job.place;
-  if (auto forced = here.home ? std::nullopt : forced_move(job, chooser, search)) return *forced;
+  if (auto forced = forced_move(job, chooser, search)) return *forced;
   if (!here.believed) return {Reason::kStaleLoad};
   if (job.demand.threads == 0) return {Reason::kIdle};
   const auto best = search();
@@ -130,13 +135,14 @@ bool owner_is_back(const Place& place) {
   return !place.home && owner_needs(place.cpus, place.owner, place.guests);
 }
 
-double link_seconds(const JobFigures& job, const Place& from, const Place& to) {
-  return (to.home ? from : to).tariff.transfer.per_byte * job.carried();
+Seconds link_seconds(const JobFigures& job, const Place& from, const Place& to) {
+  return Seconds((to.home ? from : to).tariff.transfer.per_byte * job.carried());
 }
 
-double break_even(const JobFigures& job, const Chooser::Step& step,
-                  const PlacementSettings& settings) {
-  return settings.payback * Chooser::cost_of_move(job, step) / Chooser::gain_per_second(step);
+CpuSeconds break_even(const JobFigures& job, const Chooser::Step& step,
+                      const PlacementSettings& settings) {
+  return CpuSeconds(settings.payback * Chooser::cost_of_move(job, step) /
+                    Chooser::gain_per_second(step));
 }
 
 double pace_of_next(const Place& place) { return 1 / slowness(place, place.rivals() + 1); }

@@ -1,5 +1,6 @@
 // Whether one process stays or moves, and why. Each round, each placement at an exec and each
-// explanation asks decide_place(), so what a user is told is what the scheduler does.
+// explanation asks decide_place(), so what a user is told is what the scheduler does. Its rules are
+// tried in the order of Reason, and decision_text.h puts the result into words.
 #pragma once
 
 #include <cstdint>
@@ -7,53 +8,10 @@
 #include <optional>
 #include <string>
 
+#include "common/reason.h"
 #include "loadd/placement/chooser.h"
 
 namespace drover {
-
-/// The rules, in the order in which they are tried. decision_text.h puts them into words.
-enum class Reason : std::uint8_t {
-  // The process is not placed now.
-  kIsMoving,
-  kIsTask,
-  kIsBrief,
-  kIsHeld,
-  kLocked,
-  kUnknownNode,
-  // It has to leave, whatever that costs.
-  kDraining,
-  kLosingStay,
-  // No other place is considered.
-  kStaleLoad,
-  kIdle,
-  kNoNode,
-  kPlacedByUser,
-  kJustArrived,
-  // No other place is cheaper.
-  kLinkBound,
-  kManyCalls,
-  kThreadsTogether,
-  kNoBetterNode,
-  kTooLittleBetter,
-  // Another place is cheaper, but a rule keeps the process at home.
-  kImporting,
-  kInDebt,
-  // Another place is cheaper, but the move does not pay.
-  kWouldReturn,
-  kCopyTooLong,
-  kBetterTooBriefly,
-  kLinkTooSlow,
-  kEndsSoon,
-  kTooYoung,
-  kSettling,
-  // It moves. These name the part of the cost that makes most of the difference.
-  kWaitsForLink,
-  kCallsHome,
-  kOwnerIsBack,
-  kMoreMemory,
-  kLessLoad,
-  kMoreCpuTime,
-};
 
 /// A process, and all that is known of its situation.
 struct MovableJob {
@@ -65,8 +23,9 @@ struct MovableJob {
   bool placed_by_user = false;    ///< just now: it is not to be moved for what it would gain
   bool is_unheard = false;        ///< the same, since its node has not told of it yet
   bool is_starting = false;       ///< its program has just begun, and `place` does not count it
+  bool frees_memory = false;      ///< it is the one to leave a node that is short of it
   bool follows_siblings = false;  ///< as in Chooser::Step, like the next
-  double misplaced = 0;
+  Seconds misplaced{};
 };
 
 struct Decision {
@@ -92,10 +51,10 @@ std::optional<Reason> why_not_placed(const MovableJob& job);
 /// Whether the owner's work leaves too little for the guests of that node.
 bool owner_is_back(const Place& place);
 /// Seconds for which that move needs the link.
-double link_seconds(const JobFigures& job, const Place& from, const Place& to);
+Seconds link_seconds(const JobFigures& job, const Place& from, const Place& to);
 /// CPU seconds for which the process has to run on until that step has paid.
-double break_even(const JobFigures& job, const Chooser::Step& step,
-                  const PlacementSettings& settings);
+CpuSeconds break_even(const JobFigures& job, const Chooser::Step& step,
+                      const PlacementSettings& settings);
 /// The part of a CPU that one more thread would get there.
 double pace_of_next(const Place& place);
 

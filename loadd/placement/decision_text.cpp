@@ -11,7 +11,7 @@ namespace {
 std::string time_in_words(const Place& place, const Demand& demand, double speed) {
   const double rivals = place.rivals();
   const double computing = speed * slowness(place, rivals + demand.threads);
-  const double calls = place.home ? 0 : demand.calls;
+  const PerCpuSecond calls = place.home ? PerCpuSecond() : demand.calls;
   const double of_others =
       rivals * (computing - speed * slowness(place, rivals)) / std::max(1.0, demand.threads);
   constexpr double kLeastNamed = 0.05;
@@ -30,40 +30,65 @@ Place without_process(Place place, const Demand& demand) {
   return place;
 }
 
+std::string debt_in_words(const Debt& debt) {
+  return fmt::format(
+      "{} moves have cost its home more than they saved; the next is tried after {:.1f} s of CPU "
+      "time{}{}",
+      debt.is_own ? "its" : "its program's", std::max<double>(0.1, debt.until_next_try),
+      debt.obstacle.empty() ? "" : "; the last one failed: ", debt.obstacle.words);
+}
+
 }  // namespace
 
-std::string DecisionText::reason() const {
+Why why_at_exec(const JobFigures& job) {
+  return {Reason::kAtExec, fmt::format("at exec: its program usually takes {:.1f} s of CPU time",
+                                       job.promised - job.lived)};
+}
+
+Why DecisionText::why() const {
+  if (decision_.reason == Reason::kNoNode) {
+    const Why none = chooser_.why_none(job_.needs, job_.place);
+    return {none.reason, Why(Reason::kNoNode).words + ": " + none.words};
+  }
+  const std::optional<Debt>& debt = job_.job->debt;
+  const bool has_failed = decision_.reason == Reason::kInDebt && debt && !debt->obstacle.empty();
+  return {has_failed ? debt->obstacle.reason : decision_.reason, words()};
+}
+
+std::string DecisionText::words() const {
   const JobFigures& job = *job_.job;
   switch (decision_.reason) {
-    case Reason::kIsMoving:
-    case Reason::kIsHeld:
-      return "it is waiting for its move";
-    case Reason::kIsTask:
-      return "it was being started as a task";
-    case Reason::kIsBrief:
-      return "it is expected to end at once, as the tasks of its kind did";
-    case Reason::kLocked:
-      return "it is not moved automatically (mosrun -l, mosctl lock)";
-    case Reason::kUnknownNode:
-      return "no load information for that node";
     case Reason::kDraining:
       return job_.place->name + " is sending its guests away";
+    case Reason::kShortOfMemory:
+      return job_.place->name + " is short of memory";
     case Reason::kLosingStay:
-      return job.why_losing;
-    case Reason::kStaleLoad:
-      return "the load information for that node is stale";
+      return fmt::format("it costs its home more than it saves: {:.2f} s of CPU time",
+                         job.lost_lately.value_or(CpuSeconds()));
     case Reason::kIdle:
       return fmt::format("it uses little CPU time ({:.2f} of a CPU)", job.cpus);
-    case Reason::kNoNode:
-      return "no other node can take it: " + chooser_.why_none(job_.needs, job_.place);
     case Reason::kPlacedByUser:
       return fmt::format("it was placed there manually, or by mosrun -b, less than {:g} s ago",
                          settings_.settle);
-    case Reason::kJustArrived:
-      return "it has just arrived, and that node has not reported on it yet";
+    case Reason::kInDebt:
+      return debt_in_words(job.debt.value_or(Debt()));
     default:
-      return decision_.step ? reason_of_step(*decision_.step) : "";
+      return decision_.step ? reason_of_step(*decision_.step) : Why(decision_.reason).words;
   }
+}
+
+std::map<std::string, double> DecisionText::figures() const {
+  const JobFigures& job = *job_.job;
+  std::map<std::string, double> all{{"threads", job_.demand.threads},
+                                    {"used_cpu_s", job.lived},
+                                    {"usual_cpu_s", job.promised},
+                                    {"calls_per_cpu_s", job_.demand.calls},
+                                    {"move_bytes", job.carried()}};
+  if (!decision_.step) return all;
+  all["cost_here"] = decision_.step->here;
+  all["cost_there"] = decision_.step->to.cost;
+  if (decision_.is_misplaced) all["pays_after_cpu_s"] = break_even(job, *decision_.step, settings_);
+  return all;
 }
 
 std::string DecisionText::verdict() const {
@@ -83,11 +108,11 @@ std::string DecisionText::verdict() const {
     case Reason::kThreadsTogether:
     case Reason::kNoBetterNode:
     case Reason::kTooLittleBetter:
-      return stays + reason() + ": " + comparison();
+      return stays + words() + ": " + comparison();
     default:
-      if (decision_.target == nullptr) return stays + reason();
+      if (decision_.target == nullptr) return stays + why().words;
       return fmt::format("is about to move to {}: {}", decision_.target->name,
-                         decision_.step ? comparison() : reason());
+                         decision_.step ? comparison() : words());
   }
 }
 
@@ -95,30 +120,19 @@ std::string DecisionText::reason_of_step(const Chooser::Step& step) const {
   const JobFigures& job = *job_.job;
   const Place &from = *step.from, &to = *step.to.place;
   const double megabytes = job.carried() / kMegabyte;
-  const double needed = decision_.is_misplaced ? break_even(job, step, settings_) : 0;
+  const CpuSeconds needed =
+      decision_.is_misplaced ? break_even(job, step, settings_) : CpuSeconds();
   switch (decision_.reason) {
     case Reason::kLinkBound:
       return fmt::format(
           "it would wait for the link: it needs {:.1f} MB for each CPU second, and all that is "
           "away shares {:.1f} MB/s",
           job_.demand.file_bytes / kMegabyte, megabytes_a_second(to));
-    case Reason::kManyCalls:
-      return "it makes many system calls, which would be forwarded home";
-    case Reason::kThreadsTogether:
-      return "no other node is better, and its threads can only move together";
-    case Reason::kNoBetterNode:
-      return "no other node is better";
-    case Reason::kTooLittleBetter:
-      return "no other node is sufficiently better";
-    case Reason::kImporting:
-      return "it is importing libraries, which costs home as much to serve as to run";
-    case Reason::kInDebt:
-      return job.why_in_debt;
     case Reason::kWouldReturn:
       return fmt::format(
           "it would return home after {:.2f} s of CPU time: it executes programs, or makes system "
           "calls that can only run at home",
-          job.stay.value_or(0));
+          job.stay.value_or(CpuSeconds()));
     case Reason::kCopyTooLong:
       return fmt::format(
           "copying its {:.0f} MB pays off only if the imbalance lasts {:.0f} s{}", megabytes,
@@ -158,9 +172,11 @@ std::string DecisionText::reason_to_move(const Place& from, const Place& to) con
     case Reason::kLessLoad:
       return fmt::format("less load: {:.1f} threads on {}, {:.1f} on {}", to.owner + to.guests,
                          to.name, from.owner + from.guests, from.name);
-    default:
+    case Reason::kMoreCpuTime:
       return fmt::format("more CPU time: {:.2f} of a CPU on {}, {:.2f} on {}", pace_of_next(to),
                          to.name, pace_of_next(without_process(from, job_.demand)), from.name);
+    default:
+      return Why(decision_.reason).words;
   }
 }
 

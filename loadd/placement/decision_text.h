@@ -1,6 +1,7 @@
-// The words for a Decision. They are for people: no code goes by them.
+// The words and figures of a Decision. They are for people: no code goes by them.
 #pragma once
 
+#include <map>
 #include <string>
 
 #include "loadd/placement/decision.h"
@@ -16,12 +17,16 @@ class DecisionText {
       : decision_(decision), job_(job), chooser_(chooser), settings_(settings) {}
 
   /// For the history of moves and a job's report, as in "it uses little CPU time".
-  std::string reason() const;
+  /// Where no node takes the process, or its moves have failed, the reason is that obstacle's.
+  Why why() const;
   /// For mosctl explain, with the times that were compared. It is a sentence without its subject,
   /// as in "stays on n1: ...".
   std::string verdict() const;
+  /// Those that were compared, by their names in JSON.
+  std::map<std::string, double> figures() const;
 
  private:
+  std::string words() const;
   std::string reason_of_step(const Chooser::Step& step) const;
   std::string reason_to_move(const Place& from, const Place& to) const;
   std::string comparison() const;
@@ -31,5 +36,8 @@ class DecisionText {
   const Chooser& chooser_;
   const PlacementSettings& settings_;
 };
+
+/// For the history, of a process that leaves at its exec.
+Why why_at_exec(const JobFigures& job);
 
 }  // namespace drover

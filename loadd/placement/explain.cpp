@@ -6,6 +6,7 @@
 
 #include "loadd/placement/balancer_state.h"
 #include "loadd/placement/decision_text.h"
+#include "loadd/placement/memory_relief.h"
 
 namespace drover {
 
@@ -28,6 +29,21 @@ Decision decision_now(const MovableJob& job, Chooser& chooser, const PlacementSe
                       [&] { return chooser.best(job.demand, job.needs, job.place, nullptr); });
 }
 
+bool is_next_to_free_memory(const MovableJob& job, const std::vector<MovableJob>& neighbors,
+                            Chooser& chooser, const PlacementSettings& settings) {
+  std::vector<const MovableJob*> movable;
+  for (const MovableJob& other : neighbors)
+    if (other.place == job.place && !why_not_placed(other)) movable.push_back(&other);
+  if (movable.empty() || !needs_memory_relief(*job.place, movable, settings)) return false;
+  const MovableJob* const next = next_to_free_memory(*job.place, movable, chooser, settings);
+  return next != nullptr && next->job == job.job;
+}
+
+void set_why_not(local::Candidate& candidate, const Why& why) {
+  candidate.set_why_not(why.words);
+  candidate.set_why_not_code(why.code());
+}
+
 }  // namespace
 
 local::Explanation Balancer::explain(TimePoint now, const std::vector<KnownNode>& nodes,
@@ -40,7 +56,11 @@ local::Explanation Balancer::explain(TimePoint now, const std::vector<KnownNode>
     return out;
   }
   Chooser chooser = s.chooser(nodes);
-  const MovableJob situation = s.situation_of(now, *job, chooser);
+  MovableJob situation = s.situation_of(now, *job, chooser);
+  std::vector<MovableJob> neighbors;
+  for (const JobFigures& other : jobs)
+    if (other.where == job->where) neighbors.push_back(s.situation_of(now, other, chooser));
+  situation.frees_memory = is_next_to_free_memory(situation, neighbors, chooser, s.settings);
   const Demand& demand = situation.demand;
 
   std::vector<local::Candidate> candidates;
@@ -51,10 +71,12 @@ local::Explanation Balancer::explain(TimePoint now, const std::vector<KnownNode>
     if (&place == situation.place) {
       candidate.set_note("current node: " + candidate.note());
       candidate.set_cost(chooser.costs().to_keep(place, demand));
-      if (!place.believed) candidate.set_why_not("current node, but its load information is stale");
+      if (!place.believed)
+        set_why_not(candidate,
+                    {Reason::kStaleLoad, "current node, but its load information is stale"});
       continue;
     }
-    candidate.set_why_not(chooser.why_not(place, situation.needs));
+    set_why_not(candidate, chooser.why_not(place, situation.needs));
     candidate.set_cost(chooser.costs().to_add(place, demand));
   }
   std::ranges::stable_sort(candidates, {}, [](const local::Candidate& candidate) {
@@ -62,7 +84,11 @@ local::Explanation Balancer::explain(TimePoint now, const std::vector<KnownNode>
   });
   for (local::Candidate& candidate : candidates) *out.add_candidates() = std::move(candidate);
   const Decision decision = decision_now(situation, chooser, s.settings);
-  out.set_verdict(DecisionText(decision, situation, chooser, s.settings).verdict());
+  const DecisionText text(decision, situation, chooser, s.settings);
+  out.set_verdict(text.verdict());
+  out.set_code(text.why().code());
+  out.set_target(decision.target != nullptr ? decision.target->name : situation.ordered_to);
+  for (const auto& [name, figure] : text.figures()) (*out.mutable_figures())[name] = figure;
   return out;
 }
 
@@ -80,6 +106,15 @@ local::TellPlacement Balancer::placement(TimePoint now, const std::vector<KnownN
     const double busy = std::min(place.cpus, std::max(place.owner + place.guests, 1.0));
     (*out.mutable_speeds())[place.name] = place.speed / home->speed * place.whole_cpus(busy) / busy;
     (*out.mutable_cpus_by_node())[place.name] = place.cpus;
+    if (!place.believed) out.add_silent_nodes(place.name);
+    if (const double others = s.view.others_on(place.name); others > 0)
+      (*out.mutable_other_threads())[place.name] = others;
+  }
+  for (const JobFigures& job : jobs) {
+    const Place* const place = chooser.find(s.view.place_of(job));
+    if (place == nullptr || place->home) continue;
+    (*out.mutable_round_trips_s())[place->name] = place->tariff.round_trip;
+    if (place->tariff.is_link_full) out.set_is_link_full(true);
   }
   if (home->owner <= std::round(std::max(home->cpus, 1.0))) return out;
   out.set_crowded(true);
@@ -89,9 +124,11 @@ local::TellPlacement Balancer::placement(TimePoint now, const std::vector<KnownN
     if (situation.demand.threads == 0) continue;
     Decision decision = decision_now(situation, chooser, s.settings);
     if (decision.target != nullptr) decision = {Reason::kIsMoving};
-    (*out.mutable_stays())[job.pid] = DecisionText(decision, situation, chooser, s.settings)
-                                          .reason()
-                                          .substr(0, kMostBytesOfReason);
+    const Why why = DecisionText(decision, situation, chooser, s.settings).why();
+    (*out.mutable_stays())[job.pid] = why.words.substr(0, kMostBytesOfReason);
+    (*out.mutable_stay_codes())[job.pid] = why.code();
+    if (situation.demand.threads > 1)
+      (*out.mutable_busy_threads())[job.pid] = static_cast<std::uint32_t>(situation.demand.threads);
   }
   return out;
 }

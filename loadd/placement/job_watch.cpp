@@ -16,8 +16,8 @@ namespace {
 /// Rates are over this long: long enough to be steady, short enough to see a change.
 constexpr std::chrono::seconds kRateWindow{3};
 
-/// CPU seconds for which a job at home is believed to call as much as it did away, at least.
-constexpr double kCallsKeptFor = 300;
+/// For at least so long a job at home is believed to call as much as it did away.
+constexpr CpuSeconds kCallsKeptFor{300};
 
 /// Held by a node that is silent, lost, or on its way: nothing can be ordered.
 bool settled(JobStatus status) { return status == JobStatus::kHome || status == JobStatus::kAway; }
@@ -34,7 +34,7 @@ JobFigures figures_of(const local::Job& job) {
   out.settled = settled(job_status_named(job.state()));
   out.is_task = job_status_named(job.state()) == JobStatus::kTask;
   out.is_brief = job.is_brief();
-  out.lived = seconds_of_ns(job.cpu_home_ns() + job.cpu_away_ns());
+  out.lived = CpuSeconds(seconds_of_ns(job.cpu_home_ns() + job.cpu_away_ns()));
   out.threads = job.threads();
   out.memory = job.rss_bytes();
   out.of_files = std::min(job.rss_file_bytes(), out.memory);
@@ -45,7 +45,8 @@ JobFigures figures_of(const local::Job& job) {
   out.only_nodes.assign(job.only_nodes().begin(), job.only_nodes().end());
   out.level = cpu_level_numbered(job.cpu_level());
   out.unfit_nodes.assign(job.unfit_nodes().begin(), job.unfit_nodes().end());
-  if (job.since_move_ms() > 0) out.since_move = static_cast<double>(job.since_move_ms()) / 1000;
+  if (job.since_move_ms() > 0)
+    out.since_move = Seconds(static_cast<double>(job.since_move_ms()) / 1000);
   return out;
 }
 
@@ -99,7 +100,7 @@ void JobWatch::History::take_away(const local::Job& told, const JobFigures& job,
   follow(calls, told.calls_per_second() * (1 - learning_share(told)));
   lived_away = job.lived;
   if (!before || before->moves != latest.moves || passed <= 0 || !job.settled ||
-      job.since_move.value_or(2 * passed) < 2 * passed)
+      (job.since_move && *job.since_move < 2 * passed))
     return;
   follow(link_bytes, std::max(0.0, latest.link_bytes - before->link_bytes) / passed);
   follow(served, std::max(0.0, latest.at_home - before->at_home) / passed);
@@ -109,15 +110,17 @@ void JobWatch::History::take_away(const local::Job& told, const JobFigures& job,
 // as long again. Then that fades, since programs have phases. The calls of a start are believed
 // only until that is over.
 void JobWatch::History::complete(JobFigures& job, TimePoint now) const {
-  const double kept_until = lived_away + std::max(lived_away, kCallsKeptFor);
-  const bool were_of_start = job.at_home && lived_away <= kLongestStart &&
-                             job.lived > std::max(kLongestStart, lived_away + kLongestStart / 2);
+  const CpuSeconds kept_until = lived_away + std::max(lived_away, kCallsKeptFor);
+  const bool were_of_start =
+      job.at_home && lived_away <= kLongestStart &&
+      job.lived > std::max(kLongestStart, lived_away + CpuSeconds(kLongestStart / 2));
   const double share =
-      were_of_start ? 0 : kept_until / std::max(job.lived, kept_until) / std::max(cpus, kAwake);
-  job.calls = calls * share;
-  job.file_bytes = link_bytes * share;
-  job.served = job.at_home ? 0 : served;
-  job.watched = seconds_of(now - since);
+      were_of_start ? 0
+                    : kept_until / std::max(job.lived, kept_until) / std::max(Cpus(cpus), kAwake);
+  job.calls = PerCpuSecond(calls * share);
+  job.file_bytes = PerCpuSecond(link_bytes * share);
+  job.served = Cpus(job.at_home ? 0 : served);
+  job.watched = Seconds(seconds_of(now - since));
 }
 
 void JobWatch::measure(JobFigures& job, History& history, const Sample& sample) const {
@@ -129,13 +132,13 @@ void JobWatch::measure(JobFigures& job, History& history, const Sample& sample) 
   samples.push_back(sample);
   double used = sample.cpu_seconds;
   if (samples.size() > 1) {
-    job.span = seconds_of(sample.when - samples.front().when);
+    job.span = Seconds(seconds_of(sample.when - samples.front().when));
     used = std::max(0.0, used - samples.front().cpu_seconds);
   } else if (last_) {
-    job.span = seconds_of(sample.when - *last_);
-    used = std::min(used, job.span);  // it may have run before it was a job
+    job.span = Seconds(seconds_of(sample.when - *last_));
+    used = std::min<double>(used, job.span);  // it may have run before it was a job
   }
-  if (job.span > 0) job.cpus = used / job.span;
+  if (job.span > 0) job.cpus = Cpus(used / job.span);
 }
 
 }  // namespace drover

@@ -13,6 +13,9 @@
 
 #include "common/cpu/level.h"
 #include "common/local/local.pb.h"
+#include "common/placement/program_key.h"
+#include "common/reason.h"
+#include "loadd/placement/quantities.h"
 
 namespace drover {
 
@@ -20,13 +23,13 @@ namespace drover {
 inline constexpr std::size_t kMostBytesOfReason = 500;
 
 /// A process that gets less of a CPU sleeps, or does nothing but call home.
-inline constexpr double kAwake = 0.02;
+inline constexpr Cpus kAwake{0.02};
 /// After so many CPU seconds a program does not only wait for others that it has started.
-inline constexpr double kHasShownItself = 0.05;
+inline constexpr CpuSeconds kHasShownItself{0.05};
 
 /// A stay that ends within so much of its process's CPU time was one of a start. Imports and set-up
 /// say nothing of the work that follows.
-inline constexpr double kLongestStart = 2;
+inline constexpr CpuSeconds kLongestStart{2};
 
 /// By the CPU seconds that one pid has had at two looks. Those of one process are put together
 /// from home's and its guest's, and may go back a little.
@@ -34,6 +37,13 @@ inline bool is_another_process(double cpu_before, double cpu_now) {
   constexpr double kJitter = 0.1;
   return cpu_now < cpu_before - kJitter;
 }
+
+/// What keeps a process at home whose moves have lost (stay_accounts.h).
+struct Debt {
+  bool is_own = false;  ///< or else of its siblings, or of earlier jobs
+  CpuSeconds until_next_try{};
+  Why obstacle{};  ///< why the last move has failed, if it has
+};
 
 /// One of this node's jobs, as placement sees it.
 struct JobFigures {
@@ -46,15 +56,15 @@ struct JobFigures {
   bool settled = true;         ///< at home or away: not on its way, held or lost
   bool is_task = false;        ///< nothing is known of what it uses until it ends
   bool is_brief = false;       ///< it is expected to end at once, whatever its program takes
-  double cpus = 0;             ///< that it used over the last seconds
-  double span = 0;             ///< these seconds; 0 if nothing is known yet
+  Cpus cpus{};                 ///< that it used over the last seconds
+  Seconds span{};              ///< these seconds; 0 if nothing is known yet
   unsigned threads = 0;        ///< that it has, working or not; 0 if that is not known
-  double lived = 0;            ///< CPU seconds since it started
-  double promised = 0;         ///< CPU seconds that its program takes as a rule, or 0
-  double calls = 0;            ///< round trips home for a CPU second, made or expected
-  double file_calls = 0;       ///< for a CPU second, that a node with shortcuts answers itself
-  double file_bytes = 0;       ///< that cross the link for a CPU second, or would
-  double served = 0;           ///< CPUs that home uses for it while it is away
+  CpuSeconds lived{};          ///< since it started
+  CpuSeconds promised{};       ///< that its program takes as a rule, or 0
+  PerCpuSecond calls{};        ///< round trips home, made or expected
+  PerCpuSecond file_calls{};   ///< that a node with shortcuts answers itself
+  PerCpuSecond file_bytes{};   ///< that cross the link, or would
+  Cpus served{};               ///< that home uses for it while it is away
   double first_lookups = 0;    ///< round trips that a move would add to its start
   std::uint64_t memory = 0;    ///< bytes that it has
   std::uint64_t of_files = 0;  ///< of these, those that a node may have in its cache
@@ -62,27 +72,45 @@ struct JobFigures {
   std::uint64_t room = 0;      ///< bytes that it must have room for (mosrun -m), or 0
   bool never_automatic = false;
   bool best = false;                     ///< mosrun -b: it was placed when it started
-  double watched = 0;                    ///< seconds since it was first seen
+  Seconds watched{};                     ///< since it was first seen
   std::vector<std::string> only_nodes;   ///< empty: any
   std::optional<CpuLevel> level;         ///< nothing: that of its home
   std::vector<std::string> unfit_nodes;  ///< that lack an instruction of its program
-  /// Seconds since its last move, or move that failed; nothing if there was none.
-  std::optional<double> since_move;
+  /// Since its last move, or move that failed; nothing if there was none.
+  std::optional<Seconds> since_move;
   bool was_forced_home = false;  ///< that move was by a call of its own
   std::optional<bool> working;   ///< it wants a CPU at this moment
-  /// CPU seconds that it could be away before it needs home again; nothing if it never has.
-  std::optional<double> stay;
+  /// How long it could be away before it needs home again; nothing if it never has.
+  std::optional<CpuSeconds> stay;
   /// That is only for its children, which a node with shortcuts may well let it start from there.
   bool may_spawn_away = false;
   bool has_sibling_away = false;
-  bool is_importing = false;  ///< it is at home, and keeps loading libraries and reading files
-  double siblings = 1;        ///< with itself: those that would need the same files on a node
-  std::string why_in_debt;    ///< why its account keeps it at home; empty if it does not
-  std::string why_losing;     ///< why its stay is to end; empty unless home loses by it
+  bool is_importing = false;      ///< it is at home, and keeps loading libraries and reading files
+  bool is_mostly_system = false;  ///< it is at home, and has spent much of its start in the kernel
+  double siblings = 1;            ///< with itself: those that would need the same files on a node
+  std::optional<Debt> debt;
+  std::optional<CpuSeconds> lost_lately;  ///< by home on its stay, if that is to end
 
   /// Bytes that a move has to carry, with its share of the files that the node lacks.
   double carried() const {
     return static_cast<double>(memory - of_files) + static_cast<double>(lacking) / siblings;
+  }
+};
+
+/// What a process runs. The script of an interpreter is not told while that is away or exits.
+struct ProgramOfProcess {
+  uid_t uid = 0;
+  std::string command;
+  std::uint64_t script = 0;
+
+  static ProgramOfProcess of(const local::Job& job) {
+    return {job.uid(), job.command(), job.script()};
+  }
+  /// Of its record.
+  std::uint64_t key() const { return ProgramKey::program_of(uid, command) + script; }
+  bool is_run_by(const local::Job& job) const {
+    return job.uid() == uid && job.command() == command &&
+           (job.script() == 0 || job.script() == script);
   }
 };
 
@@ -117,7 +145,7 @@ class JobWatch {
     std::optional<Away> away{};
     // These are means of what it did in a second, when it was last away.
     double cpus = 0, calls = 0, link_bytes = 0, served = 0;
-    double lived_away = 0;  ///< CPU seconds that it had used by then
+    CpuSeconds lived_away{};  ///< that it had used by then
 
     void take_away(const local::Job& told, const JobFigures& job, double passed);
     void complete(JobFigures& job, TimePoint now) const;

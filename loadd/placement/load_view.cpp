@@ -21,7 +21,7 @@ constexpr milliseconds kBlur{1300};
 
 /// A job that is first seen away so many seconds after a move was sent there by its user (mosrun
 /// -r).
-constexpr double kJustMoved = 3;
+constexpr Seconds kJustMoved{3};
 
 /// For so long after a job has come, its CPU time tells less than whether it can run.
 constexpr seconds kNewcomer{2};
@@ -40,7 +40,7 @@ constexpr std::size_t kShares = 4;
 constexpr milliseconds kShareSpan{1000};
 
 /// A job that calls home more often waits for the answers, so its CPU time tells nothing.
-constexpr double kManyCalls = 500;
+constexpr PerCpuSecond kManyCalls{500};
 
 }  // namespace
 
@@ -178,7 +178,7 @@ void LoadView::take_jobs(TimePoint now, const std::vector<JobFigures>& jobs) {
   for (const JobFigures& job : jobs) {
     const auto before = jobs_.find(job.pid);
     const bool fresh = before == jobs_.end();
-    Known known = fresh ? Known{job.where, {0, 0, 0}, now} : std::move(before->second);
+    Known known = fresh ? Known{job.where, {.threads = 0}, now} : std::move(before->second);
     const auto bytes = static_cast<double>(job.memory);
     const bool has_come = fresh || known.where != job.where;
     const Reservations::Claim claim = reservations_.claim(now, job, has_come);
@@ -439,12 +439,17 @@ void LoadView::release_ended(TimePoint now, const std::function<bool(pid_t)>& ex
 
 Demand LoadView::demand(const JobFigures& job) const {
   if (const auto known = jobs_.find(job.pid); known != jobs_.end()) return known->second.demand;
-  return {0, job.calls, static_cast<double>(job.memory), 0, job.file_calls, job.file_bytes};
+  return {0, job.calls, static_cast<double>(job.memory), {}, job.file_calls, job.file_bytes};
 }
 
 double LoadView::others_at_home() const {
   const auto home = nodes_.find(home_);
   return home == nodes_.end() ? 0 : home->second.owner.threads;
+}
+
+double LoadView::others_on(const std::string& node) const {
+  const auto found = nodes_.find(node);
+  return found == nodes_.end() ? 0 : found->second.owner.threads + found->second.guests.threads;
 }
 
 const std::string& LoadView::place_of(const JobFigures& job) const {
@@ -477,7 +482,7 @@ std::vector<Place> LoadView::places(const std::vector<KnownNode>& nodes) const {
       place.owner = node.owner.threads;
       place.guests = node.guests.threads;
       place.light_load = node.owner.light + node.guests.light;
-      place.serving = place.home ? serving_ : 0;
+      place.serving = Cpus(place.home ? serving_ : 0);
       const auto reserved = reservations_.on(place.name);
       (place.home ? place.owner : place.guests) +=
           node.own + node.unlisted_tasks + static_cast<double>(reserved.size());

@@ -70,6 +70,8 @@ class LoadView {
 
   /// Threads at home that are no job's, as far as the lists tell.
   double others_at_home() const;
+  /// Threads on that node, its own and its guests', that belong to no job of ours.
+  double others_on(const std::string& node) const;
   /// How many of our tasks count in each node's load.
   std::unordered_map<std::string, double> tasks() const;
   /// Says where the threads of each job are that are no tasks.

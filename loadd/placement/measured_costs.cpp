@@ -103,18 +103,18 @@ Tariff MeasuredCosts::of(const std::string& node, const PlacementSettings& setti
   if (link.limit) rate = link.limit->value;
   if (settings.bandwidth_is_set) rate = settings.bandwidth * kMegabyte;
   Tariff tariff;
-  tariff.round_trip = link.round_trip;
+  tariff.round_trip = Seconds(link.round_trip);
   tariff.is_link_full = link.is_full;
   tariff.transfer = {
       settings.freeze + (settings.freeze_is_set ? 0 : kRoundTripsOfMove * link.round_trip),
       1 / rate};
   tariff.move_cpu = move_cpu();
-  if (call_cpu_) tariff.call_cpu = call_cpu_->value;
+  if (call_cpu_) tariff.call_cpu = CpuSeconds(call_cpu_->value);
   // The guest has about as much to do for a call as home has.
-  tariff.call = link.round_trip > 0 && !settings.call_cost_is_set
-                    ? link.round_trip + 2 * tariff.call_cpu
-                    : settings.call_cost / 1000;
-  tariff.call_cpu = std::min(tariff.call_cpu, tariff.call);
+  tariff.call = Seconds(link.round_trip > 0 && !settings.call_cost_is_set
+                            ? link.round_trip + 2 * tariff.call_cpu
+                            : settings.call_cost / 1000);
+  tariff.call_cpu = CpuSeconds(std::min<double>(tariff.call_cpu, tariff.call));
   return tariff;
 }
 

@@ -16,39 +16,42 @@ std::chrono::duration<double> oldest(const PlacementSettings& settings) {
 
 }  // namespace
 
-std::string why_closed(const HomeNode& home, const NodeVector& own, const KnownNode& node,
-                       const PlacementSettings& settings) {
+Why why_closed(const HomeNode& home, const NodeVector& own, const KnownNode& node,
+               const PlacementSettings& settings) {
   if (node.vector.node == home.name) return {};
-  if (own.lacks_migrated) return "this node's migrated is not running";
-  if (own.stay) return "this node's jobs stay (mosctl stay)";
+  if (own.lacks_migrated) return {Reason::kNodeSilent, "this node's migrated is not running"};
+  if (own.stay) return Reason::kHomeStays;
   if (std::ranges::find(home.send_zones, node.zone) == home.send_zones.end())
-    return "is in zone " + node.zone + ", to which this node does not send jobs (send-zones)";
+    return {Reason::kNodeClosed,
+            "is in zone " + node.zone + ", to which this node does not send jobs (send-zones)"};
   switch (node.health) {
     case NodeHealth::kAlive:
       break;
     case NodeHealth::kUnknown:
-      return "has not responded yet";
+      return {Reason::kNodeSilent, "has not responded yet"};
     case NodeHealth::kSuspect:
-      return "is not responding";
+      return {Reason::kNodeSilent, "is not responding"};
     case NodeHealth::kDead:
-      return "is dead";
+      return {Reason::kNodeSilent, "is dead"};
     case NodeHealth::kFenced:
-      return "is fenced: it needs an administrator's attention";
+      return {Reason::kNodeClosed, "is fenced: it needs an administrator's attention"};
   }
   if (node.age > oldest(settings))
-    return fmt::format("last responded {:.0f} s ago",
-                       std::chrono::duration<double>(node.age).count());
-  if (node.vector.draining) return "is sending its guests away";
-  if (node.vector.lacks_migrated) return "does not accept guests: its migrated is not running";
-  if (node.vector.has_unfit_kernel) return "does not accept guests: its kernel cannot run them";
-  if (node.vector.block) return "is blocked: it does not accept guests";
+    return {Reason::kNodeSilent, fmt::format("last responded {:.0f} s ago",
+                                             std::chrono::duration<double>(node.age).count())};
+  if (node.vector.draining) return {Reason::kNodeClosed, "is sending its guests away"};
+  if (node.vector.lacks_migrated)
+    return {Reason::kNodeSilent, "does not accept guests: its migrated is not running"};
+  if (node.vector.has_unfit_kernel)
+    return {Reason::kNodeUnfit, "does not accept guests: its kernel cannot run them"};
+  if (node.vector.block) return {Reason::kNodeClosed, "is blocked: it does not accept guests"};
   const auto spoken = common_protocols(own.speaks, node.vector.speaks);
-  if (!spoken) return "speaks only " + in_words(node.vector.speaks);
+  if (!spoken) return {Reason::kNodeUnfit, "speaks only " + in_words(node.vector.speaks)};
   const CpuProfile& there = node.vector.machine.cpu;
   // Of a released version only a digest is known: what it refuses is learned (refusals.h).
   if (!own.machine.cpu.known() || !there.known()) return {};
   const auto objection = cpu_objection(own.machine.cpu, there, spoken->newest);
-  return objection ? objection->words : "";
+  return objection ? Why(Reason::kNodeUnfit, objection->words) : Why();
 }
 
 bool believed(const KnownNode& node, const PlacementSettings& settings) {

@@ -4,6 +4,7 @@
 #include <string>
 #include <vector>
 
+#include "common/reason.h"
 #include "loadd/node_vector.h"
 #include "loadd/placement/settings.h"
 
@@ -19,8 +20,8 @@ struct HomeNode {
 };
 
 /// Why no job of `home` goes to `node`; empty if they may. `own` is what home says about itself.
-std::string why_closed(const HomeNode& home, const NodeVector& own, const KnownNode& node,
-                       const PlacementSettings& settings);
+Why why_closed(const HomeNode& home, const NodeVector& own, const KnownNode& node,
+               const PlacementSettings& settings);
 
 /// Whether what the node has said is fresh enough to judge by it the jobs that are there. One that
 /// is silent for a while gets no new jobs, and loses none.

@@ -11,16 +11,16 @@ namespace drover {
 
 namespace {
 
-/// CPU seconds. A shorter program costs its two nodes about as much to move as to run.
-constexpr double kLeastPlacedAtExec = 0.1;
-constexpr double kMostlyBusy = 0.5;
+/// A shorter program costs its two nodes about as much to move as to run.
+constexpr CpuSeconds kLeastPlacedAtExec{0.1};
+constexpr Share kMostlyBusy{0.5};
 /// One futile stay in so many runs is within the share that is risked.
 constexpr auto kRunsAfterFutileStay = static_cast<std::uint32_t>(1 / kRiskedShare);
 
 /// To serve imports costs home about as much as to run them: between the lookups libraries are
 /// mapped, which ends each batch of answers. A program that imports for so many CPU seconds does
 /// that at home.
-constexpr double kLongImports = 0.15;
+constexpr CpuSeconds kLongImports{0.15};
 
 /// Until home has learned what a program looks up, it cannot send the answers ahead. A compiler
 /// then waits for about so many round trips, and later for 10 to 20. That is not held against a
@@ -98,8 +98,7 @@ void ProgramHistory::executed(const local::Job& job) {
 /// A run that is shorter than a second is heard of from its node only now.
 void ProgramHistory::take_end(const local::Job& job) {
   const auto found = processes_.find(job.pid());
-  if (found == processes_.end() || found->second.program != Program(job.uid(), job.command()) ||
-      job.cpu_away_ns() == 0)
+  if (found == processes_.end() || !found->second.program.is_run_by(job) || job.cpu_away_ns() == 0)
     return;
   found->second.run.update(job);
   found->second.has_left = found->second.is_final = true;
@@ -112,7 +111,7 @@ void ProgramHistory::take_exit(const KernelAccounting::Exit& exit) {
   const auto found = processes_.find(exit.pid);
   if (found == processes_.end()) return;
   Process& process = found->second;
-  if (process.has_left || process.is_away || process.program.second != exit.command) return;
+  if (process.has_left || process.is_away || process.program.command != exit.command) return;
   process.run.finish(seconds_of_ns(exit.cpu_ns), seconds_of_ns(exit.system_ns));
 }
 
@@ -138,10 +137,16 @@ bool ProgramHistory::take(const local::Job& job) {
     if (found != processes_.end()) ended(found->second);
     // What ran before this loadd did is where somebody wanted it.
     found = processes_.insert_or_assign(job.pid(), begun(job, true, first_ || is_root(job))).first;
-  } else if (found->second.program.second != job.command()) {
-    const bool launched = found->second.program.second == kLauncher;
-    if (!launched) ended(found->second);
-    found->second = begun(job, false, launched);
+  } else if (ProgramOfProcess& program = found->second.program; !program.is_run_by(job)) {
+    const bool launched = program.command == kLauncher;
+    if (program.command == job.command() && program.script == 0) {  // it was seen during its exec
+      program = ProgramOfProcess::of(job);
+      found->second.key = program.key();
+      found->second.run.update(job);
+    } else {
+      if (!launched) ended(found->second);
+      found->second = begun(job, false, launched);
+    }
   } else {
     found->second.run.update(job);
   }
@@ -161,10 +166,10 @@ bool ProgramHistory::take(const local::Job& job) {
 
 ProgramHistory::Process ProgramHistory::begun(const local::Job& job, bool is_new,
                                               bool placed) const {
-  const std::uint64_t key = ProgramKey::program_of(job.uid(), job.command());
+  const std::uint64_t key = ProgramOfProcess::of(job).key();
   const Past* const past = past_of(key);
   const RunWatch run(job, is_new, past != nullptr && leaves_at_exec(*past));
-  return {{job.uid(), job.command()}, key, run, 0, placed};
+  return {ProgramOfProcess::of(job), key, run, 0, placed};
 }
 
 ProgramHistory::Run ProgramHistory::run_of(pid_t pid) const {
@@ -172,18 +177,19 @@ ProgramHistory::Run ProgramHistory::run_of(pid_t pid) const {
   if (found == processes_.end()) return {};
   const Process& process = found->second;
   const Past* const past = past_of(process.key);
-  return {process.run.used(), past == nullptr ? 0 : past->seconds(),
-          process.placed || process.has_left || process.program.second == kLauncher};
+  return {process.run.used(), CpuSeconds(past == nullptr ? 0 : past->seconds()),
+          process.placed || process.has_left || process.program.command == kLauncher};
 }
 
-void ProgramHistory::complete(JobFigures& job, double round_trips) const {
+void ProgramHistory::complete(JobFigures& job, PerCpuSecond round_trips) const {
   const auto found = processes_.find(job.pid);
   if (found == processes_.end()) return;
   const Process& process = found->second;
   const Past* const past = past_of(process.key);
   // Only a program that is known to compute leaves before its run has shown its own calls.
   if (past != nullptr && (process.run.calls() || leaves_at_exec(*past)))
-    job.promised = expected_length(*past, process.run.used()) + process.cpu - process.run.used();
+    job.promised =
+        CpuSeconds(expected_length(*past, process.run.used()) + process.cpu) - process.run.used();
   if (past != nullptr && job.at_home && job.promised > job.lived)
     job.room = std::max(job.room, past->memory_bytes());
   complete_calls(job, process, past, round_trips);
@@ -193,18 +199,18 @@ void ProgramHistory::complete(JobFigures& job, double round_trips) const {
   if (process.has_left || (past != nullptr && past->has_left()) || job.has_sibling_away)
     job.lacking = 0;
   else if (past != nullptr && leaves_at_exec(*past) && process.run.is_starting())
-    job.first_lookups = std::min(job.file_calls, kRoundTripsToLearn);
+    job.first_lookups = std::min<double>(job.file_calls, kRoundTripsToLearn);
   job.may_spawn_away = process.run.may_spawn_away() && !process.synchronous;
   job.working = process.run.working();
   job.stay = process.run.expected_stay();
   job.was_forced_home = process.run.was_forced_home();
 }
 
-double ProgramHistory::outlasting_time(const Process& process) const {
+CpuSeconds ProgramHistory::outlasting_time(const Process& process) const {
   const Past* const past = past_of(process.key);
   const bool outlasts =
       past == nullptr || process.run.used() > 2 * expected_length(*past, process.run.used());
-  return outlasts && (process.run.working() || process.is_away) ? process.run.used() : 0;
+  return outlasts && (process.run.working() || process.is_away) ? process.run.used() : CpuSeconds();
 }
 
 // Where runs have computed for some time between them and none has ended, each is expected to last
@@ -215,22 +221,23 @@ void ProgramHistory::complete_by_siblings(JobFigures& job, const Process& proces
   job.siblings = std::max(all.outlasting, 1);
   const double left = std::clamp(kRiskedShare * all.outlasting_time,
                                  std::min(all.outlasting_time, kSmallMove), kMostBySiblings);
-  if (left > job.lived) job.promised = std::max(job.promised, job.lived + left);
+  if (left > job.lived) job.promised = std::max(job.promised, job.lived + CpuSeconds(left));
 }
 
 void ProgramHistory::complete_calls(JobFigures& job, const Process& process, const Past* past,
-                                    double round_trips) const {
+                                    PerCpuSecond round_trips) const {
   CallRates rates;
   if (job.at_home) {
     const auto own = process.run.calls();
-    const bool in_kernel = past != nullptr && past->in_kernel();
-    rates = own.value_or(in_kernel ? CallRates::kInKernel : CallRates::kStarting);
-    if (!own && past != nullptr) rates.bytes = past->bytes();
+    job.is_mostly_system =
+        own ? process.run.is_untried_in_kernel() : past != nullptr && past->in_kernel();
+    rates = own.value_or(CallRates::kStarting);
+    if (!own && past != nullptr) rates.bytes = PerCpuSecond(past->bytes());
     job.is_importing = process.run.is_importing(siblings_of(process).is_importing);
     // Those of its siblings may all have been at their start, which this one has behind it.
     if (own) round_trips = std::min(round_trips, own->on_files);
-    if (own && process.run.was_forced_home_starting()) job.calls = 0;
-    job.calls = std::max({job.calls, rates.round_trips, round_trips});
+    if (own && process.run.was_forced_home_starting()) job.calls = {};
+    job.calls = std::max(job.calls, round_trips);
   } else {
     rates = process.run.calls_away().value_or(CallRates());
   }
@@ -265,6 +272,7 @@ const std::vector<ProgramHistory::Program>& ProgramHistory::placed_at_exec() con
   for (const local::ProgramRecord* record : latest)
     programs.emplace_back(record->process().uid(), record->process().name());
   std::ranges::sort(programs);
+  programs.erase(std::unique(programs.begin(), programs.end()), programs.end());
   return programs;
 }
 
@@ -291,8 +299,8 @@ void ProgramHistory::ended(const Process& process) {
                      (past.has_name() ? kLatestWeight : 1) * (took - past.seconds()));
   if (took >= kLeastPlacedAtExec && (is_exact || took > past.seconds_of_long()))
     past.set_seconds_of_long(with_latest(past.seconds_of_long(), took));
-  past.set_uid(process.program.first);
-  past.set_name(process.program.second);
+  past.set_uid(process.program.uid);
+  past.set_name(process.program.command);
   if (const auto share = run.busy()) past.set_busy(with_latest(past.busy(), *share));
   if (process.most_memory > 0) past.set_memory_bytes(process.most_memory);
   past.set_runs_to_wait(run.imported_until() > kLongImports

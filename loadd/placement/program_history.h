@@ -31,9 +31,9 @@ class ProgramHistory {
 
   /// A program that a process runs.
   struct Run {
-    double used = 0;      ///< CPU seconds since it began
-    double expected = 0;  ///< that it takes as a rule; 0 if no run of it has ended
-    bool placed = false;  ///< nothing is to be decided about its start any more
+    CpuSeconds used{};      ///< since it began
+    CpuSeconds expected{};  ///< that it takes as a rule; 0 if no run of it has ended
+    bool placed = false;    ///< nothing is to be decided about its start any more
   };
 
   /// Takes migrated's list of jobs: a process that is not in it has ended. Whether one that a job
@@ -50,14 +50,14 @@ class ProgramHistory {
   /// What a process of the last list runs.
   Run run_of(pid_t pid) const;
   /// Adds what is known of its run, and of those before, to the figures of such a process.
-  /// `round_trips`: those of its siblings, for a CPU second away.
-  void complete(JobFigures& job, double round_trips = 0) const;
+  /// `round_trips`: those of its siblings away.
+  void complete(JobFigures& job, PerCpuSecond round_trips = {}) const;
   /// Its start is done with: it has been moved, or stays for now.
   void placed(pid_t pid);
 
  private:
   struct Process {
-    Program program;
+    ProgramOfProcess program;
     std::uint64_t key = 0;
     RunWatch run;
     double cpu = 0;  ///< seconds, of all its programs
@@ -85,8 +85,8 @@ class ProgramHistory {
   void take_exit(const KernelAccounting::Exit& exit);
   void note_homecoming(const Process& process);
   void complete_calls(JobFigures& job, const Process& process, const Past* past,
-                      double round_trips) const;
-  double outlasting_time(const Process& process) const;
+                      PerCpuSecond round_trips) const;
+  CpuSeconds outlasting_time(const Process& process) const;
   void complete_by_siblings(JobFigures& job, const Process& process) const;
   const Past* past_of(std::uint64_t key) const;
   Process begun(const local::Job& job, bool is_new, bool placed) const;

@@ -17,7 +17,7 @@ constexpr std::size_t kInARow = 2;
 }  // namespace
 
 // A refusal during a rest is of a move that was ordered before it, and is no news.
-void Refusals::prolong(Rest& rest, TimePoint now, const std::string& why, double rest_seconds) {
+void Refusals::prolong(Rest& rest, TimePoint now, const Why& why, double rest_seconds) {
   if (now < rest.until) return;
   const std::chrono::duration<double> wanted(rest_seconds * std::exp2(std::min(rest.times, 20)));
   rest.until = now + std::chrono::duration_cast<std::chrono::milliseconds>(
@@ -28,7 +28,7 @@ void Refusals::prolong(Rest& rest, TimePoint now, const std::string& why, double
 
 void Refusals::refused(TimePoint now, pid_t pid, uid_t uid, const std::string& node,
                        const Error& error, double rest_seconds) {
-  const std::string why = error.message();
+  const Why why = Why::of(error);
   Job& job = jobs_[pid];
   prolong(job.nodes[node], now, why, rest_seconds);
   if (job.nodes.size() >= kInARow) prolong(job.all, now, why, rest_seconds);
@@ -48,25 +48,26 @@ void Refusals::keep(const std::unordered_set<pid_t>& jobs) {
   std::erase_if(jobs_, [&](const auto& entry) { return !jobs.contains(entry.first); });
 }
 
-std::string Refusals::in_words(TimePoint now, const Rest& rest) {
+Why Refusals::why_resting(TimePoint now, const Rest& rest) {
   const double left = std::chrono::duration<double>(rest.until - now).count();
   if (left <= 0) return {};
-  return fmt::format("refused: {} (retry in {:.0f} s)", rest.why, std::max(1.0, std::ceil(left)));
+  return {rest.why.reason, fmt::format("refused: {} (retry in {:.0f} s)", rest.why.words,
+                                       std::max(1.0, std::ceil(left)))};
 }
 
-std::string Refusals::why_not(TimePoint now, pid_t pid, uid_t uid, const std::string& node) const {
+Why Refusals::why_not(TimePoint now, pid_t pid, uid_t uid, const std::string& node) const {
   if (const auto job = jobs_.find(pid); job != jobs_.end() && now < job->second.all.until)
-    return in_words(now, job->second.all);
-  if (std::string there = why_not_home(now, pid, node); !there.empty()) return there;
+    return why_resting(now, job->second.all);
+  if (Why there = why_not_home(now, pid, node); !there.empty()) return there;
   const auto place = nodes_.find({node, uid});
-  return place == nodes_.end() ? std::string() : in_words(now, place->second.rest);
+  return place == nodes_.end() ? Why() : why_resting(now, place->second.rest);
 }
 
-std::string Refusals::why_not_home(TimePoint now, pid_t pid, const std::string& home) const {
+Why Refusals::why_not_home(TimePoint now, pid_t pid, const std::string& home) const {
   const auto job = jobs_.find(pid);
   if (job == jobs_.end()) return {};
   const auto there = job->second.nodes.find(home);
-  return there == job->second.nodes.end() ? std::string() : in_words(now, there->second);
+  return there == job->second.nodes.end() ? Why() : why_resting(now, there->second);
 }
 
 }  // namespace drover

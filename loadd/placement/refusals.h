@@ -10,7 +10,7 @@
 #include <unordered_set>
 #include <utility>
 
-#include "common/result.h"
+#include "common/reason.h"
 
 namespace drover {
 
@@ -30,16 +30,16 @@ class Refusals {
   void keep(const std::unordered_set<pid_t>& jobs);
   void forget(pid_t pid) { jobs_.erase(pid); }
 
-  /// Why the job is not sent there now, in words; empty if it may be.
-  std::string why_not(TimePoint now, pid_t pid, uid_t uid, const std::string& node) const;
+  /// Why the job is not sent there now; empty if it may be.
+  Why why_not(TimePoint now, pid_t pid, uid_t uid, const std::string& node) const;
   /// The same of its home: what other nodes have refused says nothing about that.
-  std::string why_not_home(TimePoint now, pid_t pid, const std::string& home) const;
+  Why why_not_home(TimePoint now, pid_t pid, const std::string& home) const;
 
  private:
   struct Rest {
     TimePoint until;
     int times = 0;
-    std::string why;
+    Why why;
   };
   struct Job {
     std::map<std::string, Rest> nodes;
@@ -50,8 +50,8 @@ class Refusals {
     Rest rest;
   };
 
-  static std::string in_words(TimePoint now, const Rest& rest);
-  static void prolong(Rest& rest, TimePoint now, const std::string& why, double rest_seconds);
+  static Why why_resting(TimePoint now, const Rest& rest);
+  static void prolong(Rest& rest, TimePoint now, const Why& why, double rest_seconds);
 
   std::map<pid_t, Job> jobs_;
   std::map<std::pair<std::string, uid_t>, Node> nodes_;

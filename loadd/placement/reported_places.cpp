@@ -26,11 +26,11 @@ Place reported_place(const KnownNode& known, const std::string& home) {
   place.cpus = within(load.cpus, 0.01, kMostCpus);
   place.speed = within(load.speed, 1 / kMostSpeed, kMostSpeed);
   place.slow_cpus = within(load.slow_cpus, 0, place.cpus);
-  place.slow_worth = within(load.slow_worth, 0, 1);
-  place.guest_share = guest_share(known.vector.guest_weight);
+  place.slow_worth = Share(within(load.slow_worth, 0, 1));
+  place.guest_share = Share(guest_share(known.vector.guest_weight));
   if (const CpuProfile& cpu = known.vector.machine.cpu; cpu.known())
     place.level = cpu_level_of(cpu.features);
-  place.steal = within(load.steal, 0, 0.95);
+  place.steal = Share(within(load.steal, 0, 0.95));
   place.free_bytes = static_cast<double>(load.free_bytes);
   place.total_bytes = static_cast<double>(load.total_bytes);
   place.draining = known.vector.draining;
@@ -39,7 +39,7 @@ Place reported_place(const KnownNode& known, const std::string& home) {
 
 void share_hosts(const std::vector<KnownNode>& nodes, std::vector<Place>& places) {
   struct Host {
-    double steal = 0;
+    Share steal;
     double threads = 0;
     double cpus = 0;
     int machines = 0;

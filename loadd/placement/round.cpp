@@ -7,13 +7,11 @@
 #include <unordered_set>
 
 #include "loadd/placement/decision_text.h"
+#include "loadd/placement/memory_relief.h"
 
 namespace drover {
 
 namespace {
-
-/// Of the memory that a node is to keep free; it is short below a half.
-constexpr double kMostLead = 0.4;
 
 /// All nodes are compared for so many jobs in one round at most.
 constexpr std::size_t kMostCompared = 200;
@@ -21,13 +19,10 @@ constexpr std::size_t kMostCompared = 200;
 /// A move that gains something is never quite ruled out.
 constexpr double kLeastChance = 0.1;
 
-/// Processes with less memory are not worth moving for it.
-constexpr double kLeastRelief = 16 * kMegabyte;
-
 /// Seconds, for a job that computes.
 constexpr double kHarmlessPause = 2;
 
-constexpr Demand kAnyJob{1, 0, 0};
+constexpr Demand kAnyJob{.threads = 1};
 
 class Round {
  public:
@@ -57,9 +52,7 @@ class Round {
   Chooser::Choice cheapest(const Place* but) const;
   Decision decide(const MovableJob& job);
   void consider(JudgedJob& job, int& allowed);
-  const MovableJob* best_to_leave(const Place& place, double missing) const;
   /// False if there is no budget for it.
-  bool move(const MovableJob& job, Place& target, std::string reason);
   bool move(const MovableJob& job, const Decision& decision);
 
   const PlacementSettings& settings_;
@@ -67,14 +60,14 @@ class Round {
   std::vector<JudgedJob>& jobs_;
   MoveBudget budget_;  // with the moves that are planned
   std::mt19937_64& random_;
-  std::unordered_set<const MovableJob*> gone_;
+  std::unordered_set<const JobFigures*> gone_;
   std::unordered_set<std::uint64_t> spreading_;  // programs of which a run is to leave home
 };
 
 /// Makes the moves that have that reason. It searches for no place unless one is needed.
 void Round::force(Reason reason) {
   for (const JudgedJob& job : jobs_) {
-    if (job.place->home || gone_.contains(&job) || budget_.is_full()) continue;
+    if (job.place->home || gone_.contains(job.job) || budget_.is_full()) continue;
     if (decide_place(job, chooser_, settings_, [] { return std::nullopt; }).reason != reason)
       continue;
     if (const Decision decision = decide(job); decision.target != nullptr) move(job, decision);
@@ -82,39 +75,21 @@ void Round::force(Reason reason) {
 }
 
 void Round::relieve_memory() {
-  for (Place& place : chooser_.places()) {
-    if (!place.believed) continue;
-    const double wanted = settings_.memory_reserve * place.total_bytes;
-    // Memory goes on filling while a job is sent, so a large one leaves earlier; but never from a
-    // node that would take it.
-    double lead = 0;
-    for (const MovableJob& job : jobs_)
-      if (job.place == &place && !place.home) lead = std::max(lead, job.demand.memory / 4);
-    const double free = place.free_bytes - std::min(lead, kMostLead * wanted);
-    if (!is_short_of_memory(free, place.total_bytes, settings_)) continue;
-    while (place.free_bytes < wanted) {
-      const MovableJob* job = best_to_leave(place, wanted - place.free_bytes);
-      if (job == nullptr) break;
-      const auto best = chooser_.best(job->demand, job->needs, &place, &random_);
-      if (!move(*job, *best->place, place.name + " is short of memory")) break;
+  std::unordered_map<const Place*, std::vector<const MovableJob*>> by_place;
+  for (const MovableJob& job : jobs_) by_place[job.place].push_back(&job);
+  for (const Place& place : chooser_.places()) {
+    const auto found = by_place.find(&place);
+    if (found == by_place.end() || !needs_memory_relief(place, found->second, settings_)) continue;
+    for (std::vector<const MovableJob*>& there = found->second;;) {
+      std::erase_if(there, [this](const MovableJob* job) { return gone_.contains(job->job); });
+      const MovableJob* const next = next_to_free_memory(place, there, chooser_, settings_);
+      if (next == nullptr) break;
+      MovableJob job = *next;
+      job.frees_memory = true;
+      if (const Decision decision = decide(job); decision.target == nullptr || !move(job, decision))
+        break;
     }
   }
-}
-
-/// The smallest that is enough, or else the largest.
-const MovableJob* Round::best_to_leave(const Place& place, double missing) const {
-  const MovableJob* best = nullptr;
-  for (const MovableJob& job : jobs_) {
-    if (job.place != &place || gone_.contains(&job) || job.demand.memory < kLeastRelief) continue;
-    if (!chooser_.best(job.demand, job.needs, &place, nullptr)) continue;
-    const double memory = job.demand.memory;
-    const bool better =
-        best == nullptr ||
-        (best->demand.memory < missing ? memory > best->demand.memory
-                                       : missing <= memory && memory < best->demand.memory);
-    if (better) best = &job;
-  }
-  return best;
 }
 
 void Round::balance(std::chrono::duration<double> vectors_age) {
@@ -133,7 +108,7 @@ std::vector<Round::Candidate> Round::candidates() const {
   const Chooser::Choice from_home = cheapest(home != chooser_.places().end() ? &*home : nullptr);
   const Chooser::Choice from_elsewhere = cheapest(nullptr);
   for (JudgedJob& job : jobs_) {
-    if (gone_.contains(&job)) continue;
+    if (gone_.contains(job.job)) continue;
     const Chooser::Choice to = job.place->home ? from_home : from_elsewhere;
     const Decision rough = decide_place(job, chooser_, settings_, [&] {
       return to.place != nullptr ? std::optional(to) : std::nullopt;
@@ -228,11 +203,7 @@ void Round::consider(JudgedJob& job, int& allowed) {
 }
 
 bool Round::move(const MovableJob& job, const Decision& decision) {
-  return move(job, *decision.target, DecisionText(decision, job, chooser_, settings_).reason());
-}
-
-bool Round::move(const MovableJob& job, Place& target, std::string reason) {
-  Place& from = *job.place;
+  Place &from = *job.place, &target = *decision.target;
   const double seconds = link_seconds(*job.job, from, target);
   if (budget_.is_full() || !budget_.admits(from.name, seconds)) return false;
   // On a crowded home others use the CPU during a pause, and rounds would take it from them.
@@ -240,8 +211,9 @@ bool Round::move(const MovableJob& job, Place& target, std::string reason) {
                            ? from.owner >= from.cpus + 1 && seconds <= kHarmlessPause
                            : from.draining || owner_is_back(from) ||
                                  is_short_of_memory(from.free_bytes, from.total_bytes, settings_);
-  moves.push_back({job.job, &target, std::move(reason), at_once});
-  gone_.insert(&job);
+  moves.push_back(
+      {job.job, &target, DecisionText(decision, job, chooser_, settings_).why(), at_once});
+  gone_.insert(job.job);
   chooser_.move(job.demand, from, target);
   budget_.begin(job.job->pid, from.name, seconds, /*is_planned=*/true);
   return true;

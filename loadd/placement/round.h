@@ -21,7 +21,7 @@ struct JudgedJob : MovableJob {
 struct PlannedMove {
   const JobFigures* job;
   const Place* target;
-  std::string reason;
+  Why why;
   bool at_once = false;  ///< as in MoveOrder
   bool is_for_gain = false;
 };

@@ -12,46 +12,44 @@ namespace drover {
 namespace {
 
 /// The kernel tells CPU time in steps of 10 ms.
-constexpr double kLeastCountedSpan = 0.035;
+constexpr CpuSeconds kLeastCountedSpan{0.035};
 
 /// The kernel counts only reads and writes (proc(5), /proc/PID/io). A program that is starting
 /// looks many names up for each: cc1plus makes 5,500 calls to read its headers, Python 8,900 to
 /// import scipy.stats.
-constexpr double kStartingFor = 1;
+constexpr CpuSeconds kStartingFor{1};
 constexpr double kCallsPerTransferWhenStarting = 10;
 /// But one that reads its data from the start looks no more up for that.
 constexpr double kMostLookups = 20'000;
 
-/// Who spends more of its time in the kernel, page faults apart, is taken to make calls without
-/// end. A trial would stall it, so it gets one only when it has run long enough to afford that.
-constexpr double kMostlySystem = 0.4;
+/// A process that spends more of its time in the kernel, page faults apart, probably makes many
+/// calls. A trial would stall it, so it gets one only when it has run long enough to afford that.
+constexpr Share kMostlySystem{0.4};
 constexpr double kSecondsPerFault = 4e-6;
-constexpr double kCallsIfMostlySystem = 50'000;
-constexpr double kTriedAfter = 10;
+constexpr CpuSeconds kTriedAfter{10};
 
-/// For a CPU second. An estimate: each module takes a few reads.
-constexpr double kTransfersWhenImporting = 200;
+/// An estimate: each module takes a few reads.
+constexpr PerCpuSecond kTransfersWhenImporting{200};
 /// Of code. Less is a plug-in, such as an encoder loads for its output format.
 constexpr std::uint64_t kLeastImportedBytes = 1 << 20;
 /// The loader's own work is done by then.
-constexpr double kLoadedAfter = 0.02;
+constexpr CpuSeconds kLoadedAfter{0.02};
 /// The next library is expected for as long again as the imports have taken, within these limits.
-constexpr double kLeastImportGap = 0.3, kMostImportGap = 2;
+constexpr CpuSeconds kLeastImportGap{0.3}, kMostImportGap{2};
 /// What a program loads later, as a JIT compiler does its own output, keeps it at home no longer.
-constexpr double kLongestImports = 10;
+constexpr CpuSeconds kLongestImports{10};
 
 /// A stay that was shorter has cost more than it was worth.
-constexpr double kFutileStay = 0.25;
+constexpr CpuSeconds kFutileStay{0.25};
 
 /// With less between its children it would mostly wait for home, whichever way it starts them.
-constexpr double kLeastBetweenChildren = 0.05;
+constexpr CpuSeconds kLeastBetweenChildren{0.05};
 
 }  // namespace
 
-const CallRates CallRates::kInKernel{kCallsIfMostlySystem, 0, 0};
-const CallRates CallRates::kStarting{0, kMostLookups / 2, 0};
+const CallRates CallRates::kStarting{PerCpuSecond(kMostLookups / 2)};
 
-double learning_share(const local::Job& job) {
+Share learning_share(const local::Job& job) {
   constexpr std::uint64_t kMostLearned = 4096;
   constexpr int kLookups[] = {SYS_open,  SYS_openat, SYS_stat,      SYS_lstat,    SYS_newfstatat,
                               SYS_statx, SYS_access, SYS_faccessat, SYS_readlink, SYS_readlinkat};
@@ -63,8 +61,8 @@ double learning_share(const local::Job& job) {
     lookups += call.served();
     looks_ahead = looks_ahead || call.answered_away() > 0;
   }
-  if (!looks_ahead || lookups == 0 || lookups > kMostLearned) return 0;
-  return static_cast<double>(lookups) / static_cast<double>(all);
+  if (!looks_ahead || lookups == 0 || lookups > kMostLearned) return {};
+  return Share(static_cast<double>(lookups) / static_cast<double>(all));
 }
 
 RunWatch::Counters RunWatch::Counters::of(const local::Job& job) {
@@ -73,7 +71,6 @@ RunWatch::Counters RunWatch::Counters::of(const local::Job& job) {
                     static_cast<double>(job.minor_faults()), job.reads_and_writes()};
   for (const local::CallCount& call : job.calls()) {
     counters.forced += call.forced_home();
-    counters.served += call.served();
     counters.answered_away += call.answered_away();
   }
   counters.bytes = job.transferred_bytes();
@@ -159,10 +156,10 @@ void RunWatch::started_child() {
 
 std::optional<CallRates> RunWatch::calls() const {
   if (!transfers_) return std::nullopt;
-  CallRates rates{0, *transfers_, bytes_};
+  CallRates rates{PerCpuSecond(*transfers_), PerCpuSecond(bytes_)};
   if (is_starting())
-    rates.on_files += std::min(*transfers_ * (kCallsPerTransferWhenStarting - 1), kMostLookups);
-  if (mostly_makes_calls() && used() < kTriedAfter) rates.round_trips = kCallsIfMostlySystem;
+    rates.on_files +=
+        PerCpuSecond(std::min(*transfers_ * (kCallsPerTransferWhenStarting - 1), kMostLookups));
   return rates;
 }
 
@@ -172,8 +169,7 @@ std::optional<CallRates> RunWatch::calls_away() const {
   const auto rate = [away](std::uint64_t now, std::uint64_t before) {
     return static_cast<double>(now - std::min(now, before)) / away;
   };
-  return CallRates{rate(latest_.served, began_.served),
-                   rate(latest_.answered_away, began_.answered_away), 0};
+  return CallRates{PerCpuSecond(rate(latest_.answered_away, began_.answered_away))};
 }
 
 bool RunWatch::mostly_makes_calls() const {
@@ -181,12 +177,16 @@ bool RunWatch::mostly_makes_calls() const {
   return latest_.system - began_.system - for_faults > kMostlySystem * used();
 }
 
-double RunWatch::bytes_per_second() const {
-  return static_cast<double>(latest_.bytes - std::min(began_.bytes, latest_.bytes)) / used();
+bool RunWatch::is_untried_in_kernel() const { return mostly_makes_calls() && used() < kTriedAfter; }
+
+PerCpuSecond RunWatch::bytes_per_second() const {
+  return PerCpuSecond(static_cast<double>(latest_.bytes - std::min(began_.bytes, latest_.bytes)) /
+                      used());
 }
 
-std::optional<double> RunWatch::busy() const {
-  return looks_ > 0 ? std::optional(static_cast<double>(busy_looks_) / looks_) : std::nullopt;
+std::optional<Share> RunWatch::busy() const {
+  return looks_ > 0 ? std::optional(Share(static_cast<double>(busy_looks_) / looks_))
+                    : std::nullopt;
 }
 
 bool RunWatch::was_forced_home_starting() const {
@@ -195,17 +195,17 @@ bool RunWatch::was_forced_home_starting() const {
 }
 
 bool RunWatch::may_spawn_away() const {
-  return !mean_stay_ && expected_stay().value_or(0) >= kLeastBetweenChildren;
+  return !mean_stay_ && expected_stay().value_or(CpuSeconds()) >= kLeastBetweenChildren;
 }
 
 // As long as before, or as long as it has done without since. At home most of what would have
 // brought it there is not seen: its account bounds what that error costs.
-std::optional<double> RunWatch::expected_stay() const {
-  std::optional<double> stay;
+std::optional<CpuSeconds> RunWatch::expected_stay() const {
+  std::optional<CpuSeconds> stay;
   if (mean_stay_ && (*mean_stay_ < kFutileStay || !was_forced_home_starting()))
-    stay = std::max(*mean_stay_, latest_.cpu - forced_.cpu);
+    stay = CpuSeconds(std::max(*mean_stay_, latest_.cpu - forced_.cpu));
   if (!last_child_) return stay;
-  const double until_next_child = std::max(between_children_, latest_.cpu - *last_child_);
+  const CpuSeconds until_next_child(std::max(between_children_, latest_.cpu - *last_child_));
   return std::min(stay.value_or(until_next_child), until_next_child);
 }
 

@@ -5,21 +5,19 @@
 #include <optional>
 
 #include "common/local/local.pb.h"
+#include "loadd/placement/quantities.h"
 
 namespace drover {
 
 /// The share of a job's round trips by which its home may be learning what the program looks up.
 /// They are not made again. A job that has made more than a large program needs is not learning.
-double learning_share(const local::Job& job);
+Share learning_share(const local::Job& job);
 
-/// For a CPU second.
 struct CallRates {
-  double round_trips = 0;
-  double on_files = 0;  ///< that a node with shortcuts answers itself
-  double bytes = 0;     ///< that these read and write
+  PerCpuSecond on_files{};  ///< that a node with shortcuts answers itself
+  PerCpuSecond bytes{};     ///< that these read and write
 
-  /// Of a program that is mostly in the kernel, and of any other that has just been executed.
-  static const CallRates kInKernel;
+  /// What is expected of a program that has just been executed.
   static const CallRates kStarting;
 };
 
@@ -36,7 +34,7 @@ class RunWatch {
   /// It has started a process.
   void started_child();
 
-  double used() const { return latest_.cpu - began_.cpu; }
+  CpuSeconds used() const { return CpuSeconds(latest_.cpu - began_.cpu); }
   bool is_starting() const;
   /// It wants a CPU now.
   bool working() const { return working_; }
@@ -47,17 +45,19 @@ class RunWatch {
   std::optional<CallRates> calls_away() const;
   /// When it was last seen to load a library while it read many files, as an interpreter does that
   /// imports modules; 0: never.
-  double imported_until() const { return imported_until_; }
+  CpuSeconds imported_until() const { return imported_until_; }
   /// It is probably still doing so. `others_import`: runs of its program are known to.
   bool is_importing(bool others_import) const;
   /// Over all its time at home.
   bool mostly_makes_calls() const;
+  /// It does, and has not run long enough to afford a trial away.
+  bool is_untried_in_kernel() const;
   /// What it has read and written in all its time at home, for each CPU second.
-  double bytes_per_second() const;
+  PerCpuSecond bytes_per_second() const;
   /// The share of the looks at home at which it wanted a CPU; nothing without one.
-  std::optional<double> busy() const;
+  std::optional<Share> busy() const;
   /// How long it could be away before it needs home again; nothing if it has never needed it.
-  std::optional<double> expected_stay() const;
+  std::optional<CpuSeconds> expected_stay() const;
   /// Nothing but its children limits that, and it computes between them. Whether they are forked,
   /// which needs home, or spawned shows only away.
   bool may_spawn_away() const;
@@ -80,7 +80,6 @@ class RunWatch {
     std::uint64_t forced = 0;     ///< homecomings by calls
     std::uint64_t moves = 0;
     std::uint64_t bytes = 0;  ///< of the transfers
-    std::uint64_t served = 0;
     std::uint64_t answered_away = 0;
     std::uint64_t library_bytes = 0;
 
@@ -102,7 +101,7 @@ class RunWatch {
   bool needed_home_to_start_ = false;
   std::optional<double> transfers_;  ///< for a CPU second
   double bytes_ = 0;                 ///< likewise
-  double imported_until_ = 0;
+  CpuSeconds imported_until_;
   std::uint64_t imported_bytes_ = 0;
   std::optional<double> mean_stay_;
   std::optional<double> last_child_;

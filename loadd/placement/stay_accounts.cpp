@@ -1,7 +1,5 @@
 #include "loadd/placement/stay_accounts.h"
 
-#include <fmt/format.h>
-
 #include <algorithm>
 #include <cmath>
 
@@ -54,7 +52,9 @@ void StayAccounts::update(TimePoint now, const local::Job& job) {
     return;
   }
   if (found == processes_.end()) {
-    found = processes_.emplace(job.pid(), Process{account_of(job), latest}).first;
+    found =
+        processes_.emplace(job.pid(), Process{ProgramOfProcess::of(job), account_of(job), latest})
+            .first;
     if (!latest.is_away) found->second.counters.at_home = 0;
   }
   Process& process = found->second;
@@ -63,8 +63,8 @@ void StayAccounts::update(TimePoint now, const local::Job& job) {
   if (latest.is_away || status == JobStatus::kLeaving || (process.stay && process.stay->is_ordered))
     return;
   settle(process);
-  if (process.account->program != ProgramKey::program_of(job.uid(), job.command()))
-    process = {account_of(job), latest};
+  if (!process.program.is_run_by(job))
+    process = {ProgramOfProcess::of(job), account_of(job), latest};
 }
 
 void StayAccounts::begin(pid_t pid) {
@@ -79,7 +79,7 @@ void StayAccounts::arrived(pid_t pid, const local::Migrated& move) {
   Stay* const stay = ordered_stay(pid);
   if (stay == nullptr) return;
   Account& account = *processes_.at(pid).account;
-  account.obstacle.clear();
+  account.obstacle = {};
   stay->is_ordered = false;
   if (account.supplied.insert(move.to()).second)
     stay->without_files = kHomePerDeputy * seconds_of_ns(move.home_cpu_ns());
@@ -89,8 +89,9 @@ void StayAccounts::failed(pid_t pid, const Error& why) {
   Stay* const stay = ordered_stay(pid);
   if (stay == nullptr) return;
   stay->is_ordered = false;
-  if (why.kind == ErrorKind::kRefused || why.kind == ErrorKind::kUnmovable)
-    processes_.at(pid).account->obstacle = why.message().substr(0, kMostBytesOfReason);
+  if (why.kind != ErrorKind::kRefused && why.kind != ErrorKind::kUnmovable) return;
+  processes_.at(pid).account->obstacle = {Why::of(why).reason,
+                                          why.message().substr(0, kMostBytesOfReason)};
 }
 
 void StayAccounts::complete(JobFigures& job) const {
@@ -98,22 +99,18 @@ void StayAccounts::complete(JobFigures& job) const {
   if (found == processes_.end()) return;
   const Process& process = found->second;
   if (const Stay stay = process.stay.value_or(Stay()); stay.is_losing())
-    job.why_losing =
-        fmt::format("it costs its home more than it saves: {:.2f} s of CPU time", stay.lost_lately);
+    job.lost_lately = CpuSeconds(stay.lost_lately);
   const Account& account = *process.account;
   const double balance = std::min(process.balance, account.balance + account.pending);
-  if (balance >= 0) return;
-  job.why_in_debt = fmt::format(
-      "{} moves have cost its home more than they saved; the next is tried after {:.1f} s of CPU "
-      "time",
-      process.balance < 0 ? "its" : "its program's", std::max(0.1, -balance / kRiskedShare));
-  if (!account.obstacle.empty()) job.why_in_debt += "; the last one failed: " + account.obstacle;
+  if (balance < 0)
+    job.debt = {process.balance < 0, CpuSeconds(-balance / kRiskedShare), account.obstacle};
 }
 
-double StayAccounts::expected_round_trips(pid_t pid) const {
+PerCpuSecond StayAccounts::expected_round_trips(pid_t pid) const {
   const auto found = processes_.find(pid);
-  if (found == processes_.end()) return 0;
-  return found->second.account->round_trips / (found->second.account->work + kAllowance);
+  if (found == processes_.end()) return {};
+  return PerCpuSecond(found->second.account->round_trips /
+                      (found->second.account->work + kAllowance));
 }
 
 StayAccounts::Counters StayAccounts::Counters::of(TimePoint now, const local::Job& job) {
@@ -129,13 +126,16 @@ StayAccounts::Counters StayAccounts::Counters::of(TimePoint now, const local::Jo
 }
 
 std::shared_ptr<StayAccounts::Account> StayAccounts::account_of(const local::Job& job) {
-  const std::uint64_t program = ProgramKey::program_of(job.uid(), job.command());
+  const std::uint64_t program = ProgramOfProcess::of(job).key();
   std::shared_ptr<Account>& account = accounts_[{job.root_job(), program}];
   if (account) return account;
   account = std::make_shared<Account>(Account{program});
   if (const auto* record = records_.find(program); record && record->process().debt() > 0) {
     account->balance = -record->process().debt();
-    account->obstacle = record->process().obstacle();
+    const std::string &words = record->process().obstacle(),
+                      &code = record->process().obstacle_code();
+    if (!words.empty())
+      account->obstacle = {code.empty() ? Reason::kMoveFailed : reason_named(code), words};
   }
   return account;
 }
@@ -199,7 +199,9 @@ void StayAccounts::settle(Process& process) {
   if (stay.is_losing()) process.balance = std::min(process.balance, -stay.lost_lately);
   local::ProgramRecord::AsProcess& record = *records_.change(account.program).mutable_process();
   record.set_debt(std::clamp(-account.balance - account.pending, 0.0, 1.0));
-  record.set_obstacle(record.debt() > 0 ? account.obstacle : "");
+  const Why obstacle = record.debt() > 0 ? account.obstacle : Why();
+  record.set_obstacle(obstacle.words);
+  record.set_obstacle_code(obstacle.code());
 
   const double used = process.counters.at_home + process.counters.away;
   process.has_lost_starting = stay.has_arrived && process.balance < 0 && used <= kLongestStart;

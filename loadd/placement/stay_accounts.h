@@ -30,7 +30,7 @@ class StayAccounts {
 
   /// A process may lose so much before it is in debt, which is a small move and its way back.
   static constexpr double kAllowance = 0.2;
-  /// A name such as python3 stands for many programs, so a new job inherits a debt of a second at
+  /// One program may be given very different work, so a new job inherits a debt of a second at
   /// most, and that halves in this time.
   static constexpr std::chrono::minutes kHalfLife{10};
 
@@ -52,7 +52,7 @@ class StayAccounts {
   /// Says whether it is in debt, and whether its stay loses.
   void complete(JobFigures& job) const;
   /// For a CPU second, as its siblings have made them away.
-  double expected_round_trips(pid_t pid) const;
+  PerCpuSecond expected_round_trips(pid_t pid) const;
 
  private:
   /// The siblings of one program in one job share an account.
@@ -63,7 +63,7 @@ class StayAccounts {
     double round_trips = 0;
     double work = 0;  ///< in which those were made, and the credit by which they fade
     std::set<std::string> supplied{};  ///< nodes that have been sent its files
-    std::string obstacle{};            ///< why the last move has failed
+    Why obstacle{};                    ///< why the last move has failed
     /// What stays have lost while their processes were starting. It is waived, once, when one has
     /// used `started_after`: imports and set-up say nothing of the work that follows.
     double lost_starting = 0;
@@ -96,6 +96,7 @@ class StayAccounts {
     bool is_losing() const { return lost_lately > way_back; }
   };
   struct Process {
+    ProgramOfProcess program;
     std::shared_ptr<Account> account;
     Counters counters{};
     double balance = kAllowance;  ///< its own, or it could live on its siblings' gains

@@ -5,7 +5,7 @@
 #include <numeric>
 #include <random>
 
-#include "loadd/simulation/job_cluster.h"
+#include "loadd/simulation/simulation.h"
 
 namespace drover {
 
@@ -27,7 +27,34 @@ json at_least(const std::string& name, double value, double bar) {
 }
 
 std::vector<SimulatedNode> equal_nodes(std::size_t count) {
-  return std::vector<SimulatedNode>(count);
+  return std::vector<SimulatedNode>(count, {.memory = 16e9});
+}
+
+SimulatedCluster cluster_of(std::vector<SimulatedNode> nodes, const SimulatedGossip& gossip = {}) {
+  return {.nodes = std::move(nodes),
+          .round_trip = 0.15e-3,
+          .costs = kCostsOfLinkAlone,
+          .step = 0.1,
+          .gossip = gossip};
+}
+
+/// A job of one process.
+struct SimpleJob {
+  double work = kLongEnough;  ///< CPU seconds of the reference machine
+  double memory = 20e6;       ///< bytes
+  double calls = 0;           ///< round trips home for a CPU second
+  double growing = 1;         ///< CPU seconds until it has its memory
+};
+
+/// `program` is a number: jobs with different ones tell nothing of each other.
+std::shared_ptr<const Trace> trace_of(const SimpleJob& job, std::size_t program) {
+  TracedProcess process;
+  process.program = "job" + std::to_string(program);
+  process.pieces = {{0, job.work}};
+  process.memory_bytes = job.memory;
+  process.round_trips = job.calls;
+  process.growing_seconds = job.growing;
+  return std::make_shared<const Trace>(Trace{{std::move(process)}});
 }
 
 /// The shortest time in which jobs of one thread can be done if all is known beforehand and moves
@@ -49,125 +76,119 @@ double offline_optimum(std::vector<double> works, const std::vector<SimulatedNod
   return longest;
 }
 
-double first_move(const JobCluster& cluster) {
-  return cluster.moves().empty() ? kLongEnough : cluster.moves().front().when - kStart;
+double first_move(const Simulation& simulation) {
+  const std::vector<double>& moves = simulation.record().moves;
+  return moves.empty() ? kLongEnough : moves.front() - kStart;
 }
 
-/// Moves for each job and minute between the two moments, in seconds.
-double moves_a_minute(const JobCluster& cluster, double from, double to) {
-  const auto moves = std::ranges::count_if(cluster.moves(), [&](const JobCluster::Move& move) {
-    return from <= move.when && move.when < to;
-  });
-  return static_cast<double>(moves) / static_cast<double>(cluster.jobs().size()) /
-         ((to - from) / 60);
+double moves_of(const Simulation& simulation) {
+  return static_cast<double>(simulation.record().moves.size());
 }
 
-std::unique_ptr<JobCluster> started_on_one(std::vector<SimulatedNode> nodes, std::size_t jobs,
-                                           double work, std::uint64_t seed) {
-  World world;
-  world.seed = seed;
-  auto cluster = std::make_unique<JobCluster>(world, PlacementSettings(), std::move(nodes));
-  // Right after the node has looked at its jobs: it sees them a second later.
-  for (std::size_t i = 0; i < jobs; ++i) cluster->add({.work = work, .start = kStart});
-  return cluster;
+double jobs_on(Simulation& simulation, std::size_t node) {
+  return static_cast<double>(simulation.world().count_on(node));
+}
+
+/// Moves for each of so many jobs, and minute, between the two moments, in seconds.
+double moves_a_minute(const Simulation& simulation, std::size_t jobs, double from, double to) {
+  const auto moves = std::ranges::count_if(simulation.record().moves,
+                                           [&](double when) { return from <= when && when < to; });
+  return static_cast<double>(moves) / static_cast<double>(jobs) / ((to - from) / 60);
+}
+
+void start_on_first(Simulation& simulation, std::size_t jobs, const SimpleJob& job) {
+  for (std::size_t i = 0; i < jobs; ++i) simulation.submit(trace_of(job, i), {.start = kStart});
 }
 
 json eight_jobs(std::uint64_t seed) {
-  const auto started = started_on_one(equal_nodes(4), 8, 60, seed);
-  JobCluster& cluster = *started;
-  cluster.run(kLongEnough);
-  return {at_most("makespan relative to the optimum", (cluster.makespan() - kStart) / 120, 1.10),
-          at_most("seconds to the first move", first_move(cluster), 3),
-          figure("moves", static_cast<double>(cluster.moves().size()))};
+  Simulation simulation(cluster_of(equal_nodes(4)), {}, seed);
+  start_on_first(simulation, 8, {.work = 60});
+  simulation.run(kLongEnough);
+  return {at_most("makespan relative to the optimum", (simulation.now() - kStart) / 120, 1.10),
+          at_most("seconds to the first move", first_move(simulation), 3),
+          figure("moves", moves_of(simulation))};
 }
 
 json unequal_speeds(std::uint64_t seed) {
-  const std::vector<SimulatedNode> nodes{{.speed = 2}, {.speed = 1}, {.speed = 1}};
-  const auto started = started_on_one(nodes, 8, 60, seed);
-  JobCluster& cluster = *started;
-  cluster.run(kLongEnough);
-  return {at_most("makespan relative to the optimum", (cluster.makespan() - kStart) / 120, 1.15),
-          at_most("makespan relative to all jobs at home", (cluster.makespan() - kStart) / 240, 1),
-          figure("moves", static_cast<double>(cluster.moves().size()))};
+  Simulation simulation(cluster_of({{.speed = 2}, {.speed = 1}, {.speed = 1}}), {}, seed);
+  start_on_first(simulation, 8, {.work = 60});
+  simulation.run(kLongEnough);
+  return {at_most("makespan relative to the optimum", (simulation.now() - kStart) / 120, 1.15),
+          at_most("makespan relative to all jobs at home", (simulation.now() - kStart) / 240, 1),
+          figure("moves", moves_of(simulation))};
 }
 
 json balanced(std::uint64_t seed) {
   json figures;
   for (const std::size_t jobs : {8, 5, 7}) {
-    const auto started = started_on_one(equal_nodes(4), jobs, kLongEnough, seed);
-    JobCluster& cluster = *started;
-    cluster.run(640);
+    Simulation simulation(cluster_of(equal_nodes(4)), {}, seed);
+    start_on_first(simulation, jobs, {});
+    simulation.run(640);
     figures.push_back(at_most("moves per job and minute, " + std::to_string(jobs) + " jobs",
-                              moves_a_minute(cluster, 40, 640), 0.1));
+                              moves_a_minute(simulation, jobs, 40, 640), 0.1));
   }
   return figures;
 }
 
 /// Jobs of every node at once: many decide about the same room.
 json many_homes(std::uint64_t seed) {
-  World world;
-  world.seed = seed;
   std::mt19937_64 random(seed);
-  JobCluster cluster(world, {}, equal_nodes(100));
+  Simulation simulation(cluster_of(equal_nodes(100)), {}, seed);
   // 200 jobs on 20 of 100 nodes: two for each in the end.
-  for (std::size_t i = 0; i < 200; ++i) cluster.add({.home = random() % 20, .work = kLongEnough});
-  cluster.run(30);
-  std::size_t most = 0;
-  for (std::size_t node = 0; node < 100; ++node) most = std::max(most, cluster.jobs_on(node));
-  const auto spread = static_cast<double>(cluster.moves().size());
-  cluster.run(kStart + 330);
-  return {at_most("jobs on the fullest node after 30 s (2 would be even)",
-                  static_cast<double>(most), 4),
+  for (std::size_t i = 0; i < 200; ++i) simulation.submit(trace_of({}, i), {.home = random() % 20});
+  simulation.run(30);
+  double most = 0;
+  for (std::size_t node = 0; node < 100; ++node) most = std::max(most, jobs_on(simulation, node));
+  const double spread = moves_of(simulation);
+  simulation.run(kStart + 330);
+  return {at_most("jobs on the fullest node after 30 s (2 would be even)", most, 4),
           figure("moves in 30 s", spread),
           at_most("moves per job and minute after 30 s",
-                  moves_a_minute(cluster, kStart + 30, kStart + 330), 0.1)};
+                  moves_a_minute(simulation, 200, kStart + 30, kStart + 330), 0.1)};
 }
 
 json owner_returns(std::uint64_t seed) {
-  const auto started = started_on_one(equal_nodes(4), 4, kLongEnough, seed);
-  JobCluster& cluster = *started;
-  cluster.run(60);
+  Simulation simulation(cluster_of(equal_nodes(4)), {}, seed);
+  start_on_first(simulation, 4, {});
+  simulation.run(60);
   const std::size_t busy = 1;
-  const auto guests = static_cast<double>(cluster.jobs_on(busy));
-  cluster.nodes()[busy].owner = 1;
-  while (cluster.jobs_on(busy) > 0 && cluster.now() < 120) cluster.run(cluster.now() + 0.1);
-  const double left = cluster.now() - 60;
-  cluster.run(600);
+  const double guests = jobs_on(simulation, busy);
+  simulation.world().cluster().nodes[busy].owner = 1;
+  while (jobs_on(simulation, busy) > 0 && simulation.now() < 120)
+    simulation.run(simulation.now() + 0.1);
+  const double left = simulation.now() - 60;
+  simulation.run(600);
   return {at_least("guests on the node before", guests, 1),
           at_most("seconds until they have left", left, 5),
-          at_most("moves per job and minute from then on", moves_a_minute(cluster, 80, 600), 0.1)};
+          at_most("moves per job and minute from then on", moves_a_minute(simulation, 4, 80, 600),
+                  0.1)};
 }
 
 json memory_pressure(std::uint64_t seed) {
-  std::vector<SimulatedNode> nodes = equal_nodes(4);
-  for (SimulatedNode& node : nodes) node.memory = 4e9;
-  World world;
-  world.seed = seed;
-  JobCluster cluster(world, {}, nodes);
-  for (int i = 0; i < 4; ++i) cluster.add({.work = kLongEnough, .memory = 500e6});
-  cluster.run(60);
+  constexpr double kMemory = 4e9;
+  Simulation simulation(cluster_of(std::vector<SimulatedNode>(4, {.memory = kMemory})), {}, seed);
+  start_on_first(simulation, 4, {.memory = 500e6});
+  simulation.run(60);
   // The owner's programs grow by 50 MB a second until nearly all is theirs.
-  double least = nodes[1].memory;
-  while (cluster.now() < 160) {
-    double& used = cluster.nodes()[1].owner_memory;
+  double least = kMemory;
+  while (simulation.now() < 160) {
+    double& used = simulation.world().cluster().nodes[1].owner_memory;
     used = std::min(3.9e9, used + 5e6);
-    cluster.run(cluster.now() + 0.1);
-    least = std::min(least, cluster.free_memory(1));
+    simulation.run(simulation.now() + 0.1);
+    least = std::min(least, simulation.world().free_memory(1));
   }
   return {at_least("megabytes free at the worst moment", least / 1e6, 0),
-          at_most("guests remaining", static_cast<double>(cluster.jobs_on(1)), 0)};
+          at_most("guests remaining", jobs_on(simulation, 1), 0)};
 }
 
 /// One of two jobs calls home so much that it is slower away than beside the other.
 json calls_home(std::uint64_t seed) {
-  World world;
-  world.seed = seed;
-  JobCluster cluster(world, {}, equal_nodes(2));
-  cluster.add({.work = kLongEnough, .calls = 40000});
-  cluster.add({.work = kLongEnough, .calls = 40000});
-  cluster.run(600);
-  return {at_least("jobs at home in the end", static_cast<double>(cluster.jobs_on(0)), 2),
-          at_most("moves per job and minute from then on", moves_a_minute(cluster, 60, 600), 0.1)};
+  Simulation simulation(cluster_of(equal_nodes(2)), {}, seed);
+  start_on_first(simulation, 2, {.calls = 40000});
+  simulation.run(600);
+  return {at_least("jobs at home in the end", jobs_on(simulation, 0), 2),
+          at_most("moves per job and minute from then on", moves_a_minute(simulation, 2, 60, 600),
+                  0.1)};
 }
 
 /// Many jobs that all start on one node: the same ones in worlds of several kinds.
@@ -185,17 +206,16 @@ class Burst {
     double makespan;  ///< over the optimum
     double moves;     ///< for each job
   };
-  Outcome in(World world) const {
-    world.seed = seed_;
-    world.link = 1250;
-    PlacementSettings settings;
-    settings.bandwidth = world.link;
-    JobCluster cluster(world, settings, nodes_);
-    for (const double seconds : works_)
-      cluster.add({.work = seconds, .start = kStart, .placed = true});
-    cluster.run(kLongEnough);
-    return {(cluster.makespan() - kStart) / optimum_,
-            static_cast<double>(cluster.moves().size()) / static_cast<double>(works_.size())};
+  Outcome in(const SimulatedGossip& gossip, bool refuses_moves = false) const {
+    SimulatedCluster cluster = cluster_of(nodes_, gossip);
+    cluster.bytes_per_second = 1250 * kMegabyte;
+    cluster.refuses_moves = refuses_moves;
+    Simulation simulation(std::move(cluster), {.bandwidth = 1250}, seed_);
+    for (std::size_t i = 0; i < works_.size(); ++i)
+      simulation.submit(trace_of({.work = works_[i]}, i), {.start = kStart, .is_placed = true});
+    simulation.run(kLongEnough);
+    return {(simulation.now() - kStart) / optimum_,
+            moves_of(simulation) / static_cast<double>(works_.size())};
   }
   double optimum() const { return optimum_; }
 
@@ -210,7 +230,7 @@ json large_burst(std::uint64_t seed) {
   const Burst burst(10000, 1000, seed);
   const Burst::Outcome moved = burst.in({});
   return {at_most("makespan relative to the optimum", moved.makespan, 1.2),
-          figure("with initial placement alone", burst.in({.moves = false}).makespan),
+          figure("with initial placement alone", burst.in({}, /*refuses_moves=*/true).makespan),
           figure("optimum in seconds", burst.optimum()),
           figure("moves per job, including initial placement", moved.moves)};
 }
@@ -220,7 +240,7 @@ json disturbed_burst(std::uint64_t seed) {
   const Burst burst(2000, 200, seed);
   return {
       at_most("makespan relative to the optimum", burst.in({}).makespan, 1.2),
-      figure("with initial placement alone", burst.in({.moves = false}).makespan),
+      figure("with initial placement alone", burst.in({}, /*refuses_moves=*/true).makespan),
       figure("with 5 % of messages lost", burst.in({.loss = 0.05}).makespan),
       figure("with 10 % of nodes paused for 5 s, every 20 s", burst.in({.pauses = 0.1}).makespan),
       figure("with the cluster partitioned for 30 s", burst.in({.partition = 30}).makespan)};
@@ -231,17 +251,19 @@ json disturbed_burst(std::uint64_t seed) {
 /// each.
 double time_on_large_nodes(std::size_t jobs, double bytes, double work, std::uint64_t seed) {
   constexpr std::size_t kHomeCpus = 16;
-  const World world{.link = 1250, .seed = seed, .one_program = true};
+  constexpr double kLink = 1250 * kMegabyte;
   std::vector<SimulatedNode> nodes(11, {.cpus = 32, .memory = 2e12});
   nodes.front().cpus = kHomeCpus;
-  JobCluster cluster(world, {}, nodes);
-  for (std::size_t i = 0; i < jobs; ++i)
-    cluster.add({.work = work, .memory = bytes, .start = kStart, .grows = false});
-  cluster.run(kLongEnough);
+  SimulatedCluster cluster = cluster_of(nodes);
+  cluster.bytes_per_second = kLink;
+  Simulation simulation(std::move(cluster), {}, seed);
+  const auto trace = trace_of({.work = work, .memory = bytes, .growing = 0}, 0);
+  for (std::size_t i = 0; i < jobs; ++i) simulation.submit(trace, {.start = kStart});
+  simulation.run(kLongEnough);
   double best = work;
   for (std::size_t left = jobs; left > kHomeCpus; --left)
-    best += bytes / (world.link * kMegabyte) * (1 - kHomeCpus / static_cast<double>(left));
-  return (cluster.makespan() - kStart) / best;
+    best += bytes / kLink * (1 - kHomeCpus / static_cast<double>(left));
+  return (simulation.now() - kStart) / best;
 }
 
 json large_nodes(std::uint64_t seed) {

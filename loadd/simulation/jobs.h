@@ -1,4 +1,4 @@
-// `loadd --simulate`: the balancers of many nodes over simulated jobs, held against their bars.
+// `loadd --simulate-jobs`: scenarios for the simulator, held against their bars.
 #pragma once
 
 #include <cstdint>

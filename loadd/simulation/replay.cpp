@@ -1,43 +1,63 @@
 #include "loadd/simulation/replay.h"
 
-#include <numeric>
-
 #include "common/durable_file.h"
 #include "common/text.h"
-#include "loadd/simulation/replayed_home.h"
+#include "loadd/simulation/simulation.h"
 
 namespace drover {
 namespace {
 
 struct NamedCluster {
   std::string name;
-  ReplayCluster cluster;
+  SimulatedCluster cluster;
   int copies = 1;  ///< of the job, which has eight workers as a rule
 };
 
+std::vector<SimulatedNode> nodes_with(const std::vector<double>& cpus) {
+  std::vector<SimulatedNode> nodes;
+  nodes.reserve(cpus.size());
+  for (const double count : cpus) nodes.push_back({count, kCostsInLab.speed});
+  return nodes;
+}
+
 /// The first three are the labs of tests/bench.
 std::vector<NamedCluster> replay_clusters() {
-  const std::vector<double> lab(4, 0.4);
+  const std::vector<SimulatedNode> lab = nodes_with({0.4, 0.4, 0.4, 0.4});
   return {{"lab", {lab}},
           {"office", {lab, 2, 50e6 / 8}},
           {"far", {lab, 2, 10e6 / 8, 20e-3}},
-          {"large", {{8, 16, 16, 16, 16, 16, 16}}, 13}};
+          {"large", {nodes_with({8, 16, 16, 16, 16, 16, 16})}, 13}};
 }
 
-Result<nlohmann::json> replay_on(const NamedCluster& named, const Trace& trace,
+/// Runs so many jobs of the trace at once. An error if they do not end, as when a piece waits for
+/// more pieces than there are.
+Result<nlohmann::json> replay_once(Simulation& simulation,
+                                   const std::shared_ptr<const Trace>& trace, int copies) {
+  constexpr double kIdleBefore = 3, kMostSeconds = 20'000;
+  const SimulationRecord before = simulation.record();
+  const double start = simulation.now() + kIdleBefore;
+  for (int i = 0; i < copies; ++i) simulation.submit(trace, {.start = start});
+  if (!simulation.run(start + kMostSeconds)) return refusal("the trace does not end");
+  return nlohmann::json{{"seconds", simulation.now() - start},
+                        {"moves", simulation.record().moves.size() - before.moves.size()},
+                        {"tasks", simulation.record().tasks - before.tasks}};
+}
+
+Result<nlohmann::json> replay_on(const NamedCluster& named,
+                                 const std::shared_ptr<const Trace>& trace,
                                  const PlacementSettings& settings, std::uint64_t seed) {
-  const std::vector<double>& cpus = named.cluster.cpus;
+  double all_cpus = 0;
+  for (const SimulatedNode& node : named.cluster.nodes) all_cpus += node.cpus;
   nlohmann::json figures;
-  for (const auto& [name, all] : {std::pair("alone_s", cpus.front()),
-                                  std::pair("one_node_s", std::reduce(cpus.begin(), cpus.end()))}) {
-    DROVER_TRY(const auto outcome, ReplayedHome({{all}}, settings, seed).run(trace, named.copies));
-    figures[name] = outcome.seconds;
+  for (const auto& [name, cpus] : {std::pair("alone_s", named.cluster.nodes.front().cpus),
+                                   std::pair("one_node_s", all_cpus)}) {
+    Simulation one_node({nodes_with({cpus})}, settings, seed);
+    DROVER_TRY(const auto outcome, replay_once(one_node, trace, named.copies));
+    figures[name] = outcome.at("seconds");
   }
-  ReplayedHome home(named.cluster, settings, seed);
+  Simulation simulation(named.cluster, settings, seed);
   for (const char* run : {"cold", "warm"}) {
-    DROVER_TRY(const auto outcome, home.run(trace, named.copies));
-    figures[run] = {
-        {"seconds", outcome.seconds}, {"moves", outcome.moves}, {"tasks", outcome.tasks}};
+    DROVER_TRY(figures[run], replay_once(simulation, trace, named.copies));
   }
   return figures;
 }
@@ -60,11 +80,12 @@ Result<nlohmann::json> replay_trace(const std::string& path, const std::vector<s
     if (clusters.empty()) return invalid_input(parts[1] + ": no such cluster");
   }
   DROVER_TRY(const std::string text, read_small_file(path, Trace::kMostBytes));
-  const auto trace = Trace::parse(text);
-  if (!trace) return trace.error().within(path);
+  auto parsed = Trace::parse(text);
+  if (!parsed) return parsed.error().within(path);
+  const auto trace = std::make_shared<const Trace>(*std::move(parsed));
   nlohmann::json results;
   for (const NamedCluster& named : clusters) {
-    DROVER_TRY(results[named.name], replay_on(named, *trace, settings, seed));
+    DROVER_TRY(results[named.name], replay_on(named, trace, settings, seed));
   }
   return results;
 }

@@ -84,7 +84,7 @@ std::vector<HostView> VmDaemon::view_hosts(const Result<local::NodeList>& nodes)
     const Result<HostSample> sample =
         is_in_time ? host.sample.get() : unreachable("its libvirt is not responding");
     views.push_back(view_host(host.node, nodes, sample, settings_));
-    report(host.node, views.back().place.why_not);
+    report(host.node, views.back().place.why_not.words);
   }
   return views;
 }
@@ -139,7 +139,7 @@ void VmDaemon::publish(const std::vector<HostView>& hosts, const std::string& le
     host.set_node(view.place.name);
     host.set_cpus(view.place.believed ? view.place.cpus : 0);
     host.set_load(view.place.owner);
-    host.set_why_not(view.place.why_not);
+    host.set_why_not(view.place.why_not.words);
     host.set_listed(view.is_listed);
     status.mutable_vms()->Add(view.vms.begin(), view.vms.end());
   }

@@ -21,8 +21,8 @@ void take_linux_figures(const local::Node& node, HostView& host) {
   Place& place = host.place;
   place.cpus = node.cpus();
   place.slow_cpus = node.slow_cpus();
-  place.slow_worth = kSlowCpuWorth;
-  place.steal = node.steal();
+  place.slow_worth = Share(kSlowCpuWorth);
+  place.steal = Share(node.steal());
   place.guests = node.guest_load();
   place.owner = node.load() - node.guest_load();
   place.free_bytes = static_cast<double>(node.free_bytes());
@@ -91,8 +91,8 @@ HostView view_host(const std::string& name, const Result<local::NodeList>& nodes
   }
   const Status known = take_figures(nodes, sample, host);
   host.place.believed = known.ok();
-  if (!known) host.place.why_not = known.error().message();
-  if (host.place.draining) host.place.why_not = "it is draining";
+  if (!known) host.place.why_not = {Reason::kNodeSilent, known.error().message()};
+  if (host.place.draining) host.place.why_not = {Reason::kNodeClosed, "it is draining"};
   return host;
 }
 

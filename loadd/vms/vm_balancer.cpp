@@ -163,7 +163,7 @@ auto VmBalancer::find_target(const Round& round, const HostView& host, local::Vm
     return refusal("libvirt's job on it does not end: see virsh domjobinfo");
   if (round.copies.at(vm.uuid()) > 1)
     return refusal(is_migrating_ ? "it is migrating" : "DUPLICATE: it is also on another host");
-  if (!from.believed) return refusal(from.name + ": " + from.why_not);
+  if (!from.believed) return refusal(from.name + ": " + from.why_not.words);
   DROVER_CHECK(host.check_movable(vm));
   if (!from.draining && !lacks_memory(from, round.settings)) {
     if (from.owner <= from.cpus) return refusal("its host has enough CPUs");

@@ -11,6 +11,7 @@
 #include "common/process/proc_stat.h"
 #include "common/process/proc_status.h"
 #include "common/process/threads/thread_list.h"
+#include "common/reason.h"
 #include "remote-syscall/home/files/descriptors.h"
 
 namespace drover {
@@ -27,7 +28,7 @@ constexpr int kRingFileOperations[] = {IORING_OP_READV,     IORING_OP_WRITEV,   
 enum class RingUse : std::uint8_t { kOther, kNoneYet, kEpoll, kPolled };
 using RingUses = std::map<std::uint64_t, RingUse>;  // by inode
 
-Error uses_io_uring() { return unmovable("it uses io_uring"); }
+Error uses_io_uring() { return Why(Reason::kIoUring).as_error(ErrorKind::kUnmovable); }
 
 bool has_ring_entries(const MemoryArea& area, std::size_t count) {
   return is_io_ring(area) && area.file_offset == IORING_OFF_SQES &&

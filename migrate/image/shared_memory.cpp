@@ -18,6 +18,7 @@
 #include "common/owned_fd.h"
 #include "common/process/memory/page_set.h"
 #include "common/process/proc_status.h"
+#include "common/reason.h"
 #include "migrate/image/capture.h"
 #include "migrate/image/mapped_file.h"
 #include "migrate/process_status.h"
@@ -46,8 +47,11 @@ std::string name_and_address(const MemoryArea& area) {
 }
 
 Error too_much_is_shared(const MemoryArea& area) {
-  return unmovable(fmt::format("more than {} KB of its writable memory is shared ({})",
-                               kMostMemoryAtHome >> 10, name_and_address(area)));
+  const bool is_system_v = area.name.starts_with("/SYSV");
+  return unmovable(fmt::format("more than {} KB of its writable memory is shared ({}{})",
+                               kMostMemoryAtHome >> 10, is_system_v ? "the System V segment " : "",
+                               name_and_address(area)),
+                   is_system_v ? Reason::kSystemVMemory : Reason::kSharedMemory);
 }
 
 using SharedFiles = std::vector<std::pair<std::uint64_t, std::uint64_t>>;  // device, inode
@@ -207,13 +211,16 @@ std::optional<Error> OthersWithMemory::why_it_stays(const Object& object,
   if (!object.may_move || shared_.contains(file)) return too_much_is_shared(first);
   if (open_.contains(file))
     return unmovable("it keeps a descriptor of its shared memory open, by which others can reach " +
-                     name_and_address(first));
+                         name_and_address(first),
+                     Reason::kSharedDescriptor);
   if (receiver_ && may_be_open(first))
     return unmovable(fmt::format("process {} has yet to receive a descriptor, which may be of {}",
-                                 *receiver_, name_and_address(first)));
+                                 *receiver_, name_and_address(first)),
+                     Reason::kSharedDescriptor);
   if (object.has_other_views)
-    return unmovable("it has also mapped its shared memory privately or read-only: " +
-                     name_and_address(first));
+    return unmovable(
+        "it has also mapped its shared memory privately or read-only: " + name_and_address(first),
+        Reason::kMixedViews);
   if (object.is_aliased() && protocol < kFirstWithAliasedMemory) return refusal_of_aliases();
   return std::nullopt;
 }

@@ -11,6 +11,8 @@
 #include <csignal>
 #include <string>
 
+#include "common/reason.h"
+
 namespace drover {
 namespace {
 
@@ -69,7 +71,8 @@ Status check_own_call(const SeccompFilters& filters, const OwnCall& call) {
       (call.may_fail && filters.error_of(call.number, call.arguments).value_or(0) < 0))
     return {};
   return unmovable("its seccomp filter restricts " + std::string(syscall_row(call.number).name) +
-                   ", which a move requires");
+                       ", which a move requires",
+                   Reason::kSeccomp);
 }
 
 SeccompFilters::Arguments all_known(const CallArguments& a) {

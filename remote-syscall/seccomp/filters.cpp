@@ -9,6 +9,8 @@
 #include <span>
 #include <utility>
 
+#include "common/reason.h"
+
 namespace drover {
 namespace {
 
@@ -136,12 +138,12 @@ Status check_instruction(const sock_filter& op, std::size_t following) {
   if (kind == BPF_RET) {
     const std::int32_t action = BPF_RVAL(op.code) == BPF_A ? 0 : action_of(op.k);
     if (action != SECCOMP_RET_USER_NOTIF && action != SECCOMP_RET_TRACE) return {};
-    return unmovable("its seccomp filter passes calls to another process");
+    return unmovable("its seccomp filter passes calls to another process", Reason::kSeccomp);
   }
   const int mode = kind == BPF_LD || kind == BPF_LDX ? BPF_MODE(op.code) : BPF_IMM;
   if (mode == BPF_ABS && op.k >= offsetof(seccomp_data, instruction_pointer) &&
       op.k < offsetof(seccomp_data, args))
-    return unmovable("its seccomp filter reads the instruction pointer");
+    return unmovable("its seccomp filter reads the instruction pointer", Reason::kSeccomp);
   std::size_t skipped = 0;
   if (kind == BPF_JMP) skipped = BPF_OP(op.code) == BPF_JA ? op.k : std::max(op.jt, op.jf);
   const bool uses_memory = mode == BPF_MEM || kind == BPF_ST || kind == BPF_STX;
@@ -156,7 +158,7 @@ Status check_instruction(const sock_filter& op, std::size_t following) {
 Status SeccompFilters::add(std::vector<sock_filter> program) {
   if (program.empty()) return malformed("empty seccomp filter");
   if (instructions_ + program.size() > kMostInstructions)
-    return unmovable("its seccomp filters are too long");
+    return unmovable("its seccomp filters are too long", Reason::kSeccomp);
   for (std::size_t i = 0; i < program.size(); ++i)
     DROVER_CHECK(check_instruction(program[i], program.size() - i - 1));
   instructions_ += program.size();

@@ -18,10 +18,14 @@ void show_json(int pid, const local::Explanation& explanation) {
     candidates.push_back({{"node", candidate.node()},
                           {"cost", can ? Json(candidate.cost()) : Json(nullptr)},
                           {"why_not", candidate.why_not()},
+                          {"why_not_code", candidate.why_not_code()},
                           {"note", candidate.note()}});
   }
-  print_json(
-      {{"pid", pid}, {"verdict", explanation.verdict()}, {"candidates", std::move(candidates)}});
+  Json json = decision_as_json(explanation);
+  json["pid"] = pid;
+  json["verdict"] = explanation.verdict();
+  json["candidates"] = std::move(candidates);
+  print_json(json);
 }
 
 }  // namespace

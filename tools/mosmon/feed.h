@@ -11,7 +11,7 @@
 
 #include "common/local/client.h"
 #include "common/owned_fd.h"
-#include "tools/arguments.h"
+#include "common/process/arguments.h"
 #include "tools/mosmon/cluster.h"
 
 namespace drover::mosmon {

@@ -12,7 +12,7 @@
 #include <vector>
 
 #include "common/local/local.pb.h"
-#include "tools/arguments.h"
+#include "common/process/arguments.h"
 
 namespace drover::mosmon {
 

@@ -131,7 +131,7 @@ Status Surveyor::add_process(const ProcessStatus& process) {
   if (process.state == 'Z' && process.threads <= 1) return {};
   if (process.uids[0] != ::getuid()) return unmovable("runs as another user");
   const auto objections = objections_to_checkpoints(process);
-  if (!objections.empty()) return unmovable(objections.front());
+  if (!objections.empty()) return objections.front().as_error(ErrorKind::kUnmovable);
   pid_ = process.pid;
   survey_.processes.push_back(pid_);
   inner_pid_ = InnerIds::of(pid_).pid;

@@ -10,6 +10,7 @@
 #include "common/process/threads/robust_list.h"
 #include "common/process/threads/thread_list.h"
 #include "common/process/user_namespace.h"
+#include "common/reason.h"
 #include "migrate/image/image.h"
 #include "migrate/process_status.h"
 #include "remote-syscall/cpu_clock_id.h"
@@ -35,12 +36,12 @@ Status check_may_leave(const std::list<LeavingThread>& threads, const order::Out
     DROVER_TRY(const ProcessStatus status, read_process(thread.tid()));
     const auto objections = objections_to_moving(
         status, {order.root_allowed(), order.allowed_profiles()}, /*tracer_is_ours=*/true);
-    if (!objections.empty()) return unmovable("declined: " + objections.front());
+    if (!objections.empty()) return declined(objections.front());
     // Filters can only be added.
     if (status.seccomp_filters != filters.size())
       return thread.tid() == order.pid()
                  ? try_again("it installed a seccomp filter during the migration; try again")
-                 : unmovable("its threads have different seccomp filters");
+                 : unmovable("its threads have different seccomp filters", Reason::kSeccomp);
     if (thread.tid() != order.pid()) DROVER_CHECK(check_shares_files(order.pid(), thread.tid()));
   }
   return {};
@@ -85,7 +86,9 @@ Status check_signal_queues(pid_t pid) {
 Status check_dumpable_in_container(Injection& injection, pid_t pid) {
   if (!user_namespace_owner(pid)) return {};
   DROVER_TRY(const std::uint64_t dumpable, injection.call("prctl", SYS_prctl, {PR_GET_DUMPABLE}));
-  return dumpable == 1 ? Status{} : unmovable("declined: is not dumpable: it protects its memory");
+  return dumpable == 1
+             ? Status{}
+             : unmovable("declined: is not dumpable: it protects its memory", Reason::kPrivileged);
 }
 
 Status check_no_shared_robust_futex(const std::list<LeavingThread>& threads,
@@ -96,7 +99,7 @@ Status check_no_shared_robust_futex(const std::list<LeavingThread>& threads,
     if (area.stays_home) shared.push_back(area.range);
   for (const LeavingThread& thread : threads) {
     if (holds_robust_futex_in(shared, thread.tid(), memory))
-      return unmovable("it holds a robust mutex in shared memory");
+      return unmovable("it holds a robust mutex in shared memory", Reason::kSharedMemory);
   }
   return {};
 }

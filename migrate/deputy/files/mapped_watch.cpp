@@ -15,6 +15,7 @@
 
 #include "common/clock.h"
 #include "common/keepalive.h"
+#include "common/reason.h"
 #include "migrate/image/capture.h"
 #include "migrate/image/mapped_file.h"
 #include "remote-syscall/home/files/cached_status.h"
@@ -104,8 +105,8 @@ void make_room_for_handle() {
   setrlimit(RLIMIT_NOFILE, &limit);
 }
 
-Error cannot_watch(const std::string& name, const std::string& why) {
-  return unmovable("it has mapped " + name + ", " + why);
+Error cannot_watch(const std::string& name, const std::string& why, Reason reason) {
+  return unmovable("it has mapped " + name + ", " + why, reason);
 }
 
 }  // namespace
@@ -130,7 +131,7 @@ Status MappedWatch::add_area(const MemoryArea& area, bool is_code,
                              const std::function<bool()>& may_open) {
   // shmat(2) opens nothing.
   if (area.name.starts_with("/SYSV"))
-    return unmovable("it has attached System V shared memory read-only");
+    return unmovable("it has attached System V shared memory read-only", Reason::kSystemVMemory);
   const auto file = take_up(mapped_file_link(pid_, area.range), area.name);
   // A process that runs may have changed its mapping, which is taken up when it stands still.
   if (!file) return is_code || file.error().code == ENOENT ? Status{} : file.error();
@@ -205,7 +206,7 @@ Result<MappedWatch::File*> MappedWatch::take_up(const std::string& link, const s
     const auto place = look_at_handle(handle, 0);
     mounts_.refresh();
     if (place && mounts_.is_image(place->stx_mnt_id)) return static_cast<File*>(nullptr);
-    return cannot_watch(name, "and cannot be told when that changes");
+    return cannot_watch(name, "and cannot be told when that changes", Reason::kUnmovable);
   }
   const auto [entry, is_new] = files_.try_emplace(numbers_in(*seen));
   File& file = entry->second;
@@ -228,7 +229,8 @@ Status MappedWatch::watch_data(File& file, const DataMapping& mapping) {
   if (mounts_.is_image(mount)) return {};
   if (has_server && mapping.is_shared)
     return cannot_watch(file.name,
-                        "which is on a network, cluster or FUSE file system, with MAP_SHARED");
+                        "which is on a network, cluster or FUSE file system, with MAP_SHARED",
+                        Reason::kMappedRemoteFile);
   if (std::exchange(file.was_searched, true)) return {};
   const FileNumbers numbers = numbers_in(file.seen);
   // So one search is enough for all that a linker maps.
@@ -279,7 +281,7 @@ Status MappedWatch::check_no_writers() {
     File& file = files_.at(numbers);
     if (!is_searched || written_->may_have(numbers)) {
       file.was_searched = false;
-      return cannot_watch(file.name, "which may be open for writing");
+      return cannot_watch(file.name, "which may be open for writing", Reason::kMappedFileWritten);
     }
     if (times_tell_from(file, search_began_ns_) && !written_->is_open_in_own(numbers))
       known_->remember(no_writer_mark(file.seen), {});

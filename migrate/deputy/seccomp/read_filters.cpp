@@ -10,6 +10,7 @@
 #include "common/process/interrupted/tracer_transfer.h"
 #include "common/process/threads/thread_list.h"
 #include "common/process/tracing/tracer.h"
+#include "common/reason.h"
 #include "migrate/deputy/stopping/clones.h"
 #include "migrate/deputy/stopping/early_stop.h"
 #include "migrate/image/io_rings.h"
@@ -26,7 +27,8 @@ Result<SeccompFilters> filters_of_stopped(pid_t tid) {
     const long length = ptrace(PTRACE_SECCOMP_GET_FILTER, tid, filters.size(), program.data());
     if (length < 0 && (errno == ENOENT || errno == EINVAL)) return filters;
     if (length < 0 && errno == EACCES)
-      return unmovable("its seccomp filter cannot be read: migrated is confined itself");
+      return unmovable("its seccomp filter cannot be read: migrated is confined itself",
+                       Reason::kSeccomp);
     if (length < 0) return errno_error("read its seccomp filter");
     DROVER_CHECK(filters.add({program.begin(), program.begin() + length}));
   }
@@ -75,6 +77,7 @@ class FilterReader {
     } else {
       message.set_error(outcome.error().message());
       message.set_error_kind(static_cast<std::uint32_t>(outcome.error().kind));
+      message.set_error_code(std::string(reason_name(outcome.error().reason)));
     }
     return deputy_.send(encode_message(message));
   }
@@ -113,7 +116,7 @@ class FilterReader {
   Status accept(const SeccompFilters& filters) {
     const Bytes own = filters.encode();
     if (common_ == own) return {};
-    if (common_) return unmovable("its threads have different seccomp filters");
+    if (common_) return unmovable("its threads have different seccomp filters", Reason::kSeccomp);
     common_ = own;
     return check_allows_moves(filters);
   }
@@ -151,7 +154,8 @@ Result<ReadFilters> receive_filters(LocalSocket reader) {
     if (!packet || !*packet) break;
     DROVER_TRY(const auto message, decode_message<order::ReadFilters>((*packet)->data, "filters"));
     if (message.error().empty()) return decode_read_filters(message);
-    return Error{0, message.error(), static_cast<ErrorKind>(message.error_kind())};
+    return Error{0, message.error(), static_cast<ErrorKind>(message.error_kind()),
+                 reason_named(message.error_code())};
   }
   return unreachable("its seccomp filter cannot be read: no reply from seccomp-reader");
 }

@@ -3,6 +3,8 @@
 #include <poll.h>
 #include <unistd.h>
 
+#include "common/reason.h"
+
 namespace drover {
 
 void DeputyReports::alive() {
@@ -29,7 +31,11 @@ void DeputyReports::move_ended(const MoveReport& move, const Status& outcome) {
   order::DeputyEvent event;
   auto* ended = event.mutable_move_ended();
   ended->set_ok(outcome.ok());
-  if (!outcome) ended->set_error(reason_of(outcome.error()));
+  if (!outcome) {
+    const Why why = reason_of(outcome.error());
+    ended->set_error(why.words);
+    ended->set_error_code(why.code());
+  }
   ended->set_needed_bytes(move.needed_bytes);
   ended->set_from(move.from == home_node_ ? "home" : move.from);
   ended->set_to(move.to);
@@ -42,7 +48,7 @@ void DeputyReports::move_ended(const MoveReport& move, const Status& outcome) {
   ended->set_duration_ns((link_.clock().now() - move.began).count());
   ended->set_reason(move.reason.words());
   ended->set_for_instruction(move.reason.is_instruction());
-  ended->set_for_protection(move.reason.words() == kLackOfProtection);
+  ended->set_for_protection(move.reason.is_for_protection());
   ended->set_content_bytes(move.figures.content_bytes);
   ended->set_content_ns(static_cast<std::uint64_t>(move.figures.content_time.elapsed_ns));
   ended->set_content_cpu_ns(static_cast<std::uint64_t>(move.figures.content_time.cpu_ns));
@@ -92,7 +98,7 @@ void DeputyReports::stop(bool stopped) {
 
 void DeputyReports::body_lost(const Error& why, std::chrono::milliseconds wait) {
   order::DeputyEvent event;
-  event.mutable_body_lost()->set_why(reason_of(why));
+  event.mutable_body_lost()->set_why(reason_of(why).words);
   event.mutable_body_lost()->set_wait_ms(wait.count());
   say(event);
 }
@@ -162,8 +168,10 @@ order::DeputyEvent DeputyReports::counters() const {
 }
 
 /// What went wrong because the process has been killed is of no interest.
-std::string DeputyReports::reason_of(const Error& why) const {
-  return why.code == ESRCH || has_ended(process_.pid) ? "the process has exited" : why.message();
+Why DeputyReports::reason_of(const Error& why) const {
+  if (why.code == ESRCH || has_ended(process_.pid))
+    return {Reason::kExited, "the process has exited"};
+  return Why::of(why);
 }
 
 }  // namespace drover

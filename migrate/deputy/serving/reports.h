@@ -2,15 +2,13 @@
 #pragma once
 
 #include "common/clock.h"
+#include "common/reason.h"
 #include "migrate/control_line.h"
 #include "migrate/deputy/departure/outbound.h"
 #include "migrate/move_reason.h"
 #include "migrate/notices.h"
 
 namespace drover {
-
-/// Why a process of mosrun --protect=require comes home.
-inline constexpr const char* kLackOfProtection = "lack of protection";
 
 struct MoveReport {
   /// Of a move that begins now, from `source` to home.
@@ -73,7 +71,7 @@ class DeputyReports {
  private:
   void write_notice(Notice notice, const std::string& text) const;
   order::DeputyEvent counters() const;
-  std::string reason_of(const Error& why) const;
+  Why reason_of(const Error& why) const;
   void say(const order::DeputyEvent& event) { static_cast<void>(control_.say(event)); }
 
   ControlLine& control_;

@@ -119,7 +119,7 @@ NextState Serving::tend_protection() {
                     !deputy_.server().is_halted() && link_.check_silence(2 * kHeartbeatPeriod);
   protection->tend(runs && link_.node() != deputy_.home().name, deputy_.room().size(),
                    deputy_.process()->remote_cpu());
-  if (runs && protection->is_lacking()) wait.postpone(MoveReason::forced(kLackOfProtection));
+  if (runs && protection->is_lacking()) wait.postpone(MoveReason::lack_of_protection());
   return move_ ? stay() : tend_recovery(deputy_);
 }
 

@@ -176,7 +176,8 @@ Status Checkpoints::start_checkpointer(const RoundPtr& round) {
   DROVER_TRY(const ProcessStatus first, read_process(job.pid));
   // A checkpointer would write where the job's confinement does not let it.
   const auto objections = objections_to_checkpoints(first);
-  if (!objections.empty()) return unmovable("the job " + objections.front());
+  if (!objections.empty())
+    return unmovable("the job " + objections.front().words, objections.front().reason);
   checkpoint::Order order = checkpointer_order(job, context_);
   DROVER_TRY(*order.mutable_criu(), criu_.find());
   order.set_stop(round->stop);

@@ -35,7 +35,8 @@ Status WatchStarts::begin(const CheckpointedJob& job, pid_t asker,
   // A checkpointer would write where the job's confinement does not let it.
   DROVER_TRY(const ProcessStatus mosrun, read_process(asker));
   const auto objections = objections_to_checkpoints(mosrun);
-  if (!objections.empty()) return unmovable("the job " + objections.front());
+  if (!objections.empty())
+    return unmovable("the job " + objections.front().words, objections.front().reason);
   checkpoint::Order order = checkpointer_order(job, context_);
   order.set_watch_only(true);
   DROVER_TRY(Spawned spawned, spawn_checkpointer(context_.settings.spawn));

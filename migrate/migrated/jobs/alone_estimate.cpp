@@ -9,7 +9,7 @@ namespace {
 
 /// Deputies report once a second.
 constexpr std::chrono::seconds kEstimateWindow{2};
-/// The estimate is to be within a quarter, and CPU times and speeds have errors of their own.
+/// The harmonic mean of the bounds is then within 15 % of both.
 constexpr double kWidestBounds = 1.35;
 /// A shell or a pool's parent, with less than this of a worker's CPU time, occupies no CPU.
 constexpr double kLeastOfBusiest = 0.1;
@@ -78,7 +78,8 @@ bool AloneEstimate::has_been_away() const {
          });
 }
 
-std::optional<double> AloneEstimate::seconds(double elapsed_s, Clock::time_point end) const {
+std::optional<AloneEstimate::Bounds> AloneEstimate::bounds(double elapsed_s,
+                                                           Clock::time_point end) const {
   // What it has left behind has worked on, and cannot be told from the rest.
   if (last_away_ > end + kEstimateWindow) return std::nullopt;
   AloneEstimate whole = *this;
@@ -87,8 +88,12 @@ std::optional<double> AloneEstimate::seconds(double elapsed_s, Clock::time_point
   const double at_home_s = std::max(elapsed_s - whole.away_s_, 0.0);
   const double least = at_home_s + whole.least_s_;
   const double most = std::max(least, at_home_s + whole.work_s_ + std::max(whole.idle_s_, 0.0));
-  if (least <= 0 || most > kWidestBounds * least) return std::nullopt;
-  return 2 * least * most / (least + most);
+  return Bounds{least, most};
+}
+
+std::optional<double> AloneEstimate::Bounds::estimate_s() const {
+  if (least_s <= 0 || most_s > kWidestBounds * least_s) return std::nullopt;
+  return 2 * least_s * most_s / (least_s + most_s);
 }
 
 void AloneEstimate::close_first_window(Clock::time_point end) {
@@ -120,14 +125,14 @@ void AloneEstimate::close_first_window(Clock::time_point end) {
     cpus += there;
   }
   away_s_ += length_s;
-  idle_s_ += length_s;
-  if (cpus <= 0) return;
   double threads = 0;
   for (const auto& [pid, own] : threads_of) threads += own;
+  // It may be negative: work that is reported late was missing from the last window.
+  const double idle_s = length_s - (cpus > 0 ? cpu_s / std::min(cpus, threads) : 0);
+  idle_s_ += idle_s - std::clamp(idle_s, 0.0, first.waited_s);
+  if (cpus <= 0) return;
   least_s_ += std::max(sure_s / home_cpus_, longest_s);
   work_s_ += work_s / std::min(home_cpus_, threads);
-  // It may be more than the window's length: work that is reported late was missing from the last.
-  idle_s_ -= cpu_s / std::min(cpus, threads);
 }
 
 }  // namespace drover

@@ -2,9 +2,9 @@
 //
 // Time in which all of it was at home counts as it is. For the rest there are two bounds. The least
 // is what home's CPUs need for the work. The most adds the time in which the job left the CPUs
-// within its reach idle: it may have waited for its input, as it would at home, or for a move, a
-// forwarded call, a busy node or a recovery. Nothing tells these apart, so there is an estimate
-// only where the difference is small.
+// within its reach idle, beyond what its moves, its forwarded calls and a full link explain: it may
+// have waited for its input, as it would at home, or for a busy node or a recovery. Nothing tells
+// these apart, so there is an estimate only where the difference is small.
 #pragma once
 
 #include <sys/types.h>
@@ -31,11 +31,21 @@ class AloneEstimate {
     double overhead_s = 0;  ///< of `cpu_s`, at most: what it would not have used at home
   };
 
+  struct Bounds {
+    double least_s = 0;
+    double most_s = 0;
+
+    /// Within 15 % of both, or nothing.
+    std::optional<double> estimate_s() const;
+  };
+
   explicit AloneEstimate(Clock::time_point began) : windows_{{began}}, last_away_(began) {}
 
   void add(const std::string& node, pid_t pid, const Work& work);
   /// Since the last `advance`, a process has been away, moving or paused.
   void note_absence() { windows_.back().was_away = is_away_ = true; }
+  /// A process has waited for Drover for up to so long.
+  void add_wait(double seconds) { windows_.back().waited_s += seconds; }
   void begin_task(pid_t pid, Clock::time_point now);
   /// A task tells its work only at its end. That is taken to be spread evenly over its time.
   void end_task(pid_t pid, const std::string& node, const Work& work, Clock::time_point now);
@@ -43,8 +53,8 @@ class AloneEstimate {
   void advance(Clock::time_point now, double home_cpus);
 
   bool has_been_away() const;
-  /// Of a job that has taken `elapsed_s` until `end`. Within 15 % of both bounds, or nothing.
-  std::optional<double> seconds(double elapsed_s, Clock::time_point end) const;
+  /// Of a job that has taken `elapsed_s` until `end`. Nothing if it was still away after that.
+  std::optional<Bounds> bounds(double elapsed_s, Clock::time_point end) const;
 
  private:
   struct Window {
@@ -52,6 +62,7 @@ class AloneEstimate {
     std::map<std::string, std::map<pid_t, Work>> work{};
     bool was_away = false;
     double task_s = 0;  // the sum of the times for which tasks ran in it
+    double waited_s = 0;
 
     void add(const std::string& node, pid_t pid, const Work& more);
   };

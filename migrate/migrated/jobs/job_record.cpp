@@ -76,7 +76,8 @@ std::string encode_job(const Job& job) {
   out.set_body_epoch(job.body_epoch);
   out.set_moves(job.moves);
   out.set_moves_before(job.moves_before);
-  out.set_last_refusal(job.last_refusal);
+  out.set_last_refusal(job.last_refusal.words);
+  out.set_last_refusal_code(job.last_refusal.code());
   out.set_away_rss_bytes(job.away_rss_bytes);
   *out.mutable_before() = to_record(job.before);
   *out.mutable_now() = to_record(job.now);
@@ -133,7 +134,10 @@ Result<Job> decode_job(std::string_view text) {
   job.body_epoch = in.body_epoch();
   job.moves = in.moves();
   job.moves_before = in.moves_before();
-  job.last_refusal = in.last_refusal();
+  if (!in.last_refusal().empty())
+    job.last_refusal = {
+        in.last_refusal_code().empty() ? Reason::kMoveFailed : reason_named(in.last_refusal_code()),
+        in.last_refusal()};
   job.away_rss_bytes = in.away_rss_bytes();
   job.before = from_record(in.before());
   job.now = from_record(in.now());

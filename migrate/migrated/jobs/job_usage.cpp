@@ -26,6 +26,33 @@ AloneEstimate::Work work_on(const std::string& node, const local::TellPlacement&
           of_node(cluster.cpus_by_node())};
 }
 
+/// The few that matter of `home_ns`.
+void add_largest_stays(const ReasonTally& stays, std::uint64_t home_ns, local::JobReport& report) {
+  constexpr std::uint64_t kNegligibleOneIn = 20, kNegligibleNs = 100'000'000;
+  constexpr int kMostReported = 5;
+  for (local::JobReport::Stay& stay : stays.sorted()) {
+    stay.set_cpu_ns(std::min(stay.cpu_ns(), home_ns));
+    if (stay.cpu_ns() >= std::max(home_ns / kNegligibleOneIn, kNegligibleNs) &&
+        report.stays_size() < kMostReported)
+      *report.add_stays() = std::move(stay);
+  }
+}
+
+/// Moves cost home more than serving does. With neither, the daemons and other programs remain.
+Why what_takes_homes_cpus(const std::vector<JobUsage::Process>& processes,
+                          const std::string& home) {
+  Why why = Reason::kOtherWork;
+  for (const JobUsage::Process& process : processes) {
+    if (process.claim.node.empty()) return process.claim.stays;
+    if (process.claim.node != home) why = Reason::kServed;
+  }
+  return why;
+}
+
+std::uint64_t in_ns(double seconds) {
+  return static_cast<std::uint64_t>(std::llround(seconds * 1e9));
+}
+
 }  // namespace
 
 void JobUsage::begin(const ProcessStatus& first) {
@@ -41,9 +68,26 @@ void JobUsage::add_away(const Away& away) {
   Away& sum = unsampled_[{away.node, away.pid}];
   sum.cpu_ns += away.cpu_ns;
   sum.calls += away.calls;
+  sum.round_trips += away.round_trips;
+  sum.supervisor_ns += away.supervisor_ns;
   if (away.cpu_ns == 0) return;
   (*totals_.mutable_cpu_ns())[away.node] += away.cpu_ns;
   last_free_ = sampled_;
+  const auto seen = seen_.find(away.pid);
+  const bool is_known = seen != seen_.end() && !seen->second.process.claim.waits.empty();
+  ledger_.use(is_known ? seen->second.process.claim.waits.reason : Reason::kServed,
+              in_seconds(away.cpu_ns));
+}
+
+// A deputy tells of such a move only at its end. Until then the process seemed to be asleep.
+void JobUsage::add_forced_home(const ForcedHome& move) {
+  local::JobReport::Incidents& all = *totals_.mutable_forced_home();
+  all.set_count(all.count() + 1);
+  all.set_last(fmt::format("{} ({}) by {}", move.pid, move.command, move.call));
+  const double seconds = std::chrono::duration<double>(move.duration).count();
+  ledger_.rebook(Reason::kFewProcesses, why_forced_home(move.call), move.command,
+                 seconds * cpus_of_thread_);
+  estimate_.add_wait(seconds);
 }
 
 void JobUsage::add_move(const local::Move& move) {
@@ -67,11 +111,25 @@ void JobUsage::add_task(pid_t pid, const local::TaskRun& task, const std::string
   if (task.state() == local::TaskRun::RUNNING) return estimate_.begin_task(pid, Clock::now());
   const std::uint64_t cpu_ns = task.state() == local::TaskRun::COMMITTED ? task.cpu_ns() : 0;
   if (task.state() == local::TaskRun::COMMITTED) (*totals_.mutable_cpu_ns())[task.node()] += cpu_ns;
+  // What it has waited for may have changed while it ran.
+  const double cpu_s = in_seconds(task.cpu_ns());
+  const Reason waits =
+      ledger_.booked_for(Reason::kWaitsForLink) > ledger_.booked_for(Reason::kServed)
+          ? Reason::kWaitsForLink
+          : Reason::kServed;
+  if (task.state() == local::TaskRun::COMMITTED)
+    ledger_.use(waits, cpu_s);
+  else
+    ledger_.rebook(waits, {Reason::kTaskDiscarded, "its task was discarded: " + task.why()},
+                   command, cpu_s);
   estimate_.end_task(pid, task.node(), work_on(task.node(), cluster, cpu_ns, 1), Clock::now());
 }
 
 void JobUsage::sample(const Sample& sample, const std::string& home,
-                      const local::TellPlacement& cluster) {
+                      const local::TellPlacement& cluster, const ClusterLoad& load) {
+  book(sample, home, cluster, load);
+  if (cluster.is_link_full())
+    estimate_.add_wait(std::chrono::duration<double>(sample.when - sampled_).count());
   const auto has_computed = [](const auto& away) { return away.second.cpu_ns > 0; };
   if (tasks_.any_runs() || std::ranges::any_of(unsampled_, has_computed)) last_busy_ = sample.when;
   add_unsampled_to(estimate_, cluster);
@@ -118,28 +176,64 @@ void JobUsage::sample(const Sample& sample, const std::string& home,
                                   : cluster.cpus());
 }
 
+double JobUsage::cpus_since_sample(const ProcessStatus& process) const {
+  const auto seen = seen_.find(process.pid);
+  const std::chrono::duration<double> passed = Clock::now() - sampled_;
+  if (seen == seen_.end() || passed.count() <= 0) return 0;
+  return std::min<double>(process.threads,
+                          in_seconds(excess(process.cpu_ns, seen->second.own_ns)) / passed.count());
+}
+
 void JobUsage::describe(const std::string& home, const local::TellPlacement& cluster,
                         Clock::time_point end, local::JobReport& report) const {
   const std::uint64_t home_ns = excess(kernel_ns_, not_at_home_ns_);
   report.MergeFrom(totals_);
   if (!tasks_.empty()) *report.mutable_tasks() = tasks_.describe();
-  if (tasks_.empty() && report.processes() > 1) report.set_no_tasks_why(tasks_.why_none());
+  if (tasks_.empty() && report.processes() > 1) {
+    report.set_no_tasks_why(tasks_.why_none().words);
+    report.set_no_tasks_code(tasks_.why_none().code());
+  }
   report.set_partial(!is_whole_);
   report.set_peak_bytes(peak_bytes_);
   (*report.mutable_cpu_ns())[home] += home_ns;
   if (deputies_ns_ > 0) (*report.mutable_drover_cpu_ns())[home] += deputies_ns_;
-  for (auto& stay : stays_.largest(home_ns)) *report.add_stays() = std::move(stay);
-  if (const auto alone_s = seconds_alone(cluster, in_seconds(report.elapsed_ns()), end))
-    report.set_alone_ns(static_cast<std::uint64_t>(std::llround(*alone_s * 1e9)));
+  add_largest_stays(stays_, home_ns, report);
+  if (is_whole_ && !tasks_.any_runs()) ledger_.describe(report);
+  const auto bounds = seconds_alone(cluster, in_seconds(report.elapsed_ns()), end);
+  if (!bounds) return report.set_no_estimate_why(bounds.error().message());
+  report.set_least_alone_ns(in_ns(bounds->least_s));
+  report.set_most_alone_ns(in_ns(bounds->most_s));
+  if (const auto alone_s = bounds->estimate_s())
+    report.set_alone_ns(in_ns(*alone_s));
   else
-    report.set_no_estimate_why(alone_s.error().message());
+    report.set_no_estimate_why("processes waited while away, for their input or for Drover");
+}
+
+// The time until loadd has first told of the nodes is booked with the first sample after that.
+void JobUsage::book(const Sample& sample, const std::string& home,
+                    const local::TellPlacement& cluster, const ClusterLoad& load) {
+  home_waits_ = what_takes_homes_cpus(sample.processes, home);
+  is_home_busy_ = load.nodes.at(home).wanted >= load.nodes.at(home).cpus;
+  cpus_of_thread_ = std::min(1.0, cluster.cpus());
+  std::vector<CpuClaim> claims;
+  for (const Process& process : sample.processes) {
+    if (process.claim.cpus <= 0) continue;
+    CpuClaim& claim = claims.emplace_back(process.claim);
+    if (claim.node == home) claim.waits = home_waits_;
+    if (claim.node.empty())
+      estimate_.add_wait(std::chrono::duration<double>(sample.when - sampled_).count());
+  }
+  if (cluster.cpus_by_node().empty()) return;
+  const std::chrono::duration<double> passed = sample.when - std::exchange(booked_, sample.when);
+  ledger_.book(passed.count(), load, claims);
 }
 
 void JobUsage::count_at_home(const Process& process, std::uint64_t cpu_ns, const std::string& home,
                              const local::TellPlacement& cluster) {
   if (cpu_ns == 0) return;
   counted_ns_ += cpu_ns;
-  stays_.add(process.stays, process.status.command, cpu_ns);
+  stays_.add(process.stays, process.status.command, in_seconds(cpu_ns));
+  if (!process.is_hollow) ledger_.use(home_waits_.reason, in_seconds(cpu_ns));
   AloneEstimate::Work work = work_on(home, cluster, cpu_ns, process.status.threads);
   if (process.is_hollow) work.overhead_s = work.cpu_s;
   estimate_.add(home, process.status.pid, work);
@@ -147,32 +241,41 @@ void JobUsage::count_at_home(const Process& process, std::uint64_t cpu_ns, const
 
 void JobUsage::add_unsampled_to(AloneEstimate& estimate,
                                 const local::TellPlacement& cluster) const {
-  // A call that its supervisor sees costs a thread two context switches, and cold caches.
-  constexpr double kMostCpuForCallS = 30e-6;
+  // A call that its supervisor sees costs a thread two context switches, and cold caches. After a
+  // round trip they are colder, but the thread never pays more for that than its supervisor.
+  constexpr double kMostCpuForCallS = 30e-6, kMostCpuForRoundTripS = 200e-6;
+  // At a busy home the deputy and the hollow process each wait for a CPU.
+  const double most_wait_at_home_s = is_home_busy_ ? 10e-3 : 2e-3;
   for (const auto& [where, away] : unsampled_) {
     const auto& [node, pid] = where;
     const auto seen = seen_.find(pid);
+    const auto round_trips = static_cast<double>(away.round_trips);
     AloneEstimate::Work work = work_on(
         node, cluster, away.cpu_ns, seen != seen_.end() ? seen->second.process.status.threads : 1);
-    work.overhead_s = kMostCpuForCallS * static_cast<double>(away.calls);
+    work.overhead_s = kMostCpuForCallS * static_cast<double>(away.calls) +
+                      std::min(kMostCpuForRoundTripS * round_trips, in_seconds(away.supervisor_ns));
+    const auto link = cluster.round_trips_s().find(node);
+    estimate.add_wait(round_trips * (most_wait_at_home_s +
+                                     (link == cluster.round_trips_s().end() ? 0 : link->second)));
     estimate.add(node, pid, work);
     estimate.note_absence();
   }
 }
 
-Result<double> JobUsage::seconds_alone(const local::TellPlacement& cluster, double elapsed_s,
-                                       Clock::time_point end) const {
+Result<AloneEstimate::Bounds> JobUsage::seconds_alone(const local::TellPlacement& cluster,
+                                                      double elapsed_s,
+                                                      Clock::time_point end) const {
   if (!is_whole_) return refusal("migrated was restarted while the job ran");
   if (totals_.has_losses()) return refusal("the job has lost a process");
   if (tasks_.any_runs()) return refusal("its tasks tell their CPU time when they end");
   AloneEstimate estimate = estimate_;
   add_unsampled_to(estimate, cluster);
-  if (!estimate.has_been_away()) return elapsed_s;
+  if (!estimate.has_been_away()) return AloneEstimate::Bounds{elapsed_s, elapsed_s};
   if (cluster.cpus_by_node().empty()) return refusal("loadd has not told the nodes' speeds");
   if (peak_bytes_ > read_machine_memory().total)
     return refusal("it may not have fitted into memory");
-  if (const auto seconds = estimate.seconds(elapsed_s, end)) return *seconds;
-  return refusal("processes waited while away, and may have been faster at home");
+  if (const auto bounds = estimate.bounds(elapsed_s, end)) return *bounds;
+  return refusal("processes that it has left behind were still away");
 }
 
 }  // namespace drover

@@ -9,7 +9,7 @@
 
 #include "common/local/local.pb.h"
 #include "migrate/migrated/jobs/alone_estimate.h"
-#include "migrate/migrated/jobs/home_stays.h"
+#include "migrate/migrated/jobs/cpu_ledger.h"
 #include "migrate/migrated/jobs/task_tally.h"
 #include "migrate/process_status.h"
 
@@ -20,7 +20,8 @@ class JobUsage {
   using Clock = std::chrono::steady_clock;
   struct Process {
     ProcessStatus status;
-    std::string stays{};      ///< why it uses CPU time at home
+    Why stays{};              ///< why it uses CPU time at home
+    CpuClaim claim{};         ///< at home, what it waits for is left to JobUsage
     bool is_stuck = false;    ///< it computes on a crowded home
     bool is_absent = false;   ///< away, moving, or held for a checkpoint
     bool is_hollow = false;   ///< since the last sample, it has only executed forwarded calls
@@ -29,7 +30,7 @@ class JobUsage {
   struct Sample {
     Clock::time_point when;
     std::vector<Process> processes{};  ///< all, each read before its children
-    std::string unseen_stay{};         ///< why those stay that begin and end between two samples
+    Why unseen_stay{};                 ///< why those stay that begin and end between two samples
     double allowed_cpus = 0;           ///< by their affinity; 0: not known
   };
   /// What a deputy has counted since its last report.
@@ -40,7 +41,14 @@ class JobUsage {
     std::uint64_t charged_ns = 0;  ///< of that, what home's kernel counts as well
     std::uint64_t deputy_ns = 0;
     std::uint64_t supervisor_ns = 0;
-    std::uint64_t calls = 0;  ///< forwarded, or answered on the node
+    std::uint64_t calls = 0;        ///< forwarded, or answered on the node
+    std::uint64_t round_trips = 0;  ///< of those, the forwarded
+  };
+  struct ForcedHome {
+    pid_t pid = 0;
+    std::string command;
+    std::string call;
+    std::chrono::nanoseconds duration{};
   };
 
   /// Counts from the job's start. Without this, a report is partial.
@@ -48,13 +56,17 @@ class JobUsage {
   void add_away(const Away& away);
   /// A move, a failed one, a recovery or a loss, as the history has it.
   void add_move(const local::Move& move);
+  void add_forced_home(const ForcedHome& move);
   /// A task of the program `command` has started or ended.
   void add_task(pid_t pid, const local::TaskRun& task, const std::string& command,
                 const local::TellPlacement& cluster);
   TaskTally& tasks() { return tasks_; }
   void raise_peak(std::uint64_t bytes) { peak_bytes_ = std::max(peak_bytes_, bytes); }
-  void sample(const Sample& sample, const std::string& home, const local::TellPlacement& cluster);
+  void sample(const Sample& sample, const std::string& home, const local::TellPlacement& cluster,
+              const ClusterLoad& load);
 
+  /// The CPUs that a process has used at home since the last sample.
+  double cpus_since_sample(const ProcessStatus& process) const;
   std::uint64_t peak_bytes() const { return peak_bytes_; }
   /// For how long it has crowded home with nothing computing elsewhere, as of the last sample.
   Clock::duration stuck_for() const { return sampled_ - last_free_; }
@@ -75,9 +87,11 @@ class JobUsage {
 
   void count_at_home(const Process& process, std::uint64_t cpu_ns, const std::string& home,
                      const local::TellPlacement& cluster);
+  void book(const Sample& sample, const std::string& home, const local::TellPlacement& cluster,
+            const ClusterLoad& load);
   void add_unsampled_to(AloneEstimate& estimate, const local::TellPlacement& cluster) const;
-  Result<double> seconds_alone(const local::TellPlacement& cluster, double elapsed_s,
-                               Clock::time_point end) const;
+  Result<AloneEstimate::Bounds> seconds_alone(const local::TellPlacement& cluster, double elapsed_s,
+                                              Clock::time_point end) const;
 
   bool is_whole_ = false;
   std::map<pid_t, Seen> seen_;
@@ -91,9 +105,15 @@ class JobUsage {
   std::map<std::pair<std::string, pid_t>, Away> unsampled_;  // since the last sample
   local::JobReport totals_;  // what other nodes have used; moves and incidents
   std::uint64_t peak_bytes_ = 0;
-  HomeStays stays_;
+  ReasonTally stays_;
+  CpuLedger ledger_;
+  Why home_waits_ =
+      Reason::kOtherWork;  // what takes the CPU time that its processes do not get there
+  bool is_home_busy_ = false;
+  double cpus_of_thread_ = 1;
   TaskTally tasks_;
-  Clock::time_point sampled_ = Clock::now(), last_free_ = sampled_, last_busy_ = sampled_;
+  Clock::time_point sampled_ = Clock::now(), last_free_ = sampled_, last_busy_ = sampled_,
+                    booked_ = sampled_;
   AloneEstimate estimate_{sampled_};
 };
 

@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "common/foreign_words.h"
+#include "common/placement/seconds.h"
 #include "common/process/tracing/traced_thread.h"
 #include "migrate/migrated/jobs/job_state.h"
 #include "migrate/migrated/peers/job_id.h"
@@ -95,16 +96,21 @@ void Job::count(JobCounters latest, std::chrono::steady_clock::time_point when) 
       usage->add_away({pid, last_away_on, more(&JobCounters::remote_cpu_ns),
                        more(&JobCounters::charged_cpu_ns), more(&JobCounters::deputy_cpu_ns),
                        more(&JobCounters::supervisor_cpu_ns),
-                       calls_of(latest) - std::min(calls_of(latest), calls_of(now))});
+                       calls_of(latest) - std::min(calls_of(latest), calls_of(now)),
+                       latest.served() - std::min(latest.served(), now.served())});
   now = std::move(latest);
   const std::chrono::duration<double> passed = when - counted_at;
   // What waited for us to be started again comes all at once.
   if (passed < kLeastCounted) return;
   const std::uint64_t served = now.served();
-  if (counted_at != std::chrono::steady_clock::time_point{} && served >= served_then)
+  if (counted_at != std::chrono::steady_clock::time_point{} && served >= served_then) {
     calls_per_second = static_cast<double>(served - served_then) / passed.count();
+    cpus_away = seconds_of_ns(now.remote_cpu_ns - std::min(now.remote_cpu_ns, remote_cpu_ns_then)) /
+                passed.count();
+  }
   counted_at = when;
   served_then = served;
+  remote_cpu_ns_then = now.remote_cpu_ns;
 }
 
 std::uint64_t Job::used_at_home_ns(std::uint64_t cpu_ns) const {
@@ -115,9 +121,9 @@ void Job::settle_counters() {
   before += now;
   now = {};
   moves_before = moves;
-  calls_per_second = 0;
+  calls_per_second = cpus_away = 0;
   counted_at = {};
-  served_then = 0;
+  served_then = remote_cpu_ns_then = 0;
 }
 
 bool is_alive(const Job& job) {

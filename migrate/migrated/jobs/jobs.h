@@ -119,7 +119,8 @@ struct Job {
   bool is_starting = false;
   std::uint64_t moves = 0;
   std::uint64_t moves_before = 0;  ///< of deputies that have gone
-  std::string last_refusal;
+  Why last_refusal;                ///< of a move, in words that begin with "cannot"
+  std::string forced_by;           ///< what has last forced it home, until it has left again
   std::chrono::steady_clock::time_point last_move{};  ///< or move that failed; 0: there was none
   int wait_status = 0;
   std::string start_on;                   ///< mosrun -r: where it is still to be moved
@@ -137,8 +138,10 @@ struct Job {
   JobCounters before;  ///< of deputies that have gone
   JobCounters now;     ///< as the present deputy last said
   double calls_per_second = 0;
-  std::chrono::steady_clock::time_point counted_at{};  ///< for calls_per_second, like the next
+  double cpus_away = 0;
+  std::chrono::steady_clock::time_point counted_at{};  ///< for these two rates, like the next two
   std::uint64_t served_then = 0;
+  std::uint64_t remote_cpu_ns_then = 0;
   std::uint64_t away_rss_bytes = 0;
   std::uint64_t away_file_bytes = 0;   ///< of that, pages of files, as its node last said
   std::uint64_t last_cpu_home_ns = 0;  ///< as last seen: nothing tells it of one that has gone
@@ -153,6 +156,9 @@ struct Job {
   }
   bool deputy_speaks(std::uint32_t protocol) const {
     return deputy && deputy->speaks.has(protocol);
+  }
+  void note_refusal(const std::string& target, const Error& why) {
+    last_refusal = Why::of(why.within("cannot move to " + target));
   }
   bool away() const { return state == JobState::kAway; }
   /// After a replay on its `home` node it is a guest there, until it has come home.

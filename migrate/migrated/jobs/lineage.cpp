@@ -72,6 +72,7 @@ void Lineage::apply(std::span<const ProcessEvent> events) {
     }
     rename_member(*member, event.command);
     member->ended_ns = 0;
+    member->script = 0;
     member->examined = false;
     member->has_executed = true;
     ++starts_;
@@ -178,10 +179,13 @@ void Lineage::born(const ProcessEvent& event, std::uint64_t now_ticks) {
   Member* const known = by_pid(event.pid);
   // A scan may have been quicker than the event.
   if (known != nullptr && known->ended_ns == 0 && known->parent == event.parent) return;
-  if (const Member* const parent = by_pid(event.parent); parent && !forks_for_taskd(*parent))
-    enter(event.pid, now_ticks, parent).began_ns = event.when_ns;
-  else if (known != nullptr)
+  if (const Member* const parent = by_pid(event.parent); parent && !forks_for_taskd(*parent)) {
+    Member& child = enter(event.pid, now_ticks, parent);
+    child.began_ns = event.when_ns;
+    child.script = parent->script;
+  } else if (known != nullptr) {
     let_go(*known);
+  }
 }
 
 const Lineage::Member& Lineage::nearest_with_job(const Member& member) const {

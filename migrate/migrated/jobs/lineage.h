@@ -58,6 +58,7 @@ class Lineage {
     /// It had begun by then: a process with this pid that began later is another.
     std::uint64_t start_ticks = 0;
     std::string command;
+    std::uint64_t script = 0;   ///< as in local::Job
     std::int64_t began_ns = 0;  ///< wall clock
     std::int64_t ended_ns = 0;  ///< 0: not as far as is known
     std::shared_ptr<JobRoot> root;
@@ -94,6 +95,9 @@ class Lineage {
 
   /// A task of the member with that number has started or ended.
   void note_task(std::uint64_t number, const local::TaskRun& task);
+  void note_script(pid_t pid, std::uint64_t script) {
+    if (Member* const member = by_pid(pid)) member->script = script;
+  }
   void note_brief(pid_t pid) {
     if (Member* const member = by_pid(pid)) member->is_brief = true;
   }

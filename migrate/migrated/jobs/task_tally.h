@@ -6,12 +6,9 @@
 #include <string>
 
 #include "common/local/local.pb.h"
+#include "common/reason.h"
 
 namespace drover {
-
-/// Why a job has no tasks for as long as it has had no candidate.
-inline constexpr char kNoParentOfTasks[] =
-    "no program of task-parents (drover.conf) has started a command that lasted";
 
 class TaskTally {
  public:
@@ -20,8 +17,8 @@ class TaskTally {
   /// A task has failed, and its second run has ended otherwise.
   void add_unsteady(const std::string& words);
   /// The latest reason counts.
-  void note_why_none(const std::string& why) { why_none_ = why; }
-  const std::string& why_none() const { return why_none_; }
+  void note_why_none(const Why& why) { why_none_ = why; }
+  const Why& why_none() const { return why_none_; }
   bool empty() const { return empty_; }
   bool any_runs() const { return totals_.running() > 0; }
   local::JobReport::Tasks describe() const;
@@ -32,7 +29,7 @@ class TaskTally {
 
  private:
   bool empty_ = true;
-  std::string why_none_;
+  Why why_none_;
   local::JobReport::Tasks totals_;
   std::map<std::string, local::JobReport::Discards> by_cause_;
 };

@@ -57,7 +57,7 @@ Result<JobPtr> JobResolver::adopt_by_hand(const PeerCredentials& who, pid_t pid)
     return refusal("is a job of another node; move it from its home node");
   if (jobs_.find_process(process)) return attributes_of(pid).error();  // it has changed its user
   const auto against = objections_to_moving(process, settings_.may_leave(), false);
-  if (!against.empty()) return unmovable("declined: " + against.front());
+  if (!against.empty()) return declined(against.front());
   if (who.uid != 0) {
     const bool same_rights =
         is_unconfined(who.pid) && who.uid == process.uids[0] && who.gid == process.gids[0];

@@ -5,6 +5,7 @@
 
 #include <algorithm>
 
+#include "common/foreign_words.h"
 #include "common/log.h"
 #include "migrate/migrated/jobs/job_state.h"
 #include "migrate/migrated/jobs/lost_processes.h"
@@ -171,6 +172,7 @@ void DeputyEvents::moved(const JobPtr& job, const order::MoveEnded& event) {
   const auto stayed = EventLoop::Clock::now() - job->last_move;
   job->last_move = EventLoop::Clock::now();
   job->goes_back = false;
+  job->forced_by.clear();
   job->away_rss_bytes = 0;
   job->silent = false;
   if (to_home) job->forget_body();
@@ -203,6 +205,12 @@ void DeputyEvents::moved(const JobPtr& job, const order::MoveEnded& event) {
   const auto ordered_to = moves_.target(*job);
   if (ordered_to != kHomeTarget && !ends_recovery) journal_.ended(*job, event);
   const MoveReason reason = MoveReason::from_wire(event.reason());
+  if (reason.cause() == MoveCause::kForced && !ends_recovery && !event.for_protection()) {
+    job->forced_by = plain_words(reason.words());
+    for (JobUsage* usage : job->usages())
+      usage->add_forced_home(
+          {job->pid, job->command, job->forced_by, std::chrono::nanoseconds(event.duration_ns())});
+  }
   // One that was sent away is not wanted there.
   const bool may_return = !ordered_to && !recalls_.is_recalled(*job);
   if (event.for_instruction())
@@ -216,7 +224,8 @@ void DeputyEvents::moved(const JobPtr& job, const order::MoveEnded& event) {
 
 void DeputyEvents::not_moved(const JobPtr& job, const order::MoveEnded& event) {
   const bool too_long = event.error().size() > kMostWordsOfText;
-  Error why = refusal(too_long ? "error message from its deputy is too long" : event.error());
+  Error why = refusal(too_long ? "error message from its deputy is too long" : event.error(),
+                      reason_named(event.error_code()));
   if (event.needed_bytes() > 0) why.kind = ErrorKind::kNodeRefused;
   job->away_rss_bytes = std::max(job->away_rss_bytes, event.needed_bytes());
   if (moves_.not_moved(*job, event, why)) return;
@@ -259,7 +268,7 @@ void DeputyEvents::recovered(const JobPtr& job, const order::Recovered& event) {
   job->held_until.reset();
   job->moves += 1;
   job->last_move = EventLoop::Clock::now();
-  job->last_refusal.clear();
+  job->last_refusal = {};
   jobs_.changed(*job);
   log_info("{}: recovered from {} on {} in {:.1f} s, epoch {}", describe(*job), event.from(),
            job->where, event.duration_ns() / 1e9, event.epoch());

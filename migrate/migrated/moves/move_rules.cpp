@@ -8,28 +8,36 @@
 
 namespace drover {
 
-std::vector<std::string> reasons_to_stay(const Job& job, const DaemonSettings& settings,
-                                         bool tracer_is_ours) {
-  if (job.state == JobState::kLost || job.state == JobState::kEnded) return {"has exited"};
-  if (job.deputy_killed_at) return {why_held_for_deputy(job)};
-  if (job.moving()) return {"is already being moved"};
+std::vector<Why> reasons_to_stay(const Job& job, const DaemonSettings& settings,
+                                 bool tracer_is_ours) {
+  const auto only = [](Reason reason, std::string words) {
+    return std::vector{Why(reason, std::move(words))};
+  };
+  if (job.state == JobState::kLost || job.state == JobState::kEnded)
+    return only(Reason::kExited, "has exited");
+  if (job.deputy_killed_at) return only(Reason::kIsHeld, why_held_for_deputy(job));
+  if (job.moving()) return only(Reason::kIsMoving, "is already being moved");
   if (job.body_lost)
-    return {
+    return only(
+        Reason::kIsHeld,
         fmt::format("is waiting for the remote process on {} to exit: that node is lost, and the "
                     "job will resume at home from where it left",
-                    job.where)};
+                    job.where));
   if (job.is_in_recovery(settings.node))
-    return {job.where == settings.node ? "has been recovered and is coming home"
-                                       : "is being recovered from " + job.where};
-  if (job.silent) return {why_held(job)};
+    return only(Reason::kIsHeld, job.where == settings.node
+                                     ? "has been recovered and is coming home"
+                                     : "is being recovered from " + job.where);
+  if (job.silent) return only(Reason::kIsHeld, why_held(job));
   if (job.away()) return {};
   if (job.options.protect == ProtectMode::kRequire) {
     const std::string why = job.home_for_protection.empty() ? why_without_spool(job, settings)
                                                             : job.home_for_protection;
-    if (!why.empty()) return {"cannot be protected (mosrun --protect=require): " + why};
+    if (!why.empty())
+      return only(Reason::kUnprotected, "cannot be protected (mosrun --protect=require): " + why);
   }
   const auto process = read_process(job.pid);
-  if (!process || process->start_ticks != job.start_ticks) return {"has exited"};
+  if (!process || process->start_ticks != job.start_ticks)
+    return only(Reason::kExited, "has exited");
   return objections_to_moving(*process, settings.may_leave(), tracer_is_ours);
 }
 
@@ -69,7 +77,8 @@ Status check_move_target(const NodeContext& context, const std::string& target) 
   if (std::ranges::find(zones, member->zone) == zones.end())
     return node_refusal(
         fmt::format("{} is in zone {}, to which this node does not send jobs (send-zones)", target,
-                    member->zone));
+                    member->zone),
+        Reason::kNodeClosed);
   return {};
 }
 

@@ -10,8 +10,8 @@
 namespace drover {
 
 /// Why the job's process cannot move now, in words; none if it can.
-std::vector<std::string> reasons_to_stay(const Job& job, const DaemonSettings& settings,
-                                         bool tracer_is_ours = false);
+std::vector<Why> reasons_to_stay(const Job& job, const DaemonSettings& settings,
+                                 bool tracer_is_ours = false);
 /// Of one whose node is silent: what will become of it, and when.
 std::string why_held(const Job& job);
 /// Why a deputy of this job gets no spool; empty if it gets one.

@@ -53,10 +53,10 @@ void Moves::migrate(const JobPtr& job, const std::string& target, const MoveReas
   const auto process = read_process(job->pid);
   if (process) job->command = process->command;
   const auto refuse = [&](const Error& why) {
-    job->last_refusal = fmt::format("cannot move to {}: {}", target, why.message());
+    job->note_refusal(target, why);
     job->last_move = EventLoop::Clock::now();
     jobs_.changed(*job);
-    log_info("{}: {}", describe(*job), job->last_refusal);
+    log_info("{}: {}", describe(*job), job->last_refusal.words);
     done(why);
   };
   const auto defer_or_refuse = [&](const char* why) {
@@ -79,7 +79,7 @@ void Moves::migrate(const JobPtr& job, const std::string& target, const MoveReas
     const bool is_being_let_go =
         timing.at_exec && process && is_held_for_parent(*process, jobs_, deputies_);
     const auto against = reasons_to_stay(*job, context_.settings, is_being_let_go);
-    if (!against.empty()) return refuse(unmovable("declined: " + against.front()));
+    if (!against.empty()) return refuse(declined(against.front()));
     return begin({job, JobState::kLeaving, target, reason, std::move(done), timing});
   }
   if (!job->away())
@@ -87,7 +87,7 @@ void Moves::migrate(const JobPtr& job, const std::string& target, const MoveReas
   if (!deputies_.present(job->id))
     return refuse(unreachable("has a deputy that is not accepting commands"));
   if (const auto against = reasons_to_stay(*job, context_.settings); !against.empty())
-    return refuse(try_again(against.front()));
+    return refuse(against.front().as_error(ErrorKind::kTryAgain));
   if (homeward)
     return begin({job, JobState::kComingHome, kHomeTarget, reason, std::move(done), timing});
   if (target == job->where) return done(nowhere(*job));
@@ -158,13 +158,12 @@ void Moves::finish(const Job& job, Result<local::Migrated> outcome) {
   move.job->last_move = EventLoop::Clock::now();
   if (outcome) {
     move.trace().note("move to {} completed", move.target);
-    move.job->last_refusal.clear();
+    move.job->last_refusal = {};
     if (move.kind == JobState::kComingHome) hooks_.brought_home(job);
   } else {
-    move.job->last_refusal =
-        fmt::format("cannot move to {}: {}", move.target, outcome.error().message());
-    move.trace().note("{}", job.last_refusal);
-    log_info("{}: {}", describe(job), job.last_refusal);
+    move.job->note_refusal(move.target, outcome.error());
+    move.trace().note("{}", job.last_refusal.words);
+    log_info("{}: {}", describe(job), job.last_refusal.words);
   }
   jobs_.changed(job);
   journal_.ended(job, move.target, move.reason, outcome);

@@ -92,7 +92,7 @@ Remaining Recalls::away() const {
     if (moves)
       words += " is being moved";
     else if (!job->last_refusal.empty())
-      words += " " + job->last_refusal;
+      words += " " + job->last_refusal.words;
     remaining.words.push_back(std::move(words));
   }
   return remaining;
@@ -192,7 +192,8 @@ void Recalls::evict(const JobPtr& job) {
   if (!target) {
     place.next_try = EventLoop::Clock::now() + kNextTry;
     place.why_it_stays = place.eviction.refusals();
-    job->last_refusal = fmt::format("cannot leave {}: {}", place.node, place.why_it_stays);
+    job->last_refusal = {Reason::kNoNode,
+                         fmt::format("cannot leave {}: {}", place.node, place.why_it_stays)};
     return tell_recalled(*job, place.node, place.why_it_stays);
   }
   moves_.migrate(job, *target, MoveReason::automatic(place.reason()),

@@ -82,8 +82,8 @@ void Recoveries::ask_next_node(const JobPtr& job) {
   Search& search = searches_.at(job->id);
   if (search.nodes.empty()) {
     job->replay_node.clear();
-    job->last_refusal = "cannot be recovered: " + search.first_refusal;
-    log_warn("{}: {}", describe(*job), job->last_refusal);
+    job->last_refusal = {Reason::kNoNode, "cannot be recovered: " + search.first_refusal};
+    log_warn("{}: {}", describe(*job), job->last_refusal.words);
     order::Recover recover;
     recover.set_error(search.first_refusal);
     return answer(*job, std::move(recover), nullptr);

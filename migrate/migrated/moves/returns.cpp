@@ -85,7 +85,7 @@ void Returns::go_back(const JobPtr& job) {
   const Status may =
       check_automatic_move(job->options, context_.policy, node, context_.settings.node);
   if (!may) {
-    job->last_refusal = fmt::format("cannot move to {}: {}", node, may.error().message());
+    job->note_refusal(node, may.error());
     say_why_not(may.error());
     return jobs_.stop_going_back(*job);
   }

@@ -10,6 +10,7 @@
 #include <string>
 #include <utility>
 
+#include "common/placement/script_key.h"
 #include "migrate/migrated/moves/move_rules.h"
 
 namespace drover {
@@ -115,8 +116,10 @@ Result<LocalServer::Replies> JobListing::job_details(const PeerCredentials& who,
   const Job job = own ? *own : never_moved(process, known->options, known->root, settings_.node);
   local::Job described = describe(job);
   if (const auto progress = moves_.progress(job)) *described.mutable_progress() = *progress;
-  for (const std::string& reason : reasons_to_stay(job, settings_, tasks_.holds(process)))
-    described.add_reasons(reason);
+  for (const Why& why : reasons_to_stay(job, settings_, tasks_.holds(process))) {
+    described.add_reasons(why.words);
+    described.add_reason_codes(why.code());
+  }
   return in_packets({described});
 }
 
@@ -205,7 +208,9 @@ local::Job JobListing::describe(const Job& job, const ProcessStatus* process) co
     out.set_checkpoint_error(checkpointed->error);
   }
   out.set_going_back(returns_.going_back(job));
-  out.set_last_refusal(job.waiting.empty() ? job.last_refusal : job.waiting);
+  const Why refusal = job.waiting.empty() ? job.last_refusal : Why(Reason::kNoMemory, job.waiting);
+  out.set_last_refusal(refusal.words);
+  out.set_last_refusal_code(refusal.code());
   out.set_wait_status(job.wait_status);
   out.set_command(job.command);
   out.set_cpu_home_ns(job.last_cpu_home_ns);
@@ -218,6 +223,7 @@ local::Job JobListing::describe(const Job& job, const ProcessStatus* process) co
   }
   if (process != nullptr && job.state == JobState::kHome) {
     describe_task(*process, out);
+    if (job_status_named(out.state()) != JobStatus::kTask) out.set_script(script_of(*process));
     out.set_runnable(process->state == 'R');
     out.set_cpu_system_ns(process->system_ns);
     out.set_minor_faults(process->minor_faults);
@@ -248,6 +254,16 @@ local::Job JobListing::describe(const Job& job, const ProcessStatus* process) co
     count.set_answered_away(call.answered_away);
   }
   return out;
+}
+
+/// The arguments are read once for each exec, since a child inherits the result.
+std::uint64_t JobListing::script_of(const ProcessStatus& process) const {
+  const auto* const member = jobs_.lineage().find(process.pid, process.start_ticks);
+  if (member == nullptr) return 0;
+  if (member->script == 0 && process.dumpable && is_interpreter(process.command))
+    jobs_.lineage().note_script(
+        process.pid, script_key(process.command, arguments_.read({&process.pid, 1}).front()));
+  return member->script;
 }
 
 void JobListing::describe_task(const ProcessStatus& process, local::Job& out) const {

@@ -8,6 +8,7 @@
 
 #include "common/local/local.pb.h"
 #include "common/local/server.h"
+#include "common/process/arguments.h"
 #include "common/result.h"
 #include "migrate/migrated/checkpoints/checkpointed_jobs.h"
 #include "migrate/migrated/jobs/descendant_watch.h"
@@ -57,6 +58,7 @@ class JobListing {
   std::optional<local::Job> describe_member(pid_t pid) const;
   local::Job describe(const Job& job) const;
   local::Job describe(const Job& job, const ProcessStatus* process) const;
+  std::uint64_t script_of(const ProcessStatus& process) const;
   void describe_task(const ProcessStatus& process, local::Job& out) const;
   std::vector<local::Job> without_record(const PeerCredentials& who, bool adopting);
 
@@ -71,6 +73,8 @@ class JobListing {
   const JobTasks& tasks_;
   AdoptCandidates candidates_;
   mutable SleepingProcesses sleepers_;
+  /// The loop waits no longer than this for a process whose address space is locked.
+  mutable ArgumentReader arguments_{"/proc", std::chrono::milliseconds(10)};
 };
 
 }  // namespace drover

@@ -16,7 +16,6 @@ namespace drover {
 namespace {
 
 constexpr std::chrono::seconds kLoaddTellsWithin{5};
-constexpr char kTooBrief[] = "it had computed too briefly to be considered for a move";
 
 struct SampledJob {
   JobUsage::Sample sample;
@@ -52,6 +51,10 @@ Status JobReports::take(const local::TellPlacement& placement) {
     if (!is_possible(speed)) return malformed("invalid speed");
   for (const auto& [node, cpus] : placement.cpus_by_node())
     if (!is_possible(cpus)) return malformed("invalid number of CPUs");
+  const auto is_amount = [](const auto& entry) { return entry.second >= 0 && entry.second < 1e7; };
+  if (!std::ranges::all_of(placement.other_threads(), is_amount) ||
+      !std::ranges::all_of(placement.round_trips_s(), is_amount))
+    return malformed("invalid load or round trip");
   placement_ = placement;
   told_at_ = EventLoop::Clock::now();
   return {};
@@ -80,46 +83,64 @@ local::JobReport JobReports::report(const JobRoot& root) {
   report.set_elapsed_ns(static_cast<std::uint64_t>(std::max(ended_ns, began_ns) - began_ns));
   const std::chrono::nanoseconds since_end(now_ns(CLOCK_REALTIME) - std::max(ended_ns, began_ns));
   root.usage.describe(settings_.node, placement_, EventLoop::Clock::now() - since_end, report);
-  if (report.no_tasks_why() == kNoParentOfTasks && has_mostly_stayed(report, settings_.node))
+  if (reason_named(report.no_tasks_code()) == Reason::kNoTaskParent &&
+      has_mostly_stayed(report, settings_.node))
     report.set_task_driver(plain_words(drivers.busiest(placement_.cpus())));
   return report;
 }
 
 void JobReports::sample() {
-  auto members = jobs_.lineage().present();
-  std::ranges::sort(members, {}, &Lineage::Member::number);
-  if (members.empty() && !placement_.speeds().empty()) {
-    told_at_ = EventLoop::Clock::now();
-    placement_.clear_stays();
-    placement_.clear_crowded();
-  }
+  std::vector<Examined> all = examine_all();
+  const ClusterLoad cluster = load_with(all);
+  const ClusterLoad::Node& home = cluster.nodes.at(settings_.node);
+  const ProcessReasons::Situation situation{
+      EventLoop::Clock::now() - told_at_ <= kLoaddTellsWithin,
+      placement_.crowded() || home.wanted > home.cpus + reasons_.cpus_of_thread() / 2};
   std::map<std::shared_ptr<JobRoot>, SampledJob> by_job;
-  for (const Lineage::Member* member : members) {
-    const auto status = sleepers_.read(member->pid);
-    if (!status || status->start_ticks > member->start_ticks) continue;
-    const JobUsage::Process process = examine(*status, *member);
+  for (auto& [member, process] : all) {
+    reasons_.add_reasons(process, *member, cluster, situation);
     cpu_set_t cpus{};
     sched_getaffinity(member->pid, sizeof cpus, &cpus);
     for (const auto& root : {member->root, member->root->outermost}) {
-      if (!root || root->uid != status->owner()) continue;
+      if (!root || root->uid != process.status.owner()) continue;
       SampledJob& job = by_job[root];
-      job.sample.unseen_stay = why_all_stay(jobs_.lineage().job_of(*member)->options);
+      job.sample.unseen_stay =
+          ProcessReasons::why_all_stay(jobs_.lineage().job_of(*member)->options, situation);
       job.sample.processes.push_back(process);
-      job.memory.push_back(memory_of_member(*status, *member));
+      job.memory.push_back(memory_of_member(process.status, *member));
       CPU_OR(&job.cpus, &job.cpus, &cpus);
     }
   }
   for (auto& [root, job] : by_job) {
     job.sample.when = EventLoop::Clock::now();
     job.sample.allowed_cpus = CPU_COUNT(&job.cpus);
-    if (job.sample.unseen_stay.empty()) job.sample.unseen_stay = kTooBrief;
-    root->usage.sample(job.sample, settings_.node, placement_);
+    if (job.sample.unseen_stay.empty()) job.sample.unseen_stay = Reason::kTooBrief;
+    root->usage.sample(job.sample, settings_.node, placement_, cluster);
     peaks_.add(root, job.memory);
     const auto stuck = std::ranges::find_if(job.sample.processes, &JobUsage::Process::is_stuck);
     if (stuck != job.sample.processes.end() && root->usage.stuck_for() >= kStuckBeforeNotice)
       give_notice(*root, *stuck);
   }
   peaks_.measure(placement_.cpus());
+  reasons_.examine_memory();
+}
+
+/// Parents come before their children.
+std::vector<JobReports::Examined> JobReports::examine_all() {
+  auto members = jobs_.lineage().present();
+  std::ranges::sort(members, {}, &Lineage::Member::number);
+  if (members.empty() && !placement_.speeds().empty()) {
+    told_at_ = EventLoop::Clock::now();
+    placement_.clear_stays();
+    placement_.clear_crowded();
+    placement_.clear_is_link_full();
+  }
+  std::vector<Examined> all;
+  for (const Lineage::Member* member : members)
+    if (const auto status = sleepers_.read(member->pid);
+        status && status->start_ticks <= member->start_ticks)
+      all.push_back({member, examine(*status, *member)});
+  return all;
 }
 
 JobUsage::Process JobReports::examine(const ProcessStatus& status,
@@ -131,49 +152,26 @@ JobUsage::Process JobReports::examine(const ProcessStatus& status,
   process.is_hollow = is_away && EventLoop::Clock::now() - own->last_move > kPeriod;
   process.is_charged = is_away && own->now.charged_cpu_ns > 0;
   process.is_stuck = !is_away && status.state != 'Z' && placement_.stays().contains(status.pid);
-  if (process.is_hollow)
-    process.stays = "it was away, and made many system calls that ran at home";
-  else if (member.is_task())
-    process.stays = "it was being started as a task";
-  else if (is_away || (own != nullptr && own->moving()))
-    process.stays = "it is waiting for its move";
-  else
-    process.stays = why_it_stays(status, member);
+  process.claim = reasons_.claim_of(status, member, member.root->usage.cpus_since_sample(status));
   return process;
 }
 
-/// Empty if that depends on the process.
-std::string JobReports::why_all_stay(const JobOptions& options) const {
-  if (options.never_automatic)
-    return options.run_on.empty() ? "it is not moved automatically (mosrun -l, mosctl lock)" : "";
-  if (EventLoop::Clock::now() - told_at_ > kLoaddTellsWithin) return "loadd was not placing jobs";
-  return placement_.crowded() ? "" : "home had a CPU for it";
-}
-
-// loadd knows only that a move was refused.
-std::string JobReports::why_it_stays(const ProcessStatus& process,
-                                     const Lineage::Member& member) const {
-  const Job& job = *jobs_.lineage().job_of(member);
-  if (std::string why = why_all_stay(job.options); !why.empty()) return why;
-  const auto objections =
-      objections_to_moving(process, settings_.may_leave(), member.has_record() && job.deputy);
-  if (!objections.empty() && process.state != 'Z') return objections.front();
-  if (member.has_record() && !job.last_refusal.empty()) {
-    constexpr std::string_view kDeclined = "declined: ";
-    const std::size_t colon = job.last_refusal.find(": ");
-    const std::string why = job.last_refusal.substr(colon == std::string::npos ? 0 : colon + 2);
-    return why.starts_with(kDeclined) ? why.substr(kDeclined.size()) : why;
-  }
-  if (member.has_record() && job.goes_back)
-    return "it was forced home by a call that only works there";
-  const auto told = placement_.stays().find(process.pid);
-  if (told != placement_.stays().end()) return told->second;
-  if (member.has_record() && job.moves > 0) return "it had come home from another node";
-  // loadd gives its reason for each busy process of a crowded home, a period after it has seen it.
-  constexpr std::chrono::seconds kSeenByLoaddAfter{2};
-  if (std::chrono::nanoseconds(now_ns(CLOCK_REALTIME) - member.began_ns) < kSeenByLoaddAfter)
-    return kTooBrief;
-  return "it was using little CPU time, or had just begun to use more";
+ClusterLoad JobReports::load_with(const std::vector<Examined>& processes) const {
+  ClusterLoad cluster;
+  cluster.nodes[settings_.node].cpus = placement_.cpus();
+  if (processes.empty()) return cluster;
+  for (const auto& [node, cpus] : placement_.cpus_by_node()) cluster.nodes[node].cpus = cpus;
+  for (const std::string& node : placement_.silent_nodes())
+    if (node != settings_.node) cluster.nodes.erase(node);
+  const auto want = [&](const std::string& node, double cpus) {
+    if (const auto found = cluster.nodes.find(node); found != cluster.nodes.end())
+      found->second.wanted += cpus;
+  };
+  for (const auto& [node, threads] : placement_.other_threads())
+    want(node, threads * reasons_.cpus_of_thread());
+  for (const Examined& one : processes) want(one.process.claim.node, one.process.claim.cpus);
+  cluster.sum_up();
+  return cluster;
 }
 
 void JobReports::give_notice(JobRoot& root, const JobUsage::Process& stuck) const {
@@ -184,7 +182,7 @@ void JobReports::give_notice(JobRoot& root, const JobUsage::Process& stuck) cons
   if (!terminal) return;
   terminal->say(fmt::format("drover: {}: {} stays on {}: {} (mosstat --report {})", root.pid,
                             plain_words(stuck.status.command), settings_.node,
-                            plain_words(stuck.stays), root.pid));
+                            plain_words(stuck.stays.words), root.pid));
 }
 
 }  // namespace drover

@@ -6,6 +6,7 @@
 #include "migrate/migrated/jobs/jobs.h"
 #include "migrate/migrated/node/settings.h"
 #include "migrate/migrated/requests/peak_memory.h"
+#include "migrate/migrated/requests/process_reasons.h"
 #include "migrate/migrated/requests/sleeping_processes.h"
 
 namespace drover {
@@ -23,10 +24,15 @@ class JobReports {
   local::JobReport report(const JobRoot& root);
 
  private:
+  struct Examined {
+    const Lineage::Member* member;
+    JobUsage::Process process;
+  };
+
   void sample();
+  std::vector<Examined> examine_all();
   JobUsage::Process examine(const ProcessStatus& status, const Lineage::Member& member) const;
-  std::string why_all_stay(const JobOptions& options) const;
-  std::string why_it_stays(const ProcessStatus& process, const Lineage::Member& member) const;
+  ClusterLoad load_with(const std::vector<Examined>& processes) const;
   void give_notice(JobRoot& root, const JobUsage::Process& stuck) const;
 
   const DaemonSettings& settings_;
@@ -34,6 +40,7 @@ class JobReports {
   local::TellPlacement& placement_ = jobs_.placement();
   EventLoop::Clock::time_point
       told_at_{};  // or when there last were no jobs, and so nothing to tell
+  ProcessReasons reasons_{settings_, jobs_};
   PeakMemory peaks_;
   SleepingProcesses sleepers_;
   EventLoop::Hold timer_;

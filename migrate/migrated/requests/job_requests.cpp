@@ -74,7 +74,7 @@ Result<LocalServer::Replies> JobRequests::make_job(const PeerCredentials& who,
              options.on_loss == OnLoss::kHold) {
     options.on_loss = OnLoss::kRestart;  // it is a part of that job's checkpoints
   }
-  DROVER_TRY(const std::string no_tasks_why, add_task_options(request, process, options));
+  DROVER_TRY(const Why no_tasks_why, add_task_options(request, process, options));
   descendants_.start();
   descendants_.catch_up();  // for the job around this one
   DROVER_TRY(const JobPtr job, ends_.watched(jobs_.add(process.pid, options)));
@@ -124,22 +124,24 @@ Result<JobOptions> JobRequests::options_of(const local::RegisterJob& request) co
 }
 
 /// Gives what its report is to say if it has no tasks.
-Result<std::string> JobRequests::add_task_options(const local::RegisterJob& request,
-                                                  const ProcessStatus& process,
-                                                  JobOptions& options) const {
+Result<Why> JobRequests::add_task_options(const local::RegisterJob& request,
+                                          const ProcessStatus& process, JobOptions& options) const {
   DROVER_TRY(const TaskMode mode,
              task_mode_named(request.tasks().empty() ? "off" : request.tasks()));
   if (request.has_checkpoints() || checkpoints_.covers(process.pid))
-    return std::string("the job has checkpoints");
-  if (mode == TaskMode::kOff) return std::string("they are off; see --tasks in mosrun(1)");
-  if (const Status may = tasks_.are_possible(process.owner()); !may) return may.error().message();
+    return Why(Reason::kNoTask, "the job has checkpoints");
+  if (mode == TaskMode::kOff) return Why(Reason::kTasksOff);
+  if (const Status may = tasks_.are_possible(process.owner()); !may)
+    return Why(Reason::kNoTask, may.error().message());
   options.tasks = mode;
   options.tasks_on = options.run_on;
   // The children of a process that is away cannot be caught.
   if (!request.is_line()) options.run_on.clear();
-  if (!options.has_tasks()) return std::string("the job is not placed automatically (mosrun -l)");
-  if (request.is_line()) return std::string("its lines started at home");
-  return std::string(mode == TaskMode::kAll ? "no child was caught at its exec" : kNoParentOfTasks);
+  if (!options.has_tasks())
+    return Why(Reason::kLocked, "the job is not placed automatically (mosrun -l)");
+  if (request.is_line()) return Why(Reason::kNoTask, "its lines started at home");
+  if (mode == TaskMode::kAll) return Why(Reason::kNoTask, "no child was caught at its exec");
+  return Why(Reason::kNoTaskParent);
 }
 
 /// `had_tasks`: the process had, before it became this job.

@@ -51,8 +51,8 @@ class JobRequests {
   Result<LocalServer::Replies> make_job(const PeerCredentials& who,
                                         const local::RegisterJob& request);
   Result<JobOptions> options_of(const local::RegisterJob& request) const;
-  Result<std::string> add_task_options(const local::RegisterJob& request,
-                                       const ProcessStatus& process, JobOptions& options) const;
+  Result<Why> add_task_options(const local::RegisterJob& request, const ProcessStatus& process,
+                               JobOptions& options) const;
   void start(Job& job, const local::RegisterJob& request, bool had_tasks);
   void migrate_task(const PeerCredentials& who, const local::MigrateJob& request,
                     LocalServer::Answer answer);

@@ -33,7 +33,8 @@ void RunningTasks::take(const tasks::control::Declined& event) {
   if (!job) return;
   const std::string why = plain_words(event.why(), kMostReasonBytes);
   log_debug("job {}: no task: {}", job->pid, why);
-  for (JobUsage* usage : job->usages()) usage->tasks().note_why_none(why);
+  const Reason reason = event.code().empty() ? Reason::kNoTask : reason_named(event.code());
+  for (JobUsage* usage : job->usages()) usage->tasks().note_why_none({reason, why});
 }
 
 void RunningTasks::discard_all() {

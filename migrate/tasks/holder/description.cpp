@@ -47,12 +47,12 @@ Result<std::vector<id_t>> check_rights(pid_t pid, const ProcStatus& status, uid_
   static const std::string own =
       surroundings_of(::getpid(), ProcStatus(read_kernel_text("/proc/self/status")));
   DROVER_TRY(const ProcessStatus process, read_process(pid));
-  if (process.uids[0] == 0) return refusal("it runs as root");
+  if (process.uids[0] == 0) return Why(Reason::kRoot).as_error(ErrorKind::kRefused);
   // Landlock does not show in /proc, but needs no_new_privs (landlock_restrict_self(2)).
   if (status.decimal("NoNewPrivs") != 0U || surroundings_of(pid, status) != own)
     return refusal("it runs in a container or sandbox");
   if (const auto objections = objections_to_moving(process, {}, true); !objections.empty())
-    return refusal("it " + objections.front());
+    return refusal("it " + objections.front().words, objections.front().reason);
   if (process.uids[0] != owner) return refusal("it runs as another user");
   if (!read_kernel_text(proc_path(pid, fmt::format("task/{}/children", pid))).empty())
     return refusal("it has children");

@@ -44,6 +44,14 @@ std::string cause_word(wire::Cause cause) {
   return word;
 }
 
+/// `node`: that the task was meant for, or empty.
+std::string why_no_slot(Reason reason, const std::string& node) {
+  if (reason == Reason::kLinkBound)
+    return "it would wait for the link longer than for a CPU at home";
+  return node.empty() ? "no node that takes tasks had more CPU time to offer than home"
+                      : node + " has no room, or has just refused or lost a task";
+}
+
 /// Nothing if the end tells nothing of the program. `recurs`: an earlier attempt of its process
 /// was discarded for the same reason.
 std::optional<TaskAccounts::End> end_of(const wire::Outcome& outcome, bool recurs) {
@@ -133,10 +141,10 @@ std::optional<int> HeldTask::try_as_task() {
 Status HeldTask::check_kind() const {
   if (!holding_.failures.allows(candidate_.job->outermost_job(), *kind_, Clock::now())) {
     holding_.processes.forbid_tasks(candidate_.pid);
-    return refusal("one of its kind has failed");
+    return Why(Reason::kKindFailed).as_error(ErrorKind::kRefused);
   }
   if (candidate_.job->mode() == control::ALL || holding_.kinds.is_worth_trying(*kind_)) return {};
-  return refusal("its kind has been too brief or too long, or was often discarded");
+  return Why(Reason::kKindUnfit).as_error(ErrorKind::kRefused);
 }
 
 /// With Holding::processes_mutex.
@@ -162,6 +170,7 @@ void HeldTask::decline(const Error& why) const {
   control::Event event;
   event.mutable_declined()->set_job(candidate_.job->job());
   event.mutable_declined()->set_why(candidate_.command + ": " + why.message());
+  event.mutable_declined()->set_code(std::string(reason_name(why.reason)));
   const std::string said = candidate_.job->job() + why.message();
   if (const std::lock_guard lock(holding_.mutex);
       std::exchange(holding_.last_declined, said) == said)
@@ -192,7 +201,7 @@ Result<std::string> HeldTask::take_place(bool is_retry) {
     interruption_.note_look();
     const auto signals = process_.process().pending_signals();
     const std::lock_guard other(holding_.processes_mutex);
-    choice = {};
+    choice = {"", Reason::kNoTask};
     demand = holding_.kinds.demand(*kind_);
     if (signals && signals->empty() && !recalled && !holding_.is_ending &&
         (is_retry || check_kind()))
@@ -205,12 +214,8 @@ Result<std::string> HeldTask::take_place(bool is_retry) {
     break;
   }
   holding_.waiting.erase(turn);
-  if (choice.is_for_link)
-    return refusal("it would wait for the link longer than for a CPU at home");
   if (choice.node.empty())
-    return refusal(candidate_.node.empty()
-                       ? "no node that takes tasks had more CPU time to offer than home"
-                       : candidate_.node + " has no room, or has just refused or lost a task");
+    return refusal(why_no_slot(choice.reason, candidate_.node), choice.reason);
   holding_.slots.begin(candidate_.pid, choice.node, demand);
   start().set_first_child_pid(pids_for_task(holding_.started_tasks++, candidate_.pid));
   return choice.node;

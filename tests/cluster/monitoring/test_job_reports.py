@@ -31,7 +31,7 @@ def test_a_report_is_of_the_whole_job(two: Lab) -> None:
     script = '/usr/bin/python3 -c "$0" & mosrun -l -r n2 /usr/bin/python3 -c "$0"; wait; exit 3'
     done = two.exec("n1", ["mosrun", "-l", "--report", "sh", "-c", script, COMPUTE], user=USER, check=False)
     assert (done.returncode, done.stdout) == (3, "")
-    pid = re.match(r"job +(\d+) \(sh\), 3 processes\n", done.stderr)
+    pid = re.match(r"(?s)verdict .*\njob +(\d+) \(sh\), 3 processes\n", done.stderr)
     assert pid, done.stderr
     report = json.loads(two.out("n1", ["mosstat", "--report", pid[1], "--json"], user=USER))
     assert sum(report["cpu_s"].values()) == pytest.approx(3, rel=0.15)
@@ -67,7 +67,8 @@ def test_the_estimate_is_near_the_time_that_homes_cpus_need(lab: type[Lab]) -> N
 def test_time_lost_by_forwarded_calls_is_not_taken_for_the_jobs_own(two: Lab) -> None:
     talk = 'sleep 2; socketpair A, B, 1, 1, 0; for (1 .. 10000) { syswrite A, "x"; sysread B, $x, 1 }'
     two.exec("n1", ["mosrun", "-l", "-r", "n2", "perl", "-e", talk], user=USER)
-    assert last_report(two)["alone_s"] is None
+    report = last_report(two)
+    assert report["alone_s"] is None and report["lost_time"] and report["most_alone_s"] > 2
     assert "at home alone  unknown: processes waited" in two.out("n1", ["mosstat", "--last"], user=USER)
 
 
@@ -136,7 +137,7 @@ def test_a_job_that_cannot_move_says_why_on_its_terminal(two: Lab) -> None:
                     stderr=theirs)
     assert re.match(rb"drover: \d+: python3 stays on n1: .*memory is shared", os.read(ours, 999))
     job.communicate("")
-    assert re.search(r"stayed at home .*memory is shared.*\n  what to do +let the processes use pipes",
+    assert re.search(r"largest loss +\d+ %, cannot move .*memory is shared.*\n  what to do +let the processes use pipes",
                      two.out("n1", ["mosstat", "--last"], user=USER))
     os.close(ours)
     os.close(theirs)

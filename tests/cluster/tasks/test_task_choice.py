@@ -84,6 +84,9 @@ def test_the_report_suggests_all_for_a_driver_of_the_users_own(lab: Callable[...
     assert "--tasks=all, if the commands of xargs" in office.lab.out("n1", ["mosstat", "--last"])
     run(office, "each 12 1 'exec perl ../burn 0.06'")
     assert "advice" not in shown(office.lab, "mosstat", "--last")["tasks"]
+    run(office, "seq 24 | mosrun --tasks=all xargs -P4 -n1 perl ../burn 0.06")
+    followed = shown(office.lab, "mosstat", "--last")["tasks"]
+    assert followed["committed"] > 0 and "advice" not in followed
 
 
 def test_a_desktop_login_has_tasks_and_a_sandbox_is_told_why_not(office: TaskLab) -> None:

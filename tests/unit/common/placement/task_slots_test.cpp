@@ -84,7 +84,7 @@ TEST_F(TaskSlotsTest, OfCommandsThatReadMuchOnlyAsManyLeaveAsTheLinkServes) {
   add("home", 1), add("a", 8);
   const TaskDemand reader{1, 60e6};
   EXPECT_EQ(start(8, reader), (Counts{{"home", 7}, {"a", 1}}));
-  EXPECT_TRUE(slots_.choose(wish_, reader, now_).is_for_link);
+  EXPECT_EQ(slots_.choose(wish_, reader, now_).reason, Reason::kLinkBound);
   EXPECT_EQ(start(1, {1, 1e4}), (Counts{{"a", 1}}));
 }
 

@@ -35,12 +35,16 @@ TEST_F(UnlikeCpus, AJobGoesOnlyWhereItsLevelAndItsInstructionsAre) {
   jobs("n1", 4);
   settle(30);
   EXPECT_THAT(spread(), ElementsAre(4, 0, 0, 0)) << "their libraries may use all that home has";
+  EXPECT_EQ(balancer_.explain(now_, nodes_, jobs_, 100).code(), "cpu_level");
   for (JobFigures& job : jobs_) {
     job.level = CpuLevel::kV3;
     job.unfit_nodes = {"n3"};
   }
   settle(30);
   EXPECT_THAT(spread(), ElementsAre(2, 2, 0, 0));
+  const local::TellPlacement told = balancer_.placement(now_, nodes_, jobs_);
+  for (const auto& [pid, code] : told.stay_codes())
+    EXPECT_NE(code, "cpu_level") << "a lower level was its advice";
 }
 
 TEST_F(UnlikeCpus, AUsersJobsDoNotStartWhereARunningOneLacksAnInstruction) {

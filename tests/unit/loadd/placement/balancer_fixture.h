@@ -43,7 +43,7 @@ class BalancerTest : public ::testing::Test {
     job.pid = next_pid_++;
     job.uid = 1000;
     job.where = where;
-    job.lived = 60;
+    job.lived = CpuSeconds(60);
     job.memory = 20 * kMb;
     return jobs_.emplace_back(job);
   }
@@ -75,8 +75,8 @@ class BalancerTest : public ::testing::Test {
       for (JobFigures& job : jobs_) {
         if (job.where != name) continue;
         const double share = name == "n1" ? cpus / owner : (cpus - owner) / guests;
-        job.cpus = wants(job.pid) * std::clamp(share, 0.01, 1.0);
-        job.span = 1;
+        job.cpus = Cpus(wants(job.pid) * std::clamp(share, 0.01, 1.0));
+        job.span = Seconds(1);
       }
     }
   }
@@ -101,12 +101,12 @@ class BalancerTest : public ::testing::Test {
   /// A program starts at home whose runs have taken `promised` seconds. Where it is sent at once.
   std::string start(double promised, std::uint64_t memory = kMb) {
     JobFigures& started = job("n1");
-    started.lived = 0.05;
-    started.promised = promised;
+    started.lived = CpuSeconds(0.05);
+    started.promised = CpuSeconds(promised);
     started.memory = memory;
     std::vector<JobFigures> glanced = jobs_;
     for (JobFigures& job : glanced) {
-      job.span = 0;
+      job.span = Seconds(0);
       job.working = job.at_home = true;
     }
     const auto orders = balancer_.decide_for_started(now_, nodes_, glanced);
@@ -116,10 +116,10 @@ class BalancerTest : public ::testing::Test {
   /// The same as soon as it has been executed.
   std::string execute(double promised) {
     JobFigures& started = job("n1");
-    started.lived = 0;
-    started.promised = promised;
+    started.lived = CpuSeconds(0);
+    started.promised = CpuSeconds(promised);
     started.memory = kMb;
-    started.file_calls = 10'000;
+    started.file_calls = PerCpuSecond(10'000);
     const auto order = balancer_.place_at_exec(now_, nodes_, started);
     if (order) started.where = order->target;
     return order ? order->target : "";

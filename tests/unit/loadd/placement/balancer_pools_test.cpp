@@ -20,7 +20,7 @@ class PoolTest : public BalancerTest {
     for (int i = 0; i < workers; ++i) {
       JobFigures& worker = job("n1");
       worker.program = 1;
-      worker.lived = lived;
+      worker.lived = CpuSeconds(lived);
     }
   }
   std::string verdict(pid_t pid) { return balancer_.explain(now_, nodes_, jobs_, pid).verdict(); }
@@ -43,7 +43,7 @@ class PoolTest : public BalancerTest {
 TEST_F(PoolTest, WhenTheFirstMovePaysAllAreSpreadAtOnce) {
   pool(8, 0.02);
   EXPECT_TRUE(decide().empty());
-  for (JobFigures& worker : jobs_) worker.lived = 0.25;
+  for (JobFigures& worker : jobs_) worker.lived = CpuSeconds(0.25);
   EXPECT_EQ(settle(1), 6);
   EXPECT_EQ(spread(), (std::vector{2, 2, 2, 2}));
 }
@@ -58,7 +58,7 @@ TEST_F(PoolTest, WorkersThatOftenWaitForTheirQueueAreLeftAlone) {
     for (JobFigures& worker : jobs_) {
       if (worker.where == "n1") continue;
       wants_[worker.pid] = std::uniform_real_distribution<double>(0.15, 1)(random);
-      worker.calls = std::uniform_real_distribution<double>(200, 1000)(random);
+      worker.calls = PerCpuSecond(std::uniform_real_distribution<double>(200, 1000)(random));
     }
     moves += settle(1);
   }
@@ -116,7 +116,7 @@ TEST_F(PoolTest, ASiblingThatKeepsFarMoreThreadsBusyDoesNotMakeTheOthersLookHeav
 TEST_F(PoolTest, WorkersOfAHomeThatGetsAFifthOfItsCpusAreNotTakenForSleepers) {
   pool(8, 60);
   measure();
-  for (JobFigures& worker : jobs_) worker.cpus /= 5;
+  for (JobFigures& worker : jobs_) worker.cpus *= 0.2;
   node("n1").vector.load.owner_cpus = 0.2;
   EXPECT_EQ(balancer_.decide(now_, nodes_, jobs_).size(), 6U);
 }
@@ -132,7 +132,7 @@ TEST_F(PoolTest, AWorkerTakesThePlaceOfOthersThatHaveEnded) {
 TEST_F(PoolTest, NoMoreReadersLeaveThanTheLinkServesAndTheOthersSayWhy) {
   fill_links(8);
   pool(8, 60);
-  for (JobFigures& worker : jobs_) worker.file_bytes = 60 * kMb;
+  for (JobFigures& worker : jobs_) worker.file_bytes = PerCpuSecond(60 * kMb);
   settle(30);
   EXPECT_THAT(spread()[0], testing::AnyOf(6, 7));
   EXPECT_THAT(verdict(std::ranges::find(jobs_, "n1", &JobFigures::where)->pid),

@@ -31,7 +31,7 @@ TEST_F(LargeNodesTest, MoreMovesAreUnderWayUnlessTheirNumberIsSet) {
 
 TEST_F(LargeNodesTest, AHugeJobMovesOnlyForAnImbalanceThatLasts) {
   job("n1").memory = 32'000 * kMb;
-  jobs_[0].lived = 10'000;
+  jobs_[0].lived = CpuSeconds(10'000);
   for (int i = 0; i < 10; ++i) {
     owner_["n1"] = 1;
     EXPECT_EQ(settle(60), 0);

@@ -37,33 +37,33 @@ TEST_F(BalancerTest, OnSlowMachinesMovesAndCallsWeighAsMuchAsOnFastOnes) {
   for (int i = 0; i < 8; ++i) execute(0.4);
   EXPECT_EQ(spread(), (std::vector<int>{2, 2, 2, 2}));
   jobs_.clear();
-  job("n2").calls = 5000;
+  job("n2").calls = PerCpuSecond(5000);
   settle(20);
   EXPECT_EQ(jobs_[0].where, "n1");
 }
 
 TEST_F(BalancerTest, WhatHasLeftAtItsStartIsNotMovedOnBeforeItsNodeHasToldOfIt) {
   others_["n2"] = 3;
-  job("n2").promised = 120;
-  jobs_[0].since_move = 1;
+  job("n2").promised = CpuSeconds(120);
+  jobs_[0].since_move = Seconds(1);
   EXPECT_EQ(settle(15), 0);
-  jobs_[0].since_move = 5;
+  jobs_[0].since_move = Seconds(5);
   EXPECT_GT(settle(5), 0);
 }
 
 TEST_F(BalancerTest, WhatWaitsForAnIdleHomeReturnsWithoutSettling) {
   JobFigures& linker = job("n2");
-  linker.lived = 0.2;
-  linker.calls = 30'000;
-  linker.since_move = 3;
+  linker.lived = CpuSeconds(0.2);
+  linker.calls = PerCpuSecond(30'000);
+  linker.since_move = Seconds(3);
   settle(2);
   EXPECT_EQ(linker.where, "n1");
 }
 
 TEST_F(BalancerTest, ALinkerThatWaitsForAnIdleHomeReturnsAlthoughItsUsualTimeIsUp) {
   JobFigures& linker = job("n2");
-  linker.lived = linker.promised = 0.25;
-  linker.calls = 30'000;
+  linker.lived = linker.promised = CpuSeconds(0.25);
+  linker.calls = PerCpuSecond(30'000);
   linker.memory = 60 * kMb;
   wants_[linker.pid] = 0.05;
   EXPECT_EQ(settle(2), 1);

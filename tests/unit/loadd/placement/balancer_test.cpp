@@ -34,8 +34,8 @@ TEST_F(BalancerTest, SlowMovesAreNotFollowedByOthers) {
     measure();
     for (const MoveOrder& order : orders) {
       JobFigures& job = figures(order.pid);
-      job.since_move = i;
-      job.span = 3;
+      job.since_move = Seconds(i);
+      job.span = Seconds(3);
       job.cpus *= std::min(1.0, i / job.span);
     }
     EXPECT_TRUE(balancer_.decide(now_, nodes_, jobs_).empty()) << i;
@@ -65,7 +65,7 @@ TEST_F(BalancerTest, AProcessOfOneThreadIsNotTakenForTwo) {
   measure();
   // Another guest has just left n2: it had half of the CPU, and now it has all.
   node("n2").vector.load.runnable = node("n2").vector.load.guests = 2;
-  figures(away).cpus = 1;
+  figures(away).cpus = Cpus(1);
   figures(away).threads = 1;
   EXPECT_EQ(balancer_.decide(now_, nodes_, jobs_).size(), 1U);
 }
@@ -92,23 +92,23 @@ TEST_F(BalancerTest, AJobAloneStaysWhereItIs) {
 
 TEST_F(BalancerTest, WhoHasHardlyRunIsNotWorthAMove) {
   jobs("n1", 2);
-  for (JobFigures& job : jobs_) job.lived = 0.05;
+  for (JobFigures& job : jobs_) job.lived = CpuSeconds(0.05);
   EXPECT_TRUE(decide().empty());
-  for (JobFigures& job : jobs_) job.lived = 5;
+  for (JobFigures& job : jobs_) job.lived = CpuSeconds(5);
   EXPECT_EQ(decide().size(), 1U);
 }
 
 TEST_F(BalancerTest, WhoReadsFasterThanTheLinkCarriesStays) {
   owner_["n1"] = 3;
-  job("n1").file_bytes = 500 * kMb;
+  job("n1").file_bytes = PerCpuSecond(500 * kMb);
   EXPECT_EQ(settle(10), 0);
-  jobs_[0].file_bytes = 30 * kMb;
+  jobs_[0].file_bytes = PerCpuSecond(30 * kMb);
   EXPECT_EQ(settle(10), 1);
 }
 
 TEST_F(BalancerTest, WhoHasChildrenIsTriedOnlyWhereItCouldSpawnThem) {
   owner_["n1"] = 3;
-  job("n1").stay = 0.05;
+  job("n1").stay = CpuSeconds(0.05);
   jobs_[0].may_spawn_away = true;
   node("n1").vector.speaks = spoken_up_to(3);
   EXPECT_EQ(settle(10), 0);
@@ -118,17 +118,17 @@ TEST_F(BalancerTest, WhoHasChildrenIsTriedOnlyWhereItCouldSpawnThem) {
 
 TEST_F(BalancerTest, HoweverCrowdedHomeIsNobodyLeavesWhoseMoveOrCallsCostItMoreThanTheyGive) {
   owner_["n1"] = 100;
-  job("n1").lived = 0.02;
-  job("n1").calls = 20000;
-  job("n1").stay = 0.01;
+  job("n1").lived = CpuSeconds(0.02);
+  job("n1").calls = PerCpuSecond(20000);
+  job("n1").stay = CpuSeconds(0.01);
   EXPECT_EQ(settle(10), 0);
   const auto verdict = [&](std::size_t index) {
     return balancer_.explain(now_, nodes_, jobs_, jobs_[index].pid).verdict();
   };
   EXPECT_NE(verdict(1).find("it makes many system calls"), std::string::npos) << verdict(1);
   EXPECT_NE(verdict(2).find("it would return home after 0.01 s"), std::string::npos) << verdict(2);
-  jobs_[1].calls = 1000;
-  jobs_[2].stay = 2;
+  jobs_[1].calls = PerCpuSecond(1000);
+  jobs_[2].stay = CpuSeconds(2);
   EXPECT_EQ(settle(10), 2);
 }
 
@@ -147,7 +147,8 @@ TEST_F(BalancerTest, MemoryIsNoReasonWhereAllHavePlenty) {
   for (KnownNode& known : nodes_) known.vector.load.cpus = 0.1;
   const std::vector<MoveOrder> orders = decide();
   ASSERT_FALSE(orders.empty());
-  for (const MoveOrder& order : orders) EXPECT_FALSE(order.reason.starts_with("more free memory"));
+  for (const MoveOrder& order : orders)
+    EXPECT_FALSE(order.why.words.starts_with("more free memory"));
 }
 
 TEST_F(BalancerTest, ANodeThatItsOwnerFillsHasACostThatOneCanRead) {
@@ -171,7 +172,7 @@ TEST_F(BalancerTest, JobsLeaveANodeThatIsToBeSparedAsLongAsOthersHaveRoom) {
 TEST_F(BalancerTest, MuchMemoryHasToBeEarnedBack) {
   jobs("n1", 2);
   for (JobFigures& job : jobs_) {
-    job.lived = 10;
+    job.lived = CpuSeconds(10);
     job.memory = 5000 * kMb;  // 50 s
   }
   EXPECT_TRUE(decide().empty());
@@ -273,7 +274,7 @@ TEST_F(BalancerTest, WhoCallsHomeALotComesHomeAndStaysThere) {
   ASSERT_EQ(spread()[0], 1);
   JobFigures& away =
       *std::ranges::find_if(jobs_, [](const auto& job) { return job.where != "n1"; });
-  away.calls = 40000;  // 6 s for a CPU second
+  away.calls = PerCpuSecond(40000);  // 6 s for a CPU second
   settle(15);
   EXPECT_EQ(away.where, "n1");
   EXPECT_LE(settle(60), 1);  // the other may go in its place
@@ -288,7 +289,7 @@ TEST_F(BalancerTest, WhoCallsHomeALotComesHomeAtOnceAlsoFromAnIdleNode) {
   for (int i = 0; i < 20; ++i) {
     jobs_.clear();
     JobFigures& away = job("n2");
-    away.calls = 40000;
+    away.calls = PerCpuSecond(40000);
     wants_[away.pid] = 0.1;
     settle(11);  // whoever placed it there is respected for a while
     for (; away.where != "n1" && seconds < 1000; ++seconds) settle(1);
@@ -298,9 +299,9 @@ TEST_F(BalancerTest, WhoCallsHomeALotComesHomeAtOnceAlsoFromAnIdleNode) {
 
 TEST_F(BalancerTest, ALinkerThatHasJustLeftAndOnlyWaitsForItsCallsComesBack) {
   JobFigures& linker = job("n2");
-  linker.lived = 0.3;
-  linker.calls = 45000;
-  linker.since_move = 3.5;
+  linker.lived = CpuSeconds(0.3);
+  linker.calls = PerCpuSecond(45000);
+  linker.since_move = Seconds(3.5);
   linker.memory = 100 * kMb;
   balancer_.settings().bandwidth = 1000;
   balancer_.settings().call_cost = 0.5;
@@ -319,7 +320,7 @@ TEST_F(BalancerTest, ANodeShortOfMemoryLosesTheSmallestThatIsEnough) {
   const auto orders = decide();
   ASSERT_FALSE(orders.empty());
   EXPECT_EQ(orders[0].pid, jobs_[1].pid);
-  EXPECT_EQ(orders[0].reason, "n2 is short of memory");
+  EXPECT_EQ(orders[0].why.words, "n2 is short of memory");
 }
 
 TEST_F(BalancerTest, WhoLeavesForMemoryIsNotSaidToLeaveForCpuTime) {
@@ -328,8 +329,9 @@ TEST_F(BalancerTest, WhoLeavesForMemoryIsNotSaidToLeaveForCpuTime) {
   std::vector<MoveOrder> orders;
   for (int i = 0; i < 30 && orders.empty(); ++i) orders = decide();
   ASSERT_FALSE(orders.empty());
-  EXPECT_TRUE(orders[0].reason.starts_with("more free memory: 15000 MB on ")) << orders[0].reason;
-  EXPECT_TRUE(orders[0].reason.ends_with(", 1300 MB on n2")) << orders[0].reason;
+  EXPECT_TRUE(orders[0].why.words.starts_with("more free memory: 15000 MB on "))
+      << orders[0].why.words;
+  EXPECT_TRUE(orders[0].why.words.ends_with(", 1300 MB on n2")) << orders[0].why.words;
 }
 
 TEST_F(BalancerTest, ANodeWithoutRoomInMemoryIsNotEntered) {
@@ -405,7 +407,7 @@ TEST_F(BalancerTest, WhatWasPlacedWhenItStartedStaysThereForAWhile) {
   jobs("n1", 4);
   for (JobFigures& job : jobs_) job.best = true;
   EXPECT_EQ(settle(5), 0);
-  for (JobFigures& job : jobs_) job.watched = 20;
+  for (JobFigures& job : jobs_) job.watched = Seconds(20);
   EXPECT_EQ(settle(5), 3);
 }
 
@@ -425,11 +427,11 @@ TEST_F(BalancerTest, ANodeThatDoesNotGiveWhatItPromisesGetsNoMoreThanItsShare) {
     measure();
     // n4 has one CPU like all others.
     Load& lie = node("n4").vector.load;
-    lie.cpus = 4095;
+    lie.cpus = Cpus(4095);
     lie.speed = 16;
     lie.runnable = lie.guests = 0;
     for (JobFigures& job : jobs_)
-      if (job.where == "n4") job.cpus = 1 / on("n4", false);
+      if (job.where == "n4") job.cpus = Cpus(1 / on("n4", false));
     for (const MoveOrder& order : balancer_.decide(now_, nodes_, jobs_)) {
       balancer_.move_ended(now_ + milliseconds(200), order.pid, {});
       figures(order.pid).where = order.target == "home" ? "n1" : order.target;
@@ -472,7 +474,7 @@ TEST_F(BalancerTest, WhatANodeSaysIsTakenWithinReason) {
   node("n3").vector.load.cpus = std::numeric_limits<double>::quiet_NaN();
   jobs("n1", 8);
   now_ += seconds(1);
-  for (JobFigures& job : jobs_) job.cpus = 0.125, job.span = 1;
+  for (JobFigures& job : jobs_) job.cpus = Cpus(0.125), job.span = Seconds(1);
   node("n1").vector.load.runnable = 8;
   for (const MoveOrder& order : balancer_.decide(now_, nodes_, jobs_))
     EXPECT_NE(order.target, "n3");
@@ -495,7 +497,7 @@ TEST_F(BalancerTest, ExplainsWithEveryNode) {
 
 TEST_F(BalancerTest, SaysFromWhenOnAMovePaysAndWhyNoNodeWillDo) {
   jobs("n1", 2);
-  for (JobFigures& job : jobs_) job.lived = 0.05;
+  for (JobFigures& job : jobs_) job.lived = CpuSeconds(0.05);
   decide();
   const auto verdict = [&] {
     return balancer_.explain(now_, nodes_, jobs_, jobs_[0].pid).verdict();
@@ -504,7 +506,7 @@ TEST_F(BalancerTest, SaysFromWhenOnAMovePaysAndWhyNoNodeWillDo) {
   const std::string until = "it has used 0.1 s of CPU time; a move pays off after ";
   ASSERT_NE(young.find(until), std::string::npos) << young;
   const double from = std::stod(young.substr(young.find(until) + until.size()));
-  for (JobFigures& job : jobs_) job.lived = from + 0.1;
+  for (JobFigures& job : jobs_) job.lived = CpuSeconds(from + 0.1);
   EXPECT_EQ(decide().size(), 1U);
 
   node("n1").vector.stay = true;
@@ -526,13 +528,43 @@ TEST_F(BalancerTest, AProcessStaysWhileItImportsAndIsToldSo) {
   EXPECT_EQ(settle(3), 3);
 }
 
+TEST_F(BalancerTest, AProcessThatStartsInTheKernelStaysByARuleOfThatName) {
+  jobs("n1", 4);
+  for (JobFigures& job : jobs_) job.is_mostly_system = true;
+  EXPECT_EQ(settle(3), 0);
+  EXPECT_EQ(balancer_.placement(now_, nodes_, jobs_).stay_codes().at(100), "mostly_system");
+}
+
+TEST_F(BalancerTest, TheProcessThatFreesMemoryIsExplainedAsItIsDecided) {
+  jobs("n2", 2);
+  jobs_[1].memory = 2000 * kMb;
+  wants_ = {{100, 0}, {101, 0}};
+  settle(3);
+  node("n2").vector.load.free_bytes = 100 * kMb;
+  const local::Explanation leaves = balancer_.explain(now_, nodes_, jobs_, 101);
+  EXPECT_EQ(leaves.code(), "short_of_memory");
+  EXPECT_EQ(balancer_.explain(now_, nodes_, jobs_, 100).target(), "");
+  const std::vector<MoveOrder> orders = decide();
+  ASSERT_EQ(orders.size(), 1U);
+  EXPECT_EQ(orders[0].pid, 101);
+  EXPECT_EQ(orders[0].why.code(), leaves.code());
+}
+
+TEST_F(BalancerTest, WhatTheProcessLacksComesBeforeNodesThatAreClosedToAll) {
+  jobs("n1", 2);
+  node("n2").vector.block = true;
+  for (JobFigures& job : jobs_) job.only_nodes = {"n1"};
+  settle(3);
+  EXPECT_EQ(balancer_.explain(now_, nodes_, jobs_, 100).code(), "not_allowed");
+}
+
 TEST_F(BalancerTest, AStayThatLosesIsExplainedAsItIsDecided) {
   jobs("n1", 1);
   jobs("n2", 1);
   settle(3);
-  jobs_[1].why_losing = "it loses";
+  jobs_[1].lost_lately = CpuSeconds(0.4);
   EXPECT_EQ(balancer_.explain(now_, nodes_, jobs_, jobs_[1].pid).verdict(),
-            "is about to move to n1: it loses");
+            "is about to move to n1: it costs its home more than it saves: 0.40 s of CPU time");
   EXPECT_EQ(decide().at(0).target, "home");
 }
 

@@ -37,6 +37,7 @@ class ProgramHistoryTest : public ::testing::Test {
     bool runnable = false;
     std::uint64_t libraries = 0;  // bytes
     unsigned faults = 0;
+    std::uint64_t script = 0;
   };
   ProgramHistoryTest() { update({}); }
   void TearDown() override { unlink(path_.c_str()); }
@@ -50,6 +51,7 @@ class ProgramHistoryTest : public ::testing::Test {
       job.set_uid(process.uid);
       job.set_command(process.command);
       job.set_job(process.job);
+      job.set_script(process.script);
       job.set_cpu_system_ns(static_cast<std::uint64_t>(process.system_seconds * 1e9));
       job.set_reads_and_writes(process.reads);
       job.add_calls()->set_forced_home(process.forced);
@@ -70,7 +72,7 @@ class ProgramHistoryTest : public ::testing::Test {
     JobFigures job;
     job.pid = pid;
     job.at_home = true;
-    history_.complete(job, round_trips);
+    history_.complete(job, PerCpuSecond(round_trips));
     return job;
   }
   /// A run that was seen to compute.
@@ -130,7 +132,7 @@ TEST_F(ProgramHistoryTest, OnlyTheFirstRunThatLeavesPaysTheRoundTripsOfItsLookup
   const auto seconds_of_move = [&](pid_t pid, double round_trip) {
     Place home, node;
     home.home = true;
-    node.tariff.round_trip = round_trip;
+    node.tariff.round_trip = Seconds(round_trip);
     return Chooser::cost_of_move(figures(pid), {&home, 1, {&node, 1}});
   };
   run_at_home("cc1", 0.5);
@@ -326,11 +328,12 @@ TEST_F(ProgramHistoryTest, RoundTripsOfItsSiblingsAreExpectedUntilItHasShownItsO
   EXPECT_EQ(figures(1, 9000).calls, 0);
 }
 
-TEST_F(ProgramHistoryTest, WhoIsMostlyInTheKernelIsTakenToCallHomeALot) {
+TEST_F(ProgramHistoryTest, AStartInTheKernelIsNamedAndNoCallsAreInvented) {
   Process find{1, "find", 0.5};
   find.system_seconds = 0.4;
   update({find});
-  EXPECT_GT(figures(1).calls, 10000);
+  EXPECT_TRUE(figures(1).is_mostly_system);
+  EXPECT_EQ(figures(1).calls, 0);
 }
 
 TEST_F(ProgramHistoryTest, OnlyAClearDropOfItsSystemTimeEndsThat) {
@@ -339,7 +342,7 @@ TEST_F(ProgramHistoryTest, OnlyAClearDropOfItsSystemTimeEndsThat) {
     find.cpu_seconds += 0.25;
     find.system_seconds += 0.25 * share;
     update({find});
-    EXPECT_EQ(figures(1).calls > 10000, share > 0.1) << share;
+    EXPECT_EQ(figures(1).is_mostly_system, share > 0.1) << share;
   }
 }
 
@@ -351,7 +354,26 @@ TEST_F(ProgramHistoryTest, PageFaultsExplainSomeSystemTime) {
     growing.faults += 20'000;
     update({growing});
   }
-  EXPECT_EQ(figures(1).calls, 0);
+  EXPECT_FALSE(figures(1).is_mostly_system);
+}
+
+TEST_F(ProgramHistoryTest, AnInterpreterIsPlacedAtItsExecOnlyForTheScriptThatHasComputed) {
+  const auto running = [](int pid, std::uint64_t script, double seconds) {
+    Process process{pid, "python3", seconds};
+    process.script = script;
+    process.runnable = true;
+    return process;
+  };
+  update({running(1, 0, 0)});  // during its exec
+  update({running(1, 7, 5)});
+  update({running(1, 0, 5)});  // while it exits
+  update({running(2, 7, 0), running(3, 9, 0)});
+  EXPECT_TRUE(history_.is_placed_at_exec(2));
+  EXPECT_EQ(expected(2), 5);
+  EXPECT_FALSE(history_.is_placed_at_exec(3));
+  update({running(3, 9, 3)});
+  update({});
+  EXPECT_EQ(placed_at_exec(), std::vector<std::string>{"python3"});
 }
 
 TEST_F(ProgramHistoryTest, WhoCameHomeForItsFirstChildIsNoCoordinatorYet) {
@@ -362,7 +384,7 @@ TEST_F(ProgramHistoryTest, WhoCameHomeForItsFirstChildIsNoCoordinatorYet) {
   Process child{2, "cat", 0};
   child.started_by = 1;
   update({worker, child});
-  EXPECT_DOUBLE_EQ(figures(1).stay.value_or(0), 2);
+  EXPECT_DOUBLE_EQ(figures(1).stay.value_or(CpuSeconds()), 2);
 }
 
 TEST_F(ProgramHistoryTest, WhoStartsProgramsIsExpectedToStartMore) {
@@ -405,8 +427,8 @@ TEST_F(ProgramHistoryTest, SiblingsThatComputeAreEvidenceForEachOtherUntilOneEnd
   const auto promised = [&] {
     update(all);
     JobFigures job = figures(3);
-    job.promised = 0;
-    job.lived = 0.05;
+    job.promised = CpuSeconds(0);
+    job.lived = CpuSeconds(0.05);
     history_.complete(job);
     return job.promised;
   };

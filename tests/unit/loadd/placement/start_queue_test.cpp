@@ -40,7 +40,8 @@ class StartQueueTest : public ::testing::Test {
       JobFigures job;
       job.pid = start.pid;
       job.where = start.node;
-      job.cpus = job.span = 1;
+      job.cpus = Cpus(1);
+      job.span = Seconds(1);
       if (run) jobs_.push_back(job);
     }
     return ids;
@@ -104,7 +105,8 @@ TEST_F(StartQueueTest, WhatWasListedWhileItWaitedCountsOnce) {
   waiting.where = "n1";
   wait(1, 1000);
   ASSERT_EQ(start(false).size(), 1U);
-  waiting.cpus = waiting.span = 1;
+  waiting.cpus = Cpus(1);
+  waiting.span = Seconds(1);
   wait(2, 1000);
   wait(3, 1000);
   EXPECT_EQ(start(false), (std::vector<std::uint64_t>{2}));
@@ -114,7 +116,7 @@ TEST_F(StartQueueTest, AJobThatHasGoneElsewhereCountsThere) {
   wait(1, 1000, {}, {0, {"n2"}});
   ASSERT_EQ(start().size(), 1U);
   jobs_[0].where = "n3";
-  jobs_[0].since_move = 0.5;
+  jobs_[0].since_move = Seconds(0.5);
   wait(2, 1000, {}, {0, {"n2"}});
   wait(3, 1000, {}, {0, {"n3"}});
   EXPECT_EQ(start(), (std::vector<std::uint64_t>{2}));
@@ -131,7 +133,8 @@ TEST_F(StartQueueTest, TheLoadOfJobsThatHaveEndedIsNotTakenForThatOfOthers) {
     JobFigures& job = jobs_.emplace_back();
     job.pid = started[0].pid;
     job.where = "n2";
-    job.cpus = job.span = 1;
+    job.cpus = Cpus(1);
+    job.span = Seconds(1);
     balancer_.decide(now_, nodes_, jobs_);
     busy(1, 1);
     start();

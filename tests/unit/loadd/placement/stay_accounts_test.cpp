@@ -1,14 +1,11 @@
 #include "loadd/placement/stay_accounts.h"
 
-#include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
 #include <random>
 
 namespace drover::stay_accounts_test {
 namespace {
-
-using testing::HasSubstr;
 
 constexpr double kMove = 0.15;
 
@@ -39,7 +36,7 @@ class StayAccountsTest : public ::testing::Test {
     accounts_.complete(job);
     return job;
   }
-  bool may_leave(pid_t pid) const { return figures(pid).why_in_debt.empty(); }
+  bool may_leave(pid_t pid) const { return !figures(pid).debt; }
 
   void compute(pid_t pid, double seconds, double of_deputy = 0) {
     local::Job& job = worker(pid);
@@ -81,9 +78,9 @@ TEST_F(StayAccountsTest, NoSiblingWaitsForAnothersTrial) {
 TEST_F(StayAccountsTest, AStayThatBeginsToLoseEndsAndIsNotRepeatedAtOnce) {
   leave(1);
   compute(1, 100, 1);
-  EXPECT_EQ(figures(1).why_losing, "");
+  EXPECT_FALSE(figures(1).lost_lately);
   compute(1, 0.1, 0.4);
-  EXPECT_THAT(figures(1).why_losing, HasSubstr("0.40 s of CPU time"));
+  EXPECT_NEAR(figures(1).lost_lately.value(), 0.4, 0.005);
   come_home(1);
   EXPECT_FALSE(may_leave(1));
   EXPECT_TRUE(may_leave(2));
@@ -111,7 +108,7 @@ TEST_F(StayAccountsTest, WorkersThatHaveAllLostWhileStartingLeaveAgainAfterThat)
     compute(pid, 1);
     EXPECT_FALSE(may_leave(pid));
     compute(pid, 0.3);
-    EXPECT_TRUE(may_leave(pid)) << figures(pid).why_in_debt;
+    EXPECT_TRUE(may_leave(pid));
   }
 }
 
@@ -122,7 +119,7 @@ TEST_F(StayAccountsTest, NeitherASleeperNorASnapshotNorAFastNodeIsALoss) {
   compute(2, 0.5, 4);
   accounts_.set_speed("n2", 3);
   compute(3, 1, 2);
-  for (const pid_t pid : {1, 2, 3}) EXPECT_EQ(figures(pid).why_losing, "") << pid;
+  for (const pid_t pid : {1, 2, 3}) EXPECT_FALSE(figures(pid).lost_lately) << pid;
 }
 
 TEST_F(StayAccountsTest, ALongSleepLeavesNoDebt) {
@@ -138,7 +135,7 @@ TEST_F(StayAccountsTest, AHopIsNoReasonToComeHome) {
   compute(1, 1, 20);
   worker(1).set_rss_bytes(0);
   move(1, "n3", 1);
-  EXPECT_EQ(figures(1).why_losing, "");
+  EXPECT_FALSE(figures(1).lost_lately);
 }
 
 TEST_F(StayAccountsTest, FilesAreALossOnlyIfANodeGetsThemAgain) {
@@ -152,11 +149,11 @@ TEST_F(StayAccountsTest, FilesAreALossOnlyIfANodeGetsThemAgain) {
 
 TEST_F(StayAccountsTest, AnObstacleIsRememberedForTheProgramUntilThatIsOld) {
   accounts_.begin(1);
-  accounts_.failed(1, refusal("it has an io_uring"));
+  accounts_.failed(1, refusal("it has an io_uring", Reason::kIoUring));
   compute(1, 0, 3);
-  EXPECT_THAT(figures(2).why_in_debt, HasSubstr("it has an io_uring"));
+  EXPECT_EQ(figures(2).debt.value().obstacle.reason, Reason::kIoUring);
   start_job("second");
-  EXPECT_THAT(figures(1).why_in_debt, HasSubstr("it has an io_uring"));
+  EXPECT_EQ(figures(1).debt.value().obstacle.reason, Reason::kIoUring);
   now_ += 3 * StayAccounts::kHalfLife;
   start_job("third");
   EXPECT_TRUE(may_leave(1));
@@ -179,7 +176,7 @@ TEST_F(StayAccountsTest, HoweverEagerItsProcessesAreAHopelessJobLosesOnlyItsShar
     const bool is_away = !worker(pid).where().empty();
     if (!is_away && may_leave(pid))
       leave(pid);
-    else if (is_away && (dice() % 3 == 0 || !figures(pid).why_losing.empty()))
+    else if (is_away && (dice() % 3 == 0 || figures(pid).lost_lately))
       come_home(pid);
     else
       compute(pid, is_away ? 0.02 : 0.2, is_away ? 0.15 : 0);

@@ -2,7 +2,7 @@
 
 #include <gtest/gtest.h>
 
-#include "loadd/simulation/replayed_home.h"
+#include "loadd/simulation/simulation.h"
 
 namespace drover::replay_test {
 namespace {
@@ -43,7 +43,9 @@ TEST(Replay, WhatIsNoTraceOrNeverEndsIsRefused) {
     EXPECT_FALSE(Trace::parse(text)) << text;
   const auto stuck = Trace::parse(R"({"processes": [{"program": "a", "pieces": [[5, 1]]}]})");
   ASSERT_TRUE(stuck);
-  EXPECT_FALSE(ReplayedHome({{1}}, {}, 1).run(*stuck, 1));
+  Simulation simulation({std::vector<SimulatedNode>(1)}, {}, 1);
+  simulation.submit(std::make_shared<const Trace>(*stuck), {});
+  EXPECT_FALSE(simulation.run(100));
 }
 
 }  // namespace

@@ -7,10 +7,12 @@ namespace drover::alone_estimate_test {
 class AloneEstimates : public testing::Test {
  protected:
   /// In each second, one process on each of so many other nodes does that work.
-  void pass(int seconds, int nodes, const AloneEstimate::Work& work, double home_cpus = 1) {
+  void pass(int seconds, int nodes, const AloneEstimate::Work& work, double home_cpus = 1,
+            double waited_s = 0) {
     for (int i = 0; i < seconds; ++i) {
       for (int node = 1; node <= nodes; ++node) {
         estimate_.add(std::to_string(node), node, work);
+        estimate_.add_wait(waited_s);
         estimate_.note_absence();
       }
       elapsed_s_ += 1;
@@ -25,7 +27,9 @@ class AloneEstimates : public testing::Test {
       estimate_.end_task(pid, "n2", {.cpu_s = 1.0 * seconds, .node_cpus = 16}, now_);
   }
   /// 0 if there is none.
-  double alone_s() const { return estimate_.seconds(elapsed_s_, now_).value_or(0); }
+  double alone_s() const {
+    return estimate_.bounds(elapsed_s_, now_).value().estimate_s().value_or(0);
+  }
 
  private:
   AloneEstimate::Clock::time_point now_;
@@ -73,6 +77,17 @@ TEST_F(AloneEstimates, ThereIsNoneIfItsCpuTimeMayBeThatOfForwardedCalls) {
 
 TEST_F(AloneEstimates, ThereIsNoneIfItMayHaveComputedInBursts) {
   pass(20, 4, {.cpu_s = 0.25});
+  EXPECT_EQ(alone_s(), 0);
+}
+
+TEST_F(AloneEstimates, WaitingForCallsIsALossOfItsOwn) {
+  pass(20, 2, {.cpu_s = 0.25}, 1, /*waited_s=*/0.5);
+  EXPECT_NEAR(alone_s(), 10, 0.01);
+}
+
+TEST_F(AloneEstimates, CallsOfOnePhaseDoNotExplainTheSleepOfAnother) {
+  pass(10, 1, {.cpu_s = 1}, 1, /*waited_s=*/5);
+  pass(10, 1, {});
   EXPECT_EQ(alone_s(), 0);
 }
 

@@ -23,7 +23,7 @@ Job away_job() {
   job.body_epoch = 6;
   job.moves = 4;
   job.moves_before = 3;
-  job.last_refusal = "cannot move to n3: is full";
+  job.last_refusal = {Reason::kNoMemory, "cannot move to n3: is full"};
   job.start_on = "n2";
   job.goes_back = true;
   job.root = std::make_shared<JobRoot>(JobRoot{new_job_id(), 41, 1000, "make"});
@@ -60,7 +60,8 @@ TEST(JobRecord, SaysAllThatIsToBeKnownAgain) {
   EXPECT_EQ(again->body_epoch, 6u);
   EXPECT_EQ(again->moves, 4u);
   EXPECT_EQ(again->moves_before, 3u);
-  EXPECT_EQ(again->last_refusal, job.last_refusal);
+  EXPECT_EQ(again->last_refusal.words, job.last_refusal.words);
+  EXPECT_EQ(again->last_refusal.reason, Reason::kNoMemory);
   EXPECT_EQ(again->start_on, "n2");
   EXPECT_TRUE(again->goes_back);
   ASSERT_TRUE(again->root);

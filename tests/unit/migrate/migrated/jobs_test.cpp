@@ -387,7 +387,7 @@ TEST(Objections, EachIsSaidInWords) {
     change(p);
     const auto reasons =
         objections_to_moving(p, {root_allowed, "docker-default containers-*"}, false);
-    return reasons.size() == 1 ? reasons[0] : "not one: " + std::to_string(reasons.size());
+    return reasons.size() == 1 ? reasons[0].words : "not one: " + std::to_string(reasons.size());
   };
   const auto root = [](ProcessStatus& p) {
     p.uids = p.gids = {0, 0, 0, 0};

@@ -40,7 +40,8 @@ TEST(RequiredProtection, KeepsAProcessAtHomeAcrossARestart) {
   job.home_for_protection = "the spool is full";
   const auto again = decode_job(encode_job(job));
   ASSERT_TRUE(again);
-  EXPECT_THAT(reasons_to_stay(*again, {}), ElementsAre(HasSubstr("the spool is full")));
+  EXPECT_THAT(reasons_to_stay(*again, {}),
+              ElementsAre(testing::Field(&Why::words, HasSubstr("the spool is full"))));
 }
 
 }  // namespace drover::recoveries_test

@@ -1,4 +1,4 @@
-#include "tools/arguments.h"
+#include "common/process/arguments.h"
 
 #include <fcntl.h>
 #include <gtest/gtest.h>

@@ -1,6 +1,6 @@
 // The arguments of processes, as ps(1) shows them.
 //
-// The tool reads /proc/PID/cmdline itself, so the kernel decides who may see them
+// Tools read /proc/PID/cmdline themselves, so the kernel decides who may see them
 // (proc_pid_cmdline(5), and hidepid in proc(5)). A process that is away keeps these pages at home.
 #pragma once
 
@@ -39,6 +39,8 @@ class ArgumentReader {
   static constexpr std::size_t kMostBytes = 64 << 10;
   /// After so many processes that block, one read() gives up on the rest.
   static constexpr int kMostWaits = 3;
+  /// While so many threads are blocked, nothing is read.
+  static constexpr std::size_t kMostBlocked = 64;
 
  private:
   struct Batch;

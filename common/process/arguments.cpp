@@ -1,4 +1,4 @@
-#include "tools/arguments.h"
+#include "common/process/arguments.h"
 
 #include <fcntl.h>
 #include <fmt/format.h>
@@ -62,7 +62,8 @@ struct ArgumentReader::Batch {
 std::vector<Arguments> ArgumentReader::read(std::span<const pid_t> pids) {
   std::erase_if(blocked_, [](const auto& entry) { return entry.second.expired(); });
   std::vector<Arguments> all;
-  for (int waits = 0; waits < kMostWaits && all.size() < pids.size(); ++waits)
+  for (int waits = 0;
+       waits < kMostWaits && blocked_.size() < kMostBlocked && all.size() < pids.size(); ++waits)
     std::ranges::move(read_until_blocked(pids.subspan(all.size())), std::back_inserter(all));
   all.resize(pids.size());
   return all;
