@@ -117,6 +117,12 @@ const std::vector<OptionSpec>& key_table() {
        "which programs of a job run as tasks on other nodes"},
       {"task-parents", 0, kText, "PROGRAMS", "make gmake ninja ninja-build cargo xargs parallel",
        "programs whose children may run as tasks"},
+      {"wide", 0, kYesNoOrNumber, "yes|no|N", "no",
+       "tell programs the CPUs of the cluster, or N, so that they start more workers", 1, 65536},
+      {"wide-programs", 0, kText, "PROGRAMS", "",
+       "further programs and Python packages that are told so"},
+      {"wait-for-places", 0, kYesNo, "yes|no", "yes",
+       "let processes wait for which home has no CPU or memory"},
       {"accept-tasks", 0, kYesNo, "yes|no", "yes", "run tasks of other nodes"},
       {"block", 0, kYesNo, "yes|no", "no", "do not accept guests"},
       {"max-guests", 0, kNumber, "N", "256", "maximum number of guest process trees", 0, 65536},
@@ -167,13 +173,14 @@ std::vector<std::string> split_names(std::string_view text) { return split_words
 /// A value as the program wants it: where capitals cannot matter they do not.
 std::string in_its_own_words(const OptionSpec& spec, const std::string& text) {
   using enum OptionKind;
-  if (spec.kind != kYesNo && spec.kind != kWord && spec.kind != kNodeName && spec.kind != kNames)
+  const bool is_yes_or_no = spec.kind == kYesNo || (spec.kind == kYesNoOrNumber && text != "1");
+  if (!is_yes_or_no && spec.kind != kWord && spec.kind != kNodeName && spec.kind != kNames)
     return text;
   std::string small = text;
   std::ranges::transform(small, small.begin(), [](char c) {
     return c >= 'A' && c <= 'Z' ? static_cast<char>(c - 'A' + 'a') : c;
   });
-  if (spec.kind != kYesNo) return small;
+  if (!is_yes_or_no) return small;
   if (small == "true" || small == "on" || small == "1") return "yes";
   if (small == "false" || small == "off" || small == "0") return "no";
   return small;
@@ -219,13 +226,17 @@ std::string objection(const OptionSpec& spec, const std::string& text) {
         if (!valid_name(name))
           return name + ": must consist of lowercase letters, digits, dots and dashes";
       return "";
+    case OptionKind::kYesNoOrNumber:
+      if (text == "yes" || text == "no") return "";
+      break;
     case OptionKind::kNumber:
       break;
   }
   const auto value = parse_number(text);
   if (value && *value >= spec.least && *value <= spec.most) return "";
   if (spec.most == UINT64_MAX) return fmt::format("must be an integer of at least {}", spec.least);
-  return fmt::format("must be an integer from {} to {}", spec.least, spec.most);
+  return fmt::format("must be {}an integer from {} to {}",
+                     spec.kind == OptionKind::kNumber ? "" : "yes, no or ", spec.least, spec.most);
 }
 
 /// The host name as a node's name: in small letters, dashes for what a name cannot have.
@@ -252,6 +263,10 @@ po::options_description describe(std::span<const OptionSpec> specs, const std::s
     if (!spec.fallback.empty() && spec.fallback[0] != '@') help += " (" + spec.fallback + ")";
     if (spec.kind == OptionKind::kSwitch)
       description.add_options()(name.c_str(), po::bool_switch(), help.c_str());
+    else if (spec.kind == OptionKind::kYesNoOrNumber)
+      description.add_options()(
+          name.c_str(), po::value<std::string>()->implicit_value("yes", "yes")->value_name("N"),
+          help.c_str());
     else
       description.add_options()(name.c_str(), po::value<std::string>()->value_name(spec.value_name),
                                 help.c_str());
@@ -423,7 +438,9 @@ Status Options::read_command_line(int argc, const char* const* argv) {
     if (spec == nullptr) return invalid_input(option.string_key + ": unknown option");
     if (spec->kind != OptionKind::kSwitch && values_.count(spec->name))
       return invalid_input("--" + spec->name + ": given twice");
-    const std::string value = in_its_own_words(*spec, option.value.empty() ? "" : option.value[0]);
+    const std::string alone = spec->kind == OptionKind::kYesNoOrNumber ? "yes" : "";
+    const std::string value =
+        in_its_own_words(*spec, option.value.empty() ? alone : option.value[0]);
     if (const std::string why = objection(*spec, value); !why.empty())
       return invalid_input("--" + spec->name + ": " + why);
     set(spec->name, value);

@@ -17,16 +17,17 @@ namespace drover {
 inline constexpr char kDefaultConfigPath[] = "/etc/drover/drover.conf";
 
 enum class OptionKind {
-  kSwitch,    ///< takes no value; command line only
-  kText,      ///< any text
-  kPath,      ///< of a file or directory; in the file it begins with /
-  kAddress,   ///< an IP address in figures
-  kNodeName,  ///< a name as membership.h wants it, for nodes and for zones
-  kNumber,    ///< a whole number from `least` to `most`
-  kYesNo,     ///< yes or no, which true, on and 1, false, off and 0 stand for as well
-  kWord,      ///< one of the words of `value_name`, which has a | between them
-  kNames,     ///< names with commas or blanks between them
-  kRules,     ///< any text; given several times in the file it is one with semicolons between
+  kSwitch,         ///< takes no value; command line only
+  kText,           ///< any text
+  kPath,           ///< of a file or directory; in the file it begins with /
+  kAddress,        ///< an IP address in figures
+  kNodeName,       ///< a name as membership.h wants it, for nodes and for zones
+  kNumber,         ///< a whole number from `least` to `most`
+  kYesNo,          ///< yes or no, which true, on and 1, false, off and 0 stand for as well
+  kYesNoOrNumber,  ///< like both; on the command line the option alone means yes
+  kWord,           ///< one of the words of `value_name`, which has a | between them
+  kNames,          ///< names with commas or blanks between them
+  kRules,          ///< any text; given several times in the file it is one with semicolons between
 };
 
 struct OptionSpec {

@@ -96,6 +96,10 @@ enum class Reason : std::uint8_t {
   kKindUnfit,
   kNoTask,
 
+  // Home has no room for the process (docs/wide-jobs.md).
+  kWaitsForCpu,
+  kWaitsForMemory,
+
   // Only reports have these.
   kNoLoadd,
   kHomeHadCpu,
@@ -106,6 +110,7 @@ enum class Reason : std::uint8_t {
   kServed,
   kTaskDiscarded,
   kFewProcesses,
+  kHomeWidth,
   kUneven,
   kOtherWork,
   kOther,  ///< of another version; it stays the last

@@ -25,6 +25,8 @@
 //   other homes see too, and no more than the link carries (placement/round.h).
 // - A program that is known to compute is decided at its exec, and young processes five times a
 //   second. mosrun -r and -b name the place of all that a job starts.
+// - A process that waits for a place counts as busy at home. One that waits for memory leaves at
+//   any cost (migrate/migrated/waiting/waiting_rules.h).
 // - A task takes the cheapest slot that is free, by the same costs (common/placement/task_slots.h).
 #pragma once
 

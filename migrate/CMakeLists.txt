@@ -9,6 +9,6 @@ endforeach()
 
 # Named before the shared libraries, the static ones make those unneeded. OpenSSL stays shared, to get
 # the distribution's fixes.
-foreach(name deputy guest seccomp-reader taskd task-agent task-host)
+foreach(name deputy guest seccomp-reader process-holder taskd task-agent task-host)
   target_link_libraries(${name} PRIVATE drover-remote-syscall drover-common drover-client ${DROVER_STATIC_LIBRARIES})
 endforeach()

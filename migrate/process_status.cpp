@@ -16,6 +16,7 @@
 #include "common/process/proc_status.h"
 #include "common/process/user_namespace.h"
 #include "common/text.h"
+#include "migrate/process_holder.h"
 
 namespace drover {
 namespace {
@@ -188,7 +189,7 @@ std::vector<Why> objections_to_moving(const ProcessStatus& process, const MayLea
   if (!process.confinement.empty() && std::ranges::none_of(split_words(allowed.profiles), fits))
     reasons.emplace_back(Reason::kConfined,
                          "is confined by security profile " + process.confinement);
-  if (process.tracer != 0 && !tracer_is_ours)
+  if (process.tracer != 0 && !tracer_is_ours && !is_process_holder(process.tracer))
     reasons.emplace_back(Reason::kTraced, fmt::format("is traced by process {}", process.tracer));
   if (process.seccomp == SECCOMP_MODE_STRICT)
     reasons.emplace_back(Reason::kSeccomp, "is in strict seccomp mode");

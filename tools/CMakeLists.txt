@@ -29,6 +29,7 @@ target_link_libraries(mosrun-parts PUBLIC drover-client)
 target_compile_options(mosrun-parts PRIVATE ${DROVER_WITHOUT_LIBFMT})
 drover_program(mosrun mosrun/main.cpp mosrun-parts drover-client ${DROVER_STATIC_LIBRARIES}
                protobuf::libprotobuf-lite Boost::program_options fmt::fmt)
+add_subdirectory(wide)
 if(DROVER_STATIC_LIBRARIES)
   target_link_options(mosrun PRIVATE -static-libstdc++ -static-libgcc)
 endif()

@@ -3,31 +3,26 @@
 #include <unistd.h>
 
 #include <algorithm>
-#include <cmath>
 #include <cstdio>
 #include <vector>
 
 #include "common/config.h"
 #include "common/local/client.h"
+#include "common/local/usable_cpus.h"
 
 namespace drover {
 namespace {
 
-/// A node with a part of a CPU counts as one: the queue gives it one job, too.
 Result<long> cluster_cpus(const Options& options) {
   DROVER_TRY(LocalClient client, LocalClient::connect(options.text("run-dir"), kLoadd));
   local::Request request;
   request.mutable_list_nodes();
   DROVER_TRY(const std::vector<local::Reply> replies, client.ask(request));
   const bool stays = ::geteuid() == 0 && !options.yes("allow-root-jobs");
-  constexpr double kRounding = 0.01;
-  constexpr double kMostOfOneNode = 65536;
   long cpus = 0;
   for (const local::Reply& reply : replies)
     for (const local::Node& node : reply.nodes().nodes())
-      if (node.self() || (!stays && node.why_not().empty()))
-        cpus += std::max(
-            1L, std::lround(std::floor(std::min(kMostOfOneNode, node.cpus() + kRounding))));
+      if (node.self() || !stays) cpus += usable_cpus(node);
   return std::max(cpus, 1L);
 }
 

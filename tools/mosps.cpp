@@ -17,6 +17,7 @@
 #include "common/config.h"
 #include "common/foreign_words.h"
 #include "common/local/client.h"
+#include "common/local/states.h"
 #include "common/process/arguments.h"
 #include "common/text.h"
 #include "migrate/image/memory_objection.h"
@@ -45,6 +46,14 @@ struct Selection {
 double checkpoint_age_s(const local::Job& job) {
   return static_cast<double>(std::max<std::int64_t>(wall_clock_ms() - job.checkpoint_ms(), 0)) /
          1e3;
+}
+
+std::string state_of(const local::Job& job) {
+  if (job.lost()) return "lost";
+  if (job.waits_code().empty() || job_status_named(job.state()) != JobStatus::kWaiting)
+    return job.state();
+  return reason_named(job.waits_code()) == Reason::kWaitsForMemory ? "waiting:memory"
+                                                                   : "waiting:cpu";
 }
 
 /// As a column has it: 40s, 12m, 3h, 2d.
@@ -86,6 +95,7 @@ Json to_json(const local::Job& job, const Arguments& arguments) {
           {"never_automatic", job.never_automatic()},
           {"last_refusal", job.last_refusal()},
           {"last_refusal_code", job.last_refusal_code()},
+          {"waits_code", job.waits_code()},
           {"discarded_why", job.discarded_why()},
           {"going_back", job.going_back()},
           {"wait_status", job.wait_status()},
@@ -156,8 +166,8 @@ Result<Listing> list_jobs(LocalClient& client, const Options& options, const Sel
       list.objects.push_back(to_json(job, arguments[i]));
     else
       list.rows.push_back({std::to_string(job.pid()), user_name(job.uid()), job.home(), job.where(),
-                           job.lost() ? "lost" : job.state(), std::to_string(job.moves()),
-                           seconds(job.cpu_home_ns()), seconds(job.cpu_away_ns()),
+                           state_of(job), std::to_string(job.moves()), seconds(job.cpu_home_ns()),
+                           seconds(job.cpu_away_ns()),
                            fmt::format("{:.0f}", job.calls_per_second()), size(job.rss_bytes()),
                            command_line(arguments[i], job.command())});
   }
@@ -299,6 +309,7 @@ Status show_why(LocalClient& client, const Options& options) {
     std::printf("%d: %s\n", pid, printable(words).c_str());
   };
   say(fmt::format("{} on {}, {}", whole_characters(job.command()), job.where(), job.state()));
+  if (!job.waits_code().empty()) say(Why(reason_named(job.waits_code())).words);
   if (job.reasons().empty()) say(can_move ? "can move" : "its last move failed");
   for (const std::string& reason : job.reasons()) say("cannot move: " + reason);
   if (!job.going_back().empty())

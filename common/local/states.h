@@ -32,7 +32,7 @@ enum class JobStatus : std::uint8_t {
   kHeld,      ///< its node or its deputy does not respond
   kResuming,  ///< it is about to continue at home from its kept memory
   kStopped,
-  kWaiting,     ///< for memory
+  kWaiting,     ///< for memory, or for a place
   kRecovering,  ///< it is being replayed, or has been at home and is yet to come home
   kTask,        ///< its program runs as a task
   kOther,       ///< of a later version

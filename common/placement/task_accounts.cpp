@@ -60,7 +60,7 @@ TaskDemand TaskAccounts::demand(const ProgramKey& key) const {
   const double seconds = std::max(account.seconds(), kCostOfTask.count());
   // A task that was discarded tells only that its command takes longer than it ran.
   return {account.longest() > 0 ? account.seconds() / account.runs() : 0,
-          account.link_bytes() / seconds};
+          account.link_bytes() / seconds, account.memory_bytes()};
 }
 
 void TaskAccounts::add_task(const ProgramKey& key, const Run& run) {
@@ -78,6 +78,11 @@ void TaskAccounts::add_task(const ProgramKey& key, const Run& run) {
     account.set_balance(std::clamp(account.balance() + change_of_balance(run, used), -most, most));
     if (run.end == End::kTooLong) account.set_is_long(true);
     if (run.end == End::kCommitted) {
+      // The peak fades, so that one large file does not count for ever. A node's word counts only
+      // so far.
+      constexpr std::uint64_t kMostPeakBytes = std::uint64_t{16} << 30;
+      account.set_memory_bytes(std::clamp(run.peak_bytes, account.memory_bytes() / 20 * 19,
+                                          std::max(kMostPeakBytes, account.memory_bytes())));
       account.set_longest(std::max(account.longest(), used));
       account.set_is_long(false);
     }

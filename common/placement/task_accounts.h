@@ -13,8 +13,9 @@ namespace drover {
 
 /// What a task asks of a node and its link.
 struct TaskDemand {
-  double seconds = 0;     ///< of CPU time in all; 0 if that is not known
-  double link_bytes = 0;  ///< for each CPU second
+  double seconds = 0;              ///< of CPU time in all; 0 if that is not known
+  double link_bytes = 0;           ///< for each CPU second
+  std::uint64_t memory_bytes = 0;  ///< 0 if that is not known
 };
 
 class TaskAccounts {
@@ -45,8 +46,9 @@ class TaskAccounts {
     End end = End::kCommitted;
     Seconds used{0};
     Seconds elapsed{0};
-    double bytes = 0;       ///< of the user's files, both ways
-    double link_bytes = 0;  ///< the same as they have crossed the link
+    double bytes = 0;              ///< of the user's files, both ways
+    double link_bytes = 0;         ///< the same as they have crossed the link
+    std::uint64_t peak_bytes = 0;  ///< 0 if that is not known
   };
 
   /// `records` outlive this.

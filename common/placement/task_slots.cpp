@@ -1,6 +1,7 @@
 #include "common/placement/task_slots.h"
 
 #include <algorithm>
+#include <cmath>
 #include <limits>
 #include <utility>
 
@@ -14,11 +15,17 @@ double cost_of_slot(const local::Slots::Node& node, int taken) {
   return taken < told ? node.costs(taken) : node.costs(told - 1) * (taken + 1.0) / told;
 }
 
+std::uint64_t bytes_of_task(const TaskDemand& demand, std::uint64_t wished_bytes) {
+  return std::max(wished_bytes,
+                  demand.memory_bytes > 0 ? demand.memory_bytes : TaskSlots::kBytesOfTask);
+}
+
 }  // namespace
 
 void TaskSlots::update(local::Slots slots) {
   for (auto& [name, node] : nodes_) node.said.Clear();
   for (local::Slots::Node& node : *slots.mutable_nodes()) nodes_[node.name()].said.Swap(&node);
+  for (auto& [name, node] : nodes_) node.take_free_bytes();
   slots.clear_nodes();
   slots_ = std::move(slots);
 }
@@ -27,7 +34,7 @@ TaskSlots::Choice TaskSlots::choose(const TaskWish& wish, const TaskDemand& dema
                                     Clock::time_point now) const {
   if (!wish.node.empty() && !nodes_.contains(wish.node)) return {wish.node, Reason::kInherited};
   const bool must_leave = wish.must_leave || !wish.node.empty();
-  const int at_home = threads_at_home(wish);
+  const int at_home = threads_at_home(wish) + wish.waiting;
   const double enough = 1 - slots_.hysteresis();
   const double most = must_leave ? std::numeric_limits<double>::infinity()
                                  : cost_of_slot(slots_.home(), at_home) * enough;
@@ -38,7 +45,7 @@ TaskSlots::Choice TaskSlots::choose(const TaskWish& wish, const TaskDemand& dema
     const auto& [name, node] = entry;
     if (!may_take(wish, name, node) || now < node.rests_until) continue;
     const double of_cpu = cost_of_slot(node.said, node.tasks);
-    if (!node.has_room(std::max(kBytesOfTask, wish.memory_bytes)))
+    if (!node.has_room(bytes_of_task(demand, wish.memory_bytes)))
       has_full = has_full || node.tasks > 0;
     else if (const double cost = of_cpu + cost_of_link(node, demand); cost < most)
       able.emplace_back(cost, &entry);
@@ -46,7 +53,8 @@ TaskSlots::Choice TaskSlots::choose(const TaskWish& wish, const TaskDemand& dema
       choice.reason = Reason::kLinkBound;
   }
   if (able.empty()) {
-    choice.is_pending = has_full && (must_leave || at_home + 1 > 4 * slots_.home().cpus());
+    choice.is_pending =
+        must_leave ? has_full : width_of_home() > 0 && wish.at_home >= width_of_home();
     return choice;
   }
   const double least = std::ranges::min(able).first;
@@ -55,10 +63,19 @@ TaskSlots::Choice TaskSlots::choose(const TaskWish& wish, const TaskDemand& dema
   return {std::ranges::min(able, {}, rank).second->first};
 }
 
-void TaskSlots::begin(pid_t task, const std::string& name, const TaskDemand& demand) {
+// One more than its CPUs keeps them busy while a command starts or reads.
+int TaskSlots::width_of_home() const {
+  return slots_.home().cpus() > 0 ? static_cast<int>(std::ceil(slots_.home().cpus())) + 1 : 0;
+}
+
+void TaskSlots::begin(pid_t task, const std::string& name, const TaskDemand& demand,
+                      std::uint64_t wished_bytes) {
   Node& node = nodes_[name];
   ++node.tasks;
-  tasks_[task] = {name, demand.link_bytes * node.said.seconds_per_byte()};
+  tasks_[task] = {name, demand.link_bytes * node.said.seconds_per_byte(),
+                  bytes_of_task(demand, wished_bytes)};
+  node.promised_bytes += tasks_[task].bytes;
+  node.promised_lately[0] = std::max(node.promised_lately[0], node.promised_bytes);
   link_load_.add(tasks_[task].link_use);
 }
 
@@ -93,6 +110,7 @@ void TaskSlots::end(pid_t task, bool has_node_failed, Clock::time_point now) {
   if (tasks_.empty()) link_load_ = {};  // rounding errors would add up
   Node& node = nodes_[ended.mapped().node];
   --node.tasks;
+  node.promised_bytes -= ended.mapped().bytes;
   if (now < node.rests_until) return;
   node.rest = has_node_failed ? std::clamp(node.rest * 2, kFirstRest, kLongestRest)
                               : std::chrono::seconds(0);
@@ -125,10 +143,19 @@ double TaskSlots::cost_of_link(const Node& node, const TaskDemand& demand) const
   return all.cost(demand.link_bytes * node.said.seconds_per_byte()) + for_trips;
 }
 
-// What is reported as free lacks what our tasks have taken, but not what they are about to.
+// What is reported as free lacks what our tasks had taken a moment ago, which is at most what they
+// were promised. Within these bounds the last value holds.
+void TaskSlots::Node::take_free_bytes() {
+  bytes_for_tasks = std::clamp(bytes_for_tasks, said.free_bytes(),
+                               said.free_bytes() + std::ranges::max(promised_lately));
+  std::shift_right(promised_lately.begin(), promised_lately.end(), 1);
+  promised_lately[0] = promised_bytes;
+}
+
 bool TaskSlots::Node::has_room(std::uint64_t bytes) const {
-  return tasks < most_tasks(said.cpus()) &&
-         (!said.has_free_bytes() || said.free_bytes() / (tasks / 2 + 1) >= bytes);
+  const std::uint64_t needed =
+      tasks == 0 ? std::max(bytes, kBytesOfTask) : promised_bytes + bytes + kBytesOfTask;
+  return tasks < most_tasks(said.cpus()) && (!said.has_free_bytes() || needed <= bytes_for_tasks);
 }
 
 /// Decides among nodes that cost about the same. One that has tasks has their files, so it comes

@@ -5,6 +5,7 @@
 
 #include <sys/types.h>
 
+#include <array>
 #include <chrono>
 #include <map>
 #include <string>
@@ -28,12 +29,14 @@ struct TaskWish {
   std::uint64_t memory_bytes = 0;
   int at_home = 0;        ///< how many others of the job have stayed at their execs, and still run
   int others_lately = 0;  ///< the same of other jobs, too lately for loadd to know
+  int waiting = 0;        ///< other commands that would be at home, too, if it had room
 };
 
 class TaskSlots {
  public:
   using Clock = std::chrono::steady_clock;
-  /// A node must have so much memory free for each task, unless the job says more.
+  /// What a task is taken to need until one of its kind has ended, unless the job says more. A node
+  /// keeps as much free beside its tasks.
   static constexpr std::uint64_t kBytesOfTask = 256 << 20;
   /// A node that has failed or refused gets none for a time that doubles with each further failure.
   static constexpr std::chrono::seconds kFirstRest{2}, kLongestRest{120};
@@ -42,7 +45,7 @@ class TaskSlots {
     std::string node;  ///< empty: none
     /// Without a node: kLinkBound, kNodeBusy for the one that it is meant for, or kNoBetterNode.
     Reason reason = Reason::kMoreCpuTime;
-    bool is_pending = false;  ///< one will have room when a task has ended
+    bool is_pending = false;  ///< it is to wait, since home has no room for it either
   };
   /// What a node says of a task that mostly waits. All is since its start.
   struct Progress {
@@ -54,7 +57,11 @@ class TaskSlots {
   void update(local::Slots slots);
   Choice choose(const TaskWish& wish, const TaskDemand& demand, Clock::time_point now) const;
 
-  void begin(pid_t task, const std::string& node, const TaskDemand& demand);
+  /// So many commands of a job may be busy at home. 0 if loadd has not told.
+  int width_of_home() const;
+
+  void begin(pid_t task, const std::string& node, const TaskDemand& demand,
+             std::uint64_t wished_bytes = 0);
   /// Whether the task is to be discarded and run at home: since home became the better place, it
   /// has waited for as long as it would take to do its work again.
   bool has_lost(pid_t task, const TaskWish& wish, const Progress& progress);
@@ -66,15 +73,20 @@ class TaskSlots {
   struct Node {
     local::Slots::Node said;  // without a name if loadd does not know it
     int tasks = 0;
+    std::uint64_t promised_bytes = 0;                // to its tasks
+    std::array<std::uint64_t, 3> promised_lately{};  // the most in each of the last periods
+    std::uint64_t bytes_for_tasks = 0;               // what would be free without them
     Clock::time_point rests_until;
     std::chrono::seconds rest{0};
 
+    void take_free_bytes();
     bool has_room(std::uint64_t bytes) const;
     double wear() const;
   };
   struct Task {
     std::string node;
     double link_use = 0;
+    std::uint64_t bytes = 0;
     double waited_seconds = 0;
     double lost_seconds = 0;
   };

@@ -17,6 +17,7 @@ class ProcStat {
     kSystemTicks,
     kChildrenUserTicks,
     kChildrenSystemTicks,
+    kThreads = 20,
     kStartTicks = 22,
     kResidentPages = 24,
     kStartCode = 26,

@@ -26,6 +26,7 @@ constexpr double kYoungFor = 3;
 constexpr Seconds kUnheardFor{2.5};
 
 bool is_judged_between_rounds(const JobFigures& job) {
+  if (job.waits) return true;
   if (!job.at_home || job.since_move) return job.at_home && job.was_forced_home;
   return job.was_forced_home || job.promised > job.lived ||
          (job.working.value_or(false) && job.lived >= kHasShownItself && job.watched < kYoungFor &&
@@ -249,6 +250,7 @@ MovableJob Balancer::State::situation_of(TimePoint now, const JobFigures& job,
   all.is_unheard =
       !job.at_home && job.promised > 0 && job.since_move.value_or(kUnheardFor) < kUnheardFor;
   all.follows_siblings = all.place != nullptr && all.place->home && job.has_sibling_away;
+  all.frees_memory = job.waits_for_memory;
   all.misplaced = Seconds(misplaced_for(job.pid));
   return all;
 }

@@ -12,13 +12,6 @@ namespace {
 /// Pre-copy leaves at most this share of the memory to be sent while the job stands still.
 constexpr double kPausedShare = 0.25;
 
-/// CPU seconds for which it is expected to run on: until it has taken as long as its program does,
-/// or as long again as it has run beyond that (Harchol-Balter and Downey, 1997). Runs differ in
-/// length, so one that has reached the mean is not taken to be at its end.
-double cpu_time_left(const JobFigures& job) {
-  return std::max(std::abs(job.promised - job.lived), job.lived / 4);
-}
-
 const Place& far_end(const Chooser::Step& step) {
   return step.to.place->home ? *step.from : *step.to.place;
 }
@@ -31,6 +24,10 @@ double running_time(const JobFigures& job, const Chooser::Step& step) {
 }
 
 }  // namespace
+
+CpuSeconds cpu_time_left(const JobFigures& job) {
+  return CpuSeconds(std::max(std::abs(job.promised - job.lived), job.lived / 4));
+}
 
 Why why_too_old(const Place& place, CpuLevel level) {
   if (place.home || place.level >= level) return {};

@@ -25,6 +25,11 @@ struct Needs {
   CpuLevel level = CpuLevel::kV1;                  ///< of its CPU, at least
 };
 
+/// For how long it is expected to run on: until it has taken as long as its program does, or as
+/// long again as it has run beyond that (Harchol-Balter and Downey, 1997). Runs differ in length,
+/// so one that has reached the mean is not taken to be at its end.
+CpuSeconds cpu_time_left(const JobFigures& job);
+
 /// Why a job of this level does not go there; empty if the CPU is good enough.
 Why why_too_old(const Place& place, CpuLevel level);
 

@@ -24,7 +24,7 @@ std::optional<Decision> forced_move(const MovableJob& job, Chooser& chooser,
   }
   if (job.frees_memory) {
     const auto best = search();
-    return Decision{Reason::kShortOfMemory, best ? best->place : nullptr};
+    return best ? Decision{Reason::kShortOfMemory, best->place} : Decision{Reason::kNoNode};
   }
   if (home == nullptr || !chooser.why_not(*home, job.needs).empty()) return std::nullopt;
   return Decision{Reason::kLosingStay, home};

@@ -23,7 +23,7 @@ struct MovableJob {
   bool placed_by_user = false;    ///< just now: it is not to be moved for what it would gain
   bool is_unheard = false;        ///< the same, since its node has not told of it yet
   bool is_starting = false;       ///< its program has just begun, and `place` does not count it
-  bool frees_memory = false;      ///< it is the one to leave a node that is short of it
+  bool frees_memory = false;      ///< its node is short of it, and it is to leave
   bool follows_siblings = false;  ///< as in Chooser::Step, like the next
   Seconds misplaced{};
 };

@@ -147,7 +147,7 @@ std::string DecisionText::reason_of_step(const Chooser::Step& step) const {
     case Reason::kEndsSoon:
       return fmt::format(
           "it is expected to end within {:.1f} s of CPU time; a move pays off with {:.1f} s",
-          job.promised - job.lived, needed);
+          cpu_time_left(job), needed);
     case Reason::kTooYoung:
       return fmt::format("it has used {:.1f} s of CPU time; a move pays off after {:.1f} s",
                          job.lived, job.promised + needed);

@@ -60,7 +60,8 @@ local::Explanation Balancer::explain(TimePoint now, const std::vector<KnownNode>
   std::vector<MovableJob> neighbors;
   for (const JobFigures& other : jobs)
     if (other.where == job->where) neighbors.push_back(s.situation_of(now, other, chooser));
-  situation.frees_memory = is_next_to_free_memory(situation, neighbors, chooser, s.settings);
+  situation.frees_memory =
+      situation.frees_memory || is_next_to_free_memory(situation, neighbors, chooser, s.settings);
   const Demand& demand = situation.demand;
 
   std::vector<local::Candidate> candidates;
@@ -106,6 +107,11 @@ local::TellPlacement Balancer::placement(TimePoint now, const std::vector<KnownN
     const double busy = std::min(place.cpus, std::max(place.owner + place.guests, 1.0));
     (*out.mutable_speeds())[place.name] = place.speed / home->speed * place.whole_cpus(busy) / busy;
     (*out.mutable_cpus_by_node())[place.name] = place.cpus;
+    if (!place.home && place.why_not.empty()) {
+      out.set_has_open_nodes(true);
+      const double idle = place.cpus - (place.owner + place.guests) * std::min(1.0, place.cpus);
+      out.set_idle_cpus_elsewhere(out.idle_cpus_elsewhere() + std::max(0.0, idle));
+    }
     if (!place.believed) out.add_silent_nodes(place.name);
     if (const double others = s.view.others_on(place.name); others > 0)
       (*out.mutable_other_threads())[place.name] = others;

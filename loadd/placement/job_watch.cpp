@@ -19,6 +19,9 @@ constexpr std::chrono::seconds kRateWindow{3};
 /// For at least so long a job at home is believed to call as much as it did away.
 constexpr CpuSeconds kCallsKeptFor{300};
 
+/// A process may wait so long for memory until its siblings have shown what they need.
+constexpr std::uint64_t kShortWaitMs = 1200;
+
 /// Held by a node that is silent, lost, or on its way: nothing can be ordered.
 bool settled(JobStatus status) { return status == JobStatus::kHome || status == JobStatus::kAway; }
 
@@ -39,7 +42,10 @@ JobFigures figures_of(const local::Job& job) {
   out.memory = job.rss_bytes();
   out.of_files = std::min(job.rss_file_bytes(), out.memory);
   out.lacking = std::max(out.of_files, job.library_bytes());  // they are sent whole
-  out.room = job.memory_bytes();
+  out.room = std::max(job.memory_bytes(), job.expected_bytes());
+  out.waits = !job.waits_code().empty() && !out.is_task;
+  out.waits_for_memory =
+      reason_named(job.waits_code()) == Reason::kWaitsForMemory && job.waited_ms() >= kShortWaitMs;
   out.never_automatic = job.never_automatic();
   out.best = job.best();
   out.only_nodes.assign(job.only_nodes().begin(), job.only_nodes().end());

@@ -199,7 +199,7 @@ void LoadView::take_jobs(TimePoint now, const std::vector<JobFigures>& jobs) {
       known.arrived = now;
       known.busy = known.demand.threads;
     }
-    known.demand.memory = bytes;
+    known.demand.memory = job.waits ? std::max(bytes, static_cast<double>(job.room)) : bytes;
     known.demand.calls = job.calls;
     known.demand.file_calls = job.file_calls;
     known.demand.file_bytes = job.file_bytes;
@@ -260,6 +260,10 @@ std::vector<double> LoadView::measure(TimePoint now, const std::vector<JobFigure
 void LoadView::estimate(TimePoint now, const JobFigures& job, Known& known) {
   double& believed = known.demand.threads;
   if (job.is_task) believed = job.at_home ? 0 : 1;  // one that idles is discarded
+  if (job.waits) {
+    believed = std::max(believed, 1.0);
+    return;
+  }
   const double whole = std::max(1.0, std::round(known.measured));
   // The parent of a pool has just been busy starting it, and now waits.
   const bool has_rested = job.lived == std::exchange(known.lived, job.lived);

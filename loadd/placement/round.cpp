@@ -75,6 +75,9 @@ void Round::force(Reason reason) {
 }
 
 void Round::relieve_memory() {
+  for (const MovableJob& job : jobs_)
+    if (job.frees_memory && !gone_.contains(job.job) && !budget_.is_full())
+      if (const Decision decision = decide(job); decision.target != nullptr) move(job, decision);
   std::unordered_map<const Place*, std::vector<const MovableJob*>> by_place;
   for (const MovableJob& job : jobs_) by_place[job.place].push_back(&job);
   for (const Place& place : chooser_.places()) {
@@ -108,7 +111,7 @@ std::vector<Round::Candidate> Round::candidates() const {
   const Chooser::Choice from_home = cheapest(home != chooser_.places().end() ? &*home : nullptr);
   const Chooser::Choice from_elsewhere = cheapest(nullptr);
   for (JudgedJob& job : jobs_) {
-    if (gone_.contains(job.job)) continue;
+    if (gone_.contains(job.job) || job.frees_memory) continue;
     const Chooser::Choice to = job.place->home ? from_home : from_elsewhere;
     const Decision rough = decide_place(job, chooser_, settings_, [&] {
       return to.place != nullptr ? std::optional(to) : std::nullopt;
@@ -207,10 +210,11 @@ bool Round::move(const MovableJob& job, const Decision& decision) {
   const double seconds = link_seconds(*job.job, from, target);
   if (budget_.is_full() || !budget_.admits(from.name, seconds)) return false;
   // On a crowded home others use the CPU during a pause, and rounds would take it from them.
-  const bool at_once = from.home
-                           ? from.owner >= from.cpus + 1 && seconds <= kHarmlessPause
-                           : from.draining || owner_is_back(from) ||
-                                 is_short_of_memory(from.free_bytes, from.total_bytes, settings_);
+  const bool at_once =
+      from.home
+          ? job.job->waits_for_memory || (from.owner >= from.cpus + 1 && seconds <= kHarmlessPause)
+          : from.draining || owner_is_back(from) ||
+                is_short_of_memory(from.free_bytes, from.total_bytes, settings_);
   moves.push_back(
       {job.job, &target, DecisionText(decision, job, chooser_, settings_).why(), at_once});
   gone_.insert(job.job);

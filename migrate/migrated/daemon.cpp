@@ -154,6 +154,12 @@ Status Daemon::open_parts() {
   resolver_.emplace(settings_, jobs_, *ends_);
   checkpointed_.emplace(jobs_, *descendants_, *checkpoint_records_);
   checkpoints_.emplace(context_, *checkpointed_, jobs_, *moves_, *journal_);
+  waiting_.emplace(
+      context_, *children_, jobs_, *descendants_,
+      WaitingProcesses::Hooks{
+          .has_checkpoints =
+              [this](const JobRoot& root) { return checkpointed_->of_root(root) != nullptr; },
+          .hurry = [this](const Job& job) { moves_->hurry(job); }});
   DROVER_TRY(data_port_, DataPort::open(*loop_, settings_.bind_address, settings_.data_port,
                                         [this](OwnedFd socket, const Preamble& preamble) {
                                           peer_requests_->accept(std::move(socket), preamble);
@@ -176,7 +182,8 @@ void Daemon::open_moves() {
   recoveries_.emplace(context_, jobs_, *remote_places_, *deputies_, *moves_, *recalls_);
   const DeputyEvents::Hooks of_events{
       .deputy_gone = [this](const JobPtr& job) { ends_->end_if_over(job); },
-      .end_job = [this](const Job& job) { checkpointed_->end_after_loss(job); }};
+      .end_job = [this](const Job& job) { checkpointed_->end_after_loss(job); },
+      .stops_process = [this](const Job& job) { waiting_->hand_over(job); }};
   deputy_events_.emplace(context_, jobs_, *journal_, *deputies_, *moves_, *returns_, *recalls_,
                          *recoveries_, of_events);
 }

@@ -35,6 +35,7 @@
 #include "migrate/migrated/requests/policy_requests.h"
 #include "migrate/migrated/requests/process_listing.h"
 #include "migrate/migrated/requests/status_requests.h"
+#include "migrate/migrated/waiting/waiting_processes.h"
 
 namespace drover {
 
@@ -104,6 +105,7 @@ class Daemon {
   std::optional<JobResolver> resolver_;
   std::optional<CheckpointedJobs> checkpointed_;
   std::optional<Checkpoints> checkpoints_;
+  std::optional<WaitingProcesses> waiting_;
 
   std::optional<PeerRequests> peer_requests_;
   std::unique_ptr<DataPort> data_port_;

@@ -41,7 +41,8 @@ def test_every_program_starts_in_a_root_that_has_nothing_else(tree: Path, tmp_pa
     place = f"/opt/drover/{version_of(tree)}"
     (tmp_path / "opt/drover").mkdir(parents=True)
     subprocess.run(["cp", "-a", tree, f"{tmp_path}{place}"], check=True)
-    programs = {path.name for path in tree.glob("libexec/drover/*") if path.read_bytes().startswith(b"\x7fELF")}
+    programs = {path.name for path in tree.glob("libexec/drover/*") if path.is_file() and
+                path.read_bytes().startswith(b"\x7fELF")}
     assert {"migrated", "mosrun", "vmbalanced", "criu"} <= programs
     for name in programs:
         assert subprocess.check_output(["chroot", tmp_path, f"{place}/libexec/drover/{name}", "--version"])

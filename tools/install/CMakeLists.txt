@@ -18,6 +18,7 @@ endforeach()
 # What an installation needs, without the tests.
 add_custom_target(programs DEPENDS ${programs})
 install(TARGETS ${programs} RUNTIME DESTINATION ${programs_dir})
+install(DIRECTORY ${CMAKE_RUNTIME_OUTPUT_DIRECTORY}/wide DESTINATION ${programs_dir})
 install(PROGRAMS drain-node stop-node checkpoint-jobs sleep-watch firewall ssh-askpass DESTINATION ${programs_dir})
 
 set(links ${CMAKE_CURRENT_BINARY_DIR}/links)

@@ -5,6 +5,7 @@
 
 #include "common/foreign_words.h"
 #include "common/local/states.h"
+#include "common/reason.h"
 #include "migrate/move_reason.h"
 #include "tools/table.h"
 
@@ -29,7 +30,9 @@ const local::Move* last_move(const local::Job& job, const std::deque<local::Move
 
 std::string why_there(const local::Job& job, const local::Move* came) {
   std::string words = "moved long ago";
-  if (job_status_named(job.state()) == JobStatus::kTask)
+  if (!job.waits_code().empty())
+    words = Why(reason_named(job.waits_code())).words;
+  else if (job_status_named(job.state()) == JobStatus::kTask)
     words = "runs as a task";
   else if (job_status_named(job.state()) != JobStatus::kHome &&
            job_status_named(job.state()) != JobStatus::kAway)

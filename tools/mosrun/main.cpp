@@ -8,6 +8,7 @@
 #include "common/config.h"
 #include "common/cpu/level.h"
 #include "common/local/on_loss.h"
+#include "common/text.h"
 #include "tools/mosrun/checkpoints.h"
 #include "tools/mosrun/command_file.h"
 #include "tools/mosrun/files.h"
@@ -15,6 +16,7 @@
 #include "tools/mosrun/lock_holder.h"
 #include "tools/mosrun/report.h"
 #include "tools/mosrun/start.h"
+#include "tools/mosrun/wide.h"
 
 namespace drover::mosrun {
 namespace {
@@ -67,6 +69,8 @@ Options declare_options() {
             "CPU features to use: native, x86-64, x86-64-v2, x86-64-v3 or x86-64-v4"})
       .add({"report", 0, OptionKind::kSwitch, "", "",
             "at the end, show what the job has used and gained"})
+      .use("wide", 'w')
+      .use("wide-programs")
       .use("tasks")
       .use("run-dir")
       .use("allow-root-jobs")
@@ -83,6 +87,8 @@ Status add_checkpoints(const Options& options, JobRequest& request) {
   for (const char* name : {"checkpoint-dir", "script", "cpu"})
     if (restarts && options.given(name))
       return invalid_input(std::string("-R and --") + name + " are mutually exclusive");
+  if (restarts && options.on_command_line("wide"))
+    return invalid_input("-R and --wide are mutually exclusive");
   request.checkpoint_dir = options.text(restarts ? "restart" : "checkpoint-dir");
   request.forces_restart = options.yes("force");
   const bool resumes =
@@ -193,6 +199,19 @@ int run_with_checkpoints(JobRequest request, const std::vector<std::string>& com
   return end_like(end.wait_status);
 }
 
+/// The default of drover.conf is for jobs that are left to spread, and does not change the count
+/// of a job around this one.
+Status apply_wide(const Options& options, const JobRequest& request) {
+  const std::string& wide = options.text("wide");
+  const bool stays =
+      request.never_automatic || (::geteuid() == 0 && !options.yes("allow-root-jobs"));
+  const bool spreads = request.start == JobRequest::Start::kHome && !stays &&
+                       !options.given("script") && !options.given("restart");
+  if (!options.on_command_line("wide") && (wide == "no" || !spreads || is_wide())) return {};
+  if (wide == "no" || (wide == "yes" && stays)) return narrow(), Status{};
+  return widen(request, parse_number<long>(wide), options.text("wide-programs"));
+}
+
 /// The first thing that a new user tries.
 bool asks_for_host_name(const std::vector<std::string>& command) {
   const std::string program = command.empty() ? "" : command[0].substr(command[0].rfind('/') + 1);
@@ -219,6 +238,10 @@ int run(int argc, char** argv) {
   if (!request->node.empty() && asks_for_host_name(options.operands()) &&
       ::isatty(STDERR_FILENO) != 0)
     say("a job sees its home's name on any node; mosctl demo shows that work spreads");
+  if (const Status widened = apply_wide(options, *request); !widened) {
+    say(widened.error().within("--wide").message());
+    return 1;
+  }
   const auto start = [&] {
     if (options.given("script")) return run_command_file(*request, *batch, own_program());
     if (request->checkpoint_dir.empty()) return become_job(*request, options.operands());

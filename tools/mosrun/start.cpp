@@ -20,6 +20,7 @@
 #include "common/text.h"
 #include "tools/mosrun/checkpoints.h"
 #include "tools/mosrun/cpu_switches.h"
+#include "tools/mosrun/wide.h"
 
 namespace drover::mosrun {
 namespace {
@@ -111,20 +112,6 @@ Result<Place> place_from_queue(const JobRequest& job, const std::vector<std::str
   }
 }
 
-/// The nodes as loadd knows them now; none if it does not say.
-std::vector<local::Node> known_nodes(const JobRequest& job) {
-  std::vector<local::Node> nodes;
-  auto client = LocalClient::connect(job.run_dir, kLoadd);
-  if (!client) return nodes;
-  local::Request request;
-  request.mutable_list_nodes();
-  const auto replies = client->ask(request, kPatienceForNodes);
-  if (!replies) return nodes;
-  for (const local::Reply& reply : *replies)
-    nodes.insert(nodes.end(), reply.nodes().nodes().begin(), reply.nodes().nodes().end());
-  return nodes;
-}
-
 /// Why no node will ever be asked to take it, however long one waits; empty if one may be.
 std::string why_nowhere(const JobRequest& job, const std::vector<local::Node>& nodes) {
   constexpr auto kMemory = &local::Node::total_bytes;
@@ -174,6 +161,7 @@ Result<CpuFeatures> register_at(LocalClient& migrated, const JobRequest& job, co
   registered.set_tasks(std::string(task_mode_name(job.tasks)));
   registered.set_is_line(job.is_line);
   registered.set_cpu(job.cpu);
+  registered.set_is_wide(is_wide());
   if (!job.checkpoint_dir.empty()) *registered.mutable_checkpoints() = plan_of_checkpoints(job);
   if (job.restored) {
     registered.set_restored_pid(job.restored->pid());
@@ -194,6 +182,19 @@ std::optional<std::string> own_variable(const char* name) {
 
 void say(const std::string& what) {
   std::fprintf(stderr, "mosrun: %s\n", plain_words(what, kLongestMessage).c_str());
+}
+
+std::vector<local::Node> known_nodes(const JobRequest& job) {
+  std::vector<local::Node> nodes;
+  auto client = LocalClient::connect(job.run_dir, kLoadd);
+  if (!client) return nodes;
+  local::Request request;
+  request.mutable_list_nodes();
+  const auto replies = client->ask(request, kPatienceForNodes);
+  if (!replies) return nodes;
+  for (const local::Reply& reply : *replies)
+    nodes.insert(nodes.end(), reply.nodes().nodes().begin(), reply.nodes().nodes().end());
+  return nodes;
 }
 
 // What is known to be in vain is not tried: that would take longer than many a program runs.

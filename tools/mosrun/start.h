@@ -65,6 +65,9 @@ struct Place {
   std::string why_home;  ///< if it was to be another one
 };
 
+/// The nodes as loadd knows them now; none if it does not say.
+std::vector<local::Node> known_nodes(const JobRequest& job);
+
 /// The two steps of `admit`.
 Result<Place> choose_place(const JobRequest& request, const std::vector<std::string>& command);
 Result<Admission> register_job(const JobRequest& request, Place place);

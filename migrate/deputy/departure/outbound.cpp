@@ -121,6 +121,7 @@ Status Outbound::freeze_after_contents() {
 Status Outbound::freeze_at_exec() {
   if (threads_.empty() && order_.more_follow()) await_loader(pid_);
   frozen_at_ = Clock::now();
+  announce_stop();
   if (threads_.empty()) EarlyStop::await_end(pid_);
   if (threads_.empty() && order_.more_follow() && contents_.may_take_long()) {
     is_at_exec_ = false;
@@ -219,6 +220,7 @@ Status Outbound::make_tracker() {
 // By a tracer of its own, at whose end the process is free: a traced one would wait for us with
 // every signal that it gets.
 Status Outbound::while_stopped(const std::function<Status()>& work) {
+  announce_stop();
   Status outcome;
   hooks_.as_tracer([&] {
     outcome = freeze_threads();
@@ -265,7 +267,12 @@ bool Outbound::is_another_program() const {
   return false;
 }
 
+void Outbound::announce_stop() {
+  if (const auto announce = std::exchange(hooks_.before_stop, nullptr)) announce();
+}
+
 Status Outbound::freeze() {
+  announce_stop();
   frozen_at_ = Clock::now();
   DROVER_CHECK(freeze_threads());
   DROVER_CHECK(check_may_move());

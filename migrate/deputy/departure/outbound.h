@@ -39,6 +39,8 @@ class Outbound {
     std::function<Status(const TransferFigures&)> meanwhile;
     /// These pages are part of the image, but the node takes them from a sibling's.
     std::function<void(ForeignAddress, ByteView)> on_held_pages;
+    /// Called once, before the process is first stopped.
+    std::function<void()> before_stop = {};
   };
 
   /// `link` is open. `order` outlives this, and `digests` the process that `make` gives.
@@ -82,6 +84,7 @@ class Outbound {
   Status send_identity();
   Status freeze_after_contents();
   Status freeze_at_exec();
+  void announce_stop();
   Status freeze();
   Status capture_frozen();
   Status freeze_threads() { return freeze_all(threads_, pid_, process_->memory, vdso_, sleeps_); }

@@ -109,6 +109,12 @@ void DeputyReports::lost() {
   say(event);
 }
 
+void DeputyReports::stops_process() {
+  order::DeputyEvent event;
+  event.mutable_stops_process();
+  say(event);
+}
+
 void DeputyReports::wants_place(const order::WantsPlace& wanted) {
   order::DeputyEvent event;
   *event.mutable_wants_place() = wanted;

@@ -2,6 +2,7 @@
 #include "common/cgroup.h"
 #include "common/process/memory/huge_pages.h"
 #include "migrate/deputy/states/deputy.h"
+#include "migrate/deputy/waiting/held_thread.h"
 
 namespace drover {
 namespace {
@@ -56,7 +57,8 @@ class LeavingHome final : public DeputyState {
                        [this](const auto& figures) { return on_progress(figures); },
                        [this](ForeignAddress at, ByteView pages) {
                          if (deputy_.protection()) deputy_.protection()->add_unsent(at, pages);
-                       }},
+                       },
+                       [this] { take_from_holder(); }},
                       link_, deputy_.home().digests);
     outbound.expect_filters(std::move(filters));
     if (early_stop_) outbound.take_over(*early_stop_);
@@ -70,6 +72,12 @@ class LeavingHome final : public DeputyState {
     move_->report.again_without_pre_copy = outbound.again_without_pre_copy();
     split_ = outbound.give_up_pre_copy();
     return away.error();
+  }
+
+  void take_from_holder() {
+    if (!deputy_.first_order().announces_stop()) return;
+    deputy_.reports().stops_process();
+    await_release(deputy_.pid());
   }
 
   Status on_progress(const TransferFigures& figures) override {

@@ -28,8 +28,12 @@ double seconds_between(AloneEstimate::Clock::time_point from,
 
 void AloneEstimate::Window::add(const std::string& node, pid_t pid, const Work& more) {
   Work& sum = work[node][pid];
-  sum = {sum.cpu_s + more.cpu_s, std::max(sum.threads, more.threads), more.speed, more.node_cpus,
-         sum.overhead_s + more.overhead_s};
+  sum = {sum.cpu_s + more.cpu_s,
+         std::max(sum.threads, more.threads),
+         more.speed,
+         more.node_cpus,
+         sum.overhead_s + more.overhead_s,
+         sum.least_overhead_s + more.least_overhead_s};
 }
 
 void AloneEstimate::add(const std::string& node, pid_t pid, const Work& work) {
@@ -107,7 +111,7 @@ void AloneEstimate::close_first_window(Clock::time_point end) {
     for (const auto& [pid, work] : processes) {
       const double own_s = std::max(work.cpu_s - work.overhead_s, 0.0) * work.speed;
       cpu_s += work.cpu_s;
-      work_s += work.cpu_s * work.speed;
+      work_s += std::max(work.cpu_s - work.least_overhead_s, 0.0) * work.speed;
       sure_s += own_s;
       busiest_s = std::max(busiest_s, work.cpu_s);
       longest_s = std::max(longest_s, own_s / work.threads);

@@ -29,6 +29,7 @@ class AloneEstimate {
     double speed = 1;  ///< of that node's CPUs; home's have 1
     double node_cpus = 1;
     double overhead_s = 0;  ///< of `cpu_s`, at most: what it would not have used at home
+    double least_overhead_s = 0;
   };
 
   struct Bounds {

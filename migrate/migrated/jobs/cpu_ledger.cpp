@@ -40,7 +40,7 @@ double ClusterLoad::share_on(const std::string& node) const {
 }
 
 void CpuLedger::book(double seconds, const ClusterLoad& cluster,
-                     const std::vector<CpuClaim>& claims) {
+                     const std::vector<CpuClaim>& claims, Reason why_few) {
   seconds_ += seconds;
   cluster_s_ += seconds * cluster.cpus;
   latest_cpus_ = cluster.cpus;
@@ -51,7 +51,7 @@ void CpuLedger::book(double seconds, const ClusterLoad& cluster,
     wanted += claim.cpus;
     given += part;
   }
-  unused_.add(Reason::kFewProcesses, "", seconds * (cluster.cpus - wanted));
+  unused_.add(why_few, "", seconds * (cluster.cpus - wanted));
   const double lacking = std::min(wanted, cluster.cpus) - given;
   if (lacking <= 0) return;
   const double idle = std::min(lacking, cluster.idle);

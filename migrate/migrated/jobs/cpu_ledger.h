@@ -48,7 +48,8 @@ struct CpuClaim {
 class CpuLedger {
  public:
   /// `cluster` counts the claims among what is wanted.
-  void book(double seconds, const ClusterLoad& cluster, const std::vector<CpuClaim>& claims);
+  void book(double seconds, const ClusterLoad& cluster, const std::vector<CpuClaim>& claims,
+            Reason why_few = Reason::kFewProcesses);
   /// The job has done its own work for `cpu_s`, of the time that was booked as waiting for that.
   void use(Reason waits, double cpu_s);
   /// So much of what was booked for one reason has turned out to have another.

@@ -225,7 +225,9 @@ void JobUsage::book(const Sample& sample, const std::string& home,
   }
   if (cluster.cpus_by_node().empty()) return;
   const std::chrono::duration<double> passed = sample.when - std::exchange(booked_, sample.when);
-  ledger_.book(passed.count(), load, claims);
+  if (sample.has_homes_width) at_homes_width_ += sample.when - sampled_;
+  ledger_.book(passed.count(), load, claims,
+               sample.has_homes_width ? Reason::kHomeWidth : Reason::kFewProcesses);
 }
 
 void JobUsage::count_at_home(const Process& process, std::uint64_t cpu_ns, const std::string& home,
@@ -241,9 +243,11 @@ void JobUsage::count_at_home(const Process& process, std::uint64_t cpu_ns, const
 
 void JobUsage::add_unsampled_to(AloneEstimate& estimate,
                                 const local::TellPlacement& cluster) const {
-  // A call that its supervisor sees costs a thread two context switches, and cold caches. After a
-  // round trip they are colder, but the thread never pays more for that than its supervisor.
-  constexpr double kMostCpuForCallS = 30e-6, kMostCpuForRoundTripS = 200e-6;
+  // A call that its supervisor sees costs a thread two context switches, and cold caches. What
+  // those take differs between machines by a factor of ten, but the supervisor pays them too,
+  // beside its own work. Its time beyond so much for each call went into moves and snapshots.
+  constexpr double kLeastOfSupervisor = 0.3, kMostOfSupervisor = 0.7,
+                   kMostSupervisorPerCallS = 500e-6;
   // At a busy home the deputy and the hollow process each wait for a CPU.
   const double most_wait_at_home_s = is_home_busy_ ? 10e-3 : 2e-3;
   for (const auto& [where, away] : unsampled_) {
@@ -252,8 +256,10 @@ void JobUsage::add_unsampled_to(AloneEstimate& estimate,
     const auto round_trips = static_cast<double>(away.round_trips);
     AloneEstimate::Work work = work_on(
         node, cluster, away.cpu_ns, seen != seen_.end() ? seen->second.process.status.threads : 1);
-    work.overhead_s = kMostCpuForCallS * static_cast<double>(away.calls) +
-                      std::min(kMostCpuForRoundTripS * round_trips, in_seconds(away.supervisor_ns));
+    const double for_calls_s = std::min(kMostSupervisorPerCallS * static_cast<double>(away.calls),
+                                        in_seconds(away.supervisor_ns));
+    work.overhead_s = kMostOfSupervisor * for_calls_s;
+    work.least_overhead_s = kLeastOfSupervisor * for_calls_s;
     const auto link = cluster.round_trips_s().find(node);
     estimate.add_wait(round_trips * (most_wait_at_home_s +
                                      (link == cluster.round_trips_s().end() ? 0 : link->second)));

@@ -32,6 +32,7 @@ class JobUsage {
     std::vector<Process> processes{};  ///< all, each read before its children
     Why unseen_stay{};                 ///< why those stay that begin and end between two samples
     double allowed_cpus = 0;           ///< by their affinity; 0: not known
+    bool has_homes_width = false;      ///< it fills home and no more, while other nodes are idle
   };
   /// What a deputy has counted since its last report.
   struct Away {
@@ -70,6 +71,8 @@ class JobUsage {
   std::uint64_t peak_bytes() const { return peak_bytes_; }
   /// For how long it has crowded home with nothing computing elsewhere, as of the last sample.
   Clock::duration stuck_for() const { return sampled_ - last_free_; }
+  /// For how long it has had home's width, in all.
+  Clock::duration at_homes_width() const { return at_homes_width_; }
   /// When one of its processes was last seen to use CPU time, here or away.
   Clock::time_point last_busy() const { return last_busy_; }
   /// Completes a report that has the time elapsed until `end`.
@@ -110,6 +113,7 @@ class JobUsage {
   Why home_waits_ =
       Reason::kOtherWork;  // what takes the CPU time that its processes do not get there
   bool is_home_busy_ = false;
+  Clock::duration at_homes_width_{};
   double cpus_of_thread_ = 1;
   TaskTally tasks_;
   Clock::time_point sampled_ = Clock::now(), last_free_ = sampled_, last_busy_ = sampled_,

@@ -56,6 +56,7 @@ struct JobOptions {
   ProtectMode protect = ProtectMode::kOn;
   StandardError standard_error{};
   TaskMode tasks = TaskMode::kOff;
+  bool is_wide = false;    ///< mosrun --wide
   std::string tasks_on{};  ///< mosrun -r: where all its tasks go
 
   /// To choose a node for a task counts as an automatic move.

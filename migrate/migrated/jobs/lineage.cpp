@@ -125,6 +125,12 @@ void Lineage::note_task(std::uint64_t number, const local::TaskRun& task) {
   if (task.state() == local::TaskRun::DISCARDED) ++starts_;  // its program begins only now
 }
 
+void Lineage::note_wait_at_exec(pid_t pid, bool waits) {
+  if (Member* const member = by_pid(pid)) member->waits_at_exec = waits;
+  if (pid != 0) return;
+  for (const auto& [other, member] : present_) member->waits_at_exec = waits;
+}
+
 void Lineage::disown(pid_t pid) {
   if (Member* const member = by_pid(pid); member != nullptr && !member->has_record())
     let_go(*member);

@@ -51,6 +51,12 @@ struct JobRoot {
 
 class Lineage {
  public:
+  /// Of a process that is stopped until it has a place.
+  struct Wait {
+    Reason reason = Reason::kNone;
+    std::chrono::steady_clock::time_point since{};
+    std::uint64_t expected_bytes = 0;
+  };
   struct Member {
     std::uint64_t number = 0;  ///< higher than its ancestors'
     pid_t pid = 0;
@@ -69,9 +75,12 @@ class Lineage {
     bool has_executed = false;       ///< a program, since its fork
     bool foreign = false;            ///< it, or what started it, was seen to be another user's
     bool is_brief = false;           ///< so were the tasks of its kind
+    bool waits_at_exec = false;      ///< taskd holds it until there is room
+    Wait wait{};
     std::vector<local::TaskRun> tasks{};  ///< its last kMostTasks, oldest first
 
     bool has_record() const { return job_number == number; }
+    Reason waits_for() const { return waits_at_exec ? Reason::kWaitsForCpu : wait.reason; }
     /// Its program runs, or has run to its end, as a task.
     bool is_task() const {
       return !tasks.empty() && tasks.back().state() != local::TaskRun::DISCARDED;
@@ -98,6 +107,11 @@ class Lineage {
   void note_script(pid_t pid, std::uint64_t script) {
     if (Member* const member = by_pid(pid)) member->script = script;
   }
+  void note_wait(pid_t pid, const Wait& wait) {
+    if (Member* const member = by_pid(pid)) member->wait = wait;
+  }
+  /// 0 stands for all members.
+  void note_wait_at_exec(pid_t pid, bool waits);
   void note_brief(pid_t pid) {
     if (Member* const member = by_pid(pid)) member->is_brief = true;
   }

@@ -150,6 +150,8 @@ void DeputyEvents::deputy_says(const std::string& id, const order::DeputyEvent& 
     case order::DeputyEvent::kStop:
       job->stopped = event.stop().stopped();
       return;
+    case order::DeputyEvent::kStopsProcess:
+      return hooks_.stops_process(*job);
     case order::DeputyEvent::kFree:
     case order::DeputyEvent::EVENT_NOT_SET:
       return log_warn("{}: unknown message from its deputy", describe(*job));

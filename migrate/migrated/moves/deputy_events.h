@@ -21,6 +21,8 @@ class DeputyEvents {
     std::function<void(const JobPtr&)> deputy_gone;
     /// A process of a job with --on-loss=restart is lost.
     std::function<void(const Job&)> end_job;
+    /// Its deputy is about to stop it, for a move from home.
+    std::function<void(const Job&)> stops_process = [](const Job&) {};
   };
 
   DeputyEvents(NodeContext& context, JobRegistry& jobs, Journal& journal, Deputies& deputies,

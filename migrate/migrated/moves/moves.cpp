@@ -339,6 +339,7 @@ Status Moves::order_outbound(Move& move, const RemotePlace& place) {
   outbound.set_at_exec(move.timing.at_exec && place.takes_at_exec);
   outbound.set_more_follow(move.timing.more_follow);
   outbound.set_lender(place.lender);
+  outbound.set_announces_stop(context_.settings.waits_for_places);
   return give_order(move, order, place);
 }
 

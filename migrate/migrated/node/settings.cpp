@@ -110,6 +110,7 @@ Options daemon_options() {
                           "allow-root-jobs",
                           "block",
                           "accept-tasks",
+                          "wait-for-places",
                           "task-parents",
                           "lease-seconds",
                           "hold-seconds",
@@ -177,6 +178,7 @@ Result<DaemonSettings> daemon_settings(const Options& options) {
   s.pre_copy_from_bytes = static_cast<std::uint64_t>(options.number("pre-copy-from-kb")) << 10;
   s.speaks = spoken_up_to(static_cast<std::uint32_t>(options.number("newest-protocol")));
   s.block = options.yes("block");
+  s.waits_for_places = options.yes("wait-for-places");
   s.accept_tasks = options.yes("accept-tasks");
   for (const std::string& name : split_words(options.text("task-parents"), ", \t"))
     s.task_parents.push_back(name.substr(name.rfind('/') + 1, kProgramNameBytes));

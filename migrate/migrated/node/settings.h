@@ -49,6 +49,7 @@ struct DaemonSettings {
   std::uint64_t pre_copy_from_bytes = 0;
   bool block = false;
   bool accept_tasks = false;
+  bool waits_for_places = false;
   std::vector<std::string> task_parents;
   std::size_t max_guests = 0;
   std::size_t max_guests_per_user = 0;

@@ -26,6 +26,7 @@
 #include "migrate/guest/sandbox/sandbox.h"
 #include "migrate/image/known_digests.h"
 #include "migrate/migrated/programs/spawn_cgroup.h"
+#include "migrate/process_holder.h"
 #include "remote-syscall/home/ahead/lookup_history.h"
 
 extern char** environ;
@@ -296,6 +297,18 @@ Result<Spawned> spawn_seccomp_reader(const SpawnSettings& settings, pid_t proces
   launch.take_identity = [user] {
     ::setpriority(PRIO_PROCESS, 0, PRIO_MIN);  // the process is stopped meanwhile
     return become_deputy(user, kReaderCapabilities);
+  };
+  return start(launch, SpawnWait::kNone);
+}
+
+Result<Spawned> spawn_process_holder(const SpawnSettings& settings) {
+  DROVER_TRY(const Ids user, deputy_ids(settings));
+  Launch launch = launch_of(settings, kProcessHolder);
+  launch.join = deputy_join_files(::getpid());
+  launch.blocks_signals = true;
+  launch.take_identity = [user] {
+    ::setpriority(PRIO_PROCESS, 0, PRIO_MIN);  // the processes that it is to stop have all CPUs
+    return become_deputy(user, kDeputyCapabilities);
   };
   return start(launch, SpawnWait::kNone);
 }

@@ -46,6 +46,9 @@ Result<Spawned> spawn_deputy(const SpawnSettings& settings, pid_t job, const Own
 /// Starts `seccomp-reader PID` like a deputy, but with CAP_SYS_ADMIN.
 Result<Spawned> spawn_seccomp_reader(const SpawnSettings& settings, pid_t process);
 
+/// Starts `process-holder` like a deputy, in the deputies' control group.
+Result<Spawned> spawn_process_holder(const SpawnSettings& settings);
+
 /// Starts `guest` under the throwaway identity `outer_uid` (migrate/guest/sandbox/sandbox.h), in
 /// the groups whose cgroup.procs files are `join`, as the first choice of the OOM killer
 /// (guest_memory.h).

@@ -80,6 +80,20 @@ std::uint64_t milliseconds_since(EventLoop::Clock::time_point when) {
   return static_cast<std::uint64_t>(std::max<std::int64_t>(passed.count(), 1));
 }
 
+void describe_wait(const Lineage::Member& member, local::Job& out) {
+  out.set_waits_code(std::string(reason_name(member.waits_for())));
+  if (member.wait.reason == Reason::kNone) return;
+  out.set_waited_ms(milliseconds_since(member.wait.since));
+  out.set_expected_bytes(member.wait.expected_bytes);
+}
+
+/// To loadd a process that waits is still at home, or held for a task.
+void show_waiting(std::vector<local::Job>& jobs) {
+  for (local::Job& job : jobs)
+    if (!job.waits_code().empty() && job_status_named(job.state()) != JobStatus::kLeaving)
+      job.set_state(std::string(job_status_name(JobStatus::kWaiting)));
+}
+
 }  // namespace
 
 Result<LocalServer::Replies> JobListing::list_jobs(const PeerCredentials& who,
@@ -103,6 +117,7 @@ Result<LocalServer::Replies> JobListing::list_jobs(const PeerCredentials& who,
     for (local::Job& job :
          without_record(who, !settings_.adopt.empty() && !request.without_adoptable()))
       visible.push_back(std::move(job));
+  if (permissions_.caller(who) != Caller::kLoadd) show_waiting(visible);
   return in_packets(visible);
 }
 
@@ -120,7 +135,9 @@ Result<LocalServer::Replies> JobListing::job_details(const PeerCredentials& who,
     described.add_reasons(why.words);
     described.add_reason_codes(why.code());
   }
-  return in_packets({described});
+  std::vector<local::Job> one{described};
+  show_waiting(one);
+  return in_packets(one);
 }
 
 void JobListing::await_start(const PeerCredentials& who, const local::AwaitStart& request,
@@ -221,10 +238,12 @@ local::Job JobListing::describe(const Job& job, const ProcessStatus* process) co
     out.set_cpu_home_ns(job.used_at_home_ns(process->cpu_ns));
     out.set_rss_bytes(process->rss_bytes);
   }
+  if (const auto* member = process ? jobs_.lineage().find(job.pid, job.start_ticks) : nullptr)
+    describe_wait(*member, out);
   if (process != nullptr && job.state == JobState::kHome) {
     describe_task(*process, out);
     if (job_status_named(out.state()) != JobStatus::kTask) out.set_script(script_of(*process));
-    out.set_runnable(process->state == 'R');
+    out.set_runnable(process->state == 'R' || !out.waits_code().empty());
     out.set_cpu_system_ns(process->system_ns);
     out.set_minor_faults(process->minor_faults);
     out.set_rss_file_bytes(process->rss_file_bytes);

@@ -21,7 +21,17 @@ struct SampledJob {
   JobUsage::Sample sample;
   std::vector<PeakMemory::Process> memory;
   cpu_set_t cpus{};
+  bool is_widened = false;  ///< by mosrun --wide, or it is not to spread
 };
+
+/// Its programs have probably counted home's CPUs. ninja starts two processes more than that.
+bool is_as_wide_as_home(const JobUsage::Sample& sample, const local::TellPlacement& placement) {
+  const double width = std::max(2.0, std::round(placement.cpus()));
+  const auto busy = static_cast<double>(std::ranges::count_if(
+      sample.processes, [](const JobUsage::Process& process) { return process.claim.cpus > 0; }));
+  return busy >= width && busy <= width + 2 &&
+         placement.idle_cpus_elsewhere() >= placement.cpus() / 2;
+}
 
 PeakMemory::Process memory_of_member(const ProcessStatus& status, const Lineage::Member& member) {
   if (!member.has_record() || !member.job->away())
@@ -106,6 +116,9 @@ void JobReports::sample() {
       SampledJob& job = by_job[root];
       job.sample.unseen_stay =
           ProcessReasons::why_all_stay(jobs_.lineage().job_of(*member)->options, situation);
+      const JobOptions& options = jobs_.lineage().job_of(*member)->options;
+      job.is_widened =
+          job.is_widened || options.is_wide || options.never_automatic || root != member->root;
       job.sample.processes.push_back(process);
       job.memory.push_back(memory_of_member(process.status, *member));
       CPU_OR(&job.cpus, &job.cpus, &cpus);
@@ -115,11 +128,18 @@ void JobReports::sample() {
     job.sample.when = EventLoop::Clock::now();
     job.sample.allowed_cpus = CPU_COUNT(&job.cpus);
     if (job.sample.unseen_stay.empty()) job.sample.unseen_stay = Reason::kTooBrief;
+    job.sample.has_homes_width =
+        !job.is_widened && situation.has_loadd && is_as_wide_as_home(job.sample, placement_);
     root->usage.sample(job.sample, settings_.node, placement_, cluster);
     peaks_.add(root, job.memory);
     const auto stuck = std::ranges::find_if(job.sample.processes, &JobUsage::Process::is_stuck);
     if (stuck != job.sample.processes.end() && root->usage.stuck_for() >= kStuckBeforeNotice)
-      give_notice(*root, *stuck);
+      give_notice(*root, fmt::format("{} stays on {}: {}", plain_words(stuck->status.command),
+                                     settings_.node, plain_words(stuck->stays.words)));
+    else if (root->usage.at_homes_width() >= kStuckBeforeNotice)
+      give_notice(*root, fmt::format("the job fills {} while other nodes are idle; with mosrun "
+                                     "--wide its programs would count those too",
+                                     settings_.node));
   }
   peaks_.measure(placement_.cpus());
   reasons_.examine_memory();
@@ -148,7 +168,8 @@ JobUsage::Process JobReports::examine(const ProcessStatus& status,
   const Job* const own = member.has_record() ? member.job.get() : nullptr;
   const bool is_away = own != nullptr && own->where != settings_.node;
   JobUsage::Process process{status};
-  process.is_absent = status.tracer != 0 || (own != nullptr && own->moving());
+  process.is_absent = (status.tracer != 0 && member.waits_for() == Reason::kNone) ||
+                      (own != nullptr && own->moving());
   process.is_hollow = is_away && EventLoop::Clock::now() - own->last_move > kPeriod;
   process.is_charged = is_away && own->now.charged_cpu_ns > 0;
   process.is_stuck = !is_away && status.state != 'Z' && placement_.stays().contains(status.pid);
@@ -174,15 +195,13 @@ ClusterLoad JobReports::load_with(const std::vector<Examined>& processes) const 
   return cluster;
 }
 
-void JobReports::give_notice(JobRoot& root, const JobUsage::Process& stuck) const {
+void JobReports::give_notice(JobRoot& root, const std::string& words) const {
   if (root.outermost || std::exchange(root.has_said_it_stays, true)) return;
   const JobPtr job = jobs_.find(root.id);
   if (!job || job->options.never_automatic) return;
   const auto terminal = JobStderr::of(*job, Notice::kGoesOn);
   if (!terminal) return;
-  terminal->say(fmt::format("drover: {}: {} stays on {}: {} (mosstat --report {})", root.pid,
-                            plain_words(stuck.status.command), settings_.node,
-                            plain_words(stuck.stays.words), root.pid));
+  terminal->say(fmt::format("drover: {}: {} (mosstat --report {})", root.pid, words, root.pid));
 }
 
 }  // namespace drover

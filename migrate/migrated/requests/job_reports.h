@@ -1,5 +1,5 @@
 // Keeps the usage of whole jobs up to date, for mosstat --last, and tells a user at a terminal when
-// a job crowds home and cannot leave.
+// a job crowds home and cannot leave, or is only as wide as home.
 #pragma once
 
 #include "common/event_loop.h"
@@ -33,7 +33,7 @@ class JobReports {
   std::vector<Examined> examine_all();
   JobUsage::Process examine(const ProcessStatus& status, const Lineage::Member& member) const;
   ClusterLoad load_with(const std::vector<Examined>& processes) const;
-  void give_notice(JobRoot& root, const JobUsage::Process& stuck) const;
+  void give_notice(JobRoot& root, const std::string& words) const;
 
   const DaemonSettings& settings_;
   JobRegistry& jobs_;

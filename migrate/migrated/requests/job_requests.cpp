@@ -101,6 +101,7 @@ Result<JobOptions> JobRequests::options_of(const local::RegisterJob& request) co
   options.memory_bytes = request.memory_bytes();
   options.keep_memory = request.keep_memory();
   options.synchronous = request.synchronous();
+  options.is_wide = request.is_wide();
   if (!request.protect().empty()) {
     DROVER_TRY(options.protect, protect_mode_named(request.protect()));
   }

@@ -43,6 +43,8 @@ CpuClaim ProcessReasons::claim_of(const ProcessStatus& process, const Lineage::M
     const bool is_busy = own->cpus_away >= kLeastBusy * one ||
                          own->calls_per_second >= kLeastRoundTrips || has_just_moved(*own);
     claim.cpus = is_busy ? one * std::max(1.0, std::round(own->cpus_away / one)) : 0;
+  } else if (member.waits_for() != Reason::kNone) {
+    claim.cpus = one;
   } else if (process.threads == 1) {
     if (process.state != 'R') claim.cpus = 0;
   } else if (told != placement().busy_threads().end()) {
@@ -108,8 +110,8 @@ Why ProcessReasons::why_at_home(const JobUsage::Process& process, const Lineage:
   const Job* const own = record_of(member);
   const ProcessStatus& status = process.status;
   if (Why why = why_all_stay(job.options, home); !why.empty()) return why;
-  const auto objections =
-      objections_to_moving(status, settings_.may_leave(), own != nullptr && own->deputy);
+  const auto objections = objections_to_moving(
+      status, settings_.may_leave(), member.waits_at_exec || (own != nullptr && own->deputy));
   if (!objections.empty() && status.state != 'Z')
     return {objections.front().reason, "it " + objections.front().words};
   if (own != nullptr && !own->last_refusal.empty()) return own->last_refusal;
@@ -129,6 +131,7 @@ Why ProcessReasons::why_not_placed(const ProcessStatus& process,
   if (words != placement().stays().end())
     return {code == placement().stay_codes().end() ? Reason::kOther : reason_named(code->second),
             words->second};
+  if (member.waits_for() != Reason::kNone) return member.waits_for();
   if (member.has_record() && member.job->moves > 0) return Reason::kCameHome;
   if (std::chrono::nanoseconds(now_ns(CLOCK_REALTIME) - member.began_ns) < kKnownAfter)
     return Reason::kTooYoung;

@@ -127,6 +127,7 @@ void JobTasks::announce(const Job& job, const std::string& first_on, bool with_d
   add.set_run_on(options.tasks_on);
   add.set_first_on(first_on);
   add.set_memory_bytes(options.memory_bytes);
+  add.set_waits_for_places(context_.settings.waits_for_places);
   add.set_with_descendants(with_descendants);
   unanswered_.insert(job.pid);
   taskd_.send(order);
@@ -156,6 +157,11 @@ void JobTasks::take(const tasks::control::Event& event) {
     case tasks::control::Event::kBrief:
       descendants_.catch_up();
       return jobs_.lineage().note_brief(event.brief());
+    case tasks::control::Event::kWaits:
+      descendants_.catch_up();
+      return jobs_.lineage().note_wait_at_exec(event.waits(), true);
+    case tasks::control::Event::kGoesOn:
+      return jobs_.lineage().note_wait_at_exec(event.goes_on(), false);
     case tasks::control::Event::kSecondRun:
       return running_.take(event.second_run());
     case tasks::control::Event::kDeclined:
@@ -185,6 +191,7 @@ void JobTasks::open_channel(const tasks::control::WantChannel& wanted) {
 
 void JobTasks::taskd_gone() {
   running_.discard_all();
+  jobs_.lineage().note_wait_at_exec(0, false);
   for (const pid_t pid : std::exchange(unanswered_, {})) added_.has_come(pid);
   check_releases_soon();
   start_later();

@@ -27,6 +27,7 @@ wire::Outcome summary_of(const wire::Outcome& outcome) {
   summary.set_wait_status(outcome.wait_status());
   summary.set_cpu_ns(outcome.cpu_ns());
   summary.set_bytes(outcome.bytes());
+  summary.set_peak_bytes(outcome.peak_bytes());
   summary.set_link_bytes(outcome.link_bytes());
   summary.set_round_trips(outcome.round_trips());
   summary.set_signals(outcome.signals());

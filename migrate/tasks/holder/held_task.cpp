@@ -86,7 +86,11 @@ void HeldTask::run() {
   description_.descriptors.clear();
   control::Event event;
   {
-    const std::lock_guard lock(holding_.mutex), other(holding_.processes_mutex);
+    std::unique_lock lock(holding_.mutex);
+    const bool is_interrupted = process_.ending_signal() != 0 || process_.terminating_signals() > 0;
+    if (!wait_status && kind_ && !has_room_ && !is_nested_ && !is_watched_ && !is_interrupted)
+      await_room(Attempt::kNoTask, lock);
+    const std::lock_guard other(holding_.processes_mutex);
     holding_.held.erase(candidate_.pid);
     if (!wait_status && !is_nested_) holding_.processes.note_ordinary(candidate_.pid, kind_);
     if (!wait_status && is_nested_) holding_.processes.note_nested(candidate_.pid, kind_);
@@ -193,32 +197,72 @@ TaskWish HeldTask::wish() const {
 /// An error says why it is to stay.
 Result<std::string> HeldTask::take_place(bool is_retry) {
   std::unique_lock lock(holding_.mutex);
-  const auto& recalled = holding_.held[candidate_.pid];
-  const auto turn = holding_.waiting.emplace(holding_.waiting.end());
-  TaskSlots::Choice choice;
-  TaskDemand demand;
-  for (;; turn->wait_for(lock, kLookPeriod)) {
-    interruption_.note_look();
-    const auto signals = process_.process().pending_signals();
-    const std::lock_guard other(holding_.processes_mutex);
-    choice = {"", Reason::kNoTask};
-    demand = holding_.kinds.demand(*kind_);
-    if (signals && signals->empty() && !recalled && !holding_.is_ending &&
-        (is_retry || check_kind()))
-      choice = holding_.slots.choose(wish(), demand, Clock::now());
-    if (choice.is_pending) continue;
-    start().set_most_cpu_ns(cpu_limit_ns());
-    // At once, or all of a burst would find home idle.
-    is_nested_ = choice.node.empty() && holding_.kinds.is_nested(*kind_);
-    if (choice.node.empty() && !is_nested_) holding_.processes.note_ordinary(candidate_.pid, kind_);
-    break;
-  }
-  holding_.waiting.erase(turn);
+  const TaskSlots::Choice choice = await_room(is_retry ? Attempt::kRetry : Attempt::kFirst, lock);
+  std::unique_lock other(holding_.processes_mutex);
+  const TaskDemand demand = holding_.kinds.demand(*kind_);
+  start().set_most_cpu_ns(cpu_limit_ns());
+  // At once, or all of a burst would find home idle.
+  is_nested_ = choice.node.empty() && holding_.kinds.is_nested(*kind_);
+  if (choice.node.empty() && !is_nested_) holding_.processes.note_ordinary(candidate_.pid, kind_);
+  other.unlock();
+  has_room_ = choice.node.empty();
   if (choice.node.empty())
     return refusal(why_no_slot(choice.reason, candidate_.node), choice.reason);
-  holding_.slots.begin(candidate_.pid, choice.node, demand);
+  holding_.slots.begin(candidate_.pid, choice.node, demand, candidate_.job->memory_bytes());
   start().set_first_child_pid(pids_for_task(holding_.started_tasks++, candidate_.pid));
   return choice.node;
+}
+
+/// `lock` has Holding::mutex. A signal or a recall ends the wait, without a node.
+TaskSlots::Choice HeldTask::await_room(Attempt attempt, std::unique_lock<std::mutex>& lock) {
+  const auto& recalled = holding_.held[candidate_.pid];
+  const auto turn = holding_.waiting.emplace(holding_.waiting.end());
+  const bool must_leave = candidate_.job->mode() == control::ALL || !candidate_.node.empty();
+  TaskSlots::Choice choice;
+  for (;;) {
+    interruption_.note_look();
+    const auto signals = process_.process().pending_signals();
+    choice = {"", Reason::kNoTask};
+    if (!signals || !signals->empty() || recalled || holding_.is_ending) break;
+    std::unique_lock other(holding_.processes_mutex);
+    const bool may_be_task =
+        attempt == Attempt::kRetry || (attempt == Attempt::kFirst && check_kind());
+    const bool is_parent = holding_.kinds.is_nested(*kind_);
+    if (!may_be_task && (must_leave || is_parent || holding_.kinds.is_brief(*kind_))) break;
+    TaskWish wished = wish();
+    wished.waiting = static_cast<int>(holding_.waiting.size()) - 1;
+    choice = holding_.slots.choose(wished, holding_.kinds.demand(*kind_), Clock::now());
+    other.unlock();
+    if (!may_be_task) choice = {"", Reason::kNoTask, choice.is_pending};
+    if (!choice.is_pending || (!must_leave && (is_parent || has_turn_at_home(lock)))) break;
+    say_whether_it_waits(true);
+    turn->wait_for(lock, turn == holding_.waiting.begin() ? HomeTurns::kLookPeriod : kLookPeriod);
+  }
+  holding_.waiting.erase(turn);
+  if (waits_ && !holding_.waiting.empty()) holding_.waiting.front().notify_one();
+  say_whether_it_waits(false);
+  return choice;
+}
+
+/// Lets go of `lock` meanwhile, since it reads /proc.
+bool HeldTask::has_turn_at_home(std::unique_lock<std::mutex>& lock) {
+  if (!candidate_.job->waits_for_places()) return true;
+  const int width = holding_.slots.width_of_home();
+  lock.unlock();
+  const bool has_turn = holding_.turns.take(candidate_.job->job(), width, [&] {
+    const std::lock_guard other(holding_.processes_mutex);
+    return holding_.processes.latest_ordinary(candidate_.job->job(),
+                                              4 * static_cast<std::size_t>(width));
+  });
+  lock.lock();
+  return has_turn;
+}
+
+void HeldTask::say_whether_it_waits(bool waits) {
+  if (std::exchange(waits_, waits) == waits) return;
+  control::Event event;
+  waits ? event.set_waits(candidate_.pid) : event.set_goes_on(candidate_.pid);
+  send_local(holding_.migrated, event);
 }
 
 wire::Outcome HeldTask::attempt(const std::string& node) {
@@ -424,7 +468,8 @@ void HeldTask::account(const wire::Outcome& outcome, bool recurs) {
   if (!end || candidate_.job->mode() != control::AUTO || process_.ending_signal() != 0) return;
   holding_.kinds.add_task(
       *kind_, {*end, TaskAccounts::Seconds(seconds_of_ns(outcome.cpu_ns())), Clock::now() - began_,
-               static_cast<double>(outcome.bytes()), static_cast<double>(outcome.link_bytes())});
+               static_cast<double>(outcome.bytes()), static_cast<double>(outcome.link_bytes()),
+               outcome.peak_bytes()});
 }
 
 /// Without an outcome it has started.

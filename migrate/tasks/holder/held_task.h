@@ -34,6 +34,12 @@ class HeldTask {
   Status describe();
   TaskWish wish() const;
   Result<std::string> take_place(bool is_retry);
+  /// What a wait for room is for. A command that is no task starts at once if a node has a slot,
+  /// since it may be moved there.
+  enum class Attempt : std::uint8_t { kFirst, kRetry, kNoTask };
+  TaskSlots::Choice await_room(Attempt attempt, std::unique_lock<std::mutex>& lock);
+  bool has_turn_at_home(std::unique_lock<std::mutex>& lock);
+  void say_whether_it_waits(bool waits);
   wire::Outcome attempt(const std::string& node);
   std::chrono::milliseconds time_to_next_look() const;
   MaybeDiscard look(LocalSocket& agent);
@@ -57,6 +63,7 @@ class HeldTask {
   Description description_;
   const bool is_recipe_ = is_build_tool(candidate_.parent_command);
   bool is_nested_ = false, is_sent_ = false, is_watched_ = false;
+  bool waits_ = false, has_room_ = false;
   Clock::time_point began_;
 };
 

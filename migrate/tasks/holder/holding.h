@@ -7,6 +7,7 @@
 
 #include "common/placement/task_slots.h"
 #include "migrate/tasks/holder/agents.h"
+#include "migrate/tasks/holder/home_turns.h"
 #include "migrate/tasks/holder/job_processes.h"
 #include "migrate/tasks/kinds/failures.h"
 
@@ -18,6 +19,7 @@ struct Holding {
 
   LocalSocket migrated;  ///< any thread sends
   Agents agents;
+  HomeTurns turns;  ///< it is asked without the locks below
   std::atomic<bool> is_ending = false;
 
   /// Guards `records`, `kinds`, `failures` and `processes`. A catch waits for it, so it is never
@@ -31,7 +33,7 @@ struct Holding {
   /// Guards all members below. It is locked before `processes_mutex`.
   std::mutex mutex;
   TaskSlots slots;
-  std::list<std::condition_variable> waiting;        ///< for room on a node, the oldest first
+  std::list<std::condition_variable> waiting;        ///< for room, the oldest first
   std::map<pid_t, std::optional<std::string>> held;  ///< why it is recalled, if it is
   /// Requests for channels, with the sockets of the tasks whose agents wait for them.
   std::map<std::uint64_t, std::weak_ptr<LocalSocket>> requests;

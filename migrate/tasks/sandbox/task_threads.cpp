@@ -74,6 +74,12 @@ std::uint64_t reaped_cpu_ns() {
   return time.count();
 }
 
+std::uint64_t reaped_peak_bytes() {
+  rusage used{};
+  ::getrusage(RUSAGE_CHILDREN, &used);
+  return static_cast<std::uint64_t>(used.ru_maxrss) << 10;
+}
+
 wire::Sample sample_threads() {
   wire::Sample sample;
   sample.set_began_ns(now_ns(CLOCK_REALTIME));

@@ -31,6 +31,7 @@ class TaskSlotsTest : public testing::Test {
       if (!choice.node.empty()) slots_.begin(++last_, choice.node, demand);
       const bool stays = choice.node.empty() && !choice.is_pending;
       wish_.at_home += stays ? 1 : 0;
+      wish_.waiting += choice.is_pending ? 1 : 0;
       ++counts[stays ? "home" : choice.is_pending ? "waits" : choice.node];
     }
     return counts;
@@ -53,7 +54,7 @@ TEST_F(TaskSlotsTest, PassesOverNodesThatAreClosedFullOrNotAllowed) {
   add("closed", 8).set_is_open(false);
   add("full", 8).set_free_bytes(0);
   wish_.only_nodes = {"closed", "full"};
-  EXPECT_EQ(start(8), (Counts{{"home", 8}}));
+  EXPECT_EQ(start(8), (Counts{{"home", 2}, {"waits", 6}}));
 }
 
 TEST_F(TaskSlotsTest, OtherJobsTakeHomesSlotsAndItsOwnProcessesThatHaveLeftDoNot) {
@@ -71,6 +72,17 @@ TEST_F(TaskSlotsTest, AFloodWaits) {
   EXPECT_GT(start(100)["waits"], 70);
 }
 
+TEST_F(TaskSlotsTest, ANodeTakesOnlyTheTasksThatItHasMemoryFor) {
+  add("home", 1), add("a", 32).set_free_bytes(TaskSlots::kBytesOfTask + 1'000'000'000);
+  const TaskDemand large{1, 0, 300'000'000};
+  EXPECT_EQ(start(20, large)["a"], 3);
+  // They have taken their memory, which must not count twice.
+  told_.mutable_nodes(0)->set_free_bytes(TaskSlots::kBytesOfTask + 100'000'000);
+  EXPECT_EQ(start(5, large)["a"], 0);
+  slots_.end(1, /*has_node_failed=*/false, now_);
+  EXPECT_EQ(start(5, large)["a"], 1);
+}
+
 TEST_F(TaskSlotsTest, ANodeThatHasFailedRests) {
   add("home", 0.2), add("a", 2);
   start(1);
@@ -83,7 +95,7 @@ TEST_F(TaskSlotsTest, ANodeThatHasFailedRests) {
 TEST_F(TaskSlotsTest, OfCommandsThatReadMuchOnlyAsManyLeaveAsTheLinkServes) {
   add("home", 1), add("a", 8);
   const TaskDemand reader{1, 60e6};
-  EXPECT_EQ(start(8, reader), (Counts{{"home", 7}, {"a", 1}}));
+  EXPECT_EQ(start(8, reader), (Counts{{"home", 2}, {"a", 1}, {"waits", 5}}));
   EXPECT_EQ(slots_.choose(wish_, reader, now_).reason, Reason::kLinkBound);
   EXPECT_EQ(start(1, {1, 1e4}), (Counts{{"a", 1}}));
 }

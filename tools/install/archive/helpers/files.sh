@@ -58,9 +58,12 @@ trees() { compgen -G "$base/[0-9]*/steps.sh" | grep -o "^$base/[0-9a-f.-]*/" | s
 remove_unused_trees() {
   local tree
   for tree in $(trees); do
-    [ "$tree" -ef $base/current ] || is_in_use "$tree" || rm -rf "$tree"
+    [ "$tree" -ef $base/current ] || is_in_use "$tree" || is_preloaded "$tree" || rm -rf "$tree"
   done
 }
+
+# By a job of mosrun --wide, whose next programs will load it too.
+is_preloaded() { grep -qsF "$(readlink -m "$1")/libexec/drover/wide/" /proc/[0-9]*/maps; }
 
 # is_in_use DIR [PROGRAM]
 is_in_use() { [ -n "$(find /proc/[0-9]*/exe -lname "$(readlink -m "$1")/${2-}*" -print -quit 2>/dev/null)" ]; }

@@ -1,0 +1,70 @@
+// Keeps the processes of jobs waiting that home has no room for. It looks at them and at home's
+// memory, asks WaitingRules for each job, and has process-holder stop those that are to wait. The
+// result is in the lineage, where listings and reports find it.
+#pragma once
+
+#include <functional>
+#include <map>
+#include <set>
+
+#include "common/cgroup.h"
+#include "migrate/migrated/jobs/descendant_watch.h"
+#include "migrate/migrated/waiting/holder_link.h"
+#include "migrate/migrated/waiting/waiting_rules.h"
+
+namespace drover {
+
+class WaitingProcesses {
+ public:
+  struct Hooks {
+    /// Such a job has to fit into home, and CRIU could not take a process that is held.
+    std::function<bool(const JobRoot&)> has_checkpoints;
+    /// The process is to wait while its memory is being sent, so its move is to stop it now.
+    std::function<void(const Job&)> hurry;
+  };
+
+  /// All outlive this.
+  WaitingProcesses(NodeContext& context, Children& children, JobRegistry& jobs,
+                   DescendantWatch& descendants, Hooks hooks);
+
+  /// Its deputy is about to stop the process, which is not held any more during this move.
+  void hand_over(const Job& job);
+
+ private:
+  using Clock = EventLoop::Clock;
+  struct Watched {
+    WaitingRules rules;
+    std::vector<CgroupDirectory> cgroups;
+    std::vector<WaitingRules::Process> processes;
+  };
+  struct Sample {
+    std::int64_t runtime_ns = 0;
+    std::uint64_t start_ticks = 0;
+    bool has_run = false;  // since the look before
+    WaitingRules::Process process;
+  };
+
+  void look();
+  void look_after(std::chrono::milliseconds time);
+  std::map<std::string, std::vector<const Lineage::Member*>> members_by_job() const;
+  std::optional<Sample> sample(const Lineage::Member& member);
+  WaitingRules::Home read_home(const Watched& job) const;
+  std::chrono::milliseconds judge(Watched& job, const std::vector<const Lineage::Member*>& members,
+                                  std::map<pid_t, Sample>& samples);
+  void send_holds();
+
+  NodeContext& context_;
+  JobRegistry& jobs_;
+  DescendantWatch& descendants_;
+  Hooks hooks_;
+  HolderLink holder_;
+  std::map<std::string, Watched> watched_;  // by the outermost job
+  std::map<pid_t, Sample> samples_;
+  std::map<pid_t, std::uint64_t> handed_over_;  // with the epochs of their moves
+  std::set<pid_t> marked_;                      // in the lineage
+  bool awaits_start_ = false;
+  Clock::time_point started_, next_look_;
+  EventLoop::Hold timer_;
+};
+
+}  // namespace drover

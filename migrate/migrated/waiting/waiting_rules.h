@@ -1,0 +1,105 @@
+// Which processes of one job wait, since home has no room for them. It neither reads a clock nor
+// looks at a process.
+//
+// For memory: the busy processes are taken in order, those first that have grown most, and each is
+// charged what it is expected to need yet. One that is growing, and does not fit beside those
+// before it, waits. The first always runs, and so shows what the others will need.
+//
+// For a CPU: of a pool that is far wider than home, the young workers beyond home's CPUs wait while
+// other nodes have CPUs for them.
+//
+// Processes may depend on each other, so every wait ends when the job makes no progress: none of
+// its processes grows, moves or ends.
+#pragma once
+
+#include <sys/types.h>
+
+#include <chrono>
+#include <cstdint>
+#include <map>
+#include <vector>
+
+#include "common/reason.h"
+
+namespace drover {
+
+class WaitingRules {
+ public:
+  using TimePoint = std::chrono::steady_clock::time_point;
+
+  /// For a CPU; and for memory while none of the job's processes is busy, or it is no wider than
+  /// home.
+  static constexpr std::chrono::seconds kShortPatience{2};
+  /// For memory otherwise. Then one process tries whether it needs less than was expected.
+  static constexpr std::chrono::seconds kLongPatience{10};
+  static constexpr std::chrono::seconds kLongestWaitForCpu{30};
+
+  struct Process {
+    pid_t pid = 0;
+    pid_t parent = 0;
+    std::uint64_t program = 0;
+    std::uint64_t bytes = 0;         ///< resident
+    std::uint64_t shared_bytes = 0;  ///< of those, what it may have had from its parent
+    std::uint64_t faults = 0;        ///< minor ones, in all
+    double cpu_s = 0;
+    bool is_busy = false;    ///< it wants a CPU, unless it waits
+    bool is_moving = false;  ///< from home
+  };
+  struct Home {
+    double cpus = 1;
+    double idle_cpus_elsewhere = 0;
+    bool has_open_nodes = false;
+    double available = 0;  ///< bytes, like the next two
+    double reserve = 0;
+    double swap = 0;  ///< that is free
+  };
+  struct Wait {
+    Reason reason = Reason::kNone;
+    TimePoint since;
+    std::uint64_t expected_bytes = 0;  ///< that it will have
+  };
+
+  /// `processes`: all that are at home, oldest first. To be called often enough for the reserve to
+  /// last three times that long.
+  const std::map<pid_t, Wait>& update(TimePoint now, const Home& home,
+                                      const std::vector<Process>& processes);
+  const std::map<pid_t, Wait>& waits() const { return waits_; }
+
+ private:
+  struct Seen {
+    Process last;
+    double pace = 0;  // bytes that it has taken between two updates, when it last grew
+    TimePoint grew;
+    bool has_waited_for_cpu = false;
+  };
+  struct Program {
+    double peak = 0;  // the most that one of its processes has grown
+    double sum = 0;   // of those at home now
+    TimePoint rose;
+  };
+
+  void observe(TimePoint now, const Home& home, const std::vector<Process>& processes);
+  bool wants_cpu(const Process& process) const {
+    return process.is_busy || waits_.contains(process.pid);
+  }
+  void wait_for_memory(TimePoint now, const Home& home, std::vector<const Process*> busy,
+                       std::map<pid_t, Wait>& next);
+  /// What it lacks of its program's peak.
+  double rest_of(const Process& process) const;
+  double need_of(TimePoint now, const Process& process, bool by_siblings) const;
+  void wait_for_cpus(TimePoint now, const Home& home, const std::vector<const Process*>& busy,
+                     std::map<pid_t, Wait>& next);
+  Wait wait_of(TimePoint now, const Process& process, Reason reason) const;
+
+  std::map<pid_t, Seen> seen_;
+  std::map<std::uint64_t, Program> programs_;
+  std::map<pid_t, Wait> waits_;
+  double available_ = 0;
+  TimePoint moved_on_;         // a process has last moved or ended, or none has waited
+  TimePoint grew_;             // one that runs
+  pid_t trial_ = 0;            // it runs although its siblings have needed more than there is
+  bool uses_reserve_ = false;  // all run, since with that they are expected to fit
+  bool has_given_up_ = false;  // on waiting for memory while the job is no wider than home
+};
+
+}  // namespace drover

@@ -1,0 +1,187 @@
+"""Processes that home has no room for wait for a place, and no job hangs or fails for that."""
+
+import json
+import subprocess
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+
+from kept_commands import Desk
+from lab import TERMINAL, Lab, wait_until
+from terminal import Terminal
+
+# Each worker grows to so many MB, and then does what the test puts for THEN.
+WORKERS = """
+import mmap, multiprocessing, os, signal, sys, time
+count, size = map(int, sys.argv[1:])
+barrier, flags = multiprocessing.Barrier(count), mmap.mmap(-1, 4096)
+def compute(seconds):
+    end = time.process_time() + seconds
+    while time.process_time() < end: pass
+def work(number):
+    table = [bytes([number + 1]) * 1_000_000 for _ in range(size)]
+    THEN
+    os.write(1, b"%d\\n" % sum(part[-1] for part in table))
+workers = [multiprocessing.Process(target=work, args=(n,)) for n in range(count)]
+for one in workers: one.start()
+for one in workers: one.join()
+sys.exit(any(one.exitcode for one in workers))
+"""
+UNTIL_GO = "while not os.path.exists('go'): compute(0.05)"
+RECIPES = "all: $(shell seq -f t%g {count})\nt%:\n\t@perl -e '{code}' && touch $@\n"
+
+
+def desk_of(lab: Callable[..., Lab], memory: str, cpus: str) -> Desk:
+    nodes = lab(memory.count(",") + 1, loadd=True, report_cpus=cpus, memory=memory, cpus=0.5)
+    desk = Desk(nodes)
+    wait_until(lambda: int(desk.out("mosnproc")) == sum(map(int, cpus.split(","))), what="all nodes are known")
+    return desk
+
+
+@pytest.fixture
+def alone(lab: Callable[..., Lab]) -> Desk:
+    """A home without other nodes, which has room for three workers of 100 MB."""
+    return desk_of(lab, "500", "1")
+
+
+def start_workers(desk: Desk, count: int, size: int, then: str, before: str = "", **kw: Any) -> subprocess.Popen[str]:
+    desk.write("workers.py", WORKERS.replace("THEN", then))
+    return desk.start(f"exec mosrun {before} /usr/bin/python3 workers.py {count} {size}", **kw)
+
+
+def check_sums(job: subprocess.Popen[str], count: int, size: int) -> None:
+    printed, errors = job.communicate(timeout=150)
+    assert (job.returncode, errors) == (0, "")
+    assert sorted(map(int, printed.split())) == [size * (n + 1) for n in range(count)]
+
+
+def waiting(desk: Desk, code: str = "waits_for_memory") -> list[int]:
+    return [one["pid"] for one in json.loads(desk.out("mosps --json")) if one["waits_code"] == code]
+
+
+def await_waiting(desk: Desk, code: str = "waits_for_memory") -> list[int]:
+    return wait_until(lambda: waiting(desk, code), 30, "some wait", every=0.1)
+
+
+def workers_left(desk: Desk) -> list[str]:
+    return desk.run("pgrep -r R,S,D,T,t -f 'python3 worker[s]'", check=False).stdout.split()
+
+
+@pytest.mark.gate
+@pytest.mark.unsanitized
+def test_a_pool_that_fits_only_into_the_cluster_meets_at_a_barrier(lab: Callable[..., Lab]) -> None:
+    desk = desk_of(lab, "600,1500,1500", "1,4,4")
+    check_sums(start_workers(desk, 8, 100, "barrier.wait()"), 8, 100)
+
+
+@pytest.mark.gate
+@pytest.mark.unsanitized
+def test_without_other_nodes_workers_take_turns_and_an_interactive_command_does_not_wait(alone: Desk) -> None:
+    job = start_workers(alone, 7, 100, UNTIL_GO)
+    await_waiting(alone)
+    assert "waiting:memory" in alone.out("mosps")
+    assert alone.out("mosrun sh -c 'seq 100000 | sort -n | tail -1'") == "100000"
+    alone.run("touch go")
+    check_sums(job, 7, 100)
+
+
+@pytest.mark.unsanitized
+@pytest.mark.parametrize("then", ["barrier.wait()", "flags[number] = 1\n    while sum(flags[:count]) < count: pass"],
+                         ids=["sleeping", "spinning"])
+def test_workers_that_barely_fit_and_need_each_other_all_run_in_the_end(alone: Desk, then: str) -> None:
+    check_sums(start_workers(alone, 5, 70, then), 5, 70)
+
+
+def test_a_job_that_fits_never_waits(lab: Callable[..., Lab]) -> None:
+    desk = desk_of(lab, "2000,2000", "2,4")
+    job = start_workers(desk, 2, 200, "compute(1)")
+    while job.poll() is None:
+        assert waiting(desk) + waiting(desk, "waits_for_cpu") == []
+    check_sums(job, 2, 200)
+
+
+def test_a_long_pipeline_is_not_held_up(lab: Callable[..., Lab]) -> None:
+    desk = desk_of(lab, "1000,1000", "1,4")
+    pipeline = "seq 300000" + " | gzip | gzip -d" * 6 + " | md5sum"
+    assert desk.out(f"mosrun sh -c '{pipeline}'") == desk.out("seq 300000 | md5sum")
+
+
+@pytest.mark.unsanitized
+def test_a_signal_reaches_the_handler_of_a_process_that_waits(alone: Desk) -> None:
+    handles = "signal.signal(signal.SIGUSR1, lambda *_: open(f'got{os.getpid()}', 'w').write('yes'))\ndef compute"
+    alone.write("workers.py", WORKERS.replace("THEN", UNTIL_GO).replace("def compute", handles))
+    job = alone.start("exec mosrun /usr/bin/python3 workers.py 7 100")
+    pid = await_waiting(alone)[-1]
+    alone.run(f"kill -USR1 {pid}")
+    alone.await_text(f"got{pid}", "yes")
+    alone.run("touch go")
+    check_sums(job, 7, 100)
+
+
+@pytest.mark.unsanitized
+def test_timeout_ends_all(alone: Desk) -> None:
+    job = start_workers(alone, 7, 100, UNTIL_GO, before="timeout 8")
+    await_waiting(alone)
+    assert job.wait(timeout=30) == 124
+    wait_until(lambda: not workers_left(alone), what="all have ended")
+
+
+@pytest.mark.unsanitized
+def test_ctrl_z_stops_all_and_ctrl_c_ends_all(alone: Desk) -> None:
+    alone.write("workers.py", WORKERS.replace("THEN", UNTIL_GO))
+    terminal = Terminal(alone.lab, user=alone.user)
+    terminal.line(f"cd {alone.path}; mosrun /usr/bin/python3 workers.py 7 100 2>/dev/null")
+    await_waiting(alone)
+    terminal.keys("C-z")
+    terminal.expect("Stopped")
+    wait_until(lambda: set(alone.out("ps -o state= -C python3").split()) == {"T"}, what="all are stopped")
+    terminal.line("fg")
+    wait_until(lambda: "T" not in alone.out("ps -o state= -C python3").split(), what="all go on")
+    await_waiting(alone)
+    terminal.keys("C-c")
+    wait_until(lambda: not workers_left(alone), what="all have ended")
+
+
+@pytest.mark.unsanitized
+@pytest.mark.parametrize("signal", ["KILL", "STOP"])
+@pytest.mark.parametrize("daemon", ["process-holder", "migrated", "loadd"])
+def test_a_job_ends_although_a_daemon_dies_or_hangs(alone: Desk, daemon: str, signal: str) -> None:
+    # All fit, but only by using the reserve.
+    job = start_workers(alone, 5, 70, f"{UNTIL_GO}\n    barrier.wait()")
+    await_waiting(alone)
+    alone.lab.exec("n1", ["pkill", f"-{signal}", "-o", "-x", daemon])
+    alone.run("touch go")
+    check_sums(job, 5, 70)
+    alone.lab.exec("n1", ["pkill", "-CONT", "-x", daemon], check=False)
+
+
+@pytest.mark.unsanitized
+def test_a_build_goes_on_at_homes_width_and_widens_when_the_node_returns(lab: Callable[..., Lab]) -> None:
+    desk = desk_of(lab, "600,3000", "1,8")
+    desk.lab.cut("n1", "n2")
+    wait_until(lambda: desk.out("mosnproc") == "1", 30, "n2 is missed", every=0.5)
+    desk.write("Makefile", RECIPES.format(count=40, code="vec($$m, 100 << 20, 8) = 1; 1 until (times)[0] > 0.3"))
+    job = desk.start("exec mosrun make -j")
+    await_waiting(desk, "waits_for_cpu")
+    assert "waiting:cpu" in desk.out("mosps")
+    desk.lab.heal()
+    assert job.communicate(timeout=150) == ("", "") and job.returncode == 0
+    assert wait_until(lambda: json.loads(desk.out("mosstat --last --json"))["tasks"]["cpu_s"].get("n2"))
+
+
+def test_recipes_that_wait_for_each_other_all_start(alone: Desk) -> None:
+    meet = "open F, q(>), q(began$@); select undef, undef, undef, 0.01 until (() = glob q(began*)) == 8"
+    alone.write("Makefile", RECIPES.format(count=8, code=meet))
+    alone.run("mosrun make -j")
+
+
+def test_a_job_that_is_only_as_wide_as_home_is_told_of_the_option(lab: Callable[..., Lab]) -> None:
+    nodes = lab(2, loadd=True, report_cpus="2,8")
+    desk = Desk(nodes)
+    job = start_workers(desk, 2, 1, UNTIL_GO, stderr=TERMINAL)
+    assert job.stderr is not None and "mosrun --wide" in job.stderr.readline()
+    desk.run("touch go")
+    job.wait(timeout=20)
+    loss = json.loads(desk.out("mosstat --last --json"))["unused"][0]
+    assert loss["code"] == "home_width" and "--wide" in loss["advice"]

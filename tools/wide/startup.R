@@ -1,0 +1,28 @@
+# Tells an R of a wide job the cluster's CPUs (see start.c). R reads the file that R_TESTS names at the end of its own
+# profile, so this replaces none of the user's.
+local({
+  Sys.unsetenv("R_TESTS")
+  count <- as.integer(Sys.getenv("DROVER_WIDE"))
+
+  # The option mc.cores would also make packages parallel that are serial without it.
+  setHook(packageEvent("parallel", "onLoad"), function(...) {
+    parallel <- asNamespace("parallel")
+    replace <- function(name, value) {
+      unlockBinding(name, parallel)
+      assign(name, value, envir = parallel)
+      lockBinding(name, parallel)
+    }
+    replace("detectCores", function(all.tests = FALSE, logical = TRUE) count)
+    for (name in c("mclapply", "mcmapply", "pvec")) {
+      widened <- get(name, envir = parallel)
+      formals(widened)$mc.cores <- call("getOption", "mc.cores", count)
+      replace(name, widened)
+    }
+  })
+
+  # future counts no more CPUs than its control group and its affinity allow, which are home's.
+  setHook(packageEvent("parallelly", "onLoad"), function(...) {
+    methods <- eval(formals(parallelly::availableCores)$methods, asNamespace("parallelly"))
+    options(parallelly.availableCores.methods = grep("^(cgroups|/proc/)", methods, value = TRUE, invert = TRUE))
+  })
+})
