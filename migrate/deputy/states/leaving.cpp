@@ -1,4 +1,6 @@
 // The first state: its one turn is the whole move from home.
+#include <malloc.h>
+
 #include "common/cgroup.h"
 #include "common/process/memory/huge_pages.h"
 #include "migrate/deputy/states/deputy.h"
@@ -21,6 +23,7 @@ class LeavingHome final : public DeputyState {
     DROVER_CHECK(leave());
     return then(serve_body(deputy_), [&deputy = deputy_, report = move_->report] {
       deputy.reports().move_ended(report);
+      ::malloc_trim(0);  // home has a deputy for each worker, and the move's buffers are free now
       return stay();
     });
   }

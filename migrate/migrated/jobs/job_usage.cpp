@@ -212,7 +212,9 @@ void JobUsage::describe(const std::string& home, const local::TellPlacement& clu
 // The time until loadd has first told of the nodes is booked with the first sample after that.
 void JobUsage::book(const Sample& sample, const std::string& home,
                     const local::TellPlacement& cluster, const ClusterLoad& load) {
-  home_waits_ = what_takes_homes_cpus(sample.processes, home);
+  home_waits_ = std::ranges::any_of(sample.processes, &Process::waits_for_memory)
+                    ? Why(Reason::kWaitsForMemory)
+                    : what_takes_homes_cpus(sample.processes, home);
   is_home_busy_ = load.nodes.at(home).wanted >= load.nodes.at(home).cpus;
   cpus_of_thread_ = std::min(1.0, cluster.cpus());
   std::vector<CpuClaim> claims;

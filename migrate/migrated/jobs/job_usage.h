@@ -20,9 +20,10 @@ class JobUsage {
   using Clock = std::chrono::steady_clock;
   struct Process {
     ProcessStatus status;
-    Why stays{};              ///< why it uses CPU time at home
-    CpuClaim claim{};         ///< at home, what it waits for is left to JobUsage
-    bool is_stuck = false;    ///< it computes on a crowded home
+    Why stays{};            ///< why it uses CPU time at home
+    CpuClaim claim{};       ///< at home, what it waits for is left to JobUsage
+    bool is_stuck = false;  ///< it computes on a crowded home
+    bool waits_for_memory = false;
     bool is_absent = false;   ///< away, moving, or held for a checkpoint
     bool is_hollow = false;   ///< since the last sample, it has only executed forwarded calls
     bool is_charged = false;  ///< home's kernel counts what it is using away

@@ -90,7 +90,8 @@ void describe_wait(const Lineage::Member& member, local::Job& out) {
 /// To loadd a process that waits is still at home, or held for a task.
 void show_waiting(std::vector<local::Job>& jobs) {
   for (local::Job& job : jobs)
-    if (!job.waits_code().empty() && job_status_named(job.state()) != JobStatus::kLeaving)
+    if (!job.waits_code().empty() && job_status_named(job.state()) != JobStatus::kLeaving &&
+        job_status_named(job.state()) != JobStatus::kStopped)
       job.set_state(std::string(job_status_name(JobStatus::kWaiting)));
 }
 

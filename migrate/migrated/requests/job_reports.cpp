@@ -170,6 +170,7 @@ JobUsage::Process JobReports::examine(const ProcessStatus& status,
   JobUsage::Process process{status};
   process.is_absent = (status.tracer != 0 && member.waits_for() == Reason::kNone) ||
                       (own != nullptr && own->moving());
+  process.waits_for_memory = member.waits_for() == Reason::kWaitsForMemory;
   process.is_hollow = is_away && EventLoop::Clock::now() - own->last_move > kPeriod;
   process.is_charged = is_away && own->now.charged_cpu_ns > 0;
   process.is_stuck = !is_away && status.state != 'Z' && placement_.stays().contains(status.pid);

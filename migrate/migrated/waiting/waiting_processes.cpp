@@ -112,7 +112,9 @@ std::optional<WaitingProcesses::Sample> WaitingProcesses::sample(const Lineage::
   Sample now = is_known ? before->second : Sample();
   now.has_run = !is_known || runtime_ns != now.runtime_ns;
   now.process.is_moving = is_leaving(member);
-  now.process.program = std::hash<std::string>()(member.command) + member.script;
+  // What a parent has loaded says nothing about the workers that it forks.
+  const auto forked_by = static_cast<std::uint64_t>(member.has_executed ? 0 : member.parent);
+  now.process.program = std::hash<std::string>()(member.command) + member.script + forked_by;
   if (!now.has_run && !now.process.is_busy) return now;
   const auto stat = ProcStat::read(member.pid);
   if (!stat || (*stat)[ProcStat::kStartTicks] > member.start_ticks) return std::nullopt;

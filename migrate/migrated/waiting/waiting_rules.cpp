@@ -64,12 +64,19 @@ void WaitingRules::observe(TimePoint now, const Home& home, const std::vector<Pr
     }
     own.last = process;
     if (process.is_moving) moved_on_ = now;
+    if (const auto wait = waits_.find(process.pid); wait != waits_.end())
+      own.waited = wait->second.reason == Reason::kWaitsForMemory ? now : own.waited;
 
     Program& program =
         programs.try_emplace(process.program, programs_[process.program]).first->second;
-    if (growth_of(process) > 1.02 * program.peak) {
+    if ((!before || more > 0) && growth_of(process) > 1.02 * program.peak) {
       program.peak = growth_of(process);
       program.rose = now;
+    }
+    // One that was let go, and has come to rest far below the peak, refutes that.
+    if (own.waited && !process.is_moving && now - std::max(*own.waited, own.grew) > kGrowingFor) {
+      if (growth_of(process) < program.peak / 2) program.peak = growth_of(process);
+      own.waited.reset();
     }
   }
   const auto had_grown = [](const auto& gone) { return gone.second.last.cpu_s >= kYoungestWaiter; };

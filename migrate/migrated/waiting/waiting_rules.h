@@ -17,6 +17,7 @@
 #include <chrono>
 #include <cstdint>
 #include <map>
+#include <optional>
 #include <vector>
 
 #include "common/reason.h"
@@ -70,6 +71,7 @@ class WaitingRules {
     Process last;
     double pace = 0;  // bytes that it has taken between two updates, when it last grew
     TimePoint grew;
+    std::optional<TimePoint> waited{};  // for memory, until it has shown what it needs
     bool has_waited_for_cpu = false;
   };
   struct Program {

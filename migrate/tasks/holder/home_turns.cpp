@@ -1,6 +1,7 @@
 #include "migrate/tasks/holder/home_turns.h"
 
 #include <algorithm>
+#include <utility>
 
 #include "common/process/proc_status.h"
 #include "common/process/threads/thread_list.h"
@@ -42,9 +43,17 @@ bool HomeTurns::take(const std::string& id, int width,
   Job& job = jobs_.try_emplace(id, Job{{}, now}).first->second;
   if (now - job.looked >= kLookPeriod) {
     job.looked = now;
-    job.busy = static_cast<int>(std::ranges::count_if(commands(), is_command_busy));
+    const auto busy = static_cast<int>(std::ranges::count_if(commands(), is_command_busy));
+    if (now - job.waits_since >= kShortestWait) job.places = 0;
+    if (busy < std::exchange(job.busy, busy)) job.waits_since = now;
   }
-  if (job.busy >= width && now - job.waits_since < kLongestWait) return false;
+  if (job.busy < width) {
+    job.patience = kShortestWait;
+  } else if (job.busy >= job.places) {
+    if (now - job.waits_since < job.patience) return false;
+    job.patience = std::min(2 * job.patience, kLongestWait);
+    job.places = job.busy + 1;
+  }
   ++job.busy;
   job.waits_since = now;
   return true;

@@ -18,8 +18,9 @@ class HomeTurns {
   using Clock = std::chrono::steady_clock;
   /// Between two looks at a job's commands. One that has started since is taken to be busy.
   static constexpr std::chrono::milliseconds kLookPeriod{20};
-  /// A job gets a turn after so long in any case.
-  static constexpr std::chrono::seconds kLongestWait{10};
+  /// When none of a job's commands has ended or slept for so long, it gets one more place, and
+  /// keeps that while it uses it for brief commands. Each time the wait doubles.
+  static constexpr std::chrono::seconds kShortestWait{1}, kLongestWait{10};
 
   /// Whether fewer than `width` of the job's commands at home are busy. `commands` gives the
   /// processes that they began as. Any thread may call it, without a lock.
@@ -30,6 +31,8 @@ class HomeTurns {
     Clock::time_point looked;
     Clock::time_point waits_since;
     int busy = 0;
+    int places = 0;  // if it has more than its width
+    std::chrono::seconds patience = kShortestWait;
   };
 
   std::mutex mutex_;

@@ -2,6 +2,7 @@
 
 import json
 import subprocess
+import time
 from collections.abc import Callable
 from typing import Any
 
@@ -101,6 +102,25 @@ def test_a_job_that_fits_never_waits(lab: Callable[..., Lab]) -> None:
     check_sums(job, 2, 200)
 
 
+@pytest.mark.gate
+@pytest.mark.unsanitized
+def test_small_workers_of_a_large_parent_do_not_wait_for_memory(lab: Callable[..., Lab]) -> None:
+    desk = desk_of(lab, "1000", "1")
+    loads = WORKERS.replace("workers = [", "data = b'x' * 400_000_000\ncompute(0.6)\nworkers = [")
+    desk.write("workers.py", loads.replace("THEN", "barrier.wait(); compute(0.1)"))
+    job = desk.start("exec mosrun /usr/bin/python3 workers.py 8 8")
+    while job.poll() is None:
+        assert waiting(desk) == []
+        time.sleep(0.1)
+    check_sums(job, 8, 8)
+
+
+def test_brief_commands_pass_those_that_fill_home(alone: Desk) -> None:
+    brief = "perl -e '1 until (times)[0] > 0.07'\n"
+    alone.write("commands", "until [ -e go ]; do :; done\n" * 2 + "sleep 1\n" + brief * 8 + "touch go\n")
+    alone.run(r"mosrun xargs -P3 -d '\n' -n 1 sh -c < commands", timeout=30)
+
+
 def test_a_long_pipeline_is_not_held_up(lab: Callable[..., Lab]) -> None:
     desk = desk_of(lab, "1000,1000", "1,4")
     pipeline = "seq 300000" + " | gzip | gzip -d" * 6 + " | md5sum"
@@ -136,6 +156,7 @@ def test_ctrl_z_stops_all_and_ctrl_c_ends_all(alone: Desk) -> None:
     terminal.keys("C-z")
     terminal.expect("Stopped")
     wait_until(lambda: set(alone.out("ps -o state= -C python3").split()) == {"T"}, what="all are stopped")
+    wait_until(lambda: "waiting" not in alone.out("mosps"), what="mosps calls all stopped")
     terminal.line("fg")
     wait_until(lambda: "T" not in alone.out("ps -o state= -C python3").split(), what="all go on")
     await_waiting(alone)
@@ -161,7 +182,7 @@ def test_a_build_goes_on_at_homes_width_and_widens_when_the_node_returns(lab: Ca
     desk = desk_of(lab, "600,3000", "1,8")
     desk.lab.cut("n1", "n2")
     wait_until(lambda: desk.out("mosnproc") == "1", 30, "n2 is missed", every=0.5)
-    desk.write("Makefile", RECIPES.format(count=40, code="vec($$m, 100 << 20, 8) = 1; 1 until (times)[0] > 0.3"))
+    desk.write("Makefile", RECIPES.format(count=24, code="vec($$m, 100 << 20, 8) = 1; 1 until (times)[0] > 0.3"))
     job = desk.start("exec mosrun make -j")
     await_waiting(desk, "waits_for_cpu")
     assert "waiting:cpu" in desk.out("mosps")

@@ -109,7 +109,7 @@ TEST_F(Waiting, WorkersThatNeedLessThanTheFirstStillMeetAtABarrier) {
     workers_.assign(8, {.needs = 20 * kMb, .meets_others = true, .spins = spins});
     workers_[0].needs = 520 * kMb;
     workers_[0].bytes = 500 * kMb;
-    EXPECT_LT(run(), 100) << spins;
+    EXPECT_LT(run(), 8 * 3 / 2 + (spins ? 15 : 5)) << spins;
     EXPECT_GT(most_waiting_, 0U);
   }
 }
