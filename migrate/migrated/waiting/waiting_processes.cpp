@@ -23,9 +23,11 @@ constexpr double kMostBytesPerCpuSecond = 3e9;
 /// An order has to fit into one packet.
 constexpr int kMostHeld = 2000;
 
-/// Home's desktop, its file cache and the moves themselves live on this.
-double reserve_of(const MemoryDomain& domain) {
-  return std::clamp(static_cast<double>(domain.total) / 8, 32e6, 2e9);
+/// Home's desktop, its file cache and the moves themselves live on this. Where other programs have
+/// most of the memory, a job still gets most of what is left.
+double reserve_of(const MemoryDomain& domain, double taken_by_job) {
+  const double left = static_cast<double>(domain.available) + taken_by_job;
+  return std::clamp(std::min(static_cast<double>(domain.total) / 8, left / 4), 32e6, 2e9);
 }
 
 bool is_leaving(const Lineage::Member& member) {
@@ -142,8 +144,11 @@ WaitingRules::Home WaitingProcesses::read_home(const Watched& job) const {
       ::sysinfo(&system) == 0 ? std::uint64_t{system.freeswap} * system.mem_unit : 0;
   const MachineMemory machine = read_machine_memory();
   const auto domains = read_memory_domains(job.cgroups, machine, 0);
-  const auto room_in = [](const MemoryDomain& domain) {
-    return static_cast<double>(domain.available) - reserve_of(domain);
+  double taken = 0;
+  for (const WaitingRules::Process& process : job.processes)
+    taken += static_cast<double>(process.bytes - std::min(process.bytes, process.shared_bytes));
+  const auto room_in = [taken](const MemoryDomain& domain) {
+    return static_cast<double>(domain.available) - reserve_of(domain, taken);
   };
   const auto tightest = std::ranges::min_element(domains, {}, room_in);
   if (tightest == domains.end() || tightest->total == 0) {
@@ -151,7 +156,7 @@ WaitingRules::Home WaitingProcesses::read_home(const Watched& job) const {
     return home;
   }
   home.available = static_cast<double>(tightest->available);
-  home.reserve = reserve_of(*tightest);
+  home.reserve = reserve_of(*tightest, taken);
   if (free_swap == 0) return home;
   for (const MemoryDomain& domain : read_memory_domains(job.cgroups, machine, free_swap))
     if (domain.id == tightest->id)

@@ -14,6 +14,9 @@ constexpr std::chrono::seconds kGrowingFor{1};
 /// While the first of a program still grows, it is expected to become so many times as large. Those
 /// that wait keep what they have, so they are to be stopped while they are small.
 constexpr double kGrowthToCome = 4;
+/// Once some of a program have ended, as the compilers of a build do, the others are expected to be
+/// like the largest of those, which fades with each end. One that gets far beyond that is not.
+constexpr double kUsualKept = 0.9, kFarBeyondUsual = 2;
 /// One is stopped only some time after the update that has decided it.
 constexpr double kUpdatesAhead = 3;
 /// The processes of a program that have less together are not what fills home, and never wait.
@@ -63,6 +66,7 @@ void WaitingRules::observe(TimePoint now, const Home& home, const std::vector<Pr
       own.grew = grew_ = now;
     }
     own.last = process;
+    own.most = std::max(own.most, growth_of(process));
     if (process.is_moving) moved_on_ = now;
     if (const auto wait = waits_.find(process.pid); wait != waits_.end())
       own.waited = wait->second.reason == Reason::kWaitsForMemory ? now : own.waited;
@@ -76,15 +80,31 @@ void WaitingRules::observe(TimePoint now, const Home& home, const std::vector<Pr
     // One that was let go, and has come to rest far below the peak, refutes that.
     if (own.waited && !process.is_moving && now - std::max(*own.waited, own.grew) > kGrowingFor) {
       if (growth_of(process) < program.peak / 2) program.peak = growth_of(process);
+      program.usual = std::min(program.usual, program.peak);
       own.waited.reset();
     }
   }
-  const auto had_grown = [](const auto& gone) { return gone.second.last.cpu_s >= kYoungestWaiter; };
-  if (waits_.empty() || std::ranges::any_of(seen_, had_grown)) moved_on_ = now;
-  seen_ = std::move(seen);
   programs_ = std::move(programs);
+  if (waits_.empty()) moved_on_ = now;
+  for (const auto& [pid, gone] : std::exchange(seen_, std::move(seen))) note_gone(now, gone);
   for (auto& [key, program] : programs_) program.sum = 0;
   for (const Process& process : processes) programs_[process.program].sum += growth_of(process);
+}
+
+void WaitingRules::note_gone(TimePoint now, const Seen& gone) {
+  if (gone.last.cpu_s < kYoungestWaiter) return;
+  moved_on_ = now;
+  const auto found = programs_.find(gone.last.program);
+  if (found == programs_.end() || gone.last.is_moving) return;
+  Program& program = found->second;
+  program.peak = program.usual = std::max(gone.most, kUsualKept * program.usual);
+  for (const auto& [pid, other] : seen_)
+    if (other.last.program == gone.last.program)
+      program.peak = std::max(program.peak, growth_of(other.last));
+}
+
+bool WaitingRules::is_usual(const Process& process) const {
+  return growth_of(process) < kFarBeyondUsual * programs_.at(process.program).usual;
 }
 
 void WaitingRules::wait_for_memory(TimePoint now, const Home& home,
@@ -133,7 +153,8 @@ void WaitingRules::wait_for_memory(TimePoint now, const Home& home,
 }
 
 double WaitingRules::rest_of(const Process& process) const {
-  return std::max(0.0, programs_.at(process.program).peak - growth_of(process));
+  const Program& program = programs_.at(process.program);
+  return std::max(0.0, (is_usual(process) ? program.usual : program.peak) - growth_of(process));
 }
 
 double WaitingRules::need_of(TimePoint now, const Process& process, bool by_siblings) const {
@@ -141,6 +162,7 @@ double WaitingRules::need_of(TimePoint now, const Process& process, bool by_sibl
   const double expected = program.peak * (now - program.rose < kGrowingFor ? kGrowthToCome : 1);
   const double soon = kUpdatesAhead * seen_.at(process.pid).pace;
   if (!by_siblings) return soon;
+  if (is_usual(process)) return rest_of(process) > 0 ? rest_of(process) : soon;
   // One that has reached the peak may yet go beyond it.
   const double rest = expected - growth_of(process);
   return rest > 0 && now - program.rose >= kGrowingFor ? rest : std::max(rest, soon);

@@ -71,22 +71,26 @@ class WaitingRules {
     Process last;
     double pace = 0;  // bytes that it has taken between two updates, when it last grew
     TimePoint grew;
+    double most = 0;                    // that it has grown
     std::optional<TimePoint> waited{};  // for memory, until it has shown what it needs
     bool has_waited_for_cpu = false;
   };
   struct Program {
-    double peak = 0;  // the most that one of its processes has grown
-    double sum = 0;   // of those at home now
+    double peak = 0;   // the most that one of its processes has grown
+    double usual = 0;  // the same of those that have ended
+    double sum = 0;    // of those at home now
     TimePoint rose;
   };
 
   void observe(TimePoint now, const Home& home, const std::vector<Process>& processes);
+  void note_gone(TimePoint now, const Seen& gone);
+  bool is_usual(const Process& process) const;
   bool wants_cpu(const Process& process) const {
     return process.is_busy || waits_.contains(process.pid);
   }
   void wait_for_memory(TimePoint now, const Home& home, std::vector<const Process*> busy,
                        std::map<pid_t, Wait>& next);
-  /// What it lacks of its program's peak.
+  /// What it lacks of the size that its siblings have had.
   double rest_of(const Process& process) const;
   double need_of(TimePoint now, const Process& process, bool by_siblings) const;
   void wait_for_cpus(TimePoint now, const Home& home, const std::vector<const Process*>& busy,

@@ -86,7 +86,8 @@ def test_a_program_counts_the_cluster(desk: Desk, script: str) -> None:
         System.out.println(Runtime.getRuntime().availableProcessors()); } }' > A.java; java A.java""", id="java"),
     pytest.param(python('__import__("numpy") and len(os.listdir("/proc/self/task"))'), id="blas"),
     pytest.param("OMP_NUM_THREADS=3 nproc; taskset -c 0 nproc", id="given"),
-    pytest.param(python("m.Pool(3)._processes, sorted(set(os.environ) & {\"PYTHONPATH\"}), os.sys.path"), id="own-count"),
+    pytest.param(python("m.Pool(3)._processes, sorted(set(os.environ) & {\"PYTHONPATH\"}), os.sys.path"),
+                 id="own-count"),
 ])
 def test_threads_and_given_counts_stay(desk: Desk, script: str) -> None:
     assert wide(desk, script) == wide(desk, script, options="")
@@ -153,6 +154,6 @@ def test_a_wide_job_is_restarted_from_its_checkpoint(desk: Desk) -> None:
 @pytest.mark.unsanitized
 @pytest.mark.parametrize("library", ["start.so", "count.so"])
 def test_the_libraries_load_with_an_old_glibc(library: str) -> None:
-    needed = subprocess.run(["objdump", "-p", BIN / "wide" / library], capture_output=True, text=True, check=True).stdout
+    needed = subprocess.check_output(["objdump", "-p", BIN / "wide" / library], text=True)
     assert re.findall(r"NEEDED +(\S+)", needed) == ["libc.so.6"]
     assert max(map(int, re.findall(r"GLIBC_2\.(\d+)", needed))) <= 17

@@ -46,6 +46,15 @@ def alone(lab: Callable[..., Lab]) -> Desk:
     return desk_of(lab, "500", "1")
 
 
+@pytest.fixture
+def cut_off(lab: Callable[..., Lab]) -> Desk:
+    """A home of one CPU that has lost its other node."""
+    desk = desk_of(lab, "600,3000", "1,8")
+    desk.lab.cut("n1", "n2")
+    wait_until(lambda: desk.out("mosnproc") == "1", 30, "n2 is missed", every=0.5)
+    return desk
+
+
 def start_workers(desk: Desk, count: int, size: int, then: str, before: str = "", **kw: Any) -> subprocess.Popen[str]:
     desk.write("workers.py", WORKERS.replace("THEN", then))
     return desk.start(f"exec mosrun {before} /usr/bin/python3 workers.py {count} {size}", **kw)
@@ -115,10 +124,10 @@ def test_small_workers_of_a_large_parent_do_not_wait_for_memory(lab: Callable[..
     check_sums(job, 8, 8)
 
 
-def test_brief_commands_pass_those_that_fill_home(alone: Desk) -> None:
+def test_brief_commands_pass_those_that_fill_home(cut_off: Desk) -> None:
     brief = "perl -e '1 until (times)[0] > 0.07'\n"
-    alone.write("commands", "until [ -e go ]; do :; done\n" * 2 + "sleep 1\n" + brief * 8 + "touch go\n")
-    alone.run(r"mosrun xargs -P3 -d '\n' -n 1 sh -c < commands", timeout=30)
+    cut_off.write("commands", "until [ -e go ]; do :; done\n" * 2 + "sleep 1\n" + brief * 8 + "touch go\n")
+    cut_off.run(r"mosrun xargs -P3 -d '\n' -n 1 sh -c < commands", timeout=30)
 
 
 def test_a_long_pipeline_is_not_held_up(lab: Callable[..., Lab]) -> None:
@@ -178,10 +187,8 @@ def test_a_job_ends_although_a_daemon_dies_or_hangs(alone: Desk, daemon: str, si
 
 
 @pytest.mark.unsanitized
-def test_a_build_goes_on_at_homes_width_and_widens_when_the_node_returns(lab: Callable[..., Lab]) -> None:
-    desk = desk_of(lab, "600,3000", "1,8")
-    desk.lab.cut("n1", "n2")
-    wait_until(lambda: desk.out("mosnproc") == "1", 30, "n2 is missed", every=0.5)
+def test_a_build_goes_on_at_homes_width_and_widens_when_the_node_returns(cut_off: Desk) -> None:
+    desk = cut_off
     desk.write("Makefile", RECIPES.format(count=24, code="vec($$m, 100 << 20, 8) = 1; 1 until (times)[0] > 0.3"))
     job = desk.start("exec mosrun make -j")
     await_waiting(desk, "waits_for_cpu")
@@ -191,10 +198,10 @@ def test_a_build_goes_on_at_homes_width_and_widens_when_the_node_returns(lab: Ca
     assert wait_until(lambda: json.loads(desk.out("mosstat --last --json"))["tasks"]["cpu_s"].get("n2"))
 
 
-def test_recipes_that_wait_for_each_other_all_start(alone: Desk) -> None:
+def test_recipes_that_wait_for_each_other_all_start(cut_off: Desk) -> None:
     meet = "open F, q(>), q(began$@); select undef, undef, undef, 0.01 until (() = glob q(began*)) == 8"
-    alone.write("Makefile", RECIPES.format(count=8, code=meet))
-    alone.run("mosrun make -j")
+    cut_off.write("Makefile", RECIPES.format(count=8, code=meet))
+    cut_off.run("mosrun make -j")
 
 
 def test_a_job_that_is_only_as_wide_as_home_is_told_of_the_option(lab: Callable[..., Lab]) -> None:

@@ -2,6 +2,8 @@
 
 #include <gtest/gtest.h>
 
+#include <algorithm>
+#include <cmath>
 #include <random>
 
 namespace drover::waiting_rules_test {
@@ -16,8 +18,9 @@ class Waiting : public testing::Test {
   struct Worker {
     double needs = 150 * kMb;
     double work_s = 3;
-    bool meets_others = false;  ///< it ends only once all have their memory
-    bool spins = false;         ///< meanwhile
+    bool meets_others = false;             ///< it ends only once all have their memory
+    bool spins = false;                    ///< meanwhile
+    std::optional<std::size_t> follows{};  ///< it starts when that one has ended
     double bytes = 0, cpu_s = 0;
     bool has_ended = false;
   };
@@ -32,7 +35,7 @@ class Waiting : public testing::Test {
     };
     for (std::size_t i = 0; i < workers_.size(); ++i) {
       const Worker& one = workers_[i];
-      if (one.has_ended) continue;
+      if (one.has_ended || (one.follows && !workers_[*one.follows].has_ended)) continue;
       used += one.bytes;
       processes.push_back({.pid = static_cast<pid_t>(i + 1),
                            .bytes = static_cast<std::uint64_t>(one.bytes),
@@ -86,6 +89,25 @@ TEST_F(Waiting, AJobThatFitsNeverWaits) {
   workers_.assign(4, {.needs = 1500 * kMb, .work_s = 10});
   run();
   EXPECT_EQ(most_waiting_, 0U);
+}
+
+TEST_F(Waiting, OneLargeCompilerDoesNotHoldUpTheSmallOnes) {
+  home_.cpus = 8;
+  memory_ = 16'000 * kMb;
+  workers_.assign(100, {.needs = 100 * kMb, .work_s = 1});
+  for (std::size_t i = 10; i < workers_.size(); ++i) workers_[i].follows = i - 10;
+  workers_.push_back({.needs = 2500 * kMb, .work_s = 20});
+  run();
+  EXPECT_EQ(most_waiting_, 0U);
+}
+
+TEST_F(Waiting, ASmallWorkerThatHasEndedDoesNotLetLargeOnesFillHome) {
+  workers_.resize(16);
+  for (Worker& one : workers_) one.follows = 16;
+  workers_.resize(18, {.needs = 10 * kMb, .work_s = 0.5});
+  workers_.back().work_s = 5;
+  EXPECT_LT(run(), 1000);
+  EXPECT_GT(least_available_, 0);
 }
 
 TEST_F(Waiting, WithoutIdleNodesNobodyWaitsForACpu) {
