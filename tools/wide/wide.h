@@ -4,6 +4,7 @@
 // were built. So they are C, use only what glibc 2.17 has, and print nothing.
 #pragma once
 
+// NOLINTBEGIN(modernize-*): mosrun includes it as C++.
 #include <stdbool.h>
 #include <stdlib.h>
 #include <string.h>
@@ -44,3 +45,4 @@ static inline void remove_preloaded(const char* directory, const char* part) {
     memset(entry + rest, 0, with_separator);
   }
 }
+// NOLINTEND(modernize-*)

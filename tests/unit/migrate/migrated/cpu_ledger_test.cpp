@@ -1,5 +1,6 @@
 #include "migrate/migrated/jobs/cpu_ledger.h"
 
+#include <fmt/format.h>
 #include <gtest/gtest.h>
 
 #include <random>
