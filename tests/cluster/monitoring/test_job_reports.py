@@ -137,7 +137,8 @@ def test_a_job_that_cannot_move_says_why_on_its_terminal(two: Lab) -> None:
                     stderr=theirs)
     assert re.match(rb"drover: \d+: python3 stays on n1: .*memory is shared", os.read(ours, 999))
     job.communicate("")
-    assert re.search(r"largest loss +\d+ %, cannot move .*memory is shared.*\n  what to do +let the processes use pipes",
+    assert re.search(r"largest loss +\d+ %, cannot move .*memory is shared.*\n"
+                     r"  what to do +let the processes use pipes",
                      two.out("n1", ["mosstat", "--last"], user=USER))
     os.close(ours)
     os.close(theirs)
