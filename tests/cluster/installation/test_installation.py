@@ -61,7 +61,7 @@ def test_everything_is_in_its_place(tmp_path):
 
 def test_every_program_and_the_module_have_the_version_of_the_project(prefix: Path) -> None:
     version, = re.findall(r"project\(drover VERSION (\S+)", (ROOT / "CMakeLists.txt").read_text())
-    programs = [path for path in (prefix / "libexec/drover").iterdir() if (BIN / path.name).exists()]
+    programs = [path for path in (prefix / "libexec/drover").iterdir() if (BIN / path.name).is_file()]
     assert {"mosrun", "moslab", "loadd", "deputy", "restorer"} <= {path.name for path in programs}
     for program in programs:
         words = subprocess.check_output([program, "--version"], text=True).split()

@@ -79,7 +79,7 @@ def test_mosctl_nostay(lab: Callable[..., Lab]) -> None:
         fetch = "import urllib.request as u; print(u.urlopen('http://127.0.0.1:7475/metrics').read().decode())"
         assert 'drover_processes_staying{reason="home_stays"} 4' in nodes.out("n1", ["/usr/bin/python3", "-c", fetch])
     nodes.exec("n1", ["mosctl", "nostay"])
-    wait_until(lambda: not json.loads(nodes.out("n1", ["mosctl", "nodes", "--json"]))["nodes"][0]["stay"])
+    wait_until(lambda: not json.loads(nodes.out("n1", ["mosmon", "--json"]))["nodes"][0]["stay"])
     check_that_it_spreads(nodes, [], without="home_stays")
 
 
