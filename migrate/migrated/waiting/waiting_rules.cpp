@@ -85,7 +85,8 @@ void WaitingRules::observe(TimePoint now, const Home& home, const std::vector<Pr
     }
   }
   programs_ = std::move(programs);
-  if (waits_.empty()) moved_on_ = now;
+  // That all are trying has not ended the stall as long as they grow.
+  if (waits_.empty() && !(all_try_ && now - grew_ < kLongPatience)) moved_on_ = now;
   for (const auto& [pid, gone] : std::exchange(seen_, std::move(seen))) note_gone(now, gone);
   for (auto& [key, program] : programs_) program.sum = 0;
   for (const Process& process : processes) programs_[process.program].sum += growth_of(process);
@@ -113,6 +114,7 @@ void WaitingRules::wait_for_memory(TimePoint now, const Home& home,
     const auto found = waits_.find(process->pid);
     return found != waits_.end() && found->second.reason == Reason::kWaitsForMemory;
   };
+  all_try_ = now - moved_on_ > kReservePatience;
   const auto stalled_for = now - std::max(moved_on_, grew_);
   const bool is_narrow = busy.size() <= width_of(home);
   if (is_narrow && now - moved_on_ > kShortPatience) has_given_up_ = true;
@@ -125,7 +127,7 @@ void WaitingRules::wait_for_memory(TimePoint now, const Home& home,
   for (const Process* process : busy) expected += is_growing(process) ? rest_of(*process) : 0;
   uses_reserve_ = (uses_reserve_ || stalled_for > kShortPatience) && expected > 0 &&
                   expected <= home.available + home.swap;
-  if (uses_reserve_) return;
+  if (uses_reserve_ || now - moved_on_ > kLongestWaitForMemory) return;
 
   std::ranges::stable_sort(busy, std::greater(), [&](const Process* process) {
     return std::pair(!waits(process), growth_of(*process));
@@ -137,15 +139,17 @@ void WaitingRules::wait_for_memory(TimePoint now, const Home& home,
     if (const auto first = std::ranges::find_if(busy, waits); first != busy.end())
       trial_ = (*first)->pid;
 
-  double room = home.available - (is_narrow ? home.reserve / 2 : home.reserve);
+  const double kept = is_narrow ? home.reserve / 2 : home.reserve;
+  const double for_trial = home.swap + (all_try_ ? kept : home.reserve / 2);
+  double room = home.available - kept;
   for (const Process* process : busy) {
-    const bool is_trial = process->pid == trial_;
+    const bool is_trial = all_try_ || process->pid == trial_;
     if (!is_growing(process)) continue;
     const double need = need_of(now, *process, /*by_siblings=*/!is_narrow && !is_trial);
     const bool is_first = process == busy.front() && (!is_idle || stalled_for > kShortPatience);
     const bool is_small = programs_.at(process->program).sum < kLeastOfProgram && !waits(process) &&
                           need < kLeastOfProgram;
-    if (is_first || is_small || need <= room + (is_trial ? home.reserve / 2 + home.swap : 0))
+    if (is_first || is_small || need <= room + (is_trial ? for_trial : 0))
       room -= need;
     else
       next[process->pid] = wait_of(now, *process, Reason::kWaitsForMemory);

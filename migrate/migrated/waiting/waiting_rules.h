@@ -33,6 +33,11 @@ class WaitingRules {
   static constexpr std::chrono::seconds kShortPatience{2};
   /// For memory otherwise. Then one process tries whether it needs less than was expected.
   static constexpr std::chrono::seconds kLongPatience{10};
+  /// Workers that spin look like workers that compute. So when none has moved or ended for this
+  /// long, all may try, and are stopped again only just before home's memory is used up.
+  static constexpr std::chrono::seconds kReservePatience{30};
+  /// Then the job is left to the kernel, as it would have been from its start without Drover.
+  static constexpr std::chrono::hours kLongestWaitForMemory{1};
   static constexpr std::chrono::seconds kLongestWaitForCpu{30};
 
   struct Process {
@@ -104,6 +109,7 @@ class WaitingRules {
   TimePoint moved_on_;         // a process has last moved or ended, or none has waited
   TimePoint grew_;             // one that runs
   pid_t trial_ = 0;            // it runs although its siblings have needed more than there is
+  bool all_try_ = false;       // each is as if it were on trial
   bool uses_reserve_ = false;  // all run, since with that they are expected to fit
   bool has_given_up_ = false;  // on waiting for memory while the job is no wider than home
 };

@@ -61,10 +61,11 @@ class Waiting : public testing::Test {
       one.cpu_s += cpu_s;
     }
   }
-  /// The seconds until all have ended, or 1000.
-  double run() {
+  /// The seconds until all have ended, or `most`.
+  double run(double most = 1000) {
     int steps = 0;
-    for (; steps < 10'000 && !std::ranges::all_of(workers_, &Worker::has_ended); ++steps) step();
+    for (; steps < most / kStep && !std::ranges::all_of(workers_, &Worker::has_ended); ++steps)
+      step();
     return steps * kStep;
   }
 
@@ -167,12 +168,18 @@ TEST_F(Waiting, WorkersThatFitTogetherAllComeToTheirBarrier) {
     workers_.assign(2 + dice() % 14, {.work_s = 1, .meets_others = true, .spins = dice() % 2 == 0});
     double all = 0;
     for (Worker& one : workers_) all += one.needs = (10 + dice() % 300) * kMb;
-    // Unequal workers that spin get only half of the reserve, less what they fill before a stop.
-    memory_ = all * (1.05 + 0.01 * (dice() % 50));
-    if (workers_[0].spins) memory_ = std::max(memory_, (all + 60 * kMb) * 16 / 15);
+    memory_ = all * (1 + 0.002 * (dice() % 100));
     rules_ = {};
-    EXPECT_LT(run(), 1000) << round;
+    // What a worker fills in three steps is the least for which it can be stopped in time.
+    const bool is_at_the_edge = memory_ - all < 3 * kStep * fills_per_second_;
+    EXPECT_LT(run(4000), is_at_the_edge ? 3700 : 90) << round;
   }
+}
+
+TEST_F(Waiting, APoolOfLongItemsThatCannotLeaveStaysWithinHomesMemory) {
+  workers_.assign(16, {.work_s = 600});
+  EXPECT_LT(run(10'000), 1.15 * 16 * 600 / 2);
+  EXPECT_GT(least_available_, 0);
 }
 
 }  // namespace drover::waiting_rules_test
