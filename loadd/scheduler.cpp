@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "common/local/states.h"
+#include "loadd/placement/siblings.h"
 
 namespace drover {
 namespace {
@@ -12,6 +13,11 @@ namespace {
 constexpr CpuSeconds kStartIsOver{1};
 
 bool has_place_by_user(const local::Job& job) { return !job.run_on().empty() || job.best(); }
+
+std::size_t count_others(const Scheduler::Nodes& nodes) {
+  const auto alive = std::ranges::count(nodes, NodeHealth::kAlive, &KnownNode::health);
+  return static_cast<std::size_t>(std::max<std::ptrdiff_t>(alive, 1) - 1);
+}
 
 }  // namespace
 
@@ -36,6 +42,7 @@ Scheduler::Outcome Scheduler::take_period(TimePoint now, const local::JobList& l
   jobs_ = watch_.update(now, list);
   const bool has_new_process = programs_.update(list, exits);
   for (JobFigures& job : jobs_) complete(job);
+  share_bases(jobs_, count_others(nodes));
   return {decide(now, list, jobs_, nodes, [&] { return balancer_.decide(now, nodes, jobs_); }),
           has_new_process};
 }
@@ -47,6 +54,7 @@ Scheduler::Orders Scheduler::take_glance(TimePoint now, const local::JobList& li
   programs_.update(list, exits);
   std::vector<JobFigures> jobs = watch_.glance(now, list);
   for (JobFigures& job : jobs) complete(job);
+  share_bases(jobs, count_others(nodes));
   return decide(now, list, jobs, nodes,
                 [&] { return balancer_.decide_for_started(now, nodes, jobs); });
 }

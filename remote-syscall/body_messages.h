@@ -119,8 +119,8 @@ enum class FrameType : std::uint16_t {
   kStored,         // deputy: the answer: the bytes, as far as it has them
 
   // Since version 5: what home sends only once.
-  kOfferPages = 160,  // deputy: FamilyOffer; one of version 5 is ignored
-  kWantPages,         // guest: the answer, after any kHeldPages
+  kOfferPages = 160,  // deputy of version 5 or 7: is ignored
+  kWantPages,         // guest: the answer
   kHasPages,          // guest of version 5: the answer if its node has them
   kLender,            // deputy: before the image: where to borrow contents: HopOrder
   kBorrow,            // guest to lender: WantedContent (migrate/contentd/lending.h)
@@ -137,6 +137,12 @@ enum class FrameType : std::uint16_t {
   kFrontRead,         // guest: FrontRead
   kNewFile,           // deputy: just before a kReply: NewFile
   kCloseNewFile,      // guest: NewFileClosed
+
+  // Since version 8: what forked processes have in common (migrate/image/base_messages.h).
+  kOfferBase = 185,  // deputy: before the first round: BaseOffer
+  kBaseHeld,         // guest: the answer: BaseHeld
+  kFromBase,         // deputy: in the first round, instead of kPages: a ForeignRange
+  kBasePages,        // deputy: as kPages, behind a kFromBase if the base is wanted
 };
 
 /// As it stands in the head of a frame.

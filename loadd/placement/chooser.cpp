@@ -115,7 +115,7 @@ bool Chooser::comes_back(const JobFigures& job, const Step& step) {
 // That the job waits for its calls does not slow that work.
 Seconds Chooser::cost_of_move(const JobFigures& job, const Step& step) {
   const Tariff& tariff = far_end(step).tariff;
-  const double work = tariff.move_cpu.of(job.carried()) * step.from->speed;
+  const double work = tariff.move_cpu.of(job.handled()) * step.from->speed;
   const double one_way = tariff.transfer.of(job.carried()) - running_time(job, step) +
                          job.first_lookups * tariff.round_trip +
                          work * (step.here - step.for_calls + step.to.cost);

@@ -67,7 +67,7 @@ Reason why_not_paying(const MovableJob& movable, const Chooser::Step& step,
   if (needed < std::abs(job.promised - job.lived) && !step.from->home)
     return Reason::kBetterTooBriefly;
   const double work =
-      step.to.place->tariff.move_cpu.of(job.carried()) * step.here * step.from->speed;
+      step.to.place->tariff.move_cpu.of(job.handled()) * step.here * step.from->speed;
   if (step.from->home && link_seconds(job, *step.from, *step.to.place) > work)
     return Reason::kLinkTooSlow;
   return job.promised > job.lived ? Reason::kEndsSoon : Reason::kTooYoung;

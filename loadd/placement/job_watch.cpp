@@ -43,6 +43,8 @@ JobFigures figures_of(const local::Job& job) {
   out.memory = job.rss_bytes();
   out.of_files = std::min(job.rss_file_bytes(), out.memory);
   out.lacking = std::max(out.of_files, job.library_bytes());  // they are sent whole
+  out.parent = job.started_by();
+  out.inherited = std::min(job.inherited_bytes(), out.memory - out.of_files);
   out.room = std::max(job.memory_bytes(), job.expected_bytes());
   out.waits = !job.waits_code().empty() && !out.is_task;
   out.waits_for_memory = reason_named(job.waits_code()) == Reason::kWaitsForMemory &&

@@ -38,6 +38,9 @@ inline bool is_another_process(double cpu_before, double cpu_now) {
   return cpu_now < cpu_before - kJitter;
 }
 
+/// To find that a page is as a sibling has it takes this part of the CPU time of sending it.
+inline constexpr double kComparedPerSent = 0.25;
+
 /// What keeps a process at home whose moves have lost (stay_accounts.h).
 struct Debt {
   bool is_own = false;  ///< or else of its siblings, or of earlier jobs
@@ -93,10 +96,19 @@ struct JobFigures {
   std::optional<Debt> debt;
   std::optional<CpuSeconds> lost_lately;  ///< by home on its stay, if that is to end
 
-  /// Bytes that a move has to carry, with its share of the files that the node lacks.
+  pid_t parent = 0;
+  std::uint64_t inherited = 0;  ///< of `memory`, what its siblings have, too, since their fork
+  Share brings_base{1};         ///< how likely it is the first of them on its node
+
+  /// Bytes that a move has to carry, with its share of what the node lacks of its files and its
+  /// base.
   double carried() const {
-    return static_cast<double>(memory - of_files) + static_cast<double>(lacking) / siblings;
+    return static_cast<double>(memory - of_files) - spared() +
+           static_cast<double>(lacking) / siblings;
   }
+  /// Bytes that would cost as much CPU time to send as its move does.
+  double handled() const { return carried() + kComparedPerSent * spared(); }
+  double spared() const { return static_cast<double>(inherited) * (1 - brings_base); }
 };
 
 /// What a process runs. The script of an interpreter is not told while that is away or exits.

@@ -6,6 +6,7 @@
 #include "common/local/states.h"
 #include "common/placement/program_records.h"
 #include "common/placement/seconds.h"
+#include "loadd/placement/job_watch.h"
 
 namespace drover {
 namespace {
@@ -58,8 +59,10 @@ void MeasuredCosts::take_links(TimePoint now, const LinkSamples& samples) {
 // A move tells of the part of its cost that is the greater one for its size.
 void MeasuredCosts::left_home(TimePoint now, const local::Migrated& move) {
   if (move.home_cpu_ns() == 0) return;
-  const auto bytes =
-      static_cast<double>(move.bytes() - std::min(move.bytes(), move.content_bytes()));
+  const std::uint64_t of_memory = move.bytes() - std::min(move.bytes(), move.content_bytes());
+  const double bytes =
+      static_cast<double>(of_memory) -
+      (1 - kComparedPerSent) * static_cast<double>(std::min(of_memory, move.base_bytes()));
   const double seconds = kHomePerDeputy * seconds_of_ns(move.home_cpu_ns());
   MoveTime cpu = move_cpu();
   if (bytes * cpu.per_byte <= cpu.fixed)

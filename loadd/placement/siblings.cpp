@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <map>
+#include <set>
 #include <string_view>
 #include <utility>
 
@@ -36,6 +37,24 @@ void average_siblings(const std::vector<JobFigures>& jobs, double least,
     if (found == sums.end() || threads[i] < least) continue;
     const double mean = found->second.first / found->second.second;
     if (threads[i] < 2 * mean && mean < 2 * threads[i]) threads[i] = mean;
+  }
+}
+
+void share_bases(std::vector<JobFigures>& jobs, std::size_t other_nodes) {
+  struct Family {
+    double at_home = 0;
+    std::set<std::string_view> nodes;
+  };
+  std::map<std::pair<pid_t, std::uint64_t>, Family> families;
+  for (const JobFigures& job : jobs) {
+    if (job.inherited > 0) ++families[{job.parent, job.program}].at_home;
+    if (!job.at_home && !job.is_task) families[{job.parent, job.program}].nodes.insert(job.where);
+  }
+  for (JobFigures& job : jobs) {
+    if (job.inherited == 0) continue;
+    const Family& family = families.at({job.parent, job.program});
+    const std::size_t lacking = other_nodes - std::min(other_nodes, family.nodes.size());
+    job.brings_base = Share(std::min(1.0, static_cast<double>(lacking) / family.at_home));
   }
 }
 

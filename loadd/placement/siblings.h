@@ -13,6 +13,9 @@ namespace drover {
 void average_siblings(const std::vector<JobFigures>& jobs, double least,
                       std::vector<double>& threads);
 
+/// Sets `brings_base`: a family's base goes once to each of the other nodes that has none of it.
+void share_bases(std::vector<JobFigures>& jobs, std::size_t other_nodes);
+
 /// A process at work, and the threads that it is believed to keep busy.
 struct Worker {
   const JobFigures* job;

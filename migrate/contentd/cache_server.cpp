@@ -97,7 +97,9 @@ Status CacheServer::run(LocalSocket control) {
     DROVER_CHECK(serve_ready(families_.empty() ? kForever : kExpiryPeriod, &control, control_open));
     const auto now = FamilyMemories::Clock::now();
     if (families_.empty() || now < due) continue;
-    families_.expire(now, memory_left_on_node());
+    std::set<std::string> in_use;
+    for (const Client& client : clients_) in_use.insert(client.family);
+    families_.expire(now, in_use, memory_left_on_node());
     due = now + kExpiryPeriod;
   }
   return {};
@@ -134,7 +136,7 @@ struct CacheServer::Request {
   Sharing sharing = Sharing::kPrivate;
   ContentKey key{};
   OwnedFd contents;  ///< of kAdopt and kKeepFamily
-  SystemPart part;   ///< of kCopyOwn; kFindFamily has its size, and kOpenOwn its path
+  SystemPart part;   ///< of kCopyOwn; kOpenOwn has its path
 
   std::string scope_for(const Client& client) const {
     return sharing == Sharing::kPublic ? kPublicScope : client.scope;
@@ -148,7 +150,7 @@ struct CacheServer::Request {
     request.sharing = in.number<Sharing>();
     request.key = in.record<ContentKey>();
     const bool is_copy = request.operation == kCopyOwn;
-    if (is_copy || request.operation == kFindFamily) request.part.size = in.number<std::uint64_t>();
+    if (is_copy) request.part.size = in.number<std::uint64_t>();
     if (is_copy || request.operation == kOpenOwn) request.part.path = in.text();
     if (is_copy) request.part.offset = in.number<std::uint64_t>();
     DROVER_CHECK(in.finish("request"));
@@ -197,21 +199,21 @@ Status CacheServer::answer_next(Client& client) {
   return send_answer(client.socket, client.scope, result);
 }
 
-// Nothing is verified: a sibling's home compares each page with its own.
+// Nothing is verified: only the supervisors of the same user and home can find it, and only those
+// of the family know its name.
 Status CacheServer::answer_about_family(Client& client, Request& request) {
   const std::string name = claim_name("family/" + client.scope, request.key);
+  client.family = name;
   Outcome outcome = kNothing;
   if (request.operation == kKeepFamily) {
-    DROVER_TRY(const std::uint64_t size, sealed_size(request.contents));
-    if (client.claims.erase(name) > 0 && size > 0 &&
-        families_.has_room(size, memory_left_on_node()))
-      families_.keep(name, std::move(request.contents), size, FamilyMemories::Clock::now());
+    DROVER_CHECK(sealed_size(request.contents));
+    if (client.claims.erase(name) > 0 && families_.has_room())
+      families_.keep(name, std::move(request.contents), FamilyMemories::Clock::now());
   } else if (OwnedFd memory = families_.find(name)) {
     return send_answer(client.socket, client.scope, std::optional(std::move(memory)));
   } else if (is_claimed_by_other(client, name)) {
     outcome = kClaimed;
-  } else if (client.claims.size() < kMostClaims &&
-             families_.has_room(request.part.size, memory_left_on_node())) {
+  } else if (client.claims.size() < kMostClaims && families_.has_room()) {
     client.claims.insert(name);
     outcome = kGranted;
   }
@@ -363,8 +365,8 @@ bool CacheClient::is_claimed(Sharing sharing, const ContentKey& key) {
   return ask(kPeek, sharing, key, nullptr).is_claimed;
 }
 
-FamilyFound CacheClient::find_family(const ContentKey& family, std::uint64_t size) {
-  Answer answer = ask(kFindFamily, Sharing::kPrivate, family, nullptr, {{}, 0, size});
+FamilyFound CacheClient::find_family(const ContentKey& family) {
+  Answer answer = ask(kFindFamily, Sharing::kPrivate, family, nullptr);
   if (answer.file) return {*std::move(answer.file)};
   if (answer.is_claimed) return {{}, Claim::kAnothers};
   return {{}, answer.is_granted ? Claim::kOurs : Claim::kNobodys};
@@ -406,15 +408,14 @@ CacheClient::Answer CacheClient::ask(std::uint8_t operation, Sharing sharing, co
   request.number(operation);
   request.number(sharing);
   request.record(key);
-  if (operation == kCopyOwn || operation == kFindFamily) request.number(part.size);
+  if (operation == kCopyOwn) request.number(part.size);
   if (operation == kCopyOwn || operation == kOpenOwn) request.text(part.path);
   if (operation == kCopyOwn) request.number(part.offset);
   const int fd = contents ? contents->get() : -1;
   if (auto sent = server_->send(request.data(), std::span(&fd, contents ? 1 : 0)); !sent) {
     return give_up(sent.error());
   }
-  const std::uint64_t copied = operation == kFindFamily ? 0 : part.size;
-  for (std::uint64_t seconds = copied / kSlowAdoptionBytesPerSecond; seconds > 0; --seconds) {
+  for (std::uint64_t seconds = part.size / kSlowAdoptionBytesPerSecond; seconds > 0; --seconds) {
     pollfd answered{server_->fd(), POLLIN, 0};
     if (poll(&answered, 1, std::milli::den) > 0) break;
     keep_alive();

@@ -60,6 +60,7 @@ class CacheServer {
     std::uint64_t offered_bytes = 0;    ///< of contents that were new, as the disk counts them
     std::uint64_t differing_bytes = 0;  ///< of the node's own files that were copied in vain
     std::set<std::string> claims = {};  ///< SCOPE/SHA256 of contents that it is about to put in
+    std::string family = {};            ///< whose base it uses
     bool dropped = false;
     std::unique_ptr<Adoption> adoption = {};  ///< for whose end it waits
   };
@@ -100,7 +101,7 @@ class CacheClient : public ContentStore {
   /// Lasts until the content has been offered to the cache, or this is gone.
   Claim claim(Sharing sharing, const ContentKey& key) override;
   bool is_claimed(Sharing sharing, const ContentKey& key) override;
-  FamilyFound find_family(const ContentKey& family, std::uint64_t size) override;
+  FamilyFound find_family(const ContentKey& family) override;
   void keep_family(const ContentKey& family, const OwnedFd& memory) override;
   OwnedFd open_own(const std::string& path) override;
   std::optional<OwnedFd> copy_own(Sharing sharing, const ContentKey& key,

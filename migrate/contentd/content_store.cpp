@@ -131,9 +131,10 @@ Status HashedFile::continue_in(OwnedFd other) {
   return {};
 }
 
-Result<OwnedFd> make_memory_file(std::uint64_t size) {
-  OwnedFd file(memfd_create("drover-content", kMemoryFlags | MFD_NOEXEC_SEAL));
-  if (!file && errno == EINVAL) file.reset(memfd_create("drover-content", kMemoryFlags));
+Result<OwnedFd> make_memory_file(std::uint64_t size, std::string_view name) {
+  const std::string label(name);
+  OwnedFd file(memfd_create(label.c_str(), kMemoryFlags | MFD_NOEXEC_SEAL));
+  if (!file && errno == EINVAL) file.reset(memfd_create(label.c_str(), kMemoryFlags));
   if (!file) return errno_error("content: memfd_create");
   if (size > INT64_MAX || ftruncate(file.get(), static_cast<off_t>(size)) < 0) {
     return errno_error("content: memory file of " + std::to_string(size) + " bytes");

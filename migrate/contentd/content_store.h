@@ -68,10 +68,8 @@ class ContentStore {
   virtual Claim claim(Sharing /*sharing*/, const ContentKey& /*key*/) { return Claim::kOurs; }
   /// Whether another one has done so. Takes no claim.
   virtual bool is_claimed(Sharing /*sharing*/, const ContentKey& /*key*/) { return false; }
-  /// As in family_memories.h. The caller gets the claim only if there is room for `size` bytes.
-  virtual FamilyFound find_family(const ContentKey& /*family*/, std::uint64_t /*size*/) {
-    return {};
-  }
+  /// As in family_memories.h. It is in use for as long as the caller lives.
+  virtual FamilyFound find_family(const ContentKey& /*family*/) { return {}; }
   /// Ends the claim. `memory` is sealed.
   virtual void keep_family(const ContentKey& /*family*/, const OwnedFd& /*memory*/) {}
   /// The node's own file of that name, if it offers that (system_files.h). It may have any content.
@@ -125,7 +123,7 @@ class HashedFile {
 };
 
 /// A memory file that can be sealed.
-Result<OwnedFd> make_memory_file(std::uint64_t size);
+Result<OwnedFd> make_memory_file(std::uint64_t size, std::string_view name = "drover-content");
 /// Makes a memory file immutable and gives a read-only descriptor of it.
 Result<OwnedFd> seal_memory_file(OwnedFd file);
 /// Whether it is such a one.

@@ -1,6 +1,7 @@
 #include "migrate/contentd/family_memories.h"
 
 #include <fcntl.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -15,22 +16,25 @@ OwnedFd FamilyMemories::find(const std::string& name) const {
   return OwnedFd(fcntl(found->second.file.get(), F_DUPFD_CLOEXEC, 0));
 }
 
-bool FamilyMemories::has_room(std::uint64_t size, std::uint64_t available_bytes) const {
-  const std::uint64_t most = available_bytes / kAvailablePerKept;
-  return kept_.size() < kMost && size <= most && bytes_ <= most - size;
+void FamilyMemories::keep(const std::string& name, OwnedFd file, Clock::time_point now) {
+  struct stat status {};
+  if (fstat(file.get(), &status) != 0) return;
+  const auto bytes = static_cast<std::uint64_t>(status.st_blocks) * S_BLKSIZE;
+  kept_.try_emplace(name, Kept{std::move(file), bytes, now});
 }
 
-void FamilyMemories::keep(const std::string& name, OwnedFd file, std::uint64_t size,
-                          Clock::time_point now) {
-  if (kept_.try_emplace(name, Kept{std::move(file), size, now}).second) bytes_ += size;
-}
-
-void FamilyMemories::expire(Clock::time_point now, std::uint64_t available_bytes) {
-  const bool are_too_large = bytes_ > 2 * available_bytes / kAvailablePerKept;
+void FamilyMemories::expire(Clock::time_point now, const std::set<std::string>& in_use,
+                            std::uint64_t available_bytes) {
+  std::uint64_t unused_bytes = 0;
+  for (auto& [name, kept] : kept_) {
+    if (in_use.contains(name))
+      kept.used = now;
+    else
+      unused_bytes += kept.bytes;
+  }
+  const bool are_too_large = unused_bytes > available_bytes / kAvailablePerUnused;
   std::erase_if(kept_, [&](const auto& entry) {
-    const bool goes = are_too_large || entry.second.since + kLife <= now;
-    if (goes) bytes_ -= entry.second.size;
-    return goes;
+    return !in_use.contains(entry.first) && (are_too_large || entry.second.used + kLife <= now);
   });
 }
 

@@ -1,9 +1,10 @@
-// The memory with which a forked process has arrived, kept for a moment for its siblings
-// (docs/internals/protocol.md, "What home sends only once"). It is never written to a disk.
+// The bases of families of forked processes, kept for the siblings that follow
+// (docs/internals/protocol.md, "A family moves once"). They are never written to a file system.
 #pragma once
 
 #include <chrono>
 #include <map>
+#include <set>
 #include <string>
 
 #include "common/owned_fd.h"
@@ -13,30 +14,31 @@ namespace drover {
 class FamilyMemories {
  public:
   using Clock = std::chrono::steady_clock;
-  /// Later the parent's memory may be another.
+  /// After the last guest that has used it: a parent may fork one child after the other.
   static constexpr std::chrono::seconds kLife{30};
   static constexpr std::size_t kMost = 256;
-  /// All together take no more than this part of the memory that the node has left.
-  static constexpr std::uint64_t kAvailablePerKept = 8;
+  /// Those that no guest uses take no more than this part of the memory that the node has left.
+  static constexpr std::uint64_t kAvailablePerUnused = 4;
 
   /// Not valid if there is none.
   OwnedFd find(const std::string& name) const;
-  bool has_room(std::uint64_t size, std::uint64_t available_bytes) const;
+  bool has_room() const { return kept_.size() < kMost; }
   /// `file` is sealed.
-  void keep(const std::string& name, OwnedFd file, std::uint64_t size, Clock::time_point now);
-  /// Drops those that are too old, and all if others need the memory.
-  void expire(Clock::time_point now, std::uint64_t available_bytes);
+  void keep(const std::string& name, OwnedFd file, Clock::time_point now);
+  /// Drops those that have not been in use for too long, and all unused ones if others need the
+  /// memory.
+  void expire(Clock::time_point now, const std::set<std::string>& in_use,
+              std::uint64_t available_bytes);
   bool empty() const { return kept_.empty(); }
 
  private:
   struct Kept {
     OwnedFd file;
-    std::uint64_t size = 0;
-    Clock::time_point since;
+    std::uint64_t bytes = 0;
+    Clock::time_point used;
   };
 
   std::map<std::string, Kept> kept_;
-  std::uint64_t bytes_ = 0;
 };
 
 /// Of the machine, or of the container that the node is.

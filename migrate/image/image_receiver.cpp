@@ -1,6 +1,9 @@
 #include "migrate/image/image_receiver.h"
 
+#include <algorithm>
 #include <utility>
+
+#include "common/keepalive.h"
 
 namespace drover {
 
@@ -42,8 +45,11 @@ Status ImageReceiver::take(const Frame& frame) {
 Status ImageReceiver::take_round(ByteView payload) {
   if (layout_ || protocol_ < kFirstWithPreCopy) return malformed("unexpected round in the image");
   DROVER_TRY(Round round, Round::decode(payload));
-  if (round.areas.empty()) held_ = {};
-  for (const ForeignRange& range : round.stale) held_.remove(range);
+  if (round.areas.empty()) held_ = deferred_ = {};
+  for (const ForeignRange& range : round.stale) {
+    held_.remove(range);
+    deferred_.remove(range);
+  }
   return stage_.begin_round(std::move(round),
                             [this](const auto& use) { return sink_->borrow(use); });
 }
@@ -52,8 +58,8 @@ Status ImageReceiver::take_pages(ByteView payload) {
   if (!layout_ && stage_.areas().empty()) return malformed("pages received before the layout");
   const auto write = [this](ForeignAddress at, ByteView pages) {
     if (layout_) return write_laid_out(at, pages);
-    sink_->note_staged(at, pages);
     held_.remove({at, at + pages.size()});
+    deferred_.remove({at, at + pages.size()});
     return stage_.write(at, pages);
   };
   DROVER_TRY(const std::uint64_t size,
@@ -74,11 +80,34 @@ Status ImageReceiver::write_laid_out(ForeignAddress at, ByteView pages) {
 Status ImageReceiver::take_same_pages(ByteView payload) {
   if (layout_) return malformed("unexpected unchanged pages in the image");
   DROVER_TRY(const ForeignRange range, decode_same_pages(payload));
-  Bytes pages(range.size());
-  DROVER_CHECK(sink_->read_held(range.start, pages));
-  DROVER_CHECK(stage_.write(range.start, pages));
+  DROVER_CHECK(copy_held(range));
   held_.add(range);
   bytes_ += range.size();
+  return {};
+}
+
+Status ImageReceiver::copy_held(ForeignRange range) {
+  Bytes pages(range.size());
+  DROVER_CHECK(sink_->read_held(range.start, pages));
+  deferred_.remove(range);
+  return stage_.write(range.start, pages);
+}
+
+Status ImageReceiver::defer(ForeignRange pages) {
+  if (layout_ || stage_.filled().overlaps(pages))
+    return malformed("unexpected pages of its siblings in the image");
+  deferred_.add(pages);
+  bytes_ += pages.size();
+  return {};
+}
+
+Status ImageReceiver::copy_deferred(const PageSet& but) {
+  for (const ForeignRange& range : (deferred_ - but).ranges()) {
+    for (ForeignAddress at = range.start; at < range.end; at = at + kPagesAtOnce) {
+      DROVER_CHECK(copy_held({at, std::min(at + kPagesAtOnce, range.end)}));
+      keep_alive();
+    }
+  }
   return {};
 }
 

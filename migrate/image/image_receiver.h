@@ -26,8 +26,6 @@ class ImageSink {
   virtual Status lay_out(const Layout& layout, Stage& stage, const PageSet& held) = 0;
   /// Takes the pages of areas that the stage has not taken over.
   virtual Status write(ForeignAddress at, ByteView pages) = 0;
-  /// These have come in a round.
-  virtual void note_staged(ForeignAddress /*at*/, ByteView /*pages*/) {}
 };
 
 class ImageReceiver {
@@ -42,6 +40,13 @@ class ImageReceiver {
   /// Refuses what is out of order.
   Status take(const Frame& frame);
 
+  /// In a round: the sink's `read_held` has these pages, but they may not have to be copied.
+  Status defer(ForeignRange pages);
+  /// Those of them that the process still has as they were.
+  const PageSet& deferred() const { return deferred_; }
+  /// Copies them to the stage, at the latest before that takes over.
+  Status copy_deferred(const PageSet& but);
+
   /// Once they have come.
   const std::optional<Layout>& layout() const { return layout_; }
   std::optional<ProcessState>& state() { return state_; }
@@ -55,11 +60,13 @@ class ImageReceiver {
   Status take_pages(ByteView payload);
   Status write_laid_out(ForeignAddress at, ByteView pages);
   Status take_same_pages(ByteView payload);
+  Status copy_held(ForeignRange range);
 
   ImageSink* sink_;
   std::uint32_t protocol_;
   Stage stage_;
   PageSet held_;
+  PageSet deferred_;
   std::optional<Layout> layout_;
   std::optional<ProcessState> state_;
   std::uint64_t bytes_ = 0;

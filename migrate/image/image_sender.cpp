@@ -8,6 +8,9 @@
 
 #include "common/keepalive.h"
 #include "common/net/tls_socket.h"
+#include "migrate/image/base_mappings.h"
+#include "migrate/image/capture.h"
+#include "migrate/image/stage.h"
 #include "migrate/image/used_parts.h"
 
 namespace drover {
@@ -80,10 +83,14 @@ Status ImageSender::complete(const StoppedProcess& process) {
   if (pre_copy_) {
     DROVER_CHECK(before_pages());
     DROVER_TRY(sent, pre_copy_->complete(*process.areas, *process.layout, process.read, alive_));
+  } else if (process.shared != nullptr) {
+    DROVER_CHECK(before_pages());
+    DROVER_TRY(sent, send_one_round(process));
   }
   DROVER_CHECK(channel_->send(type(FrameType::kLayout), process.layout->encode()));
-  if (!pre_copy_) DROVER_CHECK(before_pages());  // while the receiver lays out
-  DROVER_CHECK(send_own_pages(process, sent));
+  if (!pre_copy_ && process.shared == nullptr)
+    DROVER_CHECK(before_pages());  // while the receiver lays out
+  DROVER_CHECK(send_own_pages(process, std::move(sent)));
   if (process.after_pages) DROVER_CHECK(process.after_pages());
   return channel_->send(type(FrameType::kState), process.state->encode(channel_->protocol()));
 }
@@ -120,7 +127,56 @@ Status ImageSender::check_receiver_listens() {
   return malformed("unexpected reply from the guest supervisor");
 }
 
-Status ImageSender::send_own_pages(const StoppedProcess& process, const PageSet& sent) {
+/// The areas with shared pages go before the layout, by which the receiver has to know which of
+/// their pages the process has. Gives those areas.
+Result<PageSet> ImageSender::send_one_round(const StoppedProcess& process) {
+  const PageSet& candidates = process.shared->candidates();
+  PageSet taken(process.layout->scratch), sent;
+  for (const MemoryArea& area : *process.areas) taken.add(area.range);
+  const std::size_t most = PreCopy::most_areas(process.areas->size());
+  Round round;
+  for (const MemoryArea& area : *process.areas) {
+    if (round.areas.size() < most && PreCopy::can_take(area) && candidates.overlaps(area.range) &&
+        !taken.overlaps(Stage::place_of(area.range)))
+      round.areas.push_back({.range = area.range, .flags = area_flags(area) & Stage::kFlags});
+  }
+  DROVER_CHECK(channel_->send(type(FrameType::kRound), round.encode()));
+  PageSet own;
+  for (const Area& area : round.areas) {
+    DROVER_TRY(const auto ranges, process.pages->pages_with_own_content(area.range));
+    own.add(PageSet(ranges));
+    sent.add(area.range);
+  }
+  left_in_pause_ += own.bytes();
+  const PageSet alone = own - candidates;
+  for (const ForeignRange& range : (own - alone).ranges())
+    DROVER_CHECK(send_shared(process, range));
+  process.shared->end();
+  for (const ForeignRange& range : alone.ranges())
+    DROVER_CHECK(send_range(process, range, process.zeros));
+  return sent;
+}
+
+Status ImageSender::send_shared(const StoppedProcess& process, ForeignRange range) {
+  piece_.resize(kPagesAtOnce);
+  for (ForeignAddress at = range.start; at < range.end; at = at + kPagesAtOnce) {
+    const auto piece = std::span(piece_).first(std::min(range.end - at, kPagesAtOnce));
+    DROVER_CHECK(process.read(at, piece));
+    pages_.pacer().await_room();
+    DROVER_TRY(const PageSet shared, process.shared->send(at, piece, pages_));
+    for (const ForeignRange& rest : shared.gaps({at, at + piece.size()}))
+      DROVER_CHECK(
+          pages_.send(rest.start, piece.subspan(rest.start - at, rest.size()), process.zeros));
+    left_in_pause_ -= piece.size();
+    keep_alive();
+    if (alive_) DROVER_CHECK(alive_());
+  }
+  return {};
+}
+
+Status ImageSender::send_own_pages(const StoppedProcess& process, PageSet sent) {
+  const PageSet of_base = ranges_of_base(*process.areas) - sent;
+  sent.add(of_base);
   std::vector<Area> areas = process.layout->areas;
   std::erase_if(areas, [&](const Area& area) {
     return !has_pages_to_send(area) || sent.contains(area.range) ||
@@ -140,6 +196,8 @@ Status ImageSender::send_own_pages(const StoppedProcess& process, const PageSet&
       for (const ForeignRange& range : own) ranges.emplace_back(range, zeros);
     }
   }
+  for (const ForeignRange& range : of_base.ranges()) ranges.emplace_back(range, process.zeros);
+  std::ranges::sort(ranges, {}, [](const auto& one) { return one.first.start; });
   for (const ForeignRange& range : process.also) ranges.emplace_back(range, ZeroPages::kCompressed);
   for (const auto& [range, zeros] : ranges) left_in_pause_ += range.size();
   for (const auto& [range, zeros] : ranges) DROVER_CHECK(send_range(process, range, zeros));

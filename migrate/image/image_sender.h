@@ -24,6 +24,7 @@ struct StoppedProcess {
   /// Of private memory without a file. Home keeps some pages, and has to be told of their zeros.
   ZeroPages zeros = ZeroPages::kCompressed;
   std::vector<ForeignRange> also = {};  ///< to be sent although they are not its own
+  SharedPages* shared = nullptr;        ///< only without a pre-copy
   /// Called before the first page is read, and after the last is sent.
   std::function<Status()> before_pages = {};
   std::function<Status()> after_pages = {};
@@ -70,7 +71,9 @@ class ImageSender {
  private:
   Result<Pace> send_some_content();
   Status check_receiver_listens();
-  Status send_own_pages(const StoppedProcess& process, const PageSet& sent);
+  Result<PageSet> send_one_round(const StoppedProcess& process);
+  Status send_shared(const StoppedProcess& process, ForeignRange range);
+  Status send_own_pages(const StoppedProcess& process, PageSet sent);
   Status send_range(const StoppedProcess& process, ForeignRange range, ZeroPages zeros);
 
   SecureChannel* channel_;

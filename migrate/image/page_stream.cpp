@@ -45,10 +45,10 @@ bool covered(const std::vector<Area>& areas, ForeignRange range) {
 
 }  // namespace
 
-Status PageSender::send(ForeignAddress at, ByteView pages, ZeroPages zeros) {
-  if (owes_sign_of_life()) return send_run({{at, at + pages.size()}, pages});
+Status PageSender::send(ForeignAddress at, ByteView pages, ZeroPages zeros, FrameType frame) {
+  if (owes_sign_of_life()) return send_run({{at, at + pages.size()}, pages}, frame);
   for (const PagePacker::Run& run : packer_.pack(at, pages, zeros, compression()))
-    DROVER_CHECK(send_run(run));
+    DROVER_CHECK(send_run(run, frame));
   return {};
 }
 
@@ -99,14 +99,14 @@ PagePacker::Compress PageSender::compression() const {
                                                   : PagePacker::Compress::kZeros;
 }
 
-Status PageSender::send_run(const PagePacker::Run& run) {
+Status PageSender::send_run(const PagePacker::Run& run, FrameType frame) {
   const std::uint64_t saved = run.range.size() - run.data.size();
   bytes_ += run.range.size();
   saved_ += saved;
   unsaid_ = run.data.empty() ? unsaid_ + saved : 0;
   if (run.data.empty()) return {};
   const PagesHead head{run.range.start.value() + (saved > 0 ? kCompressedPages : 0)};
-  return channel_->send_soon(type(FrameType::kPages), std::as_bytes(std::span(&head, 1)), run.data);
+  return channel_->send_soon(type(frame), std::as_bytes(std::span(&head, 1)), run.data);
 }
 
 std::uint64_t size_of_pages(ByteView frame) {

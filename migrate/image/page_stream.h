@@ -28,7 +28,8 @@ class PageSender {
   explicit PageSender(SecureChannel& channel) : channel_(&channel), pacer_(channel) {}
 
   /// At most kPagesAtOnce.
-  Status send(ForeignAddress at, ByteView pages, ZeroPages zeros);
+  Status send(ForeignAddress at, ByteView pages, ZeroPages zeros,
+              FrameType frame = FrameType::kPages);
 
   /// Also while the link has room.
   void compress_always() { compresses_always_ = true; }
@@ -59,7 +60,7 @@ class PageSender {
     PagePacker packer;
   };
   PagePacker::Compress compression() const;
-  Status send_run(const PagePacker::Run& run);
+  Status send_run(const PagePacker::Run& run, FrameType frame = FrameType::kPages);
 
   SecureChannel* channel_;
   Pacer pacer_;

@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "common/log.h"
+#include "migrate/image/base_mappings.h"
 #include "migrate/image/capture.h"
 #include "migrate/image/stage.h"
 
@@ -70,6 +71,9 @@ Result<Pace> PreCopy::step() {
   if (is_withdrawn_) return Pace::kDone;
   if (queue_.empty() || is_wasteful()) return end_round();
   if (!sender_->pacer().has_room()) return Pace::kWaiting;
+  // To wait costs home nothing; to compare the first pages again would cost as much as their move.
+  if (process_.shared != nullptr && Clock::now() - round_began_ < LateWrites::kLongestStall)
+    return Pace::kWaiting;
   DROVER_CHECK(send_some(nullptr));
   if (since_look_ >= std::max(size_ / kLooks, kLeastBetweenLooks)) look_for_rewritten();
   return Pace::kBusy;
@@ -92,7 +96,8 @@ Result<PageSet> PreCopy::complete(const std::vector<MemoryArea>& areas, const La
            (tracker.is_soft_dirty() ? staged_.overlaps(area.range) : tracker.has_registered(area));
   });
   choose_areas(tracked, most_areas(areas.size()));
-  DROVER_TRY(const PageStates states, process_.tracker->finish(*process_.pages, ranges_));
+  DROVER_TRY(PageStates states, process_.tracker->finish(*process_.pages, ranges_));
+  DROVER_CHECK(correct_for_base(of_base_, *process_.pages, states));
   DROVER_CHECK(announce(states));
   while (!queue_.empty()) {
     sender_->pacer().await_room();
@@ -126,6 +131,11 @@ Result<Pace> PreCopy::end_round() {
   return Pace::kBusy;
 }
 
+Result<std::vector<MemoryArea>> PreCopy::as_shown(Result<std::vector<MemoryArea>> areas) const {
+  if (!areas || !process_.is_body) return areas;
+  return with_base_as_anonymous(*std::move(areas));
+}
+
 /// Whether that was needed. smaps takes 10 ms for a gigabyte, and fails if the process changes its
 /// mappings just then.
 bool PreCopy::renew_hints() {
@@ -134,7 +144,7 @@ bool PreCopy::renew_hints() {
   if (mappings &&
       std::ranges::equal(*mappings, process_.areas, {}, &MemoryArea::range, &MemoryArea::range))
     return false;
-  if (auto areas = read_memory_areas(pid)) process_.areas = *std::move(areas);
+  if (auto areas = as_shown(read_memory_areas(pid))) process_.areas = *std::move(areas);
   hints_read_ = Clock::now();
   return true;
 }
@@ -145,10 +155,10 @@ Status PreCopy::begin_round() {
                                      std::bind_front(&PreCopy::read_running, this)));
   Result<PageStates> states = PageStates();
   DROVER_CHECK(process_.while_stopped([&]() -> Status {
-    DROVER_TRY(const auto now, read_mappings(pid));
+    DROVER_TRY(const auto now, as_shown(read_mappings(pid)));
     choose_areas(with_flags_of(now, process_.areas), most_areas(now.size()));
     states = process_.tracker->restart(*process_.pages, ranges_);
-    return {};
+    return states ? correct_for_base(of_base_, *process_.pages, *states) : Status{};
   }));
   if (!states) return withdraw(states.error());
   round_began_ = Clock::now();
@@ -176,6 +186,7 @@ void PreCopy::choose_areas(const std::vector<MemoryArea>& all, std::size_t most)
     return !can_take(area) || is_sparse || taken.overlaps(Stage::place_of(area.range));
   });
   keep_largest(areas, most);
+  of_base_ = ranges_of_base(areas);
   areas_.clear();
   ranges_.clear();
   for (const MemoryArea& area : areas) {
@@ -187,8 +198,7 @@ void PreCopy::choose_areas(const std::vector<MemoryArea>& all, std::size_t most)
 }
 
 Status PreCopy::announce(const PageStates& states) {
-  // What the process has written since is its own, and not worth hashing.
-  if (rounds_ > 0 && process_.on_held_pages) held_.clear();
+  if (rounds_ > 0) end_sharing();
   const PageSet never_sent = states.own - current_;
   queue_ = states.written;
   queue_.add(never_sent);
@@ -212,8 +222,13 @@ Status PreCopy::announce(const PageStates& states) {
   return {};
 }
 
+void PreCopy::end_sharing() {
+  if (SharedPages* const shared = std::exchange(process_.shared, nullptr)) shared->end();
+}
+
 /// All will be sent in the pause.
 Status PreCopy::withdraw(const Error& why) {
+  end_sharing();
   log_info("pre-copy is given up: {}", why.message());
   is_withdrawn_ = true;
   queue_ = staged_ = {};
@@ -224,6 +239,7 @@ Status PreCopy::withdraw(const Error& why) {
 void PreCopy::look_for_rewritten() {
   since_look_ = 0;
   std::vector<ForeignRange> ranges = ranges_;
+  std::erase_if(ranges, [&](const ForeignRange& range) { return of_base_.overlaps(range); });
   if (process_.tracker->is_soft_dirty()) {
     const auto mappings = read_mappings(process_.memory->pid());
     std::erase_if(ranges, [&](const ForeignRange& range) {
@@ -287,6 +303,7 @@ Result<std::uint64_t> PreCopy::send_much(const ReadPages* read) {
     range.end = range.start + std::min(range.size(), size_ / kLooks / kPageSize * kPageSize);
   const bool needs_each_page =
       remembers || !held_.empty() ||
+      (process_.shared != nullptr && process_.shared->candidates().overlaps(range)) ||
       (read == nullptr && Clock::now() - round_began_ < LateWrites::kLongestStall);
   if (needs_each_page || !sender_->is_worth_threads(range.size())) return std::uint64_t{0};
   const ReadPages running = std::bind_front(&PreCopy::read_running, this);
@@ -304,7 +321,16 @@ ZeroPages PreCopy::zeros_for(ForeignRange range) const {
 Status PreCopy::send_changed(ForeignAddress at, ByteView pages) {
   enum class Has : std::uint8_t { kGot, kHeld, kNothing };
   const bool remembers = process_.tracker->is_soft_dirty();
-  if (!remembers && held_.empty()) return send_pages(at, pages);
+  PageSet shared;
+  if (process_.shared != nullptr) {
+    DROVER_TRY(shared, process_.shared->send(at, pages, *sender_));
+    filled_.add(shared);
+  }
+  if (!remembers && held_.empty()) {
+    for (const ForeignRange& rest : shared.gaps({at, at + pages.size()}))
+      DROVER_CHECK(send_pages(rest.start, pages.subspan(rest.start - at, rest.size())));
+    return {};
+  }
   const bool owes_sign = sender_->owes_sign_of_life();
   std::vector<Has> has;
   for (std::uint64_t offset = 0; offset < pages.size(); offset += kPageSize) {
@@ -313,7 +339,10 @@ Status PreCopy::send_changed(ForeignAddress at, ByteView pages) {
       const auto found = known.find(at.value() + offset);
       return !owes_sign && found != known.end() && found->second == digest;
     };
-    has.push_back(is_in(digests_) ? Has::kGot : is_in(held_) ? Has::kHeld : Has::kNothing);
+    const bool is_shared = shared.overlaps({at + offset, at + offset + kPageSize});
+    has.push_back(is_shared || is_in(digests_) ? Has::kGot
+                  : is_in(held_)               ? Has::kHeld
+                                               : Has::kNothing);
     if (remembers) digests_[at.value() + offset] = digest;
   }
   for (auto run = has.begin(); run != has.end();) {
@@ -324,7 +353,6 @@ Status PreCopy::send_changed(ForeignAddress at, ByteView pages) {
     } else if (*run == Has::kHeld) {
       filled_.add(range);
       sender_->count_as_saved(range.size());
-      if (process_.on_held_pages) process_.on_held_pages(at, pages.first(range.size()));
       DROVER_CHECK(channel_->send_soon(type(FrameType::kSamePages), encode_same_pages(range)));
     } else {
       DROVER_CHECK(send_pages(at, pages.first(range.size())));

@@ -26,6 +26,22 @@ enum class Pace : std::uint8_t {
 
 using PageDigests = std::unordered_map<std::uint64_t, PageDigest>;  // by address
 
+/// Sends in another way, during the first round, pages that a process has in common with others.
+class SharedPages {
+ public:
+  SharedPages() = default;
+  SharedPages(const SharedPages&) = delete;
+  SharedPages& operator=(const SharedPages&) = delete;
+  virtual ~SharedPages() = default;
+
+  /// No others are of use to it.
+  virtual const PageSet& candidates() const = 0;
+  /// Is shown the pages in order, and gives those that the receiver gets by it.
+  virtual Result<PageSet> send(ForeignAddress at, ByteView pages, PageSender& sender) = 0;
+  /// The round is over.
+  virtual void end() = 0;
+};
+
 /// All that it points to outlives the PreCopy.
 struct RunningProcess {
   const ForeignMemory* memory = nullptr;
@@ -36,8 +52,8 @@ struct RunningProcess {
   /// Calls its argument while no thread of the process runs.
   std::function<Status(const std::function<Status()>&)> while_stopped;
   bool others_may_write = false;
-  /// Only if what the receiver holds is a sibling's: is shown the pages that are not sent for that.
-  std::function<void(ForeignAddress, ByteView)> on_held_pages = {};
+  bool is_body = false;
+  SharedPages* shared = nullptr;
 };
 
 class PreCopy {
@@ -81,10 +97,12 @@ class PreCopy {
   using Clock = std::chrono::steady_clock;
 
   Result<Pace> end_round();
+  Result<std::vector<MemoryArea>> as_shown(Result<std::vector<MemoryArea>> areas) const;
   bool renew_hints();
   Status begin_round();
   void choose_areas(const std::vector<MemoryArea>& all, std::size_t most);
   Status announce(const PageStates& states);
+  void end_sharing();
   Status withdraw(const Error& why);
   void look_for_rewritten();
   Status read_running(ForeignAddress at, std::span<std::byte> into) const;
@@ -104,6 +122,7 @@ class PreCopy {
   std::vector<ForeignRange> ranges_;
   PageSet staged_;   // the areas of all rounds
   PageSet forked_;   // of them, shared with relatives
+  PageSet of_base_;  // of this round's (base_mappings.h)
   PageSet filled_;   // the receiver may have more than zeros there
   PageSet current_;  // it has what the process had when this round began, or later
   PageSet queue_;    // of this round

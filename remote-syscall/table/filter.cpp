@@ -223,6 +223,8 @@ Program hold_if_different(const AddressUse& use, bool is_frequent,
     ranges.insert(ranges.end(), different.locked.begin(), different.locked.end());
   if ((use.differs_in & kMovedShared) != 0)
     ranges.insert(ranges.end(), different.moved_shared.begin(), different.moved_shared.end());
+  if ((use.differs_in & kMemoryOfBase) != 0)
+    ranges.insert(ranges.end(), different.of_base.begin(), different.of_base.end());
   if (ranges.empty()) return {};
   if (!is_frequent || ranges.size() > kMostRangesCompared) return {answer(false)};
   return hold_if_in(use, ranges);

@@ -30,6 +30,7 @@ struct DifferentRanges {
   /// Where this is the instruction pointer, any clock may be read, also one of CPU time.
   ForeignAddress logged_reading{};
   std::vector<ForeignRange> moved_shared{};
+  std::vector<ForeignRange> of_base{};
 };
 
 /// clock_gettime(2), gettimeofday(2) and time(2).

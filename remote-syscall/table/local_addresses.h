@@ -25,6 +25,10 @@ enum DifferentMemory : std::uint8_t {
   /// Shared memory that has moved. Only its mapped pages return home, but mremap(2) can bring the
   /// others back into view as long as any mapping of the same object is left.
   kMovedShared = 8,
+  /// Anonymous memory that the body maps from a file, to share it with its siblings. There
+  /// madvise(2) would bring the file's pages back instead of zeros, or fail. It is kMemoryOfFile,
+  /// too.
+  kMemoryOfBase = 16,
 };
 
 /// An argument that is an address.

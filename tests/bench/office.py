@@ -134,6 +134,9 @@ class Office(Lab):
     def run(self, name, *launcher, path=PATH):
         """Runs a workload in an empty directory. Returns its figures, and what it printed."""
         self.make_work_directory()
+        return self.run_here(name, *launcher, path=path)
+
+    def run_here(self, name: str, *launcher: str, path: str = PATH) -> tuple[Figures, str]:
         known = {move["id"] for move in self.moves()}
         crossed, used, began = link_bytes(self), cpu_seconds(self, "n1"), time.monotonic()
         printed = self.out("n1", self.command_of(name, *launcher, path=path), user=USER, timeout=LONGEST_RUN_SECONDS)

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import gains
 import pauses
+import pools
 import survival
 from office import Figures
 
@@ -68,6 +69,9 @@ SECTIONS = [
             of_cases("long", list(gains.LONG), gains.long_job),
             [Summary("mean", statistics.mean, [0.85, 0.75, None]), Summary("worst", min, [0.7, None, None]),
              Summary("most", max, [None, None, 1.5], is_upper=True)]),
+    Section("Pools at 1 Gbit/s: speed to moves that cost nothing",
+            [Column("cold", ratio("free", "cold")), Column("warm", ratio("free", "warm"))],
+            of_cases("pool", list(pools.POOLS), pools.pool_job)),
     Section("Builds in the office: time to distcc's best",
             [Column("cold", ratio("cold", "distcc")), Column("after a pause", ratio("pause", "distcc")),
              Column("MB out of home, cold", lambda runs: float(runs["cold"]["mb_out"]), 1)],

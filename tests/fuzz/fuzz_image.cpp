@@ -5,6 +5,7 @@
 #include <cstdlib>
 
 #include "common/process/injection/scratch.h"
+#include "migrate/image/base_messages.h"
 #include "migrate/image/content_transfer.h"
 #include "migrate/image/image.h"
 #include "migrate/image/shared_objects.h"
@@ -133,6 +134,26 @@ void check_round(ByteView bytes) {
             !area.range.overlaps(Stage::place_of(area.range)));
 }
 
+BaseHeld good_base() {
+  BaseHeld held;
+  held.pages.append(pages(20, 4));
+  held.pages.append(pages(90, 9), 16 * kPageSize);
+  return held;
+}
+
+/// No two pages stand in one place.
+void check_base(ByteView bytes) {
+  const auto held = BaseHeld::decode(bytes);
+  if (!held) return;
+  std::uint64_t end = 0;
+  for (const PageIndex::Run& run : held->pages.runs()) {
+    require(is_page_range(run.range) && run.offset >= end);
+    require(held->pages.offset_of(run.range) == run.offset);
+    end = run.offset + run.range.size();
+  }
+  require(end == held->pages.end());
+}
+
 void change(Bytes& message, ByteView how) {
   for (; how.size() >= 3; how = how.subspan(3)) {
     const std::size_t at =
@@ -160,6 +181,7 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
                                Round{{{pages(20, 4)}, {pages(90, 9)}}, {pages(30, 2)}}.encode(),
                                PrepareOrder{1, HopOrder{"10.0.0.1:7000", {}, {}, 3}}.encode(),
                                HeldPages{pages(20, 1).start, {PageDigest(), PageDigest()}}.encode(),
+                               good_base().encode(),
                                encode_same_pages(pages(20, 4))};
   if (size < 2) return 0;
   ByteView bytes(reinterpret_cast<const std::byte*>(data) + 2, size - 2);
@@ -203,6 +225,9 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
       break;
     case 10:
       round_trip<HeldPages>(bytes);
+      break;
+    case 11:
+      check_base(bytes);
       break;
     default:
       if (const auto same = decode_same_pages(bytes)) require(same->size() <= kPagesAtOnce);

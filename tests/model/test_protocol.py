@@ -130,6 +130,7 @@ NOT_MODELLED = {
     "kHeldPages", "kRound", "kSamePages", "kProgress",
     "kChildCall", "kChildReply", "kChildState",
     "kOfferPages", "kWantPages", "kHasPages", "kLender", "kBorrow",
+    "kOfferBase", "kBaseHeld", "kFromBase", "kBasePages",
     # recovery.pml has these.
     "kProtect", "kJournal", "kTakeSnapshot", "kSnapshotBegin", "kSnapshotEnd", "kAskStored", "kStored",
 }

@@ -76,6 +76,8 @@ struct MemoryArea {
   AreaFlags flags;                  ///< all false when read from maps
   /// Not the kernel's word, but ours: others have it, too, and it does not move with the process.
   bool stays_home = false;
+  /// Likewise: a body maps it from a file that it shares with its siblings, but it is anonymous.
+  bool of_base = false;
 
   /// Backed by a file of any kind: also tmpfs, memfd, System V and shared anonymous memory.
   bool file_backed() const { return inode != 0 || device != 0; }

@@ -93,6 +93,14 @@ Result<std::vector<ForeignRange>> PageMap::pages_with_own_content(ForeignRange r
   return scan(query);
 }
 
+Result<std::vector<ForeignRange>> PageMap::pages_with_others(ForeignRange range) const {
+  std::vector<ForeignRange> shared;
+  DROVER_CHECK(read_entries(range, [&](ForeignRange page, std::uint64_t entry) {
+    if ((entry & (kEntryPresent | kEntryExclusive)) == kEntryPresent) append(shared, page);
+  }));
+  return shared;
+}
+
 Result<bool> PageMap::is_write_protectable(ForeignAddress page) const {
   uapi::PageMapScan query = query_over({page, page + kPageSize});
   query.category_mask = uapi::kPageIsWpAllowed;

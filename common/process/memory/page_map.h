@@ -75,6 +75,9 @@ class PageMap {
   /// Ask before a userfaultfd write-protects the range: from then on its kernel shows empty
   /// pages with the protection mark as swapped out, and they would be listed as well.
   Result<std::vector<ForeignRange>> pages_with_own_content(ForeignRange range) const;
+  /// Those in memory that other processes map, too, as after a fork. It costs by the size of
+  /// `range`, and in huge pages it is only a hint.
+  Result<std::vector<ForeignRange>> pages_with_others(ForeignRange range) const;
 
   // For a WriteTracker, of ranges without a file.
   /// Whether a userfaultfd with UFFD_FEATURE_WP_ASYNC has registered the page.

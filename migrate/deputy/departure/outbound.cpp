@@ -20,7 +20,6 @@
 #include "common/sha256.h"
 #include "migrate/deputy/stopping/clones.h"
 #include "migrate/deputy/stopping/loader_wait.h"
-#include "migrate/image/family_offer.h"
 #include "migrate/image/guard_regions.h"
 #include "migrate/image/io_rings.h"
 #include "migrate/image/protection_keys.h"
@@ -163,6 +162,9 @@ Status Outbound::send_in_advance() {
     return now;
   }));
   DROVER_CHECK(trace_.step("deputy.outbound.contents-sent"));
+  if (family_)
+    DROVER_CHECK(family_->offer(areas, order_.may_map_base(),
+                                [this] { return hooks_.meanwhile(sender_.transfer()); }));
   return pre_copy(areas);
 }
 
@@ -181,12 +183,6 @@ Status Outbound::pre_copy(const std::vector<MemoryArea>& areas) {
   DROVER_CHECK(while_stopped([this] { return make_tracker(); }));
   if (tracked_.tracker() == nullptr) return {};
   DROVER_TRY(const MemoryFields fields, read_memory_fields(pid_));
-  PageDigests held;
-  if (const auto offer = family_offer_of(pid_, areas);
-      offer && link_.channel().protocol() >= kFirstWithFamilies) {
-    DROVER_TRY(held, offer_family(link_.channel(), *offer,
-                                  [this] { return hooks_.meanwhile(sender_.transfer()); }));
-  }
   sender_.pre_copy({.memory = &process_->memory,
                     .pages = &*process_->pages,
                     .tracker = tracked_.tracker(),
@@ -194,8 +190,7 @@ Status Outbound::pre_copy(const std::vector<MemoryArea>& areas) {
                     .left_out = {argument_pages(fields)},
                     .while_stopped = [this](const auto& work) { return while_stopped(work); },
                     .others_may_write = !order_.keep_memory(),
-                    .on_held_pages = hooks_.on_held_pages},
-                   std::move(held));
+                    .shared = shared_pages()});
   for (;;) {
     const auto pace = sender_.iterate();
     if (!pace) return sender_.explain(pace.error());
@@ -372,6 +367,7 @@ Status Outbound::send_image() {
       .borrow = [this] { return borrow(leader()); },
       .zeros = ZeroPages::kLeftOut,
       .also = process_->contents.holes_now_clean(areas, *process_->pages),
+      .shared = sender_.pre_copy() ? nullptr : shared_pages(),
       .before_pages = [this] { return view_can_wait() ? Status{} : begin_view(); },
       .after_pages = [this] { return trace_.step("deputy.outbound.pages-sent"); },
   }));

@@ -11,6 +11,7 @@
 #include "migrate/deputy/departure/foreign_writes.h"
 #include "migrate/deputy/departure/last_checks.h"
 #include "migrate/deputy/departure/leaving_contents.h"
+#include "migrate/deputy/departure/leaving_family.h"
 #include "migrate/deputy/departure/tracked_memory.h"
 #include "migrate/deputy/link/supervisor_link.h"
 #include "migrate/deputy/seccomp/read_filters.h"
@@ -28,6 +29,7 @@ struct MoveFigures {
   TransferFigures transfer;
   std::uint64_t content_bytes = 0;  ///< what the node's cache lacked; of an outbound move
   ContentTime content_time = {};
+  std::uint64_t base_bytes = 0;  ///< what the node had from a sibling
 };
 
 class Outbound {
@@ -37,8 +39,6 @@ class Outbound {
     std::function<void(const std::function<void()>&)> as_tracer;
     /// Called often while the image is sent. An error cancels the move.
     std::function<Status(const TransferFigures&)> meanwhile;
-    /// These pages are part of the image, but the node takes them from a sibling's.
-    std::function<void(ForeignAddress, ByteView)> on_held_pages;
     /// Called once, before the process is first stopped.
     std::function<void()> before_stop = {};
   };
@@ -54,6 +54,12 @@ class Outbound {
     process_->filters = std::move(read.filters);
     sleeps_ = std::move(read.sleeps);
   }
+  /// Before `make`. `keeper` is null or outlives this.
+  void join_family(OwnedFd record_file, BaseKeeper* keeper) {
+    family_.emplace(*process_, std::move(record_file), keeper, link_.channel());
+  }
+  /// After `make`: of its memory, so much may be missing from the size that its node reports.
+  std::uint64_t bytes_of_base() const { return family_ ? family_->mapped_bytes() : 0; }
   /// Before `make`, which then stops the process at once, as `at_exec`.
   void take_over(EarlyStop& stop);
   /// Makes the move. On success the process is away and its hollow rest is held; on failure it
@@ -62,7 +68,8 @@ class Outbound {
   /// files may take long.
   Result<std::unique_ptr<AwayProcess>> make();
   MoveFigures figures() const {
-    return {freeze_, sender_.transfer(), sender_.content_bytes(), contents_.time()};
+    return {freeze_, sender_.transfer(), sender_.content_bytes(), contents_.time(),
+            family_ ? family_->saved_bytes() : 0};
   }
   /// After a failure: it would not have been one without pre-copy.
   bool again_without_pre_copy() const { return again_without_pre_copy_; }
@@ -109,6 +116,7 @@ class Outbound {
   Status set_options(unsigned long options) const;
   const TracedThread& leader() const { return threads_.front().thread(); }
   Status pre_copy(const std::vector<MemoryArea>& areas);
+  SharedPages* shared_pages() { return family_ && family_->is_offered() ? &*family_ : nullptr; }
   Status make_tracker();
   Status while_stopped(const std::function<Status()>& work);
   Status check_no_late_write(const ReadPages& read);
@@ -132,6 +140,7 @@ class Outbound {
   EarlierSleeps sleeps_;
   TrackedMemory tracked_{*process_};
   std::optional<ForeignWrites> writes_;  // not of a program that has only just begun
+  std::optional<LeavingFamily> family_;
   ImageSender sender_;
   LeavingContents contents_;
   std::chrono::nanoseconds freeze_{0};

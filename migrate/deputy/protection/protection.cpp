@@ -112,7 +112,10 @@ bool Protection::tend_spool() {
   constexpr std::chrono::milliseconds kCheckPeriod{100};
   const bool is_needed =
       stored_.image() != nullptr && (link_.is_lost() || !link_.check_silence(2 * kHeartbeatPeriod));
-  if (is_needed != static_cast<bool>(hold_)) hold_ = is_needed ? directory_.hold() : OwnedFd();
+  if (is_needed != static_cast<bool>(hold_)) {
+    hold_ = is_needed ? directory_.hold() : OwnedFd();
+    base_hold_ = is_needed && stored_.image()->base ? stored_.image()->base->hold() : OwnedFd();
+  }
   if (now() - spool_checked_ >= kCheckPeriod) {
     spool_checked_ = now();
     drop_if_evicted();

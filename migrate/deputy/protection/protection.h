@@ -31,7 +31,7 @@ class Protection {
   void pin(const Sha256Digest& digest, std::uint64_t size, const PinnedContents::Read& read);
 
   /// The stored image must not depend on what the node has from a sibling.
-  void add_unsent(ForeignAddress at, ByteView pages) { stored_.add_unsent(at, pages); }
+  BaseKeeper& base_keeper() { return stored_; }
 
   /// Orders a snapshot if one is due and `may_order`. `bytes`: of its memory, as its node has
   /// reported.
@@ -98,6 +98,7 @@ class Protection {
   std::uint64_t sweep_mark_ = directory_.sweep_mark();  // at that time
   LinkClock::Time spool_checked_;
   OwnedFd hold_;  // while a recovery may be near
+  OwnedFd base_hold_;
   OwnedFd turn_;
   LinkClock::Time turn_ends_;
   LinkClock::Time next_try_;  // for a turn

@@ -1,7 +1,9 @@
 #include "migrate/deputy/protection/spool.h"
 
 #include <endian.h>
+#include <fcntl.h>
 #include <openssl/evp.h>
+#include <sys/file.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -39,6 +41,7 @@ Status apply_key(const SpoolKey& key, std::uint64_t offset, std::span<std::byte>
 void Spool::Closer::operator()(SpoolDirectory::File* file) const {
   constexpr std::uint64_t kMostClosedAtOnce = 32 << 20;
   const std::shared_ptr<SpoolDirectory::File> owned(file);
+  if (flock(file->fd.get(), LOCK_EX | LOCK_NB) != 0) return;  // it is shared
   const bool is_evicted = !check_not_evicted(file->fd);
   if (!is_evicted) unlink(file->path.c_str());
   const auto close_file = [owned, is_evicted] {
@@ -51,6 +54,27 @@ void Spool::Closer::operator()(SpoolDirectory::File* file) const {
   } catch (const std::system_error&) {
     close_file();
   }
+}
+
+Result<Spool::Shared> Spool::share() {
+  if (usable_) usable_ = write_out();
+  DROVER_CHECK(std::exchange(usable_, unexpected_state("a shared part of the spool cannot grow")));
+  if (flock(file_->fd.get(), LOCK_SH | LOCK_NB) != 0) return errno_error(file_->path);
+  return Shared{file_->path, key_, written_};
+}
+
+Status Spool::open(const Shared& shared) {
+  OwnedFd fd(::open(shared.path.c_str(), O_RDWR | O_NOFOLLOW | O_CLOEXEC));
+  struct stat status {};
+  if (!fd || flock(fd.get(), LOCK_SH | LOCK_NB) != 0 || fstat(fd.get(), &status) != 0)
+    return errno_error(shared.path);
+  if (status.st_nlink == 0) return Error{ENOENT, shared.path};
+  DROVER_CHECK(check_not_evicted(fd));
+  file_.reset(new SpoolDirectory::File{std::move(fd), shared.path, shared.size});
+  key_ = shared.key;
+  written_ = shared.size;
+  usable_ = unexpected_state("a shared part of the spool cannot grow");
+  return {};
 }
 
 Status Spool::check_intact() const { return file_ ? check_not_evicted(file_->fd) : Status{}; }

@@ -18,6 +18,13 @@ Status apply_key(const SpoolKey& key, std::uint64_t offset, std::span<std::byte>
 
 class Spool {
  public:
+  /// How another deputy finds a spool that has been shared.
+  struct Shared {
+    std::string path;
+    SpoolKey key{};
+    std::uint64_t size = 0;
+  };
+
   /// `directory` outlives this. `begin` is the offset of its first byte.
   explicit Spool(const SpoolDirectory& directory, std::uint64_t begin = 0)
       : directory_(&directory), begin_(begin) {}
@@ -29,6 +36,11 @@ class Spool {
   /// After an error, what it had before can still be read, but nothing more be added.
   Status add(ByteView bytes);
   Status add_frame(std::uint16_t frame_type, ByteView head, ByteView body = {});
+
+  /// Nothing can be added afterwards. The file stays until the last that has it lets go.
+  Result<Shared> share();
+  /// Of an empty one: becomes that. Fails if it is gone.
+  Status open(const Shared& shared);
 
   /// Fails if its room has been given to others (spool_eviction.h).
   Status check_intact() const;

@@ -21,8 +21,8 @@ constexpr off_t kLongTurn = 0, kBriefTurns = 1, kFirstHold = off_t{1} << 40;
 constexpr pid_t kAnyProcess = -1;
 constexpr std::uint64_t kUnitBytes = 4 << 20;
 
-bool lock_byte(const OwnedFd& file, off_t offset) {
-  struct flock lock = {F_WRLCK, SEEK_SET, offset, 1, 0};
+bool lock_byte(const OwnedFd& file, off_t offset, short kind = F_WRLCK) {
+  struct flock lock = {kind, SEEK_SET, offset, 1, 0};
   return fcntl(file.get(), F_OFD_SETLK, &lock) == 0;
 }
 
@@ -129,7 +129,7 @@ void SpoolDirectory::give_way_at_home(std::uint64_t bytes) const {
 
 OwnedFd SpoolDirectory::hold() const {
   OwnedFd locks = open_locks();
-  return lock_byte(locks, kFirstHold + pid_) ? std::move(locks) : OwnedFd();
+  return lock_byte(locks, kFirstHold + pid_, F_RDLCK) ? std::move(locks) : OwnedFd();
 }
 
 bool SpoolDirectory::remove_orphans() const {

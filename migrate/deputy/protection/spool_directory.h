@@ -31,6 +31,9 @@ class SpoolDirectory {
   SpoolDirectory(std::string path, std::uint64_t most_bytes, uid_t user = 0, pid_t pid = 0)
       : path_(std::move(path)), most_bytes_(most_bytes), user_(user), pid_(pid) {}
 
+  /// The same for another process of the user.
+  SpoolDirectory for_process(pid_t pid) const { return {path_, most_bytes_, user_, pid}; }
+
   const std::string& path() const { return path_; }
   uid_t user() const { return user_; }
   std::string contents_folder() const { return path_ + "/contents"; }

@@ -64,6 +64,7 @@ void StoredProcess::forget_snapshot() {
 
 Status StoredProcess::check_intact() const {
   if (image_) DROVER_CHECK(image_->frames->check_intact());
+  if (image_ && image_->base) DROVER_CHECK(image_->base->check_intact());
   DROVER_CHECK(journal_.check_intact());
   return sent_.check_intact();
 }
@@ -73,8 +74,28 @@ Status StoredProcess::check_whole() const {
   return is_in_bundle_ ? refusal("the end of its journal is missing") : Status{};
 }
 
-void StoredProcess::add_unsent(ForeignAddress at, ByteView pages) {
-  add_to_next(type(FrameType::kPages), encode_record(PagesHead{at.value()}), pages);
+bool StoredProcess::use_copy(ByteView description, pid_t parent) {
+  if (!next_) return true;
+  next_->base = std::make_shared<SpooledBase>(directory_, parent);
+  return next_->base->open(description).ok();
+}
+
+void StoredProcess::add_from_base(ForeignAddress at, ByteView pages) {
+  if (!next_) return;
+  SpooledBase& base = *next_->base;
+  const ForeignRange range{at, at + pages.size()};
+  if (const Status added = base.can_add(range) ? base.add(at, pages) : Status{}; !added)
+    return drop_next(added.error());
+  if (base.has(range))
+    add_to_next(type(FrameType::kFromBase), encode_record(range), {});
+  else
+    add_to_next(type(FrameType::kPages), encode_record(PagesHead{at.value()}), pages);
+}
+
+Bytes StoredProcess::finish_copy() {
+  if (!next_) return {};
+  Result<Bytes> description = next_->base->share();
+  return description ? *std::move(description) : Bytes();
 }
 
 FrameTap::Sending StoredProcess::on_send(std::uint16_t frame_type, ByteView head, ByteView body) {
@@ -112,8 +133,7 @@ void StoredProcess::on_receive(Frame& frame) {
 
 void StoredProcess::keep_leaving(std::uint16_t frame_type, ByteView head, ByteView body) {
   if (frame_type == type(FrameType::kIdentity)) identity_.assign(head.begin(), head.end());
-  if (is_of_image(frame_type) && frame_type != type(FrameType::kSamePages))
-    add_to_next(frame_type, head, body);
+  if (is_of_image(frame_type)) add_to_next(frame_type, head, body);
   if (frame_type != type(FrameType::kImageEnd) || !next_) return;
   image_ = std::exchange(next_, {});
   image_->whole_bytes = image_->frames->size();
@@ -153,8 +173,10 @@ void StoredProcess::begin_snapshot(ByteView payload) {
   if (!begin || (begin->adds != 0 && !image_)) next_.reset();
   if (!next_) return;
   if (begin->adds != 0)
-    next_ = {
-        .frames = image_->frames, .rounds = image_->rounds, .whole_bytes = image_->whole_bytes};
+    next_ = {.frames = image_->frames,
+             .rounds = image_->rounds,
+             .whole_bytes = image_->whole_bytes,
+             .base = image_->base};
   next_->rounds.push_back({next_->frames->end(), next_->frames->end()});
 }
 

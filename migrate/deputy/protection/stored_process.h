@@ -10,7 +10,9 @@
 #include <memory>
 
 #include "common/net/secure_channel.h"
+#include "migrate/deputy/departure/leaving_family.h"
 #include "migrate/deputy/protection/spool.h"
+#include "migrate/deputy/protection/spooled_base.h"
 #include "migrate/journal/messages.h"
 #include "migrate/journal/packed_entries.h"
 
@@ -28,9 +30,10 @@ struct StoredImage {
   std::optional<Extent> rest = {};  ///< from the layout on
   Bytes contents = {};            ///< as in SnapshotEnd; empty if it is the one that has left home
   std::uint64_t whole_bytes = 0;  ///< in the spool, when nothing had been added yet
+  std::shared_ptr<SpooledBase> base = {};  ///< which a kFromBase among the frames refers to
 };
 
-class StoredProcess final : public FrameTap {
+class StoredProcess final : public FrameTap, public BaseKeeper {
  public:
   /// How a snapshot has ended.
   struct Snapshot {
@@ -68,8 +71,9 @@ class StoredProcess final : public FrameTap {
   const Spool& sent() const { return sent_; }
   const JournalHead& head() const { return head_; }
 
-  /// Pages of the leaving process for which a kSamePages is sent.
-  void add_unsent(ForeignAddress at, ByteView pages);
+  bool use_copy(ByteView description, pid_t parent) override;
+  void add_from_base(ForeignAddress at, ByteView pages) override;
+  Bytes finish_copy() override;
 
   Sending on_send(std::uint16_t frame_type, ByteView head, ByteView body) override;
   /// Frames of the journal and of snapshots become an empty kJournal, which means nothing.

@@ -15,6 +15,16 @@ std::size_t size_within(std::uint64_t end, std::uint64_t offset, std::size_t mos
   return std::min(most, end - std::min(end, offset));
 }
 
+/// The kPages for which a stored kFromBase stands. The new node may be older, or lack the base.
+Result<Frame> pages_from(const SpooledBase& base, const Frame& reference) {
+  DROVER_TRY(const auto range, decode_record<ForeignRange>(reference.payload, "stored pages"));
+  DROVER_TRY(const Bytes pages, base.read(range));
+  WireWriter out;
+  out.record(PagesHead{range.start.value()});
+  out.raw(pages);
+  return Frame{type(FrameType::kPages), out.take()};
+}
+
 }  // namespace
 
 Status ReplayTarget::send_image(std::chrono::nanoseconds silence, const SignOfLife& meanwhile) {
@@ -103,7 +113,10 @@ Status ReplayTarget::send_contents(const SignOfLife& meanwhile) {
 
 Status ReplayTarget::send_frames(const StoredImage::Extent& extent, const SignOfLife& meanwhile) {
   for (std::uint64_t offset = extent.begin; offset < extent.end;) {
-    DROVER_TRY(const Frame frame, stored_.image()->frames->read_frame(offset));
+    DROVER_TRY(Frame frame, stored_.image()->frames->read_frame(offset));
+    if (frame.type == type(FrameType::kFromBase)) {
+      DROVER_TRY(frame, pages_from(*stored_.image()->base, frame));
+    }
     if (const Status sent = link_.channel().send_soon(frame.type, frame.payload); !sent)
       return link_.unread_failure([](const Frame&) {}).value_or(sent.error());
     DROVER_CHECK(meanwhile());

@@ -49,6 +49,7 @@ void DeputyReports::move_ended(const MoveReport& move, const Status& outcome) {
   ended->set_reason(move.reason.words());
   ended->set_for_instruction(move.reason.is_instruction());
   ended->set_for_protection(move.reason.is_for_protection());
+  ended->set_base_bytes(move.figures.base_bytes);
   ended->set_content_bytes(move.figures.content_bytes);
   ended->set_content_ns(static_cast<std::uint64_t>(move.figures.content_time.elapsed_ns));
   ended->set_content_cpu_ns(static_cast<std::uint64_t>(move.figures.content_time.cpu_ns));

@@ -129,11 +129,21 @@ Status Deputy::beat() {
   return link_->say_alive();
 }
 
+void Deputy::note_bytes_of_base(std::uint64_t bytes) {
+  bytes_of_base_ = bytes;
+  if (bytes > 0) note_reported_size(0);
+}
+
+// Only the first body maps the base.
+void Deputy::note_reported_size(std::uint64_t bytes) {
+  room_.note_reported_size(bytes + (link_->epoch() == first_order_.epoch() ? bytes_of_base_ : 0));
+}
+
 std::optional<Deputy::Order> Deputy::receive_order() {
   auto received = await_order(kNoWait);
   if (!received || !*received) return std::nullopt;
   const order::DeputyOrder& order = (*received)->what;
-  if (order.has_body_size()) room_.note_reported_size(order.body_size().bytes());
+  if (order.has_body_size()) note_reported_size(order.body_size().bytes());
   if (order.has_pause() && order.pause().epoch() == link_->epoch()) memory_wait_.pause();
   if (order.has_recover() && recovery_)
     recovery_->take_place(order.recover(), std::move((*received)->fds));
@@ -157,6 +167,10 @@ int Deputy::hold() {
     return 1;
   }
   control_.keep(std::move((*first)->fds[1]));
+  if ((*first)->what.outbound().has_family() && (*first)->fds.size() > 2) {
+    family_file_ = std::move((*first)->fds.back());
+    (*first)->fds.pop_back();
+  }
   if ((*first)->fds.size() > 2) seccomp_reader_ = std::move((*first)->fds[2]);
   first_order_ = (*first)->what.outbound();
   user_thread::allow_long_waits(false);

@@ -48,6 +48,10 @@ class Deputy {
   pid_t pid() const { return first_order_.pid(); }
   /// Waits for the process's seccomp filters, if it has any.
   Result<ReadFilters> await_filters();
+  /// For its FamilyRecord; invalid if it has none.
+  OwnedFd take_family_file() { return std::move(family_file_); }
+  /// As Outbound::bytes_of_base.
+  void note_bytes_of_base(std::uint64_t bytes);
   SupervisorLink& link() { return *link_; }
   DeputyReports& reports() { return *reports_; }
   /// None before `begin_to_serve`.
@@ -80,6 +84,7 @@ class Deputy {
 
  private:
   int hold();
+  void note_reported_size(std::uint64_t bytes);
   void begin_to_protect();
   void count(order::Counters& counters) const;
   Result<std::optional<Order>> await_order(std::chrono::milliseconds patience);
@@ -92,6 +97,8 @@ class Deputy {
   LinkClock& clock_;
   DigestedFiles settled_{home_.digests};
   order::Outbound first_order_;
+  OwnedFd family_file_;
+  std::uint64_t bytes_of_base_ = 0;
   OwnedFd seccomp_reader_;
   std::deque<Order> waiting_orders_;
   std::optional<SupervisorLink> link_;

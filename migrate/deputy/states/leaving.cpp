@@ -58,12 +58,12 @@ class LeavingHome final : public DeputyState {
     Outbound outbound(order, deputy_.home().name,
                       {[this](const auto& work) { deputy_.as_tracer(work); },
                        [this](const auto& figures) { return on_progress(figures); },
-                       [this](ForeignAddress at, ByteView pages) {
-                         if (deputy_.protection()) deputy_.protection()->add_unsent(at, pages);
-                       },
                        [this] { take_from_holder(); }},
                       link_, deputy_.home().digests);
     outbound.expect_filters(std::move(filters));
+    if (OwnedFd file = deputy_.take_family_file())
+      outbound.join_family(std::move(file),
+                           deputy_.protection() ? &deputy_.protection()->base_keeper() : nullptr);
     if (early_stop_) outbound.take_over(*early_stop_);
     making_ = &outbound;
     auto away = outbound.make();
@@ -71,6 +71,7 @@ class LeavingHome final : public DeputyState {
     committed_ = outbound.committed();
     link_.note_heard();
     move_->report.figures = outbound.figures();
+    deputy_.note_bytes_of_base(outbound.bytes_of_base());
     if (away) return deputy_.begin_to_serve(*std::move(away));
     move_->report.again_without_pre_copy = outbound.again_without_pre_copy();
     split_ = outbound.give_up_pre_copy();

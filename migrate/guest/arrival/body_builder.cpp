@@ -89,7 +89,24 @@ Status check_kernel_reaches(const Body& body, const ThreadState& thread) {
   return {};
 }
 
+/// The areas, cut where those pages begin and end.
+std::vector<Area> cut_at(const std::vector<Area>& areas, const PageSet& pages) {
+  std::vector<Area> pieces;
+  for (const Area& area : areas) {
+    for (const auto& ranges : {pages.within(area.range), pages.gaps(area.range)})
+      for (const ForeignRange& range : ranges) pieces.emplace_back(area).range = range;
+  }
+  std::ranges::sort(pieces, {}, [](const Area& piece) { return piece.range.start; });
+  return pieces;
+}
+
 }  // namespace
+
+PageSet BodyBuilder::Base::pages() const {
+  PageSet all;
+  for (const Area& part : parts) all.add(part.range);
+  return all;
+}
 
 BodyBuilder::BodyBuilder(Sandbox::Blank blank) : blank_(std::move(blank)) {}
 
@@ -117,13 +134,13 @@ Status BodyBuilder::borrow(const std::function<Status(Injection&)>& use) {
 }
 
 Status BodyBuilder::lay_out(const Layout& layout, const std::vector<OwnedFd>& contents,
-                            Bytes foreign_vdso, Stage& stage) {
+                            Bytes foreign_vdso, const Base& base, Stage& stage) {
   foreign_vdso_ = std::move(foreign_vdso);
   areas_ = layout.areas;
   for (const SpecialArea& special : layout.specials)
     if (special.name == "[vdso]") vdso_calls_ = special.range;
   DROVER_CHECK(empty_out(layout, PageSet(stage.places())));
-  DROVER_CHECK(map_areas(layout, contents, stage));
+  DROVER_CHECK(map_areas(layout, contents, base, stage));
   return note_mappings(layout);
 }
 
@@ -205,7 +222,7 @@ Status BodyBuilder::place_specials(const Layout& layout, ForeignRange hole) {
 }
 
 Status BodyBuilder::map_areas(const Layout& layout, const std::vector<OwnedFd>& contents,
-                              Stage& stage) {
+                              const Base& base, Stage& stage) {
   DROVER_TRY(Injection injection, Injection::trapping(leader(), body_.scratch));
   DROVER_CHECK(injection.call("munmap", SYS_munmap, {gate_.value(), kPageSize}));
   body_.protection_keys = keys_of(layout);
@@ -225,15 +242,32 @@ Status BodyBuilder::map_areas(const Layout& layout, const std::vector<OwnedFd>& 
     }
   }
   DROVER_CHECK(injection.call_all(body_.memory, calls));
+  DROVER_CHECK(map_base(injection, base));
   DROVER_CHECK(map_what_stays_home(injection));
   DROVER_CHECK(map_shared_objects(injection));
   DROVER_CHECK(map_contents(injection, by_content, contents));
   PageSet all;
   for (const Area& area : layout.areas) all.add(area.range);
+  const PageSet of_base = base.pages();
   DROVER_CHECK(stage.take_over(
-      injection, layout.areas, all,
+      injection, cut_at(layout.areas, of_base), all - of_base,
       Stage::copy_by([this](auto at, auto pages) { return body_.memory.write(at, pages); })));
   return injection.end();
+}
+
+Status BodyBuilder::map_base(Injection& injection, const Base& base) {
+  if (base.parts.empty()) return {};
+  DROVER_CHECK(blank_.pass(*base.file));
+  DROVER_TRY(const std::int64_t fd,
+             take_descriptor(injection, body_.memory, body_.scratch.data(), Sandbox::kBlankSocket));
+  std::vector<InjectedCall> calls;
+  for (const Area& part : base.parts) {
+    calls.push_back(call_to_unmap(part.range));
+    add_calls_to_map(part, fd, calls);
+  }
+  calls.push_back({"close", SYS_close, {static_cast<std::uint64_t>(fd)}});
+  body_.of_base = base.pages().ranges();
+  return injection.call_all(body_.memory, calls);
 }
 
 Status BodyBuilder::complete_memory(const Layout& layout, Stage& stage) {
@@ -467,11 +501,11 @@ Status BodyBuilder::install_filter() {
   if (is_recordable_) code_with_clocks = {vdso_calls_, {ours, ours + kPageSize}};
   std::vector<ForeignRange> moved_shared;
   for (const SharedView& view : body_.shared_views) moved_shared.push_back(view.range);
-  const std::vector<sock_filter> filter =
-      build_filter(body_.home_pid, body_.scratch.in_trapping_call(),
-                   {body_.stays_home, body_.locked, is_recordable_, body_.emulated_cpus > 0,
-                    [this](int number) { return !body_.own_filters.allows(number); },
-                    code_with_clocks, replays_, ReadingLog::in_call(body_.scratch), moved_shared});
+  const std::vector<sock_filter> filter = build_filter(
+      body_.home_pid, body_.scratch.in_trapping_call(),
+      {body_.stays_home, body_.locked, is_recordable_, body_.emulated_cpus > 0,
+       [this](int number) { return !body_.own_filters.allows(number); }, code_with_clocks, replays_,
+       ReadingLog::in_call(body_.scratch), moved_shared, body_.of_base});
   const ForeignAddress at = body_.scratch.data();
   const ForeignAddress code_at = at + 64;
   sock_fprog program{static_cast<unsigned short>(filter.size()),

@@ -41,6 +41,14 @@ inline constexpr std::string_view kNameOfHomeMemory = "drover-home";
 
 class BodyBuilder {
  public:
+  /// Parts of anonymous areas, in order, that are to be mapped from a file (base_mappings.h).
+  struct Base {
+    const OwnedFd* file = nullptr;
+    std::vector<Area> parts;
+
+    PageSet pages() const;
+  };
+
   /// Takes the blank over: it is stopped from here on, and dies with us.
   static Result<BodyBuilder> over(Sandbox::Blank blank);
 
@@ -50,7 +58,7 @@ class BodyBuilder {
   /// are the open files that hold the contents, by index. `foreign_vdso` is home's if it is another
   /// one than ours, or empty.
   Status lay_out(const Layout& layout, const std::vector<OwnedFd>& contents, Bytes foreign_vdso,
-                 Stage& stage);
+                 const Base& base, Stage& stage);
   /// The memory that pages are to be written to.
   const ForeignMemory& memory() const { return body_.memory; }
   /// All pages have come: puts those of `stage` in place, and makes the guard regions.
@@ -87,7 +95,9 @@ class BodyBuilder {
   Status place_specials(const Layout& layout, ForeignRange hole);
   Status move_specials(Injection& injection, const Layout& layout, ForeignRange hole);
   Status drop_specials(Injection& injection);
-  Status map_areas(const Layout& layout, const std::vector<OwnedFd>& contents, Stage& stage);
+  Status map_areas(const Layout& layout, const std::vector<OwnedFd>& contents, const Base& base,
+                   Stage& stage);
+  Status map_base(Injection& injection, const Base& base);
   Status map_what_stays_home(Injection& injection);
   Status map_shared_objects(Injection& injection);
   Result<std::uint64_t> create_memfd(Injection& injection, std::string_view name) const;

@@ -24,16 +24,15 @@ Result<bool> Arrival::on_frame(const Frame& frame, SecureChannel& channel) {
       DROVER_CHECK(on_content_offer(frame.payload, channel));
       return false;
     case FrameType::kRound:
-      family_.end_round();
-      break;
     case FrameType::kLayout:
-      family_.end();
+      DROVER_CHECK(end_round());
       break;
+    case FrameType::kOfferBase:
+    case FrameType::kFromBase:
+    case FrameType::kBasePages:
+      DROVER_CHECK(on_base(frame, channel));
+      return false;
     case FrameType::kOfferPages:
-      if (channel.protocol() >= kFirstWithFamilies && !is_hop_) {
-        DROVER_TRY(const auto offer, decode_record<FamilyOffer>(frame.payload, "offer of pages"));
-        DROVER_CHECK(family_.on_offer(offer, channel));
-      }
       DROVER_CHECK(channel.send(type(FrameType::kWantPages), {}));
       return false;
     case FrameType::kContent:
@@ -50,6 +49,29 @@ Result<bool> Arrival::on_frame(const Frame& frame, SecureChannel& channel) {
   DROVER_CHECK(receiver_->take(frame));
   if (frame.type == type(FrameType::kState)) DROVER_CHECK(load(*receiver_->state()));
   return false;
+}
+
+Status Arrival::on_base(const Frame& frame, SecureChannel& channel) {
+  if (!receiver_ || receiver_->layout() || is_hop_ || channel.protocol() < kFirstWithBases)
+    return malformed("unexpected pages of its siblings in the image");
+  if (frame.type == type(FrameType::kOfferBase)) {
+    DROVER_TRY(const auto offer, decode_record<BaseOffer>(frame.payload, "offer of pages"));
+    return base_.on_offer(offer, channel);
+  }
+  if (frame.type == type(FrameType::kBasePages)) {
+    DROVER_CHECK(receive_pages(std::bind_front(&HostedBase::write, &base_),
+                               receiver_->stage().areas(), frame.payload));
+    return {};
+  }
+  DROVER_TRY(const auto range, decode_record<ForeignRange>(frame.payload, "pages of siblings"));
+  DROVER_CHECK(base_.on_range(range));
+  return receiver_->defer(range);
+}
+
+// What cannot be mapped is not to wait for the pause.
+Status Arrival::end_round() {
+  DROVER_TRY(const bool has_used_base, base_.end_round());
+  return has_used_base ? receiver_->copy_deferred(base_.mappable()) : Status{};
 }
 
 Status Arrival::on_content_offer(ByteView payload, SecureChannel& channel) {
@@ -137,7 +159,10 @@ Status Arrival::lay_out(const Layout& layout, Stage& stage, const PageSet& /*hel
   }
   DROVER_TRY(Bytes vdso, foreign_vdso());
   if (!vdso.empty()) hosted_.foreign_specials = layout.specials;
-  DROVER_CHECK(builder_->lay_out(layout, contents.files, std::move(vdso), stage));
+  const BodyBuilder::Base base{
+      &base_.file(), base_.parts_to_map(layout.areas, receiver_->deferred(), stage.filled())};
+  DROVER_CHECK(receiver_->copy_deferred(base.pages()));
+  DROVER_CHECK(builder_->lay_out(layout, contents.files, std::move(vdso), base, stage));
   hosted_.mapped = builder_->mapped();
   for (const SpecialArea& special : layout.specials)
     if (special.name == "[vdso]") hosted_.vdso = special.range;

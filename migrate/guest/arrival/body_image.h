@@ -5,7 +5,7 @@
 
 #include "common/net/secure_channel.h"
 #include "migrate/guest/arrival/body_builder.h"
-#include "migrate/guest/contents/family_pages.h"
+#include "migrate/guest/contents/hosted_base.h"
 #include "migrate/guest/contents/hosted_contents.h"
 #include "migrate/guest/sandbox/sandbox.h"
 #include "migrate/image/image.h"
@@ -52,7 +52,7 @@ class Arrival final : public ImageSink {
  public:
   /// `sandbox`, which has yet to be set up, and `store` outlive this.
   Arrival(const Hosting& hosting, Sandbox& sandbox, ContentStore& store)
-      : hosting_(hosting), sandbox_(&sandbox), contents_(store), family_(store) {}
+      : hosting_(hosting), sandbox_(&sandbox), contents_(store), base_(store) {}
 
   /// Takes a frame; answers to it go out on `channel`. True when the image is complete.
   Result<bool> on_frame(const Frame& frame, SecureChannel& channel);
@@ -72,6 +72,8 @@ class Arrival final : public ImageSink {
 
  private:
   Status on_identity(const Identity& identity);
+  Status on_base(const Frame& frame, SecureChannel& channel);
+  Status end_round();
   Status on_content_offer(ByteView payload, SecureChannel& channel);
   void spare_home(const ContentOffer& offer, SecureChannel& home);
   /// Home's vDSO, if it is another one than ours.
@@ -80,9 +82,8 @@ class Arrival final : public ImageSink {
     return builder_->borrow(use);
   }
   Status read_held(ForeignAddress at, std::span<std::byte> into) override {
-    return family_.read(at, into);
+    return base_.read(at, into);
   }
-  void note_staged(ForeignAddress at, ByteView pages) override { family_.note(at, pages); }
   Status lay_out(const Layout& layout, Stage& stage, const PageSet& held) override;
   Status write(ForeignAddress at, ByteView pages) override {
     return builder_->memory().write(at, pages);
@@ -98,7 +99,7 @@ class Arrival final : public ImageSink {
   bool same_vdso_ = false;
   ContentReceiver contents_;
   ContentReceiver::DialLender dial_lender_;
-  FamilyPages family_;
+  HostedBase base_;
   HostedImage hosted_;
   std::optional<BodyBuilder> builder_;
   std::optional<ImageReceiver> receiver_;

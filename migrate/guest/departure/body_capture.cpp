@@ -6,6 +6,7 @@
 #include <ctime>
 
 #include "migrate/guest/code/saved_states.h"
+#include "migrate/image/base_mappings.h"
 #include "migrate/image/capture.h"
 #include "migrate/image/guard_regions.h"
 #include "migrate/image/protection_keys.h"
@@ -13,11 +14,19 @@
 namespace drover {
 namespace {
 
+/// Whether the two would be one mapping, were not one of them mapped from the base.
+bool continues(Area before, const Area& area) {
+  const bool touches = before.range.end == area.range.start;
+  before.range = area.range;
+  return touches && before == area;
+}
+
 Layout layout_of_body(const std::vector<MemoryArea>& areas, const HostedImage& hosted,
                       const Scratch& scratch) {
   Layout layout;
   layout.scratch = scratch.range();
   layout.specials = hosted.foreign_specials;
+  bool follows_base = false;
   for (const MemoryArea& m : areas) {
     if (m.special()) {
       if (m.name != "[vsyscall]") layout.specials.push_back({m.range, m.name});
@@ -34,7 +43,11 @@ Layout layout_of_body(const std::vector<MemoryArea>& areas, const HostedImage& h
       area.content = *index;
       area.content_offset = m.file_offset;
     }
-    layout.areas.push_back(area);
+    const bool is_at_base = std::exchange(follows_base, m.of_base) || m.of_base;
+    if (is_at_base && !layout.areas.empty() && continues(layout.areas.back(), area))
+      layout.areas.back().range.end = area.range.end;
+    else
+      layout.areas.push_back(area);
   }
   return layout;
 }
@@ -131,7 +144,7 @@ Result<BodyCapture> capture_body(Body& body, const HostedImage& hosted,
     DROVER_CHECK(translate_stacks(body, Toward::kHome));
     DROVER_TRY(all, read_memory_areas(body.pid));
   }
-  all = without(std::move(all), body.scratch.range());
+  all = without(with_base_as_anonymous(std::move(all)), body.scratch.range());
   leave_out_own_keys(all, body.protection_keys);
   for (const SpecialArea& s : hosted.foreign_specials) all = without(std::move(all), s.range);
   Layout layout = layout_of_body(with_locks(all, body.locked), hosted, body.scratch);

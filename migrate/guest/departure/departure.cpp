@@ -6,6 +6,7 @@
 #include "common/keepalive.h"
 #include "migrate/guest/departure/body_capture.h"
 #include "migrate/guest/departure/sent_memory.h"
+#include "migrate/image/base_mappings.h"
 #include "migrate/image/capture.h"
 #include "migrate/image/shared_objects.h"
 #include "migrate/lease.h"
@@ -74,7 +75,7 @@ Status Departure::end_tracking() {
   if (!sender_ || !sender_->pre_copy() || parts_.hosted->tracker->is_soft_dirty()) return {};
   return parts_.supervisor->while_stopped([&]() -> Status {
     DROVER_TRY(const auto mappings, read_mappings(parts_.body->pid));
-    for (const MemoryArea& mapping : mappings)
+    for (const MemoryArea& mapping : with_base_as_anonymous(mappings))
       if (mapping.anonymous()) static_cast<void>(parts_.hosted->tracker->release(mapping.range));
     return {};
   });
@@ -101,7 +102,8 @@ void Departure::set_up_pre_copy() {
   HostedImage& hosted = *parts_.hosted;
   if (order_.pre_copy_from == 0 || !hosted.tracker || channel().protocol() < kFirstWithPreCopy)
     return;
-  const auto areas = read_memory_areas(body.pid);
+  auto areas = read_memory_areas(body.pid);
+  if (areas) areas = with_base_as_anonymous(*std::move(areas));
   if (!areas || PreCopy::bytes_of(*areas) < order_.pre_copy_from) return;
   RunningProcess process{&body.memory,
                          &*body.pages,
@@ -109,6 +111,7 @@ void Departure::set_up_pre_copy() {
                          *areas,
                          body.locked,
                          [this](const auto& work) { return parts_.supervisor->while_stopped(work); }};
+  process.is_body = true;
   process.left_out.push_back(body.scratch.range());
   process.left_out.push_back(argument_pages(hosted.memory));
   for (const SpecialArea& special : hosted.foreign_specials)

@@ -16,6 +16,9 @@ constexpr double kLeastOfBusiest = 0.1;
 
 /// Tasks that have run for less of a window have changed nothing that the estimate would show.
 constexpr double kLeastForTasks = 0.1;
+/// A task that sleeps is discarded, so the rest of its time it has waited for its files or its
+/// node. Beyond so many times its CPU time, a reader of its output is the likelier cause.
+constexpr double kMostWaitOfTask = 10;
 /// A task may wait for a reader of its output for days. What it did before these is not counted.
 constexpr std::size_t kMostOpenWindows = 1000;
 
@@ -61,6 +64,7 @@ void AloneEstimate::end_task(pid_t pid, const std::string& node, const Work& wor
     part.threads = std::max(1.0, std::round(work.cpu_s / length_s));
     if (part.cpu_s > 0) window->add(node, lane, part);
     window->task_s += part_s;
+    window->waited_s += std::min(part_s, kMostWaitOfTask * part.cpu_s);
     until = std::min(until, window->began);
   }
 }

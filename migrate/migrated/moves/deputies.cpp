@@ -130,8 +130,8 @@ Status Deputies::listen(const std::string& job, Deputy& deputy) {
   return {};
 }
 
-Status Deputies::give_order(const std::string& job, const order::DeputyOrder& order,
-                            const OwnedFd* fd, const OwnedFd& seccomp_reader) {
+Status Deputies::give_order(const std::string& job, order::DeputyOrder order, const OwnedFd* fd,
+                            const OwnedFd& seccomp_reader) {
   const auto found = deputies_.find(job);
   if (found == deputies_.end()) return unreachable("its deputy has exited");
   LocalSocket* const socket = found->second->program.socket();
@@ -141,6 +141,11 @@ Status Deputies::give_order(const std::string& job, const order::DeputyOrder& or
   // Kept by the deputy for whoever comes after us.
   if (order.has_outbound()) fds.push_back(socket->fd());
   if (seccomp_reader) fds.push_back(seccomp_reader.get());
+  if (const OwnedFd* family =
+          order.has_outbound() ? families_.of(order.outbound().pid()) : nullptr) {
+    order.mutable_outbound()->set_has_family(true);
+    fds.push_back(family->get());
+  }
   const Status sent = socket->send(encode_message(order), fds, kNoWait);
   if (!sent) return sent.error().within("its deputy is not accepting commands");
   return {};

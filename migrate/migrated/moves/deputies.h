@@ -9,6 +9,7 @@
 
 #include "migrate/memory_claim.h"
 #include "migrate/migrated/jobs/jobs.h"
+#include "migrate/migrated/moves/family_files.h"
 #include "migrate/migrated/moves/move_messages.h"
 #include "migrate/migrated/node/settings.h"
 #include "migrate/migrated/programs/children.h"
@@ -52,10 +53,10 @@ class Deputies {
   /// Tells it how large its body is, if that has changed by much.
   void tell_size(const std::string& job, std::uint64_t bytes);
   bool present(const std::string& job) const { return deputies_.count(job) > 0; }
-  /// Gives an order and, with it, a copy of `fd` and of the socket to a seccomp-reader. Never
-  /// waits.
-  Status give_order(const std::string& job, const order::DeputyOrder& order,
-                    const OwnedFd* fd = nullptr, const OwnedFd& seccomp_reader = {});
+  /// Gives an order and, with it, a copy of `fd` and of the socket to a seccomp-reader; with an
+  /// Outbound also the file of its process's family. Never waits.
+  Status give_order(const std::string& job, order::DeputyOrder order, const OwnedFd* fd = nullptr,
+                    const OwnedFd& seccomp_reader = {});
   /// It has nothing to do any more and should exit by itself, soon.
   void expect_exit(const std::string& job);
 
@@ -100,6 +101,7 @@ class Deputies {
   NodeContext& context_;
   Children& children_;
   Handlers handlers_;
+  FamilyFiles families_{context_.loop};
   OwnedFd digests_;  ///< the table of KnownDigests, made for the first deputy
   OwnedFd orders_;   ///< that of OrderTable, likewise
   std::map<std::string, std::unique_ptr<Deputy>> deputies_;

@@ -189,6 +189,7 @@ void DeputyEvents::moved(const JobPtr& job, const order::MoveEnded& event) {
   done.set_rounds(event.rounds());
   done.set_saved_bytes(event.saved_bytes());
   if (event.from() == kHomeTarget) {
+    done.set_base_bytes(event.base_bytes());
     done.set_content_bytes(event.content_bytes());
     done.set_content_ns(event.content_ns());
     const std::uint64_t used = job->now.deputy_cpu_ns;

@@ -338,6 +338,8 @@ Status Moves::order_outbound(Move& move, const RemotePlace& place) {
   outbound.set_pre_copy_from(pre_copy_from(move));
   outbound.set_at_exec(move.timing.at_exec && place.takes_at_exec);
   outbound.set_more_follow(move.timing.more_follow);
+  // A call on memory that is mapped from its base may be what has brought it home.
+  outbound.set_may_map_base(job.moves == 0);
   outbound.set_lender(place.lender);
   outbound.set_announces_stop(context_.settings.waits_for_places);
   return give_order(move, order, place);

@@ -10,7 +10,9 @@
 #include <string>
 #include <utility>
 
+#include "common/foreign_address.h"
 #include "common/placement/script_key.h"
+#include "migrate/memory_limits.h"
 #include "migrate/migrated/moves/move_rules.h"
 
 namespace drover {
@@ -93,6 +95,17 @@ void show_waiting(std::vector<local::Job>& jobs) {
     if (!job.waits_code().empty() && job_status_named(job.state()) != JobStatus::kLeaving &&
         job_status_named(job.state()) != JobStatus::kStopped)
       job.set_state(std::string(job_status_name(JobStatus::kWaiting)));
+}
+
+/// Of a forked process. Each page that it has made its own took a fault. With huge pages it took
+/// fewer, so the parent's size is a bound too. smaps would tell, but takes 10 ms for a gigabyte.
+std::uint64_t inherited_by(const ProcessStatus& process) {
+  constexpr std::uint64_t kLeastBytes = 4 << 20;
+  const std::uint64_t anonymous =
+      process.rss_bytes - std::min(process.rss_bytes, process.rss_file_bytes);
+  const std::uint64_t own = process.minor_faults * kPageSize;
+  if (anonymous < own + kLeastBytes) return 0;
+  return std::min(anonymous - own, anonymous_memory_of(process.parent));
 }
 
 }  // namespace
@@ -239,8 +252,8 @@ local::Job JobListing::describe(const Job& job, const ProcessStatus* process) co
     out.set_cpu_home_ns(job.used_at_home_ns(process->cpu_ns));
     out.set_rss_bytes(process->rss_bytes);
   }
-  if (const auto* member = process ? jobs_.lineage().find(job.pid, job.start_ticks) : nullptr)
-    describe_wait(*member, out);
+  const auto* member = process ? jobs_.lineage().find(job.pid, job.start_ticks) : nullptr;
+  if (member != nullptr) describe_wait(*member, out);
   if (process != nullptr && job.state == JobState::kHome) {
     describe_task(*process, out);
     if (job_status_named(out.state()) != JobStatus::kTask) out.set_script(script_of(*process));
@@ -248,6 +261,7 @@ local::Job JobListing::describe(const Job& job, const ProcessStatus* process) co
     out.set_cpu_system_ns(process->system_ns);
     out.set_minor_faults(process->minor_faults);
     out.set_rss_file_bytes(process->rss_file_bytes);
+    if (member != nullptr && !member->has_executed) out.set_inherited_bytes(inherited_by(*process));
     out.set_library_bytes(process->library_bytes);
     // Of a set-user-ID program the kernel would not tell the job's user (proc(5)).
     if (process->cpu_ns > 0 && process->dumpable) {

@@ -71,6 +71,7 @@ struct Body {
   std::vector<ForeignRange> stays_home;  ///< memory that others have at home (memory_access.h)
   std::vector<ForeignRange> locked;      ///< in P, not here; in order
   std::vector<SharedView> shared_views;  ///< that it has arrived with; in order
+  std::vector<ForeignRange> of_base;     ///< likewise (kMemoryOfBase)
   bool lacks_bus_handler = false;        ///< its kernel has forgotten it
   CpuSet cpus{};                         ///< that it may have here
   /// It is told CPU numbers below this (cpu/cpu_numbers.h); 0: it sees the real ones.

@@ -101,6 +101,9 @@ bool is_about_different_memory(const Body& body, int number, const CallArguments
     const ForeignRange range = range_of_use(use, arguments);
     if ((use.differs_in & kLockedMemory) != 0 && any_overlaps(body.locked, range)) return true;
     if ((use.differs_in & kMemoryOfFile) != 0 && has_file_in(body, range)) return true;
+    if ((use.differs_in & kMemoryOfBase) != 0 && any_overlaps(body.of_base, range) &&
+        has_file_in(body, range))
+      return true;
     if ((use.differs_in & kMovedShared) != 0 && unmaps_part_of_object(body, range)) return true;
     return (use.differs_in & kMemoryAtHome) != 0 && !body.stays_home.empty() &&
            (body.has_at_home(range) || contents_name_memory_at_home(body, use.contents, range));

@@ -8,6 +8,7 @@ import os
 
 import pytest
 
+from family_model import FamilyWalk
 from memory_model import Walk
 
 FIRST, LAST = map(int, os.environ.get("DROVER_MEMORY_SEEDS", "1-4").split("-"))
@@ -60,6 +61,23 @@ def test_files_that_are_mapped_away(three, seed):
 @seeds
 def test_mappings_that_are_large_enough_for_huge_pages(three, seed):
     walk_with_moves(three, seed, kinds=["anonymous"], slot_size=1 << 20)
+
+
+@pytest.mark.gate
+@seeds
+def test_families(three, seed):
+    """With an even seed, bodies are lost, too."""
+    walk = FamilyWalk(three, seed, with_losses=seed % 2 == 0)
+    walk.run(100)
+    assert walk.seen["mapped"] and walk.moves["hop"] + walk.moves["home"], (walk.seen, walk.moves)
+    assert walk.seen["recovered"] or not walk.with_losses
+
+
+@seeds
+def test_families_that_move_without_pre_copy(lab, seed):
+    walk = FamilyWalk(lab(3, conf=["pre-copy-from-kb = 0"]), seed, with_losses=seed % 2 == 0)
+    walk.run(100)
+    assert walk.seen["mapped"]
 
 
 @seeds

@@ -13,7 +13,6 @@
 
 #include "migrate/compression.h"
 #include "migrate/contentd/lending.h"
-#include "migrate/image/family_offer.h"
 #include "migrate/image/image.h"
 #include "migrate/image/pre_copy_messages.h"
 #include "migrate/journal/messages.h"
@@ -320,7 +319,6 @@ const Readers kReadersSince6 = {
 };
 
 const Readers kReadersSince7 = {
-    {FrameType::kOfferPages, as_record<FamilyOffer>},
     {FrameType::kTokenTaken, as_record<TokenTaken>},
     {FrameType::kSettleToken, as_record<TokenSettled>},
     {FrameType::kPipeFront, as_pipe_front},
