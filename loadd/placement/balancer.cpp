@@ -228,7 +228,7 @@ bool Balancer::State::may_order(pid_t pid) const {
 void Balancer::State::note_order(TimePoint now, const JobFigures& job, const Place& from,
                                  const Place& target) {
   orders[job.pid] = {job.uid, target.name, now};
-  budget.begin(job.pid, from.name, link_seconds(job, from, target));
+  budget.begin(job.pid, from.name, busy_seconds(job, from, target));
   moved_load.add(link_use(target, view.demand(job)));
 }
 

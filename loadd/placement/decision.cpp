@@ -139,6 +139,11 @@ Seconds link_seconds(const JobFigures& job, const Place& from, const Place& to) 
   return Seconds((to.home ? from : to).tariff.transfer.per_byte * job.carried());
 }
 
+Seconds busy_seconds(const JobFigures& job, const Place& from, const Place& to) {
+  const double for_cpus = from.home ? to.tariff.move_cpu.of(job.handled()) / from.cpus : 0;
+  return Seconds(std::max<double>(link_seconds(job, from, to), for_cpus));
+}
+
 CpuSeconds break_even(const JobFigures& job, const Chooser::Step& step,
                       const PlacementSettings& settings) {
   return CpuSeconds(settings.payback * Chooser::cost_of_move(job, step) /

@@ -52,6 +52,9 @@ std::optional<Reason> why_not_placed(const MovableJob& job);
 bool owner_is_back(const Place& place);
 /// Seconds for which that move needs the link.
 Seconds link_seconds(const JobFigures& job, const Place& from, const Place& to);
+/// Seconds for which it would keep the others that leave `from` waiting: for the link, or for
+/// home's CPUs.
+Seconds busy_seconds(const JobFigures& job, const Place& from, const Place& to);
 /// CPU seconds for which the process has to run on until that step has paid.
 CpuSeconds break_even(const JobFigures& job, const Chooser::Step& step,
                       const PlacementSettings& settings);

@@ -1,5 +1,5 @@
 // How many moves may be under way: by the size of the cluster, and by the link of the node that
-// they leave. Moves that leave a node share its link evenly.
+// they leave, or home's CPUs. Moves that leave a node share those evenly.
 #pragma once
 
 #include <sys/types.h>
@@ -23,7 +23,7 @@ class MoveBudget {
   void update(const std::vector<KnownNode>& nodes, const std::unordered_set<pid_t>& jobs);
 
   bool is_full() const;
-  /// Whether the link of `from` has room for a move that needs it for so many seconds. A small move
+  /// Whether `from` has room for a move that needs it for so many seconds. A small move
   /// need not wait for large ones.
   bool admits(const std::string& from, double seconds) const;
 

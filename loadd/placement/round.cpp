@@ -208,7 +208,8 @@ void Round::consider(JudgedJob& job, int& allowed) {
 bool Round::move(const MovableJob& job, const Decision& decision) {
   Place &from = *job.place, &target = *decision.target;
   const double seconds = link_seconds(*job.job, from, target);
-  if (budget_.is_full() || !budget_.admits(from.name, seconds)) return false;
+  const double busy = busy_seconds(*job.job, from, target);
+  if (budget_.is_full() || !budget_.admits(from.name, busy)) return false;
   // On a crowded home others use the CPU during a pause, and rounds would take it from them.
   const bool at_once =
       from.home
@@ -219,7 +220,7 @@ bool Round::move(const MovableJob& job, const Decision& decision) {
       {job.job, &target, DecisionText(decision, job, chooser_, settings_).why(), at_once});
   gone_.insert(job.job);
   chooser_.move(job.demand, from, target);
-  budget_.begin(job.job->pid, from.name, seconds, /*is_planned=*/true);
+  budget_.begin(job.job->pid, from.name, busy, /*is_planned=*/true);
   return true;
 }
 

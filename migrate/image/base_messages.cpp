@@ -11,6 +11,13 @@ std::chrono::seconds BaseOffer::patience() const {
       std::min(kLeastSeconds + bytes / kSlowestBytesPerSecond, kMostSeconds));
 }
 
+std::chrono::milliseconds pause_of_waiter(std::chrono::nanoseconds waited) {
+  constexpr std::chrono::milliseconds kLeast{10}, kMost{200};
+  constexpr int kLateOneIn = 8;
+  return std::clamp(std::chrono::ceil<std::chrono::milliseconds>(waited / kLateOneIn), kLeast,
+                    kMost);
+}
+
 Bytes BaseHeld::encode() const {
   WireWriter out;
   out.number<std::uint8_t>(is_wanted ? 1 : 0);

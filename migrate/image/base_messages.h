@@ -21,6 +21,9 @@ struct BaseOffer {
   std::chrono::seconds patience() const;
 };
 
+/// Between two looks of one that has waited so long. A whole pool may be waiting.
+std::chrono::milliseconds pause_of_waiter(std::chrono::nanoseconds waited);
+
 /// kBaseHeld: the answer.
 struct BaseHeld {
   bool is_wanted = false;  ///< the node has none of it, and will keep what this process brings

@@ -11,11 +11,6 @@
 #include "migrate/process_tree.h"
 
 namespace drover {
-namespace {
-
-constexpr std::chrono::milliseconds kBetweenLooksForSibling{20};
-
-}  // namespace
 
 Status LeavingFamily::offer(const std::vector<MemoryArea>& areas, bool may_map,
                             const SignOfLife& meanwhile) {
@@ -60,16 +55,16 @@ void LeavingFamily::find_shared(const std::vector<MemoryArea>& areas) {
 /// False if a sibling has kept it for too long.
 Result<bool> LeavingFamily::await_record(const BaseOffer& offer, const SignOfLife& meanwhile) {
   auto beaten = std::chrono::steady_clock::now();
-  for (const auto due = beaten + offer.patience(); !try_to_lock_record(file_);) {
+  for (const auto began = beaten; !try_to_lock_record(file_);) {
     const auto now = std::chrono::steady_clock::now();
-    if (now > due) return false;
+    if (now - began > offer.patience()) return false;
     if (now - beaten >= kHeartbeatPeriod) {
       DROVER_CHECK(node_.send(type(FrameType::kHeartbeat), {}));
       beaten = now;
     }
     keep_alive();
     DROVER_CHECK(meanwhile());
-    std::this_thread::sleep_for(kBetweenLooksForSibling);
+    std::this_thread::sleep_for(pause_of_waiter(now - began));
   }
   return true;
 }
@@ -104,12 +99,13 @@ bool LeavingFamily::resembles(const FamilyRecord& record) const {
 
 Result<BaseHeld> LeavingFamily::await_answer(const BaseOffer& offer, const SignOfLife& meanwhile) {
   constexpr std::chrono::seconds kForAnswer{20};
+  constexpr std::chrono::milliseconds kBetweenSigns{200};
   DROVER_CHECK(node_.send(type(FrameType::kOfferBase), encode_record(offer)));
   for (const auto due = std::chrono::steady_clock::now() + offer.patience() + kForAnswer;
        std::chrono::steady_clock::now() < due;) {
     keep_alive();
     DROVER_CHECK(meanwhile());
-    const auto frame = node_.receive_within(kBetweenLooksForSibling);
+    const auto frame = node_.receive_within(kBetweenSigns);
     if (!frame && frame.error().code == ETIMEDOUT) continue;
     if (!frame) return frame.error();
     if (frame->type == type(FrameType::kFailed)) return failure_of(*frame);

@@ -16,6 +16,7 @@
 #include "common/log.h"
 #include "common/process/limits.h"
 #include "common/process/threads/rseq.h"
+#include "common/process/time/precedence.h"
 #include "common/process/user_namespace.h"
 #include "common/sha256.h"
 #include "migrate/deputy/stopping/clones.h"
@@ -572,6 +573,8 @@ Status Outbound::clear_all_registrations() {
 
 // What is set aside leaves its area as it was, but empty.
 Status Outbound::drop_memory() {
+  // The body's calls wait for this. Not before the commit, when P would keep it should we die.
+  const Precedence first(leader().tid());
   DROVER_TRY(Injection injection, Injection::trapping(leader(), scratch_));
   const PageSet tracked(tracked_.ranges());
   if (!tracked.empty()) {

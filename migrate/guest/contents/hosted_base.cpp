@@ -38,13 +38,13 @@ bool may_be_of_file(const Area& area) {
 
 // The sibling that is waited for has the link to itself meanwhile, and waits for nobody.
 Status HostedBase::on_offer(const BaseOffer& offer, SecureChannel& home) {
-  constexpr std::chrono::milliseconds kBetweenLooks{20};
   if (std::exchange(offer_, offer)) return malformed("duplicate offer of pages");
   FamilyFound found = store_->find_family(offer.base);
-  for (const auto due = std::chrono::steady_clock::now() + offer.patience();
-       found.claim == Claim::kAnothers && std::chrono::steady_clock::now() < due;) {
+  for (const auto began = std::chrono::steady_clock::now(); found.claim == Claim::kAnothers;) {
+    const auto waited = std::chrono::steady_clock::now() - began;
+    if (waited > offer.patience()) break;
     keep_alive();
-    std::this_thread::sleep_for(kBetweenLooks);
+    std::this_thread::sleep_for(pause_of_waiter(waited));
     DROVER_TRY(const std::optional<Frame> early, home.receive());
     if (early) return malformed("unexpected message after an offer of pages");
     found = store_->find_family(offer.base);

@@ -142,6 +142,8 @@ void GuestLines::handle_event(const PlaceKey& key, Place& place, const order::Gu
       const GuestReport before = place.last;
       place.last = {parse_guest_status(said.state()), said.cpu_ns(), place.bodies_rss(),
                     said.lease_ms()};
+      if (place.last.status != before.status && place.last.status != GuestStatus::kBuilding)
+        place.cgroup.set_favored(false);
       if (place.last.status != before.status || place.last.lease_ms != before.lease_ms)
         table_.write_down(key, place);
       if (place.last.status == GuestStatus::kHeld) return;  // its home does not hear

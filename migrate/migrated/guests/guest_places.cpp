@@ -1,5 +1,6 @@
 #include "migrate/migrated/guests/guest_places.h"
 
+#include <sys/wait.h>
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -189,7 +190,9 @@ Result<Place*> GuestPlaces::add_place(const PlaceKey& key, const peer::PrepareBo
     return listens.error();
   }
   children_.expect(place->program->pid(),
-                   [this, key](int status) { lines_.guest_gone(key, status); });
+                   [this, key](int status) {
+ if (WIFEXITED(status) && WEXITSTATUS(status) != 0) can_start_guests_ = false;
+ lines_.guest_gone(key, status); });
   place->expiry = context_.loop.after(
       kUnusedLife, [this, key] { table_.end_guest(key, "timed out waiting for the process"); });
   return &table_.add(key, std::move(place));
@@ -206,11 +209,21 @@ Result<std::unique_ptr<Place>> GuestPlaces::start_guest(const PlaceKey& key, boo
   if (group.unit_has_other_weight()) set_unit_weight();
   auto place = std::make_unique<Place>(std::move(group), uid, PlaceState::kPrepared);
   table_.write_down(key, *place);
+  // A process stands still while its body is built, in hundreds of steps that would each wait for
+  // a turn among the guests that compute.
+  if (!for_tasks) {
+    constexpr std::chrono::seconds kLongestFavor{30};
+    place->cgroup.set_favored(true);
+    place->favor_end = context_.loop.after(
+        kLongestFavor, [&cgroup = place->cgroup] { cgroup.set_favored(false); });
+  }
   auto started = [&]() -> Result<Program> {
     const SpawnSettings& settings = context_.settings.spawn;
     const std::vector<std::string> join = place->cgroup.join_files();
+    const SpawnWait wait = can_start_guests_ ? SpawnWait::kNone : SpawnWait::kForExec;
     DROVER_TRY(Spawned spawned,
-               for_tasks ? spawn_task_host(settings, join) : spawn_guest(settings, uid, join));
+               for_tasks ? spawn_task_host(settings, join) : spawn_guest(settings, uid, join, wait));
+    can_start_guests_ = can_start_guests_ || !for_tasks;
     return Program::started(std::move(spawned));
   }();
   if (!started) {

@@ -70,6 +70,9 @@ class GuestPlaces {
   GuestMemoryWatch memory_{context_.loop, table_, recalls_};
   ContentLoans loans_{context_, children_, contents_, table_.uids()};
   TicketBook<TicketOwner> tickets_;
+  /// Only a start that is waited for tells why it has failed. But among guests that compute, or
+  /// beside the node's own work, it can take seconds, for which we would answer nobody.
+  bool can_start_guests_ = false;
   bool setting_weight_ = false;
 };
 

@@ -65,6 +65,7 @@ struct Place {
   EventLoop::Hold watch;           // before the guest's socket and pidfd go
   EventLoop::Hold end_watch;       // of one that is no child of ours
   EventLoop::Hold expiry;
+  EventLoop::Hold favor_end;
   std::optional<Watchdog> watchdog;  // from its first order on
   PlaceState state;
   std::string dialling;  // the ticket with which it is being connected

@@ -314,7 +314,7 @@ Result<Spawned> spawn_process_holder(const SpawnSettings& settings) {
 }
 
 Result<Spawned> spawn_guest(const SpawnSettings& settings, uid_t outer_uid,
-                            const std::vector<std::string>& join) {
+                            const std::vector<std::string>& join, SpawnWait wait) {
   Launch launch = launch_of(settings, "guest");
   launch.join = join;
   launch.debug_switch = open_debug_switch(settings);
@@ -324,7 +324,7 @@ Result<Spawned> spawn_guest(const SpawnSettings& settings, uid_t outer_uid,
     DROVER_CHECK(make_guest_root(root));
     return enter_guest_identity(outer_uid);
   };
-  return start(launch);
+  return start(launch, wait);
 }
 
 Result<Spawned> spawn_task_host(const SpawnSettings& settings,

@@ -148,6 +148,13 @@ GuestCgroup GuestCgroup::made_before(std::vector<std::string> directories) {
   return group;
 }
 
+void GuestCgroup::set_favored(bool is_favored) const {
+  constexpr unsigned kFavor = 64;
+  for (const std::string& directory : directories_)
+    static_cast<void>(write_kernel_file(directory + "/cpu.shares",
+                                        std::to_string(kUsualShares * (is_favored ? kFavor : 1))));
+}
+
 bool GuestCgroup::remove() {
   std::erase_if(directories_, [](const std::string& directory) {
     kill_members(directory);

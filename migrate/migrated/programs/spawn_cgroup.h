@@ -61,6 +61,10 @@ class GuestCgroup {
   GuestCgroup(GuestCgroup&&) = default;
   GuestCgroup& operator=(GuestCgroup&&) = default;
 
+  /// Whether it comes before other guests, though not before the node's own work. That has an
+  /// effect only where each guest has a weight of its own, as in version 1.
+  void set_favored(bool is_favored) const;
+
   /// Once the guest has ended: kills what it has left behind and removes the group. False if
   /// something in it is still dying: try again in a moment.
   bool remove();
