@@ -143,6 +143,9 @@ enum class FrameType : std::uint16_t {
   kBaseHeld,         // guest: the answer: BaseHeld
   kFromBase,         // deputy: in the first round, instead of kPages: a ForeignRange
   kBasePages,        // deputy: as kPages, behind a kFromBase if the base is wanted
+
+  // Since version 8.
+  kComingContent = 190,  // deputy: while it hashes others, one that it will offer: ContentOffer
 };
 
 /// As it stands in the head of a frame.

@@ -70,7 +70,8 @@ class HomeContents {
   /// but where it may have written, from the file: that is what it finds again when it gives a page
   /// back (MADV_DONTNEED). If we cannot open the file, the content has holes there, of zeros.
   Result<std::vector<Content>> take_up(const std::vector<MemoryArea>& areas,
-                                       const ForeignMemory& memory, const PageMap& pages);
+                                       const ForeignMemory& memory, const PageMap& pages,
+                                       const std::function<void(const Content&)>& on_each = {});
 
   /// Of a mapping that is not taken up, of a file that has no lease: the process has not written to
   /// it, and does not change it meanwhile.

@@ -268,9 +268,9 @@ Result<Content> HomeContents::describe_vdso(const MemoryArea& area, const Foreig
   return content;
 }
 
-Result<std::vector<Content>> HomeContents::take_up(const std::vector<MemoryArea>& areas,
-                                                   const ForeignMemory& memory,
-                                                   const PageMap& pages) {
+Result<std::vector<Content>> HomeContents::take_up(
+    const std::vector<MemoryArea>& areas, const ForeignMemory& memory, const PageMap& pages,
+    const std::function<void(const Content&)>& on_each) {
   std::vector<Content> fresh;
   const std::size_t first = contents_.size();
   LeasedFiles leased(memory.pid(), areas);
@@ -309,6 +309,7 @@ Result<std::vector<Content>> HomeContents::take_up(const std::vector<MemoryArea>
     // Then it is taken up when the process stands still.
     if (content.size < content.mapped_size && !source.ends_at(memory, content.size)) continue;
     add(content, std::move(source));
+    if (on_each) on_each(content);
     fresh.push_back(std::move(content));
   }
   return fresh;

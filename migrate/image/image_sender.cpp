@@ -40,6 +40,13 @@ Status ImageSender::send_identity(const Identity& identity) {
   return channel_->send(type(FrameType::kIdentity), identity.encode());
 }
 
+void ImageSender::announce_content(const Content& content) {
+  constexpr std::uint64_t kLeastBytes = 64 << 10;
+  if (channel_->protocol() >= kFirstWithComingContents && content.size >= kLeastBytes)
+    static_cast<void>(
+        channel_->send(type(FrameType::kComingContent), ContentOffer{0, {content}}.encode()));
+}
+
 Status ImageSender::offer_contents(std::uint32_t first, const std::vector<Content>& contents,
                                    ContentReader read) {
   DROVER_TRY(contents_, ContentSender::offer(*channel_, first, contents, std::move(read)));

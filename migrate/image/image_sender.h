@@ -43,6 +43,8 @@ class ImageSender {
 
   // Set up. Only a guest is told who the process is, and needs contents.
   Status send_identity(const Identity& identity);
+  /// It is about to be offered. If the channel fails, it does so again then.
+  void announce_content(const Content& content);
   /// Those numbered from `first` on. `iterate` or `send_contents` sends what is wanted.
   Status offer_contents(std::uint32_t first, const std::vector<Content>& contents,
                         ContentReader read);

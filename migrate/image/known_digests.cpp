@@ -125,6 +125,12 @@ Result<OwnedFd> KnownDigests::make_table() {
   return table;
 }
 
+Result<OwnedFd> KnownDigests::open_table(const std::string& path) {
+  OwnedFd table(open(path.c_str(), O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600));
+  if (!table || ftruncate(table.get(), kDigestTableSize) != 0) return errno_error(path);
+  return table;
+}
+
 KnownDigests::KnownDigests(OwnedFd table, std::chrono::nanoseconds least_age)
     : least_age_(least_age) {
   struct stat status {};

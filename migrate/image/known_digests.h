@@ -55,7 +55,7 @@ struct PartDigest {
   bool operator==(const PartDigest&) const = default;
 };
 
-/// A table in a memory file that all deputies of a node have, and use without a lock. Its size is
+/// A table in a file that all deputies of a node have, and use without a lock. Its size is
 /// fixed: a new entry may take the place of another one.
 class KnownDigests {
  public:
@@ -65,6 +65,9 @@ class KnownDigests {
   static constexpr std::chrono::seconds kLeastAge{60};
 
   static Result<OwnedFd> make_table();
+  /// The same in a file, with the entries that it has. It must not outlast a boot, after which
+  /// devices may have other numbers.
+  static Result<OwnedFd> open_table(const std::string& path);
 
   /// Knows nothing, and remembers nothing.
   KnownDigests() = default;

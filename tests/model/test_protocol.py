@@ -130,7 +130,7 @@ NOT_MODELLED = {
     "kHeldPages", "kRound", "kSamePages", "kProgress",
     "kChildCall", "kChildReply", "kChildState",
     "kOfferPages", "kWantPages", "kHasPages", "kLender", "kBorrow",
-    "kOfferBase", "kBaseHeld", "kFromBase", "kBasePages",
+    "kOfferBase", "kBaseHeld", "kFromBase", "kBasePages", "kComingContent",
     # recovery.pml has these.
     "kProtect", "kJournal", "kTakeSnapshot", "kSnapshotBegin", "kSnapshotEnd", "kAskStored", "kStored",
 }

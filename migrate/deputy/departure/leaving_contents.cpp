@@ -99,8 +99,13 @@ Status LeavingContents::take_up(const std::vector<MemoryArea>& areas) {
   Status taken = [&]() -> Status {
     DROVER_CHECK(process_.watch->add(areas));
     const ContentTime began = content_clocks();
+    // Where hashing takes long, the node is to hash its own files meanwhile, and not afterwards.
+    const auto announce = [&](const Content& content) {
+      constexpr std::int64_t kLongNs = 50'000'000;
+      if (now_ns(CLOCK_MONOTONIC) - began.elapsed_ns > kLongNs) sender_.announce_content(content);
+    };
     DROVER_TRY(const auto fresh,
-               process_.contents.take_up(areas, process_.memory, *process_.pages));
+               process_.contents.take_up(areas, process_.memory, *process_.pages, announce));
     if (!fresh.empty()) add_time_since(began, time_);
     return {};
   }();

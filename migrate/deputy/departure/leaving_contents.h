@@ -32,7 +32,7 @@ class LeavingContents {
   /// What is new or has changed, once it stands still.
   Status send_rest(const std::vector<MemoryArea>& areas);
 
-  /// Files are being hashed, or another deputy is awaited for that. The channel is not in use.
+  /// Files are being hashed, or another deputy is awaited for that. No frame is half sent.
   bool is_hashing() const { return is_hashing_; }
   const ContentTime& time() const { return time_; }
 

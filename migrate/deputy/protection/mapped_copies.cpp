@@ -33,7 +33,10 @@ bool MappedCopies::tend() {
   renew_shared();
   Status stored = spool_.check_intact();
   for (auto next = wanted_.begin(); stored;) {
-    if (Clock::now() - began > kLongestTurn) return true;
+    if (Clock::now() - began > kLongestTurn) {
+      if (!has_all()) return true;
+      break;  // the system's can wait, and home's CPUs are scarce just after a move
+    }
     next = std::find_if(next, wanted_.end(), [&](const auto& one) {
       return !one.second.is_done && one.second.due <= began;
     });

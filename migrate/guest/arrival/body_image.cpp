@@ -7,10 +7,30 @@
 #include "common/log.h"
 #include "common/process/time/clock_offsets.h"
 #include "migrate/image/capture.h"
+#include "migrate/image/content_transfer.h"
 #include "migrate/image/foreign_vdso.h"
 #include "migrate/lease.h"
 
 namespace drover {
+namespace {
+
+/// Home waits 20 s for the answer to an offer; since version 5, a second more for each heartbeat.
+MayWait keep_home_waiting(SecureChannel& home, std::chrono::seconds longest) {
+  constexpr std::chrono::seconds kWithoutHeartbeats{12};
+  const bool may_beat = home.protocol() >= kFirstWithSharing;
+  const auto began = std::chrono::steady_clock::now();
+  return [&home, may_beat, beaten = std::make_shared<std::chrono::steady_clock::time_point>(began),
+          deadline = began + (may_beat ? longest : kWithoutHeartbeats)]() -> Status {
+    const auto now = std::chrono::steady_clock::now();
+    if (now >= deadline) return Error{ETIMEDOUT, "wait for file contents"};
+    for (; may_beat && *beaten + kHeartbeatPeriod <= now; *beaten += kHeartbeatPeriod)
+      DROVER_CHECK(home.send(type(FrameType::kHeartbeat), {}));
+    return {};
+  };
+}
+
+}  // namespace
+
 Result<bool> Arrival::on_frame(const Frame& frame, SecureChannel& channel) {
   switch (static_cast<FrameType>(frame.type)) {
     case FrameType::kIdentity: {
@@ -23,6 +43,14 @@ Result<bool> Arrival::on_frame(const Frame& frame, SecureChannel& channel) {
     case FrameType::kOfferContent:
       DROVER_CHECK(on_content_offer(frame.payload, channel));
       return false;
+    case FrameType::kComingContent: {
+      if (is_hop_ || channel.protocol() < kFirstWithComingContents) break;
+      DROVER_TRY(const ContentOffer coming, ContentOffer::decode(frame.payload));
+      // The offer may already be waiting behind it.
+      if (!may_work_ahead_) may_work_ahead_ = keep_home_waiting(channel, kLongestWorkAhead);
+      contents_.take_own_copies(coming, may_work_ahead_);
+      return false;
+    }
     case FrameType::kRound:
     case FrameType::kLayout:
       DROVER_CHECK(end_round());
@@ -77,26 +105,16 @@ Status Arrival::end_round() {
 Status Arrival::on_content_offer(ByteView payload, SecureChannel& channel) {
   DROVER_TRY(const ContentOffer offer, ContentOffer::decode(payload));
   if (!is_hop_) spare_home(offer, channel);
+  may_work_ahead_ = {};
   // The source of a hop has mapped other files since its first offer.
   if (is_hop_ && receiver_ && !receiver_->layout()) contents_.withdraw(offer.first_index);
   DROVER_TRY(const ContentWant want, contents_.on_offer(offer));
   return channel.send(type(FrameType::kWantContent), want.encode());
 }
 
-/// Gets what it can of the contents from others. Home waits 20 s for the answer; since version 5,
-/// a second more for each heartbeat.
+/// Gets what it can of the contents from others.
 void Arrival::spare_home(const ContentOffer& offer, SecureChannel& home) {
-  constexpr std::chrono::seconds kWithoutHeartbeats{12};
-  const bool may_beat = home.protocol() >= kFirstWithSharing;
-  const auto patience = may_beat ? kLongestLoan : kWithoutHeartbeats;
-  auto beaten = std::chrono::steady_clock::now();
-  const auto may_wait = [&, deadline = beaten + patience]() -> Status {
-    const auto now = std::chrono::steady_clock::now();
-    if (now >= deadline) return Error{ETIMEDOUT, "wait for file contents"};
-    for (; may_beat && beaten + kHeartbeatPeriod <= now; beaten += kHeartbeatPeriod)
-      DROVER_CHECK(home.send(type(FrameType::kHeartbeat), {}));
-    return {};
-  };
+  const MayWait may_wait = keep_home_waiting(home, kLongestLoan);
   contents_.await_others(offer, may_wait);
   contents_.take_own_copies(offer, may_wait);
   if (const Status got = dial_lender_ ? contents_.borrow(offer, dial_lender_, may_wait) : Status{};

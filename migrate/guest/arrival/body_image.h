@@ -103,6 +103,7 @@ class Arrival final : public ImageSink {
   HostedImage hosted_;
   std::optional<BodyBuilder> builder_;
   std::optional<ImageReceiver> receiver_;
+  MayWait may_work_ahead_;  // from a kComingContent until its offer
   bool is_hop_ = false;
 };
 

@@ -105,8 +105,10 @@ void ContentReceiver::await_others(const ContentOffer& offer, const MayWait& may
 
 void ContentReceiver::take_own_copies(const ContentOffer& offer, const MayWait& may_wait) {
   for (const Content& content : offer.contents) {
-    if (content.size == 0 || !is_system_path(content.path)) continue;
-    if (!may_wait()) return;
+    if (content.size == 0 || !is_system_path(content.path) || compared_.contains(content.key))
+      continue;
+    if (compared_.size() == kMaxContents || !may_wait()) return;
+    compared_.insert(content.key);
     if (const auto found = store_->find(sharing_of(content), content.key); found && !*found)
       take_own_copy(*store_, sharing_of(content), content.key,
                     {content.path, content.file_offset, content.size});

@@ -65,6 +65,7 @@ class ContentReceiver {
   HostedContents contents_;
   std::map<std::uint32_t, Incoming> incoming_;
   std::set<std::pair<std::uint64_t, std::uint64_t>> inodes_;  // of the files given out
+  std::set<ContentKey> compared_;  // with the node's own files, which is not to be repeated
 };
 
 }  // namespace drover

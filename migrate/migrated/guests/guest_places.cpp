@@ -1,7 +1,7 @@
 #include "migrate/migrated/guests/guest_places.h"
 
-#include <sys/wait.h>
 #include <fmt/format.h>
+#include <sys/wait.h>
 
 #include <algorithm>
 #include <array>
@@ -189,10 +189,10 @@ Result<Place*> GuestPlaces::add_place(const PlaceKey& key, const peer::PrepareBo
     table_.clean_up(*place);
     return listens.error();
   }
-  children_.expect(place->program->pid(),
-                   [this, key](int status) {
- if (WIFEXITED(status) && WEXITSTATUS(status) != 0) can_start_guests_ = false;
- lines_.guest_gone(key, status); });
+  children_.expect(place->program->pid(), [this, key](int status) {
+    if (WIFEXITED(status) && WEXITSTATUS(status) != 0) can_start_guests_ = false;
+    lines_.guest_gone(key, status);
+  });
   place->expiry = context_.loop.after(
       kUnusedLife, [this, key] { table_.end_guest(key, "timed out waiting for the process"); });
   return &table_.add(key, std::move(place));
@@ -221,8 +221,8 @@ Result<std::unique_ptr<Place>> GuestPlaces::start_guest(const PlaceKey& key, boo
     const SpawnSettings& settings = context_.settings.spawn;
     const std::vector<std::string> join = place->cgroup.join_files();
     const SpawnWait wait = can_start_guests_ ? SpawnWait::kNone : SpawnWait::kForExec;
-    DROVER_TRY(Spawned spawned,
-               for_tasks ? spawn_task_host(settings, join) : spawn_guest(settings, uid, join, wait));
+    DROVER_TRY(Spawned spawned, for_tasks ? spawn_task_host(settings, join)
+                                          : spawn_guest(settings, uid, join, wait));
     can_start_guests_ = can_start_guests_ || !for_tasks;
     return Program::started(std::move(spawned));
   }();

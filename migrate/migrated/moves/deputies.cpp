@@ -9,6 +9,7 @@
 #include "common/local/messages.h"
 #include "common/log.h"
 #include "migrate/image/known_digests.h"
+#include "migrate/migrated/node/records.h"
 #include "remote-syscall/home/ahead/lookup_history.h"
 
 namespace drover {
@@ -62,7 +63,12 @@ void Deputies::start_ahead(pid_t pid, bool stops, std::chrono::milliseconds life
 
 Result<Program> Deputies::spawn(pid_t pid) {
   if (!digests_) {
-    DROVER_TRY(digests_, KnownDigests::make_table());
+    // run-dir need not be emptied at a boot, so the name tells it. It also has the format.
+    const auto boot = own_boot_id();
+    auto kept = boot ? KnownDigests::open_table(context_.settings.run_dir + "/digests-1-" +
+                                                boot->substr(0, boot->find('\n')))
+                     : boot.error();
+    DROVER_TRY(digests_, kept ? std::move(kept) : KnownDigests::make_table());
   }
   if (!orders_) {
     DROVER_TRY(orders_, OrderTable::make());

@@ -53,7 +53,8 @@ Result<Spawned> spawn_process_holder(const SpawnSettings& settings);
 /// the groups whose cgroup.procs files are `join`, as the first choice of the OOM killer
 /// (guest_memory.h).
 Result<Spawned> spawn_guest(const SpawnSettings& settings, uid_t outer_uid,
-                            const std::vector<std::string>& join, SpawnWait wait = SpawnWait::kForExec);
+                            const std::vector<std::string>& join,
+                            SpawnWait wait = SpawnWait::kForExec);
 
 /// Starts `task-host` like a guest, but as root: it separates its privileges by itself.
 Result<Spawned> spawn_task_host(const SpawnSettings& settings,

@@ -183,7 +183,8 @@ void WaitingRules::wait_for_cpus(TimePoint now, const Home& home,
     ++sizes[{process->parent, process->program}];
     running += waits_.contains(process->pid) || next.contains(process->pid) ? 0 : 1;
   }
-  const bool is_stalled = now - moved_on_ > kShortPatience;
+  // Workers that import libraries grow, and cannot leave before they are done.
+  const bool is_stalled = now - std::max(moved_on_, grew_) > kShortPatience;
   // The youngest begin to wait first, and the oldest go on first.
   for (auto at = busy.rbegin();
        at != busy.rend() && running > width && home.idle_cpus_elsewhere > 0; ++at) {

@@ -60,7 +60,7 @@ def digest_tables(lab: Lab) -> list[Path]:
     tables = []
     for fd in Path(f"/proc/{lab.processes('n1', ['migrated'])[0][0]}/fd").iterdir():
         with contextlib.suppress(FileNotFoundError):
-            tables += [fd] if "drover-digests" in os.readlink(fd) else []
+            tables += [fd] if "/digests-" in os.readlink(fd) else []
     return tables
 
 
@@ -128,6 +128,36 @@ def test_what_is_mapped_during_the_hashing_is_sent_before_the_pause(lab: type[La
         time.sleep(0.1)
     assert "contents-sent" in move.communicate()[1]
     wait_until(lambda: 5 * MEGABYTE in cached_sizes(two))
+
+
+def test_digests_outlast_a_restart_of_migrated(lab: type[Lab]) -> None:
+    two = lab(2)
+    compiler = two.out("n1", ["gcc", "-print-prog-name=cc1"])
+
+    def read_for_a_move() -> int:
+        job = FedJob(two, shell(f"{compiler} -quiet -o /dev/null"), "--protect=off", node="home")
+        job.migrate("n2")
+        read = read_by_deputies(two)
+        job.finish()
+        return read
+
+    assert read_for_a_move() > os.path.getsize(compiler)
+    two.stop_daemon("n1", "TERM")
+    two.start_daemon("n1")
+    assert read_for_a_move() < os.path.getsize(compiler) / 2
+
+
+def test_a_node_takes_its_own_files_while_home_hashes_others(lab: type[Lab]) -> None:
+    two = lab(2)
+    for node in two.nodes:
+        two.exec(node, ["truncate", "-s", "500K", "/usr/lib/table"])
+    # They are hashed by their addresses, so the last one first. For the large one home waits for minutes.
+    job = loader(two, library(two, 900))
+    job.ask("/usr/lib/table")
+    job.ask(library(two, 1))
+    with another_deputy_hashing(two):
+        two.popen("n1", ["mosmigrate", job.pid, "n2"])
+        wait_until(lambda: 500 << 10 in cached_sizes(two), 40, every=0.2)
 
 
 @pytest.mark.slow

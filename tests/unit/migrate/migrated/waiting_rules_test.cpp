@@ -127,6 +127,15 @@ TEST_F(Waiting, SpinningWorkersThatAreNeverMovedWaitForACpuOnlyOnce) {
   EXPECT_EQ(most_waiting_, 9U);
 }
 
+TEST_F(Waiting, WorkersThatImportForLongStartInTurn) {
+  home_ = {.cpus = 1, .idle_cpus_elsewhere = 12};
+  memory_ = 80'000 * kMb;
+  fills_per_second_ = 40 * kMb;
+  workers_.assign(8, {.needs = 120 * kMb, .work_s = 100});
+  run(8);
+  EXPECT_EQ(workers_[0].bytes, 120 * kMb);
+}
+
 TEST_F(Waiting, WorkersThatNeedLessThanTheFirstStillMeetAtABarrier) {
   for (const bool spins : {false, true}) {
     workers_.assign(8, {.needs = 20 * kMb, .meets_others = true, .spins = spins});
