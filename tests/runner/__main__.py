@@ -159,14 +159,14 @@ def runtimes_section(run: Run, _whole: bool) -> None:
     prefix = str(BUILD / "runtimes")
     packages = {"": ["python", "numpy", "nodejs", "openjdk", "r-base", "go-nocgo", "make", "ninja", "rust",
                      "r-future"], "-python": ["python=3.8"],
-                "-julia": ["julia"], "-node": ["nodejs=20", "libuv=1.48"]}
+                "-julia": ["julia"], "-node": ["nodejs=20", "libuv=1.48"], "-mpi": ["openmpi", "mpi4py"]}
     if all(run.check(f"runtimes{suffix}-setup",
                      command(1800, "micromamba", "create", "-qy", "-p", prefix + suffix, "-c", "conda-forge", *names))
            for suffix, names in packages.items()):
         run.section("runtimes", lambda: python_tests(
             "runtimes", 1200,
             ["tests/cluster/moves/test_current_runtimes.py", "tests/cluster/tasks/test_task_programs.py",
-             "tests/cluster/wide/test_counts.py"],
+             "tests/cluster/wide/test_counts.py", "tests/cluster/wide/test_waiting.py::test_mpi_ranks_all_meet"],
             DROVER_RUNTIMES=prefix))
 
 

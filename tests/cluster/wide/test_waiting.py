@@ -11,6 +11,7 @@ import pytest
 from kept_commands import Desk
 from lab import TERMINAL, Lab, wait_until
 from terminal import Terminal
+from wide.test_counts import RUNTIMES, needs_runtimes
 
 # Each worker grows to so many MB, and then does what the test puts for THEN.
 WORKERS = """
@@ -28,6 +29,13 @@ workers = [multiprocessing.Process(target=work, args=(n,)) for n in range(count)
 for one in workers: one.start()
 for one in workers: one.join()
 sys.exit(any(one.exitcode for one in workers))
+"""
+RANKS = """
+from mpi4py import MPI
+rank = MPI.COMM_WORLD.rank
+table = [bytes([rank + 1]) * 1_000_000 for _ in range(40 + 20 * rank)]
+total = MPI.COMM_WORLD.allreduce(sum(part[-1] for part in table))
+if rank == 0: print(total)
 """
 UNTIL_GO = "while not os.path.exists('go'): compute(0.05)"
 RECIPES = "all: $(shell seq -f t%g {count})\nt%:\n\t@perl -e '{code}' && touch $@\n"
@@ -101,6 +109,16 @@ def test_without_other_nodes_workers_take_turns_and_an_interactive_command_does_
                          ids=["sleeping", "spinning"])
 def test_workers_that_barely_fit_and_need_each_other_all_run_in_the_end(alone: Desk, then: str) -> None:
     check_sums(start_workers(alone, 5, 70, then), 5, 70)
+
+
+@needs_runtimes
+@pytest.mark.parametrize("memory, cpus", [("500", "1"), ("500,1500", "1,4")], ids=["alone", "with a node"])
+def test_mpi_ranks_all_meet(lab: Callable[..., Lab], memory: str, cpus: str) -> None:
+    """They spin while they wait for each other, and together nearly fill home."""
+    desk = desk_of(lab, memory, cpus)
+    desk.write("ranks.py", RANKS)
+    command = "mosrun mpirun -n 4 --oversubscribe --mca btl tcp,self --mca btl_tcp_if_include lo python3 ranks.py"
+    assert desk.run(f"PATH={RUNTIMES}-mpi/bin:$PATH; {command}", timeout=150).stdout == "800\n"
 
 
 def test_a_job_that_fits_never_waits(lab: Callable[..., Lab]) -> None:

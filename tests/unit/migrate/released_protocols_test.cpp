@@ -14,6 +14,7 @@
 #include "migrate/compression.h"
 #include "migrate/contentd/lending.h"
 #include "migrate/image/image.h"
+#include "migrate/image/page_packer.h"
 #include "migrate/image/pre_copy_messages.h"
 #include "migrate/journal/messages.h"
 #include "migrate/journal/packed_entries.h"

@@ -6,6 +6,7 @@
 #include "common/placement/task_slots.h"
 #include "common/protocol.h"
 #include "loadd/placement/load_view.h"
+#include "loadd/placement/siblings.h"
 #include "tests/unit/loadd/placement/balancer_fixture.h"
 
 namespace drover::balancer_pools_test {
@@ -46,6 +47,37 @@ TEST_F(PoolTest, WhenTheFirstMovePaysAllAreSpreadAtOnce) {
   for (JobFigures& worker : jobs_) worker.lived = CpuSeconds(0.25);
   EXPECT_EQ(settle(1), 6);
   EXPECT_EQ(spread(), (std::vector{2, 2, 2, 2}));
+}
+
+TEST_F(PoolTest, ForkedWorkersCarryTheirShareOfOneBaseForEachNodeThatLacksIt) {
+  pool(12, 1);
+  for (JobFigures& worker : jobs_) {
+    worker.at_home = true;
+    worker.memory = 1010 * kMb;
+    worker.inherited = 1000 * kMb;
+  }
+  share_bases(jobs_, 3);
+  EXPECT_NEAR(jobs_.back().carried(), 260 * kMb, kMb);
+  share_bases(jobs_, 30);
+  EXPECT_NEAR(jobs_.back().carried(), 1010 * kMb, kMb);
+  for (int i = 0; i < 3; ++i) {
+    jobs_[i].where = "n" + std::to_string(i + 2);
+    jobs_[i].at_home = false;
+    jobs_[i].inherited = 0;
+  }
+  share_bases(jobs_, 3);
+  EXPECT_NEAR(jobs_.back().carried(), 10 * kMb, kMb);
+  EXPECT_NEAR(jobs_.back().handled(), 260 * kMb, kMb);
+}
+
+TEST_F(PoolTest, AHomeWithLittleCpuBeginsFewMovesAtOnce) {
+  for (KnownNode& known : nodes_) known.vector.load.cpus = 0.4;
+  pool(32, 60);
+  for (JobFigures& worker : jobs_) worker.memory = 100 * kMb;
+  fill_links(10'000);
+  const std::size_t begun = decide().size();
+  EXPECT_GE(begun, 2U);
+  EXPECT_LE(begun, 4U);
 }
 
 TEST_F(PoolTest, WorkersThatOftenWaitForTheirQueueAreLeftAlone) {

@@ -19,12 +19,12 @@ class AloneEstimates : public testing::Test {
       estimate_.advance(now_ += std::chrono::seconds(1), home_cpus);
     }
   }
-  /// So many tasks run at once, each for so many seconds on a CPU of its own.
-  void run_tasks(int count, int seconds, double home_cpus) {
+  /// So many tasks run at once, each for so many seconds with that share of a CPU of its own.
+  void run_tasks(int count, int seconds, double home_cpus, double share = 1) {
     for (pid_t pid = 1; pid <= count; ++pid) estimate_.begin_task(pid, now_);
     pass(seconds, 0, {}, home_cpus);
     for (pid_t pid = 1; pid <= count; ++pid)
-      estimate_.end_task(pid, "n2", {.cpu_s = 1.0 * seconds, .node_cpus = 16}, now_);
+      estimate_.end_task(pid, "n2", {.cpu_s = share * seconds, .node_cpus = 16}, now_);
   }
   /// 0 if there is none.
   double alone_s() const {
@@ -47,6 +47,11 @@ TEST_F(AloneEstimates, TasksCountWhenTheyRanAndNotWhenTheyEnded) {
   run_tasks(8, 20, 2);
   for (int i = 0; i < 10; ++i) run_tasks(1, 1, 2);
   EXPECT_NEAR(alone_s(), 90, 5);
+}
+
+TEST_F(AloneEstimates, TasksWouldNotHaveWaitedForTheirFilesAtHome) {
+  run_tasks(4, 20, 1, 0.5);
+  EXPECT_NEAR(alone_s(), 40, 1);
 }
 
 TEST_F(AloneEstimates, ATaskOfNoLengthChangesNothing) {
