@@ -39,6 +39,7 @@ std::size_t width_of(const WaitingRules::Home& home) {
 const std::map<pid_t, WaitingRules::Wait>& WaitingRules::update(
     TimePoint now, const Home& home, const std::vector<Process>& processes) {
   observe(now, home, processes);
+  widen_leeway(now);
   std::vector<const Process*> busy;
   for (const Process& process : processes)
     if (wants_cpu(process)) busy.push_back(&process);
@@ -65,9 +66,10 @@ void WaitingRules::observe(TimePoint now, const Home& home, const std::vector<Pr
       own.pace = waits_.contains(process.pid) ? std::max(own.pace, taken) : taken;
       own.grew = grew_ = now;
     }
+    own.has_failed_to_move = own.has_failed_to_move || (own.last.is_moving && !process.is_moving);
     own.last = process;
     own.most = std::max(own.most, growth_of(process));
-    if (process.is_moving) moved_on_ = now;
+    if (process.is_moving && !own.has_failed_to_move) moved_on_ = now;
     if (const auto wait = waits_.find(process.pid); wait != waits_.end())
       own.waited = wait->second.reason == Reason::kWaitsForMemory ? now : own.waited;
 
@@ -86,7 +88,7 @@ void WaitingRules::observe(TimePoint now, const Home& home, const std::vector<Pr
   }
   programs_ = std::move(programs);
   // That all are trying has not ended the stall as long as they grow.
-  if (waits_.empty() && !(all_try_ && now - grew_ < kLongPatience)) moved_on_ = now;
+  if (waits_.empty() && (leeway_ == Leeway::kNone || now - grew_ > kPatienceForAll)) moved_on_ = now;
   for (const auto& [pid, gone] : std::exchange(seen_, std::move(seen))) note_gone(now, gone);
   for (auto& [key, program] : programs_) program.sum = 0;
   for (const Process& process : processes) programs_[process.program].sum += growth_of(process);
@@ -108,13 +110,22 @@ bool WaitingRules::is_usual(const Process& process) const {
   return growth_of(process) < kFarBeyondUsual * programs_.at(process.program).usual;
 }
 
+void WaitingRules::widen_leeway(TimePoint now) {
+  const auto stalled_for = now - std::max(moved_on_, grew_);
+  if (moved_on_ == now)
+    leeway_ = Leeway::kNone;
+  else if (stalled_for > kPatienceForAll || now - moved_on_ > kPatienceWithGrowth)
+    leeway_ = Leeway::kAll;
+  else if (stalled_for > kPatienceForHalf)
+    leeway_ = std::max(leeway_, Leeway::kHalf);
+}
+
 void WaitingRules::wait_for_memory(TimePoint now, const Home& home,
                                    std::vector<const Process*> busy, std::map<pid_t, Wait>& next) {
   const auto waits = [this](const Process* process) {
     const auto found = waits_.find(process->pid);
     return found != waits_.end() && found->second.reason == Reason::kWaitsForMemory;
   };
-  all_try_ = now - moved_on_ > kReservePatience;
   const auto stalled_for = now - std::max(moved_on_, grew_);
   const bool is_narrow = busy.size() <= width_of(home);
   if (is_narrow && now - moved_on_ > kShortPatience) has_given_up_ = true;
@@ -133,17 +144,11 @@ void WaitingRules::wait_for_memory(TimePoint now, const Home& home,
     return std::pair(!waits(process), growth_of(*process));
   });
   const bool is_idle = std::ranges::all_of(busy, waits);
-  if (stalled_for > kLongPatience && std::ranges::none_of(busy, [&](const Process* process) {
-        return process->pid == trial_ && waits(process);
-      }))
-    if (const auto first = std::ranges::find_if(busy, waits); first != busy.end())
-      trial_ = (*first)->pid;
-
+  const bool is_trial = leeway_ != Leeway::kNone;
   const double kept = is_narrow ? home.reserve / 2 : home.reserve;
-  const double for_trial = home.swap + (all_try_ ? kept : home.reserve / 2);
+  const double for_trial = home.swap + (leeway_ == Leeway::kAll ? kept : home.reserve / 2);
   double room = home.available - kept;
   for (const Process* process : busy) {
-    const bool is_trial = all_try_ || process->pid == trial_;
     if (!is_growing(process)) continue;
     const double need = need_of(now, *process, /*by_siblings=*/!is_narrow && !is_trial);
     const bool is_first = process == busy.front() && (!is_idle || stalled_for > kShortPatience);

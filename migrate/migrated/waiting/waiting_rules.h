@@ -31,11 +31,11 @@ class WaitingRules {
   /// For a CPU; and for memory while none of the job's processes is busy, or it is no wider than
   /// home.
   static constexpr std::chrono::seconds kShortPatience{2};
-  /// For memory otherwise. Then one process tries whether it needs less than was expected.
-  static constexpr std::chrono::seconds kLongPatience{10};
-  /// Workers that spin look like workers that compute. So when none has moved or ended for this
-  /// long, all may try, and are stopped again only just before home's memory is used up.
-  static constexpr std::chrono::seconds kReservePatience{30};
+  /// For memory otherwise. Workers that spin look like workers that compute, so then all try whether
+  /// they need less than was expected: with half of the reserve, and later with all of it.
+  static constexpr std::chrono::seconds kPatienceForHalf{3}, kPatienceForAll{8};
+  /// The same without a move or an end, since one that spins may seem to grow.
+  static constexpr std::chrono::seconds kPatienceWithGrowth{120};
   /// Then the job is left to the kernel, as it would have been from its start without Drover.
   static constexpr std::chrono::hours kLongestWaitForMemory{1};
   static constexpr std::chrono::seconds kLongestWaitForCpu{30};
@@ -72,6 +72,8 @@ class WaitingRules {
   const std::map<pid_t, Wait>& waits() const { return waits_; }
 
  private:
+  /// How much of the reserve those may use that would not fit by what their siblings have needed.
+  enum class Leeway : std::uint8_t { kNone, kHalf, kAll };
   struct Seen {
     Process last;
     double pace = 0;  // bytes that it has taken between two updates, when it last grew
@@ -79,6 +81,7 @@ class WaitingRules {
     double most = 0;                    // that it has grown
     std::optional<TimePoint> waited{};  // for memory, until it has shown what it needs
     bool has_waited_for_cpu = false;
+    bool has_failed_to_move = false;  // so another attempt is no progress
   };
   struct Program {
     double peak = 0;   // the most that one of its processes has grown
@@ -93,6 +96,7 @@ class WaitingRules {
   bool wants_cpu(const Process& process) const {
     return process.is_busy || waits_.contains(process.pid);
   }
+  void widen_leeway(TimePoint now);
   void wait_for_memory(TimePoint now, const Home& home, std::vector<const Process*> busy,
                        std::map<pid_t, Wait>& next);
   /// What it lacks of the size that its siblings have had.
@@ -108,8 +112,7 @@ class WaitingRules {
   double available_ = 0;
   TimePoint moved_on_;         // a process has last moved or ended, or none has waited
   TimePoint grew_;             // one that runs
-  pid_t trial_ = 0;            // it runs although its siblings have needed more than there is
-  bool all_try_ = false;       // each is as if it were on trial
+  Leeway leeway_ = Leeway::kNone;  // since then
   bool uses_reserve_ = false;  // all run, since with that they are expected to fit
   bool has_given_up_ = false;  // on waiting for memory while the job is no wider than home
 };

@@ -41,7 +41,8 @@ class Waiting : public testing::Test {
                            .bytes = static_cast<std::uint64_t>(one.bytes),
                            .cpu_s = one.cpu_s,
                            .is_busy = !rules_.waits().contains(static_cast<pid_t>(i + 1)) &&
-                                      (one.spins || !is_held_up(one))});
+                                      (one.spins || !is_held_up(one)),
+ .is_moving = moves_fail_ && rules_.waits().contains(static_cast<pid_t>(i + 1)) && now_.time_since_epoch() % std::chrono::seconds(2) == std::chrono::seconds(0)});
     }
     home_.available = memory_ - used;
     home_.reserve = memory_ / 8;
@@ -73,6 +74,7 @@ class Waiting : public testing::Test {
   WaitingRules::Home home_{.cpus = 2};
   std::vector<Worker> workers_;
   double memory_ = 800 * kMb, fills_per_second_ = 200 * kMb;
+  bool moves_fail_ = false;  // every two seconds, for each that waits
   double least_available_ = HUGE_VAL;
   std::size_t most_waiting_ = 0;
   WaitingRules::TimePoint now_;
@@ -183,6 +185,20 @@ TEST_F(Waiting, WorkersThatFitTogetherAllComeToTheirBarrier) {
     const bool is_at_the_edge = memory_ - all < 3 * kStep * fills_per_second_;
     EXPECT_LT(run(4000), is_at_the_edge ? 3700 : 90) << round;
   }
+}
+
+TEST_F(Waiting, RanksThatNearlyFillHomeMeetSoonAlthoughTheirMovesFail) {
+  moves_fail_ = true;
+  for (const double megabytes : {320, 160, 120, 120})
+    workers_.push_back({.needs = megabytes * kMb, .meets_others = true, .spins = true});
+  EXPECT_LT(run(), 22);
+}
+
+TEST_F(Waiting, NoneTriesWhileTheFirstStillGrows) {
+  fills_per_second_ = 10 * kMb;
+  workers_.assign(4, {.needs = 400 * kMb, .work_s = 41});
+  EXPECT_LT(run(), 1000);
+  EXPECT_GT(least_available_, 0);
 }
 
 TEST_F(Waiting, APoolOfLongItemsThatCannotLeaveStaysWithinHomesMemory) {
