@@ -98,16 +98,18 @@ bool LeavingFamily::resembles(const FamilyRecord& record) const {
 }
 
 Result<BaseHeld> LeavingFamily::await_answer(const BaseOffer& offer, const SignOfLife& meanwhile) {
-  constexpr std::chrono::seconds kForAnswer{20};
   constexpr std::chrono::milliseconds kBetweenSigns{200};
   DROVER_CHECK(node_.send(type(FrameType::kOfferBase), encode_record(offer)));
-  for (const auto due = std::chrono::steady_clock::now() + offer.patience() + kForAnswer;
-       std::chrono::steady_clock::now() < due;) {
+  auto heard = std::chrono::steady_clock::now();
+  for (const auto due = heard + offer.patience();
+       std::chrono::steady_clock::now() < std::min(heard, due) + kLease;) {
     keep_alive();
     DROVER_CHECK(meanwhile());
     const auto frame = node_.receive_within(kBetweenSigns);
     if (!frame && frame.error().code == ETIMEDOUT) continue;
     if (!frame) return frame.error();
+    heard = std::chrono::steady_clock::now();
+    if (frame->type == type(FrameType::kHeartbeat)) continue;
     if (frame->type == type(FrameType::kFailed)) return failure_of(*frame);
     if (frame->type != type(FrameType::kBaseHeld))
       return malformed("unexpected reply to an offer of pages");

@@ -11,6 +11,7 @@
 #include "migrate/image/base_mappings.h"
 #include "migrate/image/capture.h"
 #include "migrate/image/stage.h"
+#include "migrate/lease.h"
 
 namespace drover {
 namespace {
@@ -40,9 +41,14 @@ bool may_be_of_file(const Area& area) {
 Status HostedBase::on_offer(const BaseOffer& offer, SecureChannel& home) {
   if (std::exchange(offer_, offer)) return malformed("duplicate offer of pages");
   FamilyFound found = store_->find_family(offer.base);
+  std::chrono::nanoseconds beaten{};
   for (const auto began = std::chrono::steady_clock::now(); found.claim == Claim::kAnothers;) {
     const auto waited = std::chrono::steady_clock::now() - began;
     if (waited > offer.patience()) break;
+    if (waited - beaten >= kHeartbeatPeriod) {
+      DROVER_CHECK(home.send(type(FrameType::kHeartbeat), {}));
+      beaten = waited;
+    }
     keep_alive();
     std::this_thread::sleep_for(pause_of_waiter(waited));
     DROVER_TRY(const std::optional<Frame> early, home.receive());

@@ -88,7 +88,8 @@ void WaitingRules::observe(TimePoint now, const Home& home, const std::vector<Pr
   }
   programs_ = std::move(programs);
   // That all are trying has not ended the stall as long as they grow.
-  if (waits_.empty() && (leeway_ == Leeway::kNone || now - grew_ > kPatienceForAll)) moved_on_ = now;
+  if (waits_.empty() && (leeway_ == Leeway::kNone || now - grew_ > kPatienceForAll))
+    moved_on_ = now;
   for (const auto& [pid, gone] : std::exchange(seen_, std::move(seen))) note_gone(now, gone);
   for (auto& [key, program] : programs_) program.sum = 0;
   for (const Process& process : processes) programs_[process.program].sum += growth_of(process);

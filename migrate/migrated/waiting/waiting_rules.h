@@ -31,8 +31,8 @@ class WaitingRules {
   /// For a CPU; and for memory while none of the job's processes is busy, or it is no wider than
   /// home.
   static constexpr std::chrono::seconds kShortPatience{2};
-  /// For memory otherwise. Workers that spin look like workers that compute, so then all try whether
-  /// they need less than was expected: with half of the reserve, and later with all of it.
+  /// For memory otherwise. Workers that spin look like workers that compute, so then all try
+  /// whether they need less than was expected: with half of the reserve, and later with all of it.
   static constexpr std::chrono::seconds kPatienceForHalf{3}, kPatienceForAll{8};
   /// The same without a move or an end, since one that spins may seem to grow.
   static constexpr std::chrono::seconds kPatienceWithGrowth{120};
@@ -110,11 +110,11 @@ class WaitingRules {
   std::map<std::uint64_t, Program> programs_;
   std::map<pid_t, Wait> waits_;
   double available_ = 0;
-  TimePoint moved_on_;         // a process has last moved or ended, or none has waited
-  TimePoint grew_;             // one that runs
+  TimePoint moved_on_;             // a process has last moved or ended, or none has waited
+  TimePoint grew_;                 // one that runs
   Leeway leeway_ = Leeway::kNone;  // since then
-  bool uses_reserve_ = false;  // all run, since with that they are expected to fit
-  bool has_given_up_ = false;  // on waiting for memory while the job is no wider than home
+  bool uses_reserve_ = false;      // all run, since with that they are expected to fit
+  bool has_given_up_ = false;      // on waiting for memory while the job is no wider than home
 };
 
 }  // namespace drover

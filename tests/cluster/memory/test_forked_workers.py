@@ -133,6 +133,26 @@ def test_a_parent_that_has_rewritten_its_memory_gets_a_new_base(lab: Callable[..
     workers.check()
 
 
+def test_they_give_up_soon_when_the_node_falls_silent_while_the_first_is_sent(lab: Callable[..., Lab]) -> None:
+    two = lab(2, rate=20)
+    workers = Workers(two)
+    before = sent_by(two, "n1")
+    moves = [two.popen("n1", ["mosmigrate", pid, "n2"]) for pid in workers.sums]
+    wait_until(lambda: sent_by(two, "n1") - before > 4, 30, "the base is on its way")
+    two.cut("n1", "n2")
+    assert all(move.wait(timeout=30) != 0 for move in moves)
+    workers.check()
+
+
+def test_with_a_full_spool_they_run_on_unprotected(lab: Callable[..., Lab]) -> None:
+    two = lab(2, conf=["spool-size-mb = 16"])
+    workers = Workers(two)
+    workers.leave_together()
+    workers.check()
+    away = [job for job in json.loads(two.out("n1", ["mosps", "--json"])) if str(job["pid"]) in workers.sums]
+    assert [job["protected"] for job in away] == [False] * 3
+
+
 def test_their_snapshots_have_the_base(lab: Callable[..., Lab]) -> None:
     two = lab(2)
     workers = Workers(two)

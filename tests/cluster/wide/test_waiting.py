@@ -167,6 +167,15 @@ def test_a_signal_reaches_the_handler_of_a_process_that_waits(alone: Desk) -> No
 
 
 @pytest.mark.unsanitized
+def test_workers_that_wait_outlive_their_parent_and_a_full_page_cache(alone: Desk) -> None:
+    alone.run("cat /usr/lib/x86_64-linux-gnu/*.so.* 2>&1 | head -c 1G | wc -c")
+    job = start_workers(alone, 7, 100, UNTIL_GO)
+    await_waiting(alone)
+    alone.run("pkill -KILL -o -f '^/usr/bin/python3 workers'; touch go")
+    assert sorted(map(int, job.communicate(timeout=150)[0].split())) == [100 * (n + 1) for n in range(7)]
+
+
+@pytest.mark.unsanitized
 def test_timeout_ends_all(alone: Desk) -> None:
     job = start_workers(alone, 7, 100, UNTIL_GO, before="timeout 8")
     await_waiting(alone)

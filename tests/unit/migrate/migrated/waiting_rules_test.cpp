@@ -42,7 +42,10 @@ class Waiting : public testing::Test {
                            .cpu_s = one.cpu_s,
                            .is_busy = !rules_.waits().contains(static_cast<pid_t>(i + 1)) &&
                                       (one.spins || !is_held_up(one)),
- .is_moving = moves_fail_ && rules_.waits().contains(static_cast<pid_t>(i + 1)) && now_.time_since_epoch() % std::chrono::seconds(2) == std::chrono::seconds(0)});
+                           .is_moving = moves_fail_ &&
+                                        rules_.waits().contains(static_cast<pid_t>(i + 1)) &&
+                                        now_.time_since_epoch() % std::chrono::seconds(2) ==
+                                            std::chrono::seconds(0)});
     }
     home_.available = memory_ - used;
     home_.reserve = memory_ / 8;
