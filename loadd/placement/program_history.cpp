@@ -153,6 +153,7 @@ bool ProgramHistory::take(const local::Job& job) {
   Process& process = found->second;
   process.cpu = cpu_seconds_of(job);
   process.seen = true;
+  process.parent = job.started_by();
   process.is_away =
       job.where() != job.home() || job_status_named(job.state()) == JobStatus::kLeaving;
   process.has_left = process.has_left || job.where() != job.home();
@@ -233,7 +234,7 @@ void ProgramHistory::complete_calls(JobFigures& job, const Process& process, con
         own ? process.run.is_untried_in_kernel() : past != nullptr && past->in_kernel();
     rates = own.value_or(CallRates::kStarting);
     if (!own && past != nullptr) rates.bytes = PerCpuSecond(past->bytes());
-    job.is_importing = process.run.is_importing(siblings_of(process).is_importing);
+    job.is_importing = process.run.is_importing(may_import_like_others(process));
     // Those of its siblings may all have been at their start, which this one has behind it.
     if (own) round_trips = std::min(round_trips, own->on_files);
     if (own && process.run.was_forced_home_starting()) job.calls = {};
@@ -253,6 +254,14 @@ void ProgramHistory::complete_calls(JobFigures& job, const Process& process, con
 const ProgramHistory::Past* ProgramHistory::past_of(std::uint64_t key) const {
   const local::ProgramRecord* const record = records_.find(key);
   return record != nullptr && record->process().has_name() ? &record->process() : nullptr;
+}
+
+// A worker that is spawned, and not forked, imports again what its parent has.
+bool ProgramHistory::may_import_like_others(const Process& process) const {
+  const auto parent = processes_.find(process.parent);
+  return siblings_of(process).is_importing ||
+         (parent != processes_.end() && parent->second.program.command == process.program.command &&
+          parent->second.run.imported_until() > kLongImports);
 }
 
 ProgramHistory::Siblings ProgramHistory::siblings_of(const Process& process) const {

@@ -68,6 +68,7 @@ class ProgramHistory {
     bool synchronous = false;
     bool is_final = false;  ///< it has ended, and its figures are the last
     std::uint64_t most_memory = 0;
+    pid_t parent = 0;
   };
   using Past = local::ProgramRecord::AsProcess;
   /// The present runs of a program, which count as one sample of it.
@@ -91,6 +92,7 @@ class ProgramHistory {
   const Past* past_of(std::uint64_t key) const;
   Process begun(const local::Job& job, bool is_new, bool placed) const;
   void ended(const Process& process);
+  bool may_import_like_others(const Process& process) const;
   Siblings siblings_of(const Process& process) const;
 
   std::unordered_map<pid_t, Process> processes_;

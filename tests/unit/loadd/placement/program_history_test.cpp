@@ -179,6 +179,27 @@ TEST_F(ProgramHistoryTest, ImportsAreMadeAtHomeButHeadersAreReadAway) {
   EXPECT_EQ(placed_at_exec(), std::vector<std::string>{"cc1plus"});
 }
 
+TEST_F(ProgramHistoryTest, AWorkerThatIsSpawnedIsExpectedToImportLikeItsParent) {
+  std::vector<Process> runs = {{.pid = 1, .command = "python3", .cpu_seconds = 0, .script = 1}};
+  const auto go_on = [&] {
+    for (Process& run : runs) {
+      run.runnable = true;
+      run.cpu_seconds += 0.1;
+      run.reads += 150;
+    }
+    update(runs);
+  };
+  for (unsigned libraries = 1; libraries < 4; ++libraries) {
+    runs[0].libraries = libraries << 20;
+    go_on();
+  }
+  runs.push_back({.pid = 2, .command = "python3", .cpu_seconds = 0, .started_by = 1, .script = 2});
+  runs.push_back({.pid = 3, .command = "cc1plus", .cpu_seconds = 0, .started_by = 1});
+  go_on();
+  EXPECT_TRUE(figures(2).is_importing);
+  EXPECT_FALSE(figures(3).is_importing);
+}
+
 TEST_F(ProgramHistoryTest, APluginThatIsLoadedForTheOutputIsNoImport) {
   Process run{1, "convert", 0};
   run.runnable = true;
