@@ -60,7 +60,8 @@ void AloneEstimate::end_task(pid_t pid, const std::string& node, const Work& wor
   for (auto window = windows_.rbegin(); window != windows_.rend() && until > began; ++window) {
     const double part_s = seconds_between(std::max(began, window->began), until);
     Work part = work;
-    part.cpu_s *= part_s / length_s;
+    for (double* seconds : {&part.cpu_s, &part.overhead_s, &part.least_overhead_s})
+      *seconds *= part_s / length_s;
     part.threads = std::max(1.0, std::round(work.cpu_s / length_s));
     if (part.cpu_s > 0) window->add(node, lane, part);
     window->task_s += part_s;

@@ -106,7 +106,7 @@ void JobUsage::add_move(const local::Move& move) {
 }
 
 void JobUsage::add_task(pid_t pid, const local::TaskRun& task, const std::string& command,
-                        const local::TellPlacement& cluster) {
+                        const local::TellPlacement& cluster, std::uint64_t system_ns) {
   tasks_.add(task, command);
   if (task.state() == local::TaskRun::RUNNING) return estimate_.begin_task(pid, Clock::now());
   const std::uint64_t cpu_ns = task.state() == local::TaskRun::COMMITTED ? task.cpu_ns() : 0;
@@ -122,7 +122,13 @@ void JobUsage::add_task(pid_t pid, const local::TaskRun& task, const std::string
   else
     ledger_.rebook(waits, {Reason::kTaskDiscarded, "its task was discarded: " + task.why()},
                    command, cpu_s);
-  estimate_.end_task(pid, task.node(), work_on(task.node(), cluster, cpu_ns, 1), Clock::now());
+  // Its lookups and reads go through FUSE, and some calls stop for its tracer. That is part of its
+  // time in the kernel, and nothing tells which.
+  constexpr double kLeastOfSystem = 0.25, kMostOfSystem = 0.75;
+  AloneEstimate::Work work = work_on(task.node(), cluster, cpu_ns, 1);
+  work.least_overhead_s = kLeastOfSystem * in_seconds(std::min(system_ns, cpu_ns));
+  work.overhead_s = kMostOfSystem * in_seconds(std::min(system_ns, cpu_ns));
+  estimate_.end_task(pid, task.node(), work, Clock::now());
 }
 
 void JobUsage::sample(const Sample& sample, const std::string& home,

@@ -61,7 +61,7 @@ class JobUsage {
   void add_forced_home(const ForcedHome& move);
   /// A task of the program `command` has started or ended.
   void add_task(pid_t pid, const local::TaskRun& task, const std::string& command,
-                const local::TellPlacement& cluster);
+                const local::TellPlacement& cluster, std::uint64_t system_ns = 0);
   TaskTally& tasks() { return tasks_; }
   void raise_peak(std::uint64_t bytes) { peak_bytes_ = std::max(peak_bytes_, bytes); }
   void sample(const Sample& sample, const std::string& home, const local::TellPlacement& cluster,

@@ -42,6 +42,7 @@ struct JobRoot {
   std::optional<int> wait_status{};  ///< see ExitStatuses
   JobUsage usage{};                  ///< with that of the jobs within it, if it is the outermost
   bool has_said_it_stays = false;
+  bool has_spread = false;  ///< beyond what a job does that has counted home's CPUs
 
   static constexpr std::size_t kMostOuter = 64;
 

@@ -24,12 +24,21 @@ struct SampledJob {
   bool is_widened = false;  ///< by mosrun --wide, or it is not to spread
 };
 
-/// Its programs have probably counted home's CPUs. ninja starts two processes more than that.
+/// ninja starts so many processes more than it has counted CPUs.
+constexpr int kBeyondCount = 2;
+
+bool is_spread(const JobUsage::Sample& sample, const std::string& home) {
+  return std::ranges::count_if(sample.processes, [&](const JobUsage::Process& process) {
+           return process.claim.cpus > 0 && process.claim.node != home;
+         }) > kBeyondCount;
+}
+
+/// Its programs have probably counted home's CPUs.
 bool is_as_wide_as_home(const JobUsage::Sample& sample, const local::TellPlacement& placement) {
   const double width = std::max(2.0, std::round(placement.cpus()));
   const auto busy = static_cast<double>(std::ranges::count_if(
       sample.processes, [](const JobUsage::Process& process) { return process.claim.cpus > 0; }));
-  return busy >= width && busy <= width + 2 &&
+  return busy >= width && busy <= width + kBeyondCount &&
          placement.idle_cpus_elsewhere() >= placement.cpus() / 2;
 }
 
@@ -128,8 +137,9 @@ void JobReports::sample() {
     job.sample.when = EventLoop::Clock::now();
     job.sample.allowed_cpus = CPU_COUNT(&job.cpus);
     if (job.sample.unseen_stay.empty()) job.sample.unseen_stay = Reason::kTooBrief;
-    job.sample.has_homes_width =
-        !job.is_widened && situation.has_loadd && is_as_wide_as_home(job.sample, placement_);
+    root->has_spread = root->has_spread || is_spread(job.sample, settings_.node);
+    job.sample.has_homes_width = !job.is_widened && !root->has_spread && situation.has_loadd &&
+                                 is_as_wide_as_home(job.sample, placement_);
     root->usage.sample(job.sample, settings_.node, placement_, cluster);
     peaks_.add(root, job.memory);
     const auto stuck = std::ranges::find_if(job.sample.processes, &JobUsage::Process::is_stuck);

@@ -97,7 +97,7 @@ void RunningTasks::ended(const tasks::control::Task& event) {
     log_debug("task {} on {} discarded: {}", event.pid(), run.node(), run.why());
   if (!job) return;
   for (JobUsage* usage : job->usages())
-    usage->add_task(event.pid(), run, event.command(), jobs_.placement());
+    usage->add_task(event.pid(), run, event.command(), jobs_.placement(), event.system_ns());
   if (const JobPtr record = jobs_.find(job->id)) record->task_cpu_ns += run.cpu_ns();
   if (event.is_second_run_watched()) await_second_run(event, job);
 }

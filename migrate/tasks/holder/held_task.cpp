@@ -496,6 +496,7 @@ void HeldTask::report(const std::string& node, const wire::Outcome* outcome) con
       words = fmt::format("discarded ({}): {}", task.cause(), task.why());
     }
     task.set_cpu_ns(outcome->cpu_ns());
+    task.set_system_ns(outcome->system_ns());
     task.set_bytes(outcome->bytes());
     task.set_elapsed_ns((Clock::now() - began_) / std::chrono::nanoseconds(1));
     log_info("task {} ({}) on {}: {}", task.pid(), task.command(), node, words);

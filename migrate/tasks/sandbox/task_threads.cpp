@@ -74,6 +74,14 @@ std::uint64_t reaped_cpu_ns() {
   return time.count();
 }
 
+std::uint64_t reaped_system_ns() {
+  rusage used{};
+  ::getrusage(RUSAGE_CHILDREN, &used);
+  const std::chrono::nanoseconds time =
+      std::chrono::seconds(used.ru_stime.tv_sec) + std::chrono::microseconds(used.ru_stime.tv_usec);
+  return time.count();
+}
+
 std::uint64_t reaped_peak_bytes() {
   rusage used{};
   ::getrusage(RUSAGE_CHILDREN, &used);

@@ -111,6 +111,7 @@ wire::Outcome TaskTracer::run() {
   outcome.set_wait_status(wait_status_.value_or(0));
   outcome.set_signals(signals_);
   outcome.set_cpu_ns(reaped_cpu_ns());
+  outcome.set_system_ns(reaped_system_ns());
   outcome.set_peak_bytes(reaped_peak_bytes());
   return outcome;
 }

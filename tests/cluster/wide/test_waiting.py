@@ -231,6 +231,18 @@ def test_recipes_that_wait_for_each_other_all_start(cut_off: Desk) -> None:
     cut_off.run("mosrun make -j")
 
 
+def test_a_job_that_has_spread_is_not_told_of_the_option(lab: Callable[..., Lab]) -> None:
+    desk = Desk(lab(2, loadd=True, report_cpus="2,8"))
+    job = start_workers(desk, 4, 1, UNTIL_GO)
+    pids = wait_until(lambda: len(all := desk.out("pgrep -x python3 || true").split()) == 5 and all)
+    for pid in pids[2:]:
+        wait_until(lambda pid=pid: desk.run(f"mosmigrate {pid} n2", check=False).returncode == 0)
+    wait_until(lambda: json.loads(desk.out("mosstat --last --json"))["elapsed_s"] > 10, 20, every=0.5)
+    desk.run("touch go")
+    job.wait(timeout=20)
+    assert "home_width" not in [loss["code"] for loss in json.loads(desk.out("mosstat --last --json"))["unused"]]
+
+
 def test_a_job_that_is_only_as_wide_as_home_is_told_of_the_option(lab: Callable[..., Lab]) -> None:
     nodes = lab(2, loadd=True, report_cpus="2,8")
     desk = Desk(nodes)
