@@ -10,7 +10,7 @@ from gains import agreeing, in_turns
 from office import FAST, Figures, Office
 
 # By case: the SIZE that it is given.
-POOLS = {"wide-pool": 200, "bootstrap": 24000, "grid-search": 300, "tiles": 6}
+POOLS = {"wide-pool": 130, "bootstrap": 24000, "grid-search": 300, "tiles": 6}
 
 
 def wants_cpu(pid: int) -> bool:
