@@ -32,20 +32,13 @@ class FamilyWalk(Walk):
         weights = {self.fork_and_leave: 6, self.write_in_parent: 4, self.read: 6, self.read_all: 2, self.write: 12,
                    self.advise: 5, self.protect: 2, self.remap: 2, self.unmap: 1, self.map: 1, self.move: 6,
                    self.lose_bodies if self.with_losses else self.touch_from_home: 2}
-        try:
+        with self.walking():
             self.fill_parent()
             self.fork_and_leave(self.parent)
             for step in self.dice.choices(list(weights), list(weights.values()), k=count):
                 step(self.dice.choice(self.processes[1:]))
             while self.processes:
                 self.end_youngest()
-        except Exception as problem:
-            problem.add_note("the steps were:\n" + "\n".join(self.taken))
-            raise
-        finally:
-            for process in [*self.processes, self.onlooker]:
-                process.connection.close()
-            self.listener.close()
         printed, errors = self.job.communicate(timeout=15 * PATIENCE)
         assert (self.job.returncode, printed) == (0, "")
         assert all("was recovered" in line for line in errors.splitlines()), errors

@@ -5,6 +5,7 @@ the first page of a slot stands for all of it. What a call does is taken from mm
 mprotect(2), madvise(2) and fork(2); a run without moves shows that the kernel agrees.
 """
 
+import contextlib
 import itertools
 import random
 import re
@@ -133,13 +134,20 @@ class Walk:
         weights |= {self.split_buffer: 8, self.join_buffer: 2}
         if "shared" in self.kinds:
             weights[self.map_views] = 3
-        try:
+        with self.walking():
             for number, step in enumerate(self.dice.choices(list(weights), list(weights.values()), k=count)):
                 if step != self.move or number >= STEPS_BEFORE_MOVES:
                     step(self.dice.choice(self.processes))
             for process in self.processes:
                 self.move_to(process, "home")
                 self.read_all(process)
+        assert self.job.communicate(timeout=15 * PATIENCE) == ("", "") and self.job.returncode == 0
+
+    @contextlib.contextmanager
+    def walking(self):
+        """Adds the steps so far to a failure, and in any case has the processes end."""
+        try:
+            yield
         except Exception as problem:
             problem.add_note("the steps were:\n" + "\n".join(self.taken))
             raise
@@ -147,7 +155,6 @@ class Walk:
             for process in [*self.processes, self.onlooker]:
                 process.connection.close()
             self.listener.close()
-        assert self.job.communicate(timeout=15 * PATIENCE) == ("", "") and self.job.returncode == 0
 
     # The steps. One that does not fit the process's memory is none.
 
