@@ -386,7 +386,7 @@ Status BodyBuilder::adapt_to_cpu(const ProcessState& state, const HomeCpu& home)
 }
 
 Status BodyBuilder::load(const ProcessState& state, const Identity& identity, const Layout& layout,
-                         const std::vector<OwnedFd>& contents) {
+                         const HostedContents& contents, ContentSource& cache) {
   for (const ThreadState& thread : state.threads) DROVER_CHECK(check_kernel_reaches(body_, thread));
   {
     DROVER_TRY(Injection injection, Injection::trapping(leader(), body_.scratch));
@@ -402,7 +402,7 @@ Status BodyBuilder::load(const ProcessState& state, const Identity& identity, co
     DROVER_CHECK(injection.call("close_range", SYS_close_range, {kKept + 1, ~0U, 0}));
     DROVER_CHECK(injection.end());
   }
-  DROVER_CHECK(choose_cpus(body_, identity, layout, state, contents));
+  DROVER_CHECK(choose_cpus(body_, identity, layout, state, contents, cache));
   DROVER_CHECK(make_threads(state));
   body_.own_filters = identity.filters;
   if (state.home_takes_guards && body_.pages->knows_guards())

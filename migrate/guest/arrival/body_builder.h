@@ -8,6 +8,7 @@
 
 #include "common/process/injection/injection.h"
 #include "common/process/memory/write_tracker.h"
+#include "migrate/guest/contents/hosted_contents.h"
 #include "migrate/guest/sandbox/sandbox.h"
 #include "migrate/image/image.h"
 #include "migrate/image/stage.h"
@@ -81,7 +82,7 @@ class BodyBuilder {
   /// Everything but registers: signal actions, memory fields, per-thread registrations, and
   /// last the filter. `layout` and `contents` are those of `lay_out`.
   Status load(const ProcessState& state, const Identity& identity, const Layout& layout,
-              const std::vector<OwnedFd>& contents);
+              const HostedContents& contents, ContentSource& cache);
   /// The body, stopped, ready to run from where the process was stopped.
   Result<Body> finish(const ProcessState& state);
 

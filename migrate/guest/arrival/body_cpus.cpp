@@ -20,12 +20,12 @@ bool is_kept_off(const CpuSet& cpus, const ThreadState& thread) {
 }
 
 Status hook_cpu_numbers(Body& body, const Layout& layout, const ProcessState& state,
-                        const std::vector<OwnedFd>& contents) {
+                        const HostedContents& contents, ContentSource& cache) {
   const auto has_own_signature = [](const ThreadState& thread) {
     return thread.rseq.pointer != 0 && thread.rseq.signature != kUsualRseqSignature;
   };
   if (std::ranges::any_of(state.threads, has_own_signature) ||
-      may_have_rseq_sections(layout.areas, body.memory, contents))
+      may_have_rseq_sections(layout.areas, body.memory, contents, cache))
     return refusal("it may use restartable sequences");
   const auto vdso = std::ranges::find(layout.specials, "[vdso]", &SpecialArea::name);
   if (vdso == layout.specials.end()) return {};
@@ -39,7 +39,8 @@ Status hook_cpu_numbers(Body& body, const Layout& layout, const ProcessState& st
 }  // namespace
 
 Status choose_cpus(Body& body, const Identity& identity, const Layout& layout,
-                   const ProcessState& state, const std::vector<OwnedFd>& contents) {
+                   const ProcessState& state, const HostedContents& contents,
+                   ContentSource& cache) {
   cpu_set_t all;
   if (sched_getaffinity(body.pid, sizeof all, &all) != 0)
     return errno_error("get the CPU affinity of the remote process");
@@ -50,7 +51,7 @@ Status choose_cpus(Body& body, const Identity& identity, const Layout& layout,
       std::ranges::none_of(state.threads, std::bind_front(is_kept_off, body.cpus)))
     return {};
 
-  const Status hooked = hook_cpu_numbers(body, layout, state, contents);
+  const Status hooked = hook_cpu_numbers(body, layout, state, contents, cache);
   if (hooked) {
     body.emulated_cpus = std::clamp<std::uint32_t>(identity.possible_cpus, 1, CPU_SETSIZE);
     return {};

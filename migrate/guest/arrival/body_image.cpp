@@ -198,7 +198,7 @@ Status Arrival::load(const ProcessState& state) {
   DROVER_CHECK(builder_->load_foreign_vdso(*receiver_->layout(), state));
   DROVER_CHECK(builder_->adapt_to_cpu(state, hosting_.home_cpu));
   DROVER_CHECK(
-      builder_->load(state, hosted_.identity, *receiver_->layout(), contents_.contents().files));
+      builder_->load(state, hosted_.identity, *receiver_->layout(), contents_.contents(), cached_));
   hosted_.memory = state.memory;
   hosted_.auxiliary_vector = state.auxiliary_vector;
   hosted_.personality = state.personality;

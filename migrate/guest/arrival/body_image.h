@@ -5,6 +5,7 @@
 
 #include "common/net/secure_channel.h"
 #include "migrate/guest/arrival/body_builder.h"
+#include "migrate/guest/contents/cached_contents.h"
 #include "migrate/guest/contents/hosted_base.h"
 #include "migrate/guest/contents/hosted_contents.h"
 #include "migrate/guest/sandbox/sandbox.h"
@@ -52,7 +53,7 @@ class Arrival final : public ImageSink {
  public:
   /// `sandbox`, which has yet to be set up, and `store` outlive this.
   Arrival(const Hosting& hosting, Sandbox& sandbox, ContentStore& store)
-      : hosting_(hosting), sandbox_(&sandbox), contents_(store), base_(store) {}
+      : hosting_(hosting), sandbox_(&sandbox), contents_(store), cached_(store), base_(store) {}
 
   /// Takes a frame; answers to it go out on `channel`. True when the image is complete.
   Result<bool> on_frame(const Frame& frame, SecureChannel& channel);
@@ -98,6 +99,7 @@ class Arrival final : public ImageSink {
   std::string own_vdso_build_;
   bool same_vdso_ = false;
   ContentReceiver contents_;
+  CachedContents cached_;
   ContentReceiver::DialLender dial_lender_;
   HostedBase base_;
   HostedImage hosted_;

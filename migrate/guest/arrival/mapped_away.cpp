@@ -204,7 +204,11 @@ Result<std::int64_t> MappedAway::map(const TracedThread& thread, std::uint32_t i
   const OwnedFd& file = hosted_->contents.files[index];
   const std::uint64_t offset = call.offset - hosted_->contents.all[index].file_offset;
   if (body_->emulated_cpus > 0 && (call.protection & PROT_EXEC) != 0 &&
-      may_have_rseq_sections(file, offset, call.length))
+      may_have_rseq_sections({file,
+                              hosted_->contents.all[index].key,
+                              offset,
+                              {ForeignAddress(), ForeignAddress(call.length)}},
+                             body_->contents))
     return refusal("it may use restartable sequences, which need the real CPU numbers");
   if (!hosted_->mapped.has(index)) {
     DROVER_TRY(const MemoryArea shown, as_mapped(file));

@@ -82,29 +82,6 @@ bool search_piece(const MappedCode& mapped, std::uint64_t begin, std::uint64_t e
   return true;
 }
 
-/// The number in the text has to change whenever the search learns to find more.
-Bytes note_of_no_sites(const MappedCode& code, std::uint64_t begin) {
-  WireWriter note;
-  note.text("no RDRAND or RDSEED, 1");
-  note.record(code.digest);
-  note.number(code.offset);
-  note.number(code.place.size());
-  note.number(begin);
-  return note.take();
-}
-
-/// Like `search_piece`, unless the cache knows that there are none.
-bool search_unless_noted(const MappedCode& code, std::uint64_t begin, std::uint64_t end,
-                         ContentSource& cache, std::vector<RandomSite>& sites) {
-  const Bytes note = note_of_no_sites(code, begin);
-  const Sha256Digest digest = sha256(note);
-  if (cache.find(digest)) return true;
-  const std::size_t before = sites.size();
-  if (!search_piece(code, begin, end, sites)) return false;
-  if (sites.size() == before) cache.store(digest, note);
-  return true;
-}
-
 // An executable stack has only trampolines, and data that would be taken for code.
 bool may_hold_generated_code(const MemoryArea& area) {
   if (!area.shared) return area.anonymous() && area.name != "[stack]";
@@ -115,17 +92,18 @@ bool may_hold_generated_code(const MemoryArea& area) {
 
 std::optional<std::vector<RandomSite>> find_random_sites(const MappedCode& code,
                                                          ContentSource* cache) {
-  // Less is searched sooner than the cache is asked.
-  constexpr std::uint64_t kLeastNoted = 4 * kSiteWindow;
   constexpr std::uint64_t kPiece = 64 * kSiteWindow, kMostBytes = 1 << 30;
   const std::uint64_t size = code.place.size();
   if (size > kMostBytes) return std::nullopt;
   std::vector<RandomSite> sites;
   for (std::uint64_t begin = 0; begin < size && sites.size() < kMostSites; begin += kPiece) {
     const std::uint64_t end = std::min(begin + kPiece, size);
-    const bool is_searched = cache != nullptr && end - begin >= kLeastNoted
-                                 ? search_unless_noted(code, begin, end, *cache, sites)
-                                 : search_piece(code, begin, end, sites);
+    bool is_searched = true;
+    code.lacks("no RDRAND or RDSEED, 1", {begin, end}, cache, [&] {
+      const std::size_t before = sites.size();
+      is_searched = search_piece(code, begin, end, sites);
+      return is_searched && sites.size() == before;
+    });
     if (!is_searched) return std::nullopt;
     keep_alive();
   }

@@ -54,20 +54,24 @@ bool may_have_signature(std::uint64_t size, const ReadCode& read) {
 
 }  // namespace
 
-bool may_have_rseq_sections(const OwnedFd& file, std::uint64_t offset, std::uint64_t size) {
-  return may_have_signature(size, [&](std::uint64_t at, std::span<std::byte> into) {
-    return pread(file.get(), into.data(), into.size(), static_cast<off_t>(offset + at)) >= 0;
-  });
+bool may_have_rseq_sections(const MappedCode& code, ContentSource* cache) {
+  const auto read = [&](std::uint64_t at, std::span<std::byte> into) {
+    return pread(code.file.get(), into.data(), into.size(), static_cast<off_t>(code.offset + at)) >=
+           0;
+  };
+  return !code.lacks("no signature of rseq, 1", {0, code.place.size()}, cache,
+                     [&] { return !may_have_signature(code.place.size(), read); });
 }
 
-// Files are not read through the body, whose resident memory they would become.
 bool may_have_rseq_sections(const std::vector<Area>& areas, const ForeignMemory& memory,
-                            const std::vector<OwnedFd>& contents) {
+                            const HostedContents& contents, ContentSource& cache) {
   return std::ranges::any_of(areas, [&](const Area& area) {
     if ((area.protection & PROT_EXEC) == 0) return false;
     if (area.kind == AreaKind::kContent)
-      return may_have_rseq_sections(contents.at(area.content), area.content_offset,
-                                    area.range.size());
+      return may_have_rseq_sections(
+          {contents.files.at(area.content), contents.all.at(area.content).key, area.content_offset,
+           area.range},
+          &cache);
     return may_have_signature(area.range.size(), [&](std::uint64_t at, std::span<std::byte> into) {
       return memory.read(area.range.start + at, into).ok();
     });

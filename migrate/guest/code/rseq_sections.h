@@ -5,16 +5,16 @@
 
 #include <vector>
 
-#include "common/owned_fd.h"
-#include "common/process/memory/foreign_memory.h"
+#include "migrate/guest/code/mapped_code.h"
+#include "migrate/guest/contents/hosted_contents.h"
 #include "migrate/image/image.h"
 
 namespace drover {
 
-/// Of `size` bytes at `offset`, or as many as the file has.
-bool may_have_rseq_sections(const OwnedFd& file, std::uint64_t offset, std::uint64_t size);
+/// Of as much of the mapping as the file has. `cache` may be null.
+bool may_have_rseq_sections(const MappedCode& code, ContentSource* cache);
 /// Of the executable areas of a body, which maps `contents`.
 bool may_have_rseq_sections(const std::vector<Area>& areas, const ForeignMemory& memory,
-                            const std::vector<OwnedFd>& contents);
+                            const HostedContents& contents, ContentSource& cache);
 
 }  // namespace drover

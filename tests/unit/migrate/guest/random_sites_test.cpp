@@ -6,6 +6,8 @@
 
 #include <set>
 
+#include "migrate/guest/code/rseq_sections.h"
+
 namespace drover::random_sites_test {
 namespace {
 
@@ -73,6 +75,20 @@ TEST(RandomSites, AreNotSoughtAgainInAPieceThatHadNone) {
   ASSERT_EQ(put_site(100), 4);
   EXPECT_THAT(sites_under({}), ElementsAre(at(kPiece - 1)));
   EXPECT_THAT(sites_under({std::byte{1}}), ElementsAre(at(100), at(kPiece - 1)));
+}
+
+TEST(RseqSections, AreSearchedOnceInCodeThatHasNoneAndApartFromRandomSites) {
+  constexpr off_t kBytes = 1 << 20;
+  const OwnedFd file(memfd_create("code", 0));
+  ASSERT_EQ(ftruncate(file.get(), kBytes), 0);
+  const MappedCode code{file, {}, 0, place_of(kBytes)};
+  const MappedCode other{file, {std::byte{1}}, 0, place_of(kBytes)};
+  FakeCache cache;
+  EXPECT_FALSE(may_have_rseq_sections(code, &cache));
+  ASSERT_EQ(pwrite(file.get(), "\x53\x30\x05\x53", 4, 100), 4);
+  EXPECT_FALSE(may_have_rseq_sections(code, &cache)) << "the note stands for the file";
+  EXPECT_THAT(find_random_sites(other, &cache).value(), IsEmpty());
+  for (int i = 0; i < 2; ++i) EXPECT_TRUE(may_have_rseq_sections(other, &cache));
 }
 
 TEST(RandomSites, AreUnknownInCodeThatIsUnreadableOrTooLarge) {
