@@ -32,9 +32,23 @@ const std::vector<PagePacker::Run>& PagePacker::pack(ForeignAddress at, ByteView
       data = {};
     else if (compress >= (are_zero ? Compress::kZeros : Compress::kAll))
       data = compressed(data, std::span(room_).subspan(done, size - 1));
+    else if (compress == Compress::kIfItPays)
+      data = compressed_if_it_pays(data, std::span(room_).subspan(done, size - 1));
     runs_.push_back({{at + done, at + done + size}, data});
   }
   return runs_;
+}
+
+ByteView PagePacker::compressed_if_it_pays(ByteView pages, std::span<std::byte> room) {
+  constexpr std::uint64_t kLeastSampleBytes = 64 << 10, kUntriedBytes = 4 << 20;
+  if (untried_bytes_left_ > 0) {
+    untried_bytes_left_ -= std::min(untried_bytes_left_, pages.size());
+    return pages;
+  }
+  const ByteView data = compressed(pages, room);
+  if (pages.size() >= kLeastSampleBytes && pages.size() - data.size() < pages.size() / 8)
+    untried_bytes_left_ = kUntriedBytes;
+  return data;
 }
 
 /// The pages themselves if they do not fit into the room, or there is no memory to try.

@@ -22,7 +22,14 @@ enum class ZeroPages : bool {
 
 class PagePacker {
  public:
-  enum class Compress : std::uint8_t { kNothing, kZeros, kAll };
+  enum class Compress : std::uint8_t {
+    kNothing,
+    kZeros,
+    /// Other pages too; but after some that have shrunk by less than an eighth, as random numbers
+    /// do, the next 4 MiB are not tried.
+    kIfItPays,
+    kAll,
+  };
   /// At most kPagesAtOnce of pages that are all zero, or all not.
   struct Run {
     ForeignRange range;
@@ -37,10 +44,12 @@ class PagePacker {
   struct FreeContext {
     void operator()(ZSTD_CCtx_s* context) const;
   };
+  ByteView compressed_if_it_pays(ByteView pages, std::span<std::byte> room);
   ByteView compressed(ByteView pages, std::span<std::byte> room);
 
   std::vector<Run> runs_;
   Bytes room_;
+  std::uint64_t untried_bytes_left_ = 0;
   std::unique_ptr<ZSTD_CCtx_s, FreeContext> context_;
 };
 

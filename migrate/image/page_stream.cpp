@@ -17,6 +17,8 @@ constexpr std::uint64_t kMostUnsaid = std::uint64_t{256} << 20;
 constexpr std::uint64_t kBytesOfThread = 1 << 20, kBytesOfThreads = 32 << 20;
 /// One thread keeps a slower link busy.
 constexpr double kFastBytesPerSecond = 50e6;
+/// On a slower link a few percent save more time than it takes to compress.
+constexpr double kSlowBytesPerSecond = 8e6;
 
 /// Valid until the next call; empty if they are not what they claim.
 ByteView decompressed(ByteView data) {
@@ -95,8 +97,10 @@ bool PageSender::owes_sign_of_life() const { return unsaid_ >= kMostUnsaid; }
 
 PagePacker::Compress PageSender::compression() const {
   if (channel_->protocol() < kFirstWithCompression) return PagePacker::Compress::kNothing;
-  return compresses_always_ || pacer_.is_behind() ? PagePacker::Compress::kAll
-                                                  : PagePacker::Compress::kZeros;
+  if (compresses_always_) return PagePacker::Compress::kAll;
+  if (!pacer_.is_behind()) return PagePacker::Compress::kZeros;
+  return pacer_.bytes_per_second() < kSlowBytesPerSecond ? PagePacker::Compress::kAll
+                                                         : PagePacker::Compress::kIfItPays;
 }
 
 Status PageSender::send_run(const PagePacker::Run& run, FrameType frame) {

@@ -38,6 +38,25 @@ Bytes receive_all(OwnedFd socket, std::byte before) {
   return pages;
 }
 
+TEST(PagePacker, RestsAfterPagesThatHardlyShrinkAndThenTriesAgain) {
+  std::mt19937 dice(1);
+  Bytes noisy(kPagesAtOnce);
+  for (std::byte& one : noisy) one = static_cast<std::byte>(dice());
+  std::fill_n(noisy.begin(), noisy.size() / 12, std::byte{1});
+  const Bytes plain(kPagesAtOnce, std::byte{1});
+  PagePacker packer;
+  const auto shrinks = [&](ByteView pages, PagePacker::Compress how) {
+    return packer.pack(kStreamStart, pages, ZeroPages::kLeftOut, how)[0].data.size() < pages.size();
+  };
+  using enum PagePacker::Compress;
+  for (int i = 0; i < 2; ++i) EXPECT_TRUE(shrinks(plain, kIfItPays));
+  EXPECT_TRUE(shrinks(noisy, kIfItPays));
+  EXPECT_TRUE(shrinks(noisy, kAll));
+  for (std::size_t left = 4 << 20; left > 0; left -= kPagesAtOnce)
+    EXPECT_FALSE(shrinks(plain, kIfItPays));
+  EXPECT_TRUE(shrinks(plain, kIfItPays));
+}
+
 TEST(PageStream, ThreadsSendAllUpToWhatCannotBeRead) {
   for (unsigned seed = 2; seed <= 5; ++seed) {
     std::mt19937 dice(seed);
