@@ -59,6 +59,10 @@ void StayAccounts::update(TimePoint now, const local::Job& job) {
   }
   Process& process = found->second;
   process.is_listed = true;
+  if (status == JobStatus::kHome && job.rss_bytes() > job.rss_file_bytes())
+    process.of_base =
+        std::min(1.0, static_cast<double>(job.inherited_bytes()) /
+                          static_cast<double>(job.rss_bytes() - job.rss_file_bytes()));
   count(process, job, latest);
   if (latest.is_away || status == JobStatus::kLeaving || (process.stay && process.stay->is_ordered))
     return;
@@ -81,8 +85,9 @@ void StayAccounts::arrived(pid_t pid, const local::Migrated& move) {
   Account& account = *processes_.at(pid).account;
   account.obstacle = {};
   stay->is_ordered = false;
-  if (account.supplied.insert(move.to()).second)
-    stay->without_files = kHomePerDeputy * seconds_of_ns(move.home_cpu_ns());
+  if (!account.supplied.insert(move.to()).second) return;
+  const double for_siblings = (1 - kComparedPerSent) * processes_.at(pid).of_base;
+  stay->without_files = kHomePerDeputy * seconds_of_ns(move.home_cpu_ns()) * (1 - for_siblings);
 }
 
 void StayAccounts::failed(pid_t pid, const Error& why) {

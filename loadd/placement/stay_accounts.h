@@ -84,7 +84,7 @@ class StayAccounts {
   struct Stay {
     double gain = 0;     ///< without the move from home
     double leaving = 0;  ///< what that has cost
-    /// No more of that counts, since the node keeps the files that it has been sent.
+    /// No more of that counts, since the node keeps the files and the base that it has been sent.
     std::optional<double> without_files{};
     double lost_lately = 0;  ///< since serving it last cost less than it did
     double way_back = kAllowance / 2;
@@ -102,6 +102,7 @@ class StayAccounts {
     double balance = kAllowance;  ///< its own, or it could live on its siblings' gains
     std::optional<Stay> stay{};
     bool is_listed = true;
+    double of_base = 0;  ///< the part of its memory that it shared with siblings when last at home
     bool has_lost_starting = false;  ///< its own debt is waived when its start is over
   };
 

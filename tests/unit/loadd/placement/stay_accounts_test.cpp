@@ -52,13 +52,13 @@ class StayAccountsTest : public ::testing::Test {
     worker(pid).set_moves(worker(pid).moves() + 1);
     compute(pid, 0, cost);
   }
-  void leave(pid_t pid, double for_files = 0) {
+  void leave(pid_t pid, double for_files = 0, double for_memory = kMove) {
     local::Migrated made;
     made.set_to("n2");
-    made.set_home_cpu_ns(ns(kMove));
+    made.set_home_cpu_ns(ns(for_memory));
     accounts_.begin(pid);
     accounts_.arrived(pid, made);
-    move(pid, "n2", kMove + for_files);
+    move(pid, "n2", for_memory + for_files);
   }
   void come_home(pid_t pid) { move(pid, "", kMove); }
 
@@ -144,6 +144,20 @@ TEST_F(StayAccountsTest, FilesAreALossOnlyIfANodeGetsThemAgain) {
     compute(pid, 1);
     come_home(pid);
     EXPECT_EQ(may_leave(3), pid == 1);
+  }
+}
+
+TEST_F(StayAccountsTest, ABaseThatTheNodeKeepsHoldsNoSiblingBack) {
+  for (const std::uint64_t inherited : {100'000'000, 0}) {
+    start_job(std::to_string(inherited));
+    worker(1).set_rss_bytes(100'000'000);
+    worker(1).set_inherited_bytes(inherited);
+    worker(1).set_state("home");
+    tell();
+    leave(1, 0, 1);
+    compute(1, 0.5);
+    come_home(1);
+    EXPECT_EQ(may_leave(2), inherited > 0);
   }
 }
 
