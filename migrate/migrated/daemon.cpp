@@ -241,7 +241,9 @@ Status Daemon::open_local_socket() {
   DROVER_TRY(local_, LocalServer::open(*loop_, local_socket_path(settings_.run_dir, kMigrated),
                                        std::bind_front(dispatch_request, handlers),
                                        [this](const PeerCredentials& who) {
-                                         starts_->program_started(who.pid);
+                                         // loadd hangs up several times a second.
+                                         if (permissions_.caller(who) != Caller::kLoadd)
+                                           starts_->program_started(who.pid);
                                        }));
   return {};
 }

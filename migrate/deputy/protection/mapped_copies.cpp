@@ -32,7 +32,7 @@ bool MappedCopies::tend() {
   if (chosen_at_ != process_.held.changes()) choose();
   renew_shared();
   Status stored = spool_.check_intact();
-  for (auto next = wanted_.begin(); stored;) {
+  for (auto next = wanted_.begin(); stored && !are_all_done_;) {
     if (Clock::now() - began > kLongestTurn) {
       if (!has_all()) return true;
       break;  // the system's can wait, and home's CPUs are scarce just after a move
@@ -53,6 +53,8 @@ bool MappedCopies::tend() {
     stored_ = stored;
     begin_anew(began + kPauseWithoutRoom);
   }
+  are_all_done_ = are_all_done_ ||
+                  std::ranges::all_of(wanted_, [](const auto& one) { return one.second.is_done; });
   next_look_ = began + kCopyDelay;
   return false;
 }
@@ -82,9 +84,9 @@ Result<Bytes> MappedCopies::read(const Sha256Digest& digest, std::uint64_t offse
 }
 
 bool MappedCopies::has_all() const {
-  return std::ranges::all_of(wanted_, [](const auto& one) {
-    return one.second.is_done || one.second.kind == Kind::kOfSystem;
-  });
+  return are_all_done_ || std::ranges::all_of(wanted_, [](const auto& one) {
+           return one.second.is_done || one.second.kind == Kind::kOfSystem;
+         });
 }
 
 void MappedCopies::choose() {
@@ -93,6 +95,7 @@ void MappedCopies::choose() {
   chosen_at_ = process_.held.changes();
   const std::set<FileNumbers> data_files = process_.watch->data_files();
   const auto before = std::exchange(wanted_, {});
+  are_all_done_ = false;
   std::uint64_t room_for_data = kMostBytes, room_for_code = kMostCodeBytes;
   // Together no more than a sweep leaves.
   std::uint64_t room_for_shared = directory_.bytes_for_contents() / 2;
@@ -142,6 +145,7 @@ void MappedCopies::renew_shared() {
   if (mark == sweep_mark_ && Clock::now() < renewed_ + PinnedContents::kRenewalPeriod) return;
   sweep_mark_ = mark;
   renewed_ = Clock::now();
+  are_all_done_ = false;
   for (auto& [digest, wanted] : wanted_)
     if (wanted.kind != Kind::kOwn && wanted.begin && !has(digest))
       wanted = {wanted.kind, wanted.index, wanted.size, renewed_ + kPauseWithoutRoom};
@@ -209,6 +213,7 @@ Status MappedCopies::read_original(const Wanted& wanted, std::uint64_t offset,
 
 void MappedCopies::begin_anew(Clock::time_point due) {
   spool_ = Spool(directory_);
+  are_all_done_ = false;
   copying_.reset();
   for (auto& [digest, wanted] : wanted_)
     if (wanted.kind == Kind::kOwn) wanted = {wanted.kind, wanted.index, wanted.size, due};

@@ -75,7 +75,8 @@ class MappedCopies {
   AwayProcess& process_;
   std::optional<std::uint64_t> chosen_at_;  // HeldFiles::changes
   std::map<Sha256Digest, Wanted> wanted_;
-  std::string too_large_;  // the path of one that is left out
+  bool are_all_done_ = false;  // saves an idle deputy the walks through `wanted_`
+  std::string too_large_;      // the path of one that is left out
   bool has_missed_change_ = false;
   Spool spool_{directory_};
   std::unique_ptr<Copying> copying_;

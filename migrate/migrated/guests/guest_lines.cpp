@@ -140,7 +140,8 @@ void GuestLines::handle_event(const PlaceKey& key, Place& place, const order::Gu
         return;
       }
       const GuestReport before = place.last;
-      place.last = {parse_guest_status(said.state()), said.cpu_ns(), place.bodies_rss(),
+      const Place::Sizes sizes = place.measure_bodies();
+      place.last = {parse_guest_status(said.state()), said.cpu_ns(), sizes.rss_bytes,
                     said.lease_ms()};
       if (place.last.status != before.status && place.last.status != GuestStatus::kBuilding)
         place.cgroup.set_favored(false);
@@ -154,9 +155,7 @@ void GuestLines::handle_event(const PlaceKey& key, Place& place, const order::Gu
       state.set_state(std::string(guest_status_word(place.last.status)));
       state.set_cpu_ns(place.last.cpu_ns);
       state.set_rss_bytes(place.last.rss_bytes);
-      // A second one is the copy in which a child of fork(2) runs.
-      if (const auto all = place.bodies(); !all.empty())
-        state.set_anonymous_bytes(anonymous_memory_of(all.front().pid));
+      if (sizes.anonymous_bytes) state.set_anonymous_bytes(*sizes.anonymous_bytes);
       questions_.tell(key.home, std::move(message));
       return;
     }

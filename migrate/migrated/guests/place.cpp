@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include "common/process/proc_status.h"
 #include "migrate/process_tree.h"
 
 namespace drover {
@@ -10,20 +11,22 @@ std::string PlaceKey::describe() const {
   return fmt::format("guest of {} (job {}, epoch {})", home, job.substr(0, 8), epoch);
 }
 
-std::vector<ProcessStatus> Place::bodies() const {
-  std::vector<ProcessStatus> found;
-  for (const pid_t init : children_of(program->pid()))
-    for (const pid_t body : children_of(init))
-      if (auto process = read_process(body); process && process->uids[0] == outer_uid)
-        found.push_back(*std::move(process));
-  return found;
+Place::Sizes Place::measure_bodies() const {
+  Sizes sizes;
+  for (const pid_t init : children_of(program->pid())) {
+    for (const pid_t body : children_of(init)) {
+      const auto status = ProcStatus::read(body);
+      if (!status || status->decimal("Uid") != outer_uid) continue;
+      const auto bytes = [&](const char* name) { return status->decimal(name).value_or(0) << 10; };
+      sizes.rss_bytes += bytes("VmRSS");
+      if (!sizes.anonymous_bytes) sizes.anonymous_bytes = bytes("RssAnon") + bytes("VmSwap");
+    }
+  }
+  return sizes;
 }
 
 std::uint64_t Place::bodies_rss() const {
-  if (request.tasks()) return last.rss_bytes;
-  std::uint64_t sum = 0;
-  for (const ProcessStatus& body : bodies()) sum += body.rss_bytes;
-  return sum;
+  return request.tasks() ? last.rss_bytes : measure_bodies().rss_bytes;
 }
 
 }  // namespace drover

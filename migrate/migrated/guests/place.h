@@ -51,8 +51,14 @@ struct Place {
       : outer_uid(uid), cgroup(std::move(group)), state(first) {}
 
   bool has_body() const { return state.used() && !request.tasks(); }
-  /// Its own uid's processes below the guest (its sandbox's init has another).
-  std::vector<ProcessStatus> bodies() const;
+  struct Sizes {
+    std::uint64_t rss_bytes = 0;  ///< of all its bodies
+    /// Of the first body, with what is swapped out. A second one is the copy in which a child of
+    /// fork(2) runs.
+    std::optional<std::uint64_t> anonymous_bytes;
+  };
+  /// Of its own uid's processes below the guest (its sandbox's init has another).
+  Sizes measure_bodies() const;
   std::uint64_t bodies_rss() const;
 
   peer::PrepareBody request;

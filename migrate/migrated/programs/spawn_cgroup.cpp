@@ -202,7 +202,9 @@ Status GuestCgroup::make_in(const CgroupDirectory& own, const std::string& name,
 }
 
 std::uint64_t guests_cpu_ns() {
-  const auto own = cgroups_of(::getpid());
+  // loadd asks every second, and only the tops of the hierarchies are of interest.
+  static auto own = cgroups_of(::getpid());
+  if (!own) own = cgroups_of(::getpid());
   if (!own) return 0;
   std::uint64_t best = 0;
   for (const CgroupDirectory& directory : *own) {
