@@ -2,6 +2,7 @@
 
 import bisect
 import contextlib
+import os
 import threading
 import time
 from collections import defaultdict
@@ -28,9 +29,10 @@ def group_of(lab: Lab, node: str) -> Path:
 
 def processes_in(group: Path) -> list[int]:
     pids: list[int] = []
-    for listing in group.rglob("cgroup.procs"):
+    # Unlike rglob, walk passes over a guest's group that is removed meanwhile.
+    for directory, _, _ in os.walk(group):
         with contextlib.suppress(OSError):
-            pids += map(int, listing.read_text().split())
+            pids += map(int, Path(directory, "cgroup.procs").read_text().split())
     return pids
 
 
