@@ -12,18 +12,23 @@ namespace drover {
 
 class ReasonTally {
  public:
-  /// The latest words count. `command` may be empty.
+  /// `command` may be empty.
   void add(const Why& why, const std::string& command, double cpu_s);
   /// A sum may be negative for a while, since CPU time is told late.
   void subtract(Reason reason, double cpu_s) { sums_[reason].cpu_s -= cpu_s; }
   double cpu_s(Reason reason) const;
 
-  /// Those with a positive sum, the largest first. Each names a command if that has most of it.
+  /// Those with a positive sum, the largest first. Each has the words that account for most of its
+  /// time, with their latest figures, and names a command if that has over half of it.
   std::vector<local::JobReport::Stay> sorted() const;
 
  private:
+  struct Wording {
+    std::string latest;
+    double cpu_s = 0;
+  };
   struct Sum {
-    std::string words;
+    std::map<std::string, Wording> wordings;  ///< by the words without their digits
     double cpu_s = 0;
     double added_s = 0;
     std::map<std::string, double> commands;

@@ -80,6 +80,22 @@ TEST_F(CpuLedgers, AWayHomeThatLookedLikeSleepIsBookedForItsCall) {
   EXPECT_EQ(losses(), "forced_home:forced_home 75;few_processes:few_processes 25;");
 }
 
+TEST_F(CpuLedgers, NamesTheCallThatCostMostAndNotTheLast) {
+  pass(40, {{"n1", 8, why_forced_home("set_mempolicy"), Reason::kServed, "blender"}});
+  pass(3, {{"", 8, why_forced_home("munmap"), Reason::kServed, "blender"}});
+  EXPECT_EQ(report().unused(0).why(), "it was forced home by set_mempolicy");
+}
+
+TEST_F(CpuLedgers, WordsThatDifferOnlyInFiguresAreOneWithTheLatestFigures) {
+  const auto young = [](const std::string& words) {
+    return CpuClaim{"n1", 8, {Reason::kTooYoung, words}, Reason::kServed, "worker"};
+  };
+  for (int second = 0; second < 100; ++second)
+    pass(1, {young(fmt::format("it has used {}.5 s of CPU time", second))});
+  pass(2, {young("it is too young")});
+  EXPECT_EQ(report().unused(0).why(), "it has used 99.5 s of CPU time");
+}
+
 TEST_F(CpuLedgers, AllTimeOfTheClusterIsBookedOnce) {
   std::mt19937 dice(1);
   for (int round = 0; round < 200; ++round) {
