@@ -10,6 +10,7 @@
 #include "common/log.h"
 #include "migrate/image/known_digests.h"
 #include "migrate/migrated/node/records.h"
+#include "migrate/migrated/programs/spawn_cgroup.h"
 #include "remote-syscall/home/ahead/lookup_history.h"
 
 namespace drover {
@@ -25,6 +26,7 @@ Deputies::Deputies(NodeContext& context, Children& children)
     : context_(context), children_(children) {
   if (const Status made = make_deputies_file(context_.settings.spawn, claims_file()); !made)
     log_warn("homecomings cannot allow for each other's memory: {}", made.error().message());
+  favor_deputies(false);  // the last migrated may have died during a move
 }
 
 Result<ProgramIdentity> Deputies::start(const Job& job) {
@@ -155,6 +157,10 @@ Status Deputies::give_order(const std::string& job, order::DeputyOrder order, co
   const Status sent = socket->send(encode_message(order), fds, kNoWait);
   if (!sent) return sent.error().within("its deputy is not accepting commands");
   return {};
+}
+
+void Deputies::favor(bool is_favored) {
+  if (std::exchange(is_favored_, is_favored) != is_favored) favor_deputies(is_favored);
 }
 
 void Deputies::tell_size(const std::string& job, std::uint64_t bytes) {

@@ -34,6 +34,9 @@ class Deputies {
   };
 
   Deputies(NodeContext& context, Children& children);
+  ~Deputies() { favor(false); }
+  Deputies(const Deputies&) = delete;
+  Deputies& operator=(const Deputies&) = delete;
   /// To be called before the loop runs.
   void report_to(Handlers handlers) { handlers_ = std::move(handlers); }
 
@@ -57,6 +60,8 @@ class Deputies {
   /// Outbound also the file of its process's family. Never waits.
   Status give_order(const std::string& job, order::DeputyOrder order, const OwnedFd* fd = nullptr,
                     const OwnedFd& seccomp_reader = {});
+  /// Whether they get the CPU before other work, as they should while one of them makes a move.
+  void favor(bool is_favored);
   /// It has nothing to do any more and should exit by itself, soon.
   void expect_exit(const std::string& job);
 
@@ -107,6 +112,7 @@ class Deputies {
   std::map<std::string, std::unique_ptr<Deputy>> deputies_;
   /// Only a start that is waited for tells why it has failed, and all others wait meanwhile.
   bool can_execute_ = false;
+  bool is_favored_ = false;
   std::map<pid_t, Ahead> ahead_;  // by their processes; each exits at the end of its socket
 };
 

@@ -153,6 +153,7 @@ void Moves::finish(const Job& job, Result<local::Migrated> outcome) {
   const auto ended = moves_.extract(job.id);
   if (!ended) return;
   const Move& move = ended.mapped();
+  if (moves_.empty()) deputies_.favor(false);
   places_.forget(job);
   deputies_.let_go_on(job.pid);
   move.job->last_move = EventLoop::Clock::now();
@@ -268,6 +269,7 @@ Status Moves::recall(Move& move) {
   order.mutable_recall()->set_reason(MoveReason::asked().words());
   order.mutable_recall()->set_distrusted(hooks_.is_distrusted(job));
   order.mutable_recall()->set_pre_copy_from(pre_copy_from(move));
+  deputies_.favor(true);
   move.ordered = true;
   return unless_deputy_ended(deputies_.give_order(job.id, order));
 }
@@ -363,6 +365,7 @@ Status Moves::order_hop(Move& move, const RemotePlace& place) {
 
 Status Moves::give_order(Move& move, const order::DeputyOrder& order, const RemotePlace& place) {
   move.rss_bytes = place.rss_bytes;
+  deputies_.favor(true);
   const Status given = deputies_.give_order(move.job->id, order, &place.socket,
                                             std::exchange(move.seccomp_reader, {}));
   if (!given) return unless_deputy_ended(given);

@@ -48,6 +48,20 @@ Result<std::string> make_shared_group(const std::string& top, const std::string&
   return directory;
 }
 
+/// Whether a hierarchy of version 1 does nothing but divide and count CPU time.
+bool is_only_for_cpu_time(const CgroupDirectory& group) {
+  return group.controllers == "cpu" || group.controllers == "cpu,cpuacct";
+}
+
+/// At the top, the deputy's nice value counts against all that runs. A quota is to bind it too.
+bool leaves_cpu_group(const CgroupDirectory& of_job) {
+  if (!is_only_for_cpu_time(of_job) || of_job.path.size() <= of_job.top.size() + 1) return false;
+  for (std::string path = of_job.path; path.size() > of_job.top.size();
+       path.resize(path.rfind('/')))
+    if (!read_kernel_text(path + "/cpu.cfs_quota_us").starts_with("-1")) return false;
+  return true;
+}
+
 }  // namespace
 
 std::vector<std::string> deputy_join_files(pid_t job) {
@@ -55,7 +69,7 @@ std::vector<std::string> deputy_join_files(pid_t job) {
   const auto groups = cgroups_of(job);
   if (!groups) return files;
   for (const CgroupDirectory& group : *groups) {
-    if (group.unified()) {
+    if (group.unified() || leaves_cpu_group(group)) {
       if (const auto deputies = make_shared_group(group.top, kDeputiesCgroup))
         files.push_back(*deputies + "/cgroup.procs");
     } else if (!group.has("freezer") && !group.has("pids") &&
@@ -64,6 +78,23 @@ std::vector<std::string> deputy_join_files(pid_t job) {
     }
   }
   return files;
+}
+
+void favor_deputies(bool is_favored) {
+  constexpr unsigned kFavor = 16;
+  const auto own = cgroups_of(::getpid());
+  if (!own) return;
+  for (const CgroupDirectory& group : *own) {
+    if (!group.unified() && !is_only_for_cpu_time(group)) continue;
+    // Weights count among siblings, so under systemd it is that of the unit.
+    const std::string parent = parent_of_shared(group.top, kDeputiesCgroup);
+    const std::string file = (parent == group.top ? parent + "/" + kDeputiesCgroup : parent) +
+                             (group.unified() ? "/cpu.weight" : "/cpu.shares");
+    const unsigned usual = group.unified() ? kUsualWeight : kUsualShares;
+    const unsigned favored = kFavor * usual;
+    if (read_kernel_number(file) == (is_favored ? usual : favored))
+      static_cast<void>(write_kernel_file(file, std::to_string(is_favored ? favored : usual)));
+  }
 }
 
 std::string top_memory_cgroup() {

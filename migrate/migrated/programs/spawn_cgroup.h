@@ -24,8 +24,14 @@ namespace drover {
 /// outlive a SIGSTOP to all of them, and a freeze that is longer than its lease; and a unit has
 /// stopped when its own processes have. In version 2, which has one group for everything, all
 /// deputies share "drover-deputies". In version 1 it joins the job's groups of the other
-/// controllers, so that what it uses for the job is counted and limited there.
+/// controllers, so that what it uses for the job is counted and limited there. The exception is a
+/// group of the cpu controller without a quota, for which "drover-deputies" is used too.
 std::vector<std::string> deputy_join_files(pid_t job);
+
+/// Gives "drover-deputies" 16 times the usual CPU weight, or the usual one again. A process stands
+/// still and a node idles until a move is done, and a deputy's nice value counts only within its
+/// group (sched(7), "The nice value and group scheduling"). Any other weight is left as it is.
+void favor_deputies(bool is_favored);
 
 /// The highest group that we see in the hierarchy of the memory controller; empty if there is none.
 std::string top_memory_cgroup();

@@ -125,6 +125,65 @@ def test_so_they_are_in_the_middle_of_a_move(fault_lab, step, places):
     assert has_saved(job)
 
 
+def cpu_group_of(pid):
+    """Its directory, and the file with its weight."""
+    groups = Path(f"/proc/{pid}/cgroup").read_text()
+    if old := re.search(r"^\d+:(cpu|cpu,cpuacct):(.*)", groups, re.M):
+        return Path(f"/sys/fs/cgroup/{old[1]}{old[2]}"), "cpu.shares"
+    return Path("/sys/fs/cgroup" + re.search(r"^0::(.*)", groups, re.M)[1]), "cpu.weight"
+
+
+def favor_of_deputies(lab):
+    """Their group's CPU weight, in parts of the usual one."""
+    (deputy, _), = lab.processes("n1", ("deputy",))
+    group, file = cpu_group_of(deputy)
+    assert group.name == "drover-deputies"
+    if not (group / file).exists():
+        pytest.skip("the node's control group does not hand down the cpu controller")
+    return int((group / file).read_text()) / (1024 if file == "cpu.shares" else 100)
+
+
+@pytest.mark.gate
+def test_deputies_come_first_only_during_a_move(fault_lab):
+    lab = fault_lab.lab
+    steps = {"n2": "deputy.outbound.frozen", "n3": "deputy.hop.ordered"}
+    fault_lab.prepare({"n1": ",".join(f"{step}:delay=1500" for step in steps.values())})
+    job, pid = spinner(lab)
+    for place, step in steps.items():
+        mover = lab.popen("n1", ["mosmigrate", pid, place])
+        await_step(fault_lab, step)
+        assert favor_of_deputies(lab) == 16
+        assert mover.wait(timeout=30) == 0
+        assert favor_of_deputies(lab) == 1
+    lab.exec("n1", ["kill", "-TERM", pid])
+    assert has_saved(job)
+
+
+def test_the_next_migrated_ends_the_favor_that_a_dead_one_has_left(fault_lab):
+    lab = fault_lab.lab
+    fault_lab.prepare({"n1": "deputy.outbound.memory-dropped:delay=1500"})
+    _, pid = spinner(lab)
+    lab.popen("n1", ["mosmigrate", pid, "n2"])
+    await_step(fault_lab, "deputy.outbound.memory-dropped")
+    lab.stop_daemon("n1", "KILL")
+    assert favor_of_deputies(lab) == 16
+    lab.start_daemon("n1")
+    wait_until(lambda: favor_of_deputies(lab) == 1, what="the usual weight")
+
+
+def test_a_deputy_stays_under_its_jobs_cpu_quota_in_version_1(lab):
+    made = lab(2)
+    _, pid = spinner(made)
+    (process, _), = made.processes("n1", ("dash",))
+    group, file = cpu_group_of(process)
+    if file != "cpu.shares":
+        pytest.skip("no cpu controller of version 1 here")
+    (group / "cpu.cfs_quota_us").write_text("50000")
+    made.exec("n1", ["mosmigrate", pid, "n2"])
+    (deputy, _), = made.processes("n1", ("deputy",))
+    assert cpu_group_of(deputy)[0] == group
+
+
 def test_a_job_outlives_a_long_stop_of_all_processes_of_its_group(fault_lab):
     lab = fault_lab.lab
     job, pid = spinner(lab)
