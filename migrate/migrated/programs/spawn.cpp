@@ -304,7 +304,7 @@ Result<Spawned> spawn_seccomp_reader(const SpawnSettings& settings, pid_t proces
 Result<Spawned> spawn_process_holder(const SpawnSettings& settings) {
   DROVER_TRY(const Ids user, deputy_ids(settings));
   Launch launch = launch_of(settings, kProcessHolder);
-  launch.join = deputy_join_files(::getpid());
+  launch.join = helper_join_files();
   launch.blocks_signals = true;
   launch.take_identity = [user] {
     ::setpriority(PRIO_PROCESS, 0, PRIO_MIN);  // the processes that it is to stop have all CPUs
@@ -339,7 +339,7 @@ Result<Spawned> spawn_task_host(const SpawnSettings& settings,
 Result<Spawned> spawn_taskd(const SpawnSettings& settings, const std::string& run_dir,
                             const std::string& state_dir) {
   Launch launch = launch_of(settings, "taskd");
-  launch.join = deputy_join_files(::getpid());
+  launch.join = helper_join_files();
   launch.arguments.push_back(run_dir);
   launch.arguments.push_back(state_dir);
   launch.take_identity = [] { return Status{}; };

@@ -80,6 +80,15 @@ std::vector<std::string> deputy_join_files(pid_t job) {
   return files;
 }
 
+std::vector<std::string> helper_join_files() {
+  const auto own = cgroups_of(::getpid());
+  if (!own) return {};
+  const auto unified = std::ranges::find_if(*own, &CgroupDirectory::unified);
+  if (unified == own->end()) return {};
+  const auto deputies = make_shared_group(unified->top, kDeputiesCgroup);
+  return deputies ? std::vector{*deputies + "/cgroup.procs"} : std::vector<std::string>();
+}
+
 void favor_deputies(bool is_favored) {
   constexpr unsigned kFavor = 16;
   const auto own = cgroups_of(::getpid());

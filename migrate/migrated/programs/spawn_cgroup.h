@@ -28,6 +28,11 @@ namespace drover {
 /// group of the cpu controller without a quota, for which "drover-deputies" is used too.
 std::vector<std::string> deputy_join_files(pid_t job);
 
+/// The same for migrated's other helpers, which stay in its groups of version 1. A new group of the
+/// cpu controller allows no real-time threads, and taskd has one (the kernel's
+/// scheduler/sched-rt-group.rst).
+std::vector<std::string> helper_join_files();
+
 /// Gives "drover-deputies" 16 times the usual CPU weight, or the usual one again. A process stands
 /// still and a node idles until a move is done, and a deputy's nice value counts only within its
 /// group (sched(7), "The nice value and group scheduling"). Any other weight is left as it is.

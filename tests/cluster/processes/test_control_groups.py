@@ -184,6 +184,16 @@ def test_a_deputy_stays_under_its_jobs_cpu_quota_in_version_1(lab):
     assert cpu_group_of(deputy)[0] == group
 
 
+def test_taskd_stays_in_the_group_of_version_1_that_allows_its_real_time_thread(lab):
+    made = lab(2, loadd=True, report_cpus=2, conf=["tasks = all"])
+    spinner(made)
+    (taskd, _), = wait_until(lambda: made.processes("n1", ("taskd",)), what="taskd runs")
+    group, file = cpu_group_of(taskd)
+    if file != "cpu.shares":
+        pytest.skip("no cpu controller of version 1 here")
+    assert group.name == "system"
+
+
 def test_a_job_outlives_a_long_stop_of_all_processes_of_its_group(fault_lab):
     lab = fault_lab.lab
     job, pid = spinner(lab)
