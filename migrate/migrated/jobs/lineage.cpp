@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <ctime>
+#include <limits>
 
 #include "common/clock.h"
 #include "migrate/migrated/jobs/jobs.h"
@@ -113,6 +114,7 @@ void Lineage::sweep(const std::function<bool(pid_t)>& exists) {
       member->ancestor = up->second.ancestor;
   forget_oldest(gone_);
   forget_oldest(gone_brief_);
+  if (ended_jobs_ >= kJobsForgottenAtOnce) forget_old_jobs();
 }
 
 void Lineage::note_task(std::uint64_t number, const local::TaskRun& task) {
@@ -218,6 +220,7 @@ bool Lineage::forks_for_taskd(const Member& parent) const {
 void Lineage::let_go(Member& member) {
   present_.erase(member.pid);
   member.job.reset();
+  if (member.pid == member.root->pid) ++ended_jobs_;
   if (member.ended_ns == 0) member.ended_ns = now_ns(CLOCK_REALTIME);
   const bool brief = std::chrono::nanoseconds(member.ended_ns - member.began_ns) < kBrief;
   (brief ? gone_brief_ : gone_).push_back(member.number);
@@ -230,6 +233,41 @@ void Lineage::forget_oldest(std::deque<std::uint64_t>& gone) {
     if (root.outermost) ++root.outermost->forgotten;
     members_.erase(gone.front());
   }
+}
+
+/// Those beyond kMostEndedJobs of which no process is left, nor of a job within them.
+std::set<const JobRoot*> Lineage::old_jobs() const {
+  constexpr std::int64_t kNotEnded = std::numeric_limits<std::int64_t>::max();
+  std::map<const JobRoot*, std::int64_t> ends_ns;
+  for (const auto& [number, member] : members_)
+    for (const JobRoot* root : {member.root.get(), member.root->outermost.get()})
+      if (root != nullptr)
+        ends_ns[root] = std::max(ends_ns[root], member.job ? kNotEnded : member.ended_ns);
+  std::vector<std::pair<std::int64_t, const JobRoot*>> latest_first;
+  for (const auto& [root, ended_ns] : ends_ns)
+    if (ended_ns != kNotEnded) latest_first.emplace_back(ended_ns, root);
+  std::ranges::sort(latest_first, std::greater());
+  std::set<const JobRoot*> old;
+  std::size_t inner = 0, outermost = 0;
+  for (const auto& [ended_ns, root] : latest_first)
+    if (++(root->outermost ? inner : outermost) > kMostEndedJobs) old.insert(root);
+  return old;
+}
+
+void Lineage::forget_old_jobs() {
+  ended_jobs_ = 0;
+  const std::set<const JobRoot*> old = old_jobs();
+  for (auto& [number, member] : members_) {
+    const std::shared_ptr<JobRoot> outermost = member.root->outermost;
+    if (outermost && outermost->uid == member.root->uid && old.contains(member.root.get()))
+      member.root = outermost;
+  }
+  std::erase_if(members_, [&](const auto& entry) {
+    const JobRoot& root = *entry.second.root;
+    return old.contains(&root) || old.contains(root.outermost.get());
+  });
+  for (auto* const gone : {&gone_, &gone_brief_})
+    std::erase_if(*gone, [this](std::uint64_t number) { return !members_.contains(number); });
 }
 
 }  // namespace drover

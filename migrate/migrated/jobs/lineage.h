@@ -12,6 +12,7 @@
 #include <map>
 #include <memory>
 #include <optional>
+#include <set>
 #include <span>
 #include <string>
 #include <vector>
@@ -142,6 +143,11 @@ class Lineage {
   /// So many members that are gone are remembered, and as many again of those that were brief: a
   /// configure script does not push out the compilers.
   static constexpr std::size_t kMostRemembered = 25'000;
+  /// A job's root is ten times the size of a member. So many ended jobs are remembered, and as many
+  /// again that ran within another; the members of older ones of those pass to the outermost job.
+  static constexpr std::size_t kMostEndedJobs = 1000;
+  /// Old jobs are forgotten together, once so many more have ended.
+  static constexpr std::size_t kJobsForgottenAtOnce = 100;
   static constexpr std::chrono::milliseconds kBrief{100};
   static constexpr std::size_t kMostTasks = 3;
 
@@ -153,6 +159,8 @@ class Lineage {
   bool forks_for_taskd(const Member& parent) const;
   void let_go(Member& member);
   void forget_oldest(std::deque<std::uint64_t>& gone);
+  std::set<const JobRoot*> old_jobs() const;
+  void forget_old_jobs();
 
   std::map<std::uint64_t, Member> members_;
   std::map<pid_t, Member*> present_;
@@ -161,6 +169,7 @@ class Lineage {
   std::function<bool(pid_t)> is_held_ = [](pid_t) { return false; };
   std::uint64_t last_number_ = 0;
   std::uint64_t starts_ = 0;
+  std::size_t ended_jobs_ = 0;  // since old ones were last forgotten
 };
 
 }  // namespace drover

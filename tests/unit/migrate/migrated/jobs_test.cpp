@@ -585,5 +585,46 @@ TEST_F(JobsTest, BriefProcessesDoNotPushOutTheOthersThatAreRemembered) {
   EXPECT_EQ(job->root->forgotten, 7u);
 }
 
+class EndedJobsTest : public JobsTest {
+ protected:
+  static constexpr std::size_t kJobs = Lineage::kMostEndedJobs + 2 * Lineage::kJobsForgottenAtOnce;
+
+  /// Each has one process, a child of `parent`. Gives the roots in the order of their ends.
+  std::vector<std::weak_ptr<JobRoot>> run_jobs(JobRegistry& jobs, pid_t parent) {
+    std::vector<std::weak_ptr<JobRoot>> roots;
+    for (std::size_t i = 0; i < kJobs; ++i) {
+      process(20, parent);
+      const auto job = *jobs.add(20, {});
+      roots.push_back(job->root);
+      ends(jobs, 20, minutes(2 + i));
+      jobs.end(job->id, {});
+    }
+    return roots;
+  }
+};
+
+TEST_F(EndedJobsTest, OnlyTheLatestAreRememberedAndOneWithAProcessLeftIsNotAmongThem) {
+  process(10, 1);
+  JobRegistry jobs = registry();
+  ASSERT_TRUE(jobs.add(10, {}));
+  forks(jobs, 10, 11);
+  ends(jobs, 10);
+  const auto roots = run_jobs(jobs, 1);
+  EXPECT_TRUE(roots.front().expired());
+  EXPECT_GE(jobs.lineage().all().size(), Lineage::kMostEndedJobs + 2);
+  EXPECT_LE(jobs.lineage().all().size(), kJobs - Lineage::kJobsForgottenAtOnce + 2);
+  EXPECT_EQ(jobs.lineage().all().begin()->second.pid, 10);
+}
+
+TEST_F(EndedJobsTest, TheProcessesOfOldJobsWithinABatchStayInItsTimeline) {
+  process(10, 1);
+  JobRegistry jobs = registry();
+  const auto batch = *jobs.add(10, {});
+  const auto roots = run_jobs(jobs, 10);
+  EXPECT_TRUE(roots.front().expired());
+  EXPECT_EQ(jobs.lineage().all().size(), kJobs + 1);
+  EXPECT_EQ(std::next(jobs.lineage().all().begin())->second.root, batch->root);
+}
+
 }  // namespace
 }  // namespace drover::jobs_test
