@@ -56,10 +56,9 @@ void PeakMemory::add(const std::shared_ptr<JobRoot>& job, const std::vector<Proc
   job->usage.raise_peak(sum.bytes + largest);
   sum.most_bytes = sum.bytes + resident;
   if (sum.most_bytes <= job->usage.peak_bytes()) return;
-  const auto last =
-      std::ranges::find(last_.sums, job, [](const Sum& one) { return one.job.lock(); });
-  grows_ = grows_ || last == last_.sums.end() ||
-           sum.most_bytes > last->most_bytes + job->usage.peak_bytes() / 10;
+  const auto last = most_when_measured_.find(job);
+  grows_ = grows_ || last == most_when_measured_.end() ||
+           sum.most_bytes > last->second + job->usage.peak_bytes() / 10;
   wanted_.push_back(std::move(sum));
 }
 
@@ -69,9 +68,11 @@ void PeakMemory::measure(double cpus) {
     if (measured_.wait_for(Clock::duration::zero()) != std::future_status::ready) return;
     last_ = measured_.get();
     grows_ = false;
+    most_when_measured_.clear();
     for (const Sum& sum : last_.sums) {
       const auto job = sum.job.lock();
       if (!job) continue;
+      most_when_measured_[job] = sum.most_bytes;
       grows_ = grows_ || sum.bytes > job->usage.peak_bytes() * 11 / 10;
       job->usage.raise_peak(sum.bytes);
     }

@@ -8,6 +8,7 @@
 
 #include <chrono>
 #include <future>
+#include <map>
 #include <memory>
 #include <vector>
 
@@ -48,6 +49,7 @@ class PeakMemory {
   std::vector<Sum> wanted_;
   std::future<Measured> measured_;
   Measured last_;
+  std::map<std::weak_ptr<JobRoot>, std::uint64_t, std::owner_less<>> most_when_measured_;
   bool grows_ = false;
 };
 
