@@ -4,24 +4,13 @@
 #include <gtest/gtest.h>
 #include <sys/mman.h>
 #include <sys/socket.h>
-#include <sys/syscall.h>
-#include <sys/wait.h>
-#include <unistd.h>
 
-#include <cerrno>
+#include "tests/unit/migrate/confined_child.h"
 
 namespace drover::lender_filter_test {
 
-/// Of a call in a confined child; 0 if it succeeds.
-template <class... Arguments>
-int errno_of(long call, Arguments... arguments) {
-  const pid_t child = fork();
-  if (child == 0) {
-    if (!confine_lender()) _exit(ENOTSUP);
-    syscall(SYS_exit_group, syscall(call, arguments...) < 0 ? errno : 0);
-  }
-  int status = 0;
-  return waitpid(child, &status, 0) == child && WIFEXITED(status) ? WEXITSTATUS(status) : -1;
+int errno_of(long call, auto... arguments) {
+  return errno_when_confined<confine_lender>(call, arguments...);
 }
 
 TEST(LenderFilter, LeavesNoWayToFilesProcessesOrTheNetwork) {
