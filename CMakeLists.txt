@@ -33,6 +33,15 @@ include_directories(${CMAKE_SOURCE_DIR})
 # An object file holds a whole folder, of which a program is to carry only what it calls.
 add_compile_options($<$<COMPILE_LANGUAGE:CXX>:-ffunction-sections>)
 add_link_options($<$<LINK_LANGUAGE:CXX>:LINKER:--as-needed$<COMMA>--gc-sections>)
+# Hardening, as by Debian's dpkg-buildflags(1) with hardening=+all. It is for C++ and tools/wide: the tests'
+# programs in C stand for any user's. Fortification needs an optimizer, and hides calls from the sanitizers.
+set(DROVER_HARDENING -fstack-protector-strong -fstack-clash-protection -fcf-protection -Werror=format-security)
+if(CMAKE_BUILD_TYPE MATCHES "Rel" AND NOT DROVER_SANITIZE AND NOT DROVER_FUZZ)
+  list(APPEND DROVER_HARDENING -Wp,-U_FORTIFY_SOURCE,-D_FORTIFY_SOURCE=2)
+endif()
+set(DROVER_HARDENED_LINK -Wl,-z,relro,-z,now,-z,noexecstack,--build-id)
+add_compile_options("$<$<COMPILE_LANGUAGE:CXX>:-fPIE;${DROVER_HARDENING}>")
+add_link_options("$<$<LINK_LANGUAGE:CXX>:-pie;${DROVER_HARDENED_LINK}>")
 if(DROVER_SANITIZE)
   # gcc 12 warns wrongly of what the sanitizers' own code leaves uninitialized.
   add_compile_options(-fsanitize=${DROVER_SANITIZE} -fno-omit-frame-pointer -Wno-maybe-uninitialized)

@@ -14,6 +14,7 @@
 #include <stop_token>
 #include <thread>
 
+#include "common/crash_report.h"
 #include "common/log.h"
 #include "common/owned_fd.h"
 
@@ -169,8 +170,8 @@ MetricsServer::~MetricsServer() = default;
 
 Result<MetricsServer> MetricsServer::open(const Metrics& metrics, std::uint16_t port) {
   // Signals are the program's own threads' matter.
-  sigset_t all, before;
-  ::sigfillset(&all);
+  const sigset_t all = all_signals_but_faults();
+  sigset_t before;
   ::pthread_sigmask(SIG_SETMASK, &all, &before);
   Result<MetricsServer> opened = refusal("");
   try {

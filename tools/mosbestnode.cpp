@@ -2,6 +2,7 @@
 #include <cstdio>
 
 #include "common/config.h"
+#include "common/crash_report.h"
 #include "common/local/client.h"
 #include "tools/terminal_text.h"
 
@@ -40,4 +41,7 @@ int run(int argc, char** argv) {
 }  // namespace
 }  // namespace drover
 
-int main(int argc, char** argv) { return drover::run(argc, argv); }
+int main(int argc, char** argv) {
+  drover::report_crashes();
+  return drover::run(argc, argv);
+}

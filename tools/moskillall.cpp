@@ -12,6 +12,7 @@
 #include <vector>
 
 #include "common/config.h"
+#include "common/crash_report.h"
 #include "common/foreign_words.h"
 #include "common/local/client.h"
 #include "migrate/process_status.h"
@@ -185,4 +186,7 @@ int run(int argc, char** argv) {
 }  // namespace
 }  // namespace drover
 
-int main(int argc, char** argv) { return drover::run(argc, argv); }
+int main(int argc, char** argv) {
+  drover::report_crashes();
+  return drover::run(argc, argv);
+}

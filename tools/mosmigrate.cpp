@@ -8,6 +8,7 @@
 #include <string_view>
 
 #include "common/config.h"
+#include "common/crash_report.h"
 #include "common/local/client.h"
 #include "common/signal_set.h"
 #include "common/text.h"
@@ -117,4 +118,7 @@ int run(int argc, char** argv) {
 }  // namespace
 }  // namespace drover
 
-int main(int argc, char** argv) { return drover::run(argc, argv); }
+int main(int argc, char** argv) {
+  drover::report_crashes();
+  return drover::run(argc, argv);
+}

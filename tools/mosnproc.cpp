@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "common/config.h"
+#include "common/crash_report.h"
 #include "common/local/client.h"
 #include "common/local/usable_cpus.h"
 
@@ -52,4 +53,7 @@ int run(int argc, char** argv) {
 }  // namespace
 }  // namespace drover
 
-int main(int argc, char** argv) { return drover::run(argc, argv); }
+int main(int argc, char** argv) {
+  drover::report_crashes();
+  return drover::run(argc, argv);
+}

@@ -15,6 +15,7 @@
 
 #include "common/clock.h"
 #include "common/config.h"
+#include "common/crash_report.h"
 #include "common/foreign_words.h"
 #include "common/local/client.h"
 #include "common/local/states.h"
@@ -410,4 +411,7 @@ int run(int argc, char** argv) {
 }  // namespace
 }  // namespace drover
 
-int main(int argc, char** argv) { return drover::run(argc, argv); }
+int main(int argc, char** argv) {
+  drover::report_crashes();
+  return drover::run(argc, argv);
+}

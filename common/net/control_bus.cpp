@@ -13,6 +13,7 @@
 #include <utility>
 #include <zmq.hpp>
 
+#include "common/crash_report.h"
 #include "common/log.h"
 #include "common/net/bus_sender.h"
 #include "common/net/tcp_socket.h"
@@ -245,8 +246,8 @@ void ControlBus::Core::start() {
   zap_.bind(kZapEndpoint);
   open_router();
   // Signals are the program's own threads' matter.
-  sigset_t all, before;
-  ::sigfillset(&all);
+  const sigset_t all = all_signals_but_faults();
+  sigset_t before;
   ::pthread_sigmask(SIG_SETMASK, &all, &before);
   thread_ = std::thread([this] { run(); });
   ::pthread_sigmask(SIG_SETMASK, &before, nullptr);

@@ -12,6 +12,7 @@
 #include <system_error>
 #include <thread>
 
+#include "common/crash_report.h"
 #include "common/owned_fd.h"
 
 namespace drover {
@@ -101,8 +102,8 @@ void HostNames::clear_poll_fd() {
 /// With the mutex held.
 void HostNames::start_lookup(const std::string& host, Name& name) {
   // The new thread inherits the mask: signals are for the program's own threads.
-  sigset_t all, before;
-  ::sigfillset(&all);
+  const sigset_t all = all_signals_but_faults();
+  sigset_t before;
   ::pthread_sigmask(SIG_SETMASK, &all, &before);
   name.looking = true;
   try {

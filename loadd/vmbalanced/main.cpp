@@ -5,6 +5,7 @@
 #include <cstdio>
 #include <cstdlib>
 
+#include "common/crash_report.h"
 #include "common/durable_file.h"
 #include "common/foreign_words.h"
 #include "common/inherited_signals.h"
@@ -65,6 +66,7 @@ Status serve(const Options& options) {
 }  // namespace drover
 
 int main(int argc, char** argv) {
+  drover::report_crashes();
   drover::Options options = drover::vm_options();
   options.parse_or_exit(argc, argv);
   const drover::Status served =

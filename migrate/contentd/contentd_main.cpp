@@ -10,6 +10,7 @@
 #include <iostream>
 #include <string_view>
 
+#include "common/crash_report.h"
 #include "common/durable_file.h"
 #include "common/log.h"
 #include "common/version.h"
@@ -53,6 +54,7 @@ void allow_all_descriptors() {
 }  // namespace drover
 
 int main(int argc, char** argv) {
+  drover::report_crashes();
   if (drover::answer_version("contentd", argc, argv)) return 0;
   using namespace drover;
   log_init("contentd", LogLevel::kInfo);

@@ -7,6 +7,7 @@
 
 #include <iostream>
 
+#include "common/crash_report.h"
 #include "common/fault.h"
 #include "common/log.h"
 #include "common/process/time/short_slice.h"
@@ -28,6 +29,7 @@ int serve(const std::string& home, const std::vector<id_t>& ids) {
           debug = inherit(DebugFollower::kDescriptor);
   HomeLookAhead::make_room_for_files();
   log_init("deputy", LogLevel::kInfo);
+  block_outside_signals();  // before the user thread starts, which inherits that
   reuse_freed_memory();
   ask_for_short_slice();
   if (const Status started = user_thread::start(ids); !started) {
@@ -47,6 +49,7 @@ int serve(const std::string& home, const std::vector<id_t>& ids) {
 }  // namespace drover
 
 int main(int argc, char** argv) {
+  drover::report_crashes();
   if (drover::answer_version("deputy", argc, argv)) return 0;
   if (argc > 1 && std::string_view(argv[1]) == "--list-fault-points") {
     for (const auto point : drover::kFaultPoints) std::cout << point << '\n';

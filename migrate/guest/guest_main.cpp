@@ -3,6 +3,7 @@
 #include <ctime>
 #include <iostream>
 
+#include "common/crash_report.h"
 #include "common/fault.h"
 #include "common/log.h"
 #include "common/process/time/short_slice.h"
@@ -27,6 +28,7 @@ int main(int argc, char** argv) {
   constexpr int kControl = 3;
   auto sandbox = drover::Sandbox::start();  // first: it is a copy of this process
   drover::ask_for_short_slice();            // only now: its body is not to inherit that
+  drover::report_crashes();
   drover::reuse_freed_memory();
   drover::LinkClock clock;
   drover::Guest guest(std::move(sandbox), drover::LocalSocket(drover::OwnedFd(kControl)), argv[1],

@@ -6,6 +6,7 @@
 #include <cstdio>
 #include <cstdlib>
 
+#include "common/crash_report.h"
 #include "common/daemon_priority.h"
 #include "common/inherited_signals.h"
 #include "common/local/vm_hosts.h"
@@ -56,4 +57,7 @@ int run(int argc, char** argv) {
 }  // namespace
 }  // namespace drover
 
-int main(int argc, char** argv) { return drover::run(argc, argv); }
+int main(int argc, char** argv) {
+  drover::report_crashes();
+  return drover::run(argc, argv);
+}

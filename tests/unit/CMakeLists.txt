@@ -1,5 +1,5 @@
 # What is tested is as optimized as ever.
-add_compile_options(-O0 -g0)
+add_compile_options(-O0 -g0 -Wp,-U_FORTIFY_SOURCE)
 add_compile_definitions(DROVER_SOURCE_DIR="${CMAKE_SOURCE_DIR}")
 
 add_library(test-headers OBJECT ${CMAKE_BINARY_DIR}/empty.cpp)

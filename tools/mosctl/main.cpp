@@ -2,6 +2,7 @@
 #include <algorithm>
 #include <cstdio>
 
+#include "common/crash_report.h"
 #include "tools/mosctl/commands.h"
 #include "tools/terminal_text.h"
 
@@ -133,4 +134,7 @@ int run(int argc, char** argv) {
 }  // namespace
 }  // namespace drover::mosctl
 
-int main(int argc, char** argv) { return drover::mosctl::run(argc, argv); }
+int main(int argc, char** argv) {
+  drover::report_crashes();
+  return drover::mosctl::run(argc, argv);
+}

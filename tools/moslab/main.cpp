@@ -7,6 +7,7 @@
 #include <string>
 #include <vector>
 
+#include "common/crash_report.h"
 #include "common/version.h"
 #include "tools/moslab/cli.h"
 #include "tools/moslab/commands.h"
@@ -78,6 +79,7 @@ int main(const std::vector<std::string>& args) {
 }  // namespace drover::moslab
 
 int main(int argc, char** argv) {
+  drover::report_crashes();
   const std::string name = argc > 0 ? argv[0] : "";
   if (name == drover::moslab::kInitRole) return drover::moslab::run_init();
   if (name == drover::moslab::kSwitchRole) return drover::moslab::run_switch(argv[1]);

@@ -8,6 +8,7 @@
 #include <ctime>
 
 #include "common/clock.h"
+#include "common/crash_report.h"
 #include "common/local/vm_status.h"
 #include "migrate/process_status.h"
 
@@ -100,9 +101,8 @@ Result<std::unique_ptr<Watcher>> Watcher::start(Feed feed, std::chrono::millisec
 Watcher::Watcher(OwnedFd ready, Feed feed, std::chrono::milliseconds period)
     : ready_(std::move(ready)), feed_(std::move(feed)), period_(period) {
   // Signals are for the thread that has the screen: a change of its size ends that one's waiting.
-  sigset_t all;
+  const sigset_t all = all_signals_but_faults();
   sigset_t before;
-  ::sigfillset(&all);
   ::pthread_sigmask(SIG_SETMASK, &all, &before);
   thread_ = std::jthread([this](const std::stop_token& stop) { run(stop); });
   ::pthread_sigmask(SIG_SETMASK, &before, nullptr);

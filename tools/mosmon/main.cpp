@@ -8,6 +8,7 @@
 #include <string>
 
 #include "common/config.h"
+#include "common/crash_report.h"
 #include "common/local/client_warnings.h"
 #include "common/signal_set.h"
 #include "tools/mosmon/json.h"
@@ -108,4 +109,7 @@ int run(int argc, char** argv) {
 }  // namespace
 }  // namespace drover::mosmon
 
-int main(int argc, char** argv) { return drover::mosmon::run(argc, argv); }
+int main(int argc, char** argv) {
+  drover::report_crashes();
+  return drover::mosmon::run(argc, argv);
+}

@@ -7,6 +7,7 @@
 
 #include "common/config.h"
 #include "common/cpu/level.h"
+#include "common/crash_report.h"
 #include "common/local/on_loss.h"
 #include "common/text.h"
 #include "tools/mosrun/checkpoints.h"
@@ -253,4 +254,7 @@ int run(int argc, char** argv) {
 }  // namespace
 }  // namespace drover::mosrun
 
-int main(int argc, char** argv) { return drover::mosrun::run(argc, argv); }
+int main(int argc, char** argv) {
+  drover::report_crashes();
+  return drover::mosrun::run(argc, argv);
+}

@@ -2,6 +2,7 @@
 // starts it, with its end of a socket as descriptor 3.
 #include <cstdio>
 
+#include "common/crash_report.h"
 #include "common/local/messages.h"
 #include "common/local/socket.h"
 #include "common/version.h"
@@ -9,6 +10,8 @@
 #include "migrate/checkpoint/dump/dump.h"
 
 int main(int argc, char** argv) {
+  drover::report_crashes();
+  drover::block_outside_signals();
   if (drover::answer_version("checkpointer", argc, argv)) return 0;
   using namespace drover;
   LocalSocket migrated{OwnedFd(3)};

@@ -5,11 +5,13 @@
 #include <csignal>
 #include <cstdio>
 
+#include "common/crash_report.h"
 #include "common/local/messages.h"
 #include "common/version.h"
 #include "migrate/checkpoint/restore/restore.h"
 
 int main(int argc, char** argv) {
+  drover::report_crashes();
   if (drover::answer_version("restorer", argc, argv)) return 0;
   using namespace drover;
   LocalSocket mosrun{OwnedFd(3)};

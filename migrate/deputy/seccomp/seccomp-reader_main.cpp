@@ -2,11 +2,14 @@
 // Started by migrated, not by people.
 #include <sys/prctl.h>
 
+#include "common/crash_report.h"
 #include "common/text.h"
 #include "common/version.h"
 #include "migrate/deputy/seccomp/read_filters.h"
 
 int main(int argc, char** argv) {
+  drover::report_crashes();
+  drover::block_outside_signals();
   constexpr int kToDeputy = 3;
   if (drover::answer_version("seccomp-reader", argc, argv)) return 0;
   prctl(PR_SET_DUMPABLE, 0);

@@ -3,6 +3,7 @@
 #include <sys/signalfd.h>
 
 #include "common/cgroup.h"
+#include "common/crash_report.h"
 #include "common/keepalive.h"
 #include "common/local/messages.h"
 #include "common/process/tracing/changed_threads.h"
@@ -35,9 +36,7 @@ SpoolDirectory spool_of(const order::Outbound& order) {
 int Deputy::run() {
   // What ends a job, or all processes, must not end its deputy first: the job would die with it,
   // without its handler. Those that are ours (kChildSignal) are read from a descriptor.
-  sigset_t all;
-  sigfillset(&all);
-  sigprocmask(SIG_BLOCK, &all, nullptr);
+  block_outside_signals();
   int status = 1;
   as_tracer([&] { status = hold(); });
   if (once_free_) once_free_();

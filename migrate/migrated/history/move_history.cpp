@@ -7,6 +7,7 @@
 #include <iterator>
 
 #include "common/clock.h"
+#include "common/crash_report.h"
 #include "common/log.h"
 
 namespace drover {
@@ -56,8 +57,8 @@ Result<std::unique_ptr<MoveHistory>> MoveHistory::start(EventLoop& loop, const s
   DROVER_TRY(self->watch_, loop.watch(self->event_.get(), EPOLLIN,
                                       [s = self.get()](std::uint32_t) { s->give_answers(); }));
   // Signals are the loop's matter.
-  sigset_t all, before;
-  ::sigfillset(&all);
+  const sigset_t all = all_signals_but_faults();
+  sigset_t before;
   ::pthread_sigmask(SIG_SETMASK, &all, &before);
   self->thread_ = std::thread([s = self.get()] { s->run(); });
   ::pthread_sigmask(SIG_SETMASK, &before, nullptr);

@@ -1,5 +1,6 @@
 // Repeats at home what a task has done to files, if all that it was told is still so
-// (docs/tasks.md, "The commit"). The caller lets only one run at a time, and has a umask of 0.
+// (docs/internals/tasks.md, "The commit"). The caller lets only one run at a time, and has a umask
+// of 0.
 #pragma once
 
 #include <functional>

@@ -7,13 +7,16 @@
 #include <cstdlib>
 #include <iostream>
 
+#include "common/crash_report.h"
 #include "common/log.h"
 #include "common/text.h"
 #include "common/version.h"
 #include "migrate/guest/sandbox/sandbox.h"
+#include "migrate/heap_reuse.h"
 #include "migrate/tasks/agent/agent.h"
 
 int main(int argc, char** argv) {
+  drover::report_crashes();
   using namespace drover;
   if (answer_version("task-agent", argc, argv)) return 0;
   std::vector<id_t> ids;
@@ -27,9 +30,8 @@ int main(int argc, char** argv) {
   constexpr int kHistory = tasks::UseHistory::kDescriptor;
   OwnedFd history(::fcntl(kHistory, F_GETFD) < 0 ? -1 : kHistory);
   log_init("task-agent", LogLevel::kInfo);
-  sigset_t all;  // a commit is not to be cut short
-  ::sigfillset(&all);
-  ::sigprocmask(SIG_SETMASK, &all, nullptr);
+  use_few_arenas();
+  block_outside_signals();  // a commit is not to be cut short
   ::umask(0);
   if (::chdir("/") < 0 || ::setgroups(ids.size() - 2, ids.data() + 2) < 0 ||
       ::setresgid(ids[1], ids[1], ids[1]) < 0 || ::setresuid(ids[0], ids[0], ids[0]) < 0 ||

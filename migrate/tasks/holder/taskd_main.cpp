@@ -6,6 +6,7 @@
 #include <csignal>
 #include <iostream>
 
+#include "common/crash_report.h"
 #include "common/daemon_priority.h"
 #include "common/local/client.h"
 #include "common/log.h"
@@ -123,6 +124,7 @@ Status serve(LocalSocket migrated, const std::string& run_dir, const std::string
 }  // namespace drover::tasks
 
 int main(int argc, char** argv) {
+  drover::report_crashes();
   using namespace drover;
   if (answer_version("taskd", argc, argv)) return 0;
   if (argc != 2 && argc != 3) {

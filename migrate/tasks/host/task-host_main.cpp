@@ -3,10 +3,13 @@
 #include <csignal>
 #include <iostream>
 
+#include "common/crash_report.h"
 #include "common/log.h"
 #include "common/version.h"
 #include "migrate/contentd/cache_server.h"
+#include "migrate/heap_reuse.h"
 #include "migrate/order.pb.h"
+#include "migrate/tasks/host/server_filter.h"
 #include "migrate/tasks/host/task_host.h"
 #include "migrate/tasks/sandbox/home_processor.h"
 
@@ -23,6 +26,7 @@ Status run_server(Launcher launcher) {
   const order::HostBody& body = order->host_body();
   const TaskIds ids{body.outer_uid(), body.job_uid(), body.job_gid()};
   DROVER_CHECK(launcher.set_ids(ids));
+  DROVER_CHECK(confine_server());
 
   DROVER_TRY(const CpuidTable at_home, CpuidTable::decode(as_bytes(body.cpuid())));
   std::optional<CacheClient> cache;
@@ -52,12 +56,14 @@ Status run_host(const std::string& root) {
 }  // namespace drover::tasks
 
 int main(int argc, char** argv) {
+  drover::report_crashes();
   if (drover::answer_version("task-host", argc, argv)) return 0;
   if (argc != 2) {
     std::cerr << "task-host: internal program, started by migrated as: task-host DIRECTORY\n";
     return 2;
   }
   drover::log_init("task-host", drover::LogLevel::kInfo);
+  drover::use_few_arenas();
   tzset();  // its log has the node's time, whose zone is in a file
   ::signal(SIGPIPE, SIG_IGN);
   const drover::Status ran = drover::tasks::run_host(argv[1]);

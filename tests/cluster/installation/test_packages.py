@@ -11,7 +11,8 @@ import pytest
 from lab import ROOT, wait_until
 from systemd_node import SystemdNode
 
-pytestmark = [pytest.mark.unsanitized, pytest.mark.alone]
+# tools/package has a build of its own.
+pytestmark = [pytest.mark.unsanitized, pytest.mark.alone, pytest.mark.timeout(1800)]
 
 UNITS = ("migrated", "loadd", "drover-drain")
 USER = 1000

@@ -2,6 +2,7 @@
 
 import subprocess
 from collections.abc import Callable
+from pathlib import Path
 
 import pytest
 
@@ -27,6 +28,14 @@ def await_no_task_host(lab: Lab) -> None:
 
 def await_next_commit(task: EndlessTask) -> None:
     wait_until(lambda: task.run(BRIEF) == "20000" and task.counts()["committed"] > 0, 60, "tasks run again", 0.5)
+
+
+def test_every_thread_of_the_server_of_tasks_has_a_seccomp_filter(two: Lab) -> None:
+    EndlessTask(two)
+    threads = [thread.read_text() for pid, _ in two.processes("n2", ["task-host"])
+               for thread in Path(f"/proc/{pid}/task").glob("*/status") if len(list(thread.parents[1].iterdir())) > 1]
+    assert threads
+    assert all("\nSeccomp:\t2\n" in status for status in threads)
 
 
 @pytest.mark.parametrize("node, verb", [("n2", "expel"), ("n2", "block"), ("n1", "stay"), ("n1", "bring")])
