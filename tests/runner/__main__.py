@@ -192,6 +192,16 @@ def task_suites_section(run: Run, _whole: bool) -> None:
             "task-suites", 6 * 3600, ["tests/task_suites", "-n", str(JOBS), f"--basetemp={LOGS}/task-suites"]))
 
 
+def soak_section(run: Run, _whole: bool) -> None:
+    """An hour of jobs, in which memory, descriptors and disk use have to level off."""
+    minutes = float(os.environ.get("DROVER_SOAK_MINUTES", "60"))
+    jobs = ["--jobs", os.environ["DROVER_SOAK_JOBS"]] if "DROVER_SOAK_JOBS" in os.environ else []
+    run.check("soak", lambda log: run_logged(
+        log, 120 * minutes + 900,
+        ["/usr/bin/python3", "tests/soak/uptime", "--minutes", str(minutes), *jobs, "--report", f"{LOGS}/soak.json"],
+        DROVER_BIN=str(BUILD / "bin"), MOSLAB_TEST_PREFIX=LAB_PREFIX))
+
+
 def systems_section(run: Run, _whole: bool) -> None:
     """Drover's own packages and mosctl deploy, on throw-away systems of other releases of Debian."""
     release = releases.RELEASES[-1]
@@ -278,6 +288,7 @@ SECTIONS: dict[str, Callable[[Run, bool], None]] = {
     "suites": suites_section,
     "packages": packages_section,
     "task-suites": task_suites_section,
+    "soak": soak_section,
     "systems": systems_section,
     "compilers": compilers_section,
     "model": model_section,
