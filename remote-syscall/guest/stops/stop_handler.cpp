@@ -104,7 +104,9 @@ Status StopHandler::on_signal_stop(int signal) {
   if (!from_home && !is_own_fault(info) && !is_from_supervisor(body_, info))
     return on_signal_from_node(signal);
   if (from_home) DROVER_CHECK(thread.set_signal_info(*from_home));
-  if (handler == kSigIgn) return thread.resume();
+  // A fault cannot be ignored: the instruction would repeat it for ever. The kernel at home ends
+  // the process for it (force_sig_info_to_task() in kernel/signal.c).
+  if (handler == kSigIgn) return is_own_fault(info) ? freeze_at_fault() : thread.resume();
   if (handler == kSigDfl) {
     if (default_action(signal) == DefaultAction::kIgnore) return thread.resume();
     // A fault of the program's own, and nobody to handle it: it dies of it at home.
