@@ -1,5 +1,7 @@
 #include "migrate/tasks/agent/use_history.h"
 
+#include <malloc.h>
+
 #include <algorithm>
 #include <climits>
 
@@ -113,11 +115,14 @@ void UseHistory::note(const Keys& keys, const wire::Log& log) {
 void UseHistory::save() {
   const std::lock_guard lock(mutex_);
   if (!file_ || !std::exchange(has_news_, false)) return;
-  wire::StoredUses stored;
-  for (const Record& one : records_) *stored.add_records() = one.stored;
-  const std::string rest = stored.SerializeAsString(), bytes = packed(checksum(rest)) + rest;
-  has_news_ = ::pwrite(file_.get(), bytes.data(), bytes.size(), 0) != std::ssize(bytes) ||
-              ::ftruncate(file_.get(), std::ssize(bytes)) < 0;
+  {
+    wire::StoredUses stored;
+    for (const Record& one : records_) *stored.add_records() = one.stored;
+    const std::string rest = stored.SerializeAsString(), bytes = packed(checksum(rest)) + rest;
+    has_news_ = ::pwrite(file_.get(), bytes.data(), bytes.size(), 0) != std::ssize(bytes) ||
+                ::ftruncate(file_.get(), std::ssize(bytes)) < 0;
+  }
+  ::malloc_trim(0);  // the copies were larger than the history, and an agent may live for weeks
 }
 
 /// Without a fact, a name in that directory was missing.

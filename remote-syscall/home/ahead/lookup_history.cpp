@@ -250,7 +250,11 @@ void LookupHistory::note(const Lookup& lookup, std::optional<Place> predicted) {
 void LookupHistory::save_if_grown() {
   if (unforeseen_ < kLeastUnforeseen + unforeseen_saved_ + unforeseen_saved_ / 4) return;
   unforeseen_saved_ = unforeseen_;
+  // An order that is full has nothing new, and each load would leave the heap larger.
+  if (length_saved_ == orders_.back().size()) return;
   LookupOrder own = std::move(orders_.back());
+  length_saved_ = own.size();
+  orders_.clear();
   orders_ = table_.load(program_);
   table_.save(program_, own);
   orders_.push_back(std::move(own));

@@ -104,6 +104,7 @@ class LookupHistory {
   Place followed_;
   std::size_t unforeseen_ = 0;
   std::size_t unforeseen_saved_ = 0;
+  std::size_t length_saved_ = 0;
 };
 
 }  // namespace drover
