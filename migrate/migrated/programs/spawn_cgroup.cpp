@@ -90,7 +90,7 @@ std::vector<std::string> helper_join_files() {
 }
 
 void favor_deputies(bool is_favored) {
-  constexpr unsigned kFavor = 16;
+  constexpr unsigned kFavor = 16, kFavorOfServing = 4;
   const auto own = cgroups_of(::getpid());
   if (!own) return;
   for (const CgroupDirectory& group : *own) {
@@ -101,8 +101,11 @@ void favor_deputies(bool is_favored) {
                              (group.unified() ? "/cpu.weight" : "/cpu.shares");
     const unsigned usual = group.unified() ? kUsualWeight : kUsualShares;
     const unsigned favored = kFavor * usual;
-    if (read_kernel_number(file) == (is_favored ? usual : favored))
-      static_cast<void>(write_kernel_file(file, std::to_string(is_favored ? favored : usual)));
+    // In version 1 that stands for the nice value with which they would serve in the job's group.
+    const unsigned serving = group.unified() ? usual : kFavorOfServing * usual;
+    const auto weight = read_kernel_number(file);
+    if (is_favored ? weight == usual || weight == serving : weight == favored)
+      static_cast<void>(write_kernel_file(file, std::to_string(is_favored ? favored : serving)));
   }
 }
 

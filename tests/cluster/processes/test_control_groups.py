@@ -17,6 +17,7 @@ from memory.test_guest_memory import MB, memory_group
 
 LONGER_THAN_LEASE = 11  # seconds
 SAVES = 'trap "echo saved; exit 7" {}; echo $$; while :; do :; done'
+BETWEEN_MOVES = 1 if Path("/sys/fs/cgroup/cgroup.controllers").exists() else 4  # times the usual CPU weight
 HARMLESS = sorted(signal.valid_signals() - {signal.SIGKILL, signal.SIGSTOP})
 
 
@@ -154,7 +155,7 @@ def test_deputies_come_first_only_during_a_move(fault_lab):
         await_step(fault_lab, step)
         assert favor_of_deputies(lab) == 16
         assert mover.wait(timeout=30) == 0
-        assert favor_of_deputies(lab) == 1
+        assert favor_of_deputies(lab) == BETWEEN_MOVES
     lab.exec("n1", ["kill", "-TERM", pid])
     assert has_saved(job)
 
@@ -168,7 +169,7 @@ def test_the_next_migrated_ends_the_favor_that_a_dead_one_has_left(fault_lab):
     lab.stop_daemon("n1", "KILL")
     assert favor_of_deputies(lab) == 16
     lab.start_daemon("n1")
-    wait_until(lambda: favor_of_deputies(lab) == 1, what="the usual weight")
+    wait_until(lambda: favor_of_deputies(lab) == BETWEEN_MOVES, what="the lower weight")
 
 
 def test_a_deputy_stays_under_its_jobs_cpu_quota_in_version_1(lab):
