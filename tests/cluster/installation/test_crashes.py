@@ -38,7 +38,8 @@ def test_every_program_is_hardened():
 
 
 def test_the_check_names_what_an_ordinary_program_lacks(tmp_path):
-    subprocess.run(["gcc", "-xc", "-", "-no-pie", "-fno-stack-protector", "-Wl,-z,lazy,-z,execstack", "-o", tmp_path / "plain"],
+    flags = ["-no-pie", "-fno-stack-protector", "-Wl,-z,lazy,-z,execstack"]
+    subprocess.run(["gcc", "-xc", "-", *flags, "-o", tmp_path / "plain"],
                    input="int main(void) { return 0; }", text=True, check=True, capture_output=True)
     done = subprocess.run([CHECK, tmp_path], capture_output=True, text=True)
     assert done.returncode == 1
