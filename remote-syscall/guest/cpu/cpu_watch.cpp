@@ -20,14 +20,26 @@ bool may_take_signal(const CallRequest& call) {
 }  // namespace
 
 Status CpuWatch::before_call(const CallRequest& request, std::int32_t caller) {
-  const bool needed =
-      request.has(CallFlag::kUsesItimer | CallFlag::kUsesPosixTimer | CallFlag::kChangesLimits) ||
-      (home_counts_ && (may_take_signal(request) || has_used_much()));
-  return needed ? tell(caller) : Status{};
+  if (request.has(CallFlag::kUsesItimer | CallFlag::kUsesPosixTimer | CallFlag::kChangesLimits))
+    return tell(caller);
+  const bool needed = home_counts_ && (may_take_signal(request) || has_used_much());
+  return needed ? tell_within_a_tick(caller) : Status{};
 }
 
 Status CpuWatch::before_unblocking(std::int32_t caller) {
-  return home_counts_ ? tell(caller) : Status{};
+  return home_counts_ ? tell_within_a_tick(caller) : Status{};
+}
+
+// To read a thread's clock takes two files of /proc, and there may be hundreds of threads. So home
+// keeps what it knows of the others until the body has run for another tick.
+Status CpuWatch::tell_within_a_tick(std::int32_t caller) {
+  const CpuTime now = body_->cpu.process(*body_).used;
+  if (!last_full_ || now.runtime - last_full_->runtime >= cpu_tick()) return tell(caller);
+  CpuUsedMessage message;
+  message.process = told_ = now;
+  message.user = last_full_->user;
+  message.threads.push_back({caller, 0, body_->cpu.thread(*body_, caller).used});
+  return channel_->send(type(FrameType::kCpuUsed), message.encode());
 }
 
 Status CpuWatch::tell(std::optional<std::int32_t> caller, bool rang) {
@@ -43,7 +55,10 @@ Status CpuWatch::tell(std::optional<std::int32_t> caller, bool rang) {
         static_cast<std::uint32_t>(std::clamp<std::int64_t>(untold_us, 0, UINT32_MAX));
     own_told_us_ += message.supervisor_us;
   }
-  if (watch_) message.user = next_user(rang);
+  if (watch_) {
+    message.user = next_user(rang);
+    last_full_ = {told_.runtime, message.user};
+  }
   std::vector<std::int32_t> tids;
   if (caller) tids.push_back(*caller);
   if (watch_) {

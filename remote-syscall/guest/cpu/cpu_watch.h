@@ -39,7 +39,14 @@ class CpuWatch {
     std::int64_t due = 0;  // of what the process has used, beyond what it was told of
   };
 
+  /// A report that had all the threads which home watches.
+  struct FullReport {
+    std::uint64_t runtime = 0;  // of the body
+    std::int32_t user = 0;
+  };
+
   Status tell(std::optional<std::int32_t> caller, bool rang = false);
+  Status tell_within_a_tick(std::int32_t caller);
   bool reached();
   Status set_alarms();
   bool has_used_much();
@@ -51,6 +58,7 @@ class CpuWatch {
   std::optional<CpuWatchMessage> watch_;
   bool home_counts_ = true;  // as far as we know
   CpuTime told_;
+  std::optional<FullReport> last_full_;
   std::int64_t own_told_us_ = 0;
   std::map<std::int32_t, Share> shares_;
 };

@@ -11,15 +11,35 @@ void ReportedCpuTime::report(const CpuTime& used) {
   last_ = used;
 }
 
+HomeCpuClocks::Now HomeCpuClocks::Now::within_a_tick(const HomeCpuClocks& clocks) {
+  Now now(clocks);
+  now.is_exact_ = false;
+  return now;
+}
+
 std::uint64_t HomeCpuClocks::Now::home(const CpuClockId& id) {
-  auto known = home_.find(id.thread);
-  if (known == home_.end()) {
-    const auto used = id.thread == 0
-                          ? cpu_time_of_process(clocks_->pid_)
-                          : cpu_time_of_thread(clocks_->pid_, clocks_->outer_id(id.thread));
-    known = home_.emplace(id.thread, used ? *used : CpuTime{}).first;
+  return reading(id.thread == 0 ? of_process() : of_thread(id.thread), id.clock);
+}
+
+const CpuTime& HomeCpuClocks::Now::of_process() {
+  if (process_) return *process_;
+  const auto used = cpu_time_of_process(clocks_->pid_);
+  return process_.emplace(used ? *used : CpuTime{});
+}
+
+const CpuTime& HomeCpuClocks::Now::of_thread(std::int32_t tid) {
+  const auto [known, is_new] = threads_.try_emplace(tid);
+  if (!is_new) return known->second;
+  const std::uint64_t process_ns = of_process().runtime;
+  const auto last = clocks_->readings_.find(tid);
+  if (!is_exact_ && last != clocks_->readings_.end() &&
+      process_ns - last->second.process_ns < cpu_tick())
+    return known->second = last->second.used;
+  if (const auto used = cpu_time_of_thread(clocks_->pid_, clocks_->outer_id(tid))) {
+    known->second = *used;
+    clocks_->readings_[tid] = {*used, process_ns};
   }
-  return reading(known->second, id.clock);
+  return known->second;
 }
 
 std::uint64_t HomeCpuClocks::Now::own(const CpuClockId& id) {
@@ -49,6 +69,11 @@ void HomeCpuClocks::told(const CpuUsedMessage& message) {
 void HomeCpuClocks::note_replay() {
   process_.note_replay();
   for (auto& [tid, thread] : threads_) thread.note_replay();
+}
+
+void HomeCpuClocks::thread_ended(std::int32_t tid) {
+  threads_.erase(tid);
+  readings_.erase(tid);
 }
 
 void HomeCpuClocks::forget_away() {

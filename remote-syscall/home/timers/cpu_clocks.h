@@ -2,6 +2,7 @@
 #pragma once
 
 #include <map>
+#include <optional>
 
 #include "common/process/inner_ids.h"
 #include "remote-syscall/cpu_charge.h"
@@ -31,6 +32,10 @@ class HomeCpuClocks {
   class Now {
    public:
     explicit Now(const HomeCpuClocks& clocks) : clocks_(&clocks) {}
+    /// For finding the timers that are due, which happens after each call. To read a thread's clock
+    /// takes two files of /proc, so its last reading is used until P has run for another tick. A
+    /// timer is then at most a tick late, as it is in the kernel, and never early.
+    static Now within_a_tick(const HomeCpuClocks& clocks);
     /// As P's kernel has it.
     std::uint64_t home(const CpuClockId& id);
     /// Without what was charged to P.
@@ -39,8 +44,13 @@ class HomeCpuClocks {
     std::uint64_t both(const CpuClockId& id) { return own(id) + away(id); }
 
    private:
+    const CpuTime& of_process();
+    const CpuTime& of_thread(std::int32_t tid);
+
     const HomeCpuClocks* clocks_;
-    std::map<std::int32_t, CpuTime> home_;
+    bool is_exact_ = true;
+    std::optional<CpuTime> process_;
+    std::map<std::int32_t, CpuTime> threads_;
   };
 
   explicit HomeCpuClocks(pid_t pid) : pid_(pid), inner_(InnerIds::of(pid)), charge_(pid) {}
@@ -59,14 +69,21 @@ class HomeCpuClocks {
   const CpuTime& charged() const { return charge_.charged(); }
   /// All of that is to count no more.
   void forget_away();
-  void thread_ended(std::int32_t tid) { threads_.erase(tid); }
+  void thread_ended(std::int32_t tid);
 
  private:
+  /// The last reading of a thread's clocks at home, and P's run time just before that.
+  struct Reading {
+    CpuTime used;
+    std::uint64_t process_ns = 0;
+  };
+
   pid_t pid_;
   InnerIds inner_;
   CpuCharge charge_;
   ReportedCpuTime process_;
   std::map<std::int32_t, ReportedCpuTime> threads_;
+  mutable std::map<std::int32_t, Reading> readings_;
 };
 
 }  // namespace drover

@@ -108,7 +108,7 @@ bool HomeCpuTimers::any() const {
 
 Status HomeCpuTimers::tend(const TimerSenders& senders, SecureChannel& channel) {
   if (!are_ours_ || (!any() && alarms_.are_off())) return {};
-  Now now(clocks_);
+  Now now = Now::within_a_tick(clocks_);
   DROVER_CHECK(posix_.notice_taken(senders, now));
   for (Itimer& timer : itimers_) DROVER_CHECK(fire_itimer(senders, now, timer));
   DROVER_CHECK(posix_.fire(senders, now));
@@ -120,7 +120,7 @@ Status HomeCpuTimers::tend(const TimerSenders& senders, SecureChannel& channel) 
 }
 
 Status HomeCpuTimers::tell(SecureChannel& channel) {
-  Now now(clocks_);
+  Now now = Now::within_a_tick(clocks_);
   return alarms_.tell_guest(now, waits(now), channel);
 }
 

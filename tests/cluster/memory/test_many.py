@@ -8,7 +8,7 @@ from collections.abc import Iterator
 import pytest
 
 from fault_cases import FaultLab
-from fed_job import USER, FedJob
+from fed_job import USER, FedJob, python
 from numbered_job import PROGRAMS
 
 # The kernel's default for vm.max_map_count is 65530.
@@ -63,6 +63,41 @@ def test_a_process_with_tens_of_thousands_of_areas_leaves_and_comes_home(faults:
 @pytest.mark.parametrize("name", HOARDS)
 def test_it_leaves_hops_and_comes_home(faults: FaultLab, name: str) -> None:
     check_tour(faults, start(faults, HOARDS[name]), ("n3", "home"))
+
+
+# Each of 100 threads has a timer on its own CPU clock. For each line, the program makes so many calls at home.
+TIMED_THREADS = python("""
+import ctypes, struct, threading
+c, ready, (r, w) = ctypes.CDLL(None), threading.Barrier(101), os.pipe()
+def wait_with_timer():
+    timer = ctypes.c_void_p()
+    assert c.timer_create(time.CLOCK_THREAD_CPUTIME_ID, None, ctypes.byref(timer)) == 0
+    assert c.timer_settime(timer, 0, struct.pack("4q", 0, 0, 999, 0), None) == 0
+    ready.wait()
+    threading.Event().wait()
+for _ in range(100):
+    threading.Thread(target=wait_with_timer, daemon=True).start()
+ready.wait()
+for line in sys.stdin:
+    os.write(w, bytes(int(line)))
+    print(sum(len(os.read(r, 1)) for _ in range(int(line))))
+""")
+
+
+def test_a_call_does_not_read_the_clock_of_each_thread_with_a_timer(faults: FaultLab) -> None:
+    def reads() -> list[int]:
+        return [int(faults.lab.out(node, ["sh", "-c", f"sed -n 's/^syscr: //p' /proc/$(pgrep -ox {name})/io"]))
+                for node, name in (("n1", "deputy"), ("n2", "guest"))]
+
+    calls, threads, job = 500, 100, FedJob(faults.lab, TIMED_THREADS, node="home")
+    assert job.ask("1") == "1"
+    job.migrate("n2")
+    assert job.ask("1") == "1"
+    before = reads()
+    assert job.ask(str(calls)) == str(calls)
+    # To read one clock takes at least two reads.
+    assert all(calls <= now - old < calls * threads / 2 for now, old in zip(reads(), before)), (before, reads())
+    assert job.finish() == (0, "", "")
 
 
 def test_the_threads_of_a_new_program_are_not_examined_in_pairs(faults: FaultLab) -> None:
