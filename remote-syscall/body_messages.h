@@ -133,10 +133,9 @@ enum class FrameType : std::uint16_t {
   // Since version 7: a pool's queue (semaphore_messages.h), and new files (write_messages.h).
   kTokenTaken = 175,  // deputy: TokenTaken
   kSettleToken,       // guest: TokenSettled
-  kPipeFront,         // deputy: PipeFront
-  kFrontRead,         // guest: FrontRead
-  kNewFile,           // deputy: just before a kReply: NewFile
-  kCloseNewFile,      // guest: NewFileClosed
+  // Two peers of version 7 use 177 and 178, but only if both ask for it (SemaphoreAsked::unused).
+  kNewFile = 179,  // deputy: just before a kReply: NewFile
+  kCloseNewFile,   // guest: NewFileClosed
 
   // Since version 8: what forked processes have in common (migrate/image/base_messages.h).
   kOfferBase = 185,  // deputy: before the first round: BaseOffer

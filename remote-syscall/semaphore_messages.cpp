@@ -1,7 +1,5 @@
 #include "remote-syscall/semaphore_messages.h"
 
-#include <algorithm>
-
 #include "remote-syscall/body_messages.h"
 
 namespace drover {
@@ -18,15 +16,6 @@ Result<SemaphoreAddition> SemaphoreAddition::decode(ByteView data) {
   if (addition.address % sizeof(std::uint64_t) != 0 || addition.what > kWaiter)
     return malformed("semaphore: malformed addition");
   return addition;
-}
-
-ByteView PipeFront::first_message(ByteView bytes) {
-  if (bytes.size() <= kHeadBytes) return {};
-  std::size_t size = 0;
-  for (const std::byte digit : bytes.first(kHeadBytes))
-    size = size << 8 | std::to_integer<std::size_t>(digit);
-  const bool is_whole = size > 0 && kHeadBytes + size <= std::min(bytes.size(), kMostBytes);
-  return is_whole ? bytes.first(kHeadBytes + size) : ByteView();
 }
 
 }  // namespace drover

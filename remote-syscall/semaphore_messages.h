@@ -34,8 +34,9 @@ struct SemaphoreAsked {
   std::int32_t tid = 0;
   /// Since version 7: the request is a waiter's futex(2), after which a kTokenTaken is wanted.
   std::uint16_t is_waiter = 0;
-  /// Since version 7: unless 0, a kPipeFront of this descriptor is wanted with the last token.
-  std::uint16_t pipe = 0;
+  /// A supervisor of version 7 may name a pipe here, whose first message it would like to get with
+  /// the token. Home ignores that, so the supervisor forwards the reads.
+  std::uint16_t unused = 0;
 
   static Result<SemaphoreAsked> decode(ByteView data);
 };
@@ -70,25 +71,6 @@ struct TokenTaken {
 struct TokenSettled {
   std::int32_t tid = 0;
   std::uint32_t is_kept = 0;  ///< if not, the thread has gone another way, and home puts both back
-};
-
-/// kPipeFront: before the reply with which the thread gets the last token. It is the first message
-/// in the pipe, which still has it.
-struct PipeFront {
-  /// A message begins with the size of its rest, most significant byte first (_send_bytes in
-  /// Python's multiprocessing/connection.py).
-  static constexpr std::size_t kHeadBytes = 4;
-  /// A protected process sends each one back in its journal.
-  static constexpr std::size_t kMostBytes = 4096;
-
-  /// The whole message that `bytes` begin with; empty if there is none.
-  static ByteView first_message(ByteView bytes);
-};
-
-/// kFrontRead: the thread has read so many bytes of the last kPipeFront.
-struct FrontRead {
-  std::int32_t tid = 0;
-  std::uint32_t size = 0;
 };
 
 }  // namespace drover

@@ -55,7 +55,7 @@ bool begins_bundle(std::uint16_t frame_type) {
   return is_request(frame_type) || frame_type == type(FrameType::kWrites) ||
          frame_type == type(FrameType::kCatchUp) || frame_type == type(FrameType::kUnmapped) ||
          frame_type == type(FrameType::kAddToSemaphore) ||
-         frame_type == type(FrameType::kSettleToken) || frame_type == type(FrameType::kFrontRead);
+         frame_type == type(FrameType::kSettleToken);
 }
 
 Result<Frame> read_stored_frame(std::uint64_t offset, const ReadStored& read) {

@@ -141,8 +141,6 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
       read_record<SemaphoreTold>(bytes);
       read_record<TokenTaken>(bytes);
       read_record<TokenSettled>(bytes);
-      read_record<FrontRead>(bytes);
-      require(PipeFront::first_message(bytes).size() <= PipeFront::kMostBytes);
       require(WordAccess::length_of_decrement(bytes).value_or(0) <= bytes.size());
       if (const auto m = SemaphoreAsked::decode(bytes)) require(m->address % 8 == 0);
       if (const auto m = SemaphoreAddition::decode(bytes))

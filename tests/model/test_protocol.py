@@ -125,7 +125,7 @@ NOT_MODELLED = {
     "kAskContent", "kMappedContent", "kUnmapped",
     "kAnsweredAway", "kAnswers", "kAskRead", "kCatchUp", "kRead", "kOutputNotes", "kPollIsEmpty",
     "kWrites", "kAskCredit", "kCredit", "kReturnCredit", "kRecallCredit",
-    "kAskSemaphore", "kSemaphore", "kAddToSemaphore", "kTokenTaken", "kSettleToken", "kPipeFront", "kFrontRead",
+    "kAskSemaphore", "kSemaphore", "kAddToSemaphore", "kTokenTaken", "kSettleToken",
     "kNewFile", "kCloseNewFile",
     "kHeldPages", "kRound", "kSamePages", "kProgress",
     "kChildCall", "kChildReply", "kChildState",

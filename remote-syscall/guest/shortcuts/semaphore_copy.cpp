@@ -46,7 +46,6 @@ Result<std::optional<Registers>> SemaphoreCopy::execute(const MemoryAccess& acce
   if (stage_ >= Stage::kValid && uses_left_-- == 0) stage_ = Stage::kNone;
   is_at_check_ = place == Place::kGetValue && check_.note_load(registers);
   if (place == Place::kPost) {
-    reads_.note_post(semaphore_);
     check_.note_post();
   } else if (place != Place::kGetValue) {
     check_.interrupt();
@@ -75,11 +74,6 @@ Result<ShortAnswer> SemaphoreCopy::answer(const HeldCall& call) {
   const bool is_next = tid == tid_ && !tokens_.has(tid) && is_valid_for(Place::kPost);
   tokens_.put_back(tid);
   check_.interrupt();
-  if (const ShortAnswer size = reads_.answer(call, is_next && has_front_)) {
-    hold();
-    DROVER_CHECK(shortcuts_.on_own_write(0));
-    return size;
-  }
   stage_ = is_next && call.has(CallFlag::kCollectable) ? Stage::kOnlyPost : Stage::kNone;
   if (tokens_.is_urgent()) hold();
   return ShortAnswer();
@@ -91,7 +85,7 @@ Status SemaphoreCopy::before_forwarding(const HeldCall& call) {
                         call.handler() == HomeHandler::kReadFile ||
                         call.handler() == HomeHandler::kSharedFutex;
   if (!is_usual || call.thread.home_tid != tid_ || calls_left_ == 0) return {};
-  if (calls_left_-- == kCallsUnderSemaphore) reads_.note_first_call(call, semaphore_);
+  --calls_left_;
   return ask(call.handler() == HomeHandler::kSharedFutex && call.arguments[0] == semaphore_ &&
              (call.arguments[1] & FUTEX_CMD_MASK) == FUTEX_WAIT_BITSET);
 }
@@ -101,8 +95,6 @@ Status SemaphoreCopy::flush() {
   std::vector<Frame> frames;
   for (const TokenSettled& token : tokens_.take_untold())
     frames.push_back({type(FrameType::kSettleToken), encode_record(token)});
-  if (reads_.has_untold())
-    frames.push_back({type(FrameType::kFrontRead), encode_record(reads_.take_untold())});
   if (held_)
     frames.push_back(
         {type(FrameType::kAddToSemaphore), encode_record(*std::exchange(held_, std::nullopt))});
@@ -147,23 +139,14 @@ Result<bool> SemaphoreCopy::take_frame(const Frame& frame) {
       tokens_.add(token);
       return true;
     }
-    case FrameType::kPipeFront:
-      if (frame.payload.empty() ||
-          PipeFront::first_message(frame.payload).size() != frame.payload.size())
-        return malformed("semaphore: malformed message of a pipe");
-      coming_front_ = frame.payload;
-      return true;
     case FrameType::kSemaphore: {
       DROVER_TRY(const auto told, decode_record<SemaphoreTold>(frame.payload, "semaphore"));
-      const Bytes front = std::exchange(coming_front_, {});
       if (stage_ != Stage::kAsked || told.tid != tid_) return true;
       copy_ = told.state;
       stage_ = copy_.sharing == SemaphoreState::kBetweenProcesses ? Stage::kTold : Stage::kNone;
       arrived_ = Clock::now();
       expires_ = std::min(expires_, arrived_ + kSemaphoreCopyLifetime);
       uses_left_ = kSemaphoreCopyUses;
-      has_front_ = !front.empty() && reads_.pipe_of(semaphore_, tid_) != 0;
-      if (has_front_) reads_.begin_turn(front);
       return true;
     }
     default:
@@ -247,10 +230,7 @@ Status SemaphoreCopy::ask(bool is_waiter) {
   stage_ = Stage::kAsked;
   expires_ = Clock::now() + kAnswerLifetime;
   SemaphoreAsked asked{semaphore_, tid_};
-  if (channel_.protocol() >= kFirstWithQueues) {
-    asked.is_waiter = is_waiter ? 1 : 0;
-    asked.pipe = reads_.pipe_of(semaphore_, tid_);
-  }
+  if (channel_.protocol() >= kFirstWithQueues) asked.is_waiter = is_waiter ? 1 : 0;
   return channel_.send_soon(type(FrameType::kAskSemaphore), encode_record(asked));
 }
 

@@ -12,7 +12,6 @@
 
 #include "remote-syscall/access_run.h"
 #include "remote-syscall/guest/memory/semaphore_code.h"
-#include "remote-syscall/guest/shortcuts/queue_reads.h"
 #include "remote-syscall/guest/shortcuts/release_check.h"
 #include "remote-syscall/guest/shortcuts/shortcuts.h"
 #include "remote-syscall/guest/shortcuts/taken_tokens.h"
@@ -73,11 +72,8 @@ class SemaphoreCopy final : public Shortcut {
   Clock::time_point arrived_;
   Clock::time_point expires_;
   int uses_left_ = 0;
-  Bytes coming_front_;
-  bool has_front_ = false;  // it has come with the copy
   // What these hold back is in this order.
   TakenTokens tokens_;
-  QueueReads reads_{body_};
   std::optional<SemaphoreAddition> held_;
   std::optional<Clock::time_point> due_;
 };

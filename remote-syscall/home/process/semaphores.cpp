@@ -1,10 +1,8 @@
 #include "remote-syscall/home/process/semaphores.h"
 
-#include <fmt/format.h>
 #include <linux/futex.h>
 #include <sys/syscall.h>
 
-#include <csignal>
 #include <cstddef>
 #include <utility>
 
@@ -30,9 +28,7 @@ Status check_alive(const HollowThread& thread) {
 }  // namespace
 
 HomeSemaphores::HomeSemaphores(HomeProcess& process)
-    : process_(&process),
-      words_(process.memory->pid()),
-      front_(process.memory->pid(), process.files) {}
+    : process_(&process), words_(process.memory->pid()) {}
 
 void HomeSemaphores::on_ask(const SemaphoreAsked& asked) {
   asked_ = asked;
@@ -53,13 +49,14 @@ bool HomeSemaphores::execute(const HollowThread& thread, MemoryAccess& access) {
   std::optional<SemaphoreState> state = read_asked(thread);
   if (!state) return false;
   const std::uint64_t loaded = state->word();
-  if (decrement && state->tokens > 0) {
+  const bool takes_token = decrement && state->tokens > 0;
+  if (takes_token) {
     if (!take_token(*state, /*of_waiter=*/false)) return false;
     registers.rdx = state->word();
     WordAccess::set_exchanged(registers);
   }
   registers.*word->operand = loaded;
-  registers.rip = has_taken_token_ ? *decrement : word->length;
+  registers.rip = takes_token ? *decrement : word->length;
   loaded_ = state;
   spared_p_ = process_->threads->size() > 1 ? spared + 1 : 0;
   return true;
@@ -79,28 +76,10 @@ Status HomeSemaphores::before_reply(const HollowThread& thread, bool is_woken) {
     unsettled_[tid] = word_at(token.address);
     DROVER_CHECK(channel.send_soon(type(FrameType::kTokenTaken), encode_record(token)));
   }
-  const int pipe = std::exchange(asked_, std::nullopt)->pipe;
+  asked_.reset();
   if (!state) return {};
-  if (std::exchange(has_taken_token_, false) && state->tokens == 0 && pipe != 0 &&
-      process_->changing_descriptors == 0) {
-    if (const ByteView message = front_.show(pipe); !message.empty())
-      DROVER_CHECK(channel.send_soon(type(FrameType::kPipeFront), message));
-  }
   are_in_use_ = true;
   return channel.send_soon(type(FrameType::kSemaphore), encode_record(SemaphoreTold{tid, *state}));
-}
-
-Status HomeSemaphores::read_front(const HollowThread& thread, const FrontRead& read) {
-  DROVER_CHECK(check_alive(thread));
-  if (front_.take(read.size)) return {};
-  DROVER_CHECK(check_alive(thread));
-  process_->writes.tell_user(
-      fmt::format("killed: another process has read descriptor {} while this one held its lock; "
-                  "run the job with mosrun --sync",
-                  front_.descriptor()));
-  kill(process_->memory->pid(), SIGKILL);
-  process_->ending = true;
-  return {};
 }
 
 Status HomeSemaphores::settle(const TokenSettled& token) {
@@ -167,9 +146,9 @@ bool HomeSemaphores::take_token(SemaphoreState& state, bool of_waiter) {
   if (of_waiter) --after.waiters;
   const auto word = word_at(asked_->address);
   std::uint64_t expected = state.word();
-  has_taken_token_ = word && word->atomic().compare_exchange_strong(expected, after.word());
-  if (has_taken_token_) state = after;
-  return has_taken_token_;
+  if (!word || !word->atomic().compare_exchange_strong(expected, after.word())) return false;
+  state = after;
+  return true;
 }
 
 }  // namespace drover

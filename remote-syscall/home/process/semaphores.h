@@ -5,7 +5,6 @@
 #include <memory>
 #include <optional>
 
-#include "remote-syscall/home/files/pipe_front.h"
 #include "remote-syscall/home/hollow/hollow_thread.h"
 #include "remote-syscall/home/process/shared_words.h"
 #include "remote-syscall/semaphore_messages.h"
@@ -30,7 +29,6 @@ class HomeSemaphores {
   Status before_reply(const HollowThread& thread, bool is_woken = false);
   /// These are made for a stopped thread, whatever signals wait: the program is past them.
   Status add(HollowThread& thread, const SemaphoreAddition& addition);
-  Status read_front(const HollowThread& thread, const FrontRead& read);
   Status settle(const TokenSettled& token);
   /// Of those that are not settled: nothing that their threads have done since will take effect.
   void put_back_tokens();
@@ -49,12 +47,9 @@ class HomeSemaphores {
 
   HomeProcess* process_;
   SharedWords words_;
-  HomePipeFront front_;
   std::optional<SemaphoreAsked> asked_;
   std::chrono::steady_clock::time_point asked_at_;
-  // By the request that is about to get its reply.
-  std::optional<SemaphoreState> loaded_;
-  bool has_taken_token_ = false;
+  std::optional<SemaphoreState> loaded_;  // by the request that is about to get its reply
   std::map<std::int32_t, std::shared_ptr<SharedWord>> unsettled_;  // by thread
   int spared_p_ = 0;                                               // accesses in a row
   bool are_in_use_ = false;

@@ -59,11 +59,6 @@ Status HomeServer::serve(const Frame& frame) {
       DROVER_TRY(const auto m, decode_record<TokenSettled>(frame.payload, "semaphore"));
       return process_.semaphores.settle(m);
     }
-    case FrameType::kFrontRead: {
-      DROVER_TRY(const auto m, decode_record<FrontRead>(frame.payload, "read of a pipe"));
-      DROVER_TRY(HomeThread* const reader, threads_.find(m.tid));
-      return reader->dispatcher().on_front_read(m);
-    }
     case FrameType::kMask: {
       DROVER_TRY(const auto m, decode_record<MaskMessage>(frame.payload, "mask"));
       DROVER_TRY(HomeThread* const changed, threads_.find(m.tid));

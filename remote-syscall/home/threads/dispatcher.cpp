@@ -92,18 +92,10 @@ Status HomeDispatcher::on_access(MemoryAccess& access) {
 }
 
 Status HomeDispatcher::on_addition(const SemaphoreAddition& addition) {
-  return make_past_step([&] { return process_->semaphores.add(*thread_, addition); });
-}
-
-Status HomeDispatcher::on_front_read(const FrontRead& read) {
-  return make_past_step([&] { return process_->semaphores.read_front(*thread_, read); });
-}
-
-Status HomeDispatcher::make_past_step(const std::function<Status()>& make) {
   if (call_->active() || !process_->semaphores.are_in_use())
     return malformed("unexpected message about a semaphore");
   Status made = monitor_->stop_if_parked();
-  if (made && !process_->is_over(*thread_)) made = make();
+  if (made && !process_->is_over(*thread_)) made = process_->semaphores.add(*thread_, addition);
   // P has been killed before it, and so before the writes that follow.
   if (!made || process_->is_over(*thread_)) process_->writes.end();
   return made;

@@ -39,11 +39,8 @@ class HomeDispatcher {
   Status on_access(MemoryAccess& access);
   /// The thread has added to a semaphore, and gone on. It is made in a recall, too.
   Status on_addition(const SemaphoreAddition& addition);
-  /// The same of a read from a pipe.
-  Status on_front_read(const FrontRead& read);
 
  private:
-  Status make_past_step(const std::function<Status()>& make);
   bool is_served(HomeHandler handler) const;
   Status before_execution(bool goes_on);
   /// False: it has not been executed.

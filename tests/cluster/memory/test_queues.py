@@ -1,7 +1,6 @@
-"""Workers that are away take items from a pool's queue in one round trip, and each item exactly once."""
+"""Workers that are away take each item from a pool's queue exactly once."""
 
 import json
-import signal
 import subprocess
 from collections.abc import Callable
 
@@ -10,7 +9,7 @@ import pytest
 from fed_job import USER, FedJob, python
 from lab import Lab, wait_until
 
-# For each line, so many items of random sizes pass through three workers. Some are too large to be shown.
+# For each line, so many items of random sizes pass through three workers.
 WORKERS = """
 import multiprocessing, os, random, signal, sys, threading
 items, results = multiprocessing.SimpleQueue(), multiprocessing.SimpleQueue()
@@ -47,11 +46,11 @@ class Workers:
         act()
         assert self.parent.stdout.readline() == "ok\n"
 
-    def await_reads_on_node(self) -> None:
-        def reads() -> int:
+    def await_shortcuts(self) -> None:
+        def accesses() -> int:
             jobs = json.loads(self.lab.out("n1", ["mosps", "--json"]))
-            return sum(job["calls"].get("read", {}).get("answered_away", 0) for job in jobs)
-        wait_until(lambda: reads() > 200, what="items are read on the node")
+            return sum(job["calls"].get("(shared memory)", {}).get("answered_away", 0) for job in jobs)
+        wait_until(lambda: accesses() > 200, what="locks are released on the node")
 
 
 @pytest.fixture(scope="module")
@@ -65,13 +64,13 @@ def test_each_item_is_taken_once_under_moves_signals_and_stops(three: Lab, argum
     workers.during(3000, lambda: workers.shell("for to in n3 home n2 home n3 n2; do mosmigrate $1 $to; done"))
     workers.during(3000, lambda: workers.shell(
         "for i in $(seq 60); do for s in USR1 STOP CONT USR1; do kill -$s $1 $2; sleep 0.003; done; done"))
-    workers.await_reads_on_node()
+    workers.await_shortcuts()
 
 
 def test_and_when_nodes_are_lost(lab: Callable[..., Lab]) -> None:
     workers = Workers(lab(3))
     workers.during(500, lambda: None)
-    workers.await_reads_on_node()
+    workers.await_shortcuts()
     for node in "n2", "n3":
         workers.during(4000, lambda node=node: workers.lab.kill(node))
 
@@ -106,56 +105,24 @@ def test_a_waiter_on_a_lost_node_does_not_keep_the_lock(lab: Callable[..., Lab],
     assert job.line() == "True"
 
 
+# It reads as the workers of multiprocessing do: under a lock, first a message's size and then its rest.
 READER = python("""
-import multiprocessing, subprocess
+import multiprocessing
 lock, (r, w) = multiprocessing.Lock(), os.pipe()
-def message(n):
-    return b"\\0\\0\\0\\4%4d" % n
 def put(end):
-    os.write(w, b"".join(map(message, range(end))))
+    os.write(w, b"".join(b"\\0\\0\\0\\4%4d" % n for n in range(end)))
 def get():
     with lock:
-        return int(os.read(r, int.from_bytes(os.read(r, 4), "big")))
-def locked(*calls):
-    with lock:
-        return [call() for call in calls]
-def spin(seconds):
-    until = time.monotonic() + seconds
-    while time.monotonic() < until:
-        pass
-def left():
-    return subprocess.check_output(["dd", "bs=999", "count=1", "status=none"], stdin=r)
+        return (os.read(r, 4) + os.read(r, 4)).hex(" ", 4)
 for line in sys.stdin:
     print(eval(line))
 """)
 
 
-@pytest.mark.parametrize("odd_turn, rest", [
-    ("locked()", "message(20) + message(21)"),
-    ("locked(lambda: os.read(r, 4))", "b'  20' + message(21)"),
-    ("locked(lambda: os.read(r, 4), lambda: os.read(r, 6))", "message(21)[2:]"),
-    ("locked(lambda: os.read(r, 3))", "b'\\4  20' + message(21)"),
-    ("locked(lambda: os.read(r, 4), lambda: os.read(r, 4), lambda: os.read(r, 4))", "b'  21'"),
-])
-def test_what_a_worker_does_not_read_stays_in_the_pipe(three: Lab, odd_turn: str, rest: str) -> None:
-    job = FedJob(three, READER)
-    assert job.ask(f"(put(22), [get() for _ in range(20)] == list(range(20)), {odd_turn}, left() == {rest})[1::2]") == \
-        "(True, True)"
-    wait_until(lambda: job.listed()["calls"].get("read", {}).get("answered_away"), what="items are read on the node")
-    assert job.finish() == (0, "", "")
-
-
-def test_records_without_a_size_are_read_at_home(three: Lab) -> None:
-    job = FedJob(three, READER)
-    job.ask("put(20), [locked(lambda: os.read(r, 4)) for _ in range(40)]")
-    job.migrate("home")
-    assert job.listed()["calls"]["read"]["answered_away"] == 0
-
-
-def test_an_item_that_a_reader_without_the_lock_takes_is_not_used_twice(lab: Callable[..., Lab]) -> None:
+def test_a_reader_without_the_lock_neither_kills_a_worker_nor_gets_its_bytes(lab: Callable[..., Lab]) -> None:
     distant = lab(2, rtt=40)
     job = FedJob(distant, READER)
-    assert job.ask("put(10), [get() for _ in range(10)][-1]") == "(None, 9)"
+    assert job.ask("(put(10), [get() for _ in range(10)][-1])[1]") == "00000004 20202039"
     # It reads a moment after the worker has got the lock, whose own read takes a round trip to get home.
     thief = distant.popen("n1", ["python3", "-uc", f"""
 import mmap, os, time
@@ -165,10 +132,8 @@ lock = mmap.mmap(opened("map_files/%x-%x" % (at := {job.ask('lock._semlock.handl
 print("ready")
 while lock[0]: pass
 time.sleep(0.01)
-print(int(os.read(pipe, 8)[4:]))"""])
+print(os.read(pipe, 8).hex(" ", 4))"""])
     assert thief.stdout.readline() == "ready\n"
     status, output, error = job.finish("(put(2), get())[1]\n")
-    stolen = int(thief.stdout.readline())
-    # On a busy machine the thief may come too late to disturb it.
-    assert (status, output) == (0, f"{1 - stolen}\n") or \
-        (status, output) == (128 + signal.SIGKILL, "") and "another process has read descriptor" in error, error
+    assert (status, error) == (0, "")
+    assert sorted((output + thief.stdout.readline()).split()) == ["00000004", "00000004", "20202030", "20202031"]

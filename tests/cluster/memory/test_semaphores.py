@@ -94,7 +94,7 @@ def three(module_lab: Callable[..., Lab]) -> Lab:
 
 
 @pytest.mark.gate
-def test_a_work_item_of_a_pool_takes_three_round_trips(lab: Callable[..., Lab]) -> None:
+def test_a_work_item_of_a_pool_takes_five_round_trips(lab: Callable[..., Lab]) -> None:
     items, two = 200, lab(2, conf=["pre-copy-from-kb = 0"])
     job = FedJob(two, POOL)
     before = bytes_on_link(two)
@@ -103,7 +103,7 @@ def test_a_work_item_of_a_pool_takes_three_round_trips(lab: Callable[..., Lab]) 
     job.migrate("home")
     calls = calls_of(two, job.pid)
     # The first writes have no credit, and a copy expires if the worker has to wait for a CPU.
-    assert round(sum(call["served"] for call in calls.values()) / items) == 3, calls
+    assert round(sum(call["served"] for call in calls.values()) / items) == 5, calls
     assert sent / items < 8000
     assert job.finish() == (0, "", "")
 
