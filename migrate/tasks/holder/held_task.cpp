@@ -324,8 +324,10 @@ MaybeDiscard HeldTask::look(LocalSocket& agent) {
   const auto signals = process_.take_signals();
   if (!signals) return discard_for(wire::SIGNAL, signals.error().message());
   // make removes unfinished targets at once, and would miss those of a later commit.
-  if (is_recipe_ && process_.terminating_signals() > 0)
+  if (is_recipe_ && process_.terminating_signals() > 0) {
+    interruption_.note_withheld(Clock::now() - began_);
     return discard_for(wire::SIGNAL, "its build has been interrupted");
+  }
   for (const wire::Signal& signal : *signals) {
     wire::ToAgent message;
     *message.mutable_for_host()->mutable_signal() = signal;

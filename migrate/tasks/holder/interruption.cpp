@@ -23,6 +23,10 @@ void Interruption::note_forwarded() {
   forwarded_signals_ = process_.terminating_signals();
 }
 
+void Interruption::note_withheld(Clock::duration run_time) {
+  has_cut_long_recipe_ = run_time >= kLongRecipe && process_.ending_signal() != 0;
+}
+
 bool Interruption::is_awaited(const wire::Outcome& ended) const {
   const auto stat = ProcStat::read(process_.process().pid());
   return may_have_saved(ended) && stat && std::cmp_equal((*stat)[ProcStat::kParent], parent_);
@@ -42,7 +46,7 @@ MaybeDiscard Interruption::check(const wire::Outcome& ended) const {
 }
 
 std::string Interruption::warning(const wire::Outcome& verdict, const std::string& command) const {
-  if (!forwarded_ || !may_have_saved(verdict)) return "";
+  if ((!forwarded_ && !has_cut_long_recipe_) || !may_have_saved(verdict)) return "";
   const int signal = process_.ending_signal();
   return fmt::format("drover: {} ({}): ended by signal {}; anything that it saved is lost: {}\n",
                      process_.process().pid(), plain_words(command), signal,

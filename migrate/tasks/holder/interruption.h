@@ -17,6 +17,9 @@ class Interruption {
  public:
   /// By how much the link and the node may delay the commit of a task for which nobody waits.
   static constexpr std::chrono::seconds kMostDelay{2};
+  /// A recipe that has run for less has little to save. Most are compilers, and a Ctrl-C would
+  /// print a warning for each.
+  static constexpr std::chrono::seconds kLongRecipe{3};
 
   /// `process` outlives it.
   Interruption(const StandIn& process, pid_t parent) : process_(process), parent_(parent) {}
@@ -25,6 +28,8 @@ class Interruption {
   void note_look();
   /// The signals that were found have been sent towards the node.
   void note_forwarded();
+  /// The signals are not forwarded, because the task is a recipe, which has run for so long.
+  void note_withheld(std::chrono::steady_clock::duration run_time);
 
   /// Whether a task that has ended so may take its time, and overwrite what it likes.
   bool is_awaited(const wire::Outcome& ended) const;
@@ -42,6 +47,7 @@ class Interruption {
   pid_t parent_;
   std::int64_t earliest_ns_ = 0, look_ns_ = 0;
   std::optional<Clock::time_point> forwarded_;
+  bool has_cut_long_recipe_ = false;
   std::uint32_t forwarded_signals_ = 0;  // up to that one, counted as in Outcome::signals
 };
 

@@ -1,5 +1,6 @@
 """Signals and terminals reach a task as they would its process."""
 
+import time
 from collections.abc import Callable
 
 import pytest
@@ -54,6 +55,18 @@ def test_an_interrupted_make_leaves_no_unfinished_target(task_lab: TaskLab) -> N
     script = rf"""printf 'SHELL = task\nout:\n\t@echo half > out; {SPIN}\n' > Makefile
         setsid -w $run sh -c 'echo $$ > ../group; exec make' 2> /dev/null"""
     task_lab.compare(script, DISCARDED, meanwhile=send(task_lab, "INT", to_group=True))
+
+
+def test_a_long_recipe_that_is_terminated_says_that_its_work_is_lost(task_lab: TaskLab) -> None:
+    def terminate_late() -> None:
+        task_lab.wait_for_spin()
+        time.sleep(3)
+        task_lab.out("kill -TERM -$(cat ../group)")
+
+    script = rf"""printf 'SHELL = task\nout:\n\t@trap "echo saved > state" TERM; {SPIN}\n' > Makefile
+        setsid -w $run sh -c 'echo $$ > ../group; exec make' 2>&1 | cat > ../said"""
+    task_lab.run(script, WITH_TASKS, "", USER, terminate_late)
+    assert "ended by signal 15; anything that it saved is lost" in task_lab.out("cat ../said"), task_lab.log.attempts()
 
 
 def test_sigkill_ends_the_task_on_its_node(task_lab: TaskLab) -> None:
