@@ -340,6 +340,7 @@ void ControlBus::Core::answer_zap() {
 
   std::string name;
   std::string stranger = frames.size() > 3 ? frames[3] : "somebody";
+  std::string_view why = "its key is not on the membership list";
   CurvePublicKey key{};
   if (frames.size() == 7 && frames[0] == "1.0" && frames[2] == kZapDomain && frames[5] == "CURVE" &&
       frames[6].size() == key.size()) {
@@ -347,11 +348,10 @@ void ControlBus::Core::answer_zap() {
     const std::lock_guard lock(shared_.mutex);
     if (const Member* member = (*shared_.members.*plane_.by_key)(key)) name = member->name;
     if (name.empty()) stranger = stranger_at(stranger, *shared_.members);
+    if (shared_.members->members().empty()) why = "this node has not loaded a membership list yet";
   }
   if (name.empty())
-    log_warn_about(kStrangers,
-                   "{}: refused a connection from {}: its key is not on the membership list",
-                   plane_.name, stranger);
+    log_warn_about(kStrangers, "{}: refused a connection from {}: {}", plane_.name, stranger, why);
   const std::string answer[] = {"1.0",
                                 frames.size() > 1 ? frames[1] : "",
                                 name.empty() ? "400" : "200",
