@@ -33,9 +33,10 @@ std::vector<std::string> deputy_join_files(pid_t job);
 /// scheduler/sched-rt-group.rst).
 std::vector<std::string> helper_join_files();
 
-/// Gives "drover-deputies" 16 times the usual CPU weight, or the usual one again. A process stands
-/// still and a node idles until a move is done, and a deputy's nice value counts only within its
-/// group (sched(7), "The nice value and group scheduling"). Any other weight is left as it is.
+/// Gives "drover-deputies" 16 times the usual CPU weight, or its weight between moves again: the
+/// usual one with cgroup v2, and four times that with v1. A process stands still and a node idles
+/// until a move is done, and a deputy's nice value counts only within its group (sched(7), "The
+/// nice value and group scheduling"). Any other weight is left as it is.
 void favor_deputies(bool is_favored);
 
 /// The highest group that we see in the hierarchy of the memory controller; empty if there is none.

@@ -1,5 +1,5 @@
-// What a task has been told about home's names, and when it has last relied on that (docs/tasks.md,
-// "The commit").
+// What a task has been told about home's names, and when it has last relied on that
+// (docs/internals/tasks.md, "The commit").
 #pragma once
 
 #include <deque>
