@@ -15,15 +15,14 @@ class Bound:
     growth: int | None
 
 
-def _program(memory_mb: int, descriptors: int, threads: int, memfd_mb: int, growth_mb: int = 1) -> dict[str, Bound]:
-    return {"memory_kb": Bound(memory_mb * MB, growth_mb * MB), "memfd_kb": Bound(memfd_mb * MB, 4 * MB),
+def _program(memory_mb: int, descriptors: int, threads: int, memfd_mb: int) -> dict[str, Bound]:
+    return {"memory_kb": Bound(memory_mb * MB, MB), "memfd_kb": Bound(memfd_mb * MB, 4 * MB),
             "descriptors": Bound(descriptors, 8), "threads": Bound(threads, 2)}
 
 
 BOUNDS: dict[str, dict[str, Bound]] = {
     "migrated": _program(32, 256, 16, 32),
-    # An hour fills a third of its records of programs, which adds 0.8 MB in each quarter.
-    "loadd": _program(16, 128, 16, 1, growth_mb=2),
+    "loadd": _program(16, 128, 16, 1),
     "contentd": _program(8, 64, 4, 32),
     "taskd": _program(8, 256, 64, 1),
     "task-agent": _program(32, 256, 64, 4),
