@@ -26,7 +26,6 @@ Result<local::ProgramRecords> read_format_2(WireReader& reader) {
     const auto fields = reader.record<std::array<double, 15>>();
     record.set_key(ProgramKey::program_of(past.uid(), past.name()));
     past.set_seconds(fields[0]);
-    past.set_seconds_of_long(fields[1]);
     record.set_last_change(static_cast<std::uint64_t>(fields[2]));
     past.set_has_left(fields[3] != 0);
     past.set_busy(fields[4]);

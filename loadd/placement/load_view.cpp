@@ -265,13 +265,6 @@ void LoadView::estimate(TimePoint now, const JobFigures& job, Known& known) {
     return;
   }
   const double whole = std::max(1.0, std::round(known.measured));
-  // The parent of a pool has just been busy starting it, and now waits.
-  const bool has_rested = job.lived == std::exchange(known.lived, job.lived);
-  if (has_rested && job.working == false && job.at_home && job.settled &&
-      !orders_.contains(job.pid) && is_settling(now, job, known)) {
-    believed = 0;
-    return;
-  }
   // The CPU time of one that has just come tells little yet.
   if (job.working && job.at_home && job.settled && now - known.arrived < kNewcomer) {
     believed =

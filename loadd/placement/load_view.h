@@ -122,7 +122,6 @@ class LoadView {
     double busy = 0;           ///< threads that always ran when it came there, or the most at home
     double measured = 0;       ///< the threads that its CPU time tells of, not rounded
     double most_threads = 0;   ///< that a vector may have found running, if it has several
-    double lived = -1;         ///< its CPU time in the last list
     bool is_new_away = false;  ///< what serving it takes has not been measured yet
     bool is_task = false;
     std::string job{};

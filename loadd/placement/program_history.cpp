@@ -41,12 +41,6 @@ double cpu_seconds_of(const local::Job& job) {
   return seconds_of_ns(job.cpu_home_ns() + job.cpu_away_ns());
 }
 
-/// CPU seconds in all, of a run that has taken `used` so far.
-double expected_length(const local::ProgramRecord::AsProcess& past, double used) {
-  return used < kLeastPlacedAtExec ? past.seconds()
-                                   : std::max(past.seconds(), past.seconds_of_long());
-}
-
 bool leaves_at_exec(const local::ProgramRecord::AsProcess& past) {
   return past.seconds() >= kLeastPlacedAtExec && past.busy() >= kMostlyBusy && !past.in_kernel() &&
          past.runs_to_wait() == 0;
@@ -63,6 +57,7 @@ bool ProgramHistory::update(const local::JobList& list,
                             std::span<const KernelAccounting::Exit> exits) {
   for (auto& [pid, process] : processes_) process.seen = false;
   siblings_.clear();
+  jobs_with_tasks_.clear();
   std::set<pid_t> parents;
   for (const local::Job& job : list.jobs()) {
     if (job_status_named(job.state()) == JobStatus::kEnded)
@@ -126,6 +121,7 @@ bool ProgramHistory::take(const local::Job& job) {
   // The process of a task shows nothing of what its program needs.
   if (job_status_named(job.state()) == JobStatus::kTask) {
     processes_.erase(job.pid());
+    jobs_with_tasks_.insert(job.root_job());
     if (const auto parent = processes_.find(job.started_by()); parent != processes_.end())
       parent->second.run.started_child();
     return false;
@@ -188,9 +184,11 @@ void ProgramHistory::complete(JobFigures& job, PerCpuSecond round_trips) const {
   const Process& process = found->second;
   const Past* const past = past_of(process.key);
   // Only a program that is known to compute leaves before its run has shown its own calls.
-  if (past != nullptr && (process.run.calls() || leaves_at_exec(*past)))
-    job.promised =
-        CpuSeconds(expected_length(*past, process.run.used()) + process.cpu) - process.run.used();
+  // In a job with tasks, home was the cheapest slot for its command, and a move costs more than a
+  // task does. So there the record is no reason to move it.
+  const bool was_kept = job.at_home && jobs_with_tasks_.contains(job.job);
+  if (past != nullptr && !was_kept && (process.run.calls() || leaves_at_exec(*past)))
+    job.promised = CpuSeconds(past->seconds() + process.cpu) - process.run.used();
   if (past != nullptr && job.at_home && job.promised > job.lived)
     job.room = std::max(job.room, past->memory_bytes());
   complete_calls(job, process, past, round_trips);
@@ -209,8 +207,7 @@ void ProgramHistory::complete(JobFigures& job, PerCpuSecond round_trips) const {
 
 CpuSeconds ProgramHistory::outlasting_time(const Process& process) const {
   const Past* const past = past_of(process.key);
-  const bool outlasts =
-      past == nullptr || process.run.used() > 2 * expected_length(*past, process.run.used());
+  const bool outlasts = past == nullptr || process.run.used() > 2 * past->seconds();
   return outlasts && (process.run.working() || process.is_away) ? process.run.used() : CpuSeconds();
 }
 
@@ -237,7 +234,6 @@ void ProgramHistory::complete_calls(JobFigures& job, const Process& process, con
     job.is_importing = process.run.is_importing(may_import_like_others(process));
     // Those of its siblings may all have been at their start, which this one has behind it.
     if (own) round_trips = std::min(round_trips, own->on_files);
-    if (own && process.run.was_forced_home_starting()) job.calls = {};
     job.calls = std::max(job.calls, round_trips);
   } else {
     rates = process.run.calls_away().value_or(CallRates());
@@ -306,8 +302,6 @@ void ProgramHistory::ended(const Process& process) {
   if (is_exact || took > past.seconds())
     past.set_seconds(past.seconds() +
                      (past.has_name() ? kLatestWeight : 1) * (took - past.seconds()));
-  if (took >= kLeastPlacedAtExec && (is_exact || took > past.seconds_of_long()))
-    past.set_seconds_of_long(with_latest(past.seconds_of_long(), took));
   past.set_uid(process.program.uid);
   past.set_name(process.program.command);
   if (const auto share = run.busy()) past.set_busy(with_latest(past.busy(), *share));

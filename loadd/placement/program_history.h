@@ -98,6 +98,7 @@ class ProgramHistory {
   std::unordered_map<pid_t, Process> processes_;
   ProgramRecords& records_;
   std::unordered_map<std::uint64_t, Siblings> siblings_;
+  std::set<std::string> jobs_with_tasks_;  ///< in the present list
   /// What `placed_at_exec` gives. It is made anew when a record has changed.
   mutable std::optional<std::vector<Program>> at_exec_;
   bool first_ = true;

@@ -189,11 +189,6 @@ std::optional<Share> RunWatch::busy() const {
                     : std::nullopt;
 }
 
-bool RunWatch::was_forced_home_starting() const {
-  return was_forced_home_ && forced_.forced == began_.forced + 1 &&
-         forced_.cpu - began_.cpu < kStartingFor;
-}
-
 bool RunWatch::may_spawn_away() const {
   return !mean_stay_ && expected_stay().value_or(CpuSeconds()) >= kLeastBetweenChildren;
 }
@@ -202,8 +197,7 @@ bool RunWatch::may_spawn_away() const {
 // brought it there is not seen: its account bounds what that error costs.
 std::optional<CpuSeconds> RunWatch::expected_stay() const {
   std::optional<CpuSeconds> stay;
-  if (mean_stay_ && (*mean_stay_ < kFutileStay || !was_forced_home_starting()))
-    stay = CpuSeconds(std::max(*mean_stay_, latest_.cpu - forced_.cpu));
+  if (mean_stay_) stay = CpuSeconds(std::max(*mean_stay_, latest_.cpu - forced_.cpu));
   if (!last_child_) return stay;
   const CpuSeconds until_next_child(std::max(between_children_, latest_.cpu - *last_child_));
   return std::min(stay.value_or(until_next_child), until_next_child);

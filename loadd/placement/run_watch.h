@@ -66,9 +66,6 @@ class RunWatch {
   bool needed_home_to_start() const { return needed_home_to_start_; }
   /// A call has brought it home, and it has not left since.
   bool was_forced_home() const { return was_forced_home_; }
-  /// For the first time, and within its first CPU second: what it has done away, such as importing
-  /// modules and opening semaphores, says nothing of its work.
-  bool was_forced_home_starting() const;
 
  private:
   struct Counters {

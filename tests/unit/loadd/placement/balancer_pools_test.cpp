@@ -120,18 +120,6 @@ TEST_F(PoolTest, DeputiesThatAreBusyJustAfterTheMovesSendNoMoreAway) {
   EXPECT_EQ(settle(30), 0);
 }
 
-TEST_F(PoolTest, AParentThatHasStartedItsWorkersAndWaitsTakesNoPlace) {
-  pool(1, 0.02);
-  jobs_.front().at_home = true;
-  jobs_.front().working = true;
-  ASSERT_TRUE(decide().empty());
-  jobs_.front().working = false;
-  wants_[jobs_.front().pid] = 0.5;  // its mean lags
-  pool(8, 1);
-  EXPECT_EQ(settle(1), 6);
-  EXPECT_EQ(spread(), (std::vector{3, 2, 2, 2}));
-}
-
 TEST_F(PoolTest, ASiblingThatKeepsFarMoreThreadsBusyDoesNotMakeTheOthersLookHeavy) {
   for (KnownNode& known : nodes_) known.vector.load.cpus = 16;
   pool(4, 60);

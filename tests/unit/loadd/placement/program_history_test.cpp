@@ -119,6 +119,17 @@ TEST_F(ProgramHistoryTest, LearnsNothingFromATaskAndPlacesItAfterADiscard) {
   EXPECT_FALSE(history_.run_of(3).placed);
 }
 
+TEST_F(ProgramHistoryTest, ACompilerThatHasStayedBesideTasksIsNotMovedByItsRecord) {
+  run_at_home("cc1", 2);
+  Process task{2, "cc", 0};
+  task.state = "task";
+  task.where = "n2";
+  update({task, {3, "cc1", 0}});
+  EXPECT_EQ(figures(3).promised, 0);
+  update({{3, "cc1", 0}});
+  EXPECT_NEAR(figures(3).promised, 2, 1e-6);
+}
+
 TEST_F(ProgramHistoryTest, ARunIsExpectedToTakeAsLongAsThoseBefore) {
   update({{1, "cc1plus", 0.1}});
   EXPECT_EQ(expected(1), 0);
@@ -143,13 +154,6 @@ TEST_F(ProgramHistoryTest, OnlyTheFirstRunThatLeavesPaysTheRoundTripsOfItsLookup
   run_away("cc1", 0.5);
   update({{4, "cc1", 0}});
   EXPECT_LT(seconds_of_move(4, 0.03), 0.5);
-}
-
-TEST_F(ProgramHistoryTest, BriefRunsTellNothingOfOneThatHasOutlastedThem) {
-  for (const double seconds : {3.0, 0.02, 0.02, 0.02, 0.02}) run_at_home("rustc", seconds);
-  update({{2, "rustc", 0.05}, {3, "rustc", 0.2}});
-  EXPECT_LT(figures(2).promised, 1);
-  EXPECT_NEAR(figures(3).promised, 3, 0.01);
 }
 
 TEST_F(ProgramHistoryTest, ImportsAreMadeAtHomeButHeadersAreReadAway) {
@@ -319,16 +323,6 @@ TEST_F(ProgramHistoryTest, WhoNeededHomeToStartLeavesAgainAndItsNextRunsLeaveLat
   process.forced = 2;
   update({process});
   EXPECT_EQ(figures(1).stay, 0);
-}
-
-TEST_F(ProgramHistoryTest, OneHomecomingInItsFirstSecondIsNotExpectedAgain) {
-  Process worker{1, "python3", 0};
-  update({worker});
-  for (worker.forced = 1; worker.forced <= 2; ++worker.forced) {
-    worker.cpu_seconds = worker.away_seconds += 0.4;
-    update({worker});
-    EXPECT_EQ(figures(1).stay.has_value(), worker.forced == 2);
-  }
 }
 
 TEST_F(ProgramHistoryTest, AHomecomingCountsThatIsSeenOnlyWhenTheRunHasEnded) {
