@@ -66,11 +66,16 @@ void ProgramStore::open(const std::string& path, ProgramRecords& records) {
 
 void ProgramStore::save(const ProgramRecords& records) {
   if (!file_ || saved_changes_ == records.changes()) return;
-  local::ProgramRecords stored;
-  for (const auto& [key, record] : records.all()) *stored.add_records() = record;
   WireWriter rest;
   rest.number(kStoredFormat);
-  rest.raw(encode_message(stored));
+  // A copy of all records would double the daemon's memory. Messages that follow each other are
+  // parsed as one with all their repeated fields (protobuf's "Encoding", "Last One Wins").
+  local::ProgramRecords one;
+  one.add_records();
+  for (const auto& [key, record] : records.all()) {
+    *one.mutable_records(0) = record;
+    rest.raw(encode_message(one));
+  }
   WireWriter all;
   all.raw(sha256(rest.data()));
   all.raw(rest.data());
