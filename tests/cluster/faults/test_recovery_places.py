@@ -57,7 +57,7 @@ def test_the_lost_node_is_a_place_once_it_is_back(faults: FaultLab) -> None:
     job = FedJob(faults.lab, EVALUATES)
     said = job.ask("(began := time.time())")
     faults.lab.kill("n2")
-    await_log(faults, "cannot be replayed on n3")
+    await_log(faults, "cannot be recovered: ")  # every node has refused, and the deputy waits for its next try
     faults.lab.start("n2")
     job.await_listed(state="away", where="n2", recoveries=1)
     assert job.finish("began\n")[:2] == (0, said + "\n")

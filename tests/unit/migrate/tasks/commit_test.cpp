@@ -93,6 +93,33 @@ TEST_F(CommitTest, AnAppendLandsBehindAnothersUnlessItsOffsetWasTold) {
   EXPECT_EQ(commit(log_), "failed");
 }
 
+TEST_F(CommitTest, AFailedSyncIsNotReportedAsSuccess) {
+  add(Effect::MKDIR, "made", 0700);
+  add(Effect::SYNC, "missing");
+  EXPECT_EQ(commit(log_), "failed");
+}
+
+TEST_F(CommitTest, AnInterruptedTaskRemovesNoFileThatIsNewerThanItsSignal) {
+  put("new", "1");
+  const std::int64_t changed = in_ns(status_of("new").st_ctim);
+  add(Effect::UNLINK, "new");
+  EXPECT_EQ(commit(log_, changed), "discarded");
+  EXPECT_EQ(get("new"), "1");
+  EXPECT_EQ(commit(log_, changed + 1), "committed");
+  EXPECT_FALSE(std::filesystem::exists(path("new")));
+}
+
+TEST_F(CommitTest, AnInterruptedTaskRenamesNoFileThatIsNewerThanItsSignal) {
+  put("new", "1");
+  const std::int64_t changed = in_ns(status_of("new").st_ctim);
+  add(Effect::RENAME, "other").set_data(path("new"));
+  EXPECT_EQ(commit(std::exchange(log_, {}), changed), "discarded");
+  add(Effect::SYMLINK, "own").set_data("anywhere");
+  add(Effect::RENAME, "new").set_data(path("own"));
+  EXPECT_EQ(commit(log_, changed), "discarded");
+  EXPECT_EQ(get("new"), "1");
+}
+
 TEST_F(CommitTest, AMalformedLogChangesNothing) {
   put("in", "1");
   add(Effect::UNLINK, "in");

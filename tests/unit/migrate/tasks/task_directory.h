@@ -42,13 +42,15 @@ class TaskDirectoryTest : public testing::Test {
   }
   std::int64_t time_of(const std::string& name) const { return in_ns(status_of(name).st_mtim); }
 
-  /// "committed", "discarded" or "failed".
-  std::string commit(const tasks::wire::Log& log) {
+  /// "committed", "discarded" or "failed". `signaled_ns`: when the task was interrupted.
+  std::string commit(const tasks::wire::Log& log, std::optional<std::int64_t> signaled_ns = {}) {
     tasks::wire::Start start;
     const auto streams = tasks::InheritedStreams::describe({}, {}, start);
     const tasks::wire::Outcome outcome;
     tasks::CommitClock clock(last_ns_);
-    const auto discard = tasks::Commit(log, outcome, *streams, clock).run();
+    tasks::Commit changes(log, outcome, *streams, clock);
+    if (signaled_ns) changes.protect_changes_since(*signaled_ns);
+    const auto discard = changes.run();
     tasks::CommitClock::await(clock.due_ns());
     return !discard ? "failed" : *discard ? "discarded" : "committed";
   }
