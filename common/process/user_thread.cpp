@@ -19,7 +19,9 @@ namespace {
 std::mutex turn;  // of those who have work
 sem_t work_given, work_done;
 const std::function<void()>* next_work = nullptr;
-int errno_of_work = 0;
+// As an atomic, it also shows ThreadSanitizer that the work precedes the end of the wait. That of
+// gcc 12 does not know sem_clockwait(3).
+std::atomic<int> errno_of_work = 0;
 std::thread::id worker;
 std::atomic<bool> has_progressed = false, may_wait_long = false;
 thread_local bool waits = false;

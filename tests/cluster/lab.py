@@ -13,6 +13,7 @@ import ctypes
 import itertools
 import json
 import os
+import re
 import subprocess
 import threading
 import time
@@ -30,6 +31,8 @@ PATIENCE = float(os.environ.get("DROVER_TEST_PATIENCE", "1"))
 
 # What MoveTrace::transition (migrate/move_trace.h) logs about a change that its state machine forbids.
 ILLEGAL_CHANGE = "unexpected change of"
+# A report of ThreadSanitizer. The program goes on, so nothing but its log shows the race.
+RACE = re.compile(r"^WARNING: ThreadSanitizer:.*?^SUMMARY: .*?$", re.M | re.S)
 
 # For `conf`: the loss of a node loses its guests, and the spool, which in a lab is in memory, takes none.
 UNPROTECTED = "spool-size-mb = 0"
@@ -286,11 +289,12 @@ class Lab:
         for node in self.nodes:
             log = Path(f"/proc/{switch}/root{directory}/disk/{node}/upper/var/log/drover/migrated.log")
             with contextlib.suppress(FileNotFoundError):  # no daemon has run there
-                self._illegal_changes += [f"{node}: {line}" for line in log.read_text(errors="replace").splitlines()
-                                          if ILLEGAL_CHANGE in line]
+                text = log.read_text(errors="replace")
+                self._illegal_changes += [f"{node}: {line}" for line in text.splitlines() if ILLEGAL_CHANGE in line]
+                self._illegal_changes += [f"{node}: {report}" for report in RACE.findall(text)]
 
     def down(self):
-        """Takes the lab down, once. Fails if one of its nodes has logged an illegal change of state."""
+        """Takes the lab down, once. Fails if one of its nodes has logged an illegal change of state, or a race."""
         if self.name not in lab_names():
             return
         try:

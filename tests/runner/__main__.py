@@ -36,9 +36,6 @@ No test that fails is run again. The last line is "N passed, N failed", and the 
 none failed.
 """
 
-# Tests of what has threads: ThreadSanitizer has nothing to say of the others.
-THREADED = ["Answering", "CacheServer", "ContentCache", "ContentsOfAGuest", "ControlBus", "MemoryStore", "Metrics",
-            "Mosmon", "MoveHistory", "MoveStore", "PeerLink", "Questions", "SecureChannel"]
 LINES_OF_A_LOG = 25
 
 
@@ -239,31 +236,41 @@ def asan_section(run: Run, _whole: bool) -> None:
 
 
 def tsan_section(run: Run, _whole: bool) -> None:
-    if run.check("tsan-build", sanitized("tsan", ["common_test", "migrate_test", "tools_test"])):
-        run.section("tsan", lambda: unit_tests("tsan", BUILD / "tsan", FIXED_ADDRESSES, "|".join(THREADED)))
+    if run.check("tsan-build", sanitized("tsan", ["unit-tests"])):
+        run.section("tsan", lambda: unit_tests("tsan", BUILD / "tsan", FIXED_ADDRESSES))
 
 
-def cluster_asan_section(run: Run, _whole: bool) -> None:
-    """The cluster tests with sanitized programs, each with its first parameters only; not the moves at
-    every step, which take too long and want more memory than there is. A deputy cannot look for leaks:
-    it may not be traced (it is not dumpable), and LeakSanitizer traces. A mosrun that forbids cores
-    would forbid them to its program as well."""
+def sanitized_cluster(run: Run, preset: str, others: str, **environment: str) -> None:
+    """The cluster tests with sanitized programs, each with its first parameters only: all those of tasks, and of
+    the others those that have the marks `others`."""
     on_the_nodes = [f"cluster_{name}" for name in stems("tests/cluster/programs/**/*.c")]
-    if not run.check("cluster-asan-build", sanitized("asan", [
+    if not run.check(f"cluster-{preset}-build", sanitized(preset, [
             "programs", *stems("tests/cluster/stand_ins/*.cpp"), *on_the_nodes])):
         return
 
-    def part(name: str, tests: Arguments, under: Arguments) -> None:
+    def part(name: str, tests: Arguments, marks: str, under: Arguments) -> None:
         run.section(name, lambda: python_tests(
             name, 5400, [*tests, *SIDE_BY_SIDE, "--first-parameters", "-m",
-                         "not slow and not matrix and not unsanitized and not alone and not released"],
-            programs=BUILD / "asan/bin", under=under, ASAN_OPTIONS="detect_leaks=0:disable_coredump=0"))
-    part("cluster-asan", ["tests/cluster", "--ignore=tests/cluster/tasks"], FIXED_ADDRESSES)
+                         f"{marks} and not matrix and not unsanitized and not alone and not released"],
+            BUILD / preset / "bin", under, **environment))
+    part(f"cluster-{preset}", ["tests/cluster", "--ignore=tests/cluster/tasks"], others, FIXED_ADDRESSES)
     # Fixed addresses are a personality, and a program that has one does not become a task.
     if int(Path("/proc/sys/vm/mmap_rnd_bits").read_text()) <= MOST_RANDOM_BITS:
-        part("tasks-asan", ["tests/cluster/tasks"], [])
+        part(f"tasks-{preset}", ["tests/cluster/tasks"], "not slow", [])
     else:
-        print(f"tasks-asan is left out: it needs sysctl vm.mmap_rnd_bits={MOST_RANDOM_BITS}")
+        print(f"tasks-{preset} is left out: it needs sysctl vm.mmap_rnd_bits={MOST_RANDOM_BITS}")
+
+
+def cluster_asan_section(run: Run, _whole: bool) -> None:
+    """Not the moves at every step, which take too long and want more memory than there is. A deputy cannot look for
+    leaks: it may not be traced (it is not dumpable), and LeakSanitizer traces. A mosrun that forbids cores
+    would forbid them to its program as well."""
+    sanitized_cluster(run, "asan", "not slow", ASAN_OPTIONS="detect_leaks=0:disable_coredump=0")
+
+
+def cluster_tsan_section(run: Run, _whole: bool) -> None:
+    """A lab fails its test if a node has logged a race."""
+    sanitized_cluster(run, "tsan", "gate", TSAN_OPTIONS="disable_coredump=0")
 
 
 def fuzz_section(run: Run, _whole: bool) -> None:
@@ -296,6 +303,7 @@ SECTIONS: dict[str, Callable[[Run, bool], None]] = {
     "tsan": tsan_section,
     "fuzz": fuzz_section,
     "cluster-asan": cluster_asan_section,
+    "cluster-tsan": cluster_tsan_section,
     "vm": vm_section,
 }
 GATE = ["lint", "unit", "cluster", "conformance"]

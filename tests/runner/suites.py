@@ -19,12 +19,12 @@ def _new_file(name: str) -> Path:
     return path
 
 
-def unit_tests(section: str, directory: Path, under: Arguments | None = None, suites: str = ".") -> Result:
-    """The unit tests of a build directory, under a command; `suites` matches how their names begin."""
+def unit_tests(section: str, directory: Path, under: Arguments | None = None) -> Result:
+    """The unit tests of a build directory, under a command."""
     log, report = _new_file(f"{section}.log"), _new_file(f"{section}.xml")
     status = run_logged(log, 1200, [
         *(under or []), "ctest", "--test-dir", str(directory / "tests/unit"), "--timeout", "120",
-        "--output-on-failure", "-R", f"^({suites})", "--output-junit", str(report), "-j", str(JOBS)])
+        "--output-on-failure", "--output-junit", str(report), "-j", str(JOBS)])
     return result_of(section, status, report, log)
 
 

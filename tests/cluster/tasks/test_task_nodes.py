@@ -30,6 +30,7 @@ def await_next_commit(task: EndlessTask) -> None:
     wait_until(lambda: task.run(BRIEF) == "20000" and task.counts()["committed"] > 0, 60, "tasks run again", 0.5)
 
 
+@pytest.mark.unsanitized  # ThreadSanitizer has a thread of its own
 def test_every_thread_of_the_server_of_tasks_has_a_seccomp_filter(two: Lab) -> None:
     EndlessTask(two)
     threads = [thread.read_text() for pid, _ in two.processes("n2", ["task-host"])
