@@ -24,6 +24,7 @@ def run(office: TaskLab, script: str, launcher: str = "mosrun") -> list[str]:
 
 
 @pytest.mark.gate
+@pytest.mark.unsanitized  # a slower server counts as a slow link
 def test_make_and_xargs_use_tasks_by_themselves(office: TaskLab) -> None:
     script = r"""printf 'all: $(shell seq 8)\n$(shell seq 8):\n\t@perl ../burn 0.1; echo $@ > $@\n' > Makefile
         $run make -j4; each 8 4 'perl ../burn 0.1; gzip -n $0'"""
@@ -49,6 +50,7 @@ def test_programs_that_mostly_read_soon_stay(office: TaskLab) -> None:
     assert 0 < len(office.log.attempts()) < 12
 
 
+@pytest.mark.unsanitized  # a slower server counts as a slow link
 def test_long_programs_are_moved_after_a_short_trial(office: TaskLab) -> None:
     office.clear()
     office.start(BURN + "each 2 2 'exec perl ../burn 600'", "mosrun")
@@ -57,6 +59,7 @@ def test_long_programs_are_moved_after_a_short_trial(office: TaskLab) -> None:
         (DISCARDED, " (time): it needs over 2 s of CPU time")]
 
 
+@pytest.mark.unsanitized  # a slower server counts as a slow link
 def test_a_sibling_that_has_ended_extends_the_trial(office: TaskLab) -> None:
     run(office, "echo 0.5 0.5 3 | $run xargs -P3 -n1 perl ../burn")
     assert {one.state for one in office.log.attempts()} == {COMMITTED}
@@ -105,6 +108,7 @@ def test_a_desktop_login_has_tasks_and_a_sandbox_is_told_why_not(office: TaskLab
     "timeout 1.5 python3 ../solve > /dev/null && echo OK",
     "python3 ../solve | bash -c \"read -t 1.5 && echo OK; cat\"",
 ], ids=["signal", "wait"])
+@pytest.mark.unsanitized  # its limit is 1.5 s
 def test_a_time_limit_within_a_task_does_not_count_the_link(lab: Callable[..., Lab], grade: str) -> None:
     office = TaskLab(lab, report_cpus="1,8", rtt=4)
     script = f"""echo 'import asyncio, decimal, unittest, email.message, csv; print()' > ../solve

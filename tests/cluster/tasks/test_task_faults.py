@@ -75,15 +75,15 @@ def test_a_task_takes_effect_once_after_a_loss(task_lab: TaskLab, lost: str) -> 
 
 def in_its_commit(task_lab: TaskLab, script: str, as_root: str = "") -> Popen[str]:
     """A job whose task has been checked, and is not yet applied."""
-    def is_delayed() -> bool:
-        return "nanosleep" in task_lab.lab.out("n1", [
-            "sh", "-c", "for pid in $(pgrep -x task-agent); do cat /proc/$pid/task/*/wchan; done"], check=False)
+    def delays() -> int:
+        return task_lab.lab.read("n1", "/var/log/drover/migrated.log").count("agent.commit.checked: delay")
 
     set_fault(task_lab, "agent.commit.checked:delay=3000")
     for _ in range(RUNS_TO_CATCH):
         task_lab.clear(as_root)
+        before = delays()
         job = task_lab.start(script)
-        wait_until(lambda: job.poll() is not None or is_delayed(), timeout=30, what="the commit begins")
+        wait_until(lambda: job.poll() is not None or delays() > before, timeout=30, what="the commit begins")
         if job.poll() is None:
             return job
     raise AssertionError(f"no task came to its commit: {task_lab.log.attempts()}")

@@ -116,6 +116,7 @@ def hello(task_lab: TaskLab) -> str:
 
 
 @pytest.mark.parametrize("java", ["java", pytest.param(f"{RUNTIMES}/bin/java", marks=needs_runtimes, id="newest")])
+@pytest.mark.unsanitized  # the JVM's timed waits would expire
 def test_java_is_a_task_beside_a_jvm_at_home(task_lab: TaskLab, hello: str, java: str) -> None:
     # The debugger's agent keeps this JVM from starting its program, and says so.
     other = task_lab.lab.popen("n1", ["java", "-agentlib:jdwp=transport=dt_socket,server=y,address=127.0.0.1:0",
