@@ -184,13 +184,13 @@ void ProgramHistory::complete(JobFigures& job, PerCpuSecond round_trips) const {
   const Process& process = found->second;
   const Past* const past = past_of(process.key);
   // Only a program that is known to compute leaves before its run has shown its own calls.
-  // In a job with tasks, home was the cheapest slot for its command, and a move costs more than a
-  // task does. So there the record is no reason to move it.
-  const bool was_kept = job.at_home && jobs_with_tasks_.contains(job.job);
-  if (past != nullptr && !was_kept && (process.run.calls() || leaves_at_exec(*past)))
+  if (past != nullptr && (process.run.calls() || leaves_at_exec(*past)))
     job.promised = CpuSeconds(past->seconds() + process.cpu) - process.run.used();
   if (past != nullptr && job.at_home && job.promised > job.lived)
     job.room = std::max(job.room, past->memory_bytes());
+  // In a job with tasks, taskd has found home cheapest for this process's command, and a move costs
+  // more than a task. So the recorded length is no reason to move it. Its memory still counts.
+  if (job.at_home && jobs_with_tasks_.contains(job.job)) job.promised = {};
   complete_calls(job, process, past, round_trips);
   complete_by_siblings(job, process);
   job.program = process.key;

@@ -472,6 +472,10 @@ TEST_F(ProgramHistoryTest, ItReadsWhatTheReleaseWithProtocol5HasStored) {
   update({{1, "cc1", 0}});
   EXPECT_EQ(expected(1), 2);
   EXPECT_EQ(figures(1).room, 50'000'000U);
+  Process task{2, "cc", 0};
+  task.state = "task";
+  update({task, {1, "cc1", 0}});
+  EXPECT_EQ(figures(1).room, 50'000'000U) << "a process needs as much memory beside tasks";
 }
 
 TEST_F(ProgramHistoryTest, AFullDiskLeavesWhatWasStoredUntilThereIsRoom) {
