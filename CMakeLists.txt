@@ -3,7 +3,7 @@ cmake_host_system_information(RESULT machine QUERY OS_PLATFORM)
 if(NOT machine STREQUAL "x86_64")
   message(FATAL_ERROR "Drover runs only on x86-64, and this machine is ${machine}")
 endif()
-project(drover VERSION 0.7.0 LANGUAGES CXX C ASM)
+project(drover VERSION 1.0.0 LANGUAGES CXX C ASM)
 
 set(CMAKE_CXX_STANDARD 20)
 set(CMAKE_CXX_STANDARD_REQUIRED ON)
