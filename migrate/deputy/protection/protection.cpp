@@ -1,5 +1,7 @@
 #include "migrate/deputy/protection/protection.h"
 
+#include <malloc.h>
+
 #include <algorithm>
 
 #include "common/clock.h"
@@ -203,6 +205,7 @@ void Protection::note_new_image() {
   image_taken_ = now();
   directory_.expect_image_of(0);
   pins_.forget_older();
+  ::malloc_trim(0);  // The buffers of the old image and journal are free now.
 }
 
 void Protection::renew_pins() {

@@ -82,6 +82,8 @@ Status Spool::check_intact() const { return file_ ? check_not_evicted(file_->fd)
 Status Spool::add(ByteView bytes) {
   // Most processes of a build never have more.
   constexpr std::size_t kMostInMemory = 1 << 20;
+  // Untouched pages cost nothing, but a buffer that doubles leaves its earlier copies in the heap.
+  unwritten_.reserve(kMostInMemory);
   while (usable_ && !bytes.empty()) {
     const ByteView part = bytes.first(std::min(bytes.size(), kMostInMemory - unwritten_.size()));
     unwritten_.insert(unwritten_.end(), part.begin(), part.end());

@@ -116,13 +116,22 @@ void UseHistory::save() {
   const std::lock_guard lock(mutex_);
   if (!file_ || !std::exchange(has_news_, false)) return;
   {
-    wire::StoredUses stored;
-    for (const Record& one : records_) *stored.add_records() = one.stored;
-    const std::string rest = stored.SerializeAsString(), bytes = packed(checksum(rest)) + rest;
+    // Concatenated messages parse as one (protobuf's guide "Encoding"), so only one record at a
+    // time has to be copied.
+    constexpr std::size_t kChecksumBytes = sizeof(std::uint64_t);
+    std::string bytes(kChecksumBytes, '\0');
+    bytes.reserve(kChecksumBytes + bytes_);
+    for (const Record& one : records_) {
+      wire::StoredUses part;
+      *part.add_records() = one.stored;
+      part.AppendToString(&bytes);
+    }
+    bytes.replace(0, kChecksumBytes,
+                  packed(checksum(std::string_view(bytes).substr(kChecksumBytes))));
     has_news_ = ::pwrite(file_.get(), bytes.data(), bytes.size(), 0) != std::ssize(bytes) ||
                 ::ftruncate(file_.get(), std::ssize(bytes)) < 0;
   }
-  ::malloc_trim(0);  // the copies were larger than the history, and an agent may live for weeks
+  ::malloc_trim(0);  // The copy was as large as the history, and an agent may live for weeks.
 }
 
 /// Without a fact, a name in that directory was missing.
