@@ -202,8 +202,10 @@ Result<Place*> GuestPlaces::add_place(const PlaceKey& key, const peer::PrepareBo
 Result<std::unique_ptr<Place>> GuestPlaces::start_guest(const PlaceKey& key, bool for_tasks) {
   const auto& [home, job, epoch] = key;
   DROVER_TRY(const uid_t uid, table_.uids().take());
-  GuestCgroup group =
-      GuestCgroup::make(fmt::format("{}-{}-{}", home, job, epoch), context_.settings.guest_weight);
+  const std::string name = fmt::format("{}-{}-{}", home, job, epoch);
+  const bool is_own_job = table_.is_own_job(key);
+  GuestCgroup group = is_own_job ? GuestCgroup::make_for_own_job(name)
+                                 : GuestCgroup::make(name, context_.settings.guest_weight);
   if (!group.shortfall().empty())
     log_warn("guest uid {}: running without a CPU weight: {}", uid, group.shortfall());
   if (group.unit_has_other_weight()) set_unit_weight();
@@ -211,7 +213,7 @@ Result<std::unique_ptr<Place>> GuestPlaces::start_guest(const PlaceKey& key, boo
   table_.write_down(key, *place);
   // A process stands still while its body is built, in hundreds of steps that would each wait for
   // a turn among the guests that compute.
-  if (!for_tasks) {
+  if (!for_tasks && !is_own_job) {
     constexpr std::chrono::seconds kLongestFavor{30};
     place->cgroup.set_favored(true);
     place->favor_end = context_.loop.after(

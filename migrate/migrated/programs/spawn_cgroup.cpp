@@ -185,6 +185,19 @@ GuestCgroup GuestCgroup::make(const std::string& name, unsigned weight) {
   return group;
 }
 
+GuestCgroup GuestCgroup::make_for_own_job(const std::string& name) {
+  GuestCgroup group;
+  const auto own = cgroups_of(::getpid());
+  if (!own) return group;
+  for (const CgroupDirectory& hierarchy : *own) {
+    if (!hierarchy.unified() && !is_only_for_cpu_time(hierarchy)) continue;
+    const auto deputies = make_shared_group(hierarchy.top, kDeputiesCgroup);
+    if (deputies && make_group(*deputies + "/" + name))
+      group.directories_.push_back(*deputies + "/" + name);
+  }
+  return group;
+}
+
 GuestCgroup GuestCgroup::made_before(std::vector<std::string> directories) {
   GuestCgroup group;
   group.directories_ = std::move(directories);

@@ -68,6 +68,10 @@ class GuestCgroup {
   /// by `shortfall` in words; the guest runs all the same.
   /// `weight`: of all guests together (cpu.weight of cgroup version 2, where others have 100).
   static GuestCgroup make(const std::string& name, unsigned weight);
+  /// For a replay of one of this node's own processes: "drover-deputies/NAME". That is the node's
+  /// own work, so neither the guests' weight nor their memory limit applies. With their weight, a
+  /// replay on a busy home would take ten times as long, or miss its time limit.
+  static GuestCgroup make_for_own_job(const std::string& name);
   /// One that was made before; `directories` are what directories() gave then.
   static GuestCgroup made_before(std::vector<std::string> directories);
   GuestCgroup(GuestCgroup&&) = default;
