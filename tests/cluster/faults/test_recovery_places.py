@@ -1,12 +1,16 @@
 """A recovery takes any place that there is, and keeps no node from being drained."""
 
+import os
+import signal
 from collections.abc import Callable, Iterator
+from pathlib import Path
 
 import pytest
 
 from fault_cases import FaultLab
 from fed_job import FedJob, python
 from lab import Lab, wait_until
+from processes.test_control_groups import Group, body_ticks, cpu_group_of
 
 EVALUATES = python("import zlib\nfor line in sys.stdin: print(eval(line))")
 # A replay spends seconds in this, and is alive meanwhile.
@@ -85,3 +89,46 @@ def test_a_node_that_is_drained_is_rid_of_a_replay(faults: FaultLab) -> None:
     assert job.ask("total") == said
     job.await_listed(where="n2", recoveries=1)
     assert job.finish()[0] == 0
+
+
+def test_a_replay_at_home_does_not_yield_to_homes_work_as_a_guest_would(faults: FaultLab) -> None:
+    faults.prepare({"n1": "guest.replay.begun:delay=3000"})
+    job = FedJob(faults.lab, EVALUATES)
+    faults.kill("n2", "guest")
+    await_log(faults, "fault point guest.replay.begun")
+    group, _ = cpu_group_of(faults.processes("n1", ["guest"])[0][0])
+    assert group.parent.name == "drover-deputies"
+    job.await_listed(state="home", recoveries=1)
+    wait_until(lambda: not group.exists(), what="its control group is removed")
+    assert job.finish("6 * 7\n")[:2] == (0, "42\n")
+
+
+def test_a_replay_that_hangs_is_repeated_elsewhere(faults: FaultLab) -> None:
+    faults.prepare({"n1": "guest.replay.begun:delay=200000"})
+    job = FedJob(faults.lab, EVALUATES)
+    said = job.ask("(began := time.time())")
+    faults.kill("n2", "guest")
+    assert job.ask("began") == said
+    job.await_listed(state="away", where="n3", recoveries=1)
+    assert job.finish()[0] == 0
+
+
+def test_a_call_that_waits_at_home_when_the_node_is_lost_is_made_once(faults: FaultLab) -> None:
+    """The deputy of a frozen process keeps the frames that arrive. A second mkdir would raise an exception."""
+    lab = faults.lab
+    job = FedJob(lab, EVALUATES)
+    group = Group(lab, "python3")
+    (body, _), = lab.processes("n2", ["python3"])
+    (deputy, _), = lab.processes("n1", ["deputy"])
+    assert job.ask(f"print('computing') or {LONG_WORK} and os.mkdir('/tmp/once')") == "computing"
+    began = body_ticks(lab, "python3")
+    wait_until(lambda: body_ticks(lab, "python3") > began + 5, what="its write has been answered")
+    os.kill(deputy, signal.SIGSTOP)
+    wait_until(lambda: Path(f"/proc/{body}/syscall").read_text().startswith("83 "), 50, "it is in mkdir")
+    group.freeze()
+    faults.kill("n2", "guest")
+    os.kill(deputy, signal.SIGCONT)
+    await_log(faults, "n2 is lost")
+    assert not (faults.root("n1") / "tmp/once").exists()
+    group.thaw()
+    assert job.finish("os.path.isdir('/tmp/once')\n")[:2] == (0, "None\nTrue\n")

@@ -62,8 +62,8 @@ def has_saved(job):
     return (*job.communicate(timeout=20), job.returncode) == ("saved\n", "", 7)
 
 
-def body_ticks(lab):
-    (body, _), = lab.processes("n2", ("dash",))
+def body_ticks(lab, name="dash"):
+    (body, _), = lab.processes("n2", (name,))
     return sum(map(int, Path(f"/proc/{body}/stat").read_text().rsplit(")", 1)[1].split()[11:13]))
 
 

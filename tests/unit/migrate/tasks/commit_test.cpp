@@ -2,6 +2,13 @@
 // expect.
 #include "migrate/tasks/agent/commit.h"
 
+#include <linux/filter.h>
+#include <linux/seccomp.h>
+#include <sys/prctl.h>
+#include <sys/syscall.h>
+
+#include <future>
+
 #include "migrate/tasks/host/change_log.h"
 #include "migrate/tasks/stamps.h"
 #include "tests/unit/migrate/tasks/task_directory.h"
@@ -35,6 +42,22 @@ class CommitTest : public task_directory::TaskDirectoryTest {
     fact.set_value(kind == wire::Fact::WHOLE ? status_stamp(status) : content_stamp(status));
     fact.set_number(status.st_ino);
     fact.set_effects_before(log_.effects_size());
+  }
+  /// Commits in a thread in which that system call fails, as it does on some file systems.
+  std::string commit_without(std::uint32_t call, std::uint32_t error) {
+    const auto filtered = [&]() -> std::string {
+      std::array<sock_filter, 4> rules{
+          {BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(seccomp_data, nr)),
+           BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, call, 0, 1),
+           BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ERRNO | error),
+           BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ALLOW)}};
+      const sock_fprog program{rules.size(), rules.data()};
+      if (::prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) < 0 ||
+          ::prctl(PR_SET_SECCOMP, SECCOMP_MODE_FILTER, &program) < 0)
+        return "not filtered";
+      return commit(log_);
+    };
+    return std::async(std::launch::async, filtered).get();
   }
 
   wire::Log log_;
@@ -91,6 +114,21 @@ TEST_F(CommitTest, AnAppendLandsBehindAnothersUnlessItsOffsetWasTold) {
   EXPECT_EQ(get("log"), "123");
   second.set_is_offset_told(true);
   EXPECT_EQ(commit(log_), "failed");
+}
+
+TEST_F(CommitTest, AFileIsRenamedWhereRenameTakesNoFlags) {
+  put("draft", "1");
+  add(Effect::RENAME, "final", RENAME_NOREPLACE).set_data(path("draft"));
+  EXPECT_EQ(commit_without(SYS_renameat2, EINVAL), "committed");
+  EXPECT_EQ(get("final"), "1");
+}
+
+TEST_F(CommitTest, AFileIsExtendedWhereSpaceCannotBeAllocated) {
+  put("data", "1");
+  add(Effect::OPEN, "data").set_file(1);
+  add(Effect::ALLOCATE, "", 3).set_file(1);
+  EXPECT_EQ(commit_without(SYS_fallocate, EOPNOTSUPP), "committed");
+  EXPECT_EQ(get("data"), std::string("1\0\0", 3));
 }
 
 TEST_F(CommitTest, AFailedSyncIsNotReportedAsSuccess) {
