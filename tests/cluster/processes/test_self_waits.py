@@ -4,7 +4,6 @@ import ctypes
 import json
 import os
 import subprocess
-from pathlib import Path
 
 import pytest
 
@@ -28,8 +27,11 @@ FREED_MEGABYTES = 24
 FREED = f"""
 import ctypes, mmap, os
 memory = mmap.mmap(-1, {FREED_MEGABYTES} << 20, flags=mmap.MAP_PRIVATE)
-memory.write(b"x" * len(memory))
+# Random bytes are not compressed, so the link needs seconds for them.
+while memory.tell() < len(memory):
+    memory.write(b"x" + os.urandom(mmap.PAGESIZE - 1))
 memory.madvise(mmap.MADV_FREE)
+memory[0] = ord("x")  # The kernel may take any other page at any time.
 print(os.getpid(), ctypes.addressof(ctypes.c_char.from_buffer(memory)), flush=True)
 input()
 print(memory[0], memory[len(memory) - (1 << 20)])
@@ -71,17 +73,10 @@ def test_freed_pages_that_the_kernel_takes_during_a_move_are_zeros(lab):
     pid, address = map(int, job.stdout.readline().split())
     (at_home, _), = made.processes("n1", ("python3",))
     mover = made.popen("n1", ["mosmigrate", pid, "n2"])
-
-    def first_page_has_arrived():
-        for body, _ in made.processes("n2", ("guest",)):
-            try:
-                with Path(f"/proc/{body}/mem").open("rb", buffering=0) as memory:
-                    if os.pread(memory.fileno(), 1, address) == b"x":
-                        return True
-            except OSError:
-                pass  # the guest itself, or its init
-        return False
-    wait_until(first_page_has_arrived, timeout=30, what="the memory is on its way")
+    counters = ["sh", "-c", "cat /sys/class/net/*/statistics/rx_bytes"]
+    # Python's own memory is about 3 MB, and the node has its files.
+    wait_until(lambda: max(map(int, made.out("n2", counters).split())) > 5 << 20, timeout=30,
+               what="the memory is on its way")
     page_out(at_home, address, FREED_MEGABYTES << 20)
     assert mover.wait(timeout=20) == 0, mover.stderr.read()
     assert job.communicate("\n", timeout=10) == (f"{ord('x')} 0\n", "")
