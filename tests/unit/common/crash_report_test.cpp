@@ -117,9 +117,14 @@ TEST(CrashReport, AProgramThatTakesNoOutsideSignalsReportsTheFaultOfAnyThread) {
 
 TEST(CrashReport, EndsAProgramWhoseFilterForbidsSignals) {
   const Ending ending = ending_of([] {
-    if (allow_only(
-            std::array<AllowedCall, 4>{{{SYS_write}, {SYS_futex}, {SYS_getpid}, {SYS_exit_group}}}))
-      write_to_a_secret_address();
+    std::vector<AllowedCall> calls{{SYS_write}, {SYS_futex}, {SYS_getpid}, {SYS_exit_group}};
+#if defined(__SANITIZE_ADDRESS__)
+    // The sanitizer looks up the thread's stack before a function that does not return.
+    for (const std::uint32_t call : {SYS_sigaltstack, SYS_mmap, SYS_munmap, SYS_openat, SYS_read,
+                                     SYS_close, SYS_prlimit64, SYS_sched_getaffinity})
+      calls.push_back({call});
+#endif
+    if (allow_only(calls)) write_to_a_secret_address();
   });
   EXPECT_EQ(WEXITSTATUS(ending.status), 128 + SIGSEGV);
   EXPECT_THAT(ending.said, HasSubstr("#1 "));
