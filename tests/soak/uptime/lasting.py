@@ -80,3 +80,11 @@ def start_batch(cluster: Cluster, pause_s: float) -> LastingJob:
             time.sleep(pause_s)
     threading.Thread(target=feed, daemon=True).start()
     return job
+
+
+def fill_history(cluster: Cluster, user: int) -> None:
+    """For a user without a lasting batch, whose builds would take hours to fill the history of their task-agent."""
+    numbers = range(500)
+    printed = cluster.lab.out("n1", cluster.in_new_directory(f"history{user}", BATCH), user=user, timeout=900,
+                              input="".join(f"{number} {word(number)}\n" for number in numbers))
+    assert printed.split() == [str(residue(number)) for number in numbers], "a wrong result"

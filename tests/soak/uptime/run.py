@@ -11,7 +11,7 @@ from typing import Any
 import lasting
 import usage
 from cluster import Cluster
-from workload import FAILING_NODE, STEADY_NODE, job_of
+from workload import FAILING_NODE, STEADY_NODE, USERS, job_of
 
 JOBS_AT_ONCE = 24
 JOB_LIMIT_S = 400  # A process on a lost node is held for up to 300 s.
@@ -42,6 +42,7 @@ class Run:
             thread.start()
         pool = ThreadPoolExecutor(JOBS_AT_ONCE)
         try:
+            pool.submit(self._guarded, lasting.fill_history, self._cluster, USERS[1])
             for number in range(self._jobs):
                 time.sleep(max(0.0, self._seconds * number / self._jobs - self._elapsed()))
                 pool.submit(self._guarded, self._run_job, number)
@@ -97,7 +98,7 @@ class Run:
             self._over.wait(NODE_OFF_S)
             self._cluster.lab.start(FAILING_NODE)
 
-    def _guarded(self, work: Callable[..., None], *arguments: int) -> None:
+    def _guarded(self, work: Callable[..., None], *arguments: object) -> None:
         """An error in a thread fails the run."""
         try:
             work(*arguments)
