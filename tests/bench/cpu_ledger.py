@@ -7,6 +7,7 @@ import threading
 import time
 from collections import defaultdict
 from collections.abc import Callable, Iterator
+from dataclasses import dataclass
 from pathlib import Path
 
 from benchlib import Lab
@@ -36,22 +37,25 @@ def processes_in(group: Path) -> list[int]:
     return pids
 
 
+@dataclass(frozen=True)
+class Sample:
+    """The CPU seconds that have been used since the lab was started."""
+    time: float
+    job: dict[str, float]  # by node
+    drover: dict[str, float]  # by program
+
+
 class Ledger:
     """What one of Drover's programs uses after it was last seen counts as the job's."""
 
     def __init__(self, lab: Lab) -> None:
         self.lab = lab
+        self.cpus = NODE_CPUS * len(lab.nodes)
         self.seen: dict[int, float] = {}
-        self.used: dict[str, float] = defaultdict(float)
-        self.times: list[float] = []
-        self.of_job: list[float] = []
-        self.all_at_first = 0.0
+        self.by_program: dict[str, float] = defaultdict(float)
+        self.by_node: dict[str, float] = defaultdict(float)
+        self.samples: list[Sample] = []
         self.sample()
-        self.used.clear()
-        self.times, self.of_job, self.all_at_first = [time.monotonic()], [0.0], self.all_seconds()
-
-    def all_seconds(self) -> float:
-        return float(sum(cpu_seconds(self.lab, node) for node in self.lab.nodes)) - self.all_at_first
 
     def sample(self) -> None:
         for node in self.lab.nodes:
@@ -61,19 +65,33 @@ class Ledger:
                     if (name := Path(f"/proc/{pid}/comm").read_text().strip()) in PROGRAMS:
                         seconds = process_seconds(pid)
                         more, self.seen[pid] = seconds - self.seen.get(pid, 0), seconds
-                        self.used[name] += more
-        self.times.append(time.monotonic())
-        self.of_job.append(self.all_seconds() - sum(self.used.values()))
+                        self.by_program[name] += more
+                        self.by_node[node] += more
+        job = {node: cpu_seconds(self.lab, node) - self.by_node[node] for node in self.lab.nodes}
+        self.samples.append(Sample(time.monotonic(), job, dict(self.by_program)))
 
     def figures(self) -> Figures:
-        """CPU seconds, and the job's share of all CPUs in each tenth of its time."""
-        length, cpus = self.times[-1] - self.times[0], NODE_CPUS * len(self.lab.nodes)
-        ends = [min(bisect.bisect_left(self.times, self.times[0] + length * n / 10), len(self.times) - 1)
-                for n in range(11)]
-        return {"job": self.of_job[-1], "drover": dict(self.used),
-                "idle": length * cpus - self.of_job[-1] - sum(self.used.values()),
-                "tenths": [(self.of_job[end] - self.of_job[begin]) / cpus / (self.times[end] - self.times[begin])
-                           for begin, end in zip(ends, ends[1:]) if end > begin]}
+        """CPU seconds; the job's share of all CPUs in each tenth of its time; and a finer timeline."""
+        first, last = self.samples[0], self.samples[-1]
+        job, drover = sum(growth(first.job, last.job).values()), growth(first.drover, last.drover)
+        return {"job": job, "drover": drover, "idle": (last.time - first.time) * self.cpus - job - sum(drover.values()),
+                "tenths": [sum(part["job"].values()) for part in self.timeline(10)], "timeline": self.timeline(120)}
+
+    def timeline(self, parts: int) -> list[Figures]:
+        """For each part of the time: its end in seconds, and the shares of all CPUs that were used in it."""
+        times = [sample.time - self.samples[0].time for sample in self.samples]
+        ends = sorted({bisect.bisect_left(times, times[-1] * (n / parts)) for n in range(parts + 1)})
+        return [{"end": times[end], **self.shares(self.samples[begin], self.samples[end])}
+                for begin, end in zip(ends, ends[1:])]
+
+    def shares(self, before: Sample, after: Sample) -> Figures:
+        capacity = self.cpus * (after.time - before.time)
+        return {"job": {node: seconds / capacity for node, seconds in growth(before.job, after.job).items()},
+                "drover": sum(growth(before.drover, after.drover).values()) / capacity}
+
+
+def growth(before: dict[str, float], after: dict[str, float]) -> dict[str, float]:
+    return {name: seconds - before.get(name, 0) for name, seconds in after.items()}
 
 
 @contextlib.contextmanager

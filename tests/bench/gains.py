@@ -9,8 +9,8 @@ from office import FAR, FAST, NODE_CPUS, NODES, OFFICE, Figures, Office
 
 Runs = dict[str, tuple[Figures, str]]
 # By case: the SIZE that it is given.
-LONG = {"futures": 2940, "regression": 72, "tiles": 6, "grid-search": 450, "typescript": 36, "javac": 600,
-        "bootstrap": 39000, "povray": 230}
+WORKERS = {"futures": 2940, "regression": 72, "tiles": 6, "grid-search": 450, "typescript": 36, "javac": 600,
+           "bootstrap": 39000, "povray": 230}
 SHORT = {"tiles": 5, "grid-search": 100, "checksums": None, "mclapply": None, "kbuild": None}
 USUAL = ["xargs", "joblib", "futures", "ninja", "cargo", "pytest", "r-future"]
 # Of the usual ones: their workers are moved. Tasks need no protection.
@@ -34,8 +34,8 @@ def agreeing(runs: Runs) -> Figures:
     return {way: figures for way, (figures, _) in runs.items()}
 
 
-def long_job(name: str, sources: Path, number: int) -> Figures:
-    runs, size = {}, f"SIZE={LONG[name]}"
+def job_with_workers(name: str, sources: Path, number: int) -> Figures:
+    runs, size = {}, f"SIZE={WORKERS[name]}"
     for way in in_turns(["fast", "large", "office"], number):
         is_large = way == "large"
         with Office(sources, FAST, 1, NODES * NODE_CPUS) if is_large else Office(sources, NETWORKS[way]) as lab:
@@ -70,9 +70,10 @@ def pause(lab: Office) -> None:
 def build(name: str, sources: Path, number: int) -> Figures:
     with Office(sources, OFFICE) as lab:
         runs = {"cold": lab.run(name, "mosrun")}
-        runs |= {mode: lab.run_with_distcc(name, mode) for mode in in_turns(DISTCC_MODES, number)}
+        for way in in_turns(["alone", *DISTCC_MODES], number):
+            runs[way] = lab.run(name) if way == "alone" else lab.run_with_distcc(name, way)
         pause(lab)
-        runs["pause"] = lab.run(name, "mosrun")
+        runs["warm"] = lab.run(name, "mosrun")
     figures = agreeing(runs)
     return {**figures, "distcc": min((figures[mode] for mode in DISTCC_MODES), key=lambda run: run["seconds"])}
 

@@ -20,7 +20,7 @@ Figures = dict[str, Any]
 
 NODES = 4
 NODE_CPUS = 0.4
-LONGEST_RUN_SECONDS = 900
+LONGEST_RUN_SECONDS = 1800
 CASES = Path(__file__).resolve().parent / "cases"
 USER = 1000
 PATH = "/usr/lib/drover:/usr/bin:/bin"

@@ -1,4 +1,4 @@
-"""Pools under mosrun, beside the same job in the same lab with moves that cost nothing."""
+"""Runs a job with a ledger of its CPU time: alone, under mosrun, or with moves that cost nothing."""
 
 import contextlib
 import os
@@ -6,11 +6,7 @@ from functools import partial
 from pathlib import Path
 
 from cpu_ledger import PERIOD, Ledger, every, group_of, processes_in
-from gains import agreeing, in_turns
-from office import FAST, Figures, Office
-
-# By case: the SIZE that it is given.
-POOLS = {"wide-pool": 130, "bootstrap": 24000, "grid-search": 300, "tiles": 6}
+from office import Figures, Office
 
 
 def wants_cpu(pid: int) -> bool:
@@ -44,11 +40,3 @@ def run_with_ledger(lab: Office, name: str, way: str, variables: list[str]) -> t
         with every(PERIOD, ledger.sample):
             figures, printed = lab.run_here(name, *variables, *([] if way in ("free", "alone") else ["mosrun"]))
     return figures | {"ledger": ledger.figures()}, printed
-
-
-def pool_job(name: str, sources: Path, number: int) -> Figures:
-    runs, size = {}, [f"SIZE={POOLS[name]}"]
-    for ways in in_turns(["free", "cold warm"], number):
-        with Office(sources, FAST) as lab:
-            runs |= {way: run_with_ledger(lab, name, way, size) for way in ways.split()}
-    return agreeing(runs)

@@ -1,15 +1,14 @@
-"""The rows of the table in docs/measurements.md: how each is measured, what is shown of it, and its targets."""
+"""The tables of docs/measurements.md and the README: how each row is measured, and what is shown of it."""
 
-import statistics
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 
 import gains
 import pauses
-import pools
 import survival
+import ten_minutes
 from office import Figures
 
 
@@ -30,75 +29,65 @@ class Column:
 
 
 @dataclass(frozen=True)
-class Summary:
-    """Of the rows' medians. It has a target for each column, or None where it is left out."""
-    label: str
-    of: Callable[[list[float]], float]
-    targets: list[float | None]
-    is_upper: bool = False  # the targets are not to be exceeded
-
-
-@dataclass(frozen=True)
-class Section:
-    title: str
+class Table:
+    name: str  # of its place in a page
+    subject: str  # the title of its first column
     columns: list[Column]
     rows: list[Row]
-    summaries: list[Summary] = field(default_factory=list)
+    has_mean: bool = False
+    least_rounds: int = 1  # that each row needs before the page is rewritten
 
 
-def ratio(one: str, other: str, key: str = "seconds") -> Callable[[Figures], float]:
-    return lambda runs: float(runs[one][key] / runs[other][key])
+def ratio(one: str, other: str) -> Callable[[Figures], float]:
+    return lambda runs: float(runs[one]["seconds"] / runs[other]["seconds"])
 
 
 def of_cases(prefix: str, names: list[str], measure: Callable[[str, Path, int], Figures]) -> list[Row]:
     return [Row(f"{prefix}-{name}", f"`{name}`", [name], partial(measure, name)) for name in names]
 
 
-# That spread the long-lived workers of a case over four nodes.
-FEWEST_MOVES = {"futures": 6, "tiles": 6, "grid-search": 6, "typescript": 6, "javac": 3, "bootstrap": 6, "povray": 3}
+FIRST_RUN = Column("first run", ratio("alone", "cold"))
+REPEATED = Column("repeated", ratio("alone", "warm"))
+DISTCC = Column("distcc", ratio("alone", "distcc"))
+GNU_PARALLEL = Column("GNU parallel", ratio("alone", "parallel"))
+TEN_MINUTES = Row("ten-minutes", f"`{ten_minutes.CASE}`", [ten_minutes.CASE], ten_minutes.measure)
 
-
-def moves_to_fewest(runs: Figures) -> float:
-    return float((runs["fast"]["moves"] + runs["fast"]["failed_moves"]) / FEWEST_MOVES[runs["fast"]["case"]])
-
-
-SECTIONS = [
-    Section("Long jobs: speed to one node with all the CPUs",
-            [Column("1 Gbit/s", ratio("large", "fast")), Column("office", ratio("large", "office")),
-             Column("moves to the fewest", moves_to_fewest, 1)],
-            of_cases("long", list(gains.LONG), gains.long_job),
-            [Summary("mean", statistics.mean, [0.85, 0.75, None]), Summary("worst", min, [0.7, None, None]),
-             Summary("most", max, [None, None, 1.5], is_upper=True)]),
-    Section("Pools at 1 Gbit/s: speed to moves that cost nothing",
-            [Column("cold", ratio("free", "cold")), Column("warm", ratio("free", "warm"))],
-            of_cases("pool", list(pools.POOLS), pools.pool_job)),
-    Section("Builds in the office: time to distcc's best",
-            [Column("cold", ratio("cold", "distcc")), Column("after a pause", ratio("pause", "distcc")),
-             Column("MB out of home, cold", lambda runs: float(runs["cold"]["mb_out"]), 1)],
-            of_cases("build", gains.BUILDS, gains.build), [Summary("worst", max, [0.9, 0.8, 15], is_upper=True)]),
-    Section("Jobs of a minute: gain at 1 Gbit/s",
-            [Column("cold", ratio("alone", "cold")), Column("warm", ratio("alone", "warm")),
-             Column("GNU parallel", ratio("alone", "parallel")),
-             Column("time to that unprotected", ratio("warm", "unprotected"))],
-            of_cases("usual", gains.USUAL, gains.usual_job),
-            [Summary("geometric mean", statistics.geometric_mean, [2.5, 3, None, None]),
-             Summary("geometric mean", statistics.geometric_mean, [None, None, None, 1.05], is_upper=True)]),
-    Section("Jobs that are dear to move: gain, cold",
-            [Column("1 Gbit/s", ratio("alone", "fast")), Column("office", ratio("alone", "office")),
-             Column("far", ratio("alone", "far"))],
-            of_cases("short", list(gains.SHORT), gains.short_job), [Summary("worst", min, [0.9, 0.9, 0.9])]),
-    Section("A build on more nodes", [Column("gain, warm", ratio("alone", "warm"), 1)],
-            [Row("scale", "`ninja` on 8", ["ninja"], partial(gains.scaled_build, 8))]),
-    Section("Pause of a move, in ms",
-            [Column("pause", lambda one: float(one["pause_ms"]), 0),
-             Column("whole move", lambda one: float(one["move_ms"]), 0),
-             Column("CRIU by hand", lambda one: float(one["criu_ms"]), 0)],
-            [Row(f"pause-{name}", f"{size} MB, changing {rate} MB/s", [], partial(pauses.pause_of_move, name))
-             for name, (size, rate) in pauses.MEMORIES.items()]),
-    Section("Nodes that are switched off",
-            [Column("kills", lambda one: float(one["kills"]), 0, is_count=True),
-             Column("survived", lambda one: float(one["survived"]), 0, is_count=True),
-             Column("wrong results", lambda one: float(one["wrong"]), 0, is_count=True)],
-            of_cases("loss", survival.WORKLOADS, survival.survival)),
+TABLES = [
+    Table("ten-minutes", "job",
+          [Column("minutes", lambda runs: float(runs["cold"]["seconds"] / 60), 1),
+           Column("times as fast as one node", ratio("alone", "cold")),
+           Column("share of one large node's speed", ratio("large", "cold"))], [TEN_MINUTES]),
+    Table("builds", "build",
+          [FIRST_RUN, REPEATED, DISTCC,
+           Column("MB out of home, first run", lambda runs: float(runs["cold"]["mb_out"]), 1)],
+          of_cases("build", gains.BUILDS, gains.build)),
+    Table("scale", "build", [REPEATED],
+          [Row("scale", "`ninja` on eight nodes", ["ninja"], partial(gains.scaled_build, 8))]),
+    Table("usual", "job",
+          [FIRST_RUN, REPEATED, Column("repeated with `--protect=off`", ratio("alone", "unprotected")), GNU_PARALLEL],
+          of_cases("usual", gains.USUAL, gains.usual_job), has_mean=True),
+    Table("workers", "job", [Column("1 Gbit/s", ratio("large", "fast")), Column("office", ratio("large", "office"))],
+          of_cases("workers", list(gains.WORKERS), gains.job_with_workers), has_mean=True),
+    Table("short", "job",
+          [Column("1 Gbit/s", ratio("alone", "fast")), Column("office", ratio("alone", "office")),
+           Column("far", ratio("alone", "far"))],
+          of_cases("short", list(gains.SHORT), gains.short_job)),
+    Table("pauses", "process",
+          [Column("pause, ms", lambda one: float(one["pause_ms"]), 0),
+           Column("whole move, ms", lambda one: float(one["move_ms"]), 0),
+           Column("pause with CRIU, ms", lambda one: float(one["criu_ms"]), 0)],
+          [Row(f"pause-{name}", f"{size} MB, changing {rate} MB/s", [], partial(pauses.pause_of_move, name))
+           for name, (size, rate) in pauses.MEMORIES.items()]),
+    Table("losses", "job",
+          [Column("nodes switched off", lambda one: float(one["kills"]), 0, is_count=True),
+           Column("survived", lambda one: float(one["survived"]), 0, is_count=True),
+           Column("wrong results", lambda one: float(one["wrong"]), 0, is_count=True)],
+          of_cases("loss", survival.WORKLOADS, survival.survival)),
 ]
-ROWS = {row.name: row for section in SECTIONS for row in section.rows}
+ROWS = {row.name: row for table in TABLES for row in table.rows}
+
+HEADLINES = {"build-gawk": "`make -j8` of GNU awk", "build-re2": "`make -j8` of RE2",
+             "usual-xargs": "`xargs -P8` of ImageMagick", "usual-futures": "a Python process pool"}
+README_TABLE = Table("readme", "job",
+                     [replace(column, digits=1) for column in (FIRST_RUN, REPEATED, DISTCC, GNU_PARALLEL)],
+                     [replace(ROWS[name], label=label) for name, label in HEADLINES.items()], least_rounds=3)

@@ -1,44 +1,52 @@
-"""The table of tests/bench/figures shows every round that was begun."""
+"""The tables of tests/bench/figures show every round that was begun."""
 
 import sys
 from pathlib import Path
 
 import pytest
 
-sys.path.append(str(Path(__file__).resolve().parents[2] / "bench"))
+from lab import ROOT
+
+sys.path.append(str(ROOT / "tests/bench"))
 from rounds import Rounds  # noqa: E402
-from table import table  # noqa: E402
+from rows import TABLES, Table  # noqa: E402
+from table import markdown  # noqa: E402
 
 pytestmark = pytest.mark.gate
 
 
-def add_build(rounds: Rounds, row: str, seconds: float) -> None:
-    run = {"seconds": seconds, "mb_out": 2}
-    rounds.add(row, "a machine", lambda _: {"cold": run, "pause": run, "distcc": {"seconds": 10}})
+def add_round(rounds: Rounds, row: str, gain: float) -> None:
+    rounds.add(row, "a machine", lambda _: {"cold": {"seconds": 10}, "alone": {"seconds": 10 * gain}})
 
 
-def cells(rounds: Rounds, label: str) -> list[list[str]]:
-    lines = [[cell.strip() for cell in line.split("|")[1:-1]] for line in table(rounds, "abc").splitlines()[2:]]
-    return [line[1:] for line in lines if line[0] == label]
+def table_named(name: str) -> Table:
+    return next(table for table in TABLES if table.name == name)
+
+
+def cells(table: str, rounds: Rounds, label: str) -> list[str]:
+    line, = (line for line in markdown(table_named(table), rounds, "abc").splitlines() if label in line)
+    return [cell.strip() for cell in line.split("|")[2:-1]]
 
 
 def test_slow_failed_and_interrupted_rounds_are_counted(tmp_path: Path) -> None:
     def interrupt(_number: int) -> dict[str, float]:
         raise KeyboardInterrupt
 
-    for seconds in 8, 30, 9:
-        add_build(Rounds(tmp_path), "build-gawk", seconds)
+    for gain in 0.8, 3, 0.9:
+        add_round(Rounds(tmp_path), "build-gawk", gain)
     rounds = Rounds(tmp_path)
     assert "error" in rounds.add("build-gawk", "a machine", lambda number: {"seconds": number / 0})
     with pytest.raises(KeyboardInterrupt):
         rounds.add("build-gawk", "a machine", interrupt)
-    [row] = cells(rounds, "`gawk`")
+    row = cells("builds", rounds, "`gawk`")
     assert (row[0], row[-1]) == ("0.90 (0.80 to 3.00)", "5, 2 failed")
 
 
-def test_a_target_is_judged_only_with_all_its_rows(tmp_path: Path) -> None:
+def test_a_mean_is_shown_only_with_all_its_rows(tmp_path: Path) -> None:
     rounds = Rounds(tmp_path)
-    add_build(rounds, "build-gawk", 7)
-    assert cells(rounds, "worst") == []
-    add_build(rounds, "build-re2", 8.5)
-    assert cells(rounds, "worst")[0][:2] == ["0.85 (target 0.9)", "0.85 (target 0.8, missed)"]
+    last, *others = table_named("usual").rows
+    for row in others:
+        add_round(rounds, row.name, 1)
+    assert cells("usual", rounds, "geometric mean")[0] == ""
+    add_round(rounds, last.name, 2 ** (len(others) + 1))
+    assert cells("usual", rounds, "geometric mean")[0] == "2.00"
