@@ -9,8 +9,8 @@ from lab import ROOT
 
 sys.path.append(str(ROOT / "tests/bench"))
 from rounds import Rounds  # noqa: E402
-from rows import TABLES, Table  # noqa: E402
-from table import markdown  # noqa: E402
+from rows import README_TABLE, TABLES, Table  # noqa: E402
+from table import markdown, with_table  # noqa: E402
 
 pytestmark = pytest.mark.gate
 
@@ -50,3 +50,15 @@ def test_a_mean_is_shown_only_with_all_its_rows(tmp_path: Path) -> None:
     assert cells("usual", rounds, "geometric mean")[0] == ""
     add_round(rounds, last.name, 2 ** (len(others) + 1))
     assert cells("usual", rounds, "geometric mean")[0] == "2.00"
+
+
+def test_a_table_replaces_its_own_place_once_its_rows_have_enough_rounds(tmp_path: Path) -> None:
+    for table in *TABLES, README_TABLE:
+        page = (ROOT / ("README.md" if table is README_TABLE else "docs/measurements.md")).read_text()
+        rounds = Rounds(tmp_path / table.name)
+        for row in table.rows * (3 if table is README_TABLE else 1):
+            assert with_table(page, table, rounds, "abc") == page
+            add_round(rounds, row.name, 2)
+        before, after = with_table(page, table, rounds, "abc").split(markdown(table, rounds, "abc"))
+        assert page.startswith(before) and page.endswith(after)
+        assert (before + after).count("<!--") == page.count("<!--")
