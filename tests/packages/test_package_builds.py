@@ -22,6 +22,7 @@ class Package:
     test: str
     verdict: str  # matches each in what the tests print
     records: str  # files with times or pids, in which two plain builds differ too
+    launcher: str = "mosrun"
 
 
 PACKAGES = {
@@ -31,10 +32,11 @@ PACKAGES = {
                      "ctest -j6", r"Test +#\d+: \S+ [.* ]+\w+", ""),
     "fribidi": Package("meson setup -Ddocs=false . /srv", "ninja -j6", "meson test --num-processes 6 -t 10",
                        r"^ *\d+/\d+ (\S+ +[A-Z]+)", ".ninja_log .ninja_deps"),
+    # Its few compiles would go home, where a CPU is free, before a node has loaded rustc.
     "semver": Package("""cp -a /srv/. .; mkdir .cargo; printf '%s\\n' 'source.crates-io.replace-with = "debian"' \
                           'source.debian.directory = "/usr/share/cargo/registry"' > .cargo/config.toml""",
                       "cargo build --offline --release -j6 --lib --tests", "cargo test --offline --release --tests",
-                      r"^test \S+ \.\.\. \w+", "target/.rustc_info.json"),
+                      r"^test \S+ \.\.\. \w+", "target/.rustc_info.json", "mosrun --tasks=all"),
     # It has no tests that run without booting it.
     "linux": Package("make -C /srv O=$PWD tinyconfig",
                      "make -j6 KBUILD_BUILD_TIMESTAMP=2020-01-01 KBUILD_BUILD_VERSION=1", "", "", ""),
@@ -91,5 +93,5 @@ def test_a_package_builds_the_same(name: str) -> None:
         lab.lab.exec("n1", lab.command("cp -a . /home/configured", ""))
         plain = build(lab, package, "")
         lab.wait_for_nodes()
-        assert_same(build(lab, package, "mosrun"), plain, lab.log)
+        assert_same(build(lab, package, package.launcher), plain, lab.log)
         assert FAILED not in {one.state for one in lab.log.attempts()}
