@@ -1,4 +1,5 @@
 file(GLOB with_libvirt CONFIGURE_DEPENDS RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} vmbalanced/*.cpp)
+# Nodes compare what sensors/speed.cpp measures, and with -O1 that is a fifth less. So it needs -O2.
 drover_library(drover-loadd EXCEPT ${with_libvirt})
 # <linux/tcp.h> clashes with the <netinet/tcp.h> that libnl includes.
 set_source_files_properties(sensors/tcp_links.cpp PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
