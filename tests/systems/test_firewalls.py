@@ -63,7 +63,8 @@ def test_a_rule_that_is_refused_holds_up_no_other(systems: list[System]) -> None
 
 def test_a_name_that_cannot_be_looked_up_keeps_its_rules(systems: list[System]) -> None:
     first = systems[0]
-    first.sh("mosctl add n2 --address n2")
+    # The rules stay the same, so they would not show whether the service has looked the name up yet.
+    first.sh(f"mosctl add n2 --address n2 && {UPDATE}")
     await_admitted(first, "n2", "n3")
     hosts = first.sh("cat /etc/hosts") + "\n"
     first.sh(f": >/etc/hosts; ! getent ahosts n2 && {UPDATE}")
