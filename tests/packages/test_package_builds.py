@@ -32,7 +32,7 @@ PACKAGES = {
                      "ctest -j6", r"Test +#\d+: \S+ [.* ]+\w+", ""),
     "fribidi": Package("meson setup -Ddocs=false . /srv", "ninja -j6", "meson test --num-processes 6 -t 10",
                        r"^ *\d+/\d+ (\S+ +[A-Z]+)", ".ninja_log .ninja_deps"),
-    # Its few compiles would go home, where a CPU is free, before a node has loaded rustc.
+    # By default this crate's few compiles go home, where a CPU is free, before a node has loaded rustc.
     "semver": Package("""cp -a /srv/. .; mkdir .cargo; printf '%s\\n' 'source.crates-io.replace-with = "debian"' \
                           'source.debian.directory = "/usr/share/cargo/registry"' > .cargo/config.toml""",
                       "cargo build --offline --release -j6 --lib --tests", "cargo test --offline --release --tests",
