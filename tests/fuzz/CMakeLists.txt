@@ -9,5 +9,6 @@ foreach(source ${targets})
   add_executable(${name} ${source})
   target_compile_options(${name} PRIVATE -fsanitize=fuzzer,address,undefined)
   target_link_options(${name} PRIVATE -fsanitize=fuzzer,address,undefined)
-  target_link_libraries(${name} PRIVATE drover-migrate drover-loadd mosctl-parts)
+  # Unlike gcc, clang 14 calls libatomic for an atomic structure.
+  target_link_libraries(${name} PRIVATE drover-migrate drover-loadd mosctl-parts atomic)
 endforeach()

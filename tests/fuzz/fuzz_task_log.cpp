@@ -48,6 +48,7 @@ extern "C" int LLVMFuzzerInitialize(int*, char***) {
 extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size) {
   static ChangeHints hints;
   static const FileServer files(hints);
+  static ServedMounts mounts;
   const ByteView input = std::as_bytes(std::span(data, size));
   if (const auto plain = decompress_piece(input, kPartBytes)) require(plain->size() <= kPartBytes);
   const auto question = decode_message<wire::Question>(input, "node");
@@ -55,7 +56,7 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
   if (!question && !log) return 0;
   const EmptyRoot root;
   UseHistory history{OwnedFd()};
-  Foresight foresight(files, hints, history, 1, [](const wire::ToHost&) {});
+  Foresight foresight({files, hints, history, mounts}, std::nullopt, 1, [](const wire::ToHost&) {});
   if (question) foresight.follow(*question, files.answer(1, *question));
   if (log) history.note({1, 2}, *log);
   foresight.prepare({1, 2});
