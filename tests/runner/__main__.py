@@ -115,7 +115,7 @@ def tidy_section(run: Run, whole: bool) -> None:
 
 
 def unit_section(run: Run, _whole: bool) -> None:
-    run.section("unit", lambda: unit_tests("unit", BUILD))
+    run.section("unit", lambda: unit_tests("unit", 1200, BUILD))
     run.section("model-names", lambda: python_tests("model-names", 300, ["tests/model", "-k", "code or documented"]))
 
 
@@ -232,12 +232,12 @@ def model_section(run: Run, _whole: bool) -> None:
 
 def asan_section(run: Run, _whole: bool) -> None:
     if run.check("asan-build", sanitized("asan", ["unit-tests"])):
-        run.section("asan", lambda: unit_tests("asan", BUILD / "asan", FIXED_ADDRESSES))
+        run.section("asan", lambda: unit_tests("asan", 3600, BUILD / "asan", FIXED_ADDRESSES))
 
 
 def tsan_section(run: Run, _whole: bool) -> None:
     if run.check("tsan-build", sanitized("tsan", ["unit-tests"])):
-        run.section("tsan", lambda: unit_tests("tsan", BUILD / "tsan", FIXED_ADDRESSES))
+        run.section("tsan", lambda: unit_tests("tsan", 3600, BUILD / "tsan", FIXED_ADDRESSES))
 
 
 def sanitized_cluster(run: Run, preset: str, others: str, **environment: str) -> None:

@@ -19,10 +19,10 @@ def _new_file(name: str) -> Path:
     return path
 
 
-def unit_tests(section: str, directory: Path, under: Arguments | None = None) -> Result:
-    """The unit tests of a build directory, under a command."""
+def unit_tests(section: str, seconds: float, directory: Path, under: Arguments | None = None) -> Result:
+    """The unit tests of a build directory, for so long at most, under a command."""
     log, report = _new_file(f"{section}.log"), _new_file(f"{section}.xml")
-    status = run_logged(log, 1200, [
+    status = run_logged(log, seconds, [
         *(under or []), "ctest", "--test-dir", str(directory / "tests/unit"), "--timeout", "120",
         "--output-on-failure", "--output-junit", str(report), "-j", str(JOBS)])
     return result_of(section, status, report, log)
