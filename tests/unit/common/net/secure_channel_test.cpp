@@ -4,6 +4,7 @@
 #include <gtest/gtest.h>
 #include <netinet/in.h>
 #include <poll.h>
+#include <sys/resource.h>
 #include <sys/socket.h>
 
 #include <atomic>
@@ -269,9 +270,15 @@ TEST(SecureChannel, WhoHasMoreToDoIsNotHeldUpByAPeerThatDoesNotRead) {
   constexpr int kFrames = 4;
   c.dialler.send_without_waiting();
   EXPECT_EQ(c.dialler.poll_events(), POLLIN);
-  const auto began = std::chrono::steady_clock::now();
+  const auto sleeps = [] {
+    rusage usage{};
+    EXPECT_EQ(::getrusage(RUSAGE_THREAD, &usage), 0);
+    return usage.ru_nvcsw;
+  };
+  const long sleeps_before = sleeps();
   for (int i = 0; i < kFrames; ++i) ASSERT_TRUE(c.dialler.send(std::uint16_t(i), {}, body));
-  EXPECT_LT(std::chrono::steady_clock::now() - began, kSendStall / 2);
+  // The frames are written in 512 bursts, and it must not wait a moment after each.
+  EXPECT_LT(sleeps() - sleeps_before, 256);
   EXPECT_EQ(c.dialler.poll_events(), POLLIN | POLLOUT);
 
   std::jthread rest([&] {

@@ -15,8 +15,10 @@ using std::chrono::milliseconds;
 using Clock = std::chrono::steady_clock;
 
 constexpr milliseconds kWhole{100'000};
+constexpr milliseconds kBeginning{7'000'000};
 
-/// Waits in the child, stops it there, and lets it wait again as if it had waited for `so_far`.
+/// Waits in the child, stops it there, and lets it wait again as if it had waited for `so_far` at
+/// the last stop. The clock is made up: by the real one, the rest could run out between two stops.
 template <class Wait>
 void expect_rest_of(Wait wait, milliseconds so_far, int times = 1) {
   TracedChild child([&] {
@@ -36,8 +38,9 @@ void expect_rest_of(Wait wait, milliseconds so_far, int times = 1) {
     ASSERT_TRUE(is_timed_wait(*r)) << "call " << static_cast<long>(r->orig_rax);
     auto injection = child.returning();
     ASSERT_TRUE(injection);
-    const auto rest = continue_timed_wait(child.pid(), *r, so_far, Clock::now().time_since_epoch(),
-                                          child.memory(), *injection);
+    const milliseconds waited = so_far * (i + 1) / times;
+    const auto rest = continue_timed_wait(child.pid(), *r, i == 0 ? waited : milliseconds(0),
+                                          kBeginning + waited, child.memory(), *injection);
     ASSERT_TRUE(rest) << rest.error().message();
     ASSERT_TRUE(injection->end());
     ASSERT_TRUE(child.thread().set_registers(*rest));
