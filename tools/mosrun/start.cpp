@@ -36,6 +36,7 @@ constexpr int kExitNotFound = 127;
 constexpr milliseconds kLeastPause{250};
 constexpr milliseconds kLongestPause{5000};
 constexpr milliseconds kQuietOutage{3000};
+/// When hundreds of jobs start at once, migrated answers the last after it has moved the first.
 constexpr std::chrono::minutes kPatienceInBurst{2};
 /// What could be found out from them is found out later, too.
 constexpr milliseconds kPatienceForNodes{1000};
@@ -143,7 +144,7 @@ Result<CpuFeatures> register_at(LocalClient& migrated, const JobRequest& job, co
   if (place.loadd) {
     local::Request question;
     question.mutable_status();
-    DROVER_TRY(const local::Reply self, migrated.ask_one(question));
+    DROVER_TRY(const local::Reply self, migrated.ask_one(question, kPatienceInBurst));
     if (self.status().node() == start_on) start_on.clear();
   }
   local::Request request;
@@ -167,7 +168,7 @@ Result<CpuFeatures> register_at(LocalClient& migrated, const JobRequest& job, co
     registered.set_restored_pid(job.restored->pid());
     registered.set_restored_from_ms(job.restored->taken_ns() / 1'000'000);
   }
-  DROVER_TRY(const local::Reply reply, migrated.ask_one(request));
+  DROVER_TRY(const local::Reply reply, migrated.ask_one(request, kPatienceInBurst));
   if (job.protect == ProtectMode::kRequire && !reply.registered().knows_protect())
     return refusal("--protect=require: the running migrated is too old to protect jobs");
   return CpuFeatures::decode(as_bytes(reply.registered().masked_features()));

@@ -2,6 +2,8 @@
 
 import json
 import re
+import subprocess
+import time
 from collections.abc import Callable
 
 import pytest
@@ -30,6 +32,17 @@ def test_listing_sleepers_again_reads_nothing_of_them(lab: Callable[..., Lab]) -
         before, after = re.findall(r"syscr: (\d+)", one.out("n1", ["sh", "-c", "cat $0; mosps; cat $0", counters]))
         return int(after) - int(before)
     assert min(reads_of_listing() for _ in range(5)) < 50
+
+
+@pytest.mark.slow
+def test_a_job_starts_although_migrated_answers_later_than_other_tools_would_wait(lab: Callable[..., Lab]) -> None:
+    one = lab(1)
+    daemon = one.daemon("n1")
+    one.exec("n1", ["kill", "-STOP", daemon])
+    job = one.popen("n1", ["mosrun", "echo", "started"], user=USER, stdout=subprocess.PIPE, text=True)
+    time.sleep(18)
+    one.exec("n1", ["kill", "-CONT", daemon])
+    assert (job.communicate(timeout=60)[0], job.returncode) == ("started\n", 0)
 
 
 @pytest.mark.slow
