@@ -25,8 +25,10 @@ constexpr bool kHasShadow = false;
 #endif
 #if defined(__SANITIZE_THREAD__)
 constexpr bool kPutsHandlersOff = true;
+constexpr bool kShadowCoversStage = true;  // the addresses at which pre-copied pages wait
 #else
 constexpr bool kPutsHandlersOff = false;
+constexpr bool kShadowCoversStage = false;
 #endif
 
 class TracedChild {

@@ -221,7 +221,8 @@ MaybeDiscard TaskTracer::take_end(pid_t thread, int wait_status) {
       ((is_first && signals_ == 0) || default_action(signal) == DefaultAction::kCore ||
        (signal == SIGKILL && !calls_.has_killed())))
     return discard_for(wire::STATUS, fmt::format("a process was killed by signal {}", signal));
-  if (!has_executed_)
+  // An exec ends the other threads, such as a sanitizer's, before it is reported (ptrace(2)).
+  if (is_first && !has_executed_)
     return discard_for(wire::STATUS, Error(WEXITSTATUS(wait_status), "it cannot start").message());
   if (signal == SIGKILL) tell_of_timeout();
   return std::nullopt;

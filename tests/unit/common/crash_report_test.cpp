@@ -118,8 +118,9 @@ TEST(CrashReport, AProgramThatTakesNoOutsideSignalsReportsTheFaultOfAnyThread) {
 TEST(CrashReport, EndsAProgramWhoseFilterForbidsSignals) {
   const Ending ending = ending_of([] {
     std::vector<AllowedCall> calls{{SYS_write}, {SYS_futex}, {SYS_getpid}, {SYS_exit_group}};
-#if defined(__SANITIZE_ADDRESS__)
-    // The sanitizer looks up the thread's stack before a function that does not return.
+#if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
+    // Sanitizers map memory for a signal, or look up the stack before a function that never
+    // returns.
     for (const std::uint32_t call : {SYS_sigaltstack, SYS_mmap, SYS_munmap, SYS_openat, SYS_read,
                                      SYS_close, SYS_prlimit64, SYS_sched_getaffinity})
       calls.push_back({call});

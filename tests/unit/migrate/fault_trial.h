@@ -9,6 +9,7 @@
 #include <fstream>
 #include <future>
 #include <sstream>
+#include <thread>
 
 #include "common/local/messages.h"
 #include "migrate/deputy/states/deputy.h"
@@ -111,11 +112,13 @@ class FaultTrial {
     sigset_t all;  // they are the deputy's
     sigfillset(&all);
     sigprocmask(SIG_BLOCK, &all, nullptr);
-    deputy_ = std::async(std::launch::async, [this, &clock] {
+    std::packaged_task<int()> deputy([this, &clock] {
       Deputy::Node home{"n0", KnownDigests(OwnedFd()), OrderTable(OwnedFd()),
                         DebugFollower(OwnedFd())};
       return Deputy(std::move(control_.second), std::move(home), clock).run();
     });
+    deputy_ = deputy.get_future();
+    std::thread(std::move(deputy)).detach();  // `conclude` joins no thread
   }
 
   /// `out`: further options.

@@ -130,7 +130,7 @@ class Trial : Guests, FaultTrial {
       require(last_move_.ok(), "it leaves");
       for (int i = 0; i < 3 && lives; ++i) lives = job_echoes();
       if (cell_.move == "home") recall();
-      if (cell_.move == "hop") hop(/*pre_copy_from=*/1);
+      if (cell_.move == "hop") hop(/*pre_copy_from=*/kShadowCoversStage ? 0 : 1);
     }
     lives = lives && job_echoes() && job_echoes();
     run_until([this] { return shared_.is_hit.load(); });

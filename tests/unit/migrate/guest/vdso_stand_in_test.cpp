@@ -8,6 +8,7 @@
 #include <optional>
 
 #include "common/process/memory/memory_map.h"
+#include "tests/unit/traced_child.h"
 
 namespace drover::vdso_stand_in_test {
 namespace {
@@ -32,6 +33,7 @@ void on_signal(int /*number*/, siginfo_t* /*info*/, void* context) {
 }
 
 TEST(VdsoStandIn, AHandlerThatReturnsToTheVdsoIsFound) {
+  if (kPutsHandlersOff) GTEST_SKIP() << "ThreadSanitizer lets no handler allocate";
   const auto areas = parse_maps(*read_proc_file("/proc/self/maps"));
   ASSERT_TRUE(areas);
   vdso = *find_vdso(*areas);
