@@ -3,6 +3,7 @@
 import argparse
 import os
 import random
+import shutil
 import signal
 import sys
 import time
@@ -240,23 +241,19 @@ def tsan_section(run: Run, _whole: bool) -> None:
         run.section("tsan", lambda: unit_tests("tsan", 3600, BUILD / "tsan", FIXED_ADDRESSES))
 
 
-def sanitized_cluster(run: Run, preset: str, others: str, **environment: str) -> None:
+def sanitized_cluster(run: Run, preset: str, programs: Path, others: str, **environment: str) -> None:
     """The cluster tests with sanitized programs, each with its first parameters only: all those of tasks, and of
     the others those that have the marks `others`."""
-    on_the_nodes = [f"cluster_{name}" for name in stems("tests/cluster/programs/**/*.c")]
-    if not run.check(f"cluster-{preset}-build", sanitized(preset, [
-            "programs", *stems("tests/cluster/stand_ins/*.cpp"), *on_the_nodes])):
-        return
-
     def part(name: str, tests: Arguments, marks: str, under: Arguments) -> None:
         run.section(name, lambda: python_tests(
             name, 5400, [*tests, *SIDE_BY_SIDE, "--first-parameters", "-m",
                          f"{marks} and not matrix and not unsanitized and not alone and not released"],
-            BUILD / preset / "bin", under, **environment))
-    part(f"cluster-{preset}", ["tests/cluster", "--ignore=tests/cluster/tasks"], others, FIXED_ADDRESSES)
+            programs, under, **environment))
     # Fixed addresses are a personality, and a program that has one does not become a task.
+    with_tasks = ["tests/cluster/tasks", "tests/cluster/membership/test_check.py"]
+    part(f"cluster-{preset}", ["tests/cluster", *(f"--ignore={path}" for path in with_tasks)], others, FIXED_ADDRESSES)
     if int(Path("/proc/sys/vm/mmap_rnd_bits").read_text()) <= MOST_RANDOM_BITS:
-        part(f"tasks-{preset}", ["tests/cluster/tasks"], "not slow", [])
+        part(f"tasks-{preset}", with_tasks, "not slow", [])
     else:
         print(f"tasks-{preset} is left out: it needs sysctl vm.mmap_rnd_bits={MOST_RANDOM_BITS}")
 
@@ -265,12 +262,25 @@ def cluster_asan_section(run: Run, _whole: bool) -> None:
     """Not the moves at every step, which take too long and want more memory than there is. A deputy cannot look for
     leaks: it may not be traced (it is not dumpable), and LeakSanitizer traces. A mosrun that forbids cores
     would forbid them to its program as well."""
-    sanitized_cluster(run, "asan", "not slow", ASAN_OPTIONS="detect_leaks=0:disable_coredump=0")
+    on_the_nodes = [f"cluster_{name}" for name in stems("tests/cluster/programs/**/*.c")]
+    if run.check("cluster-asan-build", sanitized("asan", [
+            "programs", *stems("tests/cluster/stand_ins/*.cpp"), *on_the_nodes])):
+        sanitized_cluster(run, "asan", BUILD / "asan/bin", "not slow", ASAN_OPTIONS="detect_leaks=0:disable_coredump=0")
 
 
 def cluster_tsan_section(run: Run, _whole: bool) -> None:
-    """A lab fails its test if a node has logged a race."""
-    sanitized_cluster(run, "tsan", "gate", TSAN_OPTIONS="disable_coredump=0")
+    """A lab fails its test if a node has logged a race. Two programs cannot be sanitized. The sanitizer starts a
+    thread after each fork, with which moslab cannot enter a mount namespace (setns(2)). A body is a fork of guest, and
+    the shadow memory lies where its pre-copied pages wait; the unit tests run that program's code."""
+    if not run.check("cluster-tsan-build", sanitized("tsan", ["programs"])):
+        return
+    programs = BUILD / "tsan-bin"
+    shutil.rmtree(programs, ignore_errors=True)
+    shutil.copytree(BUILD / "tsan/bin", programs, symlinks=True, copy_function=os.link)
+    for name in "moslab", "guest":
+        (programs / name).unlink()
+        os.link(BUILD / "bin" / name, programs / name)
+    sanitized_cluster(run, "tsan", programs, "gate", TSAN_OPTIONS="disable_coredump=0")
 
 
 def fuzz_section(run: Run, _whole: bool) -> None:
