@@ -27,7 +27,8 @@ constexpr std::uint32_t kServerCalls[] = {
     SYS_brk, SYS_munmap, SYS_mremap, SYS_madvise, SYS_futex, SYS_rseq, SYS_set_robust_list,
     SYS_sched_getaffinity, SYS_sched_yield, SYS_rt_sigprocmask, SYS_rt_sigaction, SYS_rt_sigreturn,
     SYS_sigaltstack, SYS_restart_syscall, SYS_getpid, SYS_gettid, SYS_getrandom, SYS_clock_gettime,
-    SYS_clock_nanosleep, SYS_gettimeofday, SYS_time, SYS_sysinfo, SYS_exit, SYS_exit_group};
+    SYS_clock_nanosleep, SYS_nanosleep, SYS_gettimeofday, SYS_time, SYS_sysinfo, SYS_exit,
+    SYS_exit_group};
 
 /// TCGETS2 and TCSETS2, which glibc uses from 2.42 on. Their header clashes with its own.
 constexpr std::uint32_t kGetModes2 = 0x802c542a, kSetModes2 = 0x402c542b;
