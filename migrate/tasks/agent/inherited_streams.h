@@ -31,8 +31,8 @@ class InheritedStreams {
   /// Of a pipe, socket or terminal: now, and when the task began.
   bool has_reader(std::uint64_t index) const;
   bool had_reader(std::uint64_t index) const { return had_reader_[index]; }
-  /// The indices of those that take output and had a reader.
-  std::vector<std::uint32_t> read_outputs() const;
+  /// The indices of the pipes, sockets and terminals that take output, whether or not it is read.
+  std::vector<std::uint32_t> outputs_to_readers() const;
   /// Its index, unless it is closed.
   std::optional<std::uint32_t> standard_error() const;
 
