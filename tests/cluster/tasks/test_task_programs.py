@@ -130,6 +130,7 @@ def test_java_is_a_task_beside_a_jvm_at_home(task_lab: TaskLab, hello: str, java
         other.communicate(timeout=30)
 
 
+@pytest.mark.unsanitized  # the JVM's timed waits would expire
 @pytest.mark.parametrize("statement, reason", [
     ('java.nio.file.Files.writeString(java.nio.file.Path.of("f"), "text")', None),
     ('System.out.println(java.net.InetAddress.getAllByName("localhost").length)', "name of a host"),
