@@ -250,7 +250,8 @@ def sanitized_cluster(run: Run, preset: str, programs: Path, others: str, **envi
                          f"{marks} and not matrix and not unsanitized and not alone and not released"],
             programs, under, **environment))
     # Fixed addresses are a personality, and a program that has one does not become a task.
-    with_tasks = ["tests/cluster/tasks", "tests/cluster/membership/test_check.py"]
+    with_tasks = ["tests/cluster/tasks", "tests/cluster/membership/test_check.py",
+                  "tests/cluster/membership/test_host_names.py"]
     part(f"cluster-{preset}", ["tests/cluster", *(f"--ignore={path}" for path in with_tasks)], others, FIXED_ADDRESSES)
     if int(Path("/proc/sys/vm/mmap_rnd_bits").read_text()) <= MOST_RANDOM_BITS:
         part(f"tasks-{preset}", with_tasks, "not slow", [])

@@ -133,6 +133,7 @@ def test_a_guest_that_nobody_takes_back_is_killed_at_its_limit(small):
     assert own.grow(0)[0] == 550
 
 
+@pytest.mark.unsanitized  # the sanitized programs leave no room for the guest
 def test_a_guest_is_killed_for_the_nodes_own_work_although_it_is_smaller(small):
     job = guest(small, 300, protect="off")
     small.stop_daemon("n2")
