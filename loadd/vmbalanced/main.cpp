@@ -14,8 +14,8 @@
 #include "loadd/vmbalanced/vm_daemon.h"
 
 #if defined(__SANITIZE_THREAD__)
-// These libraries of libvirt's order their threads by futexes and flags, which this sanitizer
-// cannot see in code built without it. Only their own accesses are left out.
+// libvirt uses GLib and libxml2. They synchronize threads with futexes and flags, which
+// ThreadSanitizer cannot see in code built without it. Only their own accesses are left out.
 extern "C" const char* __tsan_default_suppressions() {
   return "called_from_lib:libglib-2.0.so\ncalled_from_lib:libxml2.so\n";
 }

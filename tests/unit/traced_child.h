@@ -25,7 +25,8 @@ constexpr bool kHasShadow = false;
 #endif
 #if defined(__SANITIZE_THREAD__)
 constexpr bool kPutsHandlersOff = true;
-constexpr bool kShadowCoversStage = true;  // the addresses at which pre-copied pages wait
+// ThreadSanitizer's shadow takes the addresses at which pre-copied pages wait (stage.h).
+constexpr bool kShadowCoversStage = true;
 #else
 constexpr bool kPutsHandlersOff = false;
 constexpr bool kShadowCoversStage = false;

@@ -166,7 +166,7 @@ wire::Outcome Agent::await_outcome(LocalSocket& holder, const Running& running,
   sent.set_is_sent(true);
   send_local(holder, sent);
   std::vector<pollfd> waits{{holder.fd(), POLLIN, 0}, {running.task->news.fd(), POLLIN, 0}};
-  const std::vector<std::uint32_t> outputs = streams.outputs_to_readers();
+  const std::vector<std::uint32_t> outputs = streams.non_file_outputs();
   for (const std::uint32_t index : outputs) waits.push_back({streams.fd_of(index), 0, 0});
   for (;;) {
     ::poll(waits.data(), waits.size(), -1);

@@ -248,7 +248,7 @@ bool InheritedStreams::has_reader(std::uint64_t index) const {
   return ready_events(fd_of(index), 0) == 0;
 }
 
-std::vector<std::uint32_t> InheritedStreams::outputs_to_readers() const {
+std::vector<std::uint32_t> InheritedStreams::non_file_outputs() const {
   std::vector<std::uint32_t> indices;
   for (std::uint32_t index = 0; index < fds_.size(); ++index)
     if (stream(index).takes_output() && stream(index).kind() != Stream::OUTPUT_FILE)

@@ -32,7 +32,7 @@ class InheritedStreams {
   bool has_reader(std::uint64_t index) const;
   bool had_reader(std::uint64_t index) const { return had_reader_[index]; }
   /// The indices of the pipes, sockets and terminals that take output, whether or not it is read.
-  std::vector<std::uint32_t> outputs_to_readers() const;
+  std::vector<std::uint32_t> non_file_outputs() const;
   /// Its index, unless it is closed.
   std::optional<std::uint32_t> standard_error() const;
 

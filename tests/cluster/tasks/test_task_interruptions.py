@@ -251,7 +251,7 @@ def test_a_task_that_prints_after_its_reader_has_gone_fails_at_once(task_lab: Ta
     assert (batch.journal("a")[1:], "drover" in batch.errors) == (["unread"], False)
 
 
-def test_so_does_one_whose_reader_has_gone_before_its_start(task_lab: TaskLab) -> None:
+def test_a_task_whose_reader_has_gone_before_its_start_fails_at_once(task_lab: TaskLab) -> None:
     await_tasks(task_lab)
     without_reader = 'perl -e pipe(R,W);close(R);open(STDOUT,">&W");exec(@ARGV)'
     batch = Batch(task_lab, {"a": "unread print=1 handle spin save"}, launcher=f"{without_reader} {ON_N2}")
