@@ -39,13 +39,21 @@ PageSet pages_of_mappings(const std::vector<MemoryArea>& mappings) {
   return all;
 }
 
+/// Joining these would charge the reservation, or cost its neighbor the charge. Readable areas that
+/// differ in that way are more likely one mapping that write tracking has split.
+bool is_edge_of_reservation(const Area& one, const Area& next) {
+  return one.protection == PROT_NONE && ((one.flags ^ next.flags) & Area::kCharged) != 0;
+}
+
 /// Neighbors that the kernel does not tell apart become one. A lock exists only at home.
 std::vector<Area> joined_areas_in(const PageSet& wanted, const std::vector<Area>& areas) {
   std::vector<Area> joined;
   for (Area area : areas) {
     if (!Stage::can_take(area) || !wanted.contains(area.range)) continue;
     area.flags &= ~Area::kLocked;
-    if (joined.empty() || !joined.back().extend_by(area)) joined.push_back(area);
+    if (joined.empty() || is_edge_of_reservation(joined.back(), area) ||
+        !joined.back().extend_by(area))
+      joined.push_back(area);
   }
   return joined;
 }

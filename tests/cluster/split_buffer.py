@@ -61,18 +61,25 @@ class SplitBuffer:
         self.values[part] = 0
         self.split(part, "inaccessible")
 
+    def reserve_below(self) -> None:
+        """Maps a part before the first that never has access, and so does not count against the commit limit."""
+        self.call(START - self.part_size, MMAP, range(-1, 0), 0, MAP_PRIVATE | MAP_ANONYMOUS | MAP_FIXED, -1, 0)
+
+    def protect(self, protection: int) -> None:
+        self.call(0, MPROTECT, range(PARTS), protection)
+
     def join_and_grow(self, protection: int = READ_WRITE) -> None:
         """Without write access, parts that were reserved or unmapped do not merge with the others."""
         whole, size = range(PARTS), PARTS * self.part_size
         for part in sorted(self.holes):
             self.map(range(part, part + 1), READ_WRITE)
-        self.call(0, MPROTECT, whole, protection)
+        self.protect(protection)
         self.call(0, MADVISE, whole, MADV_DODUMP)
         if not MERGES_UNTOUCHED_NEIGHBOURS:
             self.change_untouched_parts()
         self.call(START, MREMAP, whole, 2 * size, 0)
         self.call(0, MUNMAP, range(PARTS, 2 * PARTS))
-        self.call(0, MPROTECT, whole, READ_WRITE)
+        self.protect(READ_WRITE)
         found = [self.ask("read", START + part * self.part_size) for part in whole]
         assert found == [f"{value} {value}" for value in self.values]
         self.write()

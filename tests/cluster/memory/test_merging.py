@@ -9,10 +9,11 @@ import pytest
 
 from lab import Lab, wait_until
 from memory_model import Walk
-from split_buffer import SplitBuffer
+from split_buffer import START, SplitBuffer
 
 MakeLab = Callable[..., Lab]
 PART_SIZE = 1 << 20
+PROT_NONE = 0
 WAYS = [["n2"], ["n2", "n3"], pytest.param(["n2", "home"], marks=pytest.mark.gate)]
 
 
@@ -33,6 +34,10 @@ class Job:
     def listed(self) -> dict[str, Any]:
         jobs = json.loads(self.lab.out("n1", ["mosps", "--json"]))
         return next(job for job in jobs if job["pid"] == self.process.pid)
+
+    def flags_of_mapping(self, start: int) -> list[str]:
+        smaps = self.lab.out("n1", ["cat", f"/proc/{self.process.pid}/smaps"])
+        return smaps.split(f"{start:x}-")[1].split("VmFlags:")[1].splitlines()[0].split()
 
     def finish(self) -> None:
         self.walk.run(0)
@@ -68,6 +73,22 @@ def test_an_empty_part_merges_without_write_access(three: Lab, way: list[str], i
     job.finish()
 
 
+@pytest.mark.parametrize("is_empty", [True, False], ids=["empty", "used"])
+@pytest.mark.parametrize("way", WAYS, ids="-".join)
+def test_a_part_without_access_stays_apart_from_a_reservation(three: Lab, way: list[str], is_empty: bool) -> None:
+    job = Job(three, options=("--protect=off",))
+    job.buffer.reserve_below()
+    if is_empty:
+        job.buffer.retire(0)
+    else:
+        job.buffer.split(0, "inaccessible")
+    job.move(*way)
+    job.buffer.join_and_grow(PROT_READ)
+    job.move("home")
+    assert "ac" not in job.flags_of_mapping(START - PART_SIZE)
+    job.finish()
+
+
 @pytest.mark.parametrize("is_filled", [True, False], ids=["pre-copied", "small"])
 def test_parts_that_are_shared_with_a_child_merge_with_those_that_are_not(three: Lab, is_filled: bool) -> None:
     job = Job(three, is_filled=is_filled)
@@ -98,4 +119,18 @@ def test_parts_merge_although_their_writes_are_tracked_for_snapshots(three: Lab)
     wait_until(lambda: job.listed()["snapshots"] > 0, timeout=60, every=0.2, what="a snapshot")
     job.buffer.split_in_every_way()
     job.buffer.join_and_grow()
+    job.finish()
+
+
+@pytest.mark.parametrize(("protection", "way"), [(PROT_NONE, []), (PROT_READ, []), (PROT_READ, ["home"])],
+                         ids=["inaccessible", "read-only", "read-only-home"])
+def test_a_new_part_merges_with_tracked_ones_without_write_access(three: Lab, protection: int, way: list[str]) -> None:
+    job = Job(three)
+    job.move("n2")
+    job.buffer.fill()
+    wait_until(lambda: job.listed()["snapshots"] > 0, timeout=60, every=0.2, what="a snapshot")
+    job.buffer.split(3, "cleared")
+    job.buffer.protect(protection)
+    job.move(*way)
+    job.buffer.join_and_grow(protection)
     job.finish()
