@@ -38,7 +38,8 @@ std::optional<Bytes> output_notes_after(HomeProcess& process, const CallRequest&
   if (!process.ahead || !process.allows_shortcuts) return std::nullopt;
   process.ahead->outputs.note_call(request);
   if (end != CallEnd::kDone || process.recalling || process.changing_descriptors > 0 ||
-      process.channel->protocol() < kFirstWithOutputNotes || process.writes.unwritten().loss())
+      process.channel->protocol() < kFirstWithOutputNotes ||
+      process.writes.unwritten().may_lack_bytes())
     return std::nullopt;
   std::optional<Bytes> notes = process.ahead->outputs.notes_after(request, result);
   if (notes) process.ahead->is_in_use = true;

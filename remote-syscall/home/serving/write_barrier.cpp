@@ -82,7 +82,7 @@ Status WriteBarrier::check_arrived() const {
 }
 
 bool WriteBarrier::kill_if_output_lost() {
-  return writes_.unwritten().loss() && !settle() && writes_.tell_of_loss() &&
+  return writes_.unwritten().may_lack_bytes() && !settle() && writes_.tell_of_loss() &&
          kill(process_.memory->pid(), SIGKILL) == 0;
 }
 

@@ -224,7 +224,8 @@ Status HomeDispatcher::exec() {
   const bool p_has_all = process_->threads->size() == 1 && !process_->timers.any() &&
                          signals_->untold().empty() && !monitor_->keeps_signals();
   // With lost output, the exit status of the new program could be 0.
-  if (!p_has_all || process_->writes.unwritten().loss()) return call_->reply(CallEnd::kGoHome, 0);
+  if (!p_has_all || process_->writes.unwritten().may_lack_bytes())
+    return call_->reply(CallEnd::kGoHome, 0);
   DROVER_CHECK(thread_->thread().set_options(PTRACE_O_EXITKILL | PTRACE_O_TRACESYSGOOD |
                                              PTRACE_O_TRACEEXEC));
   process_->exec_call = call_->request().number;

@@ -22,7 +22,7 @@ Status CollectedWrites::on_ask(const CreditAsked& asked, const Asker& asker,
   if (const auto known = credits_.find(asked.id); known != credits_.end())
     return raise_limit(asked.id, known->second, channel);
   const bool is_possible =
-      asker.may_have_credit && !unwritten_.loss() && credits_.size() < kMostCredits;
+      asker.may_have_credit && !unwritten_.may_lack_bytes() && credits_.size() < kMostCredits;
   const bool may_be_pipe = asked.must_fit != 0 ? !asker.may_be_filling_pipe : asker.has_one_thread;
   auto target = is_possible ? targets_.open(asked.fd, asker.files, may_be_pipe) : nullptr;
   if (target && target->kind == WriteTargetKind::kNull)
@@ -115,7 +115,7 @@ Status CollectedWrites::look(SecureChannel& channel) {
   DROVER_CHECK(notice_failures(channel));
   retry();
   DROVER_CHECK(revoke_if(&WriteTarget::may_fail, channel));
-  if (unwritten_.loss()) await_written({});
+  if (unwritten_.may_lack_bytes()) await_written({});
   return {};
 }
 
@@ -145,6 +145,7 @@ bool CollectedWrites::await_written(std::chrono::milliseconds patience) {
 bool CollectedWrites::await_writer(std::chrono::milliseconds patience) {
   const bool is_idle = writer_.await_idle(patience);
   unwritten_.add(writer_.take_failures());
+  if (is_idle) unwritten_.note_tried();
   return is_idle;
 }
 

@@ -30,7 +30,12 @@ std::vector<BackgroundWriter::Write> UnwrittenOutput::take() {
   std::set<const WriteTarget*> given_up;
   for (const BackgroundWriter::Write& write : writes_) {
     WriteTarget& target = *write.target;
-    if (target.error.exchange(0) != 0 && is_given_up(target)) given_up.insert(&target);
+    const int error = target.error.exchange(0);
+    if (error == 0) continue;
+    if (is_given_up(target))
+      given_up.insert(&target);
+    else
+      being_tried_.push_back({write.target, error});
   }
   std::erase_if(writes_, [&](const auto& write) { return given_up.contains(write.target.get()); });
   return std::exchange(writes_, {});
@@ -48,7 +53,7 @@ int UnwrittenOutput::error_of(const CallRequest& request) const {
 }
 
 std::int64_t UnwrittenOutput::result_of(const CallRequest& request, std::int64_t result) {
-  if (writes_.empty() || result < 0) return result;
+  if (!may_lack_bytes() || result < 0) return result;
   const auto first = static_cast<unsigned>(request.arguments[0]);
   const auto second = static_cast<unsigned>(request.arguments[1]);
   if (request.number == SYS_close) {
@@ -62,17 +67,22 @@ std::int64_t UnwrittenOutput::result_of(const CallRequest& request, std::int64_t
 }
 
 int UnwrittenOutput::error_on(std::uint64_t fd) const {
-  const auto found = std::ranges::find_if(writes_, [&](const BackgroundWriter::Write& write) {
-    return !write.target->is_closed && write.target->fd_in_p == static_cast<int>(fd);
-  });
-  return found != writes_.end() ? found->target->error.load() : 0;
+  const auto is_on_fd = [&](const std::shared_ptr<WriteTarget>& target) {
+    return !target->is_closed && target->fd_in_p == static_cast<int>(fd);
+  };
+  const auto failed = std::ranges::find_if(writes_, is_on_fd, &BackgroundWriter::Write::target);
+  if (failed != writes_.end()) return failed->target->error;
+  const auto tried = std::ranges::find_if(being_tried_, is_on_fd, &Failure::target);
+  return tried != being_tried_.end() ? tried->error : 0;
 }
 
 void UnwrittenOutput::note_closed(unsigned first_fd, unsigned last_fd) {
-  for (const BackgroundWriter::Write& write : writes_) {
-    const auto fd = static_cast<unsigned>(write.target->fd_in_p);
-    if (fd >= first_fd && fd <= last_fd) write.target->is_closed = true;
-  }
+  const auto note = [&](WriteTarget& target) {
+    const auto fd = static_cast<unsigned>(target.fd_in_p);
+    if (fd >= first_fd && fd <= last_fd) target.is_closed = true;
+  };
+  for (const BackgroundWriter::Write& write : writes_) note(*write.target);
+  for (const Failure& failure : being_tried_) note(*failure.target);
 }
 
 }  // namespace drover

@@ -18,8 +18,11 @@ class UnwrittenOutput {
   void add(std::vector<BackgroundWriter::Write> writes);
   /// All that are still of use. Those that fail again are to be added again.
   std::vector<BackgroundWriter::Write> take();
+  /// Those that were taken have been written or added again. Until then they count as missing.
+  void note_tried() { being_tried_.clear(); }
 
-  /// Why bytes are missing, if any are.
+  bool may_lack_bytes() const { return !writes_.empty() || !being_tried_.empty(); }
+  /// Why bytes are missing, if any are that are not being tried just now.
   std::optional<Error> loss() const;
   /// The errno with which a call fails unexecuted because of that, or 0.
   int error_of(const CallRequest& request) const;
@@ -27,10 +30,16 @@ class UnwrittenOutput {
   std::int64_t result_of(const CallRequest& request, std::int64_t result);
 
  private:
+  struct Failure {
+    std::shared_ptr<WriteTarget> target;
+    int error;
+  };
+
   int error_on(std::uint64_t fd) const;
   void note_closed(unsigned first_fd, unsigned last_fd);
 
   std::vector<BackgroundWriter::Write> writes_;
+  std::vector<Failure> being_tried_;
 };
 
 }  // namespace drover

@@ -5,6 +5,7 @@
 #include <fcntl.h>
 #include <gtest/gtest.h>
 #include <sys/socket.h>
+#include <sys/syscall.h>
 
 #include <future>
 
@@ -97,6 +98,23 @@ TEST_F(CollectedWritesTest, ReturnedCreditKeepsNoPipeOpen) {
   EXPECT_EQ(written(), "last");
   char more = 0;
   EXPECT_EQ(read(reader_.get(), &more, 1), 0);
+}
+
+// A close is executed in P, and its result may arrive while the deputy tries the write again.
+TEST(UnwrittenOutputTest, CloseFailsWhileAWriteIsTriedAgain) {
+  const auto target = std::make_shared<WriteTarget>();
+  target->fd_in_p = 5;
+  target->error = ENOSPC;
+  UnwrittenOutput output;
+  output.add({{target, 0, Bytes(3)}});
+  ASSERT_EQ(output.take().size(), 1U);
+
+  CallRequest close;
+  close.number = SYS_close;
+  close.arguments[0] = 5;
+  EXPECT_EQ(output.result_of(close, 0), -ENOSPC);
+  EXPECT_TRUE(target->is_closed);
+  EXPECT_EQ(output.result_of(close, 0), 0) << "the number belongs to another file by now";
 }
 
 }  // namespace
