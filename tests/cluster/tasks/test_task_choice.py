@@ -110,7 +110,8 @@ def test_a_desktop_login_has_tasks_and_a_sandbox_is_told_why_not(office: TaskLab
 ], ids=["signal", "wait"])
 @pytest.mark.unsanitized  # its limit is 1.5 s
 def test_a_time_limit_within_a_task_does_not_count_the_link(lab: Callable[..., Lab], grade: str) -> None:
-    office = TaskLab(lab, report_cpus="1,8", rtt=4)
+    # Python's start takes over 50 round trips, so the delay alone exceeds the limit, however fast the machine is.
+    office = TaskLab(lab, report_cpus="1,8", rtt=40)
     script = f"""echo 'import asyncio, decimal, unittest, email.message, csv; print()' > ../solve
         each 2 2 '{grade}; true'"""
     assert run(office, script, "mosrun --tasks=all")[:2] == ["OK", "OK"]
