@@ -101,7 +101,7 @@ Result<std::optional<Bytes>> HomeLookAhead::answer(const HollowThread& thread,
   const Status made = batch.run(thread);
   waiting_ = false;
   if (!made) return made.error();
-  if (!judge(batch, walk, mounts, message)) return Outcome();
+  if (batch.has_met_stop() || !judge(batch, walk, mounts, message)) return Outcome();
   if (const LookupBatch::Entry& asked = batch.entries().front(); asked.file)
     mounts_opened_on_.insert(asked.end.node->status.stx_mnt_id);
   message.tid = thread.inner_tid();

@@ -161,6 +161,7 @@ Status LookupBatch::run(const HollowThread& thread) {
     rest = rest.subspan(count);
     DROVER_CHECK(make(injection, thread.scratch(), run));
   }
+  has_met_stop_ = injection.met_stop();
   DROVER_CHECK(injection.end());
   // A content that is not settled was first seen only just now.
   const bool has_late_ones = std::ranges::any_of(entries_, &Entry::is_recent);

@@ -53,6 +53,8 @@ class LookupBatch {
   bool add(const Lookup& lookup, bool sends_content);
   /// By a thread of P that is stopped.
   Status run(const HollowThread& thread);
+  /// Whether a signal has stopped the process meanwhile, which its parent may know already.
+  bool has_met_stop() const { return has_met_stop_; }
 
   /// In the order in which they were added.
   std::vector<Entry>& entries() { return entries_; }
@@ -80,6 +82,7 @@ class LookupBatch {
   struct stat complete_ {};
   std::uint64_t bytes_hashed_ = 0;
   std::uint64_t bytes_of_contents_ = 0;
+  bool has_met_stop_ = false;
 };
 
 }  // namespace drover

@@ -63,6 +63,7 @@ Status HollowThread::park() {
 Status HollowThread::run_as(State state) {
   if (in_group_stop_) DROVER_CHECK(thread_.interrupt());
   state_ = state;
+  ++runs_;
   DROVER_CHECK(resume());
   at_signal_ = stopping_ = false;
   return {};

@@ -52,6 +52,9 @@ class HollowThread {
   const TracedThread& thread() const { return thread_; }
   const Scratch& scratch() const { return scratch_; }
 
+  /// How often it was parked or has begun a call. In between it notices no signal.
+  std::uint64_t runs() const { return runs_; }
+
   /// What it has last said of the process: that a signal stops it, all of it or so far this thread.
   bool in_group_stop() const { return in_group_stop_ && state_ != State::kGone; }
   /// It has taken part in that stop, and hears of the end of it by itself.
@@ -165,6 +168,7 @@ class HollowThread {
   std::optional<ForeignAddress> next_room_;
   Registers base_;
   State state_ = State::kStopped;
+  std::uint64_t runs_ = 0;
   std::optional<std::int64_t> result_;
   std::deque<TakenSignal> signals_;
   bool stopping_ = false;  // by begin_to_stop

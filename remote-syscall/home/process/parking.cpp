@@ -1,6 +1,7 @@
 #include "remote-syscall/home/process/parking.h"
 
 #include <algorithm>
+#include <utility>
 
 namespace drover {
 
@@ -27,7 +28,7 @@ void HomeParking::await_call() {
 void HomeParking::delay() {
   const auto now = std::chrono::steady_clock::now();
   if (now - replied_at_ < kLongParkDelay) lone_replies_ = 0;
-  park_at_ = now + patience(now);
+  put_off_park(now);
 }
 
 void HomeParking::note_reply() {
@@ -36,8 +37,15 @@ void HomeParking::note_reply() {
   if (awaits_call_)
     park_at_ += kContinuedCallDelay;
   else if (lone_replies_ < kLoneRepliesForNoDelay)
-    park_at_ += patience(replied_at_);
+    put_off_park(replied_at_);
   lone_replies_ = std::min(lone_replies_ + 1, kLoneRepliesForNoDelay);
+}
+
+// Injected calls do not count as runs: they take a SIGSTOP without telling us (injection.h). A
+// program that causes nothing else must not keep the thread from noticing that stop.
+void HomeParking::put_off_park(std::chrono::steady_clock::time_point now) {
+  if (std::exchange(runs_seen_, thread_->runs()) != thread_->runs()) last_run_seen_at_ = now;
+  park_at_ = std::min(now + patience(now), last_run_seen_at_ + kLongParkDelay);
 }
 
 // Never long for the first of several threads: the kernel gives a signal for the process to one

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <chrono>
+#include <cstdint>
 #include <optional>
 
 #include "common/result.h"
@@ -53,6 +54,7 @@ class HomeParking {
   // A call that goes on comes at once, unless a signal is handled before it.
   static constexpr std::chrono::milliseconds kContinuedCallDelay{1000};
 
+  void put_off_park(std::chrono::steady_clock::time_point now);
   bool can_be_parked() const;
   std::chrono::milliseconds patience(std::chrono::steady_clock::time_point now) const;
 
@@ -62,6 +64,8 @@ class HomeParking {
   int lone_replies_ = kLoneRepliesForShortDelay;
   std::chrono::steady_clock::time_point replied_at_;
   std::chrono::steady_clock::time_point park_at_;
+  std::uint64_t runs_seen_ = 0;
+  std::chrono::steady_clock::time_point last_run_seen_at_;
 };
 
 }  // namespace drover

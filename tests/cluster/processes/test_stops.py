@@ -14,6 +14,7 @@ from pathlib import Path
 import pytest
 
 from fault_cases import fault_points
+from fed_job import FedJob, python
 from kept_job import KeptJob
 from lab import wait_until
 from numbered_job import PROGRAMS as CLUSTER_PROGRAMS
@@ -380,3 +381,25 @@ for run in range(30):
 def test_a_process_that_ends_while_it_is_continued_keeps_its_status(made, end, status):
     done = made.exec("n1", ["/usr/bin/python3", "-c", THROTTLE, end], user=1000)
     assert (done.stdout.split(), done.stderr) == ([status] * 30, "")
+
+
+# For each of these the deputy uses the thread at home without letting it wait for signals.
+BUSY_LOOPS = {
+    "lookups": "os.access(f'/usr/missing-{n}', os.F_OK)",
+    "actions": "signal.signal(signal.SIGUSR1, [signal.SIG_IGN, signal.SIG_DFL][n % 2])",
+    "masks": "signal.pthread_sigmask([signal.SIG_BLOCK, signal.SIG_UNBLOCK][n % 2], [signal.SIGUSR1])",
+    "mappings": "mmap.mmap(program.fileno(), 4096, mmap.MAP_PRIVATE, mmap.PROT_READ).close()",
+}
+
+
+@pytest.mark.parametrize("step", BUSY_LOOPS.values(), ids=BUSY_LOOPS)
+def test_a_process_that_keeps_its_deputy_busy_stops(made, step):
+    job = FedJob(made, python("import itertools, mmap, signal\nprogram = open(sys.executable)\ninput()\n"
+                              f"for n in itertools.count(): {step}"))
+    job.feed()
+    for _ in range(8):
+        for name, state in ("STOP", "stopped"), ("CONT", "away"):
+            made.exec("n1", ["kill", f"-{name}", job.pid])
+            wait_until(lambda state=state: job.listed()["state"] == state, every=0.05, what=f"it is {state}")
+    made.exec("n1", ["kill", job.pid])
+    assert job.finish()[0] == 128 + signal.SIGTERM
