@@ -35,15 +35,23 @@ SPIN = """int spin(void) {
   for (unsigned long began = __builtin_ia32_rdtsc(); __builtin_ia32_rdtsc() - began < 1 << 26;) continue;
   return 1;
 }"""
+# Go starts threads and wakes its poller by chance, which no replay survives (docs/internals/protection.md). With one
+# processor that is never handed off, it still preempts by signals, polls in vain and collects garbage.
 GO = """package main
-import ("fmt"; "os"; "time")
+import ("fmt"; "os"; "runtime"; "syscall"; "time"; "unsafe")
 var kept []byte
 func main() {
+    runtime.GOMAXPROCS(1)
+    runtime.GC()
+    time.Sleep(time.Millisecond)
     os.Stdin.Read(make([]byte, 1))
     for i := 0; i < 60; i++ {
         kept = make([]byte, 400000)
-        time.Sleep(100 * time.Millisecond)
-        fmt.Println(i)
+        for began := time.Now(); time.Since(began) < 100 * time.Millisecond; {
+            for j := range kept { kept[j] += byte(j) }
+        }
+        line := []byte(fmt.Sprintln(i))
+        syscall.RawSyscall(syscall.SYS_WRITE, 1, uintptr(unsafe.Pointer(&line[0])), uintptr(len(line)))
     }
 }"""
 RANDOM_DEVICE = """#include <cstdio>
