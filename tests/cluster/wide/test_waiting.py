@@ -142,6 +142,7 @@ def test_small_workers_of_a_large_parent_do_not_wait_for_memory(lab: Callable[..
     check_sums(job, 8, 8)
 
 
+@pytest.mark.alone  # with less than its share of the CPUs, a command takes over a second and is not brief
 def test_brief_commands_pass_those_that_fill_home(cut_off: Desk) -> None:
     brief = "perl -e '1 until (times)[0] > 0.07'\n"
     cut_off.write("commands", "until [ -e go ]; do :; done\n" * 2 + "sleep 1\n" + brief * 8 + "touch go\n")
