@@ -143,10 +143,12 @@ void JobReports::sample() {
     root->usage.sample(job.sample, settings_.node, placement_, cluster);
     peaks_.add(root, job.memory);
     const auto stuck = std::ranges::find_if(job.sample.processes, &JobUsage::Process::is_stuck);
-    if (stuck != job.sample.processes.end() && root->usage.stuck_for() >= kStuckBeforeNotice)
+    // A job has one notice, and more workers would not help one whose workers cannot move.
+    const bool is_stuck = stuck != job.sample.processes.end();
+    if (is_stuck && root->usage.stuck_for() >= kStuckBeforeNotice)
       give_notice(*root, fmt::format("{} stays on {}: {}", plain_words(stuck->status.command),
                                      settings_.node, plain_words(stuck->stays.words)));
-    else if (root->usage.at_homes_width() >= kStuckBeforeNotice)
+    else if (!is_stuck && root->usage.at_homes_width() >= kStuckBeforeNotice)
       give_notice(*root, fmt::format("the job fills {} while other nodes are idle; with mosrun "
                                      "--wide its programs would count those too",
                                      settings_.node));
