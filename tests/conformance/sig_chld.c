@@ -37,7 +37,8 @@ int main(int argc, char** argv) {
   pid_t stopper = MUST(fork());
   if (stopper == 0) {
     prctl(PR_SET_PDEATHSIG, SIGKILL);
-    for (;;) pause();
+    while (getppid() == conform.pid) pause();  // a parent that has failed may be gone already
+    _exit(0);
   }
   on_signal(SIGCHLD, handler, 0);
   conform_ready();
