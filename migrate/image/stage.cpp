@@ -39,7 +39,8 @@ PageSet pages_of_mappings(const std::vector<MemoryArea>& mappings) {
   return all;
 }
 
-/// Joining these would charge the reservation, or cost its neighbor the charge. Readable areas that
+/// Whether one of two inaccessible areas counts against the commit limit and the other does not.
+/// Joining them would charge a reservation, or cost its neighbor the charge. Readable areas that
 /// differ in that way are more likely one mapping that write tracking has split.
 bool is_edge_of_reservation(const Area& one, const Area& next) {
   return one.protection == PROT_NONE && ((one.flags ^ next.flags) & Area::kCharged) != 0;

@@ -41,8 +41,8 @@ void HomeParking::note_reply() {
   lone_replies_ = std::min(lone_replies_ + 1, kLoneRepliesForNoDelay);
 }
 
-// Injected calls do not count as runs: they take a SIGSTOP without telling us (injection.h). A
-// program that causes nothing else must not keep the thread from noticing that stop.
+// A SIGSTOP during an injected call is reported only when the thread runs again (injection.h). So
+// the thread is parked after kLongParkDelay even if the program keeps causing injected calls.
 void HomeParking::put_off_park(std::chrono::steady_clock::time_point now) {
   if (std::exchange(runs_seen_, thread_->runs()) != thread_->runs()) last_run_seen_at_ = now;
   park_at_ = std::min(now + patience(now), last_run_seen_at_ + kLongParkDelay);

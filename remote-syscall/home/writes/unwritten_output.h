@@ -18,11 +18,12 @@ class UnwrittenOutput {
   void add(std::vector<BackgroundWriter::Write> writes);
   /// All that are still of use. Those that fail again are to be added again.
   std::vector<BackgroundWriter::Write> take();
-  /// Those that were taken have been written or added again. Until then they count as missing.
+  /// The writes from `take` have been made or added again. Until then they count as missing.
   void note_tried() { being_tried_.clear(); }
 
+  /// Whether a write has failed and not succeeded since, including one that is being retried.
   bool may_lack_bytes() const { return !writes_.empty() || !being_tried_.empty(); }
-  /// Why bytes are missing, if any are that are not being tried just now.
+  /// Why bytes are missing, if any are. Writes that are being retried do not count.
   std::optional<Error> loss() const;
   /// The errno with which a call fails unexecuted because of that, or 0.
   int error_of(const CallRequest& request) const;
