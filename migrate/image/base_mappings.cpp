@@ -29,7 +29,6 @@ Status correct_for_base(const PageSet& base, const PageMap& pages, PageStates& s
     DROVER_TRY(const auto copied, pages.pages_with_own_content(range));
     for (const ForeignRange& of_file : PageSet(copied).gaps(range)) states.written.remove(of_file);
     states.own.add(range);
-    states.huge.remove(range);
   }
   return {};
 }

@@ -14,7 +14,7 @@ namespace {
 constexpr std::uint64_t kMostUnsaid = std::uint64_t{256} << 20;
 
 /// A thread takes so much at a time, and all of them so much before the caller has a turn.
-constexpr std::uint64_t kBytesOfThread = 1 << 20, kBytesOfThreads = 32 << 20;
+constexpr std::uint64_t kBytesOfThread = 1 << 20;
 /// One thread keeps a slower link busy.
 constexpr double kFastBytesPerSecond = 50e6;
 /// On a slower link a few percent save more time than it takes to compress.

@@ -24,6 +24,9 @@ inline constexpr std::uint64_t kCompressedPages = 1;
 
 class PageSender {
  public:
+  /// The most that one call of `send_by_threads` sends.
+  static constexpr std::uint64_t kBytesOfThreads = 32 << 20;
+
   /// `channel` outlives this.
   explicit PageSender(SecureChannel& channel) : channel_(&channel), pacer_(channel) {}
 

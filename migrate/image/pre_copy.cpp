@@ -25,7 +25,10 @@ constexpr std::uint64_t kMostWasted = 2;
 /// So often during the first round it is looked for what has been written again.
 constexpr std::uint64_t kLooks = 16;
 constexpr std::uint64_t kLeastBetweenLooks = 1 << 20;
-/// Soft-dirty bits are read for every page that is reserved (used_parts.h).
+/// Without a tracker a round reads all memory. That takes as long as it does to send this part of
+/// it at 1 Gbit/s.
+constexpr std::uint64_t kReadPerSent = 32;
+/// Without PAGEMAP_SCAN, and for soft-dirty bits, every reserved page is looked at (used_parts.h).
 constexpr std::uint64_t kMostReservedPerByte = 64;
 constexpr std::uint64_t kQuicklyScanned = 64 << 20;
 /// So many fit into a frame.
@@ -35,14 +38,6 @@ PageSet ranges_of(const std::vector<MemoryArea>& areas) {
   PageSet all;
   for (const MemoryArea& area : areas) all.add(area.range);
   return all;
-}
-
-/// Leaves no more than `most`, in order: those with the most pages.
-void keep_largest(std::vector<MemoryArea>& areas, std::size_t most) {
-  if (areas.size() <= most) return;
-  std::ranges::stable_sort(areas, std::greater{}, &MemoryArea::resident);
-  areas.resize(most);
-  std::ranges::sort(areas, {}, [](const MemoryArea& area) { return area.range.start; });
 }
 
 }  // namespace
@@ -67,13 +62,17 @@ std::size_t PreCopy::most_areas(std::size_t count) {
   return std::min(kMostAreas, room_for_areas(count) / 2);
 }
 
+void PreCopy::keep_largest(std::vector<MemoryArea>& areas, std::size_t most) {
+  if (areas.size() <= most) return;
+  std::ranges::stable_sort(areas, std::greater{}, &MemoryArea::resident);
+  areas.resize(most);
+  std::ranges::sort(areas, {}, [](const MemoryArea& area) { return area.range.start; });
+}
+
 Result<Pace> PreCopy::step() {
   if (is_withdrawn_) return Pace::kDone;
   if (queue_.empty() || is_wasteful()) return end_round();
   if (!sender_->pacer().has_room()) return Pace::kWaiting;
-  // To wait costs home nothing; to compare the first pages again would cost as much as their move.
-  if (process_.shared != nullptr && Clock::now() - round_began_ < LateWrites::kLongestStall)
-    return Pace::kWaiting;
   DROVER_CHECK(send_some(nullptr));
   if (since_look_ >= std::max(size_ / kLooks, kLeastBetweenLooks)) look_for_rewritten();
   return Pace::kBusy;
@@ -91,12 +90,11 @@ Result<PageSet> PreCopy::complete(const std::vector<MemoryArea>& areas, const La
 
   std::vector<MemoryArea> tracked;
   std::ranges::copy_if(areas, std::back_inserter(tracked), [&](const MemoryArea& area) {
-    const WriteTracker& tracker = *process_.tracker;
-    return !is_taken(area.range) &&
-           (tracker.is_soft_dirty() ? staged_.overlaps(area.range) : tracker.has_registered(area));
+    return !is_taken(area.range) && (is_tracked_exactly() ? process_.tracker->has_registered(area)
+                                                          : staged_.overlaps(area.range));
   });
   choose_areas(tracked, most_areas(areas.size()));
-  DROVER_TRY(PageStates states, process_.tracker->finish(*process_.pages, ranges_));
+  DROVER_TRY(PageStates states, find_written(true));
   DROVER_CHECK(correct_for_base(of_base_, *process_.pages, states));
   DROVER_CHECK(announce(states));
   while (!queue_.empty()) {
@@ -111,10 +109,6 @@ bool PreCopy::go_on() {
   rounds_ = wasted_ = 0;
   is_last_round_ = false;
   return !is_withdrawn_;
-}
-
-PageSet PreCopy::written_late(const ReadPages& read) {
-  return is_withdrawn_ ? PageSet() : late_.take_changed(current_, Clock::now(), read);
 }
 
 // The pause is not to begin behind what is still on its way.
@@ -151,29 +145,46 @@ bool PreCopy::renew_hints() {
 
 Status PreCopy::begin_round() {
   const pid_t pid = process_.memory->pid();
-  current_.remove(late_.take_changed(current_, Clock::now() - LateWrites::kLongestStall,
-                                     std::bind_front(&PreCopy::read_running, this)));
+  if (!is_tracked_exactly() && !sent_) {
+    DROVER_TRY(sent_, SentPages::make());
+  }
   Result<PageStates> states = PageStates();
   DROVER_CHECK(process_.while_stopped([&]() -> Status {
     DROVER_TRY(const auto now, as_shown(read_mappings(pid)));
     choose_areas(with_flags_of(now, process_.areas), most_areas(now.size()));
-    states = process_.tracker->restart(*process_.pages, ranges_);
+    states = find_written(false);
     return states ? correct_for_base(of_base_, *process_.pages, *states) : Status{};
   }));
   if (!states) return withdraw(states.error());
   round_began_ = Clock::now();
-  huge_.add(states->huge);
   const std::uint64_t before = written_;
   DROVER_CHECK(announce(*states));
   written_ = queue_.bytes();
   ++rounds_;
   is_last_round_ = rounds_ >= kMostRounds || (rounds_ > 1 && 5 * written_ >= kShrinksTo * before);
-  // What another process, or a child of vfork(2), has written unseen shows only in the digests.
-  if (process_.tracker->is_soft_dirty()) {
+  if (process_.tracker == nullptr && rounds_ > 1 && kReadPerSent * written_ <= size_) {
+    is_last_round_ = true;
+  } else if (!is_tracked_exactly()) {
+    // A sample misses pages, and soft-dirty bits miss what a child of vfork(2) has just written.
     queue_ = states->own;
     current_ = {};
   }
   return {};
+}
+
+/// Without a tracker this is a guess, except in the end, when every page counts as written.
+Result<PageStates> PreCopy::find_written(bool is_final) {
+  if (WriteTracker* const tracker = process_.tracker)
+    return is_final ? tracker->finish(*process_.pages, ranges_)
+                    : tracker->restart(*process_.pages, ranges_);
+  PageStates states;
+  for (const ForeignRange& range : ranges_) {
+    DROVER_TRY(const auto own, process_.pages->pages_with_own_content(range));
+    states.own.add(PageSet(own));
+  }
+  DROVER_TRY(const PageSet written, is_final ? Result<PageSet>(states.own) : peek_at_writes());
+  states.written = written - (written - states.own);
+  return states;
 }
 
 void PreCopy::choose_areas(const std::vector<MemoryArea>& all, std::size_t most) {
@@ -181,7 +192,7 @@ void PreCopy::choose_areas(const std::vector<MemoryArea>& all, std::size_t most)
   std::vector<MemoryArea> areas = without(all, PageSet(process_.left_out));
   std::erase_if(areas, [&](const MemoryArea& area) {
     const bool is_sparse =
-        process_.tracker->is_soft_dirty() &&
+        (is_soft_dirty() || process_.pages->backend() == PageMap::Backend::kClassic) &&
         area.range.size() > kQuicklyScanned + kMostReservedPerByte * area.resident;
     return !can_take(area) || is_sparse || taken.overlaps(Stage::place_of(area.range));
   });
@@ -202,16 +213,15 @@ Status PreCopy::announce(const PageStates& states) {
   const PageSet never_sent = states.own - current_;
   queue_ = states.written;
   queue_.add(never_sent);
-  if (!process_.tracker->is_soft_dirty()) wasted_ += queue_.bytes() - never_sent.bytes();
+  if (!is_soft_dirty()) wasted_ += queue_.bytes() - never_sent.bytes();
   current_ = states.own - queue_;
   size_ = std::max(size_, states.own.bytes());
   since_look_ = 0;
   const PageSet stale = filled_ - states.own;
   filled_.remove(stale);
   const std::vector<ForeignRange> ranges = stale.ranges();
-  if (!digests_.empty()) {
-    for (const ForeignRange& range : ranges)
-      for (auto at = range.start; at < range.end; at = at + kPageSize) digests_.erase(at.value());
+  if (sent_) {
+    for (const ForeignRange& range : ranges) sent_->forget(range);
   }
   auto next = ranges.begin();
   do {
@@ -238,9 +248,20 @@ Status PreCopy::withdraw(const Error& why) {
 // What has been written again waits for the next round, in which it would be sent anyway.
 void PreCopy::look_for_rewritten() {
   since_look_ = 0;
+  const auto written = peek_at_writes();
+  if (!written) return;  // the next round will tell
+  const std::uint64_t current_before = current_.bytes();
+  current_ = current_ - *written;
+  wasted_ += current_before - current_.bytes();
+  queue_ = queue_ - *written;
+}
+
+Result<PageSet> PreCopy::peek_at_writes() const {
+  if (process_.tracker == nullptr)
+    return sent_->guess_changed(current_, std::bind_front(&PreCopy::read_running, this));
   std::vector<ForeignRange> ranges = ranges_;
   std::erase_if(ranges, [&](const ForeignRange& range) { return of_base_.overlaps(range); });
-  if (process_.tracker->is_soft_dirty()) {
+  if (is_soft_dirty()) {
     const auto mappings = read_mappings(process_.memory->pid());
     std::erase_if(ranges, [&](const ForeignRange& range) {
       if (!mappings) return true;
@@ -248,12 +269,7 @@ void PreCopy::look_for_rewritten() {
       return now.empty() || now.front().range != range;
     });
   }
-  const auto written = process_.tracker->peek(*process_.pages, ranges);
-  if (!written) return;  // the next round will tell
-  const std::uint64_t current_before = current_.bytes();
-  current_ = current_ - *written;
-  wasted_ += current_before - current_.bytes();
-  queue_ = queue_ - *written;
+  return process_.tracker->peek(*process_.pages, ranges);
 }
 
 Status PreCopy::read_running(ForeignAddress at, std::span<std::byte> into) const {
@@ -281,12 +297,9 @@ Status PreCopy::send_some(const ReadPages* read) {
     const auto pages = std::span(piece_).first(range.size());
     if (read != nullptr) {
       DROVER_CHECK((*read)(range.start, pages));
-      late_.forget(range);
     } else if (!read_running(range.start, pages)) {
       current_.remove(range);
       continue;
-    } else if (process_.others_may_write) {
-      late_.note(range.start, pages, round_began_);
     }
     DROVER_CHECK(send_changed(range.start, pages));
     current_.add(range);
@@ -298,18 +311,31 @@ Status PreCopy::send_some(const ReadPages* read) {
 /// size.
 Result<std::uint64_t> PreCopy::send_much(const ReadPages* read) {
   ForeignRange range = queue_.front();
-  const bool remembers = process_.tracker->is_soft_dirty();
   if (read == nullptr)
     range.end = range.start + std::min(range.size(), size_ / kLooks / kPageSize * kPageSize);
   const bool needs_each_page =
-      remembers || !held_.empty() ||
-      (process_.shared != nullptr && process_.shared->candidates().overlaps(range)) ||
-      (read == nullptr && Clock::now() - round_began_ < LateWrites::kLongestStall);
+      (sent_ && filled_.overlaps(range)) || !held_.empty() ||
+      (process_.shared != nullptr && process_.shared->candidates().overlaps(range));
   if (needs_each_page || !sender_->is_worth_threads(range.size())) return std::uint64_t{0};
   const ReadPages running = std::bind_front(&PreCopy::read_running, this);
+  return send_and_note(range, read != nullptr ? *read : running);
+}
+
+// The threads may read more than is sent.
+Result<std::uint64_t> PreCopy::send_and_note(ForeignRange range, const ReadPages& read) {
+  if (!sent_) return sender_->send_by_threads(range, read, zeros_for(range));
+  range.end = range.start + std::min(range.size(), PageSender::kBytesOfThreads);
+  SentPages::Tags tags(range.size() / kPageSize);
+  const auto read_and_tag = [&](ForeignAddress at, std::span<std::byte> into) -> Status {
+    DROVER_CHECK(read(at, into));
+    DROVER_TRY(const SentPages::Tags some, sent_->tags_of(into));
+    std::ranges::copy(some, &tags[(at - range.start) / kPageSize]);
+    return {};
+  };
   DROVER_TRY(const std::uint64_t sent,
-             sender_->send_by_threads(range, read != nullptr ? *read : running, zeros_for(range)));
-  late_.forget({range.start, range.start + sent});
+             sender_->send_by_threads(range, read_and_tag, zeros_for(range)));
+  for (std::uint64_t offset = 0; offset < sent; offset += kPageSize)
+    sent_->note(range.start + offset, tags[offset / kPageSize]);
   return sent;
 }
 
@@ -320,30 +346,30 @@ ZeroPages PreCopy::zeros_for(ForeignRange range) const {
 // In runs of pages that the receiver has got, holds from before, or lacks.
 Status PreCopy::send_changed(ForeignAddress at, ByteView pages) {
   enum class Has : std::uint8_t { kGot, kHeld, kNothing };
-  const bool remembers = process_.tracker->is_soft_dirty();
   PageSet shared;
   if (process_.shared != nullptr) {
     DROVER_TRY(shared, process_.shared->send(at, pages, *sender_));
     filled_.add(shared);
   }
-  if (!remembers && held_.empty()) {
+  if (!sent_ && held_.empty()) {
     for (const ForeignRange& rest : shared.gaps({at, at + pages.size()}))
       DROVER_CHECK(send_pages(rest.start, pages.subspan(rest.start - at, rest.size())));
     return {};
   }
   const bool owes_sign = sender_->owes_sign_of_life();
+  DROVER_TRY(const SentPages::Tags tags, sent_ ? sent_->tags_of(pages) : SentPages::Tags());
   std::vector<Has> has;
   for (std::uint64_t offset = 0; offset < pages.size(); offset += kPageSize) {
-    const PageDigest digest = digest_of_page(pages.subspan(offset, kPageSize));
-    const auto is_in = [&](const PageDigests& known) {
-      const auto found = known.find(at.value() + offset);
-      return !owes_sign && found != known.end() && found->second == digest;
-    };
-    const bool is_shared = shared.overlaps({at + offset, at + offset + kPageSize});
-    has.push_back(is_shared || is_in(digests_) ? Has::kGot
-                  : is_in(held_)               ? Has::kHeld
-                                               : Has::kNothing);
-    if (remembers) digests_[at.value() + offset] = digest;
+    const ForeignAddress page = at + offset;
+    const bool is_unchanged = sent_ && sent_->note(page, tags[offset / kPageSize]);
+    const auto held = owes_sign ? held_.end() : held_.find(page.value());
+    if (shared.overlaps({page, page + kPageSize}) || (is_unchanged && !owes_sign))
+      has.push_back(Has::kGot);
+    else if (held != held_.end() &&
+             held->second == digest_of_page(pages.subspan(offset, kPageSize)))
+      has.push_back(Has::kHeld);
+    else
+      has.push_back(Has::kNothing);
   }
   for (auto run = has.begin(); run != has.end();) {
     const auto end = std::find_if(run, has.end(), [&](Has other) { return other != *run; });

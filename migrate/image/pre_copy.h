@@ -2,18 +2,22 @@
 // meanwhile is sent again, in rounds, until little is left (Clark et al., "Live Migration of
 // Virtual Machines", NSDI 2005). Only plain private memory without a file: the rest waits for the
 // pause.
+//
+// The kernel tracks the writes of a body. It does not track those of a process at home, which would
+// notice that (common/process/memory/write_tracker.h): all its pages are read again, and compared.
 #pragma once
 
 #include <chrono>
 #include <cstdint>
 #include <functional>
+#include <optional>
 #include <unordered_map>
 #include <vector>
 
 #include "common/process/memory/write_tracker.h"
-#include "migrate/image/late_writes.h"
 #include "migrate/image/page_stream.h"
 #include "migrate/image/pre_copy_messages.h"
+#include "migrate/image/sent_pages.h"
 
 namespace drover {
 
@@ -46,12 +50,11 @@ class SharedPages {
 struct RunningProcess {
   const ForeignMemory* memory = nullptr;
   const PageMap* pages = nullptr;
-  WriteTracker* tracker = nullptr;
-  std::vector<MemoryArea> areas;  ///< from smaps, not long ago
+  WriteTracker* tracker = nullptr;  ///< null at home
+  std::vector<MemoryArea> areas;    ///< from smaps, not long ago
   std::vector<ForeignRange> left_out;
   /// Calls its argument while no thread of the process runs.
   std::function<Status(const std::function<Status()>&)> while_stopped;
-  bool others_may_write = false;
   bool is_body = false;
   SharedPages* shared = nullptr;
 };
@@ -65,6 +68,8 @@ class PreCopy {
   /// How many of a process's `count` areas are pre-copied at most: each is mapped twice for a
   /// while, at both ends.
   static std::size_t most_areas(std::size_t count);
+  /// Leaves no more than `most`, in order: those with the most pages.
+  static void keep_largest(std::vector<MemoryArea>& areas, std::size_t most);
 
   /// `held`: what the receiver has of the process already. `channel` and `sender` outlive this.
   PreCopy(RunningProcess process, SecureChannel& channel, PageSender& sender, PageDigests held)
@@ -79,8 +84,6 @@ class PreCopy {
   /// laid out so. Gives the memory of which the receiver has all by then.
   Result<PageSet> complete(const std::vector<MemoryArea>& areas, const Layout& layout,
                            const ReadPages& read, const SignOfLife& alive);
-  /// After `complete`: pages that another process has changed unseen since they were sent.
-  PageSet written_late(const ReadPages& read);
 
   /// After `complete`, for a receiver that keeps the rounds: more of them lead to a later image.
   /// False
@@ -90,24 +93,27 @@ class PreCopy {
   bool is_withdrawn() const { return is_withdrawn_; }
   std::uint64_t rounds() const { return rounds_; }
   std::uint64_t bytes_left() const { return queue_.bytes(); }
-  /// What was in huge pages before it was tracked, which splits them.
-  const PageSet& huge_pages() const { return huge_; }
 
  private:
   using Clock = std::chrono::steady_clock;
 
+  bool is_soft_dirty() const { return process_.tracker && process_.tracker->is_soft_dirty(); }
+  bool is_tracked_exactly() const { return process_.tracker && !is_soft_dirty(); }
   Result<Pace> end_round();
   Result<std::vector<MemoryArea>> as_shown(Result<std::vector<MemoryArea>> areas) const;
   bool renew_hints();
   Status begin_round();
+  Result<PageStates> find_written(bool is_final);
   void choose_areas(const std::vector<MemoryArea>& all, std::size_t most);
   Status announce(const PageStates& states);
   void end_sharing();
   Status withdraw(const Error& why);
   void look_for_rewritten();
+  Result<PageSet> peek_at_writes() const;
   Status read_running(ForeignAddress at, std::span<std::byte> into) const;
   Status send_some(const ReadPages* read);
   Result<std::uint64_t> send_much(const ReadPages* read);
+  Result<std::uint64_t> send_and_note(ForeignRange range, const ReadPages& read);
   ZeroPages zeros_for(ForeignRange range) const;
   Status send_changed(ForeignAddress at, ByteView pages);
   Status send_pages(ForeignAddress at, ByteView pages);
@@ -117,8 +123,8 @@ class PreCopy {
   SecureChannel* channel_;
   PageSender* sender_;
   PageDigests held_;
-  PageDigests digests_;      // of what was sent, if the tracker is not exact
-  std::vector<Area> areas_;  // of this round
+  std::optional<SentPages> sent_;  // unless writes are tracked exactly
+  std::vector<Area> areas_;        // of this round
   std::vector<ForeignRange> ranges_;
   PageSet staged_;   // the areas of all rounds
   PageSet forked_;   // of them, shared with relatives
@@ -126,8 +132,6 @@ class PreCopy {
   PageSet filled_;   // the receiver may have more than zeros there
   PageSet current_;  // it has what the process had when this round began, or later
   PageSet queue_;    // of this round
-  PageSet huge_;
-  LateWrites late_;
   Bytes piece_ = Bytes(kPagesAtOnce);
   std::uint64_t rounds_ = 0;
   std::uint64_t size_ = 0;        // the most that the process has had

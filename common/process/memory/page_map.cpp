@@ -111,11 +111,10 @@ Result<bool> PageMap::is_write_protectable(ForeignAddress page) const {
 Status PageMap::add_states_and_protect(ForeignRange range, PageStates& states) const {
   uapi::PageMapScan query = query_of_anonymous(range);
   query.flags = uapi::kScanProtectsMatching;
-  query.return_mask = uapi::kPageIsWritten | uapi::kPageIsHuge;
+  query.return_mask = uapi::kPageIsWritten;
   return scan(query, [&](ForeignRange pages, std::uint64_t categories) {
     states.own.add(pages);
     if ((categories & uapi::kPageIsWritten) != 0) states.written.add(pages);
-    if ((categories & uapi::kPageIsHuge) != 0) states.huge.add(pages);
   });
 }
 

@@ -41,7 +41,6 @@ inline constexpr std::uint64_t kPageIsFile = 1u << 2;
 inline constexpr std::uint64_t kPageIsPresent = 1u << 3;
 inline constexpr std::uint64_t kPageIsSwapped = 1u << 4;
 inline constexpr std::uint64_t kPageIsPfnZero = 1u << 5;
-inline constexpr std::uint64_t kPageIsHuge = 1u << 6;
 inline constexpr std::uint64_t kPageIsGuard = 1u << 8;  ///< Linux 6.16
 
 }  // namespace uapi
@@ -51,7 +50,6 @@ struct PageStates {
   PageSet own;      ///< as PageMap::pages_with_own_content
   PageSet written;  ///< of these (write_tracker.h)
   PageSet shared;   ///< of these, by soft-dirty bits: the zero page may be among them
-  PageSet huge;     ///< of these, as far as the kernel tells
 };
 
 /// An open /proc/PID/pagemap and the way its kernel can be asked.

@@ -8,7 +8,6 @@
 #include <unistd.h>
 
 #include <array>
-#include <mutex>
 #include <string>
 #include <thread>
 #include <utility>
@@ -43,30 +42,18 @@ class WriteTracker::RemapWatch {
     thread_.join();
   }
 
-  /// Where mappings have been moved to since the last time.
-  PageSet take() {
-    const std::lock_guard lock(mutex_);
-    return std::exchange(targets_, {});
-  }
-
  private:
   void watch() {
     std::array<pollfd, 2> ready{{{faults_.get(), POLLIN, 0}, {stop_.get(), POLLIN, 0}}};
     while (ready[1].revents == 0) {
       poll(ready.data(), ready.size(), -1);
-      const std::lock_guard lock(mutex_);
       uffd_msg message{};
-      while (read(faults_.get(), &message, sizeof message) == sizeof message) {
-        const ForeignAddress to(message.arg.remap.to);
-        if (message.event == UFFD_EVENT_REMAP) targets_.add({to, to + message.arg.remap.len});
-      }
+      while (read(faults_.get(), &message, sizeof message) == sizeof message) continue;
     }
   }
 
   OwnedFd faults_;
   OwnedFd stop_;
-  std::mutex mutex_;
-  PageSet targets_;
   std::thread thread_;
 };
 
@@ -74,7 +61,7 @@ Result<WriteTracker> WriteTracker::over(Injection& injection, pid_t pid, Remaps 
   WriteTracker tracker;
   auto faults = make_user_mode_userfaultfd(injection, pid);
   uffdio_api api{UFFD_API, kFeatureWpAsync | kFeatureWpUnpopulated, 0};
-  if (remaps == Remaps::kAreFollowed) api.features |= UFFD_FEATURE_EVENT_REMAP;
+  if (remaps == Remaps::kKeepMarks) api.features |= UFFD_FEATURE_EVENT_REMAP;
   if (faults && ioctl(faults->get(), UFFDIO_API, &api) == 0) {
     tracker.faults_ = *std::move(faults);
     if (remaps == Remaps::kEndTracking) return tracker;
@@ -161,7 +148,6 @@ Result<PageStates> WriteTracker::collect(const PageMap& pages, Ranges areas) {
   }
   // A page that was given back and then only read is the zero page, and has no mark.
   states.written.add(states.shared);
-  if (remaps_) states.written.add(states.own - (states.own - remaps_->take()));
   return states;
 }
 

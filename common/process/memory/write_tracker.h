@@ -7,6 +7,10 @@
 // Neither sees a write into a page that was pinned before tracking began, as by a read with
 // O_DIRECT, and a mapping that changes while it is registered would be split. So the process has to
 // stand still for `restart`.
+//
+// The kernel merges no registered mapping with another one (is_mergeable_vma in mm/vma.c), and
+// mremap(2) fails for a range in two. So a tracked process may only run if that call is
+// intercepted.
 #pragma once
 
 #include <sys/types.h>
@@ -26,8 +30,9 @@ namespace drover {
 class WriteTracker {
  public:
   using Ranges = std::span<const ForeignRange>;
-  /// Whether a mapping stays tracked when mremap(2) moves it. That takes a thread of ours.
-  enum class Remaps : std::uint8_t { kEndTracking, kAreFollowed };
+  /// What happens when mremap(2) moves a mapping. To keep the marks of its pages takes a thread of
+  /// ours, and `restart` does not notice such a move.
+  enum class Remaps : std::uint8_t { kEndTracking, kKeepMarks };
 
   /// Of the process that `injection` is of; nothing is tracked yet. Fails on a kernel that has
   /// neither way.

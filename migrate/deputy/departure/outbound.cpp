@@ -181,16 +181,13 @@ Status Outbound::pre_copy(const std::vector<MemoryArea>& areas) {
   if (order_.pre_copy_from() == 0 || link_.channel().protocol() < kFirstWithPreCopy ||
       PreCopy::bytes_of(areas) < order_.pre_copy_from() || has_memory_limits(pid_))
     return {};
-  DROVER_CHECK(while_stopped([this] { return make_tracker(); }));
-  if (tracked_.tracker() == nullptr) return {};
+  DROVER_CHECK(while_stopped([this] { return check_may_be_copied(); }));
   DROVER_TRY(const MemoryFields fields, read_memory_fields(pid_));
   sender_.pre_copy({.memory = &process_->memory,
                     .pages = &*process_->pages,
-                    .tracker = tracked_.tracker(),
                     .areas = areas,
                     .left_out = {argument_pages(fields)},
                     .while_stopped = [this](const auto& work) { return while_stopped(work); },
-                    .others_may_write = !order_.keep_memory(),
                     .shared = shared_pages()});
   for (;;) {
     const auto pace = sender_.iterate();
@@ -202,14 +199,12 @@ Status Outbound::pre_copy(const std::vector<MemoryArea>& areas) {
   }
 }
 
-Status Outbound::make_tracker() {
+Status Outbound::check_may_be_copied() {
   DROVER_CHECK(check_may_move());
   DROVER_TRY(const RseqRegistration rseq, leader().rseq());
   DROVER_CHECK(abort_rseq_section(leader(), process_->memory, rseq));
   DROVER_TRY(Injection injection, borrow(leader()));
   DROVER_CHECK(check_dumpable_in_container(injection, pid_));
-  if (const Status begun = tracked_.begin(injection); !begun)
-    log_info("job {}: moving without pre-copy: {}", trace_.job(), begun.error().message());
   return injection.end();
 }
 
@@ -225,11 +220,6 @@ Status Outbound::while_stopped(const std::function<Status()>& work) {
     if (const Status let_go = let_go_all(threads_); outcome) outcome = let_go;
   });
   return outcome;
-}
-
-PageSet Outbound::give_up_pre_copy() {
-  tracked_.end();
-  return sender_.pre_copy() ? sender_.pre_copy()->huge_pages() : PageSet();
 }
 
 Status Outbound::check_same_program() const {
@@ -341,7 +331,6 @@ Status Outbound::send_image() {
   process_->actions = state.actions;
   process_->kept_pages = argument_pages(state.memory);
   DROVER_TRY(areas_, read_memory_areas(pid_));
-  DROVER_CHECK(tracked_.sort_out(areas_));
   DROVER_CHECK(check_memory(areas_));
   DROVER_CHECK(check_no_shared_robust_futex(threads_, areas_, process_->memory));
   state.home_takes_guards = process_->pages->knows_guards() && !has_locked_memory(areas_);
@@ -349,8 +338,8 @@ Status Outbound::send_image() {
   DROVER_TRY(const Layout layout, lay_out(areas, state.memory.brk));
   DROVER_CHECK(trace_.step("deputy.outbound.captured"));
 
+  if (sender_.pre_copy() && !sender_.pre_copy()->is_withdrawn()) DROVER_CHECK(track_writes());
   const PageSet tracked(tracked_.ranges());
-  for (MemoryArea& area : areas) area.flags.userfault = tracked.contains(area.range);
   if (!is_at_exec_) writes_.emplace(*process_, areas, tracked, states_);
   const PageSet kin(shared_with_kin(areas));
   const auto read = [&](ForeignAddress at, std::span<std::byte> into) {
@@ -369,23 +358,24 @@ Status Outbound::send_image() {
       .zeros = ZeroPages::kLeftOut,
       .also = process_->contents.holes_now_clean(areas, *process_->pages),
       .shared = sender_.pre_copy() ? nullptr : shared_pages(),
-      .before_pages = [this] { return view_can_wait() ? Status{} : begin_view(); },
+      .before_pages = [this]() -> Status {
+        if (!view_can_wait()) DROVER_CHECK(begin_view());
+        return tracked_.forget_writes();
+      },
       .after_pages = [this] { return trace_.step("deputy.outbound.pages-sent"); },
   }));
   DROVER_CHECK(link_.send(FrameType::kImageEnd));
-  if (writes_ && sender_.pre_copy() && !sender_.pre_copy()->is_withdrawn())
-    writes_->watch_marks(tracked - written_by_kernel());
+  if (writes_) writes_->watch_marks(tracked - written_by_kernel());
   if (order_.keep_memory()) process_->kept_state = std::move(state);
-  DROVER_CHECK(trace_.step("deputy.outbound.image-sent"));
-  return check_no_late_write(read);  // while the guest builds the body
+  return trace_.step("deputy.outbound.image-sent");
 }
 
-Status Outbound::check_no_late_write(const ReadPages& read) {
-  if (!sender_.pre_copy() || (sender_.pre_copy()->written_late(read) - written_by_kernel()).empty())
-    return {};
-  if (writes_) DROVER_CHECK(writes_->check_none());
-  again_without_pre_copy_ = true;
-  return other_writer();
+Status Outbound::track_writes() {
+  DROVER_TRY(Injection injection, borrow(leader()));
+  const Status begun = tracked_.begin(injection, areas_, scratch_.range());
+  again_without_pre_copy_ = !begun;
+  DROVER_CHECK(injection.end());
+  return begun;
 }
 
 /// Sends the contents that the guest lacks for it.
@@ -594,7 +584,9 @@ Status Outbound::drop_memory() {
 }
 
 void Outbound::undo() {
-  process_->view.reset();  // before it runs, and writes itself
+  // Both end before it runs, and writes or maps memory itself.
+  tracked_.end();
+  process_->view.reset();
   Status outcome;
   const bool has_scratch = scratch_.exists();
   if (const auto held = has_scratch ? threads_.front().hold() : Result<bool>(false);

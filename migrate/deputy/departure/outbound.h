@@ -73,8 +73,6 @@ class Outbound {
   }
   /// After a failure: it would not have been one without pre-copy.
   bool again_without_pre_copy() const { return again_without_pre_copy_; }
-  /// After a failure: ends the tracking of its writes, and gives the pages that were huge before.
-  PageSet give_up_pre_copy();
   bool is_hashing() const { return contents_.is_hashing(); }
   /// The body may run: there is no way back.
   bool committed() const { return committed_; }
@@ -117,9 +115,9 @@ class Outbound {
   const TracedThread& leader() const { return threads_.front().thread(); }
   Status pre_copy(const std::vector<MemoryArea>& areas);
   SharedPages* shared_pages() { return family_ && family_->is_offered() ? &*family_ : nullptr; }
-  Status make_tracker();
+  Status check_may_be_copied();
+  Status track_writes();
   Status while_stopped(const std::function<Status()>& work);
-  Status check_no_late_write(const ReadPages& read);
   Status shut_out_writers();
   Status bar_and_check(BarredMemory& barred);
   Status set_tracked_aside();

@@ -8,25 +8,26 @@
 
 namespace drover {
 
-Status TrackedMemory::begin(Injection& injection) {
-  DROVER_TRY(tracker_,
-             WriteTracker::over(injection, process_.pid, WriteTracker::Remaps::kAreFollowed));
+Status TrackedMemory::begin(Injection& injection, const std::vector<MemoryArea>& areas,
+                            ForeignRange scratch) {
+  auto tracker = WriteTracker::over(injection, process_.pid, WriteTracker::Remaps::kKeepMarks);
+  if (!tracker || tracker->is_soft_dirty()) return {};
+  tracker_ = *std::move(tracker);
+  PageSet taken;
+  for (const MemoryArea& area : areas) taken.add(area.range);
+  std::vector<MemoryArea> chosen = areas;
+  std::erase_if(chosen, [&](const MemoryArea& area) {
+    return !PreCopy::can_take(area) || taken.overlaps(Stage::place_of(area.range)) ||
+           area.range.overlaps(process_.kept_pages) || area.range.overlaps(scratch);
+  });
+  PreCopy::keep_largest(chosen, PreCopy::most_areas(areas.size()));
+  for (const MemoryArea& area : chosen) ranges_.push_back(area.range);
+  DROVER_CHECK(tracker_->restart(*process_.pages, ranges_));
   return {};
 }
 
-Status TrackedMemory::sort_out(std::vector<MemoryArea>& areas) {
-  PageSet taken;
-  for (const MemoryArea& area : areas) taken.add(area.range);
-  const std::size_t most = PreCopy::most_areas(areas.size());
-  for (MemoryArea& area : areas) {
-    if (!tracker_ || !tracker_->has_registered(area)) continue;
-    area.flags.userfault = false;
-    if (ranges_.size() < most && PreCopy::can_take(area) &&
-        !taken.overlaps(Stage::place_of(area.range)) && !area.range.overlaps(process_.kept_pages))
-      ranges_.push_back(area.range);
-    else
-      DROVER_CHECK(tracker_->release(area.range));
-  }
+Status TrackedMemory::forget_writes() {
+  if (tracker_) DROVER_CHECK(tracker_->finish(*process_.pages, ranges_));
   return {};
 }
 

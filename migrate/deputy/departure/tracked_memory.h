@@ -1,4 +1,5 @@
-// The memory of a leaving process whose writes are tracked for pre-copy.
+// The pre-copied memory of a leaving process, in which the kernel tracks what others write during
+// the pause. The process never runs meanwhile, for its mappings would not merge.
 //
 // Nothing holds up others who write to it, and to change that would take 35 ms for a gigabyte. So
 // it is moved aside, with the marks of its pages, once the body runs; and if somebody has written
@@ -19,14 +20,15 @@ class TrackedMemory {
   /// `process` is there whenever anything but `end` is called.
   explicit TrackedMemory(AwayProcess& process) : process_(process) {}
 
-  Status begin(Injection& injection);
+  /// Tracks those of the frozen process's `areas` that can be pre-copied, but not our `scratch`.
+  /// Before Linux 6.7 it tracks none.
+  Status begin(Injection& injection, const std::vector<MemoryArea>& areas, ForeignRange scratch);
+  /// To be called just before the pages are read for the last time.
+  Status forget_writes();
   /// Null unless it has begun.
   WriteTracker* tracker() { return tracker_ ? &*tracker_ : nullptr; }
   void end() { tracker_.reset(); }
 
-  /// Notes which of the frozen process's areas stay tracked. All others become as if they had never
-  /// been, and no area shows that it is.
-  Status sort_out(std::vector<MemoryArea>& areas);
   const std::vector<ForeignRange>& ranges() const { return ranges_; }
 
   /// Gives the pages that have been written since they were read, but for `expected` ones.

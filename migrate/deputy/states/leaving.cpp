@@ -2,7 +2,6 @@
 #include <malloc.h>
 
 #include "common/cgroup.h"
-#include "common/process/memory/huge_pages.h"
 #include "migrate/deputy/states/deputy.h"
 #include "migrate/deputy/waiting/held_thread.h"
 
@@ -30,8 +29,7 @@ class LeavingHome final : public DeputyState {
 
   NextState on_failure(const Error& why) override {
     if (committed_) return then(serve_body(deputy_), [why] { return why; });
-    return end_at_home(deputy_, [&deputy = deputy_, report = move_->report, split = split_, why] {
-      collapse_huge_pages(deputy.pid(), split);
+    return end_at_home(deputy_, [&deputy = deputy_, report = move_->report, why] {
       deputy.reports().move_ended(report, why);
     });
   }
@@ -74,7 +72,6 @@ class LeavingHome final : public DeputyState {
     deputy_.note_bytes_of_base(outbound.bytes_of_base());
     if (away) return deputy_.begin_to_serve(*std::move(away));
     move_->report.again_without_pre_copy = outbound.again_without_pre_copy();
-    split_ = outbound.give_up_pre_copy();
     return away.error();
   }
 
@@ -103,7 +100,6 @@ class LeavingHome final : public DeputyState {
   const Outbound* making_ = nullptr;
   bool committed_ = false;
   LinkClock::Time orders_checked_;
-  PageSet split_;  // huge pages, by a pre-copy that has failed
 };
 
 }  // namespace

@@ -39,6 +39,10 @@ class Job:
         smaps = self.lab.out("n1", ["cat", f"/proc/{self.process.pid}/smaps"])
         return smaps.split(f"{start:x}-")[1].split("VmFlags:")[1].splitlines()[0].split()
 
+    def bytes_received_by(self, node: str) -> int:
+        devices = self.lab.read(node, "/proc/net/dev").splitlines()[2:]
+        return sum(int(line.split()[1]) for line in devices if "lo:" not in line)
+
     def finish(self) -> None:
         self.walk.run(0)
 
@@ -133,4 +137,27 @@ def test_a_new_part_merges_with_tracked_ones_without_write_access(three: Lab, pr
     job.buffer.protect(protection)
     job.move(*way)
     job.buffer.join_and_grow(protection)
+    job.finish()
+
+
+@pytest.mark.gate
+@pytest.mark.parametrize("is_cancelled", [False, True], ids=["moved", "cancelled"])
+def test_parts_merge_at_home_while_they_are_being_copied(lab: MakeLab, is_cancelled: bool) -> None:
+    """The link needs three seconds for the buffer."""
+    job = Job(lab(2, rate=40), is_filled=False, options=("--protect=off",))
+    job.move("n2", "home")  # The node has its files from then on.
+    job.buffer.fill()
+    job.buffer.split_in_every_way()
+    sent = job.bytes_received_by("n2")
+    mover = job.lab.popen("n1", ["sh", "-c", 'echo $$; exec env --default-signal mosmigrate "$1" n2', "-",
+                                 job.process.pid])
+    mover_pid = mover.stdout.readline().strip()
+    wait_until(lambda: job.bytes_received_by("n2") > sent + PART_SIZE, what="pages are on their way")
+    job.buffer.split(0, "cleared")
+    job.buffer.join_and_grow()
+    assert mover.poll() is None
+    if is_cancelled:
+        job.lab.exec("n1", ["kill", "-INT", mover_pid])
+    assert mover.wait(timeout=60) == int(is_cancelled)
+    job.buffer.join_and_grow()
     job.finish()

@@ -303,7 +303,7 @@ def test_a_guard_region_in_a_large_mapping_stays(lab):
     assert job.ask(f"c.CDLL(None).write(os.pipe()[1], {first_page})") == "-1"
 
 
-def test_huge_pages_that_a_cancelled_move_has_split_are_joined_again(lab):
+def test_huge_pages_stay_huge_at_home_although_they_are_written_during_a_move(lab):
     cluster = lab(2, rate=200, conf=ALWAYS)
     job = warmed(cluster, "hold(64, mmap.MADV_HUGEPAGE)")
     huge = job.bytes_at_home("AnonHugePages")
@@ -311,7 +311,6 @@ def test_huge_pages_that_a_cancelled_move_has_split_are_joined_again(lab):
         pytest.skip("this machine gives no huge pages")
     mover = job.begin_move("n2")
     job.ask("memory.__setitem__(slice(None, None, 1 << 21), memory[::1 << 21])")
-    assert job.bytes_at_home("AnonHugePages") < huge / 2
     cluster.exec("n1", ["kill", "-INT", mover.own_pid])
     assert mover.wait(timeout=20) == 1
     assert job.bytes_at_home("AnonHugePages") > huge / 2

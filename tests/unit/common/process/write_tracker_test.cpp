@@ -13,7 +13,7 @@ constexpr std::uint64_t kParts = 4, kPartBytes = 2 * kPageSize, kBytes = kParts 
 
 /// A stopped child with one mapping. Each part of that can be moved to a second place and back,
 /// where the kernel merges it with its neighbors again.
-class MovedParts : public testing::TestWithParam<WriteTracker::Remaps> {
+class MovedParts : public testing::Test {
  protected:
   void SetUp() override {
     child_.await_sleep();
@@ -66,9 +66,9 @@ class MovedParts : public testing::TestWithParam<WriteTracker::Remaps> {
   PageSet changed_;  // since the last round
 };
 
-TEST_P(MovedParts, EachRoundFindsAllThatHasChanged) {
+TEST_F(MovedParts, EachRoundFindsAllThatHasChanged) {
   auto injection = child_.returning();
-  auto tracker = WriteTracker::over(*injection, child_.pid(), GetParam());
+  auto tracker = WriteTracker::over(*injection, child_.pid(), WriteTracker::Remaps::kEndTracking);
   ASSERT_TRUE(injection->end());
   ASSERT_TRUE(tracker) << tracker.error().message();
   const std::string path = "/proc/" + std::to_string(child_.pid()) + "/pagemap";
@@ -82,10 +82,6 @@ TEST_P(MovedParts, EachRoundFindsAllThatHasChanged) {
     for (int i = 0; i < 3; ++i) write(random() % (kBytes / kPageSize) * kPageSize);
   }
 }
-
-INSTANTIATE_TEST_SUITE_P(WriteTracker, MovedParts,
-                         testing::Values(WriteTracker::Remaps::kEndTracking,
-                                         WriteTracker::Remaps::kAreFollowed));
 
 }  // namespace
 }  // namespace drover::write_tracker_test
