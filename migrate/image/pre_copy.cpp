@@ -214,7 +214,8 @@ Status PreCopy::announce(const PageStates& states) {
   queue_ = states.written;
   queue_.add(never_sent);
   if (!is_soft_dirty()) wasted_ += queue_.bytes() - never_sent.bytes();
-  current_ = states.own - queue_;
+  own_ = states.own;
+  current_ = own_ - queue_;
   size_ = std::max(size_, states.own.bytes());
   since_look_ = 0;
   const PageSet stale = filled_ - states.own;
@@ -258,7 +259,7 @@ void PreCopy::look_for_rewritten() {
 
 Result<PageSet> PreCopy::peek_at_writes() const {
   if (process_.tracker == nullptr)
-    return sent_->guess_changed(current_, std::bind_front(&PreCopy::read_running, this));
+    return sent_->guess_changed(own_, current_, std::bind_front(&PreCopy::read_running, this));
   std::vector<ForeignRange> ranges = ranges_;
   std::erase_if(ranges, [&](const ForeignRange& range) { return of_base_.overlaps(range); });
   if (is_soft_dirty()) {

@@ -129,6 +129,7 @@ class PreCopy {
   PageSet staged_;   // the areas of all rounds
   PageSet forked_;   // of them, shared with relatives
   PageSet of_base_;  // of this round's (base_mappings.h)
+  PageSet own_;      // the pages that the process had when this round began
   PageSet filled_;   // the receiver may have more than zeros there
   PageSet current_;  // it has what the process had when this round began, or later
   PageSet queue_;    // of this round

@@ -38,27 +38,30 @@ void SentPages::forget(ForeignRange range) {
 
 // Each page of the sample stands for those up to the next one. Their distance is an odd number of
 // pages, so that it does not keep step with the rows of an array.
-Result<PageSet> SentPages::guess_changed(const PageSet& among, const ReadPages& read) const {
+Result<PageSet> SentPages::guess_changed(const PageSet& all, const PageSet& among,
+                                         const ReadPages& read) const {
   constexpr std::uint64_t kSamples = 512;
-  const std::uint64_t distance = (among.bytes() / kPageSize / kSamples | 1U) * kPageSize;
+  const std::uint64_t distance = (all.bytes() / kPageSize / kSamples | 1U) * kPageSize;
   PageTagger tagger(key_);
   std::array<std::byte, kPageSize> page{};
+  const auto differs = [&](ForeignAddress at) -> Result<bool> {
+    const auto sent = tags_.find(at.value());
+    if (sent == tags_.end() || !among.contains({at, at + kPageSize})) return false;
+    if (!read(at, page)) return true;
+    DROVER_TRY(const PageTagger::Tag tag, tagger.tag_of(page));
+    return tag != sent->second;
+  };
   PageSet changed;
   bool has_changed = false;
   std::uint64_t to_next_sample = 0;
-  for (ForeignRange rest : among.ranges()) {
+  for (ForeignRange rest : all.ranges()) {
     while (rest.start < rest.end) {
       if (to_next_sample == 0) {
-        const auto sent = tags_.find(rest.start.value());
-        has_changed = sent == tags_.end() || !read(rest.start, page);
-        if (!has_changed) {
-          DROVER_TRY(const PageTagger::Tag tag, tagger.tag_of(page));
-          has_changed = tag != sent->second;
-        }
+        DROVER_TRY(has_changed, differs(rest.start));
         to_next_sample = distance;
       }
       const ForeignRange part{rest.start, rest.start + std::min(rest.size(), to_next_sample)};
-      if (has_changed) changed.add(part);
+      if (has_changed) changed.add(PageSet(among.within(part)));
       to_next_sample -= part.size();
       rest.start = part.end;
     }

@@ -25,8 +25,10 @@ class SentPages {
   /// The receiver has dropped these pages.
   void forget(ForeignRange range);
 
-  /// Estimates from a sample which pages of `among` have changed since they were sent.
-  Result<PageSet> guess_changed(const PageSet& among, const ReadPages& read) const;
+  /// Estimates which pages of `among` have changed since they were sent, from a sample of `all`.
+  /// The same `all` gives the same sample, so that repeated guesses do not add up.
+  Result<PageSet> guess_changed(const PageSet& all, const PageSet& among,
+                                const ReadPages& read) const;
 
  private:
   SentPages() = default;

@@ -31,6 +31,16 @@ def scribble(pause):
             memory[::4096] = bytes(memory[::4096])
             time.sleep(pause)
     threading.Thread(target=again_and_again, daemon=True).start()
+def keep_changing(share):
+    pages = range(0, len(memory), 4096)
+    chosen = __import__("random").Random(1).sample(pages, int(share * len(pages)))
+    def again_and_again():
+        while True:
+            now = time.monotonic_ns().to_bytes(8, "little")
+            for page in chosen:
+                memory[page:page + 8] = now
+            time.sleep(0.02)
+    threading.Thread(target=again_and_again, daemon=True).start()
 print(os.getpid(), flush=True)
 for line in sys.stdin:
     print(eval(line), flush=True)
@@ -197,6 +207,11 @@ def test_pre_copy_gives_up_on_a_process_that_writes_faster_than_the_link_carries
     for target in ("n2", "n3", "home"):
         assert job.move(target)["bytes"] < 1.5 * size
     assert job.ask("intact()") == "True"
+
+
+def test_pre_copy_goes_on_although_the_same_scattered_pages_keep_changing(lab):
+    job = warmed(lab(2, rate=400, conf=ALWAYS), "hold(64), keep_changing(0.25)")
+    assert job.move("n2")["rounds"] > 1
 
 
 def test_a_call_that_needs_home_ends_the_pre_copy(lab):

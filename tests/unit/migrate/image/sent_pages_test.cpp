@@ -28,10 +28,11 @@ class SentMemory : public testing::Test {
   void flip(std::uint64_t offset) { memory_[offset] ^= std::byte{1}; }
 
   PageSet guess(const PageSet& among) const {
-    return *sent_.guess_changed(among, [this](ForeignAddress at, std::span<std::byte> into) {
-      std::ranges::copy(std::span(memory_).subspan(at - kStart, into.size()), into.begin());
-      return Status{};
-    });
+    return *sent_.guess_changed(
+        PageSet(kAll), among, [this](ForeignAddress at, std::span<std::byte> into) {
+          std::ranges::copy(std::span(memory_).subspan(at - kStart, into.size()), into.begin());
+          return Status{};
+        });
   }
 
   Bytes memory_ = Bytes(kPages * kPageSize);
@@ -70,7 +71,18 @@ TEST_F(SentMemory, TheGuessStaysWithinScatteredPages) {
     const ForeignAddress at = kStart + page * kPageSize;
     if (random() % 2 == 0) among.add({at, at + kPageSize});
   }
-  EXPECT_EQ(guess(among).ranges(), among.ranges());
+  const PageSet changed = guess(among);
+  EXPECT_FALSE(changed.empty());
+  EXPECT_TRUE((changed - among).empty());
+}
+
+TEST_F(SentMemory, ASecondGuessFindsNothingNewIfNothingElseHasChanged) {
+  std::mt19937 random(1);  // NOLINT(cert-msc32-c,cert-msc51-cpp): the same in every run
+  for (std::uint64_t page = 0; page < kPages; ++page)
+    if (random() % 5 == 0) flip(page * kPageSize);
+  const PageSet changed = guess(PageSet(kAll));
+  EXPECT_NEAR(changed.bytes(), kAll.size() / 5.0, kAll.size() / 20.0);
+  EXPECT_TRUE(guess(PageSet(kAll) - changed).empty());
 }
 
 }  // namespace
