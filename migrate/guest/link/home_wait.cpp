@@ -4,7 +4,6 @@
 
 #include "common/keepalive.h"
 #include "common/net/silence.h"
-#include "remote-syscall/body_messages.h"
 
 namespace drover {
 
@@ -25,19 +24,10 @@ Status HomeWait::remind_home() {
   return home_.send(type(FrameType::kClockDone), {});
 }
 
-void HomeWait::hold_thread(Frame& reply) {
-  WireReader reader(reply.payload);
-  auto head = OutcomeHead::decode(reader);
-  if (!head || head->end != CallEnd::kDone) return;
-  head->end = CallEnd::kDoneAndHeld;
-  WireWriter changed;
-  head->encode(changed);
-  std::ranges::copy(changed.data(), reply.payload.begin());
-}
-
-void HomeWait::set_back(ProcessState& state) const {
+void HomeWait::set_back(ProcessState& state, std::optional<Clock::time_point> ran_until) const {
   if (!last_clock_) return;
-  state.monotonic_ns = std::min(state.monotonic_ns, last_clock_->count());
+  const std::chrono::nanoseconds seen = ran_until ? body_clock(*ran_until) : *last_clock_;
+  state.monotonic_ns = std::min(state.monotonic_ns, seen.count());
   state.coarse_ns = std::min(state.coarse_ns, state.monotonic_ns);
 }
 

@@ -35,10 +35,9 @@ class HomeWait {
   bool must_move() const { return last_clock_.has_value(); }
   /// Asks home to fetch it, now and then.
   Status remind_home();
-  /// Changes a reply so that its thread does not run with the result.
-  static void hold_thread(Frame& reply);
   /// Its next place need only wait for the time that the program may have seen.
-  void set_back(ProcessState& state) const;
+  /// `ran_until`: as BodySupervisor::ran_until.
+  void set_back(ProcessState& state, std::optional<BodyLease::Clock::time_point> ran_until) const;
 
  private:
   using Clock = BodyLease::Clock;

@@ -135,7 +135,7 @@ Status HostedBody::await_home() {
     return end_bundle();
   }));
   log_info("job {}: its home node is responding again", hosting_.job);
-  return home_.must_move() ? supervisor_->group_stop() : Status{};
+  return home_.must_move() ? supervisor_->hold() : Status{};
 }
 
 /// The body keeps its lease, and a move does not wait.

@@ -64,8 +64,6 @@ class ServingHome : public GuestState {
       DROVER_CHECK(body_.end_bundle());
       DROVER_TRY(std::optional<Frame> frame, home_.receive());
       if (!frame) break;
-      if (home_.must_move() && frame->type == type(FrameType::kReply))
-        HomeWait::hold_thread(*frame);
       if (Turn turn = on_frame(*frame); !turn || *turn) return turn;
     }
     DROVER_CHECK(body_.look());
@@ -254,7 +252,8 @@ class BodyLeaves final : public BodyMoves {
     DROVER_CHECK(departure.connect());
     if (departure.hop()) DROVER_CHECK(trace().step("guest.leave.connected"));
     DROVER_CHECK(departure.complete([this](ProcessState& state) {
-      if (const HomeWait* const wait = home_.home_wait()) wait->set_back(state);
+      if (const HomeWait* const wait = home_.home_wait())
+        wait->set_back(state, body_.supervisor().ran_until());
     }));
     DROVER_CHECK(move_->tell_progress({}));
     return departure.send_end();

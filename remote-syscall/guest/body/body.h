@@ -65,6 +65,8 @@ struct Body {
   OwnedFd listener;  ///< of its seccomp filter
   /// Any signal ends a wait for the listener's answer (call_notification.h).
   bool is_freezable = false;
+  /// It is not to run here again (BodySupervisor::hold).
+  bool is_held = false;
   std::array<KernelSigaction, kSignalCount> actions{};
   MemoryLimits limits;                   ///< as home has told of them
   std::uint32_t protection_keys = 0;     ///< that its program has, a bit for each

@@ -39,6 +39,8 @@ class ThreadControl {
   Status interrupt_mask_change();
   /// Tells it to stop; to be followed by `freeze`. It may not be waiting for home.
   Status begin_to_stop();
+  /// Whether the thread can execute the program's instructions now.
+  bool may_run() const { return state_.is(RunState::kRunning) && !state_.gone() && !interrupted_; }
   /// Stops it where its state can be taken. It may not be waiting for home. `call_sent`: when its
   /// last call was sent there.
   Status freeze(std::chrono::steady_clock::time_point call_sent);

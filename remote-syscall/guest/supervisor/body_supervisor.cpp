@@ -93,10 +93,20 @@ Status BodySupervisor::group_stop() {
   stopped_ = true;
   DROVER_CHECK(put_back_delayed());
   for (ThreadSupervisor& thread : threads_) {
+    const bool has_run = body_->is_held && thread.parts().control.may_run();
     if (!ended()) DROVER_CHECK(thread.parts().control.group_stop());
+    if (has_run) ran_until_ = std::chrono::steady_clock::now();
   }
   forget_ended();
   return shortcuts_.flush();
+}
+
+Status BodySupervisor::hold() {
+  body_->is_held = true;
+  DROVER_CHECK(group_stop());
+  for (ThreadSupervisor& thread : threads_)
+    DROVER_CHECK(thread.parts().control.interrupt_mask_change());
+  return {};
 }
 
 Status BodySupervisor::while_stopped(const std::function<Status()>& work) {

@@ -50,6 +50,11 @@ class BodySupervisor {
   /// The process is stopped by a signal: until it goes on, nothing of the body runs. Threads that
   /// wait for home need not be stopped for it.
   Status group_stop();
+  /// The same for good: threads also stay stopped with the replies that they wait for.
+  Status hold();
+  /// When a thread has last run in spite of `hold`. One does for a moment if its call has to be
+  /// completed here, as clone(2) has.
+  std::optional<std::chrono::steady_clock::time_point> ran_until() const { return ran_until_; }
 
   /// Does `work` while no thread runs. Those that wait for home are not stopped for it.
   Status while_stopped(const std::function<Status()>& work);
@@ -121,6 +126,7 @@ class BodySupervisor {
   Shortcuts shortcuts_;
   std::list<ThreadSupervisor> threads_;
   bool stopped_ = false;
+  std::optional<std::chrono::steady_clock::time_point> ran_until_;
   int mappings_since_release_ = 0;
   std::optional<std::chrono::steady_clock::time_point> release_due_;
   SynchronousWakeUps wake_ups_;

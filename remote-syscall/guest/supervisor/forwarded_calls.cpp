@@ -76,7 +76,7 @@ Status ForwardedCalls::exec(int number, const CallArguments& arguments) {
 
 Status ForwardedCalls::on_reply(ByteView payload) {
   WireReader r(payload);
-  DROVER_TRY(const OutcomeHead head, OutcomeHead::decode(r));
+  DROVER_TRY(OutcomeHead head, OutcomeHead::decode(r));
   CallReply reply;
   DROVER_CHECK(reply.decode(r));
   // To a reading of the lost body's.
@@ -85,6 +85,7 @@ Status ForwardedCalls::on_reply(ByteView payload) {
       !parts_.call.is_answered_by(head))
     return malformed("unexpected reply to a system call");
   sleeps_.on_return();
+  if (parts_.body.is_held) hold(head.end, reply);
   // What is left of its time depends on the moment.
   if (parts_.body.journal != nullptr &&
       (head.end == CallEnd::kHeld || head.end == CallEnd::kDisturbed))
@@ -101,6 +102,23 @@ bool ForwardedCalls::is_in_reading() const {
 bool ForwardedCalls::is_news(const CallReply& reply) const {
   if (last().number == SYS_mmap) return reply.result < 0 || (reply.result & kMappedSettled) == 0;
   return !asks_about_itself(last(), parts_.body.home_pid);
+}
+
+/// Changes a reply so that the thread stands still with it, as HomeCall::hold does at home.
+void ForwardedCalls::hold(CallEnd& end, CallReply& reply) const {
+  const HomeHandler handler = syscall_row(parts_.call.request().number).handler;
+  const bool has_succeeded = end == CallEnd::kDone && reply.result >= 0;
+  const bool is_completed_here =
+      handler == HomeHandler::kMakeThread || handler == HomeHandler::kUnmapShared;
+  if (has_succeeded && is_completed_here) return;
+  if (end == CallEnd::kAnswered || (has_succeeded && handler == HomeHandler::kMapFile)) {
+    reply.result = kErestartnointr;
+    end = CallEnd::kHeld;
+  } else if (end == CallEnd::kDisturbed || end == CallEnd::kInterrupted) {
+    end = CallEnd::kHeld;
+  } else if (end == CallEnd::kDone) {
+    end = CallEnd::kDoneAndHeld;
+  }
 }
 
 // What home has sent may be of no use after all: then it executes the call, which is still new.

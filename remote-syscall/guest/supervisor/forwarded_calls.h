@@ -30,6 +30,7 @@ class ForwardedCalls {
  private:
   Status send_plain(int number, const CallArguments& arguments);
   bool is_news(const CallReply& reply) const;
+  void hold(CallEnd& end, CallReply& reply) const;
   Status answer_from_ahead();
   Result<std::int64_t> apply_reply(CallEnd end, CallReply reply);
   Status finish_call(CallEnd end, CallReply reply);

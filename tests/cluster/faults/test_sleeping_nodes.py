@@ -68,31 +68,51 @@ def test_bodies_wait_stopped_for_a_home_that_sleeps_longer_than_it_would_wait_it
         job.finish()
 
 
-@pytest.mark.parametrize("work", ["time.sleep(0.05)", "os.getpgrp(), os.fsync(file)"], ids=["sleeps", "calls"])
+WORK_DURING_THE_SLEEP = {
+    "sleeps": "time.sleep(0.05)",
+    "calls": "os.getpgrp(), os.fsync(file)",
+    "looks up": "time.sleep(1), os.stat('/usr/lib')",
+    "reads": "time.sleep(1), os.read(program, 100)",
+    "maps": "time.sleep(1); assert c.string_at(libc.mmap(0, 4, 1, 2, program, 0), 4) == b'\\x7fELF'",
+    "starts a thread": "time.sleep(1), threading.Thread(target=int).start()",
+    "unblocks a signal": "time.sleep(1), signal.pthread_sigmask(2, [10]), signal.pthread_sigmask(2, [])",
+}
+
+
+@pytest.mark.parametrize("work", WORK_DURING_THE_SLEEP.values(), ids=WORK_DURING_THE_SLEEP)
 def test_a_process_comes_home_if_its_clock_is_ahead_after_the_sleep(lab: Callable[..., Lab], work: str) -> None:
     """A lab's clocks cannot stand still, so the body is given one that is ahead from the start."""
     two = lab(2, conf=CONF)
     program = python(f"""
-file = open("/tmp/file", "w")
+import ctypes as c, signal, threading
+libc = c.CDLL(None)
+libc.mmap.restype = c.c_void_p
+file, program = open("/tmp/file", "w"), os.open(sys.executable, os.O_RDONLY)
+os.read(program, 100)
 last = float(input())
 print("begun")
-while not os.path.exists("/tmp/end"):
+while True:
+    {work}
     assert last <= (last := time.monotonic())
-    {work}""")
+    if os.path.exists("/tmp/end"):
+        break
+assert last <= time.monotonic()""")
     job = FedJob(two, ["unshare", "--map-current-user", "--time", "--fork", *program], node="home")
     offsets = two.read("n1", f"/proc/{job.pid}/timens_offsets")
     clock, seconds, rest = offsets.split(maxsplit=2)
-    two.write("n1", "/tmp/offsets", f"{clock} {int(seconds) + 30} {rest}")
+    two.write("n1", "/tmp/offsets", f"{clock} {int(seconds) + 10} {rest}")
     two.exec("n1", ["mount", "--bind", "/tmp/offsets", f"/proc/{job.pid}/timens_offsets"])
     job.migrate("n2")
     two.write("n1", "/tmp/offsets", offsets)
     assert job.ask("0") == "begun"
     with asleep(two, "n1"):
         await_guests(two, "held")
-    job.await_listed(state="home")
+    wait_until(lambda: job.process.poll() is not None or job.listed().get("state") == "home",
+               timeout=BACKOFF, every=0.1)
     assert "a sleep of its home" in two.daemon_logs()
     two.write("n1", "/tmp/end", "")
-    assert job.finish()[0] == 0
+    status, _, errors = job.finish()
+    assert status == 0, errors
 
 
 def test_home_waits_for_a_paused_node_as_long_as_the_user_allows(lab: Callable[..., Lab]) -> None:
