@@ -463,11 +463,15 @@ def test_the_random_device_of_cxx_is_recorded(faults: FaultLab) -> None:
 
 
 def test_a_progress_bar_survives(faults: FaultLab) -> None:
+    """Its monitor thread wakes only while the bar is not drawn. No journal tells which thread got a lock first."""
     job = FedJob(faults.lab, python("""
 import tqdm
 tqdm.tqdm.monitor_interval = 0.5
 bar = tqdm.tqdm(range(60), file=open("/dev/null", "w"))
 input()
+time.sleep(1.2)
+bar.monitor.sleep_interval = 600
+time.sleep(1)
 for _ in bar:
     time.sleep(0.05)
 print("done")
