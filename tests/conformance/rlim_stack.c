@@ -17,7 +17,8 @@ static void fault(int signo, siginfo_t* info, void* context) {
 
 // Touches page after page below, and returns the last one that was there.
 static char* lowest(void) {
-  at = (char*)((uintptr_t)__builtin_frame_address(0) / kPage * kPage);
+  // The first byte of the frame's own page may hold a saved register.
+  at = (char*)((uintptr_t)__builtin_frame_address(0) / kPage * kPage - kPage);
   if (sigsetjmp(out, 1) == 0)
     for (;; at -= kPage) *(volatile char*)at = 1;
   return at + kPage;
