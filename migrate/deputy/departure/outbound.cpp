@@ -372,7 +372,7 @@ Status Outbound::send_image() {
 
 Status Outbound::track_writes() {
   DROVER_TRY(Injection injection, borrow(leader()));
-  const Status begun = tracked_.begin(injection, areas_, scratch_.range());
+  Status begun = tracked_.begin(injection, areas_, scratch_.range());
   again_without_pre_copy_ = !begun;
   DROVER_CHECK(injection.end());
   return begun;
