@@ -163,6 +163,8 @@ Result<MaybeDiscard> Commit::run_under_claims() {
   if (protected_since_ns_)
     if (auto discard = check_overwrites(log_, outcome_, streams_, *protected_since_ns_))
       return discard;
+  // A shared log changes often, and the checks since prepare() may have taken milliseconds.
+  if (auto discard = streams_.check_measured(outcome_)) return discard;
   bool has_left_trace = false;
   for (int index = 0;;) {
     if (const wire::Fact* const fact = overtaken_before(index)) {

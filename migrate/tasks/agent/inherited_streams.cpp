@@ -199,8 +199,6 @@ MaybeDiscard InheritedStreams::check(const wire::Log& log, const wire::Outcome& 
     const std::uint64_t position = outcome.positions(i);
     if (is_printed[i] && !outcome.reaction().has_saved() && !has_reader(i))
       return discard_for(wire::STREAM, kOutputIsUnread);
-    if (((outcome.measured() >> i) & 1) != 0 && !is_where_it_was(fd, stream))
-      return discard_for(wire::CONFLICT, path_of_descriptor(fd) + " has changed");
     const bool has_found_nothing = stream.kind() == Stream::INPUT_PIPE && stream.input().empty();
     if (has_found_nothing && (ready_events(fd, POLLIN) & POLLIN) != 0)
       return discard_for(wire::CONFLICT, "input has come that it may have waited for");
@@ -214,6 +212,13 @@ MaybeDiscard InheritedStreams::check(const wire::Log& log, const wire::Outcome& 
                                     std::cmp_not_equal(::lseek(fd, 0, SEEK_CUR), stream.offset());
     if (is_taken) return discard_for(wire::STREAM, "another process has read its input");
   }
+  return check_measured(outcome);
+}
+
+MaybeDiscard InheritedStreams::check_measured(const wire::Outcome& outcome) const {
+  for (int i = 0; i < start_->streams_size(); ++i)
+    if (((outcome.measured() >> i) & 1) != 0 && !is_where_it_was(fd_of(i), stream(i)))
+      return discard_for(wire::CONFLICT, path_of_descriptor(fd_of(i)) + " has changed");
   return std::nullopt;
 }
 

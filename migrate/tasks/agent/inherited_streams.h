@@ -20,6 +20,8 @@ class InheritedStreams {
   /// of its output files is still so, and its other output is still read. The last is left to
   /// OutputRoom if a discard would lose what a handler has saved.
   MaybeDiscard check(const wire::Log& log, const wire::Outcome& outcome) const;
+  /// Only what it has learned of its output files.
+  MaybeDiscard check_measured(const wire::Outcome& outcome) const;
   Status consume_input(const wire::Outcome& outcome) const;
   /// Whether that has anything to do.
   bool is_input_taken(const wire::Outcome& outcome) const;

@@ -125,6 +125,13 @@ def test_a_commit_outlasts_what_is_no_change_of_its_data(task_lab: TaskLab, scri
     assert (job.communicate(timeout=60)[1], job.returncode) == ("", 0), task_lab.log.attempts()
 
 
+def test_an_append_to_its_log_during_the_checks_discards_a_task_that_knows_its_offset(task_lab: TaskLab) -> None:
+    job = in_its_commit(task_lab, """echo 'syswrite STDERR, "task"; print sysseek STDERR, 0, 1' > ../record
+        one 'perl ../record' 2>> log""")
+    task_lab.out("printf home >> log")
+    assert (job.communicate(timeout=60)[0], job.returncode, task_lab.out("cat log")) == ("8", 0, "hometask")
+
+
 def test_a_commit_that_runs_out_of_disk_names_the_file(task_lab: TaskLab) -> None:
     job = in_its_commit(task_lab, "one 'echo 1 > m/f'", "mkdir m; mount -t tmpfs -o size=200m small m")
     task_lab.out("cat /dev/zero > m/filler; true")
