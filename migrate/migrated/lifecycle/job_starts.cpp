@@ -19,6 +19,8 @@ namespace {
 constexpr std::chrono::nanoseconds kWorthMoving = std::chrono::milliseconds(20);
 constexpr std::chrono::milliseconds kLatestStart{500};
 constexpr std::chrono::milliseconds kStartCheck{10};
+/// The answer to a registration may itself wait for taskd for AwaitedJobs::kPatience.
+constexpr std::chrono::seconds kLatestExec = 2 * AwaitedJobs::kPatience;
 
 }  // namespace
 
@@ -28,7 +30,14 @@ void JobStarts::start_on(Job& job, const std::string& target) {
   jobs_.changed(job);
 }
 
+bool JobStarts::is_about_to_exec(pid_t pid) const {
+  const auto registered = registered_.find(pid);
+  return registered != registered_.end() &&
+         EventLoop::Clock::now() - registered->second < kLatestExec;
+}
+
 void JobStarts::program_started(pid_t pid) {
+  registered_.erase(pid);
   if (const auto restored = restored_.extract(pid)) {
     for (const JobPtr& job : jobs_.jobs())
       if (job->pid == restored.mapped()) job->is_starting = false;

@@ -30,6 +30,10 @@ class JobStarts {
   void start_on(Job& job, const std::string& target);
   /// The job has been restored, and runs when the connection of its `mosrun` closes.
   void runs_when_closed(const Job& job, pid_t mosrun) { restored_[mosrun] = job.pid; }
+  /// The process is mosrun, which has just registered and executes its program next.
+  void has_registered(pid_t pid) { registered_[pid] = EventLoop::Clock::now(); }
+  /// Whether it still is, and is expected to execute its program at any moment.
+  bool is_about_to_exec(pid_t pid) const;
   /// A local connection of `pid` has closed: if it was mosrun's, by the exec that starts the
   /// program (the socket is close-on-exec), or by its end.
   void program_started(pid_t pid);
@@ -53,6 +57,7 @@ class JobStarts {
   std::map<pid_t, std::string> targets_;     // of first moves that are still to come
   std::map<pid_t, pid_t> restored_;          // by their mosrun
   std::map<pid_t, EventLoop::Hold> timers_;  // of those that are not made at once
+  std::map<pid_t, EventLoop::Clock::time_point> registered_;  // until their connection closes
 };
 
 }  // namespace drover

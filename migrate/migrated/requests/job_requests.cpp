@@ -86,6 +86,8 @@ Result<LocalServer::Replies> JobRequests::make_job(const PeerCredentials& who,
     note_restart(jobs_, *job);
     starts_.runs_when_closed(*job, who.pid);
     descendants_.scan();
+  } else {
+    starts_.has_registered(process.pid);
   }
   local::Reply reply;
   reply.mutable_registered()->set_job(job->id);
@@ -160,7 +162,9 @@ void JobRequests::migrate_job(const PeerCredentials& who, const local::MigrateJo
   const auto known = resolver_.attributes_of(request.pid());
   const std::optional<uid_t> owner = known ? std::optional(known->owner) : std::nullopt;
   const bool automatic = permissions_.caller(who, owner) == Caller::kLoadd;
-  if (!known && !automatic && may_yet_register(who, request.pid()))
+  const bool awaits_program = !automatic && (known ? starts_.is_about_to_exec(request.pid())
+                                                   : may_yet_register(who, request.pid()));
+  if (awaits_program)
     return starts_.await_program(
         request.pid(), [this, who, request, answer] { migrate_job(who, request, answer); });
   const Verb verb = automatic ? Verb::kMoveAutomatically : Verb::kMigrateJob;

@@ -39,8 +39,8 @@ class JobRequests {
   /// Makes the caller a job. mosrun speaks of itself: the socket says which process it is.
   void register_job(const PeerCredentials& who, const local::RegisterJob& request,
                     LocalServer::Answer answer);
-  /// Answers when the move has ended. A process that is of no job is waited for if it may yet
-  /// register, and is otherwise adopted, unless it is loadd that asks. A task is discarded first.
+  /// Answers when the move has ended. Unless it is loadd that asks, the program of what may still
+  /// be mosrun is waited for, and a process of no job is adopted. A task is discarded first.
   void migrate_job(const PeerCredentials& who, const local::MigrateJob& request,
                    LocalServer::Answer answer);
   /// Sets whether the job may be moved automatically.

@@ -119,6 +119,22 @@ def test_a_program_that_was_just_started_may_be_moved_at_once(fault_lab):
     assert done.returncode == 0, done.stderr
 
 
+def test_an_order_for_a_registered_mosrun_waits_for_its_program(fault_lab) -> None:
+    """A taskd that does not answer keeps mosrun between its registration and its exec."""
+    fault_lab.prepare({})
+    script = """mosrun sleep 60 >/dev/null 2>&1 & first=$!
+    until [ "$(cat /proc/$first/comm)" = sleep ]; do sleep 0.01; done
+    pkill -STOP -x taskd || exit 2
+    mosrun sleep 60 >/dev/null 2>&1 &
+    until mosps --json | grep -Eq "\\"pid\\": ?$!,"; do :; done
+    mosmigrate $! n2 && mosps --json
+    moved=$?
+    pkill -CONT -x taskd; kill $first $!; wait
+    exit $moved"""
+    jobs = json.loads(fault_lab.lab.out("n1", ["sh", "-c", script]))
+    assert [job["command"] for job in jobs if job["where"] == "n2"] == ["sleep"]
+
+
 def test_root_moves_a_process_that_mosrun_has_not_started(fault_lab):
     fault_lab.prepare({})
     script = ("setpriv --reuid=1000 --regid=1000 --clear-groups sleep 50 & "
