@@ -36,7 +36,8 @@ void AloneEstimate::Window::add(const std::string& node, pid_t pid, const Work& 
          more.speed,
          more.node_cpus,
          sum.overhead_s + more.overhead_s,
-         sum.least_overhead_s + more.least_overhead_s};
+         sum.least_overhead_s + more.least_overhead_s,
+         sum.waited_s + more.waited_s};
 }
 
 void AloneEstimate::add(const std::string& node, pid_t pid, const Work& work) {
@@ -111,13 +112,14 @@ void AloneEstimate::close_first_window(Clock::time_point end) {
   const double length_s = seconds_between(first.began, end);
   if (!first.was_away && first.task_s <= kLeastForTasks * length_s) return;
   const auto& window = first.work;
-  double cpu_s = 0, work_s = 0, sure_s = 0, busiest_s = 0, longest_s = 0;
+  double cpu_s = 0, work_s = 0, sure_s = 0, busiest_s = 0, longest_s = 0, for_calls_s = 0;
   for (const auto& [node, processes] : window) {
     for (const auto& [pid, work] : processes) {
       const double own_s = std::max(work.cpu_s - work.overhead_s, 0.0) * work.speed;
       cpu_s += work.cpu_s;
       work_s += std::max(work.cpu_s - work.least_overhead_s, 0.0) * work.speed;
       sure_s += own_s;
+      for_calls_s += work.waited_s;
       busiest_s = std::max(busiest_s, work.cpu_s);
       longest_s = std::max(longest_s, own_s / work.threads);
     }
@@ -138,7 +140,9 @@ void AloneEstimate::close_first_window(Clock::time_point end) {
   for (const auto& [pid, own] : threads_of) threads += own;
   // It may be negative: work that is reported late was missing from the last window.
   const double idle_s = length_s - (cpus > 0 ? cpu_s / std::min(cpus, threads) : 0);
-  idle_s_ += idle_s - std::clamp(idle_s, 0.0, first.waited_s);
+  // Threads wait for their calls side by side.
+  const double explained_s = first.waited_s + for_calls_s / std::max(threads, 1.0);
+  idle_s_ += idle_s - std::clamp(idle_s, 0.0, explained_s);
   if (cpus <= 0) return;
   least_s_ += std::max(sure_s / home_cpus_, longest_s);
   work_s_ += work_s / std::min(home_cpus_, threads);

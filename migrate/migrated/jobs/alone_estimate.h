@@ -30,6 +30,7 @@ class AloneEstimate {
     double node_cpus = 1;
     double overhead_s = 0;  ///< of `cpu_s`, at most: what it would not have used at home
     double least_overhead_s = 0;
+    double waited_s = 0;  ///< for its calls, at least: the sum over its threads
   };
 
   struct Bounds {

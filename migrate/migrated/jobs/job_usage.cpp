@@ -69,6 +69,7 @@ void JobUsage::add_away(const Away& away) {
   sum.cpu_ns += away.cpu_ns;
   sum.calls += away.calls;
   sum.round_trips += away.round_trips;
+  sum.deputy_ns += away.deputy_ns;
   sum.supervisor_ns += away.supervisor_ns;
   if (away.cpu_ns == 0) return;
   (*totals_.mutable_cpu_ns())[away.node] += away.cpu_ns;
@@ -221,7 +222,6 @@ void JobUsage::book(const Sample& sample, const std::string& home,
   home_waits_ = std::ranges::any_of(sample.processes, &Process::waits_for_memory)
                     ? Why(Reason::kWaitsForMemory)
                     : what_takes_homes_cpus(sample.processes, home);
-  is_home_busy_ = load.nodes.at(home).wanted >= load.nodes.at(home).cpus;
   cpus_of_thread_ = std::min(1.0, cluster.cpus());
   std::vector<CpuClaim> claims;
   for (const Process& process : sample.processes) {
@@ -256,8 +256,6 @@ void JobUsage::add_unsampled_to(AloneEstimate& estimate,
   // beside its own work. Its time beyond so much for each call went into moves and snapshots.
   constexpr double kLeastOfSupervisor = 0.3, kMostOfSupervisor = 0.7,
                    kMostSupervisorPerCallS = 500e-6;
-  // At a busy home the deputy and the hollow process each wait for a CPU.
-  const double most_wait_at_home_s = is_home_busy_ ? 10e-3 : 2e-3;
   for (const auto& [where, away] : unsampled_) {
     const auto& [node, pid] = where;
     const auto seen = seen_.find(pid);
@@ -268,9 +266,11 @@ void JobUsage::add_unsampled_to(AloneEstimate& estimate,
                                         in_seconds(away.supervisor_ns));
     work.overhead_s = kMostOfSupervisor * for_calls_s;
     work.least_overhead_s = kLeastOfSupervisor * for_calls_s;
-    const auto link = cluster.round_trips_s().find(node);
-    estimate.add_wait(round_trips * (most_wait_at_home_s +
-                                     (link == cluster.round_trips_s().end() ? 0 : link->second)));
+    // Only what a call has surely waited for may be taken off the upper bound: its supervisor, the
+    // link, and its deputy, whose time beyond the supervisor's may be the work of the call itself.
+    work.waited_s = for_calls_s + std::min(for_calls_s, in_seconds(away.deputy_ns));
+    if (cluster.round_trips_s().contains(node))
+      work.waited_s += round_trips * cluster.round_trips_s().at(node);
     estimate.add(node, pid, work);
     estimate.note_absence();
   }

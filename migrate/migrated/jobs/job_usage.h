@@ -113,7 +113,6 @@ class JobUsage {
   CpuLedger ledger_;
   Why home_waits_ =
       Reason::kOtherWork;  // what takes the CPU time that its processes do not get there
-  bool is_home_busy_ = false;
   Clock::duration at_homes_width_{};
   double cpus_of_thread_ = 1;
   TaskTally tasks_;

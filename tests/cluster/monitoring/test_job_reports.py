@@ -64,8 +64,11 @@ def test_the_estimate_is_near_the_time_that_homes_cpus_need(lab: type[Lab]) -> N
     assert last_report(equal)["alone_s"] == pytest.approx(2 * 4 / 0.25, rel=0.25)
 
 
-def test_time_lost_by_forwarded_calls_is_not_taken_for_the_jobs_own(two: Lab) -> None:
-    talk = 'sleep 2; socketpair A, B, 1, 1, 0; for (1 .. 10000) { syswrite A, "x"; sysread B, $x, 1 }'
+def test_time_lost_by_forwarded_calls_is_told_from_the_jobs_own_sleep(lab: type[Lab]) -> None:
+    """Three seconds of sleep, between calls that spend four on the link. Its move counts by half seconds."""
+    two = lab(2, cpus=0.5, rtt=2, loadd=True)
+    talk = """socketpair A, B, 1, 1, 0;
+    for (1 .. 25) { select undef, undef, undef, 0.12; for (1 .. 40) { syswrite A, "x"; sysread B, $x, 1 } }"""
     two.exec("n1", ["mosrun", "-l", "-r", "n2", "perl", "-e", talk], user=USER)
     report = last_report(two)
     assert report["alone_s"] is None and report["lost_time"] and report["most_alone_s"] > 2

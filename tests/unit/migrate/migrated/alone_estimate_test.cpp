@@ -86,11 +86,16 @@ TEST_F(AloneEstimates, ThereIsNoneIfItMayHaveComputedInBursts) {
 }
 
 TEST_F(AloneEstimates, WaitingForCallsIsALossOfItsOwn) {
-  pass(20, 2, {.cpu_s = 0.25}, 1, /*waited_s=*/0.5);
+  pass(20, 2, {.cpu_s = 0.25, .waited_s = 0.75});
   EXPECT_NEAR(alone_s(), 10, 0.01);
 }
 
-TEST_F(AloneEstimates, CallsOfOnePhaseDoNotExplainTheSleepOfAnother) {
+TEST_F(AloneEstimates, CallsOfWorkersSideBySideDoNotAddUpToTheirSleep) {
+  pass(20, 8, {.cpu_s = 0.1, .waited_s = 0.2});
+  EXPECT_EQ(alone_s(), 0);
+}
+
+TEST_F(AloneEstimates, MovesOfOnePhaseDoNotExplainTheSleepOfAnother) {
   pass(10, 1, {.cpu_s = 1}, 1, /*waited_s=*/5);
   pass(10, 1, {});
   EXPECT_EQ(alone_s(), 0);
