@@ -4,13 +4,15 @@ use strict;
 use IO::Poll qw(POLLERR);
 use Time::HiRes qw(time);
 
+sub cpu_seconds { my ($user, $system) = times; $user + $system }
+
 my ($name, @steps) = @ARGV;
 my $began = time;
 open my $journal, ">>", "$name.journal" or die;
 syswrite $journal, "began $began $$\n";
 my $is_told;
 my %actions = (
-    burn => sub { my $end = (times)[0] + $_[0]; 1 until (times)[0] >= $end },
+    burn => sub { my $end = cpu_seconds() + $_[0]; 1 until cpu_seconds() >= $end },
     print => sub { syswrite STDOUT, $name x 1000 or die for 1 .. $_[0] },
     result => sub { open my $result, ">", "$name.result" or die; print $result "old" },
     handle => sub { $SIG{$_} = sub { $is_told = 1 } for qw(HUP INT TERM USR1) },
