@@ -144,7 +144,7 @@ def test_small_workers_of_a_large_parent_do_not_wait_for_memory(lab: Callable[..
 
 @pytest.mark.alone  # with less than its share of the CPUs, a command takes over a second and is not brief
 def test_brief_commands_pass_those_that_fill_home(cut_off: Desk) -> None:
-    brief = "perl -e '1 until (times)[0] > 0.07'\n"
+    brief = "perl -e '1 until (times)[0] + (times)[1] > 0.07'\n"  # most of that is system time
     cut_off.write("commands", "until [ -e go ]; do :; done\n" * 2 + "sleep 1\n" + brief * 8 + "touch go\n")
     cut_off.run(r"mosrun xargs -P3 -d '\n' -n 1 sh -c < commands", timeout=30)
 
