@@ -12,6 +12,9 @@ from task_cases import COMMITTED, DISCARDED, TOOLS, USER, TaskLab
 
 RUNTIMES = os.environ.get("DROVER_RUNTIMES", "")
 needs_runtimes = pytest.mark.skipif(not RUNTIMES, reason="tests/run --only runtimes installs them")
+# A JVM is always in a wait with a timeout, so its task is discarded if it waits for files for half of its time.
+# It does when other tests, or a sanitizer, slow the node's server down.
+needs_a_quick_server = pytest.mark.alone
 CLANG = max(Path("/usr/bin").glob("clang-[0-9]*"))
 
 # Another process keeps appending to the log until the command has ended.
@@ -116,7 +119,7 @@ def hello(task_lab: TaskLab) -> str:
 
 
 @pytest.mark.parametrize("java", ["java", pytest.param(f"{RUNTIMES}/bin/java", marks=needs_runtimes, id="newest")])
-@pytest.mark.unsanitized  # the JVM's timed waits would expire
+@needs_a_quick_server
 def test_java_is_a_task_beside_a_jvm_at_home(task_lab: TaskLab, hello: str, java: str) -> None:
     # The debugger's agent keeps this JVM from starting its program, and says so.
     other = task_lab.lab.popen("n1", ["java", "-agentlib:jdwp=transport=dt_socket,server=y,address=127.0.0.1:0",
@@ -130,7 +133,7 @@ def test_java_is_a_task_beside_a_jvm_at_home(task_lab: TaskLab, hello: str, java
         other.communicate(timeout=30)
 
 
-@pytest.mark.unsanitized  # the JVM's timed waits would expire
+@needs_a_quick_server
 @pytest.mark.parametrize("statement, reason", [
     ('java.nio.file.Files.writeString(java.nio.file.Path.of("f"), "text")', None),
     ('System.out.println(java.net.InetAddress.getAllByName("localhost").length)', "name of a host"),
@@ -144,6 +147,7 @@ def test_java_may_load_but_not_use_its_network_library(task_lab: TaskLab, statem
     assert not reason or reason in task_lab.log.outcomes()[0].why
 
 
+@needs_a_quick_server
 def test_javac_is_a_task(task_lab: TaskLab, hello: str) -> None:
     task_lab.compare(f"one 'javac -J-XX:+UseSerialGC -d . {TOOLS}/Hello.java'", COMMITTED)
 
