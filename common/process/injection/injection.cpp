@@ -4,6 +4,7 @@
 #include <sys/syscall.h>
 
 #include <algorithm>
+#include <chrono>
 #include <ctime>
 #include <span>
 
@@ -272,10 +273,17 @@ int Injection::to_deliver(const Stop& stop) {
   return stop.kind == Stop::Kind::kSignal && stop.signal == SIGSTOP ? SIGSTOP : 0;
 }
 
-// What cannot be waited for any longer is not given back either.
+// What cannot be waited for any longer is not given back either. A thread that traps is lost by
+// that, and on an overloaded machine even mprotect(2) takes many seconds. So it gets so long that
+// only one that hangs is given up.
 Result<Stop> Injection::wait() {
+  constexpr std::chrono::minutes kTrapPatience{10};
+  const auto deadline = std::chrono::steady_clock::now() + kTrapPatience;
+  const auto may_wait = [&] {
+    return !has_limit_ || (!way_back_ && std::chrono::steady_clock::now() < deadline);
+  };
   auto stop = thread_->wait_while_held();
-  while (!stop && !has_limit_ && stop.error().kind == ErrorKind::kTryAgain)
+  while (!stop && stop.error().kind == ErrorKind::kTryAgain && may_wait())
     stop = thread_->wait_while_held();
   active_ = active_ && stop.ok();
   return stop;

@@ -449,6 +449,25 @@ TEST(Injection, ACallThatDoesNotReturnIsAnErrorInTime) {
   EXPECT_LT(std::chrono::steady_clock::now() - start, kStopPatience + std::chrono::seconds(1));
 }
 
+TEST(Injection, ASlowCallDoesNotCostAThreadThatCannotGoBackByItself) {
+  Echo echo;
+  TracedChild& child = echo.child();
+  child.seize();
+  child.interrupt();
+  const auto scratch = child.make_scratch();
+  ASSERT_TRUE(scratch);
+  auto injection = Injection::trapping(child.thread(), *scratch);
+  ASSERT_TRUE(injection);
+  constexpr milliseconds kSleep = kStopPatience + milliseconds(500);
+  const auto result = injection->raw(SYS_poll, {0, 0, kSleep.count()});
+  ASSERT_TRUE(result) << result.error().message();
+  EXPECT_EQ(*result, 0);
+  ASSERT_TRUE(injection->end());
+  child.detach();
+  echo.expect_answer();
+  EXPECT_EQ(echo.end(), 0);
+}
+
 TEST(Injection, HowTheProcessEndedIsStillToldAfterwards) {
   Echo echo;
   TracedChild& child = echo.child();
