@@ -161,6 +161,9 @@ def test_a_machine_that_is_cut_off_can_be_removed_from_all_the_same(machines):
     first, other = machines[:2]
     wait_until(lambda: other.name in jobs(first).values(), timeout=60, every=0.5, what="a job is away")
     first.run("mosctl", "stay")
+    # A job that is leaving is still listed at home, and its move goes on.
+    wait_until(lambda: {job["state"] for job in json.loads(first.out("mosps", "--json"))} == {"home", "away"},
+               what="no job is moving")
     before = jobs(first)
     first.lab.cut(first.name, other.name)
     said = first.run("env", "DROVER_FORCE_REMOVE=1", "dpkg", "-r", "drover", timeout=150).stdout
