@@ -56,6 +56,8 @@ class LocalServer {
         listener_(std::move(listener)),
         asked_(std::move(asked)),
         closed_(std::move(closed)) {}
+  /// One per turn of the loop, so a burst of jobs starts only as fast as the daemon can move them.
+  /// Accepted all at once, 150 jobs that were to run elsewhere took four times the memory at home.
   void accept_one();
   void read(std::uint64_t id);
   void answer(std::uint64_t id, Result<Replies> replies);
