@@ -50,6 +50,7 @@ def test_a_job_starts_although_migrated_answers_later_than_other_tools_would_wai
 def test_300_jobs_that_start_at_once_all_run_away_and_come_back(lab: Callable[..., Lab]) -> None:
     three = lab(3, cpus=1, loadd=True)
     burst = "for i in $(seq 300); do mosrun -l -r n$((2 + i % 2)) sleep 600 & done 2>/tmp/errors; wait"
+    three.exec("n1", ["touch", "/tmp/errors"], user=USER)
     three.popen("n1", ["sh", "-c", burst], user=USER)
 
     def are_away() -> bool:
