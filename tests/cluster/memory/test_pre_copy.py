@@ -124,6 +124,7 @@ def test_no_page_is_stale_whatever_the_process_does_to_its_memory(lab, count):
 
 
 @pytest.mark.unsanitized
+@pytest.mark.timeout(900)  # two busy processes, which share the CPUs with other tests; each move has its own limit
 @pytest.mark.parametrize("count", [90, pytest.param(600, marks=pytest.mark.slow)])
 def test_no_write_of_another_process_is_lost(lab, count):
     assert len(check_itself(lab(3, rate=1000, conf=ALWAYS), count, count, "other")) > count / 2
