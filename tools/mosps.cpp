@@ -369,8 +369,9 @@ Result<Selection> selection_of(const Options& options) {
 
 /// The exit status.
 Result<int> show(const Options& options, const Selection& selection) {
-  DROVER_TRY(LocalClient client, LocalClient::connect(options.text("run-dir"),
-                                                      options.yes("queue") ? kLoadd : kMigrated));
+  DROVER_TRY(LocalClient client,
+             LocalClient::connect_to_read(options.text("run-dir"),
+                                          options.yes("queue") ? kLoadd : kMigrated));
   bool found = true;
   if (options.given("why")) {
     DROVER_CHECK(show_why(client, options));

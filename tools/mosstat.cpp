@@ -397,7 +397,7 @@ int run(int argc, char** argv) {
     print_error("mosstat", question.error());
     return 2;
   }
-  auto client = LocalClient::connect(options.text("run-dir"));
+  auto client = LocalClient::connect_to_read(options.text("run-dir"));
   Status shown = options.yes("vms")      ? show_vm_moves(options.text("run-dir"), *question)
                  : !client               ? Status(client.error())
                  : options.yes("report") ? show_report(*client, *question)

@@ -32,6 +32,8 @@ std::string local_socket_path(const std::string& run_dir, const std::string& dae
   return run_dir + "/" + daemon + ".sock";
 }
 
+std::string status_socket_path(const std::string& run_dir) { return run_dir + "/status.sock"; }
+
 Error reply_error(const local::Reply& reply) {
   return {0, reply.error(), error_kind_numbered(reply.error_kind()),
           reason_named(reply.error_code())};
@@ -46,6 +48,16 @@ Result<LocalClient> LocalClient::connect(const std::string& run_dir, const std::
                        daemon);
   if (!socket) return socket.error().within("cannot reach " + daemon);
   return LocalClient(*std::move(socket), daemon);
+}
+
+Result<LocalClient> LocalClient::connect_to_read(const std::string& run_dir,
+                                                 const std::string& daemon) {
+  if (daemon == kMigrated) {
+    // A daemon that has not been restarted since an upgrade has no such socket.
+    if (auto socket = LocalSocket::connect(status_socket_path(run_dir)))
+      return LocalClient(*std::move(socket), daemon);
+  }
+  return connect(run_dir, daemon);
 }
 
 Result<std::vector<local::Reply>> LocalClient::ask(const local::Request& request,

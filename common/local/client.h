@@ -17,6 +17,9 @@ inline constexpr char kLoadd[] = "loadd";
 
 /// Where `daemon` listens.
 std::string local_socket_path(const std::string& run_dir, const std::string& daemon);
+/// Where migrated listens for the tools that only show its state. On its own socket they would wait
+/// behind every job that is yet to start.
+std::string status_socket_path(const std::string& run_dir);
 
 /// Of a reply that has one.
 Error reply_error(const local::Reply& reply);
@@ -27,6 +30,9 @@ class LocalClient {
   /// Connects to the socket in `run_dir`.
   static Result<LocalClient> connect(const std::string& run_dir,
                                      const std::string& daemon = kMigrated);
+  /// The same for a tool that changes nothing, and so may overtake those that connected earlier.
+  static Result<LocalClient> connect_to_read(const std::string& run_dir,
+                                             const std::string& daemon = kMigrated);
 
   /// Asks and gives the whole answer. What the daemon refuses is an error in its words; no
   /// answer within `patience` is one too.

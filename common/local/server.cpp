@@ -54,12 +54,19 @@ Result<local::Request> parse_local_request(ByteView data) {
 
 Result<std::unique_ptr<LocalServer>> LocalServer::open(EventLoop& loop, const std::string& path,
                                                        Asked asked, Closed closed) {
-  DROVER_TRY(LocalListener listener, LocalListener::open(path));
-  std::unique_ptr<LocalServer> self(
-      new LocalServer(loop, std::move(listener), std::move(asked), std::move(closed)));
-  DROVER_TRY(self->watch_, loop.watch(self->listener_.fd(), EPOLLIN,
-                                      [s = self.get()](std::uint32_t) { s->accept_one(); }));
+  std::unique_ptr<LocalServer> self(new LocalServer(loop, std::move(asked), std::move(closed)));
+  DROVER_CHECK(self->listen(path));
   return self;
+}
+
+Status LocalServer::listen(const std::string& path) {
+  DROVER_TRY(LocalListener listener, LocalListener::open(path));
+  const auto accept = [this, at = entrances_.size()](std::uint32_t) {
+    accept_one(entrances_[at].listener);
+  };
+  DROVER_TRY(EventLoop::Hold watch, loop_.watch(listener.fd(), EPOLLIN, accept));
+  entrances_.push_back({std::move(listener), std::move(watch)});
+  return {};
 }
 
 bool LocalServer::has_room(uid_t uid, std::size_t own, std::size_t all) {
@@ -67,8 +74,8 @@ bool LocalServer::has_room(uid_t uid, std::size_t own, std::size_t all) {
          (uid == 0 || own < kMostOfOneUser);
 }
 
-void LocalServer::accept_one() {
-  auto socket = listener_.accept(kNoWait);
+void LocalServer::accept_one(LocalListener& listener) {
+  auto socket = listener.accept(kNoWait);
   if (!socket) return;
   const auto who = socket->peer();
   if (!who) return;

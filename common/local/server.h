@@ -29,6 +29,9 @@ class LocalServer {
 
   static Result<std::unique_ptr<LocalServer>> open(EventLoop& loop, const std::string& path,
                                                    Asked asked, Closed closed);
+  /// Takes connections at `path` as well. They do not wait behind those at another path, and count
+  /// against the same limits.
+  Status listen(const std::string& path);
 
   /// So many connections there may be, and so many of one user who is not root. Those that wait in
   /// the queue do not count: it has limits of its own, and must not lock the tools out.
@@ -51,14 +54,16 @@ class LocalServer {
     bool counted = false;
   };
 
-  LocalServer(EventLoop& loop, LocalListener listener, Asked asked, Closed closed)
-      : loop_(loop),
-        listener_(std::move(listener)),
-        asked_(std::move(asked)),
-        closed_(std::move(closed)) {}
+  struct Entrance {
+    LocalListener listener;
+    EventLoop::Hold watch;  // before the listener goes
+  };
+
+  LocalServer(EventLoop& loop, Asked asked, Closed closed)
+      : loop_(loop), asked_(std::move(asked)), closed_(std::move(closed)) {}
   /// One per turn of the loop, so a burst of jobs starts only as fast as the daemon can move them.
   /// Accepted all at once, 150 jobs that were to run elsewhere took four times the memory at home.
-  void accept_one();
+  void accept_one(LocalListener& listener);
   void read(std::uint64_t id);
   void answer(std::uint64_t id, Result<Replies> replies);
   void send_unsent(std::uint64_t id);
@@ -66,10 +71,9 @@ class LocalServer {
   void count(Connection& connection, bool counts);
 
   EventLoop& loop_;
-  LocalListener listener_;
   Asked asked_;
   Closed closed_;
-  EventLoop::Hold watch_;
+  std::deque<Entrance> entrances_;
   std::map<std::uint64_t, std::unique_ptr<Connection>> connections_;
   std::map<uid_t, std::size_t> counted_;  // connections, by user
   std::size_t all_counted_ = 0;

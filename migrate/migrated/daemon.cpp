@@ -245,7 +245,7 @@ Status Daemon::open_local_socket() {
                                          if (permissions_.caller(who) != Caller::kLoadd)
                                            starts_->program_started(who.pid);
                                        }));
-  return {};
+  return local_->listen(status_socket_path(settings_.run_dir));
 }
 
 void Daemon::distrust(const std::string& node) {

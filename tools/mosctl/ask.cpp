@@ -6,7 +6,8 @@ namespace drover::mosctl {
 
 Result<local::Reply> ask(const Options& options, const char* daemon, const local::Request& request,
                          std::chrono::milliseconds patience) {
-  DROVER_TRY(LocalClient client, LocalClient::connect(options.text("run-dir"), daemon));
+  const auto connect = request.has_status() ? LocalClient::connect_to_read : LocalClient::connect;
+  DROVER_TRY(LocalClient client, connect(options.text("run-dir"), daemon));
   return client.ask_one(request, patience);
 }
 

@@ -84,7 +84,7 @@ void Feed::ask_jobs(Report& report) {
 Result<std::vector<local::Reply>> Feed::ask(std::optional<LocalClient>& client, const char* daemon,
                                             const local::Request& request) {
   if (!client) {
-    DROVER_TRY(client, LocalClient::connect(run_dir_, daemon));
+    DROVER_TRY(client, LocalClient::connect_to_read(run_dir_, daemon));
   }
   auto replies = client->ask(request, kPatience);
   // A late answer would be taken for that to the next question.

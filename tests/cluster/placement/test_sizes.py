@@ -54,10 +54,9 @@ def test_300_jobs_that_start_at_once_all_run_away_and_come_back(lab: Callable[..
     three.popen("n1", ["sh", "-c", burst], user=USER)
 
     def are_away() -> bool:
+        listed = states(three)
         assert [line for line in three.read("n1", "/tmp/errors").splitlines() if "waiting for" not in line] == []
-        # mosps would wait behind the jobs that are yet to start, and may give up: see mosps(1).
-        started = three.exec("n1", ["pgrep", "-cx", "-u", USER, "sleep"], check=False).stdout
-        return int(started) == 300 and states(three) == ["away"] * 300
+        return listed == ["away"] * 300
     wait_until(are_away, timeout=120, every=1)
     three.exec("n1", ["mosctl", "bring"], timeout=200)
     assert states(three) == ["home"] * 300

@@ -61,6 +61,58 @@ TEST(LocalServer, AnswersMoreThanTheSocketHasRoomFor) {
   std::filesystem::remove_all(directory);
 }
 
+TEST(LocalServer, AToolThatOnlyReadsDoesNotWaitBehindTheOthers) {
+  char directory[] = "/tmp/drover-local-server-XXXXXX";
+  ASSERT_NE(::mkdtemp(directory), nullptr);
+  auto loop = EventLoop::create();
+  ASSERT_TRUE(loop);
+  int served_earlier = 0;
+  auto server = LocalServer::open(
+      **loop, local_socket_path(directory, kMigrated),
+      [&](const PeerCredentials&, const local::Request& request,
+          const LocalServer::Answer& answer) {
+        answer(refusal("not now"));
+        if (request.has_status())
+          (*loop)->stop();
+        else
+          ++served_earlier;
+      },
+      [](const PeerCredentials&) {});
+  ASSERT_TRUE(server);
+  ASSERT_TRUE((*server)->listen(status_socket_path(directory)));
+
+  local::Request request;
+  request.mutable_register_job();
+  std::vector<LocalSocket> jobs;
+  while (jobs.size() < 50) {
+    auto job = LocalSocket::connect(local_socket_path(directory, kMigrated));
+    ASSERT_TRUE(job);
+    ASSERT_TRUE(job->send(encode_message(request)));
+    jobs.push_back(*std::move(job));
+  }
+  auto reader = LocalSocket::connect(status_socket_path(directory));
+  ASSERT_TRUE(reader);
+  request.mutable_status();
+  ASSERT_TRUE(reader->send(encode_message(request)));
+  ASSERT_TRUE((*loop)->run());
+  EXPECT_LE(served_earlier, 1);
+  server->reset();
+  std::filesystem::remove_all(directory);
+}
+
+TEST(LocalClient, ReadsFromADaemonWithoutAStatusSocket) {
+  char directory[] = "/tmp/drover-local-server-XXXXXX";
+  ASSERT_NE(::mkdtemp(directory), nullptr);
+  EXPECT_FALSE(LocalClient::connect_to_read(directory));
+  {
+    auto listener = LocalListener::open(local_socket_path(directory, kMigrated));
+    ASSERT_TRUE(listener);
+    EXPECT_TRUE(LocalClient::connect_to_read(directory));
+    EXPECT_TRUE(listener->accept(kNoWait));
+  }
+  std::filesystem::remove_all(directory);
+}
+
 /// How many of its connections find room, if all of them stay.
 std::size_t let_in(uid_t uid, std::size_t& all) {
   std::size_t own = 0;
