@@ -276,6 +276,7 @@ def test_a_node_that_is_shut_down_sends_its_guest_home_first(nodes):
     job.finish()
 
 
+@pytest.mark.timeout(900)  # two emulated boots and a shutdown, of up to two minutes each
 def test_a_job_that_is_away_when_its_home_is_shut_down_has_time_to_save(network):
     """Its service is in no order with Drover's or the network's."""
     one, other = joined(network, "three", "four")
