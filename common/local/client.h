@@ -17,7 +17,7 @@ inline constexpr char kLoadd[] = "loadd";
 
 /// Where `daemon` listens.
 std::string local_socket_path(const std::string& run_dir, const std::string& daemon);
-/// Where migrated listens for the tools that only show its state. On its own socket they would wait
+/// Where migrated listens for the tools that only show its state. On migrated.sock they would wait
 /// behind every job that is yet to start.
 std::string status_socket_path(const std::string& run_dir);
 
@@ -30,7 +30,7 @@ class LocalClient {
   /// Connects to the socket in `run_dir`.
   static Result<LocalClient> connect(const std::string& run_dir,
                                      const std::string& daemon = kMigrated);
-  /// The same for a tool that changes nothing, and so may overtake those that connected earlier.
+  /// Connects a tool that changes nothing, and so may overtake those that connected earlier.
   static Result<LocalClient> connect_to_read(const std::string& run_dir,
                                              const std::string& daemon = kMigrated);
 
