@@ -179,3 +179,20 @@ def test_mosmon_goes_on_while_a_move_waits(two, start):
         screen.expect(r"^status 0$")
     finally:
         two.heal()
+
+
+@pytest.mark.gate
+@pytest.mark.parametrize("missing", ["migrated.sock", "status.sock"])
+def test_the_state_is_shown_through_either_socket(two, start, missing):
+    """Starting jobs can fill the queue of the first, and an older migrated lacks the second."""
+    job = start("simulate").job
+    two.exec("n1", ["mv", f"/run/drover/{missing}", "/run/drover/hidden"])
+    try:
+        assert listed(two) == [job]
+        two.exec("n1", ["mosstat"])
+        two.exec("n1", ["mosctl", "status"])
+        screen = terminal(two, "mosmon --jobs")
+        screen.expect(r"simulate w ")
+        screen.close()
+    finally:
+        two.exec("n1", ["mv", "/run/drover/hidden", f"/run/drover/{missing}"])
