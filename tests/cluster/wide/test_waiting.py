@@ -238,7 +238,12 @@ def test_a_job_that_has_spread_is_not_told_of_the_option(lab: Callable[..., Lab]
     pids = wait_until(lambda: len(all := desk.out("pgrep -x python3 || true").split()) == 5 and all)
     for pid in pids[2:]:
         wait_until(lambda pid=pid: desk.run(f"mosmigrate {pid} n2", check=False).returncode == 0)
-    wait_until(lambda: json.loads(desk.out("mosstat --last --json"))["elapsed_s"] > 10, 20, every=0.5)
+
+    def elapsed_s() -> float:
+        return json.loads(desk.out("mosstat --last --json"))["elapsed_s"]
+    # The longer phase names the loss, and until now the job was as wide as home.
+    enough_s = max(10, 3 * elapsed_s())
+    wait_until(lambda: elapsed_s() > enough_s, 2 * enough_s, every=0.5)
     desk.run("touch go")
     job.wait(timeout=20)
     assert "home_width" not in [loss["code"] for loss in json.loads(desk.out("mosstat --last --json"))["unused"]]
