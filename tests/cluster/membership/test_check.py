@@ -22,7 +22,7 @@ def check(lab, node="n1"):
         assert lines == [f"no problems found on {node} and {len(lab.nodes) - 1} other nodes"]
         return 0, []
     count = "one problem" if len(lines) == 1 else f"{len(lines)} problems"
-    assert done.stderr == f"mosctl: {count} found\n"
+    assert done.stderr == f"mosctl: {count} found\n", lines
     return done.returncode, lines
 
 

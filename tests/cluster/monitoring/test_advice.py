@@ -98,6 +98,7 @@ def test_an_obstacle_in_memory_is_named_although_no_move_is_tried(lab: Callable[
     assert last_report(nodes, USER)["failed_moves"] == 0
 
 
+@pytest.mark.unsanitized  # its calls would cost so much that it is sent home before it forks
 def test_a_job_that_is_forced_home_is_told_by_which_call(three: Lab) -> None:
     forks = POOL.replace("{ $x++", "{ if ((times)[0] > $next + 1.5) { $next = (times)[0]; fork or exit; wait } $x++")
     with pool(three, [], program=forks):
