@@ -234,7 +234,8 @@ def test_recipes_that_wait_for_each_other_all_start(cut_off: Desk) -> None:
 
 def test_a_job_that_has_spread_is_not_told_of_the_option(lab: Callable[..., Lab]) -> None:
     desk = Desk(lab(2, loadd=True, report_cpus="2,8"))
-    job = start_workers(desk, 4, 1, UNTIL_GO)
+    # A worker that waited for slow forwarded calls, as those of compute() are, would not count as busy.
+    job = start_workers(desk, 4, 1, "while not os.path.exists('go'): sum(range(5_000_000))")
     pids = wait_until(lambda: len(all := desk.out("pgrep -x python3 || true").split()) == 5 and all)
     for pid in pids[2:]:
         wait_until(lambda pid=pid: desk.run(f"mosmigrate {pid} n2", check=False).returncode == 0)
