@@ -11,6 +11,9 @@ import pytest
 from fed_job import USER
 from lab import UNPROTECTED, Lab, wait_until
 
+# Sanitized daemons and tools would use up the 0.3 CPUs of these nodes, and placement goes by measured costs.
+pytestmark = pytest.mark.unsanitized
+
 # Four processes that compute until their input ends.
 POOL = "fork; fork; vec($in, 0, 1) = 1; until (select $ready = $in, undef, undef, 0) { $x++ for 1 .. 100000 }"
 SYSTEM_V = "use IPC::SysV 'shmat'; $id = shmget 0, 1 << 20, 0600; shmat $id, undef, 0; shmctl $id, 0, 0; "
@@ -98,7 +101,6 @@ def test_an_obstacle_in_memory_is_named_although_no_move_is_tried(lab: Callable[
     assert last_report(nodes, USER)["failed_moves"] == 0
 
 
-@pytest.mark.unsanitized  # its calls would cost so much that it is sent home before it forks
 def test_a_job_that_is_forced_home_is_told_by_which_call(three: Lab) -> None:
     forks = POOL.replace("{ $x++", "{ if ((times)[0] > $next + 1.5) { $next = (times)[0]; fork or exit; wait } $x++")
     with pool(three, [], program=forks):
