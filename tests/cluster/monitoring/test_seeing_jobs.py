@@ -182,9 +182,10 @@ def test_mosmon_goes_on_while_a_move_waits(two, start):
 
 
 @pytest.mark.gate
+@pytest.mark.all_parameters
 @pytest.mark.parametrize("missing", ["migrated.sock", "status.sock"])
 def test_the_state_is_shown_through_either_socket(two, start, missing):
-    """Starting jobs can fill the queue of the first, and an older migrated lacks the second."""
+    """Starting jobs can fill the queue of migrated.sock, and an older migrated has no status.sock."""
     job = start("simulate").job
     two.exec("n1", ["mv", f"/run/drover/{missing}", "/run/drover/hidden"])
     try:
