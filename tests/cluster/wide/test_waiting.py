@@ -242,7 +242,7 @@ def test_a_job_that_has_spread_is_not_told_of_the_option(lab: Callable[..., Lab]
 
     def elapsed_s() -> float:
         return json.loads(desk.out("mosstat --last --json"))["elapsed_s"]
-    # The longer phase names the loss, and until now the job was as wide as home.
+    # The report names a loss after its longest phase, so the job has to stay spread for longer than it was at home.
     enough_s = max(10, 3 * elapsed_s())
     wait_until(lambda: elapsed_s() > enough_s, 2 * enough_s, every=0.5)
     desk.run("touch go")
