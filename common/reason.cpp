@@ -145,7 +145,7 @@ constexpr ReasonRow kReasons[] = {
      "it has a shared mapping on a network, cluster or FUSE file system",
      "copy the file to a local disk"},
     {Reason::kUnprotected, "unprotected", Loss::kCannotMove, "it cannot be protected",
-     "start it without --protect=require"},
+     "start it with --protect=off, if it need not survive the loss of a node"},
     {Reason::kPauseTooLong, "pause_too_long", Loss::kLink,
      "it changes its memory faster than the link can copy it",
      "use a faster link, or place it with mosrun -b or mosmigrate"},

@@ -28,7 +28,7 @@ class MoveReason {
   static MoveReason forced(std::string words) { return {MoveCause::kForced, std::move(words)}; }
   /// The same, if that was an instruction which its node's CPU lacks.
   static MoveReason instruction(std::string words);
-  /// Of a process with mosrun --protect=require that has none where it is.
+  /// Of a process that lacks the protection which it needs.
   static MoveReason lack_of_protection();
 
   /// From the `reason` of a MoveEnded (order.proto) or of the history, which have only words.

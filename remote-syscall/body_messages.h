@@ -118,6 +118,14 @@ enum class FrameType : std::uint16_t {
   kAskStored,      // guest: during a replay: StoredAsked
   kStored,         // deputy: the answer: the bytes, as far as it has them
 
+  // Reruns (migrate/journal/rerun_messages.h).
+  kTryCall = 175,  // guest: TrialCall; the answer is a kStored
+  kTryAccess,      // guest: a MemoryAccess that only reads; the answer is a kStored with a
+                   // MemoryAccessed
+  kRerunEnd,       // guest: RerunEnd
+  kAskToWrite,     // guest: WriteAsked
+  kMayWrite,       // deputy: WriteAllowed
+
   // What home sends only once.
   kLender = 160,   // deputy: before the image: where to borrow contents: HopOrder
   kBorrow,         // guest to lender: WantedContent (migrate/contentd/lending.h)

@@ -29,6 +29,21 @@ bool can_be_executed_elsewhere(const Instruction& instruction) {
                             &ZydisDecodedOperand::type) == 1;
 }
 
+bool MemoryAccess::only_reads() const {
+  const auto writes = [](const ZydisDecodedOperand& operand) {
+    return operand.type == ZYDIS_OPERAND_TYPE_MEMORY &&
+           (operand.actions & ZYDIS_OPERAND_ACTION_MASK_WRITE) != 0;
+  };
+  for (ByteView rest = run.empty() ? ByteView(instruction.code) : ByteView(run); !rest.empty();) {
+    const auto code = DecodedInstruction::at(rest);
+    if (!code ||
+        (code->mnemonic != ZYDIS_MNEMONIC_INT3 && std::ranges::any_of(code->operands, writes)))
+      return false;
+    rest = run.empty() ? ByteView() : rest.subspan(code->length);
+  }
+  return true;
+}
+
 Bytes MemoryAccess::encode() const {
   WireWriter w;
   w.number(tid);

@@ -40,6 +40,8 @@ struct MemoryAccess {
   /// the registers count then, and in those of kDone, rip is the offset at which it has stopped.
   Bytes run = {};
 
+  /// Whether it leaves memory as it is.
+  bool only_reads() const;
   Bytes encode() const;
   static Result<MemoryAccess> decode(ByteView data);
 };

@@ -4,6 +4,7 @@
 #include <xxhash.h>
 
 #include <cstddef>
+#include <ranges>
 
 #include "common/records.h"
 #include "remote-syscall/access_run.h"
@@ -42,8 +43,18 @@ JournalEntry entry_of_request(std::uint16_t frame_type, ByteView head, ByteView 
   return {JournalEntry::Kind::kRequest, tid,
           digest_of_frame(frame_type, head.subspan(is_call ? kCallHeadBytes : 0), body),
           is_call ? record_at<std::int64_t>(head, sizeof tid).value_or(0)
+          : mask  ? static_cast<std::int64_t>(mask->mask & ~mask->kept)
                   : digest_of_inputs(frame_type, head),
           mask ? encode_record(mask->mask) : Bytes()};
+}
+
+Result<CallRequest> request_in_frame(ByteView head, ByteView body) {
+  Bytes whole = std::ranges::to<Bytes>(head.subspan(kCallHeadBytes));
+  whole.append_range(body);
+  WireReader reader(whole);
+  CallRequest request;
+  DROVER_CHECK(request.decode(reader));
+  return request;
 }
 
 std::uint64_t digest_of_request(const CallRequest& request) {

@@ -11,6 +11,9 @@ namespace drover {
 /// The entry for a frame that is_request(). It has the id of the thread, or of its child.
 JournalEntry entry_of_request(std::uint16_t frame_type, ByteView head, ByteView body);
 
+/// The request of a kCall that is being sent.
+Result<CallRequest> request_in_frame(ByteView head, ByteView body);
+
 /// As in the entry of its kCall.
 std::uint64_t digest_of_request(const CallRequest& request);
 

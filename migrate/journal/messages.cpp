@@ -71,7 +71,7 @@ Result<Frame> read_stored_frame(std::uint64_t offset, const ReadStored& read) {
 Result<JournalHead> JournalHead::decode(WireReader& reader) {
   const auto head = reader.record<JournalHead>();
   if (reader.failed() || head.doubt > Doubt::kLast || head.is_lasting > 1 || head.is_packed > 1 ||
-      head.zero != 0)
+      head.lacks_readings > 1 || head.zero != 0)
     return malformed("journal: malformed message");
   return head;
 }
@@ -149,7 +149,7 @@ Result<SnapshotEnd> SnapshotEnd::decode(ByteView data) {
 
 Result<StoredAsked> StoredAsked::decode(ByteView data) {
   DROVER_TRY(const auto asked, decode_record<StoredAsked>(data, "request for stored bytes"));
-  if (asked.what > kContent || asked.size > kMostBytes)
+  if (asked.what > kFacts || asked.size > kMostBytes)
     return malformed("request for stored bytes: malformed message");
   return asked;
 }

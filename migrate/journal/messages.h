@@ -23,7 +23,10 @@ Result<Frame> read_stored_frame(std::uint64_t offset, const ReadStored& read);
 
 /// kProtect.
 struct ProtectOrder {
-  std::uint64_t replays = 0;   ///< if not, the rest is 0
+  enum Mode : std::uint8_t { kRecord, kReplay, kRerun };
+
+  Mode mode = kRecord;  ///< with which the rest is 0
+  std::array<std::uint8_t, 7> reserved{};
   std::uint64_t map_base = 0;  ///< as in JournalHead; 0 if it is not known
   std::uint64_t position = 0;  ///< likewise
   std::uint64_t journal_bytes = 0;
@@ -43,12 +46,13 @@ struct ProtectOrder {
 
 /// kJournal; entries follow.
 struct JournalHead {
-  std::uint64_t position = 0;   ///< up to which the supervisor has taken home's frames
-  std::uint64_t map_base = 0;   ///< below which the body's kernel places new mappings
-  Doubt doubt = Doubt::kNone;   ///< the first since the last snapshot
-  std::uint8_t is_lasting = 0;  ///< a snapshot would clear the doubt only until the next step
-  std::uint8_t is_packed = 0;   ///< the entries of this frame are (packed_entries.h)
-  std::uint16_t zero = 0;
+  std::uint64_t position = 0;       ///< up to which the supervisor has taken home's frames
+  std::uint64_t map_base = 0;       ///< below which the body's kernel places new mappings
+  Doubt doubt = Doubt::kNone;       ///< the first since the last snapshot
+  std::uint8_t is_lasting = 0;      ///< a snapshot would clear the doubt only until the next step
+  std::uint8_t is_packed = 0;       ///< the entries of this frame are (packed_entries.h)
+  std::uint8_t lacks_readings = 0;  ///< of clocks: the next step will bring a doubt
+  std::uint8_t zero = 0;
 
   static Result<JournalHead> decode(WireReader& reader);
 };
@@ -59,7 +63,8 @@ struct JournalEntry {
 
   enum class Kind : std::uint8_t {
     /// Was sent home; key: its digest; value: the number of a kCall, or a digest of only the inputs
-    /// of an AccessRun, or 0; data: the mask of a kMask, a PollCall or a SleepCall.
+    /// of an AccessRun, or the signals that the program blocks by a kMask, or 0; data: the mask of
+    /// a kMask, a PollCall or a SleepCall.
     kRequest,
     /// One of home's was handled; key: its position; value: of a signal, nanoseconds since the
     /// thread's last entry.
@@ -70,14 +75,13 @@ struct JournalEntry {
     kClocksUnhooked,  ///< readings are not recorded from here on
     kCpuTimeReply,    ///< data: BodyJournal::settle_cpu_time()
     kCpuAccount,      ///< data: no less than the program has been told of; tid 0: of the process
-    kMappedAgain,     ///< BodyJournal::maps_again()
+    kMappedAgain,     ///< BodyJournal::maps_again(); key: the call's digest
     kUnmapped,        ///< data: the payload of a kUnmapped
     kRun,             ///< BodyJournal::note_run()
     kCounters,        ///< after a snapshot; data: ThreadCounters
     kOwnSignal,       ///< a thread has signaled another on the node; a replay does so when it likes
     kDeclaredAnew,    ///< after a hop: BodySupervisor::declare_anew()
-    kProbeBegin,      ///< key: the digest of its first call
-    kProbeEnd,        ///< the thread's steps since its last kProbeBegin were a probe
+    kDescription,     ///< key: the digest of requests that follow; data: their CallDescription
     /// A *mark*; value: CLOCK_MONOTONIC; key: CPU time since the last one; data: ClockDistances, if
     /// they have changed. All in nanoseconds.
     kTime,
@@ -165,7 +169,7 @@ struct SnapshotEnd {
 /// kAskStored.
 struct StoredAsked {
   static constexpr std::uint32_t kMostBytes = 256 << 10;
-  enum What : std::uint32_t { kJournal, kSentFrames, kContent };
+  enum What : std::uint32_t { kJournal, kSentFrames, kContent, kFacts };
 
   What what = kJournal;
   std::uint32_t size = 0;

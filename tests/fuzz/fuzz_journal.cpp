@@ -1,9 +1,12 @@
 // The messages about a journal, and what home stores of them. The first byte chooses which.
 #include <algorithm>
+#include <climits>
 #include <cstdlib>
 
 #include "migrate/deputy/protection/stored_process.h"
+#include "migrate/journal/call_description.h"
 #include "migrate/journal/packed_entries.h"
+#include "migrate/journal/rerun_messages.h"
 
 using namespace drover;
 
@@ -33,6 +36,13 @@ void parse(ByteView input, const SpoolDirectory& directory) {
     require(std::ranges::equal(end->encode(), input));
   if (const auto asked = StoredAsked::decode(input))
     require(asked->size <= StoredAsked::kMostBytes);
+  if (const auto described = CallDescription::decode(input))
+    require(std::ranges::equal(described->encode(), input));
+  if (const auto facts = ProcessFacts::decode(input))
+    require(std::ranges::equal(facts->encode(), input));
+  if (const auto end = RerunEnd::decode(input)) require(end->encode().size() == input.size());
+  if (const auto trial = TrialCall::decode(input))
+    require(CallDescription::of(trial->request).written_bytes <= IOV_MAX * input.size());
   PackedEntries packing;
   packing.note(input.first(input.size() / 2));
   if (const auto entries = packing.unpack(input))

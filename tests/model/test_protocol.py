@@ -17,6 +17,7 @@ import pytest
 ROOT = Path(__file__).resolve().parents[2]
 MODEL = Path(__file__).with_name("protocol.pml")
 RECOVERY_MODEL = MODEL.with_name("recovery.pml")
+RERUN_MODEL = MODEL.with_name("rerun.pml")
 BIN = Path(os.environ.get("DROVER_BIN", ROOT / "build" / "bin"))
 MEMORY_MB = 3500
 
@@ -101,6 +102,16 @@ RECOVERY_MUTATIONS: dict[str, tuple[dict[str, int], str]] = {
     "COMMIT_WITHOUT_RESET": ({}, "connected"),
 }
 
+RERUN_MUTATIONS = {
+    "READERS_UNWATCHED": "seen",
+    "APPENDERS_UNWATCHED": "appended|matched",
+    "NO_LOOK_BEFORE_CUT": "seen|appended|matched",
+    "NO_LOOK_AFTER_CUT": "seen|appended|matched",
+    "PIPE_UNCHECKED": "request",
+    "ANSWER_BEFORE_REQUEST": "early",
+    "OLD_IMAGE_KEPT": "matched",
+}
+
 # The leases: by how many ticks home waits longer than a guest, and how late a guest may be.
 LEASES = {
     "home-longer": (dict(LEASE=3, HOME_WAIT=4, DRIFT=0), True),
@@ -133,6 +144,8 @@ NOT_MODELLED = {
     "kOfferBase", "kBaseHeld", "kFromBase", "kBasePages", "kComingContent",
     # recovery.pml has these.
     "kProtect", "kJournal", "kTakeSnapshot", "kSnapshotBegin", "kSnapshotEnd", "kAskStored", "kStored",
+    # rerun.pml has what a rerun does, without its messages.
+    "kTryCall", "kTryAccess", "kRerunEnd", "kAskToWrite", "kMayWrite",
 }
 
 # The deputy's state for each of the model's, which also has the steps within one turn of its loop.
@@ -211,6 +224,9 @@ EXPLORATIONS = {
     ("reached", "second-recovery"): Exploration(RECOVERY | dict(REACH=1), model=RECOVERY_MODEL),
     **{("recovery-mutation", name): Exploration(RECOVERY | bounds, name, model=RECOVERY_MODEL)
        for name, (bounds, _) in RECOVERY_MUTATIONS.items()},
+    ("clean", "rerun"): Exploration({}, model=RERUN_MODEL),
+    ("reached", "file-written-anew"): Exploration(dict(REACH=1), model=RERUN_MODEL),
+    **{("rerun-mutation", name): Exploration({}, name, model=RERUN_MODEL) for name in RERUN_MUTATIONS},
 }
 
 
@@ -269,6 +285,14 @@ def test_a_mutation_of_recovery_is_found(
     seen = explored(which)
     assert seen.errors == 1
     assert re.search(RECOVERY_MUTATIONS[which[1]][1], seen.words), seen.words
+
+
+@all_of("rerun-mutation")
+def test_a_mutation_of_a_rerun_is_found(
+        explored: Callable[[tuple[str, str]], Outcome], which: tuple[str, str]) -> None:
+    seen = explored(which)
+    assert seen.errors == 1
+    assert re.search(RERUN_MUTATIONS[which[1]], seen.words), seen.words
 
 
 @all_of("lease")

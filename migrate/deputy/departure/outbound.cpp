@@ -479,6 +479,7 @@ Status Outbound::agree() {
 // Until the body is known to run, P still has all it had: if something goes wrong, the epoch is
 // over, and P goes on once the body has surely ended.
 Status Outbound::commit() {
+  if (hooks_.before_commit) DROVER_CHECK(hooks_.before_commit());
   DROVER_CHECK(set_options(PTRACE_O_TRACESYSGOOD | PTRACE_O_EXITKILL));
   Status committed = link_.commit(
       {.stopped = process_->stopped, .confirm = [this] { return shut_out_writers(); }});

@@ -43,6 +43,8 @@ class Outbound {
     std::function<void()> before_stop = {};
     /// Whether the process is not to run any more while its memory is sent.
     std::function<bool()> is_urgent = [] { return false; };
+    /// Called when the image has been sent. An error cancels the move.
+    std::function<Status()> before_commit = {};
   };
 
   /// `link` is open. `order` outlives this, and `digests` the process that `make` gives.

@@ -17,6 +17,7 @@
 
 #include "common/owned_fd.h"
 #include "migrate/deputy/files/file_writers.h"
+#include "migrate/deputy/files/inotify_share.h"
 
 namespace drover {
 
@@ -50,11 +51,7 @@ class UnopenedFiles {
   /// About as long as a search of a small node takes, and the end of an inotify instance.
   static constexpr std::uint64_t kFewestSingleLooks = 2048;
 
-  bool open_queue();
-
-  OwnedFd slot_;
-  OwnedFd events_;
-  std::uint64_t most_watches_ = 0;
+  InotifyShare inotify_;
   std::map<FileNumbers, Watch> watches_;
   std::optional<Clock::time_point> search_at_;
   std::uint64_t single_looks_ = 0;  // since the last turn

@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "common/clock.h"
+#include "common/reason.h"
 
 namespace drover {
 namespace {
@@ -48,6 +49,7 @@ Status Protection::begin() {
 // Where home has no image now, the spool has no room.
 Result<std::unique_ptr<StoredProcess>> Protection::begin_hop(SupervisorLink& target) {
   DROVER_CHECK(order_recording(target));
+  ordered_at_ = now();
   auto relayed = std::make_unique<StoredProcess>(directory_);
   if (stored_.image() == nullptr) return relayed;
   DROVER_CHECK(
@@ -57,11 +59,17 @@ Result<std::unique_ptr<StoredProcess>> Protection::begin_hop(SupervisorLink& tar
   return relayed;
 }
 
-void Protection::note_departure(AwayProcess& process) {
+Status Protection::check_departure() const {
+  if (need_ != Need::kIfBeyondRecovery || stored_.image() != nullptr) return {};
+  return refusal(why_not(), Reason::kUnprotected);
+}
+
+void Protection::note_departure(AwayProcess& process, HomeFiles& files) {
+  effects_.emplace(process.pid, files, process.threads, stored_);
   copies_ = std::make_unique<MappedCopies>(directory_, process);
   if (stored_.image() != nullptr) copies_->tend();
   stored_.begin_service();
-  image_taken_ = protected_at_ = now();
+  image_taken_ = protected_at_ = stored_at_ = now();
   schedule_ = SnapshotSchedule(now());
 }
 
@@ -71,6 +79,8 @@ void Protection::note_hop(StoredProcess& relayed) {
   stored_.take_ended_snapshot();
   protected_at_ = now();
   has_last_snapshot_ = false;
+  wishes_.clear();
+  effects_->note_hop();
   if (stored_.image() == nullptr) return schedule_.note_hop(now());
   schedule_ = SnapshotSchedule(now());
   note_new_image();
@@ -81,6 +91,24 @@ void Protection::note_recovery() {
   stored_.forget_snapshot();
   stored_.take_ended_snapshot();  // its duration says nothing
   protected_at_ = now();
+  wishes_.clear();
+}
+
+// What the rerun has read is as old as the image before, and what it has written is newer than
+// this.
+Status Protection::note_rerun(StoredProcess& outcome, std::uint64_t position) {
+  DROVER_CHECK(stored_.replace_image(outcome, position));
+  has_last_snapshot_ = false;
+  ordered_at_ = image_began_;
+  note_new_image();
+  return {};
+}
+
+Status Protection::on_wish_to_write(ByteView payload) {
+  DROVER_TRY(const auto asked, decode_record<WriteAsked>(payload, "request to write"));
+  if (wishes_.size() > kMostThreadsAway) return malformed("too many requests to write");
+  wishes_.push_back({asked, now()});
+  return {};
 }
 
 // Without an image, a snapshot that is ordered later refers to nothing that the process has got by
@@ -97,11 +125,48 @@ void Protection::tend(bool may_order, std::uint64_t bytes, std::chrono::nanoseco
   cpu_away_ = cpu_away;
   if (const auto ended = stored_.take_ended_snapshot()) note_snapshot(*ended);
   if ((is_protected() && !copies_->have_failed()) || !may_order) protected_at_ = now();
+  if (stored_.image() != nullptr || !may_order) stored_at_ = now();
   end_turn_if_over();
+  std::erase_if(wishes_, [&](const Wish& wish) {
+    const auto when = decide(wish, may_order);
+    // A link that has failed does so again.
+    if (when)
+      static_cast<void>(
+          link_.send(FrameType::kMayWrite, encode_record(WriteAllowed{wish.asked.fd, *when})));
+    return when.has_value();
+  });
   if (!may_order || stored_.expects_snapshot()) return;
-  const std::uint64_t journal_bytes = stored_.journal().size() + stored_.sent().size();
-  if (schedule_.is_due({this->bytes(), journal_bytes, work(), lack(), is_required_}, now()))
-    order_snapshot();
+  if (schedule_.is_due(as_scheduled(), now()) && !turn_ && take_turn()) order_snapshot();
+}
+
+SnapshotSchedule::Process Protection::as_scheduled() const {
+  return {bytes(),
+          stored_.journal().size() + stored_.sent().size(),
+          work(),
+          lack(),
+          need_ == Need::kIfInDoubt,
+          effects_->has_burst_ended()};
+}
+
+// A write of racing threads waits for the homecoming, unless that is slow in coming.
+std::optional<WriteAllowed::When> Protection::decide(const Wish& wish, bool may_order) {
+  constexpr std::chrono::seconds kForHomecoming{3};
+  constexpr std::chrono::milliseconds kForTurn{300};
+  if (raced_at_ && now() - *raced_at_ < kForHomecoming) return std::nullopt;
+  if (!may_order || stored_.image() == nullptr || !effects_->is_irrevocable(wish.asked.fd))
+    return WriteAllowed::kNow;
+  const bool is_race = wish.asked.has_several_writers != 0;
+  if (schedule_.affords_holding_write(as_scheduled(), is_race && need_ != Need::kNever, now())) {
+    if (!stored_.expects_snapshot() && (turn_ ? is_race : take_turn())) order_snapshot();
+    if (stored_.expects_snapshot()) {
+      writes_held_since_ = std::min(wish.since, writes_held_since_.value_or(wish.since));
+      return WriteAllowed::kAfterSnapshot;
+    }
+    if (is_race && need_ != Need::kNever && now() - wish.since < kForTurn) return std::nullopt;
+  }
+  if (!is_race || need_ == Need::kNever || raced_at_) return WriteAllowed::kNow;
+  raced_at_ = now();
+  return std::nullopt;
 }
 
 // Once its node is silent, to evict a process might be to kill it.
@@ -138,6 +203,9 @@ void Protection::end_turn_if_over() {
 }
 
 std::string Protection::why_not() const {
+  if (raced_at_)
+    return "several of its threads write to one pipe, socket or shared file, too often for "
+           "snapshots";
   if (stored_.image() == nullptr) return stored_.check_whole().error().message();
   if (const Status intact = stored_.check_intact(); !intact) return intact.error().message();
   if (std::string why = copies_->why_lacking(); !why.empty()) return why;
@@ -146,8 +214,10 @@ std::string Protection::why_not() const {
 
 bool Protection::is_lacking() const {
   constexpr std::chrono::seconds kPatience{5};
-  return is_required_ && (!is_protected() || copies_->have_failed()) &&
-         !stored_.expects_snapshot() &&
+  if (raced_at_) return true;
+  if (need_ == Need::kNever || stored_.expects_snapshot()) return false;
+  if (need_ == Need::kIfBeyondRecovery) return now() - stored_at_ > kPatience;
+  return (!is_protected() || copies_->have_failed()) &&
          (schedule_.are_in_vain() || now() - protected_at_ > kPatience);
 }
 
@@ -175,6 +245,8 @@ void Protection::note_snapshot(const StoredProcess::Snapshot& snapshot) {
   turn_ends_ = now() + std::max(kRestPerTransfer * duration, kRestPerCpuTime * own_cpu);
   schedule_.note_ended({bytes(), snapshot.pause, duration, snapshot.is_stored, snapshot.bytes},
                        now());
+  if (const auto since = std::exchange(writes_held_since_, std::nullopt))
+    schedule_.note_held_write(now() - *since, now());
   link_.trace().note("snapshot {} after {} bytes and {} ms, with a pause of {} us",
                      snapshot.is_stored ? "stored" : "failed", snapshot.bytes,
                      duration / std::chrono::milliseconds(1), snapshot.pause.count());
@@ -186,7 +258,9 @@ void Protection::note_snapshot(const StoredProcess::Snapshot& snapshot) {
 
 void Protection::note_new_image() {
   cpu_of_image_ = cpu_away_;
+  image_began_ = ordered_at_;
   image_taken_ = now();
+  effects_->note_new_image();
   directory_.expect_image_of(0);
   pins_.forget_older();
   ::malloc_trim(0);  // The buffers of the old image and journal are free now.
@@ -200,15 +274,18 @@ void Protection::renew_pins() {
   if (const Status renewed = pins_.renew(); !renewed) stored_.drop(renewed.error().message());
 }
 
-void Protection::order_snapshot() {
+bool Protection::take_turn() {
   constexpr std::chrono::milliseconds kBrief{500};
-  constexpr std::uint64_t kMostGrowth = 4;
-  if (turn_ || now() < next_try_) return;
+  if (now() < next_try_) return false;
   next_try_ = now() + kBetweenTriesForTurn;
-  const auto cost = schedule_.expected_cost(bytes());
-  turn_ = directory_.take_turn(cost > kBrief);
-  if (!turn_) return;
-  turn_ends_ = now() + kLease + kRestPerTransfer * cost;  // should it never end
+  turn_ = directory_.take_turn(schedule_.expected_cost(bytes()) > kBrief);
+  return static_cast<bool>(turn_);
+}
+
+void Protection::order_snapshot() {
+  constexpr std::uint64_t kMostGrowth = 4;
+  // Should it never end.
+  turn_ends_ = now() + kLease + kRestPerTransfer * schedule_.expected_cost(bytes());
   pins_.allow_more_copies();
   const StoredImage* const last = has_last_snapshot_ ? stored_.image() : nullptr;
   const bool may_add = last != nullptr && last->frames->size() < kMostGrowth * last->whole_bytes;

@@ -9,6 +9,8 @@ namespace {
 /// Snapshots take one part in so many of the time of a process that is protected, and of one that
 /// needs them to be.
 constexpr int kRoutineShare = 60, kUrgentShare = 25;
+/// Writes wait for snapshots during one part in so many of its time.
+constexpr int kHoldingShare = 20;
 constexpr std::chrono::seconds kFirstRoutine{10}, kRoutinePeriod{60};
 constexpr std::chrono::milliseconds kLeastCost{10};
 /// One that protects for less was in vain.
@@ -59,11 +61,29 @@ bool SnapshotSchedule::is_due(const Process& process, Clock::time_point now) {
   // One that is likely to protect for good is earned afterwards.
   const bool is_promising =
       (process.lack == Lack::kEvent && in_vain_ == 0 && earlier_work_ + work_ >= kLongLived) ||
-      quiet >= kDormant;
+      quiet >= kDormant || process.has_burst_ended;
   const std::uint64_t bytes = is_promising ? 0 : expected_bytes(process.bytes);
-  const std::uint64_t free_bytes = std::max(kFreeBytes, earned_by((now - began_) / kLeastCpuShare));
-  return is_urgent(process, now) &&
-         (all_sent_bytes_ + bytes <= free_bytes || has_earned(bytes, now));
+  return is_urgent(process, now) && may_send(bytes, now);
+}
+
+// One that would come home without may spend some seconds' share in advance: its threads often
+// write at about the same time.
+bool SnapshotSchedule::affords_holding_write(const Process& process, bool is_needed,
+                                             Clock::time_point now) const {
+  constexpr std::chrono::seconds kAdvance{10};
+  const auto cost = std::max(last_held_, expected_cost(process.bytes));
+  if (has_failed_ && !is_needed) return false;
+  if (is_needed) return holding_paid_at_ + kHoldingShare * cost <= now + kAdvance;
+  return holding_paid_at_ + kHoldingShare * cost <= now && now >= urgent_from_ &&
+         may_send(expected_bytes(process.bytes), now);
+}
+
+void SnapshotSchedule::note_held_write(Clock::duration held, Clock::time_point now) {
+  constexpr std::chrono::seconds kSavedUp{30};
+  last_held_ = held;
+  holding_paid_at_ =
+      std::max(holding_paid_at_, now - std::max<Clock::duration>(kSavedUp, kHoldingShare * held)) +
+      kHoldingShare * held;
 }
 
 // What has not been sent before is taken to go at a gigabit per second.
@@ -120,6 +140,11 @@ bool SnapshotSchedule::has_waited(Clock::duration period, const Process& process
 bool SnapshotSchedule::has_earned(std::uint64_t bytes, Clock::time_point now) const {
   return now - last_ >= kLongestEarning ||
          all_sent_bytes_ + bytes <= earned_by(earlier_work_ + work_);
+}
+
+bool SnapshotSchedule::may_send(std::uint64_t bytes, Clock::time_point now) const {
+  const std::uint64_t free_bytes = std::max(kFreeBytes, earned_by((now - began_) / kLeastCpuShare));
+  return all_sent_bytes_ + bytes <= free_bytes || has_earned(bytes, now);
 }
 
 std::uint64_t SnapshotSchedule::expected_bytes(std::uint64_t bytes) const {

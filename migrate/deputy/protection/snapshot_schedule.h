@@ -31,10 +31,14 @@ class SnapshotSchedule {
     std::chrono::nanoseconds work{};  ///< CPU time since its image
     Lack lack = Lack::kNone;
     bool needs_protection = false;  ///< it would come home without
+    bool has_burst_ended = false;   ///< of barriers, for which several threads may have raced
   };
   /// To be asked several times a second.
   bool is_due(const Process& process, Clock::time_point now);
   Clock::duration expected_cost(std::uint64_t bytes) const;
+  /// Whether a write may wait for one. `is_needed`: the process would come home without.
+  bool affords_holding_write(const Process& process, bool is_needed, Clock::time_point now) const;
+  void note_held_write(Clock::duration held, Clock::time_point now);
 
   struct Outcome {
     std::uint64_t bytes = 0;  ///< as in Process
@@ -61,6 +65,7 @@ class SnapshotSchedule {
   bool has_waited(Clock::duration period, const Process& process, Clock::time_point now) const;
   /// Whether it has earned the bytes of its snapshots so far, and so many more.
   bool has_earned(std::uint64_t bytes, Clock::time_point now) const;
+  bool may_send(std::uint64_t bytes, Clock::time_point now) const;
   std::uint64_t expected_bytes(std::uint64_t bytes) const;
   std::uint64_t growth(std::uint64_t bytes) const;
 
@@ -68,6 +73,8 @@ class SnapshotSchedule {
   Clock::time_point last_;     // one has ended, or the process has left
   Clock::time_point changed_;  // its journal
   Clock::time_point urgent_from_;
+  Clock::time_point holding_paid_at_ = began_;  // the writes that were held so far
+  Clock::duration last_held_{};
   Clock::duration cost_{};  // of the last one; 0: there was none
   std::uint64_t bytes_ = 0;
   std::uint64_t journal_bytes_ = 0;

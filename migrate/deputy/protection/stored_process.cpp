@@ -50,6 +50,15 @@ void StoredProcess::begin_anew(StoredProcess& relayed) {
   head_ = {};
 }
 
+Status StoredProcess::replace_image(StoredProcess& rerun, std::uint64_t position) {
+  DROVER_TRY(sent_, end_of_spool(directory_, sent_, position));
+  forget_snapshot();
+  image_ = std::exchange(rerun.image_, {});
+  std::swap(journal_, rerun.journal_);
+  head_ = {position, head_.map_base};
+  return {};
+}
+
 void StoredProcess::expect_snapshot() {
   snapshot_ = Stage::kOrdered;
   snapshot_bytes_ = 0;

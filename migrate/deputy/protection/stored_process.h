@@ -53,6 +53,10 @@ class StoredProcess final : public FrameTap, public BaseKeeper {
   /// tapped that channel so far.
   void begin_anew(StoredProcess& relayed);
 
+  /// Takes the image and the journal out of `rerun`. They have all that home has sent before
+  /// `position`.
+  Status replace_image(StoredProcess& rerun, std::uint64_t position);
+
   /// Before kTakeSnapshot is sent.
   void expect_snapshot();
   /// Its supervisor is lost.

@@ -10,7 +10,7 @@ namespace {
 
 constexpr std::chrono::seconds kShortestSilence{3};
 constexpr std::uint32_t kMostReplays = 3;
-/// With threads, a replay may fail by chance.
+/// With a doubt, a replay may fail by chance.
 constexpr std::uint32_t kMostDoubtfulReplays = 8;
 constexpr std::uint32_t kMostLostPlaces = 6;
 /// Or a process that is killed for its memory would tour the cluster.
@@ -54,7 +54,7 @@ bool Recovery::tend() {
   // A sleep of this node counts against no limit.
   const auto before = std::exchange(tended_at_, now());
   const auto passed = std::min<std::chrono::nanoseconds>(tended_at_ - before, 2 * kHeartbeatPeriod);
-  if (attempt_ && attempt_->heard_at != link_.heard_at()) attempt_.reset();
+  end_if_heard();
   if (!attempt_ && is_due() && check_possible()) begin();
   if (!is_under_way()) return false;
   attempt_->may_go_on = check_possible();
@@ -71,6 +71,10 @@ bool Recovery::tend() {
     return false;
   }
   return serve_replay(passed);
+}
+
+void Recovery::end_if_heard() {
+  if (attempt_ && attempt_->heard_at != link_.heard_at()) attempt_.reset();
 }
 
 int Recovery::target_fd() const {
@@ -142,12 +146,36 @@ void Recovery::note_refusal(const std::string& why) {
   attempt_->ask_at = now() + kPauseAfterRefusal;
 }
 
+// With a doubt, exact replays and reruns take turns, since either may fail by chance. They do so in
+// pairs, so that each of two places gets both. Without one, it is the place that has failed, as a
+// rule.
+bool Recovery::is_turn_of_rerun() const {
+  if (attempt_->has_rerun) return false;
+  if (!has_doubt()) return attempt_->failures == kMostReplays - 1;
+  return attempt_->failures % 4 == 1 || attempt_->failures % 4 == 2;
+}
+
+bool Recovery::has_doubt() const {
+  return process_.away().threads.size() > 1 || protection_.stored().head().doubt != Doubt::kNone;
+}
+
 Status Recovery::use_place(const order::Recover& place) {
   const pid_t pid = process_.away().pid;
   attempt_->replayed_for = {};
   SupervisorLink link(link_.clock(), link_.job(), place.target(), place.epoch(), link_.lease());
   DROVER_CHECK(link.open(std::move(attempt_->socket), place.key(), pid));
-  attempt_->target = std::make_unique<ReplayTarget>(std::move(link), protection_, process_.away());
+  std::unique_ptr<RerunService> rerun;
+  if (is_turn_of_rerun()) {
+    rerun = std::make_unique<RerunService>(process_, protection_);
+    if (const Status begun = rerun->begin(link_); !begun) {
+      log_warn("job {}: no rerun: {}", link_.job(), begun.error().message());
+      rerun.reset();
+    } else {
+      log_info("job {}: a rerun begins", link_.job());
+    }
+  }
+  attempt_->target = std::make_unique<ReplayTarget>(std::move(link), protection_, process_.away(),
+                                                    std::move(rerun));
   return attempt_->target->send_image(now() - link_.heard_at(), [&]() -> Status {
     if (!link_.is_heartbeat_due()) return {};
     static_cast<void>(link_.say_alive());
@@ -162,14 +190,31 @@ bool Recovery::serve_replay(std::chrono::nanoseconds passed) {
   ReplayTarget& target = *attempt_->target;
   attempt_->replayed_for += passed;
   const Result<bool> is_ready = target.serve();
-  if (is_ready && *is_ready) return true;
-  if (!is_ready && target.link().has_failed())
+  if (is_ready && *is_ready && target.rerun() == nullptr) return true;
+  if (is_ready && *is_ready)
+    commit_rerun();
+  else if (!is_ready && target.link().has_failed())
     note_lost_place(is_ready.error());
   else if (!is_ready)
     note_failure(is_ready.error());
   else if (attempt_->spent + attempt_->replayed_for > target.time_limit() + kLease)
     note_failure(unreachable("timed out waiting for the replay"));
   return false;
+}
+
+// From here on the old body cannot go on. The new image is stored and has no journal, so any node
+// can start it, also after another loss.
+void Recovery::commit_rerun() {
+  const std::unique_ptr<ReplayTarget> done = std::move(attempt_->target);
+  log_info("job {}: a rerun has caught up", link_.job());
+  link_.channel().abort();
+  attempt_->may_go_on = done->rerun()->commit(done->rerun_end());
+  if (!attempt_->may_go_on) return protection_.drop(attempt_->may_go_on.error().message());
+  if (done->rerun_end().repeats_output) reports_.inform_user("some of its output may be repeated");
+  attempt_->has_rerun = true;
+  attempt_->failures = attempt_->lost_places = 0;
+  attempt_->spent = {};
+  attempt_->ask_at = now();
 }
 
 bool Recovery::is_old_link_readable() const {
@@ -182,12 +227,11 @@ void Recovery::note_failure(const Error& why) {
   attempt_->spent += attempt_->replayed_for;
   // One that has gone astray has taken longer than this, and so would the next.
   constexpr std::chrono::seconds kForShortReplays{30};
-  const bool has_time = attempt_->spent < kForShortReplays + 2 * protection_.work();
+  const bool has_time =
+      attempt_->failures == 0 || attempt_->spent < kForShortReplays + 4 * protection_.work();
   attempt_->target.reset();
   attempt_->ask_at = now();
-  const bool is_doubtful =
-      process_.away().threads.size() > 1 || protection_.stored().head().doubt == Doubt::kThreads;
-  if (++attempt_->failures < (is_doubtful ? kMostDoubtfulReplays : kMostReplays) && has_time)
+  if (++attempt_->failures < (has_doubt() ? kMostDoubtfulReplays : kMostReplays) && has_time)
     return;
   const std::string doubt = protection_.why_not();
   attempt_->may_go_on = refusal(why.message() + (doubt.empty() ? "" : " (" + doubt + ")"));

@@ -30,6 +30,8 @@ class Recovery {
   /// Begins one that is due, goes on with it, or ends it because the node is heard again. True: the
   /// new body is ready for `finish`.
   bool tend();
+  /// Ends one at once whose old body has been heard again, before P is served.
+  void end_if_heard();
   /// To be polled; -1 if there is none.
   int target_fd() const;
 
@@ -45,8 +47,9 @@ class Recovery {
     LinkClock::Time began;
     LinkClock::Time ask_at;
     Status may_go_on = {};
-    std::uint32_t failures = 0;                  // of replays
-    std::uint32_t lost_places = 0;               // which says nothing about the process
+    std::uint32_t failures = 0;     // of replays
+    bool has_rerun = false;         // with success: the image is new, and the old link is reset
+    std::uint32_t lost_places = 0;  // which says nothing about the process
     std::chrono::nanoseconds spent = {};         // by the replays that have failed
     std::chrono::nanoseconds replayed_for = {};  // by this one
     std::chrono::nanoseconds waited_for_place = {};
@@ -62,7 +65,10 @@ class Recovery {
   void begin();
   void ask_for_place(std::chrono::nanoseconds passed);
   bool serve_replay(std::chrono::nanoseconds passed);
+  void commit_rerun();
   void note_refusal(const std::string& why);
+  bool is_turn_of_rerun() const;
+  bool has_doubt() const;
   Status use_place(const order::Recover& place);
   bool is_old_link_readable() const;
   void note_failure(const Error& why);

@@ -1,6 +1,7 @@
 #include "migrate/deputy/recovery/replay_target.h"
 
 #include <algorithm>
+#include <ranges>
 
 #include "remote-syscall/ahead/messages.h"
 
@@ -32,7 +33,8 @@ Status ReplayTarget::send_image(std::chrono::nanoseconds silence, const SignOfLi
   // Heartbeats tell the CPU time, so that of the last second is missing, on each of its CPUs.
   const auto unknown = std::chrono::seconds(process_.threads.size());
   const ProtectOrder order{
-      1,
+      rerun_ ? ProtectOrder::kRerun : ProtectOrder::kReplay,
+      {},
       stored_.head().map_base,
       stored_.head().position,
       stored_.journal().size(),
@@ -45,6 +47,7 @@ Status ReplayTarget::send_image(std::chrono::nanoseconds silence, const SignOfLi
     DROVER_CHECK(send_frames(rounds, meanwhile));
   DROVER_CHECK(send_frames(*stored_.image()->rest, meanwhile));
   DROVER_CHECK(link_.send(FrameType::kImageEnd));
+  if (rerun_) link_.channel().set_tap(&rerun_->outcome());
   link_.note_heard();
   time_limit_ = order.longest_replay();
   return link_.trace().step("deputy.recovery.image-sent");
@@ -56,7 +59,19 @@ Result<bool> ReplayTarget::serve() {
     DROVER_TRY(const std::optional<Frame> frame, link_.receive());
     if (!frame) break;
     if (frame->type == type(FrameType::kHeartbeat)) continue;
-    if (frame->type == type(FrameType::kReady)) {
+    if (rerun_ && frame->type == type(FrameType::kJournal)) continue;  // a part of its image
+    const bool is_access = frame->type == type(FrameType::kTryAccess);
+    if (rerun_ && (is_access || frame->type == type(FrameType::kTryCall))) {
+      DROVER_TRY(const Bytes answer,
+                 is_access ? rerun_->try_access(frame->payload) : rerun_->try_call(frame->payload));
+      DROVER_CHECK(link_.send(FrameType::kStored, answer));
+      continue;
+    }
+    if (frame->type == type(rerun_ ? FrameType::kRerunEnd : FrameType::kReady)) {
+      if (rerun_) {
+        DROVER_TRY(rerun_end_, RerunEnd::decode(frame->payload));
+        DROVER_CHECK(rerun_->check(rerun_end_));
+      }
       DROVER_CHECK(link_.trace().step("deputy.recovery.ready"));
       return true;
     }
@@ -127,6 +142,11 @@ Status ReplayTarget::send_frames(const StoredImage::Extent& extent, const SignOf
 Result<Bytes> ReplayTarget::read_stored(const StoredAsked& asked) {
   if (asked.what == StoredAsked::kContent)
     return read_content(asked.content, asked.offset, asked.size);
+  if (asked.what == StoredAsked::kFacts) {
+    const ByteView all = rerun_ ? rerun_->facts() : ByteView();
+    return std::ranges::to<Bytes>(all.subspan(std::min(asked.offset, all.size()),
+                                              size_within(all.size(), asked.offset, asked.size)));
+  }
   const Spool& spool = asked.what == StoredAsked::kJournal ? stored_.journal() : stored_.sent();
   return spool.read(asked.offset, size_within(spool.end(), asked.offset, asked.size));
 }

@@ -54,6 +54,8 @@ Status ServedProcess::on_frame(const Frame& frame) {
     supervisor_cpu_ns_ += std::uint64_t{used.supervisor_us} * 1000;
   }
   if (kind == FrameType::kMemory) return away_->view ? away_->view->on_pages(frame) : Status{};
+  if (kind == FrameType::kAskToWrite && protection_ != nullptr)
+    return protection_->on_wish_to_write(frame.payload);
   if (kind == FrameType::kAskContent) return away_->held.send_piece(frame, link_.channel());
   if (kind == FrameType::kUnmapped) return release_held_files(frame);
   if (link_.take_end(frame)) return failure_of(frame);

@@ -23,6 +23,11 @@ namespace {
 constexpr std::chrono::seconds kLastWordsPatience{30};
 constexpr std::chrono::milliseconds kTermCheckPeriod{500};
 
+Protection::Need need_of(const order::Outbound& order) {
+  if (order.needs_protection()) return Protection::Need::kIfInDoubt;
+  return order.avoids_risk() ? Protection::Need::kIfBeyondRecovery : Protection::Need::kNever;
+}
+
 SpoolDirectory spool_of(const order::Outbound& order) {
   const auto process = read_process(order.pid());  // without it, the move fails
   return {order.spool_directory(), order.spool_bytes(), process ? process->owner() : 0,
@@ -87,7 +92,8 @@ Status Deputy::begin_to_serve(std::unique_ptr<AwayProcess> away) {
 }
 
 void Deputy::begin_to_protect() {
-  protection_->note_departure(process_->away());
+  protection_->note_departure(process_->away(), server().descriptors());
+  server().observe_calls(protection_->effects());
   server().before_calls(
       std::bind_front(&RoomForCalls::before, RoomForCalls(protection_->directory(), pid())));
   process_->protect_by(*protection_);
@@ -181,7 +187,7 @@ int Deputy::hold() {
   reports_.emplace(control_, *link_, NoticeTarget{pid(), first_order_.first_pid(), original},
                    home_.name, [this](order::Counters& counters) { count(counters); });
   if (!first_order_.spool_directory().empty())
-    protection_.emplace(spool_of(first_order_), *link_, first_order_.needs_protection());
+    protection_.emplace(spool_of(first_order_), *link_, need_of(first_order_));
   state_ = leave_home(*this, std::move((*first)->fds.front()), early_stop);
   const bool has_left = follow(state_->take_turn());
 

@@ -56,7 +56,11 @@ class LeavingHome final : public DeputyState {
     Outbound outbound(order, deputy_.home().name,
                       {[this](const auto& work) { deputy_.as_tracer(work); },
                        [this](const auto& figures) { return on_progress(figures); },
-                       [this] { take_from_holder(); }, [this] { return move_->is_due; }},
+                       [this] { take_from_holder(); }, [this] { return move_->is_due; },
+                       [this] {
+                         return deputy_.protection() ? deputy_.protection()->check_departure()
+                                                     : Status{};
+                       }},
                       link_, deputy_.home().digests);
     outbound.expect_filters(std::move(filters));
     if (OwnedFd file = deputy_.take_family_file())

@@ -32,8 +32,10 @@ Turn Serving::take_turn() {
 
 DeputyState::Wait Serving::next_wait() const {
   const bool has_order = !move_ && !deputy_.waiting_orders().empty();
-  const auto longest =
-      has_order || deputy_.ready().work ? kNoWait : deputy_.process()->time_until_due();
+  constexpr std::chrono::milliseconds kWhileWritesAreHeld{20};
+  auto longest = has_order || deputy_.ready().work ? kNoWait : deputy_.process()->time_until_due();
+  if (deputy_.protection() != nullptr && deputy_.protection()->holds_writes())
+    longest = std::min(longest, kWhileWritesAreHeld);
   const int target = !move_ && deputy_.recovery() ? deputy_.recovery()->target_fd() : -1;
   return {.longest = longest, .serves = true, .has_order = has_order, .target = target};
 }
@@ -71,6 +73,7 @@ Turn Serving::serve_frames() {
     DROVER_TRY(std::optional<Frame> frame, link_.receive());
     ready.work = frame.has_value();
     if (!frame) break;
+    if (deputy_.recovery() != nullptr) deputy_.recovery()->end_if_heard();
     const bool is_bulk = frame->payload.size() >= kPagesAtOnce / 4 && is_of_pre_copy(*frame);
     const bool is_heartbeat = frame->type == type(FrameType::kHeartbeat);
     DROVER_CHECK(on_frame(*std::move(frame)));

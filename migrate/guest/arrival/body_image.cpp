@@ -144,7 +144,8 @@ Status Arrival::on_identity(const Identity& identity) {
   DROVER_TRY(auto blank, sandbox_->make_blank(identity.pid));
   DROVER_TRY(builder_, BodyBuilder::over(std::move(blank)));
   if (hosting_.freezable) builder_->make_freezable();
-  if (hosting_.protection) builder_->make_recordable(hosting_.protection->replays != 0);
+  if (hosting_.protection)
+    builder_->make_recordable(hosting_.protection->mode != ProtectOrder::kRecord);
   return {};
 }
 

@@ -257,16 +257,6 @@ std::set<std::uint32_t> MappedAway::find_unmapped() {
   return unmapped;
 }
 
-const Content* MappedAway::content_at(ForeignAddress address) const {
-  const auto areas = mappings_of(std::to_string(body_->pid));
-  if (!areas) return nullptr;
-  const auto area = std::ranges::find_if(
-      *areas, [&](const MemoryArea& one) { return one.range.contains(address); });
-  if (area == areas->end()) return nullptr;
-  const auto index = hosted_->mapped.find(area->device, area->inode);
-  return index ? &hosted_->contents.all.at(*index) : nullptr;
-}
-
 void MappedAway::release(std::uint32_t index) {
   told_.erase(index);
   coming_.erase(index);

@@ -29,8 +29,6 @@ class MappedAway final : public FileSource {
   Status release_unmapped() override;
   /// In a replay: gives up just these, if the body maps none of them.
   bool release_if_unmapped(const std::vector<std::uint32_t>& indices);
-  /// The one that the body maps there, or null.
-  const Content* content_at(ForeignAddress address) const;
   /// A content is being looked for, verified or copied, which may take long. Nothing is being sent.
   bool is_storing() const { return storing_; }
   /// When a piece was asked for that has come lately.

@@ -34,7 +34,10 @@ Status JournalRecorder::end_bundle() {
   constexpr std::size_t kMostUnsentBytes = 1 << 20;
   may_mark_ = true;
   request_data_.clear();
-  return is_in_bundle_ || entries_.data().size() > kMostUnsentBytes ? send_all() : Status{};
+  return std::exchange(has_news_, false) || is_in_bundle_ ||
+                 entries_.data().size() > kMostUnsentBytes
+             ? send_all()
+             : Status{};
 }
 
 // Or the work since the last effect would be lost, but not the time that it has taken: a search
@@ -63,14 +66,13 @@ Status JournalRecorder::send_all() {
   logged_.take();
   if (!is_in_bundle_ && entries_.data().empty()) return {};
   add_cpu_accounts();
-  const bool has_steps = probes_.has_other_steps();
-  if (has_steps && body_.threads.size() > 1) note_doubt(Doubt::kThreads);
-  if (has_steps && !body_.vdso_hooks.has_clocks()) note_doubt(Doubt::kClocks);
+  if (has_steps_ && body_.threads.size() > 1) note_doubt(Doubt::kThreads);
+  if (has_steps_ && !body_.vdso_hooks.has_clocks()) note_doubt(Doubt::kClocks);
   // A replay fails if it polls RDTSC beyond what was recorded, even without a step.
   const InstructionTraps& traps = body_.instruction_traps;
   const bool polls_counter = !traps.are_set() && !traps.has_rested() &&
                              body_.vdso_hooks.has_clocks() && body_.threads.size() == 1;
-  if (has_steps ? !traps.are_complete() : polls_counter) note_doubt(Doubt::kInstructions);
+  if (has_steps_ ? !traps.are_complete() : polls_counter) note_doubt(Doubt::kInstructions);
   is_in_bundle_ = false;
   DROVER_CHECK(send_entries(std::exchange(entries_, {}).data()));
   return fault_point("guest.journal.frame");
@@ -81,6 +83,7 @@ Status JournalRecorder::send_entries(ByteView entries) {
   const std::optional<Bytes> packed = packed_.pack(entries);
   packed_.note(entries);
   head.is_packed = packed ? 1 : 0;
+  head.lacks_readings = body_.vdso_hooks.has_clocks() ? 0 : 1;
   head.is_lasting = head.doubt != Doubt::kNone && lacks_inputs_after_snapshot() ? 1 : 0;
   return home_.send(type(FrameType::kJournal), encode_record(head), packed ? *packed : entries);
 }
@@ -94,7 +97,8 @@ bool JournalRecorder::lacks_inputs_after_snapshot() const {
 
 JournalHead JournalRecorder::begin_anew() {
   times_ = {};
-  probes_ = {};
+  described_ = {};
+  has_steps_ = false;
   packed_ = {};  // home has ignored all entries if it had no image
   head_.doubt = Doubt::kNone;
   distances_ = {};
@@ -116,17 +120,13 @@ Result<ShortAnswer> JournalRecorder::answer(const HeldCall& call, const Execute&
   const std::uint64_t digest = digest_of_call(body_.memory, call, room_);
   const std::int32_t tid = call.thread.home_tid;
   logged_.renew(tid);
-  // A single thread repeats its probes, and gets exactly what it got.
-  if (body_.threads.size() == 1)
-    probes_.cancel(tid);
-  else if (probes_.note_call(tid, room_, digest))
-    add({Kind::kProbeBegin, tid, digest});
   call_ = &call;
   Result<ShortAnswer> result = execute();
   call_ = nullptr;
   Bytes outputs = std::exchange(outputs_, {}).take();
   const auto reading = key_of_reading(body_, call, digest);
   if (reading && result && !*result) reading_ = digest;
+  if (!reading && takes_description(digest)) describe(digest, CallDescription::of(room_));
   request_data_ = describe_request(call.number, call.arguments);
   if (!result || !*result) return result;
   if (const auto poll = PollCall::of(call.number, call.arguments)) {
@@ -139,7 +139,6 @@ Result<ShortAnswer> JournalRecorder::answer(const HeldCall& call, const Execute&
   const Kind kind = reading ? Kind::kReading : is_signal ? Kind::kOwnSignal : Kind::kAnswer;
   add({kind, tid, reading.value_or(digest), **result, std::move(outputs)});
   if (reading && **result == 0) logged_.note_reading(call, *reading);
-  if (probes_.note_result(tid, **result)) add({Kind::kProbeEnd, tid});
   return result;
 }
 
@@ -161,9 +160,12 @@ Status JournalRecorder::settle_cpu_time(const BodyThread& thread, Bytes& data) {
   return {};
 }
 
-bool JournalRecorder::maps_again(const BodyThread& thread, bool may) {
-  if (may) add({Kind::kMappedAgain, thread.home_tid});
-  return may;
+bool JournalRecorder::maps_again(const BodyThread& thread, const CallRequest& request, bool may) {
+  if (!may) return false;
+  const std::uint64_t digest = digest_of_request(request);
+  if (takes_description(digest)) describe(digest, CallDescription::of(request));
+  add({Kind::kMappedAgain, thread.home_tid, digest});
+  return true;
 }
 
 // By the argument that leads there: under another kernel, a replay may have other addresses.
@@ -200,7 +202,6 @@ void JournalRecorder::note_frame(const Frame& frame) {
   if (kind != FrameType::kRead)
     add({Kind::kFrame, tid, head_.position,
          kind == FrameType::kSignal ? times_.since_last(tid).count() : 0});
-  if (probes_.note_frame(tid, frame)) add({Kind::kProbeEnd, tid});
   head_.position += kFrameHeaderSize + frame.payload.size();
 }
 
@@ -209,14 +210,19 @@ void JournalRecorder::note_brief_mask(const BodyThread& thread, SignalMask in_p)
 }
 
 void JournalRecorder::note_doubt(Doubt doubt) {
-  if (head_.doubt == Doubt::kNone) head_.doubt = doubt;
+  if (head_.doubt != Doubt::kNone) return;
+  head_.doubt = doubt;
+  has_news_ = true;
 }
 
 FrameTap::Sending JournalRecorder::on_send(std::uint16_t frame_type, ByteView head, ByteView body) {
   if (is_request(frame_type)) {
     JournalEntry entry = entry_of_request(frame_type, head, body);
     if (frame_type == type(FrameType::kCall)) entry.data = std::exchange(request_data_, {});
-    if (entry.key != reading_) add(entry);
+    if (entry.key != reading_) {
+      describe_frame(entry.key, frame_type, head, body);
+      add(entry);
+    }
     if (frame_type == type(FrameType::kCall)) {
       reading_.reset();
       logged_.note_call_to_home(entry.tid);
@@ -235,8 +241,26 @@ void JournalRecorder::add(const JournalEntry& entry) {
       now_in_body(body_, CLOCK_MONOTONIC) - marked_ns_ >= JournalEntry::kMarkPeriodNs)
     add_mark();
   entry.encode(entries_);
-  if (entry.is_step()) probes_.note_step(entry);
+  has_steps_ = has_steps_ || entry.is_step();
   if (entry.kind != Kind::kCpuAccount) times_.note(entry.tid);
+}
+
+// Most calls are repeated, and are described only the first time.
+bool JournalRecorder::takes_description(std::uint64_t digest) {
+  return std::exchange(described_[digest % described_.size()], digest) != digest;
+}
+
+void JournalRecorder::describe(std::uint64_t digest, const CallDescription& call) {
+  JournalEntry{Kind::kDescription, 0, digest, 0, call.encode()}.encode(entries_);
+}
+
+// `answer` has described most calls already.
+void JournalRecorder::describe_frame(std::uint64_t digest, std::uint16_t frame_type, ByteView head,
+                                     ByteView body) {
+  if (!takes_description(digest)) return;
+  if (frame_type != type(FrameType::kCall)) return describe(digest, {-frame_type});
+  if (const auto request = request_in_frame(head, body))
+    describe(digest, CallDescription::of(*request));
 }
 
 void JournalRecorder::add_logged(const JournalEntry& reading) {

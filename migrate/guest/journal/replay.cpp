@@ -7,11 +7,9 @@
 #include <thread>
 
 #include "common/clock.h"
-#include "common/exceptions.h"
 #include "common/keepalive.h"
 #include "common/log.h"
 #include "common/process/tracing/changed_threads.h"
-#include "migrate/guest/journal/malloc_probe.h"
 #include "remote-syscall/guest/journal/recorded_inputs.h"
 
 namespace drover {
@@ -81,7 +79,7 @@ Status Replay::run(BodySupervisor& supervisor, const OwnedFd& children, const Si
     const bool is_over = journal_.entries().empty();
     // The program's clocks are the node's from now on, and must not step back.
     if (is_over && clock_.now() + ClockPage::kLeadNs <= now_in_body(body_, CLOCK_MONOTONIC))
-      return {};
+      return answers_.counter().check_work_done(clock_.recorded_ns());
     if (is_over) std::this_thread::sleep_for(kLongLook);
     Status outcome = is_over ? Status{} : take_turn(children);
     if (outcome) outcome = check_limits();
@@ -111,7 +109,6 @@ Status Replay::start() {
 
 Status Replay::take_turn(const OwnedFd& children) {
   Result<bool> went_on = step();
-  if (went_on && !*went_on) went_on = refuse_malloc_probe();
   if (went_on && !*went_on) went_on = scheduler_->serve();
   if (went_on && !*went_on) went_on = wait(children);
   if (!went_on) return went_on.error();
@@ -133,35 +130,7 @@ Status Replay::hand_over() {
   return clock_.is_published() ? supervisor_->unhook_clocks() : Status{};
 }
 
-void Replay::insert_probes() {
-  for (auto& [tid, call] : threads_->calls())
-    if (call.may_begin_probe && answers_.requests_of(tid) == 0 &&
-        journal_.insert_probe(tid, call.digest))
-      call.may_begin_probe = false;
-}
-
-// The journal has no answer to it, and other threads need its lock to get to the journal's end.
-Result<bool> Replay::refuse_malloc_probe() {
-  if (body_.threads.size() == 1) return false;
-  for (auto& [tid, call] : threads_->calls()) {
-    if (!call.may_begin_probe || answers_.requests_of(tid) > 0 ||
-        !std::exchange(call.may_be_of_malloc, false) ||
-        !begins_malloc_probe(body_.memory, files_, call.notification.data))
-      continue;
-    // One that was unfinished at the loss has to be repeated, and malloc makes no second one.
-    const auto is_same = [key = call.digest](const JournalEntry& entry) {
-      return entry.is_step() && entry.key == key;
-    };
-    if (std::ranges::any_of(journal_.entries(), is_same)) continue;
-    exceptions::kMallocProbe.note();
-    DROVER_CHECK(threads_->refuse(tid, ENFILE));
-    return true;
-  }
-  return false;
-}
-
 Result<bool> Replay::step() {
-  insert_probes();
   const JournalEntry& next = journal_.entries().front();
   if (skips_rest_ && (next.kind == Kind::kTime || next.is_reading())) {
     journal_.take();
@@ -293,7 +262,6 @@ Status Replay::apply(const JournalEntry& entry) {
       thread->parts().home.set_counters(counters);
       return {};
     }
-    case Kind::kProbeBegin:
     case Kind::kBriefMask:
       return {};
     case Kind::kDeclaredAnew:
@@ -321,26 +289,13 @@ bool Replay::is_too_early(const JournalEntry& frame) const {
              std::min(frame.value, journal_.has_marks() ? JournalEntry::kMarkPeriodNs : INT64_MAX);
 }
 
-// By now home may know a mapped file's content by another number, or by none.
 Status Replay::feed_frame(const JournalEntry& entry) {
   DROVER_TRY(Frame frame, journal_.frame_at(entry.key));
   // The call may have been another thread's.
   if (frame.type == type(FrameType::kReply) && frame.payload.size() >= sizeof entry.tid)
     std::memcpy(frame.payload.data(), &entry.tid, sizeof entry.tid);
   if (frame.type == type(FrameType::kReply)) DROVER_CHECK(threads_->before_reply(frame.payload));
-  DROVER_CHECK(supervisor_->on_frame(frame));
-  auto& asks = answers_.content_asks();
-  for (; !asks.empty(); asks.pop_front()) {
-    DROVER_TRY(const ContentOffer offer, ContentOffer::decode(frame.payload));
-    DROVER_TRY(const ContentAsked asked, ContentAsked::decode(asks.front()));
-    const OutputOrigin origin{OutputOrigin::kContent, asked.offset, offer.contents.at(0).key};
-    DROVER_TRY(const Bytes bytes, journal_.read(origin, asked.size));
-    WireWriter piece;
-    piece.record(ContentPiece{asked.index, 0, asked.offset});
-    piece.raw(bytes);
-    DROVER_CHECK(supervisor_->on_frame({type(FrameType::kContent), piece.take()}));
-  }
-  return {};
+  return answers_.feed(*supervisor_, frame);
 }
 
 Result<bool> Replay::wait(const OwnedFd& children) {

@@ -36,7 +36,6 @@ class Replay {
   Result<bool> step_in_thread(const JournalEntry& next);
   Result<bool> step_to_reading(const JournalEntry& next);
   Result<bool> try_call(const JournalEntry& step, const WaitingCall& call);
-  Result<bool> refuse_malloc_probe();
   Result<bool> wait(const OwnedFd& children);
   Result<bool> look_for_stall();
 
@@ -44,7 +43,6 @@ class Replay {
   bool awaits_instruction() const;
   bool is_too_early(const JournalEntry& frame) const;
   Status feed_frame(const JournalEntry& entry);
-  void insert_probes();
   Status check_limits();
   bool is_stuck();
   void log_divergence();
@@ -56,7 +54,7 @@ class Replay {
   BodySupervisor* supervisor_ = nullptr;
   ReplayClock clock_;
   StoredJournal journal_{home_, order_, clock_};
-  ReplayedAnswers answers_{body_, files_, journal_, clock_};
+  ReplayedAnswers answers_{body_, journal_, clock_};
   std::optional<WaitingThreads> threads_;
   std::optional<ReplayScheduler> scheduler_;
   std::map<std::int32_t, CpuAccount> cpu_;  // as in the entries

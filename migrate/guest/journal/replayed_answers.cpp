@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "migrate/guest/arrival/mapped_away.h"
+
 namespace drover {
 
 Error diverged() { return refusal("it did not repeat what it had done"); }
@@ -23,11 +25,32 @@ Result<ShortAnswer> ReplayedAnswers::answer(const HeldCall& call, const Execute&
 }
 
 Result<ShortAnswer> ReplayedAnswers::answer_by(const JournalEntry& entry, const HeldCall& call) {
-  for (WireReader outputs(entry.data); outputs.remaining() > 0;) {
-    DROVER_TRY(const CallOutput output, CallOutput::decode(outputs));
+  DROVER_CHECK(write_outputs(entry.data, call));
+  return ShortAnswer(entry.value);
+}
+
+Status ReplayedAnswers::write_outputs(ByteView outputs, const HeldCall& call) {
+  for (WireReader rest(outputs); rest.remaining() > 0;) {
+    DROVER_TRY(const CallOutput output, CallOutput::decode(rest));
     DROVER_CHECK(write(call, output));
   }
-  return ShortAnswer(entry.value);
+  return {};
+}
+
+// By now home may know a mapped file's content by another number, or by none.
+Status ReplayedAnswers::feed(BodySupervisor& supervisor, const Frame& frame) {
+  DROVER_CHECK(supervisor.on_frame(frame));
+  for (; !content_asks_.empty(); content_asks_.pop_front()) {
+    DROVER_TRY(const ContentOffer offer, ContentOffer::decode(frame.payload));
+    DROVER_TRY(const ContentAsked asked, ContentAsked::decode(content_asks_.front()));
+    const OutputOrigin origin{OutputOrigin::kContent, asked.offset, offer.contents.at(0).key};
+    DROVER_TRY(const Bytes bytes, journal_.read(origin, asked.size));
+    WireWriter piece;
+    piece.record(ContentPiece{asked.index, 0, asked.offset});
+    piece.raw(bytes);
+    DROVER_CHECK(supervisor.on_frame({type(FrameType::kContent), piece.take()}));
+  }
+  return {};
 }
 
 // How often a thread looks at the time while it waits for another is chance.
@@ -52,7 +75,7 @@ Result<std::uint64_t> ReplayedAnswers::settle_counter(const BodyThread& thread, 
   has_drawn_ = true;
   // The vDSO needs the node's counter, and without marks there is no work to be repeated.
   if (!body_.vdso_hooks.has_clocks() || !journal_.has_marks()) return fresh;
-  return counter_.read(thread, site, fresh);
+  return counter_.read(thread, fresh);
 }
 
 Status ReplayedAnswers::settle_cpu_time(const BodyThread& thread, Bytes& data) {
@@ -63,7 +86,8 @@ Status ReplayedAnswers::settle_cpu_time(const BodyThread& thread, Bytes& data) {
   return {};
 }
 
-bool ReplayedAnswers::maps_again(const BodyThread& thread, bool /*may*/) {
+bool ReplayedAnswers::maps_again(const BodyThread& thread, const CallRequest& /*request*/,
+                                 bool /*may*/) {
   if (!is_next(Kind::kMappedAgain, thread)) return false;
   journal_.take();
   return true;

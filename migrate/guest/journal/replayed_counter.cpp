@@ -1,20 +1,20 @@
 #include "migrate/guest/journal/replayed_counter.h"
 
 #include <algorithm>
-#include <filesystem>
 
-#include "common/exceptions.h"
+#include "remote-syscall/guest/journal/recorded_inputs.h"
 
 namespace drover {
 
-Result<std::uint64_t> ReplayedCounter::read(const BodyThread& thread, ForeignAddress site,
-                                            std::uint64_t fresh) {
+std::uint64_t ReplayedCounter::read(const BodyThread& thread, std::uint64_t fresh) {
   // A body that has used up all readings has done all the work that they limit.
-  if (journal_.has_all_counter_readings() || is_in_idle_loop(site)) return fresh;
+  if (journal_.has_all_counter_readings() || released_) return fresh;
   const auto count = journal_.counter().at(clock_.now());
-  if (!count) return refusal("it reads the time stamp counter (RDTSC), which was not recorded");
-  if (!admit(thread))
-    return refusal("it reads the time stamp counter (RDTSC) too often for its work to be repeated");
+  if (!count || !admit(thread)) {
+    released_ = {cpu_ns_of(body_), clock_.recorded_ns()};
+    body_.instruction_traps.release_counter();
+    return fresh;
+  }
   // The replay's time lags a little behind recorded values. A larger step back is another node's.
   constexpr std::uint64_t kMostLag = std::uint64_t{1} << 32;
   told_ = told_ - *count < kMostLag ? told_ + 1 : *count;
@@ -30,17 +30,14 @@ bool ReplayedCounter::admit(const BodyThread& thread) {
   return paid_until_ns - used_ns <= kAtOnce * kEachNs;
 }
 
-bool ReplayedCounter::is_in_idle_loop(ForeignAddress site) {
-  constexpr std::size_t kMostSites = 4096;
-  if (idle_loops_.size() == kMostSites) idle_loops_.clear();
-  const auto [known, is_new] = idle_loops_.try_emplace(site.value());
-  if (is_new) {
-    const Content* const holder = files_.content_at(site);
-    known->second =
-        holder != nullptr &&
-        exceptions::kIdleSpin.has_library(std::filesystem::path(holder->path).filename().native());
-  }
-  return exceptions::kIdleSpin.note_if(known->second);
+// Idle threads of OpenMP, OpenBLAS and TBB spin by the counter, and take as long as they did. A
+// search that the jump of the counter has ended takes no time at all.
+Status ReplayedCounter::check_work_done(std::int64_t recorded_ns) const {
+  constexpr std::int64_t kOfIdleThreadsNs = 250'000'000;
+  if (!released_ || cpu_ns_of(body_) - released_->used_ns + kOfIdleThreadsNs >=
+                        (recorded_ns - released_->recorded_ns) / 2)
+    return {};
+  return refusal("it reads the time stamp counter (RDTSC) too often for its work to be repeated");
 }
 
 }  // namespace drover

@@ -3,12 +3,12 @@
 //
 // The node's own counter would end a search at once that the lost body has spent its time on. So it
 // gets the lost node's, at the replay's time. But each reading stops the thread, and one that polls
-// the counter would get little else done in that time. Its replay fails.
+// the counter would get little else done in that time. From then on the body reads the node's
+// counter, and the replay counts only if the body goes on to do the work that the lost one did.
 #pragma once
 
 #include <map>
 
-#include "migrate/guest/arrival/mapped_away.h"
 #include "migrate/guest/journal/stored_journal.h"
 
 namespace drover {
@@ -16,29 +16,34 @@ namespace drover {
 class ReplayedCounter {
  public:
   /// All outlive this.
-  ReplayedCounter(Body& body, const MappedAway& files, StoredJournal& journal,
-                  const ReplayClock& clock)
-      : body_(body), files_(files), journal_(journal), clock_(clock) {}
+  ReplayedCounter(Body& body, StoredJournal& journal, const ReplayClock& clock)
+      : body_(body), journal_(journal), clock_(clock) {}
 
-  /// For the instruction at `site`. `fresh` is the node's counter.
-  Result<std::uint64_t> read(const BodyThread& thread, ForeignAddress site, std::uint64_t fresh);
+  /// `fresh` is the node's counter.
+  std::uint64_t read(const BodyThread& thread, std::uint64_t fresh);
+  /// At the end of the replay. `recorded_ns` is the CPU time that the lost body had used by then.
+  Status check_work_done(std::int64_t recorded_ns) const;
   /// The body has got this value from the journal.
   void note_recorded(std::uint64_t count) { told_ = count; }
   /// The thread waits for the journal or for the replay's time, which then set its pace.
   void note_wait(std::int32_t tid) { paid_until_ns_.erase(tid); }
 
  private:
+  /// The CPU times at which the body began to read the node's counter.
+  struct Release {
+    std::int64_t used_ns = 0;
+    std::int64_t recorded_ns = 0;
+  };
+
   bool admit(const BodyThread& thread);
-  bool is_in_idle_loop(ForeignAddress site);
 
   Body& body_;
-  const MappedAway& files_;
   StoredJournal& journal_;
   const ReplayClock& clock_;
   std::uint64_t told_ = 0;
+  std::optional<Release> released_;
   /// By thread: the CPU time at which its readings so far are few enough.
   std::map<std::int32_t, std::uint64_t> paid_until_ns_;
-  std::map<std::uint64_t, bool> idle_loops_;  // by site
 };
 
 }  // namespace drover

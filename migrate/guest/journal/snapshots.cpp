@@ -36,17 +36,15 @@ bool is_thread_settled(const ThreadSupervisor& supervisor) {
          thread.signals.undelivered().empty();
 }
 
-/// Makes registers that were taken of it those with which it goes on in another body; there it
-/// sends the call again that it is in. Gives the end of its local sleep.
-std::optional<LocalSleep::Clock::time_point> show_thread(const ThreadParts& thread,
-                                                         Registers& registers) {
+}  // namespace
+
+std::optional<LocalSleep::Clock::time_point> show_in_snapshot(const ThreadParts& thread,
+                                                              Registers& registers) {
   if (!thread.state.in_call()) return thread.restart.show_for_snapshot(registers);
   registers.rax = static_cast<std::uint64_t>(
       thread.restart.sleeps_at_home() ? kErestartRestartblock : thread.restart.if_signalled());
   return std::nullopt;
 }
-
-}  // namespace
 
 Status Snapshots::begin(const SnapshotOrder& order) {
   if (std::exchange(order_, order))
@@ -72,9 +70,16 @@ Result<std::optional<std::chrono::nanoseconds>> Snapshots::tend() {
   return pace && *pace == Pace::kWaiting ? Wait(Pacer::kPause) : Wait(0);
 }
 
+Status Snapshots::on_permission_to_write(ByteView payload) {
+  DROVER_CHECK(recorder_.guard().on_answer(payload));
+  if (!order_) recorder_.guard().note_snapshot_end();
+  return {};
+}
+
 Status Snapshots::give_up() {
   end_tracking();
   if (!std::exchange(order_, std::nullopt)) return {};
+  recorder_.guard().note_snapshot_end();
   return parts_.home->send(type(FrameType::kSnapshotEnd), {});
 }
 
@@ -122,13 +127,14 @@ Status Snapshots::take_stopped() {
                         entries.data()};
   DROVER_CHECK(parts_.home->send(type(FrameType::kSnapshotEnd), end.encode()));
   order_.reset();
+  recorder_.guard().note_snapshot_end();
   return {};
 }
 
 void Snapshots::show_for_snapshot(ProcessState& state, WireWriter& entries) const {
   auto taken = state.threads.begin();
   for (const ThreadSupervisor& thread : parts_.supervisor->threads()) {
-    const auto sleep_end = show_thread(thread.parts(), taken++->registers);
+    const auto sleep_end = show_in_snapshot(thread.parts(), taken++->registers);
     if (sleep_end)
       JournalEntry{JournalEntry::Kind::kSleepEnd, thread.thread().home_tid, 0,
                    (sleep_end->time_since_epoch() + parts_.body->clock_ahead).count()}
@@ -146,12 +152,14 @@ void Snapshots::add_first_entries(WireWriter& entries) const {
   if (!parts_.body->vdso_hooks.has_clocks()) JournalEntry{Kind::kClocksUnhooked}.encode(entries);
   for (ThreadSupervisor& thread : threads) {
     const CallRequest& call = thread.parts().call.request();
-    if (thread.state().in_call())
-      JournalEntry{
-          Kind::kRequest, thread.thread().home_tid, digest_of_request(call),
-          static_cast<std::int64_t>(thread.parts().call.sequence()),
-          recorder_.describe_request(call.number, thread.forwarded_calls().last().arguments)}
-          .encode(entries);
+    if (!thread.state().in_call()) continue;
+    const std::uint64_t digest = digest_of_request(call);
+    JournalEntry{Kind::kDescription, 0, digest, 0, CallDescription::of(call).encode()}.encode(
+        entries);
+    JournalEntry{Kind::kRequest, thread.thread().home_tid, digest,
+                 static_cast<std::int64_t>(thread.parts().call.sequence()),
+                 recorder_.describe_request(call.number, thread.forwarded_calls().last().arguments)}
+        .encode(entries);
   }
 }
 

@@ -8,6 +8,11 @@
 
 namespace drover {
 
+/// Makes registers that were taken of a thread those with which it goes on in another body; there
+/// it sends the call again that it is in. Gives the end of its local sleep.
+std::optional<LocalSleep::Clock::time_point> show_in_snapshot(const ThreadParts& thread,
+                                                              Registers& registers);
+
 class Snapshots {
  public:
   /// `parts.alive` is called while the body stands still; its error ends the snapshot. `recorder`
@@ -18,6 +23,8 @@ class Snapshots {
   Status begin(const SnapshotOrder& order);
   /// Does a piece of the work. Gives the time until there is more; nothing if none is under way.
   Result<std::optional<std::chrono::nanoseconds>> tend();
+  /// kMayWrite. The snapshot that it tells to wait for may be over.
+  Status on_permission_to_write(ByteView payload);
   /// The body is to be moved. Home learns that the one under way has failed, if there is one.
   Status give_up();
 

@@ -9,33 +9,64 @@ namespace drover {
 Status StoredJournal::fill() {
   constexpr std::size_t kEntriesAhead = 4096, kMostDataBytes = 8 * JournalEntry::kMostBytes;
   while (fetched_ < size_ && entries_.size() < kEntriesAhead && data_bytes_ < kMostDataBytes) {
-    DROVER_TRY(const Bytes more, fetch({StoredAsked::kJournal, StoredAsked::kMostBytes, fetched_}));
-    fetched_ += more.size();
-    incomplete_.insert(incomplete_.end(), more.begin(), more.end());
-    ByteView rest = incomplete_;
-    for (;;) {
-      DROVER_TRY(auto entry, JournalEntry::take(rest));
-      if (!entry) break;
-      add(*std::move(entry));
-    }
-    incomplete_.erase(incomplete_.begin(), incomplete_.end() - std::ssize(rest));
+    DROVER_CHECK(fetch_entries([this](JournalEntry entry) {
+      add(std::move(entry));
+      return Status{};
+    }));
     settle_last_polls();
   }
+  return {};
+}
+
+Status StoredJournal::read_all(const std::function<Status(JournalEntry)>& use) {
+  while (fetched_ < size_) {
+    DROVER_CHECK(fetch_entries([&](JournalEntry entry) {
+      if (!entry.is_counter_sample()) keep_instruction(entry);
+      return use(std::move(entry));
+    }));
+  }
+  return {};
+}
+
+Status StoredJournal::fetch_entries(const std::function<Status(JournalEntry)>& use) {
+  DROVER_TRY(const Bytes more, fetch({StoredAsked::kJournal, StoredAsked::kMostBytes, fetched_}));
+  fetched_ += more.size();
+  incomplete_.insert(incomplete_.end(), more.begin(), more.end());
+  ByteView rest = incomplete_;
+  for (;;) {
+    DROVER_TRY(auto entry, JournalEntry::take(rest));
+    if (!entry) break;
+    note_time(*entry);
+    DROVER_CHECK(use(*std::move(entry)));
+  }
+  incomplete_.erase(incomplete_.begin(), incomplete_.end() - std::ssize(rest));
   if (fetched_ >= size_ && !incomplete_.empty())
     return malformed("journal: it ends within an entry");
   return {};
 }
 
+void StoredJournal::note_time(const JournalEntry& entry) {
+  if (entry.kind == JournalEntry::Kind::kTime) {
+    last_mark_ns_ = entry.value;
+    has_marks_ = true;
+  }
+  if (!entry.is_counter_sample()) return;
+  is_counter_recorded_ = entry.key == JournalEntry::kOfRecordedCounter;
+  counter_.add(last_mark_ns_, static_cast<std::uint64_t>(entry.value));
+}
+
+void StoredJournal::keep_instruction(const JournalEntry& entry) {
+  constexpr std::size_t kMostInstructions = 1 << 20;
+  if (entry.kind == JournalEntry::Kind::kInstruction && instructions_.size() < kMostInstructions)
+    instructions_.push_back({entry.kind, 0, entry.key, entry.value});
+}
+
 void StoredJournal::add(JournalEntry entry) {
   using Kind = JournalEntry::Kind;
   constexpr std::size_t kMostThreads = 4096;
-  if (entry.kind == Kind::kProbeEnd) return set_probe_aside(entry.tid);
-  if (entry.kind == Kind::kOwnSignal) return;
-  if (entry.kind == Kind::kTime) last_mark_ns_ = entry.value;
-  if (entry.is_counter_sample()) {
-    is_counter_recorded_ = entry.key == JournalEntry::kOfRecordedCounter;
-    return counter_.add(last_mark_ns_, static_cast<std::uint64_t>(entry.value));
-  }
+  if (entry.kind == Kind::kOwnSignal || entry.kind == Kind::kDescription ||
+      entry.is_counter_sample())
+    return;
   // A poll that home has answered follows the frame of its reply. One that the node has answered
   // follows another poll.
   if (entry.kind == Kind::kFrame) has_had_frame_.insert(entry.tid);
@@ -48,7 +79,6 @@ void StoredJournal::add(JournalEntry entry) {
   if (entry.kind == Kind::kFrame && in_brief_mask_.erase(entry.tid) > 0 && entry.value == 0 &&
       remove_brief_mask(entry.tid))
     return;
-  has_marks_ = has_marks_ || entry.kind == Kind::kTime;
   count(entries_.emplace_back(std::move(entry)));
 }
 
@@ -154,9 +184,7 @@ JournalEntry StoredJournal::take() {
   ++taken_;
   clock_.note_taken(entry);
   counter_.forget_before(clock_.now());
-  constexpr std::size_t kMostInstructions = 1 << 20;
-  if (entry.kind == JournalEntry::Kind::kInstruction && instructions_.size() < kMostInstructions)
-    instructions_.push_back({entry.kind, 0, entry.key, entry.value});
+  keep_instruction(entry);
   constexpr std::size_t kMostReadings = 4096, kMostReadingBytes = 4096;
   if (readings_.size() == kMostReadings) readings_.clear();
   if (entry.kind == JournalEntry::Kind::kReading && entry.data.size() <= kMostReadingBytes)
@@ -196,24 +224,6 @@ const JournalEntry* StoredJournal::next_step(std::int32_t tid, std::size_t skipp
   return nullptr;
 }
 
-bool StoredJournal::insert_probe(std::int32_t tid, std::uint64_t key) {
-  const auto found = probes_.find(key);
-  if (found == probes_.end()) return false;
-  std::vector<JournalEntry>& probe = found->second.last;
-  if (auto& own = found->second.unused[tid]; !own.empty()) {
-    probe = std::move(own.front());
-    own.pop_front();
-  } else if (const JournalEntry* step = next_step(tid); step != nullptr && step->key == key) {
-    return false;
-  }
-  for (JournalEntry& entry : probe) {
-    entry.tid = tid;
-    count(entry);
-  }
-  entries_.insert(entries_.begin(), probe.begin(), probe.end());
-  return true;
-}
-
 // After kAnswered the call is answered on the node, or sent again.
 Result<bool> StoredJournal::reassign_call(std::int32_t tid) {
   std::vector<JournalEntry*> parts;
@@ -248,32 +258,6 @@ void StoredJournal::count(const JournalEntry& entry) {
 void StoredJournal::discount(const JournalEntry& entry) {
   steps_ -= entry.is_step() ? 1 : 0;
   data_bytes_ -= entry.data.size();
-}
-
-// One that has been begun, or is beyond the limits, stays: its steps have to be repeated.
-void StoredJournal::set_probe_aside(std::int32_t tid) {
-  constexpr std::size_t kMostBytes = 32 << 20;
-  constexpr std::ptrdiff_t kFarthest = 1024;
-  const auto limit = entries_.rbegin() + std::min(kFarthest, std::ssize(entries_));
-  const auto mark = std::find_if(entries_.rbegin(), limit, [&](const JournalEntry& entry) {
-    return entry.kind == JournalEntry::Kind::kProbeBegin && entry.tid == tid;
-  });
-  if (mark == limit || probe_bytes_ > kMostBytes) return;
-  const auto is_part = [&](const JournalEntry& entry) {
-    return entry.tid == tid && (entry.is_step() || entry.kind == JournalEntry::Kind::kFrame);
-  };
-  std::vector<JournalEntry> probe;
-  std::copy_if(mark.base(), entries_.end(), std::back_inserter(probe), is_part);
-  if (probe.empty()) return;
-  for (const JournalEntry& entry : probe) {
-    discount(entry);
-    probe_bytes_ += sizeof entry + entry.data.size();
-  }
-  Probes& all = probes_[mark->key];
-  if (all.last.empty()) all.last = probe;
-  all.unused[tid].push_back(std::move(probe));
-  mark->tid = 0;  // it is no other probe's beginning
-  entries_.erase(std::remove_if(mark.base(), entries_.end(), is_part), entries_.end());
 }
 
 Result<Frame> StoredJournal::frame_at(std::uint64_t position) {

@@ -23,6 +23,8 @@ class StoredJournal {
 
   /// Has `entries` reach far enough for a look ahead, or to the end.
   Status fill();
+  /// Instead of `fill` and `take`: passes all entries to `use`, as they were recorded.
+  Status read_all(const std::function<Status(JournalEntry)>& use);
   /// The next ones.
   const std::deque<JournalEntry>& entries() const { return entries_; }
   JournalEntry take();
@@ -35,10 +37,6 @@ class StoredJournal {
   const JournalEntry* nearest_reading(std::uint64_t key) const;
   /// The next step of a thread, but `skipped`; null if there is none among the entries.
   const JournalEntry* next_step(std::int32_t tid, std::size_t skipped = 0) const;
-  /// Probes are not among the entries. This makes one that begins with such a call the next
-  /// entries: the thread's own next, or else any. False if there is none, or the call is its next
-  /// step.
-  bool insert_probe(std::int32_t tid, std::uint64_t key);
   /// Makes the next call another thread's. False if it was interrupted, or has not ended.
   Result<bool> reassign_call(std::int32_t tid);
   /// The next result of the instruction at that address. These have no place in the order.
@@ -59,12 +57,9 @@ class StoredJournal {
   Result<Frame> frame_at(std::uint64_t position);
   /// `origin` is at home.
   Result<Bytes> read(OutputOrigin origin, std::size_t size);
+  Result<Bytes> fetch(const StoredAsked& asked);
 
  private:
-  struct Probes {
-    std::map<std::int32_t, std::list<std::vector<JournalEntry>>> unused;  // by thread
-    std::vector<JournalEntry> last;                                       // that was used
-  };
   struct Window {
     OutputOrigin origin;
     Bytes bytes;
@@ -72,6 +67,9 @@ class StoredJournal {
 
   using Position = std::deque<JournalEntry>::iterator;
 
+  Status fetch_entries(const std::function<Status(JournalEntry)>& use);
+  void note_time(const JournalEntry& entry);
+  void keep_instruction(const JournalEntry& entry);
   void add(JournalEntry entry);
   std::vector<Position> last_of_thread(std::int32_t tid, std::size_t count);
   void erase(const std::vector<Position>& last_first);
@@ -79,9 +77,7 @@ class StoredJournal {
   bool remove_brief_mask(std::int32_t tid);
   void count(const JournalEntry& entry);
   void discount(const JournalEntry& entry);
-  void set_probe_aside(std::int32_t tid);
   Result<ByteView> bytes_at(const OutputOrigin& origin);
-  Result<Bytes> fetch(const StoredAsked& asked);
 
   SecureChannel& home_;
   ReplayClock& clock_;
@@ -103,9 +99,7 @@ class StoredJournal {
   EntryTimes times_;
   std::size_t steps_ = 0;                           // among the entries
   std::map<std::uint64_t, JournalEntry> readings_;  // that were taken last, by key
-  std::map<std::uint64_t, Probes> probes_;          // by the key of their first call
-  std::size_t probe_bytes_ = 0;
-  std::list<Window> windows_;  // the one that was used last comes first
+  std::list<Window> windows_;                       // the one that was used last comes first
 };
 
 }  // namespace drover

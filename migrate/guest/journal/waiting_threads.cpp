@@ -144,12 +144,6 @@ Status WaitingThreads::answer_out_of_turn(std::int32_t tid) {
   return {};
 }
 
-Status WaitingThreads::refuse(std::int32_t tid, int error_number) {
-  DROVER_CHECK(
-      dispatch_with(tid, [=]() -> Result<ShortAnswer> { return ShortAnswer(-error_number); }));
-  return {};
-}
-
 Result<bool> WaitingThreads::send_signal(std::int32_t tid) {
   DROVER_TRY(const ThreadSupervisor* const sender, supervisor_.thread(tid));
   const seccomp_data data = calls_.at(tid).notification.data;
@@ -219,11 +213,10 @@ bool WaitingThreads::is_alone(std::int32_t tid) const {
 
 // One may wake another that has been looked at, and go to sleep: that shows in the CPU time. And
 // one whose call has not been received sleeps, too.
-bool WaitingThreads::are_all_asleep() const {
+bool WaitingThreads::are_all_asleep_but_children() const {
   const std::int64_t used_ns = cpu_ns_of(body_);
   pollfd listener{body_.listener.get(), POLLIN, 0};
-  return !run_child() &&
-         std::ranges::all_of(supervisor_.threads(),
+  return std::ranges::all_of(supervisor_.threads(),
                              [this](const auto& thread) { return is_asleep(thread); }) &&
          poll(&listener, 1, 0) == 0 && cpu_ns_of(body_) == used_ns;
 }
@@ -248,9 +241,8 @@ WaitingCall WaitingThreads::describe(const seccomp_notif& call, const CallDecisi
     return {call, WaitingCall::kPoll, poll->key(), digest(), now};
   if (OwnSignals(body_, supervisor_.threads()).target_of(held) != nullptr)
     return {call, WaitingCall::kOwnSignal, 0, digest(), now};
-  const bool opens = held.number == SYS_openat;
-  if (opens || (body_.threads.size() > 1 && is_about_files(held.number, arguments)))
-    return {call, WaitingCall::kOfFiles, 0, digest(), now, opens};
+  if (body_.threads.size() > 1 && is_about_files(held.number, arguments))
+    return {call, WaitingCall::kOfFiles, 0, digest(), now};
   return {call};
 }
 

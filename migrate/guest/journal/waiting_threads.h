@@ -25,8 +25,6 @@ struct WaitingCall {
   std::uint64_t key = 0;     ///< of its entry, if it may be a reading
   std::uint64_t digest = 0;  ///< of its request, from kPoll on
   std::int64_t since = 0;    ///< by the replay's clock; of a poll: the end of its timeout
-  bool may_begin_probe = false;
-  bool may_be_of_malloc = may_begin_probe;
 
   bool is_reading() const { return kind == kClock || kind == kReading; }
   std::optional<PollCall> poll() const {
@@ -59,8 +57,6 @@ class WaitingThreads {
   Result<bool> dispatch(std::int32_t tid);
   /// Answers a reading or a poll that is not the journal's next entry.
   Status answer_out_of_turn(std::int32_t tid);
-  /// Fails a call that is not in the journal.
-  Status refuse(std::int32_t tid, int error_number);
   /// Sends the signal of a kOwnSignal on the node. False if its target cannot take it now.
   Result<bool> send_signal(std::int32_t tid);
   /// Ends a timer. A poll goes on waiting, as a reading does.
@@ -75,7 +71,8 @@ class WaitingThreads {
   /// Whether the thread does nothing until something wakes it.
   bool is_asleep(std::int32_t tid) const;
   /// Whether only the replay can wake any.
-  bool are_all_asleep() const;
+  bool are_all_asleep() const { return !run_child() && are_all_asleep_but_children(); }
+  bool are_all_asleep_but_children() const;
   bool run_child() const;
   /// Whether all threads but that one are in calls at home.
   bool is_alone(std::int32_t tid) const;

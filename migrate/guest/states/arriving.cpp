@@ -2,6 +2,7 @@
 #include "migrate/contentd/cache_server.h"
 #include "migrate/guest/journal/image_relay.h"
 #include "migrate/guest/journal/replay.h"
+#include "migrate/guest/rerun/rerun.h"
 #include "migrate/guest/states/guest_state.h"
 #include "migrate/image/content_transfer.h"
 
@@ -53,6 +54,24 @@ class Replaying final : public GuestState {
     DROVER_CHECK(replay->run(body.supervisor(), body.children(), [&] { return body.say_alive(); }));
     DROVER_CHECK(trace().step("guest.replay.ended"));
     return Next(std::make_unique<AwaitingCommit>(guest_, false, std::move(replay)));
+  }
+};
+
+class Rerunning final : public GuestState {
+ public:
+  explicit Rerunning(GuestParts& guest) : GuestState(guest, GuestPhase::kReplaying) {}
+
+  Turn take_turn() override {
+    HostedBody& body = *guest_.body;
+    Rerun rerun(body.body(), body.files(), home_.channel(), *guest_.hosting.protection);
+    DROVER_CHECK(body.supervise());
+    DROVER_CHECK(trace().step("guest.replay.begun"));
+    DROVER_CHECK(rerun.run(body.departure_parts([&] { return body.say_alive(); }), body.children(),
+                           [this] { return trace().step("guest.replay.ended"); }));
+    // Home closes the channel when it has read all. If we did, a reset might destroy the rest.
+    DROVER_CHECK(body.supervisor().group_stop());
+    static_cast<void>(home_.channel().receive_within(HomeLink::kPatience));
+    return std::make_unique<GuestState>(guest_, GuestPhase::kDiscarded);
   }
 };
 
@@ -137,7 +156,10 @@ class Receiving final : public GuestState {
                         home_, guest_.control);
     DROVER_CHECK(filter_self());
     const auto& protection = guest_.hosting.protection;
-    if (protection && protection->replays != 0) return Next(std::make_unique<Replaying>(guest_));
+    if (protection && protection->mode == ProtectOrder::kReplay)
+      return Next(std::make_unique<Replaying>(guest_));
+    if (protection && protection->mode == ProtectOrder::kRerun)
+      return Next(std::make_unique<Rerunning>(guest_));
     return Next(std::make_unique<AwaitingCommit>(guest_, source_.has_value(), nullptr));
   }
 

@@ -23,7 +23,8 @@ bool may_change_phase(GuestPhase::Value from, GuestPhase::Value to) {
     case GuestPhase::kLeaving:
       return from == GuestPhase::kServing || from == GuestPhase::kPreparing;
     case GuestPhase::kDiscarded:
-      return from >= GuestPhase::kServing && from <= GuestPhase::kLeaving;
+      return from == GuestPhase::kReplaying ||
+             (from >= GuestPhase::kServing && from <= GuestPhase::kLeaving);
     case GuestPhase::kEnded:
       break;
   }

@@ -88,6 +88,9 @@ class ServingHome : public GuestState {
       case FrameType::kContent:
         DROVER_CHECK(body_.supervisor().on_frame(frame));
         return stay_unless_failed(beat());  // the next one may be here already, and so on for long
+      case FrameType::kMayWrite:
+        if (body_.snapshots() == nullptr) return malformed("unexpected permission to write");
+        return stay_unless_failed(body_.snapshots()->on_permission_to_write(frame.payload));
       case FrameType::kDiscard:
         DROVER_CHECK(guest_.trace().step("guest.leave.discarded"));
         return std::make_unique<GuestState>(guest_, GuestPhase::kDiscarded);

@@ -131,10 +131,11 @@ struct Job {
 
   bool is_protected = false;        ///< it is expected to survive the loss of its node
   std::string unprotected_why;      ///< as its deputy last said
-  std::string home_for_protection;  ///< --protect=require: the same, once it has come home for that
-  bool recovering = false;          ///< its deputy is replaying it, or wants to
-  std::string replay_node;          ///< that was last asked for a place for that
-  bool awaits_place = false;        ///< that node has not answered yet
+  std::string home_for_protection;  ///< the same, once it has come or stayed home for that
+  EventLoop::Clock::time_point kept_home_at;  ///< when that was
+  bool recovering = false;                    ///< its deputy is replaying it, or wants to
+  std::string replay_node;                    ///< that was last asked for a place for that
+  bool awaits_place = false;                  ///< that node has not answered yet
 
   JobCounters before;  ///< of deputies that have gone
   JobCounters now;     ///< as the present deputy last said

@@ -168,8 +168,8 @@ void DeputyEvents::moved(const JobPtr& job, const order::MoveEnded& event) {
   if (!ends_recovery) job->moves += 1;
   recoveries_.forget(*job);
   if (event.for_protection())
-    job->home_for_protection =
-        job->unprotected_why.empty() ? "it was unprotected on " + from : job->unprotected_why;
+    keep_home(*job, job->unprotected_why.empty() ? "it was unprotected on " + from
+                                                 : job->unprotected_why);
   const auto stayed = EventLoop::Clock::now() - job->last_move;
   job->last_move = EventLoop::Clock::now();
   job->goes_back = false;
@@ -228,6 +228,10 @@ void DeputyEvents::not_moved(const JobPtr& job, const order::MoveEnded& event) {
   const bool too_long = event.error().size() > kMostWordsOfText;
   Error why = refusal(too_long ? "error message from its deputy is too long" : event.error(),
                       reason_named(event.error_code()));
+  if (!too_long && reason_named(event.error_code()) == Reason::kUnprotected) {
+    keep_home(*job, event.error());
+    why = refusal(why_kept_home(event.error()), Reason::kUnprotected);
+  }
   if (event.needed_bytes() > 0) why.kind = ErrorKind::kNodeRefused;
   job->away_rss_bytes = std::max(job->away_rss_bytes, event.needed_bytes());
   if (moves_.not_moved(*job, event, why)) return;

@@ -7,9 +7,23 @@
 #include "migrate/migrated/moves/stuck_deputy.h"
 
 namespace drover {
+namespace {
+
+// A program may go on to other work, and the spool may have room later. An administrator who gives
+// it no size has turned protection off.
+std::string why_at_risk(const Job& job, const DaemonSettings& settings) {
+  constexpr std::chrono::minutes kUntilNextTry{10};
+  if (job.options.protect != ProtectMode::kOn || job.options.on_loss == OnLoss::kKill ||
+      !job.options.run_on.empty() || settings.spool_bytes == 0)
+    return {};
+  if (!settings.no_spool_why.empty()) return settings.no_spool_why;
+  return EventLoop::Clock::now() < job.kept_home_at + kUntilNextTry ? job.home_for_protection : "";
+}
+
+}  // namespace
 
 std::vector<Why> reasons_to_stay(const Job& job, const DaemonSettings& settings,
-                                 bool tracer_is_ours) {
+                                 bool tracer_is_ours, bool is_asked) {
   const auto only = [](Reason reason, std::string words) {
     return std::vector{Why(reason, std::move(words))};
   };
@@ -35,10 +49,21 @@ std::vector<Why> reasons_to_stay(const Job& job, const DaemonSettings& settings,
     if (!why.empty())
       return only(Reason::kUnprotected, "cannot be protected (mosrun --protect=require): " + why);
   }
+  if (const std::string why = is_asked ? "" : why_at_risk(job, settings); !why.empty())
+    return only(Reason::kUnprotected, why_kept_home(why));
   const auto process = read_process(job.pid);
   if (!process || process->start_ticks != job.start_ticks)
     return only(Reason::kExited, "has exited");
   return objections_to_moving(*process, settings.may_leave(), tracer_is_ours);
+}
+
+void keep_home(Job& job, std::string why) {
+  job.home_for_protection = std::move(why);
+  job.kept_home_at = EventLoop::Clock::now();
+}
+
+std::string why_kept_home(const std::string& why) {
+  return "would not survive the loss of another node (mosrun --protect=off lets it move): " + why;
 }
 
 std::string why_held(const Job& job) {

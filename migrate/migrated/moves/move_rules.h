@@ -9,9 +9,14 @@
 
 namespace drover {
 
-/// Why the job's process cannot move now, in words; none if it can.
+/// Why the job's process cannot move now, in words; none if it can. `is_asked`: by its user, who
+/// has named the node.
 std::vector<Why> reasons_to_stay(const Job& job, const DaemonSettings& settings,
-                                 bool tracer_is_ours = false);
+                                 bool tracer_is_ours = false, bool is_asked = false);
+/// It has come or stayed home because it could not be protected.
+void keep_home(Job& job, std::string why);
+/// The words for that, with the default of --protect.
+std::string why_kept_home(const std::string& why);
 /// Of one whose node is silent: what will become of it, and when.
 std::string why_held(const Job& job);
 /// Why a deputy of this job gets no spool; empty if it gets one.

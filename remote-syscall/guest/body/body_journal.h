@@ -9,6 +9,7 @@
 #include "common/net/frame.h"
 #include "common/sha256.h"
 #include "remote-syscall/guest/body/held_call.h"
+#include "remote-syscall/table/marshal.h"
 
 namespace drover {
 
@@ -62,13 +63,15 @@ class BodyJournal {
   /// The data of a reply to which the body's CPU time has been added.
   virtual Status settle_cpu_time(const BodyThread& thread, Bytes& data) = 0;
   /// Whether an mmap(2) is made as a part of the last one (LastMapping). `may`: it could be now.
-  virtual bool maps_again(const BodyThread& thread, bool may) = 0;
+  virtual bool maps_again(const BodyThread& thread, const CallRequest& request, bool may) = 0;
   /// Whether a sleep goes home however short it is by now.
   virtual bool sleeps_at_home(const HeldCall& /*call*/) const { return false; }
   /// Whether home was told this untold mask of a handler, although that made no call.
   virtual bool tells_brief_mask(const BodyThread& /*thread*/) { return false; }
 
   // Only a recorder has use for these.
+  /// Whether a call may be dispatched now. If not, it is asked again after each event.
+  virtual Result<bool> admits(const HeldCall& /*call*/) { return true; }
   /// It counts only during `execute`.
   virtual void note_output(ForeignAddress /*at*/, ByteView /*data*/,
                            const OutputOrigin& /*origin*/) {}

@@ -133,7 +133,8 @@ Result<std::uint64_t> InstructionTraps::read_counter(const Body& body, const Bod
 }
 
 bool InstructionTraps::replays_counter(const Body& body) const {
-  return were_in_replay_ && body.journal->is_replay() && body.vdso_hooks.has_clocks();
+  return were_in_replay_ && !is_counter_released_ && body.journal->is_replay() &&
+         body.vdso_hooks.has_clocks();
 }
 
 // The first on a node waits for an RCU grace period (kernel/events/core.c, account_event).

@@ -39,6 +39,8 @@ class InstructionTraps {
   /// The counter stops all threads until the commit, whatever is removed, and those that they make.
   /// Not all can be stopped then, so each is released at its next reading.
   Status trap_counter_in_replay(const Body& body);
+  /// Ends that before the commit. The threads need not be stopped.
+  void release_counter() { is_counter_released_ = true; }
 
   bool are_set() const { return are_set_; }
   /// Whether they are set, and there are breakpoints enough.
@@ -58,6 +60,7 @@ class InstructionTraps {
   bool are_set_ = false;
   bool has_all_sites_ = true;
   bool were_in_replay_ = false;  // so the counter may stop a thread although they are not set
+  bool is_counter_released_ = false;
   std::vector<RandomSite> sites_;
   // A trap takes some 20 us.
   ReadingBudget budget_{500, 2000};

@@ -24,7 +24,7 @@ Status FileMapper::begin(const CallArguments& arguments) {
   call_.set_plain(SYS_mmap, arguments);
   bool maps_again = needs_no_round_trip(arguments);
   if (body_.journal != nullptr && is_part_of_last(call))
-    maps_again = body_.journal->maps_again(thread_, maps_again);
+    maps_again = body_.journal->maps_again(thread_, call_.request(), maps_again);
   if (maps_again) {
     content_ = body_.last_mapping->content;
     return map_if_here();

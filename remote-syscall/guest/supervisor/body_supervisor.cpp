@@ -199,6 +199,8 @@ Status BodySupervisor::run_due() {
     const seccomp_notif call = std::exchange(delayed_, std::nullopt)->call;
     if (still_waits(*body_, call)) DROVER_CHECK(dispatch(call));
   }
+  for (const seccomp_notif& call : std::exchange(not_admitted_, {}))
+    if (still_waits(*body_, call)) DROVER_CHECK(dispatch_if_admitted(call));
   return shortcuts_.run_due();
 }
 
@@ -211,7 +213,22 @@ bool BodySupervisor::is_worth_delay(const seccomp_notif& notification) {
                  {SYS_tgkill, notified_arguments(notification.data), caller->thread()});
 }
 
+Status BodySupervisor::dispatch_if_admitted(const seccomp_notif& notification) {
+  const ThreadSupervisor* const caller = caller_of(notification);
+  if (caller != nullptr && body_->journal != nullptr && !caller->parts().has_child()) {
+    const CallArguments arguments = notified_arguments(notification.data);
+    DROVER_TRY(const bool is_admitted,
+               body_->journal->admits({notification.data.nr, arguments, caller->thread()}));
+    if (!is_admitted) {
+      not_admitted_.push_back(notification);
+      return {};
+    }
+  }
+  return dispatch(notification);
+}
+
 Status BodySupervisor::put_back_delayed() {
+  for (const seccomp_notif& call : std::exchange(not_admitted_, {})) DROVER_CHECK(put_back(call));
   return delayed_ ? put_back(std::exchange(delayed_, std::nullopt)->call) : Status{};
 }
 
@@ -265,7 +282,7 @@ bool BodySupervisor::awaits_home() const {
 Status BodySupervisor::on_notification() {
   DROVER_TRY(const auto notification, receive_call());
   if (!notification) return {};
-  if (delayed_ || !is_worth_delay(*notification)) return dispatch(*notification);
+  if (delayed_ || !is_worth_delay(*notification)) return dispatch_if_admitted(*notification);
   delayed_ = {*notification, Shortcut::Clock::now() + OwnSignals::kBriefCall};
   return {};
 }

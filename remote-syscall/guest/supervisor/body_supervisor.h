@@ -110,6 +110,7 @@ class BodySupervisor {
   };
 
   bool is_worth_delay(const seccomp_notif& notification);
+  Status dispatch_if_admitted(const seccomp_notif& notification);
   Status put_back_delayed();
   Status notice_signal_from_node();
   bool replays() const { return body_->journal != nullptr && body_->journal->is_replay(); }
@@ -139,6 +140,7 @@ class BodySupervisor {
   std::optional<std::chrono::steady_clock::time_point> release_due_;
   SynchronousWakeUps wake_ups_;
   std::optional<DelayedSignal> delayed_;
+  std::vector<seccomp_notif> not_admitted_;  // by the journal, so far
 };
 
 }  // namespace drover

@@ -21,6 +21,16 @@ bool is_brief(const HeldCall& call) {
 
 }  // namespace
 
+// As do_tkill in kernel/signal.c makes it.
+siginfo_t own_signal(const Body& body, const HeldCall& call) {
+  siginfo_t info{};
+  info.si_signo = signal_sent_by(call);
+  info.si_code = SI_TKILL;
+  info.si_pid = body.home_pid;
+  info.si_uid = body.home_uid;
+  return info;
+}
+
 ThreadSupervisor* OwnSignals::target_of(const HeldCall& call) const {
   const auto argument = [&](std::size_t i) { return static_cast<std::int32_t>(call.arguments[i]); };
   const bool names_process = call.number == SYS_tgkill && argument(0) == body_.home_pid;
@@ -49,15 +59,10 @@ bool OwnSignals::can_answer_soon(const HeldCall& call) const {
 Result<ShortAnswer> OwnSignals::answer(const HeldCall& call) {
   if (!can_answer(call)) return ShortAnswer();
   ThreadSupervisor* const target = target_of(call);
-  siginfo_t info{};  // as do_tkill in kernel/signal.c makes it
-  info.si_signo = signal_sent_by(call);
-  info.si_code = SI_TKILL;
-  info.si_pid = body_.home_pid;
-  info.si_uid = body_.home_uid;
   // Then it waits for the answer to this call.
   const bool is_sender = &target->thread() == &call.thread;
   if (is_sender) DROVER_CHECK(target->parts().control.hold_in_call());
-  DROVER_CHECK(target->parts().signals.queue_own(info));
+  DROVER_CHECK(target->parts().signals.queue_own(own_signal(body_, call)));
   if (is_sender) target->parts().notification.await_firm_wait();
   return ShortAnswer(0);
 }

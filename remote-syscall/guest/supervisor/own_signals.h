@@ -13,6 +13,9 @@
 
 namespace drover {
 
+/// What a tgkill(2) or tkill(2) of the program's sends.
+siginfo_t own_signal(const Body& body, const HeldCall& call);
+
 /// What it holds back are the masks of those signals' handlers (SignalMirror). It is to be flushed
 /// before all that others can see, for they may answer with a signal.
 class OwnSignals final : public Shortcut {

@@ -59,6 +59,16 @@ struct HomeEvent {
   bool executed = false;  ///< kEnded: only the old program has; P runs another one, untraced
 };
 
+/// Is told beforehand of what the process does to its files.
+class CallObserver {
+ public:
+  virtual ~CallObserver() = default;
+  /// Whoever executes it.
+  virtual void before_call(std::int32_t tid, const CallRequest& request) = 0;
+  /// `is_sequential`: the collected write has no offset of its own.
+  virtual void before_collected_write(int fd, bool is_sequential) = 0;
+};
+
 /// Owned by the HomeServer.
 struct HomeProcess {
   std::list<HollowThread>* threads;  ///< the leading one first
@@ -87,6 +97,7 @@ struct HomeProcess {
   bool allows_shortcuts = false;  ///< calls on files may be answered on the node (mosrun --sync)
   std::optional<AheadService> ahead{};                    ///< none if nothing is answered ahead
   std::function<void(const CallRequest&)> before_call{};  ///< in P; may be empty
+  CallObserver* observer = nullptr;
   VforkChildren* children = nullptr;
   int exec_call = -1;  ///< the number of the last execve(2) or execveat(2) that P has begun
 

@@ -23,6 +23,8 @@ class HomeServer {
   void before_calls(std::function<void(const CallRequest&)> prepare) {
     process_.before_call = std::move(prepare);
   }
+  /// Outlives this.
+  void observe_calls(CallObserver& observer) { process_.observer = &observer; }
   /// Its calls on files may be answered on the node.
   void allow_shortcuts() { process_.allows_shortcuts = true; }
   /// Not even a read is made in its place.
@@ -37,6 +39,8 @@ class HomeServer {
   const HomeThreadGroup& threads() const { return threads_; }
   HomeCpuTimers& timers() { return process_.timers; }
   const HomeCpuTimers& timers() const { return process_.timers; }
+  HomeFiles& descriptors() { return process_.files; }
+  const CallRooms& rooms() const { return process_.rooms; }
   FileWatch& files() { return files_; }
   const FileWatch& files() const { return files_; }
   WriteBarrier& writes() { return barrier_; }

@@ -49,6 +49,7 @@ bool writes_can_do_without(const Frame& frame) {
     case FrameType::kAskCredit:
     case FrameType::kAskRead:
     case FrameType::kAskSemaphore:
+    case FrameType::kAskToWrite:
     case FrameType::kCatchUp:
     case FrameType::kCloseNewFile:
     case FrameType::kChildCall:
@@ -88,7 +89,7 @@ bool WriteBarrier::kill_if_output_lost() {
 
 bool WriteBarrier::finish(const std::deque<Frame>& later, bool asks_guest) {
   const auto take = [&](const Frame& frame) {
-    if (frame.type == type(FrameType::kWrites)) return writes_.on_batch(frame).ok();
+    if (frame.type == type(FrameType::kWrites)) return take_batch(frame).ok();
     if (frame.type == type(FrameType::kReturnCredit)) return writes_.on_return(frame).ok();
     if (frame.type == type(FrameType::kSettleToken)) {
       const auto token = decode_record<TokenSettled>(frame.payload, "semaphore");
@@ -160,7 +161,7 @@ Status WriteBarrier::serve_in_turn(const Frame& frame) {
         const auto threads = threads_.resting();
         if (!threads.empty()) DROVER_CHECK(process_.view->take_back(*threads.front()));
       }
-      DROVER_CHECK(writes_.on_batch(frame));
+      DROVER_CHECK(take_batch(frame));
       return writes_.top_up(channel);
     case FrameType::kReturnCredit:
       return writes_.on_return(frame);
@@ -197,6 +198,12 @@ int WriteBarrier::exit_status_after_writes(int status) {
 void WriteBarrier::notice_kill() {
   if (writes_.has_credit_out() && is_unreaped_zombie(process_.memory->pid()))
     process_.ending = true;
+}
+
+Status WriteBarrier::take_batch(const Frame& frame) {
+  return writes_.on_batch(frame, [this](int fd, bool is_sequential) {
+    if (process_.observer) process_.observer->before_collected_write(fd, is_sequential);
+  });
 }
 
 }  // namespace drover

@@ -23,6 +23,9 @@ class WriteBarrier {
   Status serve_waiting();
   bool has_waiting() const { return !waiting_.empty(); }
 
+  /// As CollectedWrites::add_to_pipe.
+  Status write_behind(int fd, Bytes data) { return writes_.add_to_pipe(fd, std::move(data)); }
+
   /// Waits a little for writes that have arrived. An error if P cannot be let go: some are left, or
   /// one has failed, and the exit status of a process that is free could be 0.
   Status settle();
@@ -39,6 +42,7 @@ class WriteBarrier {
 
  private:
   bool is_due(const Frame& frame, std::chrono::milliseconds patience);
+  Status take_batch(const Frame& frame);
   Status serve_in_turn(const Frame& frame);
 
   HomeProcess& process_;

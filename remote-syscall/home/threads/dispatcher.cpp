@@ -114,6 +114,7 @@ bool HomeDispatcher::is_served(HomeHandler handler) const {
 /// To be called before anybody executes the call.
 Status HomeDispatcher::before_execution(bool goes_on) {
   if (process_->view) DROVER_CHECK(process_->view->take_back(*thread_));
+  if (process_->observer) process_->observer->before_call(thread_->inner_tid(), call_->request());
   const auto on_regular = [this] {
     return process_->files.is_regular(static_cast<int>(call_->request().arguments[0]));
   };
@@ -193,16 +194,21 @@ Status HomeDispatcher::unmap_shared() {
   return call_->reply(CallEnd::kDone, result, result);
 }
 
-// Of what the program asks for, P's has what matters at home; the rest the body's thread has.
 Status HomeDispatcher::make_thread() {
+  DROVER_TRY(const auto result, add_thread(call_->request().arguments[0]));
+  return result ? call_->reply(CallEnd::kDone, *result, result) : call_->reply(CallEnd::kGoHome, 0);
+}
+
+// Of what the program asks for, P's has what matters at home; the rest the body's thread has.
+Result<std::optional<std::int64_t>> HomeDispatcher::add_thread(std::uint64_t wanted_flags) {
   constexpr std::uint64_t kFlags = CLONE_VM | CLONE_FS | CLONE_FILES | CLONE_SIGHAND | CLONE_THREAD;
   const auto scratch = scratch_for_thread();
-  if (!scratch) return call_->reply(CallEnd::kGoHome, 0);
-  const std::uint64_t flags = kFlags | (call_->request().arguments[0] & CLONE_SYSVSEM);
+  if (!scratch) return std::optional<std::int64_t>();
   std::list<HollowThread>& threads = *process_->threads;
-  DROVER_TRY(const std::int64_t result, thread_->make_another(*scratch, flags, threads));
+  DROVER_TRY(const std::int64_t result,
+             thread_->make_another(*scratch, kFlags | (wanted_flags & CLONE_SYSVSEM), threads));
   if (result >= 0) process_->made = &threads.back();
-  return call_->reply(CallEnd::kDone, result, result);
+  return std::optional(result);
 }
 
 // The child's calls are in its parent's room, and we do not wait for them.

@@ -39,6 +39,9 @@ class HomeDispatcher {
   Status on_access(MemoryAccess& access);
   /// The thread has added to a semaphore, and gone on. It is made in a recall, too.
   Status on_addition(const SemaphoreAddition& addition);
+  /// Has the stopped thread make another one, as clone(2) with these flags would. Nothing if there
+  /// is no room for it.
+  Result<std::optional<std::int64_t>> add_thread(std::uint64_t wanted_flags);
 
  private:
   bool is_served(HomeHandler handler) const;

@@ -63,7 +63,8 @@ std::optional<struct stat> CollectedWrites::close_new_file(const NewFileClosed& 
   return status;
 }
 
-Status CollectedWrites::on_batch(const Frame& frame) {
+Status CollectedWrites::on_batch(const Frame& frame,
+                                 const std::function<void(int, bool)>& before_write) {
   DROVER_TRY(const WriteBatch batch, WriteBatch::decode(frame.payload));
   if (batch.number != batches_) return malformed("collected writes are out of order");
   std::vector<BackgroundWriter::Write> writes;
@@ -75,10 +76,20 @@ Status CollectedWrites::on_batch(const Frame& frame) {
     credit.used_bytes += cost_of_write(head.size);
     if (credit.used_bytes > credit.limit_bytes)
       return malformed("collected writes exceed their credit");
+    const bool is_sequential = head.offset == WriteHead::kAtPosition;
+    if (!is_sequential || writes.empty() || writes.back().target != credit.target)
+      before_write(credit.target->fd_in_p, is_sequential);
     writes.push_back({credit.target, head.offset, Bytes(data.begin(), data.end())});
   }
   ++batches_;
   if (!writes.empty()) writer_.add(std::move(writes));
+  return {};
+}
+
+Status CollectedWrites::add_to_pipe(int fd, Bytes data) {
+  std::shared_ptr<WriteTarget> target = targets_.open_any_pipe(fd);
+  if (!target || !writer_.start()) return errno_error("write its output to a pipe");
+  writer_.add({{std::move(target), WriteHead::kAtPosition, std::move(data)}});
   return {};
 }
 

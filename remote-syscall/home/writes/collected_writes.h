@@ -46,7 +46,10 @@ class CollectedWrites {
   std::optional<struct stat> close_new_file(const NewFileClosed& closed);
   /// Takes a kWrites, and begins to write. An error, and nothing of it is written, if it is not the
   /// next one or exceeds its credit.
-  Status on_batch(const Frame& frame);
+  /// `before_write` is told the descriptor of each, and whether it is sequential.
+  Status on_batch(const Frame& frame, const std::function<void(int, bool)>& before_write);
+  /// Begins to write bytes that have had no credit, to a pipe without a name.
+  Status add_to_pipe(int fd, Bytes data);
   Status on_return(const Frame& frame);
   /// Grants more where writes are done and there is room.
   Status top_up(SecureChannel& channel);

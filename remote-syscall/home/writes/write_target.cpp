@@ -43,6 +43,11 @@ bool takes_plain_writes(const WriteTarget& target) {
          (flags & (O_SYNC | O_DSYNC | O_DIRECT | may_fail)) == 0;
 }
 
+OwnedFd reopen_without_blocking(const OwnedFd& pipe) {
+  const std::string link = "/proc/self/fd/" + std::to_string(pipe.get());
+  return OwnedFd(::open(link.c_str(), O_WRONLY | O_NONBLOCK | O_CLOEXEC));
+}
+
 /// Anybody may ask, on all file systems that have quotas (quotactl(2), Q_XGETQSTAT).
 bool enforces_quotas(const OwnedFd& file) {
   fs_quota_stat state{};
@@ -130,6 +135,17 @@ std::shared_ptr<WriteTarget> WriteTargets::open(int fd, HomeFiles& files, bool m
   return fits && has_room(*target) && !holds_locks() ? target : nullptr;
 }
 
+std::shared_ptr<WriteTarget> WriteTargets::open_any_pipe(int fd) const {
+  auto target = std::make_shared<WriteTarget>();
+  target->kind = WriteTargetKind::kPipe;
+  target->fd_in_p = fd;
+  target->duplicate = duplicate_descriptor(pid_, fd);
+  const int flags = fcntl(target->duplicate.get(), F_GETFL);
+  if (flags >= 0 && (flags & O_ACCMODE) != O_RDONLY)
+    target->nonblocking = reopen_without_blocking(target->duplicate);
+  return target->nonblocking ? target : nullptr;
+}
+
 bool WriteTargets::has_room(const WriteTarget& target) const {
   const int fd = target.duplicate.get();
   if (target.error != 0 || !takes_plain_writes(target) || target.may_fail()) return false;
@@ -170,8 +186,7 @@ bool WriteTargets::open_pipe(WriteTarget& target) {
   const int fd = target.duplicate.get();
   // A small one is so on purpose, or because its user has no pages left to enlarge it with.
   if (!takes_plain_writes(target) || fcntl(fd, F_GETPIPE_SZ) < kMostUnreadBytes) return false;
-  const std::string link = "/proc/self/fd/" + std::to_string(fd);
-  target.nonblocking.reset(::open(link.c_str(), O_WRONLY | O_NONBLOCK | O_CLOEXEC));
+  target.nonblocking = reopen_without_blocking(target.duplicate);
   if (!lost_readers_) lost_readers_.reset(epoll_create1(EPOLL_CLOEXEC));
   // EPOLLERR is always waited for (epoll_ctl(2)). The entry ends with our description.
   epoll_event once{.events = EPOLLONESHOT, .data = {}};

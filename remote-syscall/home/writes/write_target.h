@@ -54,6 +54,8 @@ class WriteTargets {
   /// A process that holds a file lock gets none: SIGKILL releases the lock before the last writes
   /// have arrived.
   std::shared_ptr<WriteTarget> open(int fd, HomeFiles& files, bool may_be_pipe);
+  /// The same for a pipe without a name, whatever its flags and its size are.
+  std::shared_ptr<WriteTarget> open_any_pipe(int fd) const;
   /// Whether a window's worth of writes can be expected to succeed now.
   bool has_room(const WriteTarget& target) const;
   /// The process may have changed in ways that the present supervisor has not seen.

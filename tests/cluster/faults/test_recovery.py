@@ -276,9 +276,8 @@ def test_a_runtimes_threads_need_not_repeat_their_chores(faults: FaultLab, chore
     assert job.finish(f"{chore}\n") == (0, f"{chore}\n", recovered_line(job))
 
 
-@pytest.mark.parametrize("prober, status, message", [("malloc", 0, "recovered"), ("program", 137, "did not repeat")])
-def test_only_malloc_may_make_a_probe_that_was_never_recorded(faults: FaultLab, prober: str, status: int,
-                                                              message: str) -> None:
+@pytest.mark.parametrize("prober", ["malloc", "program"])
+def test_a_thread_may_make_a_probe_that_was_never_recorded(faults: FaultLab, prober: str) -> None:
     faults.prepare({"n2": "guest.snapshot.begun:fail"})
     job = FedJob(faults.lab, shell(f"{PROGRAMS}/late_probe"))
     flag = job.ask()
@@ -288,8 +287,7 @@ def test_only_malloc_may_make_a_probe_that_was_never_recorded(faults: FaultLab, 
         memory.write(b"1")
     assert job.ask(prober) == flag
     faults.kill("n2", "guest")
-    ended, _, error = job.finish()
-    assert ended == status and message in error, error
+    assert job.finish() == (0, "", recovered_line(job))
 
 
 def test_each_probe_gets_what_it_has_read(faults: FaultLab) -> None:

@@ -35,23 +35,17 @@ SPIN = """int spin(void) {
   for (unsigned long began = __builtin_ia32_rdtsc(); __builtin_ia32_rdtsc() - began < 1 << 26;) continue;
   return 1;
 }"""
-# Go starts threads and wakes its poller by chance, which no replay survives (docs/internals/protection.md). With one
-# processor that is never handed off, it still preempts by signals, polls in vain and collects garbage.
+# Go starts threads, wakes its poller and preempts by signals, all by chance.
 GO = """package main
-import ("fmt"; "os"; "runtime"; "syscall"; "time"; "unsafe")
+import ("fmt"; "os"; "time")
 var kept []byte
 func main() {
-    runtime.GOMAXPROCS(1)
-    runtime.GC()
-    time.Sleep(time.Millisecond)
     os.Stdin.Read(make([]byte, 1))
     for i := 0; i < 60; i++ {
         kept = make([]byte, 400000)
-        for began := time.Now(); time.Since(began) < 100 * time.Millisecond; {
-            for j := range kept { kept[j] += byte(j) }
-        }
-        line := []byte(fmt.Sprintln(i))
-        syscall.RawSyscall(syscall.SYS_WRITE, 1, uintptr(unsafe.Pointer(&line[0])), uintptr(len(line)))
+        for j := 0; j < 100*len(kept); j++ { kept[j%len(kept)] += byte(j) }
+        time.Sleep(20 * time.Millisecond)
+        fmt.Println(i)
     }
 }"""
 RANDOM_DEVICE = """#include <cstdio>
@@ -298,16 +292,14 @@ def test_cpu_time_is_one_clock_however_and_wherever_it_is_read(faults: FaultLab)
     assert job.finish()[0] == 0
 
 
-@pytest.mark.parametrize("source, why", [("rdtsc", POLLS_COUNTER),
-                                         pytest.param("rdrand", "it did not repeat what it had done",
-                                                      marks=NEEDS_RDRAND)], ids=["rdtsc", "rdrand"])
-def test_what_it_gets_too_often_is_not_promised_and_never_wrong(faults: FaultLab, source: str, why: str) -> None:
+@pytest.mark.parametrize("source", ["rdtsc", pytest.param("rdrand", marks=NEEDS_RDRAND)])
+def test_what_it_gets_too_often_is_not_promised_and_never_wrong(faults: FaultLab, source: str) -> None:
     job = FedJob(faults.lab, shell(f"{PROGRAMS}/inputs"))
     assert job.ask(f"many {source}")
     job.await_listed(protected=False)
     faults.kill("n2", "guest")
     status, output, error = job.finish()
-    assert status != 0 and output == "" and f"{why} (it may use RDTSC" in error
+    assert status != 0 and output == "" and "it did not repeat what it had done (it may use RDTSC" in error
 
 
 def search_by_counter(faults: FaultLab, case: str, rounds_per_step: int) -> tuple[FedJob, int]:
@@ -352,8 +344,8 @@ def test_a_replay_may_read_rdtsc_beyond_a_journal_that_has_all_readings(faults: 
     finish_recovered(job)
 
 
-@pytest.mark.parametrize("library", ["libomp.so.5", "libscipy_openblas64_.so"])
-def test_the_idle_threads_of_a_runtime_may_poll_rdtsc(faults: FaultLab, library: str) -> None:
+def test_the_idle_threads_of_a_runtime_may_poll_rdtsc(faults: FaultLab) -> None:
+    library = "libspin.so"
     faults.lab.exec("n1", ["gcc", "-shared", "-xc", "-", "-o", f"/tmp/{library}"], input=SPIN)
     job = FedJob(faults.lab, python(f"""
 import ctypes, threading
@@ -482,7 +474,6 @@ sys.stdin.read()"""))
 
 
 def test_a_go_program_survives(faults: FaultLab) -> None:
-    faults.prepare({})
     faults.lab.write("n1", "/tmp/count.go", GO)
     faults.lab.exec("n1", ["env", "-C", "/tmp", "HOME=/tmp", "go", "build", "count.go"], user=USER)
     job = FedJob(faults.lab, shell("/tmp/count"))

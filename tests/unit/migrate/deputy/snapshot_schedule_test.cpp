@@ -115,4 +115,32 @@ TEST(SnapshotBudget, AHopIsFollowedByOneWhateverItCosts) {
   EXPECT_TRUE(schedule.is_due(large, kStart + 61s));
 }
 
+/// For how long writes wait in an hour, if one comes every 10 ms and waits for 50 ms when it may.
+Clock::duration time_held(bool is_needed, std::uint64_t sent_bytes) {
+  SnapshotSchedule schedule(kStart);
+  Clock::duration held{};
+  for (auto now = kStart, last = kStart; now < kStart + 1h; now += 10ms) {
+    const SnapshotSchedule::Process process{kSmall, 0, now - last, Lack::kRecurring};
+    schedule.is_due(process, now);
+    if (!schedule.affords_holding_write(process, is_needed, now)) continue;
+    last = now += 50ms;
+    held += 50ms;
+    schedule.note_ended({kSmall, 10ms, 50ms, true, sent_bytes}, now);
+    schedule.note_held_write(50ms, now);
+  }
+  return held;
+}
+
+TEST(SnapshotSchedule, WritesWaitForATwentiethOfTheTimeAtMost) {
+  for (const bool is_needed : {false, true}) {
+    EXPECT_LE(time_held(is_needed, 1), 181s);
+    EXPECT_GE(time_held(is_needed, 1), 150s);
+  }
+}
+
+TEST(SnapshotSchedule, OnlyRacingWritersGetSnapshotsThatTheyHaveNotEarned) {
+  EXPECT_LT(time_held(false, 10 << 20), 3s);
+  EXPECT_GE(time_held(true, 10 << 20), 150s);
+}
+
 }  // namespace drover::snapshot_schedule_test

@@ -27,7 +27,7 @@ class UntouchedJournal : public BodyJournal {
   }
   std::uint64_t settle_instruction(ForeignAddress, std::uint64_t) override { return *touched(); }
   Status settle_cpu_time(const BodyThread&, Bytes&) override { return touched(), Status{}; }
-  bool maps_again(const BodyThread&, bool) override { return touched() != 0; }
+  bool maps_again(const BodyThread&, const CallRequest&, bool) override { return touched() != 0; }
   void note_doubt(Doubt /*doubt*/) override { touched(); }
 
  private:

@@ -42,7 +42,7 @@ class CollectedWritesTest : public testing::Test {
     w.number(batch);
     w.record(WriteHead{.credit = id, .size = text.size()});
     w.raw(as_bytes(text));
-    return writes_.on_batch({type(FrameType::kWrites), w.take()});
+    return writes_.on_batch({type(FrameType::kWrites), w.take()}, [](int, bool) {});
   }
 
   std::string written() {

@@ -1,0 +1,346 @@
+#include "migrate/guest/rerun/recorded_files.h"
+
+#include <fcntl.h>
+#include <fmt/format.h>
+#include <linux/close_range.h>
+#include <sys/epoll.h>
+#include <sys/syscall.h>
+
+#include <algorithm>
+#include <set>
+
+#include "common/keepalive.h"
+#include "migrate/journal/call_roles.h"
+
+namespace drover {
+namespace {
+
+bool may_pass_descriptors(const RecordedStep& step) {
+  return is_clone(step.number()) || step.number() == SYS_fork ||
+         call_has(step.number(), step.call->arguments, CallFlag::kSendsFds);
+}
+
+}  // namespace
+
+Status RecordedFiles::classify() {
+  of_step_.resize(run_.steps.size());
+  for (std::size_t index = 0; index < run_.steps.size(); ++index) DROVER_CHECK(take_step(index));
+  for (const DescriptorFacts& facts : process_.facts().descriptors) {
+    current(facts.fd).facts = &facts;
+    process_.keep_free_up_to(facts.fd);
+  }
+  DROVER_CHECK(skip_unchanged_files());
+  skip_private_objects();
+  for (const DescriptorFacts& facts : process_.facts().descriptors) {
+    DROVER_CHECK(reread_if_unchanged(*open_.at(facts.fd)));
+    if (facts.first == facts.fd) DROVER_CHECK(make_own_channel(facts.fd));
+  }
+  make_streams();
+  find_deleted_files();
+  return {};
+}
+
+RecordedFile* RecordedFiles::at(int fd, std::size_t step) {
+  const auto found = by_number_.find(fd);
+  if (found == by_number_.end()) return nullptr;
+  std::deque<RecordedFile*>& files = found->second;
+  while (!files.empty() && files.front()->closed < step) files.pop_front();
+  return files.empty() ? nullptr : files.front();
+}
+
+RecordedFile* RecordedFiles::in_process(int fd) {
+  const auto found = open_.find(fd);
+  return found != open_.end() && found->second->facts != nullptr ? found->second : nullptr;
+}
+
+Status RecordedFiles::add_adjustments(std::vector<Adjustment>& adjustments) {
+  for (const OwnChannel& channel : channels_) channel.add_adjustments(adjustments);
+  for (const auto& [fd, file] : open_) {
+    if (file->use == RecordedFile::kSkipped && file->facts != nullptr)
+      adjustments.push_back({Adjustment::kClose, fd});
+    if (file->use != RecordedFile::kReread) continue;
+    DROVER_TRY(const auto offset,
+               process_.call(SYS_lseek, {static_cast<std::uint64_t>(file->alias), 0, SEEK_CUR}));
+    if (!offset || offset->result < 0) return refusal("the offset in a file is not known");
+    adjustments.push_back({Adjustment::kSeek, fd, static_cast<std::uint64_t>(offset->result)});
+    adjustments.push_back({Adjustment::kClose, file->alias});
+  }
+  return {};
+}
+
+RecordedFile& RecordedFiles::current(int fd) {
+  RecordedFile*& file = open_[fd];
+  if (file == nullptr) file = &files_.emplace_back(fd, last_closed_[fd]);
+  return *file;
+}
+
+Status RecordedFiles::take_step(std::size_t index) {
+  const RecordedStep& step = run_.steps[index];
+  if (step.kind != RecordedStep::kCall) return {};
+  const int number = step.number();
+  const CallArguments& a = step.call->arguments;
+  const CallRole role = role_of_ended_call(number, a, step.result);
+  const bool is_barrier = role == CallRole::kBarrier;
+  const bool opens = call_has(number, a, CallFlag::kOpensFile) && step.result >= 0;
+  if (is_barrier && may_pass_descriptors(step)) {
+    last_sharing_ = index + 1;
+    for (auto& [fd, file] : open_) {
+      file->is_pinned = true;
+      file->is_private_object = false;
+    }
+  }
+  if (is_barrier && (number == SYS_chdir || number == SYS_fchdir || number == SYS_chroot))
+    has_changed_directory_ = true;
+  for (const int fd : descriptors_of_call(number, a)) {
+    if (fd < 0 || (role == CallRole::kWait && !waits_in_epoll(number))) continue;
+    RecordedFile& file = current(fd);
+    if (of_step_[index] == nullptr && !opens) (of_step_[index] = &file)->steps.push_back(index);
+    if (is_barrier && number != SYS_fsync && number != SYS_fdatasync) file.last_barrier = index + 1;
+    file.is_pinned = file.is_pinned || (is_barrier && !only_reads_file(number, a));
+    if (number == SYS_close && fd < INT32_MAX && step.result != -EBADF)
+      process_.keep_free_up_to(fd);
+  }
+  if (opens) {
+    RecordedFile& file = current(static_cast<int>(step.result));
+    file.opened = index;
+    of_step_[index] = &file;
+  }
+  if (!is_barrier) return {};
+  DROVER_CHECK(take_private_objects(index));
+  if (number == SYS_close) close(static_cast<int>(a[0]), index);
+  if ((number == SYS_dup2 || number == SYS_dup3) && a[0] != a[1])
+    close(static_cast<int>(a[1]), index);
+  if (number != SYS_close_range) return {};
+  for (const auto& [fd, file] : std::map(open_)) {
+    if (static_cast<unsigned>(fd) < a[0] || static_cast<unsigned>(fd) > a[1]) continue;
+    file->is_pinned = true;
+    file->is_private_object = false;
+    if ((a[2] & CLOSE_RANGE_CLOEXEC) == 0) close(fd, index);
+  }
+  return {};
+}
+
+Status RecordedFiles::take_private_objects(std::size_t index) {
+  const RecordedStep& step = run_.steps[index];
+  const CallArguments& a = step.call->arguments;
+  std::vector<int> fds = descriptors_of_call(step.number(), a);
+  std::erase_if(fds, [](int fd) { return fd < 0; });
+  const bool makes = makes_private_object(step.number(), a);
+  if (makes) fds = {static_cast<int>(step.result)};
+  if (makes && step.number() == SYS_pipe2) {
+    DROVER_TRY(const Bytes ends, output_of(step, journal_));
+    DROVER_TRY(const auto both, (decode_record<std::array<int, 2>>(ends, "journal")));
+    fds.assign_range(both);
+  }
+  for (const int fd : fds) {
+    RecordedFile& file = current(fd);
+    if (makes) file.opened = index;
+    if (makes) of_step_[index] = &file;
+    file.is_private_object =
+        makes || (file.is_private_object && only_uses_private_objects(step.number(), a));
+    if (fds.size() == 2) file.partners.push_back(&current(fds[fds[0] == fd ? 1 : 0]));
+  }
+  return {};
+}
+
+void RecordedFiles::close(int fd, std::size_t step) {
+  if (const auto closed = open_.extract(fd)) closed.mapped()->closed = last_closed_[fd] = step;
+}
+
+// A call that matches a barrier waits for its turn, so the same opening is either always skipped or
+// never. A program that opens a file as descriptor 0, 1 or 2 depends on that number.
+Status RecordedFiles::skip_unchanged_files() {
+  std::set<std::uint64_t> required;
+  for (const RecordedFile& file : files_) {
+    if (file.opened == kNoStep) continue;
+    keep_alive();
+    const RecordedStep& open = run_.steps[file.opened];
+    const std::string& path = open.call->path;
+    const bool is_found_again =
+        path.starts_with('/') ||
+        (!has_changed_directory_ &&
+         (open.number() == SYS_open || static_cast<int>(open.call->arguments[0]) == AT_FDCWD));
+    auto state = SettledProcess::PathState::kUnknown;
+    if (!path.empty() && is_found_again && !file.is_pinned && file.fd > STDERR_FILENO) {
+      DROVER_TRY(state, process_.state_of(AT_FDCWD, path, /*follows=*/true));
+    }
+    if (state != SettledProcess::PathState::kUnchanged) required.insert(open.digest);
+  }
+  for (RecordedFile& file : files_)
+    if (file.opened != kNoStep && !required.contains(run_.steps[file.opened].digest))
+      file.use = RecordedFile::kSkipped;
+  return {};
+}
+
+// An epoll instance that has watched any other file has to be repeated, and with it all that it has
+// watched.
+void RecordedFiles::skip_private_objects() {
+  std::set<std::uint64_t> required;
+  for (bool has_changed = true; has_changed;) {
+    has_changed = false;
+    for (RecordedFile& file : files_) {
+      if (file.opened == kNoStep) continue;
+      const std::uint64_t digest = run_.steps[file.opened].digest;
+      if (file.is_private_object && !required.contains(digest) &&
+          (file.facts == nullptr || file.facts->is_private != 0) &&
+          std::ranges::all_of(file.partners, &RecordedFile::is_private_object))
+        continue;
+      const bool is_new = required.insert(digest).second;
+      has_changed = std::exchange(file.is_private_object, false) || is_new || has_changed;
+    }
+  }
+  for (RecordedFile& file : files_)
+    if (file.is_private_object) file.use = RecordedFile::kSkipped;
+}
+
+Status RecordedFiles::reread_if_unchanged(RecordedFile& file) {
+  const DescriptorFacts& facts = *file.facts;
+  const auto only_reads = [&](std::size_t step) {
+    const int number = run_.steps[step].number();
+    return number != SYS_fcntl && number != SYS_ioctl;
+  };
+  const auto is_duplicate = [&](const DescriptorFacts& other) {
+    return other.first == facts.first && other.fd != facts.fd;
+  };
+  if (facts.kind != DescriptorFacts::kRegular || facts.is_unchanged == 0 || facts.is_private == 0 ||
+      (facts.flags & (O_ACCMODE | O_PATH)) != O_RDONLY || file.opened != kNoStep ||
+      file.is_pinned || last_sharing_ > 0 ||
+      (file.last_barrier > 0 && !std::ranges::all_of(file.steps, only_reads)) ||
+      std::ranges::any_of(process_.facts().descriptors, is_duplicate))
+    return {};
+  DROVER_TRY(const auto offset, offset_at_image(file));
+  if (!offset) return {};
+  DROVER_TRY(const auto opened, process_.call(SYS_openat,
+                                              {static_cast<std::uint64_t>(AT_FDCWD),
+                                               SettledProcess::kPath, O_RDONLY | O_CLOEXEC},
+                                              fmt::format("/proc/self/fd/{}", file.fd)));
+  if (!opened || opened->result < 0) return {};
+  DROVER_TRY(
+      const auto sought,
+      process_.call(SYS_lseek, {static_cast<std::uint64_t>(opened->result), *offset, SEEK_SET}));
+  if (!sought || sought->result < 0) return refusal("it cannot read one of its files again");
+  file.use = RecordedFile::kReread;
+  file.alias = static_cast<int>(opened->result);
+  return {};
+}
+
+// A process that shared the offset may have ended since. So the first bytes that the lost body has
+// read are compared with the file.
+Result<std::optional<std::uint64_t>> RecordedFiles::offset_at_image(const RecordedFile& file) {
+  using Offset = std::optional<std::uint64_t>;
+  std::uint64_t known = file.facts->count, moved = 0;
+  const RecordedStep* first_read = nullptr;
+  for (const std::size_t index : file.steps) {
+    const RecordedStep& step = run_.steps[index];
+    if (step.result < 0) continue;
+    const auto result = static_cast<std::uint64_t>(step.result);
+    if (step.number() == SYS_lseek) {
+      if (static_cast<int>(step.call->arguments[2]) != SEEK_CUR) return Offset();
+      known = result - step.call->arguments[1];
+      break;
+    }
+    if (step.number() != SYS_read && step.number() != SYS_readv) continue;
+    if (first_read == nullptr && result > 0) first_read = &step;
+    moved += result;
+  }
+  if (moved > known) return Offset();
+  if (first_read == nullptr) return Offset(known);
+  DROVER_TRY(const Bytes recorded, output_of(*first_read, journal_));
+  DROVER_TRY(const auto found,
+             process_.call(SYS_pread64, {static_cast<std::uint64_t>(file.fd), SettledProcess::kRoom,
+                                         recorded.size(), known - moved}));
+  return found && found->data == recorded ? Offset(known - moved) : Offset();
+}
+
+// What it had at the image follows from what it has now. A pipe that had more than one byte is no
+// means of waking, and another process may have written those.
+Status RecordedFiles::make_own_channel(std::int32_t first) {
+  std::vector<RecordedFile*> ends;
+  for (const DescriptorFacts& facts : process_.facts().descriptors)
+    if (facts.first == first) ends.push_back(open_.at(facts.fd));
+  const DescriptorFacts *reader = nullptr, *writer = nullptr;
+  const bool is_pipe = ends.front()->facts->kind == DescriptorFacts::kPipe;
+  if (!is_pipe && ends.front()->facts->kind != DescriptorFacts::kEventFd) return {};
+  std::uint64_t count = ends.front()->facts->count;
+  const RecordedStep* first_read = nullptr;
+  for (const RecordedFile* const end : ends) {
+    const DescriptorFacts& facts = *end->facts;
+    if (facts.is_private == 0 || (facts.flags & O_CLOEXEC) == 0 ||
+        end->use == RecordedFile::kSkipped)
+      return {};
+    if ((facts.flags & O_ACCMODE) != O_WRONLY) reader = &facts;
+    if ((facts.flags & O_ACCMODE) != O_RDONLY) writer = &facts;
+    for (const std::size_t index : end->steps) {
+      const RecordedStep& step = run_.steps[index];
+      const CallRole role = role_of_ended_call(step.number(), step.call->arguments, step.result);
+      if (role == CallRole::kBarrier && step.number() != SYS_epoll_ctl &&
+          step.number() != SYS_fcntl && step.number() != SYS_ioctl)
+        return {};
+      if (role == CallRole::kWrite)
+        count -= is_pipe ? static_cast<std::uint64_t>(step.result) : step.call->written_digest;
+      if (role != CallRole::kRead) continue;
+      DROVER_TRY(const Bytes bytes, output_of(step, journal_));
+      count += is_pipe ? bytes.size() : record_at<std::uint64_t>(bytes).value_or(0);
+      if (first_read == nullptr && !bytes.empty()) first_read = &step;
+    }
+  }
+  const auto needs_more_than_edges = [&](const EpollInterest& interest) {
+    return (interest.events & (EPOLLOUT | EPOLLONESHOT)) != 0 &&
+           std::ranges::contains(ends, interest.fd, &RecordedFile::fd);
+  };
+  if (reader == nullptr || writer == nullptr || count > (is_pipe ? 1 : INT64_MAX) ||
+      (is_pipe && count > 0 && (first_read == nullptr || last_sharing_ > 0)) ||
+      std::ranges::any_of(process_.facts().interests, needs_more_than_edges))
+    return {};
+  Bytes bytes;
+  if (is_pipe && count > 0) {
+    DROVER_TRY(bytes, output_of(*first_read, journal_));
+    bytes.resize(1);
+  }
+  OwnChannel& channel = channels_.emplace_back(*reader, *writer, is_pipe ? 0 : count, bytes);
+  for (RecordedFile* const end : ends) {
+    end->use = RecordedFile::kOwn;
+    end->channel = &channel;
+  }
+  return {};
+}
+
+void RecordedFiles::make_streams() {
+  std::map<std::int32_t, RecordedStream*> of_first;
+  for (RecordedFile& file : files_) {
+    if (file.use != RecordedFile::kSkipped) by_number_[file.fd].push_back(&file);
+    if (file.use != RecordedFile::kStream) continue;
+    const DescriptorFacts* const facts = file.facts;
+    if (facts != nullptr) file.stream = of_first[facts->first];
+    if (file.stream == nullptr) file.stream = &make_stream(file);
+    if (facts == nullptr) continue;
+    of_first[facts->first] = file.stream;
+    if ((facts->flags & O_ACCMODE) != O_RDONLY) file.stream->writer_fd = file.fd;
+  }
+}
+
+// The reply to a close(2) is the first one for that descriptor after home has noted the call.
+void RecordedFiles::find_deleted_files() {
+  std::map<int, std::map<std::uint64_t, RecordedStream*>> by_reply;
+  for (const RecordedFile& file : files_)
+    if (file.closed != kNoStep && run_.steps[file.closed].frame)
+      by_reply[file.fd][*run_.steps[file.closed].frame] = file.stream;
+  for (const DescriptorFacts& deleted : process_.facts().deleted_files) {
+    const auto closed = by_reply[deleted.fd].lower_bound(deleted.count);
+    if (closed != by_reply[deleted.fd].end() && closed->second != nullptr &&
+        deleted.kind == DescriptorFacts::kRegular)
+      closed->second->facts = &deleted;
+  }
+}
+
+RecordedStream& RecordedFiles::make_stream(const RecordedFile& file) {
+  const DescriptorFacts* const facts = file.facts;
+  const bool may_divide =
+      facts != nullptr
+          ? facts->kind == DescriptorFacts::kRegular || facts->kind == DescriptorFacts::kPipe ||
+                facts->kind == DescriptorFacts::kTerminal
+          : file.opened != kNoStep && run_.steps[file.opened].number() != SYS_eventfd2;
+  return streams_.emplace_back(facts, may_divide);
+}
+
+}  // namespace drover

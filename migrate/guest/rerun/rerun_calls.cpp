@@ -1,0 +1,337 @@
+#include "migrate/guest/rerun/rerun_calls.h"
+
+#include <fcntl.h>
+#include <sys/syscall.h>
+
+#include <algorithm>
+
+#include "migrate/journal/call_roles.h"
+
+namespace drover {
+namespace {
+
+MaybeAnswer answered(RerunAnswer answer) { return std::optional(std::move(answer)); }
+MaybeAnswer not_yet() { return std::optional<RerunAnswer>(); }
+
+RerunAnswer with_bytes(const CallRequest& read, ByteView bytes) {
+  RerunAnswer answer{std::ssize(bytes)};
+  answer.add(read.outs.front(), bytes);
+  return answer;
+}
+
+// Where the body puts a mapping is nothing to P, and threads that race get other addresses.
+bool repeats_barrier(const OpenCall& call, const RecordedStep& barrier) {
+  if (call.number() != barrier.number()) return false;
+  return call.digest == barrier.digest ||
+         (call.number() == SYS_mmap &&
+          std::ranges::equal(std::span(call.request.arguments).subspan(1),
+                             std::span(barrier.call->arguments).subspan(1)));
+}
+
+/// Of a lookup that has a path which is not empty.
+std::optional<std::uint32_t> index_of_path(const CallRequest& request) {
+  const Syscall& row = syscall_row(request.number);
+  if (!row.lookup) return std::nullopt;
+  for (std::uint32_t index = 0; index < 2; ++index)
+    if (row.arguments.at(index).kind == ArgumentKind::kString)
+      return path_argument(request, index).empty() ? std::nullopt : std::optional(index);
+  return std::nullopt;
+}
+
+bool asks_about_process(const CallRequest& request) {
+  return request.has(CallFlag::kNoEffect) &&
+         (request.has(CallFlag::kAsksOfProcess | CallFlag::kAsksOfThread | CallFlag::kAsksForIds) ||
+          std::ranges::contains(std::array{SYS_prlimit64, SYS_sched_getaffinity, SYS_getpriority,
+                                           SYS_sched_getscheduler, SYS_sched_getparam,
+                                           SYS_sched_get_priority_max, SYS_sched_get_priority_min},
+                                request.number));
+}
+
+}  // namespace
+
+MaybeAnswer RerunCalls::answer(OpenCall& call, bool is_stalled) {
+  const CallRole role = role_of_call(call.number(), call.request.arguments);
+  if (role == CallRole::kAdvice) return answered(RerunAnswer{});
+  if (MaybeAnswer passed = pass_barrier(call); !passed || *passed) return passed;
+  if (!std::exchange(call.has_tried_home, true) || is_stalled) {
+    if (MaybeAnswer told = ask_home(call); !told || *told) return told;
+  }
+  const bool transfers = role == CallRole::kRead || role == CallRole::kWrite;
+  RecordedFile* const used =
+      transfers ? file(static_cast<int>(call.request.arguments[0])) : nullptr;
+  if (used != nullptr && used->use == RecordedFile::kOwn) return use_own_channel(call, *used);
+  if (used != nullptr && used->stream != nullptr) {
+    MaybeAnswer moved = role == CallRole::kRead ? read(call, *used->stream, is_stalled)
+                                                : write(call, *used->stream, is_stalled);
+    if (!moved || *moved) return moved;
+  }
+  return repeat_query(call);
+}
+
+bool RerunCalls::is_due(std::size_t step, OpenCall& call) const {
+  if (step == kNoStep || !obligations_.allows(step)) return false;
+  const std::int64_t time = obligations_.step(step).time_ns;
+  if (time > clock_.now()) call.wakes_at = std::min(call.wakes_at, time);
+  return time <= clock_.now();
+}
+
+// A thread may poll more often than it did, but an answer does not last for long.
+MaybeAnswer RerunCalls::repeat_query(OpenCall& call) {
+  constexpr std::int64_t kLifetimeNs = 100'000'000;
+  const CallRequest& request = call.request;
+  const std::uint64_t key =
+      Obligations::key_of_query(call.number(), request.arguments, call.digest);
+  const auto fds = descriptors_of_call(call.number(), request.arguments);
+  const bool is_wait = role_of_call(call.number(), request.arguments) == CallRole::kWait;
+  const RecordedFile* const used = fds.empty() || is_wait ? nullptr : file(fds.front());
+  const RecordedStream* const stream = used != nullptr ? used->stream : nullptr;
+  const bool is_of_file = stream != nullptr && (stream->facts == nullptr ||
+                                                stream->facts->kind == DescriptorFacts::kRegular);
+  const std::size_t since = index_of_path(request) || call.number() == SYS_pread64
+                                ? obligations_.written()
+                            : is_of_file ? stream->last_written
+                                         : 0;
+  std::size_t index = obligations_.next_query(key, since);
+  if (index == kNoStep && call.wakes_at == INT64_MAX && !is_wait) {
+    index = obligations_.last_query(key, since);
+    if (index != kNoStep && clock_.now() - obligations_.step(index).time_ns > kLifetimeNs)
+      index = kNoStep;
+  }
+  const bool skips_input = call.number() == SYS_read && stream != nullptr &&
+                           !stream->inputs.empty() && stream->inputs.front() < index;
+  if (skips_input || !is_due(index, call)) return not_yet();
+  DROVER_TRY(const bool is_outdated, tells_of_revocable_file(obligations_.step(index)));
+  if (is_outdated) return not_yet();
+  obligations_.use_query(index);
+  return recorded(obligations_.step(index));
+}
+
+void RerunCalls::add_adjustments(RerunEnd& end) {
+  for (const RecordedStream& stream : files_.streams()) {
+    if (stream.writer_fd < 0) continue;
+    const std::uint64_t revoked = stream.written.revoked_bytes();
+    const Bytes& bytes = stream.written.new_bytes();
+    const int fd = stream.writer_fd;
+    if (stream.facts->kind == DescriptorFacts::kTerminal)
+      end.repeats_output = end.repeats_output || revoked > 0;
+    else if (revoked > 0)
+      end.adjustments.push_back({Adjustment::kCut, fd, revoked});
+    const bool is_pipe = stream.facts->kind == DescriptorFacts::kPipe;
+    if (!bytes.empty())
+      end.adjustments.push_back(
+          {is_pipe ? Adjustment::kWriteBehind : Adjustment::kWrite, fd, 0, bytes});
+  }
+}
+
+bool RerunCalls::is_catching_up() {
+  return std::ranges::any_of(files_.streams(), &WrittenStream::is_catching_up,
+                             &RecordedStream::written);
+}
+
+MaybeAnswer RerunCalls::pass_barrier(OpenCall& call) {
+  const std::size_t next = obligations_.next_barrier();
+  if (next == kNoStep || next != obligations_.first() ||
+      !repeats_barrier(call, obligations_.step(next)) || !is_due(next, call))
+    return not_yet();
+  obligations_.meet(next);
+  return recorded(obligations_.step(next));
+}
+
+// The supervisor has a thread go on with the rest of a call that ends as kDisturbed.
+MaybeAnswer RerunCalls::write(OpenCall& call, RecordedStream& stream, bool is_stalled) {
+  const int fd = static_cast<int>(call.request.arguments[0]);
+  const DescriptorFacts* const facts = file(fd)->facts;
+  if (facts != nullptr && (facts->flags & O_ACCMODE) == O_RDONLY) return not_yet();
+  if (facts != nullptr && facts->kind == DescriptorFacts::kNull)
+    return answered(RerunAnswer{std::ssize(call.written)});
+  const std::size_t before = std::min(obligations_.next_barrier(),
+                                      stream.inputs.empty() ? kNoStep : stream.inputs.front());
+  const bool writes_anew = stream.written.required().empty();
+  // A thread that is ahead may be the one that has to repeat another step. Home then holds its
+  // bytes as it does with collected writes.
+  const bool may_run_ahead =
+      !obligations_.are_met() && facts != nullptr && stream.inputs.empty() &&
+      file(fd)->last_barrier <= before &&
+      (facts->kind == DescriptorFacts::kPipe || facts->kind == DescriptorFacts::kRegular);
+  if (writes_anew &&
+      (before < stream.revocable_from || !(stream.written.is_revocable() || may_run_ahead)))
+    return not_yet();
+  if (!writes_anew && awaits_others(stream.written.required().front().step, is_stalled))
+    return not_yet();
+  const auto taken = stream.written.write(call.written, {before, stream.may_divide, is_stalled,
+                                                         writes_anew ? room_for_new_bytes() : 0});
+  if (!taken) return not_yet();
+  if (writes_anew) written_anew_.insert(&stream);
+  for (const std::size_t step : taken->steps) {
+    obligations_.meet(step);
+    stream.last_written = step + 1;
+  }
+  if (taken->is_short) return recorded(obligations_.step(taken->steps.front()));
+  return answered(
+      RerunAnswer{.result = static_cast<std::int64_t>(taken->size),
+                  .end = taken->size < call.written.size() ? CallEnd::kDisturbed : CallEnd::kDone});
+}
+
+// A thread that reads and writes in turn, as that of `xz -T4` does, writes whatever its workers
+// have finished. If they were behind, it would want more input first, and could not have it.
+bool RerunCalls::awaits_others(std::size_t step, bool is_stalled) const {
+  return obligations_.precedes_write(step) && !is_stalled &&
+         !clock_.has_worked_ahead(obligations_.step(step).cpu_ns);
+}
+
+MaybeAnswer RerunCalls::read(OpenCall& call, RecordedStream& stream, bool is_stalled) {
+  if (stream.inputs.empty() || call.request.outs.empty()) return not_yet();
+  const std::size_t index = stream.inputs.front();
+  const RecordedStep& step = obligations_.step(index);
+  if (step.number() != SYS_read || !is_due(index, call) || awaits_others(index, is_stalled))
+    return not_yet();
+  DROVER_TRY(const Bytes all, output_of(step, journal_));
+  if (std::cmp_not_equal(all.size(), step.result)) return malformed("journal: incomplete read");
+  const ByteView rest = ByteView(all).subspan(stream.input_offset);
+  const std::size_t size = std::min<std::size_t>(rest.size(), call.request.outs.front().capacity);
+  if (size < rest.size() && (!stream.may_divide || size == 0)) return not_yet();
+  stream.input_offset += size;
+  if (size == rest.size()) {
+    stream.inputs.pop_front();
+    stream.input_offset = 0;
+    obligations_.meet(index);
+  }
+  return answered(with_bytes(call.request, rest.first(size)));
+}
+
+MaybeAnswer RerunCalls::use_own_channel(const OpenCall& call, const RecordedFile& end) {
+  const int mode = end.facts->flags & O_ACCMODE;
+  if (call.number() != SYS_read) {
+    const bool is_written = mode != O_RDONLY && end.channel->write(call.written);
+    return is_written ? answered(RerunAnswer{std::ssize(call.written)}) : not_yet();
+  }
+  if (mode == O_WRONLY || call.request.outs.empty()) return not_yet();
+  if (const auto bytes = end.channel->read(call.request.outs.front().capacity))
+    return answered(with_bytes(call.request, *bytes));
+  const bool would_wait = !end.channel->is_readable() && (end.facts->flags & O_NONBLOCK) != 0 &&
+                          end.last_barrier <= obligations_.next_barrier();
+  return would_wait ? answered(RerunAnswer{-EAGAIN}) : not_yet();
+}
+
+// P is at the end of the journal. So it is asked only what has been the same since the image, or
+// what may have any value.
+MaybeAnswer RerunCalls::ask_home(OpenCall& call) {
+  const CallRequest& request = call.request;
+  const auto fds = descriptors_of_call(call.number(), request.arguments);
+  const RecordedFile* const used = fds.empty() ? nullptr : file(fds.front());
+  bool may = false;
+  if (const auto path = index_of_path(request)) {
+    DROVER_TRY(may, may_look_up(call, *path));
+  } else if (makes_private_object(call.number(), request.arguments)) {
+    may = !obligations_.awaits(call.digest);
+  } else if (!fds.empty() && process_.has_made(fds.front()) && !asks_about_process(request)) {
+    may = only_uses_private_objects(call.number(), request.arguments) &&
+          std::ranges::all_of(fds, [this](int fd) { return process_.has_made(fd); });
+  } else if (!fds.empty() && process_.has_opened(fds.front()) && !asks_about_process(request)) {
+    may = only_reads_file(call.number(), request.arguments) || call.number() == SYS_epoll_ctl;
+  } else if (used != nullptr && used->use == RecordedFile::kReread &&
+             !asks_about_process(request) && call.number() != SYS_fcntl &&
+             call.number() != SYS_close && only_reads_file(call.number(), request.arguments) &&
+             (call.number() != SYS_ioctl ||
+              role_of_call(SYS_ioctl, request.arguments) == CallRole::kQuery)) {
+    CallRequest of_alias = request;
+    of_alias.arguments[0] = static_cast<std::uint64_t>(used->alias);
+    return process_.execute(call.tid, of_alias);
+  } else {
+    may = role_of_call(call.number(), request.arguments) == CallRole::kOfThread ||
+          request.has(CallFlag::kTellsCpuTime) ||
+          (asks_about_process(request) && !obligations_.awaits_change_of_process()) ||
+          (call.number() == SYS_getcwd && !files_.has_changed_directory()) ||
+          may_ask_about_descriptor(call);
+  }
+  return may ? process_.execute(call.tid, request) : not_yet();
+}
+
+Result<bool> RerunCalls::may_look_up(const OpenCall& call, std::uint32_t path_index) {
+  using State = SettledProcess::PathState;
+  const CallRequest& request = call.request;
+  const bool opens = request.has(CallFlag::kOpensFile);
+  if (opens && (!flags_of_reading_open(call.number(), request.arguments) ||
+                obligations_.awaits(call.digest)))
+    return false;
+  const std::string path = path_argument(request, path_index);
+  const int directory =
+      path_index == 0 || path.starts_with('/') ? AT_FDCWD : static_cast<int>(request.arguments[0]);
+  const RecordedFile* const base = file(directory);
+  const bool has_same_base =
+      directory == AT_FDCWD
+          ? path.starts_with('/') || !files_.has_changed_directory()
+          : process_.has_opened(directory) || (base != nullptr && base->facts != nullptr);
+  if (!has_same_base) return false;
+  const auto flags = syscall_row(call.number()).find(ArgumentRole::kLookupFlags);
+  const bool reads_link = call.number() == SYS_readlink || call.number() == SYS_readlinkat;
+  const bool follows =
+      !reads_link && !request.has(CallFlag::kNoFollow) &&
+      (opens || !flags || (request.arguments.at(*flags) & AT_SYMLINK_NOFOLLOW) == 0);
+  DROVER_TRY(const State state, process_.state_of(directory, path, follows));
+  const std::vector<std::size_t>& earlier = obligations_.queries(call.digest);
+  const auto missed = std::ranges::count(
+      earlier, -ENOENT, [this](std::size_t index) { return obligations_.step(index).result; });
+  switch (state) {
+    case State::kUnchanged:
+    case State::kRandom:
+      return missed == 0 || path.starts_with("/sys/") || path.starts_with("/proc/");
+    case State::kChangedDirectory:
+      return !opens && missed == 0 && !earlier.empty();
+    case State::kMissing:
+      return missed == std::ssize(earlier) && !obligations_.awaits_removal();
+    case State::kUnknown:
+      break;
+  }
+  return false;
+}
+
+// The C library asks what a descriptor is before its first write, in whichever thread.
+bool RerunCalls::may_ask_about_descriptor(const OpenCall& call) {
+  const CallArguments& arguments = call.request.arguments;
+  const RecordedFile* const used = file(static_cast<int>(arguments[0]));
+  if (used == nullptr || used->facts == nullptr ||
+      used->last_barrier > obligations_.next_barrier() ||
+      role_of_call(call.number(), arguments) != CallRole::kQuery)
+    return false;
+  if (call.number() == SYS_fcntl) return arguments[1] == F_GETFD || arguments[1] == F_GETFL;
+  return call.number() == SYS_ioctl ||
+         (tells_size(call.number()) && used->facts->kind != DescriptorFacts::kRegular &&
+          used->facts->kind != DescriptorFacts::kOther);
+}
+
+// The recorded size of a file is wrong once the rerun has written other bytes there. A status has
+// the number of its inode at a multiple of eight bytes, in all of its formats.
+Result<bool> RerunCalls::tells_of_revocable_file(const RecordedStep& step) {
+  if (!tells_size(step.number()) || written_anew_.empty()) return false;
+  if (step.number() == SYS_lseek) {
+    const RecordedFile* const used = file(static_cast<int>(step.call->arguments[0]));
+    return used != nullptr && written_anew_.contains(used->stream);
+  }
+  DROVER_TRY(const Bytes status, output_of(step, journal_));
+  for (std::size_t at = 0; at < status.size(); at += sizeof(std::uint64_t))
+    for (const RecordedStream* const stream : written_anew_)
+      if (stream->facts->kind == DescriptorFacts::kRegular &&
+          record_at<std::uint64_t>(status, at) == stream->facts->inode)
+        return true;
+  return false;
+}
+
+MaybeAnswer RerunCalls::recorded(const RecordedStep& step) {
+  RerunAnswer answer{.result = step.result, .end = step.end, .outputs = step.data};
+  if (!step.frame) return answered(answer);
+  DROVER_TRY(const Frame frame, journal_.frame_at(*step.frame));
+  DROVER_TRY(const CallReply reply, reply_in(frame));
+  answer.pieces = reply.pieces;
+  answer.data.assign_range(reply.data);
+  return answered(std::move(answer));
+}
+
+std::size_t RerunCalls::room_for_new_bytes() {
+  std::size_t used = 0;
+  for (const RecordedStream* const stream : written_anew_)
+    used += stream->written.new_bytes().size();
+  return RerunEnd::kMostWrittenBytes - std::min(used, RerunEnd::kMostWrittenBytes);
+}
+
+}  // namespace drover

@@ -1,0 +1,222 @@
+#include "migrate/guest/rerun/rerun_waits.h"
+
+#include <fcntl.h>
+#include <poll.h>
+#include <sys/epoll.h>
+#include <sys/syscall.h>
+#include <sys/wait.h>
+
+#include <algorithm>
+#include <ranges>
+
+#include "migrate/journal/call_roles.h"
+
+namespace drover {
+namespace {
+
+/// Where the kernel would write what an argument points to; null if it is no such pointer.
+const OutRange* out_range_of(const CallRequest& request, std::uint32_t index) {
+  const auto at = request.target_of(Relocation::kArgument + index);
+  if (!at) return nullptr;
+  const auto found = std::ranges::find(request.outs, *at, &OutRange::offset);
+  return found != request.outs.end() ? &*found : nullptr;
+}
+
+Bytes content_of(const CallRequest& request, const OutRange& out) {
+  if (std::size_t{out.offset} + out.capacity > request.data.size()) return {};
+  return std::ranges::to<Bytes>(ByteView(request.data).subspan(out.offset, out.capacity));
+}
+
+bool sends_or_receives(int number, short event) {
+  return event == POLLIN ? std::ranges::contains(std::array{SYS_recvfrom, SYS_recvmsg, SYS_readv,
+                                                            SYS_accept, SYS_accept4},
+                                                 number)
+                         : number == SYS_sendto || number == SYS_sendmsg;
+}
+
+/// Whether the kernel may have made the call wait. `file` is that of its first argument.
+bool is_blocked(const CallRequest& request, const RecordedFile* file) {
+  if (request.number == SYS_wait4) return (request.arguments[2] & WNOHANG) == 0;
+  if (request.number == SYS_waitid) return (request.arguments[3] & WNOHANG) == 0;
+  const DescriptorFacts* const facts = file != nullptr ? file->facts : nullptr;
+  return (request.number == SYS_read || sends_or_receives(request.number, POLLIN)) &&
+         facts != nullptr && facts->kind != DescriptorFacts::kRegular &&
+         (facts->flags & O_NONBLOCK) == 0;
+}
+
+}  // namespace
+
+MaybeAnswer RerunWaits::answer(OpenCall& call) {
+  const int number = call.number();
+  std::optional<RerunAnswer> found = RerunAnswer{};
+  if (waits_in_epoll(number)) {
+    DROVER_TRY(found, epoll(call));
+    if (!found) return found;
+  }
+  if (number == SYS_poll || number == SYS_ppoll) found = poll(call);
+  if (number == SYS_select || number == SYS_pselect6) found = select(call);
+  if (found->result == 0) {
+    // Nothing else tells of an event that the program did not act on, or of the end of a wait that
+    // began before the image.
+    const std::size_t recorded = obligations_.next_query(call.digest, 0);
+    if (recorded != kNoStep &&
+        (obligations_.step(recorded).result != 0 || obligations_.step(recorded).was_begun)) {
+      DROVER_TRY(auto repeated, calls_.repeat_query(call));
+      if (repeated) return repeated;
+    }
+    if (call.deadline) call.wakes_at = std::min(call.wakes_at, *call.deadline);
+    if (!call.deadline || *call.deadline > clock_.now()) return std::optional<RerunAnswer>();
+    if (recorded != kNoStep && obligations_.step(recorded).result == 0 && number != SYS_nanosleep &&
+        number != SYS_clock_nanosleep && !waits_in_epoll(number) && calls_.is_due(recorded, call))
+      obligations_.use_query(recorded);
+  }
+  if (number != SYS_nanosleep && number != SYS_clock_nanosleep) add_time_left(call, *found);
+  return found;
+}
+
+// These are the kernel's restart codes (signal(7), "Interruption of system calls"). A call that
+// does not wait as a rule has not begun when the signal comes.
+RerunAnswer RerunWaits::interrupt(const OpenCall& call, const RecordedStep* signal) {
+  const int number = call.number();
+  RerunAnswer answer{.result = kErestartnointr, .end = CallEnd::kInterrupted};
+  const RecordedFile* const file = calls_.file(static_cast<int>(call.request.arguments[0]));
+  if (role_of_call(number, call.request.arguments) == CallRole::kWait) {
+    answer.result = waits_in_epoll(number) ? -EINTR : kErestartnohand;
+    add_time_left(call, answer);
+  } else if (signal != nullptr && signal->ended_call == number) {
+    answer.result = signal->result == kErestartRestartblock ? kErestartnohand : signal->result;
+  } else if (is_blocked(call.request, file)) {
+    answer.result = kErestartsys;
+  }
+  return answer;
+}
+
+MaybeAnswer RerunWaits::epoll(OpenCall& call) {
+  const int fd = static_cast<int>(call.request.arguments[0]);
+  if (process_.has_made(fd)) {
+    if (std::exchange(call.seen_changes, process_.changes()) == process_.changes())
+      return std::optional(RerunAnswer{});
+    CallRequest at_once = call.request;
+    at_once.arguments[3] = 0;
+    return process_.execute(call.tid, at_once);
+  }
+  RecordedFile* const instance = calls_.file(fd);
+  if (instance == nullptr || instance->stream == nullptr || call.request.outs.empty())
+    return std::optional<RerunAnswer>();
+  const OutRange& out = call.request.outs.front();
+  Bytes events;
+  std::deque<std::size_t>& inputs = instance->stream->inputs;
+  if (!inputs.empty() && calls_.is_due(inputs.front(), call)) {
+    DROVER_TRY(events, obligations_.events_of(inputs.front()));
+    if (events.size() > out.capacity) return std::optional<RerunAnswer>();
+    obligations_.meet(inputs.front());
+    inputs.pop_front();
+  }
+  for (const EpollInterest& interest : process_.facts().interests) {
+    const RecordedFile* const watched =
+        interest.epoll_fd == fd ? calls_.file(interest.fd) : nullptr;
+    if (instance->facts == nullptr || watched == nullptr || watched->use != RecordedFile::kOwn ||
+        watched->last_barrier > obligations_.next_barrier() || (interest.events & EPOLLIN) == 0 ||
+        !watched->channel->is_readable() || events.size() + sizeof(epoll_event) > out.capacity)
+      continue;
+    const std::uint64_t edges = watched->channel->edges();
+    if (std::exchange(told_edges_[&interest], edges) == edges && (interest.events & EPOLLET) != 0)
+      continue;
+    const epoll_event event{EPOLLIN, {.u64 = interest.data}};
+    events.append_range(std::as_bytes(std::span(&event, 1)));
+  }
+  RerunAnswer answer{static_cast<std::int64_t>(events.size() / sizeof(epoll_event))};
+  answer.add(out, events);
+  return std::optional(answer);
+}
+
+RerunAnswer RerunWaits::poll(OpenCall& call) {
+  RerunAnswer answer;
+  const OutRange* const out = out_range_of(call.request, 0);
+  if (out == nullptr) return answer;
+  Bytes all = content_of(call.request, *out);
+  for (std::size_t at = 0; at < all.size(); at += sizeof(pollfd)) {
+    change_record<pollfd>(std::span(all).subspan(at), [&](pollfd& one) {
+      one.revents = one.fd < 0 ? short{0} : ready_events(one.fd, one.events, call);
+      answer.result += one.revents != 0 ? 1 : 0;
+    });
+  }
+  answer.add(*out, all);
+  return answer;
+}
+
+RerunAnswer RerunWaits::select(OpenCall& call) {
+  constexpr std::array<short, 3> kEvents{POLLIN, POLLOUT, POLLPRI};
+  RerunAnswer answer;
+  for (std::uint32_t set = 0; set < kEvents.size(); ++set) {
+    const OutRange* const out = out_range_of(call.request, set + 1);
+    if (out == nullptr) continue;
+    Bytes bits = content_of(call.request, *out);
+    for (std::size_t fd = 0; fd < CHAR_BIT * bits.size(); ++fd) {
+      const std::byte bit = std::byte{1} << fd % CHAR_BIT;
+      if ((bits[fd / CHAR_BIT] & bit) == std::byte{0}) continue;
+      if (fd < call.request.arguments[0] &&
+          ready_events(static_cast<int>(fd), kEvents.at(set), call) != 0)
+        ++answer.result;
+      else
+        bits[fd / CHAR_BIT] &= ~bit;
+    }
+    answer.add(*out, bits);
+  }
+  return answer;
+}
+
+short RerunWaits::ready_events(int fd, short wanted, OpenCall& call) {
+  const RecordedFile* const file = calls_.file(fd);
+  const DescriptorFacts* const facts = file != nullptr ? file->facts : nullptr;
+  if (process_.has_opened(fd) || (facts != nullptr && (facts->kind == DescriptorFacts::kRegular ||
+                                                       facts->kind == DescriptorFacts::kNull)))
+    return static_cast<short>(wanted & (POLLIN | POLLOUT));
+  if (process_.has_made(fd)) {
+    const pollfd one{fd, wanted, 0};
+    const auto polled = process_.call(SYS_poll, {SettledProcess::kPath, 1, 0},
+                                      std::string(reinterpret_cast<const char*>(&one), sizeof one));
+    return polled && *polled ? record_at<pollfd>((*polled)->data).value_or(one).revents : short{0};
+  }
+  if (file == nullptr) return 0;
+  int ready = 0;
+  if (file->use == RecordedFile::kOwn) {
+    const int mode = facts->flags & O_ACCMODE;
+    if (mode != O_WRONLY && file->channel->is_readable()) ready |= POLLIN;
+    if (mode != O_RDONLY) ready |= POLLOUT;
+  } else if (const RecordedStream* const stream = file->stream) {
+    if ((wanted & POLLIN) != 0 && !stream->inputs.empty() &&
+        calls_.is_due(stream->inputs.front(), call)) {
+      const bool is_at_end = obligations_.step(stream->inputs.front()).result == 0;
+      if (is_at_end && facts != nullptr && facts->kind == DescriptorFacts::kPipe) return POLLHUP;
+      ready |= POLLIN;
+    }
+    const auto& writes = stream->written.required();
+    if (writes.empty() ? stream->written.is_revocable()
+                       : writes.front().step < obligations_.next_barrier())
+      ready |= POLLOUT;
+  }
+  const std::size_t next = obligations_.next_barrier();
+  for (const short event : {POLLIN, POLLOUT})
+    if (next != kNoStep && next == obligations_.first() && (wanted & event) != 0 &&
+        sends_or_receives(obligations_.step(next).number(), event) &&
+        static_cast<int>(obligations_.step(next).call->arguments[0]) == fd &&
+        calls_.is_due(next, call))
+      ready |= event;
+  return static_cast<short>(ready & wanted);
+}
+
+void RerunWaits::add_time_left(const OpenCall& call, RerunAnswer& answer) const {
+  const Syscall& row = syscall_row(call.number());
+  const std::int64_t ns = std::max<std::int64_t>(0, call.deadline.value_or(0) - clock_.now());
+  for (const ArgumentRole role :
+       {ArgumentRole::kTimespec, ArgumentRole::kTimeval, ArgumentRole::kTimeUnslept}) {
+    const auto index = row.find(role);
+    const OutRange* const out = index ? out_range_of(call.request, *index) : nullptr;
+    if (out == nullptr) continue;
+    const std::int64_t unit_ns = role == ArgumentRole::kTimeval ? 1000 : 1;
+    answer.add(*out, encode_record(timespec{ns / std::nano::den, ns % std::nano::den / unit_ns}));
+  }
+}
+
+}  // namespace drover
