@@ -96,8 +96,8 @@ def main() -> int:
     arguments = parser.parse_args()
     with Lab(3, conf=["hold-seconds = 10", "lease-seconds = 8"], report_cpus="8,8,8") as lab:
         lab.exec("n1", ["install", "-d", "-o", USER, WORK])
-        lab.exec("n1", ["env", "-C", WORK, f"HOME={WORK}", "PATH=/usr/bin", Path(__file__).resolve().parent / "threaded/prepare"],
-                 user=USER, timeout=300)
+        prepare = Path(__file__).resolve().parent / "threaded/prepare"
+        lab.exec("n1", ["env", "-C", WORK, f"HOME={WORK}", "PATH=/usr/bin", prepare], user=USER, timeout=300)
         outcomes = [try_program(lab, name, arguments.rounds, random.Random(f"{name} {arguments.seed}"))
                     for name in arguments.programs]
     return int(any(wrong for _, wrong in outcomes))

@@ -2,6 +2,8 @@
 
 #include <sys/syscall.h>
 
+#include <bit>
+
 #include "migrate/journal/call_description.h"
 #include "remote-syscall/body_messages.h"
 
@@ -9,9 +11,8 @@ namespace drover {
 namespace {
 
 constexpr std::chrono::seconds kFreePeriod{1};
-/// One thread that writes a header and leaves the rest to another is no race.
-constexpr int kChangesOfSeveralWriters = 2;
-constexpr std::chrono::seconds kChangesCountFor{30};
+/// Among eight writes. A helper thread that puts in a line now and then makes no race.
+constexpr int kChangesOfSeveralWriters = 3;
 constexpr std::size_t kMostRemembered = 4096;
 
 }  // namespace
@@ -28,12 +29,10 @@ Result<bool> WriteGuard::admits(const HeldCall& call) {
   if (output.held.contains(tid)) return false;
 
   const auto now = Clock::now();
-  if (now - output.changed_at > kChangesCountFor) output.changes_of_writer = 0;
-  if (const std::int32_t last = std::exchange(output.writer, tid); last != 0 && last != tid) {
-    output.changes_of_writer = std::min(output.changes_of_writer + 1, kChangesOfSeveralWriters);
-    output.changed_at = now;
-  }
-  const bool has_several = output.changes_of_writer == kChangesOfSeveralWriters;
+  const std::int32_t last = std::exchange(output.writer, tid);
+  output.changes =
+      static_cast<std::uint8_t>(output.changes << 1 | (last != 0 && last != tid ? 1 : 0));
+  const bool has_several = std::popcount(output.changes) >= kChangesOfSeveralWriters;
   if (!output.is_asked_for && !output.awaits_snapshot) {
     if (now < output.free_until && (!has_several || output.was_told_of_several)) return true;
     output.was_told_of_several = has_several;

@@ -32,8 +32,7 @@ class WriteGuard {
 
   struct Output {
     std::int32_t writer = 0;
-    int changes_of_writer = 0;  // lately
-    Clock::time_point changed_at;
+    std::uint8_t changes = 0;  // a bit for each of the last writes that had another writer
     Clock::time_point free_until;
     bool was_told_of_several = false;
     bool is_asked_for = false;

@@ -134,6 +134,7 @@ Status Obligations::take_call(std::size_t index) {
   if (number == SYS_getrandom) {
     random_[call.digest].push_back(index);
   } else if (role == CallRole::kWrite && stream != nullptr) {
+    if (stream->facts == nullptr && file->opened == kNoStep) last_write_to_unknown_ = index + 1;
     if (!is_of_kind(*stream, DescriptorFacts::kNull))
       stream->written.add({index, call.call->written_bytes, call.call->written_digest,
                            std::cmp_not_equal(call.result, call.call->written_bytes), call.tid});
@@ -188,12 +189,14 @@ void Obligations::add_barrier(std::size_t index) {
     last_change_of_process_ = index + 1;
 }
 
+// A descriptor that has been closed may have been a duplicate, whose bytes lie between the others.
 void Obligations::require_writes() {
   for (RecordedStream& stream : files_.streams()) {
     if (is_of_kind(stream, DescriptorFacts::kTerminal))
       stream.written.allow_revoking(UINT64_MAX, stream.revocable_from);
     if (is_of_kind(stream, DescriptorFacts::kRegular) && stream.facts->unread_bytes > 0)
-      stream.written.allow_revoking(stream.facts->unread_bytes, stream.revocable_from);
+      stream.written.allow_revoking(stream.facts->unread_bytes,
+                                    std::max(stream.revocable_from, last_write_to_unknown_));
     for (const WrittenStream::Portion& portion : stream.written.required()) {
       required_.insert(portion.step);
       gates_.insert(portion.step);

@@ -89,8 +89,9 @@ class Obligations {
   std::map<std::int32_t, std::size_t> first_writes_;
   std::unordered_map<std::uint64_t, std::vector<std::size_t>> queries_;
   std::unordered_map<std::uint64_t, std::deque<std::size_t>> random_;
-  std::size_t last_removal_ = 0;  // one more than its index, as for the next three
+  std::size_t last_removal_ = 0;  // one more than its index, as for the next four
   std::size_t last_change_of_process_ = 0;
+  std::size_t last_write_to_unknown_ = 0;
   std::size_t learned_ = 0;
   std::size_t written_ = 0;
 };

@@ -23,7 +23,7 @@ std::string why_at_risk(const Job& job, const DaemonSettings& settings) {
 }  // namespace
 
 std::vector<Why> reasons_to_stay(const Job& job, const DaemonSettings& settings,
-                                 bool tracer_is_ours, bool is_asked) {
+                                 bool tracer_is_ours, bool takes_risk) {
   const auto only = [](Reason reason, std::string words) {
     return std::vector{Why(reason, std::move(words))};
   };
@@ -49,7 +49,7 @@ std::vector<Why> reasons_to_stay(const Job& job, const DaemonSettings& settings,
     if (!why.empty())
       return only(Reason::kUnprotected, "cannot be protected (mosrun --protect=require): " + why);
   }
-  if (const std::string why = is_asked ? "" : why_at_risk(job, settings); !why.empty())
+  if (const std::string why = takes_risk ? "" : why_at_risk(job, settings); !why.empty())
     return only(Reason::kUnprotected, why_kept_home(why));
   const auto process = read_process(job.pid);
   if (!process || process->start_ticks != job.start_ticks)

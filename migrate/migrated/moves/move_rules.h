@@ -9,10 +9,10 @@
 
 namespace drover {
 
-/// Why the job's process cannot move now, in words; none if it can. `is_asked`: by its user, who
-/// has named the node.
+/// Why the job's process cannot move now, in words; none if it can. `takes_risk`: it may move
+/// although it might not be recovered.
 std::vector<Why> reasons_to_stay(const Job& job, const DaemonSettings& settings,
-                                 bool tracer_is_ours = false, bool is_asked = false);
+                                 bool tracer_is_ours = false, bool takes_risk = false);
 /// It has come or stayed home because it could not be protected.
 void keep_home(Job& job, std::string why);
 /// The words for that, with the default of --protect.

@@ -78,8 +78,8 @@ void Moves::migrate(const JobPtr& job, const std::string& target, const MoveReas
     if (const Status good = check_move_target(context_, target); !good) return refuse(good.error());
     const bool is_being_let_go =
         timing.at_exec && process && is_held_for_parent(*process, jobs_, deputies_);
-    const auto against = reasons_to_stay(*job, context_.settings, is_being_let_go,
-                                         reason.cause() == MoveCause::kAsked);
+    const auto against =
+        reasons_to_stay(*job, context_.settings, is_being_let_go, takes_risk(*job, reason));
     if (!against.empty()) return refuse(declined(against.front()));
     return begin({job, JobState::kLeaving, target, reason, std::move(done), timing});
   }
@@ -338,8 +338,7 @@ Status Moves::order_outbound(Move& move, const RemotePlace& place) {
     outbound.set_spool_bytes(spool_limit(context_.settings));
   }
   outbound.set_needs_protection(job.options.protect == ProtectMode::kRequire);
-  outbound.set_avoids_risk(move.reason.cause() == MoveCause::kAutomatic &&
-                           job.options.run_on.empty());
+  outbound.set_avoids_risk(!takes_risk(job, move.reason));
   outbound.set_pre_copy_from(pre_copy_from(move));
   outbound.set_at_exec(move.timing.at_exec && place.takes_at_exec);
   const auto* const member = jobs_.lineage().find(job.pid, 0);
@@ -392,6 +391,13 @@ std::uint64_t Moves::pre_copy_from(const Move& move) const {
   if (move.without_pre_copy || is_at_once(move)) return 0;
   const std::uint64_t configured = context_.settings.pre_copy_from_bytes;
   return move.pre_copies_any_size && configured > 0 ? 1 : configured;
+}
+
+// A process for which home has no memory would be at more risk there.
+bool Moves::takes_risk(const Job& job, const MoveReason& reason) const {
+  const auto* const member = jobs_.lineage().find(job.pid, 0);
+  return reason.cause() == MoveCause::kAsked || !job.options.run_on.empty() ||
+         (member != nullptr && member->wait.reason == Reason::kWaitsForMemory);
 }
 
 }  // namespace drover

@@ -122,6 +122,8 @@ class Moves {
   };
 
   Move* find(const Job& job);
+  /// Whether the process is to move although it might not be recovered.
+  bool takes_risk(const Job& job, const MoveReason& reason) const;
   void cancel_under_way(const Job& job);
   void begin(Move wanted);
   Status recall(Move& move);

@@ -106,11 +106,13 @@ USERS = {
     "idle-reader": ("file = open(path)", ""),
     "appender": ("", "open(path, 'a').write('other')"),
     "earlier-appender": ("file = open(path, 'a')", "file.write('other'); file.flush()"),
-    "mapper": ("os.truncate(path, 1); fd = os.open(path, 0); ctypes.CDLL(None).mmap(0, 99, 1, 1, fd, 0); os.close(fd)", ""),
+    "mapper": ("os.truncate(path, 1); fd = os.open(path, 0); "
+               "ctypes.CDLL(None).mmap(0, 99, 1, 1, fd, 0); os.close(fd)", ""),
 }
 
 
-@pytest.mark.parametrize("user", [pytest.param(name, marks=pytest.mark.gate) if name == "follower" else name for name in USERS])
+@pytest.mark.parametrize("user", [pytest.param(name, marks=pytest.mark.gate) if name == "follower" else name
+                                  for name in USERS])
 def test_a_file_that_another_process_has_used_is_left_as_it_is(faults: FaultLab, user: str) -> None:
     job = racer(faults, LOGS)
     code = "import ctypes, os\npath = {!r}\n{}\ninput('\\n')\n{}\ninput('\\n')".format(FILE, *USERS[user])
@@ -130,6 +132,15 @@ def test_a_file_whose_offset_a_child_has_shared_is_left_as_it_is(faults: FaultLa
     job.ask("__import__('subprocess').run(['echo', 'child'], stdout=log).returncode")
     check_lost(faults, job)
     assert on_home(faults, FILE).read_text() == 9 * "lost!\n" + "child\n"
+
+
+def test_bytes_of_a_duplicate_that_is_gone_are_not_cut_off(faults: FaultLab) -> None:
+    job = racer(faults, f"{LOGS}; other = os.dup(log); null = os.open('/dev/null', os.O_WRONLY)")
+    job.ask(LOG_LINES)
+    job.ask("[(os.dup2(null, other), os.dup2(log, other), os.write(other, b'other')) for _ in range(9)] and 0")
+    job.ask("os.dup2(null, other)")
+    check_lost(faults, job)
+    assert on_home(faults, FILE).read_text() == 9 * "lost!\n" + 9 * "other"
 
 
 def test_a_file_that_is_opened_during_the_rerun_is_left_as_it_is(faults: FaultLab) -> None:
@@ -188,12 +199,14 @@ def test_what_it_writes_ahead_of_the_lost_body_arrives_once(faults: FaultLab) ->
 def test_a_terminal_may_get_anything_and_its_user_is_told(faults: FaultLab) -> None:
     job = racer(faults)
     job.ask("os.write(2, b'lost\\n' if lost else b'new\\n') and 0")
-    assert check_recovered(faults, job).startswith(f"lost\nnew\ndrover: {job.pid}: some of its output may be repeated\n")
+    shown = check_recovered(faults, job)
+    assert shown.startswith(f"lost\nnew\ndrover: {job.pid}: some of its output may be repeated\n")
 
 
 def test_no_answer_comes_before_its_request(faults: FaultLab) -> None:
     job = racer(faults)
-    job.feed("(early := not lost and bool(select.select([0], [], [], 0.1)[0]), os.write(1, b'?\\n'), os.read(0, 1))[2]\n")
+    job.feed("(early := not lost and bool(select.select([0], [], [], 0.1)[0]), "
+             "os.write(1, b'?\\n'), os.read(0, 1))[2]\n")
     assert job.line() == "?"
     job.feed("!")
     assert job.line() == "b'!'"
@@ -270,7 +283,8 @@ def test_a_file_is_read_again_only_if_it_is_unchanged(faults: FaultLab, is_chang
     faults.lab.exec("n1", ["sh", "-c", f"seq 99 >{FILE}; sleep 0.1"])
     job = racer(faults, f"file = os.open('{FILE}', 0)")
     job.ask("in_thread(int) if lost else None")
-    job.ask(f"(got := b''.join(os.read(file, 6 if lost else 3) for _ in range(1 if lost else {2 if is_changed else 3}))) and 0")
+    job.ask("(got := b''.join(os.read(file, 6 if lost else 3) "
+            f"for _ in range(1 if lost else {2 if is_changed else 3}))) and 0")
     if is_changed:
         on_home(faults, FILE).write_text(99 * "x")
     check_recovered(faults, job, "got + os.read(file, 1)", str(b"1\n2\n3\nx" if is_changed else b"1\n2\n3\n4\n5\n"))
@@ -355,16 +369,19 @@ def test_a_node_that_returns_during_the_rerun_finds_the_process_as_it_was(faults
     assert job.finish()[0] == 0 and on_home(faults, FILE).read_text() == 9 * "lost!\n"
 
 
-# Two threads print in an order of their own, with so many seconds between their lines.
+# Two threads take turns to print the time, which no replay knows, with so many seconds between all lines.
 PRINTERS = """
-import random, threading
-def work(name):
+import threading
+turns = threading.Semaphore(1), threading.Semaphore(0)
+def work(own):
     for number in range({lines}):
-        time.sleep(random.SystemRandom().uniform({pause} / 2, {pause}))
-        os.write(1, b"%s %d\\n" % (name, time.monotonic_ns()))
+        turns[own].acquire()
+        time.sleep({pause})
+        os.write(1, b"%d %d\\n" % (own, max(time.monotonic_ns() for _ in range({readings}))))
+        turns[1 - own].release()
 input()
-for thread in [threading.Thread(target=work, args=(name,)) for name in (b"a", b"b")]:
-    thread.start()
+for own in 0, 1:
+    threading.Thread(target=work, args=(own,)).start()
 sys.stdin.read()"""
 
 
@@ -384,9 +401,9 @@ def why(lab: Lab, pid: int) -> str:
 
 
 @pytest.mark.gate
-def test_threads_that_race_for_a_pipe_too_often_come_home_and_stay_unless_the_user_names_a_node(faults: FaultLab) -> None:
+def test_threads_that_race_for_a_pipe_too_often_stay_home_unless_the_user_names_a_node(faults: FaultLab) -> None:
     faults.prepare({})
-    process, pid = start_at_home(faults.lab, PRINTERS.format(lines=300, pause=0.01))
+    process, pid = start_at_home(faults.lab, PRINTERS.format(lines=300, pause=0.005, readings=1))
     move_automatically(faults.lab, pid)
     print(file=process.stdin, flush=True)
     wait_until(lambda: "--protect=off" in why(faults.lab, pid), timeout=30)
@@ -399,7 +416,7 @@ def test_threads_that_race_for_a_pipe_too_often_come_home_and_stay_unless_the_us
 
 
 def test_without_protection_they_stay_away(faults: FaultLab) -> None:
-    process, pid = start_at_home(faults.lab, PRINTERS.format(lines=300, pause=0.01), "--protect=off")
+    process, pid = start_at_home(faults.lab, PRINTERS.format(lines=300, pause=0.005, readings=1), "--protect=off")
     move_automatically(faults.lab, pid)
     print(file=process.stdin, flush=True)
     assert all(process.stdout.readline() for _ in range(600))
@@ -409,13 +426,13 @@ def test_without_protection_they_stay_away(faults: FaultLab) -> None:
 
 def test_threads_that_seldom_race_for_a_pipe_survive_by_snapshots(faults: FaultLab) -> None:
     faults.prepare({})
-    process, pid = start_at_home(faults.lab, PRINTERS.format(lines=3, pause=3))
+    process, pid = start_at_home(faults.lab, PRINTERS.format(lines=3, pause=1, readings=20000))
     move_automatically(faults.lab, pid)
     print(file=process.stdin, flush=True)
     lines = [process.stdout.readline() for _ in range(5)]
     faults.kill("n2", "guest")
     lines += process.communicate(timeout=60)[0].splitlines()
-    assert process.returncode == 0 and sorted(line[0] for line in lines) == list("aaabbb")
+    assert process.returncode == 0 and [line[0] for line in lines] == list("010101")
 
 
 def test_a_worker_whose_other_threads_only_wait_stays_away(faults: FaultLab) -> None:
