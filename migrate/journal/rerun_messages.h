@@ -23,6 +23,7 @@ struct DescriptorFacts {
   Mode mode = kUnknownMode;
   std::uint8_t is_private = 0;    ///< no other process has the description, or any end of the pipe
   std::uint8_t is_unchanged = 0;  ///< a regular file, since the image
+  std::uint64_t has_record_lock = 0;  ///< which ends if P closes any descriptor of that file
   std::uint64_t inode = 0;
   /// The offset in a regular file, the unread bytes of a pipe, or the count of an eventfd(2).
   std::uint64_t count = 0;

@@ -20,7 +20,8 @@ void EffectWatch::before_call(std::int32_t tid, const CallRequest& request) {
   if (role == CallRole::kWrite)
     return before_collected_write(static_cast<int>(request.arguments[0]), /*is_sequential=*/true);
   if (role != CallRole::kBarrier) return;
-  if (asks_for_child(request) || request.has(CallFlag::kSendsFds | CallFlag::kChangesAnyFd))
+  if (request.number == SYS_truncate || asks_for_child(request) ||
+      request.has(CallFlag::kSendsFds | CallFlag::kChangesAnyFd))
     output_.forget_all();
   if (request.number == SYS_close)
     output_.before_close(static_cast<int>(request.arguments[0]), stored_.sent().end());

@@ -115,8 +115,10 @@ Status UnreadOutput::cut(int fd, std::uint64_t bytes) {
   if (ftruncate(duplicate.get(), end) != 0 || lseek(duplicate.get(), end, SEEK_SET) != end)
     return errno_error("shorten a file");
   take_events();
-  const File* const file = find(fd, status);
-  return file == nullptr || file->has_event ? Status(seen) : Status{};
+  const auto file = known_.find(numbers_in(status));
+  if (file == known_.end() || file->second.has_event) return seen;
+  file->second.size = static_cast<std::uint64_t>(end);
+  return {};
 }
 
 UnreadOutput::File* UnreadOutput::find(int fd, struct statx& status) {
@@ -124,7 +126,11 @@ UnreadOutput::File* UnreadOutput::find(int fd, struct statx& status) {
                           STATX_TYPE | STATX_INO | STATX_SIZE, status))
     return nullptr;
   const auto found = known_.find(numbers_in(status));
-  return found != known_.end() ? &found->second : nullptr;
+  if (found == known_.end()) return nullptr;
+  // truncate(2) needs no description.
+  if (std::exchange(found->second.size, status.stx_size) > status.stx_size)
+    found->second.has_event = true;
+  return &found->second;
 }
 
 // Most descriptions that are shared are so with the parent, which spares the search.
@@ -147,7 +153,6 @@ bool UnreadOutput::is_only_holder(int fd) {
 // The events come first: whoever has raised one has seen no more than the size that follows.
 void UnreadOutput::look(int fd) {
   take_events();
-  if (std::ranges::none_of(known_, [](const auto& one) { return one.second.has_event; })) return;
   struct statx status {};
   File* const file = find(fd, status);
   if (file == nullptr || file->closed || !std::exchange(file->has_event, false)) return;

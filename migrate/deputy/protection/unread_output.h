@@ -52,6 +52,7 @@ class UnreadOutput {
     std::optional<DescriptorFacts> closed = {};
     bool has_event = false;
     std::uint64_t seen_bytes = 0;
+    std::uint64_t size = 0;  // when it was last looked at
     std::optional<Clock::time_point> seen_at = {};
     int looks = 0;  // by others, each soon after the last
   };

@@ -105,6 +105,7 @@ void DescriptorSurvey::read_info(DescriptorFacts& one) {
       if (at == std::string::npos) return std::nullopt;
       return std::strtoull(line.c_str() + at + name.size(), nullptr, base);
     };
+    if (line.starts_with("lock:") && line.contains("POSIX")) one.has_record_lock = 1;
     if (line.starts_with("pos:")) one.count = *after("pos:", 10);
     if (line.starts_with("flags:")) one.flags = static_cast<std::int32_t>(*after("flags:", 8));
     if (const auto count = after("eventfd-count:", 16)) one.count = *count;

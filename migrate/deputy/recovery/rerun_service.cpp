@@ -58,13 +58,13 @@ Status RerunService::begin(SupervisorLink& old_link) {
   if (!home.children().empty() || home.threads().stop_begun() || home.is_halted())
     return refusal("it is stopped, or is starting a program");
   DROVER_CHECK(home.writes().settle());
-  const Status settled = home.begin_recall();
+  Status settled = home.begin_recall();
   facts_.position = protection_.stored().sent().end();
   for (HomeThread& thread : home.threads().all())
     facts_.threads.push_back({thread.inner_tid(), thread.signals().count_told()});
   static_cast<void>(old_link.order_to_stay());
   DROVER_CHECK(home.end_recall());
-  DROVER_CHECK(settled);
+  if (!settled) return settled;
   DROVER_CHECK(home.threads().park());
 
   facts_.image_time_ns =

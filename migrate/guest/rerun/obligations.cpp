@@ -18,6 +18,12 @@ bool may_remove_path(int number) {
       number);
 }
 
+/// By the epoll instance, or by the number of descriptors.
+std::pair<int, std::uint32_t> key_of_wait(int number, const CallArguments& arguments) {
+  return {number,
+          static_cast<std::uint32_t>(arguments[number == SYS_poll || number == SYS_ppoll ? 1 : 0])};
+}
+
 bool is_of_kind(const RecordedStream& stream, DescriptorFacts::Kind kind) {
   return stream.facts != nullptr && stream.facts->kind == kind;
 }
@@ -51,6 +57,7 @@ Status Obligations::collect() {
 void Obligations::meet(std::size_t index) {
   required_.erase(index);
   gates_.erase(index);
+  outputs_.erase(index);
   const bool is_barrier = index == next_barrier();
   if (is_barrier) {
     barriers_.pop_front();
@@ -62,6 +69,32 @@ void Obligations::meet(std::size_t index) {
   if (step(index).kind == RecordedStep::kFrame) return;
   std::size_t& newest = !is_barrier && writes_to_stream(step(index).number()) ? written_ : learned_;
   newest = std::max(newest, index + 1);
+}
+
+// Another process may have seen in which order two streams were written.
+std::size_t Obligations::first_before_writes(const RecordedStream& stream,
+                                             std::size_t bytes) const {
+  auto output = outputs_.begin();
+  std::uint64_t passed = 0;
+  for (const WrittenStream::Portion& portion : stream.written.required()) {
+    if (*output != portion.step || passed > bytes) break;
+    if (output++ != outputs_.begin()) passed += portion.size;
+  }
+  return std::min(output != outputs_.end() ? *output : kNoStep,
+                  stream.inputs.empty() ? kNoStep : stream.inputs.front());
+}
+
+bool Obligations::outdates_query(std::size_t index) const {
+  const auto unused = std::ranges::lower_bound(descriptor_queries_, learned_);
+  return unused != descriptor_queries_.end() && *unused < index;
+}
+
+bool Obligations::has_found_nothing(int number, const CallArguments& arguments,
+                                    std::size_t before) const {
+  const auto waits = empty_waits_.find(key_of_wait(number, arguments));
+  if (waits == empty_waits_.end()) return false;
+  const auto next = std::ranges::lower_bound(waits->second, learned_);
+  return next != waits->second.end() && *next < before;
 }
 
 const std::vector<std::size_t>& Obligations::queries(std::uint64_t key) const {
@@ -142,11 +175,20 @@ Status Obligations::take_call(std::size_t index) {
     take_read(index, *stream);
   } else if (waits_in_epoll(number) && call.result > 0 && stream != nullptr) {
     DROVER_TRY(const Bytes events, events_of(index));
-    if (events.empty()) return {};
+    if (events.empty()) {
+      empty_waits_[key_of_wait(number, arguments)].push_back(index);
+      return {};
+    }
     stream->inputs.push_back(index);
     required_.insert(index);
   } else if (role == CallRole::kQuery || role == CallRole::kWait) {
     queries_[key_of_query(number, arguments, call.digest)].push_back(index);
+    if (role == CallRole::kWait && call.result == 0)
+      empty_waits_[key_of_wait(number, arguments)].push_back(index);
+    if (role == CallRole::kQuery && stream != nullptr && number != SYS_read &&
+        !writes_to_stream(number))
+      descriptor_queries_.push_back(index);
+    if (tells_size(number) && call.result == 0) DROVER_CHECK(note_status(index));
   } else {
     add_barrier(index);
   }
@@ -159,6 +201,21 @@ Status Obligations::take_call(std::size_t index) {
                                            (file->last_barrier == index + 1 && number != SYS_close);
     if (rests_on_writes) stream->revocable_from = index + 1;
   }
+  return {};
+}
+
+// It may be that of a file which the process writes, asked for by its path.
+Status Obligations::note_status(std::size_t index) {
+  const auto is_unread = [](const RecordedStream& stream) {
+    return stream.facts != nullptr && stream.facts->unread_bytes > 0;
+  };
+  if (process_.facts().deleted_files.empty() &&
+      std::ranges::none_of(process_.facts().descriptors, &DescriptorFacts::unread_bytes))
+    return {};
+  DROVER_TRY(const Bytes status, output_of(step(index), journal_));
+  for (RecordedStream& stream : files_.streams())
+    if (is_unread(stream) && is_status_of(status, stream.facts->inode))
+      stream.revocable_from = index + 1;
   return {};
 }
 
@@ -181,6 +238,7 @@ void Obligations::add_barrier(std::size_t index) {
   barriers_.push_back(index);
   required_.insert(index);
   gates_.insert(index);
+  outputs_.insert(index);
   awaited_.insert(barrier.digest);
   if (barrier.kind != RecordedStep::kCall) return;
   if (may_remove_path(barrier.number())) last_removal_ = index + 1;
@@ -200,6 +258,7 @@ void Obligations::require_writes() {
     for (const WrittenStream::Portion& portion : stream.written.required()) {
       required_.insert(portion.step);
       gates_.insert(portion.step);
+      outputs_.insert(portion.step);
     }
   }
 }

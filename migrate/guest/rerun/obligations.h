@@ -2,7 +2,7 @@
 // (docs/internals/protection.md, "Reruns"). Steps are known by their index in the RecordedRun.
 //
 //   a barrier   comes after all required steps before it
-//   a write     comes after the barriers before it, and the reads of its own stream
+//   a write     comes after the barriers and writes before it, and the reads of its own stream
 //   an input    comes after the barriers, writes and signals before it; so does a signal
 //   a query     may be answered as it was, at a point where an input could come, unless the rerun
 //               has already learned something newer
@@ -34,6 +34,13 @@ class Obligations {
   /// The next kSetting or kUnmapped. Those keep their order only with barriers.
   std::size_t next_setting() const { return settings_.empty() ? kNoStep : settings_.front(); }
   std::size_t next_signal() const { return signals_.empty() ? kNoStep : signals_.front(); }
+  /// The first step that keeps a later write of that stream waiting, as far as so many bytes reach.
+  std::size_t first_before_writes(const RecordedStream& stream, std::size_t bytes) const;
+  /// Whether a query about a descriptor before that step is unused, and would be outdated by it.
+  bool outdates_query(std::size_t index) const;
+  /// Whether the lost body has found nothing ready in such a wait, before that step and since what
+  /// the rerun has learned.
+  bool has_found_nothing(int number, const CallArguments& arguments, std::size_t before) const;
   /// Whether an input, a signal or a query may come as far as the order goes.
   bool allows(std::size_t index) const { return gates_.empty() || index <= *gates_.begin(); }
   /// Whether the next required step of the same thread is a write, and that thread has inputs, too.
@@ -70,6 +77,7 @@ class Obligations {
 
  private:
   Status take_call(std::size_t index);
+  Status note_status(std::size_t index);
   void take_read(std::size_t index, RecordedStream& stream);
   void add_barrier(std::size_t index);
   void require_writes();
@@ -80,7 +88,8 @@ class Obligations {
   const SettledProcess& process_;
   StoredJournal& journal_;
   std::set<std::size_t> required_;
-  std::set<std::size_t> gates_;  // those that are no inputs
+  std::set<std::size_t> gates_;    // those that are no inputs
+  std::set<std::size_t> outputs_;  // of those, the ones that are no signals
   std::deque<std::size_t> barriers_;
   std::deque<std::size_t> signals_;
   std::deque<std::size_t> settings_;
@@ -88,6 +97,8 @@ class Obligations {
   std::set<std::size_t> before_writes_;
   std::map<std::int32_t, std::size_t> first_writes_;
   std::unordered_map<std::uint64_t, std::vector<std::size_t>> queries_;
+  std::vector<std::size_t> descriptor_queries_;
+  std::map<std::pair<int, std::uint32_t>, std::vector<std::size_t>> empty_waits_;
   std::unordered_map<std::uint64_t, std::deque<std::size_t>> random_;
   std::size_t last_removal_ = 0;  // one more than its index, as for the next four
   std::size_t last_change_of_process_ = 0;

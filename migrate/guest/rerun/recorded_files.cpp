@@ -164,11 +164,17 @@ Status RecordedFiles::skip_unchanged_files() {
     if (!path.empty() && is_found_again && !file.is_pinned && file.fd > STDERR_FILENO) {
       DROVER_TRY(state, process_.state_of(AT_FDCWD, path, /*follows=*/true));
     }
-    if (state != SettledProcess::PathState::kUnchanged) required.insert(open.digest);
+    bool may_skip = state == SettledProcess::PathState::kOfMachine;
+    if (state == SettledProcess::PathState::kUnchanged) {
+      DROVER_TRY(may_skip, reads_the_same({path, 0, file.steps}));
+    }
+    if (!may_skip) required.insert(open.digest);
   }
-  for (RecordedFile& file : files_)
-    if (file.opened != kNoStep && !required.contains(run_.steps[file.opened].digest))
-      file.use = RecordedFile::kSkipped;
+  for (RecordedFile& file : files_) {
+    if (file.opened == kNoStep || required.contains(run_.steps[file.opened].digest)) continue;
+    file.use = RecordedFile::kSkipped;
+    skipped_.insert(run_.steps[file.opened].digest);
+  }
   return {};
 }
 
@@ -204,52 +210,52 @@ Status RecordedFiles::reread_if_unchanged(RecordedFile& file) {
   };
   if (facts.kind != DescriptorFacts::kRegular || facts.is_unchanged == 0 || facts.is_private == 0 ||
       (facts.flags & (O_ACCMODE | O_PATH)) != O_RDONLY || file.opened != kNoStep ||
-      file.is_pinned || last_sharing_ > 0 ||
+      file.is_pinned || last_sharing_ > 0 || process_.has_record_lock(facts.inode) ||
       (file.last_barrier > 0 && !std::ranges::all_of(file.steps, only_reads)) ||
       std::ranges::any_of(process_.facts().descriptors, is_duplicate))
     return {};
-  DROVER_TRY(const auto offset, offset_at_image(file));
+  const auto offset = offset_at_image(file);
   if (!offset) return {};
-  DROVER_TRY(const auto opened, process_.call(SYS_openat,
-                                              {static_cast<std::uint64_t>(AT_FDCWD),
-                                               SettledProcess::kPath, O_RDONLY | O_CLOEXEC},
-                                              fmt::format("/proc/self/fd/{}", file.fd)));
-  if (!opened || opened->result < 0) return {};
-  DROVER_TRY(
-      const auto sought,
-      process_.call(SYS_lseek, {static_cast<std::uint64_t>(opened->result), *offset, SEEK_SET}));
-  if (!sought || sought->result < 0) return refusal("it cannot read one of its files again");
+  const std::string path = fmt::format("/proc/self/fd/{}", file.fd);
+  DROVER_TRY(const bool is_same, reads_the_same({path, *offset, file.steps}));
+  if (!is_same) return {};
+  DROVER_TRY(const auto alias, process_.open(path, *offset));
+  if (!alias) return {};
   file.use = RecordedFile::kReread;
-  file.alias = static_cast<int>(opened->result);
+  file.alias = *alias;
   return {};
 }
 
-// A process that shared the offset may have ended since. So the first bytes that the lost body has
-// read are compared with the file.
-Result<std::optional<std::uint64_t>> RecordedFiles::offset_at_image(const RecordedFile& file) {
-  using Offset = std::optional<std::uint64_t>;
+Result<bool> RecordedFiles::reads_the_same(ReadCheck check) {
+  if (check.steps.empty()) return true;
+  DROVER_TRY(const bool holds, check.holds(run_, process_, journal_));
+  if (holds) checks_.push_back(std::move(check));
+  return holds;
+}
+
+// The lost body may have told another process that it is done with a file.
+Status RecordedFiles::check_still_unchanged() {
+  DROVER_TRY(bool is_same, process_.are_paths_as_they_were());
+  for (auto check = checks_.begin(); is_same && check != checks_.end(); ++check) {
+    DROVER_TRY(is_same, check->holds(run_, process_, journal_));
+  }
+  return is_same ? Status{} : refusal("one of its input files has changed during the recovery");
+}
+
+// A process that shared the offset may have ended since, which the ReadCheck shows.
+std::optional<std::uint64_t> RecordedFiles::offset_at_image(const RecordedFile& file) const {
   std::uint64_t known = file.facts->count, moved = 0;
-  const RecordedStep* first_read = nullptr;
   for (const std::size_t index : file.steps) {
     const RecordedStep& step = run_.steps[index];
     if (step.result < 0) continue;
     const auto result = static_cast<std::uint64_t>(step.result);
-    if (step.number() == SYS_lseek) {
-      if (static_cast<int>(step.call->arguments[2]) != SEEK_CUR) return Offset();
-      known = result - step.call->arguments[1];
-      break;
-    }
-    if (step.number() != SYS_read && step.number() != SYS_readv) continue;
-    if (first_read == nullptr && result > 0) first_read = &step;
-    moved += result;
+    if (step.number() == SYS_read || step.number() == SYS_readv) moved += result;
+    if (step.number() != SYS_lseek) continue;
+    if (static_cast<int>(step.call->arguments[2]) != SEEK_CUR) return std::nullopt;
+    known = result - step.call->arguments[1];
+    break;
   }
-  if (moved > known) return Offset();
-  if (first_read == nullptr) return Offset(known);
-  DROVER_TRY(const Bytes recorded, output_of(*first_read, journal_));
-  DROVER_TRY(const auto found,
-             process_.call(SYS_pread64, {static_cast<std::uint64_t>(file.fd), SettledProcess::kRoom,
-                                         recorded.size(), known - moved}));
-  return found && found->data == recorded ? Offset(known - moved) : Offset();
+  return moved <= known ? std::optional(known - moved) : std::nullopt;
 }
 
 // What it had at the image follows from what it has now. A pipe that had more than one byte is no

@@ -6,6 +6,7 @@
 #include <map>
 
 #include "migrate/guest/rerun/own_channel.h"
+#include "migrate/guest/rerun/read_check.h"
 #include "migrate/guest/rerun/recorded_run.h"
 #include "migrate/guest/rerun/settled_process.h"
 #include "migrate/guest/rerun/written_stream.h"
@@ -72,9 +73,13 @@ class RecordedFiles {
   /// The one that P has under this number, or null.
   RecordedFile* in_process(int fd);
   std::deque<RecordedStream>& streams() { return streams_; }
+  /// Whether the openings with that digest are skipped.
+  bool has_skipped(std::uint64_t digest) const { return skipped_.contains(digest); }
   /// Whether the lost body has changed its working directory or root.
   bool has_changed_directory() const { return has_changed_directory_; }
 
+  /// At the end of the rerun: whether the files that it has read through P have stayed the same.
+  Status check_still_unchanged();
   /// What makes P's descriptors agree with the rerun, except for streams.
   Status add_adjustments(std::vector<Adjustment>& adjustments);
 
@@ -87,7 +92,8 @@ class RecordedFiles {
   void skip_private_objects();
   Status reread_if_unchanged(RecordedFile& file);
   Status make_own_channel(std::int32_t first);
-  Result<std::optional<std::uint64_t>> offset_at_image(const RecordedFile& file);
+  Result<bool> reads_the_same(ReadCheck check);
+  std::optional<std::uint64_t> offset_at_image(const RecordedFile& file) const;
   void make_streams();
   RecordedStream& make_stream(const RecordedFile& file);
   void find_deleted_files();
@@ -102,6 +108,8 @@ class RecordedFiles {
   std::vector<RecordedFile*> of_step_;
   std::deque<RecordedStream> streams_;
   std::deque<OwnChannel> channels_;
+  std::set<std::uint64_t> skipped_;
+  std::vector<ReadCheck> checks_;  // that have held
   std::size_t last_sharing_ = 0;  // one more than the last step that may have passed descriptors on
   bool has_changed_directory_ = false;
 };

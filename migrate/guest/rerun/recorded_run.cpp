@@ -1,5 +1,6 @@
 #include "migrate/guest/rerun/recorded_run.h"
 
+#include <sys/stat.h>
 #include <sys/syscall.h>
 
 #include <algorithm>
@@ -289,6 +290,12 @@ Result<Bytes> output_of(const RecordedStep& step, StoredJournal& journal) {
     all.append_range(stored);
   }
   return all;
+}
+
+bool is_status_of(ByteView output, std::uint64_t inode) {
+  const std::size_t at = output.size() == sizeof(struct statx) ? offsetof(struct statx, stx_ino)
+                                                               : offsetof(struct stat, st_ino);
+  return record_at<std::uint64_t>(output, at) == inode;
 }
 
 Result<CallReply> reply_in(const Frame& frame) {

@@ -68,6 +68,8 @@ struct RecordedRun {
 
 /// What a step's call has written into its caller's memory, as one piece.
 Result<Bytes> output_of(const RecordedStep& step, StoredJournal& journal);
+/// Whether that is the result of a stat(2) or statx(2) of a file with this inode.
+bool is_status_of(ByteView output, std::uint64_t inode);
 /// The reply in a stored kReply. Its data are a view of the frame.
 Result<CallReply> reply_in(const Frame& frame);
 

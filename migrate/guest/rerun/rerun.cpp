@@ -224,6 +224,7 @@ Status Rerun::send_outcome(const Departure::Parts& parts) {
 Status Rerun::send_image(const Departure::Parts& parts) {
   using Kind = JournalEntry::Kind;
   RerunEnd end;
+  DROVER_CHECK(files_->check_still_unchanged());
   DROVER_CHECK(files_->add_adjustments(end.adjustments));
   calls_->add_adjustments(end);
   WireWriter entries;
@@ -246,7 +247,7 @@ Status Rerun::send_image(const Departure::Parts& parts) {
     for (ThreadSupervisor& thread : supervisor_->threads())
       if (shown) shown = threads_->show_in_image(thread, taken++->registers);
   }));
-  DROVER_CHECK(shown);
+  if (!shown) return shown;
   const Bytes contents = ContentOffer{0, parts.hosted->contents.all}.encode();
   DROVER_CHECK(home_.send(type(FrameType::kSnapshotEnd),
                           SnapshotEnd{{}, 0, contents, entries.data()}.encode()));

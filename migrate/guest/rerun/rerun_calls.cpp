@@ -1,6 +1,7 @@
 #include "migrate/guest/rerun/rerun_calls.h"
 
 #include <fcntl.h>
+#include <sys/stat.h>
 #include <sys/syscall.h>
 
 #include <algorithm>
@@ -52,7 +53,7 @@ bool asks_about_process(const CallRequest& request) {
 MaybeAnswer RerunCalls::answer(OpenCall& call, bool is_stalled) {
   const CallRole role = role_of_call(call.number(), call.request.arguments);
   if (role == CallRole::kAdvice) return answered(RerunAnswer{});
-  if (MaybeAnswer passed = pass_barrier(call); !passed || *passed) return passed;
+  if (MaybeAnswer passed = pass_barrier(call, is_stalled); !passed || *passed) return passed;
   if (!std::exchange(call.has_tried_home, true) || is_stalled) {
     if (MaybeAnswer told = ask_home(call); !told || *told) return told;
   }
@@ -65,7 +66,7 @@ MaybeAnswer RerunCalls::answer(OpenCall& call, bool is_stalled) {
                                                 : write(call, *used->stream, is_stalled);
     if (!moved || *moved) return moved;
   }
-  return repeat_query(call);
+  return repeat_query(call, is_stalled);
 }
 
 bool RerunCalls::is_due(std::size_t step, OpenCall& call) const {
@@ -76,7 +77,7 @@ bool RerunCalls::is_due(std::size_t step, OpenCall& call) const {
 }
 
 // A thread may poll more often than it did, but an answer does not last for long.
-MaybeAnswer RerunCalls::repeat_query(OpenCall& call) {
+MaybeAnswer RerunCalls::repeat_query(OpenCall& call, bool is_stalled) {
   constexpr std::int64_t kLifetimeNs = 100'000'000;
   const CallRequest& request = call.request;
   const std::uint64_t key =
@@ -99,7 +100,8 @@ MaybeAnswer RerunCalls::repeat_query(OpenCall& call) {
   }
   const bool skips_input = call.number() == SYS_read && stream != nullptr &&
                            !stream->inputs.empty() && stream->inputs.front() < index;
-  if (skips_input || !is_due(index, call)) return not_yet();
+  if (skips_input || !is_due(index, call) || awaits_others(index, call, is_stalled))
+    return not_yet();
   DROVER_TRY(const bool is_outdated, tells_of_revocable_file(obligations_.step(index)));
   if (is_outdated) return not_yet();
   obligations_.use_query(index);
@@ -121,6 +123,9 @@ void RerunCalls::add_adjustments(RerunEnd& end) {
       end.adjustments.push_back(
           {is_pipe ? Adjustment::kWriteBehind : Adjustment::kWrite, fd, 0, bytes});
   }
+  // The reader of a pipe may be told that a file is complete.
+  std::ranges::stable_partition(
+      end.adjustments, [](const Adjustment& one) { return one.kind != Adjustment::kWriteBehind; });
 }
 
 bool RerunCalls::is_catching_up() {
@@ -128,10 +133,11 @@ bool RerunCalls::is_catching_up() {
                              &RecordedStream::written);
 }
 
-MaybeAnswer RerunCalls::pass_barrier(OpenCall& call) {
+MaybeAnswer RerunCalls::pass_barrier(OpenCall& call, bool is_stalled) {
   const std::size_t next = obligations_.next_barrier();
   if (next == kNoStep || next != obligations_.first() ||
-      !repeats_barrier(call, obligations_.step(next)) || !is_due(next, call))
+      !repeats_barrier(call, obligations_.step(next)) || !is_due(next, call) ||
+      awaits_others(next, call, is_stalled))
     return not_yet();
   obligations_.meet(next);
   return recorded(obligations_.step(next));
@@ -144,19 +150,10 @@ MaybeAnswer RerunCalls::write(OpenCall& call, RecordedStream& stream, bool is_st
   if (facts != nullptr && (facts->flags & O_ACCMODE) == O_RDONLY) return not_yet();
   if (facts != nullptr && facts->kind == DescriptorFacts::kNull)
     return answered(RerunAnswer{std::ssize(call.written)});
-  const std::size_t before = std::min(obligations_.next_barrier(),
-                                      stream.inputs.empty() ? kNoStep : stream.inputs.front());
+  const std::size_t before = obligations_.first_before_writes(stream, call.written.size());
   const bool writes_anew = stream.written.required().empty();
-  // A thread that is ahead may be the one that has to repeat another step. Home then holds its
-  // bytes as it does with collected writes.
-  const bool may_run_ahead =
-      !obligations_.are_met() && facts != nullptr && stream.inputs.empty() &&
-      file(fd)->last_barrier <= before &&
-      (facts->kind == DescriptorFacts::kPipe || facts->kind == DescriptorFacts::kRegular);
-  if (writes_anew &&
-      (before < stream.revocable_from || !(stream.written.is_revocable() || may_run_ahead)))
-    return not_yet();
-  if (!writes_anew && awaits_others(stream.written.required().front().step, is_stalled))
+  if (writes_anew && !may_write_anew(stream, before)) return not_yet();
+  if (!writes_anew && awaits_others(stream.written.required().front().step, call, is_stalled))
     return not_yet();
   const auto taken = stream.written.write(call.written, {before, stream.may_divide, is_stalled,
                                                          writes_anew ? room_for_new_bytes() : 0});
@@ -174,16 +171,23 @@ MaybeAnswer RerunCalls::write(OpenCall& call, RecordedStream& stream, bool is_st
 
 // A thread that reads and writes in turn, as that of `xz -T4` does, writes whatever its workers
 // have finished. If they were behind, it would want more input first, and could not have it.
-bool RerunCalls::awaits_others(std::size_t step, bool is_stalled) const {
-  return obligations_.precedes_write(step) && !is_stalled &&
-         !clock_.has_worked_ahead(obligations_.step(step).cpu_ns);
+//
+// And a thread that has just opened a file is about to ask what it is. It could not be told once
+// another one had passed a later step.
+bool RerunCalls::awaits_others(std::size_t step, OpenCall& call, bool is_stalled) const {
+  const bool outdates = !writes_to_stream(call.number()) && obligations_.outdates_query(step);
+  if (is_stalled || !(outdates || obligations_.precedes_write(step)) ||
+      clock_.has_worked_ahead(obligations_.step(step).cpu_ns))
+    return false;
+  call.held_step = std::min(call.held_step, step);
+  return true;
 }
 
 MaybeAnswer RerunCalls::read(OpenCall& call, RecordedStream& stream, bool is_stalled) {
   if (stream.inputs.empty() || call.request.outs.empty()) return not_yet();
   const std::size_t index = stream.inputs.front();
   const RecordedStep& step = obligations_.step(index);
-  if (step.number() != SYS_read || !is_due(index, call) || awaits_others(index, is_stalled))
+  if (step.number() != SYS_read || !is_due(index, call) || awaits_others(index, call, is_stalled))
     return not_yet();
   DROVER_TRY(const Bytes all, output_of(step, journal_));
   if (std::cmp_not_equal(all.size(), step.result)) return malformed("journal: incomplete read");
@@ -197,6 +201,25 @@ MaybeAnswer RerunCalls::read(OpenCall& call, RecordedStream& stream, bool is_sta
     obligations_.meet(index);
   }
   return answered(with_bytes(call.request, rest.first(size)));
+}
+
+// Whoever has looked at a file did so before its first revocable byte, and has seen no other ones.
+//
+// Beyond that, a thread that is ahead may be the one that has to take the remaining inputs. No
+// other process has been told anything since, and home writes its bytes as it does collected ones.
+bool RerunCalls::may_write_anew(const RecordedStream& stream, std::size_t before) const {
+  const DescriptorFacts* const facts = stream.facts;
+  if (facts == nullptr) return false;
+  if (stream.written.is_revocable())
+    return before >= stream.revocable_from && obligations_.allows(stream.written.free_from());
+  const auto is_ahead_too = [&](const RecordedStream* other) {
+    return other != &stream && !other->written.is_revocable();
+  };
+  return before == kNoStep && !obligations_.are_met() &&
+         std::ranges::none_of(written_anew_, is_ahead_too) &&
+         (facts->kind == DescriptorFacts::kPipe ||
+          (facts->kind == DescriptorFacts::kRegular && (facts->flags & O_ACCMODE) == O_WRONLY &&
+           stream.writer_fd >= 0));
 }
 
 MaybeAnswer RerunCalls::use_own_channel(const OpenCall& call, const RecordedFile& end) {
@@ -222,6 +245,7 @@ MaybeAnswer RerunCalls::ask_home(OpenCall& call) {
   bool may = false;
   if (const auto path = index_of_path(request)) {
     DROVER_TRY(may, may_look_up(call, *path));
+    if (may && !obligations_.queries(call.digest).empty()) return look_up_again(call);
   } else if (makes_private_object(call.number(), request.arguments)) {
     may = !obligations_.awaits(call.digest);
   } else if (!fds.empty() && process_.has_made(fds.front()) && !asks_about_process(request)) {
@@ -245,6 +269,31 @@ MaybeAnswer RerunCalls::ask_home(OpenCall& call) {
           may_ask_about_descriptor(call);
   }
   return may ? process_.execute(call.tid, request) : not_yet();
+}
+
+// A link or a directory may have been replaced, so P's answer counts only if it is the recorded
+// one. The time of the last access may differ, which is two words in each format of a status.
+MaybeAnswer RerunCalls::look_up_again(const OpenCall& call) {
+  constexpr std::size_t kWord = 8, kWordsOfTime = 2;
+  const std::vector<std::size_t>& earlier = obligations_.queries(call.digest);
+  MaybeAnswer now = process_.execute(call.tid, call.request);
+  if (!now || !*now || call.request.has(CallFlag::kOpensFile)) return now;
+  const Bytes& data = (*now)->data;
+  for (const std::size_t index : {earlier.front(), earlier.back()}) {
+    DROVER_TRY(const Bytes before, output_of(obligations_.step(index), journal_));
+    if (obligations_.step(index).result != (*now)->result || before.size() != data.size())
+      return not_yet();
+    std::vector<std::size_t> differing;
+    for (std::size_t at = 0; at < data.size(); ++at)
+      if (before[at] != data[at]) differing.push_back(at / kWord);
+    const std::size_t time_at = call.number() == SYS_statx ? offsetof(struct statx, stx_atime)
+                                                           : offsetof(struct stat, st_atim);
+    if (std::ranges::any_of(differing, [&](std::size_t word) {
+          return !tells_size(call.number()) || word - time_at / kWord >= kWordsOfTime;
+        }))
+      return not_yet();
+  }
+  return now;
 }
 
 Result<bool> RerunCalls::may_look_up(const OpenCall& call, std::uint32_t path_index) {
@@ -274,10 +323,12 @@ Result<bool> RerunCalls::may_look_up(const OpenCall& call, std::uint32_t path_in
       earlier, -ENOENT, [this](std::size_t index) { return obligations_.step(index).result; });
   switch (state) {
     case State::kUnchanged:
+      // Through a directory that is still to be renamed, the same path leads to another file.
+      return missed == 0 && (!obligations_.awaits_removal() || files_.has_skipped(call.digest) ||
+                             (!opens && !earlier.empty()));
+    case State::kOfMachine:
     case State::kRandom:
-      return missed == 0 || path.starts_with("/sys/") || path.starts_with("/proc/");
-    case State::kChangedDirectory:
-      return !opens && missed == 0 && !earlier.empty();
+      return true;
     case State::kMissing:
       return missed == std::ssize(earlier) && !obligations_.awaits_removal();
     case State::kUnknown:
@@ -300,21 +351,19 @@ bool RerunCalls::may_ask_about_descriptor(const OpenCall& call) {
           used->facts->kind != DescriptorFacts::kOther);
 }
 
-// The recorded size of a file is wrong once the rerun has written other bytes there. A status has
-// the number of its inode at a multiple of eight bytes, in all of its formats.
+// The recorded size or content of a file is wrong once the rerun has written other bytes there.
 Result<bool> RerunCalls::tells_of_revocable_file(const RecordedStep& step) {
-  if (!tells_size(step.number()) || written_anew_.empty()) return false;
-  if (step.number() == SYS_lseek) {
+  if (written_anew_.empty()) return false;
+  if (step.number() == SYS_lseek || step.number() == SYS_pread64 || step.number() == SYS_preadv) {
     const RecordedFile* const used = file(static_cast<int>(step.call->arguments[0]));
     return used != nullptr && written_anew_.contains(used->stream);
   }
+  if (!tells_size(step.number())) return false;
   DROVER_TRY(const Bytes status, output_of(step, journal_));
-  for (std::size_t at = 0; at < status.size(); at += sizeof(std::uint64_t))
-    for (const RecordedStream* const stream : written_anew_)
-      if (stream->facts->kind == DescriptorFacts::kRegular &&
-          record_at<std::uint64_t>(status, at) == stream->facts->inode)
-        return true;
-  return false;
+  return std::ranges::any_of(written_anew_, [&](const RecordedStream* stream) {
+    return stream->facts->kind == DescriptorFacts::kRegular &&
+           is_status_of(status, stream->facts->inode);
+  });
 }
 
 MaybeAnswer RerunCalls::recorded(const RecordedStep& step) {

@@ -16,6 +16,7 @@ struct OpenCall {
   std::optional<std::int64_t> deadline = {};  ///< of a wait, by the rerun's clock
   Bytes written = {};                         ///< by a write
   bool has_tried_home = false;
+  std::size_t held_step = kNoStep;  ///< which it will be given when no thread runs
   std::uint64_t seen_changes = 0;  ///< SettledProcess::changes(), when it last found no event there
   /// The time at which it may get an answer without anything else happening.
   std::int64_t wakes_at = INT64_MAX;
@@ -43,7 +44,7 @@ class RerunCalls {
   /// Whether an input or a query may come now. If only its time is missing, the call wakes then.
   bool is_due(std::size_t step, OpenCall& call) const;
   /// The answer that the same call has had at this point.
-  MaybeAnswer repeat_query(OpenCall& call);
+  MaybeAnswer repeat_query(OpenCall& call, bool is_stalled);
 
   /// Adds what has to be changed in files and written to terminals.
   void add_adjustments(RerunEnd& end);
@@ -51,13 +52,15 @@ class RerunCalls {
   bool is_catching_up();
 
  private:
-  MaybeAnswer pass_barrier(OpenCall& call);
+  MaybeAnswer pass_barrier(OpenCall& call, bool is_stalled);
   MaybeAnswer write(OpenCall& call, RecordedStream& stream, bool is_stalled);
   MaybeAnswer read(OpenCall& call, RecordedStream& stream, bool is_stalled);
-  bool awaits_others(std::size_t step, bool is_stalled) const;
+  bool awaits_others(std::size_t step, OpenCall& call, bool is_stalled) const;
+  bool may_write_anew(const RecordedStream& stream, std::size_t before) const;
   MaybeAnswer use_own_channel(const OpenCall& call, const RecordedFile& end);
   MaybeAnswer ask_home(OpenCall& call);
   Result<bool> may_look_up(const OpenCall& call, std::uint32_t path_index);
+  MaybeAnswer look_up_again(const OpenCall& call);
   bool may_ask_about_descriptor(const OpenCall& call);
   Result<bool> tells_of_revocable_file(const RecordedStep& step);
   MaybeAnswer recorded(const RecordedStep& step);

@@ -218,21 +218,22 @@ Result<bool> RerunThreads::pass_own_step() {
   return true;
 }
 
-// A stall justifies one remedy, which may end it.
+// A stall justifies one remedy, which may end it. The earliest step has the first chance.
 Result<bool> RerunThreads::answer_calls(bool is_stalled) {
+  std::vector<std::pair<std::size_t, std::int32_t>> callers;
+  for (auto& [tid, call] : open_) callers.emplace_back(std::exchange(call.held_step, kNoStep), tid);
+  std::ranges::sort(callers);
   bool has_answered = false;
-  for (auto next = open_.begin(); next != open_.end();) {
-    auto& [tid, call] = *next;
+  for (const auto& [step, tid] : callers) {
+    OpenCall& call = open_.at(tid);
     call.wakes_at = INT64_MAX;
     DROVER_TRY(const auto answer, answer_of(call, is_stalled && !has_answered));
     if (!answer) {
       wakes_at_ = std::min(wakes_at_, call.wakes_at);
-      ++next;
       continue;
     }
-    const std::int32_t caller = tid;
-    next = open_.erase(next);
-    DROVER_CHECK(reply(caller, *answer));
+    open_.erase(tid);
+    DROVER_CHECK(reply(tid, *answer));
     has_answered = true;
   }
   return has_answered;

@@ -48,6 +48,7 @@ bool is_blocked(const CallRequest& request, const RecordedFile* file) {
 
 MaybeAnswer RerunWaits::answer(OpenCall& call) {
   const int number = call.number();
+  watched_.clear();
   std::optional<RerunAnswer> found = RerunAnswer{};
   if (waits_in_epoll(number)) {
     DROVER_TRY(found, epoll(call));
@@ -61,14 +62,15 @@ MaybeAnswer RerunWaits::answer(OpenCall& call) {
     const std::size_t recorded = obligations_.next_query(call.digest, 0);
     if (recorded != kNoStep &&
         (obligations_.step(recorded).result != 0 || obligations_.step(recorded).was_begun)) {
-      DROVER_TRY(auto repeated, calls_.repeat_query(call));
+      DROVER_TRY(auto repeated, calls_.repeat_query(call, /*is_stalled=*/true));
       if (repeated) return repeated;
     }
-    if (call.deadline) call.wakes_at = std::min(call.wakes_at, *call.deadline);
-    if (!call.deadline || *call.deadline > clock_.now()) return std::optional<RerunAnswer>();
-    if (recorded != kNoStep && obligations_.step(recorded).result == 0 && number != SYS_nanosleep &&
-        number != SYS_clock_nanosleep && !waits_in_epoll(number) && calls_.is_due(recorded, call))
-      obligations_.use_query(recorded);
+    if (const std::int64_t deadline = call.deadline.value_or(INT64_MAX); deadline > clock_.now()) {
+      call.wakes_at = std::min(call.wakes_at, deadline);
+      return std::optional<RerunAnswer>();
+    }
+    DROVER_TRY(const bool has_nothing, may_time_out(call));
+    if (!has_nothing) return std::optional<RerunAnswer>();
   }
   if (number != SYS_nanosleep && number != SYS_clock_nanosleep) add_time_left(call, *found);
   return found;
@@ -104,6 +106,13 @@ MaybeAnswer RerunWaits::epoll(OpenCall& call) {
   if (instance == nullptr || instance->stream == nullptr || call.request.outs.empty())
     return std::optional<RerunAnswer>();
   const OutRange& out = call.request.outs.front();
+  const auto is_of_stream = [&](const EpollInterest& interest) {
+    const RecordedFile* const watched = calls_.file(interest.fd);
+    return interest.epoll_fd == fd && (watched == nullptr || watched->use != RecordedFile::kOwn);
+  };
+  if (!instance->stream->inputs.empty() ||
+      std::ranges::any_of(process_.facts().interests, is_of_stream))
+    watched_.push_back(instance);
   Bytes events;
   std::deque<std::size_t>& inputs = instance->stream->inputs;
   if (!inputs.empty() && calls_.is_due(inputs.front(), call)) {
@@ -173,10 +182,8 @@ short RerunWaits::ready_events(int fd, short wanted, OpenCall& call) {
                                                        facts->kind == DescriptorFacts::kNull)))
     return static_cast<short>(wanted & (POLLIN | POLLOUT));
   if (process_.has_made(fd)) {
-    const pollfd one{fd, wanted, 0};
-    const auto polled = process_.call(SYS_poll, {SettledProcess::kPath, 1, 0},
-                                      std::string(reinterpret_cast<const char*>(&one), sizeof one));
-    return polled && *polled ? record_at<pollfd>((*polled)->data).value_or(one).revents : short{0};
+    const Result<short> events = events_in_p(fd, wanted);
+    return events ? *events : short{0};
   }
   if (file == nullptr) return 0;
   int ready = 0;
@@ -185,6 +192,7 @@ short RerunWaits::ready_events(int fd, short wanted, OpenCall& call) {
     if (mode != O_WRONLY && file->channel->is_readable()) ready |= POLLIN;
     if (mode != O_RDONLY) ready |= POLLOUT;
   } else if (const RecordedStream* const stream = file->stream) {
+    if ((wanted & POLLIN) != 0) watched_.push_back(file);
     if ((wanted & POLLIN) != 0 && !stream->inputs.empty() &&
         calls_.is_due(stream->inputs.front(), call)) {
       const bool is_at_end = obligations_.step(stream->inputs.front()).result == 0;
@@ -193,7 +201,7 @@ short RerunWaits::ready_events(int fd, short wanted, OpenCall& call) {
     }
     const auto& writes = stream->written.required();
     if (writes.empty() ? stream->written.is_revocable()
-                       : writes.front().step < obligations_.next_barrier())
+                       : writes.front().step < obligations_.first_before_writes(*stream, 0))
       ready |= POLLOUT;
   }
   const std::size_t next = obligations_.next_barrier();
@@ -204,6 +212,30 @@ short RerunWaits::ready_events(int fd, short wanted, OpenCall& call) {
         calls_.is_due(next, call))
       ready |= event;
   return static_cast<short>(ready & wanted);
+}
+
+// An input that has not come yet in the rerun may have been there all along. It was not if the lost
+// body has found nothing in the same place, or if P has nothing there even now.
+Result<bool> RerunWaits::may_time_out(const OpenCall& call) {
+  for (const RecordedFile* const file : watched_) {
+    const std::deque<std::size_t>& inputs = file->stream->inputs;
+    if (obligations_.has_found_nothing(call.number(), call.request.arguments,
+                                       inputs.empty() ? kNoStep : inputs.front()))
+      continue;
+    if (!inputs.empty() || file->facts == nullptr) return false;
+    DROVER_TRY(const short events, events_in_p(file->fd, POLLIN));
+    if (events != 0) return false;
+  }
+  return true;
+}
+
+// If P cannot be asked, they all may have come.
+Result<short> RerunWaits::events_in_p(int fd, short wanted) {
+  const pollfd one{fd, wanted, wanted};
+  DROVER_TRY(const auto polled,
+             process_.call(SYS_poll, {SettledProcess::kPath, 1, 0},
+                           std::string(reinterpret_cast<const char*>(&one), sizeof one)));
+  return polled ? record_at<pollfd>(polled->data).value_or(one).revents : wanted;
 }
 
 void RerunWaits::add_time_left(const OpenCall& call, RerunAnswer& answer) const {

@@ -25,12 +25,15 @@ class RerunWaits {
   RerunAnswer select(OpenCall& call);
   /// Which of the wanted events of poll(2) a descriptor has.
   short ready_events(int fd, short wanted, OpenCall& call);
+  Result<bool> may_time_out(const OpenCall& call);
+  Result<short> events_in_p(int fd, short wanted);
   void add_time_left(const OpenCall& call, RerunAnswer& answer) const;
 
   RerunCalls& calls_;
   Obligations& obligations_;
   SettledProcess& process_;
   const RerunClock& clock_;
+  std::vector<const RecordedFile*> watched_;  // streams of which the call at hand wants input
   std::map<const EpollInterest*, std::uint64_t> told_edges_;
 };
 

@@ -30,9 +30,12 @@ class PathMemory final : public MemoryReader {
   ByteView path_;
 };
 
-// P's descriptors and threads are not yet those of the rerun, and reading kmsg consumes it.
+// Other processes may have ended since. P's descriptors and threads are not yet those of the rerun,
+// and reading kmsg consumes it.
 bool tells_of_machine(const std::string& path) {
-  return (path.starts_with("/proc/") || path.starts_with("/sys/")) &&
+  const bool is_of_a_process =
+      path.starts_with("/proc/") && path.find_first_of("0123456789") == sizeof "/proc";
+  return !is_of_a_process && (path.starts_with("/proc/") || path.starts_with("/sys/")) &&
          std::ranges::none_of(std::array{"/fd", "/task", "/root", "/cwd", "/..", "kmsg",
                                          "/kernel/tracing", "/kernel/debug"},
                               [&](const char* part) { return path.contains(part); });
@@ -83,33 +86,63 @@ MaybeAnswer SettledProcess::call(int number, const CallArguments& arguments,
 
 Result<SettledProcess::PathState> SettledProcess::state_of(int directory, const std::string& path,
                                                            bool follows) {
-  if (tells_of_machine(path)) return PathState::kUnchanged;
+  if (tells_of_machine(path)) return PathState::kOfMachine;
   if (path == "/dev/urandom") return PathState::kRandom;
   if (path.starts_with("/proc/") || path.starts_with("/dev/")) return PathState::kUnknown;
-  if (directory != AT_FDCWD) return look_up(directory, path, follows);
-  if (const auto known = paths_.find({path, follows}); known != paths_.end()) return known->second;
-  DROVER_TRY(const PathState state, look_up(directory, path, follows));
-  return paths_[{path, follows}] = state;
+  const auto known = paths_.find({path, follows});
+  if (directory == AT_FDCWD && known != paths_.end()) return known->second.state;
+  DROVER_TRY(const Found found, look_up(directory, path, follows));
+  if (directory == AT_FDCWD) paths_[{path, follows}] = found;
+  return found.state;
+}
+
+Result<bool> SettledProcess::are_paths_as_they_were() {
+  for (const auto& [name, before] : paths_) {
+    if (before.state == PathState::kUnknown) continue;
+    DROVER_TRY(const Found now, look_up(AT_FDCWD, name.first, name.second));
+    if (now != before) return false;
+  }
+  return true;
+}
+
+Result<std::optional<int>> SettledProcess::open(const std::string& path, std::uint64_t offset) {
+  DROVER_TRY(
+      const auto opened,
+      call(SYS_openat,
+           {static_cast<std::uint64_t>(AT_FDCWD), kPath, O_RDONLY | O_CLOEXEC | O_NONBLOCK}, path));
+  if (!opened || opened->result < 0) return std::optional<int>();
+  if (offset > 0) {
+    DROVER_TRY(const auto sought,
+               call(SYS_lseek, {static_cast<std::uint64_t>(opened->result), offset, SEEK_SET}));
+    if (!sought || sought->result < 0) return refusal("it cannot read one of its files again");
+  }
+  return std::optional(static_cast<int>(opened->result));
+}
+
+bool SettledProcess::has_record_lock(std::uint64_t inode) const {
+  return std::ranges::any_of(facts_.descriptors, [&](const DescriptorFacts& one) {
+    return one.inode == inode && one.has_record_lock != 0;
+  });
 }
 
 // A write, a link, a rename and a change of the mode all set the ctime (inode(7)).
-Result<SettledProcess::PathState> SettledProcess::look_up(int directory, const std::string& path,
-                                                          bool follows) {
+Result<SettledProcess::Found> SettledProcess::look_up(int directory, const std::string& path,
+                                                      bool follows) {
   const std::uint64_t flags = follows ? 0 : AT_SYMLINK_NOFOLLOW;
   DROVER_TRY(
       const auto answer,
       call(SYS_newfstatat, {static_cast<std::uint64_t>(directory), kPath, kRoom, flags}, path));
-  if (answer && answer->result == -ENOENT) return PathState::kMissing;
+  if (answer && answer->result == -ENOENT) return Found{PathState::kMissing};
   const auto status = answer ? record_at<struct stat>(answer->data) : std::nullopt;
-  if (!status ||
-      !(S_ISREG(status->st_mode) || S_ISDIR(status->st_mode) || S_ISLNK(status->st_mode)))
-    return PathState::kUnknown;
   const timespec image{facts_.image_time_ns / std::nano::den,
                        facts_.image_time_ns % std::nano::den};
-  if (std::tie(status->st_ctim.tv_sec, status->st_ctim.tv_nsec) <
-      std::tie(image.tv_sec, image.tv_nsec))
-    return PathState::kUnchanged;
-  return S_ISDIR(status->st_mode) ? PathState::kChangedDirectory : PathState::kUnknown;
+  if (!status ||
+      !(S_ISREG(status->st_mode) || S_ISDIR(status->st_mode) || S_ISLNK(status->st_mode)) ||
+      has_record_lock(status->st_ino) ||
+      std::tie(status->st_ctim.tv_sec, status->st_ctim.tv_nsec) >=
+          std::tie(image.tv_sec, image.tv_nsec))
+    return Found{};
+  return Found{PathState::kUnchanged, status->st_ino};
 }
 
 // P's threads have no state that the body's would not set anew, so any idle one will do.

@@ -30,9 +30,9 @@ class SettledProcess {
  public:
   /// What is known of a path since the image.
   enum class PathState : std::uint8_t {
-    kUnchanged,  ///< a file or directory; or a file of the kernel's that any reading will do for
+    kUnchanged,  ///< a file or directory by its ctime, on which P has no record lock
+    kOfMachine,  ///< a file of the kernel's, of which any reading will do
     kRandom,     ///< /dev/urandom
-    kChangedDirectory,
     kMissing,
     kUnknown,
   };
@@ -64,6 +64,11 @@ class SettledProcess {
   Result<Bytes> read_ring(ByteView access) { return ask(FrameType::kTryAccess, access); }
 
   Result<PathState> state_of(int directory, const std::string& path, bool follows);
+  /// Whether all paths that `state_of` has found unchanged or missing still are.
+  Result<bool> are_paths_as_they_were();
+  /// Opens a file for reading, at that offset. Nothing if that fails.
+  Result<std::optional<int>> open(const std::string& path, std::uint64_t offset);
+  bool has_record_lock(std::uint64_t inode) const;
   /// The id for a thread that the body makes, or nothing. `exists` tells which ones the body has.
   Result<std::optional<std::int32_t>> id_for_thread(
       std::int32_t maker, const std::function<bool(std::int32_t)>& exists);
@@ -71,8 +76,15 @@ class SettledProcess {
   bool has_thread(std::int32_t tid) const;
 
  private:
+  struct Found {
+    PathState state = PathState::kUnknown;
+    std::uint64_t inode = 0;
+
+    bool operator==(const Found&) const = default;
+  };
+
   Result<Bytes> ask(FrameType kind, ByteView payload);
-  Result<PathState> look_up(int directory, const std::string& path, bool follows);
+  Result<Found> look_up(int directory, const std::string& path, bool follows);
 
   const Body& body_;
   SecureChannel& home_;
@@ -81,7 +93,7 @@ class SettledProcess {
   std::set<int> opened_;
   std::set<int> made_;
   std::uint64_t changes_ = 1;
-  std::map<std::pair<std::string, bool>, PathState> paths_;  // from the working directory
+  std::map<std::pair<std::string, bool>, Found> paths_;  // from the working directory
 };
 
 }  // namespace drover

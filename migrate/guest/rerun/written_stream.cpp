@@ -15,11 +15,15 @@ void WrittenStream::allow_revoking(std::uint64_t bytes, std::size_t from_step) {
   is_revocable_ = true;
   while (!required_.empty()) {
     const Portion& last = required_.back();
-    if (last.is_short || last.size > bytes || last.step < from_step) return;
+    if (last.is_short || last.size > bytes) return;
+    if (last.step < from_step) break;
     bytes -= last.size;
+    free_from_ = last.step;
     revocable_.push_front(last);
     required_.pop_back();
   }
+  // The unread bytes begin before these portions, so nobody has looked since.
+  if (bytes > 0 && (required_.empty() || bytes >= required_.back().size)) free_from_ = from_step;
 }
 
 std::optional<WrittenStream::Taken> WrittenStream::write(ByteView bytes, const Rules& rules) {

@@ -45,6 +45,8 @@ class WrittenStream {
   /// The portions that still have to be repeated.
   const std::deque<Portion>& required() const { return required_; }
   bool is_revocable() const { return is_revocable_; }
+  /// The step by which others had seen all that they have seen of it; SIZE_MAX if that is the end.
+  std::size_t free_from() const { return free_from_; }
   /// Nothing if the bytes cannot be taken now.
   std::optional<Taken> write(ByteView bytes, const Rules& rules);
 
@@ -63,6 +65,7 @@ class WrittenStream {
   std::deque<Portion> required_;
   std::deque<Portion> revocable_;
   Bytes unmatched_;  // taken, and not found equal to a whole portion
+  std::size_t free_from_ = SIZE_MAX;
   bool has_several_writers_ = false;
   bool is_revocable_ = false;
   bool has_differed_ = false;

@@ -16,6 +16,7 @@
 #include <vector>
 
 #include "common/cpu/level.h"
+#include "common/event_loop.h"
 #include "common/local/on_loss.h"
 #include "common/local/protection.h"
 #include "common/local/states.h"

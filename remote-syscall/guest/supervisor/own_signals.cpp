@@ -6,6 +6,7 @@
 
 #include "common/process/threads/queued_signal.h"
 #include "remote-syscall/guest/journal/recorded_inputs.h"
+#include "remote-syscall/guest/journal/timed_call.h"
 
 namespace drover {
 namespace {

@@ -3,7 +3,10 @@
 See docs/internals/protection.md, "Reruns". A flag that only the lost body finds set stands for a race.
 """
 
+import fcntl
+import mmap
 import os
+import select
 import signal
 import subprocess
 from collections.abc import Callable, Iterator
@@ -32,6 +35,7 @@ def in_thread(work):
 for line in sys.stdin:
     print(eval(line))
 """
+RACE = "in_thread(int) if lost else None"
 LOGS = f"log, said = os.open('{FILE}', os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_APPEND, 0o666), []"
 LOG_LINES = "[said.append(word := b'lost!\\n' if lost else b'new\\n') or os.write(log, word) for _ in range(9)] and 0"
 
@@ -188,12 +192,13 @@ def test_other_bytes_in_a_pipe_end_the_process(faults: FaultLab) -> None:
 
 def test_what_it_writes_ahead_of_the_lost_body_arrives_once(faults: FaultLab) -> None:
     job = racer(faults, f"os.mkfifo('{FILE}'); fifo = os.open('{FILE}', os.O_RDWR)")
-    job.feed("lost or os.write(1, 99999 * b'.' + b'\\n'), os.write(fifo, b'x'), os.read(0, 1)\n")
-    with on_home(faults, FILE).open("rb", 0) as fifo:
-        assert fifo.read(1) == b"x"
+    job.feed("lost or os.write(1, 99999 * b'.' + b'\\n'), os.read(fifo, 1), os.read(0, 1)\n")
+    with on_home(faults, FILE).open("r+b", 0) as fifo:
+        fifo.write(b"x")
+        wait_until(lambda: not select.select([fifo], [], [], 0)[0])
     faults.kill("n2", "guest")
     assert job.line() == 99999 * "."
-    assert job.finish("\n")[:2] == (0, "(100000, 1, b'\\n')\n")
+    assert job.finish("\n")[:2] == (0, "(100000, b'x', b'\\n')\n")
 
 
 def test_a_terminal_may_get_anything_and_its_user_is_told(faults: FaultLab) -> None:
@@ -205,12 +210,11 @@ def test_a_terminal_may_get_anything_and_its_user_is_told(faults: FaultLab) -> N
 
 def test_no_answer_comes_before_its_request(faults: FaultLab) -> None:
     job = racer(faults)
-    job.feed("(early := not lost and bool(select.select([0], [], [], 0.1)[0]), "
-             "os.write(1, b'?\\n'), os.read(0, 1))[2]\n")
+    job.feed("(early := bool(select.select([0], [], [], 0.1)[0]), os.write(1, b'?\\n'), os.read(0, 1))[2]\n")
     assert job.line() == "?"
     job.feed("!")
     assert job.line() == "b'!'"
-    job.ask("in_thread(int) if lost else None")
+    job.ask(RACE)
     check_recovered(faults, job, "early")
 
 
@@ -240,7 +244,7 @@ def test_a_barrier_has_to_be_repeated(faults: FaultLab, instead: str) -> None:
 @pytest.mark.parametrize("more", ["", ", preexec_fn=int"], ids=["vfork", "fork"])
 def test_a_program_is_started_only_once(faults: FaultLab, more: str) -> None:
     job = racer(faults)
-    job.ask("in_thread(int) if lost else None")
+    job.ask(RACE)
     said = job.ask(f"(said := __import__('subprocess').check_output('date +%N | tee -a {FILE}', shell=True{more}))")
     check_recovered(faults, job, "said", said)
     assert len(on_home(faults, FILE).read_text().split()) == 1
@@ -282,7 +286,7 @@ def test_a_channel_between_its_own_threads_has_what_the_new_run_has_put_there(fa
 def test_a_file_is_read_again_only_if_it_is_unchanged(faults: FaultLab, is_changed: bool) -> None:
     faults.lab.exec("n1", ["sh", "-c", f"seq 99 >{FILE}; sleep 0.1"])
     job = racer(faults, f"file = os.open('{FILE}', 0)")
-    job.ask("in_thread(int) if lost else None")
+    job.ask(RACE)
     job.ask("(got := b''.join(os.read(file, 6 if lost else 3) "
             f"for _ in range(1 if lost else {2 if is_changed else 3}))) and 0")
     if is_changed:
@@ -290,9 +294,87 @@ def test_a_file_is_read_again_only_if_it_is_unchanged(faults: FaultLab, is_chang
     check_recovered(faults, job, "got + os.read(file, 1)", str(b"1\n2\n3\nx" if is_changed else b"1\n2\n3\n4\n5\n"))
 
 
+def check_right_or_lost(job: FedJob, question: str, answer: str) -> None:
+    status, output, error = job.finish(question + "\n")
+    assert (status, output) == (0, answer + "\n") or (status != 0 and output == "" and DIVERGED in error), error
+
+
+ONE_MORE_LINE = "[said.append(os.write(log, b'line\\n')) for _ in range(3 if lost else 4)] and 0"
+# The steps of a process whose new run has another order, and what has to be true afterwards.
+ORDERS = {
+    "child": ([ONE_MORE_LINE, f"(n := int(os.popen('wc -l <{FILE}').read())) and 0"], "n == len(said)"),
+    "truncation": ([ONE_MORE_LINE, f"os.truncate('{FILE}', 0)"], f"open('{FILE}').read() == ''"),
+    "own-reading": ([ONE_MORE_LINE, "(back := os.pread(log, 99, 0)) and 0"], "len(back) == sum(said)"),
+    "second-description": (
+        [f"(other := os.open('{FILE}', os.O_WRONLY | os.O_APPEND)) and 0",
+         "[said.append(b) or os.write(fd, b) for fd, b in [(log, b'a'), (other, b'b')][::1 if lost else -1]] and 0"],
+        f"open('{FILE}', 'rb').read() == b''.join(said)"),
+    "size-by-path": (
+        [f"[step() for step in [lambda: os.write(log, b'x'), lambda: said.append(os.path.getsize('{FILE}'))]"
+         "[::1 if lost else -1]] and 0"], "said == [0]"),
+}
+
+
+@pytest.mark.parametrize("case", ORDERS)
+def test_a_write_does_not_pass_what_has_depended_on_the_file(faults: FaultLab, case: str) -> None:
+    job = racer(faults, LOGS.replace("O_WRONLY", "O_RDWR"))
+    steps, condition = ORDERS[case]
+    for step in [RACE, *steps]:
+        job.ask(step)
+    faults.kill("n2", "guest")
+    check_right_or_lost(job, condition, "True")
+
+
+def test_a_record_lock_outlasts_the_rerun(faults: FaultLab) -> None:
+    faults.lab.exec("n1", ["sh", "-c", f"seq 9 >{FILE}; sleep 0.1"])
+    job = racer(faults, f"import fcntl; file = open('{FILE}'); fcntl.lockf(file, fcntl.LOCK_SH)")
+    job.ask(RACE)
+    faults.kill("n2", "guest")
+    assert job.ask("bool(lost)") == "False"
+    with on_home(faults, FILE).open("r+") as file, pytest.raises(BlockingIOError):
+        fcntl.lockf(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    assert job.finish()[0] == 0
+
+
+@pytest.mark.parametrize("change", ["link", "rename", "mapping"])
+def test_a_path_gives_what_it_gave_though_no_ctime_shows_the_change(faults: FaultLab, change: str) -> None:
+    faults.lab.exec("n1", ["sh", "-c", f"mkdir {FILE}; cd {FILE}; mkdir a b; printf A >a/x; printf B >b/x; ln -s a to"],
+                    user=USER)
+    with on_home(faults, f"{FILE}/a/x").open("r+b") as file, mmap.mmap(file.fileno(), 1) as mapped:
+        mapped[0] = ord("A")
+        job = racer(faults, "got = []")
+        read = f"got.append(open('{FILE}/to/x').read())"
+        job.ask(RACE)
+        job.ask(read)
+        if change == "link":
+            faults.lab.exec("n1", ["ln", "-sfn", "b", f"{FILE}/to"])
+        elif change == "rename":
+            job.ask(f"os.rename('{FILE}/a', '{FILE}/done'), os.rename('{FILE}/b', '{FILE}/a')")
+        else:
+            mapped[0] = ord("B")
+        job.ask(read)
+        check_recovered(faults, job, "got", "['A', 'B']")
+
+
+def test_a_wait_does_not_time_out_while_its_input_was_there(faults: FaultLab) -> None:
+    job = racer(faults, f"""
+os.mkfifo('{FILE}'); fifo, got = os.open('{FILE}', os.O_RDWR), []; os.write(fifo, 20 * b'x')
+behind = threading.Event()
+def drain():
+    while select.select([fifo], [], [], 0)[0]:
+        got.append(os.read(fifo, 1))
+        if len(got) == 5:
+            behind.set()
+            lost and threading.Event().wait()
+thread = threading.Thread(target=drain)""")
+    job.ask(RACE)
+    job.ask("thread.start() or behind.wait()")
+    check_recovered(faults, job, "thread.join() or len(got)", "20")
+
+
 def test_each_signal_comes_once_and_ends_the_call_that_it_has_ended(faults: FaultLab) -> None:
     job = racer(faults, "got = []; signal.signal(signal.SIGUSR1, lambda *_: got.append(1))")
-    job.ask("in_thread(int) if lost else None")
+    job.ask(RACE)
     job.feed("[signal.pause() or print(len(got)) for _ in range(3)] and 0\n")
     for count in "123":
         wait_until(lambda: faults.lab.read("n1", f"/proc/{job.pid}/syscall").startswith("34 ")
