@@ -26,6 +26,7 @@ class DescriptorSurvey {
 
   Status add(int fd);
   void look_at_other(pid_t other);
+  void look_at_mappings(pid_t process);
 
  private:
   using Kind = DescriptorFacts::Kind;
@@ -135,7 +136,6 @@ void DescriptorSurvey::group(DescriptorFacts& one, std::vector<std::size_t>& sam
   same_file.push_back(facts_.descriptors.size());
 }
 
-// The device of a mapping is not that of stat(2) on btrfs and overlays, so its inode decides.
 void DescriptorSurvey::look_at_other(pid_t other) {
   keep_alive();
   for (const int fd : open_descriptors(other, SIZE_MAX).value_or(std::vector<int>())) {
@@ -149,8 +149,13 @@ void DescriptorSurvey::look_at_other(pid_t other) {
         one.is_private = 0;
     }
   }
+  look_at_mappings(other);
+}
+
+// The device of a mapping is not that of stat(2) on btrfs and overlays, so its inode decides.
+void DescriptorSurvey::look_at_mappings(pid_t process) {
   if (std::ranges::none_of(facts_.descriptors, &DescriptorFacts::unread_bytes)) return;
-  const auto areas = read_mappings(other);
+  const auto areas = read_mappings(process);
   if (!areas) return;
   for (const MemoryArea& area : *areas)
     for (DescriptorFacts& one : facts_.descriptors)
@@ -166,6 +171,7 @@ Status survey_descriptors(pid_t pid, HomeFiles& files, UnreadOutput& output, Pro
     return refusal("the state of its descriptors cannot be found out");
   DescriptorSurvey survey(pid, files, output, facts);
   for (const int fd : *own) DROVER_CHECK(survey.add(fd));
+  survey.look_at_mappings(pid);
   DROVER_TRY(const std::vector<int> all, numbered_entries("/proc"));
   for (const pid_t other : all)
     if (other != pid && other != getpid()) survey.look_at_other(other);

@@ -18,10 +18,9 @@ bool may_remove_path(int number) {
       number);
 }
 
-/// By the epoll instance, or by the number of descriptors.
-std::pair<int, std::uint32_t> key_of_wait(int number, const CallArguments& arguments) {
-  return {number,
-          static_cast<std::uint32_t>(arguments[number == SYS_poll || number == SYS_ppoll ? 1 : 0])};
+/// The timeout of an epoll instance changes from call to call.
+std::uint64_t key_of_wait(int number, const CallArguments& arguments, std::uint64_t digest) {
+  return waits_in_epoll(number) ? static_cast<std::uint32_t>(arguments[0]) : digest;
 }
 
 bool is_of_kind(const RecordedStream& stream, DescriptorFacts::Kind kind) {
@@ -84,14 +83,19 @@ std::size_t Obligations::first_before_writes(const RecordedStream& stream,
                   stream.inputs.empty() ? kNoStep : stream.inputs.front());
 }
 
+bool Obligations::awaits_removal(std::size_t before) const {
+  const auto next = std::ranges::lower_bound(removals_, next_barrier());
+  return next != removals_.end() && *next < before;
+}
+
 bool Obligations::outdates_query(std::size_t index) const {
   const auto unused = std::ranges::lower_bound(descriptor_queries_, learned_);
   return unused != descriptor_queries_.end() && *unused < index;
 }
 
 bool Obligations::has_found_nothing(int number, const CallArguments& arguments,
-                                    std::size_t before) const {
-  const auto waits = empty_waits_.find(key_of_wait(number, arguments));
+                                    std::uint64_t digest, std::size_t before) const {
+  const auto waits = empty_waits_.find(key_of_wait(number, arguments, digest));
   if (waits == empty_waits_.end()) return false;
   const auto next = std::ranges::lower_bound(waits->second, learned_);
   return next != waits->second.end() && *next < before;
@@ -161,6 +165,7 @@ Status Obligations::take_call(std::size_t index) {
   const bool is_done_anew =
       file != nullptr && !(number == SYS_epoll_ctl && call.result == -EPERM) &&
       (file->use == RecordedFile::kSkipped || file->use == RecordedFile::kReread);
+  has_set_affinity_ = has_set_affinity_ || number == SYS_sched_setaffinity;
   if (is_of_own || is_done_anew || role == CallRole::kOfThread || role == CallRole::kAdvice ||
       role == CallRole::kNewThread)
     return {};
@@ -176,7 +181,7 @@ Status Obligations::take_call(std::size_t index) {
   } else if (waits_in_epoll(number) && call.result > 0 && stream != nullptr) {
     DROVER_TRY(const Bytes events, events_of(index));
     if (events.empty()) {
-      empty_waits_[key_of_wait(number, arguments)].push_back(index);
+      empty_waits_[key_of_wait(number, arguments, call.digest)].push_back(index);
       return {};
     }
     stream->inputs.push_back(index);
@@ -184,7 +189,7 @@ Status Obligations::take_call(std::size_t index) {
   } else if (role == CallRole::kQuery || role == CallRole::kWait) {
     queries_[key_of_query(number, arguments, call.digest)].push_back(index);
     if (role == CallRole::kWait && call.result == 0)
-      empty_waits_[key_of_wait(number, arguments)].push_back(index);
+      empty_waits_[key_of_wait(number, arguments, call.digest)].push_back(index);
     if (role == CallRole::kQuery && stream != nullptr && number != SYS_read &&
         !writes_to_stream(number))
       descriptor_queries_.push_back(index);
@@ -231,6 +236,13 @@ void Obligations::take_read(std::size_t index, RecordedStream& stream) {
   }
   stream.inputs.push_back(index);
   required_.insert(index);
+  // The end of a file that grows would be stale after a later step.
+  const bool may_grow = stream.facts == nullptr || (is_of_kind(stream, DescriptorFacts::kRegular) &&
+                                                    stream.facts->is_unchanged == 0);
+  if (may_grow && std::cmp_less(step(index).result, step(index).call->arguments[2])) {
+    gates_.insert(index);
+    outputs_.insert(index);
+  }
 }
 
 void Obligations::add_barrier(std::size_t index) {
@@ -241,7 +253,7 @@ void Obligations::add_barrier(std::size_t index) {
   outputs_.insert(index);
   awaited_.insert(barrier.digest);
   if (barrier.kind != RecordedStep::kCall) return;
-  if (may_remove_path(barrier.number())) last_removal_ = index + 1;
+  if (may_remove_path(barrier.number())) removals_.push_back(index);
   if (call_has(barrier.number(), barrier.call->arguments,
                CallFlag::kChangesLimits | CallFlag::kChangesSchedule))
     last_change_of_process_ = index + 1;

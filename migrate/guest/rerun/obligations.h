@@ -4,6 +4,7 @@
 //   a barrier   comes after all required steps before it
 //   a write     comes after the barriers and writes before it, and the reads of its own stream
 //   an input    comes after the barriers, writes and signals before it; so does a signal
+//   the end     of a file that has changed is an input that later ones and writes wait for
 //   a query     may be answered as it was, at a point where an input could come, unless the rerun
 //               has already learned something newer
 #pragma once
@@ -40,7 +41,8 @@ class Obligations {
   bool outdates_query(std::size_t index) const;
   /// Whether the lost body has found nothing ready in such a wait, before that step and since what
   /// the rerun has learned.
-  bool has_found_nothing(int number, const CallArguments& arguments, std::size_t before) const;
+  bool has_found_nothing(int number, const CallArguments& arguments, std::uint64_t digest,
+                         std::size_t before) const;
   /// Whether an input, a signal or a query may come as far as the order goes.
   bool allows(std::size_t index) const { return gates_.empty() || index <= *gates_.begin(); }
   /// Whether the next required step of the same thread is a write, and that thread has inputs, too.
@@ -49,8 +51,10 @@ class Obligations {
   const std::map<std::int32_t, std::size_t>& first_writes() const { return first_writes_; }
   /// Whether a barrier with that digest is still to come.
   bool awaits(std::uint64_t digest) const { return awaited_.contains(digest); }
-  /// Whether a barrier is still to come that may remove a path.
-  bool awaits_removal() const { return next_barrier() < last_removal_; }
+  /// Whether a barrier before that step is still to come that may remove a path.
+  bool awaits_removal(std::size_t before = kNoStep) const;
+  /// P has the last affinity that the lost body has set.
+  bool has_set_affinity() const { return has_set_affinity_; }
   /// Whether one is still to come that changes the limits or the scheduling of the process.
   bool awaits_change_of_process() const { return next_barrier() < last_change_of_process_; }
 
@@ -88,7 +92,7 @@ class Obligations {
   const SettledProcess& process_;
   StoredJournal& journal_;
   std::set<std::size_t> required_;
-  std::set<std::size_t> gates_;    // those that are no inputs
+  std::set<std::size_t> gates_;    // those that are no inputs, and the ends of growing files
   std::set<std::size_t> outputs_;  // of those, the ones that are no signals
   std::deque<std::size_t> barriers_;
   std::deque<std::size_t> signals_;
@@ -98,10 +102,11 @@ class Obligations {
   std::map<std::int32_t, std::size_t> first_writes_;
   std::unordered_map<std::uint64_t, std::vector<std::size_t>> queries_;
   std::vector<std::size_t> descriptor_queries_;
-  std::map<std::pair<int, std::uint32_t>, std::vector<std::size_t>> empty_waits_;
+  std::map<std::uint64_t, std::vector<std::size_t>> empty_waits_;
   std::unordered_map<std::uint64_t, std::deque<std::size_t>> random_;
-  std::size_t last_removal_ = 0;  // one more than its index, as for the next four
-  std::size_t last_change_of_process_ = 0;
+  std::vector<std::size_t> removals_;
+  bool has_set_affinity_ = false;
+  std::size_t last_change_of_process_ = 0;  // one more than its index, as for the next three
   std::size_t last_write_to_unknown_ = 0;
   std::size_t learned_ = 0;
   std::size_t written_ = 0;

@@ -65,7 +65,9 @@ Result<bool> ReadCheck::holds(const RecordedRun& run, SettledProcess& process,
     keep_alive();
     DROVER_TRY(is_same, compare_step(file, run.steps[*step], journal));
   }
-  DROVER_TRY(const bool is_rest_same, file.flush());
+  DROVER_TRY(const bool is_rest_same,
+             end ? file.call(SYS_lseek, {0, 0, SEEK_CUR}, static_cast<std::int64_t>(*end), {})
+                 : file.flush());
   DROVER_CHECK(process.call(SYS_close, {static_cast<std::uint64_t>(*fd)}));
   return is_same && is_rest_same;
 }

@@ -11,6 +11,7 @@ struct ReadCheck {
   std::string path;
   std::uint64_t offset = 0;  ///< before the first step
   std::vector<std::size_t> steps;
+  std::optional<std::uint64_t> end = {};  ///< the offset after the last step
 
   /// Has P open the file, repeat the reads and seeks among the steps, and close it.
   Result<bool> holds(const RecordedRun& run, SettledProcess& process, StoredJournal& journal) const;

@@ -48,6 +48,11 @@ RecordedFile* RecordedFiles::at(int fd, std::size_t step) {
   return files.empty() ? nullptr : files.front();
 }
 
+std::size_t RecordedFiles::first_skipped(std::uint64_t digest) const {
+  const auto found = skipped_.find(digest);
+  return found != skipped_.end() ? found->second : kNoStep;
+}
+
 RecordedFile* RecordedFiles::in_process(int fd) {
   const auto found = open_.find(fd);
   return found != open_.end() && found->second->facts != nullptr ? found->second : nullptr;
@@ -151,6 +156,9 @@ void RecordedFiles::close(int fd, std::size_t step) {
 // never. A program that opens a file as descriptor 0, 1 or 2 depends on that number.
 Status RecordedFiles::skip_unchanged_files() {
   std::set<std::uint64_t> required;
+  for (const RecordedStep& step : run_.steps)
+    if (step.kind == RecordedStep::kCall && step.result < 0 && !step.call->path.empty())
+      required.insert(step.digest);
   for (const RecordedFile& file : files_) {
     if (file.opened == kNoStep) continue;
     keep_alive();
@@ -166,16 +174,30 @@ Status RecordedFiles::skip_unchanged_files() {
     }
     bool may_skip = state == SettledProcess::PathState::kOfMachine;
     if (state == SettledProcess::PathState::kUnchanged) {
-      DROVER_TRY(may_skip, reads_the_same({path, 0, file.steps}));
+      DROVER_TRY(may_skip, has_only_seen(file, process_.inode_of(path)));
+      if (may_skip) {
+        DROVER_TRY(may_skip, reads_the_same({path, 0, file.steps}));
+      }
     }
     if (!may_skip) required.insert(open.digest);
   }
   for (RecordedFile& file : files_) {
     if (file.opened == kNoStep || required.contains(run_.steps[file.opened].digest)) continue;
     file.use = RecordedFile::kSkipped;
-    skipped_.insert(run_.steps[file.opened].digest);
+    skipped_.try_emplace(run_.steps[file.opened].digest, file.opened);
   }
   return {};
+}
+
+// The path may lead to another file by now, and a lookup through a directory has seen another one.
+Result<bool> RecordedFiles::has_only_seen(const RecordedFile& file, std::uint64_t inode) {
+  for (const std::size_t index : file.steps) {
+    const RecordedStep& step = run_.steps[index];
+    if (step.number() != SYS_fstat && !syscall_row(step.number()).lookup) continue;
+    DROVER_TRY(const Bytes status, output_of(step, journal_));
+    if (!is_status_of(status, inode)) return false;
+  }
+  return file.facts == nullptr || file.facts->inode == inode;
 }
 
 // An epoll instance that has watched any other file has to be repeated, and with it all that it has
@@ -210,14 +232,14 @@ Status RecordedFiles::reread_if_unchanged(RecordedFile& file) {
   };
   if (facts.kind != DescriptorFacts::kRegular || facts.is_unchanged == 0 || facts.is_private == 0 ||
       (facts.flags & (O_ACCMODE | O_PATH)) != O_RDONLY || file.opened != kNoStep ||
-      file.is_pinned || last_sharing_ > 0 || process_.has_record_lock(facts.inode) ||
+      file.is_pinned || last_sharing_ > 0 || !process_.may_open_again(facts.inode) ||
       (file.last_barrier > 0 && !std::ranges::all_of(file.steps, only_reads)) ||
       std::ranges::any_of(process_.facts().descriptors, is_duplicate))
     return {};
   const auto offset = offset_at_image(file);
   if (!offset) return {};
   const std::string path = fmt::format("/proc/self/fd/{}", file.fd);
-  DROVER_TRY(const bool is_same, reads_the_same({path, *offset, file.steps}));
+  DROVER_TRY(const bool is_same, reads_the_same({path, *offset, file.steps, facts.count}));
   if (!is_same) return {};
   DROVER_TRY(const auto alias, process_.open(path, *offset));
   if (!alias) return {};
@@ -295,7 +317,7 @@ Status RecordedFiles::make_own_channel(std::int32_t first) {
            std::ranges::contains(ends, interest.fd, &RecordedFile::fd);
   };
   if (reader == nullptr || writer == nullptr || count > (is_pipe ? 1 : INT64_MAX) ||
-      (is_pipe && count > 0 && (first_read == nullptr || last_sharing_ > 0)) ||
+      (count > 0 && ((is_pipe && first_read == nullptr) || may_have_had_unknown_writers())) ||
       std::ranges::any_of(process_.facts().interests, needs_more_than_edges))
     return {};
   Bytes bytes;
@@ -309,6 +331,19 @@ Status RecordedFiles::make_own_channel(std::int32_t first) {
     end->channel = &channel;
   }
   return {};
+}
+
+// A child, or a descriptor that has been closed since, may have shared a channel.
+bool RecordedFiles::may_have_had_unknown_writers() const {
+  for (std::size_t index = 0; index < run_.steps.size(); ++index) {
+    const RecordedStep& step = run_.steps[index];
+    const RecordedFile* const file = of_step_[index];
+    if ((step.number() == SYS_wait4 && step.result > 0) || step.number() == SYS_waitid ||
+        (writes_to_stream(step.number()) && file != nullptr && file->facts == nullptr &&
+         file->opened == kNoStep))
+      return true;
+  }
+  return last_sharing_ > 0;
 }
 
 void RecordedFiles::make_streams() {

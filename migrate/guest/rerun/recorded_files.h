@@ -73,8 +73,8 @@ class RecordedFiles {
   /// The one that P has under this number, or null.
   RecordedFile* in_process(int fd);
   std::deque<RecordedStream>& streams() { return streams_; }
-  /// Whether the openings with that digest are skipped.
-  bool has_skipped(std::uint64_t digest) const { return skipped_.contains(digest); }
+  /// The first opening with that digest if those are skipped, or kNoStep.
+  std::size_t first_skipped(std::uint64_t digest) const;
   /// Whether the lost body has changed its working directory or root.
   bool has_changed_directory() const { return has_changed_directory_; }
 
@@ -89,11 +89,13 @@ class RecordedFiles {
   Status take_private_objects(std::size_t index);
   void close(int fd, std::size_t step);
   Status skip_unchanged_files();
+  Result<bool> has_only_seen(const RecordedFile& file, std::uint64_t inode);
   void skip_private_objects();
   Status reread_if_unchanged(RecordedFile& file);
   Status make_own_channel(std::int32_t first);
   Result<bool> reads_the_same(ReadCheck check);
   std::optional<std::uint64_t> offset_at_image(const RecordedFile& file) const;
+  bool may_have_had_unknown_writers() const;
   void make_streams();
   RecordedStream& make_stream(const RecordedFile& file);
   void find_deleted_files();
@@ -108,7 +110,7 @@ class RecordedFiles {
   std::vector<RecordedFile*> of_step_;
   std::deque<RecordedStream> streams_;
   std::deque<OwnChannel> channels_;
-  std::set<std::uint64_t> skipped_;
+  std::map<std::uint64_t, std::size_t> skipped_;
   std::vector<ReadCheck> checks_;  // that have held
   std::size_t last_sharing_ = 0;  // one more than the last step that may have passed descriptors on
   bool has_changed_directory_ = false;

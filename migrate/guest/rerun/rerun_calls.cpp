@@ -88,7 +88,8 @@ MaybeAnswer RerunCalls::repeat_query(OpenCall& call, bool is_stalled) {
   const RecordedStream* const stream = used != nullptr ? used->stream : nullptr;
   const bool is_of_file = stream != nullptr && (stream->facts == nullptr ||
                                                 stream->facts->kind == DescriptorFacts::kRegular);
-  const std::size_t since = index_of_path(request) || call.number() == SYS_pread64
+  const std::size_t since = index_of_path(request) || call.number() == SYS_pread64 ||
+                                    (is_of_file && call.number() == SYS_read)
                                 ? obligations_.written()
                             : is_of_file ? stream->last_written
                                          : 0;
@@ -102,7 +103,7 @@ MaybeAnswer RerunCalls::repeat_query(OpenCall& call, bool is_stalled) {
                            !stream->inputs.empty() && stream->inputs.front() < index;
   if (skips_input || !is_due(index, call) || awaits_others(index, call, is_stalled))
     return not_yet();
-  DROVER_TRY(const bool is_outdated, tells_of_revocable_file(obligations_.step(index)));
+  DROVER_TRY(const bool is_outdated, is_outdated_by_writes(index));
   if (is_outdated) return not_yet();
   obligations_.use_query(index);
   return recorded(obligations_.step(index));
@@ -159,6 +160,7 @@ MaybeAnswer RerunCalls::write(OpenCall& call, RecordedStream& stream, bool is_st
                                                          writes_anew ? room_for_new_bytes() : 0});
   if (!taken) return not_yet();
   if (writes_anew) written_anew_.insert(&stream);
+  if (facts != nullptr && facts->kind == DescriptorFacts::kRegular) written_files_.insert(&stream);
   for (const std::size_t step : taken->steps) {
     obligations_.meet(step);
     stream.last_written = step + 1;
@@ -215,11 +217,9 @@ bool RerunCalls::may_write_anew(const RecordedStream& stream, std::size_t before
   const auto is_ahead_too = [&](const RecordedStream* other) {
     return other != &stream && !other->written.is_revocable();
   };
-  return before == kNoStep && !obligations_.are_met() &&
-         std::ranges::none_of(written_anew_, is_ahead_too) &&
-         (facts->kind == DescriptorFacts::kPipe ||
-          (facts->kind == DescriptorFacts::kRegular && (facts->flags & O_ACCMODE) == O_WRONLY &&
-           stream.writer_fd >= 0));
+  return before == kNoStep && !obligations_.are_met() && stream.writer_fd >= 0 &&
+         std::ranges::none_of(written_anew_, is_ahead_too) && !process_.can_read(facts->inode) &&
+         (facts->kind == DescriptorFacts::kPipe || facts->kind == DescriptorFacts::kRegular);
 }
 
 MaybeAnswer RerunCalls::use_own_channel(const OpenCall& call, const RecordedFile& end) {
@@ -261,23 +261,28 @@ MaybeAnswer RerunCalls::ask_home(OpenCall& call) {
     CallRequest of_alias = request;
     of_alias.arguments[0] = static_cast<std::uint64_t>(used->alias);
     return process_.execute(call.tid, of_alias);
+  } else if (role_of_call(call.number(), request.arguments) == CallRole::kOfThread ||
+             request.has(CallFlag::kTellsCpuTime)) {
+    may = true;
   } else {
-    may = role_of_call(call.number(), request.arguments) == CallRole::kOfThread ||
-          request.has(CallFlag::kTellsCpuTime) ||
-          (asks_about_process(request) && !obligations_.awaits_change_of_process()) ||
-          (call.number() == SYS_getcwd && !files_.has_changed_directory()) ||
+    may = (asks_about_process(request) && !obligations_.awaits_change_of_process() &&
+           (call.number() != SYS_sched_getaffinity || !obligations_.has_set_affinity())) ||
+          (call.number() == SYS_getcwd && !files_.has_changed_directory() &&
+           !obligations_.awaits_removal()) ||
           may_ask_about_descriptor(call);
+    if (may && !tells_size(call.number()) && !obligations_.queries(call.digest).empty())
+      return look_up_again(call);
   }
   return may ? process_.execute(call.tid, request) : not_yet();
 }
 
-// A link or a directory may have been replaced, so P's answer counts only if it is the recorded
+// A link may have been replaced, or a mode set, so P's answer counts only if it is the recorded
 // one. The time of the last access may differ, which is two words in each format of a status.
 MaybeAnswer RerunCalls::look_up_again(const OpenCall& call) {
   constexpr std::size_t kWord = 8, kWordsOfTime = 2;
   const std::vector<std::size_t>& earlier = obligations_.queries(call.digest);
   MaybeAnswer now = process_.execute(call.tid, call.request);
-  if (!now || !*now || call.request.has(CallFlag::kOpensFile)) return now;
+  if (!now || !*now) return now;
   const Bytes& data = (*now)->data;
   for (const std::size_t index : {earlier.front(), earlier.back()}) {
     DROVER_TRY(const Bytes before, output_of(obligations_.step(index), journal_));
@@ -319,18 +324,23 @@ Result<bool> RerunCalls::may_look_up(const OpenCall& call, std::uint32_t path_in
       (opens || !flags || (request.arguments.at(*flags) & AT_SYMLINK_NOFOLLOW) == 0);
   DROVER_TRY(const State state, process_.state_of(directory, path, follows));
   const std::vector<std::size_t>& earlier = obligations_.queries(call.digest);
-  const auto missed = std::ranges::count(
-      earlier, -ENOENT, [this](std::size_t index) { return obligations_.step(index).result; });
+  const std::size_t first =
+      opens || earlier.empty() ? files_.first_skipped(call.digest) : earlier.front();
   switch (state) {
     case State::kUnchanged:
-      // Through a directory that is still to be renamed, the same path leads to another file.
-      return missed == 0 && (!obligations_.awaits_removal() || files_.has_skipped(call.digest) ||
-                             (!opens && !earlier.empty()));
+      // Through a directory that is still to be renamed, the same path leads to another file. An
+      // opening is among the queries if it has failed.
+      return (!opens || earlier.empty()) && !obligations_.awaits_removal(first);
     case State::kOfMachine:
     case State::kRandom:
-      return true;
+      return !opens || earlier.empty();
     case State::kMissing:
-      return missed == std::ssize(earlier) && !obligations_.awaits_removal();
+      if (obligations_.awaits_removal() || std::ranges::any_of(earlier, [this](std::size_t index) {
+            return obligations_.step(index).result != -ENOENT;
+          }))
+        return false;
+      if (!earlier.empty() && obligations_.allows(earlier.front())) return true;
+      return process_.has_always_missed(directory, path);
     case State::kUnknown:
       break;
   }
@@ -351,17 +361,19 @@ bool RerunCalls::may_ask_about_descriptor(const OpenCall& call) {
           used->facts->kind != DescriptorFacts::kOther);
 }
 
-// The recorded size or content of a file is wrong once the rerun has written other bytes there.
-Result<bool> RerunCalls::tells_of_revocable_file(const RecordedStep& step) {
-  if (written_anew_.empty()) return false;
+// The recorded size or content of a file is wrong once the rerun has written other or later bytes
+// there, through whichever descriptor.
+Result<bool> RerunCalls::is_outdated_by_writes(std::size_t index) {
+  const RecordedStep& step = obligations_.step(index);
+  if (written_files_.empty()) return false;
   if (step.number() == SYS_lseek || step.number() == SYS_pread64 || step.number() == SYS_preadv) {
     const RecordedFile* const used = file(static_cast<int>(step.call->arguments[0]));
     return used != nullptr && written_anew_.contains(used->stream);
   }
   if (!tells_size(step.number())) return false;
   DROVER_TRY(const Bytes status, output_of(step, journal_));
-  return std::ranges::any_of(written_anew_, [&](const RecordedStream* stream) {
-    return stream->facts->kind == DescriptorFacts::kRegular &&
+  return std::ranges::any_of(written_files_, [&](const RecordedStream* stream) {
+    return (written_anew_.contains(stream) || stream->last_written > index) &&
            is_status_of(status, stream->facts->inode);
   });
 }

@@ -62,7 +62,7 @@ class RerunCalls {
   Result<bool> may_look_up(const OpenCall& call, std::uint32_t path_index);
   MaybeAnswer look_up_again(const OpenCall& call);
   bool may_ask_about_descriptor(const OpenCall& call);
-  Result<bool> tells_of_revocable_file(const RecordedStep& step);
+  Result<bool> is_outdated_by_writes(std::size_t index);
   MaybeAnswer recorded(const RecordedStep& step);
   std::size_t room_for_new_bytes();
 
@@ -72,6 +72,7 @@ class RerunCalls {
   StoredJournal& journal_;
   const RerunClock& clock_;
   std::set<const RecordedStream*> written_anew_;
+  std::set<const RecordedStream*> written_files_;  // regular ones of which there are facts
 };
 
 }  // namespace drover

@@ -27,11 +27,11 @@ Bytes content_of(const CallRequest& request, const OutRange& out) {
   return std::ranges::to<Bytes>(ByteView(request.data).subspan(out.offset, out.capacity));
 }
 
-bool sends_or_receives(int number, short event) {
-  return event == POLLIN ? std::ranges::contains(std::array{SYS_recvfrom, SYS_recvmsg, SYS_readv,
-                                                            SYS_accept, SYS_accept4},
-                                                 number)
-                         : number == SYS_sendto || number == SYS_sendmsg;
+/// For a barrier that sends or receives, the event of poll(2) that it waits for; otherwise 0.
+int events_needed_by(int number) {
+  if (number == SYS_sendto || number == SYS_sendmsg) return POLLOUT;
+  constexpr std::array kReceiving{SYS_recvfrom, SYS_recvmsg, SYS_readv, SYS_accept, SYS_accept4};
+  return std::ranges::contains(kReceiving, number) ? POLLIN : 0;
 }
 
 /// Whether the kernel may have made the call wait. `file` is that of its first argument.
@@ -39,7 +39,7 @@ bool is_blocked(const CallRequest& request, const RecordedFile* file) {
   if (request.number == SYS_wait4) return (request.arguments[2] & WNOHANG) == 0;
   if (request.number == SYS_waitid) return (request.arguments[3] & WNOHANG) == 0;
   const DescriptorFacts* const facts = file != nullptr ? file->facts : nullptr;
-  return (request.number == SYS_read || sends_or_receives(request.number, POLLIN)) &&
+  return (request.number == SYS_read || events_needed_by(request.number) == POLLIN) &&
          facts != nullptr && facts->kind != DescriptorFacts::kRegular &&
          (facts->flags & O_NONBLOCK) == 0;
 }
@@ -112,7 +112,7 @@ MaybeAnswer RerunWaits::epoll(OpenCall& call) {
   };
   if (!instance->stream->inputs.empty() ||
       std::ranges::any_of(process_.facts().interests, is_of_stream))
-    watched_.push_back(instance);
+    watched_.emplace_back(instance, POLLIN);
   Bytes events;
   std::deque<std::size_t>& inputs = instance->stream->inputs;
   if (!inputs.empty() && calls_.is_due(inputs.front(), call)) {
@@ -192,7 +192,7 @@ short RerunWaits::ready_events(int fd, short wanted, OpenCall& call) {
     if (mode != O_WRONLY && file->channel->is_readable()) ready |= POLLIN;
     if (mode != O_RDONLY) ready |= POLLOUT;
   } else if (const RecordedStream* const stream = file->stream) {
-    if ((wanted & POLLIN) != 0) watched_.push_back(file);
+    watched_.emplace_back(file, wanted);
     if ((wanted & POLLIN) != 0 && !stream->inputs.empty() &&
         calls_.is_due(stream->inputs.front(), call)) {
       const bool is_at_end = obligations_.step(stream->inputs.front()).result == 0;
@@ -205,25 +205,35 @@ short RerunWaits::ready_events(int fd, short wanted, OpenCall& call) {
       ready |= POLLOUT;
   }
   const std::size_t next = obligations_.next_barrier();
-  for (const short event : {POLLIN, POLLOUT})
-    if (next != kNoStep && next == obligations_.first() && (wanted & event) != 0 &&
-        sends_or_receives(obligations_.step(next).number(), event) &&
-        static_cast<int>(obligations_.step(next).call->arguments[0]) == fd &&
+  if (next != kNoStep && next == obligations_.first()) {
+    const RecordedStep& barrier = obligations_.step(next);
+    if (const int event = wanted & events_needed_by(barrier.number());
+        event != 0 && static_cast<int>(barrier.call->arguments[0]) == fd &&
         calls_.is_due(next, call))
       ready |= event;
+  }
   return static_cast<short>(ready & wanted);
 }
 
 // An input that has not come yet in the rerun may have been there all along. It was not if the lost
 // body has found nothing in the same place, or if P has nothing there even now.
 Result<bool> RerunWaits::may_time_out(const OpenCall& call) {
-  for (const RecordedFile* const file : watched_) {
-    const std::deque<std::size_t>& inputs = file->stream->inputs;
-    if (obligations_.has_found_nothing(call.number(), call.request.arguments,
-                                       inputs.empty() ? kNoStep : inputs.front()))
+  for (const auto& [file, wanted] : watched_) {
+    const RecordedStream& stream = *file->stream;
+    std::size_t next = kNoStep;
+    if ((wanted & POLLIN) != 0 && !stream.inputs.empty()) next = stream.inputs.front();
+    if ((wanted & POLLOUT) != 0 && !stream.written.required().empty())
+      next = std::min(next, stream.written.required().front().step);
+    for (auto step = std::ranges::lower_bound(file->steps, obligations_.next_barrier());
+         step != file->steps.end() && *step < next; ++step) {
+      const RecordedStep& call_on_it = obligations_.step(*step);
+      if (call_on_it.result >= 0 && (wanted & events_needed_by(call_on_it.number())) != 0)
+        next = *step;
+    }
+    if (obligations_.has_found_nothing(call.number(), call.request.arguments, call.digest, next))
       continue;
-    if (!inputs.empty() || file->facts == nullptr) return false;
-    DROVER_TRY(const short events, events_in_p(file->fd, POLLIN));
+    if (next != kNoStep || file->facts == nullptr) return false;
+    DROVER_TRY(const short events, events_in_p(file->fd, wanted));
     if (events != 0) return false;
   }
   return true;

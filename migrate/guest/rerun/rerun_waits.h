@@ -33,7 +33,8 @@ class RerunWaits {
   Obligations& obligations_;
   SettledProcess& process_;
   const RerunClock& clock_;
-  std::vector<const RecordedFile*> watched_;  // streams of which the call at hand wants input
+  // The streams of the call at hand, and the events that it wants.
+  std::vector<std::pair<const RecordedFile*, short>> watched_;
   std::map<const EpollInterest*, std::uint64_t> told_edges_;
 };
 

@@ -30,15 +30,20 @@ class PathMemory final : public MemoryReader {
   ByteView path_;
 };
 
-// Other processes may have ended since. P's descriptors and threads are not yet those of the rerun,
-// and reading kmsg consumes it.
-bool tells_of_machine(const std::string& path) {
-  const bool is_of_a_process =
-      path.starts_with("/proc/") && path.find_first_of("0123456789") == sizeof "/proc";
-  return !is_of_a_process && (path.starts_with("/proc/") || path.starts_with("/sys/")) &&
-         std::ranges::none_of(std::array{"/fd", "/task", "/root", "/cwd", "/..", "kmsg",
-                                         "/kernel/tracing", "/kernel/debug"},
-                              [&](const char* part) { return path.contains(part); });
+// Runtimes read these to size their heaps and pools. Counters are not among them, since a program
+// divides those by its own clock; nor is what the process can set.
+bool tells_of_machine(std::string_view path) {
+  constexpr std::array kDirectories{"/sys/devices/system/", "/sys/kernel/mm/", "/sys/fs/cgroup/",
+                                    "/proc/sys/"};
+  constexpr std::array kCounters{"stat", "usage", "events", "pressure", "/.."};
+  constexpr std::array kFiles{"/proc/meminfo",        "/proc/cpuinfo",   "/proc/loadavg",
+                              "/proc/self/cgroup",    "/proc/self/exe",  "/proc/self/maps",
+                              "/proc/self/mountinfo", "/proc/self/stat", "/proc/self/statm",
+                              "/proc/self/status",    "/proc/cgroups"};
+  return std::ranges::contains(kFiles, path) ||
+         (std::ranges::any_of(kDirectories,
+                              [&](const char* top) { return path.starts_with(top); }) &&
+          std::ranges::none_of(kCounters, [&](const char* part) { return path.contains(part); }));
 }
 
 }  // namespace
@@ -88,12 +93,23 @@ Result<SettledProcess::PathState> SettledProcess::state_of(int directory, const 
                                                            bool follows) {
   if (tells_of_machine(path)) return PathState::kOfMachine;
   if (path == "/dev/urandom") return PathState::kRandom;
-  if (path.starts_with("/proc/") || path.starts_with("/dev/")) return PathState::kUnknown;
+  if (path.starts_with("/proc/") || path.starts_with("/sys/") || path.starts_with("/dev/"))
+    return PathState::kUnknown;
   const auto known = paths_.find({path, follows});
   if (directory == AT_FDCWD && known != paths_.end()) return known->second.state;
   DROVER_TRY(const Found found, look_up(directory, path, follows));
   if (directory == AT_FDCWD) paths_[{path, follows}] = found;
   return found.state;
+}
+
+// Removing a name changes the directory that has had it.
+Result<bool> SettledProcess::has_always_missed(int directory, std::filesystem::path path) {
+  for (;;) {
+    path = path.parent_path();
+    DROVER_TRY(const PathState state, state_of(directory, path.empty() ? "." : path, true));
+    if (state != PathState::kMissing || !path.has_relative_path())
+      return state == PathState::kUnchanged;
+  }
 }
 
 Result<bool> SettledProcess::are_paths_as_they_were() {
@@ -119,9 +135,17 @@ Result<std::optional<int>> SettledProcess::open(const std::string& path, std::ui
   return std::optional(static_cast<int>(opened->result));
 }
 
-bool SettledProcess::has_record_lock(std::uint64_t inode) const {
+bool SettledProcess::may_open_again(std::uint64_t inode) const {
+  return std::ranges::none_of(facts_.descriptors, [&](const DescriptorFacts& one) {
+    return one.inode == inode &&
+           (one.has_record_lock != 0 ||
+            (one.kind == DescriptorFacts::kRegular && (one.flags & O_ACCMODE) != O_RDONLY));
+  });
+}
+
+bool SettledProcess::can_read(std::uint64_t inode) const {
   return std::ranges::any_of(facts_.descriptors, [&](const DescriptorFacts& one) {
-    return one.inode == inode && one.has_record_lock != 0;
+    return one.inode == inode && (one.flags & O_ACCMODE) != O_WRONLY;
   });
 }
 
@@ -138,7 +162,7 @@ Result<SettledProcess::Found> SettledProcess::look_up(int directory, const std::
                        facts_.image_time_ns % std::nano::den};
   if (!status ||
       !(S_ISREG(status->st_mode) || S_ISDIR(status->st_mode) || S_ISLNK(status->st_mode)) ||
-      has_record_lock(status->st_ino) ||
+      !may_open_again(status->st_ino) ||
       std::tie(status->st_ctim.tv_sec, status->st_ctim.tv_nsec) >=
           std::tie(image.tv_sec, image.tv_nsec))
     return Found{};

@@ -2,6 +2,7 @@
 // The rerun can have it make calls that no other process notices.
 #pragma once
 
+#include <filesystem>
 #include <map>
 #include <set>
 
@@ -30,7 +31,7 @@ class SettledProcess {
  public:
   /// What is known of a path since the image.
   enum class PathState : std::uint8_t {
-    kUnchanged,  ///< a file or directory by its ctime, on which P has no record lock
+    kUnchanged,  ///< a file or directory by its ctime, which P may open again
     kOfMachine,  ///< a file of the kernel's, of which any reading will do
     kRandom,     ///< /dev/urandom
     kMissing,
@@ -64,11 +65,17 @@ class SettledProcess {
   Result<Bytes> read_ring(ByteView access) { return ask(FrameType::kTryAccess, access); }
 
   Result<PathState> state_of(int directory, const std::string& path, bool follows);
+  /// Of a path that `state_of` has found unchanged from the working directory.
+  std::uint64_t inode_of(const std::string& path) const { return paths_.at({path, true}).inode; }
+  /// Whether a path that is missing has been so since the image.
+  Result<bool> has_always_missed(int directory, std::filesystem::path path);
   /// Whether all paths that `state_of` has found unchanged or missing still are.
   Result<bool> are_paths_as_they_were();
   /// Opens a file for reading, at that offset. Nothing if that fails.
   Result<std::optional<int>> open(const std::string& path, std::uint64_t offset);
-  bool has_record_lock(std::uint64_t inode) const;
+  /// Not if closing it would end a record lock, or if P lacks what the rerun writes there.
+  bool may_open_again(std::uint64_t inode) const;
+  bool can_read(std::uint64_t inode) const;
   /// The id for a thread that the body makes, or nothing. `exists` tells which ones the body has.
   Result<std::optional<std::int32_t>> id_for_thread(
       std::int32_t maker, const std::function<bool(std::int32_t)>& exists);

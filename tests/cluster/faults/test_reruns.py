@@ -1,16 +1,12 @@
 """A process that does not repeat its calls is recovered if it leaves each stream as others know it.
 
-See docs/internals/protection.md, "Reruns". A flag that only the lost body finds set stands for a race.
+See docs/internals/protection.md, "Reruns".
 """
 
-import fcntl
-import mmap
-import os
 import select
 import signal
 import subprocess
 from collections.abc import Callable, Iterator
-from pathlib import Path
 
 import pytest
 
@@ -18,25 +14,8 @@ from fault_cases import FaultLab
 from fed_job import USER, FedJob, python
 from lab import TERMINAL, Lab, wait_until
 from local_requests import LOADD, Refused, ask
+from racer import FILE, LOGS, NO_SNAPSHOTS, RACE, RACER, check_lost, check_recovered, on_home, racer
 
-NO_SNAPSHOTS = {"n2": "guest.snapshot.begun:fail"}
-DIVERGED = "it cannot be recovered: it did not repeat what it had done"
-FILE = "/tmp/output"
-# It evaluates each line. The first is to tell where its flag is.
-RACER = """
-import ctypes, select, signal, socket, threading
-lost = ctypes.c_bool()
-threading.Thread(target=threading.Event().wait, daemon=True).start()
-def in_thread(work):
-    thread = threading.Thread(target=work)
-    thread.start()
-    thread.join()
-{before}
-for line in sys.stdin:
-    print(eval(line))
-"""
-RACE = "in_thread(int) if lost else None"
-LOGS = f"log, said = os.open('{FILE}', os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_APPEND, 0o666), []"
 LOG_LINES = "[said.append(word := b'lost!\\n' if lost else b'new\\n') or os.write(log, word) for _ in range(9)] and 0"
 
 
@@ -54,33 +33,6 @@ def faults(_cluster: FaultLab, request: pytest.FixtureRequest) -> FaultLab:
     _cluster.prepare(NO_SNAPSHOTS)
     _cluster.lab.exec("n1", ["sh", "-c", f"rm -rf {FILE}*"])
     return _cluster
-
-
-def racer(faults: FaultLab, before: str = "") -> FedJob:
-    others = set(faults.processes("n2", ["python3"]))
-    job = FedJob(faults.lab, python(RACER.format(before=before)))
-    [(body, _)] = set(faults.processes("n2", ["python3"])) - others
-    with open(f"/proc/{body}/mem", "r+b") as memory:
-        os.pwrite(memory.fileno(), bytes([True]), int(job.ask("ctypes.addressof(lost)")))
-    return job
-
-
-def check_recovered(faults: FaultLab, job: FedJob, question: str = "bool(lost)", answer: str = "False") -> str:
-    faults.kill("n2", "guest")
-    status, output, error = job.finish(question + "\n")
-    assert (status, output) == (0, answer + "\n"), error
-    assert "a rerun has caught up" in faults.log("n1").read_text()
-    return error
-
-
-def check_lost(faults: FaultLab, job: FedJob) -> None:
-    faults.kill("n2", "guest")
-    status, output, error = job.finish()
-    assert status != 0 and output == "" and DIVERGED in error, error
-
-
-def on_home(faults: FaultLab, path: str) -> Path:
-    return faults.root("n1") / path.lstrip("/")
 
 
 @pytest.mark.gate
@@ -292,84 +244,6 @@ def test_a_file_is_read_again_only_if_it_is_unchanged(faults: FaultLab, is_chang
     if is_changed:
         on_home(faults, FILE).write_text(99 * "x")
     check_recovered(faults, job, "got + os.read(file, 1)", str(b"1\n2\n3\nx" if is_changed else b"1\n2\n3\n4\n5\n"))
-
-
-def check_right_or_lost(job: FedJob, question: str, answer: str) -> None:
-    status, output, error = job.finish(question + "\n")
-    assert (status, output) == (0, answer + "\n") or (status != 0 and output == "" and DIVERGED in error), error
-
-
-ONE_MORE_LINE = "[said.append(os.write(log, b'line\\n')) for _ in range(3 if lost else 4)] and 0"
-# The steps of a process whose new run has another order, and what has to be true afterwards.
-ORDERS = {
-    "child": ([ONE_MORE_LINE, f"(n := int(os.popen('wc -l <{FILE}').read())) and 0"], "n == len(said)"),
-    "truncation": ([ONE_MORE_LINE, f"os.truncate('{FILE}', 0)"], f"open('{FILE}').read() == ''"),
-    "own-reading": ([ONE_MORE_LINE, "(back := os.pread(log, 99, 0)) and 0"], "len(back) == sum(said)"),
-    "second-description": (
-        [f"(other := os.open('{FILE}', os.O_WRONLY | os.O_APPEND)) and 0",
-         "[said.append(b) or os.write(fd, b) for fd, b in [(log, b'a'), (other, b'b')][::1 if lost else -1]] and 0"],
-        f"open('{FILE}', 'rb').read() == b''.join(said)"),
-    "size-by-path": (
-        [f"[step() for step in [lambda: os.write(log, b'x'), lambda: said.append(os.path.getsize('{FILE}'))]"
-         "[::1 if lost else -1]] and 0"], "said == [0]"),
-}
-
-
-@pytest.mark.parametrize("case", ORDERS)
-def test_a_write_does_not_pass_what_has_depended_on_the_file(faults: FaultLab, case: str) -> None:
-    job = racer(faults, LOGS.replace("O_WRONLY", "O_RDWR"))
-    steps, condition = ORDERS[case]
-    for step in [RACE, *steps]:
-        job.ask(step)
-    faults.kill("n2", "guest")
-    check_right_or_lost(job, condition, "True")
-
-
-def test_a_record_lock_outlasts_the_rerun(faults: FaultLab) -> None:
-    faults.lab.exec("n1", ["sh", "-c", f"seq 9 >{FILE}; sleep 0.1"])
-    job = racer(faults, f"import fcntl; file = open('{FILE}'); fcntl.lockf(file, fcntl.LOCK_SH)")
-    job.ask(RACE)
-    faults.kill("n2", "guest")
-    assert job.ask("bool(lost)") == "False"
-    with on_home(faults, FILE).open("r+") as file, pytest.raises(BlockingIOError):
-        fcntl.lockf(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    assert job.finish()[0] == 0
-
-
-@pytest.mark.parametrize("change", ["link", "rename", "mapping"])
-def test_a_path_gives_what_it_gave_though_no_ctime_shows_the_change(faults: FaultLab, change: str) -> None:
-    faults.lab.exec("n1", ["sh", "-c", f"mkdir {FILE}; cd {FILE}; mkdir a b; printf A >a/x; printf B >b/x; ln -s a to"],
-                    user=USER)
-    with on_home(faults, f"{FILE}/a/x").open("r+b") as file, mmap.mmap(file.fileno(), 1) as mapped:
-        mapped[0] = ord("A")
-        job = racer(faults, "got = []")
-        read = f"got.append(open('{FILE}/to/x').read())"
-        job.ask(RACE)
-        job.ask(read)
-        if change == "link":
-            faults.lab.exec("n1", ["ln", "-sfn", "b", f"{FILE}/to"])
-        elif change == "rename":
-            job.ask(f"os.rename('{FILE}/a', '{FILE}/done'), os.rename('{FILE}/b', '{FILE}/a')")
-        else:
-            mapped[0] = ord("B")
-        job.ask(read)
-        check_recovered(faults, job, "got", "['A', 'B']")
-
-
-def test_a_wait_does_not_time_out_while_its_input_was_there(faults: FaultLab) -> None:
-    job = racer(faults, f"""
-os.mkfifo('{FILE}'); fifo, got = os.open('{FILE}', os.O_RDWR), []; os.write(fifo, 20 * b'x')
-behind = threading.Event()
-def drain():
-    while select.select([fifo], [], [], 0)[0]:
-        got.append(os.read(fifo, 1))
-        if len(got) == 5:
-            behind.set()
-            lost and threading.Event().wait()
-thread = threading.Thread(target=drain)""")
-    job.ask(RACE)
-    job.ask("thread.start() or behind.wait()")
-    check_recovered(faults, job, "thread.join() or len(got)", "20")
 
 
 def test_each_signal_comes_once_and_ends_the_call_that_it_has_ended(faults: FaultLab) -> None:
