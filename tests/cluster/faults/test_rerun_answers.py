@@ -187,7 +187,8 @@ WRITERS = {
     "closed-duplicate": ("""
 out, into = os.pipe(); other, result = os.dup(into), []
 def work(): time.sleep(0.3); result.append(42); os.write(other, b'x'); os.close(other)
-thread = threading.Thread(target=work)""", "thread.start(), os.read(out, 1), got.extend(result), thread.join()", "[42]"),
+thread = threading.Thread(target=work)""",
+                         "thread.start(), os.read(out, 1), got.extend(result), thread.join()", "[42]"),
 }
 
 
