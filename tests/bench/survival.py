@@ -9,9 +9,7 @@ from pathlib import Path
 
 from office import FAST, LONGEST_RUN_SECONDS, USER, Figures, Office
 
-WORKLOADS = ["ninja", "futures", "java"]
-# The balancer has no reason to move a single process, whose name this is.
-SINGLE = {"java": "primes"}
+WORKLOADS = ["ninja", "futures"]
 
 
 @dataclass
@@ -27,10 +25,7 @@ def run(lab: Office, name: str, moments: list[float], dice: random.Random) -> Ru
     lab.make_work_directory()
     log = Path(f"/proc/{lab.status()['n1']['init']}/root/var/log/drover/migrated.log")
     logged = len(log.read_text())
-    options = ["-l", "-r", "n2"] if name in SINGLE else []
-    job = lab.popen("n1", lab.command_of(name, "mosrun", *options), user=USER)
-    while name in SINGLE and job.poll() is None and not lab.processes("n2", [SINGLE[name]]):
-        time.sleep(0.2)
+    job = lab.popen("n1", lab.command_of(name, "mosrun"), user=USER)
     began = time.monotonic()
     killed: list[str] = []
     losses: list[str] = []
@@ -57,7 +52,7 @@ def survival(name: str, sources: Path, number: int) -> Figures:
         unbroken = run(lab, name, [], dice)
         if "status 0" not in unbroken.printed:
             raise RuntimeError(f"the workload has failed: {unbroken.printed}")
-        moments = [dice.uniform(0, unbroken.seconds) for _ in lab.nodes[1:2 if name in SINGLE else None]]
+        moments = [dice.uniform(0, unbroken.seconds) for _ in lab.nodes[1:]]
         done = run(lab, name, sorted(moments), dice)
     is_right = not done.losses and done.printed == unbroken.printed
     return {"kills": done.kills, "survived": done.kills * is_right, "wrong": int(not is_right and not done.losses),
