@@ -111,6 +111,36 @@ std::optional<RunStep> decode_step(ByteView bytes, ForeignAddress address = {}) 
   return step;
 }
 
+/// Of an operand that add_operand has accepted, and that is not in memory.
+std::uint64_t value_of(const ZydisDecodedOperand& operand, const Registers& registers) {
+  if (operand.type == ZYDIS_OPERAND_TYPE_IMMEDIATE) return operand.imm.value.u;
+  const bool is_address = operand.type == ZYDIS_OPERAND_TYPE_MEMORY;
+  const unsigned number = register_number(is_address ? operand.mem.base : operand.reg.value);
+  return registers.*kGeneralRegisters.at(number) +
+         (is_address ? static_cast<std::uint64_t>(operand.mem.disp.value) : 0);
+}
+
+/// Executes a step of the kind kPlain, if it is one of those with which compilers test a word and
+/// make the next one. Of the flags it sets only `is_zero`.
+bool compute(ByteView bytes, Registers& registers, std::optional<bool>& is_zero) {
+  const auto code = DecodedInstruction::at(bytes);
+  if (!code) return false;
+  const bool moves = code->is_one_of({ZYDIS_MNEMONIC_MOV, ZYDIS_MNEMONIC_LEA});
+  const bool tests = code->is_one_of({ZYDIS_MNEMONIC_CMP, ZYDIS_MNEMONIC_TEST});
+  if (!moves && !tests && !code->is_one_of({ZYDIS_MNEMONIC_ADD, ZYDIS_MNEMONIC_SUB})) return false;
+  const std::uint64_t left = value_of(code->operands[0], registers);
+  const std::uint64_t right = value_of(code->operands[1], registers);
+  std::uint64_t result = moves                                   ? right
+                         : code->mnemonic == ZYDIS_MNEMONIC_ADD  ? left + right
+                         : code->mnemonic == ZYDIS_MNEMONIC_TEST ? left & right
+                                                                 : left - right;
+  if (code->operand_width == 32) result &= UINT32_MAX;
+  if (!moves) is_zero = result == 0;
+  if (!tests)
+    registers.*kGeneralRegisters.at(register_number(code->operands[0].reg.value)) = result;
+  return true;
+}
+
 /// Reads a program's code in pieces of several instructions.
 class CodeWindow {
  public:
@@ -223,22 +253,26 @@ std::optional<WordAccess> WordAccess::at(ByteView code) {
                     .is_last = std::ranges::equal(code.subspan(step->code.size()), kRunExit)};
 }
 
-std::optional<std::size_t> WordAccess::length_of_decrement(ByteView code) {
-  // test %eax,%eax; je, with any distance; lea -1(%rax),%rdx
-  constexpr std::array<std::uint8_t, 8> kBetween{0x85, 0xc0, 0x74, 0, 0x48, 0x8d, 0x50, 0xff};
-  constexpr std::size_t kDistanceAt = 3;
-  const auto load = at(code);
-  if (!load || load->kind != kLoad || load->operand != &Registers::rax ||
-      !load->is_of_first_word() || code.size() < load->length + kBetween.size())
-    return std::nullopt;
-  for (std::size_t i = 0; i < kBetween.size(); ++i)
-    if (i != kDistanceAt && code[load->length + i] != std::byte{kBetween.at(i)})
-      return std::nullopt;
-  const auto exchange = at(code.subspan(load->length + kBetween.size()));
-  if (!exchange || exchange->kind != kCompareExchange || exchange->operand != &Registers::rdx ||
-      exchange->base != load->base || !exchange->is_of_first_word())
-    return std::nullopt;
-  return load->length + kBetween.size() + exchange->length;
+std::optional<WordAccess> WordAccess::go_to_exchange(ByteView run, Registers& registers) {
+  constexpr unsigned kIfZero = 4, kIfNotZero = 5;  // the conditions of JE and JNE
+  Registers next = registers;
+  std::optional<bool> is_zero;
+  while (next.rip < run.size()) {
+    const ByteView code = run.subspan(next.rip);
+    const auto step = decode_step(code);
+    if (!step) break;
+    if (step->kind == RunStep::kAccess) {
+      if (step->word_kind != kCompareExchange) break;
+      registers = next;
+      return at(code);
+    }
+    const bool goes_on = step->kind == RunStep::kBranch
+                             ? is_zero && step->condition == (*is_zero ? kIfNotZero : kIfZero)
+                             : step->kind == RunStep::kPlain && compute(code, next, is_zero);
+    if (!goes_on) break;
+    next.rip += step->code.size();
+  }
+  return std::nullopt;
 }
 
 void WordAccess::set_exchanged(Registers& registers) {

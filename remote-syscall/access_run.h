@@ -56,10 +56,10 @@ struct WordAccess {
 
   /// The one that `code` begins with, which is a run's or the rest of that.
   static std::optional<WordAccess> at(ByteView code);
-  /// The length of the code with which sem_wait(3) and sem_trywait(3) take a token, if `code`
-  /// begins with that: it loads a word to rax and, unless its lower half is 0, exchanges it for
-  /// rdx, one less.
-  static std::optional<std::size_t> length_of_decrement(ByteView code);
+  /// Executes a run's code from the offset `registers.rip` up to its next access, and gives that if
+  /// it is a kCompareExchange. Otherwise, or if a jump is taken on the way, `registers` stay as
+  /// they are. Flags are not set, so the caller has to execute the exchange or discard `registers`.
+  static std::optional<WordAccess> go_to_exchange(ByteView run, Registers& registers);
   /// Sets the flags of a kCompareExchange that has succeeded.
   static void set_exchanged(Registers& registers);
   bool is_of_first_word() const { return displacement == 0 && size == sizeof(std::uint64_t); }

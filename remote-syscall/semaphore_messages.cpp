@@ -6,7 +6,7 @@ namespace drover {
 
 Result<SemaphoreAsked> SemaphoreAsked::decode(ByteView data) {
   DROVER_TRY(const auto asked, decode_record<SemaphoreAsked>(data, "semaphore"));
-  if (asked.address % sizeof(std::uint64_t) != 0 || asked.is_waiter > 1)
+  if ((asked.address | asked.follower) % sizeof(std::uint64_t) != 0 || asked.is_waiter > 1)
     return malformed("semaphore: malformed request");
   return asked;
 }

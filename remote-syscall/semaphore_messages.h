@@ -28,6 +28,8 @@ struct SemaphoreState {
 /// kAskSemaphore: its state is wanted with the reply to the thread's next request.
 struct SemaphoreAsked {
   std::uint64_t address = 0;
+  /// The semaphore that the thread has released right after this one the last time, or 0.
+  std::uint64_t follower = 0;
   std::int32_t tid = 0;
   /// The request is a waiter's futex(2), after which a kTokenTaken is wanted.
   std::uint32_t is_waiter = 0;
@@ -39,6 +41,7 @@ struct SemaphoreAsked {
 struct SemaphoreTold {
   std::int32_t tid = 0;
   SemaphoreState state;
+  SemaphoreState follower;  ///< all 0 unless it was asked for and could be read
 };
 
 /// kAddToSemaphore. It has no answer.

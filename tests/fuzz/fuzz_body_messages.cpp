@@ -141,7 +141,8 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
       read_record<SemaphoreTold>(bytes);
       read_record<TokenTaken>(bytes);
       read_record<TokenSettled>(bytes);
-      require(WordAccess::length_of_decrement(bytes).value_or(0) <= bytes.size());
+      if (Registers registers{}; const auto exchange = WordAccess::go_to_exchange(bytes, registers))
+        require(registers.rip + exchange->length <= bytes.size());
       if (const auto m = SemaphoreAsked::decode(bytes)) require(m->address % 8 == 0);
       if (const auto m = SemaphoreAddition::decode(bytes))
         require(m->what <= SemaphoreAddition::kWaiter);

@@ -34,14 +34,14 @@ bool is_in_multiprocessing(const ForeignMemory& memory, ForeignAddress code) {
 bool ReleaseCheck::note_load(const Registers& registers) {
   const auto caller = memory_.read_record<std::uint64_t>(ForeignAddress(registers.rsp));
   last_caller_ = caller ? *caller : 0;
-  return exceptions::kPythonReleaseCheck.note_if(last_caller_ != 0 && last_caller_ == caller_);
+  return exceptions::kPythonReleaseCheck.note_if(std::ranges::contains(callers_, last_caller_));
 }
 
 void ReleaseCheck::note_post() {
   const std::uint64_t caller = std::exchange(last_caller_, 0);
-  if (caller == 0 || caller_ != 0 || searches_left_ == 0) return;
+  if (caller == 0 || std::ranges::contains(callers_, caller) || searches_left_ == 0) return;
   --searches_left_;
-  if (is_in_multiprocessing(memory_, ForeignAddress(caller))) caller_ = caller;
+  if (is_in_multiprocessing(memory_, ForeignAddress(caller))) callers_.push_back(caller);
 }
 
 }  // namespace drover

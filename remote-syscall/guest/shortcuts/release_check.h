@@ -3,6 +3,7 @@
 #pragma once
 
 #include <cstdint>
+#include <vector>
 
 #include "common/process/memory/foreign_memory.h"
 #include "common/process/tracing/traced_thread.h"
@@ -24,7 +25,8 @@ class ReleaseCheck {
  private:
   const ForeignMemory& memory_;
   std::uint64_t last_caller_ = 0;
-  std::uint64_t caller_ = 0;  // of the check
+  // Of the check. The compiler may have copied it into both release() and __exit__().
+  std::vector<std::uint64_t> callers_;
   int searches_left_ = 4;
 };
 

@@ -28,11 +28,12 @@ Result<std::optional<Registers>> SemaphoreCopy::execute(const MemoryAccess& acce
   Registers registers = access.instruction.registers;
   auto word = WordAccess::at(access.run);
   const Place place = word ? code_.place_of(ForeignAddress(registers.rip)) : Place::kElsewhere;
+  const std::uint64_t posted = std::exchange(has_just_posted_, false) ? semaphore_ : 0;
   if (tokens_.has(access.tid)) {
-    if (place != Place::kElsewhere && tokens_.execute(access.tid, *word, registers)) {
+    const auto after = place != Place::kElsewhere ? tokens_.execute(access, *word) : std::nullopt;
+    if (after) {
       if (access.tid == tid_) calls_left_ = kCallsUnderSemaphore;
-      registers.rip = word->length;
-      return std::optional(registers);
+      return after;
     }
     tokens_.put_back(access.tid);
     stage_ = Stage::kNone;
@@ -45,18 +46,20 @@ Result<std::optional<Registers>> SemaphoreCopy::execute(const MemoryAccess& acce
   notice_age();
   if (stage_ >= Stage::kValid && uses_left_-- == 0) stage_ = Stage::kNone;
   is_at_check_ = place == Place::kGetValue && check_.note_load(registers);
+  if (is_at_check_ && posted != 0 && posted != semaphore_) {
+    leader_ = posted;
+    follower_ = semaphore_;
+  }
   if (place == Place::kPost) {
     check_.note_post();
+    has_just_posted_ = true;
   } else if (place != Place::kGetValue) {
     check_.interrupt();
   }
+  registers.rip = 0;
   DROVER_TRY(const bool has_added, add(*word, place, registers));
-  if (has_added) {
-    registers.rip = word->length;
-    DROVER_CHECK(shortcuts_.on_own_write(0));
-    return std::optional(registers);
-  }
-  for (registers.rip = 0; word && load(*word, place, registers);) {
+  if (has_added) return std::optional(registers);
+  while (word && load(*word, place, registers)) {
     registers.rip += word->length;
     word = WordAccess::at(ByteView(access.run).subspan(registers.rip));
   }
@@ -65,7 +68,11 @@ Result<std::optional<Registers>> SemaphoreCopy::execute(const MemoryAccess& acce
     return std::optional<Registers>();
   }
   DROVER_CHECK(shortcuts_.on_news());
-  return std::optional(registers);
+  Registers later = registers;
+  const auto exchange = WordAccess::go_to_exchange(access.run, later);
+  if (!exchange) return std::optional(registers);
+  DROVER_TRY(const bool has_posted, add(*exchange, place, later));
+  return std::optional(has_posted ? later : registers);
 }
 
 Result<ShortAnswer> SemaphoreCopy::answer(const HeldCall& call) {
@@ -74,6 +81,7 @@ Result<ShortAnswer> SemaphoreCopy::answer(const HeldCall& call) {
   const bool is_next = tid == tid_ && !tokens_.has(tid) && is_valid_for(Place::kPost);
   tokens_.put_back(tid);
   check_.interrupt();
+  has_just_posted_ = false;
   stage_ = is_next && call.has(CallFlag::kCollectable) ? Stage::kOnlyPost : Stage::kNone;
   if (tokens_.is_urgent()) hold();
   return ShortAnswer();
@@ -95,9 +103,8 @@ Status SemaphoreCopy::flush() {
   std::vector<Frame> frames;
   for (const TokenSettled& token : tokens_.take_untold())
     frames.push_back({type(FrameType::kSettleToken), encode_record(token)});
-  if (held_)
-    frames.push_back(
-        {type(FrameType::kAddToSemaphore), encode_record(*std::exchange(held_, std::nullopt))});
+  for (const SemaphoreAddition& addition : std::exchange(held_, {}))
+    frames.push_back({type(FrameType::kAddToSemaphore), encode_record(addition)});
   for (const Frame& frame : frames) {
     DROVER_CHECK(&frame != &frames.back() || shortcuts_.message_follows()
                      ? channel_.send_soon(frame.type, frame.payload)
@@ -143,6 +150,7 @@ Result<bool> SemaphoreCopy::take_frame(const Frame& frame) {
       DROVER_TRY(const auto told, decode_record<SemaphoreTold>(frame.payload, "semaphore"));
       if (stage_ != Stage::kAsked || told.tid != tid_) return true;
       copy_ = told.state;
+      follower_copy_ = told.follower;
       stage_ = copy_.sharing == SemaphoreState::kBetweenProcesses ? Stage::kTold : Stage::kNone;
       arrived_ = Clock::now();
       expires_ = std::min(expires_, arrived_ + kSemaphoreCopyLifetime);
@@ -158,13 +166,22 @@ bool SemaphoreCopy::follow(const WordAccess& word, const MemoryAccess& access, P
   const std::uint64_t address = access.instruction.registers.*word.base;
   if (address != semaphore_ || access.tid != tid_) {
     if (place == Place::kLibrary || address % sizeof(std::uint64_t) != 0) return false;
-    check_.interrupt();
-    semaphore_ = address;
-    tid_ = access.tid;
-    stage_ = Stage::kNone;
+    turn_to(address, access.tid, place);
   }
   calls_left_ = place == Place::kPost ? 0 : kCallsUnderSemaphore;
   return true;
+}
+
+void SemaphoreCopy::turn_to(std::uint64_t address, std::int32_t tid, Place place) {
+  const bool is_follower = stage_ == Stage::kPosted && semaphore_ == leader_ &&
+                           address == follower_ && tid == tid_ && place == Place::kGetValue &&
+                           follower_copy_.sharing == SemaphoreState::kBetweenProcesses;
+  check_.interrupt();
+  semaphore_ = address;
+  tid_ = tid;
+  stage_ = is_follower ? Stage::kOfFollower : Stage::kNone;
+  copy_ = follower_copy_;
+  uses_left_ = kSemaphoreCopyUses;
 }
 
 bool SemaphoreCopy::load(const WordAccess& word, Place place, Registers& registers) const {
@@ -186,19 +203,21 @@ bool SemaphoreCopy::load(const WordAccess& word, Place place, Registers& registe
 void SemaphoreCopy::notice_age() {
   if (stage_ < Stage::kValid) return;
   const auto now = Clock::now();
-  if (now > expires_ && stage_ == Stage::kValid) stage_ = Stage::kOnlyPost;
+  if (now > expires_ && stage_ <= Stage::kOfFollower) stage_ = Stage::kOnlyPost;
   if (now > arrived_ + kAnswerLifetime) stage_ = Stage::kNone;
 }
 
 // A post does not depend on what it loads.
 bool SemaphoreCopy::is_valid_for(Place place) const {
+  if (stage_ == Stage::kOfFollower) return place == Place::kPost || is_at_check_;
   return stage_ == Stage::kValid ||
          (stage_ == Stage::kOnlyPost &&
           (place == Place::kPost || (is_at_check_ && copy_.tokens == 0)));
 }
 
 Result<bool> SemaphoreCopy::add(const WordAccess& word, Place place, Registers& registers) {
-  if (!is_valid_for(place) || !word.is_of_first_word()) return false;
+  if (!is_valid_for(place) || !word.is_of_first_word() || registers.*word.base != semaphore_)
+    return false;
   auto& operand = registers.*word.operand;
   if (place == Place::kPost && word.kind == WordAccess::kCompareExchange &&
       operand == registers.rax + 1 && copy_.tokens < kMostTokensToPost) {
@@ -206,18 +225,22 @@ Result<bool> SemaphoreCopy::add(const WordAccess& word, Place place, Registers& 
     registers.rax &= UINT32_MAX;
     WordAccess::set_exchanged(registers);
     if (stage_ == Stage::kOnlyPost) DROVER_CHECK(shortcuts_.flush_before_message());
-    held_ = {semaphore_, tid_, SemaphoreAddition::kToken};
-    stage_ = Stage::kNone;
+    held_.push_back({semaphore_, tid_, SemaphoreAddition::kToken});
+    // No request is about to follow the follower's post, and others wait for the leader's.
+    if (stage_ == Stage::kOfFollower) due_ = Clock::now();
+    stage_ = stage_ == Stage::kValid ? Stage::kPosted : Stage::kNone;
   } else if (word.kind == WordAccess::kExchangeAdd && copy_.tokens == 0 &&
              operand == SemaphoreState::kOneWaiter) {
     // If a token has come meanwhile, its futex(2) returns at once, and it looks again.
     operand = copy_.word();
-    held_ = {semaphore_, tid_, SemaphoreAddition::kWaiter};
+    held_.push_back({semaphore_, tid_, SemaphoreAddition::kWaiter});
     stage_ = Stage::kOnlySharing;
   } else {
     return false;
   }
+  registers.rip += word.length;
   hold();
+  DROVER_CHECK(shortcuts_.on_own_write(0));
   return true;
 }
 
@@ -229,7 +252,8 @@ void SemaphoreCopy::hold() {
 Status SemaphoreCopy::ask(bool is_waiter) {
   stage_ = Stage::kAsked;
   expires_ = Clock::now() + kAnswerLifetime;
-  const SemaphoreAsked asked{semaphore_, tid_, is_waiter ? 1U : 0U};
+  const SemaphoreAsked asked{semaphore_, semaphore_ == leader_ ? follower_ : 0, tid_,
+                             is_waiter ? 1U : 0U};
   return channel_.send_soon(type(FrameType::kAskSemaphore), encode_record(asked));
 }
 

@@ -6,9 +6,14 @@
 // has neither done nor learned anything since its request: it could have made them at that moment.
 // Adding a token or a waiter is not waited for, since glibc needs no exact result of either. Only
 // home takes tokens.
+//
+// A reader of one of Python's queues releases the queue's lock, and then the semaphore that counts
+// its items. That second one is the *follower*. Its copy comes with the lock's, and is good only
+// for the post and for the load by which Python checks that.
 #pragma once
 
 #include <optional>
+#include <vector>
 
 #include "remote-syscall/access_run.h"
 #include "remote-syscall/guest/memory/semaphore_code.h"
@@ -41,14 +46,17 @@ class SemaphoreCopy final : public Shortcut {
   enum class Stage {
     kNone,
     kAsked,
-    kTold,  // the reply is the next frame
+    kTold,    // the reply is the next frame
+    kPosted,  // the follower's copy is good if that is used next
     kValid,
+    kOfFollower,
     kOnlyPost,     // it is old, or a write has been collected
     kOnlySharing,  // a waiter has been added
   };
 
   /// Whether the access is to `semaphore_`, which it may make another one.
   bool follow(const WordAccess& word, const MemoryAccess& access, Place place);
+  void turn_to(std::uint64_t address, std::int32_t tid, Place place);
   void notice_age();
   bool is_valid_for(Place place) const;
   /// These execute the instruction in `registers` if they can.
@@ -69,12 +77,15 @@ class SemaphoreCopy final : public Shortcut {
   int calls_left_ = 0;           // with which it is asked for
   Stage stage_ = Stage::kNone;
   SemaphoreState copy_;
+  bool has_just_posted_ = false;
+  std::uint64_t leader_ = 0, follower_ = 0;
+  SemaphoreState follower_copy_;
   Clock::time_point arrived_;
   Clock::time_point expires_;
   int uses_left_ = 0;
   // What these hold back is in this order.
   TakenTokens tokens_;
-  std::optional<SemaphoreAddition> held_;
+  std::vector<SemaphoreAddition> held_;
   std::optional<Clock::time_point> due_;
 };
 

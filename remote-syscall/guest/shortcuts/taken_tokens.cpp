@@ -4,19 +4,30 @@
 
 namespace drover {
 
-bool TakenTokens::execute(std::int32_t tid, const WordAccess& word, Registers& registers) {
-  const TokenTaken& token = tokens_.at(tid);
-  if (registers.*word.base != token.address || !word.is_of_first_word()) return false;
-  if (word.kind == WordAccess::kLoad) {
-    registers.*word.operand = token.word;
-    return true;
-  }
+std::optional<Registers> TakenTokens::execute(const MemoryAccess& access, const WordAccess& first) {
+  const TokenTaken token = tokens_.at(access.tid);
+  Registers registers = access.instruction.registers;
+  registers.rip = 0;
+  if (exchange(token, first, registers)) return registers;
+  if (first.kind != WordAccess::kLoad || !first.is_of_first_word() ||
+      registers.*first.base != token.address)
+    return std::nullopt;
+  registers.*first.operand = token.word;
+  registers.rip = first.length;
+  Registers later = registers;
+  const auto next = WordAccess::go_to_exchange(access.run, later);
+  return next && exchange(token, *next, later) ? later : registers;
+}
+
+bool TakenTokens::exchange(const TokenTaken& token, const WordAccess& word, Registers& registers) {
   const std::uint64_t left = token.word - SemaphoreState::kOneToken - SemaphoreState::kOneWaiter;
-  if (word.kind != WordAccess::kCompareExchange || registers.rax != token.word ||
+  if (word.kind != WordAccess::kCompareExchange || !word.is_of_first_word() ||
+      registers.*word.base != token.address || registers.rax != token.word ||
       registers.*word.operand != left)
     return false;
   WordAccess::set_exchanged(registers);
-  settle(tid, true);
+  registers.rip += word.length;
+  settle(token.tid, true);
   return true;
 }
 

@@ -11,6 +11,7 @@
 #include <vector>
 
 #include "remote-syscall/access_run.h"
+#include "remote-syscall/memory_access.h"
 #include "remote-syscall/semaphore_messages.h"
 
 namespace drover {
@@ -19,8 +20,9 @@ class TakenTokens {
  public:
   void add(const TokenTaken& token) { tokens_[token.tid] = token; }
   bool has(std::int32_t tid) const { return tokens_.contains(tid); }
-  /// Executes the instruction in `registers`, if it is one of those two.
-  bool execute(std::int32_t tid, const WordAccess& word, Registers& registers);
+  /// Executes the beginning of the run, if that is the load or the exchange; after the load also
+  /// the exchange if it can. Gives the registers after that.
+  std::optional<Registers> execute(const MemoryAccess& access, const WordAccess& first);
   /// These do nothing without a token.
   void put_back(std::int32_t tid) { settle(tid, false); }
   void put_back_all();
@@ -30,6 +32,7 @@ class TakenTokens {
   std::vector<TokenSettled> take_untold() { return std::exchange(untold_, {}); }
 
  private:
+  bool exchange(const TokenTaken& token, const WordAccess& word, Registers& registers);
   void settle(std::int32_t tid, bool is_kept);
 
   std::map<std::int32_t, TokenTaken> tokens_;  // by thread

@@ -21,8 +21,6 @@ Status SharedMemoryAccess::begin() {
     state_.enter(RunState::kFrozen);
     return {};
   }
-  // If it were killed here, no kernel would free such a mutex.
-  if (holds_robust_futex_in(body_.stays_home, thread_.tid, body_.memory)) return stay_for_home();
   const TracedThread& thread = thread_.thread;
   MemoryAccess access;
   Instruction& instruction = access.instruction;
@@ -67,10 +65,13 @@ Status SharedMemoryAccess::finish(const MemoryAccessed& answer, bool stays_stopp
 
 // A replay has no shortcuts: it makes the request, and finds the answer in the journal.
 Status SharedMemoryAccess::execute(MemoryAccess& access) {
-  state_.enter(RunState::kInAccess);
   access.tid = thread_.home_tid;
   access.signals_seen = home_.counters().signals_seen;
   DROVER_TRY(const auto registers, shortcuts_.execute(access));
+  // If the thread were killed here, no kernel would free such a mutex. No shortcut takes one.
+  if (!registers && holds_robust_futex_in(body_.stays_home, thread_.tid, body_.memory))
+    return stay_for_home();
+  state_.enter(RunState::kInAccess);
   if (!registers) return home_.send_access(access);
   MemoryAccessed answer{access.tid, MemoryAccessed::End::kDone, {}};
   answer.instruction.registers = *registers;

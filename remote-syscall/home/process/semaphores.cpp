@@ -19,6 +19,23 @@ void add_to(const SharedWord& word, std::uint64_t amount) {
     word.wake_one();
 }
 
+/// The registers after a run that begins with `load`, if it takes a token from `word` and does
+/// nothing else to it, as sem_wait(3) and sem_trywait(3) do.
+std::optional<Registers> after_taking_token(const MemoryAccess& access, const WordAccess& load,
+                                            std::uint64_t word) {
+  Registers registers = access.instruction.registers;
+  const std::uint64_t address = registers.*load.base;
+  registers.*load.operand = word;
+  registers.rip = load.length;
+  const auto exchange = WordAccess::go_to_exchange(access.run, registers);
+  if (!exchange || !exchange->is_of_first_word() || registers.*exchange->base != address ||
+      registers.rax != word || registers.*exchange->operand != word - SemaphoreState::kOneToken)
+    return std::nullopt;
+  WordAccess::set_exchanged(registers);
+  registers.rip += exchange->length;
+  return registers;
+}
+
 /// A thread that has been killed cannot be asked anything (ptrace(2), "Death under ptrace").
 Status check_alive(const HollowThread& thread) {
   DROVER_CHECK(thread.thread().signal_mask());
@@ -41,22 +58,19 @@ bool HomeSemaphores::execute(const HollowThread& thread, MemoryAccess& access) {
   const int spared = std::exchange(spared_p_, 0);
   Registers& registers = access.instruction.registers;
   const auto word = WordAccess::at(access.run);
-  const auto decrement = WordAccess::length_of_decrement(access.run);
   if (spared == kMostSpared || !asked_ || !word || word->kind != WordAccess::kLoad ||
-      !(word->is_last || decrement) || !word->is_of_first_word() ||
-      registers.*word->base != asked_->address)
+      !word->is_of_first_word() || registers.*word->base != asked_->address)
     return false;
+  if (!word->is_last && !after_taking_token(access, *word, SemaphoreState::kOneToken)) return false;
   std::optional<SemaphoreState> state = read_asked(thread);
   if (!state) return false;
-  const std::uint64_t loaded = state->word();
-  const bool takes_token = decrement && state->tokens > 0;
-  if (takes_token) {
+  if (const auto after = after_taking_token(access, *word, state->word())) {
     if (!take_token(*state, /*of_waiter=*/false)) return false;
-    registers.rdx = state->word();
-    WordAccess::set_exchanged(registers);
+    registers = *after;
+  } else {
+    registers.*word->operand = state->word();
+    registers.rip = word->length;
   }
-  registers.*word->operand = loaded;
-  registers.rip = takes_token ? *decrement : word->length;
   loaded_ = state;
   spared_p_ = process_->threads->size() > 1 ? spared + 1 : 0;
   return true;
@@ -66,6 +80,8 @@ Status HomeSemaphores::before_reply(const HollowThread& thread, bool is_woken) {
   const std::int32_t tid = thread.inner_tid();
   if (!asked_ || asked_->tid != tid) return {};
   SecureChannel& channel = *process_->channel;
+  // This one is read first, since read_asked looks for signals after its own reading.
+  const auto follower = asked_->follower != 0 && !loaded_ ? read(asked_->follower) : std::nullopt;
   auto state = loaded_ ? std::exchange(loaded_, std::nullopt) : read_asked(thread);
   const TokenTaken token{asked_->address, state ? state->word() : 0, tid};
   // The node of one that has waited for longer may be lost, and the others would wait for it.
@@ -79,7 +95,8 @@ Status HomeSemaphores::before_reply(const HollowThread& thread, bool is_woken) {
   asked_.reset();
   if (!state) return {};
   are_in_use_ = true;
-  return channel.send_soon(type(FrameType::kSemaphore), encode_record(SemaphoreTold{tid, *state}));
+  const SemaphoreTold told{tid, *state, follower.value_or(SemaphoreState())};
+  return channel.send_soon(type(FrameType::kSemaphore), encode_record(told));
 }
 
 Status HomeSemaphores::settle(const TokenSettled& token) {
@@ -123,13 +140,16 @@ std::optional<SemaphoreState> HomeSemaphores::read_asked(const HollowThread& thr
   if (asked_->tid != thread.inner_tid() || !process_->allows_shortcuts || process_->recalling ||
       process_->event || thread.state() != HollowThread::State::kStopped || thread.in_group_stop())
     return std::nullopt;
-  // The kernel does not promise to copy a word at once.
-  const ForeignAddress at(asked_->address);
-  const auto state = process_->memory->read_record<SemaphoreState>(at);
-  const auto again = process_->memory->read_record<SemaphoreState>(at);
-  if (!state || !again || *state != *again) return std::nullopt;
+  const auto state = read(asked_->address);
   // A signal that was sent before a post is handled before the post is seen.
-  return thread.thread().may_have_queued_signals() ? std::nullopt : std::optional(*state);
+  return !state || thread.thread().may_have_queued_signals() ? std::nullopt : state;
+}
+
+// The kernel does not promise to copy a word at once.
+std::optional<SemaphoreState> HomeSemaphores::read(std::uint64_t address) const {
+  const auto state = process_->memory->read_record<SemaphoreState>(ForeignAddress(address));
+  const auto again = process_->memory->read_record<SemaphoreState>(ForeignAddress(address));
+  return state && again && *state == *again ? std::optional(*state) : std::nullopt;
 }
 
 std::shared_ptr<SharedWord> HomeSemaphores::word_at(std::uint64_t address) {

@@ -42,6 +42,7 @@ class HomeSemaphores {
 
  private:
   std::optional<SemaphoreState> read_asked(const HollowThread& thread) const;
+  std::optional<SemaphoreState> read(std::uint64_t address) const;
   std::shared_ptr<SharedWord> word_at(std::uint64_t address);
   bool take_token(SemaphoreState& state, bool of_waiter);
 

@@ -3,6 +3,7 @@
 import json
 import subprocess
 from collections.abc import Callable
+from pathlib import Path
 
 import pytest
 
@@ -64,6 +65,11 @@ def bytes_on_link(lab: Lab) -> int:
     return sum(int(row[1]) + int(row[9]) for row in rows)
 
 
+def stops_of_body(lab: Lab) -> int:
+    [(body, _)] = lab.processes("n2", ["python3"])
+    return int(Path(f"/proc/{body}/status").read_text().split("\nvoluntary_ctxt_switches:")[1].split()[0])
+
+
 class Rivals:
     def __init__(self, lab: Lab, *arguments: str) -> None:
         self.lab = lab
@@ -94,17 +100,18 @@ def three(module_lab: Callable[..., Lab]) -> Lab:
 
 
 @pytest.mark.gate
-def test_a_work_item_of_a_pool_takes_five_round_trips(lab: Callable[..., Lab]) -> None:
+def test_a_work_item_of_a_pool_takes_four_round_trips(lab: Callable[..., Lab]) -> None:
     items, two = 200, lab(2, conf=["pre-copy-from-kb = 0"])
     job = FedJob(two, POOL)
-    before = bytes_on_link(two)
+    before, stops_before = bytes_on_link(two), stops_of_body(two)
     assert job.ask(str(items)) == str(sum(range(items)))
-    sent = bytes_on_link(two) - before
+    sent, stops = bytes_on_link(two) - before, stops_of_body(two) - stops_before
     job.migrate("home")
     calls = calls_of(two, job.pid)
     # The first writes have no credit, and a copy expires if the worker has to wait for a CPU.
-    assert round(sum(call["served"] for call in calls.values()) / items) == 5, calls
+    assert round(sum(call["served"] for call in calls.values()) / items) == 4, calls
     assert sent / items < 8000
+    assert round(stops / items) == 11, "eight operations on semaphores, two reads and a write"
     assert job.finish() == (0, "", "")
 
 
@@ -159,6 +166,38 @@ def test_errors_are_those_of_the_library(three: Lab) -> None:
     assert job.ask("empty.acquire(timeout=0.01)") == "False"
     assert job.ask("ctypes.c_uint64.from_address(empty._semlock.handle).value") == "0", "a waiter is left"
     assert job.finish() == (0, "", "")
+
+
+# The worker reads like a queue's reader. The parent takes a slot for each byte but the last.
+READER = """
+import multiprocessing, os, sys
+lock, slots, (r, w) = multiprocessing.Lock(), multiprocessing.BoundedSemaphore(3), os.pipe()
+if (pid := os.fork()) == 0:
+    for n in range(1000):
+        with lock:
+            os.read(r, 1)
+        try:
+            slots.release()
+        except ValueError:
+            sys.exit(print(n, slots.get_value(), lock.acquire(False)))
+print(pid)
+for line in sys.stdin:
+    print(sum(slots.acquire() and os.write(w, b"x") for _ in range(int(line))))
+os.write(w, b"x")
+os.wait()
+"""
+
+
+def test_a_second_post_is_made_once_and_one_too_many_is_refused(lab: Callable[..., Lab]) -> None:
+    job = FedJob(lab(3), ["python3", "-uc", READER])
+    assert job.ask("300") == "300"
+    job.feed("300\n")
+    job.lab.kill("n2")
+    assert job.line() == "300"
+    wait_until(lambda: job.lab.exec("n1", ["mosmigrate", job.pid, "n3"], check=False).returncode == 0 or
+               " n3 " in job.lab.out("n1", ["mosps"]), what="it is away again")
+    assert job.ask("300") == "300"
+    assert job.finish()[:2] == (0, "900 3 True\n")
 
 
 # The worker writes a byte after each post, or only computes after its first. The parent kills it.

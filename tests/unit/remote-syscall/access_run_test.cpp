@@ -178,6 +178,57 @@ TEST(AccessRun, FitsIntoAMessageWhateverTheCodeIs) {
   }
 }
 
+/// `between` stands before an exchange, and rax has `word`.
+std::optional<Registers> at_exchange(Bytes between, std::uint64_t word) {
+  const std::size_t offset = between.size();
+  between.append_range(machine_code({0xf0, 0x48, 0x0f, 0xb1, 0x17}));  // lock cmpxchg [rdi],rdx
+  Registers registers{};
+  registers.rax = word;
+  const bool has_arrived = WordAccess::go_to_exchange(between, registers).has_value();
+  EXPECT_EQ(registers.rip, has_arrived ? offset : 0);
+  EXPECT_TRUE(has_arrived || registers.rdx == 0);
+  return has_arrived ? std::optional(registers) : std::nullopt;
+}
+
+TEST(WordAccess, GoesFromTheLoadOfAPostToItsExchange) {
+  const Bytes post = machine_code({
+      0x3d, 0xff, 0xff, 0xff, 0x7f,  // cmp eax,0x7fffffff
+      0x74, 0x20,                    // je
+      0x48, 0x8d, 0x50, 0x01,        // lea rdx,[rax+1]
+  });
+  EXPECT_EQ(at_exchange(post, 0x3'0000'0005).value().rdx, 0x3'0000'0006);
+  EXPECT_FALSE(at_exchange(post, 0x3'7fff'ffff));
+}
+
+TEST(WordAccess, GoesFromTheLoadOfAWaiterToItsExchange) {
+  const Bytes wait = machine_code({
+      0x85, 0xc0,                                                  // test eax,eax
+      0x74, 0x20,                                                  // je
+      0x48, 0xba, 0xff, 0xff, 0xff, 0xff, 0xfe, 0xff, 0xff, 0xff,  // mov rdx,-0x100000001
+      0x48, 0x01, 0xc2,                                            // add rdx,rax
+  });
+  EXPECT_EQ(at_exchange(wait, 0x3'0000'0005).value().rdx, 0x2'0000'0004);
+  EXPECT_FALSE(at_exchange(wait, 0x3'0000'0000));
+}
+
+TEST(WordAccess, ExtendsConstantsAndResultsAsTheCpuDoes) {
+  const auto rdx_after = [](std::initializer_list<int> code) {
+    return at_exchange(machine_code(code), 0x3'0000'0000).value().rdx;
+  };
+  EXPECT_EQ(rdx_after({0x48, 0xc7, 0xc2, 0xff, 0xff, 0xff, 0xff}), UINT64_MAX);  // mov rdx,-1
+  EXPECT_EQ(rdx_after({0xba, 0xff, 0xff, 0xff, 0xff}), UINT32_MAX);              // mov edx,-1
+  EXPECT_EQ(rdx_after({0x48, 0x83, 0xc2, 0xff}), UINT64_MAX);                    // add rdx,-1
+  EXPECT_EQ(rdx_after({0x83, 0xea, 0x01}), UINT32_MAX);                          // sub edx,1
+  EXPECT_EQ(rdx_after({0x8d, 0x50, 0xff}), UINT32_MAX);                          // lea edx,[rax-1]
+}
+
+TEST(WordAccess, DoesNotGuessAtOtherCode) {
+  EXPECT_FALSE(at_exchange(machine_code({0x75, 0x20}), 1));              // jne, by earlier flags
+  EXPECT_FALSE(at_exchange(machine_code({0x85, 0xc0, 0x78, 0x20}), 1));  // test eax,eax; js
+  EXPECT_FALSE(at_exchange(machine_code({0x48, 0xd1, 0xe2}), 1));        // shl rdx,1
+  EXPECT_FALSE(at_exchange(machine_code({0x48, 0x8b, 0x17}), 1));        // mov rdx,[rdi]
+}
+
 TEST(AccessRun, ALongerOneIsRefused) {
   MemoryAccess access;
   access.run.resize(MemoryAccess::kMostRunBytes + 1);
