@@ -32,7 +32,7 @@ class BaseKeeper {
 class LeavingFamily final : public SharedPages {
  public:
   /// Less is sent like other memory.
-  static constexpr std::uint64_t kLeastSharedBytes = 4 << 20;
+  static constexpr std::uint64_t kLeastSharedBytes = 512 << 10;
 
   /// `record_file` may be invalid, and `keeper` null. All else outlives this.
   LeavingFamily(const AwayProcess& process, OwnedFd record_file, BaseKeeper* keeper,

@@ -29,6 +29,14 @@ while True:
     input()
     data[:] = os.urandom(len(data))
 """)
+# The same with 2 MB in common.
+SMALL_FORKS = ["perl", "-e", """
+$| = 1; print "$$\\n"; open my $random, "<", "/dev/urandom"; sysread $random, $data, 2 << 20;
+sub tell_sum { print $$, " ", unpack("%32N*", $data), "\\n" }
+$SIG{USR1} = \\&tell_sum;
+for (1 .. 3) { next if fork; tell_sum; sleep while 1 }
+<STDIN>
+"""]
 LOOKS_INTO = """
 import ctypes, sys
 heap = next(line for line in open(f"/proc/{sys.argv[1]}/maps") if "[heap]" in line)
@@ -39,9 +47,9 @@ assert ctypes.CDLL(None).process_vm_readv(int(sys.argv[1]), here, 1, there, 1, 0
 
 
 class Workers:
-    def __init__(self, lab: Lab) -> None:
+    def __init__(self, lab: Lab, program: list[str] = FORKS) -> None:
         self.lab = lab
-        self.parent = lab.popen("n1", ["mosrun", "-l", *FORKS], user=USER, stdin=subprocess.PIPE)
+        self.parent = lab.popen("n1", ["mosrun", "-l", *program], user=USER, stdin=subprocess.PIPE)
         self.parent.stdout.readline()
         self.sums = self.read_sums()
 
@@ -96,6 +104,20 @@ def test_their_common_pages_are_sent_spooled_and_kept_once(lab: Callable[..., La
         two.exec("n1", ["mosmigrate", pid, "home"])
         workers.check()
     wait_until(lambda: spooled_megabytes(two) <= 1, what="the base has left the spool")
+
+
+@pytest.mark.gate
+def test_small_ones_have_their_common_pages_sent_once_too(lab: Callable[..., Lab]) -> None:
+    two = lab(2)
+    workers = Workers(two, SMALL_FORKS)
+    first, *others = workers.sums
+    two.exec("n1", ["mosmigrate", first, "n2"])
+    before = sent_by(two, "n1")
+    for pid in others:
+        two.exec("n1", ["mosmigrate", pid, "n2"])
+    assert sent_by(two, "n1") - before < 1
+    two.kill("n2")
+    workers.check()
 
 
 def test_the_others_are_recovered_after_the_first_has_come_home(lab: Callable[..., Lab]) -> None:
