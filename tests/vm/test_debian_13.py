@@ -77,7 +77,8 @@ def test_a_guest_has_its_profile_and_its_low_weight(nodes):
     for action in ("true", "systemctl daemon-reload", "systemctl restart migrated"):
         assert two.out(f"{action} && cat {UNIT}/cpu.weight") == "10", action
     assert one.out("cat /sys/fs/cgroup/system.slice/cpu.weight "
-                   "/sys/fs/cgroup/drover-deputies.service/cpu.weight").split() == ["100", "100"]
+                   "/sys/fs/cgroup/drover-deputies.service/cpu.weight").split() == ["100", "400"]
+    assert two.out(f"cat /sys/fs/cgroup$(cut -d : -f 3 /proc/{body}/cgroup)/cpu.weight") == "100"
     for machine in nodes:
         assert machine.out("ls /sys/fs/cgroup | grep drover").split() == ["drover-deputies.service",
                                                                           "drover-guests.service"]

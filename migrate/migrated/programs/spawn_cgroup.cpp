@@ -101,10 +101,10 @@ void favor_deputies(bool is_favored) {
                              (group.unified() ? "/cpu.weight" : "/cpu.shares");
     const unsigned usual = group.unified() ? kUsualWeight : kUsualShares;
     const unsigned favored = kFavor * usual;
-    // In version 1 that stands for the nice value with which they would serve in the job's group.
-    const unsigned serving = group.unified() ? usual : kFavorOfServing * usual;
+    // This weight stands for the nice value with which deputies would serve in the job's group.
+    const unsigned serving = kFavorOfServing * usual;
     const auto weight = read_kernel_number(file);
-    if (is_favored ? weight == usual || weight == serving : weight == favored)
+    if (weight == usual || weight == serving || weight == favored)
       static_cast<void>(write_kernel_file(file, std::to_string(is_favored ? favored : serving)));
   }
 }
@@ -213,9 +213,12 @@ GuestCgroup GuestCgroup::made_before(std::vector<std::string> directories) {
 
 void GuestCgroup::set_favored(bool is_favored) const {
   constexpr unsigned kFavor = 64;
+  const unsigned factor = is_favored ? kFavor : 1;
+  // A group has one of the two files, or neither if the cpu controller is not handed down to it.
   for (const std::string& directory : directories_)
-    static_cast<void>(write_kernel_file(directory + "/cpu.shares",
-                                        std::to_string(kUsualShares * (is_favored ? kFavor : 1))));
+    if (!write_kernel_file(directory + "/cpu.weight", std::to_string(kUsualWeight * factor)))
+      static_cast<void>(
+          write_kernel_file(directory + "/cpu.shares", std::to_string(kUsualShares * factor)));
 }
 
 bool GuestCgroup::remove() {
@@ -256,12 +259,17 @@ Status GuestCgroup::make_in(const CgroupDirectory& own, const std::string& name,
     const auto set = read_kernel_number(parent + file);
     if (!set) return Error{ENOENT, parent + file};
     unit_has_other_weight_ = *set != value;
-    return {};
+  } else {
+    // The controller has to be handed down to have an effect. Only the root may do that while it
+    // has processes of its own (cgroups(7), "no internal processes").
+    if (own.unified()) DROVER_CHECK(write_kernel_file(own.top + "/cgroup.subtree_control", "+cpu"));
+    DROVER_CHECK(write_kernel_file(guests + file, std::to_string(value)));
   }
-  // The controller has to be handed down to have an effect. Only the root may do that while it has
-  // processes of its own (cgroups(7), "no internal processes").
-  if (own.unified()) DROVER_CHECK(write_kernel_file(own.top + "/cgroup.subtree_control", "+cpu"));
-  return write_kernel_file(guests + file, std::to_string(value));
+  // Each guest gets a weight of its own. That fails while the unit is stopped, and guests then
+  // share by their threads.
+  if (own.unified())
+    static_cast<void>(write_kernel_file(guests + "/cgroup.subtree_control", "+cpu"));
+  return {};
 }
 
 std::uint64_t guests_cpu_ns() {

@@ -33,8 +33,8 @@ std::vector<std::string> deputy_join_files(pid_t job);
 /// scheduler/sched-rt-group.rst).
 std::vector<std::string> helper_join_files();
 
-/// Gives "drover-deputies" 16 times the usual CPU weight, or its weight between moves again: the
-/// usual one with cgroup v2, and four times that with v1. A process stands still and a node idles
+/// Gives "drover-deputies" 16 times the usual CPU weight, or its weight between moves, which is
+/// four times the usual one. A process stands still and a node idles
 /// until a move is done, and a deputy's nice value counts only within its group (sched(7), "The
 /// nice value and group scheduling"). Any other weight is left as it is.
 void favor_deputies(bool is_favored);
@@ -79,8 +79,7 @@ class GuestCgroup {
   GuestCgroup(GuestCgroup&&) = default;
   GuestCgroup& operator=(GuestCgroup&&) = default;
 
-  /// Whether it comes before other guests, though not before the node's own work. That has an
-  /// effect only where each guest has a weight of its own, as in version 1.
+  /// Whether it comes before other guests, though not before the node's own work.
   void set_favored(bool is_favored) const;
 
   /// Once the guest has ended: kills what it has left behind and removes the group. False if

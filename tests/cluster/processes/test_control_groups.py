@@ -17,7 +17,7 @@ from memory.test_guest_memory import MB, memory_group
 
 LONGER_THAN_LEASE = 11  # seconds
 SAVES = 'trap "echo saved; exit 7" {}; echo $$; while :; do :; done'
-BETWEEN_MOVES = 1 if Path("/sys/fs/cgroup/cgroup.controllers").exists() else 4  # times the usual CPU weight
+BETWEEN_MOVES = 4  # times the usual CPU weight
 HARMLESS = sorted(signal.valid_signals() - {signal.SIGKILL, signal.SIGSTOP})
 
 
