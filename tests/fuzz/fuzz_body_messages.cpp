@@ -137,7 +137,7 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
       if (const auto m = CreditGranted::decode(bytes)) require(m->kind <= WriteTargetKind::kNull);
       if (const auto m = NewFile::decode(bytes)) require(m->fd >= 0);
       break;
-    case 22:
+    default:
       read_record<SemaphoreTold>(bytes);
       read_record<TokenTaken>(bytes);
       read_record<TokenSettled>(bytes);
