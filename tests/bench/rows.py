@@ -7,6 +7,7 @@ from pathlib import Path
 
 import gains
 import pauses
+import peers
 import survival
 import ten_minutes
 from office import Figures
@@ -52,6 +53,13 @@ DISTCC = Column("distcc", ratio("alone", "distcc"))
 GNU_PARALLEL = Column("GNU parallel", ratio("alone", "parallel"))
 TEN_MINUTES = Row("ten-minutes", f"`{ten_minutes.CASE}`", [ten_minutes.CASE], ten_minutes.measure)
 
+POOL_LABELS = {"fine": "3,600 small items", "coarse": "the same work in 250 items"}
+POOLS_TABLE = Table("pools", "a Python process pool",
+                    [Column(title, ratio("large", way))
+                     for title, way in (("Drover", "cold"), ("Dask", "dask"), ("Ray", "ray"))],
+                    [Row(f"pool-{name}", POOL_LABELS[name], ["futures"], partial(peers.pool_beside_peers, name))
+                     for name in peers.POOLS], least_rounds=3)
+
 TABLES = [
     Table("ten-minutes", "job",
           [Column("minutes", lambda runs: float(runs["cold"]["seconds"] / 60), 1),
@@ -84,7 +92,7 @@ TABLES = [
            Column("wrong results", lambda one: float(one["wrong"]), 0, is_count=True)],
           of_cases("loss", survival.WORKLOADS, survival.survival)),
 ]
-ROWS = {row.name: row for table in TABLES for row in table.rows}
+ROWS = {row.name: row for table in [*TABLES, POOLS_TABLE] for row in table.rows}
 
 HEADLINES = {"build-gawk": "`make -j8` of GNU awk", "build-re2": "`make -j8` of RE2",
              "usual-xargs": "`xargs -P8` of ImageMagick", "usual-futures": "a Python process pool"}
