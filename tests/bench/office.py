@@ -117,15 +117,18 @@ def unpack_source(name: str, sha256: str, tree: Path) -> None:
 class Office(Lab):
     """A lab on whose n1 the workloads run."""
 
-    def __init__(self, sources: Path, network: Network, nodes: int = NODES, cpus: float | None = NODE_CPUS) -> None:
+    def __init__(self, sources: Path, network: Network, nodes: int = NODES, cpus: float | None = NODE_CPUS,
+                 daemons: bool = True) -> None:
         super().__init__(nodes, cpus=cpus, rtt=network.rtt, rate=network.rate, loadd=True, mask=[sources],
-                         trees=False, pin=cpus is not None and cpus < 1, report_cpus=network.reported_cpus)
-        self.sources = sources
+                         trees=False, pin=cpus is not None and cpus < 1, report_cpus=network.reported_cpus,
+                         daemons=daemons)
+        self.sources, self.has_daemons = sources, daemons
         self.exec("n1", ["sh", "-c", f"getent passwd {USER} || useradd -u {USER} anna"])
 
     def make_work_directory(self) -> None:
         self.exec("n1", ["sh", "-c", f"rm -rf /var/tmp/work && install -d -o {USER} /var/tmp/work"])
-        wait_for_idle(self)
+        if self.has_daemons:
+            wait_for_idle(self)
 
     def command_of(self, name: str, *launcher: str, path: str = PATH) -> list[str]:
         return ["env", "-i", "-C", "/var/tmp/work", f"PATH={path}", f"SOURCES={self.sources}", *launcher,
@@ -137,7 +140,7 @@ class Office(Lab):
         return self.run_here(name, *launcher, path=path)
 
     def run_here(self, name: str, *launcher: str, path: str = PATH) -> tuple[Figures, str]:
-        known = {move["id"] for move in self.moves()}
+        known = {move["id"] for move in self.moves()} if self.has_daemons else set()
         crossed, used, began = link_bytes(self), cpu_seconds(self, "n1"), time.monotonic()
         printed = self.out("n1", self.command_of(name, *launcher, path=path), user=USER, timeout=LONGEST_RUN_SECONDS)
         figures = {"case": name, "seconds": time.monotonic() - began, "home_cpu_s": cpu_seconds(self, "n1") - used}

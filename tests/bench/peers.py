@@ -25,7 +25,8 @@ def pool_beside_peers(name: str, sources: Path, number: int) -> Figures:
     """Each system's cluster is up before its run, which is the first in that cluster."""
     runs: Runs = {}
     for way in in_turns(["cold", "large", "dask", "ray"], number):
-        with Office(sources, FAST, 1, NODES * NODE_CPUS) if way == "large" else Office(sources, FAST) as lab:
+        nodes, cpus = (1, NODES * NODE_CPUS) if way == "large" else (NODES, NODE_CPUS)
+        with Office(sources, FAST, nodes, cpus, daemons=way == "cold") as lab:
             case = "futures"
             if way in ("dask", "ray"):
                 (start_dask if way == "dask" else start_ray)(lab)
