@@ -80,8 +80,6 @@ Status HomeSemaphores::before_reply(const HollowThread& thread, bool is_woken) {
   const std::int32_t tid = thread.inner_tid();
   if (!asked_ || asked_->tid != tid) return {};
   SecureChannel& channel = *process_->channel;
-  // This one is read first, since read_asked looks for signals after its own reading.
-  const auto follower = asked_->follower != 0 && !loaded_ ? read(asked_->follower) : std::nullopt;
   auto state = loaded_ ? std::exchange(loaded_, std::nullopt) : read_asked(thread);
   const TokenTaken token{asked_->address, state ? state->word() : 0, tid};
   // The node of one that has waited for longer may be lost, and the others would wait for it.
@@ -92,6 +90,8 @@ Status HomeSemaphores::before_reply(const HollowThread& thread, bool is_woken) {
     unsettled_[tid] = word_at(token.address);
     DROVER_CHECK(channel.send_soon(type(FrameType::kTokenTaken), encode_record(token)));
   }
+  // The follower is read last, so that it shows all that was done before the token was posted.
+  const auto follower = state && asked_->follower != 0 ? read(asked_->follower) : std::nullopt;
   asked_.reset();
   if (!state) return {};
   are_in_use_ = true;
