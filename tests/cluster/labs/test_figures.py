@@ -9,7 +9,7 @@ from lab import ROOT
 
 sys.path.append(str(ROOT / "tests/bench"))
 from rounds import Rounds  # noqa: E402
-from rows import README_TABLE, TABLES, Table  # noqa: E402
+from rows import POOLS_TABLE, README_TABLE, TABLES, Table  # noqa: E402
 from table import markdown, with_table  # noqa: E402
 
 pytestmark = pytest.mark.gate
@@ -53,10 +53,10 @@ def test_a_mean_is_shown_only_with_all_its_rows(tmp_path: Path) -> None:
 
 
 def test_a_table_replaces_its_own_place_once_its_rows_have_enough_rounds(tmp_path: Path) -> None:
-    for table in *TABLES, README_TABLE:
-        page = (ROOT / ("README.md" if table is README_TABLE else "docs/measurements.md")).read_text()
+    for table in *TABLES, README_TABLE, POOLS_TABLE:
+        page = (ROOT / ("docs/measurements.md" if table in TABLES else "README.md")).read_text()
         rounds = Rounds(tmp_path / table.name)
-        for row in table.rows * (3 if table is README_TABLE else 1):
+        for row in table.rows * (1 if table in TABLES else 3):
             assert with_table(page, table, rounds, "abc") == page
             add_round(rounds, row.name, 2)
         before, after = with_table(page, table, rounds, "abc").split(markdown(table, rounds, "abc"))
