@@ -78,6 +78,7 @@ class SemaphoreCopy final : public Shortcut {
   Stage stage_ = Stage::kNone;
   SemaphoreState copy_;
   bool has_just_posted_ = false;
+  // The addresses of the last two semaphores that Python has released right after each other.
   std::uint64_t leader_ = 0, follower_ = 0;
   SemaphoreState follower_copy_;
   Clock::time_point arrived_;

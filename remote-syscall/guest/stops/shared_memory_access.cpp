@@ -68,7 +68,8 @@ Status SharedMemoryAccess::execute(MemoryAccess& access) {
   access.tid = thread_.home_tid;
   access.signals_seen = home_.counters().signals_seen;
   DROVER_TRY(const auto registers, shortcuts_.execute(access));
-  // If the thread were killed here, no kernel would free such a mutex. No shortcut takes one.
+  // No kernel would free a robust mutex in home's memory if its owner were killed on this node.
+  // Shortcuts never lock a mutex, so only an access that goes home needs the check.
   if (!registers && holds_robust_futex_in(body_.stays_home, thread_.tid, body_.memory))
     return stay_for_home();
   state_.enter(RunState::kInAccess);
