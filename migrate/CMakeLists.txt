@@ -1,4 +1,7 @@
 drover_library(drover-migrate OPTIMIZED image journal)
+# These read all of a program's code while it stands still. Without vector code that takes 15 times as long.
+set_source_files_properties(guest/code/random_sites.cpp guest/code/rseq_sections.cpp
+                            PROPERTIES COMPILE_OPTIONS "${DROVER_OPTIMIZED}")
 target_link_libraries(drover-migrate PUBLIC drover-remote-syscall PkgConfig::ZSTD PkgConfig::SQLITE)
 
 file(GLOB_RECURSE mains CONFIGURE_DEPENDS *_main.cpp)
