@@ -73,9 +73,10 @@ void HomeLookAhead::make_room_for_files() {
   const OwnedFd highest(fcntl(STDIN_FILENO, F_DUPFD_CLOEXEC, static_cast<int>(wanted) - 1));
 }
 
-Result<std::optional<Bytes>> HomeLookAhead::answer(const HollowThread& thread,
-                                                   const CallRequest& request, std::uint8_t mode) {
-  using Outcome = std::optional<Bytes>;
+Result<std::optional<AnswerBatch>> HomeLookAhead::answer(const HollowThread& thread,
+                                                         const CallRequest& request,
+                                                         std::uint8_t mode) {
+  using Outcome = std::optional<AnswerBatch>;
   const std::optional<Lookup> lookup = lookup_in(request);
   if (!lookup || sent_.size() > kMostAnswersSent || !begin(thread)) return Outcome();
   const std::uint64_t mounts = files_.mounts().refresh();
@@ -107,7 +108,7 @@ Result<std::optional<Bytes>> HomeLookAhead::answer(const HollowThread& thread,
   message.tid = thread.inner_tid();
   message.fd_steps_seen = fd_steps_;
   keep(batch, places, message);
-  return Outcome(message.encode());
+  return Outcome(std::move(message));
 }
 
 /// Learns who the process is, which stays so while it is away.

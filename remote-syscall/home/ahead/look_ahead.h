@@ -34,8 +34,8 @@ class HomeLookAhead {
 
   /// The kAnswers that is to be sent, if the call is a lookup that can be answered ahead. `thread`
   /// is the caller's, and stopped; `mode` has the bits of CallMode.
-  Result<std::optional<Bytes>> answer(const HollowThread& thread, const CallRequest& request,
-                                      std::uint8_t mode);
+  Result<std::optional<AnswerBatch>> answer(const HollowThread& thread, const CallRequest& request,
+                                            std::uint8_t mode);
   /// P is making lookups, which may take long. Nothing is being sent.
   bool is_waiting() const { return waiting_; }
   /// Makes a step that opens or closes a descriptor, by a thread that is stopped.

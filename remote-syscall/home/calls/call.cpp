@@ -248,8 +248,10 @@ Status HomeCall::send_reply(CallEnd end, CallReply& reply) {
   // A settled file is no news. Or each library that is loaded would cost a look at all the others.
   const bool is_settled = call_.request.number == SYS_mmap && end == CallEnd::kDone &&
                           reply.result >= 0 && (reply.result & kMappedSettled) != 0;
+  // What was answered ahead has had its look, if it is news.
+  const bool is_news = !is_settled && end != CallEnd::kAnswered;
   DROVER_TRY(const bool may_run,
-             is_settled && !process_->is_halted ? Result<bool>(true) : process_->before_news());
+             !is_news && !process_->is_halted ? Result<bool>(true) : process_->before_news());
   if (!may_run) hold(end, reply);
   if (end == CallEnd::kHeld && reply.result > 0 && !is_disturbed(reply.result))
     end = CallEnd::kDoneAndHeld;

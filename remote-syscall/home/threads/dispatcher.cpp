@@ -142,7 +142,7 @@ Result<bool> HomeDispatcher::look_ahead(std::uint8_t mode) {
       thread_->in_group_stop() || thread_->state() != HollowThread::State::kStopped) {
     return false;
   }
-  DROVER_TRY(const std::optional<Bytes> answers,
+  DROVER_TRY(const std::optional<AnswerBatch> answers,
              process_->ahead->lookups.answer(*thread_, call_->request(), mode));
   if (!answers) return false;
   // Lookups are made with signals blocked. One that was sent before what they tell comes first.
@@ -151,8 +151,8 @@ Result<bool> HomeDispatcher::look_ahead(std::uint8_t mode) {
     DROVER_CHECK(monitor_->stop());
   }
   if (!call_->active() || process_->is_over(*thread_)) return true;
-  DROVER_CHECK(process_->before_news());
-  DROVER_CHECK(process_->channel->send(type(FrameType::kAnswers), *answers));
+  if (answers->is_news) DROVER_CHECK(process_->before_news());
+  DROVER_CHECK(process_->channel->send_soon(type(FrameType::kAnswers), answers->encode()));
   process_->ahead->is_in_use = true;
   parking_->stop_awaiting_call();
   DROVER_CHECK(call_->reply(CallEnd::kAnswered, 0));
