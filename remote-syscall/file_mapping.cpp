@@ -23,6 +23,11 @@ bool MappingCall::can_be_served() const {
   return (type == MAP_PRIVATE || type == MAP_SHARED) && (protection & ~kProtections) == 0;
 }
 
+bool MappingCall::is_of_shared_page() const {
+  return address == 0 && length > 0 && length <= kPageSize &&
+         protection == (PROT_READ | PROT_WRITE) && flags == MAP_SHARED;
+}
+
 bool LastMapping::covers(const MappingCall& other) const {
   const std::uint64_t size = (call.length + kPageSize - 1) / kPageSize * kPageSize;
   const std::uint64_t start = other.offset - call.offset;

@@ -27,6 +27,8 @@ struct MappingCall {
   bool is_of_code() const;
   /// Whether it is of a file, and asks for nothing that a copy cannot do.
   bool can_be_served() const;
+  /// Whether it asks for one writable page that others may have too, at any address.
+  bool is_of_shared_page() const;
 
   std::uint64_t address;
   std::uint64_t length;
@@ -41,6 +43,8 @@ struct MappingCall {
 inline constexpr std::int64_t kMappedSettled = std::int64_t{1} << 32;
 /// P may execute what it has mapped.
 inline constexpr std::int64_t kMappedMayExecute = std::int64_t{1} << 33;
+/// The number is not a content's, but that of a page which stays home (table/home_pages.h).
+inline constexpr std::int64_t kMappedAtHome = std::int64_t{1} << 34;
 
 /// A private mapping of a settled file that home has just made. A loader maps the parts of a
 /// library over its mapping of the whole: home would have nothing more to do for those.

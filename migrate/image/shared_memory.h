@@ -20,12 +20,9 @@
 #include <vector>
 
 #include "common/process/memory/memory_map.h"
+#include "remote-syscall/table/home_pages.h"
 
 namespace drover {
-
-/// All that stays home of one process. Each access takes a way there and back, so with more of it a
-/// program would hardly get on.
-inline constexpr std::uint64_t kMostMemoryAtHome = 256 << 10;
 
 /// Whether an area is of a kind that may move if nobody else has it.
 bool may_be_unshared(const MemoryArea& area);

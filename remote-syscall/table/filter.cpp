@@ -13,6 +13,7 @@
 #include <cstddef>
 #include <span>
 
+#include "remote-syscall/table/home_pages.h"
 #include "remote-syscall/table/local_addresses.h"
 #include "remote-syscall/table/syscall_table.h"
 
@@ -213,6 +214,24 @@ Program hold_if_in(const AddressUse& use, const std::vector<ForeignRange>& range
   return program;
 }
 
+/// The same if it may reach the pages that any body can get while it runs.
+Program hold_if_near_home_pages(const AddressUse& use) {
+  constexpr auto kUpperHalf = static_cast<std::uint32_t>(kFirstHomePage.value() >> 32);
+  if (use.contents != AddressUse::kBytes) return {answer(false)};
+  Program program{load(offset_of_argument(use.argument) + sizeof(std::uint32_t))};
+  if (use.length.source == ArgumentLength::kFixed) {
+    append(program, {jump(BPF_JEQ, kUpperHalf, 0, kFail)});
+  } else {
+    const std::size_t length = offset_of_argument(use.length.argument);
+    append(program, {jump(BPF_JGT, kUpperHalf, kFail, 0), jump(BPF_JEQ, kUpperHalf, 4, 0),
+                     load(length + sizeof(std::uint32_t)), jump(BPF_JEQ, 0, 0, 2), load(length),
+                     jump(BPF_JGE, 1U << 31, 0, kFail)});
+  }
+  program.push_back(answer(false));
+  resolve_failures(program);
+  return program;
+}
+
 /// The same for the memory in which the call differs.
 Program hold_if_different(const AddressUse& use, bool is_frequent,
                           const DifferentRanges& different) {
@@ -225,9 +244,11 @@ Program hold_if_different(const AddressUse& use, bool is_frequent,
     ranges.insert(ranges.end(), different.moved_shared.begin(), different.moved_shared.end());
   if ((use.differs_in & kMemoryOfBase) != 0)
     ranges.insert(ranges.end(), different.of_base.begin(), different.of_base.end());
-  if (ranges.empty()) return {};
-  if (!is_frequent || ranges.size() > kMostRangesCompared) return {answer(false)};
-  return hold_if_in(use, ranges);
+  if (ranges.size() > (is_frequent ? kMostRangesCompared : 0)) return {answer(false)};
+  Program program =
+      (use.differs_in & kMemoryAtHome) != 0 ? hold_if_near_home_pages(use) : Program{};
+  if (!ranges.empty()) append(program, hold_if_in(use, ranges));
+  return program;
 }
 
 /// The same for all addresses of a call that is not ours.

@@ -46,7 +46,8 @@ std::optional<std::size_t> futex_timeout_argument(int number);
 /// Documentation/userspace-api/seccomp_filter.rst.
 ///
 /// Elsewhere a local call is held, too, if it may be about memory that differs (local_addresses.h).
-/// One for which a file differs always may: a filter cannot know where files will be mapped.
+/// One for which a file differs always may: a filter cannot know where files will be mapped. The
+/// addresses of home_pages.h count as memory at home in every body.
 ///
 /// A negative number gives ENOSYS at once, as in any kernel. It cannot wait for the guest or go
 /// home: -1 stands for "in no call", and is never restarted (arch/x86/kernel/signal.c).

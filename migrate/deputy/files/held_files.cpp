@@ -53,6 +53,11 @@ bool description_is_locked(const OwnedFd& duplicate) {
   return !info || info->find("\nlock:") != std::string::npos;
 }
 
+bool may_have_memory_limit(pid_t pid) {
+  const auto limits = memory_limits_of(pid);
+  return !limits || limits->address_space.soft != Limit::kNone || limits->data.soft != Limit::kNone;
+}
+
 Content content_of_file(const OwnedFd& file, const struct stat& status, const MappingCall& call) {
   Content content;
   content.device = Content::kMappedAway;
@@ -113,9 +118,7 @@ Result<std::optional<std::int64_t>> HeldFiles::map(const HollowThread& thread,
 
 bool HeldFiles::may_hold(const MappingCall& call, const OwnedFd& file,
                          const struct stat& status) const {
-  const auto limits = memory_limits_of(memory_->pid());
-  if (!limits || limits->address_space.soft != Limit::kNone || limits->data.soft != Limit::kNone)
-    return false;
+  if (may_have_memory_limit(memory_->pid())) return false;
   std::uint64_t room = kMostHeldSpace;
   for (const auto& [index, held] : held_) room -= std::min(room, held.place.size());
   if (call.length > room) return false;
@@ -200,6 +203,10 @@ std::optional<std::uint32_t> HeldFiles::keep(Held made, const struct stat& statu
   ++changes_;
   held_.emplace(index, std::move(made));
   return index;
+}
+
+bool HeldFiles::allows_stores_to(const struct stat& file) const {
+  return !watch_->has({file.st_dev, file.st_ino}) && !may_have_memory_limit(memory_->pid());
 }
 
 bool HeldFiles::is_in_the_way_of(const CallRequest& request) const {

@@ -29,6 +29,7 @@ class HeldFiles final : public FileHolder {
 
   Result<std::optional<std::int64_t>> map(const HollowThread& thread, const MappingCall& call,
                                           HomeFiles& files, SecureChannel& guest) override;
+  bool allows_stores_to(const struct stat& file) const override;
   bool is_in_the_way_of(const CallRequest& request) const override;
   bool has_changed(Scope scope) override { return watch_->has_changed(scope); }
   /// A file is being read for its digest, or /proc for its writers, which may take long. Nothing is

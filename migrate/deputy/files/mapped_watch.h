@@ -53,6 +53,7 @@ class MappedWatch {
   Status add(const OwnedFd& file, const struct stat& status, const MappingCall& call);
   /// It has no such mapping of the file any more.
   void drop(FileNumbers file);
+  bool has(FileNumbers file) const { return files_.contains(file); }
 
   /// Those that are neither programs nor libraries, as stat(2) and /proc/PID/maps number them.
   std::set<FileNumbers> data_files() const {

@@ -214,22 +214,11 @@ Result<std::int64_t> MappedAway::map(const TracedThread& thread, std::uint32_t i
     DROVER_TRY(const MemoryArea shown, as_mapped(file));
     hosted_->mapped.add(shown.device, shown.inode, index);
   }
-  DROVER_TRY(Injection injection, Injection::trapping(thread, body_->scratch));
-  DROVER_CHECK(blank_.pass(file));
-  const auto fd =
-      take_descriptor(injection, body_->memory, body_->scratch.data(), Sandbox::kBlankSocket);
-  if (!fd) {
-    blank_.socket.reset();  // or the next one that is taken may be this one
-    return fd.error();
-  }
   // To fill it would hold us up.
   const std::uint64_t flags = call.flags & ~std::uint64_t{MAP_POPULATE};
-  const auto number = static_cast<std::uint64_t>(*fd);
   DROVER_TRY(
       const std::int64_t result,
-      injection.raw(SYS_mmap, {call.address, call.length, call.protection, flags, number, offset}));
-  DROVER_CHECK(injection.raw(SYS_close, {number}));
-  DROVER_CHECK(injection.end());
+      map_file(thread, file, {call.address, call.length, call.protection, flags, 0, offset}));
   if (result >= 0 && (call.protection & PROT_EXEC) != 0 && body_->instruction_traps.are_set()) {
     const ForeignAddress start(static_cast<std::uint64_t>(result));
     const MappedCode code{
@@ -239,6 +228,32 @@ Result<std::int64_t> MappedAway::map(const TracedThread& thread, std::uint32_t i
     else
       body_->instruction_traps.note_unsearched_code();
   }
+  return result;
+}
+
+// An empty file gives SIGBUS to whoever touches it, as in BodyBuilder::map_what_stays_home.
+Result<std::int64_t> MappedAway::map_stand_in(const TracedThread& thread, ForeignRange page) {
+  DROVER_TRY(const OwnedFd empty, make_memory_file(0, kNameOfHomeMemory));
+  return map_file(
+      thread, empty,
+      {page.start.value(), page.size(), PROT_READ | PROT_WRITE, MAP_SHARED | MAP_FIXED_NOREPLACE});
+}
+
+/// `arguments` are those of mmap(2) but for the descriptor.
+Result<std::int64_t> MappedAway::map_file(const TracedThread& thread, const OwnedFd& file,
+                                          CallArguments arguments) {
+  DROVER_TRY(Injection injection, Injection::trapping(thread, body_->scratch));
+  DROVER_CHECK(blank_.pass(file));
+  const auto fd =
+      take_descriptor(injection, body_->memory, body_->scratch.data(), Sandbox::kBlankSocket);
+  if (!fd) {
+    blank_.socket.reset();  // or the next one that is taken may be this one
+    return fd.error();
+  }
+  arguments[4] = static_cast<std::uint64_t>(*fd);
+  DROVER_TRY(const std::int64_t result, injection.raw(SYS_mmap, arguments));
+  DROVER_CHECK(injection.raw(SYS_close, {arguments[4]}));
+  DROVER_CHECK(injection.end());
   return result;
 }
 

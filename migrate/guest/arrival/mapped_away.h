@@ -26,6 +26,7 @@ class MappedAway final : public FileSource {
   bool is_here(std::uint32_t index) const override;
   Result<std::int64_t> map(const TracedThread& thread, std::uint32_t index,
                            const MappingCall& call) override;
+  Result<std::int64_t> map_stand_in(const TracedThread& thread, ForeignRange page) override;
   Status release_unmapped() override;
   /// In a replay: gives up just these, if the body maps none of them.
   bool release_if_unmapped(const std::vector<std::uint32_t>& indices);
@@ -54,6 +55,8 @@ class MappedAway final : public FileSource {
   Status settle(std::uint32_t index, Coming& coming);
   std::optional<std::uint32_t> content_with(const ContentKey& key) const;
   Result<OwnedFd> file_like(std::uint32_t index);
+  Result<std::int64_t> map_file(const TracedThread& thread, const OwnedFd& file,
+                                CallArguments arguments);
   void vacate(std::uint32_t index);
   std::set<std::uint32_t> find_unmapped();
   void release(std::uint32_t index);

@@ -30,8 +30,13 @@ bool is_of_kind(const RecordedStream& stream, DescriptorFacts::Kind kind) {
 }  // namespace
 
 Status Obligations::collect() {
-  const bool only_has_rings =
-      !process_.facts().idle_rings.empty() && process_.shares_only_idle_rings();
+  const auto maps_at_home = [](const RecordedStep& step) {
+    return step.kind == RecordedStep::kCall && step.number() == SYS_mmap && step.result > 0 &&
+           (step.result & kMappedAtHome) != 0;
+  };
+  const bool only_has_rings = !process_.facts().idle_rings.empty() &&
+                              process_.shares_only_idle_rings() &&
+                              std::ranges::none_of(run_.steps, maps_at_home);
   for (std::size_t index = 0; index < run_.steps.size(); ++index) {
     keep_alive();
     const RecordedStep::Kind kind = step(index).kind;

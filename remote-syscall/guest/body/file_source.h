@@ -21,6 +21,8 @@ class FileSource {
   /// An error leaves the body as it was, but for what MAP_FIXED was to replace.
   virtual Result<std::int64_t> map(const TracedThread& thread, std::uint32_t index,
                                    const MappingCall& call) = 0;
+  /// The same for a page that stays home: the thread maps what stands in for it.
+  virtual Result<std::int64_t> map_stand_in(const TracedThread& thread, ForeignRange page) = 0;
   /// Gives up the contents that the body maps no more, or has never come to map, and tells home.
   /// No thread may be in an mmap(2) of a file: home may have named one of them for it.
   virtual Status release_unmapped() = 0;

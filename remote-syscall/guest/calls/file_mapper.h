@@ -39,6 +39,8 @@ class FileMapper {
 
  private:
   bool is_part_of_last(const MappingCall& call) const;
+  Status map_home_page(std::uint32_t number);
+  Status end_call(std::int64_t result);
 
   Body& body_;
   const BodyThread& thread_;

@@ -25,6 +25,9 @@ class FileHolder {
   virtual Result<std::optional<std::int64_t>> map(const HollowThread& thread,
                                                   const MappingCall& call, HomeFiles& files,
                                                   SecureChannel& guest) = 0;
+  /// Whether P may get a writable shared mapping of the file. A copy that the body has mapped would
+  /// not show the stores, and under a limit P's address space does not count as the program's.
+  virtual bool allows_stores_to(const struct stat& file) const = 0;
   /// Whether a call would come to something else because of what P holds.
   virtual bool is_in_the_way_of(const CallRequest& request) const = 0;
   /// Whether a file of which the body has a copy mapped has changed, or may have. That stays so.

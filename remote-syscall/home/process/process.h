@@ -21,6 +21,7 @@
 #include "remote-syscall/home/hollow/effects.h"
 #include "remote-syscall/home/hollow/hollow_thread.h"
 #include "remote-syscall/home/hollow/limits.h"
+#include "remote-syscall/home/process/home_pages.h"
 #include "remote-syscall/home/process/memory_view.h"
 #include "remote-syscall/home/process/semaphores.h"
 #include "remote-syscall/home/timers/cpu_timers.h"
@@ -91,6 +92,7 @@ struct HomeProcess {
   Effects effects{};
   CollectedWrites writes{memory->pid()};
   HomeSemaphores semaphores{*this};
+  HomePages home_pages{};
   CallRooms rooms{*threads};
   MemoryView* view = nullptr;     ///< none if its memory is not shown
   FileHolder* holder = nullptr;   ///< none if it maps no files while away

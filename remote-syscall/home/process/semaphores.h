@@ -35,7 +35,7 @@ class HomeSemaphores {
 
   /// Whether the supervisor may make additions of which nothing is known here yet.
   bool are_in_use() const { return are_in_use_; }
-  /// P is about to unmap shared memory, or may come home.
+  /// P is about to map or unmap shared memory, or may come home.
   void forget_mappings() { words_.forget_all(); }
   /// The channel leads to another supervisor now.
   void begin_anew();

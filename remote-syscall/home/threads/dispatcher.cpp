@@ -169,8 +169,11 @@ Status HomeDispatcher::execute_in_p(bool goes_on) {
 Status HomeDispatcher::map_file() {
   const MappingCall call(call_->request().arguments);
   DROVER_CHECK(process_->writes.before_mapping(call.fd, process_->files, *process_->channel));
+  if (call.is_of_shared_page()) process_->semaphores.forget_mappings();
   DROVER_TRY(auto result,
-             process_->holder->map(*thread_, call, process_->files, *process_->channel));
+             call.is_of_shared_page()
+                 ? process_->home_pages.map(*thread_, call, process_->files, *process_->holder)
+                 : process_->holder->map(*thread_, call, process_->files, *process_->channel));
   parking_->stop_awaiting_call();
   if (result && *result >= 0 && !process_->ahead) *result &= ~kMappedSettled;
   return result ? call_->reply(CallEnd::kDone, *result, result) : fail_or_go_home();

@@ -22,6 +22,8 @@
 #include <random>
 
 #include "common/owned_fd.h"
+#include "remote-syscall/table/home_pages.h"
+#include "remote-syscall/table/local_addresses.h"
 #include "remote-syscall/table/syscall_table.h"
 #include "tests/unit/syscall_number.h"
 
@@ -122,9 +124,23 @@ bool may_be_about_split_memory(int number, const CallArguments& arguments) {
   return number == SYS_mprotect && (arguments[2] & PROT_WRITE) == 0;
 }
 
+bool may_be_about_a_home_page(int number, const CallArguments& arguments) {
+  return std::ranges::any_of(local_addresses(number).all(), [&](const AddressUse& use) {
+    if ((use.differs_in & kMemoryAtHome) == 0 ||
+        (use.only_if && !use.only_if->holds(arguments, kPid)))
+      return false;
+    const std::uint64_t upper = arguments[use.argument] >> 32,
+                        of_pages = kFirstHomePage.value() >> 32;
+    const bool is_long =
+        use.length.source != ArgumentLength::kFixed && arguments[use.length.argument] >= 1U << 31;
+    return use.contents != AddressUse::kBytes || upper == of_pages || (upper < of_pages && is_long);
+  });
+}
+
 std::uint32_t verdict(int number, const CallArguments& arguments) {
   if (number < 0) return SECCOMP_RET_ERRNO | ENOSYS;
-  if (may_be_about_a_file(number, arguments) || may_be_about_split_memory(number, arguments))
+  if (may_be_about_a_file(number, arguments) || may_be_about_split_memory(number, arguments) ||
+      may_be_about_a_home_page(number, arguments))
     return SECCOMP_RET_USER_NOTIF;
   return classify_call(number, arguments, kPid) == CallClass::kLocal ? SECCOMP_RET_ALLOW
                                                                      : SECCOMP_RET_USER_NOTIF;
@@ -181,7 +197,8 @@ TEST(Filter, TheGuestsOwnCallsAreAllowedFromTheirPlaceAlone) {
     const bool allowed = number == SYS_clone3 || number == SYS_close || number == SYS_recvmsg ||
                          number == SYS_rt_sigaction || number == SYS_rt_sigprocmask ||
                          number == SYS_rt_sigreturn || number == SYS_mmap ||
-                         may_be_about_a_file(number, {}) || may_be_about_split_memory(number, {});
+                         may_be_about_a_file(number, {}) || may_be_about_split_memory(number, {}) ||
+                         may_be_about_a_home_page(number, {});
     EXPECT_EQ(run(program, data), allowed ? SECCOMP_RET_ALLOW : verdict(number, {}))
         << syscall_name(number);
     if (!allowed) continue;
@@ -250,6 +267,23 @@ TEST(Filter, FrequentCallsAreHeldJustIfTheyTouchMemoryAtHome) {
   EXPECT_TRUE(is_held(program, SYS_futex, {8, FUTEX_LOCK_PI_PRIVATE}));
 }
 
+TEST(Filter, WhatMayReachAPageThatIsSharedLaterIsHeldInEveryBody) {
+  const auto program = build_filter(kPid, kOurs);
+  for (const std::uint32_t number : {0U, kHomePages - 1}) {
+    const std::uint64_t page = home_page(number).start.value();
+    for (const std::uint64_t before : {0ULL, 1ULL << 30, 3ULL << 30, 1ULL << 32, 1ULL << 46})
+      for (const int call : {SYS_munmap, SYS_madvise, SYS_msync, SYS_getrandom})
+        EXPECT_TRUE(is_held(program, call, {page - before, before + 1})) << syscall_name(call);
+    EXPECT_TRUE(is_held(program, SYS_mprotect, {page, kPageSize, PROT_WRITE}));
+    EXPECT_TRUE(is_held(program, SYS_futex, {page, FUTEX_WAKE}));
+    EXPECT_TRUE(is_held(program, SYS_futex, {8, FUTEX_WAIT, 0, page}));
+    EXPECT_TRUE(is_held(program, SYS_clock_gettime, {CLOCK_MONOTONIC, page}));
+  }
+  EXPECT_TRUE(is_held(program, SYS_sigaltstack, {8}));
+  EXPECT_FALSE(is_held(program, SYS_munmap, {0x7f00'0000'0000, 1ULL << 36}));
+  EXPECT_FALSE(is_held(program, SYS_munmap, {kPageSize, 1ULL << 30}));
+}
+
 TEST(Filter, CallsThatLocksMatterToAreHeldForLockedMemory) {
   const auto pages = scattered_pages(2);
   const auto program = build_filter(kPid, kOurs, {{}, pages});
@@ -286,12 +320,13 @@ TEST(Filter, LocalCallsAreDecidedInFewSteps) {
   const auto program = build_filter(kPid, kOurs);
   EXPECT_LE(program.size(), static_cast<std::size_t>(BPF_MAXINSNS));
   for (int number = 0; number < kSyscallLimit; ++number) {
-    if (syscall_row(number).call_class != CallClass::kLocal || may_be_about_a_file(number, {}))
+    if (syscall_row(number).call_class != CallClass::kLocal || may_be_about_a_file(number, {}) ||
+        may_be_about_a_home_page(number, {}))
       continue;
     std::size_t steps = 0;
     const CallArguments arguments{0, 0, number == SYS_mprotect ? PROT_WRITE : 0U};
     EXPECT_EQ(run(program, call(number, arguments, AUDIT_ARCH_X86_64), &steps), SECCOMP_RET_ALLOW);
-    EXPECT_LE(steps, number == SYS_mprotect ? 22U : 16U) << syscall_name(number);
+    EXPECT_LE(steps, number == SYS_mprotect ? 27U : 20U) << syscall_name(number);
   }
 }
 
