@@ -74,6 +74,9 @@ class KnownDigests {
   /// Likewise if `table` is not one.
   explicit KnownDigests(OwnedFd table, std::chrono::nanoseconds least_age = kLeastAge);
 
+  /// Its locks beyond the table's end are free for other uses.
+  const OwnedFd& table() const { return table_; }
+
   /// The files from now on are those that this process sees.
   void use_for(pid_t pid);
 

@@ -25,8 +25,8 @@ constexpr std::uint64_t kMostWasted = 2;
 /// So often during the first round it is looked for what has been written again.
 constexpr std::uint64_t kLooks = 16;
 constexpr std::uint64_t kLeastBetweenLooks = 1 << 20;
-/// Without a tracker a round reads all memory. That takes as long as it does to send this part of
-/// it at 1 Gbit/s.
+/// Without a tracker a round reads all memory. It does not pay for less than this part of it,
+/// however slow the link is.
 constexpr std::uint64_t kReadPerSent = 32;
 /// Without PAGEMAP_SCAN, and for soft-dirty bits, every reserved page is looked at (used_parts.h).
 constexpr std::uint64_t kMostReservedPerByte = 64;
@@ -162,7 +162,7 @@ Status PreCopy::begin_round() {
   written_ = queue_.bytes();
   ++rounds_;
   is_last_round_ = rounds_ >= kMostRounds || (rounds_ > 1 && 5 * written_ >= kShrinksTo * before);
-  if (process_.tracker == nullptr && rounds_ > 1 && kReadPerSent * written_ <= size_) {
+  if (process_.tracker == nullptr && rounds_ > 1 && is_sooner_sent_than_found()) {
     is_last_round_ = true;
   } else if (!is_tracked_exactly()) {
     // A sample misses pages, and soft-dirty bits miss what a child of vfork(2) has just written.
@@ -170,6 +170,12 @@ Status PreCopy::begin_round() {
     current_ = {};
   }
   return {};
+}
+
+bool PreCopy::is_sooner_sent_than_found() const {
+  const std::chrono::duration<double> to_compare = size_ * kToCompareAByte;
+  return kReadPerSent * written_ <= size_ ||
+         static_cast<double>(written_) <= to_compare.count() * sender_->pacer().bytes_per_second();
 }
 
 /// Without a tracker this is a guess, except in the end, when every page counts as written.

@@ -61,6 +61,9 @@ struct RunningProcess {
 
 class PreCopy {
  public:
+  /// To read and hash it, which finds what a process at home has written.
+  static constexpr std::chrono::nanoseconds kToCompareAByte{1};
+
   /// Whether an area, from smaps, is of the kind that is pre-copied.
   static bool can_take(const MemoryArea& area);
   /// How much of these areas, from smaps, would be pre-copied.
@@ -105,6 +108,7 @@ class PreCopy {
   Result<std::vector<MemoryArea>> as_shown(Result<std::vector<MemoryArea>> areas) const;
   bool renew_hints();
   Status begin_round();
+  bool is_sooner_sent_than_found() const;
   Result<PageStates> find_written(bool is_final);
   void choose_areas(const std::vector<MemoryArea>& all, std::size_t most);
   Status announce(const PageStates& states);

@@ -1,6 +1,7 @@
 #include "migrate/deputy/departure/outbound.h"
 
 #include <fcntl.h>
+#include <sched.h>
 #include <sys/mman.h>
 #include <sys/ptrace.h>
 #include <sys/syscall.h>
@@ -68,6 +69,11 @@ bool has_locked_memory(const std::vector<MemoryArea>& areas) {
   return std::ranges::any_of(areas, [](const MemoryArea& a) { return a.flags.locked; });
 }
 
+unsigned usable_cpus() {
+  cpu_set_t cpus;
+  return sched_getaffinity(0, sizeof cpus, &cpus) == 0 ? CPU_COUNT(&cpus) : CPU_SETSIZE;
+}
+
 Error another_program() { return try_again("it called exec during the migration; try again"); }
 
 }  // namespace
@@ -82,7 +88,8 @@ Outbound::Outbound(const order::Outbound& order, std::string home_node, Hooks ho
       others_(pid_),
       sender_(link.channel(), ImageSender::Channel::kOfTheImage,
               [this] { return hooks_.meanwhile(sender_.transfer()); }),
-      contents_(*process_, sender_, digests, order.target()) {
+      contents_(*process_, sender_, digests, order.target()),
+      turn_(digests.table(), usable_cpus()) {
   sender_.use_threads();
   process_->contents.use(digests);
   process_->held.watch_by(process_->watch.emplace(pid_, digests));
@@ -106,15 +113,16 @@ Result<std::unique_ptr<AwayProcess>> Outbound::make() {
   DROVER_CHECK(writes_->check_none());
   if (view_can_wait()) DROVER_CHECK(begin_view());
   DROVER_CHECK(commit());
+  turn_.end();
   freeze_ = Clock::now() - frozen_at_;
   DROVER_CHECK(hollow_out());
   return std::move(process_);
 }
 
 bool Outbound::has_paused_too_long() const {
-  constexpr std::chrono::nanoseconds kToCompareAByte{1};
   const std::uint64_t compared = sender_.pre_copy() ? sender_.pre_copy()->size() : 0;
-  return !threads_.empty() && Clock::now() - frozen_at_ > kLongestLag + compared * kToCompareAByte;
+  return !threads_.empty() &&
+         Clock::now() - frozen_at_ > kLongestLag + compared * PreCopy::kToCompareAByte;
 }
 
 Status Outbound::freeze_after_contents() {
@@ -165,17 +173,45 @@ Status Outbound::send_in_advance() {
   DROVER_CHECK(check_signal_queues(pid_));
   DROVER_CHECK(check_memory(areas));
   DROVER_CHECK(send_identity());
-  DROVER_CHECK(contents_.send_ahead(areas, [this]() -> Result<std::vector<MemoryArea>> {
-    DROVER_TRY(auto now, read_memory_areas(pid_));
-    if (process_->memory.replaced()) return another_program();
-    DROVER_CHECK(check_memory(now));
-    return now;
-  }));
+  DROVER_CHECK(send_files_in_advance(areas));
   DROVER_CHECK(trace_.step("deputy.outbound.contents-sent"));
   if (family_)
     DROVER_CHECK(family_->offer(areas, order_.may_map_base(),
                                 [this] { return hooks_.meanwhile(sender_.transfer()); }));
   return pre_copy(areas);
+}
+
+// A program with that much code takes long to start, and its libraries make calls then that need
+// home, such as mlock(2). So its first move to a node, which is its dearest, waits for that.
+Status Outbound::send_files_in_advance(std::vector<MemoryArea>& areas) {
+  const auto look = [this]() -> Result<std::vector<MemoryArea>> {
+    DROVER_TRY(auto now, read_memory_areas(pid_));
+    if (process_->memory.replaced()) return another_program();
+    DROVER_CHECK(check_memory(now));
+    return now;
+  };
+  const bool is_first_visit = contents_.may_take_long();
+  DROVER_CHECK(contents_.send_ahead(areas, look));
+  if (!is_first_visit || !order_.limits_pause()) return {};
+  if (pre_copy_from_ == 0) pre_copy_from_ = order_.pre_copy_late_from();
+  StartWatch start(pid_);
+  if (start.is_over()) return {};
+  DROVER_CHECK(let_run_until([&] { return start.is_over(); }));
+  DROVER_TRY(areas, look());
+  return contents_.send_ahead(areas, look);
+}
+
+/// For ten seconds at most.
+Status Outbound::let_run_until(const std::function<bool()>& is_done) {
+  constexpr std::chrono::milliseconds kLongest{10'000}, kBetweenLooks{20};
+  for (const auto end = Clock::now() + kLongest;
+       !hooks_.is_urgent() && !is_done() && Clock::now() < end;) {
+    std::this_thread::sleep_for(kBetweenLooks);
+    keep_alive();
+    DROVER_CHECK(link_.say_alive());
+    DROVER_CHECK(hooks_.meanwhile(sender_.transfer()));
+  }
+  return {};
 }
 
 /// Marks the areas that stay home.
@@ -187,9 +223,9 @@ Status Outbound::check_memory(std::vector<MemoryArea>& areas) {
 
 // In the end its memory is mapped twice for a moment, which a limit would count.
 Status Outbound::pre_copy(const std::vector<MemoryArea>& areas) {
-  if (order_.pre_copy_from() == 0 || PreCopy::bytes_of(areas) < order_.pre_copy_from() ||
-      has_memory_limits(pid_))
+  if (pre_copy_from_ == 0 || PreCopy::bytes_of(areas) < pre_copy_from_ || has_memory_limits(pid_))
     return {};
+  if (order_.limits_pause()) DROVER_CHECK(let_run_until([this] { return turn_.take(); }));
   DROVER_CHECK(hooks_.meanwhile(sender_.transfer()));
   if (hooks_.is_urgent()) return {};
   DROVER_CHECK(while_stopped([this] { return check_may_be_copied(); }));
@@ -205,6 +241,7 @@ Status Outbound::pre_copy(const std::vector<MemoryArea>& areas) {
     if (!pace) return sender_.explain(pace.error());
     if (*pace == Pace::kDone || hooks_.is_urgent()) return {};
     if (*pace == Pace::kWaiting) std::this_thread::sleep_for(Pacer::kPause);
+    turn_.end_if_over();
     keep_alive();
     DROVER_CHECK(hooks_.meanwhile(sender_.transfer()));
   }

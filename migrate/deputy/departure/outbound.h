@@ -8,6 +8,7 @@
 
 #include "common/process/memory/page_map.h"
 #include "migrate/deputy/departure/away_process.h"
+#include "migrate/deputy/departure/copy_turn.h"
 #include "migrate/deputy/departure/foreign_writes.h"
 #include "migrate/deputy/departure/last_checks.h"
 #include "migrate/deputy/departure/leaving_contents.h"
@@ -91,6 +92,8 @@ class Outbound {
   Status unless_replaced(Status step) const;
   bool is_another_program() const;
   Status send_in_advance();
+  Status send_files_in_advance(std::vector<MemoryArea>& areas);
+  Status let_run_until(const std::function<bool()>& is_done);
   Status check_memory(std::vector<MemoryArea>& areas);
   Status check_same_program() const;
   Status send_identity();
@@ -148,7 +151,9 @@ class Outbound {
   std::optional<LeavingFamily> family_;
   ImageSender sender_;
   LeavingContents contents_;
+  CopyTurn turn_;
   std::chrono::nanoseconds freeze_{0};
+  std::uint64_t pre_copy_from_ = order_.pre_copy_from();
   bool is_at_exec_ = order_.at_exec();
   bool has_registrations_ = true;
   bool again_without_pre_copy_ = false;

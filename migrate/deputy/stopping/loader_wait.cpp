@@ -37,4 +37,17 @@ void await_loader(pid_t pid) {
   }
 }
 
+bool StartWatch::is_over() {
+  constexpr std::chrono::seconds kStart{1};
+  constexpr std::uint64_t kForkedWithoutExec = 0x40;  // PF_FORKNOEXEC of linux/sched.h
+  const auto stat = ProcStat::read(pid_);
+  if (!stat || stat->state() == 'Z' || ((*stat)[ProcStat::kFlags] & kForkedWithoutExec) != 0)
+    return true;
+  const auto now = std::chrono::steady_clock::now();
+  const auto used = cpu_time_of_process(pid_);
+  if (!used || std::chrono::nanoseconds(used->runtime) >= kStart) return true;
+  if (std::exchange(used_ns_, used->runtime) != used->runtime) has_run_ = now;
+  return now - has_run_ >= kStart;
+}
+
 }  // namespace drover

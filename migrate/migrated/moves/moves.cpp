@@ -340,6 +340,8 @@ Status Moves::order_outbound(Move& move, const RemotePlace& place) {
   outbound.set_needs_protection(job.options.protect == ProtectMode::kRequire);
   outbound.set_avoids_risk(!takes_risk(job, move.reason));
   outbound.set_pre_copy_from(pre_copy_from(move));
+  if (!move.without_pre_copy)
+    outbound.set_pre_copy_late_from(context_.settings.pre_copy_from_bytes);
   outbound.set_at_exec(move.timing.at_exec && place.takes_at_exec);
   const auto* const member = jobs_.lineage().find(job.pid, 0);
   outbound.set_limits_pause(move.timing.limits_pause && !move.is_hurried &&

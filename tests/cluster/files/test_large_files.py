@@ -65,13 +65,13 @@ def digest_tables(lab: Lab) -> list[Path]:
 
 
 @contextlib.contextmanager
-def another_deputy_hashing(lab: Lab) -> Iterator[None]:
-    """Holds the locks that it would."""
+def another_deputy_hashing(lab: Lab, start: int = 0) -> Iterator[None]:
+    """Holds the locks that it would. Those behind the table's end are the turns to pre-copy."""
     first = FedJob(lab, shell("cat"), node="home")  # the table is made for the first deputy
     lab.exec("n1", ["mosmigrate", first.pid, "n2"], check=False)
     first.finish()
     with digest_tables(lab)[0].open("r+b") as table:
-        fcntl.lockf(table, fcntl.LOCK_EX)
+        fcntl.lockf(table, fcntl.LOCK_EX, 0, start)
         yield
 
 
@@ -115,6 +115,35 @@ def test_a_large_program_runs_on_from_its_exec_until_the_node_has_its_files(lab:
             assert re.search(r"TracerPid:\s0", two.read("n1", f"/proc/{pid}/status"))
         assert "migrated" in move.result()
     assert job.communicate("") == ("", "") and job.returncode == 0
+
+
+def test_the_first_automatic_move_of_a_large_program_waits_until_it_has_started(lab: type[Lab]) -> None:
+    two = lab(2)
+    starts = LOADS.format("").replace("    print(len(mapped))", """    print(len(mapped))
+    while time.process_time() < 0.8: pass
+    print(ctypes.CDLL(None).mlock(ctypes.create_string_buffer(1), 1))
+    while time.process_time() < 1.1: pass""")
+    job = two.popen("n1", ["mosrun", *python(starts)], user=USER, stdin=subprocess.PIPE)
+    pid = int(job.stdout.readline())
+    print(library(two, 50), file=job.stdin, flush=True)
+    assert job.stdout.readline() == "1\n"
+    assert "migrated" in ask(two, "n1", f"migrate_job {{ pid: {pid} target: 'n2' at_once: true }}", LOADD)
+    assert job.communicate("") == ("0\n", "")
+    assert "mlock" not in two.out("n1", ["mosstat", "--moves", 10])
+
+
+def test_an_automatic_move_waits_for_its_turn_to_pre_copy_and_one_by_hand_does_not(lab: type[Lab]) -> None:
+    two = lab(2, conf=["pre-copy-from-kb = 1"])
+    job = two.popen("n1", ["mosrun", *python("input()")], user=USER, stdin=subprocess.PIPE)
+    pid = int(job.stdout.readline())
+    with ThreadPoolExecutor() as pool:
+        with another_deputy_hashing(two, start=1 << 30):
+            move = pool.submit(ask, two, "n1", f"migrate_job {{ pid: {pid} target: 'n2' }}", LOADD)
+            await_hashing(two, "python3")
+            assert FedJob(two, python("input()")).finish("\n") == (0, "", "")
+            assert not move.done()
+        assert move.result()["migrated"]
+    assert job.communicate("\n") == ("", "")
 
 
 def test_what_is_mapped_during_the_hashing_is_sent_before_the_pause(lab: type[Lab]) -> None:
