@@ -1,5 +1,6 @@
 #include "remote-syscall/file_mapping.h"
 
+#include <semaphore.h>
 #include <sys/mman.h>
 #include <sys/resource.h>
 
@@ -23,9 +24,9 @@ bool MappingCall::can_be_served() const {
   return (type == MAP_PRIVATE || type == MAP_SHARED) && (protection & ~kProtections) == 0;
 }
 
-bool MappingCall::is_of_shared_page() const {
-  return address == 0 && length > 0 && length <= kPageSize &&
-         protection == (PROT_READ | PROT_WRITE) && flags == MAP_SHARED;
+bool MappingCall::is_of_semaphore() const {
+  return address == 0 && length == sizeof(sem_t) && protection == (PROT_READ | PROT_WRITE) &&
+         flags == MAP_SHARED;
 }
 
 bool LastMapping::covers(const MappingCall& other) const {

@@ -27,8 +27,9 @@ struct MappingCall {
   bool is_of_code() const;
   /// Whether it is of a file, and asks for nothing that a copy cannot do.
   bool can_be_served() const;
-  /// Whether it asks for one writable page that others may have too, at any address.
-  bool is_of_shared_page() const;
+  /// Whether it is what sem_open(3) makes. Other memory that is shared may be used too often to
+  /// stay home.
+  bool is_of_semaphore() const;
 
   std::uint64_t address;
   std::uint64_t length;

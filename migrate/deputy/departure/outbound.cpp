@@ -1,7 +1,6 @@
 #include "migrate/deputy/departure/outbound.h"
 
 #include <fcntl.h>
-#include <sched.h>
 #include <sys/mman.h>
 #include <sys/ptrace.h>
 #include <sys/syscall.h>
@@ -69,11 +68,6 @@ bool has_locked_memory(const std::vector<MemoryArea>& areas) {
   return std::ranges::any_of(areas, [](const MemoryArea& a) { return a.flags.locked; });
 }
 
-unsigned usable_cpus() {
-  cpu_set_t cpus;
-  return sched_getaffinity(0, sizeof cpus, &cpus) == 0 ? CPU_COUNT(&cpus) : CPU_SETSIZE;
-}
-
 Error another_program() { return try_again("it called exec during the migration; try again"); }
 
 }  // namespace
@@ -89,7 +83,7 @@ Outbound::Outbound(const order::Outbound& order, std::string home_node, Hooks ho
       sender_(link.channel(), ImageSender::Channel::kOfTheImage,
               [this] { return hooks_.meanwhile(sender_.transfer()); }),
       contents_(*process_, sender_, digests, order.target()),
-      turn_(digests.table(), usable_cpus()) {
+      turn_(digests.table(), order.copy_turns()) {
   sender_.use_threads();
   process_->contents.use(digests);
   process_->held.watch_by(process_->watch.emplace(pid_, digests));

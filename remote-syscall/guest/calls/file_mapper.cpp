@@ -32,7 +32,7 @@ Status FileMapper::begin(const CallArguments& arguments) {
                              (place.overlaps(body_.scratch.range()) || body_.has_at_home(place) ||
                               unmaps_part_of_object(body_, place));
   if (body_.files == nullptr || replaces_ours ||
-      (call.is_of_shared_page() && !has_room_for_home_page(body_)))
+      (call.is_of_semaphore() && !has_room_for_home_page(body_)))
     return control_.need_home(SYS_mmap);
   call_.set_plain(SYS_mmap, arguments);
   bool maps_again = needs_no_round_trip(arguments);

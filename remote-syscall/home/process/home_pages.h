@@ -1,4 +1,4 @@
-// Maps in P a page that a process which is away wants to share with others, such as a semaphore.
+// Maps in P the page of a semaphore that a process opens while it is away.
 // The page stays home (memory_access.h), and so the process need not come there for it.
 #pragma once
 
@@ -12,7 +12,7 @@ namespace drover {
 
 class HomePages {
  public:
-  /// For a call that `MappingCall::is_of_shared_page()`, by a thread that is stopped. Gives the
+  /// For a call that `MappingCall::is_of_semaphore()`, by a thread that is stopped. Gives the
   /// page's number with kMappedAtHome; nothing if the call fails, or has to be made at home.
   Result<std::optional<std::int64_t>> map(const HollowThread& thread, const MappingCall& call,
                                           HomeFiles& files, const FileHolder& holder);

@@ -169,9 +169,9 @@ Status HomeDispatcher::execute_in_p(bool goes_on) {
 Status HomeDispatcher::map_file() {
   const MappingCall call(call_->request().arguments);
   DROVER_CHECK(process_->writes.before_mapping(call.fd, process_->files, *process_->channel));
-  if (call.is_of_shared_page()) process_->semaphores.forget_mappings();
+  if (call.is_of_semaphore()) process_->semaphores.forget_mappings();
   DROVER_TRY(auto result,
-             call.is_of_shared_page()
+             call.is_of_semaphore()
                  ? process_->home_pages.map(*thread_, call, process_->files, *process_->holder)
                  : process_->holder->map(*thread_, call, process_->files, *process_->channel));
   parking_->stop_awaiting_call();

@@ -5,7 +5,7 @@ from collections.abc import Callable
 import pytest
 
 from fed_job import FedJob, python
-from lab import Lab, wait_until
+from lab import Lab
 
 # The worker is spawned, and waits for a line before it opens the queues and the lock.
 SPAWNS = """
@@ -48,6 +48,8 @@ fd = os.open(path, os.O_RDWR | os.O_CREAT)
 os.ftruncate(fd, 4096)
 def share(fd=fd):
     return ctypes.c_void_p(c.mmap(None, 32, mmap.PROT_READ | mmap.PROT_WRITE, mmap.MAP_SHARED, fd, 0))
+def read_only():
+    return mmap.mmap(os.open(path, os.O_RDONLY), 4, prot=mmap.PROT_READ)
 def word(page):
     return ctypes.c_int.from_address(page.value)
 for line in sys.stdin:
@@ -98,11 +100,11 @@ def test_an_address_is_used_again_for_another_file(three: Lab) -> None:
 @pytest.mark.parametrize(("lines", "printed", "cause"), [
     ("page = share(); print(c.mprotect(page, 32, mmap.PROT_READ))", "0", "mprotect"),
     ("page = share(); print(c.getrandom(page, 4, 0))", "4", "getrandom"),
-    ("copy = mmap.mmap(os.open(path, 0), 4, prot=mmap.PROT_READ); word(share()).value = 7; print(copy[0])", "7", "mmap"),
-    ("page = share(); copy = mmap.mmap(os.open(path, 0), 4, prot=mmap.PROT_READ); word(page).value = 7; print(copy[0])",
-     "7", "mmap"),
+    ("copy = read_only(); word(share()).value = 7; print(copy[0])", "7", "mmap"),
+    ("page = share(); copy = read_only(); word(page).value = 7; print(copy[0])", "7", "mmap"),
     ("pages = [share() for _ in range(70)]; word(pages[0]).value = 7; print(word(pages[-1]).value)", "7", "mmap"),
-], ids=["protected", "as-buffer", "copy-before", "copy-after", "too-many"])
+    ("print(mmap.mmap(fd, 64)[0])", "0", "mmap"),
+], ids=["protected", "as-buffer", "copy-before", "copy-after", "too-many", "no-semaphore"])
 def test_what_the_node_cannot_do_with_such_a_page_brings_the_process_home(three: Lab, lines: str, printed: str,
                                                                           cause: str) -> None:
     job = FedJob(three, EVALUATES)
@@ -114,5 +116,5 @@ def test_what_the_node_cannot_do_with_such_a_page_brings_the_process_home(three:
 def test_an_error_is_that_of_home(three: Lab) -> None:
     job = FedJob(three, EVALUATES)
     assert job.ask("share(os.open(path, os.O_RDONLY)); print(os.strerror(ctypes.get_errno()))") == "Permission denied"
-    wait_until(lambda: job.listed()["where"] == "n2")
+    assert job.listed()["where"] == "n2"
     assert job.finish() == (0, "", "")
