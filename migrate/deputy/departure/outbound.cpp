@@ -83,7 +83,7 @@ Outbound::Outbound(const order::Outbound& order, std::string home_node, Hooks ho
       sender_(link.channel(), ImageSender::Channel::kOfTheImage,
               [this] { return hooks_.meanwhile(sender_.transfer()); }),
       contents_(*process_, sender_, digests, order.target()),
-      turn_(digests.table(), order.copy_turns()) {
+      turn_(digests.table(), static_cast<unsigned>(std::max(1.0, order.home_cpus()))) {
   sender_.use_threads();
   process_->contents.use(digests);
   process_->held.watch_by(process_->watch.emplace(pid_, digests));
@@ -115,8 +115,9 @@ Result<std::unique_ptr<AwayProcess>> Outbound::make() {
 
 bool Outbound::has_paused_too_long() const {
   const std::uint64_t compared = sender_.pre_copy() ? sender_.pre_copy()->size() : 0;
+  const double share = order_.home_cpus() > 0 ? std::min(1.0, order_.home_cpus()) : 1;
   return !threads_.empty() &&
-         Clock::now() - frozen_at_ > kLongestLag + compared * PreCopy::kToCompareAByte;
+         Clock::now() - frozen_at_ > kLongestLag + compared * PreCopy::kToCompareAByte / share;
 }
 
 Status Outbound::freeze_after_contents() {

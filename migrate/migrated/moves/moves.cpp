@@ -346,7 +346,7 @@ Status Moves::order_outbound(Move& move, const RemotePlace& place) {
   const auto* const member = jobs_.lineage().find(job.pid, 0);
   outbound.set_limits_pause(move.timing.limits_pause && !move.is_hurried &&
                             (member == nullptr || member->wait.reason == Reason::kNone));
-  outbound.set_copy_turns(static_cast<std::uint32_t>(std::max(1.0, jobs_.placement().cpus())));
+  outbound.set_home_cpus(jobs_.placement().cpus());
   outbound.set_more_follow(move.timing.more_follow);
   // A call on memory that is mapped from its base may be what has brought it home.
   outbound.set_may_map_base(job.moves == 0);
