@@ -123,7 +123,7 @@ enum class HomeHandler : std::uint8_t {
   kMakeThread,   ///< P gets one thread more, or a child of vfork(2)
   kExec,         ///< P, so that the process comes home without its memory
   kSharedFutex,  ///< P, for a futex in memory that stays home (memory_access.h)
-  kUnmapShared,  ///< P, for a munmap(2) of such memory; then the body
+  kUnmapShared,  ///< P, for a munmap(2) of such memory, or of locked memory; then the body
 };
 
 /// How home finds out, without an effect, that a call which brings the process home would only fail

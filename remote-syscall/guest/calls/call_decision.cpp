@@ -28,11 +28,15 @@ bool is_futex_in_p(const Body& body, const HeldCall& call) {
 
 // munmap(2) of memory that stays home: P unmaps it, then the body unmaps what stands in for it. A
 // worker of a pool does that with its semaphores before it exits, and would come home only to end.
-// Only one whole mapping, which is how they are unmapped as a rule.
+// So would every user of libgcrypt for its locked memory, which P unlocks instead. Only one whole
+// mapping, which is how they are unmapped as a rule.
 bool can_unmap_in_p(const Body& body, const HeldCall& call) {
+  if (call.number != SYS_munmap) return false;
   const ForeignRange range = pages_to_unmap(call.arguments);
-  return call.number == SYS_munmap && std::ranges::count(body.stays_home, range) > 0 &&
-         std::ranges::none_of(body.locked, [&](ForeignRange r) { return r.overlaps(range); });
+  if (std::ranges::contains(body.stays_home, range))
+    return std::ranges::none_of(body.locked, [&](ForeignRange r) { return r.overlaps(range); });
+  return std::ranges::contains(body.locked, range) && body.own_filters.empty() &&
+         !has_file_in(body, range);
 }
 
 Way way_of_local_call(const Body& body, const HeldCall& call, const seccomp_data& data) {

@@ -37,15 +37,6 @@ bool any_overlaps(const std::vector<ForeignRange>& ranges, ForeignRange range) {
   return std::ranges::any_of(ranges, [&](ForeignRange r) { return r.overlaps(range); });
 }
 
-/// mremap(2) is how realloc(3) grows a large block, so the kernel is asked for the mappings only if
-/// there may be a file's.
-bool has_file_in(const Body& body, ForeignRange range) {
-  if (!any_overlaps(body.file_mappings, range)) return false;
-  const auto maps = read_proc_file("/proc/" + std::to_string(body.pid) + "/maps");
-  if (const auto areas = maps ? parse_maps(*maps) : maps.error()) body.note_file_mappings(*areas);
-  return any_overlaps(body.file_mappings, range);
-}
-
 /// mremap(2) refuses a range in several mappings, unless it only shrinks that in place.
 bool remaps_split_memory(const Body& body, int number, const CallArguments& arguments) {
   return number == SYS_mremap &&
@@ -73,6 +64,15 @@ bool contents_name_memory_at_home(const Body& body, AddressUse::Contents content
 }
 
 }  // namespace
+
+// mremap(2) is how realloc(3) grows a large block, so the kernel is asked for the mappings only if
+// there may be a file's.
+bool has_file_in(const Body& body, ForeignRange range) {
+  if (!any_overlaps(body.file_mappings, range)) return false;
+  const auto maps = read_proc_file("/proc/" + std::to_string(body.pid) + "/maps");
+  if (const auto areas = maps ? parse_maps(*maps) : maps.error()) body.note_file_mappings(*areas);
+  return any_overlaps(body.file_mappings, range);
+}
 
 bool is_about_different_memory(const Body& body, int number, const CallArguments& arguments) {
   if (remaps_split_memory(body, number, arguments)) return true;

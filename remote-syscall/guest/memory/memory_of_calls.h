@@ -7,6 +7,9 @@
 
 namespace drover {
 
+/// Shared memory counts, and so does a base that is mapped.
+bool has_file_in(const Body& body, ForeignRange range);
+
 /// Whether the call would come to something else than at home.
 bool is_about_different_memory(const Body& body, int number, const CallArguments& arguments);
 

@@ -195,7 +195,8 @@ bool ForwardedCalls::can_start_programs() const {
 // If another thread has unmapped it meanwhile, the place may be something else's by now.
 Status ForwardedCalls::unmap_here() {
   const ForeignRange range = pages_to_unmap(arguments_);
-  if (std::erase(parts_.body.stays_home, range) == 0) return return_from_call(0);
+  if (std::erase(parts_.body.stays_home, range) + std::erase(parts_.body.locked, range) == 0)
+    return return_from_call(0);
   DROVER_CHECK(parts_.control.stop_in_call(0));
   if (parts_.state.gone()) return {};
   DROVER_TRY(Injection injection, Injection::trapping(parts_.thread.thread, parts_.body.scratch));

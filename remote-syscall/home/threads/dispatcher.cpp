@@ -12,6 +12,7 @@
 #include <vector>
 
 #include "common/process/injection/injection.h"
+#include "common/process/memory/memory_map.h"
 #include "remote-syscall/body_messages.h"
 #include "remote-syscall/file_mapping.h"
 #include "remote-syscall/home/calls/trial.h"
@@ -19,6 +20,18 @@
 #include "remote-syscall/vfork_messages.h"
 
 namespace drover {
+namespace {
+
+// After mlockall(2) with MCL_FUTURE our scratch is locked. What the program maps next at an address
+// has to be locked too, so P must not have an unlocked mapping there.
+bool may_lock_new_memory(const HollowThread& thread) {
+  const auto areas = read_memory_areas(thread.tid());
+  return !areas || std::ranges::any_of(*areas, [&](const MemoryArea& area) {
+    return area.flags.locked && area.range.overlaps(thread.scratch().range());
+  });
+}
+
+}  // namespace
 
 Status HomeDispatcher::on_call(WireReader& reader) {
   parking_->delay();
@@ -185,14 +198,20 @@ Status HomeDispatcher::fail_or_go_home() {
   return error ? call_->reply(CallEnd::kDone, *error, error) : call_->reply(CallEnd::kGoHome, 0);
 }
 
-// To its end, whatever comes meanwhile: the body must hear of it.
+// To its end, whatever comes meanwhile: the body must hear of it. Private memory is only unlocked,
+// since P keeps those mappings until the homecoming, as it does when the body unmaps others.
 Status HomeDispatcher::unmap_shared() {
   const CallArguments& a = call_->request().arguments;
   const ForeignRange range{ForeignAddress(a[0]), ForeignAddress(a[0] + a[1])};
   if (range.overlaps(thread_->scratch().range())) return call_->reply(CallEnd::kGoHome, 0);
+  DROVER_TRY(const auto areas, read_mappings(process_->memory->pid()));
+  const bool is_private = std::ranges::any_of(
+      areas, [&](const MemoryArea& area) { return !area.shared && area.range.overlaps(range); });
+  if (is_private && may_lock_new_memory(*thread_)) return call_->reply(CallEnd::kGoHome, 0);
   process_->semaphores.forget_mappings();
   DROVER_TRY(Injection injection, Injection::trapping(thread_->thread(), thread_->scratch()));
-  DROVER_TRY(const std::int64_t result, injection.raw(SYS_munmap, {a[0], a[1]}));
+  DROVER_TRY(const std::int64_t result,
+             injection.raw(is_private ? SYS_munlock : SYS_munmap, {a[0], a[1]}));
   DROVER_CHECK(injection.end());
   return call_->reply(CallEnd::kDone, result, result);
 }

@@ -192,6 +192,21 @@ def test_it_unmaps_shared_memory_without_coming_home(three):
             assert job("get('i', shared)") == "(5,)"
 
 
+@pytest.mark.parametrize(("lock", "is_away"), [("0", True), ("c.mlockall(2)", False)], ids=["a-page", "the-future"])
+def test_locked_memory_is_unmapped_away_unless_what_follows_it_is_locked_too(three, lock, is_away):
+    """msync(2) with MS_INVALIDATE fails for locked memory."""
+    unmaps = "call('munmap', locked, 4096), get('i', private(4096, locked)), put('i', 5, at=locked) == locked"
+    result = "get('i', locked), call('msync', locked, 4096, 2), call('msync', around, 4096, 2)"
+    with Caller(three) as stays, Caller(three) as moved:
+        assert stays(lock) == moved(lock) == "0"
+        moved.migrate("n2")
+        assert stays(unmaps) == moved(unmaps) == "(0, (0,), True)"
+        assert moved.is_away() == is_away
+        for node in "n3", "home":
+            moved.migrate(node)
+        assert moved(result) == stays(result)
+
+
 def test_the_same_calls_about_other_memory_leave_it_away(three):
     with Caller(three, "n2", "n3") as job:
         for line, value in {
