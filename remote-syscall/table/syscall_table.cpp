@@ -187,6 +187,11 @@ struct Row {
   bool has_addresses = false;
   LocalAddresses local = {};
 
+  constexpr Row takes(std::uint8_t arity) const {
+    Row row = *this;
+    row.syscall.arity = arity;
+    return row;
+  }
   constexpr Row except(std::span<const Exception> exceptions) const {
     Row row = *this;
     row.syscall.exceptions = exceptions;
@@ -366,6 +371,11 @@ std::string_view syscall_name(int number) {
   if (number == kMemoryAccess) return "(shared memory)";
   const Syscall& row = syscall_row(number);
   return row.known() ? row.name : "unknown";
+}
+
+CallArguments without_unused(int number, CallArguments arguments) {
+  std::ranges::fill(std::span(arguments).subspan(syscall_row(number).arity), 0);
+  return arguments;
 }
 
 std::optional<std::uint32_t> Syscall::find(ArgumentRole role) const {

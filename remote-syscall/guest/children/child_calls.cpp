@@ -53,7 +53,7 @@ Result<ChildCalls::Served> ChildCalls::serve(const Registers& call) {
     DROVER_TRY(const bool can_travel, call_.marshal(number, arguments, memory_));
     if (!can_travel) return Served::kNeedsHome;
   } else {
-    call_.set_plain(number, arguments);
+    call_.set_plain(number, without_unused(number, arguments));
   }
   const CallRequest& request = call_.request();
   DROVER_CHECK(home_.send_for_child(FrameType::kChildCall,

@@ -36,10 +36,11 @@ Status ForwardedCalls::forward(int number, const CallArguments& arguments) {
 }
 
 Status ForwardedCalls::unmap_in_p(const CallArguments& arguments) {
-  return send_plain(SYS_munmap, arguments);
+  return send_plain(SYS_munmap, without_unused(SYS_munmap, arguments));
 }
 
 Status ForwardedCalls::ask_for_trial(int number, CallArguments arguments) {
+  arguments = without_unused(number, arguments);
   if (syscall_row(number).trial == Trial::kLockAll) arguments[1] = least_mapped_bytes(parts_.body);
   return send_plain(number, arguments);
 }

@@ -252,3 +252,20 @@ def test_what_it_writes_ahead_is_there_when_it_looks(faults: FaultLab, look: str
     faults.kill("n2", "guest")
     job.ask()
     check_right_or_lost(job, "bool(got[0])", "True")
+
+
+# What a process has at its move, and a call that home answers. The registers after the call's own
+# arguments hold whatever was there, which differs between runs.
+PLAIN_CALLS = {
+    "munmap": ("import mmap; kept = mmap.mmap(-1, 4096, mmap.MAP_PRIVATE)\n"
+               "at = ctypes.addressof(ctypes.c_char.from_buffer(kept))\n"
+               "assert ctypes.CDLL(None).mlock(ctypes.c_long(at), 4096) == 0", "11, at, 4096", "0"),
+    "trial": ("", "330, 99, 0", "-1"),  # pkey_alloc(2) with flags that it refuses
+}
+
+
+@pytest.mark.parametrize("case", PLAIN_CALLS)
+def test_a_call_is_the_same_whatever_is_in_other_registers(faults: FaultLab, case: str) -> None:
+    before, call, result = PLAIN_CALLS[case]
+    job = raced(faults, before, f"got.append(ctypes.CDLL(None).syscall(*map(ctypes.c_long, [{call}, bool(lost)])))")
+    check_recovered(faults, job, "got[0]", result)
