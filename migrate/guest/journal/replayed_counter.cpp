@@ -9,7 +9,7 @@ namespace drover {
 std::uint64_t ReplayedCounter::read(const BodyThread& thread, std::uint64_t fresh) {
   // A body that has used up all readings has done all the work that they limit.
   if (journal_.has_all_counter_readings() || released_) return fresh;
-  const auto count = journal_.counter().at(clock_.now());
+  const auto count = journal_.counter().at(clock_.now() - late_ns_);
   if (!count || !admit(thread)) {
     released_ = {cpu_ns_of(body_), clock_.recorded_ns()};
     body_.instruction_traps.release_counter();
@@ -19,6 +19,14 @@ std::uint64_t ReplayedCounter::read(const BodyThread& thread, std::uint64_t fres
   constexpr std::uint64_t kMostLag = std::uint64_t{1} << 32;
   told_ = told_ - *count < kMostLag ? told_ + 1 : *count;
   return told_;
+}
+
+// The time of an exact replay waits for a recorded reading, but that of a rerun does not. On a
+// slower node, a search that begins with that reading would find its time used up.
+void ReplayedCounter::note_recorded(std::uint64_t count) {
+  told_ = count;
+  if (const auto time = journal_.time_of_instruction(count))
+    late_ns_ = std::max<std::int64_t>(0, clock_.now() - *time);
 }
 
 // By the thread's CPU time: on a crowded node even one that polls gets few readings a second.

@@ -24,7 +24,7 @@ class ReplayedCounter {
   /// At the end of the replay. `recorded_ns` is the CPU time that the lost body had used by then.
   Status check_work_done(std::int64_t recorded_ns) const;
   /// The body has got this value from the journal.
-  void note_recorded(std::uint64_t count) { told_ = count; }
+  void note_recorded(std::uint64_t count);
   /// The thread waits for the journal or for the replay's time, which then set its pace.
   void note_wait(std::int32_t tid) { paid_until_ns_.erase(tid); }
 
@@ -41,6 +41,7 @@ class ReplayedCounter {
   StoredJournal& journal_;
   const ReplayClock& clock_;
   std::uint64_t told_ = 0;
+  std::int64_t late_ns_ = 0;  // at the last recorded value
   std::optional<Release> released_;
   /// By thread: the CPU time at which its readings so far are few enough.
   std::map<std::int32_t, std::uint64_t> paid_until_ns_;

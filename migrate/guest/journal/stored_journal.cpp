@@ -21,7 +21,8 @@ Status StoredJournal::fill() {
 Status StoredJournal::read_all(const std::function<Status(JournalEntry)>& use) {
   while (fetched_ < size_) {
     DROVER_CHECK(fetch_entries([&](JournalEntry entry) {
-      if (!entry.is_counter_sample()) keep_instruction(entry);
+      if (!entry.is_counter_sample() && keep_instruction(entry) && has_marks_)
+        instruction_times_[static_cast<std::uint64_t>(entry.value)] = last_mark_ns_;
       return use(std::move(entry));
     }));
   }
@@ -55,10 +56,12 @@ void StoredJournal::note_time(const JournalEntry& entry) {
   counter_.add(last_mark_ns_, static_cast<std::uint64_t>(entry.value));
 }
 
-void StoredJournal::keep_instruction(const JournalEntry& entry) {
+bool StoredJournal::keep_instruction(const JournalEntry& entry) {
   constexpr std::size_t kMostInstructions = 1 << 20;
-  if (entry.kind == JournalEntry::Kind::kInstruction && instructions_.size() < kMostInstructions)
-    instructions_.push_back({entry.kind, 0, entry.key, entry.value});
+  if (entry.kind != JournalEntry::Kind::kInstruction || instructions_.size() == kMostInstructions)
+    return false;
+  instructions_.push_back({entry.kind, 0, entry.key, entry.value});
+  return true;
 }
 
 void StoredJournal::add(JournalEntry entry) {
@@ -175,6 +178,11 @@ std::optional<std::uint64_t> StoredJournal::take_instruction(ForeignAddress site
     return value;
   }
   return std::nullopt;
+}
+
+std::optional<std::int64_t> StoredJournal::time_of_instruction(std::uint64_t result) const {
+  const auto found = instruction_times_.find(result);
+  return found != instruction_times_.end() ? std::optional(found->second) : std::nullopt;
 }
 
 JournalEntry StoredJournal::take() {

@@ -4,6 +4,7 @@
 
 #include <deque>
 #include <list>
+#include <map>
 #include <set>
 
 #include "common/net/secure_channel.h"
@@ -41,6 +42,8 @@ class StoredJournal {
   Result<bool> reassign_call(std::int32_t tid);
   /// The next result of the instruction at that address. These have no place in the order.
   std::optional<std::uint64_t> take_instruction(ForeignAddress site);
+  /// The time of the mark before the instruction with that result. Only `read_all` keeps those.
+  std::optional<std::int64_t> time_of_instruction(std::uint64_t result) const;
   CounterSamples& counter() { return counter_; }
   /// Whether the lost body is known to have made no reading of the counter that was not recorded.
   bool has_all_counter_readings() const { return is_counter_recorded_ && fetched_ >= size_; }
@@ -69,7 +72,7 @@ class StoredJournal {
 
   Status fetch_entries(const std::function<Status(JournalEntry)>& use);
   void note_time(const JournalEntry& entry);
-  void keep_instruction(const JournalEntry& entry);
+  bool keep_instruction(const JournalEntry& entry);
   void add(JournalEntry entry);
   std::vector<Position> last_of_thread(std::int32_t tid, std::size_t count);
   void erase(const std::vector<Position>& last_first);
@@ -87,6 +90,7 @@ class StoredJournal {
   std::set<std::int32_t> in_brief_mask_;  // threads, as far as entries have been fetched
   std::set<std::int32_t> has_had_frame_;  // the same, since their last poll
   std::deque<JournalEntry> instructions_;
+  std::map<std::uint64_t, std::int64_t> instruction_times_;  // by result
   CounterSamples counter_;
   bool is_counter_recorded_ = false;  // by the last sample that was fetched
   std::int64_t last_mark_ns_ = 0;     // that was fetched

@@ -11,6 +11,7 @@
 //   alone   nothing
 //   thread  a second thread is made, and searches
 //   clocks  so many readings of a clock that they are no longer recorded
+//   race    a second thread searches, and only the body has made another one before
 #include <pthread.h>
 #include <signal.h>
 #include <stdio.h>
@@ -47,9 +48,12 @@ static void* help(void* unused) {
   return unused;
 }
 
+static void* do_nothing(void* unused) { return unused; }
+
 int main(int argc, char** argv) {
   if (argc != 3) return 2;
-  const int has_thread = strcmp(argv[1], "thread") == 0;
+  const int has_race = strcmp(argv[1], "race") == 0;
+  const int has_thread = has_race || strcmp(argv[1], "thread") == 0;
   rounds_per_step = strtol(argv[2], NULL, 10);
   setlinebuf(stdout);
   pthread_barrier_init(&turn, NULL, 2);
@@ -61,12 +65,17 @@ int main(int argc, char** argv) {
   printf("%lu\n", (unsigned long)&steps);
   getchar();
 
-  compute(steps == 0 ? 1500000000 : 300000000);
+  const int is_replay = steps == 0;
+  compute(is_replay ? 1500000000 : 300000000);
   steps = 0;
   began = __builtin_ia32_rdtsc();
   for (int i = 0; i < 20000 && strcmp(argv[1], "clocks") == 0; ++i)
     clock_gettime(CLOCK_MONOTONIC, &(struct timespec){0});
   pthread_t thread = 0;
+  if (has_race && !is_replay) {
+    pthread_create(&thread, NULL, do_nothing, NULL);
+    pthread_join(thread, NULL);
+  }
   if (has_thread) {
     pthread_create(&thread, NULL, help, NULL);
     pthread_barrier_wait(&turn);
