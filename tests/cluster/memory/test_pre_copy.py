@@ -266,6 +266,7 @@ def test_a_timed_wait_for_a_futex_outlasts_the_rounds(lab):
         wait_until(lambda: job.ask(f"{waiters}, ended") == "(1, [])", what="the thread still waits")
 
 
+@pytest.mark.alone
 @pytest.mark.unsanitized  # text is compressed only while the sender is faster than the link
 def test_zeros_and_what_compresses_are_saved(lab):
     job = warmed(lab(3, rate=400, conf=ALWAYS),
