@@ -183,7 +183,8 @@ void Daemon::open_moves() {
   const DeputyEvents::Hooks of_events{
       .deputy_gone = [this](const JobPtr& job) { ends_->end_if_over(job); },
       .end_job = [this](const Job& job) { checkpointed_->end_after_loss(job); },
-      .stops_process = [this](const Job& job) { waiting_->hand_over(job); }};
+      .stops_process = [this](const Job& job) { waiting_->hand_over(job); },
+      .has_let_go = [this](const Job& job) { waiting_->take_back(job); }};
   deputy_events_.emplace(context_, jobs_, *journal_, *deputies_, *moves_, *returns_, *recalls_,
                          *recoveries_, of_events);
 }

@@ -234,6 +234,7 @@ void DeputyEvents::not_moved(const JobPtr& job, const order::MoveEnded& event) {
   }
   if (event.needed_bytes() > 0) why.kind = ErrorKind::kNodeRefused;
   job->away_rss_bytes = std::max(job->away_rss_bytes, event.needed_bytes());
+  hooks_.has_let_go(*job);
   if (moves_.not_moved(*job, event, why)) return;
   log_warn("{}: could not move from {} to {}: {}", describe(*job), event.from(), event.to(),
            event.error());

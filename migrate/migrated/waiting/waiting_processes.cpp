@@ -46,6 +46,10 @@ void WaitingProcesses::hand_over(const Job& job) {
   if (marked_.contains(job.pid)) send_holds();
 }
 
+void WaitingProcesses::take_back(const Job& job) {
+  if (handed_over_.erase(job.pid) > 0) look_within({});
+}
+
 void WaitingProcesses::look() {
   milliseconds period = kLongestPeriod;
   std::map<std::string, Watched> watched;

@@ -29,8 +29,10 @@ class WaitingProcesses {
   WaitingProcesses(NodeContext& context, Children& children, JobRegistry& jobs,
                    DescendantWatch& descendants, JobTasks& tasks, Hooks hooks);
 
-  /// Its deputy is about to stop the process, which is not held any more during this move.
+  /// Its deputy is about to stop the process, which is not held any more during this attempt.
   void hand_over(const Job& job);
+  /// The attempt has failed. The next may wait for memory, and the process must not grow meanwhile.
+  void take_back(const Job& job);
 
  private:
   using Clock = EventLoop::Clock;

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from kept_commands import Desk
-from lab import TERMINAL, Lab, wait_until
+from lab import TERMINAL, UNPROTECTED, Lab, wait_until
 from terminal import Terminal
 from wide.test_counts import RUNTIMES, needs_runtimes
 
@@ -46,8 +46,8 @@ GO = "touch go; pkill -x sleep || true"
 RECIPES = "all: $(shell seq -f t%g {count})\nt%:\n\t@perl -e '{code}' && touch $@\n"
 
 
-def desk_of(lab: Callable[..., Lab], memory: str, cpus: str) -> Desk:
-    nodes = lab(memory.count(",") + 1, loadd=True, report_cpus=cpus, memory=memory, cpus=0.5)
+def desk_of(lab: Callable[..., Lab], memory: str, cpus: str, **options: Any) -> Desk:
+    nodes = lab(memory.count(",") + 1, loadd=True, report_cpus=cpus, memory=memory, cpus=0.5, **options)
     desk = Desk(nodes)
     wait_until(lambda: int(desk.out("mosnproc")) == sum(map(int, cpus.split(","))), what="all nodes are known")
     return desk
@@ -96,6 +96,15 @@ def workers_left(desk: Desk) -> list[str]:
 def test_a_pool_that_fits_only_into_the_cluster_meets_at_a_barrier(lab: Callable[..., Lab]) -> None:
     desk = desk_of(lab, "600,1500,1500", "1,4,4")
     check_sums(start_workers(desk, 8, 100, "barrier.wait()"), 8, 100)
+
+
+@pytest.mark.unsanitized
+def test_a_worker_is_held_while_its_move_waits_to_be_repeated(lab: Callable[..., Lab]) -> None:
+    """Each first attempt takes too long. By then home has the memory for only one at a time."""
+    desk = desk_of(lab, "600,1500,1500", "1,4,4", conf=[UNPROTECTED, "fault = deputy.outbound.frozen:delay=1500"])
+    job = start_workers(desk, 8, 0, """for _ in range(200): table.append(bytes(1) * 1_000_000); compute(0.002)
+    barrier.wait()""")
+    check_sums(job, 8, 0)
 
 
 @pytest.mark.slow
