@@ -117,7 +117,9 @@ def test_a_consumer_a_collector_and_an_appender_see_a_fast_run(task_lab: TaskLab
     assert (output, errors) == ("", ""), task_lab.log.attempts()
     committed = [one.pid for one in task_lab.log.outcomes() if one.state == COMMITTED]
     assert task_lab.out(f"{OBSERVED} collect {seed} {' '.join(committed)} 2>&1 || true") == ""
-    assert len(committed) >= 4 and FAILED not in {one.state for one in task_lab.log.attempts()}
+    attempts = task_lab.log.attempts()
+    assert len(committed) >= 4 and FAILED not in {one.state for one in attempts}, (
+        attempts, task_lab.out("mosstat --last"))
 
 
 def test_a_stalled_terminal_holds_up_only_its_writer(task_lab: TaskLab) -> None:
