@@ -309,8 +309,8 @@ const Syscall& syscall_row(int number);
 /// "openat"; "unknown" for a number without a row.
 std::string_view syscall_name(int number);
 
-/// With 0 in the registers that the call does not take. What they hold differs between two runs
-/// of a program, and a recovery compares the requests of its runs.
+/// The arguments, with 0 in the registers that the call does not take. What those hold differs
+/// between two runs of a program, and a recovery compares the requests of its runs.
 CallArguments without_unused(int number, CallArguments arguments);
 
 /// The class of a call with these arguments, issued by the process `pid`.
