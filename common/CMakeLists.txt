@@ -1,7 +1,7 @@
 # What mosrun needs, which starts with every job: options, and the client of the local socket. In
 # drover-common they would share object files with what needs TLS and ZeroMQ.
-set(client config.cpp config_file.cpp crash_report.cpp cpu/features.cpp cpu/level.cpp foreign_words.cpp reason.cpp result.cpp
-  local/checkpoint_directory.cpp local/client.cpp local/socket.cpp)
+set(client config.cpp config_file.cpp crash_report.cpp cpu/features.cpp cpu/level.cpp foreign_words.cpp
+  personal_files.cpp reason.cpp result.cpp local/checkpoint_directory.cpp local/client.cpp local/socket.cpp)
 set(messages local/local.proto local/restart.proto local/vms.proto)
 drover_library(drover-client FILES ${client} ${messages} PLAIN_HEADERS)
 set_source_files_properties(${client} PROPERTIES UNITY_GROUP client)

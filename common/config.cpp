@@ -19,6 +19,7 @@
 #include "common/foreign_words.h"
 #include "common/names.h"
 #include "common/owned_fd.h"
+#include "common/personal_files.h"
 #include "common/text.h"
 #include "common/version.h"
 
@@ -37,6 +38,13 @@ const OptionSpec& config_option() {
       "config", 0,  OptionKind::kText,
       "PATH",   "", std::string("configuration file (") + kDefaultConfigPath + ")"};
   return spec;
+}
+
+/// An installed node comes before a personal cluster.
+std::string default_config_path() {
+  if (std::string named = variable(kConfigVariable); !named.empty()) return named;
+  const auto personal = has_installed_node() ? std::nullopt : find_personal_cluster();
+  return personal ? personal->config() : kDefaultConfigPath;
 }
 
 /// The text of a regular file, of a pipe that somebody writes to, or of /dev/null, by which people
@@ -77,6 +85,8 @@ const std::vector<OptionSpec>& key_table() {
       {"control-port", 0, kNumber, "PORT", "7472", "TCP port of the control bus", 1, 65535},
       {"physical-host", 0, kText, "NAME", "", "name of the physical host of this VM"},
       {"cpus", 0, kNumber, "N", "0", "number of CPUs to report; 0 to count them", 0, 4096},
+      {"memory-mb", 0, kNumber, "MB", "0", "most memory for guests; 0 for what the node can spare",
+       0, 1U << 30},
       {"speed", 0, kNumber, "PERCENT", "0",
        "CPU speed in percent of the reference CPU; 0 to measure it", 0, 100000},
       {"invite-port", 0, kNumber, "PORT", "7476", "port that mosctl invite listens on", 1, 65535},
@@ -447,13 +457,14 @@ Status Options::read_command_line(int argc, const char* const* argv) {
 
 Status Options::read_file() {
   const auto named = values_.find("config");
-  const std::string path = named == values_.end() ? kDefaultConfigPath : named->second.text;
+  const std::string path = named == values_.end() ? default_config_path() : named->second.text;
+  const bool is_named = named != values_.end() || path != kDefaultConfigPath;
   file_path_ = path;
   const auto text = read_config_file(path);
   if (!text) {
     const int code = text.error().code;
-    if (code == ENOENT && named == values_.end()) return {};
-    if (code != EACCES || named != values_.end() || file_required_) return text.error();
+    if (code == ENOENT && !is_named) return {};
+    if (code != EACCES || is_named || file_required_) return text.error();
     warning_ = path + ": not readable by this user; using the defaults";
     return {};
   }
@@ -475,7 +486,7 @@ Status Options::read_file() {
 
 /// Gives every option that nobody set its fallback.
 Status Options::settle() {
-  values_.try_emplace(config_option().name, Value{kDefaultConfigPath});
+  values_.try_emplace(config_option().name, Value{file_path_});
   for (const OptionSpec& spec : specs_) {
     if (values_.count(spec.name)) continue;
     std::string text = spec.fallback;

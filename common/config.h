@@ -68,8 +68,9 @@ class Options {
   Options& require_file();
 
   /// Reads the command line (argv[0] is skipped) and, if the program uses a key of the file,
-  /// the file: --config PATH, or kDefaultConfigPath if it exists. Every value of an option
-  /// that this program declares is checked. Errors are one line for "NAME: " in front.
+  /// the file: --config PATH, $DROVER_CONFIG, that of a personal cluster, or kDefaultConfigPath if
+  /// it exists. Every value of an option that this program declares is checked. Errors are one line
+  /// for "NAME: " in front.
   Result<Outcome> parse(int argc, const char* const* argv);
   /// What there is to say though parse() has succeeded, or empty.
   const std::string& warning() const { return warning_; }

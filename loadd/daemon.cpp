@@ -76,7 +76,6 @@ Status LoadDaemon::start() {
   DROVER_CHECK(become_user(settings_.user));
   // The keys of this node's gossip will be in this memory.
   ::prctl(PR_SET_DUMPABLE, 0, 0, 0, 0);
-  identify();
   metrics_.serve(settings_.metrics_port);
   beat();
   return {};
@@ -136,6 +135,8 @@ Status LoadDaemon::join(const Ed25519Key& key, const local::LoaddIdentity& ident
                                      {[this] { return own_vector(); },
                                       [this](const std::string& file) { offer_membership(file); },
                                       std::bind_front(&LoadDaemon::heard_host, this)}));
+  // The first member is home, where a job may be waiting to hear of this node.
+  if (settings_.is_personal) port_->meet(port_->gossip().members().list().members().front().name);
   membership_timer_ = loop_->every(kMembershipCheck, [this] { refresh_membership(); });
   host_timer_ = loop_->every(kVmPeriod, [this] { tell_hosts(); });
   log_info("joined the cluster, incarnation {}", certificate.incarnation);
@@ -199,6 +200,8 @@ void LoadDaemon::measure_links() {
 }
 
 void LoadDaemon::heard_status(const Result<MigratedCalls::Replies>& replies) {
+  // Any earlier, and this node's first report to others would say that it has no migrated.
+  if (identity_ == 0) identify();
   status_.reset();
   if (!replies) {
     asking_ = false;

@@ -102,6 +102,7 @@ class LoadDaemon {
   Result<Replies> join_anew(const PeerCredentials& who);
   local::Node describe(const KnownNode& node) const;
   Status joined() const;
+  bool is_administrator(const PeerCredentials& who) const;
 
   LoaddSettings settings_;
   std::unique_ptr<EventLoop> loop_;

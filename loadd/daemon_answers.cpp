@@ -40,6 +40,10 @@ void LoadDaemon::asked(const PeerCredentials& who, const local::Request& request
   }
 }
 
+bool LoadDaemon::is_administrator(const PeerCredentials& who) const {
+  return who.uid == 0 || (settings_.is_personal && who.uid == ::geteuid());
+}
+
 Status LoadDaemon::joined() const {
   if (port_) return {};
   return try_again("not in the cluster yet" + (trouble_.empty() ? "" : ": " + trouble_));
@@ -130,7 +134,7 @@ Result<LocalServer::Replies> LoadDaemon::explain(const PeerCredentials& who, pid
 // A packet is closed when it is half full, so that any one more entry fits.
 Result<LocalServer::Replies> LoadDaemon::take_slots(const PeerCredentials& who,
                                                     const local::TakeSlots& request) {
-  if (who.uid != 0) return Error{EPERM, "only root can place tasks"};
+  if (!is_administrator(who)) return Error{EPERM, "only root can place tasks"};
   DROVER_CHECK(joined());
   local::Slots slots = scheduler_.take_slots(Clock::now(), request, nodes_if_member());
   Replies replies(1);
@@ -158,7 +162,8 @@ Result<LocalServer::Replies> LoadDaemon::take_slots(const PeerCredentials& who,
 
 Result<LocalServer::Replies> LoadDaemon::tune(const PeerCredentials& who,
                                               const local::Tune& request) {
-  if (who.uid != 0 && !request.set().empty()) return Error{EPERM, "only root can tune this node"};
+  if (!is_administrator(who) && !request.set().empty())
+    return Error{EPERM, "only root can tune this node"};
   PlacementSettings changed = balancer_.settings();
   for (const auto& [name, value] : request.set()) DROVER_CHECK(drover::tune(changed, name, value));
   balancer_.settings() = changed;
@@ -169,7 +174,7 @@ Result<LocalServer::Replies> LoadDaemon::tune(const PeerCredentials& who,
 
 /// migrated has begun a new term of incarnations: with the next one nobody minds what was.
 Result<LocalServer::Replies> LoadDaemon::join_anew(const PeerCredentials& who) {
-  if (who.uid != 0) return Error{EPERM, "only root can clear a fence"};
+  if (!is_administrator(who)) return Error{EPERM, "only root can clear a fence"};
   identify();
   local::Reply reply;
   reply.mutable_done();

@@ -2,6 +2,7 @@
 
 #include "common/cluster/membership.h"
 #include "common/net/control_bus.h"
+#include "common/privileges.h"
 
 namespace drover {
 
@@ -10,7 +11,7 @@ Options loadd_options() {
                   "Measure this node's load, share it with other nodes, and balance the jobs.");
   for (const char* key : {"node-name", "zone", "bind-address", "control-port", "state-dir",
                           "run-dir", "members", "admin-key", "send-zones", "loadd-user", "cpus",
-                          "speed", "physical-host", "loadd-metrics-port", "log-level"})
+                          "memory-mb", "speed", "physical-host", "loadd-metrics-port", "log-level"})
     options.use(key);
   options
       .add({"sensors", 0, OptionKind::kSwitch, "", "",
@@ -41,6 +42,8 @@ Result<LoaddSettings> loadd_settings(const Options& options) {
   s.user = options.text("loadd-user");
   s.send_zones = options.names("send-zones");
   s.cpus = static_cast<double>(options.number("cpus"));
+  s.memory_bytes = options.number("memory-mb") << 20;
+  s.is_personal = is_personal_daemon();
   s.speed = static_cast<double>(options.number("speed")) / 100;
   s.physical_host = options.text("physical-host");
   return s;
@@ -50,6 +53,8 @@ SensorSettings sensor_settings(const LoaddSettings& settings) {
   SensorSettings sensors;
   sensors.cache_path = settings.state_dir + "/speed";
   sensors.cpus = settings.cpus;
+  sensors.memory_bytes = settings.memory_bytes;
+  sensors.is_personal = settings.is_personal;
   sensors.speed = settings.speed;
   sensors.physical_host = settings.physical_host;
   return sensors;

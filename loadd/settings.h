@@ -24,6 +24,8 @@ struct LoaddSettings {
   double cpus = 0;                      ///< 0: they are counted
   double speed = 0;                     ///< of this node's CPUs; 0: measured
   std::string physical_host;            ///< name of the machine that this virtual one runs on
+  std::uint64_t memory_bytes = 0;       ///< for guests; 0: all that is free
+  bool is_personal = false;             ///< it is started by the user of a personal cluster
 };
 
 /// The options that loadd understands.

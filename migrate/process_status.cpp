@@ -23,6 +23,7 @@ namespace drover {
 namespace {
 
 constexpr unsigned long kKernelThreadFlag = 0x00200000;  // PF_KTHREAD of linux/sched.h
+constexpr unsigned long kNoExecFlag = 0x40;              // PF_FORKNOEXEC
 /// pam_systemd(8) gives CAP_WAKE_ALARM to logins on a seat. It allows only timers that wake the
 /// machine (capabilities(7)), and P makes those at home.
 constexpr std::uint64_t kHarmlessCapabilities = std::uint64_t{1} << CAP_WAKE_ALARM;
@@ -106,7 +107,12 @@ std::optional<ProcessGlance> glance_at_process(pid_t pid, const std::string& roo
   const std::string stat = read_kernel_text(root + "/" + std::to_string(pid) + "/stat");
   ProcessStatus process;
   if (!parse_process_stat(stat, process) || process.kernel_thread) return std::nullopt;
-  return ProcessGlance{pid, process.parent, process.start_ticks, process.cpu_ns};
+  return ProcessGlance{pid,
+                       process.parent,
+                       process.start_ticks,
+                       process.cpu_ns,
+                       process.command,
+                       process.has_executed};
 }
 
 Result<std::vector<ProcessGlance>> glance_at_processes(const std::string& root) {
@@ -149,6 +155,7 @@ Status parse_process_stat(std::string_view text, ProcessStatus& process) {
   process.parent = static_cast<pid_t>(stat[ProcStat::kParent]);
   process.start_ticks = stat[ProcStat::kStartTicks];
   process.kernel_thread = stat[ProcStat::kFlags] & kKernelThreadFlag;
+  process.has_executed = (stat[ProcStat::kFlags] & kNoExecFlag) == 0;
   process.system_ns = stat.nanoseconds(ProcStat::kSystemTicks);
   process.minor_faults = stat[ProcStat::kMinorFaults];
   process.children_ns = stat.nanoseconds(ProcStat::kChildrenUserTicks) +

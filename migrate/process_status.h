@@ -32,7 +32,8 @@ struct ProcessStatus {
   bool nested = false;       ///< it has another pid in a namespace of its own
   bool nested_init = false;  ///< and that is 1
   bool kernel_thread = false;
-  std::uint64_t cpu_ns = 0;  ///< user and system time
+  bool has_executed = false;  ///< a program, since its fork
+  std::uint64_t cpu_ns = 0;   ///< user and system time
   std::uint64_t system_ns = 0;
   std::uint64_t minor_faults = 0;
   std::uint64_t children_ns = 0;  ///< of those that it has waited for
@@ -65,6 +66,8 @@ struct ProcessGlance {
   pid_t parent = 0;
   std::uint64_t start_ticks = 0;
   std::uint64_t cpu_ns = 0;
+  std::string command{};
+  bool has_executed = false;  ///< a program, since its fork
 };
 /// Kernel threads count as none.
 std::optional<ProcessGlance> glance_at_process(pid_t pid, const std::string& root = "/proc");

@@ -4,6 +4,8 @@
 
 #include <sys/types.h>
 
+#include <algorithm>
+#include <chrono>
 #include <string>
 #include <vector>
 
@@ -18,6 +20,13 @@ std::vector<pid_t> children_of(pid_t pid, const std::string& root = "/proc");
 /// These processes and all that descend from them, each once.
 std::vector<ProcessGlance> glance_at_trees(std::vector<pid_t> pids,
                                            const std::string& root = "/proc");
+
+inline constexpr std::chrono::milliseconds kLeastScanPause{25};
+/// For a program that has to scan for new processes: the pause after a scan that has `used` so much
+/// CPU time. Scans then take at most a hundredth of a CPU.
+inline std::chrono::nanoseconds scan_pause_after(std::chrono::nanoseconds used) {
+  return std::max<std::chrono::nanoseconds>(kLeastScanPause, 100 * used);
+}
 
 /// Whether `pid` is `ancestor` or descends from it.
 bool descends_from(pid_t pid, pid_t ancestor);

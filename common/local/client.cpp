@@ -1,5 +1,7 @@
 #include "common/local/client.h"
 
+#include <sys/prctl.h>
+
 #include <atomic>
 #include <cerrno>
 #include <cstdio>
@@ -8,6 +10,7 @@
 
 #include "common/local/client_warnings.h"
 #include "common/local/messages.h"
+#include "common/personal_files.h"
 #include "common/reason.h"
 
 namespace drover {
@@ -47,6 +50,8 @@ Result<LocalClient> LocalClient::connect_at(const std::string& path, const std::
   auto socket = LocalSocket::connect(path);
   const bool absent =
       !socket && (socket.error().code == ENOENT || socket.error().code == ECONNREFUSED);
+  if (absent && ::geteuid() != 0 && path.starts_with("/run/drover/") && !has_installed_node())
+    return no_cluster();
   if (absent)
     return unreachable("cannot reach " + daemon + ", which is not running: systemctl start " +
                        daemon);
@@ -77,6 +82,11 @@ Result<std::vector<local::Reply>> LocalClient::ask(const local::Request& request
     replies.push_back(std::move(reply));
   } while (replies.back().more());
   return replies;
+}
+
+void LocalClient::allow_tracing() const {
+  if (const auto daemon = socket_.peer(); daemon && daemon->uid != 0 && daemon->uid == ::geteuid())
+    ::prctl(PR_SET_PTRACER, daemon->pid, 0, 0, 0);
 }
 
 Result<local::Reply> LocalClient::ask_one(const local::Request& request,

@@ -46,6 +46,10 @@ class LocalClient {
   /// not because it refused.
   bool lost() const { return lost_; }
 
+  /// If the daemon is of a personal cluster, Yama lets it and its children trace the caller from
+  /// now on (migrate/tracing_rights.h).
+  void allow_tracing() const;
+
   static constexpr std::chrono::milliseconds kPatience{15000};
 
  private:

@@ -13,7 +13,9 @@
 #include <thread>
 
 #include "common/crash_report.h"
+#include "common/kernel_file.h"
 #include "common/owned_fd.h"
+#include "common/personal_files.h"
 
 namespace drover {
 namespace {
@@ -43,7 +45,13 @@ Result<IpAddresses> ask_for_addresses(const std::string& host, int flags) {
 
 }  // namespace
 
-Result<IpAddresses> resolve_host(const std::string& host) { return ask_for_addresses(host, 0); }
+Result<IpAddresses> resolve_host(const std::string& host) {
+  if (!host.ends_with(kRoutedSuffix)) return ask_for_addresses(host, 0);
+  const std::string node = host.substr(0, host.rfind(kRoutedSuffix));
+  const std::string ip = read_kernel_text(variable(kRoutesVariable) + "/" + node);
+  if (ip.empty()) return unreachable("no route to " + node + " is known");
+  return IpAddresses{ip};
+}
 
 struct HostNames::Name {
   Result<IpAddresses> answer = unreachable("not looked up");

@@ -15,6 +15,12 @@ namespace drover {
 /// In figures, in the order in which to try them; at least one.
 using IpAddresses = std::vector<std::string>;
 
+/// The nodes of a personal cluster are listed with this after their names (RFC 6761, 6.4). Each
+/// node has its own address for another, in a file of that name (tools/borrow/routes.h).
+inline constexpr char kRoutedSuffix[] = ".borrowed.invalid";
+/// Names the directory of those files.
+inline constexpr char kRoutesVariable[] = "DROVER_ROUTES";
+
 /// All addresses of `host`, a name or an address. Those of IPv4 come first, unlike in
 /// getaddrinfo(3): nodes listen only there unless bind-address says otherwise. May wait for a name
 /// server for many seconds. Error: kUnreachable.

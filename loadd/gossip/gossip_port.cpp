@@ -5,6 +5,7 @@
 
 #include "common/clock.h"
 #include "common/log.h"
+#include "common/net/host_names.h"
 
 namespace drover {
 namespace {
@@ -62,7 +63,10 @@ std::map<std::string, std::string> GossipPort::names_by_address() const {
   for (const Member& member : gossip_.members().list().members()) {
     if (member.revoked || member.name == gossip_.name()) continue;
     for (const NodeAddress& address : member.addresses) names[address.host] = member.name;
-    if (const auto heard = heard_at_.find(member.name); heard != heard_at_.end())
+    // The connections to a relay tell nothing of the link behind it.
+    const bool may_be_relayed = member.addresses.front().host.ends_with(kRoutedSuffix);
+    if (const auto heard = heard_at_.find(member.name);
+        heard != heard_at_.end() && !(may_be_relayed && heard->second.starts_with("127.")))
       names[heard->second] = member.name;
   }
   return names;

@@ -29,9 +29,10 @@ bool in_container(const KernelFiles& files) {
   return is_other(files.link("/proc/self/ns/pid"), kMachinePids);
 }
 
-NodeCgroups::NodeCgroups(const KernelFiles& files) : files_(files) {
+NodeCgroups::NodeCgroups(const KernelFiles& files, bool is_personal) : files_(files) {
   const auto groups =
-      parse_cgroups(files.read_short("/proc/1/cgroup"), files.read("/proc/self/mountinfo"));
+      parse_cgroups(files.read_short(is_personal ? "/proc/self/cgroup" : "/proc/1/cgroup"),
+                    files.read("/proc/self/mountinfo"));
   const bool own = is_other(files.link("/proc/self/ns/cgroup"), kMachineCgroups);
   for (const CgroupDirectory& group : groups) {
     const auto chain = upwards(files, group.path);

@@ -13,10 +13,10 @@
 namespace drover {
 
 /// What this node's first process is in, up to where we see: loadd's own groups may have limits
-/// that are for loadd alone.
+/// that are for loadd alone. Those of a personal node are loadd's.
 class NodeCgroups {
  public:
-  explicit NodeCgroups(const KernelFiles& files);
+  NodeCgroups(const KernelFiles& files, bool is_personal);
 
   /// How many CPUs' time the node may use; nothing if that has no limit.
   std::optional<double> cpu_quota() const;

@@ -1,5 +1,7 @@
 #include "loadd/sensors/runnable_threads.h"
 
+#include <sched.h>
+
 #include <algorithm>
 #include <utility>
 
@@ -17,13 +19,24 @@ constexpr double kMostUnseen = 2;
 // Of the CPU time that was used.
 constexpr double kHardly = 0.2;
 
+/// As the job of another Slurm allocation does.
+bool runs_only_elsewhere(pid_t pid) {
+  cpu_set_t own{}, its{};
+  if (::sched_getaffinity(0, sizeof own, &own) < 0 ||
+      ::sched_getaffinity(pid, sizeof its, &its) < 0)
+    return false;
+  CPU_AND(&its, &its, &own);
+  return CPU_COUNT(&its) == 0;
+}
+
 }  // namespace
 
-RunnableThreads::RunnableThreads(const KernelFiles& files, const NodeCgroups& cgroups)
+RunnableThreads::RunnableThreads(const KernelFiles& files, const NodeCgroups& cgroups,
+                                 bool is_personal)
     : files_(files),
       cgroups_(cgroups),
       container_(in_container(files)),
-      guests_(files),
+      guests_(files, is_personal),
       demand_(files),
       skipped_(kMostSkipped) {}
 
@@ -34,6 +47,7 @@ RunnableThreads::Average RunnableThreads::measure(std::chrono::nanoseconds passe
   const auto& guests = guests_.find();
   const bool calm = pressure && *pressure < kCalm;
   const std::optional<double> running = container_ ? running_in_container(time) : use.running;
+  is_part_ = use.is_part;
   double all = 0;
   if (use.waiting && !container_) {
     std::vector<pid_t> drovers = guests;
@@ -83,6 +97,7 @@ void RunnableThreads::list_processes() {
   if (std::exchange(newest_, newest) == newest && newest) return;
   pids_.clear();
   files_.numbers("/proc", pids_);
+  if (is_part_ && files_.real()) std::erase_if(pids_, runs_only_elsewhere);
 }
 
 double RunnableThreads::by_processes(double time_ns, std::optional<double> running, bool calm) {

@@ -27,7 +27,7 @@ class RunnableThreads {
     double owner_cpus = 0;  ///< that the others have used
   };
 
-  RunnableThreads(const KernelFiles& files, const NodeCgroups& cgroups);
+  RunnableThreads(const KernelFiles& files, const NodeCgroups& cgroups, bool is_personal);
 
   /// Since the last call, `passed` ago; `use` is of that time, and `pressure`, the share of it in
   /// which somebody waited, if the kernel tells it.
@@ -35,6 +35,8 @@ class RunnableThreads {
                   std::optional<double> pressure);
   /// What these processes do, Drover's daemons, is no load.
   void leave_out(std::vector<pid_t> daemons) { daemons_ = std::move(daemons); }
+  /// Their processes, as of the last `measure`.
+  const std::vector<pid_t>& guests() const { return guests_.found(); }
   /// Who tells of single processes.
   std::string_view source() const { return demand_.source(); }
 
@@ -54,6 +56,7 @@ class RunnableThreads {
   std::vector<pid_t> daemons_;
   std::vector<pid_t> pids_;
   std::optional<std::uint64_t> newest_;  // process or thread, when they were listed
+  bool is_part_ = false;                 // of the machine
   unsigned skipped_;                     // looks at the processes since the last one
   bool looked_for_one_period_ = false;   // what is known of the processes is of the last period
 };

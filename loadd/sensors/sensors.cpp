@@ -7,6 +7,7 @@
 
 #include "common/cpu/features.h"
 #include "common/machine_memory.h"
+#include "common/process/proc_stat.h"
 #include "common/process/proc_status.h"
 #include "loadd/sensors/cores.h"
 #include "loadd/sensors/kernel_files.h"
@@ -38,8 +39,8 @@ Machine find_machine(const KernelFiles& files, const SensorSettings& settings) {
 }
 
 /// The CPUs that the node's first process may run on, and so all others.
-std::vector<int> allowed_cpus(const KernelFiles& files) {
-  const ProcStatus status(files.read_short("/proc/1/status"));
+std::vector<int> allowed_cpus(const KernelFiles& files, bool is_personal) {
+  const ProcStatus status(files.read_short(is_personal ? "/proc/self/status" : "/proc/1/status"));
   return cpus_in_list(status.line("Cpus_allowed_list").value_or(""));
 }
 
@@ -49,10 +50,12 @@ struct Sensors::Parts {
   explicit Parts(const SensorSettings& settings)
       : files(settings.root),
         machine(find_machine(files, settings)),
-        cgroups(files),
+        cgroups(files, settings.is_personal),
         processors(files),
-        threads(files, cgroups),
-        stated_cpus(settings.cpus) {}
+        threads(files, cgroups, settings.is_personal),
+        stated_cpus(settings.cpus),
+        stated_memory(settings.memory_bytes),
+        is_personal(settings.is_personal) {}
 
   void find_cores(const std::vector<int>& allowed);
   Status measure_cpus(std::chrono::nanoseconds passed, Load& load);
@@ -66,6 +69,8 @@ struct Sensors::Parts {
   Processors processors;
   RunnableThreads threads;
   double stated_cpus;
+  std::uint64_t stated_memory;
+  bool is_personal;
   XenRunStates xen{files.real() ? machine.virtualization : Virtualization::kNone};
   CoreKinds cores;
   double counted_cpus = 0;  // when the cores were found; 0: they have not been
@@ -99,6 +104,10 @@ std::string_view Sensors::source() const { return parts_->threads.source(); }
 
 void Sensors::leave_out(std::vector<pid_t> daemons) {
   daemons.push_back(getpid());
+  // On a borrowed host, borrowd and the sshd above it carry the guests' traffic.
+  if (parts_->is_personal) daemons.push_back(getppid());
+  if (const auto relay = parts_->is_personal ? ProcStat::read(getppid()) : refusal(""))
+    daemons.push_back(static_cast<pid_t>((*relay)[ProcStat::kParent]));
   parts_->threads.leave_out(std::move(daemons));
 }
 
@@ -126,9 +135,10 @@ void Sensors::Parts::find_cores(const std::vector<int>& allowed) {
 }
 
 Status Sensors::Parts::measure_cpus(std::chrono::nanoseconds passed, Load& load) {
-  DROVER_TRY(const ProcessorUse use, processors.measure(passed));
+  const std::vector<int> allowed = allowed_cpus(files, is_personal);
+  DROVER_TRY(const ProcessorUse use,
+             processors.measure(passed, is_personal ? allowed : std::vector<int>()));
   load.cpus = use.online;
-  const std::vector<int> allowed = allowed_cpus(files);
   if (!allowed.empty()) load.cpus = std::min(load.cpus, static_cast<double>(allowed.size()));
   if (std::exchange(counted_cpus, load.cpus) != load.cpus) find_cores(allowed);
   if (const auto quota = cgroups.cpu_quota()) load.cpus = std::min(load.cpus, *quota);
@@ -154,6 +164,15 @@ void Sensors::Parts::measure_memory(std::chrono::nanoseconds passed, Load& load)
   load.total_bytes = memory.total;
   load.free_bytes = memory.available;
   cgroups.bound_memory(load.total_bytes, load.free_bytes);
+  if (stated_memory > 0) {
+    std::uint64_t left = stated_memory;
+    for (const pid_t guest : threads.guests()) {
+      const ProcStatus status(files.read_short(fmt::format("/proc/{}/status", guest)));
+      left -= std::min(left, status.decimal("RssAnon").value_or(0) << 10);
+    }
+    load.total_bytes = std::min(load.total_bytes, stated_memory);
+    load.free_bytes = std::min(load.free_bytes, left);
+  }
   load.pressure_memory = pressure("memory", passed, memory_stalled).value_or(0);
 
   const std::string vmstat = files.read("/proc/vmstat");

@@ -16,11 +16,14 @@
 namespace drover {
 
 struct SensorSettings {
-  std::string root = "/";     ///< where proc and sys are; tests give a folder
-  std::string cache_path;     ///< file that keeps the calibrated speed; empty: none
-  double speed = 0;           ///< as the administrator says; 0: calibrated
-  std::string physical_host;  ///< the administrator's name for it; empty: not known
-  double cpus = 0;            ///< as the administrator says; 0: counted
+  std::string root = "/";          ///< where proc and sys are; tests give a folder
+  std::string cache_path;          ///< file that keeps the calibrated speed; empty: none
+  double speed = 0;                ///< as the administrator says; 0: calibrated
+  std::string physical_host;       ///< the administrator's name for it; empty: not known
+  double cpus = 0;                 ///< as the administrator says; 0: counted
+  std::uint64_t memory_bytes = 0;  ///< for guests, as the administrator says; 0: no limit
+  /// Then the node is what loadd itself may use, which may be a part of the machine.
+  bool is_personal = false;
 };
 
 /// The sensors of this node. Used by one thread.

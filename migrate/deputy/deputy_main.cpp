@@ -10,6 +10,8 @@
 #include "common/crash_report.h"
 #include "common/fault.h"
 #include "common/log.h"
+#include "common/privileges.h"
+#include "common/process/proc_stat.h"
 #include "common/process/time/short_slice.h"
 #include "common/process/user_thread.h"
 #include "common/text.h"
@@ -37,7 +39,12 @@ int serve(const std::string& home, const std::vector<id_t>& ids) {
     log_error("{}", started.error().message());
     return 1;
   }
-  prctl(PR_SET_DUMPABLE, 0);
+  // Without root, the next migrated can take back its socket only if it may trace this process.
+  // Under Yama it may as a child of the same borrowd.
+  if (may_trace_all())
+    prctl(PR_SET_DUMPABLE, 0);
+  else if (const auto migrated = ProcStat::read(getppid()))
+    prctl(PR_SET_PTRACER, (*migrated)[ProcStat::kParent], 0, 0, 0);
   LinkClock clock;
   return Deputy(LocalSocket(OwnedFd(kControl)),
                 {home, KnownDigests(std::move(digests)), OrderTable(std::move(orders)),

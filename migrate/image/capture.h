@@ -5,6 +5,7 @@
 #include <ctime>
 #include <functional>
 #include <map>
+#include <memory>
 #include <optional>
 #include <span>
 #include <tuple>
@@ -19,6 +20,7 @@
 #include "common/sha256.h"
 #include "migrate/image/image.h"
 #include "migrate/image/known_digests.h"
+#include "migrate/image/mapped_file.h"
 #include "migrate/image/settled_content.h"
 
 namespace drover {
@@ -125,10 +127,12 @@ class HomeContents {
   struct Source {
     ForeignRange mapping;
     std::uint64_t file_offset = 0;
+    std::uint64_t inode = 0;
     bool from_file = false;
-    std::vector<ForeignRange> holes = {};  // in order
-    std::optional<FilePart> part = {};     // as the file was before it was read
-    bool is_bypassed = false;              // mapping_bypass.h
+    std::shared_ptr<const MappedFile> kept = {};  // if it could not be opened without its name
+    std::vector<ForeignRange> holes = {};         // in order
+    std::optional<FilePart> part = {};            // as the file was before it was read
+    bool is_bypassed = false;                     // mapping_bypass.h
 
     static Result<Source> of(const MemoryArea& area, const ForeignMemory& memory,
                              const PageMap& pages, const std::function<bool()>& may_open);

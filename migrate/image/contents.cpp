@@ -27,7 +27,7 @@ bool is_public_file(const MemoryArea& area) {
 
 /// Nothing if that cannot be known: we lack the right, or the process has changed its mapping.
 std::optional<struct stat> status_of_file(pid_t pid, const MemoryArea& area) {
-  const auto status = MappedFile::status_of(pid, area.range);
+  const auto status = MappedFile::status_of(pid, area.range, area.inode);
   if (!status || status->st_ino != area.inode) return std::nullopt;
   return *status;
 }
@@ -118,7 +118,7 @@ PartDigest digest_pages(std::uint64_t length,
 std::optional<PartDigest> learn_digest(const KnownDigests& known, pid_t pid, ForeignRange mapping,
                                        const FilePart& part) {
   // From the file: the process may write to its own pages while they are read.
-  const auto file = MappedFile::open(pid, mapping);
+  const auto file = MappedFile::open(pid, mapping, part.inode);
   if (!file || !known.watch(file->descriptor(), part)) return std::nullopt;
   bool whole = true;
   const PartDigest digest =
@@ -146,23 +146,26 @@ Result<HomeContents::Source> HomeContents::Source::of(const MemoryArea& area,
                                                       const ForeignMemory& memory,
                                                       const PageMap& pages,
                                                       const std::function<bool()>& may_open) {
-  Source source{area.range, area.file_offset};
+  Source source{area.range, area.file_offset, area.inode};
   if (area.shared) return source;
   DROVER_TRY(source.holes, pages.pages_with_own_content(area.range));
   if ((source.holes.empty() && (area.protection & PROT_WRITE) == 0) || !may_open()) return source;
-  const auto file = MappedFile::open(memory.pid(), area.range);
+  auto file = MappedFile::open(memory.pid(), area.range, area.inode);
   std::array<std::byte, kPageSize> first;
   source.from_file = file && file->read(area.file_offset, first) &&
                      (!file->is_on_overlay() || shows_file(area, *file, memory, pages));
   if (source.from_file) source.holes.clear();
+  if (source.from_file && MappedFile::is_opened_by_name())
+    source.kept = std::make_shared<MappedFile>(*std::move(file));
   return source;
 }
 
 Status HomeContents::Source::read(const ForeignMemory& memory, std::uint64_t offset,
                                   std::span<std::byte> into) const {
+  if (kept) return kept->read(file_offset + offset, into);
   if (from_file) {
     // Not kept open: a process may map more files than we may have descriptors.
-    DROVER_TRY(const MappedFile file, MappedFile::open(memory.pid(), mapping));
+    DROVER_TRY(const MappedFile file, MappedFile::open(memory.pid(), mapping, inode));
     return file.read(file_offset + offset, into);
   }
   if (is_bypassed && part &&
@@ -191,7 +194,7 @@ void HomeContents::Source::bypass_if_possible(pid_t pid, const KnownDigests* kno
     return;
   // A known digest was taken from the file.
   is_bypassed = (known != nullptr && known->find(*part)) || user_thread::call(true, [&] {
-                  const auto file = MappedFile::open(pid, mapping);
+                  const auto file = MappedFile::open(pid, mapping, inode);
                   return file && reads_like_its_mappings(file->descriptor());
                 });
 }
@@ -229,7 +232,7 @@ std::optional<PartDigest> HomeContents::known_digest(pid_t pid, ForeignRange map
 
 PartDigest HomeContents::digest_of_unwritten(const MemoryArea& area,
                                              const ForeignMemory& memory) const {
-  Source source{area.range, area.file_offset};
+  Source source{area.range, area.file_offset, area.inode};
   source.part = part_of(area, status_of_file(memory.pid(), area));
   return digest_of_area(memory, source, [] { return true; });
 }
@@ -291,7 +294,7 @@ Result<std::vector<Content>> HomeContents::take_up(
     if (place) continue;
     const auto may_open = [&] { return !leased.may_have(area); };
     const std::optional<FilePart> part = part_of(area, file->status());
-    Source source{area.range, area.file_offset};
+    Source source{area.range, area.file_offset, area.inode};
     // First, or each deputy that waits for the digest would have compared the file with its
     // mapping.
     if (part && part->length >= kLeastBypassedBytes)
@@ -387,7 +390,9 @@ Result<ForeignRange> HomeContents::mapping_now(pid_t pid, std::uint32_t index) c
     return std::nullopt;
   };
   // A link in map_files has the name of its mapping's exact range.
-  if (const auto known = as_last_read(); known && MappedFile::status_of(pid, *known)) return *known;
+  if (const auto known = as_last_read();
+      known && MappedFile::status_of(pid, *known, contents_[index].inode))
+    return *known;
   DROVER_TRY(mappings_, read_mappings(pid));
   return as_last_read().value_or(was);
 }
@@ -397,9 +402,10 @@ std::optional<SettledContent> HomeContents::open_settled(pid_t pid, std::uint32_
   if (!source.part || source.part->length < kLeastBypassedBytes ||
       (!source.from_file && !source.is_bypassed) || !is_known(*source.part, contents_[index].key))
     return std::nullopt;
-  auto file = MappedFile::open(pid, source.mapping);
+  auto file = MappedFile::open(pid, source.mapping, source.inode);
   if (!file) {
-    if (const auto mapping = mapping_now(pid, index)) file = MappedFile::open(pid, *mapping);
+    if (const auto mapping = mapping_now(pid, index))
+      file = MappedFile::open(pid, *mapping, source.inode);
   }
   if (!file) return std::nullopt;
   SettledContent content(*std::move(file), *source.part);

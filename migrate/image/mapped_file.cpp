@@ -14,18 +14,54 @@
 #include <fstream>
 
 #include "common/keepalive.h"
+#include "common/privileges.h"
+#include "common/reason.h"
 
 namespace drover {
+namespace {
 
 std::string mapped_file_link(pid_t pid, ForeignRange mapping) {
   return fmt::format("/proc/{}/map_files/{:x}-{:x}", pid, mapping.start.value(),
                      mapping.end.value());
 }
 
-Result<struct stat> MappedFile::status_of(pid_t pid, ForeignRange mapping) {
+OwnedFd open_if_inode_is(const std::string& path, std::uint64_t inode) {
+  OwnedFd file(::open(path.c_str(), O_PATH | O_CLOEXEC));
+  struct statx seen {};
+  statx(file.get(), "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, STATX_INO, &seen);
+  return seen.stx_ino == inode ? std::move(file) : OwnedFd();
+}
+
+// The program of a long job is often rebuilt meanwhile, and has a link that anybody may follow.
+Result<OwnedFd> find_by_name(pid_t pid, const std::string& link, std::uint64_t inode) {
+  std::error_code error;
+  const std::string name = std::filesystem::read_symlink(link, error);
+  if (error) return Error{error.value(), link};
+  const std::string program = fmt::format("/proc/{}/exe", pid);
+  OwnedFd file = open_if_inode_is(fmt::format("/proc/{}/root{}", pid, name), inode);
+  if (!file && std::filesystem::read_symlink(program, error) == name)
+    file = open_if_inode_is(program, inode);
+  if (file) return file;
+  return unmovable("it has mapped " + name + ", which only an installed Drover can open",
+                   Reason::kUnmovable);
+}
+
+}  // namespace
+
+Result<OwnedFd> find_mapped_file(pid_t pid, ForeignRange mapping, std::uint64_t inode) {
+  const std::string link = mapped_file_link(pid, mapping);
+  if (MappedFile::is_opened_by_name()) return find_by_name(pid, link, inode);
+  OwnedFd file(::open(link.c_str(), O_PATH | O_CLOEXEC));
+  if (!file) return errno_error("open " + link);
+  return file;
+}
+
+bool MappedFile::is_opened_by_name() { return !may_trace_all(); }
+
+Result<struct stat> MappedFile::status_of(pid_t pid, ForeignRange mapping, std::uint64_t inode) {
+  DROVER_TRY(const OwnedFd found, find_mapped_file(pid, mapping, inode));
   struct statx known {};
-  if (statx(AT_FDCWD, mapped_file_link(pid, mapping).c_str(), AT_STATX_DONT_SYNC, STATX_BASIC_STATS,
-            &known) != 0)
+  if (statx(found.get(), "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, STATX_BASIC_STATS, &known) != 0)
     return errno_error("stat a mapped file");
   struct stat status {};
   status.st_mode = known.stx_mode;
@@ -37,12 +73,12 @@ Result<struct stat> MappedFile::status_of(pid_t pid, ForeignRange mapping) {
   return status;
 }
 
-Result<MappedFile> MappedFile::open(pid_t pid, ForeignRange mapping) {
+Result<MappedFile> MappedFile::open(pid_t pid, ForeignRange mapping, std::uint64_t inode) {
   const std::string link = mapped_file_link(pid, mapping);
   // Looked at first: to open a device may do anything.
-  const OwnedFd found(::open(link.c_str(), O_PATH | O_CLOEXEC));
+  DROVER_TRY(const OwnedFd found, find_mapped_file(pid, mapping, inode));
   struct stat st {};
-  if (!found || fstat(found.get(), &st) != 0) return errno_error("open " + link);
+  if (fstat(found.get(), &st) != 0) return errno_error("open " + link);
   if (!S_ISREG(st.st_mode)) return unmovable(link + " is not a regular file");
   const std::string own_link = fmt::format("/proc/self/fd/{}", found.get());
   OwnedFd file(::open(own_link.c_str(), O_RDONLY | O_NONBLOCK | O_CLOEXEC));

@@ -17,19 +17,23 @@
 
 namespace drover {
 
-/// In /proc/PID/map_files. `mapping` is the whole of one.
-std::string mapped_file_link(pid_t pid, ForeignRange mapping);
+/// Opens with O_PATH the file behind `mapping`, which is the whole of one, and has this `inode`.
+/// To follow its link in /proc/PID/map_files takes CAP_CHECKPOINT_RESTORE (proc_pid_map_files(5)).
+/// Without that the file is found by its name, and the error is kUnmovable if it has lost that.
+/// ENOENT: there is no such mapping.
+Result<OwnedFd> find_mapped_file(pid_t pid, ForeignRange mapping, std::uint64_t inode);
 
 class MappedFile {
  public:
-  /// By /proc/PID/map_files, which takes CAP_CHECKPOINT_RESTORE (proc(5)). `mapping` is the whole
-  /// of one. Fails for what is no regular file, and where only the process's user may read: NFS,
-  /// FUSE.
-  static Result<MappedFile> open(pid_t pid, ForeignRange mapping);
+  /// As find_mapped_file. Fails for what is no regular file, and where only the process's user may
+  /// read: NFS, FUSE.
+  static Result<MappedFile> open(pid_t pid, ForeignRange mapping, std::uint64_t inode);
+  /// Whether `open` needs the file to have its name.
+  static bool is_opened_by_name();
 
   /// What the kernel knows of that file: its mode, owner, device, inode, size and ctime. It is not
   /// opened for that, nor is a file server asked, which may be the very process that stands still.
-  static Result<struct stat> status_of(pid_t pid, ForeignRange mapping);
+  static Result<struct stat> status_of(pid_t pid, ForeignRange mapping, std::uint64_t inode);
 
   /// Reads whole pages as a mapping shows them: the last one is filled up with zeros, and one
   /// behind that is an error.

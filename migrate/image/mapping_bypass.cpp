@@ -15,7 +15,7 @@ bool reads_like_its_mappings(const OwnedFd& file) {
 
 bool read_bypassing(pid_t pid, ForeignRange mapping, std::uint64_t inode, std::uint64_t file_offset,
                     std::span<std::byte> into) {
-  const auto file = MappedFile::open(pid, mapping);
+  const auto file = MappedFile::open(pid, mapping, inode);
   struct stat status {};
   return file && fstat(file->descriptor().get(), &status) == 0 && status.st_ino == inode &&
          file->read(file_offset, into).ok();

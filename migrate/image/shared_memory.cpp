@@ -16,6 +16,7 @@
 
 #include "common/keepalive.h"
 #include "common/owned_fd.h"
+#include "common/privileges.h"
 #include "common/process/memory/page_set.h"
 #include "common/process/proc_status.h"
 #include "common/reason.h"
@@ -127,11 +128,11 @@ std::set<std::uint64_t> tmpfs_devices(pid_t pid) {
 /// mapping deleted even if the file has another name, as glibc's named semaphores do. And a move
 /// fills the holes of the file, which must not use up its file system.
 Result<bool> can_move_removed_file(pid_t pid, const MemoryArea& area, std::uint64_t bytes) {
-  const std::string link = mapped_file_link(pid, area.range);
+  DROVER_TRY(const OwnedFd found, find_mapped_file(pid, area.range, area.inode));
   struct stat file {};
   struct statfs system {};
-  if (stat(link.c_str(), &file) != 0 || statfs(link.c_str(), &system) != 0)
-    return Error{errno == EPERM ? EACCES : errno, "stat " + link};
+  if (fstat(found.get(), &file) != 0 || fstatfs(found.get(), &system) != 0)
+    return errno_error("stat " + area.name);
   const std::uint64_t filled = static_cast<std::uint64_t>(file.st_blocks) * 512;
   const std::uint64_t holes = bytes - std::min(bytes, filled);
   const std::uint64_t room = system.f_bavail * static_cast<std::uint64_t>(system.f_bsize);
@@ -254,6 +255,10 @@ Status OthersWithMemory::look_for(const std::vector<const MemoryArea*>& areas,
     sought.devices.insert(area->device);
     if (may_be_open(*area)) sought.may_be_open = true;
     if (files_.emplace(area->device, area->inode).second) without_.clear();  // not looked for yet
+  }
+  if (!may_trace_all()) {
+    unknown = unmovable("only an installed Drover can see all of them", Reason::kSharedMemory);
+    return {};
   }
   DROVER_TRY(const auto processes, glance_at_processes());
   receiver_.reset();

@@ -7,6 +7,7 @@
 #include "common/durable_file.h"
 #include "common/local/client.h"
 #include "common/log.h"
+#include "common/privileges.h"
 #include "migrate/migrated/guests/admission.h"
 #include "migrate/migrated/jobs/job_store.h"
 #include "migrate/migrated/moves/spool_keeper.h"
@@ -66,11 +67,34 @@ Status Daemon::run() {
     log_info("node {} is up: data port {}, control port {}", settings_.node, data_port_->port(),
              bus_->port());
   Status ran = loop_->run();
+  if (ran && is_personal_daemon()) ran = give_node_back();
   places_->abandon();
   write_down_jobs();
   save_policy_if_unsaved(context_.policy);
   deputies_->save_orders();
   return ran;
+}
+
+// No migrated comes after this one. Guests that do not leave are recovered by their home; this
+// node's own jobs are awaited for as long as it takes.
+Status Daemon::give_node_back() {
+  const PeerCredentials self{::getpid(), ::geteuid(), ::getegid()};
+  bool have_guests_left = false, are_jobs_home = false;
+  policy_requests_->expel(self, [&](const auto&) {
+    have_guests_left = true;
+    loop_->stop();
+  });
+  for (bool is_asking = false; !have_guests_left || !are_jobs_home;) {
+    if (!are_jobs_home && !std::exchange(is_asking, true))
+      policy_requests_->bring(self, [&](const Result<LocalServer::Replies>& brought) {
+        if (!brought) log_warn("waiting for jobs to come home: {}", brought.error().message());
+        are_jobs_home = brought.ok();
+        is_asking = false;
+        loop_->stop();
+      });
+    DROVER_CHECK(loop_->run());
+  }
+  return {};
 }
 
 Daemon::Daemon(const DaemonSettings& settings, std::unique_ptr<EventLoop> loop, NodeKeys keys,
@@ -88,7 +112,8 @@ Status Daemon::start(bool keys_were_missing) {
              DaemonSignals::watch(
                  *loop_, [this] { membership_->reread(); },
                  [](int signal) {
-                   log_info("stopping on signal {}; jobs that are away keep running there", signal);
+                   log_info("stopping on signal {}{}", signal,
+                            is_personal_daemon() ? "" : "; jobs that are away keep running there");
                  }));
   DROVER_CHECK(open_records());
   DROVER_TRY(context_.policy, load_policy(settings_));
@@ -183,7 +208,11 @@ void Daemon::open_moves() {
   const DeputyEvents::Hooks of_events{
       .deputy_gone = [this](const JobPtr& job) { ends_->end_if_over(job); },
       .end_job = [this](const Job& job) { checkpointed_->end_after_loss(job); },
-      .stops_process = [this](const Job& job) { waiting_->hand_over(job); },
+      .stops_process =
+          [this](const Job& job) {
+            waiting_->hand_over(job);
+            tasks_->stop_following(job.pid);
+          },
       .has_let_go = [this](const Job& job) { waiting_->take_back(job); }};
   deputy_events_.emplace(context_, jobs_, *journal_, *deputies_, *moves_, *returns_, *recalls_,
                          *recoveries_, of_events);

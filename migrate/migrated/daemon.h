@@ -45,7 +45,8 @@ class Daemon {
   /// the daemon before. SIGTERM, SIGINT, SIGHUP and SIGCHLD must be blocked already.
   static Result<std::unique_ptr<Daemon>> open(const DaemonSettings& settings);
 
-  /// Serves until SIGTERM or SIGINT. Deputies and guests with a body live on after it.
+  /// Serves until SIGTERM or SIGINT. Deputies and guests with a body live on after it; but
+  /// the daemon of a personal cluster first brings its jobs home and sends its guests away.
   Status run();
 
  private:
@@ -67,6 +68,7 @@ class Daemon {
   void distrust(const std::string& node);
   void count();
   void write_down_jobs();
+  Status give_node_back();
 
   // A part has references only to those above it, which are destroyed after it. What leads
   // downwards (callbacks and hooks) is not used before open_parts() has returned, nor by

@@ -6,6 +6,7 @@
 #include <sys/mman.h>
 #include <sys/prctl.h>
 #include <sys/syscall.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <bit>
@@ -344,7 +345,7 @@ Program decide(int number, std::int32_t pid, ForeignAddress ours,
     return only_there(ours);
   const bool changes_mask = number == SYS_rt_sigprocmask || number == SYS_rt_sigreturn;
   Program program = changes_mask ? if_there(ours, answer(true)) : Program{};
-  if (!ever_local(row)) {
+  if (!ever_local(row) || lacks_local_call(number)) {
     program.push_back(answer(false));
     return program;
   }
@@ -394,6 +395,18 @@ Program tree(std::span<const Leaf> leaves) {
 }
 
 }  // namespace
+
+// Each of these refuses a null address or an empty mask (kernel/futex/syscalls.c).
+bool lacks_local_call(int number) {
+  static const std::vector<int> lacking = [] {
+    constexpr int kFutexWake = 454, kFutexWait = 455, kFutexRequeue = 456;
+    std::vector<int> numbers;
+    for (const int call : {SYS_futex_waitv, kFutexWake, kFutexWait, kFutexRequeue})
+      if (::syscall(call, 0, 0, 0, 0, 0, 0) < 0 && errno == ENOSYS) numbers.push_back(call);
+    return numbers;
+  }();
+  return std::ranges::contains(lacking, number);
+}
 
 bool is_clock_call(int number) {
   return number == SYS_clock_gettime || number == SYS_gettimeofday || number == SYS_time;

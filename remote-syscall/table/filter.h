@@ -35,6 +35,9 @@ struct DifferentRanges {
 
 /// clock_gettime(2), gettimeofday(2) and time(2).
 bool is_clock_call(int number);
+/// Whether this is a local call that came after Linux 5.14, and that this kernel lacks; home may
+/// have it. The first use, by `build_filter`, asks the kernel.
+bool lacks_local_call(int number);
 /// Which argument may be a timeout, if the call can wait for a futex.
 std::optional<std::size_t> futex_timeout_argument(int number);
 

@@ -5,11 +5,14 @@
 
 #include <sys/types.h>
 
+#include <chrono>
+
 namespace drover {
 
 /// Has a thread run before the others of its control group for as long as this exists: its
-/// niceness is lowered (setpriority(2)). Where the caller may not do that (CAP_SYS_NICE), and for
-/// a thread whose policy has no niceness, nothing changes.
+/// niceness is lowered (setpriority(2)). Where the caller may not do that (CAP_SYS_NICE), the
+/// thread gets a short slice instead (short_slice.h). If its policy has no niceness, nothing
+/// changes.
 class Precedence {
  public:
   static constexpr int kNice = -20;
@@ -24,6 +27,7 @@ class Precedence {
  private:
   pid_t tid_;
   int before_ = kNice;
+  std::chrono::nanoseconds slice_before_{};
 };
 
 }  // namespace drover

@@ -6,6 +6,8 @@
 // in kernel/sched/features.h). That takes no privilege, since its share stays the same.
 #pragma once
 
+#include <sys/types.h>
+
 #include <chrono>
 
 namespace drover {
@@ -16,5 +18,8 @@ inline constexpr std::chrono::microseconds kShortSlice{100};
 /// For the calling thread, and the threads and processes that it starts afterwards. Nothing changes
 /// on an older kernel, or under another policy than SCHED_OTHER.
 void ask_for_short_slice();
+/// Of any thread of this user; 0 is the default. Gives the slice that it had, or 0 if nothing has
+/// changed.
+std::chrono::nanoseconds set_slice(pid_t tid, std::chrono::nanoseconds slice);
 
 }  // namespace drover

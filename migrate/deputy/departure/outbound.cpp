@@ -21,6 +21,7 @@
 #include "common/process/user_namespace.h"
 #include "common/sha256.h"
 #include "migrate/deputy/memory/cpu_offsets.h"
+#include "migrate/deputy/memory/hollow_process.h"
 #include "migrate/deputy/stopping/clones.h"
 #include "migrate/deputy/stopping/loader_wait.h"
 #include "migrate/image/guard_regions.h"
@@ -29,6 +30,7 @@
 #include "migrate/image/shared_objects.h"
 #include "migrate/process_holder.h"
 #include "migrate/process_status.h"
+#include "migrate/tracing_rights.h"
 #include "remote-syscall/guest/stops/disturbed_call.h"
 
 namespace drover {
@@ -99,6 +101,7 @@ void Outbound::take_over(EarlyStop& stop) {
 
 Result<std::unique_ptr<AwayProcess>> Outbound::make() {
   DROVER_CHECK(trace_.step("deputy.outbound.connected"));
+  obtain_right_to_trace(pid_);
   DROVER_CHECK(open_memory());
   DROVER_CHECK(order_.at_exec() || !threads_.empty() ? freeze_at_exec() : freeze_after_contents());
   if (const Status sent = send_image(); !sent) return sender_.explain(sent.error());
@@ -444,6 +447,8 @@ Result<Layout> Outbound::lay_out(std::vector<MemoryArea>& areas, std::uint64_t b
   for (const MemoryArea& area : areas)
     if (may_be_unshared(area) && !area.stays_home) process_->moved_shared.add(area.range);
   DROVER_CHECK(note_guards(*process_->pages, areas, layout));
+  if (has_locked_memory(areas_) && !can_drop_locked_memory())
+    return unmovable("it has locked memory, which cannot leave a home before Linux 5.18");
   if (!layout.guards.empty() && has_locked_memory(areas_))
     return unmovable("it has both guard regions and locked memory");
   return layout;

@@ -17,6 +17,7 @@
 
 #include "common/keepalive.h"
 #include "common/owned_fd.h"
+#include "common/privileges.h"
 #include "common/process/memory/mapping_query.h"
 #include "remote-syscall/home/files/cached_status.h"
 
@@ -101,6 +102,7 @@ void WrittenFiles::for_each_entry(const std::string& path, const Look& look) {
 
 /// What cannot be read of a process may hide a writer, unless the process has ended.
 void WrittenFiles::note_failure(int error) {
+  if ((error == EACCES || error == EPERM) && !may_trace_all()) return;
   if (error != 0 && error != ENOENT && error != ESRCH) is_incomplete_ = true;
 }
 

@@ -4,6 +4,7 @@
 // with CAP_LEASE gets one, and while it lasts another process's open(2) waits or fails, and its
 // holder gets a signal. /proc disturbs nobody. It does not show the kernel's own writers (nfsd,
 // loop devices), descriptors on their way through a socket, or processes outside our PID namespace.
+// Without root, it shows only the dumpable processes of our own user.
 #pragma once
 
 #include <sys/types.h>

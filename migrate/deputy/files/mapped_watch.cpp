@@ -15,6 +15,7 @@
 
 #include "common/clock.h"
 #include "common/keepalive.h"
+#include "common/privileges.h"
 #include "common/reason.h"
 #include "migrate/image/capture.h"
 #include "migrate/image/mapped_file.h"
@@ -105,6 +106,13 @@ void make_room_for_handle() {
   setrlimit(RLIMIT_NOFILE, &limit);
 }
 
+Result<OwnedFd> handle_of(const OwnedFd& file) {
+  make_room_for_handle();
+  OwnedFd handle(open(own_link_to(file).c_str(), O_PATH | O_CLOEXEC));
+  if (!handle) return errno_error("open");
+  return handle;
+}
+
 Error cannot_watch(const std::string& name, const std::string& why, Reason reason) {
   return unmovable("it has mapped " + name + ", " + why, reason);
 }
@@ -132,7 +140,10 @@ Status MappedWatch::add_area(const MemoryArea& area, bool is_code,
   // shmat(2) opens nothing.
   if (area.name.starts_with("/SYSV"))
     return unmovable("it has attached System V shared memory read-only", Reason::kSystemVMemory);
-  const auto file = take_up(mapped_file_link(pid_, area.range), area.name);
+  make_room_for_handle();
+  auto handle = find_mapped_file(pid_, area.range, area.inode);
+  if (!handle && handle.error().kind == ErrorKind::kUnmovable) return handle.error();
+  const auto file = take_up(std::move(handle), area.name);
   // A process that runs may have changed its mapping, which is taken up when it stands still.
   if (!file) return is_code || file.error().code == ENOENT ? Status{} : file.error();
   if (*file == nullptr) return {};
@@ -175,7 +186,7 @@ void MappedWatch::keep_only(const std::vector<MemoryArea>& areas) {
 Status MappedWatch::add(const OwnedFd& file, const struct stat& status, const MappingCall& call) {
   const auto known = files_.find({status.st_dev, status.st_ino});
   DROVER_TRY(File* const watched,
-             known != files_.end() ? &known->second : take_up(own_link_to(file), "a file"));
+             known != files_.end() ? &known->second : take_up(handle_of(file), "a file"));
   if (watched == nullptr || call.is_of_code()) return {};
   const std::uint64_t length = (call.length + kPageSize - 1) / kPageSize * kPageSize;
   DROVER_CHECK(watch_data(*watched, {call.offset, length, call.is_shared(), [] { return true; }}));
@@ -196,10 +207,9 @@ void MappedWatch::forget(const File& file) {
 }
 
 /// Null if it is a file server's that cannot change.
-Result<MappedWatch::File*> MappedWatch::take_up(const std::string& link, const std::string& name) {
-  make_room_for_handle();
-  OwnedFd handle(open(link.c_str(), O_PATH | O_CLOEXEC));
-  if (!handle) return errno_error("watch the mapped file " + name);
+Result<MappedWatch::File*> MappedWatch::take_up(Result<OwnedFd> found, const std::string& name) {
+  if (!found) return Error{found.error().code, "watch the mapped file " + name};
+  OwnedFd handle = *std::move(found);
   const auto seen = look_at_handle(handle, STATX_BASIC_STATS | STATX_MNT_ID);
   if (!seen) {
     // FUSE tells other users nothing but where a file is (fuse_getattr() in fs/fuse/dir.c).
@@ -222,6 +232,7 @@ Result<MappedWatch::File*> MappedWatch::take_up(const std::string& link, const s
 Status MappedWatch::watch_data(File& file, const DataMapping& mapping) {
   file.is_data = true;
   lists_.reset();
+  if (!may_trace_all()) unopened_.forget(numbers_in(file.seen));
   if (known_->find(no_writer_mark(file.seen)) || is_settled(file, mapping)) return {};
   mounts_.refresh();
   const std::uint64_t mount = file.seen.stx_mnt_id;
@@ -231,6 +242,9 @@ Status MappedWatch::watch_data(File& file, const DataMapping& mapping) {
     return cannot_watch(file.name,
                         "which is on a network, cluster or FUSE file system, with MAP_SHARED",
                         Reason::kMappedRemoteFile);
+  if (!has_server && !may_trace_all())
+    return cannot_watch(file.name, "whose writers only an installed Drover can see",
+                        Reason::kMappedFileWritten);
   if (std::exchange(file.was_searched, true)) return {};
   const FileNumbers numbers = numbers_in(file.seen);
   // So one search is enough for all that a linker maps.
@@ -350,7 +364,8 @@ bool MappedWatch::tend_unopened() {
   if (unopened_.take_turn_to_watch()) {
     mounts_.refresh();
     for (const auto& [numbers, file] : files_)
-      if (mounts_.kind_of(file.seen.stx_mnt_id) == MountTable::Kind::kLocal)
+      if (mounts_.kind_of(file.seen.stx_mnt_id) == MountTable::Kind::kLocal &&
+          (!file.is_data || may_trace_all()))
         unopened_.watch(numbers, file.handle);
   }
   if (!unopened_.awaits_search()) return false;

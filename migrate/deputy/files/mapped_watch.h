@@ -13,6 +13,8 @@
 //     while they run.
 //   - What a file server's other clients do cannot be seen, so a shared mapping of its files does
 //     not move. POSIX leaves open what a private one shows of that.
+//   - Without root, the search misses other users' processes. So a local file that is not settled
+//     keeps its process at home.
 // Before news, the times of a file that nobody has opened need no look (unopened_files.h).
 #pragma once
 
@@ -97,7 +99,7 @@ class MappedWatch {
     std::function<bool()> may_open;
   };
 
-  Result<File*> take_up(const std::string& link, const std::string& name);
+  Result<File*> take_up(Result<OwnedFd> found, const std::string& name);
   Status add_area(const MemoryArea& area, bool is_code, const std::function<bool()>& may_open);
   Status watch_data(File& file, const DataMapping& mapping);
   bool is_settled(const File& file, const DataMapping& mapping);

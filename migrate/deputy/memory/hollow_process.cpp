@@ -154,6 +154,9 @@ Status MemoryDrop::drop_next(Injection& injection, const ForeignMemory& memory) 
   return {};
 }
 
+// For an empty range the kernel checks only the advice (madvise(2), "Notes").
+bool can_drop_locked_memory() { return ::madvise(nullptr, 0, kMadvDontneedLocked) == 0; }
+
 Status MemoryDrop::drop_all(Injection& injection, const ForeignMemory& memory) {
   while (!done()) DROVER_CHECK(drop_next(injection, memory));
   return {};

@@ -22,6 +22,8 @@ class ReturnedSignals;
 /// Lets `use` make calls in a thread of P that is stopped.
 Status inject(const HollowThread& thread, const std::function<Status(Injection&)>& use);
 Status unmap(Injection& injection, ForeignRange range);
+/// Whether this kernel has MADV_DONTNEED_LOCKED.
+bool can_drop_locked_memory();
 
 /// Drops what private memory a process still has, but for `kept` and what is `aside`. Its areas
 /// stay, and do not change meanwhile.

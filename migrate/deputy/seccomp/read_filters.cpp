@@ -7,6 +7,7 @@
 
 #include "common/keepalive.h"
 #include "common/local/messages.h"
+#include "common/privileges.h"
 #include "common/process/interrupted/tracer_transfer.h"
 #include "common/process/threads/thread_list.h"
 #include "common/process/tracing/tracer.h"
@@ -50,6 +51,9 @@ class FilterReader {
   FilterReader(pid_t pid, LocalSocket deputy) : pid_(pid), deputy_(std::move(deputy)) {}
 
   Status read_all() {
+    if (!has_capability(CAP_SYS_ADMIN))
+      return unmovable("it has a seccomp filter, which only an installed Drover can read",
+                       Reason::kSeccomp);
     EarlyStop::await_end(pid_);
     DROVER_TRY(const auto tids, threads_of(pid_));
     DROVER_CHECK(check_shares_nothing(pid_, CloneSearch::kFamily));

@@ -6,12 +6,14 @@
 #include "common/keepalive.h"
 #include "migrate/deputy/stopping/clones.h"
 #include "migrate/process_status.h"
+#include "migrate/tracing_rights.h"
 
 namespace drover {
 
 EarlyStop::EarlyStop(pid_t pid) : memory_(pid, {}) {
   // On a crowded home, a short program may be near its end by now.
   if (!check_shares_nothing(pid, CloneSearch::kFamily)) return;
+  obtain_right_to_trace(pid);
   const auto seized = thread_.emplace(pid, pid, memory_).seize();
   if (!seized || !*seized) thread_.reset();
 }

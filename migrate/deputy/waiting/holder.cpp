@@ -17,6 +17,7 @@
 #include "migrate/order.pb.h"
 #include "migrate/process_holder.h"
 #include "migrate/process_status.h"
+#include "migrate/tracing_rights.h"
 
 namespace drover {
 namespace {
@@ -80,6 +81,7 @@ class Holder {
     const std::shared_ptr<Hold>& hold = holds_.at(process.pid());
     const auto tids = threads_of(process.pid());
     if (!tids || !may_be_stopped(process, order)) return;
+    obtain_right_to_trace(process.pid());
     for (const pid_t tid : *tids) {
       if (const auto state = thread_state(tid);
           !state || *state != 'R' || *held_threads_ >= kMostHeldThreads)

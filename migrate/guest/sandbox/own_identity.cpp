@@ -4,6 +4,7 @@
 #include <sched.h>
 #include <sys/mount.h>
 #include <sys/prctl.h>
+#include <sys/resource.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <unistd.h>
@@ -11,6 +12,7 @@
 #include <algorithm>
 #include <iterator>
 
+#include "common/kernel_file.h"
 #include "migrate/guest/sandbox/sandbox.h"
 #include "migrate/guest/sandbox/sandbox_init.h"
 
@@ -53,6 +55,29 @@ Status enter_guest_identity(std::uint32_t outer_uid) {
   return {};
 }
 
+Status enter_own_user_namespace() {
+  const std::string uids = "0 " + std::to_string(geteuid()) + " 1";
+  const std::string gids = "0 " + std::to_string(getegid()) + " 1";
+  DROVER_CHECK(must(unshare(CLONE_NEWUSER), "user namespace"));
+  DROVER_CHECK(write_kernel_file("/proc/self/setgroups", "deny"));
+  DROVER_CHECK(write_kernel_file("/proc/self/uid_map", uids));
+  return write_kernel_file("/proc/self/gid_map", gids);
+}
+
+bool has_one_id() { return read_kernel_text("/proc/self/setgroups") == "deny\n"; }
+
+// It is one below that of nice(1), so that a task which runs that can be told from others.
+void yield_to_owner() {
+  constexpr int kGuestNiceness = 9;
+  setpriority(PRIO_PROCESS, 0, std::max(kGuestNiceness, getpriority(PRIO_PROCESS, 0)));
+  give_session_own_niceness();
+}
+
+void give_session_own_niceness() {
+  if (const int nice = getpriority(PRIO_PROCESS, 0); nice > 0)
+    static_cast<void>(write_kernel_file("/proc/self/autogroup", std::to_string(nice)));
+}
+
 Status make_guest_root(const std::string& root) {
   constexpr unsigned long kNothing = MS_NOSUID | MS_NODEV | MS_NOEXEC;
   const std::string proc = root + "/proc";
@@ -63,7 +88,8 @@ Status make_guest_root(const std::string& root) {
   DROVER_CHECK(must(mount("guest-root", root.c_str(), "tmpfs", kNothing, "mode=0555,size=4k"),
                     "mount its root"));
   DROVER_CHECK(must(mkdir(proc.c_str(), 0555), "create its /proc"));
-  DROVER_CHECK(must(mount("/proc", proc.c_str(), nullptr, MS_BIND, nullptr), "mount its /proc"));
+  DROVER_CHECK(
+      must(mount("/proc", proc.c_str(), nullptr, MS_BIND | MS_REC, nullptr), "mount its /proc"));
   return must(
       mount(nullptr, root.c_str(), nullptr, MS_REMOUNT | MS_BIND | MS_RDONLY | kNothing, nullptr),
       "close its root");

@@ -1,5 +1,6 @@
 #include "migrate/guest/sandbox/sandbox.h"
 
+#include <fmt/format.h>
 #include <linux/sched.h>
 #include <sched.h>
 #include <sys/prctl.h>
@@ -32,7 +33,7 @@ Status check_spec(const SandboxSpec& spec) {
   constexpr std::uint32_t kNoId = UINT32_MAX;  // (uid_t)-1 means "unchanged"
   if (spec.job_uid == kNoId || spec.job_gid == kNoId)
     return malformed("sandbox: invalid uid or gid of the job");
-  if (spec.outer_uid == 0 || spec.outer_uid >= kNoId - 1) {
+  if ((spec.outer_uid == kOnlyId && !has_one_id()) || spec.outer_uid >= kNoId - 1) {
     return invalid_input("sandbox: uid " + std::to_string(spec.outer_uid) +
                          " cannot be used as a guest uid");
   }
@@ -88,10 +89,10 @@ Result<Sandbox::Process> receive_reply(const OwnedFd& control) {
 
 /// Two lines: the job's id is ours outside, init's is the next one.
 Status write_map(pid_t init, const char* name, std::uint32_t job_id, std::uint32_t outer_id) {
-  return write_kernel_file("/proc/" + std::to_string(init) + "/" + name,
-                           std::to_string(job_id) + " " + std::to_string(outer_id) + " 1\n" +
-                               std::to_string(sandbox_init::id_beside(job_id)) + " " +
-                               std::to_string(outer_id + 1) + " 1\n");
+  std::string map = fmt::format("{} {} 1\n", job_id, outer_id);
+  if (outer_id != kOnlyId)
+    map += fmt::format("{} {} 1\n", sandbox_init::id_beside(job_id), outer_id + 1);
+  return write_kernel_file(fmt::format("/proc/{}/{}", init, name), map);
 }
 
 /// Padding is sent too, and nothing of the guest's stack is to be in it.
@@ -99,6 +100,7 @@ void describe_for_init(const SandboxSpec& spec, sandbox_init::SetUp& message) {
   std::memset(static_cast<void*>(&message), 0, sizeof message);
   message.job_uid = spec.job_uid;
   message.job_gid = spec.job_gid;
+  message.has_one_id = spec.outer_uid == kOnlyId;
   message.map_base = spec.map_base;
   message.monotonic_offset_ns = spec.monotonic_offset_ns;
   message.boottime_offset_ns = spec.boottime_offset_ns;
@@ -117,6 +119,9 @@ Result<pid_t> start_init(OwnedFd theirs, Pidfd& pidfd) {
   sigfillset(&all);
   sigprocmask(SIG_BLOCK, &all, &before);
   auto init = sandbox_init::clone_process(kNamespaces, SIGCHLD, pidfd, {});
+  // Many sites set user.max_net_namespaces to 0. A body's filter lets it make no socket anyway.
+  if (!init && init.error().code == ENOSPC && has_one_id())
+    init = sandbox_init::clone_process(kNamespaces & ~CLONE_NEWNET, SIGCHLD, pidfd, {});
   if (init && *init == 0) sandbox_init::run(std::move(theirs));
   sigprocmask(SIG_SETMASK, &before, nullptr);
   prctl(PR_SET_DUMPABLE, dumpable);

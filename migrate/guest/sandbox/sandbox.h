@@ -27,6 +27,10 @@
 
 namespace drover {
 
+/// As an outer uid: the node is a personal one, whose user namespaces can map only its user. That
+/// is root where the guest runs (enter_own_user_namespace), and init has no ID of its own.
+inline constexpr std::uint32_t kOnlyId = 0;
+
 struct SandboxSpec {
   /// The job's ids, as seen inside.
   std::uint32_t job_uid = 0, job_gid = 0;
@@ -106,6 +110,18 @@ Status make_guest_root(const std::string& root);
 /// capabilities only CAP_SETUID, CAP_SETGID and CAP_SYS_CHROOT, in such a way (ambient,
 /// capabilities(7)) that they are effective after the exec as well.
 Status enter_guest_identity(std::uint32_t outer_uid);
+
+/// For such a child on a personal node, instead: becomes root in a new user namespace. From there
+/// it cannot look into the user's other processes (ptrace(2), "Ptrace access mode checking").
+Status enter_own_user_namespace();
+/// Whether the caller is in such a namespace.
+bool has_one_id();
+
+/// For the same child: takes a niceness with about a tenth of the usual weight.
+void yield_to_owner();
+/// After setsid(2), which makes a scheduling group with the usual weight (sched(7), "The autogroup
+/// feature"). The kernel allows ten such changes a second on a machine, and refuses the others.
+void give_session_own_niceness();
 
 /// For the guest, once its sandbox is set up (a user namespace cannot be made from within): leaves
 /// the node's files for the root that make_guest_root has made.

@@ -133,9 +133,10 @@ Result<OwnedFd> set_up(const SetUp& spec) {
   reset_signals();
   // An ignored SIGCHLD reaps whatever dies in here, orphans included.
   signal(SIGCHLD, SIG_IGN);
-  DROVER_CHECK(check(setsid(), "setsid"));
+  // A new session would not have the guest's share of the CPUs (give_session_own_niceness).
+  DROVER_CHECK(check(spec.has_one_id ? setpgid(0, 0) : setsid(), "setsid"));
   DROVER_CHECK(check(prctl(PR_SET_SECUREBITS, SECBIT_NO_SETUID_FIXUP), "securebits"));
-  DROVER_CHECK(take_ids(id_beside(spec.job_uid), id_beside(spec.job_gid)));
+  if (!spec.has_one_id) DROVER_CHECK(take_ids(id_beside(spec.job_uid), id_beside(spec.job_gid)));
   // The change of ids took this away, and one's own files in proc need it.
   DROVER_CHECK(check(prctl(PR_SET_DUMPABLE, 1), "set dumpable"));
   DROVER_CHECK(check(sethostname(spec.host_name.text, spec.host_name.size), "set host name"));
@@ -263,7 +264,7 @@ void run_blank(const SetUp& spec, OwnedFd socket, OwnedFd failure) {
                                         {socket.release(), Sandbox::kBlankSocket}};
     DROVER_CHECK(keep_only(kept));
     reset_signals();
-    DROVER_CHECK(take_ids(spec.job_uid, spec.job_gid));
+    if (!spec.has_one_id) DROVER_CHECK(take_ids(spec.job_uid, spec.job_gid));
     // An execve(2) that would give root its capabilities turns randomization on again.
     DROVER_CHECK(
         check(prctl(PR_SET_SECUREBITS, spec.map_base != 0 ? SECBIT_NOROOT : 0), "securebits"));

@@ -27,6 +27,7 @@ struct SetUp {
   std::uint32_t job_uid = 0, job_gid = 0;
   std::int64_t monotonic_offset_ns = 0, boottime_offset_ns = 0;
   std::uint64_t map_base = 0;
+  bool has_one_id = false;  ///< the job's, which init has already
   Name host_name, domain_name;
 };
 

@@ -15,6 +15,7 @@
 #include "common/local/messages.h"
 #include "common/machine_memory.h"
 #include "common/owned_fd.h"
+#include "common/privileges.h"
 #include "common/process/threads/extended_state.h"
 #include "common/text.h"
 #include "migrate/image/foreign_vdso.h"
@@ -81,11 +82,10 @@ peer::Machine own_machine() {
   return machine;
 }
 
-Result<HostState> read_host_state() {
+Result<HostState> read_host_state(const NodeMemory& memory) {
   HostState state;
   state.pid_max = read_kernel_number("/proc/sys/kernel/pid_max").value_or(0);
   if (state.pid_max == 0) return unexpected_state("cannot read /proc/sys/kernel/pid_max");
-  const NodeMemory memory = read_node_memory(top_memory_cgroup());
   state.available_memory = memory.available;
   state.memory_reserve = memory.reserve();
   state.time_namespaces = has_time_namespaces();
@@ -95,6 +95,13 @@ Result<HostState> read_host_state() {
 NodeMemory read_node_memory(const std::string& top_cgroup) {
   const MachineMemory machine = read_machine_memory();
   NodeMemory memory{machine.total, machine.available};
+  if (is_personal_daemon()) {
+    static const auto groups = cgroups_of(::getpid());
+    if (!groups) return memory;
+    for (const MemoryDomain& domain : read_memory_domains(*groups, machine, /*free_swap=*/0))
+      memory = {std::min(memory.total, domain.total), std::min(memory.available, domain.available)};
+    return memory;
+  }
   const CgroupMemory group = top_cgroup.empty() ? CgroupMemory{} : read_cgroup_memory(top_cgroup);
   if (group.limit >= memory.total) return memory;
   memory.total = group.limit;

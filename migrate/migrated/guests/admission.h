@@ -37,8 +37,9 @@ struct HostState {
   bool fuse = true;             ///< see has_fuse
 };
 /// Reads the facts below /proc; the numbers of guests and `fuse` are the caller's to fill in.
-Result<HostState> read_host_state();
+Result<HostState> read_host_state(const NodeMemory& memory);
 /// By /proc/meminfo, and by the limit of the group `top_cgroup` (top_memory_cgroup), if it has one.
+/// A personal node goes by all the groups that it is in.
 NodeMemory read_node_memory(const std::string& top_cgroup);
 
 /// Whether this kernel has them (time_namespaces(7)). Without, a guest's monotonic clock would

@@ -7,6 +7,7 @@
 #include <csignal>
 
 #include "common/log.h"
+#include "common/privileges.h"
 #include "common/process/proc_status.h"
 #include "migrate/guest_pause.h"
 
@@ -39,19 +40,28 @@ bool can_swap(std::uint64_t bytes) {
 
 }  // namespace
 
+NodeMemory GuestMemoryWatch::node_memory() const {
+  const NodeMemory node = read_node_memory(memory_cgroup_);
+  if (most_bytes_ == 0) return node;
+  std::uint64_t left = most_bytes_;
+  for (const auto& [key, place] : table_.all())
+    if (place->program) left -= std::min(left, place->bodies_rss());
+  return {std::min(node.total, most_bytes_), std::min(node.available, left)};
+}
+
 void GuestMemoryWatch::watch_memory() {
   memory_check_.reset();
   if (table_.all().empty()) return;
-  const NodeMemory memory = read_node_memory(memory_cgroup_);
+  const NodeMemory memory = node_memory();
   memory_check_ = loop_.after(memory.next_check(), [this] { watch_memory(); });
   if (memory.is_short()) relieve_memory(memory);
+  if (!memory.is_short())
+    for (const auto& [key, place] : table_.all()) place->shortage.reset();
+  if (is_personal_daemon()) return;
   const std::uint64_t used = read_cgroup_memory(guests_cgroup(memory_cgroup_)).used;
   // The limit stays what it was: a lower one would kill those that are about to leave.
   Status limited;
-  if (!memory.is_short()) {
-    for (const auto& [key, place] : table_.all()) place->shortage.reset();
-    limited = limit_guests_memory(memory_cgroup_, memory.guests_limit(used));
-  }
+  if (!memory.is_short()) limited = limit_guests_memory(memory_cgroup_, memory.guests_limit(used));
   if (limited) limited = throttle_guests_memory(memory_cgroup_, memory.guests_throttle(used));
   if (!limited && !std::exchange(said_unlimited_, true))
     log_warn("guests run without a memory limit: {}", limited.error().message());
@@ -69,6 +79,7 @@ std::uint64_t GuestMemoryWatch::promised_memory() const {
 }
 
 void GuestMemoryWatch::lift_limit() const {
+  if (is_personal_daemon()) return;
   if (const Status lifted = lift_guests_memory_limit(memory_cgroup_); !lifted)
     log_warn("cannot remove the guests' memory limit: {}", lifted.error().message());
 }

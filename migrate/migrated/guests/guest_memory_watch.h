@@ -8,9 +8,12 @@ namespace drover {
 
 class GuestMemoryWatch {
  public:
-  /// All outlive this.
-  GuestMemoryWatch(EventLoop& loop, PlaceTable& table, GuestRecalls& recalls)
-      : loop_(loop), table_(table), recalls_(recalls) {}
+  /// All outlive this. `most_bytes`: of all guests together, or 0.
+  GuestMemoryWatch(EventLoop& loop, PlaceTable& table, GuestRecalls& recalls,
+                   std::uint64_t most_bytes)
+      : loop_(loop), table_(table), recalls_(recalls), most_bytes_(most_bytes) {}
+
+  NodeMemory node_memory() const;
 
   /// Now, and then for as long as there are guests.
   void watch_memory();
@@ -29,6 +32,7 @@ class GuestMemoryWatch {
   EventLoop& loop_;
   PlaceTable& table_;
   GuestRecalls& recalls_;
+  std::uint64_t most_bytes_;
   std::string memory_cgroup_ = top_memory_cgroup();
   EventLoop::Hold memory_check_;
   bool said_unlimited_ = false;

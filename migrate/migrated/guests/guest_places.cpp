@@ -9,6 +9,8 @@
 
 #include "common/local/messages.h"
 #include "common/log.h"
+#include "common/privileges.h"
+#include "migrate/guest/sandbox/sandbox.h"
 #include "migrate/migrated/programs/spawn.h"
 
 namespace drover {
@@ -70,7 +72,7 @@ void GuestPlaces::channel(OwnedFd socket, const Ticket& ticket) {
   body.set_epoch(place.request.epoch());
   body.set_job_uid(place.request.uid());
   body.set_job_gid(place.request.gid());
-  body.set_outer_uid(place.outer_uid);
+  body.set_outer_uid(is_personal_daemon() ? kOnlyId : place.outer_uid);
   body.set_freezable(context_.settings.freezable_guests);
   body.set_key(to_field(place.channel_key));
   body.set_state_format(place.request.home().state_format());
@@ -152,7 +154,7 @@ Result<HostState> GuestPlaces::host_state(const std::string& from,
                                           const peer::PrepareBody& request) const {
   // In this order, what arrives in between counts twice rather than not at all.
   const std::uint64_t promised = memory_.promised_memory();
-  DROVER_TRY(HostState state, read_host_state());
+  DROVER_TRY(HostState state, read_host_state(memory_.node_memory()));
   state.available_memory -= std::min(state.available_memory, promised);
   state.guests = table_.all().size();
   state.guests_of_user =
@@ -189,7 +191,7 @@ Result<std::unique_ptr<Place>> GuestPlaces::start_guest(const PlaceKey& key, boo
   const bool is_own_job = table_.is_own_job(key);
   GuestCgroup group = is_own_job ? GuestCgroup::make_for_own_job(name)
                                  : GuestCgroup::make(name, context_.settings.guest_weight);
-  if (!group.shortfall().empty())
+  if (!group.shortfall().empty() && !is_personal_daemon())
     log_warn("guest uid {}: running without a CPU weight: {}", uid, group.shortfall());
   if (group.unit_has_other_weight()) set_unit_weight();
   auto place = std::make_unique<Place>(std::move(group), uid, PlaceState::kPrepared);
@@ -203,7 +205,8 @@ Result<std::unique_ptr<Place>> GuestPlaces::start_guest(const PlaceKey& key, boo
         kLongestFavor, [&cgroup = place->cgroup] { cgroup.set_favored(false); });
   }
   auto started = [&]() -> Result<Program> {
-    const SpawnSettings& settings = context_.settings.spawn;
+    SpawnSettings settings = context_.settings.spawn;
+    settings.guests_yield = settings.guests_yield && !is_own_job;
     const std::vector<std::string> join = place->cgroup.join_files();
     const SpawnWait wait = can_start_guests_ ? SpawnWait::kNone : SpawnWait::kForExec;
     DROVER_TRY(Spawned spawned, for_tasks ? spawn_task_host(settings, join)

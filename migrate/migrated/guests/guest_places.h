@@ -66,7 +66,7 @@ class GuestPlaces {
   PlaceTable table_;
   GuestLines lines_;
   GuestRecalls recalls_;
-  GuestMemoryWatch memory_{context_.loop, table_, recalls_};
+  GuestMemoryWatch memory_{context_.loop, table_, recalls_, context_.settings.guests_memory_bytes};
   ContentLoans loans_{context_, children_, contents_, table_.uids()};
   TicketBook<TicketOwner> tickets_;
   /// Only a start that is waited for tells why it has failed. But among guests that compute, or

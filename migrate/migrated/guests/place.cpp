@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include "common/privileges.h"
 #include "common/process/proc_status.h"
 #include "migrate/process_tree.h"
 
@@ -16,7 +17,7 @@ Place::Sizes Place::measure_bodies() const {
   for (const pid_t init : children_of(program->pid())) {
     for (const pid_t body : children_of(init)) {
       const auto status = ProcStatus::read(body);
-      if (!status || status->decimal("Uid") != outer_uid) continue;
+      if (!status || (status->decimal("Uid") != outer_uid && !is_personal_daemon())) continue;
       const auto bytes = [&](const char* name) { return status->decimal(name).value_or(0) << 10; };
       sizes.rss_bytes += bytes("VmRSS");
       if (!sizes.anonymous_bytes) sizes.anonymous_bytes = bytes("RssAnon") + bytes("VmSwap");

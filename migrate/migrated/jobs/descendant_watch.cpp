@@ -6,7 +6,9 @@
 #include <utility>
 #include <vector>
 
+#include "common/clock.h"
 #include "common/log.h"
+#include "common/privileges.h"
 #include "migrate/migrated/jobs/job_record.h"
 #include "migrate/process_tree.h"
 
@@ -33,6 +35,7 @@ std::string encode_for_descendants(const Job& job) {
 
 DescendantWatch::DescendantWatch(EventLoop& loop, JobRegistry& jobs, RecordStore& records)
     : loop_(loop), jobs_(jobs), records_(records) {
+  if (is_personal_daemon()) return;
   const auto listen = [this]() -> Status {
     DROVER_TRY(auto events, ProcessEvents::open());
     DROVER_TRY(watch_, loop_.watch(events->fd(), EPOLLIN, [this](std::uint32_t) {
@@ -53,10 +56,33 @@ DescendantWatch::DescendantWatch(EventLoop& loop, JobRegistry& jobs, RecordStore
 void DescendantWatch::start() {
   if (timer_.active()) return;
   if (events_) events_->record(true);
-  timer_ = loop_.every(events_ ? kScan : kScanWithoutEvents, [this] { tend(); });
+  timer_ = loop_.every(kScan, [this] { tend(); });
+  if (!events_) pause_ = loop_.after(kLeastScanPause, [this] { scan_instead_of_events(); });
+}
+
+void DescendantWatch::scan_instead_of_events() {
+  const std::int64_t began_ns = now_ns(CLOCK_THREAD_CPUTIME_ID);
+  sweep();
+  scan();
+  if (!timer_.active()) return;
+  const std::chrono::nanoseconds used(now_ns(CLOCK_THREAD_CPUTIME_ID) - began_ns);
+  pause_ = loop_.after(scan_pause_after(used), [this] { scan_instead_of_events(); });
 }
 
 void DescendantWatch::catch_up() { take_events(); }
+
+void DescendantWatch::catch_up_with(pid_t pid) {
+  constexpr std::size_t kMostGenerations = 256;
+  take_events();
+  if (events_) return;
+  std::vector<ProcessGlance> line;
+  for (auto process = glance_at_process(pid); process && line.size() < kMostGenerations;
+       process = glance_at_process(process->parent)) {
+    line.insert(line.begin(), *process);
+    if (jobs_.lineage().find(process->pid, process->start_ticks) != nullptr) break;
+  }
+  take_glances(line);
+}
 
 void DescendantWatch::refresh() {
   take_events();
@@ -159,9 +185,24 @@ void DescendantWatch::scan() {
   Lineage& lineage = jobs_.lineage();
   std::vector<pid_t> pids;
   for (const Lineage::Member* member : lineage.present()) pids.push_back(member->pid);
-  lineage.scan(glance_at_trees(std::move(pids)));
+  take_glances(glance_at_trees(std::move(pids)));
   periods_unscanned_ = 0;
   examine_new();
+}
+
+void DescendantWatch::take_glances(std::span<const ProcessGlance> processes) {
+  Lineage& lineage = jobs_.lineage();
+  lineage.scan(processes);
+  if (events_) return;
+  std::vector<ProcessEvent> execs;
+  for (const ProcessGlance& process : processes)
+    if (const Lineage::Member* const member = lineage.find(process.pid, process.start_ticks);
+        member != nullptr && process.has_executed &&
+        (!member->has_executed || member->command != process.command))
+      execs.push_back(
+          {ProcessEvent::Kind::kExec, process.pid, 0, now_ns(CLOCK_REALTIME), process.command});
+  lineage.apply(execs);
+  execs_.take(execs);
 }
 
 void DescendantWatch::examine_new() {
@@ -182,7 +223,7 @@ void DescendantWatch::tend() {
   sweep();
   // Beside the events a scan is only a safeguard, which is not to cost more for more processes.
   constexpr std::size_t kScannedPerPeriod = 16;
-  if (!events_ || ++periods_unscanned_ * kScannedPerPeriod >= jobs_.lineage().present().size())
+  if (++periods_unscanned_ * kScannedPerPeriod >= jobs_.lineage().present().size())
     scan();
   else
     examine_new();

@@ -16,6 +16,7 @@
 #include "migrate/migrated/jobs/jobs.h"
 #include "migrate/migrated/node/records.h"
 #include "migrate/process_events.h"
+#include "migrate/process_tree.h"
 
 namespace drover {
 
@@ -29,6 +30,8 @@ class DescendantWatch {
   void start();
   /// Takes the events that wait. Cheap enough for every request.
   void catch_up();
+  /// The same, and makes sure that the lineage has this process if it belongs to a job.
+  void catch_up_with(pid_t pid);
   /// Makes the lineage fit for a list of who is there.
   void refresh();
 
@@ -51,7 +54,6 @@ class DescendantWatch {
   static constexpr std::chrono::milliseconds kFirstPause{2};
   static constexpr std::chrono::milliseconds kLongestPause{16};
   static constexpr std::chrono::milliseconds kScan{1000};
-  static constexpr std::chrono::milliseconds kScanWithoutEvents{250};
   /// Of more who wait for a start the first is answered: it has probably hung up.
   static constexpr std::size_t kMostWaiting = 16;
 
@@ -60,6 +62,8 @@ class DescendantWatch {
   void pause();
   void pause_for(std::chrono::milliseconds length);
   void end_pause(std::chrono::milliseconds length);
+  void scan_instead_of_events();
+  void take_glances(std::span<const ProcessGlance> processes);
   void examine_new();
   void sweep();
   void tend();
@@ -69,7 +73,7 @@ class DescendantWatch {
   JobRegistry& jobs_;
   RecordStore& records_;
   ExecWatch execs_{loop_, jobs_.lineage()};
-  std::unique_ptr<ProcessEvents> events_;  // null: the kernel has refused
+  std::unique_ptr<ProcessEvents> events_;  // null: the kernel has refused, or would
   EventLoop::Hold watch_;                  // before the events go
   EventLoop::Hold pause_;
   EventLoop::Hold timer_;

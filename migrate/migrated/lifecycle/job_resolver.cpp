@@ -6,7 +6,9 @@
 #include <utility>
 
 #include "common/durable_file.h"
+#include "common/privileges.h"
 #include "migrate/migrated/node/adopt_rule.h"
+#include "migrate/tracing_rights.h"
 
 namespace drover {
 namespace {
@@ -61,7 +63,7 @@ Result<JobPtr> JobResolver::adopt_by_hand(const PeerCredentials& who, pid_t pid)
   if (who.uid != 0) {
     const bool same_rights =
         is_unconfined(who.pid) && who.uid == process.uids[0] && who.gid == process.gids[0];
-    if (!same_rights || !tracing_is_free())
+    if (!same_rights || (!tracing_is_free() && !(is_personal_daemon() && has_job_parent(pid))))
       return denied(fmt::format(
           "was not started by mosrun, and {}; root can move it, or see adopt in drover.conf(5)",
           same_rights ? "kernel.yama.ptrace_scope forbids tracing it"

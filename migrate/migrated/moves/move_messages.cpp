@@ -11,6 +11,7 @@
 #include <array>
 
 #include "common/local/socket.h"
+#include "common/privileges.h"
 #include "common/process/pidfd.h"
 
 namespace drover {
@@ -65,7 +66,7 @@ std::array<char, 32> own_link(int fd) {
   if (fd >= 0 && (::fcntl(fd, F_GETFL) & O_PATH) != 0)
     fd = ::open(own_link(fd).data(), O_WRONLY | O_APPEND | O_NONBLOCK | O_NOCTTY | O_CLOEXEC);
   // The library's calls would want to tell all threads, which are not here any more.
-  if (fd < 0 || ::syscall(SYS_setgroups, 0, nullptr) < 0 ||
+  if (fd < 0 || (!is_personal_daemon() && ::syscall(SYS_setgroups, 0, nullptr) < 0) ||
       ::syscall(SYS_setresgid, gid, gid, gid) < 0 || ::syscall(SYS_setresuid, uid, uid, uid) < 0)
     ::_exit(1);
   ::prctl(PR_SET_DUMPABLE, 0, 0, 0, 0);  // our memory is not the user's to look into

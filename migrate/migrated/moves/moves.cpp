@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include "common/log.h"
+#include "common/privileges.h"
 #include "common/process/proc_status.h"
 #include "migrate/lease.h"
 #include "migrate/migrated/jobs/job_state.h"
@@ -351,7 +352,7 @@ Status Moves::order_outbound(Move& move, const RemotePlace& place) {
   // A call on memory that is mapped from its base may be what has brought it home.
   outbound.set_may_map_base(job.moves == 0);
   outbound.set_lender(place.lender);
-  outbound.set_announces_stop(context_.settings.waits_for_places);
+  outbound.set_announces_stop(context_.settings.waits_for_places || is_personal_daemon());
   return give_order(move, order, place);
 }
 

@@ -8,6 +8,7 @@
 #include "common/fault.h"
 #include "common/foreign_words.h"
 #include "common/net/control_bus.h"
+#include "common/privileges.h"
 #include "common/process/memory/memory_map.h"
 #include "common/text.h"
 #include "migrate/debug_switch.h"
@@ -22,6 +23,7 @@ Error no_user(const Options& options, const char* key) {
 
 /// Nothing if there is no such user and nobody has named one.
 Result<std::optional<uid_t>> loadd_uid(const Options& options) {
+  if (is_personal_daemon()) return std::optional(::geteuid());
   const passwd* user = ::getpwnam(options.text("loadd-user").c_str());
   if (user == nullptr && options.given("loadd-user")) return no_user(options, "loadd-user");
   if (user == nullptr) return std::optional<uid_t>();
@@ -31,6 +33,7 @@ Result<std::optional<uid_t>> loadd_uid(const Options& options) {
 }
 
 Status check_deputy_user(const Options& options) {
+  if (is_personal_daemon()) return {};
   const passwd* user = ::getpwnam(options.text("deputy-user").c_str());
   if (user == nullptr) return no_user(options, "deputy-user");
   if (user->pw_uid == 0)
@@ -116,6 +119,7 @@ Options daemon_options() {
                           "hold-seconds",
                           "pre-copy-from-kb",
                           "newest-protocol",
+                          "memory-mb",
                           "max-guests",
                           "max-guests-per-user",
                           "guest-weight",
@@ -181,6 +185,7 @@ Result<DaemonSettings> daemon_settings(const Options& options) {
   s.accept_tasks = options.yes("accept-tasks");
   for (const std::string& name : split_words(options.text("task-parents"), ", \t"))
     s.task_parents.push_back(name.substr(name.rfind('/') + 1, kProgramNameBytes));
+  s.guests_memory_bytes = options.number("memory-mb") << 20;
   s.max_guests = options.number("max-guests");
   s.max_guests_per_user = options.number("max-guests-per-user");
   s.allow_narrower_cpus = options.yes("allow-narrower-cpus");
@@ -200,6 +205,7 @@ Result<DaemonSettings> daemon_settings(const Options& options) {
   s.spawn.node = s.node;
   s.spawn.fault = options.text("fault");
   s.spawn.deputy_user = options.text("deputy-user");
+  s.spawn.guests_yield = s.guest_weight < kUsualCpuWeight;
   s.spawn.guest_root = s.run_dir;
   s.spawn.debug_switch = s.run_dir + kDebugSwitchFile;
   return s;

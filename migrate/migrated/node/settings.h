@@ -49,6 +49,7 @@ struct DaemonSettings {
   bool accept_tasks = false;
   bool waits_for_places = false;
   std::vector<std::string> task_parents;
+  std::uint64_t guests_memory_bytes = 0;  ///< 0: no more limit than the node's own
   std::size_t max_guests = 0;
   std::size_t max_guests_per_user = 0;
   bool allow_narrower_cpus = false;

@@ -20,6 +20,8 @@
 
 #include "common/daemon_priority.h"
 #include "common/kernel_file.h"
+#include "common/personal_files.h"
+#include "common/privileges.h"
 #include "common/process/proc_status.h"
 #include "common/text.h"
 #include "migrate/debug_switch.h"
@@ -70,6 +72,10 @@ std::vector<std::string> child_environment(const SpawnSettings& settings) {
   for (char** entry = environ; *entry != nullptr; ++entry)
     for (const char* name : kInherited)
       if (std::strncmp(*entry, name, std::strlen(name)) == 0) environment.emplace_back(*entry);
+  // On a borrowed host the programs have their libraries beside them.
+  for (const char* name : {"LD_LIBRARY_PATH", kDirectoryVariable})
+    if (const std::string value = variable(name); is_personal_daemon() && !value.empty())
+      environment.push_back(name + ("=" + value));
   if (!settings.fault.empty()) environment.push_back("DROVER_FAULT=" + settings.fault);
   return environment;
 }
@@ -186,9 +192,11 @@ struct Ids {
 
 /// Becomes an ordinary user: what root could do goes with its uid.
 Status become(Ids user) {
-  if (::setgroups(0, nullptr) < 0) return errno_error("setgroups");
-  if (::setresgid(user.gid, user.gid, user.gid) < 0) return errno_error("setresgid");
-  if (::setresuid(user.uid, user.uid, user.uid) < 0) return errno_error("setresuid");
+  if (!is_personal_daemon()) {
+    if (::setgroups(0, nullptr) < 0) return errno_error("setgroups");
+    if (::setresgid(user.gid, user.gid, user.gid) < 0) return errno_error("setresgid");
+    if (::setresuid(user.uid, user.uid, user.uid) < 0) return errno_error("setresuid");
+  }
   if (::prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) < 0) return errno_error("PR_SET_NO_NEW_PRIVS");
   return {};
 }
@@ -196,6 +204,7 @@ Status become(Ids user) {
 /// Becomes the deputies' user, keeping these capabilities through exec (capabilities(7),
 /// "Ambient capability set").
 Status become_deputy(Ids user, std::span<const int> capabilities) {
+  if (is_personal_daemon()) return become(user);
   if (::prctl(PR_SET_KEEPCAPS, 1, 0, 0, 0) < 0) return errno_error("PR_SET_KEEPCAPS");
   DROVER_CHECK(become(user));
   __user_cap_header_struct header{_LINUX_CAPABILITY_VERSION_3, 0};
@@ -218,6 +227,18 @@ Status become_deputy(Ids user, std::span<const int> capabilities) {
 /// (the kernel's filesystems/proc.rst); and a body has no way to this node's /proc.
 Status become_first_oom_victim() { return write_kernel_file("/proc/self/oom_score_adj", "1000"); }
 
+/// For a guest supervisor or task-host of a personal cluster.
+Status become_personal_guest(bool yields) {
+  // Until then the files in /proc/self are root's. Others of its user could look into this copy of
+  // migrated meanwhile, as they could have read the keys.
+  ::prctl(PR_SET_DUMPABLE, 1, 0, 0, 0);
+  DROVER_CHECK(become_first_oom_victim());
+  if (yields) yield_to_owner();
+  DROVER_CHECK(enter_own_user_namespace());
+  ::prctl(PR_SET_PDEATHSIG, SIGKILL, 0, 0, 0);
+  return {};
+}
+
 Launch launch_of(const SpawnSettings& settings, const char* name) {
   Launch launch;
   launch.program = settings.program_directory + "/" + name;
@@ -232,6 +253,7 @@ OwnedFd open_debug_switch(const SpawnSettings& settings) {
 }
 
 Result<Ids> deputy_ids(const SpawnSettings& settings) {
+  if (is_personal_daemon()) return Ids{::geteuid(), ::getegid()};
   errno = 0;
   const passwd* user = ::getpwnam(settings.deputy_user.c_str());
   if (user == nullptr)
@@ -324,10 +346,12 @@ Result<Spawned> spawn_guest(const SpawnSettings& settings, uid_t outer_uid,
   launch.join = join;
   launch.debug_switch = open_debug_switch(settings);
   launch.arguments.push_back(settings.guest_root);
-  launch.take_identity = [outer_uid, root = settings.guest_root]() -> Status {
-    DROVER_CHECK(become_first_oom_victim());
+  launch.take_identity = [outer_uid, root = settings.guest_root,
+                          yields = settings.guests_yield]() -> Status {
+    const bool is_personal = is_personal_daemon();
+    DROVER_CHECK(is_personal ? become_personal_guest(yields) : become_first_oom_victim());
     DROVER_CHECK(make_guest_root(root));
-    return enter_guest_identity(outer_uid);
+    return is_personal ? Status{} : enter_guest_identity(outer_uid);
   };
   return start(launch, wait);
 }
@@ -337,7 +361,9 @@ Result<Spawned> spawn_task_host(const SpawnSettings& settings,
   Launch launch = launch_of(settings, "task-host");
   launch.join = join;
   launch.arguments.push_back(settings.guest_root);
-  launch.take_identity = become_first_oom_victim;
+  launch.take_identity = [yields = settings.guests_yield] {
+    return is_personal_daemon() ? become_personal_guest(yields) : become_first_oom_victim();
+  };
   return start(launch);
 }
 

@@ -1,6 +1,7 @@
 // Starting deputies and guests: the two programs that migrated runs, each with its own
 // identity, an empty environment but for what is named here, and its end of a socket as
-// descriptor 3.
+// descriptor 3. In a personal cluster all are the user's, without capabilities; those that serve
+// other nodes are root in a user namespace that maps only that user, and end with migrated.
 #pragma once
 
 #include <sys/types.h>
@@ -27,7 +28,11 @@ struct SpawnSettings {
   std::string deputy_user;        ///< also the content keeper's
   std::string guest_root;         ///< a directory that guests have an empty root in place of
   std::string debug_switch;       ///< the file of DebugSwitch, which deputies and guests inherit
+  bool guests_yield = false;      ///< to the node's own work, where no control group makes them
 };
+
+/// cpu.weight of a control group that nobody has given one.
+inline constexpr unsigned kUsualCpuWeight = 100;
 
 /// Whether the caller waits until the program has been executed. To join a control group can take
 /// the kernel tens of milliseconds. If it does not wait, a failure shows as exit status 127.

@@ -11,15 +11,22 @@
 #include <sstream>
 
 #include "common/kernel_file.h"
+#include "common/privileges.h"
+#include "migrate/migrated/programs/spawn.h"
 
 namespace drover {
 namespace {
 
-/// What a group has that nobody gives a weight, in version 1 and in version 2.
+/// What a group has that nobody gives a weight, in version 1.
 constexpr unsigned kUsualShares = 1024;
-constexpr unsigned kUsualWeight = 100;
 constexpr unsigned kLeastShares = 2;
 constexpr char kDeputiesCgroup[] = "drover-deputies";
+
+/// A personal cluster stays in the groups that it was started in, which may be Slurm's.
+Result<std::vector<CgroupDirectory>> groups_to_manage(pid_t pid) {
+  if (is_personal_daemon()) return refusal("control groups need root");
+  return cgroups_of(pid);
+}
 
 void kill_members(const std::string& directory) {
   if (write_kernel_file(directory + "/cgroup.kill", "1")) return;  // version 2, from Linux 5.14
@@ -66,7 +73,7 @@ bool leaves_cpu_group(const CgroupDirectory& of_job) {
 
 std::vector<std::string> deputy_join_files(pid_t job) {
   std::vector<std::string> files;
-  const auto groups = cgroups_of(job);
+  const auto groups = groups_to_manage(job);
   if (!groups) return files;
   for (const CgroupDirectory& group : *groups) {
     if (group.unified() || leaves_cpu_group(group)) {
@@ -81,7 +88,7 @@ std::vector<std::string> deputy_join_files(pid_t job) {
 }
 
 std::vector<std::string> helper_join_files() {
-  const auto own = cgroups_of(::getpid());
+  const auto own = groups_to_manage(::getpid());
   if (!own) return {};
   const auto unified = std::ranges::find_if(*own, &CgroupDirectory::unified);
   if (unified == own->end()) return {};
@@ -91,7 +98,7 @@ std::vector<std::string> helper_join_files() {
 
 void favor_deputies(bool is_favored) {
   constexpr unsigned kFavor = 16, kFavorOfServing = 4;
-  const auto own = cgroups_of(::getpid());
+  const auto own = groups_to_manage(::getpid());
   if (!own) return;
   for (const CgroupDirectory& group : *own) {
     if (!group.unified() && !is_only_for_cpu_time(group)) continue;
@@ -99,7 +106,7 @@ void favor_deputies(bool is_favored) {
     const std::string parent = parent_of_shared(group.top, kDeputiesCgroup);
     const std::string file = (parent == group.top ? parent + "/" + kDeputiesCgroup : parent) +
                              (group.unified() ? "/cpu.weight" : "/cpu.shares");
-    const unsigned usual = group.unified() ? kUsualWeight : kUsualShares;
+    const unsigned usual = group.unified() ? kUsualCpuWeight : kUsualShares;
     const unsigned favored = kFavor * usual;
     // This weight stands for the nice value with which deputies would serve in the job's group.
     const unsigned serving = kFavorOfServing * usual;
@@ -110,7 +117,7 @@ void favor_deputies(bool is_favored) {
 }
 
 std::string top_memory_cgroup() {
-  const auto own = cgroups_of(::getpid());
+  const auto own = groups_to_manage(::getpid());
   if (!own) return "";
   for (const CgroupDirectory& group : *own) {
     const bool has_memory =
@@ -166,7 +173,7 @@ Status lift_guests_memory_limit(const std::string& top) {
 
 GuestCgroup GuestCgroup::make(const std::string& name, unsigned weight) {
   GuestCgroup group;
-  const auto own = cgroups_of(::getpid());
+  const auto own = groups_to_manage(::getpid());
   if (!own) {
     group.shortfall_ = own.error().message();
     return group;
@@ -194,7 +201,7 @@ GuestCgroup GuestCgroup::make(const std::string& name, unsigned weight) {
 
 GuestCgroup GuestCgroup::make_for_own_job(const std::string& name) {
   GuestCgroup group;
-  const auto own = cgroups_of(::getpid());
+  const auto own = groups_to_manage(::getpid());
   if (!own) return group;
   for (const CgroupDirectory& hierarchy : *own) {
     if (!hierarchy.unified() && !is_only_for_cpu_time(hierarchy)) continue;
@@ -216,7 +223,7 @@ void GuestCgroup::set_favored(bool is_favored) const {
   const unsigned factor = is_favored ? kFavor : 1;
   // A group has one of the two files, or neither if the cpu controller is not handed down to it.
   for (const std::string& directory : directories_)
-    if (!write_kernel_file(directory + "/cpu.weight", std::to_string(kUsualWeight * factor)))
+    if (!write_kernel_file(directory + "/cpu.weight", std::to_string(kUsualCpuWeight * factor)))
       static_cast<void>(
           write_kernel_file(directory + "/cpu.shares", std::to_string(kUsualShares * factor)));
 }
@@ -254,7 +261,7 @@ Status GuestCgroup::make_in(const CgroupDirectory& own, const std::string& name,
   directories_.push_back(directory);
   const std::string file = own.unified() ? "/cpu.weight" : "/cpu.shares";
   const unsigned value =
-      own.unified() ? weight : std::max(kLeastShares, weight * kUsualShares / kUsualWeight);
+      own.unified() ? weight : std::max(kLeastShares, weight * kUsualShares / kUsualCpuWeight);
   if (const std::string parent = parent_of_shared(own.top, kGuestsCgroup); parent != own.top) {
     const auto set = read_kernel_number(parent + file);
     if (!set) return Error{ENOENT, parent + file};
@@ -274,8 +281,8 @@ Status GuestCgroup::make_in(const CgroupDirectory& own, const std::string& name,
 
 std::uint64_t guests_cpu_ns() {
   // loadd asks every second, and only the tops of the hierarchies are of interest.
-  static auto own = cgroups_of(::getpid());
-  if (!own) own = cgroups_of(::getpid());
+  static auto own = groups_to_manage(::getpid());
+  if (!own) own = groups_to_manage(::getpid());
   if (!own) return 0;
   std::uint64_t best = 0;
   for (const CgroupDirectory& directory : *own) {

@@ -5,13 +5,20 @@
 
 #include "common/foreign_words.h"
 #include "common/local/messages.h"
+#include "common/privileges.h"
 #include "migrate/checkpoint/rights/namespaces.h"
 
 namespace drover {
+namespace {
+
+constexpr char kNeedsInstalled[] = "checkpoints need root, and so an installed Drover";
+
+}  // namespace
 
 Result<LocalServer::Replies> CheckpointRequests::prepare(const PeerCredentials& who,
                                                          const local::PrepareCheckpoints& request) {
   DROVER_CHECK(check_verb(permissions_.caller(who, who.uid), Verb::kRegisterJob));
+  if (is_personal_daemon()) return refusal(kNeedsInstalled);
   // A checkpointer of root's has all of migrated's capabilities.
   if (who.uid == 0 && !context_.settings.allow_root_jobs)
     return refusal("root's jobs have no checkpoints on this node (allow-root-jobs)");
@@ -48,6 +55,7 @@ Status CheckpointRequests::check_plan(const ProcessStatus& process,
       plan.interval_ms() > static_cast<std::uint64_t>(kLongestInterval.count()))
     return invalid_input("invalid plan for checkpoints");
   const uid_t uid = process.uids[0];
+  if (is_personal_daemon()) return refusal(kNeedsInstalled);
   if (uid == 0 && !context_.settings.allow_root_jobs) return denied("root's job (allow-root-jobs)");
   // To register twice does no harm.
   if (const CheckpointedPtr outer = checkpointed_.of_process(process.pid))

@@ -76,7 +76,7 @@ Result<LocalServer::Replies> JobRequests::make_job(const PeerCredentials& who,
   }
   DROVER_TRY(const Why no_tasks_why, add_task_options(request, process, options));
   descendants_.start();
-  descendants_.catch_up();  // for the job around this one
+  descendants_.catch_up_with(process.pid);  // for the job around this one
   DROVER_TRY(const JobPtr job, ends_.watched(jobs_.add(process.pid, options)));
   job->is_starting = request.has_checkpoints();
   for (JobUsage* usage : job->usages()) usage->tasks().note_why_none(no_tasks_why);

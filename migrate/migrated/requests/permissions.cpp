@@ -1,11 +1,20 @@
 #include "migrate/migrated/requests/permissions.h"
 
+#include "common/local/client.h"
 #include "migrate/process_status.h"
 
 namespace drover {
 
 Caller Permissions::caller(const PeerCredentials& who, std::optional<uid_t> job_owner) const {
-  return local_caller(who.uid, job_owner, loadd_uid_);
+  if (loadd_uid_ != who.uid || who.uid != ::geteuid())
+    return local_caller(who.uid, job_owner, loadd_uid_);
+  // A personal cluster's user is its administrator, and starts loadd beside migrated.
+  if (who.pid == loadd_pid_) return Caller::kLoadd;
+  const auto process = glance_at_process(who.pid);
+  if (!process || process->command != kLoadd || process->parent != ::getppid())
+    return Caller::kLocalRoot;
+  loadd_pid_ = who.pid;
+  return Caller::kLoadd;
 }
 
 Status Permissions::check(const PeerCredentials& who, Verb verb) const {

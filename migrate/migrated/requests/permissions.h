@@ -32,6 +32,7 @@ class Permissions {
 
  private:
   std::optional<uid_t> loadd_uid_;
+  mutable pid_t loadd_pid_ = -1;  // in a personal cluster, once it has asked
 };
 
 }  // namespace drover

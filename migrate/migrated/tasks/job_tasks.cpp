@@ -139,6 +139,12 @@ void JobTasks::send_recall(pid_t pid, const std::string& node, const std::string
   taskd_.send(order);
 }
 
+void JobTasks::stop_following(pid_t pid) {
+  tasks::control::Order order;
+  order.set_stop_following(pid);
+  taskd_.send(order);
+}
+
 void JobTasks::send_turns(tasks::control::Turns turns) {
   tasks::control::Order order;
   *order.mutable_turns() = std::move(turns);
@@ -154,15 +160,16 @@ void JobTasks::take(const tasks::control::Event& event) {
     case tasks::control::Event::kWantChannel:
       return open_channel(event.want_channel());
     case tasks::control::Event::kTask:
-      if (event.task().state() == tasks::control::Task::STARTED) descendants_.catch_up();
+      if (event.task().state() == tasks::control::Task::STARTED)
+        descendants_.catch_up_with(event.task().pid());
       running_.take(event.task());
       if (awaiting_release_.contains(event.task().pid())) check_releases_soon();
       return;
     case tasks::control::Event::kBrief:
-      descendants_.catch_up();
+      descendants_.catch_up_with(event.brief());
       return jobs_.lineage().note_brief(event.brief());
     case tasks::control::Event::kWaits:
-      descendants_.catch_up();
+      descendants_.catch_up_with(event.waits().pid());
       jobs_.lineage().note_wait_at_exec(
           event.waits().pid(),
           Lineage::HeldCommand{

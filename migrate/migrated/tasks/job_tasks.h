@@ -59,6 +59,9 @@ class JobTasks {
   void recall_from(const std::string& node, const std::string& why) { send_recall(0, node, why); }
   void recall_all(const std::string& why) { send_recall(0, "", why); }
 
+  /// The process is about to be moved, so taskd is not to trace it as a shell any more.
+  void stop_following(pid_t pid);
+
   /// A taskd that cannot run is not started for every job anew.
   static constexpr std::chrono::seconds kRestartPause{5};
   /// taskd tells of a task's end before it releases the process, and not of the release.

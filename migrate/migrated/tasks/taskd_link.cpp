@@ -8,6 +8,7 @@
 #include "common/kernel_file.h"
 #include "common/local/messages.h"
 #include "common/log.h"
+#include "migrate/process_holder.h"
 #include "migrate/tasks/task.h"
 
 namespace drover {
@@ -28,7 +29,8 @@ bool TaskdLink::is_holder(pid_t thread) const {
   if (!program_ || thread <= 0) return false;
   const std::string name =
       read_kernel_text(fmt::format("/proc/{}/task/{}/comm", program_->pid, thread));
-  return !name.empty() && !name.starts_with(tasks::kMakeWatchThread);
+  return !name.empty() && !name.starts_with(tasks::kMakeWatchThread) &&
+         !name.starts_with(kFollowerThread);
 }
 
 void TaskdLink::send(const tasks::control::Order& order, OwnedFd socket) {

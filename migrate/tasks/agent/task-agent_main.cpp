@@ -3,6 +3,7 @@
 #include <fcntl.h>
 #include <grp.h>
 
+#include <algorithm>
 #include <csignal>
 #include <cstdlib>
 #include <iostream>
@@ -33,7 +34,11 @@ int main(int argc, char** argv) {
   use_few_arenas();
   block_outside_signals();  // a commit is not to be cut short
   ::umask(0);
-  if (::chdir("/") < 0 || ::setgroups(ids.size() - 2, ids.data() + 2) < 0 ||
+  // In a personal cluster it is that user already, and may not call setgroups(2).
+  std::vector<gid_t> groups(std::max(::getgroups(0, nullptr), 0));
+  const bool has_groups = ::getgroups(static_cast<int>(groups.size()), groups.data()) >= 0 &&
+                          std::ranges::equal(groups, std::span(ids).subspan(2));
+  if (::chdir("/") < 0 || (!has_groups && ::setgroups(ids.size() - 2, ids.data() + 2) < 0) ||
       ::setresgid(ids[1], ids[1], ids[1]) < 0 || ::setresuid(ids[0], ids[0], ids[0]) < 0 ||
       !confine_self()) {
     log_error("{}", errno_error("cannot become the job's user").message());

@@ -99,7 +99,7 @@ bool ExecCatcher::tend() {
   if (!is_recording_) return false;
   if (std::exchange(has_lost_events_, false))
     for (const pid_t pid : holding_.processes.pids())
-      if (::getpgid(pid) < 0) take({ProcessEvent::Kind::kExit, pid});
+      if (::getpgid(pid) < 0) take_event(holding_, {ProcessEvent::Kind::kExit, pid});
   events_->follow_cpus();
   is_recording_ = !holding_.processes.empty();
   if (!is_recording_) events_->record(false);
@@ -150,17 +150,8 @@ std::optional<Candidate> ExecCatcher::await_candidate(int cpu) {
 void ExecCatcher::take_events() {
   const ProcessEvents::Batch batch = events_->take();
   has_lost_events_ = has_lost_events_ || batch.lost;
-  for (const ProcessEvent& event : batch.events) take(event);
-}
-
-void ExecCatcher::take(const ProcessEvent& event) {
-  if (auto candidate = holding_.processes.take(event)) candidates_.push_back(*std::move(candidate));
-  if (event.kind != ProcessEvent::Kind::kExit) return;
-  if (const auto ended = holding_.failures.end(event.pid)) {
-    control::Event message;
-    *message.mutable_second_run() = *ended;
-    static_cast<void>(holding_.migrated.send(encode_message(message), {}, kNoWait));
-  }
+  for (const ProcessEvent& event : batch.events)
+    if (auto candidate = take_event(holding_, event)) candidates_.push_back(*std::move(candidate));
 }
 
 }  // namespace drover::tasks

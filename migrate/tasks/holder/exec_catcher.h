@@ -8,33 +8,25 @@
 
 #include <deque>
 
-#include "migrate/tasks/holder/holding.h"
+#include "migrate/tasks/holder/exec_source.h"
 #include "migrate/tasks/holder/stand_in.h"
 #include "migrate/tasks/mailbox.h"
 #include "migrate/tasks/threads.h"
 
 namespace drover::tasks {
 
-class ExecCatcher {
+class ExecCatcher final : public ExecSource {
  public:
-  /// Of all users together. Further programs run in the ordinary way.
-  static constexpr int kMostHeld = 4096;
-
   ExecCatcher(Holding& holding, std::unique_ptr<ProcessEvents> events);
-  ExecCatcher(const ExecCatcher&) = delete;
-  ExecCatcher& operator=(const ExecCatcher&) = delete;
-  /// Waits until no process is held any more.
-  ~ExecCatcher();
+  ~ExecCatcher() override;
 
-  void add_job(const control::AddJob& job);
-  /// To be called now and then. False while there are no jobs: the node's forks then cost nothing.
-  bool tend();
+  void add_job(const control::AddJob& job) override;
+  bool tend() override;
 
  private:
   void watch(int cpu);
   std::optional<Candidate> await_candidate(int cpu);
   void take_events();
-  void take(const ProcessEvent& event);
 
   Holding& holding_;
   cpu_set_t all_cpus_{};

@@ -45,6 +45,16 @@ std::vector<pid_t> JobProcesses::pids() const {
   return all;
 }
 
+const control::AddJob* JobProcesses::job_of(pid_t pid) {
+  const Process* const process = find(pid);
+  return process != nullptr && !process->has_no_tasks ? process->job.get() : nullptr;
+}
+
+bool JobProcesses::is_task_parent(pid_t pid) {
+  const control::AddJob* const job = job_of(pid);
+  return job != nullptr && is_parent_of_tasks(*job, command_of(pid, *find(pid)));
+}
+
 int JobProcesses::ordinary_beside(const Candidate& candidate) const {
   constexpr int kMostAncestors = 32;  // reused pids may form a cycle
   const auto of_job = ordinary_.find(candidate.job->job());

@@ -33,6 +33,10 @@ class JobProcesses {
            const std::string& command);
   std::optional<Candidate> take(const ProcessEvent& event);
   std::vector<pid_t> pids() const;
+  /// Null if it belongs to no job with tasks, or may have none.
+  const control::AddJob* job_of(pid_t pid);
+  /// Whether the programs that its children execute are candidates in any mode.
+  bool is_task_parent(pid_t pid);
   bool empty() const { return processes_.empty(); }
 
   /// How many processes like this one run in the ordinary way. Its ancestors wait for it.

@@ -43,7 +43,11 @@ std::string name_at(pid_t process, std::uint64_t address) {
 
 }  // namespace
 
-MakeWatch::MakeWatch(pid_t make) : make_(make) {
+MakeWatch::MakeWatch(pid_t make, Tracer tracer) : make_(make) {
+  if (tracer == Tracer::kCaller) {
+    state_ = State::kTracing;
+    return;
+  }
   const auto run = [](void* watch) -> void* {
     static_cast<MakeWatch*>(watch)->trace();
     return nullptr;
@@ -98,15 +102,19 @@ void MakeWatch::trace() {
   while (make) {
     const Stop stop = await_stop();
     if (stop.gone()) break;
-    if (stop.kind == Stop::Kind::kSyscall) note_call(*make);
-    const int signal = stop.kind == Stop::Kind::kSignal ? stop.signal : 0;
-    if (begins_to_end(make_, signal)) has_seen_signal_ = true;
-    if (stop.kind == Stop::Kind::kGroupStop)
-      static_cast<void>(make->listen());
-    else
-      static_cast<void>(has_seen_signal_ ? make->resume_to_syscall(signal) : make->resume(signal));
+    pass_on(*make, stop);
   }
   set_state(State::kEnded);
+}
+
+void MakeWatch::pass_on(const TracedThread& make, const Stop& stop) {
+  if (stop.kind == Stop::Kind::kSyscall) note_call(make);
+  const int signal = stop.kind == Stop::Kind::kSignal ? stop.signal : 0;
+  if (begins_to_end(make_, signal)) has_seen_signal_ = true;
+  if (stop.kind == Stop::Kind::kGroupStop)
+    static_cast<void>(make.listen());
+  else
+    static_cast<void>(has_seen_signal_ ? make.resume_to_syscall(signal) : make.resume(signal));
 }
 
 /// The thread can be canceled only here.
@@ -133,8 +141,17 @@ std::shared_ptr<MakeWatch> MakeWatches::of(pid_t make) {
   const std::lock_guard lock(mutex_);
   std::erase_if(watches_, [](const auto& entry) { return entry.second.expired(); });
   std::shared_ptr<MakeWatch> watch = watches_[make].lock();
-  if (!watch || !watch->is_tracing()) watches_[make] = watch = std::make_shared<MakeWatch>(make);
+  if (!watch || !watch->is_tracing())
+    watches_[make] = watch = std::make_shared<MakeWatch>(make, MakeWatch::Tracer::kOwnThread);
   return watch->is_tracing() ? watch : nullptr;
+}
+
+std::shared_ptr<MakeWatch> MakeWatches::add_traced(pid_t make) {
+  const auto watch = std::make_shared<MakeWatch>(make, MakeWatch::Tracer::kCaller);
+  const std::lock_guard lock(mutex_);
+  std::erase_if(watches_, [](const auto& entry) { return entry.second.expired(); });
+  watches_[make] = watch;
+  return watch;
 }
 
 }  // namespace drover::tasks

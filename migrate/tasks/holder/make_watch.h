@@ -24,12 +24,15 @@ namespace drover::tasks {
 
 class MakeWatch {
  public:
+  enum class Tracer : bool { kOwnThread, kCaller };
   /// Returns when that process is traced, or cannot be.
-  explicit MakeWatch(pid_t make);
+  MakeWatch(pid_t make, Tracer tracer);
   ~MakeWatch();
   MakeWatch(const MakeWatch&) = delete;
   MakeWatch& operator=(const MakeWatch&) = delete;
 
+  /// For its tracer, whose wait has not consumed the stop: lets it go on.
+  void pass_on(const TracedThread& make, const Stop& stop);
   bool is_tracing() const { return state() == State::kTracing; }
   /// Whether make has taken a signal that ends it.
   bool has_taken_signal() const;
@@ -59,6 +62,8 @@ class MakeWatches {
  public:
   /// Gives null if that process cannot be traced.
   std::shared_ptr<MakeWatch> of(pid_t make);
+  /// For a thread that traces it already.
+  std::shared_ptr<MakeWatch> add_traced(pid_t make);
 
  private:
   std::mutex mutex_;

@@ -45,11 +45,19 @@ std::optional<StandIn> StandIn::seize(pid_t pid) {
   return StandIn(pid);
 }
 
+std::optional<StandIn> StandIn::seize(const ParkedExec& parked) {
+  if (!parked.seize()) return std::nullopt;
+  StandIn process(parked.pid());
+  process.parked_ = parked;
+  return process;
+}
+
 // Any later entry to the kernel overwrites orig_rax.
 bool StandIn::is_fresh() {
   constexpr unsigned kSegmentOf64Bits = 0x33;
   const auto stop = process_.await_stop();
   if (stop && *stop < NSIG) stop_signal_ = *stop;
+  if (stop && parked_) parked_->restore();
   Registers at{};
   return stop && *stop == (SIGTRAP | PTRACE_EVENT_STOP << 8) &&
          process_.thread().read_registers(at) && at.orig_rax == SYS_execve && at.rax == 0 &&

@@ -13,6 +13,7 @@
 #include <set>
 
 #include "migrate/tasks/fresh_process.h"
+#include "migrate/tasks/holder/parked_exec.h"
 #include "migrate/tasks/task.h"
 
 namespace drover::tasks {
@@ -21,6 +22,8 @@ class StandIn {
  public:
   /// Does not wait. Nothing if the process has visibly begun to run, or is traced.
   static std::optional<StandIn> seize(pid_t pid);
+  /// The same of one that another thread has stopped at its exec.
+  static std::optional<StandIn> seize(const ParkedExec& parked);
   /// Waits for its stop. False if it has executed an instruction after all.
   bool is_fresh();
   const FreshProcess& process() const { return process_; }
@@ -68,6 +71,7 @@ class StandIn {
   void die_with_tracer(bool dies) const;
 
   FreshProcess process_;
+  std::optional<ParkedExec> parked_;
   std::optional<FreshProcess> witness_;
   std::vector<wire::Signal> taken_;
   std::vector<int> dequeued_;  // by injected calls, and not yet taken

@@ -1,6 +1,6 @@
-// taskd: catches and holds the processes of this node that become tasks. It is root, and reads
-// nothing that comes from another node. Started by migrated with its socket as descriptor 3; not by
-// people.
+// taskd: catches and holds the processes of this node that become tasks. It is root on an installed
+// node, and reads nothing that comes from another node. Started by migrated with its socket as
+// descriptor 3; not by people.
 #include <poll.h>
 
 #include <csignal>
@@ -10,9 +10,11 @@
 #include "common/daemon_priority.h"
 #include "common/local/client.h"
 #include "common/log.h"
+#include "common/privileges.h"
 #include "common/version.h"
 #include "migrate/process_holder.h"
 #include "migrate/tasks/holder/exec_catcher.h"
+#include "migrate/tasks/holder/exec_follower.h"
 
 namespace drover::tasks {
 namespace {
@@ -105,16 +107,26 @@ void pass_channel(Holding& holding, const control::Channel& channel,
       agent->send(encode_message(message), {&socket, fds.empty() ? 0U : 1U}, kNoWait));
 }
 
+Result<std::unique_ptr<ExecSource>> open_source(Holding& holding) {
+  std::unique_ptr<ExecSource> source;
+  if (is_personal_daemon()) {
+    DROVER_TRY(source, ExecFollower::start(holding));
+  } else {
+    DROVER_TRY(auto events, ProcessEvents::open());
+    source = std::make_unique<ExecCatcher>(holding, std::move(events));
+  }
+  return source;
+}
+
 Status serve(LocalSocket migrated, const std::string& run_dir, const std::string& state_dir) {
-  DROVER_TRY(auto events, ProcessEvents::open());
   Holding holding(std::move(migrated), state_dir);
-  ExecCatcher catcher(holding, std::move(events));
+  DROVER_TRY(const auto source, open_source(holding));
   SlotSupply supply(holding, run_dir);
   bool knows_nodes = false;
   for (auto tended = Clock::now();;) {
     if (Clock::now() - tended >= kTendPeriod) {
       holding.agents.tend();
-      knows_nodes = (catcher.tend() || supply.has_news()) && supply.renew();
+      knows_nodes = (source->tend() || supply.has_news()) && supply.renew();
       tended = Clock::now();
     }
     if (pollfd wait{holding.migrated.fd(), POLLIN, 0}; ::poll(&wait, 1, kTendPeriod.count()) <= 0)
@@ -125,9 +137,10 @@ Status serve(LocalSocket migrated, const std::string& run_dir, const std::string
     if (order->has_recall()) recall(holding, order->recall());
     if (order->has_turns()) take_turns(holding, order->turns());
     if (order->has_channel()) pass_channel(holding, order->channel(), fds);
+    if (order->has_stop_following()) source->stop_following(order->stop_following());
     if (!order->has_add_job()) continue;
     if (!std::exchange(knows_nodes, true)) supply.renew();
-    catcher.add_job(order->add_job());
+    source->add_job(order->add_job());
     control::Event answer;
     answer.set_job_added(order->add_job().pid());
     send_local(holding.migrated, answer);

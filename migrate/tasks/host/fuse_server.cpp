@@ -200,6 +200,7 @@ int FuseServer::initialize() {
                             FUSE_ATOMIC_O_TRUNC | FUSE_BIG_WRITES | FUSE_CACHE_SYMLINKS |
                             FUSE_PARALLEL_DIROPS | FUSE_HANDLE_KILLPRIV_V2 | FUSE_INIT_EXT);
   reply.flags2 = offer[4] & kPassthroughInFlags2;
+  if (view_.ids().is_single()) reply.flags2 = 0;
   passes_through_ = reply.flags2 != 0;
   return say(reply);
 }
@@ -279,6 +280,7 @@ int FuseServer::read_directory(Inode& directory) {
 
 int FuseServer::open(Inode& file, unsigned flags, bool has_created) {
   constexpr std::uint64_t kWorthPassingBytes = 64 << 10;
+  if ((flags & O_NOATIME) != 0 && file.status.st_uid != view_.ids().uid) return EPERM;
   if (const int error = files_.open(file, flags, has_created)) return error;
   if (file.stream) return say(OpenReply{0, FOPEN_DIRECT_IO});
   if (is_kernel_file(file)) {
@@ -421,7 +423,7 @@ int FuseServer::tell_with_birth(const Inode& inode) {
 
 int FuseServer::tell_extended(Inode& inode, bool lists) {
   const std::uint32_t room = in_.record<fuse_getxattr_in>().size;
-  const std::string name = lists ? "" : take_name();
+  const std::string name = lists ? "" : take_attribute_name();
   const auto& all =
       (inode.is_new ? wire::Answer::default_instance() : inode.home->name()).attributes();
   std::string value;
@@ -435,6 +437,10 @@ int FuseServer::tell_extended(Inode& inode, bool lists) {
     const auto thread = parse_number<std::uint32_t>(name.substr(kStatusAttribute.size() + 1));
     files_.expect_question(inode, thread.value_or(0), Asker{name[kStatusAttribute.size()]});
     return ENODATA;
+  } else if (name.starts_with(kOwnerAttribute)) {
+    const auto index = parse_number(name.substr(kOwnerAttribute.size()));
+    if (!index || *index >= owners_.size()) return ENODATA;
+    value = packed(owners_[*index]);
   } else if (name == kSpliceAttribute) {
     return prepare_splice(inode);
   } else if (name == kFileSystemAttribute) {
@@ -446,7 +452,7 @@ int FuseServer::tell_extended(Inode& inode, bool lists) {
     const auto found = std::ranges::find(all, name, &wire::Attribute::name);
     if (found == all.end()) return ENODATA;
     // The kernel would take the IDs in it for the node's.
-    if (name.starts_with("system.posix_acl_"))
+    if (name.starts_with(kAclPrefix))
       return view_.refuse(wire::FILE, "it reads the ACL of " + inode.path());
     value = found->value();
   }
@@ -458,8 +464,8 @@ int FuseServer::tell_extended(Inode& inode, bool lists) {
 // cp -p, install and sed -i set modes by way of ACLs, and remove those that are not there.
 int FuseServer::set_extended(Inode& inode, bool removes) {
   if (!removes) in_.raw(FUSE_COMPAT_SETXATTR_IN_SIZE);
-  const std::string name = take_name();
-  if (removes && name.starts_with("system.posix_acl_"))
+  const std::string name = take_attribute_name();
+  if (removes && name.starts_with(kAclPrefix))
     return names_.set_owner(inode, inode.status.st_uid, inode.status.st_gid);
   const auto mode = name == kAccessAcl ? mode_of_plain_acl(in_.raw(in_.remaining())) : std::nullopt;
   if (!mode) return view_.refuse(wire::FILE, "it changes extended attributes of " + inode.path());
@@ -511,13 +517,29 @@ fuse_attr FuseServer::attributes_of(const Inode& inode) {
   out.gid = view_.ids().node_gid(status.st_gid);
   out.rdev = status.st_rdev;
   out.blksize = status.st_blksize;
+  if (view_.ids().is_single()) {
+    if (out.blocks >> kOwnerIndexShift != 0)
+      view_.refuse(wire::SIZE, inode.path() + " is too large");
+    out.blocks |= index_of({status.st_uid, status.st_gid}) << kOwnerIndexShift;
+    out.uid = out.gid = view_.ids().outer;
+  }
   return out;
+}
+
+std::uint64_t FuseServer::index_of(const FileOwner& owner) {
+  if (!std::ranges::contains(owners_, owner)) owners_.push_back(owner);
+  return std::ranges::find(owners_, owner) - owners_.begin();
 }
 
 std::string FuseServer::take_name() {
   std::string name;
   while (const char letter = in_.number<char>()) name += letter;
   return name;
+}
+
+std::string FuseServer::take_attribute_name() {
+  std::string name = take_name();
+  return name.starts_with(kAclAlias) ? name.replace(0, kAclAlias.size(), kAclPrefix) : name;
 }
 
 void FuseServer::send(std::int32_t error, std::uint64_t unique, std::string_view body) const {

@@ -10,6 +10,7 @@
 #include "migrate/tasks/host/jvm_counters.h"
 #include "migrate/tasks/host/name_changes.h"
 #include "migrate/tasks/host/polling.h"
+#include "migrate/tasks/sandbox/single_id.h"
 
 namespace drover::tasks {
 
@@ -65,7 +66,9 @@ class FuseServer {
   int tell_file_system(const Inode& inode);
   static std::uint64_t attribute_seconds(const Inode& inode);
   fuse_attr attributes_of(const Inode& inode);
+  std::uint64_t index_of(const FileOwner& owner);
   std::string take_name();
+  std::string take_attribute_name();
   int say(const auto& value) { return reply_ += packed(value), 0; }
   void send(std::int32_t error, std::uint64_t unique, std::string_view body) const;
 
@@ -80,6 +83,7 @@ class FuseServer {
   std::string reply_;
   std::map<std::uint64_t, Handle> handles_;
   std::uint64_t last_handle_ = 0;
+  std::vector<FileOwner> owners_{{view_.ids().uid, view_.ids().gid}};  // see single_id.h
   std::uint32_t caller_ = 0;  // the thread whose request is being answered
 };
 

@@ -27,14 +27,13 @@ constexpr int kHarmlessCalls[] = {
     // sockets that are connected
     SYS_recvfrom, SYS_recvmsg, SYS_getsockopt, SYS_setsockopt, SYS_getsockname, SYS_getpeername,
     // the view
-    SYS_stat, SYS_lstat, SYS_access, SYS_faccessat, SYS_faccessat2, SYS_readlink, SYS_readlinkat,
-    SYS_getdents, SYS_getdents64, SYS_getcwd, SYS_fchdir, SYS_mkdir, SYS_mkdirat, SYS_rmdir,
-    SYS_mknod, SYS_mknodat, SYS_unlink, SYS_unlinkat, SYS_rename, SYS_renameat, SYS_renameat2,
-    SYS_link, SYS_linkat, SYS_symlink, SYS_symlinkat, SYS_chmod, SYS_fchmod, SYS_fchmodat,
-    kFchmodat2, SYS_chown, SYS_fchown, SYS_lchown, SYS_fchownat, SYS_utime, SYS_utimes,
-    SYS_futimesat, SYS_utimensat, SYS_truncate, SYS_ftruncate, SYS_fallocate, SYS_fsync,
-    SYS_fdatasync, SYS_sync_file_range, SYS_fadvise64, SYS_readahead, SYS_umask, SYS_listxattr,
-    SYS_llistxattr, SYS_flistxattr, SYS_removexattr, SYS_lremovexattr, SYS_fremovexattr,
+    SYS_access, SYS_faccessat, SYS_faccessat2, SYS_readlink, SYS_readlinkat, SYS_getdents,
+    SYS_getdents64, SYS_getcwd, SYS_fchdir, SYS_mkdir, SYS_mkdirat, SYS_rmdir, SYS_mknod,
+    SYS_mknodat, SYS_unlink, SYS_unlinkat, SYS_rename, SYS_renameat, SYS_renameat2, SYS_link,
+    SYS_linkat, SYS_symlink, SYS_symlinkat, SYS_chmod, SYS_fchmod, SYS_fchmodat, kFchmodat2,
+    SYS_utime, SYS_utimes, SYS_futimesat, SYS_utimensat, SYS_truncate, SYS_ftruncate, SYS_fallocate,
+    SYS_fsync, SYS_fdatasync, SYS_sync_file_range, SYS_fadvise64, SYS_readahead, SYS_umask,
+    SYS_listxattr, SYS_llistxattr, SYS_flistxattr,
     // memory
     SYS_brk, SYS_mmap, SYS_munmap, SYS_mremap, SYS_mprotect, SYS_madvise, SYS_msync, SYS_mincore,
     SYS_mlock, SYS_munlock, SYS_membarrier, SYS_mbind, SYS_get_mempolicy, SYS_pkey_alloc,
@@ -42,10 +41,9 @@ constexpr int kHarmlessCalls[] = {
     // its own processes
     SYS_fork, SYS_vfork, SYS_execve, SYS_execveat, SYS_exit, SYS_exit_group, SYS_wait4, SYS_waitid,
     SYS_getpid, SYS_gettid, SYS_getuid, SYS_geteuid, SYS_getgid, SYS_getegid, SYS_getresuid,
-    SYS_getresgid, SYS_setuid, SYS_setgid, SYS_setreuid, SYS_setregid, SYS_setresuid, SYS_setresgid,
-    SYS_capget, SYS_prctl, SYS_arch_prctl, SYS_set_tid_address, SYS_set_robust_list, SYS_futex,
-    SYS_futex_waitv, SYS_sched_yield, SYS_sched_get_priority_min, SYS_sched_get_priority_max,
-    SYS_getrusage, SYS_times, SYS_getrandom,
+    SYS_getresgid, SYS_capget, SYS_prctl, SYS_arch_prctl, SYS_set_tid_address, SYS_set_robust_list,
+    SYS_futex, SYS_futex_waitv, SYS_sched_yield, SYS_sched_get_priority_min,
+    SYS_sched_get_priority_max, SYS_getrusage, SYS_times, SYS_getrandom,
     // signals and time
     SYS_rt_sigaction, SYS_rt_sigprocmask, SYS_rt_sigreturn, SYS_rt_sigpending, SYS_rt_sigsuspend,
     SYS_rt_sigtimedwait, SYS_sigaltstack, SYS_signalfd, SYS_signalfd4, SYS_pidfd_send_signal,
@@ -58,6 +56,13 @@ constexpr int kHarmlessCalls[] = {
 constexpr int kCallsForLabels[] = {SYS_getxattr,  SYS_lgetxattr, SYS_fgetxattr, SYS_setxattr,
                                    SYS_lsetxattr, SYS_fsetxattr, SYS_open,      SYS_openat,
                                    SYS_openat2,   SYS_creat,     SYS_chdir};
+
+/// ACLs have IDs too.
+constexpr int kCallsWithIds[] = {
+    SYS_getxattr,    SYS_lgetxattr,    SYS_fgetxattr,    SYS_setxattr, SYS_lsetxattr, SYS_fsetxattr,
+    SYS_removexattr, SYS_lremovexattr, SYS_fremovexattr, SYS_stat,     SYS_lstat,     SYS_chown,
+    SYS_fchown,      SYS_lchown,       SYS_fchownat,     SYS_setuid,   SYS_setgid,    SYS_setreuid,
+    SYS_setregid,    SYS_setresuid,    SYS_setresgid};
 
 constexpr std::uint32_t kEscapingClones = CLONE_NEWNS | CLONE_NEWCGROUP | CLONE_NEWUTS |
                                           CLONE_NEWIPC | CLONE_NEWUSER | CLONE_NEWPID |
@@ -88,7 +93,7 @@ class FilterCode {
 
 }  // namespace
 
-std::vector<sock_filter> task_filter(bool with_labels) {
+std::vector<sock_filter> task_filter(bool with_labels, bool with_single_id) {
   FilterCode filter;
   filter.load(offsetof(seccomp_data, arch));
   filter.jump(BPF_JEQ, AUDIT_ARCH_X86_64, 1, 0);
@@ -103,14 +108,16 @@ std::vector<sock_filter> task_filter(bool with_labels) {
   filter.allow_without(SYS_sendto, 5, ~0U);  // the length of an address
   filter.allow_without(SYS_lseek, 2, SEEK_CUR);
   for (const int call : {SYS_fstat, SYS_newfstatat, SYS_statx})
-    filter.allow_if(call, 0, BPF_JGT, STDERR_FILENO, true);
+    if (!with_single_id) filter.allow_if(call, 0, BPF_JGT, STDERR_FILENO, true);
   for (const int call : {SYS_timer_create, SYS_timerfd_create, SYS_clock_nanosleep})
     filter.allow_without(call, 0, CLOCK_REALTIME_ALARM & CLOCK_BOOTTIME_ALARM);
 
   // By ranges: the kernel runs a new filter once for each call, to fill its cache.
   std::bitset<kFchmodat2 + 2> harmless;
   for (const int call : kHarmlessCalls) harmless.set(call);
-  for (const int call : kCallsForLabels) harmless.set(call, !with_labels);
+  for (const int call : kCallsForLabels) harmless.set(call);
+  for (const int call : kCallsWithIds) harmless.set(call, !with_single_id);
+  for (const int call : kCallsForLabels) harmless.set(call, harmless[call] && !with_labels);
   for (std::uint32_t end = 1; end < harmless.size(); ++end) {
     if (harmless[end] == harmless[end - 1]) continue;
     filter.jump(BPF_JGE, end, 1, 0);

@@ -14,8 +14,8 @@ namespace drover::tasks {
 inline constexpr std::uint32_t kOtherArchitecture = 1;
 
 /// `with_labels`: home or the node has SELinux, which answers for labels and contexts without
-/// asking the view.
-std::vector<sock_filter> task_filter(bool with_labels);
+/// asking the view. `with_single_id`: see single_id.h.
+std::vector<sock_filter> task_filter(bool with_labels, bool with_single_id);
 /// False, with errno, if it fails.
 bool install_filter(std::vector<sock_filter>& code);
 

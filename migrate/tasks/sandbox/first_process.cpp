@@ -66,12 +66,9 @@ bool set_limits(const ResourceLimits& limits) {
   return true;
 }
 
-/// The node's /sys is out of reach here.
-bool has_node_labels() { return ::getxattr(kOwnProc, selinux::kLabelAttribute, nullptr, 0) > 0; }
-
 }  // namespace
 
-int become_first_process(LocalSocket& init) {
+int become_first_process(LocalSocket& init, const TaskIds& ids) {
   std::vector<OwnedFd> streams;
   const auto start = receive_local<wire::Start>(init, &streams);
   if (!start) return EPROTO;
@@ -88,12 +85,16 @@ int become_first_process(LocalSocket& init) {
   const std::vector<std::string> variables = zero_ended_words(start->environment());
   const std::vector<char*> arguments = exec_pointers(words), environment = exec_pointers(variables);
   // The limits may leave no memory for it.
-  std::vector<sock_filter> filter = task_filter(!start->context().empty() || has_node_labels());
+  std::vector<sock_filter> filter =
+      task_filter(!start->context().empty() || has_node_labels(), ids.is_single());
   if (place_descriptors(*start, streams) && set_limits(unpacked<ResourceLimits>(start->limits())) &&
       install_filter(filter))
     ::execve(start->program().c_str(), arguments.data(), environment.data());
   return errno;
 }
+
+// The node's /sys is out of reach here.
+bool has_node_labels() { return ::getxattr(kOwnProc, selinux::kLabelAttribute, nullptr, 0) > 0; }
 
 rlimit limit_on_node(int resource, const rlimit& at_home) {
   rlimit own{};

@@ -7,6 +7,7 @@
 #include <sys/mount.h>
 #include <sys/prctl.h>
 #include <sys/syscall.h>
+#include <sys/wait.h>
 
 #include <csignal>
 
@@ -63,17 +64,22 @@ Result<OwnedFd> make_user_namespace(const TaskIds& ids) {
   const std::string proc = fmt::format("/proc/{}/", pid);
   OwnedFd name_space(::open((proc + "ns/user").c_str(), O_RDONLY | O_CLOEXEC));
   Status made = name_space ? Status{} : errno_error("user namespace");
-  if (made) made = write_kernel_file(proc + "uid_map", trading_map(ids.uid, ids.outer));
-  if (made) made = write_kernel_file(proc + "gid_map", trading_map(ids.gid, ids.outer));
+  const auto map = [&](std::uint32_t id) {
+    return ids.is_single() ? fmt::format("{} {} 1", id, ids.outer) : trading_map(id, ids.outer);
+  };
+  if (made) made = write_kernel_file(proc + "uid_map", map(ids.uid));
+  if (made) made = write_kernel_file(proc + "gid_map", map(ids.gid));
   member.signal(SIGKILL);
   if (!made) return made.error();
   return name_space;
 }
 
-Status take_surroundings(TaskSurroundings& surroundings, const TaskIds& ids) {
+Status take_surroundings(TaskSurroundings surroundings, TaskUser& user) {
+  const TaskIds& ids = user.ids;
   if (surroundings.group_count > surroundings.groups.size()) return refusal("too many groups");
+  user.groups.assign_range(std::span(surroundings.groups).first(surroundings.group_count));
   for (gid_t& group : surroundings.groups) group = ids.node_gid(group);
-  if (::setgroups(surroundings.group_count, surroundings.groups.data()) < 0)
+  if (!ids.is_single() && ::setgroups(surroundings.group_count, surroundings.groups.data()) < 0)
     return errno_error("setgroups");
   if (::unshare(CLONE_NEWTIME) < 0) return errno_error("time namespace");
   return write_kernel_file("/proc/self/timens_offsets", surroundings.clocks.lines());
@@ -96,14 +102,28 @@ void raise_open_files() {
   allow_many_descriptors();
 }
 
+/// If SIGCHLD were ignored, the CPU time of ended tasks would be added to nobody's (times(2)).
+void reap_children(int) {
+  const int error = errno;
+  while (::waitpid(-1, nullptr, WNOHANG) > 0) {
+  }
+  errno = error;
+}
+
+/// Many sites allow their users no network namespace. A task's filter keeps it off the network.
+bool leave_namespaces() {
+  constexpr int kNeeded = CLONE_NEWNS | CLONE_NEWIPC | CLONE_NEWCGROUP;
+  return ::unshare(kNeeded | CLONE_NEWNET) == 0 ||
+         (errno == ENOSPC && has_one_id() && ::unshare(kNeeded) == 0);
+}
+
 }  // namespace
 
 Status enter_host_root(const std::string& root) {
   constexpr unsigned long kInert = MS_NOSUID | MS_NOEXEC;
   raise_open_files();
   ::umask(0);
-  if (::unshare(CLONE_NEWNS | CLONE_NEWNET | CLONE_NEWIPC | CLONE_NEWCGROUP) < 0 ||
-      ::mount(nullptr, "/", nullptr, MS_REC | MS_PRIVATE, nullptr) < 0 ||
+  if (!leave_namespaces() || ::mount(nullptr, "/", nullptr, MS_REC | MS_PRIVATE, nullptr) < 0 ||
       ::mount("task-root", root.c_str(), "tmpfs", kInert, "mode=0555,size=4k") < 0 ||
       ::chdir(root.c_str()) < 0)
     return errno_error("create namespaces");
@@ -112,18 +132,20 @@ Status enter_host_root(const std::string& root) {
   DROVER_CHECK(bind_device("/dev/fuse"));
   for (const HarmlessDevice& device : kHarmlessDevices) DROVER_CHECK(bind_device(device.path));
   if (::mount("devpts", "dev/pts", "devpts", kInert, "ptmxmode=0666,mode=0666,max=1024") < 0 ||
-      ::mount("proc", "proc", "proc", kInert, nullptr) < 0 ||
+      (has_one_id() ? ::mount("/proc", "proc", nullptr, MS_BIND | MS_REC, nullptr)
+                    : ::mount("proc", "proc", "proc", kInert, nullptr)) < 0 ||
       ::syscall(SYS_pivot_root, ".", ".") < 0 || ::umount2(".", MNT_DETACH) < 0 || ::chdir("/") < 0)
     return errno_error("change the root directory");
   return {};
 }
 
 Status run_launcher(LocalSocket server) {
-  ::signal(SIGCHLD, SIG_IGN);
+  ::signal(SIGCHLD, reap_children);
   DROVER_TRY(const auto ids, receive_record<TaskIds>(server));
   DROVER_TRY(const OwnedFd users, make_user_namespace(ids));
-  DROVER_TRY(auto surroundings, receive_record<TaskSurroundings>(server));
-  DROVER_CHECK(take_surroundings(surroundings, ids));
+  DROVER_TRY(const auto surroundings, receive_record<TaskSurroundings>(server));
+  TaskUser user{ids, {}};
+  DROVER_CHECK(take_surroundings(surroundings, user));
   for (;;) {
     DROVER_TRY(auto request, server.receive(kForever, 3));
     if (!request) return {};
@@ -134,7 +156,7 @@ Status run_launcher(LocalSocket server) {
     const auto pid = sandbox_init::clone_process(CLONE_NEWNS | CLONE_NEWPID, SIGCHLD, init, {});
     if (!pid || *pid != 0) continue;  // a failure shows as the end of the socket
     server.release();
-    run_task_init(LocalSocket(std::move(fds[0])), ids, users,
+    run_task_init(LocalSocket(std::move(fds[0])), user, users,
                   unpacked<TaskPids>(to_field(request->data)));
   }
 }
@@ -142,8 +164,8 @@ Status run_launcher(LocalSocket server) {
 Status Launcher::set_ids(const TaskIds& ids) {
   DROVER_CHECK(socket_.send(as_bytes(packed(ids))));
   const uid_t own = ids.outer + 1;
-  if (::setgroups(0, nullptr) < 0 || ::setresgid(own, own, own) < 0 ||
-      ::setresuid(own, own, own) < 0)
+  if (!ids.is_single() && (::setgroups(0, nullptr) < 0 || ::setresgid(own, own, own) < 0 ||
+                           ::setresuid(own, own, own) < 0))
     return errno_error("give up root");
   DROVER_CHECK(confine_self());
   ::prctl(PR_SET_PDEATHSIG, SIGKILL);

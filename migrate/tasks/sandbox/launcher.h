@@ -3,13 +3,15 @@
 //
 // A task cannot live in a body's sandbox (migrate/guest/sandbox/sandbox.h): to show the owners of
 // home's files, its user namespace must map every ID, so it has to belong to root. And only root
-// may register a file for passthrough (the kernel's filesystems/fuse-passthrough.rst).
+// may register a file for passthrough (the kernel's filesystems/fuse-passthrough.rst). On a
+// personal node it is root only in a user namespace, and does without both (single_id.h).
 #pragma once
 
 #include <array>
 #include <cstdint>
 #include <string>
 #include <string_view>
+#include <vector>
 
 #include "common/local/socket.h"
 #include "common/process/time/clock_offsets.h"
@@ -39,6 +41,8 @@ enum class Asker : char {
 struct TaskIds {
   std::uint32_t outer = 0, uid = 0, gid = 0;
 
+  /// On a personal node, where `outer` is kOnlyId.
+  bool is_single() const { return outer == 0; }
   std::uint32_t node_uid(std::uint32_t id) const { return traded(id, uid); }
   std::uint32_t node_gid(std::uint32_t id) const { return traded(id, gid); }
   std::uint32_t traded(std::uint32_t id, std::uint32_t jobs) const {
@@ -50,6 +54,12 @@ struct TaskSurroundings {
   ClockOffsets clocks;
   std::uint64_t group_count = 0;
   std::array<gid_t, 1024> groups{};
+};
+
+/// Who the tasks of a launcher are.
+struct TaskUser {
+  TaskIds ids;
+  std::vector<gid_t> groups;  ///< as at home
 };
 
 struct TaskPids {

@@ -77,10 +77,12 @@ Status open_streams(const wire::Start& start, std::vector<OwnedFd>& passed) {
   return {};
 }
 
-Result<wire::Outcome> run_task(LocalSocket& server, const TaskIds& ids, const OwnedFd& users,
+Result<wire::Outcome> run_task(LocalSocket& server, const TaskUser& user, const OwnedFd& users,
                                const TaskPids& pids) {
+  const TaskIds& ids = user.ids;
   sandbox_init::reset_signals();
   ::setsid();
+  if (ids.is_single()) give_session_own_niceness();
   DROVER_TRY(const pid_t last_pid, choose_pids(pids));
   DROVER_CHECK(mount_view(server));
   DROVER_CHECK(enter_view());
@@ -94,7 +96,8 @@ Result<wire::Outcome> run_task(LocalSocket& server, const TaskIds& ids, const Ow
   Pidfd first;
   DROVER_TRY(const pid_t pid,
              sandbox_init::clone_process(0, SIGCHLD, first, std::array{pids.first}));
-  if (pid == 0) ::_exit(become_job_user(ids, users) ? become_first_process(relay.second) : EPERM);
+  if (pid == 0)
+    ::_exit(become_job_user(ids, users) ? become_first_process(relay.second, ids) : EPERM);
   DROVER_CHECK(TaskTracer::seize(pid));
   DROVER_CHECK(become_job_user(ids, users));
 
@@ -107,16 +110,16 @@ Result<wire::Outcome> run_task(LocalSocket& server, const TaskIds& ids, const Ow
   for (const OwnedFd& stream : streams) fds.push_back(stream.get());
   DROVER_CHECK(relay.first.send(encode_message(order->start()), fds));
 
-  wire::Outcome outcome = TaskTracer(server, *order, last_pid).run();
+  wire::Outcome outcome = TaskTracer(server, *order, user, last_pid).run();
   for (const int fd : fds) outcome.add_positions(std::max<off_t>(::lseek(fd, 0, SEEK_CUR), 0));
   return outcome;
 }
 
 }  // namespace
 
-void run_task_init(LocalSocket server, const TaskIds& ids, const OwnedFd& users,
+void run_task_init(LocalSocket server, const TaskUser& user, const OwnedFd& users,
                    const TaskPids& pids) {
-  const auto outcome = run_task(server, ids, users, pids);
+  const auto outcome = run_task(server, user, users, pids);
   wire::FromInit message;
   *message.mutable_outcome() =
       outcome ? *outcome : discarded(wire::NODE, outcome.error().message());

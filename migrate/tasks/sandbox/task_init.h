@@ -8,7 +8,7 @@
 namespace drover::tasks {
 
 /// In new pid and mount namespaces. `users`: the user namespace to join.
-[[noreturn]] void run_task_init(LocalSocket server, const TaskIds& ids, const OwnedFd& users,
+[[noreturn]] void run_task_init(LocalSocket server, const TaskUser& user, const OwnedFd& users,
                                 const TaskPids& pids);
 
 }  // namespace drover::tasks

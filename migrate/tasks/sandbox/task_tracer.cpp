@@ -16,6 +16,7 @@
 #include "common/process/tracing/traced_thread.h"
 #include "common/signal_set.h"
 #include "common/text.h"
+#include "migrate/tasks/interrupted_wait.h"
 #include "migrate/tasks/sandbox/code_names.h"
 #include "migrate/tasks/sandbox/launcher.h"
 #include "migrate/tasks/sandbox/task_threads.h"
@@ -23,20 +24,7 @@
 namespace drover::tasks {
 namespace {
 
-/// A traced thread is woken even by a signal that it ignores, and these calls then fail (ptrace(2),
-/// "BUGS"). With the kernel's ERESTARTNOHAND they do so only if a handler runs.
-void hide_interruption(const TracedThread& thread) {
-  constexpr std::array<unsigned long long, 4> kWaits{SYS_epoll_wait, SYS_epoll_pwait,
-                                                     SYS_epoll_pwait2, SYS_rt_sigtimedwait};
-  Registers registers{};
-  if (!thread.read_registers(registers) || static_cast<long>(registers.rax) != -EINTR ||
-      std::ranges::count(kWaits, registers.orig_rax) == 0)
-    return;
-  registers.rax = kErestartnohand;
-  static_cast<void>(thread.set_registers(registers));
-}
-
-/// In the same way, such a signal cuts short a write to a pipe.
+/// A traced thread is woken even by a signal that it ignores, which cuts short a write to a pipe.
 bool may_have_shortened_write(const TracedThread& thread, int signal) {
   Registers registers{};
   if (!thread.read_registers(registers)) return false;
@@ -174,6 +162,10 @@ MaybeDiscard TaskTracer::take_stop(pid_t thread, int wait_status) {
   int signal = event == 0 ? WSTOPSIG(wait_status) : 0;
   if (event == PTRACE_EVENT_SECCOMP) {
     if (auto discard = take_call(thread)) return discard;
+    if (calls_.awaits_result()) return static_cast<void>(traced.resume_to_syscall()), std::nullopt;
+  } else if (signal == (SIGTRAP | 0x80)) {
+    if (auto discard = calls_.take_result(thread)) return discard;
+    signal = 0;
   } else if (event == PTRACE_EVENT_EXEC) {
     if (auto discard = take_exec(thread)) return discard;
   } else if (event != 0 && event <= PTRACE_EVENT_CLONE) {

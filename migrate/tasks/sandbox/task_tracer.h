@@ -15,8 +15,8 @@ class TaskTracer {
  public:
   static Status seize(pid_t first);
   /// `last_pid`: as for TracedCalls.
-  TaskTracer(LocalSocket& server, const wire::ToInit& order, pid_t last_pid)
-      : server_(server), start_(order.start()), calls_(start_, last_pid), processor_(order) {}
+  TaskTracer(LocalSocket& server, const wire::ToInit& order, const TaskUser& user, pid_t last_pid)
+      : server_(server), start_(order.start()), calls_(start_, user, last_pid), processor_(order) {}
 
   /// Until all processes have ended, or the task is to be discarded.
   wire::Outcome run();

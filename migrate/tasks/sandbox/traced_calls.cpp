@@ -48,7 +48,7 @@ MaybeDiscard TracedCalls::take(pid_t thread) {
   if (!message || !traced.read_registers(registers_)) return std::nullopt;  // it has been killed
   if (*message == kOtherArchitecture) return discard_for(wire::CALL, "it runs a 32-bit program");
   // A search of many directories is to be expected of a compiler, and is slow in the view anyway.
-  if (registers_.orig_rax != SYS_openat) ++count_;
+  if (registers_.orig_rax != SYS_openat && !awaits_result()) ++count_;
   const Verdict verdict = judge();
   if (const auto* discard = std::get_if<wire::Discard>(&verdict)) return *discard;
   if (const long* result = std::get_if<long>(&verdict)) {
@@ -61,7 +61,12 @@ MaybeDiscard TracedCalls::take(pid_t thread) {
 
 TracedCalls::Verdict TracedCalls::judge() {
   const std::uint64_t first = registers_.rdi, second = registers_.rsi, third = registers_.rdx;
+  if (const auto is_own_id = single_id_.names_own_ids(registers_))
+    return *is_own_id ? Verdict(Runs{}) : discard_for(wire::CALL, "it names another user or group");
   switch (registers_.orig_rax) {
+    case SYS_stat:
+    case SYS_lstat:
+      return Runs{};
     case SYS_uname:
       return write(first, start_.names());
     case SYS_sysinfo:
@@ -90,7 +95,7 @@ TracedCalls::Verdict TracedCalls::judge() {
     case SYS_fstat:
     case SYS_newfstatat:
     case SYS_statx:
-      return announce_status();
+      return static_cast<unsigned>(first) > STDERR_FILENO ? Runs{} : announce_status();
     case SYS_sendfile:
       return announce_splice(second);
     case SYS_splice:
@@ -116,7 +121,8 @@ TracedCalls::Verdict TracedCalls::judge() {
       return about_process(first);
     case SYS_getpriority:
     case SYS_setpriority:
-      if (static_cast<int>(first) == PRIO_PROCESS) return about_process(second);
+      if (static_cast<int>(first) == PRIO_PROCESS)
+        return judge_niceness(static_cast<pid_t>(second));
       break;
     case SYS_getrlimit:
       return judge_limit(first, 0, second);
@@ -148,8 +154,10 @@ TracedCalls::Verdict TracedCalls::judge() {
     case SYS_setxattr:
     case SYS_lsetxattr:
     case SYS_fsetxattr:
-      if (!is_string(second, selinux::kLabelAttribute)) return Runs{};
-      return discard_for(wire::FILE, "it uses the SELinux label of a file");
+    case SYS_removexattr:
+    case SYS_lremovexattr:
+    case SYS_fremovexattr:
+      return judge_attribute();
     case SYS_open:
     case SYS_creat:
     case SYS_chdir:
@@ -188,6 +196,57 @@ TracedCalls::Verdict TracedCalls::judge_socket() {
   registers_.rdi = AF_UNIX;
   if (!TracedThread::born_traced(thread_).set_registers(registers_)) return uses_socket();
   return Runs{};
+}
+
+TracedCalls::Verdict TracedCalls::judge_attribute() const {
+  const std::string name = read_string(registers_.rsi, XATTR_NAME_MAX);
+  if (user_.ids.is_single() && name.starts_with(kAclPrefix))
+    return use_acl(std::string(kAclAlias) + name.substr(kAclPrefix.size()));
+  if (name != selinux::kLabelAttribute || (start_.context().empty() && !has_node_labels()))
+    return Runs{};
+  return discard_for(wire::FILE, "it uses the SELinux label of a file");
+}
+
+/// The view gives no ACL: it says that there is none, or discards the task.
+TracedCalls::Verdict TracedCalls::use_acl(const std::string& name) const {
+  const auto is = [&](auto... calls) {
+    return ((registers_.orig_rax == std::uint64_t(calls)) || ...);
+  };
+  std::string path = is(SYS_fgetxattr, SYS_fsetxattr, SYS_fremovexattr)
+                         ? path_of_descriptor(registers_.rdi)
+                         : read_string(registers_.rdi, PATH_MAX);
+  if (!path.starts_with(kOwnProc) &&
+      (path.starts_with("/proc/") || path.starts_with("/dev/std") || path.starts_with("/dev/fd")))
+    return discard_for(wire::FILE, "it uses the ACL of " + path);
+  if (path.empty()) return Runs{};
+  if (!path.starts_with('/')) path = fmt::format("{}/{}/cwd/{}", kOwnProc, thread_, path);
+  const bool follows = !is(SYS_lgetxattr, SYS_lsetxattr, SYS_lremovexattr);
+  long result = 0;
+  if (is(SYS_getxattr, SYS_lgetxattr, SYS_fgetxattr)) {
+    result = (follows ? ::getxattr : ::lgetxattr)(path.c_str(), name.c_str(), nullptr, 0);
+  } else if (is(SYS_removexattr, SYS_lremovexattr, SYS_fremovexattr)) {
+    result = (follows ? ::removexattr : ::lremovexattr)(path.c_str(), name.c_str());
+  } else {
+    const std::string value =
+        read(registers_.rdx, std::min<std::size_t>(registers_.r10, XATTR_SIZE_MAX));
+    result = (follows ? ::setxattr : ::lsetxattr)(path.c_str(), name.c_str(), value.data(),
+                                                  value.size(), 0);
+  }
+  return result < 0 ? long{-errno} : result;
+}
+
+/// A task cannot be less nice than its init, which may yield to the node's owner. Until it raises
+/// its niceness, it is then told home's. The raw call gives 20 minus the value (getpriority(2)).
+TracedCalls::Verdict TracedCalls::judge_niceness(pid_t pid) const {
+  constexpr long kBias = 20;
+  const int least = ::getpriority(PRIO_PROCESS, 0), wanted = static_cast<int>(registers_.rdx);
+  if (!is_own(pid) || start_.nice() >= least ||
+      ::getpriority(PRIO_PROCESS, pid == 0 ? thread_ : pid) != least)
+    return about_process(pid);
+  if (registers_.orig_rax == SYS_getpriority) return kBias - start_.nice();
+  if (wanted > least) return Runs{};
+  if (wanted == start_.nice()) return 0L;
+  return discard_for(wire::CALL, "it asks for a niceness that the node does not give it");
 }
 
 TracedCalls::Verdict TracedCalls::about_process(std::uint64_t pid) const {
@@ -265,8 +324,7 @@ TracedCalls::Verdict TracedCalls::judge_lock() const {
 /// A process's directory `attr` has its SELinux contexts (proc_pid_attr(5)), which here are the
 /// node's. It is in a real proc file system, so the view does not hear of it.
 TracedCalls::Verdict TracedCalls::judge_path(int directory, std::uint64_t address) const {
-  std::string path = read(address, PATH_MAX);
-  path.resize(std::min(path.size(), path.find('\0')));
+  std::string path = read_string(address, PATH_MAX);
   const std::size_t name = fmt::format("/{}/", path).rfind("/attr/");
   if (name == std::string::npos) return Runs{};
   const std::string start = path.starts_with('/')   ? ""
@@ -303,13 +361,12 @@ TracedCalls::Verdict TracedCalls::tell_parent() const {
   return is_first_process() ? Verdict(long{start_.parent()}) : Runs{};
 }
 
-/// The kernel sorts them by their IDs on the node.
+/// The kernel would sort them by their IDs on the node, and a personal node does not have them.
 TracedCalls::Verdict TracedCalls::tell_groups() const {
-  std::vector<gid_t> groups(std::max(::getgroups(0, nullptr), 0));
-  const int count = ::getgroups(static_cast<int>(groups.size()), groups.data());
-  if (count <= 0 || static_cast<int>(registers_.rdi) < count) return Runs{};
-  std::ranges::sort(groups);
-  return write(registers_.rsi, to_field(std::as_bytes(std::span(groups))), count);
+  const long count = std::ssize(user_.groups), room = static_cast<int>(registers_.rdi);
+  if (room == 0) return count;
+  if (room < count) return -EINVAL;
+  return write(registers_.rsi, to_field(std::as_bytes(std::span(user_.groups))), count);
 }
 
 TracedCalls::Verdict TracedCalls::tell_relative(std::uint64_t pid, pid_t (*ask)(pid_t),
@@ -335,6 +392,11 @@ std::string TracedCalls::path_of_descriptor(std::uint64_t fd) const {
 
 bool TracedCalls::is_string(std::uint64_t address, const std::string& text) const {
   return read(address, text.size() + 1) == text + '\0';
+}
+
+std::string TracedCalls::read_string(std::uint64_t address, std::size_t most_bytes) const {
+  const std::string text = read(address, most_bytes);
+  return text.substr(0, text.find('\0'));
 }
 
 /// As much as is mapped.

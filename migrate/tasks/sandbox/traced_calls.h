@@ -7,6 +7,7 @@
 #include <variant>
 
 #include "migrate/tasks/sandbox/library_questions.h"
+#include "migrate/tasks/sandbox/single_id.h"
 #include "migrate/tasks/task.h"
 
 namespace drover::tasks {
@@ -14,10 +15,18 @@ namespace drover::tasks {
 class TracedCalls {
  public:
   /// `last_pid`: after which those of the first process's descendants begin.
-  TracedCalls(const wire::Start& start, pid_t last_pid) : start_(start), last_pid_(last_pid) {}
+  TracedCalls(const wire::Start& start, const TaskUser& user, pid_t last_pid)
+      : start_(start), user_(user), last_pid_(last_pid) {}
 
   /// Of a thread in a seccomp stop, which the caller resumes.
   MaybeDiscard take(pid_t thread);
+  /// Whether that call is to stop again at its end, for `take_result`.
+  bool awaits_result() const {
+    return user_.ids.is_single() && SingleId::is_status_call(registers_);
+  }
+  MaybeDiscard take_result(pid_t thread) {
+    return single_id_.correct_status(TracedThread::born_traced(thread));
+  }
   /// That thread has executed a program, or has ended.
   void forget(pid_t thread) { questions_.forget(thread); }
   /// Then a process may die of SIGKILL without the node's doing.
@@ -35,6 +44,9 @@ class TracedCalls {
   Verdict about_process(std::uint64_t pid) const;
   Verdict judge_kill();
   Verdict judge_socket();
+  Verdict judge_attribute() const;
+  Verdict use_acl(const std::string& name) const;
+  Verdict judge_niceness(pid_t pid) const;
   Verdict judge_group(pid_t process, pid_t group);
   Verdict announce_offset();
   Verdict announce_status();
@@ -52,10 +64,13 @@ class TracedCalls {
   bool is_first_process() const;
   std::string path_of_descriptor(std::uint64_t fd) const;
   bool is_string(std::uint64_t address, const std::string& text) const;
+  std::string read_string(std::uint64_t address, std::size_t most_bytes) const;
   std::string read(std::uint64_t address, std::size_t bytes) const;
   Verdict write(std::uint64_t address, const std::string& bytes, long result = 0) const;
 
   const wire::Start& start_;
+  const TaskUser& user_;
+  SingleId single_id_{user_.ids};
   pid_t last_pid_;
   bool has_killed_ = false, leads_group_ = start_.group() == start_.pid();
   std::uint64_t count_ = 0;

@@ -10,6 +10,7 @@
 #include "remote-syscall/guest/journal/recorded_inputs.h"
 #include "remote-syscall/guest/memory/memory_of_calls.h"
 #include "remote-syscall/seccomp/filtered_calls.h"
+#include "remote-syscall/table/filter.h"
 
 namespace drover {
 namespace {
@@ -115,7 +116,8 @@ CallDecision decide_call(const Body& body, const BodyThread& thread, const secco
   const auto by = [&](Way way) { return CallDecision{way, number, arguments}; };
 
   if (circumstances.is_seen) return by(Way::kSeen);
-  if (call.arch != AUDIT_ARCH_X86_64 || (number & kX32Bit) != 0) return by(Way::kComeHome);
+  if (call.arch != AUDIT_ARCH_X86_64 || (number & kX32Bit) != 0 || lacks_local_call(number))
+    return by(Way::kComeHome);
   if (!passes(body.own_filters, number, arguments)) {
     const ShortAnswer result = result_of_denied(body.own_filters, number, arguments);
     return {result ? Way::kDenied : Way::kComeHome, number, arguments, result.value_or(0)};

@@ -10,6 +10,7 @@
 #include "common/process/injection/returning_call.h"
 #include "common/process/threads/default_action.h"
 #include "common/process/threads/queued_signal.h"
+#include "common/process/tracing/privileged_exec.h"
 
 namespace drover {
 namespace {
@@ -110,7 +111,7 @@ Status HollowChild::handle(const Stop& stop) {
   }
   if (state_ == State::kDying) return {};
   if (stop.kind == Stop::Kind::kEvent) {  // PTRACE_EVENT_EXEC
-    if (!is_forked_) DROVER_CHECK(thread_.detach());
+    if (!is_forked_) DROVER_CHECK(detach_after_exec(thread_));
     has_executed_ = true;
     state_ = State::kOver;
     return {};

@@ -1,9 +1,8 @@
 // The real child of P behind a vfork(2) of the body (vfork_messages.h): it shares P's memory, and
 // executes calls from the scratch until it executes a program or ends.
 //
-// A program that it executes has the privileges that it would have untraced, set-user-ID or not:
-// the kernel takes them away only if the tracer lacks CAP_SYS_PTRACE (cap_bprm_creds_from_file in
-// its security/commoncap.c). So the child makes no call of the guest's after that.
+// A program that it executes has the privileges that it would have untraced, set-user-ID or not
+// (common/process/tracing/privileged_exec.h). So the child makes no call of the guest's after that.
 #pragma once
 
 #include <csignal>

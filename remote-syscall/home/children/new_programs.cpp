@@ -6,6 +6,7 @@
 #include <algorithm>
 
 #include "common/process/injection/injection.h"
+#include "common/process/tracing/privileged_exec.h"
 
 namespace drover {
 namespace {
@@ -29,7 +30,7 @@ Result<std::int64_t> set_own_group(const TracedThread& child, std::uint64_t grou
 
 /// Whether we are done with it. Its parent hears that it was killed only after we have.
 bool release_program(TracedThread child) {
-  if (child.detach()) return true;
+  if (detach_after_exec(child)) return true;
   const auto stop = child.poll();
   return !stop || (*stop && child.detach_at(**stop));
 }

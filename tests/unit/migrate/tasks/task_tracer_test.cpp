@@ -29,7 +29,7 @@ std::string older_processor() {
   wire::ToInit order;
   order.mutable_start()->set_pid(first);
   order.set_cpuid(cpuid);
-  const wire::Outcome outcome = TaskTracer(ends->first, order, 0).run();
+  const wire::Outcome outcome = TaskTracer(ends->first, order, {{1, 0, 0}, {}}, 0).run();
   std::cerr << (outcome.has_discard() ? outcome.discard().why() : "ended well") << std::flush;
   ::_exit(0);
 }
