@@ -10,12 +10,23 @@ foreach(source ${tools})
   drover_program(${name} ${source} drover-migrate tools-table)
 endforeach()
 
+# Personal clusters.
+set(bootstrap ${CMAKE_CURRENT_SOURCE_DIR}/borrow/bootstrap.sh)
+set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${bootstrap})
+file(READ ${bootstrap} bootstrap)
+file(CONFIGURE OUTPUT borrow/bootstrap_text.h @ONLY
+     CONTENT "#pragma once\ninline constexpr char kBootstrapText[] = R\"script(@bootstrap@)script\";\n")
+drover_library(borrow-parts FOLDER borrow)
+target_link_libraries(borrow-parts PUBLIC drover-migrate tools-table)
+drover_program(borrowd borrow/borrowd_main.cpp borrow-parts)
+drover_program(job-parent borrow/job-parent_main.cpp borrow-parts mosrun-parts)
+
 # A program of several files has a folder, and its parts are a library for the unit tests.
 foreach(name mosctl moslab mosmon)
   drover_library(${name}-parts FOLDER ${name})
   drover_program(${name} ${name}/main.cpp ${name}-parts)
 endforeach()
-target_link_libraries(mosctl-parts PUBLIC drover-migrate tools-table)
+target_link_libraries(mosctl-parts PUBLIC borrow-parts)
 target_link_libraries(moslab-parts PUBLIC drover-common)
 list(JOIN DROVER_CAPABILITIES "," capabilities)
 target_compile_definitions(moslab-parts PRIVATE DROVER_CAPABILITIES=${capabilities})

@@ -15,7 +15,8 @@ _drover_options() {
 _drover() {
   local word=${COMP_WORDS[COMP_CWORD]} before=${COMP_WORDS[COMP_CWORD - 1]} words=
   case $before in
-    -r | --run-on | -j | --only | revoke | check | status | drain | open | block | noblock | expel | bring) words=$(_drover_nodes) ;;
+    -r | --run-on | -j | --only | revoke | release | check | status | drain | open | block | noblock | expel | bring) words=$(_drover_nodes) ;;
+    borrow | --hosts) words=$(compgen -A hostname) ;;
     deploy | --remove | --open-ports | --take-over) words="$(_drover_nodes) $(compgen -A hostname)" ;;
     --why | --trace | lock | unlock | explain | checkpoint) words=$(_drover_jobs) ;;
     -u | --user) words=$(compgen -u) ;;
@@ -24,7 +25,7 @@ _drover() {
     --tasks) words='off auto all' ;;
     --sort) words='name load memory guests speed' ;;
     mosctl) words='status check stay nostay spare nospare block noblock expel bring lock unlock explain speed tune unfence
-      demo drain open checkpoint debug nodebug nodes init deploy invite join revoke key add' ;;
+      demo borrow release drain open checkpoint debug nodebug nodes init deploy invite join revoke key add' ;;
     mosmigrate | mosps | --pid) words=$(_drover_jobs) ;;
     *) [ "$1" = mosmigrate ] && [ "$COMP_CWORD" = 2 ] && words="home balance $(_drover_nodes)" ;;
   esac
@@ -38,7 +39,7 @@ _drover_mosrun() {
   for ((i = 1; i < COMP_CWORD; i++)); do
     case ${COMP_WORDS[i]} in
       -r | -j | -m | -S | --run-on | --only | --memory | --script | --on-loss | --joblog | --retries) ((i++)) ;;
-      -C | -A | -R | --checkpoint-dir | --checkpoint-every | --restart | --protect | --tasks) ((i++)) ;;
+      -C | -A | -R | --checkpoint-dir | --checkpoint-every | --restart | --protect | --tasks | --hosts) ((i++)) ;;
       -*) ;;
       *) break ;;
     esac

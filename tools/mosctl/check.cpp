@@ -11,6 +11,7 @@
 #include <thread>
 
 #include "common/local/states.h"
+#include "common/personal_files.h"
 #include "migrate/migrated/guests/admission.h"
 #include "migrate/migrated/tasks/task_places.h"
 #include "tools/mosctl/cluster_files.h"
@@ -323,6 +324,9 @@ void print_no_problems(const Options& options, std::size_t others, std::size_t u
 }  // namespace
 
 Status check(const Options& options) {
+  if (options.text("run-dir").starts_with(personal_directory() + "/"))
+    return refusal("check is for installed clusters; for yours, see mosctl status and " +
+                   options.text("run-dir") + "/log");
   const auto loaded_list = load_list(options);
   const auto loaded_keys = load_keys(options);
   const std::string& name = options.text("node-name");

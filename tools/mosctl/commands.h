@@ -31,6 +31,10 @@ Status demo(const Options& options);
 Status invite(const Options& options);
 Status join(const Options& options);
 
+// A personal cluster (borrow.cpp).
+Status borrow_hosts(const Options& options);
+Status release_hosts(const Options& options);
+
 // Installing, upgrading and removing nodes through ssh (deploy/).
 Status deploy(const Options& options);
 

@@ -13,6 +13,9 @@ constexpr char kUsage[] =
     "[options] COMMAND\n"
     "       mosctl status [--json] [NODE] show a node, and this one's view of all\n"
     "       mosctl demo                   show in seconds that work spreads\n"
+    "       mosctl borrow HOST...         use these machines through ssh, without root\n"
+    "       mosctl borrow --via COMMAND   the same through srun or another command\n"
+    "       mosctl release [NODE...]      give borrowed machines back\n"
     "       mosctl drain | open [NODE...] expel and bring | noblock and nostay;\n"
     "                                     the next five lines take NODEs, too\n"
     "       mosctl stay | nostay          do not send this node's jobs away | undo\n"
@@ -57,6 +60,7 @@ Options declare_options() {
                "open firewalld or ufw to the members (deploy)"});
   options.add({"take-over", 0, OptionKind::kSwitch, "", "",
                "take the hosts from another cluster (deploy)"});
+  options.add({"via", 0, OptionKind::kText, "COMMAND", "", "runs a program on the hosts (borrow)"});
   options.add({"json", 0, OptionKind::kSwitch, "", "", "print JSON"});
   options.operands(1, SIZE_MAX);
   return options;
@@ -72,6 +76,8 @@ struct Command {
 constexpr Command kCommands[] = {
     {"status", 0, 1, print_status},
     {"demo", 0, 0, demo},
+    {"borrow", 0, SIZE_MAX, borrow_hosts},
+    {"release", 0, SIZE_MAX, release_hosts},
     {"drain", 0, SIZE_MAX, drain},
     {"open", 0, SIZE_MAX, reopen},
     {"check", 0, SIZE_MAX, check},

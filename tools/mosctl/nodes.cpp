@@ -5,6 +5,7 @@
 
 #include "common/cluster/membership.h"
 #include "common/local/states.h"
+#include "common/personal_files.h"
 #include "tools/mosctl/commands.h"
 #include "tools/node_json.h"
 #include "tools/table.h"
@@ -111,6 +112,8 @@ void show_table(const Membership& list, const Healths& healths) {
 }  // namespace
 
 Status print_nodes(const Options& options) {
+  if (options.text("members") == "/etc/drover/members" && !has_installed_node())
+    return no_cluster();
   DROVER_TRY(const Ed25519PublicKey admin, load_admin_public_key(options.text("admin-key")));
   DROVER_TRY(const Membership list, Membership::load(options.text("members"), admin));
   const auto healths = ask_healths(options);

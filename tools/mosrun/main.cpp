@@ -15,6 +15,7 @@
 #include "tools/mosrun/files.h"
 #include "tools/mosrun/keeper.h"
 #include "tools/mosrun/lock_holder.h"
+#include "tools/mosrun/personal.h"
 #include "tools/mosrun/report.h"
 #include "tools/mosrun/start.h"
 #include "tools/mosrun/wide.h"
@@ -31,6 +32,8 @@ Options declare_options() {
   Options options("mosrun", kUsage,
                   "Run PROGRAM, or the commands in FILE, as jobs that can move to other nodes.");
   options.add({"home", 'h', OptionKind::kSwitch, "", "", "start on the home node (default)"})
+      .add({"hosts", 0, OptionKind::kText, "HOST,...", "",
+            "borrow these machines through ssh for this job; needs no root"})
       .add({"best", 'b', OptionKind::kSwitch, "", "", "start on the best node"})
       .add({"run-on", 'r', OptionKind::kNodeName, "NODE", "", "start on NODE"})
       .add({"queue", 'q', OptionKind::kSwitch, "", "",
@@ -227,6 +230,10 @@ int run(int argc, char** argv) {
   if (!request || !batch) {
     say((request ? batch.error() : request.error()).message());
     return 2;
+  }
+  if (const Status adopted = get_parent_if_needed(options, argv); !adopted) {
+    say(adopted.error().message());
+    return adopted.error().kind == ErrorKind::kInvalidInput ? 2 : 1;
   }
   // For people at a terminal; once, not by each command of a file.
   if (::geteuid() == 0 && !options.yes("allow-root-jobs") && !request->never_automatic &&

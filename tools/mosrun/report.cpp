@@ -1,7 +1,5 @@
 #include "tools/mosrun/report.h"
 
-#include <sys/prctl.h>
-#include <sys/socket.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -9,54 +7,12 @@
 #include <filesystem>
 
 #include "common/signal_set.h"
-#include "tools/mosrun/files.h"
+#include "tools/mosrun/group_witness.h"
 #include "tools/mosrun/job_end.h"
 #include "tools/mosrun/start.h"
 
 namespace drover::mosrun {
 namespace {
-
-/// A process in our group that blocks signals. One that it has got as well was sent to the group,
-/// and so has reached the job. The kernel signals a group's newest member first (attach_pid() in
-/// kernel/pid.c).
-class GroupWitness {
- public:
-  GroupWitness() {
-    int ends[2];
-    if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends) != 0) return;
-    socket_.reset(ends[0]);
-    const OwnedFd theirs(ends[1]);
-    pid_ = fork();
-    if (pid_ == 0) serve(theirs);
-  }
-  GroupWitness(const GroupWitness&) = delete;
-  GroupWitness& operator=(const GroupWitness&) = delete;
-  ~GroupWitness() {
-    if (pid_ > 0 && kill(pid_, SIGKILL) == 0) waitpid(pid_, nullptr, 0);
-  }
-
-  bool has_got(int signal) const {
-    int taken = 0;
-    return send(socket_.get(), &signal, sizeof signal, MSG_NOSIGNAL) > 0 &&
-           recv(socket_.get(), &taken, sizeof taken, 0) > 0 && taken == signal;
-  }
-
- private:
-  [[noreturn]] static void serve(const OwnedFd& socket) {
-    prctl(PR_SET_NAME, "group-witness");  // for "pkill mosrun" to miss it
-    close_all_but({socket.get()});
-    for (int signal = 0; recv(socket.get(), &signal, sizeof signal, 0) > 0;) {
-      const sigset_t asked = signal_set({signal});
-      const timespec now{};
-      const int taken = sigtimedwait(&asked, nullptr, &now);
-      send(socket.get(), &taken, sizeof taken, MSG_NOSIGNAL);
-    }
-    _exit(0);
-  }
-
-  OwnedFd socket_;
-  pid_t pid_ = -1;
-};
 
 /// Leaves it a zombie, in which migrated can still read the CPU time of all its children.
 void await_zombie(pid_t job, const sigset_t& signals, const GroupWitness& witness) {
@@ -67,8 +23,7 @@ void await_zombie(pid_t job, const sigset_t& signals, const GroupWitness& witnes
       return;
     const int signal = sigwaitinfo(&signals, &info);
     if (signal <= 0 || signal == SIGCHLD) continue;
-    const bool has_reached_job = witness.has_got(signal) && getpgid(job) == getpgrp();
-    if (!has_reached_job && info.si_pid != job) kill(job, signal);
+    witness.pass_on(signal, info.si_pid, job);
   }
 }
 

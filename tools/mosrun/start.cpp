@@ -140,6 +140,7 @@ std::string hint_at_make(const JobRequest& job) {
 /// Registers with the node to start on; with none if loadd has chosen this one. Gives what is
 /// masked.
 Result<CpuFeatures> register_at(LocalClient& migrated, const JobRequest& job, const Place& place) {
+  migrated.allow_tracing();
   std::string start_on = place.node;
   if (place.loadd) {
     local::Request question;

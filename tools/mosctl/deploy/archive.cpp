@@ -7,7 +7,7 @@
 
 #include "common/durable_file.h"
 #include "migrate/migrated/programs/spawn.h"
-#include "tools/mosctl/deploy/shell_text.h"
+#include "tools/shell_text.h"
 
 namespace drover::mosctl {
 namespace {

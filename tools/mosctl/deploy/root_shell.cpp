@@ -21,17 +21,6 @@ std::string notice_command(std::string_view what) {
   return fmt::format(R"(printf '\n%s\n' "{}{}")", kNoticePrefix, what);
 }
 
-std::vector<std::string> ssh_command(const std::string& host, const std::string& command,
-                                     bool may_ask) {
-  // A master connection that ssh left behind would keep our streams open.
-  std::vector<std::string> words = split_words(
-      "ssh -T -x -oConnectTimeout=15 -oServerAliveInterval=15 -oControlMaster=no "
-      "-oRemoteCommand=none -oClearAllForwardings=yes");
-  if (!may_ask) words.emplace_back("-oBatchMode=yes");
-  words.insert(words.end(), {"--", host, command});
-  return words;
-}
-
 }  // namespace
 
 Result<RootShell> RootShell::open_local(Console& console, Password& password) {

@@ -12,7 +12,7 @@
 #include "common/result.h"
 #include "tools/mosctl/deploy/console.h"
 #include "tools/mosctl/deploy/coprocess.h"
-#include "tools/mosctl/deploy/shell_text.h"
+#include "tools/shell_text.h"
 
 namespace drover::mosctl {
 

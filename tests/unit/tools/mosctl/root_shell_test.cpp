@@ -43,16 +43,16 @@ TEST_F(RootShellTest, AShellThatHasEndedSaysWhy) {
 }
 
 TEST_F(RootShellTest, TooMuchOutputIsRefused) {
-  const std::string bytes = std::to_string(mosctl::ShellOutput::kMostBytes + 1);
+  const std::string bytes = std::to_string(ShellOutput::kMostBytes + 1);
   EXPECT_EQ(shell_->run({"head", "-c", bytes, "/dev/zero"}).error().message(),
             "its shell prints too much");
 }
 
 TEST(SshDestination, IsNeitherAnOptionNorCode) {
   for (const char* host : {"n2", "anna@n2.example.org", "fe80::1%eth0", "ssh://a@[::1]:22", "büro"})
-    EXPECT_TRUE(mosctl::check_ssh_destination(host)) << host;
+    EXPECT_TRUE(check_ssh_destination(host)) << host;
   for (const char* host : {"", "-oProxyCommand", "a@-b", "a b", "a;b", "$(a)", "`a`", "a\nb", "a'"})
-    EXPECT_FALSE(mosctl::check_ssh_destination(host)) << host;
+    EXPECT_FALSE(check_ssh_destination(host)) << host;
 }
 
 }  // namespace drover::root_shell_test

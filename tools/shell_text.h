@@ -4,16 +4,21 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <vector>
 
 #include "common/result.h"
 
-namespace drover::mosctl {
+namespace drover {
 
 /// As one word of sh(1), whatever it contains except NUL.
 std::string shell_quoted(std::string_view text);
 
 /// Refuses what ssh would take for an option, or would pass to a ProxyCommand's shell as code.
 Status check_ssh_destination(const std::string& host);
+
+/// The user's own ssh, which runs `command` there. `may_ask`: for a password or a host key.
+std::vector<std::string> ssh_command(const std::string& host, const std::string& command,
+                                     bool may_ask);
 
 /// A line that begins with this is a notice from our own commands; the rest of it says what.
 inline constexpr std::string_view kNoticePrefix = "@drover ";
@@ -43,4 +48,4 @@ class ShellOutput {
 /// The last one that is not empty.
 std::string last_line(std::string_view output);
 
-}  // namespace drover::mosctl
+}  // namespace drover

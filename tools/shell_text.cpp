@@ -1,11 +1,11 @@
-#include "tools/mosctl/deploy/shell_text.h"
+#include "tools/shell_text.h"
 
 #include <algorithm>
 #include <cctype>
 
 #include "common/text.h"
 
-namespace drover::mosctl {
+namespace drover {
 namespace {
 
 constexpr std::string_view kShellBlanks = " \t\r\n";
@@ -31,6 +31,17 @@ Status check_ssh_destination(const std::string& host) {
       !std::ranges::all_of(host, is_inert))
     return invalid_input("'" + host + "': not a host: use [USER@]HOST or ssh://[USER@]HOST[:PORT]");
   return {};
+}
+
+std::vector<std::string> ssh_command(const std::string& host, const std::string& command,
+                                     bool may_ask) {
+  // A master connection that ssh left behind would keep our streams open.
+  std::vector<std::string> words = split_words(
+      "ssh -T -x -oConnectTimeout=15 -oServerAliveInterval=15 -oControlMaster=no "
+      "-oRemoteCommand=none -oClearAllForwardings=yes");
+  if (!may_ask) words.emplace_back("-oBatchMode=yes");
+  words.insert(words.end(), {"--", host, command});
+  return words;
 }
 
 Status ShellOutput::append(std::string_view bytes) {
@@ -61,4 +72,4 @@ std::string last_line(std::string_view output) {
   return std::string(output.substr(output.find_last_of('\n') + 1));
 }
 
-}  // namespace drover::mosctl
+}  // namespace drover
