@@ -5,7 +5,7 @@ import re
 from pathlib import Path
 
 from benchlib import wait_until
-from office import FAR, FAST, NODE_CPUS, NODES, OFFICE, Figures, Office
+from office import FAR, FAST, NODE_CPUS, NODES, OFFICE, BorrowedOffice, Figures, Office
 
 Runs = dict[str, tuple[Figures, str]]
 # By case: the SIZE that it is given.
@@ -15,6 +15,7 @@ SHORT = {"tiles": 5, "grid-search": 100, "checksums": None, "mclapply": None, "k
 USUAL = ["xargs", "joblib", "futures", "ninja", "cargo", "pytest", "r-future"]
 # Of the usual ones: their workers are moved. Tasks need no protection.
 PROTECTED = ["joblib", "futures", "pytest"]
+BORROWED = ["gawk", "xargs", "futures", "bootstrap"]
 BUILDS = ["gawk", "re2"]
 DISTCC_MODES = ["plain", "lzo", "pump"]
 NETWORKS = {"fast": FAST, "office": OFFICE, "far": FAR}
@@ -59,6 +60,25 @@ def usual_job(name: str, sources: Path, number: int) -> Figures:
         if name == "xargs":
             runs["parallel"] = lab.run_with_gnu_parallel(name)
     return agreeing(runs)
+
+
+def borrowed_job(name: str, sources: Path, number: int) -> Figures:
+    runs, size = {}, [f"SIZE={WORKERS[name]}"] if name == "bootstrap" else []
+    for way in in_turns(["installed", "direct", "ssh"], number):
+        with Office(sources, FAST) if way == "installed" else BorrowedOffice(sources, FAST, way == "ssh") as lab:
+            for run in ("cold", "warm"):
+                runs[f"{way}-{run}"] = lab.run(name, *size, "mosrun")
+    return agreeing(runs)
+
+
+def borrowed_start(sources: Path, _number: int) -> Figures:
+    """The seconds of a job that does nothing, on three hosts that have the programs."""
+    figures = {}
+    for way in ("direct", "ssh"):
+        with BorrowedOffice(sources, FAST, way == "ssh", cpus=None) as lab:
+            lab.as_user("mosctl", "release")
+            figures[way] = lab.as_user("mosrun", "--hosts", ",".join(lab.nodes[1:]), "true")
+    return figures
 
 
 def pause(lab: Office) -> None:

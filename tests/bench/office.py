@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from benchlib import ROOT, Lab, wait_for_idle
+from personal_lab import ONLY_SSH
 
 Figures = dict[str, Any]
 
@@ -170,6 +171,27 @@ class Office(Lab):
 
     def moves(self):
         return json.loads(self.out("n1", ["mosstat", "--json", "--moves", 100000]))
+
+
+class BorrowedOffice(Office):
+    """Its user has borrowed the other nodes. With `only_ssh`, no other port of theirs is open."""
+
+    def __init__(self, sources: Path, network: Network, only_ssh: bool, cpus: float | None = NODE_CPUS) -> None:
+        super().__init__(sources, network, cpus=cpus, daemons=False)
+        key = self.out("n1", ["sh", "-ec", SSH_CLIENT])
+        for node in self.nodes:
+            self.exec(node, ["sh", "-ec", f"chmod 666 /dev/fuse; install -d -m 1777 /var/tmp\n{SSH_SERVER}"], input=key)
+            if only_ssh:
+                self.exec(node, ["sh", "-ec", ONLY_SSH])
+        self.as_user("mosctl", "borrow", *self.nodes[1:])
+        self.exec("n1", ["install", "-m", "644", f"/var/tmp/drover-{USER}/0/run/drover.conf", "/etc/drover"])
+        self.has_daemons = True
+
+    def as_user(self, *command: str) -> float:
+        """Returns its seconds."""
+        began = time.monotonic()
+        self.exec("n1", ["env", "-i", f"PATH={PATH}", *command], user=USER, timeout=300)
+        return time.monotonic() - began
 
 
 def sum_up(moves):

@@ -80,6 +80,15 @@ TABLES = [
           [Column("1 Gbit/s", ratio("alone", "fast")), Column("office", ratio("alone", "office")),
            Column("far", ratio("alone", "far"))],
           of_cases("short", list(gains.SHORT), gains.short_job)),
+    Table("borrowed", "job",
+          [Column(f"{title}, {way_title}", ratio(f"installed-{run}", f"{way}-{run}"))
+           for run, title in (("cold", "first run"), ("warm", "repeated"))
+           for way, way_title in (("direct", "direct"), ("ssh", "through ssh"))],
+          of_cases("borrowed", gains.BORROWED, gains.borrowed_job)),
+    Table("hosts", "job",
+          [Column("seconds, direct", lambda one: float(one["direct"])),
+           Column("seconds, through ssh", lambda one: float(one["ssh"]))],
+          [Row("hosts", "`mosrun --hosts n2,n3,n4 true`", [], gains.borrowed_start)]),
     Table("pauses", "process",
           [Column("pause, ms", lambda one: float(one["pause_ms"]), 0),
            Column("whole move, ms", lambda one: float(one["move_ms"]), 0),

@@ -7,12 +7,13 @@ import pytest
 from fault_cases import FaultLab
 from kept_commands import Desk
 from lab import Lab, lab_names, PREFIX, run_moslab
+from personal_lab import lab_of_this_run
 from task_cases import TaskLab
 
 
 def _factory(labs):
-    def make(nodes, **kw):
-        made = Lab(nodes, **kw)
+    def make(nodes, kind=lab_of_this_run, **kw):
+        made = kind(nodes, **kw)
         labs.append(made)
         return made
 
@@ -140,4 +141,5 @@ def pytest_configure(config):
     config.addinivalue_line("markers", "alone: needs the CPUs for itself, so no test runs beside it")
     config.addinivalue_line("markers", "unsanitized: a sanitizer would spoil its clock, timing or use of memory")
     config.addinivalue_line("markers", "released: needs the programs of a release (test_released.py)")
+    config.addinivalue_line("markers", "installed: needs root, so the section `personal` leaves it out")
     config.addinivalue_line("markers", "matrix: the same moves over and over, at every named step")

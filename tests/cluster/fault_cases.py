@@ -17,6 +17,7 @@ from pathlib import Path
 
 from lab import BIN, Lab, ROOT, UNPROTECTED, wait_until
 from numbered_job import NumberedJob
+from personal_lab import IS_PERSONAL_RUN, lab_of_this_run
 
 MATRIX = ROOT / "docs" / "internals" / "fault-matrix.md"
 
@@ -175,7 +176,7 @@ class FaultLab:
     a silent node is given up at the end of the lease."""
 
     def __init__(self, nodes=3, lease=8, cpus=None, program="numbers", protected=False):
-        self.lab = Lab(nodes, cpus=cpus)
+        self.lab = lab_of_this_run(nodes, cpus=cpus)
         self.program = program  # of the jobs
         self.conf = BASE.replace("= 8", f"= {lease}")
         if not protected:
@@ -225,12 +226,11 @@ class FaultLab:
         for node in self.lab.nodes:
             wanted = faults.get(node, "")
             if wanted != self.faults[node] or not self.answers(node):
+                self.lab.configure(node, self.conf.format(node) + (f"fault = {wanted}\n" if wanted else ""))
                 self.stop_daemon(node)
-                (self.root(node) / "etc/drover/drover.conf").write_text(
-                    self.conf.format(node) + (f"fault = {wanted}\n" if wanted else ""))
-                self.lab.exec(node, ["sh", "-c",
-                                     "migrated </dev/null >>/var/log/drover/migrated.log 2>&1 &"],
-                              stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+                if not IS_PERSONAL_RUN:  # else borrowd starts it
+                    self.lab.exec(node, ["sh", "-c", "migrated </dev/null >>/var/log/drover/migrated.log 2>&1 &"],
+                                  stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
                 wait_until(lambda: self.answers(node), what=f"migrated on {node}")
                 self.faults[node] = wanted
         self.lab.note_illegal_changes()

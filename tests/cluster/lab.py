@@ -52,6 +52,7 @@ def terminal_pipe() -> tuple[int, int]:
     """Like os.pipe, but the end for writing is a terminal: only that is told what a job survives."""
     master, terminal = os.openpty()
     tty.setraw(terminal)
+    os.fchmod(terminal, 0o622)  # as a user's own: a personal migrated opens it again
     reader, writer = os.pipe()
 
     def copy() -> None:
@@ -101,6 +102,9 @@ class Lab:
     home directory, and on no other node: what runs there has nothing but what n1 gives it.
     Without, and without `mask`, they are on all nodes.
     """
+
+    # Of jobs for which a test names none; None is root.
+    job_user: int | None = None
 
     def __init__(self, nodes, *, mask=(), cpus=None, rate=None, rtt=None, conf=(), daemons=True,
                  bin=None, bin_of=None, name=None, trees=True, loadd=False, report_cpus=None, memory=None, pin=False,
@@ -263,6 +267,10 @@ class Lab:
         subprocess.run([MOSLAB, "exec", "--system", "--name", self.name, node, "--", "sh", "-c",
                         "migrated </dev/null >>/var/log/drover/migrated.log 2>&1 &"], check=True, timeout=60)
         wait_until(lambda: self.status()[node]["daemon"], what=f"migrated of {node} answers")
+
+    def configure(self, node: str, text: str) -> None:
+        """Gives the node these settings, for its next migrated."""
+        self.write(node, "/etc/drover/drover.conf", text)
 
     def status(self):
         """{node: what moslab status --json says about it}"""

@@ -63,7 +63,7 @@ class NumberedJob:
         reader, self._error_writer = terminal_pipe()
         self.process = lab.popen(node, ["env", f"EVERY_MS={every_ms}",
                                         f"BALLAST_MB={ballast_mb}", "mosrun", *options, "sh", "-c",
-                                        script, "sh", PROGRAMS / program, *args], user=user,
+                                        script, "sh", PROGRAMS / program, *args], user=user or lab.job_user,
                                  stderr=self._error_writer)
         self.pid = int(self.process.stdout.readline())
         self.error = ""
@@ -109,7 +109,7 @@ class NumberedJob:
         deadline = time.monotonic() + timeout
         while True:
             done = self.lab.exec(self.node, ["mosmigrate", self.pid, target], check=False,
-                                 timeout=timeout, user=user)
+                                 timeout=timeout, user=user or self.lab.job_user)
             bad_moment = done.returncode == 1 and ASK_AGAIN.search(done.stderr)
             if not bad_moment or time.monotonic() > deadline:
                 break

@@ -88,8 +88,9 @@ class Case:
     user: int
 
 
-def case(name: str, expected: Expected, script: str, *, as_root: str = "", user: int = USER) -> Any:
-    return pytest.param(Case(script, expected, as_root, user), id=name)
+def case(name: str, expected: Expected, script: str, *, as_root: str = "", user: int = USER,
+         installed: bool = False) -> Any:
+    return pytest.param(Case(script, expected, as_root, user), id=name, marks=[pytest.mark.installed] * installed)
 
 
 class TaskLab:

@@ -57,12 +57,15 @@ class Job:
         self.ready = threading.Event()
         self.output = []
         command = ["/usr/bin/python3", str(SOURCES / "parent.py"), self.report]
+        if lab.job_user is not None:
+            command = ["env", "PATH=/usr/bin:/bin", *command]
         if nested:
             command = ["sh", "-c", 'OUTER_PROC=9 exec "$@" 9</proc', "sh", *NAMESPACE, *command]
         command += [str(BUILD / "bin" / "mosrun"), str(program.path), "--rounds", str(rounds)]
         self.process = lab.popen(
             HOME_NODE,
             command,
+            user=lab.job_user,
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,
@@ -105,6 +108,9 @@ class Job:
         """Its pid on the home node, or None; the job may print its first line before it is noted."""
         for _ in range(50):
             pid = self.reported().get("pid")
+            if pid is not None and self.lab.job_user is not None:  # under Yama, mosrun stays as the parent
+                child = f"grep -qx mosrun /proc/{pid}/comm && pgrep -o -P {pid}"
+                return int(self.lab.out(HOME_NODE, ["sh", "-c", child], check=False) or pid)
             if pid is not None or self.ended():
                 return pid
             time.sleep(0.05)
@@ -167,7 +173,8 @@ def run_moved(lab, program, rounds, seed):
     """Runs the program under mosrun on n1 and moves it at random moments until it ends."""
     dice = random.Random(f"{seed} {program.name}")
     start = time.monotonic()
-    job = Job(lab, program, rounds, nested=random.Random(f"{seed} {program.name} nested").random() < NESTED)
+    is_nested = lab.job_user is None and random.Random(f"{seed} {program.name} nested").random() < NESTED
+    job = Job(lab, program, rounds, nested=is_nested)
     try:
         job.ready.wait(timeout=END_TIMEOUT_S)
         pid = job.pid()

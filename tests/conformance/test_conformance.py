@@ -5,7 +5,7 @@
 
 Environment: DROVER_CONFORM_CONF (lines for the nodes' drover.conf),
 DROVER_BUILD_DIR (default: build), DROVER_CONFORM_ROUNDS, DROVER_CONFORM_SEED (default: 1),
-DROVER_CONFORM_PARALLEL, DROVER_CONFORM_NESTED (mover.py).
+DROVER_CONFORM_PARALLEL, DROVER_CONFORM_NESTED (mover.py), DROVER_TEST_PERSONAL=1 (without root).
 The seed of the moments of moving is printed; results of the moved runs are
 left in conformance-results.json in the build directory.
 """
@@ -24,6 +24,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "cluster"))
 
 from core_limit import needs_cores  # noqa: E402
 from mover import run_moved  # noqa: E402
+from personal_lab import IS_PERSONAL_RUN, lab_of_this_run  # noqa: E402
 from program import BUILD, SOURCES, all_programs, few_programs, run_here  # noqa: E402
 
 PROGRAMS = {program.name: program for program in all_programs()}
@@ -32,12 +33,17 @@ SEED = int(os.environ.get("DROVER_CONFORM_SEED", "1"))
 PARALLEL = int(os.environ.get("DROVER_CONFORM_PARALLEL", "4"))
 FEWEST_PROGRAMS = 56
 FEWEST_MOVES = 2
+# In a personal cluster these stay at home, for their shared memory or for files that they have just written.
+NEED_ROOT = {"mem_aliased", "mem_file_both", "mem_file_lease", "mem_file_map", "mem_file_private",
+             "mem_file_shared_ro", "mem_forked", "mem_shared_own", "thr_file_map"}
 
 
 def each_name(in_gate):
     """Runs a test with the name of each program."""
     marks = {name: [pytest.mark.gate] if name in in_gate else [] for name in sorted(PROGRAMS)}
     marks["exit_core_limit"].append(needs_cores)
+    if IS_PERSONAL_RUN:
+        del marks["mem_seen"]  # only root can show the memory of a process that is away to others
     return pytest.mark.parametrize("name", [pytest.param(name, marks=marks[name]) for name in marks])
 
 
@@ -96,10 +102,8 @@ def run_moved_enough(lab, program, native):
 
 @pytest.fixture(scope="module")
 def moved_runs(request, native_runs):
-    from lab import Lab  # pylint: disable=import-outside-toplevel
-
     print(f"seed of the moves: DROVER_CONFORM_SEED={SEED}")
-    lab = Lab(3, conf=os.environ.get("DROVER_CONFORM_CONF", "").splitlines())
+    lab = lab_of_this_run(3, conf=os.environ.get("DROVER_CONFORM_CONF", "").splitlines())
     runs = None
     try:
         names = selected(request, test_moved.__name__)
@@ -166,6 +170,9 @@ def test_moved(name, native_runs, moved_runs):
     if moved.outcome.stdout != native.stdout:
         pytest.fail(f"{first_difference(moved.outcome.stdout, native.stdout)}; {told}")
     assert moved.outcome.status == program.ends == native.status, told
+    if IS_PERSONAL_RUN and name in NEED_ROOT:
+        assert all("only an installed Drover" in error or "already" in error for _, _, error in moved.moves if error)
+        return
     if not program.may_come_home:
         # A program may be on its way home by itself when it is ordered there.
         assert not [error for _, _, error in moved.moves if error], told

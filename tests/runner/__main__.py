@@ -149,6 +149,18 @@ def conformance_section(run: Run, whole: bool) -> None:
         DROVER_CONFORM_CONF="pre-copy-from-kb = 1", DROVER_CONFORM_SEED=seed))
 
 
+def personal_section(run: Run, _whole: bool) -> None:
+    """Without root. The tests that are left out start jobs as root, or need metrics."""
+    tasks = [f"tests/cluster/tasks/test_task_{name}.py" for name in (
+        "choice", "conflicts", "failures", "files", "histories", "interruptions", "observers", "processes", "signals")]
+    faults = [f"tests/cluster/faults/test_{name}.py" for name in ("failed_moves", "recovery")]
+    run.section("personal-moves", lambda: python_tests(
+        "personal-moves", 3600, ["tests/conformance", "-k", "test_moved"], DROVER_TEST_PERSONAL="1"))
+    run.section("personal", lambda: python_tests(
+        "personal", 5400, [*tasks, *faults, *SIDE_BY_SIDE, "-m", "not installed and not alone"],
+        DROVER_TEST_PERSONAL="1"))
+
+
 def releases_section(run: Run, _whole: bool) -> None:
     """What each release has stored, opened by today's programs."""
     for release in releases.RELEASES:
@@ -307,6 +319,7 @@ SECTIONS: dict[str, Callable[[Run, bool], None]] = {
     "unit": unit_section,
     "cluster": cluster_section,
     "conformance": conformance_section,
+    "personal": personal_section,
     "releases": releases_section,
     "runtimes": runtimes_section,
     "suites": suites_section,

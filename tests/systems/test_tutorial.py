@@ -30,15 +30,21 @@ def test_its_commands_spread_a_build_and_a_pool_and_leave_nothing(boot: Callable
     home.anna("mkdir project && cat >project/Makefile", input=MAKEFILE)
     home.anna("cat >project/primes.py", input=re.findall(r"```python\n(.*?)```", TUTORIAL, re.S)[0])
 
-    change_directory, reports = "cd", []
+    for system in home, other:
+        system.sh("chmod 666 /dev/fuse")  # as udev would
+
+    settings, reports = ["cd"], []
     for command, shown in steps:
-        printed = home.anna(f"{change_directory} && {command}").stdout
+        printed = home.anna(" && ".join([*settings, command])).stdout
         print(f"$ {command}\n{printed}")
-        assert {line.strip() for line in shown.splitlines()} <= set(printed.splitlines())
-        if command.startswith("cd "):
-            change_directory = command
+        for line in shown.splitlines():
+            assert re.search(re.sub(r"\d+(?=. [CM])", r"\\d+", re.escape(line.strip())), printed)
+        if command.startswith(("cd ", "PATH=")):
+            settings.append(command)
+        if command == "mosctl release":
+            settings.append("cd")
         if command == "mosstat --last":
-            reports.append(json.loads(home.anna(f"{command} --json").stdout))
+            reports.append(json.loads(home.anna(" && ".join([*settings, f"{command} --json"])).stdout))
 
     build, pool = reports
     assert "PASSED" in home.anna("project/program").stdout

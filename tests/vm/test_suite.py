@@ -48,11 +48,13 @@ def run_inside(machine, script, timeout):
 
 
 @pytest.mark.timeout(7200)
-def test_the_cluster_tests_pass(machine):
+@pytest.mark.parametrize("files", [FILES, "test_personal_tasks.py test_other_kernels.py"],
+                         ids=["installed", "personal"])
+def test_the_cluster_tests_pass(machine, files):
     told = run_inside(machine, f"""
 export PATH={ROOT}/build/bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin HOME=/root
 export PYTHONPATH=tests/cluster PYTHONDONTWRITEBYTECODE=1 DROVER_TEST_PATIENCE={PATIENCE}
-cd {ROOT} && for name in {FILES}; do ls tests/cluster/*/$name; done >/tmp/files &&
+cd {ROOT} && for name in {files}; do ls tests/cluster/*/$name; done >/tmp/files &&
 /usr/bin/python3 -m pytest -p no:cacheprovider --timeout {300 * PATIENCE} --tb=short -v \
   --first-parameters -m "not slow and not matrix and not alone" \
   $(cat /tmp/files) | tee /dev/console

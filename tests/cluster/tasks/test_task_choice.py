@@ -92,6 +92,7 @@ def test_the_report_suggests_all_for_a_driver_of_the_users_own(lab: Callable[...
     assert followed["committed"] > 0 and "advice" not in followed
 
 
+@pytest.mark.installed
 def test_a_desktop_login_has_tasks_and_a_sandbox_is_told_why_not(office: TaskLab) -> None:
     def run_under(options: str) -> None:
         office.clear()

@@ -51,7 +51,7 @@ CASES = [
         stat -c %b f; truncate -s 46K f; stat -c %b f; fallocate -l 80K f; stat -c %b f'"""),
     case("large", COMMITTED, "seq 2000000 > f; one 'tac f > g; tail -c 9 f'"),
     case("new-program", COMMITTED, "one 'cp /bin/echo e; ./e a; echo ./e b > s; ./s; chmod +x s; ./s'"),
-    case("running-program", DISCARDED, "cp /bin/sh s; $run ./s -c 'task -c \"echo >> s; true\"; :'"),
+    case("running-program", DISCARDED, "cp /bin/sh s; $run ./s -c 'task -c \"echo >> s; true\"; :'", installed=True),
     case("umask", COMMITTED, "for u in 0 027 277; do umask $u; one 'umask; echo > f$0; mkdir d$0' $u; done"),
     case("umask-inside", COMMITTED, "umask 077; one 'umask 0; echo > f; mkdir d; stat -c %a f d'"),
     case("read-only-modes", COMMITTED, """one 'exec 3> f; chmod 0 f; echo late >&3; cat f
@@ -65,7 +65,7 @@ CASES = [
     case("groups", (COMMITTED, COMMITTED, DISCARDED, COMMITTED),
          """run="setpriv --reuid 1000 --regid 1000 --groups 20,30 $run"
         one 'id -G'; one 'cat f; echo > d/g; mkdir d/e; stat -c "%g %a" d/*'; one 'echo > h; chgrp 30 h; true'
-        run=$(echo "$run" | sed s/20,30/30/); one 'cat f; true'""", user=0,
+        run=$(echo "$run" | sed s/20,30/30/); one 'cat f; true'""", user=0, installed=True,
          as_root="echo 1 > f; mkdir d; chgrp 20 f d; chmod 640 f; chmod 2770 d"),
     case("acl", (COMMITTED, DISCARDED, DISCARDED),
          "one 'cat granted denied; true'; one 'getfacl -n granted'; one 'ls -l granted | cut -c-11'",

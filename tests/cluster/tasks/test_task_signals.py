@@ -130,6 +130,7 @@ def test_an_interrupted_make_leaves_other_files_and_their_times_alone(task_lab: 
     assert task_lab.out("cat state out; find header -newer object") == "saved\nhalf\nheader"
 
 
+@pytest.mark.installed
 def test_make_is_traced_only_while_it_has_tasks_and_can_be_stopped(task_lab: TaskLab) -> None:
     def status(line: str) -> str:
         return task_lab.out(f"awk '/^{line}:/ {{ print $2 }}' /proc/$(cat ../group)/status")
