@@ -59,7 +59,7 @@ std::optional<PersonalSlot> find_personal_cluster() {
   const std::string own_job = variable("SLURM_JOB_ID");
   std::optional<PersonalSlot> found;
   for (unsigned number = 0;; ++number) {
-    const PersonalSlot slot = PersonalSlot::numbered(number);
+    PersonalSlot slot = PersonalSlot::numbered(number);
     if (!path_exists(slot.directory)) return found;
     if (!own_job.empty() && read_kernel_text(slot.job_file()) != own_job) continue;
     if (!LocalSocket::connect_at_once(slot.socket())) continue;

@@ -9,13 +9,13 @@
 #include <sys/vfs.h>
 
 #include <algorithm>
-#include <cstdio>
 #include <filesystem>
 #include <fstream>
 
 #include "common/keepalive.h"
 #include "common/privileges.h"
 #include "common/reason.h"
+#include "common/text.h"
 
 namespace drover {
 namespace {
@@ -109,9 +109,11 @@ std::set<std::uint64_t> leased_inodes() {
   std::set<std::uint64_t> inodes;
   std::ifstream locks("/proc/locks");
   for (std::string line; std::getline(locks, line);) {
-    std::uint64_t inode = 0;
-    if (std::sscanf(line.c_str(), "%*s LEASE %*s %*s %*s %*x:%*x:%lu", &inode) == 1)
-      inodes.insert(inode);
+    constexpr std::size_t kKind = 1, kFile = 5;
+    const std::vector<std::string> words = split_words(line);
+    if (words.size() <= kFile || words[kKind] != "LEASE") continue;
+    if (const auto inode = parse_number(split_fields(words[kFile], ":").back()))
+      inodes.insert(*inode);
   }
   return inodes;
 }

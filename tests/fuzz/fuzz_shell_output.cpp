@@ -11,7 +11,7 @@ std::vector<std::string> notices_in(std::string_view text, std::size_t piece) {
   std::vector<std::string> found;
   for (std::size_t at = 0; at < text.size() && output.append(text.substr(at, piece)); at += piece)
     while (const auto notice = output.take_notice())
-      found.insert(found.end(), {notice->what, drover::mosctl::last_line(notice->output)});
+      found.insert(found.end(), {notice->what, drover::last_line(notice->output)});
   return found;
 }
 

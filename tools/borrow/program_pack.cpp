@@ -46,6 +46,7 @@ void weaken_search_path(std::string& image, std::uint64_t at) {
 /// The loader prints "NAME => PATH (ADDRESS)" for a library, and "PATH (ADDRESS)" for itself.
 Status add_libraries(const std::string& program, std::map<std::string, std::string>& paths) {
   const std::unique_ptr<FILE, int (*)(FILE*)> listing(
+      // NOLINTNEXTLINE(bugprone-command-processor): the only word that varies is quoted.
       ::popen(("LD_TRACE_LOADED_OBJECTS=1 " + shell_quoted(program)).c_str(), "re"), ::pclose);
   if (!listing) return errno_error(program);
   for (std::array<char, PATH_MAX + NAME_MAX> text{};

@@ -56,7 +56,7 @@ std::optional<bool> SingleId::names_own_ids(const Registers& call) const {
 template <class Status, class Id, class Blocks>
 MaybeDiscard SingleId::correct(pid_t thread, std::uint64_t address, Id Status::*uid,
                                Id Status::*gid, Blocks Status::*blocks) {
-  const wire::Discard failure = discard_for(wire::CALL, "it cannot be told the owner of a file");
+  wire::Discard failure = discard_for(wire::CALL, "it cannot be told the owner of a file");
   Status status{};
   const iovec here{&status, sizeof status}, there{reinterpret_cast<void*>(address), sizeof status};
   if (::process_vm_readv(thread, &here, 1, &there, 1, 0) != sizeof status)
