@@ -213,6 +213,7 @@ void Daemon::open_moves() {
             waiting_->hand_over(job);
             tasks_->stop_following(job.pid);
           },
+      .pause_begins = [this](const Job& job) { waiting_->make_way(job); },
       .has_let_go = [this](const Job& job) { waiting_->take_back(job); }};
   deputy_events_.emplace(context_, jobs_, *journal_, *deputies_, *moves_, *returns_, *recalls_,
                          *recoveries_, of_events);

@@ -15,6 +15,8 @@ namespace drover {
 class CopyTurn {
  public:
   /// A move that needs longer is probably waiting for the link, and is not to hold others up.
+  /// The time for which the deputy waits for a CPU does not count: without root, that is most of
+  /// it.
   static constexpr std::chrono::seconds kLongest{4};
 
   /// There are `turns` in all. `file` outlives this.
@@ -35,6 +37,7 @@ class CopyTurn {
   unsigned turns_;
   std::optional<unsigned> taken_;
   std::chrono::steady_clock::time_point began_;
+  std::chrono::nanoseconds delay_before_{};
 };
 
 }  // namespace drover

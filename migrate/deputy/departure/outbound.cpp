@@ -15,6 +15,7 @@
 #include "common/keepalive.h"
 #include "common/kernel_version.h"
 #include "common/log.h"
+#include "common/privileges.h"
 #include "common/process/limits.h"
 #include "common/process/threads/rseq.h"
 #include "common/process/time/precedence.h"
@@ -199,10 +200,10 @@ Status Outbound::send_files_in_advance(std::vector<MemoryArea>& areas) {
   return contents_.send_ahead(areas, look);
 }
 
-/// For ten seconds at most.
+/// For ten seconds at most; or a minute without root, where each turn takes many times longer.
 Status Outbound::let_run_until(const std::function<bool()>& is_done) {
-  constexpr std::chrono::milliseconds kLongest{10'000}, kBetweenLooks{20};
-  for (const auto end = Clock::now() + kLongest;
+  constexpr std::chrono::milliseconds kBetweenLooks{20};
+  for (const auto end = Clock::now() + std::chrono::seconds(may_trace_all() ? 10 : 60);
        !hooks_.is_urgent() && !is_done() && Clock::now() < end;) {
     std::this_thread::sleep_for(kBetweenLooks);
     keep_alive();
@@ -305,6 +306,7 @@ void Outbound::announce_stop() {
 
 Status Outbound::freeze() {
   announce_stop();
+  hooks_.before_pause();
   frozen_at_ = Clock::now();
   DROVER_CHECK(freeze_threads());
   DROVER_CHECK(check_may_move());

@@ -46,6 +46,8 @@ class Outbound {
     std::function<bool()> is_urgent = [] { return false; };
     /// Called when the image has been sent. An error cancels the move.
     std::function<Status()> before_commit = {};
+    /// Called before the process is stopped for the rest of the move, unless that is at its exec.
+    std::function<void()> before_pause = [] {};
   };
 
   /// `link` is open. `order` outlives this, and `digests` the process that `make` gives.

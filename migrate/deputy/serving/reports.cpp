@@ -114,6 +114,12 @@ void DeputyReports::stops_process() {
   say(event);
 }
 
+void DeputyReports::pause_begins() {
+  order::DeputyEvent event;
+  event.set_pause_begins(true);
+  say(event);
+}
+
 void DeputyReports::wants_place(const order::WantsPlace& wanted) {
   order::DeputyEvent event;
   *event.mutable_wants_place() = wanted;

@@ -57,6 +57,7 @@ class DeputyReports {
   void body_lost(const Error& why, std::chrono::milliseconds wait);
   void lost();
   void stops_process();
+  void pause_begins();
   void wants_place(const order::WantsPlace& wanted);
   /// The link leads to the new body. Its user is told, too.
   void recovered(const std::string& from, std::uint64_t bytes, std::chrono::nanoseconds duration);

@@ -60,7 +60,8 @@ class LeavingHome final : public DeputyState {
                        [this] {
                          return deputy_.protection() ? deputy_.protection()->check_departure()
                                                      : Status{};
-                       }},
+                       },
+                       [this] { ask_for_cpu(); }},
                       link_, deputy_.home().digests);
     outbound.expect_filters(std::move(filters));
     if (OwnedFd file = deputy_.take_family_file())
@@ -83,6 +84,10 @@ class LeavingHome final : public DeputyState {
     if (!deputy_.first_order().announces_stop()) return;
     deputy_.reports().stops_process();
     await_release(deputy_.pid());
+  }
+
+  void ask_for_cpu() {
+    if (deputy_.first_order().limits_pause()) deputy_.reports().pause_begins();
   }
 
   Status on_progress(const TransferFigures& figures) override {

@@ -152,6 +152,8 @@ void DeputyEvents::deputy_says(const std::string& id, const order::DeputyEvent& 
       return;
     case order::DeputyEvent::kStopsProcess:
       return hooks_.stops_process(*job);
+    case order::DeputyEvent::kPauseBegins:
+      return hooks_.pause_begins(*job);
     case order::DeputyEvent::EVENT_NOT_SET:
       return log_warn("{}: unknown message from its deputy", describe(*job));
   }

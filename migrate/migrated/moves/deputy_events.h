@@ -23,6 +23,8 @@ class DeputyEvents {
     std::function<void(const Job&)> end_job;
     /// Its deputy is about to stop it, for a move from home.
     std::function<void(const Job&)> stops_process = [](const Job&) {};
+    /// It stands still from now until that move has ended.
+    std::function<void(const Job&)> pause_begins = [](const Job&) {};
     /// An attempt to move it has failed. The move may yet be repeated.
     std::function<void(const Job&)> has_let_go = [](const Job&) {};
   };

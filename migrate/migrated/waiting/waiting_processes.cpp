@@ -6,6 +6,7 @@
 #include <ranges>
 
 #include "common/clock.h"
+#include "common/privileges.h"
 #include "common/process/proc_stat.h"
 #include "common/process/time/cpu_time.h"
 
@@ -46,11 +47,23 @@ void WaitingProcesses::hand_over(const Job& job) {
   if (marked_.contains(job.pid)) send_holds();
 }
 
+void WaitingProcesses::make_way(const Job& job) {
+  if (!is_personal_daemon() || !context_.settings.waits_for_places) return;
+  paused_.insert(job.pid);
+  look_within({});
+}
+
 void WaitingProcesses::take_back(const Job& job) {
+  paused_.erase(job.pid);
   if (handed_over_.erase(job.pid) > 0) look_within({});
 }
 
 void WaitingProcesses::look() {
+  std::erase_if(handed_over_, [this](const auto& entry) {
+    const auto* const member = jobs_.lineage().find(entry.first, 0);
+    return member == nullptr || !is_leaving(*member) || member->job->epoch != entry.second;
+  });
+  std::erase_if(paused_, [this](pid_t pid) { return !handed_over_.contains(pid); });
   milliseconds period = kLongestPeriod;
   std::map<std::string, Watched> watched;
   std::map<pid_t, Sample> samples;
@@ -66,10 +79,6 @@ void WaitingProcesses::look() {
   watched_ = std::move(watched);
   samples_ = std::move(samples);
   watch_memory();
-  std::erase_if(handed_over_, [this](const auto& entry) {
-    const auto* const member = jobs_.lineage().find(entry.first, 0);
-    return member == nullptr || !is_leaving(*member) || member->job->epoch != entry.second;
-  });
   send_holds();
   send_turns();
   next_look_ = Clock::time_point::max();
@@ -180,11 +189,26 @@ milliseconds WaitingProcesses::judge(Watched& job,
   const WaitingRules::Home home = read_home(job, resident);
   job.available = home.available;
   const auto& waits = job.rules.update(Clock::now(), home, processes);
+  job.yielding.update(Clock::now(), jobs_.placement().cpus(), processes, paused_);
   if (std::ranges::any_of(processes, [&](const WaitingRules::Process& one) {
-        return one.command || (one.is_busy && waits.contains(one.pid));
+        return one.command || paused_.contains(one.pid) || (one.is_busy && waits.contains(one.pid));
       }))
     return kShortestPeriod * 2;
   return waits.empty() ? kLongestPeriod : kUsualPeriod;
+}
+
+void WaitingProcesses::add_yielding(order::HoldProcesses& order) const {
+  for (const Watched& job : watched_ | std::views::values)
+    for (const pid_t pid : job.yielding.yielding()) {
+      const auto sample = samples_.find(pid);
+      if (sample == samples_.end() || job.rules.waits().contains(pid) ||
+          handed_over_.contains(pid) || order.processes_size() == kMostHeld)
+        continue;
+      order::HoldProcesses::Process& named = *order.add_processes();
+      named.set_pid(pid);
+      named.set_start_ticks(sample->second.start_ticks);
+      named.set_is_running(sample->second.process.is_busy);
+    }
 }
 
 void WaitingProcesses::send_holds() {
@@ -212,6 +236,7 @@ void WaitingProcesses::send_holds() {
       // What cannot be stopped is not said to wait.
       if (!sample->second.has_run) waits[pid] = wait;
     }
+  add_yielding(order);
   if ((!order.processes().empty() || !marked_.empty()) && !holder_.hold(order)) waits.clear();
   for (const pid_t pid : std::exchange(marked_, {})) jobs_.lineage().note_wait(pid, {});
   for (const order::HoldProcesses::Process& named : order.processes()) marked_.insert(named.pid());

@@ -13,6 +13,7 @@
 #include "migrate/migrated/tasks/job_tasks.h"
 #include "migrate/migrated/waiting/holder_link.h"
 #include "migrate/migrated/waiting/waiting_rules.h"
+#include "migrate/migrated/waiting/yielding_rules.h"
 
 namespace drover {
 
@@ -31,6 +32,8 @@ class WaitingProcesses {
 
   /// Its deputy is about to stop the process, which is not held any more during this attempt.
   void hand_over(const Job& job);
+  /// The process stands still for its move. In a personal cluster, its siblings may have to yield.
+  void make_way(const Job& job);
   /// The attempt has failed. The next may wait for memory, and the process must not grow meanwhile.
   void take_back(const Job& job);
 
@@ -38,6 +41,7 @@ class WaitingProcesses {
   using Clock = EventLoop::Clock;
   struct Watched {
     WaitingRules rules;
+    YieldingRules yielding;
     std::vector<CgroupDirectory> cgroups;
     std::string groups;           // the paths of `cgroups` together
     std::uint64_t available = 0;  // bytes at the last look
@@ -57,6 +61,7 @@ class WaitingProcesses {
   WaitingRules::Home read_home(const Watched& job, std::uint64_t resident);
   std::chrono::milliseconds judge(Watched& job, const std::vector<const Lineage::Member*>& members,
                                   std::map<pid_t, Sample>& samples);
+  void add_yielding(order::HoldProcesses& order) const;
   void send_holds();
   void send_turns();
 
@@ -70,6 +75,7 @@ class WaitingProcesses {
   std::map<pid_t, Sample> samples_;
   std::map<std::string, std::vector<MemoryDomain>> domains_;  // as just read, by Watched::groups
   std::map<pid_t, std::uint64_t> handed_over_;                // with the epochs of their moves
+  std::set<pid_t> paused_;                                    // of those
   std::set<pid_t> marked_;                                    // in the lineage
   bool awaits_start_ = false;
   Clock::time_point next_look_ = Clock::time_point::max();

@@ -2,7 +2,8 @@
 // looks at a process. Three rules hold whatever the job does:
 //
 // 1. Lag is bounded. A running process never waits for a CPU, since watchdogs and barriers would
-//    notice. A command that is held at its exec waits for one for kLongestLag at most.
+//    notice (but see yielding_rules.h). A command that is held at its exec waits for one for
+//    kLongestLag at most.
 // 2. Memory is measured. A running process is stopped only while it grows and home is at its
 //    reserve. A command also waits while the peak of its kind would not fit above the reserve.
 // 3. A wait needs a way out: a move, or the end of a process that was there when the wait began.

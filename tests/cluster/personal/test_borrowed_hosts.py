@@ -230,7 +230,8 @@ def test_a_full_disk_on_a_host_is_named(office: AccountsLab) -> None:
     done = office.sh("mosrun --hosts n2,n3 mosnproc")
     assert office.sh("ls .cache/drover", "n3").stdout == ""
     office.exec("n3", ["umount", "/home/ann/.cache"])
-    assert done.stdout == "4\n" and re.fullmatch("mosrun: n3 is left out: .*No space left on device; XDG.*\n", done.stderr)
+    assert done.stdout == "4\n"
+    assert re.fullmatch("mosrun: n3 is left out: .*No space left on device; XDG.*\n", done.stderr)
 
 
 @pytest.mark.gate
@@ -272,3 +273,24 @@ def test_a_job_is_recovered_after_the_loss_of_its_host(lab: MakeLab) -> None:
     wait_until(lambda: borrowed.shown("mosps")[0]["recoveries"] == 1, 60, "it is recovered", 0.2)
     job.progress(20)
     job.finish()
+
+
+DIRTY_POOL = """
+import os, time
+for _ in range(8):
+    if os.fork() == 0:
+        heap = bytearray(os.urandom(20 << 20))
+        while True:
+            heap[::4096] = bytes([int(time.monotonic() * 100) % 256]) * (len(heap) // 4096)
+os.wait()
+"""
+
+
+@pytest.mark.alone
+def test_large_workers_leave_a_home_that_they_crowd(lab: MakeLab) -> None:
+    crowded = lab(2, kind=AccountsLab, cpus=0.4)
+    crowded.sh("mosctl borrow n2")
+    crowded.write("n1", "/tmp/pool.py", DIRTY_POOL)
+    crowded.sh("mosrun python3 /tmp/pool.py > /dev/null 2>&1 &")
+    wait_until(lambda: any(job["state"] == "away" for job in crowded.shown("mosps")), 90, "a worker has left", 1)
+    crowded.sh("moskillall -KILL; mosctl release")
