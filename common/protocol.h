@@ -7,7 +7,7 @@
 namespace drover {
 
 /// Nodes exchange work only if they have the same one. Any change of a message raises it.
-inline constexpr std::uint32_t kProtocol = 11;
+inline constexpr std::uint32_t kProtocol = 12;
 
 /// A node's CPUs are at most so many times as fast as the reference.
 inline constexpr double kMostSpeed = 16;

@@ -73,6 +73,7 @@ Status LoadDaemon::start() {
   program_store_.open(settings_.state_dir + "/programs", scheduler_.records());
   program_timer_ =
       loop_->every(std::chrono::minutes(1), [this] { program_store_.save(scheduler_.records()); });
+  DROVER_TRY(cpu_count_, CpuCountFile::open(settings_.run_dir));
   DROVER_CHECK(become_user(settings_.user));
   // The keys of this node's gossip will be in this memory.
   ::prctl(PR_SET_DUMPABLE, 0, 0, 0, 0);
@@ -319,8 +320,15 @@ NodeVector LoadDaemon::own_vector() const {
   own.guests = status_->guests();
   own.jobs_away = status_->jobs_away();
   own.stay = status_->stay();
-  own.block = status_->blocked();
   own.draining = status_->draining();
+  own.is_paused = status_->paused_until_s() != 0 || status_->is_off_hours();
+  own.block = status_->blocked() || own.is_paused;
+  own.guest_cpus = status_->guest_cpus();
+  const JobReservations::Totals at_home = balancer_.reserved_at_home();
+  own.reserved = at_home.reserved;
+  own.reserved += {static_cast<double>(status_->reserved_cpus()),
+                   static_cast<double>(status_->reserved_bytes())};
+  own.unused_bytes = at_home.unused.bytes + static_cast<double>(status_->unused_bytes());
   own.is_full = status_->is_full();
   own.has_unfit_kernel = status_->no_time_namespaces() || !status_->kernel_objection().empty();
   for (const std::string& zone : status_->guest_zones()) own.guest_zones |= zone_bits(zone);
@@ -359,6 +367,7 @@ void LoadDaemon::log_other_protocols(const std::vector<KnownNode>& nodes) {
 void LoadDaemon::tell_of_period(const std::vector<KnownNode>& nodes) {
   const auto now = Clock::now();
   metrics_.others(nodes);
+  if (!scheduler_.jobs().empty()) static_cast<void>(list_nodes());
   objections_.take_clocks(nodes, wall_clock_ms());
   log_other_protocols(nodes);
   tell_cpus(nodes);

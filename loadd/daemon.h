@@ -12,6 +12,7 @@
 #include "common/event_loop.h"
 #include "common/local/server.h"
 #include "common/owned_fd.h"
+#include "loadd/cpu_count_file.h"
 #include "loadd/gossip/gossip_port.h"
 #include "loadd/job_exits.h"
 #include "loadd/loadd_metrics.h"
@@ -94,7 +95,8 @@ class LoadDaemon {
   // What is asked (daemon_answers.cpp).
   using Replies = LocalServer::Replies;
   void asked(const PeerCredentials& who, const local::Request& request, LocalServer::Answer answer);
-  Result<Replies> list_nodes() const;
+  /// Also updates `cpu_count_`, so that a shell never reads an older count than mosrun was told.
+  Result<Replies> list_nodes();
   Result<Replies> best_node(const PeerCredentials& who, const local::BestNode& request);
   Result<Replies> explain(const PeerCredentials& who, pid_t pid) const;
   Result<Replies> take_slots(const PeerCredentials& who, const local::TakeSlots& request);
@@ -116,6 +118,7 @@ class LoadDaemon {
   PhysicalHost host_;
   EventLoop::Hold host_timer_;
   JobExits exits_;
+  CpuCountFile cpu_count_;
   TcpLinks links_;
   bool has_warned_of_links_ = false;
   ProgramStore program_store_;

@@ -49,7 +49,7 @@ Status LoadDaemon::joined() const {
   return try_again("not in the cluster yet" + (trouble_.empty() ? "" : ": " + trouble_));
 }
 
-Result<LocalServer::Replies> LoadDaemon::list_nodes() const {
+Result<LocalServer::Replies> LoadDaemon::list_nodes() {
   DROVER_CHECK(joined());
   const auto known = port_->nodes();
   const std::vector<std::string> why_not = balancer_.why_not(known);
@@ -65,6 +65,7 @@ Result<LocalServer::Replies> LoadDaemon::list_nodes() const {
     out.set_why_not(is_open ? objections_.of(known[i], own->zone, memory_reserve) : why_not[i]);
   }
   replies.front().mutable_nodes()->set_load_source(std::string(sensors_->source()));
+  cpu_count_.update(replies);
   return replies;
 }
 
@@ -91,6 +92,8 @@ local::Node LoadDaemon::describe(const KnownNode& node) const {
   out.set_stay(said.stay);
   out.set_block(said.block);
   out.set_draining(said.draining);
+  out.set_paused(said.is_paused);
+  out.set_guest_cpus(said.guest_cpus);
   out.set_virtualization(std::string(virtualization_name(said.machine.virtualization)));
   if (said.machine.physical_host != 0)
     out.set_physical_host(fmt::format("{:016x}", said.machine.physical_host));
@@ -109,7 +112,9 @@ Result<LocalServer::Replies> LoadDaemon::best_node(const PeerCredentials& who,
   const WantedPlace wanted{request.memory_bytes(),
                            {request.only_nodes().begin(), request.only_nodes().end()},
                            cpu_level_numbered(request.cpu_level()),
-                           who.uid};
+                           who.uid,
+                           request.cpus(),
+                           who.pid};
   DROVER_TRY(const std::string node,
              balancer_.best_node(Clock::now(), known, wanted, !request.only_ask()));
   local::Reply reply;

@@ -2,6 +2,7 @@
 // placement and tools share.
 #pragma once
 
+#include <algorithm>
 #include <chrono>
 #include <cstdint>
 #include <map>
@@ -55,6 +56,22 @@ struct Load {
   double owner_cpus = 0;  ///< that its own work has used; other nodes are not told, and have 0
 };
 
+/// What mosrun -c and -m reserve.
+struct Resources {
+  double cpus = 0;
+  double bytes = 0;
+
+  bool is_empty() const { return cpus == 0 && bytes == 0; }
+  Resources& operator+=(const Resources& other) {
+    cpus += other.cpus;
+    bytes += other.bytes;
+    return *this;
+  }
+  Resources beyond(const Resources& other) const {
+    return {std::max(0.0, cpus - other.cpus), std::max(0.0, bytes - other.bytes)};
+  }
+};
+
 /// What the link from this node to another has done in one period.
 struct LinkSample {
   double bytes_per_second = 0;  ///< that have arrived there
@@ -105,6 +122,10 @@ struct NodeVector {
   bool is_full = false;           ///< it has max-guests
   bool has_unfit_kernel = false;  ///< this and the next say why it has `block`
   bool lacks_migrated = false;
+  bool is_paused = false;        ///< by its owner; its guests are to leave, but not its VMs
+  std::uint32_t guest_cpus = 0;  ///< the most that guests may use; 0: all
+  Resources reserved{};          ///< by its guests and its own jobs
+  double unused_bytes = 0;       ///< of `reserved`
 };
 
 /// What this node knows of another, for placement and for tools.

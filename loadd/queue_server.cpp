@@ -16,8 +16,8 @@ namespace {
 constexpr std::chrono::milliseconds kLongestQueueWait = std::chrono::hours(24 * 365);
 constexpr std::size_t kLongestQueuedCommand = 1000;
 constexpr int kMostWantedNodes = 1000;
-constexpr int kQueuedInOneReply = 200;
-static_assert((kLongestQueuedCommand + 100) * kQueuedInOneReply < kMaxPacketBytes);
+constexpr int kQueuedInOneReply = 100;
+static_assert((2 * kLongestQueuedCommand + 100) * kQueuedInOneReply < kMaxPacketBytes);
 
 /// A quarter of the descriptors is left for tools, jobs that run, and gossip.
 std::size_t room_for_waiting() {
@@ -49,9 +49,11 @@ void QueueServer::enqueue(const PeerCredentials& who, const local::Enqueue& requ
               {request.memory_bytes(),
                {request.only_nodes().begin(), request.only_nodes().end()},
                cpu_level_numbered(request.cpu_level()),
-               who.uid},
+               who.uid,
+               request.cpus()},
               request.command().substr(0, kLongestQueuedCommand),
-              EventLoop::Clock::now() - waited});
+              EventLoop::Clock::now() - waited,
+              request.priority()});
   waiting_[who.pid] = std::move(answer);
   start_soon();
 }

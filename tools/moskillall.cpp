@@ -3,12 +3,14 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <chrono>
 #include <csignal>
 #include <cstring>
 #include <map>
 #include <optional>
 #include <set>
 #include <string>
+#include <thread>
 #include <vector>
 
 #include "common/config.h"
@@ -30,6 +32,7 @@ struct Target {
   std::string name;
   std::string root_name{};  ///< of the program that mosrun started, which may have ended
   pid_t started_by = 0;     ///< its nearest living ancestor, if migrated knows it
+  std::vector<std::string> task_programs{};
 };
 
 std::optional<int> signal_named(std::string_view name) {
@@ -63,8 +66,12 @@ Result<std::vector<Target>> jobs_here(const Options& options) {
   for (const local::Reply& reply : replies)
     for (const local::Job& job : reply.jobs().jobs())
       if (!job.adopted())
-        found.push_back(
-            {job.pid(), job.uid(), job.command(), job.root_command(), job.started_by()});
+        found.push_back({job.pid(),
+                         job.uid(),
+                         job.command(),
+                         job.root_command(),
+                         job.started_by(),
+                         {std::from_range, job.task().programs()}});
   return found;
 }
 
@@ -110,6 +117,13 @@ class Choice {
     return chosen;
   }
 
+  /// Whether it is a task in which a process that is meant runs.
+  bool is_within(const Target& task) const {
+    return (!user_ || task.uid == *user_) &&
+           std::ranges::any_of(task.task_programs,
+                               [this](const std::string& name) { return matches(name); });
+  }
+
  private:
   bool matches(const Target& target) const {
     return matches(target.name) || (!target.root_name.empty() && matches(target.root_name));
@@ -132,26 +146,94 @@ class Choice {
   std::string pattern_;
 };
 
-Status end_jobs(const Options& options, const Choice& choice, int signal) {
-  // This one may have been started from a job itself.
-  std::set<pid_t> signalled = {::getpid()};
-  Status failed;
-  for (int round = 0; round < kMostRounds; ++round) {
-    DROVER_TRY(std::vector<Target> all, jobs_here(options));
-    for (Target& waiting : queued_here(options)) all.push_back(std::move(waiting));
-    bool found = false;
-    for (const pid_t pid : choice.of(all)) {
-      if (!signalled.insert(pid).second) continue;
-      found = true;
-      if (::kill(pid, signal) < 0 && errno != ESRCH) failed = errno_error(std::to_string(pid));
-      // One that is stopped would hear of it only when it goes on; shells do the same.
-      if (signal == SIGTERM || signal == SIGHUP) ::kill(pid, SIGCONT);
-    }
-    if (!found) break;
+/// The nearest of `ancestors` for that process, which may be itself; or 0.
+pid_t ancestor_among(const std::set<pid_t>& ancestors, pid_t pid, const std::vector<Target>& all) {
+  for (std::size_t steps = 0; !ancestors.empty() && pid != 0 && steps <= all.size(); ++steps) {
+    if (ancestors.contains(pid)) return pid;
+    const auto found = std::ranges::find(all, pid, &Target::pid);
+    pid = found != all.end() ? found->started_by : 0;
   }
-  if (signalled.size() == 1) return process_gone("no matching jobs");
-  return failed;
+  return 0;
 }
+
+/// A process within a task has no pid here, and a signal for it would be lost if the task were
+/// discarded. So the task is recalled, and the process gets the signal when its command has started
+/// it again.
+class Killer {
+ public:
+  Killer(const Options& options, const Choice& choice, int signal)
+      : options_(options), choice_(choice), signal_(signal) {}
+
+  Status run() {
+    constexpr std::chrono::milliseconds kBetweenLooks{20};
+    const auto deadline = Clock::now() + std::chrono::minutes(2);
+    for (int round = 0; round < kMostRounds || !recalled_.empty(); ++round) {
+      DROVER_TRY(std::vector<Target> all, jobs_here(options_));
+      all.append_range(queued_here(options_));
+      const bool has_signaled = signal_chosen(all);
+      if (round == 0) recall_tasks(all);
+      std::erase_if(recalled_,
+                    [&](pid_t pid) { return !std::ranges::contains(all, pid, &Target::pid); });
+      if (!recalled_.empty() && Clock::now() > deadline)
+        return try_again(std::to_string(*recalled_.begin()) +
+                         ": was recalled from its node, and has not started the program again");
+      if (!has_signaled && recalled_.empty()) break;
+      if (!has_signaled) std::this_thread::sleep_for(kBetweenLooks);
+    }
+    if (signaled_.size() == 1 && failed_) return process_gone("no matching jobs");
+    return failed_;
+  }
+
+ private:
+  using Clock = std::chrono::steady_clock;
+
+  bool signal_chosen(const std::vector<Target>& all) {
+    bool has_signaled = false;
+    const std::set<pid_t> recalled = recalled_;
+    for (const pid_t pid : choice_.of(all)) {
+      const pid_t command = ancestor_among(recalled, pid, all);
+      if (signaled_.contains(pid) || (command != 0 && !is_ready(pid))) continue;
+      signaled_.insert(pid);
+      recalled_.erase(command);
+      has_signaled = true;
+      if (::kill(pid, signal_) < 0 && errno != ESRCH) failed_ = errno_error(std::to_string(pid));
+      // One that is stopped would hear of it only when it goes on; shells do the same.
+      if (signal_ == SIGTERM || signal_ == SIGHUP) ::kill(pid, SIGCONT);
+    }
+    return has_signaled;
+  }
+
+  /// A program that has just started again may not have its handler yet. That matters only if the
+  /// signal is not meant to end it.
+  bool is_ready(pid_t pid) {
+    constexpr std::chrono::seconds kStartUp{2};
+    if (signal_ == SIGTERM || signal_ == SIGKILL || signal_ == SIGINT) return true;
+    return Clock::now() - seen_.try_emplace(pid, Clock::now()).first->second >= kStartUp;
+  }
+
+  void recall_tasks(const std::vector<Target>& all) {
+    for (const Target& task : all) {
+      if (signaled_.contains(task.pid) || !choice_.is_within(task)) continue;
+      local::Request request;
+      request.mutable_migrate_job()->set_pid(task.pid);
+      request.mutable_migrate_job()->set_target("home");
+      auto client = LocalClient::connect(options_.text("run-dir"));
+      const auto reply = client ? client->ask_one(request) : client.error();
+      if (reply)
+        recalled_.insert(task.pid);
+      else if (::kill(task.pid, 0) == 0)
+        failed_ = reply.error().within(std::to_string(task.pid));
+    }
+  }
+
+  const Options& options_;
+  const Choice& choice_;
+  int signal_;
+  std::set<pid_t> signaled_ = {::getpid()};  // this one may have been started from a job itself
+  std::set<pid_t> recalled_;                 // commands that have not started the program again
+  std::map<pid_t, Clock::time_point> seen_;
+  Status failed_;
+};
 
 Result<std::optional<uid_t>> user_of(const Options& options) {
   if (!options.given("user")) return ::geteuid() == 0 ? std::nullopt : std::optional(::geteuid());
@@ -179,7 +261,7 @@ int run(int argc, char** argv) {
   const auto user = user_of(options);
   if (!user) return fail(user.error(), 1);
   const Choice choice(*user, options.operands().empty() ? "" : options.operands()[0]);
-  const Status ended = end_jobs(options, choice, *signal);
+  const Status ended = Killer(options, choice, *signal).run();
   return ended ? 0 : fail(ended.error(), 1);
 }
 

@@ -24,6 +24,7 @@
 #include "migrate/image/memory_objection.h"
 #include "remote-syscall/table/syscall_table.h"
 #include "tools/explanation.h"
+#include "tools/sweep_list.h"
 #include "tools/table.h"
 
 namespace drover {
@@ -111,6 +112,7 @@ Json to_json(const local::Job& job, const Arguments& arguments) {
           {"checkpoint_dir", job.checkpoint_dir()},
           {"checkpoint_age_s", job.checkpoint_ms() == 0 ? Json() : Json(checkpoint_age_s(job))},
           {"checkpoint_error", job.checkpoint_error()},
+          {"task_programs", Json(job.task().programs())},
           {"calls", calls}};
 }
 
@@ -119,6 +121,8 @@ Json to_json(const local::Guest& guest) {
           {"pid", guest.pid()},
           {"home", guest.home()},
           {"uid", guest.uid()},
+          {"user", guest.user()},
+          {"command", whole_characters(guest.command())},
           {"state", guest.state()},
           {"tasks", guest.tasks()},
           {"epoch", guest.epoch()},
@@ -133,6 +137,26 @@ Result<std::vector<local::Job>> ask_jobs(LocalClient& client, const local::Reque
   for (const local::Reply& reply : replies)
     jobs.insert(jobs.end(), reply.jobs().jobs().begin(), reply.jobs().jobs().end());
   return jobs;
+}
+
+/// Without loadd there is no queue.
+std::vector<local::Queued> ask_queue(const Options& options) {
+  auto loadd = LocalClient::connect(options.text("run-dir"), kLoadd);
+  local::Request request;
+  request.mutable_list_queue();
+  const auto replies = loadd ? loadd->ask(request) : loadd.error();
+  std::vector<local::Queued> queue;
+  if (!replies) return queue;
+  for (const local::Reply& reply : *replies) queue.append_range(reply.queue().entries());
+  return queue;
+}
+
+/// At home a task has only a stopped process, so it is shown as what runs on its node.
+void show_task_as_it_runs(local::Job& job) {
+  if (!job.has_task()) return;
+  job.set_cpu_away_ns(job.cpu_away_ns() + job.task().cpu_ns());
+  job.set_rss_bytes(job.task().rss_bytes());
+  if (!job.task().programs().empty()) job.set_command(*job.task().programs().rbegin());
 }
 
 std::vector<Arguments> arguments_of(std::span<const local::Job> jobs) {
@@ -162,7 +186,10 @@ Result<Listing> list_jobs(LocalClient& client, const Options& options, const Sel
                  "CALLS/S", "RSS", "COMMAND"}},
                4};
   for (std::size_t i = 0; i < jobs.size(); ++i) {
-    const local::Job& job = jobs[i];
+    local::Job& job = jobs[i];
+    const std::string at_home = job.command();
+    show_task_as_it_runs(job);
+    const std::string within = job.command() != at_home ? "[" + job.command() + "] " : "";
     if (options.yes("json"))
       list.objects.push_back(to_json(job, arguments[i]));
     else
@@ -170,7 +197,7 @@ Result<Listing> list_jobs(LocalClient& client, const Options& options, const Sel
                            state_of(job), std::to_string(job.moves()), seconds(job.cpu_home_ns()),
                            seconds(job.cpu_away_ns()),
                            fmt::format("{:.0f}", job.calls_per_second()), size(job.rss_bytes()),
-                           command_line(arguments[i], job.command())});
+                           within + command_line(arguments[i], at_home)});
   }
   // The column is there only for those who use checkpoints.
   if (std::ranges::any_of(jobs, &local::Job::checkpoint_pid))
@@ -188,17 +215,19 @@ Result<Listing> list_guests(LocalClient& client, const Options& options,
   local::Request request;
   request.mutable_list_guests();
   DROVER_TRY(const auto replies, client.ask(request));
-  Listing list{{{"PID", "USER", "HOME", "STATE", "CPU", "RSS", "JOB"}}, 3};
+  Listing list{{{"PID", "USER", "HOME", "STATE", "CPU", "RSS", "JOB", "COMMAND"}}, 3};
   for (const local::Reply& reply : replies)
     for (const local::Guest& guest : reply.guests().guests()) {
       if (!selection.has(guest.pid(), guest.uid())) continue;
       if (options.yes("json"))
         list.objects.push_back(to_json(guest));
       else
-        list.rows.push_back({guest.tasks() ? "tasks" : std::to_string(guest.pid()),
-                             fmt::format("{}@{}", guest.uid(), guest.home()), guest.home(),
-                             guest.state(), seconds(guest.cpu_ns()), size(guest.rss_bytes()),
-                             guest.job()});
+        list.rows.push_back(
+            {guest.tasks() ? "tasks" : std::to_string(guest.pid()),
+             fmt::format("{}@{}", guest.user().empty() ? std::to_string(guest.uid()) : guest.user(),
+                         guest.home()),
+             guest.home(), guest.state(), seconds(guest.cpu_ns()), size(guest.rss_bytes()),
+             guest.job(), guest.command().empty() ? "-" : guest.command()});
     }
   return list;
 }
@@ -218,6 +247,8 @@ Result<Listing> list_queue(LocalClient& client, const Options& options,
                                 {"uid", entry.uid()},
                                 {"user", user_name(entry.uid())},
                                 {"waited_s", entry.waited_ms() / 1e3},
+                                {"priority", entry.priority()},
+                                {"why", entry.why()},
                                 {"command", whole_characters(entry.command())}});
       else
         list.rows.push_back({std::to_string(entry.position()), std::to_string(entry.pid()),
@@ -225,6 +256,32 @@ Result<Listing> list_queue(LocalClient& client, const Options& options,
                              entry.command()});
     }
   return list;
+}
+
+Result<std::vector<ListedSweep>> list_sweeps(const Options& options, const Selection& selection) {
+  DROVER_TRY(LocalClient migrated, LocalClient::connect_to_read(options.text("run-dir")));
+  local::Request request;
+  request.mutable_list_jobs();
+  DROVER_TRY(auto jobs, ask_jobs(migrated, request));
+  std::erase_if(jobs, [&](const local::Job& job) { return !selection.has(job.pid(), job.uid()); });
+  return ask_sweeps(jobs, ask_queue(options));
+}
+
+Result<bool> show_sweeps(const Options& options, const Selection& selection) {
+  DROVER_TRY(const auto sweeps, list_sweeps(options, selection));
+  if (options.yes("json"))
+    print_json(sweeps_as_json(sweeps));
+  else
+    std::fputs(sweeps_as_text(sweeps).c_str(), stdout);
+  return selection.is_all() || !sweeps.empty();
+}
+
+/// Below the queue, which is shown without migrated too. False if there are none.
+bool add_sweeps(const Options& options, const Selection& selection) {
+  const auto sweeps = list_sweeps(options, selection);
+  if (!sweeps || sweeps->empty()) return false;
+  std::fputs(("\n" + sweeps_as_text(*sweeps)).c_str(), stdout);
+  return true;
 }
 
 /// False if processes were named and none of them is there.
@@ -236,12 +293,13 @@ Result<bool> show_list(LocalClient& client, const Options& options, const Select
   if (options.yes("json")) {
     print_json(list.objects);
   } else {
-    // The table of guests ends in an id, of which a part is of no use.
+    // The table of guests has an id, of which a part is of no use.
     const auto width =
         options.yes("wide") || options.yes("guests") ? std::nullopt : terminal_width();
     if (width) fit_table(list.rows, *width, kOptionalColumns);
     const bool without_home = ask == list_jobs && list.rows.front()[2] != "HOME";
     print_table(list.rows, list.text_columns - (without_home ? 1 : 0));
+    if (options.yes("queue") && add_sweeps(options, selection)) return true;
   }
   return selection.is_all() || !list.empty();
 }
@@ -258,15 +316,11 @@ void add_objections_of_memory(local::Job& job) {
 
 /// False if the process is not in the queue.
 bool show_why_queued(const Options& options, pid_t pid) {
-  auto loadd = LocalClient::connect(options.text("run-dir"), kLoadd);
-  local::Request request;
-  request.mutable_list_queue();
-  const auto reply = loadd ? loadd->ask_one(request) : loadd.error();
-  if (!reply) return false;
-  for (const local::Queued& entry : reply->queue().entries()) {
+  for (const local::Queued& entry : ask_queue(options)) {
     if (entry.pid() != pid) continue;
-    const std::string verdict = fmt::format(
-        "waits in the queue (mosrun -q) at position {}, until a node has room", entry.position());
+    const std::string verdict =
+        fmt::format("waits in the queue (mosrun -q) at position {}, until a node has room: {}",
+                    entry.position(), entry.why());
     if (options.yes("json"))
       print_json({{"pid", pid},
                   {"state", "queued"},
@@ -342,9 +396,10 @@ Result<std::vector<std::string>> words_of_list(const std::string& list) {
 }
 
 Result<Selection> selection_of(const Options& options) {
-  if (options.given("why") + options.yes("guests") + options.yes("queue") + options.yes("ended") >
+  if (options.given("why") + options.yes("guests") + options.yes("queue") + options.yes("sweeps") +
+          options.yes("ended") >
       1)
-    return invalid_input("--why, --guests, --queue and --ended are mutually exclusive");
+    return invalid_input("--why, --guests, --queue, --sweeps and --ended are mutually exclusive");
   Selection selection;
   std::vector<std::string> lists = options.operands();
   if (options.given("pid")) lists.push_back(options.text("pid"));
@@ -375,6 +430,8 @@ Result<int> show(const Options& options, const Selection& selection) {
   bool found = true;
   if (options.given("why")) {
     DROVER_CHECK(show_why(client, options));
+  } else if (options.yes("sweeps")) {
+    DROVER_TRY(found, show_sweeps(options, selection));
   } else {
     DROVER_TRY(found, show_list(client, options, selection));
   }
@@ -388,7 +445,9 @@ int run(int argc, char** argv) {
       .add({"why", 0, OptionKind::kNumber, "PID", "", "show whether PID can move, and if not, why",
             1, 1U << 22})
       .add({"guests", 'g', OptionKind::kSwitch, "", "", "list the guests running on this node"})
-      .add({"queue", 'q', OptionKind::kSwitch, "", "", "list the queued jobs (mosrun -q)"})
+      .add({"queue", 'q', OptionKind::kSwitch, "", "",
+            "list the queued jobs (mosrun -q), and the sweeps"})
+      .add({"sweeps", 0, OptionKind::kSwitch, "", "", "list only the sweeps (mosrun -S)"})
       .add({"ended", 0, OptionKind::kSwitch, "", "", "list recently finished jobs"})
       .add({"pid", 'p', OptionKind::kText, "PID,...", "", "list only these processes"})
       .add({"user", 'u', OptionKind::kText, "USER,...", "",

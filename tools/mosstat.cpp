@@ -2,7 +2,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <charconv>
+#include <cmath>
 #include <cstdio>
 #include <ctime>
 #include <optional>
@@ -17,6 +17,7 @@
 #include "common/local/protection.h"
 #include "common/local/vm_status.h"
 #include "common/text.h"
+#include "common/units.h"
 #include "migrate/migrated/peers/job_id.h"
 #include "tools/job_report.h"
 #include "tools/table.h"
@@ -37,26 +38,15 @@ struct Question {
   std::uint64_t moves = 0;         ///< so many are listed; 0: sums
   bool jobs = false;               ///< sums of jobs that have ended, not of moves
   bool checkpoints = false;        ///< likewise
+  bool lent = false;               ///< sums of guests
   Form form = Form::kTable;
   std::optional<local::ListProcesses> trace;  ///< this job's timeline or report, and nothing else
 };
 
-/// A number of minutes, hours, days or weeks: 90m, 24h, 7d, 2w; without a letter, seconds.
 Result<std::uint64_t> parse_span(const std::string& text) {
-  std::uint64_t number = 0;
-  const char* end = text.data() + text.size();
-  const auto [rest, code] = std::from_chars(text.data(), end, number);
-  const std::string unit(rest, end);
-  const std::uint64_t seconds = unit.empty() || unit == "s" ? 1
-                                : unit == "m"               ? 60
-                                : unit == "h"               ? 3600
-                                : unit == "d"               ? 86400
-                                : unit == "w"               ? 7 * 86400
-                                                            : 0;
-  constexpr std::uint64_t kMost = 1'000'000;
-  if (code != std::errc() || number == 0 || number > kMost || seconds == 0)
-    return invalid_input("--last: " + text + ": not a duration such as 90m, 24h or 7d");
-  return number * seconds;
+  const auto span = parse_duration(text);
+  if (!span) return invalid_input("--last: " + text + ": not a duration such as 90m, 24h or 7d");
+  return static_cast<std::uint64_t>(std::ceil(span->count()));
 }
 
 std::string milliseconds(std::uint64_t ns) { return fmt::format("{:.1f}", ns / 1e6); }
@@ -163,6 +153,30 @@ Status show_jobs(LocalClient& client, const Question& question) {
                     clock_time(sum.wall_ns()), readable_key(by, sum.key())});
   }
   print(question.form, list, rows, 0, "no finished jobs");
+  return {};
+}
+
+Status show_lent(LocalClient& client, const Question& question) {
+  // The users of guests are names on other nodes.
+  const std::string by = question.by == "user" ? "guest_user" : question.by;
+  local::Request request;
+  request.mutable_sum_jobs()->set_by(question.by);
+  request.mutable_sum_jobs()->set_last_seconds(question.last_seconds);
+  request.mutable_sum_jobs()->set_guests(true);
+  DROVER_TRY(const local::Reply reply, client.ask_one(request));
+  Json list = Json::array();
+  std::vector<Row> rows = {
+      {"GUESTS", "CPU", "STAYED", by == "node" ? "HOME" : heading(question.by)}};
+  for (const local::JobSum& sum : reply.job_sums().sums()) {
+    Json json = key_to_json(by, sum.key());
+    json.update({{"guests", sum.jobs()},
+                 {"cpu_s", sum.cpu_away_ns() / 1e9},
+                 {"wall_s", sum.wall_ns() / 1e9}});
+    list.push_back(std::move(json));
+    rows.push_back({std::to_string(sum.jobs()), clock_time(sum.cpu_away_ns()),
+                    clock_time(sum.wall_ns()), readable_key(by, sum.key())});
+  }
+  print(question.form, list, rows, 0, "no guests have left yet");
   return {};
 }
 
@@ -293,7 +307,7 @@ Result<local::ListProcesses> job_to_trace(const Options& options) {
   const bool reports = options.yes("report");
   if (reports && options.yes("trace"))
     return invalid_input("--report and --trace are mutually exclusive");
-  for (const char* other : {"by", "jobs", "checkpoints", "last", "moves", "vms", "csv"})
+  for (const char* other : {"by", "jobs", "checkpoints", "last", "moves", "vms", "lent", "csv"})
     if (options.given(other))
       return invalid_input(
           fmt::format("--{} and --{} are mutually exclusive", reports ? "report" : "trace", other));
@@ -323,7 +337,12 @@ Result<Question> question_of(const Options& options) {
   question.checkpoints = options.yes("checkpoints");
   if (question.checkpoints && (question.jobs || options.yes("moves")))
     return invalid_input("--checkpoints, --jobs and --moves are mutually exclusive");
-  if ((question.jobs || question.checkpoints) && !options.given("by")) question.by = "user";
+  question.lent = options.yes("lent");
+  for (const char* other : {"jobs", "checkpoints", "moves", "vms"})
+    if (question.lent && options.given(other))
+      return invalid_input(fmt::format("--lent and --{} are mutually exclusive", other));
+  if ((question.jobs || question.checkpoints || question.lent) && !options.given("by"))
+    question.by = "user";
   if (heading(question.by).empty())
     return invalid_input("--by: " + question.by + ": must be node, user, program, hour or day");
   if (question.jobs && question.by == "node")
@@ -370,6 +389,8 @@ int run(int argc, char** argv) {
             "show the CPU time of finished jobs, at home and away"})
       .add(
           {"checkpoints", 0, OptionKind::kSwitch, "", "", "summarize checkpoints instead of moves"})
+      .add({"lent", 0, OptionKind::kSwitch, "", "",
+            "show the CPU time that guests have used on this node"})
       .add({"last", 0, OptionKind::kText, "TIME", "",
             "include only the last TIME, such as 24h or 7d"})
       .add({"moves", 0, OptionKind::kSwitch, "", "",
@@ -401,6 +422,7 @@ int run(int argc, char** argv) {
                  : options.yes("report") ? show_report(*client, *question)
                  : question->trace       ? show_trace(*client, *question->trace)
                  : question->moves > 0   ? show_moves(*client, *question)
+                 : question->lent        ? show_lent(*client, *question)
                  : question->jobs        ? show_jobs(*client, *question)
                                          : show_sums(*client, *question);
   if (shown) shown = flush_output();

@@ -27,6 +27,8 @@ Json to_json(const local::Node& node) {
           {"stay", node.stay()},
           {"block", node.block()},
           {"draining", node.draining()},
+          {"paused", node.paused()},
+          {"guest_cpus", node.guest_cpus()},
           {"virtualization", node.virtualization()},
           {"physical_host", node.physical_host()},
           {"kernel", node.kernel()},

@@ -10,6 +10,7 @@
 
 #include "common/local/client_warnings.h"
 #include "common/local/messages.h"
+#include "common/local/sweep_socket.h"
 #include "common/personal_files.h"
 #include "common/reason.h"
 
@@ -44,6 +45,15 @@ Error reply_error(const local::Reply& reply) {
 
 Result<LocalClient> LocalClient::connect(const std::string& run_dir, const std::string& daemon) {
   return connect_at(local_socket_path(run_dir, daemon), daemon);
+}
+
+Result<LocalClient> LocalClient::connect_to_sweep(pid_t pid) {
+  auto socket = LocalSocket::connect_at_once(sweep_socket_name(pid));
+  const auto peer = socket ? socket->peer() : socket.error();
+  if (!peer || peer->pid != pid) return process_gone("not a running mosrun -S");
+  if (::geteuid() != 0 && ::geteuid() != peer->uid)
+    return denied("only its owner and root can steer a sweep");
+  return LocalClient(*std::move(socket), "mosrun");
 }
 
 Result<LocalClient> LocalClient::connect_at(const std::string& path, const std::string& daemon) {

@@ -34,6 +34,9 @@ class LocalClient {
   static Result<LocalClient> connect_to_read(const std::string& run_dir,
                                              const std::string& daemon = kMigrated);
 
+  /// Connects to the mosrun -S with that pid. ESRCH if there is none.
+  static Result<LocalClient> connect_to_sweep(pid_t pid);
+
   /// Asks and gives the whole answer. What the daemon refuses is an error in its words; no
   /// answer within `patience` is one too.
   Result<std::vector<local::Reply>> ask(const local::Request& request,

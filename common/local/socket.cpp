@@ -224,6 +224,15 @@ Result<LocalListener> LocalListener::open(const std::string& path) {
   return LocalListener(std::move(fd), path, status.st_dev, status.st_ino);
 }
 
+Result<LocalListener> LocalListener::open_abstract(const std::string& name) {
+  DROVER_TRY(OwnedFd fd, new_socket(SOCK_NONBLOCK));
+  DROVER_TRY(const sockaddr_un address, address_of(name));
+  if (::bind(fd.get(), reinterpret_cast<const sockaddr*>(&address), sizeof address) < 0 ||
+      ::listen(fd.get(), SOMAXCONN) < 0)
+    return errno_error("@" + name.substr(1));
+  return LocalListener(std::move(fd), "", 0, 0);
+}
+
 LocalListener::~LocalListener() {
   struct stat status {};
   if (socket_ && ::lstat(path_.c_str(), &status) == 0 && status.st_dev == device_ &&

@@ -95,6 +95,8 @@ class LocalListener {
   /// Listens at `path` (mode 0666). A socket left by a program that died is replaced; one
   /// that is served is EADDRINUSE; anything that is not a socket is refused.
   static Result<LocalListener> open(const std::string& path);
+  /// Listens at an abstract name, which begins with a zero byte.
+  static Result<LocalListener> open_abstract(const std::string& name);
   LocalListener(LocalListener&&) noexcept = default;
   LocalListener& operator=(LocalListener&&) = delete;
   /// Removes the socket from the file system, unless another has taken its place.

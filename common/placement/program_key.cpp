@@ -19,7 +19,8 @@ ProgramKey ProgramKey::of(uid_t uid, std::string_view name, std::string_view arg
     std::erase_if(word, [](char letter) { return letter >= '0' && letter <= '9'; });
     text += " " + word;
   }
-  return {program, XXH64(text.data(), text.size(), program)};
+  const std::uint64_t command = XXH64(text.data(), text.size(), program);
+  return {program, command, XXH64(arguments.data(), arguments.size(), command) | 1};
 }
 
 std::uint64_t ProgramKey::program_of(uid_t uid, std::string_view name) {

@@ -8,7 +8,7 @@
 
 namespace drover {
 
-/// Both parts are stored, so the way in which they are computed is a format.
+/// All parts are stored, so the way in which they are computed is a format.
 struct ProgramKey {
   /// `name`: as in /proc/PID/comm. `arguments`: as in /proc/PID/cmdline.
   static ProgramKey of(uid_t uid, std::string_view name, std::string_view arguments);
@@ -18,6 +18,8 @@ struct ProgramKey {
   std::uint64_t program = 0;
   /// Of the first words as well, without their digits, since most commands are called sh.
   std::uint64_t command = 0;
+  /// Of all arguments as they are. 0 for a command that is trusted to be short, such as a recipe.
+  std::uint64_t exact = 0;
 };
 
 }  // namespace drover

@@ -11,6 +11,18 @@ constexpr double kOpeningCredit = 5 * TaskAccounts::kCostOfTask.count();
 constexpr double kCostOfByte = 8e-9;
 /// A command of which two in three commit still gains.
 constexpr double kShareEarned = 0.5;
+/// The past counts for no more than one task of the longest kind, either way.
+constexpr double kMostBalance = TaskAccounts::kLongest.count() * kShareEarned;
+/// The next run may take longer, or meet a slower CPU.
+constexpr TaskAccounts::Seconds kSurelyShort = TaskAccounts::kLongest * 0.75;
+
+/// Short commands earn credit for two that turn out to be long, and no more: a pilot run must not
+/// pay for a whole sweep.
+void change_probation_balance(local::ProgramRecord::AsTask& account, double seconds) {
+  constexpr double kMostCredit = 2 * TaskAccounts::kProbation.count();
+  account.set_probation_balance(
+      std::clamp(account.probation_balance() + seconds, -kMostBalance, kMostCredit));
+}
 
 double change_of_balance(const TaskAccounts::Run& run, double used) {
   using End = TaskAccounts::End;
@@ -40,7 +52,9 @@ double change_of_balance(const TaskAccounts::Run& run, double used) {
 
 bool TaskAccounts::is_worth_trying(const ProgramKey& key) const {
   const Account& account = find(key);
-  return account.balance() > -kOpeningCredit && !account.is_long();
+  const bool is_on_probation = key.exact != 0 && longest_run(key) == Seconds(0);
+  return account.balance() > -kOpeningCredit && !account.is_long() &&
+         (!is_on_probation || account.probation_balance() > -kOpeningCredit);
 }
 
 bool TaskAccounts::is_brief(const ProgramKey& key) const {
@@ -48,10 +62,9 @@ bool TaskAccounts::is_brief(const ProgramKey& key) const {
   return record != nullptr && record->task().is_brief();
 }
 
-TaskAccounts::Seconds TaskAccounts::cpu_limit(const ProgramKey& key, bool is_recipe) const {
-  constexpr double kSpread = 10;
-  return is_recipe ? kLongest
-                   : std::min(kLongest, kProbation + Seconds(find(key).longest() * kSpread));
+TaskAccounts::Seconds TaskAccounts::cpu_limit(const ProgramKey& key) const {
+  constexpr double kSpread = 2;
+  return key.exact == 0 ? kLongest : std::min(kLongest, kProbation + longest_run(key) * kSpread);
 }
 
 TaskDemand TaskAccounts::demand(const ProgramKey& key) const {
@@ -66,6 +79,8 @@ TaskDemand TaskAccounts::demand(const ProgramKey& key) const {
 void TaskAccounts::add_task(const ProgramKey& key, const Run& run) {
   const double used = std::min(kLongest, run.used).count();
   const bool has_ended = run.end == End::kCommitted || run.end == End::kFailed;
+  if (run.end == End::kCommitted || run.end == End::kTooLong)
+    note_run(key, run.end == End::kCommitted ? run.used : kLongest);
   for (const std::uint64_t one : {key.command, key.program}) {
     // That one recipe runs make says nothing of the other commands of its shell.
     if (run.end == End::kNested && one == key.program) continue;
@@ -73,11 +88,13 @@ void TaskAccounts::add_task(const ProgramKey& key, const Run& run) {
     account.set_is_nested(run.end == End::kNested);
     if (has_ended || run.used >= kBrief)
       account.set_is_brief((!account.has_is_brief() || account.is_brief()) && run.used < kBrief);
-    // The past counts for no more than one task of the longest kind, either way.
-    const double most = kLongest.count() * kShareEarned;
-    account.set_balance(std::clamp(account.balance() + change_of_balance(run, used), -most, most));
-    if (run.end == End::kTooLong) account.set_is_long(true);
+    account.set_balance(
+        std::clamp(account.balance() + change_of_balance(run, used), -kMostBalance, kMostBalance));
+    if (run.end == End::kTooLong && key.exact == 0) account.set_is_long(true);
+    if (run.end == End::kTooLong && key.exact != 0)
+      change_probation_balance(account, -std::max(used, kProbation.count()));
     if (run.end == End::kCommitted) {
+      change_probation_balance(account, used * kShareEarned);
       // The peak fades, so that one large file does not count for ever. A node's word counts only
       // so far.
       constexpr std::uint64_t kMostPeakBytes = std::uint64_t{16} << 30;
@@ -96,20 +113,34 @@ void TaskAccounts::add_task(const ProgramKey& key, const Run& run) {
 // Bytes are counted only away, and may have been those of a cold cache. So they fade as a debt
 // does.
 void TaskAccounts::add_ordinary_run(const ProgramKey& key, Seconds elapsed) {
-  // The next run may take longer, or meet a slower CPU.
-  constexpr double kSurelyShort = 0.75;
+  note_run(key, elapsed);
   const double repaid = elapsed.count() * kRiskedShare;
   const bool was_nested = is_nested(key);
   for (const std::uint64_t one : {key.command, key.program}) {
     if (was_nested && one == key.program) continue;
     Account& account = *records_.change(one).mutable_task();
     if (account.balance() <= -kOpeningCredit) account.set_balance(account.balance() + repaid);
+    if (const double owed = -account.probation_balance(); owed > 0)
+      change_probation_balance(account, std::min(owed, repaid));
     const double seconds = std::max(account.seconds(), kCostOfTask.count());
     account.set_link_bytes(account.link_bytes() * seconds / (seconds + repaid));
-    if (elapsed > kLongest * kSurelyShort) continue;
+    if (elapsed > kSurelyShort) continue;
     account.set_is_long(false);
     account.set_longest(std::max(account.longest(), elapsed.count()));
   }
+}
+
+TaskAccounts::Seconds TaskAccounts::longest_run(const ProgramKey& key) const {
+  const local::ProgramRecord* const record = records_.find(key.exact);
+  return Seconds(record != nullptr ? record->task().longest() : 0);
+}
+
+// A command that passes its probation easily needs no record.
+void TaskAccounts::note_run(const ProgramKey& key, Seconds time) {
+  if (key.exact == 0 || time < kProbation / 2) return;
+  const Seconds known = longest_run(key);
+  const Seconds longest = time > kSurelyShort ? Seconds(0) : std::max(known, time);
+  if (longest != known) records_.change(key.exact).mutable_task()->set_longest(longest.count());
 }
 
 const TaskAccounts::Account& TaskAccounts::find(const ProgramKey& key) const {

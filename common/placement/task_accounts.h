@@ -3,6 +3,11 @@
 // Each command and program has an account in its record. A commit earns a share of the CPU time
 // that it has saved home, less what a task costs; a discard loses what it has used. One in debt
 // stays at home, where each run repays kRiskedShare of its time.
+//
+// A task shows nothing until it ends, and starts again if it reaches its limit. How long its kind
+// has taken says little, since a sweep differs from its pilot run only in digits. So a command is
+// on probation until those very arguments have been seen to end in time. What probations lose has
+// an account of its own, which holds back only commands that are on probation.
 #pragma once
 
 #include <chrono>
@@ -24,7 +29,7 @@ class TaskAccounts {
   /// A program with more CPU time is better off as a process, which can move and shows its
   /// progress.
   static constexpr Seconds kLongest{60};
-  /// The limit of a command of which none has been seen to end, so that long programs lose little.
+  /// The limit of a command that has not been seen to end, so that long programs lose little.
   static constexpr Seconds kProbation{2};
   /// A move hardly pays for less CPU time than this.
   static constexpr Seconds kBrief{0.15};
@@ -59,8 +64,7 @@ class TaskAccounts {
   bool is_nested(const ProgramKey& key) const { return find(key).is_nested(); }
   /// Some of this very command have run to their ends as tasks, and all were brief.
   bool is_brief(const ProgramKey& key) const;
-  /// The recipes of a build are expected to be short. Other limits grow with the longest run.
-  Seconds cpu_limit(const ProgramKey& key, bool is_recipe) const;
+  Seconds cpu_limit(const ProgramKey& key) const;
   TaskDemand demand(const ProgramKey& key) const;
 
   void add_task(const ProgramKey& key, const Run& run);
@@ -71,6 +75,9 @@ class TaskAccounts {
   using Account = local::ProgramRecord::AsTask;
 
   const Account& find(const ProgramKey& key) const;
+  /// The longest run of that very command; 0 if none is known.
+  Seconds longest_run(const ProgramKey& key) const;
+  void note_run(const ProgramKey& key, Seconds time);
 
   ProgramRecords& records_;
 };

@@ -45,7 +45,7 @@ TaskSlots::Choice TaskSlots::choose(const TaskWish& wish, const TaskDemand& dema
     const auto& [name, node] = entry;
     if (!may_take(wish, name, node) || now < node.rests_until) continue;
     const double of_cpu = cost_of_slot(node.said, node.tasks);
-    if (!node.has_room(bytes_of_task(demand, wish.memory_bytes)))
+    if (!wish.is_reserved && !node.has_room(bytes_of_task(demand, wish.memory_bytes)))
       has_full = has_full || node.tasks > 0;
     else if (const double cost = of_cpu + cost_of_link(node, demand); cost < most)
       able.emplace_back(cost, &entry);

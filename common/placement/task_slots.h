@@ -30,6 +30,7 @@ struct TaskWish {
   int at_home = 0;        ///< how many others of the job have stayed at their execs, and still run
   int others_lately = 0;  ///< the same of other jobs, too lately for loadd to know
   int waiting = 0;        ///< other commands that would be at home, too, if it had room
+  bool is_reserved = false;  ///< loadd has reserved its memory on `node`
 };
 
 class TaskSlots {

@@ -110,6 +110,11 @@ Bytes encode_vector(const NodeVector& vector, GossipId id, Parting parting) {
   w.number(vector.build);
   w.number(vector.clock_ms);
   w.number(vector.guest_zones);
+  w.number<std::uint8_t>(vector.is_paused ? 1 : 0);
+  w.number(cut<std::uint16_t>(vector.guest_cpus));
+  w.number(fixed<std::uint16_t>(vector.reserved.cpus, 1));
+  w.number(fixed<std::uint32_t>(vector.reserved.bytes, kMiB));
+  w.number(fixed<std::uint32_t>(vector.unused_bytes, kMiB));
   return w.take();
 }
 
@@ -175,6 +180,11 @@ NodeVector decode_vector(const SaidVector& said) {
   vector.build = r.number<std::uint32_t>();
   vector.clock_ms = std::clamp<std::int64_t>(r.number<std::int64_t>(), 0, kLatestClockMs);
   vector.guest_zones = r.number<std::uint32_t>();
+  vector.is_paused = r.number<std::uint8_t>() != 0;
+  vector.guest_cpus = r.number<std::uint16_t>();
+  vector.reserved.cpus = r.number<std::uint16_t>();
+  vector.reserved.bytes = static_cast<double>(r.number<std::uint32_t>() * kMiB);
+  vector.unused_bytes = static_cast<double>(r.number<std::uint32_t>() * kMiB);
   return vector;
 }
 

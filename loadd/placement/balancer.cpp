@@ -107,7 +107,7 @@ std::vector<MoveOrder> Balancer::State::decide(TimePoint now, const std::vector<
   for (const PlannedMove& move :
        plan_moves(settings, chooser, mean_age(nodes), departures, budget, random)) {
     const JobFigures& job = *move.job;
-    view.ordered(job, move.target->name);
+    view.ordered(now, job, move.target->name);
     note_order(now, job, *chooser.find(job.where), *move.target);
     orders[job.pid].may_cancel = move.is_for_gain && job.where == home.name;
     planned.push_back(
@@ -169,7 +169,7 @@ std::optional<MoveOrder> Balancer::place_at_exec(TimePoint now, const std::vecto
   Place rest = s.home_at_exec(*home, s.view.demand(job).threads);
   const Place* const target = s.better_than_home(now, chooser, rest, job);
   if (target == nullptr) return std::nullopt;
-  s.view.ordered(job, target->name);
+  s.view.ordered(now, job, target->name);
   s.note_order(now, job, *home, *target);
   return MoveOrder{
       .pid = job.pid, .target = target->name, .why = why_at_exec(job), .at_exec = true};
@@ -181,7 +181,8 @@ Place Balancer::State::home_at_exec(Place place, double threads_of_jobs) const {
   return place;
 }
 
-// A node that its owner needs would discard the task, so there it costs more than anywhere.
+// A node that its owner needs would discard the task, so there it costs more than anywhere. So does
+// a CPU that is reserved.
 local::Slots Balancer::slots(TimePoint now, const std::vector<KnownNode>& nodes,
                              const LinkLoad& tasks) {
   constexpr double kMostSlots = 1024, kCostIfNeeded = 1e6;
@@ -196,6 +197,7 @@ local::Slots Balancer::slots(TimePoint now, const std::vector<KnownNode>& nodes,
   double at_home = 0;
   for (const auto& [job, threads] : slots.jobs()) at_home += threads.at_home();
   auto ours = s.view.tasks();
+  auto reserved = s.view.job_reservations().totals();
   // Tasks are measured in seconds of CPUs like home's.
   const Place* const home = chooser.find(s.home.name);
   const double home_speed = home == nullptr ? 1 : home->speed * (s.home.spare ? kSpared : 1);
@@ -207,11 +209,16 @@ local::Slots Balancer::slots(TimePoint now, const std::vector<KnownNode>& nodes,
     out.set_name(place.name);
     out.set_is_open(place.why_not.empty() && why_too_old(place, s.home.usual_level).empty());
     out.set_cpus(place.cpus);
-    if (place.total_bytes > 0) out.set_free_bytes(nodes[i].vector.load.free_bytes);
+    // taskd counts the memory of its own tasks itself.
+    const double free = static_cast<double>(nodes[i].vector.load.free_bytes) - place.unused.bytes +
+                        reserved[place.name].unused_bytes_of_tasks;
+    if (place.total_bytes > 0) out.set_free_bytes(static_cast<std::uint64_t>(std::max(free, 0.0)));
     out.set_seconds_per_byte(place.tariff.transfer.per_byte);
     out.set_round_trip_s(place.tariff.round_trip);
     for (; out.costs_size() < std::min(most_tasks(place.cpus), kMostSlots); add(place, {})) {
-      const bool is_needed = !place.home && owner_needs(place.cpus, place.owner, place.guests + 1);
+      const bool is_reserved = place.reserved.cpus > 0 && free_cpus(place, s.settings) < 1;
+      const bool is_needed =
+          !place.home && (is_reserved || owner_needs(place.cpus, place.owner, place.guests + 1));
       const double cost = chooser.costs().to_add(place, {}) * home_speed;
       out.add_costs(static_cast<float>(cost * (is_needed ? kCostIfNeeded : 1)));
     }
@@ -293,7 +300,7 @@ std::optional<std::string> Balancer::place_started(TimePoint now,
     take_away(without, s.view.demand(job));
     target = s.better_than_home(now, chooser, without, job);
     if (target == nullptr) return std::nullopt;
-    s.view.ordered(job, target->name);
+    s.view.ordered(now, job, target->name);
   }
   s.note_order(now, job, *home, *target);
   return target->name;
@@ -311,25 +318,6 @@ void Balancer::move_ended(TimePoint now, pid_t pid, const Status& outcome) {
   s.view.ended(now, pid, outcome.ok());
   s.budget.end(pid);
   s.orders.erase(order);
-}
-
-Result<std::string> Balancer::best_node(TimePoint now, const std::vector<KnownNode>& nodes,
-                                        const WantedPlace& wanted, bool about_to_start) {
-  auto node = state_->choose(now, nodes, wanted, false);
-  if (node && about_to_start) reserve(now, *node, wanted, 0);
-  return node;
-}
-
-Result<std::string> Balancer::free_node(TimePoint now, const std::vector<KnownNode>& nodes,
-                                        const WantedPlace& wanted) {
-  return state_->choose(now, nodes, wanted, true);
-}
-
-bool Balancer::avoids_nodes_for(uid_t uid) const { return state_->unfit_nodes.contains(uid); }
-
-void Balancer::reserve(TimePoint now, const std::string& node, const WantedPlace& wanted,
-                       pid_t pid) {
-  state_->view.reserve(now, node, wanted.memory_bytes, pid);
 }
 
 void Balancer::job_ended(TimePoint now, pid_t pid) { state_->view.release(now, pid); }
@@ -367,7 +355,8 @@ Chooser Balancer::State::chooser(const std::vector<KnownNode>& nodes) const {
 
 Needs Balancer::State::needs(TimePoint now, const JobFigures& job) const {
   return {
-      static_cast<double>(std::max(job.memory, job.room)), &job.only_nodes,
+      static_cast<double>(std::max(job.memory, job.room)),
+      &job.only_nodes,
       [this, now, &job](const Place& place) -> Why {
         if (place.home) return refusals.why_not_home(now, job.pid, place.name);
         if (std::ranges::find(job.unfit_nodes, place.name) != job.unfit_nodes.end())
@@ -376,51 +365,11 @@ Needs Balancer::State::needs(TimePoint now, const JobFigures& job) const {
         // The pause of a process that waits for memory is not limited.
         return job.waits_for_memory && why.reason == Reason::kPauseTooLong ? Why() : why;
       },
-      job.level.value_or(home.level)};
-}
-
-namespace {
-
-/// Of the nodes that are wanted, or of all.
-std::string why_none(const WantedPlace& wanted, Chooser& chooser, const Needs& needs) {
-  std::string why;
-  const auto add = [&](const std::string& node, const std::string& reason) {
-    if (why.size() < kEnoughWords) why += (why.empty() ? "" : ", ") + node + " " + reason;
-  };
-  for (const std::string& name : wanted.only_nodes) {
-    const Place* const place = chooser.find(name);
-    add(name, place ? chooser.why_not(*place, needs).words : "is unknown");
-  }
-  if (wanted.only_nodes.size() == 1) return why;
-  return "no node can take it: " + (why.empty() ? chooser.why_none(needs, nullptr).words : why);
-}
-
-}  // namespace
-
-Result<std::string> Balancer::State::choose(TimePoint now, const std::vector<KnownNode>& nodes,
-                                            const WantedPlace& wanted, bool only_free) {
-  view.update(now, nodes);
-  Chooser chooser = this->chooser(nodes);
-  const Demand demand{.memory = static_cast<double>(wanted.memory_bytes)};
-  const auto unfit = unfit_nodes.find(wanted.uid);
-  const Needs needs{demand.memory, &wanted.only_nodes,
-                    [&](const Place& place) -> Why {
-                      if (unfit != unfit_nodes.end() && unfit->second.contains(place.name))
-                        return {Reason::kNodeUnfit,
-                                "has a CPU that lacks an instruction which a running job uses"};
-                      if (!only_free || has_room(place, settings)) return {};
-                      return {Reason::kNodeBusy, "is busy"};
-                    },
-                    wanted.level.value_or(home.usual_level)};
-  const auto best = chooser.best(demand, needs, nullptr, &random);
-  if (!best) return refusal(why_none(wanted, chooser, needs));
-  const Place* chosen = best->place;
-  // Who starts at home need not be moved.
-  if (const Place* at_home = chooser.find(home.name);
-      at_home != nullptr && chooser.why_not(*at_home, needs).empty() &&
-      chooser.costs().to_add(*at_home, demand) * (1 - settings.hysteresis) <= best->cost)
-    chosen = at_home;
-  return chosen->name;
+      job.level.value_or(home.level),
+      job.reserved.cpus,
+      [this, &job](const Place& place) {
+        return view.job_reservations().unused_bytes(job.root_pid, place.name);
+      }};
 }
 
 }  // namespace drover

@@ -12,6 +12,7 @@
 #include "common/local/local.pb.h"
 #include "common/result.h"
 #include "loadd/node_vector.h"
+#include "loadd/placement/job_reservations.h"
 #include "loadd/placement/job_watch.h"
 #include "loadd/placement/measured_costs.h"
 #include "loadd/placement/open_nodes.h"
@@ -35,6 +36,13 @@ struct WantedPlace {
   std::vector<std::string> only_nodes;  ///< empty: any
   std::optional<CpuLevel> level{};      ///< nothing: the default
   uid_t uid = 0;
+  std::uint32_t cpus = 0;  ///< mosrun -c
+  pid_t pid = 0;           ///< under which its CPUs and memory are reserved
+  std::string not_on{};    ///< a node that is kept for an earlier job of the queue
+
+  Resources resources() const {
+    return {static_cast<double>(cpus), static_cast<double>(memory_bytes)};
+  }
 };
 
 /// Decides for the jobs whose home this node is, wherever they run. It remembers what it has
@@ -94,7 +102,13 @@ class Balancer {
   /// The same for a queued job: an error, too, if no node has room to run it at full speed.
   Result<std::string> free_node(TimePoint now, const std::vector<KnownNode>& nodes,
                                 const WantedPlace& wanted);
-  /// Whether those two pass over nodes for this user that they would give to others.
+  /// The node that is closest to having room for a queued job, of those that will have it once
+  /// other queued jobs have ended; empty if there is none.
+  std::string node_to_keep(const std::vector<KnownNode>& nodes, const WantedPlace& wanted) const;
+  /// What this node's jobs have reserved on it.
+  JobReservations::Totals reserved_at_home() const;
+  /// Whether `best_node` and `free_node` pass over nodes for this user that they would give to
+  /// others.
   bool avoids_nodes_for(uid_t uid) const;
   /// The process `pid` counts as running on `node`, until it is seen there or has ended.
   void reserve(TimePoint now, const std::string& node, const WantedPlace& wanted, pid_t pid);

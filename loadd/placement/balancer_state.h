@@ -1,5 +1,5 @@
-// What a Balancer remembers, shared by its parts: decisions (balancer.cpp, round.cpp) and their
-// explanation (explain.cpp).
+// What a Balancer remembers, shared by its parts: decisions (balancer.cpp, round.cpp), their
+// explanation (explain.cpp), and places for new jobs (start_places.cpp).
 #pragma once
 
 #include <map>
@@ -53,6 +53,8 @@ struct Balancer::State {
   void note_order(TimePoint now, const JobFigures& job, const Place& from, const Place& target);
   Result<std::string> choose(TimePoint now, const std::vector<KnownNode>& nodes,
                              const WantedPlace& wanted, bool only_free);
+  /// Why the queue has to wait for jobs that it has started before, or empty.
+  std::string why_queue_waits(Chooser& chooser, const WantedPlace& wanted) const;
 
   HomeNode home;
   PlacementSettings settings;

@@ -55,12 +55,20 @@ Why Chooser::why_not(const Place& place, const Needs& needs) const {
   if (needs.only != nullptr && !needs.only->empty() &&
       std::ranges::find(*needs.only, place.name) == needs.only->end())
     return {Reason::kNotAllowed, "is not among the job's allowed nodes"};
-  if (place.free_bytes - needs.room < settings_.memory_reserve * place.total_bytes)
+  const auto own = needs.own_reservation ? needs.own_reservation(place) : std::nullopt;
+  const double of_others = std::max(0.0, place.unused.bytes - own.value_or(0));
+  const double reserved = of_others + settings_.memory_reserve * place.total_bytes;
+  if (place.free_bytes - needs.room < reserved)
     return {
         Reason::kNoMemory,
         fmt::format("has too little memory: {:.0f} MB free, {:.0f} MB needed and {:.0f} reserved",
                     std::max(0.0, place.free_bytes) / kMegabyte, needs.room / kMegabyte,
-                    settings_.memory_reserve * place.total_bytes / kMegabyte)};
+                    reserved / kMegabyte)};
+  const bool needs_free_cpus = needs.cpus > 0 ? !own : place.reserved.cpus > 0;
+  if (const double free = free_cpus(place, settings_);
+      needs_free_cpus && free < std::max(needs.cpus, 1.0))
+    return {Reason::kNodeBusy, fmt::format("has too few CPUs: {:.0f} free, {:.0f} needed",
+                                           std::max(0.0, free), std::max(needs.cpus, 1.0))};
   return needs.refused ? needs.refused(place) : Why();
 }
 

@@ -23,6 +23,9 @@ struct Needs {
   const std::vector<std::string>* only = nullptr;  ///< nodes; empty: any
   std::function<Why(const Place&)> refused;        ///< why a node does not take it now, or empty
   CpuLevel level = CpuLevel::kV1;                  ///< of its CPU, at least
+  double cpus = 0;                                 ///< mosrun -c
+  /// The unused bytes of its job's own reservation on a node, if it has one there.
+  std::function<std::optional<double>(const Place&)> own_reservation{};
 };
 
 /// For how long it is expected to run on: until it has taken as long as its program does, or as

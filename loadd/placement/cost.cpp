@@ -42,6 +42,8 @@ double link_use(const Place& place, const Demand& demand) {
 void add(Place& place, const Demand& demand) {
   (place.home ? place.owner : place.guests) += demand.threads;
   place.free_bytes -= demand.memory;
+  place.reserved += demand.reserved;
+  place.unused += demand.reserved.beyond({demand.threads, demand.memory});
 }
 
 void take_away(Place& place, const Demand& demand) {
@@ -66,6 +68,12 @@ double slowness(const Place& place, double threads) {
 
 bool owner_needs(double cpus, double owner, double guests) {
   return owner > kAtWork && cpus - owner < std::min(guests, cpus) / 2;
+}
+
+double free_cpus(const Place& place, const PlacementSettings& settings) {
+  const double taken =
+      place.owner + place.guests + place.light_load + place.serving + place.unused.cpus;
+  return std::floor(std::max(1.0, std::floor(place.cpus + 0.01)) + settings.queue_load - taken);
 }
 
 bool is_short_of_memory(double free_bytes, double total_bytes, const PlacementSettings& settings) {

@@ -55,6 +55,8 @@ struct Place {
   double neighbours = 0;  ///< threads for a CPU on the other virtual machines of its host
   double free_bytes = 0;
   double total_bytes = 0;
+  Resources reserved;    ///< by jobs of any node
+  Resources unused;      ///< of that; it is in neither the load nor `free_bytes`
   Why why_not;           ///< why no job goes there; empty if they may
   bool believed = true;  ///< the figures are fresh: jobs may be judged by them
   bool draining = false;
@@ -82,6 +84,7 @@ struct Demand {
   PerCpuSecond file_calls{};  ///< that the node answers itself
   PerCpuSecond file_bytes{};  ///< that cross the link
   double link_use = 0;        ///< what it adds to the LinkLoad where it is now
+  Resources reserved{};       ///< by its job, on any node that it goes to
 };
 
 /// What the process adds to the LinkLoad while it is there.
@@ -102,6 +105,10 @@ double slowness(const Place& place, double threads);
 /// The owner's work leaves guests less than half of a CPU each, or of all if they are few. What a
 /// node's daemons do is no work. All but `cpus` are threads.
 bool owner_needs(double cpus, double owner, double guests);
+
+/// How many more threads could run there at full speed, beside what is reserved. It may be
+/// negative.
+double free_cpus(const Place& place, const PlacementSettings& settings);
 
 /// So much that guests have to leave.
 bool is_short_of_memory(double free_bytes, double total_bytes, const PlacementSettings& settings);

@@ -36,12 +36,14 @@ JobFigures figures_of(const local::Job& job) {
   out.is_brief = job.is_brief();
   out.lived = CpuSeconds(seconds_of_ns(job.cpu_home_ns() + job.cpu_away_ns()));
   out.threads = job.threads();
-  out.memory = job.rss_bytes();
+  out.memory = job.has_task() ? job.task().rss_bytes() : job.rss_bytes();
   out.of_files = std::min(job.rss_file_bytes(), out.memory);
   out.lacking = std::max(out.of_files, job.library_bytes());  // they are sent whole
   out.parent = job.started_by();
   out.inherited = std::min(job.inherited_bytes(), out.memory - out.of_files);
   out.room = std::max(job.memory_bytes(), job.expected_bytes());
+  out.root_pid = job.root_pid();
+  out.reserved = {static_cast<double>(job.cpus()), static_cast<double>(job.memory_bytes())};
   out.waits_for_memory = reason_named(job.waits_code()) == Reason::kWaitsForMemory && !out.is_task;
   out.never_automatic = job.never_automatic();
   out.best = job.best();

@@ -15,6 +15,7 @@
 #include "common/local/local.pb.h"
 #include "common/placement/program_key.h"
 #include "common/reason.h"
+#include "loadd/node_vector.h"
 #include "loadd/placement/quantities.h"
 
 namespace drover {
@@ -73,6 +74,8 @@ struct JobFigures {
   std::uint64_t of_files = 0;  ///< of these, those that a node may have in its cache
   std::uint64_t lacking = 0;   ///< of its files, those that a node is expected not to have
   std::uint64_t room = 0;      ///< bytes that it must have room for (mosrun -m), or 0
+  pid_t root_pid = 0;          ///< of the process that mosrun became
+  Resources reserved{};        ///< by that job
   bool never_automatic = false;
   bool best = false;                     ///< mosrun -b: it was placed when it started
   Seconds watched{};                     ///< since it was first seen

@@ -92,6 +92,7 @@ void LoadView::take_share(TimePoint now, const KnownNode& known) {
   const auto [owner, guests] = reported_threads(known.vector.load);
   Place place = reported_place(known, home_);
   place.owner = owner;
+  apply_guest_cpus(known.vector, place);
   double of_cpu = time_share(place, place.home ? owner : guests);
   // A container or VM may have far less than its CPUs. Its busy jobs would then seem to sleep.
   const double used = known.vector.load.owner_cpus;
@@ -181,6 +182,9 @@ void LoadView::take_jobs(TimePoint now, const std::vector<JobFigures>& jobs) {
     Known known = fresh ? Known{job.where, {.threads = 0}, now} : std::move(before->second);
     const auto bytes = static_cast<double>(job.memory);
     const bool has_come = fresh || known.where != job.where;
+    // A line whose task has been discarded is about to be moved to the same node.
+    if (known.is_task && !job.is_task && job.best && job.at_home && known.where != home_)
+      reserve(now, known.where, job.pid);
     const Reservations::Claim claim = reservations_.claim(now, job, has_come);
     const bool was_reserved = claim == Reservations::Claim::kTaken;
     if (has_come || was_reserved) {
@@ -206,6 +210,8 @@ void LoadView::take_jobs(TimePoint now, const std::vector<JobFigures>& jobs) {
     known.demand.file_bytes = job.file_bytes;
     if (job.span > 0) known.demand.served = job.served;
     if (job.span > 0) known.measured = measured[static_cast<std::size_t>(&job - jobs.data())];
+    known.demand.reserved = job.reserved;
+    known.is_placed = job.best && !job.never_automatic;
     known.job = job.job;
     known.is_task = job.is_task;
     if (job.is_task) nodes_[job.where].last_task = now;
@@ -226,6 +232,35 @@ void LoadView::take_jobs(TimePoint now, const std::vector<JobFigures>& jobs) {
       orders_.erase(pid);
     }
   jobs_ = std::move(latest);
+  take_reservations(now, jobs);
+}
+
+void LoadView::take_reservations(TimePoint now, const std::vector<JobFigures>& jobs) {
+  std::vector<JobReservations::Process> processes;
+  for (const JobFigures& job : jobs) {
+    if (job.reserved.is_empty()) continue;
+    const Known& known = jobs_.at(job.pid);
+    const std::string* const awaited_on = reservations_.node_of(job.pid);
+    const std::string& node = awaited_on != nullptr ? *awaited_on : place_of(job);
+    const Resources used{awaited_on != nullptr ? 1 : known.demand.threads,
+                         node == job.where ? static_cast<double>(job.memory) : 0};
+    processes.push_back({job.root_pid, job.reserved, node, used, job.is_task,
+                         now - known.arrived < JobReservations::kGrace});
+  }
+  job_reservations_.update(now, processes,
+                           [this](const std::string& node) { return nodes_[node].made; });
+}
+
+std::unordered_map<std::string, double> LoadView::threads_of_placed_jobs() const {
+  std::unordered_map<std::string, double> threads;
+  for (const auto& [pid, job] : jobs_) {
+    const auto order = orders_.find(pid);
+    if (job.is_placed && job.counted)
+      threads[order != orders_.end() ? order->second.target : job.where] += job.demand.threads;
+  }
+  for (const auto& [name, node] : nodes_)
+    threads[name] += static_cast<double>(reservations_.on(name).size());
+  return threads;
 }
 
 // If the jobs at home get too little as well, it is not the others' fault: nodes that are
@@ -372,7 +407,7 @@ void LoadView::describe_jobs(local::Slots& slots) const {
 
 void LoadView::started(TimePoint now, const JobFigures& job) {
   // It may have been seen between its fork and its exec, or as another program.
-  if (jobs_.contains(job.pid)) release(now, job.pid);
+  if (jobs_.contains(job.pid)) forget(now, job.pid);
   Demand wanted = demand(job);
   wanted.threads = 1;
   jobs_[job.pid] = {
@@ -380,7 +415,8 @@ void LoadView::started(TimePoint now, const JobFigures& job) {
   nodes_[home_].own += 1;
 }
 
-void LoadView::ordered(const JobFigures& job, const std::string& target) {
+void LoadView::ordered(TimePoint now, const JobFigures& job, const std::string& target) {
+  job_reservations_.grant(now, job.root_pid, target, job.reserved);
   const Demand wanted = demand(job);
   reservations_.cancel(job.pid);
   const auto known = jobs_.find(job.pid);
@@ -411,11 +447,16 @@ void LoadView::ended(TimePoint now, pid_t pid, bool moved) {
   }
 }
 
-void LoadView::reserve(TimePoint now, const std::string& node, std::uint64_t memory, pid_t pid) {
-  reservations_.add(node, {now, static_cast<double>(memory), pid});
+void LoadView::reserve(TimePoint now, const std::string& node, pid_t pid) {
+  reservations_.add(node, {now, pid});
 }
 
 void LoadView::release(TimePoint now, pid_t pid) {
+  job_reservations_.release(now, pid);
+  forget(now, pid);
+}
+
+void LoadView::forget(TimePoint now, pid_t pid) {
   const auto job = jobs_.extract(pid);
   const auto reservation = reservations_.cancel(pid);
   // Too short to be seen at its place: it has run at home.
@@ -437,7 +478,8 @@ void LoadView::release_ended(TimePoint now, const std::function<bool(pid_t)>& ex
 
 Demand LoadView::demand(const JobFigures& job) const {
   if (const auto known = jobs_.find(job.pid); known != jobs_.end()) return known->second.demand;
-  return {0, job.calls, static_cast<double>(job.memory), {}, job.file_calls, job.file_bytes};
+  return {0, job.calls,   static_cast<double>(job.memory), {}, job.file_calls, job.file_bytes,
+          0, job.reserved};
 }
 
 double LoadView::others_at_home() const {
@@ -468,24 +510,23 @@ std::vector<Place> LoadView::places(const std::vector<KnownNode>& nodes) const {
       nodes, home_, [](const KnownNode& known) -> const auto& { return known.vector.node; });
   const double fastest =
       own == nodes.end() ? kMostSpeed : kMostFaster * reported_place(*own, home_).speed;
+  auto reserved = job_reservations_.totals();
   for (const KnownNode& known : nodes) {
     Place place = reported_place(known, home_);
     if (const auto found = nodes_.find(place.name); found != nodes_.end()) {
       const Node& node = found->second;
       place.speed = std::min(place.speed, fastest);
-      const double unproven = std::max(
-          0.0, place.cpus - node.owner.threads - node.promise.shown().value_or(place.cpus));
-      place.cpus -= unproven;
-      place.slow_cpus = std::max(0.0, place.slow_cpus - unproven);
       place.owner = node.owner.threads;
+      limit_cpus(place, node.promise.shown().value_or(place.cpus));
+      apply_guest_cpus(known.vector, place);
       place.guests = node.guests.threads;
       place.light_load = node.owner.light + node.guests.light;
       place.serving = Cpus(place.home ? serving_ : 0);
-      const auto reserved = reservations_.on(place.name);
-      (place.home ? place.owner : place.guests) +=
-          node.own + node.unlisted_tasks + static_cast<double>(reserved.size());
       place.free_bytes -= node.memory.coming(place.free_bytes);
-      for (const auto& reservation : reserved) place.free_bytes -= reservation.bytes;
+      add_reservations(known.vector, node, reserved[place.name], place);
+      const auto starting = reservations_.on(place.name);
+      (place.home ? place.owner : place.guests) +=
+          node.own + node.unlisted_tasks + static_cast<double>(starting.size());
     }
     places.push_back(std::move(place));
   }
@@ -496,6 +537,22 @@ std::vector<Place> LoadView::places(const std::vector<KnownNode>& nodes) const {
     }
   share_hosts(nodes, places);
   return places;
+}
+
+// The vector tells of the reservations of all homes, so ours are taken out. `place` has only the
+// load of others so far.
+void LoadView::add_reservations(const NodeVector& vector, const Node& node,
+                                const JobReservations::Totals& ours, Place& place) const {
+  const Resources others = vector.reserved.beyond(ours.reserved)
+                               .beyond(job_reservations_.released_since(place.name, node.made));
+  place.reserved = ours.reserved;
+  place.reserved += others;
+  place.unused = ours.unused;
+  place.unused += {std::max(0.0, others.cpus - place.owner - place.guests),
+                   std::min(others.bytes, vector.unused_bytes)};
+  // Pages of files count as used by a process, and as free on its node.
+  place.unused.bytes =
+      std::max(place.unused.bytes, place.free_bytes - (place.total_bytes - place.reserved.bytes));
 }
 
 }  // namespace drover

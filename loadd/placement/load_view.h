@@ -14,6 +14,7 @@
 
 #include "loadd/node_vector.h"
 #include "loadd/placement/cost.h"
+#include "loadd/placement/job_reservations.h"
 #include "loadd/placement/job_watch.h"
 #include "loadd/placement/memory_trend.h"
 #include "loadd/placement/promises.h"
@@ -48,16 +49,21 @@ class LoadView {
   /// A process at home has begun to compute, between two lists of jobs.
   void started(TimePoint now, const JobFigures& job);
   /// A job has been ordered to `target`: it counts as being there.
-  void ordered(const JobFigures& job, const std::string& target);
+  void ordered(TimePoint now, const JobFigures& job, const std::string& target);
   /// The move has ended: the job is there, or still where it was.
   void ended(TimePoint now, pid_t pid, bool moved);
   /// A process is about to start there. Counts until it appears there, or for some seconds.
   /// Without a `pid`, any new job that appears there is taken for it.
-  void reserve(TimePoint now, const std::string& node, std::uint64_t memory, pid_t pid);
+  void reserve(TimePoint now, const std::string& node, pid_t pid);
   /// A process has ended: its place is free from now on, not only from the next list of jobs.
   void release(TimePoint now, pid_t pid);
   /// The same for all that count as load, and do not exist.
   void release_ended(TimePoint now, const std::function<bool(pid_t)>& exists);
+
+  JobReservations& job_reservations() { return job_reservations_; }
+  const JobReservations& job_reservations() const { return job_reservations_; }
+  /// The threads on each node of the jobs that were placed at their start (mosrun -q and -b).
+  std::unordered_map<std::string, double> threads_of_placed_jobs() const;
 
   /// What the job asks of a node. A job that mostly sleeps has no threads.
   Demand demand(const JobFigures& job) const;
@@ -124,6 +130,7 @@ class LoadView {
     double most_threads = 0;   ///< that a vector may have found running, if it has several
     bool is_new_away = false;  ///< what serving it takes has not been measured yet
     bool is_task = false;
+    bool is_placed = false;  ///< at its start, and it may still be moved
     std::string job{};
     bool by_user = false;  ///< it was moved there by somebody else than us
     int doubts = 0;        ///< times in a row that its CPU time did not fit to its threads
@@ -146,6 +153,10 @@ class LoadView {
   void count_siblings_alike(TimePoint now, const std::vector<JobFigures>& jobs);
   double threads_of(TimePoint now, const JobFigures& job) const;
   void check_promises(TimePoint now, const std::vector<JobFigures>& jobs);
+  void take_reservations(TimePoint now, const std::vector<JobFigures>& jobs);
+  void add_reservations(const NodeVector& vector, const Node& node,
+                        const JobReservations::Totals& ours, Place& place) const;
+  void forget(TimePoint now, pid_t pid);
   /// The job is no longer where `known` says.
   void left(TimePoint now, const Known& known);
   void note_memory(TimePoint now, const std::string& node, double bytes);
@@ -159,6 +170,7 @@ class LoadView {
   std::unordered_map<pid_t, Known> jobs_;
   std::unordered_map<pid_t, Order> orders_;
   Reservations reservations_;
+  JobReservations job_reservations_{home_};
 };
 
 }  // namespace drover

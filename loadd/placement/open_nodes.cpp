@@ -42,6 +42,7 @@ Why why_closed(const HomeNode& home, const NodeVector& own, const KnownNode& nod
   if (node.vector.protocol != kProtocol)
     return {Reason::kNodeUnfit, speaks_other_protocol(node.vector.protocol)};
   if (node.vector.draining) return {Reason::kNodeClosed, "is sending its guests away"};
+  if (node.vector.is_paused) return {Reason::kNodeClosed, "is paused by its owner"};
   if (node.vector.lacks_migrated)
     return {Reason::kNodeSilent, "does not accept guests: its migrated is not running"};
   if (node.vector.has_unfit_kernel)

@@ -19,7 +19,8 @@ constexpr int kMostTried = 50;
 
 /// Others do not leave room for what may never be able to use it.
 bool takes_any_room(const StartQueue::Entry& entry) {
-  return entry.wanted.memory_bytes == 0 && entry.wanted.only_nodes.empty() && !entry.wanted.level;
+  return entry.wanted.memory_bytes == 0 && entry.wanted.cpus <= 1 &&
+         entry.wanted.only_nodes.empty() && !entry.wanted.level;
 }
 
 std::chrono::milliseconds waited(StartQueue::TimePoint since, StartQueue::TimePoint now) {
@@ -35,7 +36,8 @@ void StartQueue::add(Entry entry) {
   const pid_t pid = entry.pid;
   remove(pid);
   User& user = users_[entry.uid];
-  user.waiting.emplace(entry.since, pid);
+  entry.wanted.pid = pid;
+  user.waiting.insert(Turn::of(entry));
   if (takes_any_room(entry)) ++user.unparticular;
   entries_.emplace(pid, std::move(entry));
 }
@@ -45,7 +47,7 @@ void StartQueue::remove(pid_t pid) {
   if (!removed) return;
   const Entry& entry = removed.mapped();
   User& user = users_.at(entry.uid);
-  user.waiting.erase({entry.since, pid});
+  user.waiting.erase(Turn::of(entry));
   if (takes_any_room(entry)) --user.unparticular;
   drop_if_idle(entry.uid);
 }
@@ -55,14 +57,27 @@ std::vector<StartQueue::Start> StartQueue::start(TimePoint now, const std::vecto
   std::vector<Start> starts;
   bool yields = false;
   int without_room = 0;
+  std::string kept;
+  bool keeps_cpus = false;
+  obstacles_.clear();
   in_turn([&](const Entry& next) {
-    const auto node = balancer.free_node(now, nodes, next.wanted);
+    WantedPlace wanted = next.wanted;
+    if (keeps_cpus || wanted.memory_bytes > 0) wanted.not_on = kept;
+    const auto node = balancer.free_node(now, nodes, wanted);
+    if (!node) obstacles_[next.pid] = node.error().message();
+    if (!node && kept.empty() && (wanted.cpus > 1 || wanted.memory_bytes > 0)) {
+      kept = balancer.node_to_keep(nodes, wanted);
+      keeps_cpus = wanted.cpus > 1;
+    }
     // What has no special wants and finds no room speaks for the others.
     const bool speaks_for_all = takes_any_room(next) && !balancer.avoids_nodes_for(next.uid);
     if (!node) return !speaks_for_all && ++without_room < kMostTried;
     User& user = users_.at(next.uid);
     yields = !our_turn(now, nodes, user.running);
-    if (yields) return false;
+    if (yields) {
+      obstacles_[next.pid] = "it is the turn of a user on another node";
+      return false;
+    }
     balancer.reserve(now, *node, next.wanted, next.pid);
     starts.push_back({next.pid, *node});
     if (started_.emplace(next.pid, next.uid).second) ++user.running;
@@ -124,8 +139,7 @@ std::size_t StartQueue::waiting_of(uid_t uid) const {
 
 std::chrono::milliseconds StartQueue::longest_wait(TimePoint now) const {
   TimePoint first = now;
-  for (const auto& [uid, user] : users_)
-    if (!user.waiting.empty()) first = std::min(first, user.waiting.begin()->first);
+  for (const auto& [pid, entry] : entries_) first = std::min(first, entry.since);
   return waited(first, now);
 }
 
@@ -138,6 +152,9 @@ local::Queue StartQueue::list(TimePoint now) const {
     out.set_command(entry.command);
     out.set_waited_ms(static_cast<std::uint64_t>(waited(entry.since, now).count()));
     out.set_position(static_cast<std::uint32_t>(queue.entries_size()));
+    out.set_priority(entry.priority);
+    const auto obstacle = obstacles_.find(entry.pid);
+    out.set_why(obstacle != obstacles_.end() ? obstacle->second : "it waits for its turn");
     return true;
   });
   return queue;
@@ -145,16 +162,17 @@ local::Queue StartQueue::list(TimePoint now) const {
 
 /// Who has the fewest running is next, then who has waited longest; each start counts for the next.
 void StartQueue::in_turn(const std::function<bool(const Entry&)>& visit) const {
-  std::set<std::tuple<std::uint32_t, std::pair<TimePoint, pid_t>, uid_t>> turns;
+  std::set<std::tuple<std::uint32_t, TimePoint, Turn, uid_t>> turns;
   for (const auto& [uid, user] : users_)
-    if (!user.waiting.empty()) turns.emplace(user.running, *user.waiting.begin(), uid);
+    if (const auto first = user.waiting.begin(); first != user.waiting.end())
+      turns.emplace(user.running, first->since, *first, uid);
   while (!turns.empty()) {
-    const auto [running, first, uid] = *turns.begin();
+    const auto [running, since, first, uid] = *turns.begin();
     turns.erase(turns.begin());
-    if (!visit(entries_.at(first.second))) return;
+    if (!visit(entries_.at(first.pid))) return;
     const auto& waiting = users_.at(uid).waiting;
     if (const auto next = waiting.upper_bound(first); next != waiting.end())
-      turns.emplace(running + 1, *next, uid);
+      turns.emplace(running + 1, next->since, *next, uid);
   }
 }
 

@@ -21,7 +21,9 @@
 namespace drover {
 
 /// The jobs of this node's users that wait, and whose turn it is. Users of all nodes take turns:
-/// the one with the fewest queued jobs running is next, whichever node he is on.
+/// the one with the fewest queued jobs running is next, whichever node he is on. Priority orders
+/// only the jobs of one user. A node is kept for the first job that needs more than is free, or
+/// smaller ones would take each place as it comes free.
 class StartQueue {
  public:
   using TimePoint = std::chrono::steady_clock::time_point;
@@ -32,6 +34,7 @@ class StartQueue {
     WantedPlace wanted;
     std::string command;
     TimePoint since;  ///< before now, if it has waited for an earlier loadd
+    std::uint32_t priority = 0;
   };
   /// The process may start now, on this node.
   struct Start {
@@ -63,8 +66,18 @@ class StartQueue {
   local::Queue list(TimePoint now) const;
 
  private:
+  struct Turn {
+    std::int64_t urgency;  ///< the priority, negated
+    TimePoint since;
+    pid_t pid;
+
+    static Turn of(const Entry& entry) {
+      return {-std::int64_t{entry.priority}, entry.since, entry.pid};
+    }
+    auto operator<=>(const Turn&) const = default;
+  };
   struct User {
-    std::set<std::pair<TimePoint, pid_t>> waiting;
+    std::set<Turn> waiting;
     std::size_t unparticular = 0;  ///< of these, those that would take any room
     std::uint32_t running = 0;
   };
@@ -76,6 +89,7 @@ class StartQueue {
 
   std::string home_;
   std::map<pid_t, Entry> entries_;
+  std::map<pid_t, std::string> obstacles_;  ///< of those that were tried last
   std::map<uid_t, User> users_;
   std::map<pid_t, uid_t> started_;
   std::optional<TimePoint> yielding_since_;  ///< room that another node's user is to have

@@ -33,8 +33,18 @@ Place reported_place(const KnownNode& known, const std::string& home) {
   place.steal = Share(within(load.steal, 0, 0.95));
   place.free_bytes = static_cast<double>(load.free_bytes);
   place.total_bytes = static_cast<double>(load.total_bytes);
-  place.draining = known.vector.draining;
+  place.draining = known.vector.draining || known.vector.is_paused;
   return place;
+}
+
+void limit_cpus(Place& place, double for_guests) {
+  const double excess = std::max(0.0, place.cpus - place.owner - for_guests);
+  place.cpus -= excess;
+  place.slow_cpus = std::max(0.0, place.slow_cpus - excess);
+}
+
+void apply_guest_cpus(const NodeVector& vector, Place& place) {
+  if (!place.home && vector.guest_cpus > 0) limit_cpus(place, vector.guest_cpus);
 }
 
 void share_hosts(const std::vector<KnownNode>& nodes, std::vector<Place>& places) {

@@ -22,4 +22,9 @@ Place reported_place(const KnownNode& known, const std::string& home);
 /// `places` are in the order of `nodes`.
 void share_hosts(const std::vector<KnownNode>& nodes, std::vector<Place>& places);
 
+/// Leaves the node no more CPUs than its own work takes, and so many for guests.
+void limit_cpus(Place& place, double for_guests);
+/// Does that by its guest-cpus, once `place.owner` is known.
+void apply_guest_cpus(const NodeVector& vector, Place& place);
+
 }  // namespace drover

@@ -35,6 +35,11 @@ Reservations::Claim Reservations::claim(TimePoint now, const JobFigures& job, bo
   return Claim::kTaken;
 }
 
+const std::string* Reservations::node_of(pid_t pid) const {
+  const auto own = nodes_.find(pid);
+  return own != nodes_.end() ? &own->second : nullptr;
+}
+
 std::optional<Reservations::Reservation> Reservations::cancel(pid_t pid) {
   const auto own = nodes_.extract(pid);
   if (!own) return std::nullopt;

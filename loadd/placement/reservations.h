@@ -20,7 +20,6 @@ class Reservations {
 
   struct Reservation {
     TimePoint when;
-    double bytes;
     pid_t pid;  ///< 0: any new job that appears on its node is taken for it
   };
   enum class Claim { kNone, kTaken, kAwaited };
@@ -28,6 +27,8 @@ class Reservations {
   void add(const std::string& node, const Reservation& reservation);
   /// Ends the reservation that the job has fulfilled. kAwaited: it has not come to its node yet.
   Claim claim(TimePoint now, const JobFigures& job, bool has_come);
+  /// The node that is kept for this process, or null.
+  const std::string* node_of(pid_t pid) const;
   /// Removes the reservation of this process, if it has one.
   std::optional<Reservation> cancel(pid_t pid);
   void expire(TimePoint now);

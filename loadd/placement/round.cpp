@@ -249,9 +249,4 @@ std::chrono::duration<double> mean_age(const std::vector<KnownNode>& nodes) {
   return count > 0 ? sum / count : sum;
 }
 
-bool has_room(const Place& place, const PlacementSettings& settings) {
-  const double threads = place.owner + place.guests + place.light_load + place.serving + 1;
-  return threads <= std::max(1.0, std::floor(place.cpus + 0.01)) + settings.queue_load;
-}
-
 }  // namespace drover

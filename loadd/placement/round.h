@@ -37,7 +37,4 @@ std::vector<PlannedMove> plan_moves(const PlacementSettings& settings, Chooser& 
 /// Of the vectors that are believed.
 std::chrono::duration<double> mean_age(const std::vector<KnownNode>& nodes);
 
-/// Whether a node could run one more thread at full speed.
-bool has_room(const Place& place, const PlacementSettings& settings);
-
 }  // namespace drover

@@ -86,7 +86,8 @@ void SimulatedHome::try_as_task(Process& process, const Trace& trace) {
   const TracedProcess& traced = *process.traced;
   Command& command = commands_[process.pid];
   command = {ProgramKey::of(kReplayingUser, traced.program, ""), now()};
-  command.is_recipe = trace.processes[traced.parent.value_or(0)].program != "xargs";
+  const bool is_recipe = trace.processes[traced.parent.value_or(0)].program != "xargs";
+  if (is_recipe) command.key.exact = 0;
   const TaskDemand demand = task_accounts_.demand(command.key);
   const std::string node = task_accounts_.is_worth_trying(command.key)
                                ? slots_.choose(wish_of(process), demand, clock()).node
@@ -149,8 +150,7 @@ void SimulatedHome::end_move(Process& process, bool is_cancelled) {
 
 void SimulatedHome::judge_task(Process& process) {
   Command& command = commands_[process.pid];
-  const bool is_too_long =
-      process.cpu_away > task_accounts_.cpu_limit(command.key, command.is_recipe).count();
+  const bool is_too_long = process.cpu_away > task_accounts_.cpu_limit(command.key).count();
   if (!is_too_long && (process.waited == 0 ||
                        !slots_.has_lost(process.pid, wish_of(process),
                                         {process.cpu_away, process.waited, process.link_bytes})))

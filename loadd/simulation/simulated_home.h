@@ -42,7 +42,6 @@ class SimulatedHome {
     ProgramKey key;
     double began = 0;
     bool is_ordinary = false;
-    bool is_recipe = false;
   };
 
   void try_as_task(Process& process, const Trace& trace);

@@ -117,6 +117,7 @@ Status Daemon::start(bool keys_were_missing) {
                  }));
   DROVER_CHECK(open_records());
   DROVER_TRY(context_.policy, load_policy(settings_));
+  context_.policy.take_time(std::time(nullptr), settings_.guest_hours);
   warn_of_missing_features(settings_);
   make_spool(settings_);
   spool_keeper_ = start_spool_keeper(settings_);
@@ -128,6 +129,7 @@ Status Daemon::start(bool keys_were_missing) {
   membership_timer_ = loop_->every(kMembershipCheck, [this] {
     membership_->refresh();
     membership_->save_if_unsaved();
+    policy_requests_->follow_clock();
     save_policy_if_unsaved(context_.policy);
   });
   resume();
@@ -169,6 +171,8 @@ Status Daemon::open_parts() {
                                }));
   places_.emplace(context_, *children_, *dialler_, *peers_, *questions_, *guest_records_);
   DROVER_TRY(journal_, Journal::open(*loop_, settings_));
+  places_->table().on_exit(
+      [this](local::EndedJob guest) { journal_->history().add(std::move(guest)); });
   handshake_.emplace(context_, *dialler_, *peers_, *questions_);
   open_moves();
   tasks_.emplace(context_, *children_, jobs_, *descendants_, *handshake_, *questions_, *journal_);
@@ -259,8 +263,7 @@ Status Daemon::open_local_socket() {
   job_reports_.emplace(*loop_, settings_, jobs_);
   process_listing_.emplace(settings_, permissions_, jobs_, *descendants_, *moves_, *ends_,
                            *job_reports_);
-  policy_requests_.emplace(*loop_, permissions_, context_.policy, debug_, *places_, *recalls_,
-                           *tasks_);
+  policy_requests_.emplace(context_, permissions_, debug_, *places_, *recalls_, *tasks_);
   status_requests_.emplace(context_, debug_, permissions_, *membership_, *questions_, jobs_,
                            journal_->history(), *places_, *recalls_);
   loadd_requests_.emplace(context_, permissions_, *membership_, *job_reports_);

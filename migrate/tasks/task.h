@@ -8,6 +8,7 @@
 #include <termios.h>
 
 #include <array>
+#include <chrono>
 #include <cstring>
 #include <optional>
 #include <string>
@@ -30,6 +31,9 @@ inline constexpr std::size_t kMostDescriptors = 64;
 
 /// How many pids are set aside for the descendants of a task.
 inline constexpr pid_t kPidsOfTask = 1024;
+/// How often a node tells home of a task's activity, and of how many programs.
+inline constexpr std::chrono::milliseconds kActivityPeriod{1000}, kLeastActivityPause{250};
+inline constexpr std::size_t kMostProgramsOfTask = 16;
 
 /// The name of those threads of taskd that trace a make, and hold no task.
 inline constexpr char kMakeWatchThread[] = "make-watch";

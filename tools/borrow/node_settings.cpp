@@ -30,7 +30,8 @@ Result<NodeSettings> NodeSettings::read(const std::string& from_home) {
     return text.error();
   if (text) DROVER_CHECK(settings.add(*text, path));
   NodeSettings shared = settings;
-  for (const char* key : {"cpus", "memory-mb", "speed", "physical-host", "block", "spool-dir"})
+  for (const char* key : {"cpus", "memory-mb", "speed", "physical-host", "block", "spool-dir",
+                          "guest-cpus", "guest-hours"})
     shared.values_.erase(key);
   settings.for_hosts_ = shared.text();
   settings.add_grant();

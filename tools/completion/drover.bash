@@ -18,14 +18,14 @@ _drover() {
     -r | --run-on | -j | --only | revoke | release | check | status | drain | open | block | noblock | expel | bring) words=$(_drover_nodes) ;;
     borrow | --hosts) words=$(compgen -A hostname) ;;
     deploy | --remove | --open-ports | --take-over) words="$(_drover_nodes) $(compgen -A hostname)" ;;
-    --why | --trace | lock | unlock | explain | checkpoint) words=$(_drover_jobs) ;;
+    --why | --trace | lock | unlock | explain | checkpoint | cancel) words=$(_drover_jobs) ;;
     -u | --user) words=$(compgen -u) ;;
     --on-loss) words='hold wait kill restart' ;;
     --protect) words='on off require' ;;
     --tasks) words='off auto all' ;;
     --sort) words='name load memory guests speed' ;;
     mosctl) words='status check stay nostay spare nospare block noblock expel bring lock unlock explain speed tune unfence
-      demo borrow release drain open checkpoint debug nodebug nodes init deploy invite join revoke key add' ;;
+      pause resume cancel demo borrow release drain open checkpoint debug nodebug nodes init deploy invite join revoke key add' ;;
     mosmigrate | mosps | --pid) words=$(_drover_jobs) ;;
     *) [ "$1" = mosmigrate ] && [ "$COMP_CWORD" = 2 ] && words="home balance $(_drover_nodes)" ;;
   esac
@@ -40,6 +40,7 @@ _drover_mosrun() {
     case ${COMP_WORDS[i]} in
       -r | -j | -m | -S | --run-on | --only | --memory | --script | --on-loss | --joblog | --retries) ((i++)) ;;
       -C | -A | -R | --checkpoint-dir | --checkpoint-every | --restart | --protect | --tasks | --hosts) ((i++)) ;;
+      -c | --cpus-per-task | --priority | --timeout | --results) ((i++)) ;;
       -*) ;;
       *) break ;;
     esac

@@ -47,6 +47,8 @@ Status nospare(const Options& options);
 Status block(const Options& options);
 Status noblock(const Options& options);
 Status expel(const Options& options);
+Status pause_guests(const Options& options);
+Status resume_guests(const Options& options);
 Status bring(const Options& options);
 Status drain(const Options& options);
 Status reopen(const Options& options);
@@ -58,6 +60,9 @@ Status unfence(const Options& options);
 
 // Jobs with mosrun -C (checkpoint.cpp).
 Status checkpoint(const Options& options);
+
+// Lines of mosrun -S (cancel.cpp).
+Status cancel(const Options& options);
 
 // What loadd goes by (tune.cpp, explain.cpp).
 Status speed(const Options& options);

@@ -1,4 +1,6 @@
 // mosctl: the cluster's members, this node's policy and what loadd goes by.
+#include <unistd.h>
+
 #include <algorithm>
 #include <cstdio>
 
@@ -23,6 +25,8 @@ constexpr char kUsage[] =
     "       mosctl block | noblock        do not accept guests | undo\n"
     "       mosctl expel                  block, and send all guests away now\n"
     "       mosctl bring                  stay, and bring this node's jobs home now\n"
+    "       mosctl pause TIME | resume    have no guests for a time, such as 2h | undo\n"
+    "       mosctl cancel PID LINE...     cancel lines of a sweep (mosrun -S)\n"
     "       mosctl lock PID | unlock PID  do not move this job automatically | undo\n"
     "       mosctl explain PID            explain why a job stays or moves\n"
     "       mosctl checkpoint PID | all   take a checkpoint of a job now (mosrun -C)\n"
@@ -89,6 +93,9 @@ constexpr Command kCommands[] = {
     {"noblock", 0, SIZE_MAX, noblock},
     {"expel", 0, SIZE_MAX, expel},
     {"bring", 0, SIZE_MAX, bring},
+    {"pause", 1, 1, pause_guests},
+    {"resume", 0, 0, resume_guests},
+    {"cancel", 2, SIZE_MAX, cancel},
     {"lock", 1, 1, lock},
     {"unlock", 1, 1, unlock},
     {"explain", 1, 1, explain},
@@ -111,8 +118,16 @@ constexpr Command kCommands[] = {
 const char* wanted(const Command& command) {
   if (command.most == 0) return "takes no operand";
   if (command.least == 0) return "takes at most one operand";
-  if (command.most == SIZE_MAX) return "takes one or more operands";
+  if (command.most == SIZE_MAX)
+    return command.least == 1 ? "takes one or more operands" : "takes two or more operands";
   return command.least == command.most ? "takes one operand" : "takes one or two operands";
+}
+
+/// The keys and the membership list are root's files.
+Error with_hint_at_root(const Error& error) {
+  const std::string words = error.message();
+  if (error.code != EACCES || ::geteuid() == 0 || words.contains("root")) return error;
+  return refusal(words + "; this needs root");
 }
 
 int run(int argc, char** argv) {
@@ -133,7 +148,7 @@ int run(int argc, char** argv) {
   Status status = command->run(options);
   if (std::fflush(stdout) != 0 && status) status = errno_error("stdout");
   if (status) return 0;
-  print_error("mosctl", status.error());
+  print_error("mosctl", with_hint_at_root(status.error()));
   return 1;
 }
 

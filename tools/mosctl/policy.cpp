@@ -1,11 +1,12 @@
-// mosctl stay, nostay, spare, nospare, block, noblock, expel, bring, drain, open, lock, unlock,
-// unfence: what may come and go. mosctl debug, nodebug: what is logged of it.
+// mosctl stay, nostay, spare, nospare, block, noblock, expel, pause, resume, bring, drain, open,
+// lock, unlock, unfence: what may come and go. mosctl debug, nodebug: what is logged of it.
 #include <unistd.h>
 
 #include <future>
 
 #include "common/local/messages.h"
 #include "common/text.h"
+#include "common/units.h"
 #include "tools/mosctl/commands.h"
 #include "tools/mosctl/orders.h"
 #include "tools/mosctl/vm_drain.h"
@@ -99,6 +100,22 @@ Status nodebug(const Options& options) { return set_policy(options, &SetPolicy::
 Status expel(const Options& options) {
   block_if_several(options);
   return for_named_nodes(options, std::bind_front(expel_from, std::cref(options)));
+}
+
+Status pause_guests(const Options& options) {
+  const auto time = parse_duration(options.operands()[1]);
+  if (!time) return invalid_input(options.operands()[1] + ": not a duration such as 45m or 2h");
+  local::Request request;
+  request.mutable_pause()->set_seconds(std::chrono::ceil<std::chrono::seconds>(*time).count());
+  DROVER_CHECK(ask(options, kMigrated, request, kForever));
+  return {};
+}
+
+Status resume_guests(const Options& options) {
+  local::Request request;
+  request.mutable_pause();
+  DROVER_CHECK(ask(options, kMigrated, request));
+  return {};
 }
 
 Status bring(const Options& options) { return for_named_nodes(options, bring_to); }

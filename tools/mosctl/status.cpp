@@ -3,6 +3,7 @@
 
 #include <cstdio>
 
+#include "common/clock.h"
 #include "tools/mosctl/commands.h"
 #include "tools/mosctl/orders.h"
 #include "tools/node_json.h"
@@ -36,6 +37,7 @@ Json to_json(const local::NodeStatus& own) {
                {"guests", own.guests()},   {"guest_cpu_s", own.guest_cpu_ns() / 1e9},
                {"warnings", warnings}};
   if (own.build() != 0) json["build"] = fmt::format("{:08x}", own.build());
+  if (own.paused_until_s() != 0) json["paused_until"] = own.paused_until_s();
   if (own.debug()) json["debug"] = true;
   return json;
 }
@@ -57,6 +59,9 @@ std::string policy_words(const local::NodeStatus& own) {
                       : own.spare() ? "local jobs leave whenever possible (spare), "
                                     : "local jobs may leave, ";
   if (own.draining()) return words + "guests are being sent away (expel)";
+  if (own.paused_until_s() != 0)
+    return words + "no guests until " + local_time(own.paused_until_s(), "%F %R") + " (pause)";
+  if (own.is_off_hours()) return words + "no guests at this time (guest-hours)";
   if (own.no_time_namespaces())
     return words + "not accepting guests: this kernel has no time namespaces";
   if (!own.kernel_objection().empty())
@@ -88,8 +93,9 @@ void show_load(const local::Node& self, const std::string& source) {
 /// What a node has said that keeps jobs from coming or going.
 std::string flags(const local::Node& node) {
   std::string words;
-  for (const auto& [set, word] : {std::pair(node.stay(), "stay"), std::pair(node.block(), "block"),
-                                  std::pair(node.draining(), "expel")})
+  for (const auto& [set, word] :
+       {std::pair(node.stay(), "stay"), std::pair(node.block(), "block"),
+        std::pair(node.draining(), "expel"), std::pair(node.paused(), "pause")})
     if (set) words += (words.empty() ? "" : ",") + std::string(word);
   return words.empty() ? "-" : words;
 }

@@ -57,7 +57,7 @@ std::string condition(const local::Node& node) {
     add(plain_words(node.state()));
   if (!is_up(node)) return text;
   if (node.draining()) add("drains");
-  if (node.block() && !node.draining()) add("block");
+  if (node.block() && !node.draining()) add(node.paused() ? "paused" : "block");
   if (node.stay()) add("stay");
   return text;
 }

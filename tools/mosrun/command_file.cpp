@@ -12,8 +12,10 @@
 #include <chrono>
 #include <csignal>
 #include <cstdio>
+#include <cstdlib>
 #include <cstring>
 #include <deque>
+#include <functional>
 #include <iterator>
 #include <map>
 #include <optional>
@@ -24,19 +26,11 @@
 #include "common/local/checkpoint_directory.h"
 #include "common/signal_set.h"
 #include "tools/mosrun/checkpoints.h"
-#include "tools/mosrun/command_process.h"
-#include "tools/mosrun/command_reader.h"
-#include "tools/mosrun/outcome.h"
-#include "tools/mosrun/output.h"
-#include "tools/mosrun/progress_line.h"
-#include "tools/mosrun/tally.h"
+#include "tools/mosrun/command_run.h"
 
 namespace drover::mosrun {
 namespace {
 
-/// So long what is asked to end may take for it.
-constexpr std::chrono::seconds kGrace{5};
-constexpr std::chrono::milliseconds kProgressPeriod{500};
 /// So many talk to the daemons at once. Of a queue only one: the others wait here, which costs
 /// nothing, and they start in their order.
 constexpr std::size_t kStartingAtOnce = 8;
@@ -49,79 +43,12 @@ bool was_killed(const Outcome& outcome) {
   return WIFSIGNALED(outcome.wait_status) && WTERMSIG(outcome.wait_status) == SIGKILL;
 }
 
-class CommandRun {
- public:
-  CommandRun(Launch launch, const BatchOptions& options, CommandReader reader,
-             std::optional<JobLog> log, std::optional<std::size_t> total)
-      : launch_(std::move(launch)),
-        options_(options),
-        reader_(std::move(reader)),
-        log_(std::move(log)),
-        tally_(total),
-        output_(
-            options.keep_order, [this](const Outcome& outcome) { return log_outcome(outcome); },
-            [this](int fd) { return await_room(fd); }) {}
-
-  int run();
-
- private:
-  using Steady = std::chrono::steady_clock;
-  struct Task {
-    Outcome outcome;
-    std::size_t turn = 0;
-    std::size_t failures = 0;
-    std::size_t losses = 0;
-    bool started = false;  ///< its present try
-    Collected output{};
-    OwnedFd report{};        ///< of one with checkpoints, which says more when it ends
-    bool can_go_on = false;  ///< from its last checkpoint
-    Steady::time_point began{};
-  };
-
-  Status take_signals();
-  bool may_start() const;
-  void start_some();
-  Result<std::optional<Task>> next_task();
-  void start(Task task);
-  Result<CommandProcess> start_process(Task& task);
-  std::string checkpoint_dir_of(const Outcome& outcome) const;
-  void wait_for_events();
-  void take_report(pid_t pid);
-  int next_signal();
-  void reap();
-  void ended(pid_t pid, int wait_status);
-  bool tries_again(Task& task) const;
-  void finish(Task task);
-  Status log_outcome(const Outcome& outcome);
-  Status await_room(int fd);
-  void give_up(const Error& why);
-  void show_progress();
-  void suspend();
-  void interrupt();
-  void signal_all(int signal) const;
-
-  Launch launch_;
-  const BatchOptions& options_;
-  CommandReader reader_;
-  std::optional<JobLog> log_;
-  Tally tally_;
-  OutputQueue output_;
-  ProgressLine progress_;
-  OwnedFd signals_;
-  std::map<pid_t, Task> running_;      // by pid, which is the process group's, too
-  std::map<pid_t, OwnedFd> starting_;  // of these, those that have not reported yet
-  std::deque<Task> again_;
-  std::size_t turns_ = 0;
-  std::size_t last_line_ = 0;
-  std::set<std::string> warnings_;
-  bool given_up_ = false;  // no more are started
-  int interrupted_by_ = 0;
-  Steady::time_point began_ = Steady::now();
-  Steady::time_point next_progress_ = began_ + 2 * kProgressPeriod;
-};
+}  // namespace
 
 int CommandRun::run() {
   if (const Status taken = take_signals(); !taken) give_up(taken.error());
+  if (const Status opened = steering_.open(); !opened)
+    say(opened.error().within("mosps and mosctl cancel cannot reach this sweep").message());
   for (start_some(); interrupted_by_ == 0; start_some()) {
     if (given_up_) reap();  // a failed start may have taken SIGCHLD
     if (interrupted_by_ != 0) break;
@@ -180,13 +107,18 @@ Result<std::optional<CommandRun::Task>> CommandRun::next_task() {
     if (!command) break;
     DROVER_TRY(const bool is_done, log_ ? log_->done().is_done(*command) : Result<bool>(false));
     last_line_ = command->line;
-    if (!is_done) task = Task{{*std::move(command)}, turns_++};
+    if (is_done) continue;
+    Task next{{*std::move(command)}, turns_++};
+    if (!steering_.is_cancelled(last_line_)) return std::optional(std::move(next));
+    next.outcome.kind = Outcome::Kind::kCancelled;
+    finish(std::move(next));
   }
   return task;
 }
 
 void CommandRun::start(Task task) {
   task.started = false;
+  task.uncounted = {};
   auto process = start_process(task);
   if (!process) {
     give_up(process.error());
@@ -199,8 +131,12 @@ void CommandRun::start(Task task) {
 Result<CommandProcess> CommandRun::start_process(Task& task) {
   const std::string& command = task.outcome.command.text;
   const std::string directory = checkpoint_dir_of(task.outcome);
+  const std::optional<ResultFiles>& results = options_.results;
+  ::setenv("PARALLEL_SEQ", std::to_string(task.outcome.command.line).c_str(), /*overwrite=*/1);
   if (directory.empty()) {
-    DROVER_TRY(task.output, options_.group ? Collected::make() : Collected());
+    DROVER_TRY(task.output, results          ? results->open(task.outcome.command, false)
+                            : options_.group ? Collected::make()
+                                             : Collected());
     return start_command(launch_, command, task.output);
   }
   // A try that has failed by itself is made again from the beginning.
@@ -209,7 +145,9 @@ Result<CommandProcess> CommandRun::start_process(Task& task) {
   DROVER_TRY(const bool goes_on,
              prepare_command_directory(directory, command,
                                        !is_first_try || options_.resume != Resume::kNo));
-  DROVER_TRY(task.output, Collected::in_directory(directory, goes_on));
+  DROVER_TRY(task.output, results ? results->open(task.outcome.command, goes_on)
+                                  : Collected::in_files(directory + "/stdout",
+                                                        directory + "/stderr", goes_on, 0600));
   return start_kept_command(launch_, command, task.output, directory, goes_on);
 }
 
@@ -221,16 +159,20 @@ std::string CommandRun::checkpoint_dir_of(const Outcome& outcome) const {
 
 void CommandRun::wait_for_events() {
   std::vector<pollfd> watched = {{signals_.get(), POLLIN, 0},
-                                 {may_start() && !reader_.at_end() ? reader_.fd() : -1, POLLIN, 0}};
+                                 {may_start() && !reader_.at_end() ? reader_.fd() : -1, POLLIN, 0},
+                                 {steering_.fd(), POLLIN, 0}};
   std::vector<pid_t> reporting;
   for (const auto& [pid, report] : starting_) {
     watched.push_back({report.get(), POLLIN, 0});
     reporting.push_back(pid);
   }
+  const bool has_limits = time_limit_.get() || stopping_ > 0;
   ::poll(watched.data(), watched.size(),
-         progress_.wanted() ? static_cast<int>(kProgressPeriod.count()) : -1);
+         has_limits           ? static_cast<int>(kLimitPeriod.count())
+         : progress_.wanted() ? static_cast<int>(kProgressPeriod.count())
+                              : -1);
   for (std::size_t i = 0; i < reporting.size(); ++i)
-    if (watched[2 + i].revents != 0) take_report(reporting[i]);
+    if (watched[3 + i].revents != 0) take_report(reporting[i]);
   if (watched[1].revents != 0)
     if (const Status read = reader_.read_more(); !read) give_up(read.error());
   if (watched[0].revents != 0) {
@@ -238,6 +180,8 @@ void CommandRun::wait_for_events() {
     }
     reap();
   }
+  if (watched[2].revents != 0) steering_.serve(std::bind_front(&CommandRun::steer, this));
+  if (has_limits) enforce_limits();
   show_progress();
 }
 
@@ -275,8 +219,19 @@ int CommandRun::next_signal() {
 
 void CommandRun::reap() {
   int wait_status = 0;
-  for (pid_t pid; (pid = ::waitpid(-1, &wait_status, WNOHANG)) > 0;)
-    if (running_.contains(pid)) ended(pid, wait_status);  // others were left behind by a command
+  for (pid_t pid; (pid = ::waitpid(-1, &wait_status, WNOHANG)) > 0;) {
+    const auto task = running_.find(pid);
+    if (task == running_.end()) continue;  // it was left behind by a command
+    if (std::optional<Stop>& stop = task->second.stop)
+      stop->wait_status = wait_status;
+    else
+      ended(pid, wait_status);
+  }
+  for (auto next = running_.begin(); stopping_ > 0 && next != running_.end();) {
+    const auto& [pid, task] = *next++;
+    const auto status = task.stop ? task.stop->wait_status : std::nullopt;
+    if (status && ::waitpid(-pid, nullptr, WNOHANG) < 0) ended(pid, *status);
+  }
 }
 
 void CommandRun::ended(pid_t pid, int wait_status) {
@@ -288,6 +243,11 @@ void CommandRun::ended(pid_t pid, int wait_status) {
   if (interrupted_by_ != 0 && (wait_status != 0 || interrupted_by_ != SIGINT)) return;
   Task task = std::move(running_.extract(pid).mapped());
   Outcome& outcome = task.outcome;
+  const std::optional<Stop> stop = std::exchange(task.stop, std::nullopt);
+  if (stop) {
+    --stopping_;
+    outcome.kind = stop->kind;
+  }
   if (!task.started) return finish(std::move(task));
   outcome.wait_status = wait_status;
   outcome.took = Steady::now() - task.began;
@@ -297,10 +257,14 @@ void CommandRun::ended(pid_t pid, int wait_status) {
                                  : end_of_job(launch_.job.run_dir, pid, wait_status, if_unanswered);
   task.can_go_on = end.can_go_on || was_killed(outcome);
   outcome.lost_on = end.lost_on;
-  outcome.kind = !end.lost_on.empty() ? Outcome::Kind::kLost
-                 : end.can_go_on      ? Outcome::Kind::kInterrupted
-                                      : Outcome::Kind::kFinished;
-  if (outcome.kind != Outcome::Kind::kInterrupted && tries_again(task))
+  outcome.ran_on = end.ran_on;
+  outcome.kind = stop                   ? stop->kind
+                 : !end.lost_on.empty() ? Outcome::Kind::kLost
+                 : end.can_go_on        ? Outcome::Kind::kInterrupted
+                                        : Outcome::Kind::kFinished;
+  if (outcome.succeeded()) time_limit_.add_success(outcome.took);
+  if (outcome.kind != Outcome::Kind::kInterrupted && outcome.kind != Outcome::Kind::kCancelled &&
+      tries_again(task))
     again_.push_back(std::move(task));
   else
     finish(std::move(task));
@@ -315,7 +279,10 @@ bool CommandRun::tries_again(Task& task) const {
 }
 
 void CommandRun::finish(Task task) {
+  if (task.outcome.began == decltype(task.outcome.began)())
+    task.outcome.began = std::chrono::system_clock::now();  // it was canceled before its start
   tally_.add(task.outcome);
+  if (options_.results) task.output = {};
   const Status passed = output_.add(task.turn, std::move(task.outcome), task.output);
   if (passed) return;
   while (next_signal() != 0) {  // SIGPIPE, which needs no words
@@ -325,8 +292,7 @@ void CommandRun::finish(Task task) {
 
 /// The output of the others is passed on all the same if the log fails.
 Status CommandRun::log_outcome(const Outcome& outcome) {
-  const bool over =
-      outcome.kind == Outcome::Kind::kFinished || outcome.kind == Outcome::Kind::kLost;
+  const bool over = outcome.is_over() || outcome.kind == Outcome::Kind::kLost;
   if (const Status logged = log_ && over ? log_->add(outcome) : Status{}; !logged) {
     log_.reset();
     say(logged.error().message() + "; logging stopped");
@@ -373,7 +339,9 @@ void CommandRun::signal_all(int signal) const {
 void CommandRun::suspend() {
   progress_.hide();
   signal_all(SIGTSTP);
+  const Steady::time_point since = Steady::now();
   ::raise(SIGSTOP);
+  for (auto& [pid, task] : running_) task.uncounted += Steady::now() - since;
   signal_all(SIGCONT);
 }
 
@@ -404,6 +372,8 @@ void CommandRun::interrupt() {
     if (second || Steady::now() >= deadline) signal_all(SIGKILL);
   }
 }
+
+namespace {
 
 /// This process is a job as well, one that stays: who ends all jobs ends it, too. It names the
 /// nodes that its commands will name, so that a wrong one is refused before anything is run.
@@ -439,10 +409,11 @@ Result<int> prepare_and_run(JobRequest request, const BatchOptions& options,
   }
   if (log && log->is_file(options.path))
     return invalid_input("--joblog: same file as the command file");
-  std::size_t total = 0;
+  std::size_t total = 0, final_line = 0;
   const auto count = [&](const FileCommand& command) -> Status {
     DROVER_TRY(const bool is_done, log ? log->done().is_done(command) : Result<bool>(false));
     if (!is_done) ++total;
+    final_line = command.line;
     return {};
   };
   DROVER_TRY(CommandReader reader, CommandReader::open(options.path, count));
@@ -451,7 +422,7 @@ Result<int> prepare_and_run(JobRequest request, const BatchOptions& options,
   if (log) DROVER_CHECK(log->begin());
   const auto known = reader.checked() ? std::optional(total) : std::nullopt;
   return CommandRun({request, mosrun, {}, raise_file_limit()}, options, std::move(reader),
-                    std::move(log), known)
+                    std::move(log), known, known ? final_line : SIZE_MAX)
       .run();
 }
 

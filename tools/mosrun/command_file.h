@@ -2,10 +2,13 @@
 #pragma once
 
 #include <cstddef>
+#include <optional>
 #include <string>
 
 #include "tools/mosrun/job_log.h"
+#include "tools/mosrun/result_files.h"
 #include "tools/mosrun/start.h"
+#include "tools/mosrun/time_limit.h"
 
 namespace drover::mosrun {
 
@@ -17,6 +20,8 @@ struct BatchOptions {
   std::size_t tries = 0;  ///< --retries; 0: not given
   bool group = false;
   bool keep_order = false;
+  TimeLimit time_limit{};
+  std::optional<ResultFiles> results{};
 };
 
 /// Runs the commands as jobs, and says on stderr which did not succeed. A signal that would end

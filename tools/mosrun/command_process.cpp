@@ -24,6 +24,7 @@ namespace {
 constexpr char kHasStarted = 'S';
 constexpr char kCannotStart = 'E';
 constexpr char kCanGoOn = 'C';
+constexpr char kHasEnded = 'H';
 
 /// The command line of mosrun that asks for the same, of a job that is to start on a given node.
 std::vector<std::string> options_of(const JobRequest& job) {
@@ -39,6 +40,7 @@ std::vector<std::string> options_of(const JobRequest& job) {
   if (!job.cpu.empty()) words.insert(words.end(), {"--cpu", job.cpu});
   if (job.memory_bytes != 0)
     words.insert(words.end(), {"--memory", std::to_string(job.memory_bytes >> 20)});
+  if (job.cpus != 0) words.insert(words.end(), {"--cpus-per-task", std::to_string(job.cpus)});
   if (!job.only_nodes.empty())
     words.insert(words.end(), {"--only", fmt::format("{}", fmt::join(job.only_nodes, ","))});
   return words;
@@ -97,6 +99,7 @@ int keep_command(const Launch& launch, JobRequest job, const std::string& comman
     hooks.become_job = [&] { return become_command(launch, job, command, output, report); };
   const JobEnd end = keep_job(job, *claim, hooks);
   if (end.can_go_on) tell_parent(report, kCanGoOn, end.lost_on);
+  if (!end.can_go_on && !end.ran_on.empty()) tell_parent(report, kHasEnded, end.ran_on);
   return end_like(end.wait_status);
 }
 
@@ -145,6 +148,8 @@ Result<CommandProcess> start_kept_command(const Launch& launch, const std::strin
 JobEnd read_last_report(const OwnedFd& report, int wait_status) {
   std::array<char, PIPE_BUF> text{};
   const ssize_t got = ::read(report.get(), text.data(), text.size());
+  if (got > 0 && text[0] == kHasEnded)
+    return {.wait_status = wait_status, .ran_on = {text.data() + 1, text.data() + got}};
   if (got <= 0 || text[0] != kCanGoOn) return {wait_status};
   return {wait_status, {text.data() + 1, text.data() + got}, /*can_go_on=*/true};
 }

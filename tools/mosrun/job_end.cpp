@@ -56,7 +56,7 @@ JobEnd end_of_job(const std::string& run_dir, pid_t pid, int wait_status,
     if (job)
       return {wait_status, job->lost_on(),
               !job->lost_on().empty() || (job->stopped_at_checkpoint() && is_killed),
-              job->restart_obstacle()};
+              job->restart_obstacle(), job->ran_on()};
     if (is_killed) break;
     if (job.error().kind != ErrorKind::kUnreachable || if_unanswered == IfUnanswered::kTrustStatus)
       return {wait_status};
@@ -70,6 +70,13 @@ JobEnd end_of_job(const std::string& run_dir, pid_t pid, int wait_status,
 std::optional<int> reported_wait_status(const std::string& run_dir, pid_t pid) {
   const auto job = ask_about_job(run_dir, pid);
   return job && job->has_wait_status() ? std::optional(job->wait_status()) : std::nullopt;
+}
+
+std::optional<std::chrono::system_clock::time_point> last_restart(const std::string& run_dir,
+                                                                  pid_t pid) {
+  const auto job = ask_about_job(run_dir, pid);
+  if (!job || job->restarted_us() == 0) return std::nullopt;
+  return std::chrono::system_clock::time_point(std::chrono::microseconds(job->restarted_us()));
 }
 
 int end_like(int wait_status) {

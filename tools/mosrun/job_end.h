@@ -3,6 +3,7 @@
 
 #include <sys/types.h>
 
+#include <chrono>
 #include <optional>
 #include <string>
 
@@ -17,6 +18,7 @@ struct JobEnd {
   /// not be restarted.
   bool can_go_on = false;
   std::string restart_obstacle{};  ///< of one that was lost: what a restart might do twice
+  std::string ran_on{};            ///< the node where it has used most CPU time; empty for home
 
   /// Whether it has exited by itself, with all its processes. A status by which a shell reports a
   /// signal counts as that signal.
@@ -36,6 +38,10 @@ JobEnd end_of_job(const std::string& run_dir, pid_t pid, int wait_status,
                   IfUnanswered if_unanswered);
 /// Of the first process of a job with checkpoints, if migrated has heard it.
 std::optional<int> reported_wait_status(const std::string& run_dir, pid_t pid);
+
+/// When the command of `pid` last started again, because its task was discarded; nothing if never.
+std::optional<std::chrono::system_clock::time_point> last_restart(const std::string& run_dir,
+                                                                  pid_t pid);
 
 /// Ends this process by the signal in `wait_status`, or gives the exit status in it.
 int end_like(int wait_status);

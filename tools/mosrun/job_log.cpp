@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include <array>
+#include <csignal>
 #include <optional>
 #include <string_view>
 #include <vector>
@@ -89,12 +90,15 @@ bool JobLog::is_file(const std::string& path) const {
 
 Status JobLog::add(const Outcome& outcome) {
   const bool lost = outcome.kind == Outcome::Kind::kLost;
-  const int status = outcome.wait_status;
+  const std::string& host = lost ? outcome.lost_on : outcome.ran_on;
+  // One that was told to end has failed, however it has answered that.
+  const bool was_stopped = !lost && outcome.kind != Outcome::Kind::kFinished;
+  const int status = was_stopped ? SIGTERM : outcome.wait_status;
   const int exit_value = WIFEXITED(status) ? WEXITSTATUS(status) : 0;
   const std::chrono::duration<double> began = outcome.began.time_since_epoch();
   return write_whole(file_.get(),
                      fmt::format("{}\t{}\t{:.3f}\t{:10.3f}\t0\t{}\t{}\t{}\t{}\n",
-                                 outcome.command.line, lost ? outcome.lost_on : ":", began.count(),
+                                 outcome.command.line, host.empty() ? ":" : host, began.count(),
                                  outcome.took.count(), outcome.output_bytes, lost ? -1 : exit_value,
                                  WIFSIGNALED(status) ? WTERMSIG(status) : 0, outcome.command.text),
                      name_);

@@ -32,7 +32,7 @@ class JobLog {
   DoneCommands& done() { return done_; }
   /// Whether this is the file at `path`; "-" is standard input.
   bool is_file(const std::string& path) const;
-  /// Of a command that has finished, or was lost: that has the exit value -1, and is not done.
+  /// Of a command that is over, or was lost: that has the exit value -1, and is not done.
   Status add(const Outcome& outcome);
 
  private:

@@ -3,13 +3,16 @@
 #include <unistd.h>
 
 #include <cstdio>
+#include <cstdlib>
 #include <string>
 
 #include "common/config.h"
 #include "common/cpu/level.h"
 #include "common/crash_report.h"
 #include "common/local/on_loss.h"
+#include "common/shells.h"
 #include "common/text.h"
+#include "common/units.h"
 #include "tools/mosrun/checkpoints.h"
 #include "tools/mosrun/command_file.h"
 #include "tools/mosrun/files.h"
@@ -40,7 +43,11 @@ Options declare_options() {
             "queue the job until there is room, then start on the best node"})
       .add({"only", 'j', OptionKind::kNames, "A,B", "", "move only to these nodes"})
       .add({"local", 'l', OptionKind::kSwitch, "", "", "never move the job automatically"})
-      .add({"memory", 'm', OptionKind::kNumber, "MB", "", "memory that the job needs", 1, 1U << 30})
+      .add({"memory", 'm', OptionKind::kText, "SIZE", "", "reserve memory: MB, or such as 8G"})
+      .add({"cpus-per-task", 'c', OptionKind::kNumber, "N", "", "reserve N CPUs on one node", 1,
+            4095})
+      .add({"priority", 0, OptionKind::kNumber, "N", "",
+            "with -q: pass your own jobs of a lower one (default 0)", 0, 1'000'000})
       .add({"script", 'S', OptionKind::kNumber, "N", "", "run the commands in FILE, N at a time", 1,
             10'000})
       .add({"joblog", 0, OptionKind::kText, "FILE", "",
@@ -50,6 +57,10 @@ Options declare_options() {
             "skip only the commands that succeeded"})
       .add({"retries", 0, OptionKind::kNumber, "N", "", "with -S: try a command up to N times", 0,
             1'000'000})
+      .add({"timeout", 0, OptionKind::kText, "TIME", "",
+            "with -S: kill a command after TIME, such as 90, 2h or 300%"})
+      .add({"results", 0, OptionKind::kText, "DIR", "",
+            "with -S: keep each command's output in DIR"})
       .add({"group", 0, OptionKind::kSwitch, "", "",
             "with -S: print a command's output when it finishes"})
       .add({"keep-order", 'k', OptionKind::kSwitch, "", "",
@@ -111,6 +122,27 @@ Status add_checkpoints(const Options& options, JobRequest& request) {
   return {};
 }
 
+Status add_reservation(const Options& options, JobRequest& request) {
+  const auto bytes = parse_memory_size(options.text("memory"));
+  if (!bytes && options.given("memory"))
+    return invalid_input("--memory: must be a size from 1M to 1024T, such as 600 (MB) or 8G");
+  if (options.given("priority") && !options.given("queue"))
+    return invalid_input("--priority requires -q");
+  request.memory_bytes = bytes.value_or(0);
+  request.cpus = static_cast<std::uint32_t>(options.number("cpus-per-task"));
+  request.priority = static_cast<std::uint32_t>(options.number("priority"));
+  return {};
+}
+
+/// The count of --wide is optional, so a separate word is taken for the program.
+Status check_count_of_wide(const Options& options) {
+  const std::string first = options.operands().empty() ? "" : options.operands().front();
+  if (options.on_command_line("wide") && !options.given("script") && parse_number(first) &&
+      find_program(first).empty())
+    return invalid_input(first + ": no such program; for a count, write --wide=" + first);
+  return {};
+}
+
 Result<TaskMode> task_mode_of(const Options& options, const JobRequest& request) {
   // A task's effects are late, it cannot be dumped, and it runs again if its node is lost.
   if (request.synchronous || !request.checkpoint_dir.empty() ||
@@ -151,19 +183,21 @@ Result<JobRequest> request_of(const Options& options) {
   request.node = options.text("run-on");
   request.only_nodes = options.names("only");
   request.never_automatic = options.yes("local");
-  request.memory_bytes = options.number("memory") << 20;
+  DROVER_CHECK(add_reservation(options, request));
   request.on_loss = options.text("on-loss");
   request.keep_memory = options.yes("keep-memory");
   request.synchronous = options.yes("sync");
   request.patient = request.start == Start::kQueue || options.given("script");
   request.is_line = options.given("script");
+  DROVER_CHECK(check_count_of_wide(options));
   DROVER_CHECK(add_checkpoints(options, request));
   DROVER_TRY(request.tasks, task_mode_of(options, request));
   return request;
 }
 
 Result<BatchOptions> batch_of(const Options& options) {
-  for (const char* name : {"joblog", "resume", "resume-failed", "retries", "group", "keep-order"})
+  for (const char* name : {"joblog", "resume", "resume-failed", "retries", "group", "keep-order",
+                           "timeout", "results"})
     if (options.given(name) && !options.given("script"))
       return invalid_input(std::string("--") + name + " requires -S");
   BatchOptions batch;
@@ -179,6 +213,12 @@ Result<BatchOptions> batch_of(const Options& options) {
     return invalid_input("--resume requires --joblog");
   batch.tries = options.number("retries");
   batch.keep_order = options.yes("keep-order");
+  if (options.given("timeout")) {
+    DROVER_TRY(batch.time_limit, TimeLimit::parse(options.text("timeout")));
+  }
+  if (options.given("results")) {
+    DROVER_TRY(batch.results, ResultFiles::parse(options.text("results")));
+  }
   // Only output that is in a file can be taken back.
   batch.group = options.yes("group") || batch.keep_order || options.given("checkpoint-dir");
   return batch;
@@ -213,7 +253,9 @@ Status apply_wide(const Options& options, const JobRequest& request) {
                        !options.given("script") && !options.given("restart");
   if (!options.on_command_line("wide") && (wide == "no" || !spreads || is_wide())) return {};
   if (wide == "no" || (wide == "yes" && stays)) return narrow(), Status{};
-  return widen(request, parse_number<long>(wide), options.text("wide-programs"));
+  return widen(request, parse_number<long>(wide), options.text("wide-programs"),
+               !options.given("script") && !options.operands().empty() &&
+                   is_user_shell(options.operands().front()));
 }
 
 /// The first thing that a new user tries.
@@ -250,6 +292,9 @@ int run(int argc, char** argv) {
     say(widened.error().within("--wide").message());
     return 1;
   }
+  // OpenMP, OpenBLAS and MKL would start a thread for each CPU of home.
+  if (request->cpus > 0)
+    ::setenv("OMP_NUM_THREADS", std::to_string(request->cpus).c_str(), /*overwrite=*/0);
   const auto start = [&] {
     if (options.given("script")) return run_command_file(*request, *batch, own_program());
     if (request->checkpoint_dir.empty()) return become_job(*request, options.operands());

@@ -12,7 +12,9 @@ namespace drover::mosrun {
 
 struct Outcome {
   enum class Kind {
-    kFinished,     ///< by itself, as `wait_status` says
+    kFinished,  ///< by itself, as `wait_status` says
+    kTimedOut,
+    kCancelled,
     kLost,         ///< with the node `lost_on`
     kInterrupted,  ///< with the whole run
     kNotStarted,
@@ -25,7 +27,12 @@ struct Outcome {
   std::chrono::system_clock::time_point began{};
   std::chrono::duration<double> took{};
   off_t output_bytes = 0;  ///< if its output was collected
+  std::string ran_on{};    ///< as in JobEnd
 
+  /// Whether --resume is to skip it.
+  bool is_over() const {
+    return kind == Kind::kFinished || kind == Kind::kTimedOut || kind == Kind::kCancelled;
+  }
   bool succeeded() const { return kind == Kind::kFinished && wait_status == 0; }
 };
 

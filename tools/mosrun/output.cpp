@@ -12,13 +12,12 @@ Result<Collected> Collected::make() {
   return files;
 }
 
-Result<Collected> Collected::in_directory(const std::string& directory, bool goes_on) {
+Result<Collected> Collected::in_files(const std::string& out, const std::string& err, bool goes_on,
+                                      mode_t mode) {
   Collected files;
-  for (const auto& [file, name] :
-       {std::pair(&files.out, "/stdout"), std::pair(&files.err, "/stderr")}) {
-    const std::string path = directory + name;
+  for (const auto& [file, path] : {std::pair(&files.out, out), std::pair(&files.err, err)}) {
     file->reset(::open(path.c_str(),
-                       O_RDWR | O_CREAT | O_APPEND | O_CLOEXEC | (goes_on ? 0 : O_TRUNC), 0600));
+                       O_RDWR | O_CREAT | O_APPEND | O_CLOEXEC | (goes_on ? 0 : O_TRUNC), mode));
     if (!*file) return errno_error(path);
   }
   return files;
@@ -30,7 +29,7 @@ Status OutputQueue::add(std::size_t turn, Outcome outcome, const Collected& outp
 }
 
 Status OutputQueue::take(std::size_t turn, Outcome outcome, const Collected& output) {
-  const Extent out = outcome.kind == Outcome::Kind::kFinished ? extent_of(output.out) : Extent();
+  const Extent out = outcome.is_over() ? extent_of(output.out) : Extent();
   const Extent err = extent_of(output.err);
   outcome.output_bytes = out.size;
   if (keep_order_ && turn != next_) {

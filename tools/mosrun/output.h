@@ -22,7 +22,8 @@ struct Collected {
 
   static Result<Collected> make();
   /// In named files, which a checkpoint can refer to. With `goes_on` what they hold stays.
-  static Result<Collected> in_directory(const std::string& directory, bool goes_on);
+  static Result<Collected> in_files(const std::string& out, const std::string& err, bool goes_on,
+                                    mode_t mode);
 };
 
 /// Passes on the output of commands that have ended, and only then their outcomes: a command is not
@@ -37,7 +38,7 @@ class OutputQueue {
   OutputQueue(bool keep_order, Passed passed, AwaitRoom await_room)
       : keep_order_(keep_order), passed_(std::move(passed)), await_room_(std::move(await_room)) {}
 
-  /// `turn` counts the commands from 0, and each is added once. Of one that has not finished, and
+  /// `turn` counts the commands from 0, and each is added once. Of one that is not over, and
   /// so will be run again, only standard error is printed. After an error nothing more is passed
   /// on.
   Status add(std::size_t turn, Outcome outcome, const Collected& output);

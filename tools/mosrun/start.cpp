@@ -17,6 +17,7 @@
 #include "common/foreign_words.h"
 #include "common/local/client.h"
 #include "common/local/states.h"
+#include "common/local/usable_cpus.h"
 #include "common/text.h"
 #include "tools/mosrun/checkpoints.h"
 #include "tools/mosrun/cpu_switches.h"
@@ -61,6 +62,7 @@ Result<Place> best_node(const JobRequest& job) {
   local::Request request;
   local::BestNode& wanted = *request.mutable_best_node();
   wanted.set_memory_bytes(job.memory_bytes);
+  wanted.set_cpus(job.cpus);
   wanted.mutable_only_nodes()->Assign(job.only_nodes.begin(), job.only_nodes.end());
   wanted.set_cpu_level(level_of(job));
   DROVER_TRY(const local::Reply reply, client.ask_one(request));
@@ -100,9 +102,11 @@ Result<Place> place_from_queue(const JobRequest& job, const std::vector<std::str
     local::Request request;
     local::Enqueue& wanted = *request.mutable_enqueue();
     wanted.set_memory_bytes(job.memory_bytes);
+    wanted.set_cpus(job.cpus);
     wanted.mutable_only_nodes()->Assign(job.only_nodes.begin(), job.only_nodes.end());
     wanted.set_waited_ms(static_cast<std::uint64_t>(
         std::chrono::duration_cast<milliseconds>(Clock::now() - since).count()));
+    wanted.set_priority(job.priority);
     wanted.set_command(joined(command));
     wanted.set_cpu_level(level_of(job));
     const auto reply = client->ask_one(request, kForever);
@@ -122,6 +126,12 @@ std::string why_nowhere(const JobRequest& job, const std::vector<local::Node>& n
   if (all_heard && job.memory_bytes > most->total_bytes())
     return fmt::format("no node has {} MB of memory: the largest is {} with {} MB",
                        job.memory_bytes >> 20, most->node(), most->total_bytes() >> 20);
+  const auto is_large_enough = [&](const local::Node& node) {
+    return cpus_for_jobs(node) >= job.cpus && node.total_bytes() >= job.memory_bytes;
+  };
+  if (all_heard && std::ranges::none_of(nodes, is_large_enough))
+    return fmt::format("no node has {} CPUs{}", job.cpus,
+                       job.memory_bytes > 0 ? " and that much memory" : "");
   for (const std::string& name : job.only_nodes)
     if (std::ranges::find(nodes, name, &local::Node::node) == nodes.end())
       return name + " is not a node of the cluster";
@@ -155,6 +165,7 @@ Result<CpuFeatures> register_at(LocalClient& migrated, const JobRequest& job, co
                       job.start == JobRequest::Start::kQueue);
   registered.set_never_automatic(job.never_automatic);
   registered.set_memory_bytes(job.memory_bytes);
+  registered.set_cpus(job.cpus);
   registered.set_on_loss(job.on_loss);
   registered.set_keep_memory(job.keep_memory);
   registered.set_synchronous(job.synchronous);
@@ -200,7 +211,7 @@ std::vector<local::Node> known_nodes(const JobRequest& job) {
 // What is known to be in vain is not tried: that would take longer than many a program runs.
 Result<Place> choose_place(const JobRequest& job, const std::vector<std::string>& command) {
   using Start = JobRequest::Start;
-  const bool particular = job.start == Start::kNode || job.memory_bytes > 0 ||
+  const bool particular = job.start == Start::kNode || job.memory_bytes > 0 || job.cpus > 0 ||
                           (job.start == Start::kQueue && !job.only_nodes.empty());
   const auto nodes = particular ? known_nodes(job) : std::vector<local::Node>();
   if (const std::string why = why_nowhere(job, nodes); !why.empty()) {

@@ -30,6 +30,8 @@ struct JobRequest {
   std::vector<std::string> only_nodes;
   bool never_automatic = false;
   std::uint64_t memory_bytes = 0;
+  std::uint32_t cpus = 0;
+  std::uint32_t priority = 0;
   std::string on_loss;
   bool keep_memory = false;
   bool synchronous = false;

@@ -26,6 +26,10 @@ const char* heading_of(Outcome::Kind kind) {
   switch (kind) {
     case Outcome::Kind::kFinished:
       return "failed";
+    case Outcome::Kind::kTimedOut:
+      return "timed out";
+    case Outcome::Kind::kCancelled:
+      return "canceled";
     case Outcome::Kind::kLost:
       return "lost with a node";
     case Outcome::Kind::kInterrupted:
@@ -60,11 +64,26 @@ std::string Tally::progress(std::size_t running, std::chrono::seconds elapsed) c
                                  total_ ? fmt::format(" of {}", *total_) : "", running);
   if (!all_succeeded()) text += fmt::format(", {} failed", ended_ - succeeded_);
   text += ", " + clock_time(elapsed);
-  if (total_ && ended_ > 0 && ended_ < *total_) {
-    const auto left = static_cast<long>(*total_ - ended_);
-    text += ", about " + clock_time(elapsed * left / static_cast<long>(ended_)) + " left";
-  }
+  if (const auto left = time_left(elapsed)) text += ", about " + clock_time(*left) + " left";
   return text;
+}
+
+local::Sweep Tally::state(std::size_t running, std::chrono::seconds elapsed) const {
+  local::Sweep sweep;
+  if (total_) sweep.set_waiting(*total_ - ended_ - running);
+  sweep.set_running(running);
+  sweep.set_succeeded(succeeded_);
+  sweep.set_failed(ended_ - succeeded_);
+  if (const auto left = time_left(elapsed)) sweep.set_seconds_left(left->count());
+  return sweep;
+}
+
+// Canceled commands say nothing of the pace.
+std::optional<std::chrono::seconds> Tally::time_left(std::chrono::seconds elapsed) const {
+  const auto canceled = groups_.find(Outcome::Kind::kCancelled);
+  const std::size_t ran = ended_ - (canceled != groups_.end() ? canceled->second.count : 0);
+  if (!total_ || ran == 0 || ended_ >= *total_) return std::nullopt;
+  return elapsed * static_cast<long>(*total_ - ended_) / static_cast<long>(ran);
 }
 
 std::string Tally::summary(std::optional<std::size_t> unread_from) const {

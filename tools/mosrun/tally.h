@@ -7,6 +7,7 @@
 #include <optional>
 #include <string>
 
+#include "common/local/local.pb.h"
 #include "tools/mosrun/outcome.h"
 
 namespace drover::mosrun {
@@ -23,6 +24,8 @@ class Tally {
   bool all_succeeded() const { return succeeded_ == ended_; }
 
   std::string progress(std::size_t running, std::chrono::seconds elapsed) const;
+  /// The same figures for mosps.
+  local::Sweep state(std::size_t running, std::chrono::seconds elapsed) const;
   /// Lines for standard error; none if all have succeeded. `unread_from`: the line from which on
   /// nothing was started, if the run has ended early.
   std::string summary(std::optional<std::size_t> unread_from) const;
@@ -32,6 +35,8 @@ class Tally {
     std::size_t count = 0;
     std::map<std::size_t, std::string> listed;  ///< by line
   };
+
+  std::optional<std::chrono::seconds> time_left(std::chrono::seconds elapsed) const;
 
   std::optional<std::size_t> total_;
   std::size_t ended_ = 0;

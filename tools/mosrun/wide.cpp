@@ -22,12 +22,13 @@ long count_workers(const JobRequest& job, const std::vector<local::Node>& nodes)
     const auto fitting = job.memory_bytes == 0
                              ? kMostWorkers
                              : static_cast<long>(node.free_bytes() / job.memory_bytes);
-    workers += std::min(usable_cpus(node), fitting);
+    workers += std::min(usable_cpus(node) / std::max<long>(job.cpus, 1), fitting);
   }
   return std::clamp(workers, 1L, kMostWorkers);
 }
 
-Status widen(const JobRequest& job, std::optional<long> count, const std::string& programs) {
+Status widen(const JobRequest& job, std::optional<long> count, const std::string& programs,
+             bool is_shell) {
   const std::string directory = std::filesystem::path(own_program()).replace_filename("wide");
   if (::access((directory + "/start.so").c_str(), R_OK) != 0)
     return errno_error(directory + "/start.so");
@@ -50,6 +51,9 @@ Status widen(const JobRequest& job, std::optional<long> count, const std::string
   ::setenv(WIDE_COUNT, std::to_string(count ? *count : count_workers(job, nodes)).c_str(), 1);
   ::setenv(WIDE_HOME_COUNT, std::to_string(CPU_COUNT(&own)).c_str(), 1);
   ::setenv(WIDE_DIRECTORY, directory.c_str(), 1);
+  ::unsetenv(WIDE_SHELL);
+  if (is_shell && !count && job.only_nodes.empty() && job.memory_bytes == 0 && job.cpus == 0)
+    ::setenv(WIDE_SHELL, ("0" + job.run_dir + kUsableCpusFile).c_str(), 1);
   if (!programs.empty()) ::setenv(WIDE_PROGRAMS, programs.c_str(), 1);
   return {};
 }

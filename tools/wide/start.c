@@ -3,6 +3,7 @@
 //
 // A program's own setting is preferred. An interpreter gets a hook, by a variable that the hook
 // removes again. Another program is executed anew with count.so.
+#include <fcntl.h>
 #include <sched.h>
 #include <stdio.h>
 #include <sys/auxv.h>
@@ -59,6 +60,21 @@ static void execute_with_count(char** argv) {
   remove_preloaded(getenv(WIDE_DIRECTORY), "/count.so");
 }
 
+// A shell may outlive many nodes, so each of its commands gets the count of the moment. That
+// command's descendants keep it.
+static void renew_count(void) {
+  char* const shell = getenv(WIDE_SHELL);
+  if (shell == nullptr || (*shell != '0' && *shell != '1')) return;
+  if (++*shell == '1') return;  // in place, as in remove_preloaded
+  char text[16] = "";
+  const int file = open(shell + 1, O_RDONLY | O_CLOEXEC);
+  if (file >= 0 && read(file, text, sizeof text - 1) > 0 && *text > '0' && *text <= '9') {
+    text[strspn(text, "0123456789")] = '\0';
+    setenv(WIDE_COUNT, text, 1);
+  }
+  if (file >= 0) close(file);
+}
+
 // glibc passes the arguments of main() to constructors (call_init in its elf/dl-init.c).
 [[gnu::constructor]] static void prepare_program(int argc, char** argv) {
   if (argc < 1 || getenv(WIDE_DIRECTORY) == nullptr) return;
@@ -66,6 +82,7 @@ static void execute_with_count(char** argv) {
   if (is_among(name, kContainerLauncher.programs))
     return remove_preloaded(getenv(WIDE_DIRECTORY), ".so");
   if (count_in(WIDE_COUNT) == 0) return;
+  renew_count();
   // The nproc of uutils bypasses libc, but obeys this variable as GNU's does (nproc(1)).
   cpu_set_t own;
   if (is_among(name, "nproc") && sched_getaffinity(0, sizeof own, &own) == 0 &&

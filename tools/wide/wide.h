@@ -17,6 +17,10 @@
 /// wide-programs of drover.conf(5).
 #define WIDE_PROGRAMS "DROVER_WIDE_PROGRAMS"
 
+/// Of a job that is a shell: a digit, and the file in which loadd has the present count. The digit
+/// is 0 until the shell has started, 1 in the shell, and 2 in its commands.
+#define WIDE_SHELL "DROVER_WIDE_SHELL"
+
 /// 0 if the variable is not set, or is no such number.
 static inline int count_in(const char* variable) {
   enum { kMostCount = 65536 };

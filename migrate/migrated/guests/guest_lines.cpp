@@ -14,6 +14,7 @@ namespace drover {
 namespace {
 
 constexpr std::chrono::milliseconds kGuestReclaimPause{50};
+constexpr std::size_t kMostBytesOfPrograms = 64;
 
 }  // namespace
 
@@ -75,6 +76,12 @@ void GuestLines::resume_guest(const record::Guest& guest) {
   place->request.set_epoch(guest.epoch());
   place->request.set_pid(guest.pid());
   place->request.set_uid(guest.uid());
+  place->request.set_user(guest.user());
+  place->request.set_command(guest.command());
+  if (peer::Reservation reservation;
+      !guest.reservation().empty() && reservation.ParseFromString(guest.reservation()))
+    *place->request.mutable_reservation() = std::move(reservation);
+  if (guest.began_ms() != 0) place->began_ms = guest.began_ms();
   place->last.status = parse_guest_status(guest.state());
   place->last.lease_ms = guest.lease_ms();
   auto watch = context_.loop.watch(place->program->pidfd(), EPOLLIN,
@@ -136,6 +143,7 @@ void GuestLines::handle_event(const PlaceKey& key, Place& place, const order::Gu
       const order::GuestState& said = event.state();
       if (place.request.tasks()) {
         place.last = {GuestStatus::kRunning, said.cpu_ns(), said.rss_bytes()};
+        place.request.set_command(said.programs().substr(0, kMostBytesOfPrograms));
         return;
       }
       const GuestReport before = place.last;

@@ -92,6 +92,7 @@ void GuestPlaces::channel(OwnedFd socket, const Ticket& ticket) {
 
 void GuestPlaces::resume() {
   for (const record::Guest& guest : table_.written_down()) lines_.resume_guest(guest);
+  static_cast<void>(limit_guests_cpus(context_.settings.guest_cpus));
   contents_.remove_private_files();
   memory_.watch_memory();
 }
@@ -153,7 +154,10 @@ Result<peer::Prepared> GuestPlaces::make_place(const std::string& from,
 Result<HostState> GuestPlaces::host_state(const std::string& from,
                                           const peer::PrepareBody& request) const {
   // In this order, what arrives in between counts twice rather than not at all.
-  const std::uint64_t promised = memory_.promised_memory();
+  // A home keeps to its own reservations, but may not have heard of those of others yet.
+  const std::uint64_t promised =
+      memory_.promised_memory() +
+      (from == context_.settings.node ? 0 : table_.reserved(from).unused_bytes);
   DROVER_TRY(HostState state, read_host_state(memory_.node_memory()));
   state.available_memory -= std::min(state.available_memory, promised);
   state.guests = table_.all().size();
@@ -193,6 +197,9 @@ Result<std::unique_ptr<Place>> GuestPlaces::start_guest(const PlaceKey& key, boo
                                  : GuestCgroup::make(name, context_.settings.guest_weight);
   if (!group.shortfall().empty() && !is_personal_daemon())
     log_warn("guest uid {}: running without a CPU weight: {}", uid, group.shortfall());
+  if (const unsigned cpus = context_.settings.guest_cpus; cpus > 0 && !is_personal_daemon())
+    if (const Status limited = limit_guests_cpus(cpus); !limited && !is_own_job)
+      log_warn_about("guest-cpus", "cannot apply guest-cpus: {}", limited.error().message());
   if (group.unit_has_other_weight()) set_unit_weight();
   auto place = std::make_unique<Place>(std::move(group), uid, PlaceState::kPrepared);
   table_.write_down(key, *place);

@@ -9,7 +9,7 @@ namespace drover {
 
 void GuestRecalls::drain() {
   drain_again_.reset();
-  if (!context_.policy.draining() || table_.all().empty()) return;
+  if (!context_.policy.sends_guests_away() || table_.all().empty()) return;
   table_.end_task_hosts("this node is being drained");
   std::vector<PlaceKey> unused;
   for (const auto& [key, place] : table_.all()) {

@@ -8,6 +8,7 @@
 #include <string>
 #include <vector>
 
+#include "common/clock.h"
 #include "common/net/secure_channel.h"
 #include "migrate/guest_status.h"
 #include "migrate/migrated/guests/admission.h"
@@ -62,6 +63,7 @@ struct Place {
   std::uint64_t bodies_rss() const;
 
   peer::PrepareBody request;
+  std::int64_t began_ms = wall_clock_ms();
   peer::Prepared answer;
   CpuHosting cpu;
   ChannelKey channel_key{};

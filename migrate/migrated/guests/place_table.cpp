@@ -3,6 +3,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <csignal>
 
 #include "common/log.h"
@@ -31,6 +32,42 @@ Result<record::Guest> decode_guest(const std::string& name, const std::string& t
 
 }  // namespace
 
+void PlaceTable::remove(const PlaceKey& key) {
+  const auto removed = places_.extract(key);
+  Place& place = *removed.mapped();
+  if (place.state.used() && !is_own_job(removed.key())) {
+    local::EndedJob guest;
+    guest.set_when_ms(wall_clock_ms());
+    guest.set_home(removed.key().home);
+    guest.set_uid(place.request.uid());
+    guest.set_user(place.request.user());
+    guest.set_command(place.request.tasks() ? "(tasks)" : place.request.command());
+    guest.set_cpu_away_ns(std::max(place.last.cpu_ns, place.cgroup.cpu_ns()));
+    guest.set_wall_ns(std::max<std::int64_t>(guest.when_ms() - place.began_ms, 0) * 1'000'000);
+    on_exit_(std::move(guest));
+  }
+  clean_up(place);
+}
+
+PlaceTable::Reserved PlaceTable::reserved(const std::string& except_home) const {
+  constexpr std::uint32_t kMostCpus = 4095;
+  constexpr std::uint64_t kMostBytes = std::uint64_t{1} << 46;
+  std::map<std::pair<std::string, std::string>, Reserved> by_job;
+  for (const auto& [key, place] : places_) {
+    const peer::Reservation& wanted = place->request.reservation();
+    if (!place->request.has_reservation() || place->state.ending() || key.home == except_home)
+      continue;
+    const std::uint64_t bytes = std::min(wanted.bytes(), kMostBytes);
+    const Reserved whole{std::min(wanted.cpus(), kMostCpus), bytes, bytes};
+    Reserved& job = by_job.try_emplace({key.home, wanted.job()}, whole).first->second;
+    job.unused_bytes -= std::min(job.unused_bytes, place->last.rss_bytes);
+  }
+  Reserved sum;
+  for (const auto& [name, job] : by_job)
+    sum = {sum.cpus + job.cpus, sum.bytes + job.bytes, sum.unused_bytes + job.unused_bytes};
+  return sum;
+}
+
 std::vector<local::Guest> PlaceTable::list() const {
   std::vector<local::Guest> guests;
   for (const auto& [key, place] : places_) {
@@ -39,6 +76,8 @@ std::vector<local::Guest> PlaceTable::list() const {
     guest.set_job(key.job);
     guest.set_epoch(key.epoch);
     guest.set_uid(place->request.uid());
+    guest.set_user(place->request.user());
+    guest.set_command(place->request.command());
     guest.set_tasks(place->request.tasks());
     if (!guest.tasks()) guest.set_pid(place->request.pid());
     const bool stuck = place->watchdog && place->watchdog->overdue();
@@ -93,6 +132,10 @@ void PlaceTable::write_down(const PlaceKey& key, const Place& place) const {
   guest.set_epoch(key.epoch);
   guest.set_pid(place.request.pid());
   guest.set_uid(place.request.uid());
+  guest.set_user(place.request.user());
+  guest.set_command(place.request.command());
+  guest.set_reservation(place.request.reservation().SerializeAsString());
+  guest.set_began_ms(place.began_ms);
   guest.set_outer_uid(place.outer_uid);
   for (const std::string& directory : place.cgroup.directories()) guest.add_cgroups(directory);
   guest.set_used(place.has_body());

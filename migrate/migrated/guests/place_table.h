@@ -1,6 +1,7 @@
 // The places of this node: which there are, what is written down of them, and how they end.
 #pragma once
 
+#include <functional>
 #include <map>
 #include <memory>
 #include <set>
@@ -31,10 +32,19 @@ class PlaceTable {
     return *places_.emplace(key, std::move(place)).first->second;
   }
   /// Its guest has exited.
-  void remove(const PlaceKey& key) { clean_up(*places_.extract(key).mapped()); }
+  void remove(const PlaceKey& key);
+  /// `then` is told what each guest that exits has used.
+  void on_exit(std::function<void(local::EndedJob)> then) { on_exit_ = std::move(then); }
   /// A job of this node that is being recovered here. It comes home by itself.
   bool is_own_job(const PlaceKey& key) const { return key.home == context_.settings.node; }
   std::vector<local::Guest> list() const;
+  /// Of mosrun -c and -m. Each job counts once, however many guests it has here.
+  struct Reserved {
+    std::uint32_t cpus = 0;
+    std::uint64_t bytes = 0;
+    std::uint64_t unused_bytes = 0;
+  };
+  Reserved reserved(const std::string& except_home = "") const;
   /// Whose guests there are.
   std::set<std::string> homes() const;
   GuestUids& uids() { return uids_; }
@@ -66,6 +76,7 @@ class PlaceTable {
   std::map<PlaceKey, std::unique_ptr<Place>> places_;
   std::map<std::uint64_t, EventLoop::Hold> clean_ups_;
   std::uint64_t next_clean_up_ = 0;
+  std::function<void(local::EndedJob)> on_exit_ = [](const local::EndedJob&) {};
 };
 
 }  // namespace drover

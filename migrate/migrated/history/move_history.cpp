@@ -121,9 +121,11 @@ void MoveHistory::sum(std::optional<uid_t> owner, const local::SumJobs& request,
   const std::int64_t since = ms_ago(request.last_seconds());
   ask(
       since,
-      [owner, by = request.by(), since](MoveStore& store) -> Result<local::Reply> {
+      [owner, request, since](MoveStore& store) -> Result<local::Reply> {
         local::Reply reply;
-        DROVER_TRY(*reply.mutable_job_sums(), store.sum_jobs(owner, by, since));
+        DROVER_TRY(*reply.mutable_job_sums(), request.guests()
+                                                  ? store.sum_guests(request.by(), since)
+                                                  : store.sum_jobs(owner, request.by(), since));
         return reply;
       },
       std::move(answer));

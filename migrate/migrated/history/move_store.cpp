@@ -35,6 +35,10 @@ constexpr char kCheckpointsTable[] =
     " ended_ms INTEGER NOT NULL, command BLOB NOT NULL, uid INTEGER NOT NULL,"
     " bytes INTEGER NOT NULL, freeze_ns INTEGER NOT NULL, duration_ns INTEGER NOT NULL,"
     " error BLOB NOT NULL)";
+constexpr char kGuestsTable[] =
+    "CREATE TABLE IF NOT EXISTS guests (id INTEGER PRIMARY KEY AUTOINCREMENT,"
+    " ended_ms INTEGER NOT NULL, command BLOB NOT NULL, user TEXT NOT NULL, home TEXT NOT NULL,"
+    " cpu_ns INTEGER NOT NULL, wall_ns INTEGER NOT NULL)";
 constexpr mode_t kOurs = 0600;
 constexpr char kAside[] = ".damaged";
 constexpr std::uint32_t kUsualList = 1000;
@@ -256,7 +260,11 @@ Status MoveStore::insert(std::span<const local::EndedJob> jobs) {
   Query query(database_.get(), path_,
               "INSERT INTO jobs (ended_ms, command, uid, home_ns, away_ns, wall_ns, moves)"
               " VALUES (?, ?, ?, ?, ?, ?, ?)");
-  for (const local::EndedJob& job : jobs)
+  for (const local::EndedJob& job : jobs) {
+    if (!job.home().empty()) {
+      DROVER_CHECK(insert_guest(job));
+      continue;
+    }
     DROVER_CHECK(query.with(job.when_ms())
                      .with_blob(job.command())
                      .with(job.uid())
@@ -265,7 +273,22 @@ Status MoveStore::insert(std::span<const local::EndedJob> jobs) {
                      .with(as_signed(job.wall_ns()))
                      .with(as_signed(job.moves()))
                      .run());
+  }
+  DROVER_CHECK(keep_latest("guests"));
   return keep_latest("jobs");
+}
+
+Status MoveStore::insert_guest(const local::EndedJob& guest) {
+  return Query(database_.get(), path_,
+               "INSERT INTO guests (ended_ms, command, user, home, cpu_ns, wall_ns)"
+               " VALUES (?, ?, ?, ?, ?, ?)")
+      .with(guest.when_ms())
+      .with_blob(guest.command())
+      .with_text(guest.user().empty() ? std::to_string(guest.uid()) : guest.user())
+      .with_text(guest.home())
+      .with(as_signed(guest.cpu_away_ns()))
+      .with(as_signed(guest.wall_ns()))
+      .run();
 }
 
 Status MoveStore::insert(std::span<const local::Checkpointed> checkpoints) {
@@ -371,6 +394,23 @@ Result<local::JobSums> MoveStore::sum_jobs(std::optional<uid_t> owner, const std
   return sums;
 }
 
+Result<local::JobSums> MoveStore::sum_guests(const std::string& by, std::int64_t since_ms) {
+  const char* key = by == "node" ? "home" : by == "user" ? "user || '@' || home" : key_of_sums(by);
+  if (key == nullptr)
+    return invalid_input("guests can be grouped by node, user, program, hour or day");
+  local::JobSums sums;
+  DROVER_CHECK(with_file([&]() -> Status {
+    sums.Clear();
+    Query query(database_.get(), path_,
+                fmt::format("SELECT {}, count(*), 0, 0, total(cpu_ns), total(wall_ns) FROM guests"
+                            " WHERE ended_ms >= ?1 GROUP BY 1 ORDER BY {} LIMIT ?2",
+                            key, is_time(by) ? "1 DESC" : "5 DESC, 1"));
+    query.with(since_ms).with(kMostSums);
+    return collect(query, job_sum_of, *sums.mutable_sums());
+  }));
+  return sums;
+}
+
 std::string MoveStore::damage(std::int64_t since_ms) const {
   const std::string aside = path_ + kAside;
   // Its ctime is that of the rename.
@@ -429,6 +469,7 @@ Status MoveStore::update_schema() {
     DROVER_CHECK(run("COMMIT"));
   }
   DROVER_CHECK(run(kCheckpointsTable));
+  DROVER_CHECK(run(kGuestsTable));
   for (const char* column : {"rounds", "saved_bytes"}) DROVER_CHECK(add_to_moves(column));
   return {};
 }

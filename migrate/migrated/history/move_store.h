@@ -23,7 +23,7 @@ namespace drover {
 /// errors are the disk's: nothing has changed, and the same may be tried again.
 class MoveStore {
  public:
-  /// `most` moves are kept, and as many jobs.
+  /// `most` moves are kept, and as many jobs and guests.
   MoveStore(std::string path, std::uint64_t most) : path_(std::move(path)), most_(most) {}
 
   /// Adds all or none, and gives them their ids. The oldest go if there are too many.
@@ -44,6 +44,9 @@ class MoveStore {
   Result<local::JobSums> sum_jobs(std::optional<uid_t> owner, const std::string& by,
                                   std::int64_t since_ms);
 
+  /// What ended guests have used, likewise.
+  Result<local::JobSums> sum_guests(const std::string& by, std::int64_t since_ms);
+
   /// That entries from `since_ms` on are missing, for a file was moved aside after that, in words;
   /// otherwise empty. It is so until somebody removes PATH.damaged. Any thread may ask.
   std::string damage(std::int64_t since_ms = 0) const;
@@ -63,6 +66,7 @@ class MoveStore {
   Status add_to_moves(const std::string& column);
   Status insert(std::span<const local::Move> moves);
   Status insert(std::span<const local::EndedJob> jobs);
+  Status insert_guest(const local::EndedJob& guest);
   Status insert(std::span<const local::Checkpointed> checkpoints);
   Result<local::MoveSums> sum_of_table(const char* table, const char* key,
                                        std::optional<uid_t> owner, bool by_time,

@@ -67,6 +67,7 @@ std::string encode_job(const Job& job) {
   out.set_tasks(static_cast<std::uint32_t>(job.options.tasks));
   out.set_tasks_on(job.options.tasks_on);
   out.set_best(job.options.best);
+  out.set_cpus(job.options.cpus);
   out.set_is_wide(job.options.is_wide);
   out.set_last_move_ns(std::chrono::nanoseconds(job.last_move.time_since_epoch()).count());
   out.set_start_on(job.start_on);
@@ -129,6 +130,7 @@ Result<Job> decode_job(std::string_view text) {
       std::chrono::steady_clock::time_point(std::chrono::nanoseconds(in.last_move_ns()));
   job.start_on = in.start_on();
   job.goes_back = in.goes_back();
+  job.options.cpus = in.cpus();
   job.options.is_wide = in.is_wide();
   job.state = static_cast<JobState>(in.state());
   job.where = in.where();

@@ -239,6 +239,12 @@ void JobUsage::book(const Sample& sample, const std::string& home,
                sample.has_homes_width ? of_width : Reason::kFewProcesses);
 }
 
+std::string JobUsage::main_node() const {
+  std::pair<std::uint64_t, std::string> most{counted_ns_, ""};
+  for (const auto& [node, cpu_ns] : totals_.cpu_ns()) most = std::max(most, {cpu_ns, node});
+  return most.second;
+}
+
 void JobUsage::count_at_home(const Process& process, std::uint64_t cpu_ns, const std::string& home,
                              const local::TellPlacement& cluster) {
   if (cpu_ns == 0) return;

@@ -70,6 +70,8 @@ class JobUsage {
 
   /// The CPUs that a process has used at home since the last sample.
   double cpus_since_sample(const ProcessStatus& process) const;
+  /// The node on which it has used more CPU time than on any other, and at home; or empty.
+  std::string main_node() const;
   std::uint64_t peak_bytes() const { return peak_bytes_; }
   /// For how long it has crowded home with nothing computing elsewhere, as of the last sample.
   Clock::duration stuck_for() const { return sampled_ - last_free_; }

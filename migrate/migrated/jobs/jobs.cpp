@@ -74,10 +74,10 @@ JobCounters Job::counters() const {
   return sum;
 }
 
-std::vector<JobUsage*> Job::usages() const {
+std::vector<JobUsage*> Job::usages(const std::shared_ptr<JobRoot>& command) const {
   std::vector<JobUsage*> found;
-  for (const auto& whole : {root, root ? root->outermost : nullptr})
-    if (whole && whole->uid == uid) found.push_back(&whole->usage);
+  for (const auto& whole : reports_with(root, command))
+    if (whole->uid == uid) found.push_back(&whole->usage);
   return found;
 }
 
@@ -150,7 +150,7 @@ Result<std::shared_ptr<Job>> JobRegistry::add(pid_t pid, const JobOptions& optio
       ids.insert(ids.begin(), outer->id);
       ids.resize(std::min(ids.size(), JobRoot::kMostOuter));
     }
-    lineage_.add(job, process.parent);
+    job->shell_command = lineage_.add(job, process.parent).shell_command;
   }
   changed(*job);
   return job;
@@ -164,7 +164,7 @@ Result<std::shared_ptr<Job>> JobRegistry::member(pid_t pid) {
   DROVER_TRY(const auto ancestor, discipline_of(pid));
   auto job = make(process, ancestor->options);
   job->root = ancestor->root;
-  lineage_.add(job, process.parent);
+  job->shell_command = lineage_.add(job, process.parent).shell_command;
   changed(*job);
   return job;
 }

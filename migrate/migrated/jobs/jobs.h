@@ -59,6 +59,7 @@ struct JobOptions {
   TaskMode tasks = TaskMode::kOff;
   bool is_wide = false;    ///< mosrun --wide
   std::string tasks_on{};  ///< mosrun -r: where all its tasks go
+  std::uint32_t cpus = 0;  ///< mosrun -c, or 0
 
   /// To choose a node for a task counts as an automatic move.
   bool has_tasks() const {
@@ -100,7 +101,8 @@ struct Job {
   gid_t gid = 0;
   std::string command;
   JobOptions options;
-  std::shared_ptr<JobRoot> root;  ///< null for one that was adopted
+  std::shared_ptr<JobRoot> root;           ///< null for one that was adopted
+  std::shared_ptr<JobRoot> shell_command;  ///< as in Lineage::Member
   JobState state = JobState::kHome;
   std::string where;             ///< node
   std::string last_away_on;      ///< or is leaving for
@@ -174,7 +176,9 @@ struct Job {
   }
   JobCounters counters() const;
   /// Of the jobs whose reports include this process.
-  std::vector<JobUsage*> usages() const;
+  std::vector<JobUsage*> usages() const { return usages(shell_command); }
+  /// The same of a descendant without a record, which belongs to that command of a shell.
+  std::vector<JobUsage*> usages(const std::shared_ptr<JobRoot>& command) const;
   /// What the process has used at home, where the kernel counts `cpu_ns`.
   std::uint64_t used_at_home_ns(std::uint64_t cpu_ns) const;
   /// Takes what the deputy says now, and how fast calls are being forwarded.

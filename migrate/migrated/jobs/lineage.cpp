@@ -8,6 +8,7 @@
 
 #include "common/clock.h"
 #include "migrate/migrated/jobs/jobs.h"
+#include "migrate/migrated/jobs/shell_commands.h"
 
 namespace drover {
 namespace {
@@ -28,6 +29,7 @@ std::int64_t wall_clock_ns_at(std::uint64_t ticks) {
 void rename_member(Lineage::Member& member, const std::string& command) {
   member.command = command;
   if (member.has_record() && member.job->id == member.root->id) member.root->command = command;
+  identify_shell_command(member);
 }
 
 }  // namespace
@@ -36,7 +38,16 @@ bool JobRoot::is_part_of(const std::string& job) const {
   return id == job || std::ranges::find(outer_ids, job) != outer_ids.end();
 }
 
-void Lineage::add(const std::shared_ptr<const Job>& job, pid_t parent) {
+std::vector<std::shared_ptr<JobRoot>> reports_with(const std::shared_ptr<JobRoot>& root,
+                                                   const std::shared_ptr<JobRoot>& shell_command) {
+  std::vector<std::shared_ptr<JobRoot>> all;
+  if (!root) return all;
+  for (const auto& one : {root, root->sweep, root->outermost, shell_command})
+    if (one && !std::ranges::contains(all, one)) all.push_back(one);
+  return all;
+}
+
+const Lineage::Member& Lineage::add(const std::shared_ptr<const Job>& job, pid_t parent) {
   Member& member = find(job->pid, job->start_ticks) != nullptr
                        ? *by_pid(job->pid)
                        : enter(job->pid, job->start_ticks, by_pid(parent));
@@ -47,6 +58,7 @@ void Lineage::add(const std::shared_ptr<const Job>& job, pid_t parent) {
   member.job_number = member.number;
   member.command = job->command;
   member.foreign = false;
+  return member;
 }
 
 void Lineage::restore(const ProcessStatus& process, const std::shared_ptr<const Job>& job) {
@@ -176,6 +188,7 @@ Lineage::Member& Lineage::enter(pid_t pid, std::uint64_t start_ticks, const Memb
     member.job_number = owner.job_number;
     member.ancestor = parent->number;
     member.foreign = parent->foreign;
+    assign_shell_command(member, *parent);
   }
   if (Member* const earlier = by_pid(pid)) let_go(*earlier);
   present_[pid] = &member;
@@ -220,6 +233,7 @@ bool Lineage::forks_for_taskd(const Member& parent) const {
 void Lineage::let_go(Member& member) {
   present_.erase(member.pid);
   member.job.reset();
+  member.shell_command.reset();
   if (member.pid == member.root->pid) ++ended_jobs_;
   if (member.ended_ns == 0) member.ended_ns = now_ns(CLOCK_REALTIME);
   const bool brief = std::chrono::nanoseconds(member.ended_ns - member.began_ns) < kBrief;

@@ -43,13 +43,24 @@ struct JobRoot {
   std::optional<int> wait_status{};  ///< see ExitStatuses
   JobUsage usage{};                  ///< with that of the jobs within it, if it is the outermost
   bool has_said_it_stays = false;
-  bool has_spread = false;  ///< beyond what a job does that has counted home's CPUs
+  bool has_spread = false;           ///< beyond what a job does that has counted home's CPUs
+  std::shared_ptr<JobRoot> sweep{};  ///< of a line of mosrun -S: the job that runs the file
+  /// Of a shell: its latest commands, oldest first (shell_commands.h).
+  std::vector<std::shared_ptr<JobRoot>> commands{};
+  /// Only of such a command: the number of its first member, and its process group if that is
+  /// known.
+  std::uint64_t first_member = 0;
+  pid_t group = 0;
 
   static constexpr std::size_t kMostOuter = 64;
 
   /// Whether this is the job with that id, or one within it.
   bool is_part_of(const std::string& job) const;
 };
+
+/// All whose reports include a process of `root` and of `shell_command`. Both may be null.
+std::vector<std::shared_ptr<JobRoot>> reports_with(const std::shared_ptr<JobRoot>& root,
+                                                   const std::shared_ptr<JobRoot>& shell_command);
 
 class Lineage {
  public:
@@ -84,7 +95,9 @@ class Lineage {
     bool is_brief = false;           ///< so were the tasks of its kind
     std::optional<HeldCommand> waits_at_exec{};
     Wait wait{};
-    std::vector<local::TaskRun> tasks{};  ///< its last kMostTasks, oldest first
+    std::vector<local::TaskRun> tasks{};       ///< its last kMostTasks, oldest first
+    std::shared_ptr<JobRoot> shell_command{};  ///< that it is a part of; null once it is gone
+    std::uint64_t shell_command_number = 0;    ///< JobRoot::first_member of that
 
     bool has_record() const { return job_number == number; }
     Reason waits_for() const {
@@ -97,7 +110,7 @@ class Lineage {
   };
 
   /// The job's process has a record of its own from now on. `parent`: its parent now, or 0.
-  void add(const std::shared_ptr<const Job>& job, pid_t parent);
+  const Member& add(const std::shared_ptr<const Job>& job, pid_t parent);
   /// A process that had the options of `job` before a restart.
   void restore(const ProcessStatus& process, const std::shared_ptr<const Job>& job);
 

@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include "common/local/messages.h"
+#include "migrate/migrated/peers/user_names.h"
 
 namespace drover {
 
@@ -28,6 +29,7 @@ Status PlaceHandshake::linked(const AttemptPtr& attempt, Result<Peers::LinkName>
   DROVER_CHECK(attempt->trace().step("migrated.home.linked"));
   peer::PeerMessage message;
   peer::PrepareBody& prepare = *message.mutable_prepare_body() = attempt->body;
+  prepare.set_user(name_for_other_nodes(prepare.uid()));
   *prepare.mutable_home() = machine_;
   prepare.set_link(to_field(attempt->link));
   attempt->asked_at = wall_clock();

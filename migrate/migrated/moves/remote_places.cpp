@@ -109,6 +109,12 @@ Result<peer::PrepareBody> RemotePlaces::question(Request& request) const {
   prepare.set_gid(job.gid);
   const std::uint64_t bytes = std::max(request.place.rss_bytes, request.replay_bytes.value_or(0));
   prepare.set_memory_bytes(std::max(job.options.memory_bytes, bytes));
+  prepare.set_command(process->command);
+  if (job.root && (job.options.cpus > 0 || job.options.memory_bytes > 0)) {
+    prepare.mutable_reservation()->set_job(job.root->id);
+    prepare.mutable_reservation()->set_cpus(job.options.cpus);
+    prepare.mutable_reservation()->set_bytes(job.options.memory_bytes);
+  }
   prepare.set_from_guest(request.is_hop);
   return prepare;
 }

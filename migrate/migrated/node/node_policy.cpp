@@ -18,6 +18,7 @@ constexpr char kSpare[] = "spare";
 constexpr char kBlock[] = "block";
 constexpr char kDrainingIn[] = "draining-in-boot";
 constexpr char kSpeed[] = "speed";
+constexpr char kPausedUntil[] = "paused-until";
 
 bool has(const Json& file, const char* key, Json::value_t type) {
   return !file.contains(key) || file[key].type() == type;
@@ -35,13 +36,15 @@ Result<NodePolicy> NodePolicy::load(std::string path, std::string boot,
     using Type = Json::value_t;
     if (!file.is_object() || !has(file, kStay, Type::boolean) ||
         !has(file, kSpare, Type::boolean) || !has(file, kBlock, Type::boolean) ||
-        !has(file, kDrainingIn, Type::string) || !has(file, kSpeed, Type::number_float))
+        !has(file, kDrainingIn, Type::string) || !has(file, kSpeed, Type::number_float) ||
+        !has(file, kPausedUntil, Type::number_unsigned))
       return malformed(path + ": damaged (remove it to use the configured policy)");
     policy.now_.stay = file.value(kStay, false);
     policy.now_.spare = file.value(kSpare, false);
     if (file.contains(kBlock)) policy.now_.block = file[kBlock].get<bool>();
     policy.now_.draining = file.value(kDrainingIn, "") == boot;
     policy.now_.speed = file.value(kSpeed, 0.0);
+    policy.now_.paused_until = file.value(kPausedUntil, std::time_t{0});
   }
   policy.path_ = std::move(path);
   policy.boot_ = std::move(boot);
@@ -70,6 +73,17 @@ void NodePolicy::drain() {
   save();
 }
 
+void NodePolicy::pause_until(std::time_t end) {
+  now_.paused_until = end;
+  save();
+}
+
+void NodePolicy::take_time(std::time_t now, const GuestHours& hours) {
+  if (now_.paused_until != 0 && now >= now_.paused_until) pause_until(0);
+  std::tm local{};
+  is_off_hours_ = ::localtime_r(&now, &local) != nullptr && !hours.includes(local);
+}
+
 Status NodePolicy::set_speed(double speed) {
   if (!(speed >= 0 && speed <= kMostSpeed))
     return invalid_input(fmt::format("speed: must be between 0 and {:g}", kMostSpeed));
@@ -84,6 +98,7 @@ void NodePolicy::save() {
   if (now_.block) file[kBlock] = *now_.block;
   if (now_.draining) file[kDrainingIn] = boot_;
   if (now_.speed > 0) file[kSpeed] = now_.speed;
+  if (now_.paused_until != 0) file[kPausedUntil] = now_.paused_until;
   saved_ = write_durably(path_, file.dump() + "\n", 0600);
 }
 

@@ -2,10 +2,12 @@
 // goes over the configuration, and outlives migrated.
 #pragma once
 
+#include <ctime>
 #include <optional>
 #include <string>
 
 #include "common/result.h"
+#include "migrate/migrated/node/guest_hours.h"
 
 namespace drover {
 
@@ -25,11 +27,19 @@ class NodePolicy {
   /// They are sent away wherever that is possible, for people work on this node.
   bool spare() const { return now_.spare; }
   /// No guests are taken.
-  bool block() const {
+  bool block() const { return sends_guests_away() || is_blocked_for_good(); }
+  /// The same without pauses. drain-node restores this after a sleep or a reboot.
+  bool is_blocked_for_good() const {
     return draining() || spare() || now_.block.value_or(block_by_configuration_);
   }
-  /// Nor may those that are here stay.
+  /// Nor may those that are here stay, for one of the next three reasons.
+  bool sends_guests_away() const { return draining() || paused_until() != 0 || is_off_hours(); }
+  /// By mosctl expel.
   bool draining() const { return now_.draining; }
+  /// The end of mosctl pause by the wall clock, or 0.
+  std::time_t paused_until() const { return now_.paused_until; }
+  /// By guest-hours.
+  bool is_off_hours() const { return is_off_hours_; }
   /// Of this node's CPUs, 1 being a fixed reference; 0: as configured or measured.
   double speed() const { return now_.speed; }
 
@@ -41,6 +51,10 @@ class NodePolicy {
   /// Not to block any more also ends the draining.
   void set_block(bool block);
   void drain();
+  /// 0 ends the pause.
+  void pause_until(std::time_t end);
+  /// Ends a pause that is over, and follows the hours.
+  void take_time(std::time_t now, const GuestHours& hours);
   /// Refuses what is no speed.
   Status set_speed(double speed);
 
@@ -56,12 +70,14 @@ class NodePolicy {
     std::optional<bool> block;  // nothing: as the configuration has it
     bool draining = false;
     double speed = 0;
+    std::time_t paused_until = 0;
   };
 
   std::string path_;
   std::string boot_;
   bool block_by_configuration_;
   Settings now_;
+  bool is_off_hours_ = false;
   Status saved_;
 };
 

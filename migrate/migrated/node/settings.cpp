@@ -1,5 +1,6 @@
 #include "migrate/migrated/node/settings.h"
 
+#include <grp.h>
 #include <pwd.h>
 
 #include <cstdio>
@@ -90,6 +91,20 @@ Result<std::vector<AdoptRule>> adopt_rules(const Options& options) {
   return rules;
 }
 
+Result<GuestHours> guest_hours(const Options& options) {
+  auto hours = GuestHours::parse(options.text("guest-hours"));
+  if (!hours) return hours.error().within(options.source("guest-hours"));
+  return hours;
+}
+
+Result<std::optional<gid_t>> pause_group(const Options& options) {
+  const std::string& name = options.text("pause-group");
+  if (name.empty() || is_personal_daemon()) return std::optional<gid_t>();
+  if (const group* found = ::getgrnam(name.c_str())) return std::optional(found->gr_gid);
+  return invalid_input(options.source("pause-group") + ": group " + name +
+                       " does not exist on this machine");
+}
+
 }  // namespace
 
 Options daemon_options() {
@@ -135,6 +150,7 @@ Options daemon_options() {
                           "fault",
                           "allow-narrower-cpus"})
     options.use(key);
+  options.use("guest-cpus").use("guest-hours").use("pause-group");
   options.use("vm-balancing").use("vm-host");
   options.use("history-moves").use("migrated-metrics-port").operands(0, 0).require_file();
   return options;
@@ -152,6 +168,8 @@ std::vector<Error> daemon_objections(const Options& options) {
   note(check_fault_steps(options));
   note(loadd_uid(options));
   note(adopt_rules(options));
+  note(guest_hours(options));
+  note(pause_group(options));
   return objections;
 }
 
@@ -190,6 +208,9 @@ Result<DaemonSettings> daemon_settings(const Options& options) {
   s.max_guests_per_user = options.number("max-guests-per-user");
   s.allow_narrower_cpus = options.yes("allow-narrower-cpus");
   s.guest_weight = static_cast<unsigned>(options.number("guest-weight"));
+  s.guest_cpus = static_cast<unsigned>(options.number("guest-cpus"));
+  DROVER_TRY(s.guest_hours, guest_hours(options));
+  DROVER_TRY(s.pause_group, pause_group(options));
   DROVER_TRY(s.adopt, adopt_rules(options));
   s.freezable_guests =
       options.given("freezable-guests") ? options.yes("freezable-guests") : runs_in_xen_domu();

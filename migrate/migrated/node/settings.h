@@ -18,6 +18,7 @@
 #include "common/net/control_bus.h"
 #include "migrate/migrated/node/adopt_rule.h"
 #include "migrate/migrated/node/cluster_cpus.h"
+#include "migrate/migrated/node/guest_hours.h"
 #include "migrate/migrated/node/node_policy.h"
 #include "migrate/migrated/programs/spawn.h"
 #include "migrate/process_status.h"
@@ -54,6 +55,9 @@ struct DaemonSettings {
   std::size_t max_guests_per_user = 0;
   bool allow_narrower_cpus = false;
   unsigned guest_weight = 0;  ///< of all guests together, where a process group of the node has 100
+  unsigned guest_cpus = 0;    ///< 0: no limit
+  GuestHours guest_hours;
+  std::optional<gid_t> pause_group;
   std::vector<AdoptRule> adopt;
   bool freezable_guests = false;
   std::string cache_dir;

@@ -74,6 +74,9 @@ Caller local_caller(uid_t uid, std::optional<uid_t> job_owner, std::optional<uid
 
 Status check_verb(Caller caller, Verb verb) {
   if (may_use(caller, verb)) return {};
+  if (caller != Caller::kRemoteNode && may_use(Caller::kLocalRoot, verb) &&
+      !may_use(Caller::kOwner, verb))
+    return Error{EPERM, "only root can " + std::string(verb_name(verb))};
   return Error{EPERM, std::string(caller_name(caller)) + " is not allowed to " +
                           std::string(verb_name(verb))};
 }

@@ -14,6 +14,8 @@ namespace drover {
 namespace {
 
 constexpr std::size_t kMostCpuWords = 256;
+/// LOGIN_NAME_MAX of Linux.
+constexpr std::size_t kMostNameBytes = 256;
 constexpr std::size_t kMostWordsOfAnswer = 4096;
 constexpr std::size_t kMostReplyBytes = 32 << 10;
 
@@ -24,6 +26,9 @@ Status check_job(const std::string& job) {
 
 Status check_prepare(const peer::PrepareBody& prepare) {
   DROVER_CHECK(check_job(prepare.job()));
+  if (prepare.has_reservation()) DROVER_CHECK(check_job(prepare.reservation().job()));
+  if (prepare.user().size() > kMostNameBytes || prepare.command().size() > kMostNameBytes)
+    return malformed("name too long");
   if (prepare.epoch() == 0) return malformed("invalid epoch 0");
   if (prepare.pid() <= 1) return malformed("malformed pid");
   if (prepare.link().size() != kTicketBytes) return malformed("malformed link name");

@@ -69,6 +69,14 @@ bool leaves_cpu_group(const CgroupDirectory& of_job) {
   return true;
 }
 
+/// 0 in a hierarchy that does not count CPU time.
+std::uint64_t cpu_ns_of_group(const std::string& directory) {
+  std::istringstream stat(read_kernel_text(directory + "/cpu.stat"));
+  std::string name;
+  if (std::uint64_t used = 0; stat >> name >> used && name == "usage_usec") return used * 1000;
+  return read_kernel_number(directory + "/cpuacct.usage").value_or(0);
+}
+
 }  // namespace
 
 std::vector<std::string> deputy_join_files(pid_t job) {
@@ -228,6 +236,13 @@ void GuestCgroup::set_favored(bool is_favored) const {
           write_kernel_file(directory + "/cpu.shares", std::to_string(kUsualShares * factor)));
 }
 
+std::uint64_t GuestCgroup::cpu_ns() const {
+  std::uint64_t most = 0;
+  for (const std::string& directory : directories_)
+    most = std::max(most, cpu_ns_of_group(directory));
+  return most;
+}
+
 bool GuestCgroup::remove() {
   std::erase_if(directories_, [](const std::string& directory) {
     kill_members(directory);
@@ -279,23 +294,28 @@ Status GuestCgroup::make_in(const CgroupDirectory& own, const std::string& name,
   return {};
 }
 
+// Both versions begin with a period of 100 ms (the kernel's scheduler/sched-bwc.rst).
+Status limit_guests_cpus(unsigned cpus) {
+  DROVER_TRY(const auto own, groups_to_manage(::getpid()));
+  const std::string quota = std::to_string(cpus * 100'000);
+  for (const CgroupDirectory& group : own)
+    if (!group.unified() && group.has("cpu"))
+      return write_kernel_file(guests_cgroup(group.top) + "/cpu.cfs_quota_us",
+                               cpus > 0 ? quota : "-1");
+  const auto unified = std::ranges::find_if(own, &CgroupDirectory::unified);
+  if (unified == own.end()) return refusal("no cpu controller is mounted");
+  return write_kernel_file(guests_cgroup(unified->top) + "/cpu.max", cpus > 0 ? quota : "max");
+}
+
 std::uint64_t guests_cpu_ns() {
   // loadd asks every second, and only the tops of the hierarchies are of interest.
   static auto own = groups_to_manage(::getpid());
   if (!own) own = groups_to_manage(::getpid());
   if (!own) return 0;
   std::uint64_t best = 0;
-  for (const CgroupDirectory& directory : *own) {
-    const std::string guests = guests_cgroup(directory.top);
-    std::uint64_t used = 0;
-    if (directory.unified()) {
-      std::istringstream stat(read_kernel_text(guests + "/cpu.stat"));
-      std::string name;
-      if (stat >> name >> used && name == "usage_usec") best = std::max(best, used * 1000);
-    } else if (directory.controllers.find("cpuacct") != std::string::npos) {
-      best = std::max(best, read_kernel_number(guests + "/cpuacct.usage").value_or(0));
-    }
-  }
+  for (const CgroupDirectory& directory : *own)
+    if (directory.unified() || directory.has("cpuacct"))
+      best = std::max(best, cpu_ns_of_group(guests_cgroup(directory.top)));
   return best;
 }
 

@@ -58,6 +58,9 @@ Status throttle_guests_memory(const std::string& top, std::uint64_t bytes);
 /// Removes both, if they are set.
 Status lift_guests_memory_limit(const std::string& top);
 
+/// Sets the CPU quota of all guests together, whose group must exist. 0 removes it.
+Status limit_guests_cpus(unsigned cpus);
+
 /// CPU time that guests have used here, those that have left included, since the group that they
 /// share was made. 0 if there is none.
 std::uint64_t guests_cpu_ns();
@@ -81,6 +84,9 @@ class GuestCgroup {
 
   /// Whether it comes before other guests, though not before the node's own work.
   void set_favored(bool is_favored) const;
+
+  /// What all its processes have used; 0 if that is not known.
+  std::uint64_t cpu_ns() const;
 
   /// Once the guest has ended: kills what it has left behind and removes the group. False if
   /// something in it is still dying: try again in a moment.

@@ -217,6 +217,7 @@ local::Job JobListing::describe(const Job& job, const ProcessStatus* process) co
   out.set_calls_per_second(job.calls_per_second);
   out.set_never_automatic(job.options.never_automatic);
   out.set_memory_bytes(job.options.memory_bytes);
+  out.set_cpus(job.options.cpus);
   out.set_adopted(job.options.adopted);
   out.set_run_on(job.options.run_on);
   out.set_best(job.options.best);
@@ -307,6 +308,8 @@ void JobListing::describe_task(const ProcessStatus& process, local::Job& out) co
   const bool is_task = member != nullptr && member->is_task();
   if (is_task || tasks_.holds(process))
     out.set_state(std::string(job_status_name(JobStatus::kTask)));
+  if (const local::TaskUse* const use = tasks_.running().use_of(process.pid))
+    *out.mutable_task() = *use;
   out.set_is_brief(tasks_.is_brief(process));
   if (is_task)
     out.set_where(member->tasks.back().node());

@@ -86,7 +86,9 @@ local::JobReport JobReports::report(const JobRoot& root) {
   TaskDrivers drivers;
   std::int64_t began_ns = now_ns(CLOCK_REALTIME), ended_ns = 0;
   for (const auto& [number, member] : jobs_.lineage().all()) {
-    if (member.foreign || !member.root->is_part_of(root.id)) continue;
+    const bool belongs = root.first_member != 0 ? member.shell_command_number == root.first_member
+                                                : member.root->is_part_of(root.id);
+    if (member.foreign || !belongs) continue;
     report.set_processes(report.processes() + 1);
     drivers.add(member);
     began_ns = std::min(began_ns, member.began_ns);
@@ -120,13 +122,14 @@ void JobReports::sample() {
     reasons_.add_reasons(process, *member, cluster, situation);
     cpu_set_t cpus{};
     sched_getaffinity(member->pid, sizeof cpus, &cpus);
-    for (const auto& root : {member->root, member->root->outermost}) {
-      if (!root || root->uid != process.status.owner()) continue;
+    for (const auto& root : reports_with(member->root, member->shell_command)) {
+      if (root->uid != process.status.owner()) continue;
       SampledJob& job = by_job[root];
       job.sample.unseen_stay =
           ProcessReasons::why_all_stay(jobs_.lineage().job_of(*member)->options, situation);
       const JobOptions& options = jobs_.lineage().job_of(*member)->options;
-      job.may_be_narrow = job.may_be_narrow || options.never_automatic || root != member->root;
+      job.may_be_narrow =
+          job.may_be_narrow || options.never_automatic || root->id != member->root->id;
       job.sample.is_wide = job.sample.is_wide || options.is_wide;
       job.sample.processes.push_back(process);
       job.memory.push_back(memory_of_member(process.status, *member));
@@ -209,7 +212,8 @@ ClusterLoad JobReports::load_with(const std::vector<Examined>& processes) const 
 }
 
 void JobReports::give_notice(JobRoot& root, const std::string& words) const {
-  if (root.outermost || std::exchange(root.has_said_it_stays, true)) return;
+  if (root.outermost || root.first_member != 0 || std::exchange(root.has_said_it_stays, true))
+    return;
   const JobPtr job = jobs_.find(root.id);
   if (!job || job->options.never_automatic) return;
   const auto terminal = JobStderr::of(*job, Notice::kGoesOn);

@@ -78,6 +78,7 @@ Result<LocalServer::Replies> JobRequests::make_job(const PeerCredentials& who,
   descendants_.start();
   descendants_.catch_up_with(process.pid);  // for the job around this one
   DROVER_TRY(const JobPtr job, ends_.watched(jobs_.add(process.pid, options)));
+  if (request.is_line() && outer && (*outer)->root != job->root) job->root->sweep = (*outer)->root;
   job->is_starting = request.has_checkpoints();
   for (JobUsage* usage : job->usages()) usage->tasks().note_why_none(no_tasks_why);
   if (request.has_checkpoints()) checkpoints_.add(*job, who.pid, request, *cpu);
@@ -100,6 +101,7 @@ Result<JobOptions> JobRequests::options_of(const local::RegisterJob& request) co
   JobOptions options;
   options.never_automatic = request.never_automatic();
   options.memory_bytes = request.memory_bytes();
+  options.cpus = request.cpus();
   options.keep_memory = request.keep_memory();
   options.synchronous = request.synchronous();
   options.is_wide = request.is_wide();

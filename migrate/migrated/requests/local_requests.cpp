@@ -38,6 +38,8 @@ void dispatch_request(const LocalHandlers& handlers, const PeerCredentials& who,
       return answer(handlers.policy.set_policy(who, request.set_policy()));
     case local::Request::kExpel:
       return handlers.policy.expel(who, std::move(answer));
+    case local::Request::kPause:
+      return handlers.policy.pause(who, request.pause(), std::move(answer));
     case local::Request::kBring:
       return handlers.policy.bring(who, std::move(answer));
     case local::Request::kRelayOrder:

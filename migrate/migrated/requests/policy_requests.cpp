@@ -6,8 +6,10 @@
 #include "common/foreign_words.h"
 #include "common/kernel_features.h"
 #include "common/log.h"
+#include "common/privileges.h"
 #include "migrate/migrated/guests/admission.h"
 #include "migrate/migrated/requests/done_reply.h"
+#include "migrate/migrated/requests/machine_owner.h"
 
 namespace drover {
 namespace {
@@ -33,7 +35,7 @@ void log_policy(const NodePolicy& policy) {
            policy.stay()    ? "stay"
            : policy.spare() ? "leave wherever possible"
                             : "may leave",
-           policy.draining()                                                ? "are sent away"
+           policy.sends_guests_away()                                       ? "are sent away"
            : policy.block() || !has_time_namespaces() || kernel_objection() ? "are not accepted"
                                                                             : "are accepted");
   if (!policy.saved()) log_warn("{}", unsaved_warning(policy));
@@ -41,17 +43,18 @@ void log_policy(const NodePolicy& policy) {
 
 }  // namespace
 
-PolicyRequests::PolicyRequests(EventLoop& loop, const Permissions& permissions, NodePolicy& policy,
+PolicyRequests::PolicyRequests(NodeContext& context, const Permissions& permissions,
                                DebugSwitch& debug, GuestPlaces& places, Recalls& recalls,
                                JobTasks& tasks)
-    : permissions_(permissions),
-      policy_(policy),
+    : settings_(context.settings),
+      permissions_(permissions),
+      policy_(context.policy),
       debug_(debug),
       places_(places),
       recalls_(recalls),
       tasks_(tasks),
-      expelled_(loop, [&places] { return places.recalls().remaining(); }),
-      brought_(loop, [&recalls, &tasks] {
+      expelled_(context.loop, [&places] { return places.recalls().remaining(); }),
+      brought_(context.loop, [&recalls, &tasks] {
         Remaining away = recalls.away();
         tasks.running().add_to(away);
         return away;
@@ -72,7 +75,7 @@ Result<LocalServer::Replies> PolicyRequests::set_policy(const PeerCredentials& w
   }
   if (request.has_block()) {
     policy_.set_block(request.block());
-    if (!request.block()) expelled_.call_off("guests are accepted again");
+    if (!policy_.sends_guests_away()) expelled_.call_off("guests are accepted again");
   }
   if (policy_.stay()) tasks_.recall_all("it was recalled (mosctl stay)");
   if (policy_.block()) places_.table().end_task_hosts("this node is blocked");
@@ -87,6 +90,35 @@ void PolicyRequests::expel(const PeerCredentials& who, LocalServer::Answer answe
   log_policy(policy_);
   places_.recalls().drain();
   expelled_.await(with_warning(policy_, std::move(answer)));
+}
+
+void PolicyRequests::pause(const PeerCredentials& who, const local::Pause& request,
+                           LocalServer::Answer answer) {
+  constexpr std::uint64_t kMostDays = 30;
+  const bool is_allowed = permissions_.check(who, Verb::kSetPolicy) ||
+                          (!is_personal_daemon() && is_machine_owner(who, settings_.pause_group));
+  if (!is_allowed)
+    return answer(denied(
+        "only root, the user at this machine's seat and members of pause-group can do this"));
+  if (request.seconds() > kMostDays * 86400)
+    return answer(invalid_input(fmt::format("a pause lasts at most {} days", kMostDays)));
+  const auto seconds = static_cast<std::time_t>(request.seconds());
+  log_info("policy: uid {} sets a pause of {} s", who.uid, seconds);
+  policy_.pause_until(seconds > 0 ? std::time(nullptr) + seconds : 0);
+  log_policy(policy_);
+  if (!policy_.sends_guests_away()) expelled_.call_off("guests are accepted again");
+  if (seconds == 0) return answer(with_warning(policy_, done_reply()));
+  places_.recalls().drain();
+  expelled_.await(with_warning(policy_, std::move(answer)));
+}
+
+void PolicyRequests::follow_clock() {
+  const bool before = policy_.sends_guests_away();
+  policy_.take_time(std::time(nullptr), settings_.guest_hours);
+  if (policy_.sends_guests_away() == before) return;
+  log_policy(policy_);
+  places_.recalls().drain();
+  if (before) expelled_.call_off("the pause is over");
 }
 
 void PolicyRequests::bring(const PeerCredentials& who, LocalServer::Answer answer) {

@@ -19,8 +19,8 @@ namespace drover {
 class PolicyRequests {
  public:
   /// All outlive this.
-  PolicyRequests(EventLoop& loop, const Permissions& permissions, NodePolicy& policy,
-                 DebugSwitch& debug, GuestPlaces& places, Recalls& recalls, JobTasks& tasks);
+  PolicyRequests(NodeContext& context, const Permissions& permissions, DebugSwitch& debug,
+                 GuestPlaces& places, Recalls& recalls, JobTasks& tasks);
   PolicyRequests(const PolicyRequests&) = delete;
   PolicyRequests& operator=(const PolicyRequests&) = delete;
 
@@ -29,6 +29,10 @@ class PolicyRequests {
                                           const local::SetPolicy& request);
   /// Sends all guests away and takes no more. Answers as DrainWaiters does.
   void expel(const PeerCredentials& who, LocalServer::Answer answer);
+  /// The same for a time. The machine's owner may ask for it, too.
+  void pause(const PeerCredentials& who, const local::Pause& request, LocalServer::Answer answer);
+  /// Begins and ends pauses by the clock. It is called once a second.
+  void follow_clock();
   /// Calls all own jobs home, and has them stay. Answers likewise.
   void bring(const PeerCredentials& who, LocalServer::Answer answer);
   /// Sends one guest away (GuestRecalls::relieve). Answers at once.
@@ -36,6 +40,7 @@ class PolicyRequests {
                                             const local::RelieveNode& request);
 
  private:
+  const DaemonSettings& settings_;
   const Permissions& permissions_;
   NodePolicy& policy_;
   DebugSwitch& debug_;

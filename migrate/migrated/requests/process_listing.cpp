@@ -4,6 +4,8 @@
 #include <string>
 #include <utility>
 
+#include "migrate/migrated/jobs/shell_commands.h"
+
 namespace drover {
 namespace {
 
@@ -61,6 +63,11 @@ Result<LocalServer::Replies> ProcessListing::list_now(const PeerCredentials& who
   if (root->wait_status) list.set_wait_status(*root->wait_status);
   list.set_restart_obstacle(root->restart_obstacle);
   list.set_stopped_at_checkpoint(root->stopped_at_checkpoint);
+  if (const std::string node = root->usage.main_node(); node != settings_.node)
+    list.set_ran_on(node);
+  if (const auto* const first = jobs_.lineage().find(root->pid, 0); first && first->root == root)
+    for (const local::TaskRun& task : first->tasks)
+      if (task.state() == local::TaskRun::DISCARDED) list.set_restarted_us(task.ended_us());
   if (request.report()) {
     *list.mutable_report() = reports_.report(*root);
     return replies;
@@ -88,6 +95,11 @@ Result<LocalServer::Replies> ProcessListing::list_now(const PeerCredentials& who
 /// Null if there is none, or it is not for them to see: the two look the same.
 std::shared_ptr<const JobRoot> ProcessListing::root_meant(const PeerCredentials& who,
                                                           const local::ListProcesses& request) {
+  if (const auto* const caller = jobs_.lineage().find(who.pid, 0);
+      caller != nullptr && request.report() && request.job().empty() && request.pid() == 0)
+    if (auto command = previous_shell_command(*caller);
+        command && permissions_.may_see_job(who, command->uid))
+      return command;
   // The id may be that of a descendant's own record.
   std::string id = request.job();
   JobPtr named = jobs_.find(id);
@@ -99,7 +111,8 @@ std::shared_ptr<const JobRoot> ProcessListing::root_meant(const PeerCredentials&
     if (member.foreign || !permissions_.may_see_job(who, root.uid)) return false;
     if (!id.empty()) return root.id == id;
     if (request.pid() != 0) return member.pid == request.pid();
-    // After mosrun -S the whole is of interest, and under mosrun bash the last command.
+    // Of mosrun -S the whole is of interest, and within a job that still runs the last mosrun.
+    if (request.report() && root.sweep) return false;
     if (request.report() && root.outermost && !jobs_.find(root.outermost->id)) return false;
     return member.pid == root.pid && (root.uid == who.uid || who.uid == 0);
   };

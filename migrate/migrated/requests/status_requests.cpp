@@ -29,13 +29,21 @@ Result<LocalServer::Replies> StatusRequests::status(const PeerCredentials& who) 
     status.set_zone(self->zone);
   status.set_jobs(static_cast<std::uint32_t>(jobs_.jobs().size()));
   status.set_guests(static_cast<std::uint32_t>(places_.table().all().size()));
-  status.set_blocked(context_.policy.block() || !has_time_namespaces() || kernel_objection());
+  status.set_blocked(context_.policy.is_blocked_for_good() || !has_time_namespaces() ||
+                     kernel_objection());
   status.set_no_time_namespaces(!has_time_namespaces());
   // Not has_fuse(): loadd asks every second, and each failed open would run modprobe.
   status.set_lacks_fuse(context_.settings.accept_tasks && ::access("/dev/fuse", F_OK) != 0);
   status.set_stay(context_.policy.stay());
   status.set_spare(context_.policy.spare());
   status.set_draining(context_.policy.draining());
+  status.set_paused_until_s(context_.policy.paused_until());
+  status.set_is_off_hours(context_.policy.is_off_hours());
+  status.set_guest_cpus(context_.settings.guest_cpus);
+  const PlaceTable::Reserved reserved = places_.table().reserved();
+  status.set_reserved_cpus(reserved.cpus);
+  status.set_reserved_bytes(reserved.bytes);
+  status.set_unused_bytes(reserved.unused_bytes);
   status.set_debug(debug_.is_on());
   status.set_speed(context_.policy.speed());
   status.set_cpu(to_field(context_.cpus.own().encode()));

@@ -182,6 +182,8 @@ void JobTasks::take(const tasks::control::Event& event) {
       return running_.take(event.second_run());
     case tasks::control::Event::kDeclined:
       return running_.take(event.declined());
+    case tasks::control::Event::kTaskUse:
+      return running_.take(event.task_use());
     case tasks::control::Event::EVENT_NOT_SET:
       return log_warn("taskd: unknown message");
   }

@@ -38,6 +38,22 @@ void RunningTasks::take(const tasks::control::Declined& event) {
   for (JobUsage* usage : job->usages()) usage->tasks().note_why_none({reason, why});
 }
 
+void RunningTasks::take(const tasks::control::TaskUse& event) {
+  const auto found = running_.find(event.pid());
+  if (found == running_.end()) return;
+  local::TaskUse& use = found->second.use.emplace();
+  use.set_cpu_ns(event.cpu_ns());
+  use.set_rss_bytes(event.rss_bytes());
+  *use.mutable_programs() = event.programs();
+}
+
+const local::TaskUse* RunningTasks::use_of(pid_t pid) const {
+  const auto found = running_.find(pid);
+  if (found == running_.end()) return nullptr;
+  const std::optional<local::TaskUse>& use = found->second.use;
+  return use ? &*use : nullptr;
+}
+
 void RunningTasks::discard_all() {
   repeated_.clear();
   tasks::control::Task event;
@@ -71,9 +87,10 @@ void RunningTasks::started(const tasks::control::Task& event) {
   task.run.set_began_us(now_ns(CLOCK_REALTIME) / 1000);
   task.member = member != nullptr ? member->number : 0;
   task.job = member != nullptr ? lineage.job_of(*member) : jobs_.find(event.job());
+  if (member != nullptr) task.shell_command = member->shell_command;
   lineage.note_task(task.member, task.run);
   if (!task.job) return;
-  for (JobUsage* usage : task.job->usages())
+  for (JobUsage* usage : task.job->usages(task.shell_command))
     usage->add_task(event.pid(), task.run, event.command(), jobs_.placement());
 }
 
@@ -81,7 +98,7 @@ void RunningTasks::ended(const tasks::control::Task& event) {
   using Told = tasks::control::Task;
   const auto found = running_.extract(event.pid());
   if (!found) return;
-  auto& [run, member, job] = found.mapped();
+  auto& [run, member, job, shell_command, use] = found.mapped();
   run.set_state(event.state() == Told::COMMITTED ? local::TaskRun::COMMITTED
                 : event.state() == Told::FAILED  ? local::TaskRun::FAILED
                                                  : local::TaskRun::DISCARDED);
@@ -99,7 +116,7 @@ void RunningTasks::ended(const tasks::control::Task& event) {
   if (log_enabled(LogLevel::kDebug))
     log_exceptions(fmt::format("task {} on {}", event.pid(), run.node()), event.exceptions());
   if (!job) return;
-  for (JobUsage* usage : job->usages())
+  for (JobUsage* usage : job->usages(shell_command))
     usage->add_task(event.pid(), run, event.command(), jobs_.placement(), event.system_ns());
   if (const JobPtr record = jobs_.find(job->id)) record->task_cpu_ns += run.cpu_ns();
   if (event.is_second_run_watched()) await_second_run(event, job);

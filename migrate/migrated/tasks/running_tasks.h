@@ -4,6 +4,7 @@
 
 #include <map>
 #include <memory>
+#include <optional>
 #include <string>
 
 #include "migrate/migrated/history/journal.h"
@@ -22,10 +23,13 @@ class RunningTasks {
   void take(const tasks::control::Task& event);
   void take(const tasks::control::SecondRun& event);
   void take(const tasks::control::Declined& event);
+  void take(const tasks::control::TaskUse& event);
   /// taskd has gone.
   void discard_all();
 
   bool contains(pid_t pid) const { return running_.contains(pid); }
+  /// Null if the process is no task, or its node has not told yet.
+  const local::TaskUse* use_of(pid_t pid) const;
   std::map<std::string, std::uint32_t> by_node() const;
   void add_to(Remaining& remaining) const;
 
@@ -37,6 +41,8 @@ class RunningTasks {
     local::TaskRun run;
     std::uint64_t member = 0;  // its number in the lineage, or 0
     std::shared_ptr<const Job> job;
+    std::shared_ptr<JobRoot> shell_command;
+    std::optional<local::TaskUse> use;
   };
 
   /// A task that has failed, and runs again. Its job may end with that run.

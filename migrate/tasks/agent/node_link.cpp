@@ -1,8 +1,10 @@
 #include "migrate/tasks/agent/node_link.h"
 
 #include <climits>
+#include <ranges>
 
 #include "common/clock.h"
+#include "common/foreign_words.h"
 
 namespace drover::tasks {
 
@@ -22,6 +24,19 @@ bool SentTask::add(wire::Log& piece) {
   else
     log.MergeFrom(piece);
   return true;
+}
+
+void SentTask::pass_on(const wire::Activity& activity) {
+  const auto now = std::chrono::steady_clock::now();
+  if (now < activity_due) return;
+  activity_due = now + kLeastActivityPause / 2;
+  wire::ToHolder message;
+  wire::Activity& checked = *message.mutable_activity();
+  checked.set_cpu_ns(activity.cpu_ns());
+  checked.set_rss_bytes(activity.rss_bytes());
+  for (const std::string& name : activity.programs() | std::views::take(kMostProgramsOfTask))
+    checked.add_programs(name.substr(0, kProgramNameBytes));
+  news.put(message);
 }
 
 void SentTask::end(wire::Outcome outcome) {
@@ -119,6 +134,10 @@ Status NodeLink::take(ByteView bytes) {
     if (signal > 0 && signal < NSIG && wire::Delivery::Disposition_IsValid(disposition) &&
         task->second->deliveries.emplace(signal, disposition).second)
       task->second->news.put(news);
+    return {};
+  }
+  if (message.has_activity()) {
+    task->second->pass_on(message.activity());
     return {};
   }
   if (message.has_progress()) {

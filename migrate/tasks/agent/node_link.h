@@ -28,18 +28,19 @@ class SentTask {
 
   /// False beyond a limit.
   bool add(wire::Log& piece);
+  void pass_on(const wire::Activity& activity);
   void end(wire::Outcome outcome);
 
   std::uint64_t number = 0;
   UseHistory::Keys keys;
   wire::Log log;  ///< the link's until the outcome has come
-  /// `leads_group` and each `delivery` at most once, `progress` at most twice a heartbeat, and at
-  /// last `ended`.
+  /// `leads_group` and each `delivery` at most once, `progress` at most twice a heartbeat,
+  /// `activity` at most twice in kLeastActivityPause, and at last `ended`.
   Mailbox<wire::ToHolder> news;
-  /// These two belong to the link.
+  /// These belong to the link.
   bool leads_group = false;
   std::set<std::pair<int, int>> deliveries;  ///< each signal and disposition that was passed on
-  std::chrono::steady_clock::time_point progress_due;
+  std::chrono::steady_clock::time_point progress_due, activity_due;
 
  private:
   static inline std::atomic<std::uint64_t> bytes_of_all_ = 0;

@@ -117,6 +117,7 @@ void HeldTask::tell_user(const std::string& words) {
 /// Gives the wait status of a task that has taken effect.
 std::optional<int> HeldTask::try_as_task() {
   kind_ = ProgramKey::of(candidate_.job->uid(), candidate_.command, arguments_of(candidate_.pid));
+  if (is_recipe_ || candidate_.job->mode() == control::ALL) kind_->exact = 0;
   std::unique_lock lock(holding_.processes_mutex);
   Status may = check_kind();
   is_nested_ = !may && holding_.kinds.is_nested(*kind_);
@@ -163,8 +164,7 @@ Status HeldTask::check_kind() const {
 
 /// With Holding::processes_mutex.
 std::uint64_t HeldTask::cpu_limit_ns() const {
-  const bool is_trusted = is_recipe_ || candidate_.job->mode() == control::ALL;
-  return holding_.kinds.cpu_limit(*kind_, is_trusted) / std::chrono::nanoseconds(1);
+  return holding_.kinds.cpu_limit(*kind_) / std::chrono::nanoseconds(1);
 }
 
 // A recipe that runs a build tool is a parent of tasks, since within a task that gets no token.
@@ -215,7 +215,9 @@ TaskWish HeldTask::wish() const {
           job.mode() == control::ALL,
           job.memory_bytes(),
           holding_.processes.ordinary_beside(candidate_),
-          holding_.processes.ordinary_of_others(candidate_)};
+          holding_.processes.ordinary_of_others(candidate_),
+          /*waiting=*/0,
+          !candidate_.node.empty() && job.run_on().empty() && job.memory_bytes() > 0};
 }
 
 /// An error says why it is to stay.
@@ -319,6 +321,10 @@ wire::Outcome HeldTask::attempt(const std::string& node) {
       wire::ToAgent order;
       order.mutable_for_host()->set_unread_stream(message->unread_stream());
       send_local(*agent, order);
+      continue;
+    }
+    if (message && message->has_activity()) {
+      report_activity(message->activity());
       continue;
     }
     if (message && message->has_progress()) {
@@ -510,6 +516,16 @@ void HeldTask::account(const wire::Outcome& outcome, bool recurs) {
       *kind_, {*end, TaskAccounts::Seconds(seconds_of_ns(outcome.cpu_ns())), Clock::now() - began_,
                static_cast<double>(outcome.bytes()), static_cast<double>(outcome.link_bytes()),
                outcome.peak_bytes()});
+}
+
+void HeldTask::report_activity(const wire::Activity& activity) const {
+  control::Event event;
+  control::TaskUse& use = *event.mutable_task_use();
+  use.set_pid(candidate_.pid);
+  use.set_cpu_ns(activity.cpu_ns());
+  use.set_rss_bytes(activity.rss_bytes());
+  *use.mutable_programs() = activity.programs();
+  send_local(holding_.migrated, event);
 }
 
 /// Without an outcome it has started.

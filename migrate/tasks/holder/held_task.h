@@ -54,6 +54,7 @@ class HeldTask {
   MaybeDiscard permit_commit(LocalSocket& agent, const wire::Outcome& ended);
   wire::Outcome await_verdict(LocalSocket& agent, const wire::Outcome& ended);
   void account(const wire::Outcome& outcome, bool recurs);
+  void report_activity(const wire::Activity& activity) const;
   void report(const std::string& node, const wire::Outcome* outcome) const;
   wire::Start& start() { return *description_.order.mutable_start(); }
 

@@ -226,8 +226,24 @@ void HostedTask::note_delay(ViewDelay::Clock::time_point since) {
   gross_delay_.add(since, now);
 }
 
+void HostedTask::tell_activity(const wire::Sample& sample) {
+  const auto now = ViewDelay::Clock::now();
+  const bool has_changed = !std::ranges::equal(sample.programs(), activity_.programs());
+  if (now - activity_told_ < (has_changed ? kLeastActivityPause : kActivityPeriod)) return;
+  activity_told_ = now;
+  activity_.set_cpu_ns(sample.cpu_ns());
+  activity_.set_rss_bytes(sample.rss_bytes());
+  *activity_.mutable_programs() = sample.programs();
+  if (!sample.programs().empty())
+    contact_.program = std::make_shared<const std::string>(*sample.programs().rbegin());
+  wire::ToHome message;
+  *message.mutable_activity() = activity_;
+  contact_.tell_home(std::move(message));
+}
+
 // A thread that waits for this one looks asleep.
 void HostedTask::judge(const wire::Sample& sample) {
+  tell_activity(sample);
   contact_.cpu_ns = std::max<std::uint64_t>(contact_.cpu_ns, sample.cpu_ns());
   contact_.memory_bytes = sample.rss_bytes() + view_.log().held_bytes();
   if (contact_.waits.total_ns() > static_cast<std::int64_t>(sample.cpu_ns()))

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <deque>
+#include <memory>
 
 #include "migrate/tasks/host/fuse_server.h"
 #include "migrate/tasks/host/task_streams.h"
@@ -26,6 +27,7 @@ struct TaskContact {
   std::atomic<std::uint64_t> bytes = 0;  ///< as in Outcome
   std::atomic<bool> is_abandoned = false;
   std::atomic<std::optional<std::uint32_t>> outlived_signals;  ///< as in Progress
+  std::atomic<std::shared_ptr<const std::string>> program;     ///< the youngest, once it is known
   TaskWaits waits;
   std::deque<std::uint64_t> waited_at_looks{
       0};  ///< of the last second; belongs to the link's thread
@@ -63,6 +65,7 @@ class HostedTask {
   wire::Reaction reaction();
   void take_hints(const wire::Stale& stale);
   void note_delay(ViewDelay::Clock::time_point since);
+  void tell_activity(const wire::Sample& sample);
   void judge(const wire::Sample& sample);
   FuseServer::Device fuse_device();
 
@@ -85,6 +88,8 @@ class HostedTask {
   ViewDelay gross_delay_{2, std::chrono::milliseconds(50)};
   bool may_have_timed_out_ = false;
   int idle_samples_ = 0;
+  wire::Activity activity_;  // as it was last told
+  ViewDelay::Clock::time_point activity_told_ = ViewDelay::Clock::now();
   bool is_signaled_ = false;
   int undelivered_signals_ = 0;
   bool is_make_ending_ = false;

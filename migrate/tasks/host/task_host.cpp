@@ -1,7 +1,10 @@
 #include "migrate/tasks/host/task_host.h"
 
+#include <fmt/ranges.h>
+
 #include <algorithm>
 #include <climits>
+#include <set>
 
 #include "common/clock.h"
 #include "migrate/guest/link/hop_channel.h"
@@ -167,10 +170,13 @@ void TaskHost::report() {
   const std::lock_guard lock(mutex_);
   state.set_cpu_ns(ended_cpu_ns_);
   state.set_rss_bytes(files_.content_bytes());
+  std::set<std::string> programs;
   for (auto& [number, task] : tasks_) {
+    if (const auto program = task.program.load()) programs.insert(*program);
     state.set_cpu_ns(state.cpu_ns() + task.cpu_ns);
     state.set_rss_bytes(state.rss_bytes() + task.memory_bytes);
   }
+  state.set_programs(fmt::format("{}", fmt::join(programs, ",")));
   migrated_.say_again(event);
 }
 

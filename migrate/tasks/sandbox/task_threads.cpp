@@ -3,6 +3,10 @@
 #include <fmt/format.h>
 #include <sys/syscall.h>
 
+#include <algorithm>
+#include <map>
+#include <ranges>
+
 #include "common/clock.h"
 #include "common/process/proc_stat.h"
 #include "common/text.h"
@@ -92,6 +96,7 @@ wire::Sample sample_threads() {
   wire::Sample sample;
   sample.set_began_ns(now_ns(CLOCK_REALTIME));
   std::uint64_t cpu_ns = reaped_cpu_ns(), pages = 0;
+  std::multimap<std::uint64_t, std::string> by_age;
   for (const pid_t pid : task_processes()) {
     const auto stat = ProcStat::read(pid, kOwnProc);
     if (!stat) continue;
@@ -100,7 +105,13 @@ wire::Sample sample_threads() {
       cpu_ns += stat->nanoseconds(ticks);
     pages += (*stat)[ProcStat::kResidentPages];
     add_threads(pid, sample);
+    if (stat->state() != 'Z') by_age.emplace((*stat)[ProcStat::kStartTicks], stat->command());
   }
+  std::vector<std::string> programs;
+  for (const auto& [ticks, name] : by_age | std::views::reverse)
+    if (programs.size() < kMostProgramsOfTask && !std::ranges::contains(programs, name))
+      programs.push_back(name);
+  sample.mutable_programs()->Assign(programs.rbegin(), programs.rend());
   sample.set_cpu_ns(cpu_ns);
   sample.set_rss_bytes(pages * ::getpagesize());
   return sample;

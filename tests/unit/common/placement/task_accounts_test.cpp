@@ -8,8 +8,14 @@ namespace {
 using Seconds = TaskAccounts::Seconds;
 using End = TaskAccounts::End;
 
-ProgramKey recipe(const std::string& command) {
+ProgramKey line(const std::string& command) {
   return ProgramKey::of(1000, "sh", "sh -c " + command);
+}
+
+ProgramKey recipe(const std::string& command) {
+  ProgramKey key = line(command);
+  key.exact = 0;
+  return key;
 }
 
 class TaskAccountsTest : public testing::Test {
@@ -51,14 +57,43 @@ TEST_F(TaskAccountsTest, ACommandThatIsAlwaysDiscardedWastesLittleButIsTriedAgai
   EXPECT_NEAR(tried, 1000 * kRiskedShare, 3);
 }
 
-TEST_F(TaskAccountsTest, OnlyTheFirstOfLongProgramsWastesItsProbation) {
+TEST_F(TaskAccountsTest, OnlyTheFirstOfLongRecipesWastesItsLimit) {
   const ProgramKey key = recipe("simulate 1");
-  EXPECT_EQ(accounts_.cpu_limit(key, false), TaskAccounts::kProbation);
+  EXPECT_EQ(accounts_.cpu_limit(key), TaskAccounts::kLongest);
   EXPECT_TRUE(run(key, 600, End::kTooLong));
   EXPECT_FALSE(run(recipe("simulate 2"), 600));
   EXPECT_FALSE(run(key, 10));
   EXPECT_TRUE(accounts_.is_worth_trying(key));
-  EXPECT_GT(accounts_.cpu_limit(key, false), Seconds(20));
+}
+
+TEST_F(TaskAccountsTest, APilotRunDoesNotLengthenTheLimitOfASweep) {
+  for (int i = 0; i < 100; ++i) run(line("sim 1 > " + std::to_string(i)), 1.5);
+  EXPECT_EQ(accounts_.cpu_limit(line("sim 9999 > 1")), TaskAccounts::kProbation);
+  EXPECT_EQ(accounts_.cpu_limit(line("sim 1 > 1")), Seconds(5));
+  for (int i = 0; i < 3; ++i) accounts_.add_task(line("sim 9999"), {End::kTooLong, Seconds(2)});
+  EXPECT_FALSE(accounts_.is_worth_trying(line("sim 9999 > 7")));
+  EXPECT_TRUE(accounts_.is_worth_trying(line("sim 1 > 7")));
+  EXPECT_TRUE(accounts_.is_worth_trying(recipe("gcc -c")));
+}
+
+TEST_F(TaskAccountsTest, ACommandThatHasBecomeLongIsOnProbationAgain) {
+  accounts_.add_ordinary_run(line("sim input"), Seconds(20));
+  EXPECT_EQ(accounts_.cpu_limit(line("sim input")), Seconds(42));
+  accounts_.add_task(line("sim input"), {End::kTooLong, Seconds(42)});
+  EXPECT_EQ(accounts_.cpu_limit(line("sim input")), TaskAccounts::kProbation);
+}
+
+TEST_F(TaskAccountsTest, ProbationsOfLongLinesWasteOnlyTheRiskedShare) {
+  double wasted = 0;
+  for (int i = 0; i < 1000; ++i) {
+    const ProgramKey key = line("sim " + std::to_string(i));
+    if (accounts_.is_worth_trying(key)) {
+      accounts_.add_task(key, {End::kTooLong, TaskAccounts::kProbation});
+      wasted += TaskAccounts::kProbation.count();
+    }
+    accounts_.add_ordinary_run(key, Seconds(5));
+  }
+  EXPECT_LE(wasted, 5000 * kRiskedShare * 1.1);
 }
 
 TEST_F(TaskAccountsTest, RecipesThatRunMakeKeepNoOtherCommandOfTheShellAtHome) {

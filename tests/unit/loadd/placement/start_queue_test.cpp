@@ -1,5 +1,7 @@
 #include <gtest/gtest.h>
 
+#include <map>
+#include <random>
 #include <set>
 
 #include "loadd/placement/queue.h"
@@ -23,8 +25,10 @@ class StartQueueTest : public ::testing::Test {
     }
   }
 
-  void wait(std::uint64_t id, uid_t uid, seconds waited = {}, WantedPlace wanted = {}) {
-    queue_.add({static_cast<pid_t>(id), uid, std::move(wanted), "job", now_ - waited});
+  void wait(std::uint64_t id, uid_t uid, seconds waited = {}, WantedPlace wanted = {},
+            std::uint32_t priority = 0) {
+    reserved_[static_cast<pid_t>(id)] = wanted.resources();
+    queue_.add({static_cast<pid_t>(id), uid, std::move(wanted), "job", now_ - waited, priority});
   }
   void busy(std::size_t node, double threads) {
     nodes_[node].vector.load.runnable = threads;
@@ -38,7 +42,8 @@ class StartQueueTest : public ::testing::Test {
     for (const StartQueue::Start& start : queue_.start(now_, nodes_, balancer_)) {
       ids.push_back(static_cast<std::uint64_t>(start.pid));
       JobFigures job;
-      job.pid = start.pid;
+      job.pid = job.root_pid = start.pid;
+      job.reserved = reserved_[start.pid];
       job.where = start.node;
       job.cpus = Cpus(1);
       job.span = Seconds(1);
@@ -57,6 +62,7 @@ class StartQueueTest : public ::testing::Test {
 
   std::vector<KnownNode> nodes_;
   std::vector<JobFigures> jobs_;
+  std::map<pid_t, Resources> reserved_;
   StartQueue::TimePoint now_{std::chrono::hours(1)};
   Balancer balancer_{{"n1", {"lab"}}, {}, 1};
   StartQueue queue_{"n1", 1};
@@ -199,6 +205,134 @@ TEST_F(StartQueueTest, OthersNeedNotWaitForWhatOnlyOneNodeCanRun) {
   wait(2, 1001, {}, {1'000'000'000'000'000, {}});
   EXPECT_TRUE(start().empty());
   EXPECT_EQ(queue_.waiting_users(), 0U);
+}
+
+WantedPlace needing(std::uint32_t cpus, std::uint64_t gigabytes) {
+  return {.memory_bytes = gigabytes * 1'000'000'000, .only_nodes = {}, .cpus = cpus};
+}
+
+TEST_F(StartQueueTest, MemoryIsReservedBeforeItIsUsed) {
+  for (KnownNode& known : nodes_) known.vector.load.cpus = 8;
+  for (std::uint64_t id = 1; id <= 9; ++id) wait(id, 1000, {}, needing(0, 10));
+  EXPECT_EQ(start().size(), 4U);
+  for (int i = 0; i < 20; ++i) EXPECT_TRUE(start().empty());
+  EXPECT_TRUE(queue_.list(now_).entries(0).why().contains("too little memory"));
+  end(2);
+  EXPECT_EQ(start_now().size(), 1U);
+}
+
+TEST_F(StartQueueTest, MemoryThatIsUsedDoesNotCountTwice) {
+  nodes_.resize(1);
+  nodes_[0].vector.load.cpus = 8;
+  wait(1, 1000, {}, needing(0, 6));
+  ASSERT_EQ(start().size(), 1U);
+  jobs_[0].memory = 6'000'000'000;
+  nodes_[0].vector.load.free_bytes -= jobs_[0].memory;
+  for (int i = 0; i < 20; ++i) busy(0, 1), start();
+  wait(2, 1000, {}, needing(0, 6));
+  wait(3, 1000, {}, needing(0, 6));
+  EXPECT_EQ(start(), (std::vector<std::uint64_t>{2}));
+}
+
+TEST_F(StartQueueTest, WhatOtherHomesHaveReservedIsNotGivenAway) {
+  nodes_.resize(2);
+  for (KnownNode& known : nodes_) known.vector.load.cpus = 4;
+  nodes_[1].vector.reserved = {3, 10e9};
+  nodes_[1].vector.unused_bytes = 10e9;
+  for (const WantedPlace& wanted : {needing(2, 0), needing(0, 10)})
+    for (int i = 0; i < 3; ++i) EXPECT_EQ(*balancer_.free_node(now_, nodes_, wanted), "n1");
+  nodes_[0].vector.load.free_bytes = 0;
+  EXPECT_FALSE(balancer_.free_node(now_, nodes_, needing(2, 0)));
+  EXPECT_FALSE(balancer_.free_node(now_, nodes_, needing(0, 10)));
+  EXPECT_EQ(*balancer_.free_node(now_, nodes_, needing(1, 4)), "n2");
+}
+
+TEST_F(StartQueueTest, GuestsGetNoMoreThanGuestCpus) {
+  nodes_.resize(2);
+  nodes_[1].vector.load.cpus = 8;
+  nodes_[1].vector.guest_cpus = 2;
+  for (std::uint64_t id = 1; id <= 9; ++id) wait(id, 1000);
+  EXPECT_EQ(start().size(), 3U);
+}
+
+TEST_F(StartQueueTest, PriorityPassesOnlyTheUsersOwnJobs) {
+  wait(1, 1001, seconds(30));
+  wait(2, 1000, seconds(20));
+  wait(3, 1000, seconds(10), {}, 5);
+  EXPECT_EQ(start(), (std::vector<std::uint64_t>{1, 3, 2}));
+}
+
+TEST_F(StartQueueTest, SmallJobsDoNotPassALargeOneForEver) {
+  nodes_.resize(1);
+  nodes_[0].vector.load.cpus = 4;
+  for (std::uint64_t id = 1; id <= 4; ++id) wait(id, 1000, {}, needing(1, 0));
+  ASSERT_EQ(start().size(), 4U);
+  for (JobFigures& job : jobs_) job.best = true;
+  wait(5, 1000, seconds(1), needing(4, 0));
+  for (std::uint64_t id = 6; id <= 9; ++id) wait(id, 1000);
+  for (const pid_t pid : {1, 2, 3}) {
+    end(pid);
+    EXPECT_TRUE(start().empty());
+  }
+  end(4);
+  EXPECT_EQ(start(), (std::vector<std::uint64_t>{5}));
+}
+
+TEST_F(StartQueueTest, JobsThatHaveComeHomeGetFreeCpusBeforeNewOnes) {
+  for (std::uint64_t id = 1; id <= 9; ++id) wait(id, 1000);
+  ASSERT_EQ(start().size(), 4U);
+  for (JobFigures& job : jobs_) {
+    job.best = job.at_home = true;
+    job.where = "n1";
+    job.since_move = Seconds(0.1);
+    job.only_nodes = {"n1"};
+  }
+  for (int i = 0; i < 10; ++i) EXPECT_TRUE(start().empty());
+}
+
+TEST_F(StartQueueTest, ALineWhoseTaskIsDiscardedKeepsItsNode) {
+  wait(1, 1000, {}, {0, {"n2"}});
+  ASSERT_EQ(start().size(), 1U);
+  jobs_[0].best = jobs_[0].is_task = true;
+  wait(2, 1000, {}, {0, {"n2"}});
+  EXPECT_TRUE(start().empty());
+  jobs_[0].is_task = false;
+  jobs_[0].at_home = true;
+  jobs_[0].where = "n1";
+  EXPECT_TRUE(start().empty());
+}
+
+// The model is a sum for each node. Jobs take their memory at any time, and vectors tell it late.
+TEST_F(StartQueueTest, NoReservationIsExceededAndEveryJobStarts) {
+  std::mt19937 random(1);
+  for (KnownNode& known : nodes_) known.vector.load.cpus = 4;
+  constexpr std::uint64_t kJobs = 400;
+  std::uint64_t submitted = 0, started = 0;
+  for (int second = 0; second < 5000 && started < kJobs; ++second) {
+    while (submitted < kJobs && queue_.size() < 5)
+      wait(++submitted, 1000 + random() % 3, {}, needing(1 + random() % 4, 1 + random() % 14),
+           random() % 2);
+    started += start().size();
+    for (KnownNode& known : nodes_) {
+      Load& load = known.vector.load;
+      Resources reserved;
+      load.free_bytes = load.total_bytes;
+      for (const JobFigures& job : jobs_) {
+        if (job.where != known.vector.node) continue;
+        reserved += job.reserved;
+        load.free_bytes -= job.memory;
+      }
+      ASSERT_LE(reserved.cpus, load.cpus) << second;
+      ASSERT_LE(reserved.bytes, static_cast<double>(load.total_bytes)) << second;
+      if (random() % 2 == 0) known.vector.sequence++;
+    }
+    for (JobFigures& job : jobs_) {
+      job.never_automatic = true;
+      if (random() % 3 == 0) job.memory = static_cast<std::uint64_t>(job.reserved.bytes);
+    }
+    if (!jobs_.empty() && random() % 2 == 0) end(jobs_[random() % jobs_.size()].pid);
+  }
+  EXPECT_EQ(started, kJobs);
 }
 
 TEST_F(StartQueueTest, WhoHasGoneDoesNotStart) {
