@@ -90,7 +90,7 @@ def test_loadd_moves_what_it_may_and_nothing_else(three):
     job.finish()
     for request in ("set_policy { stay: true }", "expel {}", "bring {}"):
         for user in (LOADD, OWNER):
-            assert "is not allowed to change this node's policy" in refused(three, request, user)
+            assert "only root can change this node's policy" in refused(three, request, user)
 
 
 def test_what_a_job_starts_is_listed_and_moved_under_the_same_rules(three):

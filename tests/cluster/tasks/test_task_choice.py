@@ -60,9 +60,10 @@ def test_long_programs_are_moved_after_a_short_trial(office: TaskLab) -> None:
 
 
 @pytest.mark.unsanitized  # a slower server counts as a slow link
-def test_a_sibling_that_has_ended_extends_the_trial(office: TaskLab) -> None:
-    run(office, "echo 0.5 0.5 3 | $run xargs -P3 -n1 perl ../burn")
-    assert {one.state for one in office.log.attempts()} == {COMMITTED}
+def test_only_an_earlier_run_of_the_same_command_extends_the_trial(office: TaskLab) -> None:
+    script = "for n in 0.5 1.5 1.5 3 3; do echo $n | $run xargs perl ../burn; done"
+    run(office, script, "mosrun -r n2 --tasks=auto")
+    assert [one.state for one in office.log.attempts()] == [COMMITTED] * 3 + [DISCARDED, COMMITTED]
 
 
 def test_a_listed_program_does_not_become_one_task(office: TaskLab) -> None:
