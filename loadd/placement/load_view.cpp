@@ -183,9 +183,13 @@ void LoadView::take_jobs(TimePoint now, const std::vector<JobFigures>& jobs) {
     const auto bytes = static_cast<double>(job.memory);
     const bool has_come = fresh || known.where != job.where;
     // A line whose task has been discarded is about to be moved to the same node.
-    if (known.is_task && !job.is_task && job.best && job.at_home && known.where != home_)
+    const bool may_be_discarded = known.is_task && (!job.is_task || job.pid == job.root_pid);
+    if (may_be_discarded && job.best && job.at_home && known.where != home_)
       reserve(now, known.where, job.pid);
     const Reservations::Claim claim = reservations_.claim(now, job, has_come);
+    // It is held at home until its place is prepared, or until the discard is complete.
+    if (claim == Reservations::Claim::kAwaited && job.is_task)
+      reserve(now, std::string(*reservations_.node_of(job.pid)), job.pid);
     const bool was_reserved = claim == Reservations::Claim::kTaken;
     if (has_come || was_reserved) {
       // Not by our order, which would have been counted when it ended.
@@ -230,6 +234,7 @@ void LoadView::take_jobs(TimePoint now, const std::vector<JobFigures>& jobs) {
     if (!latest.contains(pid)) {
       left(now, known);
       orders_.erase(pid);
+      if (known.is_task) reservations_.cancel(pid);
     }
   jobs_ = std::move(latest);
   take_reservations(now, jobs);

@@ -48,7 +48,10 @@ class SweepLab:
         """Of the only sweep, once it has those counts."""
         def matching() -> list[dict[str, Any]]:
             return [one for one in self.shown("mosps --sweeps") if expected.items() <= one.items()]
-        return wait_until(matching, 60, f"a sweep has {expected}", 0.2)[0]
+        try:
+            return wait_until(matching, 60, f"a sweep has {expected}", 0.2)[0]
+        except TimeoutError as late:
+            raise AssertionError(f"{late}\n{self.sh('mosps --queue; mosps').stdout}") from late
 
     def logged(self) -> dict[int, tuple[str, int, int]]:
         """The host, exit value and signal of each line, which has to be there once."""

@@ -302,6 +302,39 @@ TEST_F(StartQueueTest, ALineWhoseTaskIsDiscardedKeepsItsNode) {
   EXPECT_TRUE(start().empty());
 }
 
+TEST_F(StartQueueTest, ALineThatIsHeldAtHomeBeforeOrAfterItsTaskLetsNoOtherStart) {
+  for (std::uint64_t id = 1; id <= 5; ++id) wait(id, 1000);
+  ASSERT_EQ(start().size(), 4U);
+  JobFigures& line = *std::ranges::find(jobs_, "n2", &JobFigures::where);
+  const auto stays_full = [&](bool is_task, const char* where, int periods) {
+    line.best = true;
+    line.is_task = is_task;
+    line.where = where;
+    line.at_home = line.where == "n1";
+    for (int i = 0; i < periods; ++i) ASSERT_TRUE(start().empty()) << where << " " << i;
+  };
+  ASSERT_NO_FATAL_FAILURE(stays_full(true, "n1", 10));
+  ASSERT_NO_FATAL_FAILURE(stays_full(true, "n2", 3));
+  ASSERT_NO_FATAL_FAILURE(stays_full(true, "n1", 2));
+  line.settled = true;
+  line.working = false;
+  line.span = {};
+  stays_full(false, "n1", 3);
+}
+
+TEST_F(StartQueueTest, ALineThatEndsWhileItIsHeldAtHomeLeavesItsNodeFree) {
+  wait(1, 1000, {}, {0, {"n2"}});
+  ASSERT_EQ(start().size(), 1U);
+  jobs_[0].best = jobs_[0].is_task = true;
+  wait(2, 1000, {}, {0, {"n2"}});
+  EXPECT_TRUE(start().empty());
+  jobs_[0].at_home = true;
+  jobs_[0].where = "n1";
+  EXPECT_TRUE(start().empty());
+  jobs_.clear();
+  EXPECT_EQ(start().size(), 1U);
+}
+
 // The model is a sum for each node. Jobs take their memory at any time, and vectors tell it late.
 TEST_F(StartQueueTest, NoReservationIsExceededAndEveryJobStarts) {
   std::mt19937 random(1);
