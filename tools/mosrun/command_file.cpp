@@ -248,8 +248,13 @@ void CommandRun::ended(pid_t pid, int wait_status) {
     --stopping_;
     outcome.kind = stop->kind;
   }
-  if (!task.started) return finish(std::move(task));
   outcome.wait_status = wait_status;
+  // One that is killed in the queue, as by moskillall, has failed like one that runs.
+  if (!task.started && !stop && WIFSIGNALED(wait_status)) {
+    outcome.kind = Outcome::Kind::kFinished;
+    if (tries_again(task)) return again_.push_back(std::move(task));
+  }
+  if (!task.started) return finish(std::move(task));
   outcome.took = Steady::now() - task.began;
   const auto if_unanswered =
       interrupted_by_ == 0 ? IfUnanswered::kWait : IfUnanswered::kTakeForLost;
@@ -280,7 +285,7 @@ bool CommandRun::tries_again(Task& task) const {
 
 void CommandRun::finish(Task task) {
   if (task.outcome.began == decltype(task.outcome.began)())
-    task.outcome.began = std::chrono::system_clock::now();  // it was canceled before its start
+    task.outcome.began = std::chrono::system_clock::now();  // it was ended before its start
   tally_.add(task.outcome);
   if (options_.results) task.output = {};
   const Status passed = output_.add(task.turn, std::move(task.outcome), task.output);

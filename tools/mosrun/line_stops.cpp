@@ -14,7 +14,9 @@ Result<local::Sweep> CommandRun::steer(const local::SteerSweep& request) {
   Status cancelled;
   for (const local::SteerSweep::Lines& lines : request.cancel())
     if (const Status one = cancel(lines); !one) cancelled = one;
-  if (!cancelled) return cancelled.error();
+  if (!cancelled)
+    return refusal(cancelled.error().message() +
+                   (request.cancel_size() > 1 ? "; any others that do are canceled" : ""));
   local::Sweep state =
       tally_.state(running_.size() - starting_.size(),
                    std::chrono::duration_cast<std::chrono::seconds>(Steady::now() - began_));

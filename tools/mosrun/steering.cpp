@@ -1,5 +1,6 @@
 #include "tools/mosrun/steering.h"
 
+#include <poll.h>
 #include <unistd.h>
 
 #include "common/local/messages.h"
@@ -20,6 +21,8 @@ void Steering::serve(const Handler& handler) {
   if (!who || (who->uid != 0 && who->uid != ::geteuid())) return;
   const auto packet = caller->receive(kPatienceForRequest, /*most_fds=*/0);
   if (!packet || !*packet) return;
+  // A caller that has given up, because this process was stopped, has reported a failure.
+  if (pollfd gone{caller->fd(), POLLRDHUP, 0}; ::poll(&gone, 1, 0) > 0) return;
   const auto request = decode_message<local::Request>((*packet)->data, "request");
   Result<local::Sweep> state = request ? handler(request->steer_sweep()) : request.error();
   local::Reply reply;

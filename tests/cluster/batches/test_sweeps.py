@@ -106,6 +106,21 @@ def test_running_and_waiting_lines_are_canceled_and_logged(office: SweepLab) -> 
     assert "not a running mosrun -S" in office.sh(f"{cancel} 1", check=False).stderr
 
 
+def test_a_line_that_is_killed_in_the_queue_is_logged(office: SweepLab) -> None:
+    office.start(["sleep 1000"] * 3 + ["./sim 1"], "-q -c 2 -S 9")
+    wait_until(lambda: [entry["command"] for entry in office.shown("mosps --queue")] == ["./sim 1"], 30)
+    office.sh("moskillall sim")
+    office.state(running=3, failed=1)
+    assert office.logged() == {4: (":", 0, 15)}
+
+
+def test_a_cancel_that_has_failed_has_no_later_effect(office: SweepLab) -> None:
+    runner = office.start(["until test -e go; do sleep 0.1; done", "echo ran"], "-S 1")
+    pid = office.state(running=1)["pid"]
+    office.sh(f"kill -STOP {pid}; timeout 1 mosctl cancel {pid} 2; kill -CONT {pid}; touch go")
+    assert runner.communicate(timeout=60) == ("ran\n", "")
+
+
 def test_an_urgent_job_passes_the_sweep(office: SweepLab) -> None:
     office.start(["sleep 1000"] * 9, "-q -m 600 -S 99")
     pid = office.state(running=3)["pid"]
