@@ -18,6 +18,8 @@ inline constexpr std::chrono::seconds kHolderLease{3};
 /// For how long a command is held at its exec, or a process is stopped for an automatic move,
 /// unless it waits for memory. With the time to catch and release it, that stays under a second.
 inline constexpr std::chrono::milliseconds kLongestLag{900};
+/// A process that has yielded to a sibling's move runs for so long before it is stopped again.
+inline constexpr std::chrono::milliseconds kLeastRunBetweenStops{250};
 
 /// Whether that thread is one of its own, or the follower, which let go before a move. Anybody can
 /// take their names, and gains only a move that fails later.

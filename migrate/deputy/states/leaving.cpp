@@ -1,10 +1,15 @@
 // The first state: its one turn is the whole move from home.
+
 #include <malloc.h>
 
+#include <thread>
+
 #include "common/cgroup.h"
+#include "common/privileges.h"
 #include "common/reason.h"
 #include "migrate/deputy/states/deputy.h"
 #include "migrate/deputy/waiting/held_thread.h"
+#include "migrate/process_holder.h"
 
 namespace drover {
 namespace {
@@ -84,6 +89,10 @@ class LeavingHome final : public DeputyState {
     if (!deputy_.first_order().announces_stop()) return;
     deputy_.reports().stops_process();
     await_release(deputy_.pid());
+    // It may just have yielded to another move, and the two stops are not to add up.
+    const order::Outbound& order = deputy_.first_order();
+    if (!may_trace_all() && order.limits_pause() && !order.at_exec())
+      std::this_thread::sleep_for(kLeastRunBetweenStops);
   }
 
   void ask_for_cpu() {

@@ -20,7 +20,7 @@ void YieldingRules::update(TimePoint now, double cpus,
   }
   if (!yielding_.empty() && (needed_s == 0 || now >= until_)) {
     yielding_.clear();
-    until_ = now + kRest;
+    until_ = now + kLeastRunBetweenStops;
   }
   const std::chrono::duration<double> pause(needed_s * static_cast<double>(busy.size() + 1) / cpus);
   if (now < until_ || pause < kLongestLag / 2) return;

@@ -4,7 +4,7 @@
 // A deputy without root has no more priority than the job. Among N workers it needs N times as long
 // to send one of them, which exceeds the limit of the pause, so no worker would ever leave a
 // crowded home. So the others are held during such a pause, for less than kLongestLag, and then
-// run for a while before they are held again.
+// run for kLeastRunBetweenStops.
 #pragma once
 
 #include <set>
@@ -18,7 +18,7 @@ class YieldingRules {
  public:
   using TimePoint = WaitingRules::TimePoint;
 
-  static constexpr std::chrono::milliseconds kLongest{850}, kRest{250};
+  static constexpr std::chrono::milliseconds kLongest{850};
   static_assert(kLongest < kLongestLag);
 
   /// `processes`: as for WaitingRules. `paused`: those that stand still for their moves.
