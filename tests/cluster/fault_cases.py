@@ -182,6 +182,7 @@ class FaultLab:
         if not protected:
             self.conf += f"{UNPROTECTED}\nhold-seconds = {lease}\n"
         self.faults = dict.fromkeys(self.lab.nodes)  # nothing is configured yet
+        self.is_spent = False
         self.inits = {node: status["init"] for node, status in self.lab.status().items()}
 
     def switch_off_pre_copy(self):
@@ -231,7 +232,10 @@ class FaultLab:
                 if not IS_PERSONAL_RUN:  # else borrowd starts it
                     self.lab.exec(node, ["sh", "-c", "migrated </dev/null >>/var/log/drover/migrated.log 2>&1 &"],
                                   stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-                wait_until(lambda: self.answers(node), what=f"migrated on {node}")
+                try:
+                    wait_until(lambda: self.answers(node), what=f"migrated on {node}")
+                except TimeoutError as late:
+                    raise AssertionError(f"{late}\n{self.lab.daemon_logs()}") from late
                 self.faults[node] = wanted
         self.lab.note_illegal_changes()
         for node in self.lab.nodes:
@@ -343,6 +347,8 @@ def was_recovered(lab: Lab, pid: int) -> bool:
 
 
 def heal(fault_lab, case):
+    # TCP's pauses grow from one cut to the next, until ssh is silent for a lease and the host ends.
+    fault_lab.is_spent = IS_PERSONAL_RUN and case.action.startswith("cut")
     if case.action == "cut":
         fault_lab.lab.heal()
     elif case.action in ("cut up", "cut down"):
@@ -373,7 +379,7 @@ def clean_up(fault_lab, seen, new_lab=False):
     except TimeoutError:
         seen.left = ", ".join(fault_lab.leftovers())
     seen.logs = fault_lab.lab.daemon_logs()
-    if new_lab or seen.left or seen.problem or seen.outcome == "hangs":
+    if new_lab or fault_lab.is_spent or seen.left or seen.problem or seen.outcome == "hangs":
         # What else is wrong with it is not to be the next case's.
         fault_lab.lab.down()
         fault_lab.lab = None

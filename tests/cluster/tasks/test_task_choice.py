@@ -131,7 +131,8 @@ def test_a_node_is_not_sent_what_a_job_has_read_that_may_not_use_it(lab: Callabl
     used = {}
     for node, script in ("n4", ":"), ("n2", programs), ("n3", ":"):
         before = received(node)
-        run(office, f"each 3 1 '{script}' > /dev/null", f"mosrun --tasks=all -j {node}")
+        # What is being sent ahead when the job ends is not sent to the end.
+        run(office, f"each 3 1 '{script}' > /dev/null; sleep 1", f"mosrun --tasks=all -j {node}")
         used[node] = received(node) - before
     assert used["n3"] < used["n4"] + (used["n2"] - used["n4"]) / 10, used
 
