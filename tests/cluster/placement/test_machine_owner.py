@@ -81,7 +81,8 @@ def test_guests_leave_outside_of_guest_hours(office: SweepLab) -> None:
     usual = office.lab.read("n2", "/etc/drover/drover.conf")
     start_guests(office)
     try:
-        office.lab.configure("n2", f"{usual}guest-hours = {time.strftime('%a', time.gmtime(time.time() + 3 * 86400))}\n")
+        other_day = time.strftime("%a", time.gmtime(time.time() + 3 * 86400))
+        office.lab.configure("n2", f"{usual}guest-hours = {other_day}\n")
         office.lab.stop_daemon("n2")
         office.lab.start_daemon("n2")
         wait_until(lambda: office.shown("mosps -g", "n2") == [], 30)
