@@ -46,7 +46,10 @@ def test_a_node_with_a_full_disk_is_drained_and_saves_that_later(two):
                                 ("speed 2", "guests", 1), ("expel", "guests", 0), ("bring", "stay", True)):
         assert two.exec("n2", ["mosctl", *command.split()]).stderr == f"mosctl: warning: {warning}\n"
         assert status(two)[key] == value, command
-    assert status(two)["warnings"] == [warning]
+    # What the node has lent to the guest goes into its history.
+    wait_until(lambda: len(status(two)["warnings"]) == 2, what="the history is not saved either")
+    policy, history = status(two)["warnings"]
+    assert policy == warning and history.endswith("history.db: database or disk is full")
     assert f"n2: {warning}" in faults(two)
     job.finish()
 

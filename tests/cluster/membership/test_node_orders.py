@@ -101,7 +101,7 @@ def test_an_order_works_once_and_on_one_node(three: Lab) -> None:
     assert status(three, "n2")["block"]
     three.exec("n1", ["mosctl", "noblock", "n2"])
     assert not repeat("n1", order).endswith(IS_REFUSED)
-    assert b"not allowed" in repeat("n1", order, USER)
+    assert b"only root can" in repeat("n1", order, USER)
     assert repeat("n3", order).endswith(IS_REFUSED)
     assert repeat("n1", order.replace(b"n2", b"n3", 1)).endswith(IS_REFUSED)
     three.stop_daemon("n2", "TERM")
