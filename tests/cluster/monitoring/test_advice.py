@@ -55,7 +55,7 @@ def three(module_lab: Callable[..., Lab]) -> Lab:
     pytest.param(["-l"], "locked", "without -l", [], marks=pytest.mark.gate),
     (["-j", "n1"], "not_allowed", "mosrun -j", ["-j", "n1,n2,n3"]),
     (["-m", "100000000"], "no_memory", "mosrun -m", ["-m", "10"]),
-    (["--protect=require"], "unprotected", "without --protect=require", []),
+    (["--protect=require"], "unprotected", "--protect=off", ["--protect=off"]),
 ])
 def test_an_option_of_mosrun(three: Lab, options: list[str], code: str, named: str, better: list[str]) -> None:
     with pool(three, options):
