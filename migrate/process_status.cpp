@@ -112,7 +112,8 @@ std::optional<ProcessGlance> glance_at_process(pid_t pid, const std::string& roo
                        process.start_ticks,
                        process.cpu_ns,
                        process.command,
-                       process.has_executed};
+                       process.has_executed,
+                       process.state == 'Z' && process.threads <= 1};
 }
 
 Result<std::vector<ProcessGlance>> glance_at_processes(const std::string& root) {
@@ -153,6 +154,7 @@ Status parse_process_stat(std::string_view text, ProcessStatus& process) {
   process.command = stat.command();
   process.state = stat.state();
   process.parent = static_cast<pid_t>(stat[ProcStat::kParent]);
+  process.threads = static_cast<unsigned>(stat[ProcStat::kThreads]);
   process.start_ticks = stat[ProcStat::kStartTicks];
   process.kernel_thread = stat[ProcStat::kFlags] & kKernelThreadFlag;
   process.has_executed = (stat[ProcStat::kFlags] & kNoExecFlag) == 0;

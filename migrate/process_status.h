@@ -68,6 +68,7 @@ struct ProcessGlance {
   std::uint64_t cpu_ns = 0;
   std::string command{};
   bool has_executed = false;  ///< a program, since its fork
+  bool has_exited = false;    ///< with all its threads, and waits to be reaped
 };
 /// Kernel threads count as none.
 std::optional<ProcessGlance> glance_at_process(pid_t pid, const std::string& root = "/proc");

@@ -194,15 +194,18 @@ void DescendantWatch::take_glances(std::span<const ProcessGlance> processes) {
   Lineage& lineage = jobs_.lineage();
   lineage.scan(processes);
   if (events_) return;
-  std::vector<ProcessEvent> execs;
-  for (const ProcessGlance& process : processes)
-    if (const Lineage::Member* const member = lineage.find(process.pid, process.start_ticks);
-        member != nullptr && process.has_executed &&
-        (!member->has_executed || member->command != process.command))
-      execs.push_back(
-          {ProcessEvent::Kind::kExec, process.pid, 0, now_ns(CLOCK_REALTIME), process.command});
-  lineage.apply(execs);
-  execs_.take(execs);
+  std::vector<ProcessEvent> seen;
+  const std::int64_t now = now_ns(CLOCK_REALTIME);
+  for (const ProcessGlance& process : processes) {
+    const Lineage::Member* const member = lineage.find(process.pid, process.start_ticks);
+    if (member == nullptr) continue;
+    if (process.has_executed && (!member->has_executed || member->command != process.command))
+      seen.push_back({ProcessEvent::Kind::kExec, process.pid, 0, now, process.command});
+    if (process.has_exited && member->ended_ns == 0)
+      seen.push_back({ProcessEvent::Kind::kExit, process.pid, 0, now, ""});
+  }
+  lineage.apply(seen);
+  execs_.take(seen);
 }
 
 void DescendantWatch::examine_new() {

@@ -85,6 +85,10 @@ def test_the_job_keeps_its_streams_and_its_exit_status(office: AccountsLab) -> N
     assert office.sh("exec mosrun --hosts n2 sh -c 'kill -USR1 $$'", check=False).returncode == 128 + signal.SIGUSR1
 
 
+def test_the_report_of_a_job_that_has_ended_says_so(office: AccountsLab) -> None:
+    assert "(sleep), 1 process\n" in office.sh("mosrun --hosts n2 --report sleep 0.3").stderr
+
+
 def test_closed_streams_stay_closed(office: AccountsLab) -> None:
     script = "for fd in 0 1; do [ -e /proc/$$/fd/$fd ] || echo $fd >&2; done"
     assert office.sh(f"mosrun --hosts n2 sh -c '{script}' <&- >&-").stderr == "0\n1\n"
