@@ -5,7 +5,7 @@ import json
 import pytest
 
 from machines import Network
-from nodes import found_cluster
+from nodes import found_cluster, wait_for
 
 pytestmark = pytest.mark.slow
 
@@ -25,6 +25,15 @@ def test_tasks_commit_without_passthrough(network: Network) -> None:
     def run(launcher: str) -> str:
         return home.out(f"cd $(mktemp -d); : > log; seq 6 | {launcher} {BATCH}; {RESULT}", user="anna")
 
+    def last_tasks() -> dict[str, int]:
+        return json.loads(home.out("mosstat --last --json", user="anna"))["tasks"]
+
+    def is_taskd_up() -> bool:
+        home.run("mosrun --tasks=all -r rack xargs /bin/true < /dev/null", user="anna")
+        return last_tasks()["committed"] == 1
+
+    # The first job starts taskd, and waits for it for a second only. An emulated CPU can take longer.
+    wait_for(is_taskd_up, "taskd catches commands")
     assert run("mosrun --tasks=all -r rack") == run("")
-    counts = json.loads(home.out("mosstat --last --json", user="anna"))["tasks"]
+    counts = last_tasks()
     assert (counts["committed"], counts["discarded"]) == (6, 0), home.out("cat /var/log/drover/migrated.log")

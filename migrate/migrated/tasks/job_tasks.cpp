@@ -45,7 +45,11 @@ void JobTasks::add(const Job& job, const std::string& first_on) {
 
 void JobTasks::when_added(pid_t pid, std::function<void()> then) {
   if (!unanswered_.contains(pid)) return then();
-  added_.await(pid, std::move(then));
+  added_.await(pid, [this, pid, then = std::move(then)] {
+    if (unanswered_.contains(pid))
+      log_info("job {}: taskd is late, so its first commands may run at home", pid);
+    then();
+  });
 }
 
 void JobTasks::options_changed(const Job& job) {
