@@ -61,6 +61,7 @@ class UnwatchedSearch {
   std::set<std::string> planned_;
   std::multimap<ino_t, std::string> planned_inodes_;  // filled at the first finding
   std::set<std::string> searched_;
+  std::set<std::pair<dev_t, ino_t>> watched_inodes_;  // of the directories that were searched
 };
 
 UnwatchedSearch::UnwatchedSearch(const Manifest& manifest, const Changes& changes,
@@ -108,9 +109,14 @@ void UnwatchedSearch::examine_directory(const std::string& directory) {
   const auto watched = changes_.watched_since_ns.find(directory_key(directory));
   const std::int64_t since_ns =
       watched == changes_.watched_since_ns.end() ? INT64_MAX : watched->second;
-  if (since_ns <= began_ns_) return;
   struct stat status {};
-  if (::lstat(directory.c_str(), &status) == 0) examine(directory, status, since_ns);
+  const bool exists = ::lstat(directory.c_str(), &status) == 0;
+  // A mark is on the inode, so it reports what is done through any mount (fanotify_mark(2),
+  // inotify(7)).
+  const std::pair inode(status.st_dev, status.st_ino);
+  if (exists && since_ns <= began_ns_) watched_inodes_.insert(inode);
+  if (since_ns <= began_ns_ || watched_inodes_.contains(inode)) return;
+  if (exists) examine(directory, status, since_ns);
   for (const std::string& path : list_directory(directory).value_or(std::vector<std::string>()))
     if (::lstat(path.c_str(), &status) == 0 && !S_ISDIR(status.st_mode))
       examine(path, status, since_ns);

@@ -151,3 +151,18 @@ def test_a_job_restarts_beside_a_second_mount_of_its_files(desk: Desk, far: str)
     desk.lab.exec("n1", ["sh", "-ec", f"mkdir /second; mount --bind {desk.path}/.. /second"])
     crash_after(desk, "os.mkdir('a'); open('a/b', 'x').write('once')")
     assert desk.out("mosrun -R ckpt && cat a/b") == "once"
+
+
+@pytest.mark.parametrize("far", ["btrfs"], indirect=True)
+def test_a_watched_directory_is_watched_under_a_name_that_was_found_later(desk: Desk, far: str) -> None:
+    beyond(desk, far, "root")
+    desk.write("job", JOB.replace("CHANGE", ""))
+    job = desk.start("exec mosrun -C ckpt python3 job")
+    desk.await_text("at1", "here")
+    desk.checkpoint()
+    desk.run("touch go1")
+    desk.await_text("at2", "here")
+    desk.lab.exec("n1", ["sh", "-ec", f"mkdir /later; mount --bind {desk.path}/.. /later"])
+    desk.run("until grep -q /later ckpt/checkpoint.changes/1; do sleep 0.02; done")
+    desk.kill(job)
+    assert "not watched" not in desk.run("touch go2; mosrun -R ckpt").stderr
