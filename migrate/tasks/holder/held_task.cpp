@@ -144,6 +144,11 @@ std::optional<int> HeldTask::try_as_task() {
     discarded_ = outcome;
     const wire::Cause cause = outcome.discard().cause();
     is_nested_ = cause == wire::NESTED;
+    // At home its time limit would count the link again, for the commands that it starts.
+    if (cause == wire::TIMER) {
+      const std::lock_guard other(holding_.processes_mutex);
+      holding_.processes.forbid_tasks(candidate_.pid);
+    }
     const bool may_pass = cause == wire::CONFLICT || cause == wire::NODE || cause == wire::TIMER;
     if (!may_pass || is_interrupted || process_.terminating_signals() > 0 || recurs ||
         interruption_.is_orphan())

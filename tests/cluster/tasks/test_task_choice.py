@@ -118,6 +118,7 @@ def test_a_time_limit_within_a_task_does_not_count_the_link(lab: Callable[..., L
         each 2 2 '{grade}; true'"""
     assert run(office, script, "mosrun --tasks=all")[:2] == ["OK", "OK"]
     assert any("(timer)" in one.why for one in office.log.attempts())
+    assert {one.command for one in office.log.attempts()} == {"task"}
 
 
 def test_a_node_is_not_sent_what_a_job_has_read_that_may_not_use_it(lab: Callable[..., Lab]) -> None:
