@@ -124,7 +124,9 @@ Status admit_body(const peer::PrepareBody& body, const Member& from, const HostP
     return refusal("does not accept tasks: its kernel lacks CONFIG_CHECKPOINT_RESTORE");
   if (const auto objection = kernel_objection())
     return refusal("does not accept guests: its kernel " + *objection);
-  if (policy.block) return refusal("is blocked: it does not accept guests");
+  if (policy.block)
+    return refusal(policy.is_paused ? "is paused by its owner"
+                                    : "is blocked: it does not accept guests");
   if (body.tasks() && !policy.accept_tasks) return refusal("does not accept tasks (accept-tasks)");
   if (body.tasks() && !state.fuse)
     return refusal("does not accept tasks: it cannot open /dev/fuse");

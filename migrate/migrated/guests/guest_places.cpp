@@ -125,6 +125,7 @@ Result<peer::Prepared> GuestPlaces::make_place(const std::string& from,
   const DaemonSettings& s = context_.settings;
   HostPolicy policy{s.guest_zones,         context_.policy.block(), s.max_guests,
                     s.max_guests_per_user, context_.cpus.own(),     s.accept_tasks};
+  policy.is_paused = policy.block && !context_.policy.is_blocked_for_good();
   if (table_.is_own_job(key)) {
     policy.guest_zones = {home->zone};
     policy.block = false;

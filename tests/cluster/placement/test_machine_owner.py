@@ -53,6 +53,7 @@ def test_the_user_at_the_seat_sees_and_pauses_the_guests(office: SweepLab) -> No
     assert (lent["guest_user"], lent["guests"]) == ("nobody@n1", 1) and lent["cpu_s"] > 0
     await_count(office, 4)
     assert "paused by its owner" in office.sh("mosctl status").stdout
+    assert "n2 is paused by its owner" in office.sh("mosmigrate $(pgrep -x perl) n2", user=NOBODY, check=False).stderr
 
 
 def test_a_pause_outlasts_migrated_and_ends_by_itself(office: SweepLab) -> None:
