@@ -118,7 +118,7 @@ def check_itself(cluster, count, *arguments):
 
 
 @pytest.mark.gate
-@pytest.mark.parametrize("count", [45, pytest.param(1050, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("count", [45, pytest.param(1050, marks=[pytest.mark.slow, pytest.mark.timeout(1050)])])
 def test_no_page_is_stale_whatever_the_process_does_to_its_memory(lab, count):
     assert len(check_itself(lab(3, rate=1000, conf=ALWAYS), count, count)) > 0.95 * count
 

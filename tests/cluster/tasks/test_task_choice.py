@@ -128,14 +128,14 @@ def test_a_node_is_not_sent_what_a_job_has_read_that_may_not_use_it(lab: Callabl
     office = TaskLab(lab, 4, report_cpus="1,8,8,8", conf=["use-own-files = no"])
     for node in "n3", "n4":
         wait_until(lambda: office.lab.out("n1", ["mosbestnode", "-j", node], check=False) == node, 30, "it is open")
-    programs = "for f in $(find /usr/bin -type f -size +20k -size -60k | sort | head -100); do head -c 1 $f; done"
+    # What home guesses of the shell's own files depends on its speed, and varies by over 1 MB.
+    office.lab.exec("n1", ["sh", "-ec", "for n in $(seq 16); do head -c 1M /dev/urandom > /home/data$n; done"])
     used = {}
-    for node, script in ("n4", ":"), ("n2", programs), ("n3", ":"):
+    for node, script in ("n4", ":"), ("n2", "cksum /home/data*"), ("n3", ":"):
         before = received(node)
-        # What is being sent ahead when the job ends is not sent to the end.
-        run(office, f"each 3 1 '{script}' > /dev/null; sleep 1", f"mosrun --tasks=all -j {node}")
+        run(office, f"each 3 1 '{script}' > /dev/null", f"mosrun --tasks=all -j {node}")
         used[node] = received(node) - before
-    assert used["n3"] < used["n4"] + (used["n2"] - used["n4"]) / 10, used
+    assert used["n2"] > 16 << 20 and used["n3"] < used["n4"] + (3 << 20), used
 
 
 @pytest.mark.unsanitized  # moves of runs so brief would not pay
