@@ -8,6 +8,7 @@ from machines import ROOT, Machine, Network
 from nodes import Job, found_cluster, wait_for
 
 TOP = "/sys/fs/cgroup"
+QUOTA = "300000 100000"  # of guest-cpus
 # Each move pauses at these steps. One long pause would get its supervisor killed as hung.
 STEPS = [f"guest.image.{step}" for step in ("begun", "place-made", "laid-out", "pages-taken", "loaded")]
 # Runs a busy loop in each of two groups, and prints the CPU time that each loop has got.
@@ -25,7 +26,8 @@ def nodes(network: Network) -> list[Machine]:
     machines = [network.machine(name, kernel="6.1") for name in ("desk", "away")]
     network.up(*machines)
     machines[0].run(f"echo +cpu >{TOP}/cgroup.subtree_control && mkdir {TOP}/users")
-    found_cluster(machines, ["fault = " + ",".join(f"{step}:delay=3000" for step in STEPS)], with_loadd=False)
+    faults = ",".join(f"{step}:delay=3000" for step in STEPS)
+    found_cluster(machines, [f"fault = {faults}", "guest-cpus = 3"], with_loadd=False)
     return machines
 
 
@@ -45,6 +47,7 @@ def test_a_move_comes_first_on_both_nodes_and_deputies_keep_a_lead(nodes: list[M
     first.move("away")
     deputies, users = f"{TOP}/drover-deputies", f"{TOP}/users"
     settled = group_of_newest(away, "numbers")
+    assert away.out(f"cat {settled}/../cpu.max") == QUOTA
 
     move = home.start(f"mosmigrate {second.pid} away")
     wait_for(lambda: away.out(f"grep -c 'fault point {STEPS[0]}' /var/log/drover/migrated.log") == "2", "it arrives")
@@ -81,6 +84,7 @@ def test_the_unit_hands_the_controllers_down_and_can_be_restarted_under_a_guest(
     job.move("away")
     group = group_of_newest(away, "numbers")
     assert group.startswith(unit) and away.out(f"cat {group}/cpu.weight") == "100"
+    assert away.out(f"cat {group}/../cpu.max") == QUOTA
     away.run(f"kill $(cat {unit}/holder/cgroup.procs); {command_of_unit('ExecStopPost')}")
     assert away.out(f"cat {unit}/cgroup.subtree_control") == ""
     start()
