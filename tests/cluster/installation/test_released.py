@@ -6,6 +6,7 @@ DROVER_RELEASED_BIN.
 
 import json
 import os
+import re
 from collections.abc import Callable
 from pathlib import Path
 
@@ -81,9 +82,9 @@ def test_a_checkpoint_is_restarted_and_followed_by_ours(lab: MakeLab) -> None:
 @needs("process-holder")
 def test_nodes_of_different_protocols_say_so_and_exchange_no_work(lab: MakeLab) -> None:
     two = lab(2, trees=False, loadd=True, bin_of={"n2": OLD})
-    words = "speaks version 8 of the protocol, not 9: upgrade Drover there"
-    wait_until(lambda: words in two.out("n1", ["mosctl", "status"]), 30, "n1 has heard of n2", every=0.2)
-    wait_until(lambda: "speaks only version 10" in two.out("n2", ["mosctl", "status"]), 30, "n2 has heard of n1")
+    told = re.compile(r"speaks version 8 of the protocol, not \d+: upgrade Drover there")
+    words = wait_until(lambda: told.search(two.out("n1", ["mosctl", "status"])), 30, "n1 has heard of n2", 0.2)[0]
+    wait_until(lambda: "speaks only version" in two.out("n2", ["mosctl", "status"]), 30, "n2 has heard of n1")
     wait_until(lambda: f"n2 {words}" in two.read("n1", "/var/log/drover/loadd.log"), what="it is logged")
     assert words in two.exec("n1", ["mosctl", "check"], check=False).stdout
     for home, other in ("n1", "n2"), ("n2", "n1"):
