@@ -48,6 +48,8 @@ void WaitingRules::observe(TimePoint now, const std::vector<Process>& processes)
     const auto before = gone.extract(process.pid);
     Seen& own = seen_[process.pid] = before ? before.mapped() : Seen{now, process, process, now};
     if (has_grown(own.at_growth, process)) own.at_growth = process, own.grew = now;
+    // A process that was stopped has had no chance to show that it is done growing.
+    if (waits_.contains(process.pid) && !process.command) own.grew = now;
     own.at_growth.bytes = std::min(own.at_growth.bytes, process.bytes);
     own.has_failed_to_move = own.has_failed_to_move || (own.last.is_moving && !process.is_moving);
     own.last = process;

@@ -229,6 +229,23 @@ TEST_F(Waiting, AJobThatFitsOnlyIntoTheClusterIsNotKilled) {
   }
 }
 
+// Otherwise each of many workers could fill memory for a time slice before it is stopped again.
+TEST_F(Waiting, AWorkerThatGoesOnIsStoppedAgainBeforeItHasHadACpu) {
+  using std::chrono::milliseconds;
+  WaitingRules rules;
+  const auto waits_at = [&](int ms, std::uint64_t available) {
+    return rules
+        .update(WaitingRules::TimePoint(milliseconds(ms)), {1, false, available, 100},
+                {{.pid = 1, .parent = kParent, .is_busy = true}})
+        .contains(1);
+  };
+  EXPECT_TRUE(waits_at(0, 99));
+  EXPECT_FALSE(waits_at(1500, 100));
+  EXPECT_TRUE(waits_at(1510, 99));
+  EXPECT_FALSE(waits_at(1520, 100));
+  EXPECT_FALSE(waits_at(2600, 99)) << "it has run for a second without growing";
+}
+
 TEST_F(Waiting, SpinningWorkersThatFitNowhereAreLeftToTheKernel) {
   const std::vector<Worker> workers(
       8, {.needs = 130 * kMb, .barrier = Worker::Barrier::kSpinning, .can_move = false});
