@@ -339,7 +339,8 @@ Status Moves::order_outbound(Move& move, const RemotePlace& place) {
     outbound.set_spool_bytes(spool_limit(context_.settings));
   }
   outbound.set_needs_protection(job.options.protect == ProtectMode::kRequire);
-  outbound.set_avoids_risk(!takes_risk(job, move.reason));
+  // A hurried process has waited for memory, though a sibling's move may just have let it go on.
+  outbound.set_avoids_risk(!move.is_hurried && !takes_risk(job, move.reason));
   outbound.set_pre_copy_from(pre_copy_from(move));
   if (!move.without_pre_copy)
     outbound.set_pre_copy_late_from(context_.settings.pre_copy_from_bytes);
