@@ -26,7 +26,7 @@ struct HostPolicy {
   std::size_t max_guests_per_user = 0;
   CpuProfile cpu = CpuProfile::own(/*allows_narrower=*/false);
   bool accept_tasks = true;
-  bool is_paused = false;  ///< `block` is only for mosctl pause or guest-hours
+  bool is_paused = false;  ///< only mosctl pause or guest-hours has set `block`
 };
 struct HostState {
   std::size_t guests = 0;

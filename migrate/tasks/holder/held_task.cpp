@@ -144,7 +144,7 @@ std::optional<int> HeldTask::try_as_task() {
     discarded_ = outcome;
     const wire::Cause cause = outcome.discard().cause();
     is_nested_ = cause == wire::NESTED;
-    // At home its time limit would count the link again, for the commands that it starts.
+    // If the command runs at home, its time limit must not count the link delays of its children.
     if (cause == wire::TIMER) {
       const std::lock_guard other(holding_.processes_mutex);
       holding_.processes.forbid_tasks(candidate_.pid);

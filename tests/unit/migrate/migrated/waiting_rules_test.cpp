@@ -229,7 +229,7 @@ TEST_F(Waiting, AJobThatFitsOnlyIntoTheClusterIsNotKilled) {
   }
 }
 
-// Otherwise each of many workers could fill memory for a time slice before it is stopped again.
+// If a released worker had to grow first, each of many could fill memory for a time slice.
 TEST_F(Waiting, AWorkerThatGoesOnIsStoppedAgainBeforeItHasHadACpu) {
   using std::chrono::milliseconds;
   WaitingRules rules;
