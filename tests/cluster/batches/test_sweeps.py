@@ -146,6 +146,7 @@ def test_a_program_within_a_task_is_shown_and_killed(office: SweepLab) -> None:
     assert runner.communicate(timeout=60)[0] == "sim: 143\n"
 
 
+@pytest.mark.alone
 def test_long_lines_have_their_logs_soon_after_a_pilot_run(office: SweepLab) -> None:
     office.run([f"./sim 9 > {n}.log" for n in range(2)], "-S 2 -r n2")
     office.sh("rm *.log")

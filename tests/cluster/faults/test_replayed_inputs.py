@@ -323,6 +323,7 @@ def test_a_search_that_polls_rdtsc_does_not_go_on_without_its_work(faults: Fault
 
 
 @pytest.mark.parametrize("case", ["alone", "thread", "clocks", "race"])
+@pytest.mark.alone
 def test_a_search_that_seldom_reads_rdtsc_does_its_lost_work_again(faults: FaultLab, case: str) -> None:
     job, steps = search_by_counter(faults, case, 10_000_000)
     assert int(finish_recovered(job)) > steps / 2 > 2
