@@ -13,6 +13,7 @@ from workload import RESIDUE, STEADY_NODE, USERS, residue, word
 
 # A job that prints nothing for so long hangs. A recovery may have to wait for a lease of 60 s.
 SILENCE_LIMIT_S = 180
+COMMANDS_TO_FILL = 500
 
 # Each command writes files with paths of 3,000 bytes. So about 400 commands fill the history of their task-agent,
 # and the second half of a run shows whether its limit holds.
@@ -31,7 +32,8 @@ exec mosrun --tasks=auto -r {STEADY_NODE} xargs -L 1 step"""
 class LastingJob:
     """A script that ends with `exec mosrun`, and whose line N has to be `expected(N)`."""
 
-    def __init__(self, cluster: Cluster, name: str, script: str, expected: Callable[[int], str]) -> None:
+    def __init__(self, cluster: Cluster, name: str, script: str, expected: Callable[[int], str],
+                 user: int = USERS[0]) -> None:
         self.name = name
         self.lines = 0
         self._cluster = cluster
@@ -39,7 +41,7 @@ class LastingJob:
         self._wrong = ""
         self._errors: list[str] = []
         self.process = cluster.lab.popen("n1", cluster.in_new_directory(name, f"echo $$\n{script}"),
-                                         user=USERS[0], stdin=subprocess.PIPE)
+                                         user=user, stdin=subprocess.PIPE)
         self.pid = int(self.process.stdout.readline())
         threading.Thread(target=self._check_output, args=[expected], daemon=True).start()
         threading.Thread(target=self._errors.extend, args=[self.process.stderr], daemon=True).start()
@@ -84,7 +86,10 @@ def start_batch(cluster: Cluster, pause_s: float) -> LastingJob:
 
 def fill_history(cluster: Cluster, user: int) -> None:
     """For a user without a lasting batch, whose builds would take hours to fill the history of their task-agent."""
-    numbers = range(500)
-    printed = cluster.lab.out("n1", cluster.in_new_directory(f"history{user}", BATCH), user=user, timeout=900,
-                              input="".join(f"{number} {word(number)}\n" for number in numbers))
-    assert printed.split() == [str(residue(number)) for number in numbers], "a wrong result"
+    job = LastingJob(cluster, f"history{user}", BATCH, lambda number: f"{residue(number)}\n", user)
+    print(*(f"{number} {word(number)}" for number in range(COMMANDS_TO_FILL)), sep="\n", file=job.process.stdin,
+          flush=True)
+    while job.lines < COMMANDS_TO_FILL and not job.problem():
+        time.sleep(1)
+    assert not job.problem(), job.problem()
+    job.process.stdin.close()
