@@ -1,5 +1,6 @@
 /* covers: calls=clock_nanosleep,setitimer kind=forwarded; breaks-when: a sleep that a signal
    interrupts does not return EINTR, or its remaining time is wrong */
+#include <sys/prctl.h>
 #include <sys/time.h>
 
 #include "conform.h"
@@ -13,6 +14,9 @@ static void handler(int signo, siginfo_t* info, void* context) {
 int main(int argc, char** argv) {
   conform_begin(argc, argv, "sleep_eintr");
   on_signal(SIGALRM, handler, 0);
+  // The remaining time runs to the latest moment of waking (do_nanosleep() in the kernel's
+  // kernel/time/hrtimer.c), so it exceeds the length if the signal comes at once.
+  const int64_t slack = MUST(prctl(PR_GET_TIMERSLACK));
   conform_ready();
   while (conform_next()) {
     // Repeating, in case the first comes before the sleep begins.
@@ -28,7 +32,7 @@ int main(int argc, char** argv) {
     CHECK(seen(result) == EINTR, "result %d", result);
     CHECK(signals >= 1, "no handler ran");
     CHECK(took >= 9 * kMs && took < 9 * kMs + kLate, "it took %lld us", (long long)took / 1000);
-    CHECK(ns_of(left) <= length && ns_of(left) >= length - took, "remaining %lld us",
+    CHECK(ns_of(left) <= length + slack && ns_of(left) >= length - took, "remaining %lld us",
           (long long)ns_of(left) / 1000);
     // An absolute one leaves no remaining time, and is simply repeated.
     struct timespec until = spec_of(now(CLOCK_MONOTONIC) + 15 * kMs);
