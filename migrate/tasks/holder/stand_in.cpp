@@ -13,6 +13,7 @@
 #include <thread>
 
 #include "common/process/proc_stat.h"
+#include "common/process/threads/queued_signal.h"
 
 namespace drover::tasks {
 namespace {
@@ -70,12 +71,18 @@ Status StandIn::add_witness() {
   DROVER_TRY(const long pid, call(SYS_clone, {CLONE_VM | CLONE_FS | CLONE_FILES | CLONE_PTRACE}));
   if (pid <= 0) return {};
   DROVER_CHECK(witness_.emplace(static_cast<pid_t>(pid)).await_stop());
+  return call_in_witness(SYS_prctl,
+                         {PR_SET_NAME, put_on_stack(witness_->thread(), "drover-signals")});
+}
+
+/// Its code is that of the process. The call takes its pending signals.
+Status StandIn::call_in_witness(long number, const FreshProcess::Arguments& arguments) {
   die_with_tracer(true);
-  const auto named =
-      witness_->call(SYS_prctl, {PR_SET_NAME, put_on_stack(witness_->thread(), "drover-signals")});
-  is_intact_ = named.ok();
+  const auto result = witness_->call(number, arguments);
+  witnessed_.insert_range(witness_->take_signals());
+  is_intact_ = result.ok();
   die_with_tracer(!is_intact_);
-  return named ? Status{} : named.error();
+  return result ? Status{} : result.error();
 }
 
 Status StandIn::lead_group() {
@@ -88,13 +95,13 @@ Result<std::vector<wire::Signal>> StandIn::take_signals() {
   DROVER_TRY(const std::vector<int> pending, process_.pending_signals());
   const Error stopped = refusal("it has been stopped");
   if (std::ranges::any_of(pending, stops_by_default)) return stopped;
-  std::vector<int> of_group;
   if (!pending.empty()) {
     // timeout(1) signals its child, and then its group.
     std::this_thread::sleep_for(std::chrono::milliseconds(5));
     DROVER_CHECK(call(SYS_getpid));
     if (witness_) {
-      DROVER_TRY(of_group, witness_->pending_signals());
+      DROVER_TRY(const std::vector<int> of_group, witness_->pending_signals());
+      if (!of_group.empty()) DROVER_CHECK(call_in_witness(SYS_getpid));
     }
   }
   const std::vector<int> numbers = std::exchange(dequeued_, {});
@@ -102,14 +109,15 @@ Result<std::vector<wire::Signal>> StandIn::take_signals() {
   for (const int number : numbers) {
     wire::Signal& signal = signals.emplace_back();
     signal.set_number(number);
+    const bool is_of_group = !witnessed_.extract(number).empty();
+    // Only real-time signals are queued, so the witness may have counted others more often.
+    if (number < kFirstRealtime) witnessed_.erase(number);
     if (witness_ && !pending.empty())
-      signal.set_target(std::ranges::count(of_group, number) > 0 ? wire::Signal::GROUP
-                                                                 : wire::Signal::FIRST_PROCESS);
+      signal.set_target(is_of_group ? wire::Signal::GROUP : wire::Signal::FIRST_PROCESS);
     taken_.push_back(signal);
   }
   if (std::ranges::any_of(numbers, stops_by_default)) return stopped;
   if (numbers.size() < pending.size()) return refusal("it has got a signal that it blocks");
-  if (!of_group.empty()) DROVER_CHECK(remove_witness());
   return signals;
 }
 
@@ -208,6 +216,7 @@ Result<long> StandIn::call(long number, const FreshProcess::Arguments& arguments
 Status StandIn::remove_witness() {
   if (!witness_) return {};
   const pid_t pid = std::exchange(witness_, std::nullopt)->pid();
+  witnessed_.clear();
   ::kill(pid, SIGKILL);
   for (int status = 0; ::waitpid(pid, &status, __WALL) == pid && WIFSTOPPED(status);) {
   }

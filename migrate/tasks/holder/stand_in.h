@@ -3,7 +3,8 @@
 // dies, unless a signal that would have ended it was taken from it: then it is killed.
 //
 // Signals stay pending in it, where they are looked for. Whether one was sent to its process group
-// does not show in its siginfo, so it gets a *witness*: a stopped child in the same group.
+// does not show in its siginfo, so it gets a *witness*: a stopped child in the same group. The
+// witness stays after a signal, because the next may follow at once, as make's SIGTERM does.
 //
 // The thread that has seized it must exit afterwards: only then does the parent of one that was
 // killed learn of that.
@@ -66,6 +67,7 @@ class StandIn {
  private:
   explicit StandIn(pid_t pid) : process_(pid) {}
   Result<long> call(long number, const FreshProcess::Arguments& arguments = {});
+  Status call_in_witness(long number, const FreshProcess::Arguments& arguments = {});
   Status remove_witness();
   bool is_ready_for_output(int fd);
   void die_with_tracer(bool dies) const;
@@ -73,6 +75,7 @@ class StandIn {
   FreshProcess process_;
   std::optional<ParkedExec> parked_;
   std::optional<FreshProcess> witness_;
+  std::multiset<int> witnessed_;  // taken from the witness, and not yet from the process
   std::vector<wire::Signal> taken_;
   std::vector<int> dequeued_;  // by injected calls, and not yet taken
   const wire::Start* start_ = nullptr;

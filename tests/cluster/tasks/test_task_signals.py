@@ -43,6 +43,27 @@ def test_a_handled_signal_reaches_whom_it_was_sent_to(task_lab: TaskLab, signal:
     assert result[:2] == [f"child: {signal if to_group else 'XCPU'}", f"best so far: {signal}"]
 
 
+@pytest.mark.gate
+def test_a_signal_may_follow_one_to_the_group_at_any_moment(task_lab: TaskLab) -> None:
+    """As when make passes on the SIGTERM that its whole group has got."""
+    script = r"""cat > solve <<'E'
+$SIG{TERM} = sub {};
+$SIG{USR1} = sub { $done = 1 };
+unless ($child = fork) { $0 = "spin"; 1 until $done; exit }
+1 until $done;
+kill USR1 => $child; wait;
+print "saved\n";
+E
+"""
+
+    def meanwhile() -> None:
+        task_lab.wait_for_spin()
+        task_lab.out("""perl -MTime::HiRes=time,sleep -e '($group, $task) = @ARGV; $end = time + 0.5;
+            kill TERM => -$group and sleep 0.0001 while time < $end;
+            kill USR1 => $task' $(cat ../group) $(pgrep -P $(cat ../group))""")
+    assert task_lab.compare(script + in_own_group("exec perl solve"), COMMITTED, meanwhile=meanwhile)[0] == "saved"
+
+
 def test_a_fatal_signal_leaves_what_was_done(task_lab: TaskLab) -> None:
     task_lab.compare(in_own_group(f"echo begun | tee f; exec {SPIN}"), COMMITTED, meanwhile=send(task_lab, "TERM"))
 
