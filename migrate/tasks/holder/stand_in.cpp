@@ -75,7 +75,8 @@ Status StandIn::add_witness() {
                          {PR_SET_NAME, put_on_stack(witness_->thread(), "drover-signals")});
 }
 
-/// Its code is that of the process. The call takes its pending signals.
+/// The witness shares the memory of the process, which must not run with our instruction in its
+/// code. Any call takes the signals that are pending in the witness.
 Status StandIn::call_in_witness(long number, const FreshProcess::Arguments& arguments) {
   die_with_tracer(true);
   const auto result = witness_->call(number, arguments);
