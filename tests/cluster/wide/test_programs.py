@@ -26,7 +26,10 @@ FILES = {
     "query.py": "import os, sqlite3\ndb = sqlite3.connect(f'{os.getpid()}.db')\n"
                 "db.execute('create table t as with recursive c(x) as (select 1 union all select x + 1 from c "
                 "where x < 15000000) select sum(x) from c')",
-    "fit.R": "invisible(parallel::mclapply(1:4, function(i) { x <- 0; for (n in 1:1.5e8) x <- x + n }))",
+    # R compiles nothing in a forked child, and its interpreter rewrites 30 MB all the time. Half a CPU cannot always
+    # send that within the pause of an automatic move.
+    "fit.R": "spin <- function(i) { x <- 0; while (proc.time()[[1]] < 6) for (n in 1:1e7) x <- x + n }\n"
+             "invisible(parallel::mclapply(1:4, compiler::cmpfun(spin)))",
     "check.js": "if (process.send) for (let i = 0, x = 0; i < 1e9; i++) x = (x + i) % 7;\n"
                 "else require('os').cpus().forEach(() => require('child_process').fork(__filename));",
     "Spin.java": "class Spin { public static void main(String[] a) { long x = 1;\n"
