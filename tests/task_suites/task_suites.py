@@ -47,9 +47,11 @@ def files(directory: str, pattern: str) -> Callable[[Path], list[str]]:
 # Evenly spaced samples had 29 of 32, 17 of 30, 28 of 40 and 16 of 20 tests committed. Each least share is the lower end
 # of a one-sided 95 % confidence interval for that, rounded down.
 SUITES = [
+    # Its output goes through a pipe: make turns O_APPEND on, and Perl then asks for the offset, which discards a task.
     Suite("make", files("tests/scripts", "*/*"),
           """ln -s /srv/make/tests/scripts .; export PERL5LIB=/srv/make/tests
-          exec perl /srv/make/tests/run_make_tests.pl -debug -srcdir /srv/make -make /usr/bin/make "$1" """,
+          { perl /srv/make/tests/run_make_tests.pl -debug -srcdir /srv/make -make /usr/bin/make "$1"
+            echo "wait status $?"; } 2>&1 | cat""",
           r"Comparing output|.*(?:passed\)|N/A)$", "N/A$", 0.75),
     # Its names are random, and it quotes inode numbers and times.
     Suite("pjdfstest", files("tests", "*/*.t"), 'exec sh "/srv/pjdfstest/tests/$1"', TAP, r"\A1\.\.1\nok 1$", 0.4,
