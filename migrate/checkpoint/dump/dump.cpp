@@ -163,6 +163,8 @@ Status Dump::prepare() {
                            (static_cast<std::int64_t>(root->start_ticks) - 1) * tick_ns);
     manifest_.set_masked_features(order_.masked_features());
   }
+  // The watcher answers only after its first search, for which the job is not to stand still.
+  watched_ = watcher_.catch_up();
   DROVER_TRY(Survey running, survey(/*are_frozen=*/false));
   add_closed_files(running, earlier_, logs_.read_from(earlier_.change_log()));
   files_.read_ahead(running, manifest_.began_ns());

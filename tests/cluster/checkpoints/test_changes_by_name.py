@@ -36,6 +36,8 @@ def far(desk: Desk, request: pytest.FixtureRequest, tmp_path: Any) -> str:
                        shell=True, check=True, cwd=tmp_path)
         request.addfinalizer(lambda: subprocess.run(["umount", "-l", tmp_path / "top"], check=True))
         desk.lab.attach("n1", str(tmp_path / "top"), top)
+        # The watcher of a later test would search this mount first, and a checkpoint does not wait for all of that.
+        request.addfinalizer(lambda: desk.lab.exec("n1", ["umount", "-l", top]))
     desk.lab.exec("n1", ["sh", "-ec", f"cd {top}; chown root .; install -d -o {desk.user} work data/shared/far"])
     desk.path += "/work"
     return f"{top}/data/shared/far"
@@ -166,3 +168,20 @@ def test_a_watched_directory_is_watched_under_a_name_that_was_found_later(desk: 
     desk.run("until grep -q /later ckpt/checkpoint.changes/1; do sleep 0.02; done")
     desk.kill(job)
     assert "not watched" not in desk.run("touch go2; mosrun -R ckpt").stderr
+
+
+@pytest.mark.parametrize("far", ["btrfs"], indirect=True)
+def test_the_job_runs_while_a_checkpoint_waits_for_the_search(desk: Desk, far: str) -> None:
+    """The search of a new mount is slowed so that the checkpoint waits all of its five seconds."""
+    beyond(desk, far, "root")
+    desk.write("job", JOB.replace("CHANGE", ""))
+    job = desk.start("exec mosrun -C ckpt python3 job")
+    desk.await_text("at1", "here")
+    desk.checkpoint()
+    slow = ("exec strace -o /dev/null -e trace=getdents64 -e inject=getdents64:delay_exit=20ms "
+            "-p $(pgrep -x file-watcher)")
+    assert "attached" in desk.lab.popen("n1", ["sh", "-c", slow]).stderr.readline()
+    desk.lab.exec("n1", ["sh", "-ec", f"mkdir /slow; mount --bind {desk.path}/.. /slow"])
+    desk.run("until grep -q /slow ckpt/checkpoint.changes/1; do sleep 0.02; done")
+    assert desk.checkpoint()["freeze_s"] < 2
+    desk.kill(job)
