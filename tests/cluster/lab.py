@@ -31,8 +31,10 @@ PATIENCE = float(os.environ.get("DROVER_TEST_PATIENCE", "1"))
 
 # What MoveTrace::transition (migrate/move_trace.h) logs about a change that its state machine forbids.
 ILLEGAL_CHANGE = "unexpected change of"
-# A report of ThreadSanitizer. The program goes on, so nothing but its log shows the race.
-RACE = re.compile(r"^WARNING: ThreadSanitizer:.*?^SUMMARY: .*?$", re.M | re.S)
+# After a race the program goes on, and the death of a supervisor is made up for, so only the log may show these.
+SANITIZER_REPORT = re.compile(
+    r"^(?:WARNING: ThreadSanitizer|==\d+==ERROR: AddressSanitizer):.*?^SUMMARY: .*?$|^\S+: runtime error: .*?$",
+    re.M | re.S)
 
 # For `conf`: the loss of a node loses its guests, and the spool, which in a lab is in memory, takes none.
 UNPROTECTED = "spool-size-mb = 0"
@@ -299,10 +301,10 @@ class Lab:
             with contextlib.suppress(FileNotFoundError):  # no daemon has run there
                 text = log.read_text(errors="replace")
                 self._illegal_changes += [f"{node}: {line}" for line in text.splitlines() if ILLEGAL_CHANGE in line]
-                self._illegal_changes += [f"{node}: {report}" for report in RACE.findall(text)]
+                self._illegal_changes += [f"{node}: {report}" for report in SANITIZER_REPORT.findall(text)]
 
     def down(self):
-        """Takes the lab down, once. Fails if one of its nodes has logged an illegal change of state, or a race."""
+        """Takes the lab down, once. Fails if one of its nodes has logged an illegal change of state, or a defect."""
         if self.name not in lab_names():
             return
         try:
