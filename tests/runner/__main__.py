@@ -270,8 +270,9 @@ def sanitized_cluster(run: Run, preset: str, programs: Path, others: str, **envi
                          f"{marks} and not matrix and not unsanitized and not alone and not released"],
             programs, under, **environment))
     # Fixed addresses are a personality, and a program that has one does not become a task.
-    with_tasks = ["tests/cluster/tasks", "tests/cluster/membership/test_check.py",
-                  "tests/cluster/membership/test_host_names.py"]
+    with_tasks = [f"tests/cluster/{path}" for path in (
+        "tasks", "personal", "batches/test_sweeps.py", "files/test_private_files.py", "membership/test_check.py",
+        "membership/test_host_names.py", "wide/test_waiting.py")]
     part(f"cluster-{preset}", ["tests/cluster", *(f"--ignore={path}" for path in with_tasks)], others, FIXED_ADDRESSES)
     if int(Path("/proc/sys/vm/mmap_rnd_bits").read_text()) <= MOST_RANDOM_BITS:
         part(f"tasks-{preset}", with_tasks, "not slow", [])

@@ -11,11 +11,19 @@ from sweep_lab import USER, SweepLab
 
 @pytest.fixture(scope="module")
 def shared(module_lab: Callable[..., Lab]) -> SweepLab:
+    return SweepLab(module_lab, 3, cpus=0.3, report_cpus=2)
+
+
+@pytest.fixture(scope="module")
+def shared_with_limits(module_lab: Callable[..., Lab]) -> SweepLab:
     return SweepLab(module_lab, 3, cpus=0.3, report_cpus=2, memory=1000)
 
 
 @pytest.fixture
-def office(shared: SweepLab, request: pytest.FixtureRequest) -> SweepLab:
+def office(request: pytest.FixtureRequest) -> SweepLab:
+    """The nodes have 1000 MB only for tests that are unsanitized: sanitized daemons take half of that."""
+    shared: SweepLab = request.getfixturevalue(
+        "shared_with_limits" if request.node.get_closest_marker("unsanitized") else "shared")
     request.node.labs = [shared.lab]
     shared.clear()
     return shared
@@ -27,7 +35,8 @@ def await_tasks(office: SweepLab, program: str) -> list[dict]:
 
 
 @pytest.mark.gate
-@pytest.mark.parametrize(("option", "lacking"), [("-m 0.6G", "too little memory"), ("-c 2", "too few CPUs")])
+@pytest.mark.parametrize(("option", "lacking"), [
+    pytest.param("-m 0.6G", "too little memory", marks=pytest.mark.unsanitized), ("-c 2", "too few CPUs")])
 def test_reservations_hold_although_the_lines_use_nothing(office: SweepLab, option: str, lacking: str) -> None:
     office.start(["sleep 1000"] * 9, f"-q {option} -S 99")
     office.state(running=3)
@@ -39,6 +48,7 @@ def test_reservations_hold_although_the_lines_use_nothing(office: SweepLab, opti
     office.state(running=3, waiting=5, failed=1)
 
 
+@pytest.mark.unsanitized
 def test_another_home_keeps_out_of_reserved_memory(office: SweepLab) -> None:
     office.lab.popen("n1", ["mosrun", "-r", "n3", "-m", "600", "sleep", "1000"], user=USER)
     wait_until(lambda: [job["where"] for job in office.shown("mosps")] == ["n3"])
@@ -121,6 +131,7 @@ def test_a_cancel_that_has_failed_has_no_later_effect(office: SweepLab) -> None:
     assert runner.communicate(timeout=60) == ("ran\n", "")
 
 
+@pytest.mark.unsanitized
 def test_an_urgent_job_passes_the_sweep(office: SweepLab) -> None:
     office.start(["sleep 1000"] * 9, "-q -m 600 -S 99")
     pid = office.state(running=3)["pid"]

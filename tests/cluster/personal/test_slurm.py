@@ -9,6 +9,9 @@ from lab import wait_until
 from numbered_job import PROGRAMS, NumberedJob
 from personal_lab import SlurmLab
 
+# Sanitized daemons need more memory than the allocations have.
+pytestmark = pytest.mark.unsanitized
+
 
 @pytest.fixture(scope="module")
 def shared(module_lab: Callable[..., SlurmLab]) -> SlurmLab:

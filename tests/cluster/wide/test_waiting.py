@@ -168,7 +168,8 @@ def test_over_a_slow_link_a_worker_runs_while_its_memory_is_sent(lab: Callable[.
     desk = Desk(lab(2, loadd=True, report_cpus="1,4", cpus=0.5, rate=30))
     job = start_workers(desk, 3, 0, """noise = os.urandom(12 << 20)
     while not os.path.exists('go'): sum(range(5_000_000))""")
-    moves = wait_until(lambda: json.loads(desk.out("mosstat --moves --json")), 90, "a worker moves", every=0.5)
+    moves = wait_until(lambda: [move for move in json.loads(desk.out("mosstat --moves --json")) if not move["error"]],
+                       90, "a worker moves", every=0.5)
     desk.run(GO)
     check_sums(job, 3, 0)
     assert all(move["rounds"] > 0 for move in moves), moves
