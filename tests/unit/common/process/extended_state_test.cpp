@@ -167,8 +167,9 @@ TEST(SavedStates, FramesOfSignalsAreTranslatedThereAndBack) {
   }
 }
 
-/// Sleeps with what looks like the frame of a signal on a CPU with AVX-512.
-int sleep_on_frame(std::uint64_t in_use) {
+/// Sleeps with what looks like the frame of a signal on a CPU with AVX-512. AddressSanitizer would
+/// keep that off the stack.
+[[gnu::no_sanitize_address]] int sleep_on_frame(std::uint64_t in_use) {
   alignas(64) static std::byte state[4096];
   std::ranges::copy(state_in(kAmdAvx512, in_use), state);
   const std::uint32_t size = kAmdAvx512.size, end = FP_XSTATE_MAGIC2;
@@ -201,7 +202,7 @@ TEST(SavedStates, NoRegistersAtAllAreDroppedOnTheWayOut) {
 
 TEST(SavedStates, ACompactedOneNamesOnlyWhatTheOtherCpuKnows) {
   constexpr std::uint64_t kCompacted = std::uint64_t{1} << 63;
-  TracedChild child([] {
+  TracedChild child([] [[gnu::no_sanitize_address]] () {
     alignas(64) volatile std::uint64_t header[8] = {0x6, kCompacted | 0xee};
     alignas(64) volatile std::uint64_t would_shift[8] = {0xe6, kCompacted | 0xee};
     alignas(64) volatile std::uint64_t data[8] = {0x6, kCompacted | 0xee, 1};
