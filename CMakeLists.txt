@@ -60,8 +60,8 @@ if(DROVER_SANITIZE)
   if(DROVER_SANITIZE MATCHES "undefined")
     # It looks at objects through a pipe, which a guest may not make, and then says that they are none.
     add_compile_options(-fno-sanitize=vptr)
-    # AddressSanitizer would guard each of its records as a global variable. That makes the programs' data four
-    # times as large, and too much to copy to a borrowed host in time. It checks the bounds of arrays itself.
+    # AddressSanitizer would guard each record of UBSan as a global variable. That makes the programs' data four
+    # times as large, and too much to copy to a borrowed host in time. UBSan checks the bounds of arrays itself.
     add_compile_options($<$<CXX_COMPILER_ID:GNU>:--param=asan-globals=0>)
   endif()
   # Compiles in half the time of -O2 -g; the reports name functions and lines all the same.
