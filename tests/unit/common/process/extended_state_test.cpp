@@ -8,6 +8,8 @@
 namespace drover::extended_state_test {
 namespace {
 
+// A test that cannot allocate these may as well die.
+// NOLINTBEGIN(bugprone-throwing-static-initialization)
 const StateFormat kWithoutXsave;
 const StateFormat kAvx{832, {{2, 576, 256}}};
 const StateFormat kAmdWithKeys{2440, {{2, 576, 256}, {9, 2432, 8}}};
@@ -23,6 +25,7 @@ const StateFormat kIntelWithMpx{2696,
                                  {6, 1152, 512},
                                  {7, 1664, 1024},
                                  {9, 2688, 8}}};
+// NOLINTEND(bugprone-throwing-static-initialization)
 
 /// Each component that is in use is full of its number.
 Bytes state_in(const StateFormat& format, std::uint64_t in_use) {
