@@ -43,11 +43,17 @@ def far(desk: Desk, request: pytest.FixtureRequest, tmp_path: Any) -> str:
     return f"{top}/data/shared/far"
 
 
-def crash_after(desk: Desk, change: str, meanwhile: str = ":") -> None:
+def start_and_checkpoint(desk: Desk, change: str) -> subprocess.Popen[str]:
+    """The job makes that change between its first pause, where it is now, and its second."""
     desk.write("job", JOB.replace("CHANGE", change))
     job = desk.start("exec mosrun -C ckpt python3 job")
     desk.await_text("at1", "here")
     desk.checkpoint()
+    return job
+
+
+def crash_after(desk: Desk, change: str, meanwhile: str = ":") -> None:
+    job = start_and_checkpoint(desk, change)
     desk.run("touch go1")
     desk.await_text("at2", "here")
     desk.run(meanwhile)
@@ -115,10 +121,7 @@ def test_a_directory_that_had_no_known_name_at_a_change_is_found(desk: Desk, far
 
     beyond(desk, far, "root")
     desk.run(f"mkdir {far}/here")
-    desk.write("job", JOB.replace("CHANGE", f"os.mkdir('{far}/here/lock')"))
-    job = desk.start("exec mosrun -C ckpt python3 job")
-    desk.await_text("at1", "here")
-    desk.checkpoint()
+    job = start_and_checkpoint(desk, f"os.mkdir('{far}/here/lock')")
     signal_watcher("STOP")
     desk.run("touch go1")
     desk.await_text("at2", "here")
@@ -158,10 +161,7 @@ def test_a_job_restarts_beside_a_second_mount_of_its_files(desk: Desk, far: str)
 @pytest.mark.parametrize("far", ["btrfs"], indirect=True)
 def test_a_watched_directory_is_watched_under_a_name_that_was_found_later(desk: Desk, far: str) -> None:
     beyond(desk, far, "root")
-    desk.write("job", JOB.replace("CHANGE", ""))
-    job = desk.start("exec mosrun -C ckpt python3 job")
-    desk.await_text("at1", "here")
-    desk.checkpoint()
+    job = start_and_checkpoint(desk, "")
     desk.run("touch go1")
     desk.await_text("at2", "here")
     desk.lab.exec("n1", ["sh", "-ec", f"mkdir /later; mount --bind {desk.path}/.. /later"])
@@ -174,10 +174,7 @@ def test_a_watched_directory_is_watched_under_a_name_that_was_found_later(desk: 
 def test_the_job_runs_while_a_checkpoint_waits_for_the_search(desk: Desk, far: str) -> None:
     """The search of a new mount is slowed so that the checkpoint waits all of its five seconds."""
     beyond(desk, far, "root")
-    desk.write("job", JOB.replace("CHANGE", ""))
-    job = desk.start("exec mosrun -C ckpt python3 job")
-    desk.await_text("at1", "here")
-    desk.checkpoint()
+    job = start_and_checkpoint(desk, "")
     slow = ("exec strace -o /dev/null -e trace=getdents64 -e inject=getdents64:delay_exit=20ms "
             "-p $(pgrep -x file-watcher)")
     assert "attached" in desk.lab.popen("n1", ["sh", "-c", slow]).stderr.readline()
