@@ -47,7 +47,7 @@ def files(directory: str, pattern: str) -> Callable[[Path], list[str]]:
 # Evenly spaced samples had 29 of 32, 17 of 30, 28 of 40 and 16 of 20 tests committed. Each least share is the lower end
 # of a one-sided 95 % confidence interval for that, rounded down.
 SUITES = [
-    # Its output goes through a pipe: make turns O_APPEND on, and Perl then asks for the offset, which discards a task.
+    # The driver prints to a pipe. On a file, make sets O_APPEND and Perl asks for the offset, which discards a task.
     Suite("make", files("tests/scripts", "*/*"),
           """ln -s /srv/make/tests/scripts .; export PERL5LIB=/srv/make/tests
           { perl /srv/make/tests/run_make_tests.pl -debug -srcdir /srv/make -make /usr/bin/make "$1"

@@ -115,7 +115,7 @@ def test_so_it_does_by_the_other_ways(faults: FaultLab, hoard: str, options: lis
     check_tour(faults, start(faults, hoard, *options), ("home",))
 
 
-@pytest.mark.unsanitized
+@pytest.mark.unsanitized  # A sanitized recovery of so many mappings can outlast await_listed().
 @pytest.mark.parametrize("name", ["files", "offsets", "areas"])
 def test_it_is_recovered_from_a_snapshot(faults: FaultLab, name: str) -> None:
     job = start(faults, f"{HOARDS[name]} sleepers=1")
