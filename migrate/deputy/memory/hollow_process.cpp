@@ -169,14 +169,18 @@ Status remove_scratch(const TracedThread& thread, const ForeignMemory& memory,
   return injection.end();
 }
 
-// Only we change P's mappings, and none of their flags.
+// Nothing changes the flags of P's mappings. Those that are newer than the pre-copy are ours, or
+// semaphores that the body has opened meanwhile, of whose flags only the right to write matters.
 Result<std::vector<MemoryArea>> HomeRebuild::all_areas() const {
   if (pre_copied_.places.empty()) return read_memory_areas(memory_->pid());
   DROVER_TRY(auto all, read_mappings(memory_->pid()));
   const PageSet staged(pre_copied_.places);
   std::erase_if(all, [&](const MemoryArea& area) { return staged.contains(area.range); });
   all = with_flags_of(std::move(all), pre_copied_.areas);
-  for (MemoryArea& area : all) area.resident = std::max(area.resident, kPageSize);
+  for (MemoryArea& area : all) {
+    area.resident = std::max(area.resident, kPageSize);
+    if ((area.protection & PROT_WRITE) != 0) area.flags.may_write = true;
+  }
   return all;
 }
 
@@ -218,14 +222,18 @@ Status HomeRebuild::lay_out(const Layout& layout, PreCopied pre_copied) {
   DROVER_TRY(const auto have, areas());
   areas_ = split_views_like(layout.areas, have);
   guards_ = layout.guards;
+  // What P shares cannot be mapped again, and P needs it to serve on if this fails.
+  if (std::ranges::any_of(areas_, [&](const Area& want) {
+        return (want.flags & (Area::kStaysHome | Area::kOfSharedObject)) != 0 &&
+               kept_for(want, have) == nullptr;
+      }))
+    return unmovable("it has remapped shared memory to another address");
   DROVER_CHECK(unmap_all_but_kept(injection, have));
   for (const Area& want : areas_) {
     const MemoryArea* kept = kept_for(want, have);
     if (kept) {
       DROVER_CHECK(grow_to(injection, *kept, want.range));
       DROVER_CHECK(change_area(injection, *kept, want));
-    } else if ((want.flags & (Area::kStaysHome | Area::kOfSharedObject)) != 0) {
-      return unmovable("it has remapped shared memory to another address");
     } else if (want.kind == AreaKind::kContent) {
       DROVER_CHECK(map_content(injection, want));
     } else {

@@ -56,6 +56,26 @@ for line in sys.stdin:
     exec(line)
 """)
 
+# It keeps the latest few semaphores, each with its number as its value. Its ballast makes a pre-copy last.
+KEEPS_OPENING = python("""
+import collections, ctypes, itertools, select
+c = ctypes.CDLL(None)
+c.sem_open.restype = ctypes.c_void_p
+ballast = os.urandom(64 << 20)
+name, kept, value = f"/kept-{os.getpid()}".encode(), collections.deque(), ctypes.c_int()
+os.read(0, 1)
+for number in itertools.count():
+    kept.append(ctypes.c_void_p(c.sem_open(name, os.O_CREAT | os.O_EXCL, 0o600, number)))
+    assert c.sem_unlink(name) == 0
+    if len(kept) > 8:
+        assert c.sem_getvalue(kept[0], ctypes.byref(value)) == 0 and value.value == number - 8
+        assert c.sem_close(kept.popleft()) == 0
+    if select.select([0], [], [], 0.01)[0]:
+        if not os.read(0, 1):
+            break
+        print("running")
+""")
+
 
 @pytest.fixture(scope="module")
 def three(module_lab: Callable[..., Lab]) -> Lab:
@@ -86,6 +106,15 @@ def test_the_semaphores_are_the_same_after_each_move(three: Lab) -> None:
         assert job.ask("20") == "380"
     assert forced_home(job) == []
     assert job.finish() == (0, "0 True\n", "")
+
+
+def test_semaphores_that_are_opened_during_a_pre_copy_are_kept(three: Lab) -> None:
+    job = FedJob(three, KEEPS_OPENING)
+    job.feed()
+    for place in ("home", "n2", "n3") * 3:
+        job.migrate(place)
+        assert job.ask() == "running"
+    assert job.finish() == (0, "", "")
 
 
 def test_an_address_is_used_again_for_another_file(three: Lab) -> None:
