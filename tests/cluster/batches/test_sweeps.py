@@ -151,8 +151,10 @@ def test_the_log_names_the_node_of_each_line(office: SweepLab, tasks: str) -> No
 def test_a_program_within_a_task_is_shown_and_killed(office: SweepLab) -> None:
     runner = office.start(["./sim 15 > out; echo sim: $?"], "-S 1 -r n2 --tasks=all")
     task, = await_tasks(office, "sim")
-    assert task["command"] == "sim" and task["rss_bytes"] > 0 and "[sim] sh -c" in office.sh("mosps").stdout
-    wait_until(lambda: any(job["cpu_away_s"] > 0 for job in office.shown("mosps")))
+    assert task["command"] == "sim" and "[sim] sh -c" in office.sh("mosps").stdout
+    # The node may take its first sample during the exec, when the program has its name but no pages yet.
+    wait_until(lambda: any(job["pid"] == task["pid"] and job["cpu_away_s"] > 0 and job["rss_bytes"] > 0
+                           for job in office.shown("mosps")))
     office.sh("moskillall sim")
     assert runner.communicate(timeout=60)[0] == "sim: 143\n"
 

@@ -108,6 +108,7 @@ def test_the_semaphores_are_the_same_after_each_move(three: Lab) -> None:
     assert job.finish() == (0, "0 True\n", "")
 
 
+@pytest.mark.gate
 def test_semaphores_that_are_opened_during_a_pre_copy_are_kept(three: Lab) -> None:
     job = FedJob(three, KEEPS_OPENING)
     job.feed()
