@@ -56,7 +56,7 @@ for line in sys.stdin:
     exec(line)
 """)
 
-# It keeps the latest few semaphores, each with its number as its value. Its ballast makes a pre-copy last.
+# The process keeps its latest semaphores, each with its number as its value. The ballast makes a pre-copy last.
 KEEPS_OPENING = python("""
 import collections, ctypes, itertools, select
 c = ctypes.CDLL(None)
