@@ -35,7 +35,8 @@ Ending ending_of(const std::function<void()>& work) {
     dup2(ends[1], STDERR_FILENO);
     const rlimit no_core{0, 0};
     setrlimit(RLIMIT_CORE, &no_core);
-    for (const int number : {SIGSEGV, SIGABRT, SIGILL}) std::ignore = signal(number, SIG_DFL);
+    for (const int number : {SIGSEGV, SIGBUS, SIGABRT, SIGILL})
+      std::ignore = signal(number, SIG_DFL);
     report_crashes();
     [&]() noexcept { work(); }();
     _exit(0);
@@ -63,10 +64,12 @@ int recurse(volatile const int* depth) {
   return deeper < 0 ? 0 : recurse(&deeper) + 1;
 }
 
+/// ThreadSanitizer fails if a fault's signal arrives within its fork(), or at its own thread. So
+/// the calls bypass it, and the signal names the main thread.
 void get_from_another_process(int signal) {
-  const pid_t sender = fork();
-  if (sender == 0) _exit(kill(getppid(), signal));
-  waitpid(sender, nullptr, 0);
+  const long sender = syscall(SYS_fork);
+  if (sender == 0) syscall(SYS_exit, syscall(SYS_tgkill, getppid(), getppid(), signal));
+  syscall(SYS_wait4, sender, nullptr, 0, nullptr);
 }
 
 TEST(CrashReport, HasTheBuildAndFramesButNotTheFaultingAddress) {
