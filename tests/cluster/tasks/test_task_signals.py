@@ -74,8 +74,9 @@ def test_a_handler_may_exit_with_a_failure(task_lab: TaskLab) -> None:
 
 
 def test_an_interrupted_make_leaves_no_unfinished_target(task_lab: TaskLab) -> None:
+    """Only a failure is compared. Make ends by the signal, or with 2 if it has just reaped the recipe."""
     script = rf"""printf 'SHELL = task\nout:\n\t@echo half > out; {SPIN}\n' > Makefile
-        setsid -w $run sh -c 'echo $$ > ../group; exec make' 2> /dev/null"""
+        ! setsid -w $run sh -c 'echo $$ > ../group; exec make' 2> /dev/null"""
     task_lab.compare(script, COMMITTED, meanwhile=send(task_lab, "INT", to_group=True))
 
 
