@@ -140,6 +140,7 @@ def pytest_configure(config):
     config.addinivalue_line("markers", "slow: takes minutes, or adds little to a test without it")
     config.addinivalue_line("markers", "alone: needs the CPUs for itself, so no test runs beside it")
     config.addinivalue_line("markers", "unsanitized: a sanitizer would spoil its clock, timing or use of memory")
+    config.addinivalue_line("markers", "without_tsan: ThreadSanitizer, which is the slower one, would spoil its timing")
     config.addinivalue_line("markers", "released: needs the programs of a release (test_released.py)")
     config.addinivalue_line("markers", "installed: needs root, so the section `personal` leaves it out")
     config.addinivalue_line("markers", "matrix: the same moves over and over, at every named step")

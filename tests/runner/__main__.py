@@ -264,16 +264,22 @@ def tsan_section(run: Run, _whole: bool) -> None:
 def sanitized_cluster(run: Run, preset: str, programs: Path, others: str, **environment: str) -> None:
     """The cluster tests with sanitized programs, each with its first parameters only: all those of tasks, and of
     the others those that have the marks `others`."""
+    is_tsan = preset == "tsan"
+    left_out = "matrix or unsanitized or alone or released" + (" or without_tsan" if is_tsan else "")
+
     def part(name: str, tests: Arguments, marks: str, under: Arguments) -> None:
         run.section(name, lambda: python_tests(
             name, 5400, [*tests, *SIDE_BY_SIDE, "--first-parameters", "-m",
-                         f"{marks} and not matrix and not unsanitized and not alone and not released"],
+                         f"{marks} and not ({left_out})"],
             programs, under, **environment))
     # Fixed addresses are a personality, and a program that has one does not become a task.
     with_tasks = [f"tests/cluster/{path}" for path in (
         "tasks", "personal", "batches/test_sweeps.py", "files/test_private_files.py", "membership/test_check.py",
         "membership/test_host_names.py", "wide/test_waiting.py")]
     part(f"cluster-{preset}", ["tests/cluster", *(f"--ignore={path}" for path in with_tasks)], others, FIXED_ADDRESSES)
+    if is_tsan:
+        # A process with that sanitizer's thread cannot make a user namespace (unshare(2)).
+        with_tasks.remove("tests/cluster/personal")
     if int(Path("/proc/sys/vm/mmap_rnd_bits").read_text()) <= MOST_RANDOM_BITS:
         part(f"tasks-{preset}", with_tasks, "not slow", [])
     else:

@@ -56,6 +56,7 @@ def check_tour(faults: FaultLab, job: FedJob, places: tuple[str, ...]) -> None:
 
 
 @pytest.mark.gate
+@pytest.mark.without_tsan  # a move can take over a minute
 def test_a_process_with_tens_of_thousands_of_areas_leaves_and_comes_home(faults: FaultLab) -> None:
     check_tour(faults, start(faults, "buffers=12000 pieces=12000"), ("home",))
 

@@ -80,7 +80,9 @@ def made_away(job):
 @pytest.mark.gate
 def test_it_stays_away(job):
     job.migrate("n2")
-    job.progress(lines=300)
+    goal = job.lines.count + 300
+    while job.lines.count < goal:  # Only a standstill fails, for a sanitized deputy is slow.
+        job.progress()
     wait_until(lambda: made_away(job) >= 300, what="their being told of")
     told = told_of(job)
     assert told["where"] == "n2"

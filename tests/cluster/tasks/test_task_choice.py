@@ -44,6 +44,7 @@ def test_tiny_programs_soon_stay(office: TaskLab) -> None:
     assert len(office.log.attempts()) < 50
 
 
+@pytest.mark.without_tsan  # a slower server counts as a slow link
 def test_programs_that_mostly_read_soon_stay(office: TaskLab) -> None:
     office.clear("for i in $(seq 30); do head -c 20M /dev/zero > ../data$i; done")
     office.result(office.start("each 30 3 'md5sum ../data$0'", "mosrun"))

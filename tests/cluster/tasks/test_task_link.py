@@ -69,6 +69,7 @@ def test_a_compile_takes_few_round_trips_and_bytes(lab: Callable[..., Lab]) -> N
 
 
 @pytest.mark.gate
+@pytest.mark.without_tsan  # contents are compressed only while the sender is faster than the link
 def test_without_own_files_contents_are_compressed_and_lent(lab: Callable[..., Lab]) -> None:
     office = TaskLab(lab, 3, report_cpus="1,4,4", rate=150, conf=["use-own-files = no"])
     right = with_source(office)
