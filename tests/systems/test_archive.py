@@ -50,7 +50,7 @@ def test_every_program_starts_in_a_root_that_has_nothing_else(tree: Path, tmp_pa
 
 def test_every_library_is_listed_with_its_version_and_license(tree: Path) -> None:
     rows = [line.split("\t") for line in (tree / "LIBRARIES").read_text().splitlines()[1:]]
-    assert {row[0] for row in rows} == {path.name for path in tree.glob("lib/**/*.so*")} | {"criu"}
+    assert {row[0] for row in rows} == {path.name for path in tree.glob("lib/**/*.so*")} | {"criu", "patchelf"}
     for _, _, version, license_file in rows:
         assert version[0].isdigit() and (tree / license_file).read_bytes()
 
