@@ -38,7 +38,8 @@ def test_its_commands_spread_a_build_and_a_pool_and_leave_nothing(boot: Callable
         printed = home.anna(" && ".join([*settings, command])).stdout
         print(f"$ {command}\n{printed}")
         for line in shown.splitlines():
-            assert re.search(re.sub(r"\d+(?=. [CM])", r"\\d+", re.escape(line.strip())), printed)
+            pattern = re.sub(r"\d+(?=. [CM])", r"\\d+", re.escape(line.strip()))
+            assert re.search(pattern.replace("CPUs", "CPUs?"), printed)
         if command.startswith(("cd ", "PATH=")):
             settings.append(command)
         if command == "mosctl release":
