@@ -264,8 +264,8 @@ Status Daemon::open_local_socket() {
   process_listing_.emplace(settings_, permissions_, jobs_, *descendants_, *moves_, *ends_,
                            *job_reports_);
   policy_requests_.emplace(context_, permissions_, debug_, *places_, *recalls_, *tasks_);
-  status_requests_.emplace(context_, debug_, permissions_, *membership_, *questions_, jobs_,
-                           journal_->history(), *places_, *recalls_);
+  status_requests_.emplace(context_, debug_, permissions_, *membership_, jobs_, journal_->history(),
+                           *places_, *recalls_);
   loadd_requests_.emplace(context_, permissions_, *membership_, *job_reports_);
   orders_.emplace(context_, permissions_, *questions_, *policy_requests_, *status_requests_);
   const LocalHandlers handlers{

@@ -10,7 +10,6 @@
 #include "migrate/migrated/moves/recalls.h"
 #include "migrate/migrated/node/node_membership.h"
 #include "migrate/migrated/node/settings.h"
-#include "migrate/migrated/peers/questions.h"
 #include "migrate/migrated/requests/permissions.h"
 
 namespace drover {
@@ -20,13 +19,12 @@ class StatusRequests {
   /// All outlive this.
   StatusRequests(const NodeContext& context, const DebugSwitch& debug,
                  const Permissions& permissions, const NodeMembership& membership,
-                 const Questions& questions, const JobRegistry& jobs, const MoveHistory& history,
-                 const GuestPlaces& places, const Recalls& recalls)
+                 const JobRegistry& jobs, const MoveHistory& history, const GuestPlaces& places,
+                 const Recalls& recalls)
       : context_(context),
         debug_(debug),
         permissions_(permissions),
         membership_(membership),
-        questions_(questions),
         jobs_(jobs),
         history_(history),
         places_(places),
@@ -42,7 +40,6 @@ class StatusRequests {
   const DebugSwitch& debug_;
   const Permissions& permissions_;
   const NodeMembership& membership_;
-  const Questions& questions_;
   const JobRegistry& jobs_;
   const MoveHistory& history_;
   const GuestPlaces& places_;
