@@ -67,6 +67,22 @@ InjectedCall call_to_move_and_grow(ForeignRange from, ForeignRange to) {
            to.start.value()}};
 }
 
+/// Makes what was moved to `place` one mapping with the area's protection; a writable area may have
+/// been barred. The pieces of an area with a userfaultfd lose that only after each move, so they
+/// arrive unmerged until a change of protection merges them (move_vma in mm/mremap.c). Before Linux
+/// 6.17, mremap(2) could not move them back together.
+Status restore_mapping(Injection& injection, const MemoryArea& area, ForeignRange place) {
+  const auto protection = static_cast<std::uint64_t>(area.protection);
+  if (area.flags.userfault) {
+    const std::uint64_t first_piece = pieces_to_set_aside(area.range).front().size();
+    DROVER_CHECK(injection.call(
+        call_to_allow({place.start, place.start + first_piece}, protection ^ PROT_READ)));
+  }
+  if (area.flags.userfault || (protection & PROT_WRITE) != 0)
+    DROVER_CHECK(injection.call(call_to_allow(place, protection)));
+  return {};
+}
+
 /// A page that was mapped anew has begun as zeros.
 bool has_word_in_common(ByteView page, ByteView old) {
   for (std::size_t at = 0; at < page.size(); at += sizeof(std::uint64_t)) {
@@ -112,10 +128,7 @@ Result<ForkedMemory> ForkedMemory::set_aside(Injection& injection, const Foreign
     }
     DROVER_TRY(const bool is_moved, move_pages_aside(injection, from, part.at));
     if (!is_moved) continue;  // it is dropped like all else
-    const bool may_be_barred = !area.flags.userfault && (area.protection & PROT_WRITE) != 0;
-    if (may_be_barred)
-      DROVER_CHECK(
-          injection.call(call_to_allow(part.place(), static_cast<std::uint64_t>(area.protection))));
+    DROVER_CHECK(restore_mapping(injection, area, part.place()));
     if (area.anonymous() && !is_mostly_of_kin(area))
       DROVER_CHECK(kin.drop_unshared(injection, pages, part));
     kin.free_ = part.place().end + kPageSize;  // apart, or two would be one
