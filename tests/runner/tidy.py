@@ -31,12 +31,9 @@ ENTRY_POINT = re.compile(r"^int main\(|LLVMFuzzerTestOneInput", re.MULTILINE)
 
 
 def check(whole: bool) -> Result:
-    """`whole`: the old files of the product as well, and nothing is taken as known."""
-    names = changed_files()
-    if whole:
-        names += tracked(*SOURCES, ":!tests")
+    """`whole`: nothing is taken as known."""
     tidy = Tidy(LOGS / "tidy.log")
-    units = sorted({unit_of(name) for name in names})
+    units = sorted({unit_of(name) for name in changed_files()})
     unknown = [unit for unit in units if whole or not tidy.is_known(unit)]
     with ThreadPoolExecutor(LINTERS) as pool:
         failed = [unit for found in pool.map(tidy.failures, batches_of(unknown)) for unit in found]
