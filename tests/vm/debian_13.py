@@ -12,6 +12,15 @@ DISK, KERNEL, INITRD = PLACE / "disk", PLACE / "vmlinuz", PLACE / "initrd.img"
 ARCHIVE_DISK, SELINUX_DISK = PLACE / "archive-disk", PLACE / "selinux-disk"
 SYSTEM = ["systemd-sysv", "udev", "dbus", "apparmor", "dkms", "linux-image-cloud-amd64",
           "linux-headers-cloud-amd64", "iproute2", "procps", "busybox-static"]
+# Debian 13's GCC and CMake are older than the tree needs. Without its dependencies, conda-forge's GCC uses Debian's libc.
+COMPILER = ["gcc_impl_linux-64=16", "gxx_impl_linux-64=16", "libgcc-devel_linux-64=16", "libstdcxx-devel_linux-64=16",
+            "binutils_impl_linux-64", "ld_impl_linux-64", "libgcc", "libstdcxx"]
+WITH_TOOLS = """for name in cc gcc c++ g++; do
+  printf '#!/bin/sh\\nexec /opt/gcc/bin/x86_64-conda-linux-gnu-%s --sysroot=/ "$@"\\n' $name >/usr/local/bin/$name
+  chmod +x /usr/local/bin/$name
+done
+ln -sf /opt/cmake/bin/cmake /usr/local/bin; echo /opt/gcc/lib >/etc/ld.so.conf.d/gcc.conf; ldconfig
+PATH=/usr/local/bin:$PATH"""
 # What guest/init does for other machines. The kernel's command line gives systemd the address.
 UNIT = """[Service]
 ExecStartPre=sh -c 'ip link set eth0 up && ip address replace $ADDRESS/24 dev eth0'
@@ -70,9 +79,12 @@ def _system(name: str, repository: str, packages: list[str]) -> Path:
 def _packages(repository: str) -> list[Path]:
     """Of the tree as it is now. Only what has changed is compiled again."""
     builder = _system("builder", repository, ["passwd"])
+    for prefix, packages in (("opt/gcc", ["--no-deps", *COMPILER]), ("opt/cmake", ["cmake"])):
+        if not (builder / prefix / "bin").exists():
+            _run("micromamba", "create", "-qy", "-p", builder / prefix, "-c", "conda-forge", *packages)
     _inside(builder, "mkdir -p /drover; find /drover -mindepth 1 -maxdepth 1 ! -name build -exec rm -r {} +")
     _run("sh", "-c", 'git ls-files -z | xargs -0 cp -p --parents -t "$0"', builder / "drover")
-    _inside(builder, "/drover/tools/package deb")
+    _inside(builder, f"{WITH_TOOLS}; /drover/tools/package deb")
     return sorted((builder / "drover/build/packages").glob("*.deb"))
 
 
