@@ -12,7 +12,7 @@ DISK, KERNEL, INITRD = PLACE / "disk", PLACE / "vmlinuz", PLACE / "initrd.img"
 ARCHIVE_DISK, SELINUX_DISK = PLACE / "archive-disk", PLACE / "selinux-disk"
 SYSTEM = ["systemd-sysv", "udev", "dbus", "apparmor", "dkms", "linux-image-cloud-amd64",
           "linux-headers-cloud-amd64", "iproute2", "procps", "busybox-static"]
-# Debian 13's GCC and CMake are older than the tree needs. Without its dependencies, conda-forge's GCC uses Debian's libc.
+# Debian 13's GCC and CMake are too old for the tree. Without its dependencies, conda-forge's GCC uses Debian's libc.
 COMPILER = ["gcc_impl_linux-64=16", "gxx_impl_linux-64=16", "libgcc-devel_linux-64=16", "libstdcxx-devel_linux-64=16",
             "binutils_impl_linux-64", "ld_impl_linux-64", "libgcc", "libstdcxx"]
 WITH_TOOLS = """for name in cc gcc c++ g++; do
