@@ -272,7 +272,7 @@ def test_a_server_whose_clock_lags_hides_no_change(home: Any, network: Any) -> N
              f"{filer.address}:/ /lagging")
     work, rows = "/tmp/lagging", "/lagging/anna/spool/new/rows"
     home.run(f"mkdir {work}", user="anna")
-    job, pid = start_with_checkpoint(home, work, f"echo 1 >>{rows}",
+    job, pid = start_with_checkpoint(home, work, f"echo 1 >>{rows}", "/lagging/anna/spool",
                                      before=lambda: filer.run("mkdir /export/anna/spool/new", user="anna"))
     done = restart_after_kill(home, job, pid, work)
     assert home.out(f"cat {rows}", user="anna") == "1"
