@@ -111,7 +111,7 @@ def test_loadd_learns_all_that_a_program_has_used(node, module):
 def test_xens_cap_is_fewer_cpus_and_only_a_full_host_is_steal(network):
     dom0 = network.dom0("dom0")
     network.up(dom0)
-    domu = dom0.create("u1", memory=288)
+    domu = dom0.create("u1")
     network.join(domu)
     domu.wait_until_up()
     load_module(domu, "6.1")

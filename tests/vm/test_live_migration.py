@@ -87,9 +87,9 @@ def test_from_qemu_to_qemu(network):
 def test_a_pvh_domu(network):
     """Debian's Xen cannot migrate a PV DomU. Both nodes share the one CPU that does the migration,
     so with loadd either may rightly send its guest home, once."""
-    dom0 = network.dom0("dom0", cpu=XEN_PVH_CPU, memory=1664)
+    dom0 = network.dom0("dom0", cpu=XEN_PVH_CPU, memory=1856)
     network.up(dom0)
-    domu = dom0.create("u1", memory=288, kind="pvh")
+    domu = dom0.create("u1", kind="pvh")
     network.join(domu)
     domu.wait_until_up()
     # Emulated twice, the DomU is silent for so long that a protected job would be recovered.

@@ -28,7 +28,7 @@ def xen(network, kind):
     """The Dom0 and the DomU, called u1."""
     dom0 = network.dom0("dom0", cpu=XEN_PVH_CPU if kind == "pvh" else XEN_CPU)
     network.up(dom0)
-    domu = dom0.create("u1", memory=288, kind=kind)
+    domu = dom0.create("u1", kind=kind)
     network.join(domu)
     domu.wait_until_up()
     found_cluster([dom0, domu])
