@@ -65,8 +65,23 @@ def test_the_module_was_built_for_its_kernel_and_is_used(nodes):
     assert json.loads(nodes[0].out("mosctl status --json"))["load_source"] == "mos_acct"
 
 
-def test_a_guest_has_its_profile_and_its_low_weight(nodes):
-    one, two = nodes
+def test_the_user_at_the_seat_can_pause_the_node_and_another_login_cannot(nodes):
+    _, two = nodes
+    login = "systemd-run --uid=anna -p PAMName=login"
+    pause = f"{login} --wait --pipe --quiet mosctl pause 2h"
+    assert "only root, the user at this machine's seat" in two.run(pause, check=False).stderr
+    two.run(f"{login} --unit=seated -p TTYPath=/dev/tty8 -p StandardInput=tty -E XDG_SEAT=seat0 -E XDG_VTNR=8 "
+            "sleep infinity")
+    session = wait_for(lambda: two.out("loginctl show-seat -P Sessions seat0"), "anna is logged in at the seat")
+    two.run(f"loginctl activate {session}")
+    wait_for(lambda: two.out("loginctl show-seat -P ActiveSession seat0") == session, "her session is in front")
+    two.run(pause)
+    assert "no guests until" in two.out("mosctl status")
+    two.run(f"{login} --wait --pipe --quiet mosctl resume && systemctl stop seated")
+
+
+def test_a_guest_has_its_profile_and_its_low_weight(without_loadd):
+    one, two = without_loadd
     job = Job(one)
     job.move("two")
     body = two.out("pgrep -x numbers")
@@ -79,7 +94,7 @@ def test_a_guest_has_its_profile_and_its_low_weight(nodes):
     assert one.out("cat /sys/fs/cgroup/system.slice/cpu.weight "
                    "/sys/fs/cgroup/drover-deputies.service/cpu.weight").split() == ["100", "400"]
     assert two.out(f"cat /sys/fs/cgroup$(cut -d : -f 3 /proc/{body}/cgroup)/cpu.weight") == "100"
-    for machine in nodes:
+    for machine in one, two:
         assert machine.out("ls /sys/fs/cgroup | grep drover").split() == ["drover-deputies.service",
                                                                           "drover-guests.service"]
     job.progress()
