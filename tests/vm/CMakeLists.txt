@@ -6,7 +6,7 @@ foreach(source ${sources})
   set_target_properties(vm_${name} PROPERTIES
     OUTPUT_NAME ${name}
     RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/vm-programs)
-  # Some run on systems without libnl, and not every compiler links only what is needed.
+  # Some programs run on systems without libnl, and not every compiler drops unused libraries.
   target_link_options(vm_${name} PRIVATE LINKER:--as-needed)
   target_link_libraries(vm_${name} PRIVATE PkgConfig::NL)
 endforeach()
